@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// CONFIG SET and SENTINEL CONFIG SET change what is announced, here and on the other
-// nodes, without a restart; subscribers hear of the move under every name.
+// CONFIG SET and SENTINEL CONFIG SET change the advertised addresses on all nodes without a
+// restart. Subscribers receive an event for each master name.
 func TestAnnouncedAddressesChangeAtRunTime(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, append([]string{"master-name", "mymaster,sessions"}, times...)...)
 		master := waitMaster(t, all...)
 		watcher := others(all, master)[0]
@@ -29,11 +29,11 @@ func TestAnnouncedAddressesChangeAtRunTime(t *testing.T) {
 			}
 		}
 		testkit.Eventually(t, soon, "all Sentinel ports and the log have the new addresses", func() error {
-			r, err := ask(watcher.sentinel(), "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "sessions")
+			r, err := doAt(watcher.sentinel(), "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "sessions")
 			if err != nil {
 				return err
 			}
-			list, err := ask(watcher.sentinel(), "SENTINEL", "SENTINELS", "mymaster")
+			list, err := doAt(watcher.sentinel(), "SENTINEL", "SENTINELS", "mymaster")
 			if err != nil {
 				return err
 			}
@@ -41,19 +41,19 @@ func TestAnnouncedAddressesChangeAtRunTime(t *testing.T) {
 			return errors.Join(
 				testkit.Check(slices.Equal(r.Strings(), []string{"192.0.2.7", "7000"}), "the master is at %v", r),
 				testkit.Check(strings.Contains(list.String(), `"sentinel.example" $"port" $"7001"`), "the Sentinels are %v", list),
-				testkit.Check(recorded.SentinelHost == "sentinel.example" && recorded.DataPort == 7000, "recorded is %+v", recorded),
+				testkit.Check(recorded.SentinelHost == "sentinel.example" && recorded.DataPort == 7000, "the log has %+v", recorded),
 			)
 		})
 		if r, err := sentinel.Do("SENTINEL", "CONFIG", "SET", "announce-ip", "not a host"); err == nil && r.Type != '-' {
 			t.Errorf("%v", r)
 		}
 		if got := sentinel.MustDo(t, "SENTINEL", "CONFIG", "GET", "announce-ip").Strings(); !slices.Equal(got, []string{"announce-ip", "sentinel.example"}) {
-			t.Errorf("announce-ip is shown as %q", got)
+			t.Errorf("announce-ip = %q", got)
 		}
 	})
 }
 
-// What SENTINEL SET changes is shown by this node under this name, and published.
+// SENTINEL SET changes the options of one master name on this node, and publishes an event.
 func TestSentinelSetIsShown(t *testing.T) {
 	t.Parallel()
 	m := single(t, "master-name", "a b")
@@ -67,7 +67,7 @@ func TestSentinelSetIsShown(t *testing.T) {
 	for i, want := range [][2]string{{"500", "1"}, {"5000", "2"}} {
 		got := masters[i].Map()
 		if string(got["down-after-milliseconds"].Text) != want[0] || string(got["quorum"].Text) != want[1] {
-			t.Errorf("master %d is shown with %v", i, masters[i])
+			t.Errorf("master %d: got %v", i, masters[i])
 		}
 	}
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/extreme"
 )
 
-// unaudited has the commands that would end the audit, with any arguments that they accept.
+// unaudited lists the commands that would stop the node, whatever their arguments.
 var unaudited = []string{"shutdown"}
 
-// P7: the commands of a connection or server are not metered, so their cost must be proportional to
-// the size of the request. This is their part of the cost audit; package command audits the rest.
-// Replies are turned off, because they are encoded piece by piece as the client reads them.
+// P7: connection and server commands are not metered, so their cost must be proportional to the
+// request size. Package command audits the other commands. Replies are turned off because they are
+// encoded incrementally as the client reads them.
 func TestCostAuditOfLocalCommands(t *testing.T) {
 	testkit.NoRace(t)
 	m := single(t)
@@ -31,7 +31,7 @@ func TestCostAuditOfLocalCommands(t *testing.T) {
 			"timeout": {"1"}, "numreplicas": {"0"}, "numlocal": {"0"}, "seconds": {"0"}, "username": {"default"},
 		}}
 		if port == "sentinel" {
-			g.Huge, g.Many = 16<<10, 1000 // its limits
+			g.Huge, g.Many = 16<<10, 1000 // the Sentinel port's request limits
 		}
 		for spec := range table.Each() {
 			if spec.Do.Route == command.RouteLocal && !slices.Contains(unaudited, spec.FullName()) {
@@ -43,14 +43,14 @@ func TestCostAuditOfLocalCommands(t *testing.T) {
 
 func auditLocal(t *testing.T, addr string, spec *command.Spec, calls [][]string) {
 	t.Helper()
-	const workPerRequest = 500_000 // SAVE needs buffers of that order
+	const workPerRequest = 500_000 // SAVE allocates buffers of about this size
 	workPerByte := int64(10)
 	if spec.Has(command.FlagPubSub) || spec.Group == "pubsub" {
-		workPerByte = 50 // each argument gets a reply, also while replies are off
+		workPerByte = 50 // each argument gets a reply, even with replies off
 	}
 	for _, args := range calls {
 		if args[0] == "client" && args[1] == "pause" && args[2] != "1" {
-			continue // it would suspend the audit
+			continue // would block the remaining calls
 		}
 		call, mute := testkit.AppendCommand(nil, args...), []byte("CLIENT REPLY OFF\r\n")
 		for mode, request := range map[string][]byte{
@@ -67,7 +67,7 @@ func auditLocal(t *testing.T, addr string, spec *command.Spec, calls [][]string)
 	}
 }
 
-// exchange sends a request on a new connection and measures until the server has executed it.
+// exchange sends a request on a new connection and measures the cost of executing it.
 func exchange(t *testing.T, addr string, request []byte) testkit.Cost {
 	t.Helper()
 	conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", addr)

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
-// securePorts are the directives of a node that serves all clients with TLS, on ports from first on.
+// securePorts returns directives that serve all clients over TLS, on ports starting at first.
 func securePorts(first int, certs string) []string {
 	return append(
 		authority.Directives(certs),
@@ -25,7 +25,6 @@ func securePorts(first int, certs string) []string {
 	)
 }
 
-// dialTLS connects to a port on loopback.
 func dialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) (*testkit.Client, error) {
 	t.Helper()
 	conn, err := (&tls.Dialer{Config: cfg}).DialContext(t.Context(), "tcp", addr.String())
@@ -37,7 +36,6 @@ func dialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) (*testkit.Client, err
 	return c, nil
 }
 
-// mustDialTLS is the same for a test that needs the connection.
 func mustDialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) *testkit.Client {
 	t.Helper()
 	c, err := dialTLS(t, addr, cfg)
@@ -47,38 +45,39 @@ func mustDialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) *testkit.Client {
 	return c
 }
 
-// withoutCertificate is the same configuration for a client that has none.
+// withoutCertificate returns a copy of cfg with no client certificate.
 func withoutCertificate(cfg *tls.Config) *tls.Config {
 	cfg = cfg.Clone()
 	cfg.Certificates = nil
 	return cfg
 }
 
-// A node can serve all its clients with TLS only. It names the ports on which it listens. By default
-// clients need a certificate, and probes of load balancers do not.
+// A node can serve all clients over TLS only, and advertises its TLS ports. By default, clients
+// need a certificate but load balancer probes do not.
 func TestAllPortsWithTLS(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
 	ca.Write(t, dir, authority.Want{Names: []string{"127.0.0.1"}})
-	i := opened(t, Config{Directives: local(t, securePorts(testkit.Ports(t), dir)...)})
+	i := openReady(t, Config{Directives: localConfig(t, securePorts(testkit.Ports(t), dir)...)})
 	known := ca.Client(t)
 	data := mustDialTLS(t, i.DataAddr(), known)
 	data.MustDo(t, "SET", "k", "v")
 	_, port, _ := net.SplitHostPort(i.DataAddr().String())
 	info := testkit.ParseInfo(string(data.MustDo(t, "INFO").Text))
 	if info["tcp_port"] != port {
-		t.Errorf("INFO says tcp_port:%s, want %s", info["tcp_port"], port)
+		t.Errorf("INFO reports tcp_port:%s, want %s", info["tcp_port"], port)
 	}
 	for _, name := range []string{"tls_server_cert_expires_in_seconds", "tls_ca_cert_expires_in_seconds", "tls_sentinel_server_cert_expires_in_seconds"} {
 		if left, err := strconv.Atoi(info[name]); err != nil || left < 364*24*3600 || left > 365*24*3600 {
-			t.Errorf("INFO says %s:%s, want a year", name, info[name])
+			t.Errorf("INFO reports %s:%s, want a year", name, info[name])
 		}
 	}
 	if got := mustDialTLS(t, i.SentinelAddr(), known).MustDo(t, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster").Strings(); strings.Join(got, ":") != i.DataAddr().String() {
-		t.Errorf("the Sentinel port names %q, want %s", got, i.DataAddr())
+		t.Errorf("the Sentinel port reports %q, want %s", got, i.DataAddr())
 	}
 	for name, addr := range map[string]net.Addr{"data": i.DataAddr(), "sentinel": i.SentinelAddr()} {
-		if c, err := dialTLS(t, addr, withoutCertificate(known)); err == nil { // TLS 1.3 refuses after the handshake of the client
+		// In TLS 1.3, the rejection arrives after the client's handshake.
+		if c, err := dialTLS(t, addr, withoutCertificate(known)); err == nil {
 			if _, err := c.Do("PING"); err == nil {
 				t.Errorf("%s: a client without a certificate is served", name)
 			}
@@ -106,21 +105,21 @@ func TestAllPortsWithTLS(t *testing.T) {
 			t.Errorf("%s has no line %s, %v", page.path, metric, err)
 		}
 		if got.StatusCode != page.want {
-			t.Errorf("%s answers %s, want %d", page.path, got.Status, page.want)
+			t.Errorf("%s returned %s, want %d", page.path, got.Status, page.want)
 		}
 	}
 }
 
-// CONFIG SET refuses files with which TLS would not work, and changes nothing. Files that do work are
-// used for the next connection, and the present ones stay open.
+// CONFIG SET rejects unusable TLS files and changes nothing. Valid files apply to new connections,
+// and existing connections stay open.
 func TestCertificatesCanBeChanged(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
 	ca.Write(t, dir, authority.Want{Names: []string{"127.0.0.1"}})
-	i := opened(t, Config{Directives: local(t, securePorts(testkit.Ports(t), dir)...)})
+	i := openReady(t, Config{Directives: localConfig(t, securePorts(testkit.Ports(t), dir)...)})
 	c := mustDialTLS(t, i.DataAddr(), ca.Client(t))
 	if _, err := c.Do("CONFIG", "SET", "tls-cert-file", filepath.Join(dir, authority.CAFile)); err == nil || !strings.Contains(err.Error(), "Unable to update TLS configuration") {
-		t.Errorf("CONFIG SET of a certificate of another key: %v", err)
+		t.Errorf("CONFIG SET with a mismatched certificate: %v", err)
 	}
 	next := authority.New(t)
 	other := t.TempDir()
@@ -130,7 +129,7 @@ func TestCertificatesCanBeChanged(t *testing.T) {
 	c.MustDo(t, "PING")
 }
 
-// A node whose certificates cannot be used does not start, and names the directive.
+// A node with unusable certificates does not start, and the error names the directive.
 func TestUnusableCertificatesStopTheStart(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
@@ -138,7 +137,7 @@ func TestUnusableCertificatesStopTheStart(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, authority.KeyFile)); err != nil {
 		t.Fatal(err)
 	}
-	i, err := Open(Config{Directives: local(t, securePorts(testkit.Ports(t), dir)...)})
+	i, err := Open(Config{Directives: localConfig(t, securePorts(testkit.Ports(t), dir)...)})
 	if err == nil {
 		_ = i.Close()
 	}
@@ -147,13 +146,13 @@ func TestUnusableCertificatesStopTheStart(t *testing.T) {
 	}
 }
 
-// P3, P8: nodes that serve clients with and without TLS tell each client the ports that it can use:
-// in replies about the master and the replicas, and in the event about a new master.
+// P3, P8: nodes with both plain and TLS ports give each client the matching ports, in replies about
+// the master and replicas and in the +switch-master event.
 func TestClientsAreToldPortsTheyCanUse(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
 	ca.Write(t, dir, authority.Want{Names: []string{"127.0.0.1"}})
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		first, own := testkit.Ports(t), map[string][]string{}
 		for i, id := range []string{"n1", "n2", "n3"} {
 			own[id] = []string{"tls-port", itoa(first + i), "sentinel-tls-port", itoa(first + 3 + i)}
@@ -187,11 +186,11 @@ func TestClientsAreToldPortsTheyCanUse(t *testing.T) {
 				sentinel.MustDo(t, "INFO", "sentinel").String(), replica.MustDo(t, "ROLE").String(), replica.MustDo(t, "INFO", "replication").String(),
 			} {
 				if !strings.Contains(got, want) {
-					t.Errorf("with TLS %t: the master at port %s is shown as %s", tls, want, got)
+					t.Errorf("with TLS %t: the master at port %s is reported as %s", tls, want, got)
 				}
 			}
 			if got := sentinel.MustDo(t, "SENTINEL", "REPLICAS", "mymaster").String(); !strings.Contains(got, other) {
-				t.Errorf("with TLS %t: the replica at port %s is shown as %s", tls, other, got)
+				t.Errorf("with TLS %t: the replica at port %s is reported as %s", tls, other, got)
 			}
 			sentinel.MustDo(t, "SUBSCRIBE", "+switch-master")
 			defer func() {

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
-// slotsOf are the ports of the nodes in CLUSTER SLOTS, the master's first.
+// slotsOf returns the ports in CLUSTER SLOTS, master first.
 func slotsOf(t testing.TB, c *testkit.Client) (ports []int64) {
 	t.Helper()
 	for _, node := range c.MustDo(t, "CLUSTER", "SLOTS").Elems[0].Elems[2:] {
@@ -22,8 +22,8 @@ func slotsOf(t testing.TB, c *testkit.Client) (ports []int64) {
 	return ports
 }
 
-// P8: a client of Redis Cluster is sent to the port for such clients, also by a node that does not use
-// it for anybody else. A node that forwards sends nobody away.
+// P8: a Redis Cluster client is redirected to the master's cluster client port, while the data port
+// behaves as usual. A forwarding replica does not redirect.
 func TestClusterClientsAreSentToTheirPort(t *testing.T) {
 	t.Parallel()
 	first := testkit.Ports(t)
@@ -32,16 +32,16 @@ func TestClusterClientsAreSentToTheirPort(t *testing.T) {
 		own["n"+strconv.Itoa(i+1)] = []string{"cluster-client-port", strconv.Itoa(first + i)}
 	}
 	all := trio(t, own)
-	master := waitWhole(t, all)
+	master := waitHealthy(t, all)
 	addr := func(m *member) string { return testkit.Loopback(m.cfg.ClusterClientPort) }
 	for _, m := range others(all, master) {
 		c := testkit.MustDial(t, addr(m))
 		moved := fmt.Sprintf("MOVED 12182 127.0.0.1:%d", master.cfg.ClusterClientPort)
 		if _, err := c.Do("SET", "foo", "1"); err == nil || err.Error() != moved {
-			t.Errorf("%s answers %v, want %s", m.cfg.NodeID, err, moved)
+			t.Errorf("%s returned %v, want %s", m.cfg.NodeID, err, moved)
 		}
 		if _, err := m.do("SET", "foo", "1"); err == nil || !strings.HasPrefix(err.Error(), "READONLY ") {
-			t.Errorf("the data port of %s answers %v", m.cfg.NodeID, err)
+			t.Errorf("the data port of %s returned %v", m.cfg.NodeID, err)
 		}
 		if ports := slotsOf(t, c); len(ports) != 3 || ports[0] != int64(master.cfg.ClusterClientPort) {
 			t.Errorf("%s shows the ports %v", m.cfg.NodeID, ports)
@@ -51,18 +51,18 @@ func TestClusterClientsAreSentToTheirPort(t *testing.T) {
 			t.Errorf("%s shows other ports: %v", m.cfg.NodeID, info)
 		}
 		m.dial().MustDo(t, "CONFIG", "SET", "replica-mode", "forward")
-		testkit.Eventually(t, soon, "it forwards", func() error {
+		testkit.Eventually(t, soon, "the replica forwards", func() error {
 			_, err := c.Do("SET", "foo", "1")
 			return err
 		})
 		if got := c.MustDo(t, "GET", "foo"); string(got.Text) != "1" {
-			t.Errorf("%s answers %v", m.cfg.NodeID, got)
+			t.Errorf("%s returned %v", m.cfg.NodeID, got)
 		}
 	}
 }
 
-// A redis.conf of a Redis Cluster starts a node whose data port is for such clients. Its clients are
-// given what the file announces.
+// With a Redis Cluster redis.conf, the data port serves cluster clients and advertises the
+// configured addresses.
 func TestFileOfARedisClusterStartsANode(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "redis.conf")
@@ -78,18 +78,18 @@ func TestFileOfARedisClusterStartsANode(t *testing.T) {
 	c := m.dial()
 	c.MustDo(t, "SET", "foo", "1")
 	if _, err := c.Do("MGET", "foo", "bar"); err == nil || !strings.HasPrefix(err.Error(), "CROSSSLOT ") {
-		t.Errorf("keys of two slots: %v", err)
+		t.Errorf("keys in two slots: %v", err)
 	}
 	node := c.MustDo(t, "CLUSTER", "SLOTS").Elems[0].Elems[2]
 	if got := node.String(); !strings.HasPrefix(got, `*[$"node.example" :7009 `) || !strings.HasSuffix(got, `*[$"ip" $"10.0.0.9"]]`) {
 		t.Errorf("SLOTS shows %s", got)
 	}
 	if got := c.MustDo(t, "CONFIG", "GET", "cluster-enabled").Map()["cluster-enabled"]; string(got.Text) != "yes" {
-		t.Errorf("CONFIG GET answers %v", got)
+		t.Errorf("CONFIG GET returned %v", got)
 	}
 }
 
-// A client with TLS is sent to the port with TLS, and others to the one without.
+// TLS clients receive the TLS port, and other clients the plain one.
 func TestClusterPortWithTLS(t *testing.T) {
 	t.Parallel()
 	ca, dir, first := authority.New(t), t.TempDir(), testkit.Ports(t)

@@ -13,18 +13,18 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// often makes a checkpoint of every few writes.
-var often = []string{"digest-every", "10"}
+// frequentDigests takes a checkpoint every few writes.
+var frequentDigests = []string{"digest-every", "10"}
 
-// disturb changes the state of one node alone, as a defect would.
-func disturb(m *member) {
+// corruptState changes the state of a single node, as a bug would.
+func corruptState(m *member) {
 	m.node.state.Update(1, 1, func(tx *store.Tx) {
 		tx.Begin(0)
 		tx.Set([]byte("only here"), store.StringValue([]byte("x")), 0)
 	})
 }
 
-// writeSome makes n entries.
+// writeSome commits n entries.
 func writeSome(t testing.TB, master *member, n int) {
 	t.Helper()
 	c := master.dial()
@@ -34,15 +34,15 @@ func writeSome(t testing.TB, master *member, n int) {
 	}
 }
 
-// digestsOf is RAFT DIGEST of a node.
+// digests returns the node's RAFT DIGEST status.
 func (m *member) digests() adminapi.DigestStatus { return m.node.digests.Digests() }
 
-// P6: nodes that agree say so, on every node, and nobody raises an alarm.
+// P6: when the digests match, every node reports agreement and none raises an alarm.
 func TestCheckpointsAgree(t *testing.T) {
 	t.Parallel()
 	always := t
-	steadily(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, slices.Concat(often, times)...)
+	withStableMaster(t, func(t testing.TB, times []string) {
+		all := trio(t, nil, slices.Concat(frequentDigests, times)...)
 		writeSome(t, waitMaster(t, all...), 100)
 		testkit.Eventually(t, soon, "a checkpoint all nodes agree on", func() error {
 			for _, m := range all {
@@ -58,7 +58,7 @@ func TestCheckpointsAgree(t *testing.T) {
 		})
 		reply := all[0].dial().MustDo(t, "RAFT", "DIGEST")
 		if len(reply.Elems) != 8 || string(reply.Elems[3].Text) != adminapi.VerdictAgree {
-			t.Errorf("RAFT DIGEST answers %v", reply)
+			t.Errorf("RAFT DIGEST returned %v", reply)
 		}
 		for _, m := range all {
 			if m.node.digests.Stats().Differs || strings.Contains(m.log.String(), "digests differ") {
@@ -68,33 +68,33 @@ func TestCheckpointsAgree(t *testing.T) {
 	})
 }
 
-// P6: of three nodes the one whose state differs stops and says why; the others
-// serve on. Once it is gone, nobody is alarmed any more by what it had.
+// P6: of three nodes, the one whose state differs stops with an explanation while the others keep
+// serving. The alarm clears once that node is gone.
 func TestOddNodeStops(t *testing.T) {
 	t.Parallel()
 	for _, role := range []string{"master", "replica"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
-			steadily(t, func(t testing.TB, times []string) {
-				all := trio(t, nil, slices.Concat(often, times)...)
+			withStableMaster(t, func(t testing.TB, times []string) {
+				all := trio(t, nil, slices.Concat(frequentDigests, times)...)
 				odd := waitMaster(t, all...)
 				if role == "replica" {
 					odd = others(all, odd)[0]
 				}
 				rest := others(all, odd)
-				disturb(odd)
+				corruptState(odd)
 				stopped := make(chan error, 1)
 				go func() { stopped <- odd.wait(soon) }()
 				for range 2000 {
 					for _, m := range all {
-						_, _ = m.do("SET", "k", "v") // only the master takes it
+						_, _ = m.do("SET", "k", "v") // succeeds only on the master
 					}
 					if strings.Contains(odd.log.String(), "is corrupt") {
 						break
 					}
 				}
 				if err := <-stopped; !errors.Is(err, digestcheck.ErrDamaged) || !strings.Contains(err.Error(), "at log index") {
-					t.Fatalf("%s ended with %v", odd.cfg.NodeID, err)
+					t.Fatalf("%s exited with %v", odd.cfg.NodeID, err)
 				}
 				master := waitMaster(t, rest...)
 				writeSome(t, master, 100)
@@ -111,15 +111,15 @@ func TestOddNodeStops(t *testing.T) {
 	}
 }
 
-// P6: with two digests nobody can say who is right: both go on and raise an alarm.
+// P6: with only two digests there is no majority, so both nodes keep running and raise an alarm.
 func TestTwoDigestsRaiseAnAlarm(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
-		all := trio(t, nil, slices.Concat(often, times)...)
+	withStableMaster(t, func(t testing.TB, times []string) {
+		all := trio(t, nil, slices.Concat(frequentDigests, times)...)
 		master := waitMaster(t, all...)
 		gone := others(all, master)[0]
 		gone.halt()
-		disturb(master)
+		corruptState(master)
 		writeSome(t, master, 60)
 		for _, m := range others(all, gone) {
 			testkit.Eventually(t, soon, m.cfg.NodeID+" raises an alarm", func() error {
@@ -132,10 +132,10 @@ func TestTwoDigestsRaiseAnAlarm(t *testing.T) {
 	})
 }
 
-// A node alone compares its contents with its own record, and 0 compares nothing.
+// A single node compares its contents with its running digest. digest-every 0 disables the check.
 func TestLoneNodeChecksItself(t *testing.T) {
 	t.Parallel()
-	m := single(t, often...)
+	m := single(t, frequentDigests...)
 	writeSome(t, m, 50)
 	testkit.Eventually(t, soon, "a checkpoint", func() error {
 		s := m.digests()

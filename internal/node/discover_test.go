@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A node learns from the data port of another one where the raft ports of its cluster are.
+// Probing a node's data port returns the Raft addresses of its cluster.
 func TestWhoFindsANodeThroughItsDataPort(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil)
@@ -23,11 +23,11 @@ func TestWhoFindsANodeThroughItsDataPort(t *testing.T) {
 		t.Errorf("got %+v", f)
 	}
 	if len(f.Members) != 2 || f.Members[0] != testkit.Loopback(all[0].cfg.RaftPort) {
-		t.Errorf("the others are %v", f.Members)
+		t.Errorf("Members = %v", f.Members)
 	}
 }
 
-// A port with a password wants the login of masterauth, and the error says what is missing.
+// A probe authenticates with masterauth, and its error explains what is missing.
 func TestWhoLogsIn(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -36,9 +36,9 @@ func TestWhoLogsIn(t *testing.T) {
 		t.Errorf("got %+v, %v", f, err)
 	}
 	if f, err := probe(t, m.data(), "default", "right"); err != nil || f.Kind != join.KindHoldfast {
-		t.Errorf("with a name: %+v, %v", f, err)
+		t.Errorf("with a user name: %+v, %v", f, err)
 	}
-	for password, want := range map[string]string{"": "set masterauth", "wrong": "refuses the login"} {
+	for password, want := range map[string]string{"": "set masterauth", "wrong": "authentication with masteruser"} {
 		_, err := probe(t, m.data(), "", password)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "wrong") {
 			t.Errorf("password %q: %v", password, err)
@@ -46,7 +46,7 @@ func TestWhoLogsIn(t *testing.T) {
 	}
 }
 
-// A Sentinel port behind replicaof is a mistake that can be named.
+// A probe recognizes a Sentinel port, so that this mistake in replicaof can be reported.
 func TestWhoRecognisesASentinelPort(t *testing.T) {
 	t.Parallel()
 	real1 := testkit.StartSentinel(t, testkit.StartRedis(t), testkit.MasterName)
@@ -57,26 +57,26 @@ func TestWhoRecognisesASentinelPort(t *testing.T) {
 	}
 }
 
-// The real Redis follows a node, and gets what is written before and afterwards.
+// A Redis server can replicate from a node, and receives both existing and new keys.
 func TestRealRedisFollowsANode(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	m.dial().MustDo(t, "SET", "before", "v")
 	conn := testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	conn.MustDo(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(m.cfg.Port))
-	testkit.Eventually(t, soon, "the keys", func() error {
-		return testkit.Check(string(conn.MustDo(t, "GET", "before").Text) == "v", "they are not there")
+	testkit.Eventually(t, soon, "the existing key", func() error {
+		return testkit.Check(string(conn.MustDo(t, "GET", "before").Text) == "v", "key is missing")
 	})
 	m.dial().MustDo(t, "SET", "after", "v")
-	testkit.Eventually(t, soon, "the next key", func() error {
-		return testkit.Check(string(conn.MustDo(t, "GET", "after").Text) == "v", "it is not there")
+	testkit.Eventually(t, soon, "the new key", func() error {
+		return testkit.Check(string(conn.MustDo(t, "GET", "after").Text) == "v", "key is missing")
 	})
 }
 
-// If replicaof names a running Redis, the error has the command that takes over from it.
+// If replicaof points to a Redis server, the error includes the command that migrates from it.
 func TestReplicaofARedisSaysHowToTakeOver(t *testing.T) {
 	t.Parallel()
-	old, c := testkit.StartRedis(t), local(t)
+	old, c := testkit.StartRedis(t), localConfig(t)
 	c.ReplicaOf, c.Port = "127.0.0.1 "+strconv.Itoa(old.Port), 7000
 	_, err := newFinder(c, new(net.Dialer).DialContext).Find(t.Context())
 	if want := "holdfast import start --from " + old.Addr() + " --server 127.0.0.1:7000"; err == nil || !strings.HasSuffix(err.Error(), want) {
@@ -84,7 +84,6 @@ func TestReplicaofARedisSaysHowToTakeOver(t *testing.T) {
 	}
 }
 
-// whoAt asks the server at addr.
 func probe(t *testing.T, addr, user, password string) (join.Server, error) {
 	t.Helper()
 	host, port, err := net.SplitHostPort(addr)

@@ -18,15 +18,15 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the generated documents anew")
+var rewrite = flag.Bool("rewrite", false, "regenerate the generated documents")
 
-// The list of commands is what the tables say.
+// docs/commands.md matches the command tables.
 func TestCommandsDocumentIsGenerated(t *testing.T) {
 	var b bytes.Buffer
 	b.WriteString("# Commands\n\nGenerated from the command tables by `make docs`; do not edit.\n\n" +
-		"Replies, error texts and options are those of Redis 7.2 (redis.io/commands), but errors repeat only the beginnings of long arguments: applications log them. " +
-		"*Route* says where a command runs: a *read* on the node that is asked, a *write* through the log on every node, " +
-		"*local* commands concern the connection or the node alone.\n")
+		"Replies, error texts and options match Redis 7.2 (redis.io/commands), except that errors truncate long arguments, because applications log them. " +
+		"*Route* shows where a command runs: a *read* on the node that receives it, and a *write* on every node through the log. " +
+		"A *local* command affects only the connection or the node.\n")
 	writeTable(&b, "Data port", tables(t)["data"])
 	writeTable(&b, "Sentinel port", tables(t)["sentinel"])
 	testkit.CheckDocument(t, "commands.md", b.String(), *rewrite)
@@ -49,10 +49,10 @@ func writeTable(b *bytes.Buffer, title string, table *command.Table) {
 	}
 }
 
-// cell is text that may stand in a cell of a table.
+// cell escapes text for a Markdown table cell.
 func cell(text string) string { return strings.ReplaceAll(text, "|", "\\|") }
 
-// code is cell for a syntax.
+// code formats text as code in a table cell.
 func code(text string) string {
 	if text == "" {
 		return ""
@@ -69,9 +69,8 @@ var routeNames = map[command.Route]string{
 
 var descText = regexp.MustCompile(`fqName: "([^"]+)", help: "([^"]*)".*variableLabels: \{([^}]*)\}`)
 
-// described are the metrics of a node as its collectors describe them: labels and
-// meaning by name.
-func described(t testing.TB) map[string][2]string {
+// describeMetrics returns the labels and help text of each metric, by name.
+func describeMetrics(t testing.TB) map[string][2]string {
 	t.Helper()
 	descs := make(chan *prometheus.Desc, 1000)
 	monitor.Describe(descs)
@@ -81,7 +80,7 @@ func described(t testing.TB) map[string][2]string {
 	for d := range descs {
 		m := descText.FindStringSubmatch(d.String())
 		if m == nil {
-			t.Fatalf("cannot read %s", d)
+			t.Fatalf("cannot parse %s", d)
 		}
 		if _, twice := all[m[1]]; twice {
 			t.Errorf("%s is described twice", m[1])
@@ -91,8 +90,7 @@ func described(t testing.TB) map[string][2]string {
 	return all
 }
 
-// kindOf is the type that a metric's name stands for; TestMetricsPage sees to it
-// that it is true.
+// kindOf infers a metric's type from its name. TestMetricsPage verifies the result.
 func kindOf(name string) string {
 	switch {
 	case strings.HasSuffix(name, "_total"):
@@ -103,14 +101,14 @@ func kindOf(name string) string {
 	return "gauge"
 }
 
-// The list of metrics is what the collectors describe.
+// docs/metrics.md matches the collectors.
 func TestMetricsDocumentIsGenerated(t *testing.T) {
-	all := described(t)
+	all := describeMetrics(t)
 	var b bytes.Buffer
 	b.WriteString("# Metrics\n\nGenerated from the collectors by `make docs`; do not edit.\n\n" +
-		"They are served by `metrics-port` under /metrics, beside those of the Go runtime (`go_…`) and of the process (`process_…`). " +
-		"Names and labels that begin with `redis_` are those of redis_exporter, so that its dashboards and alerts work; " +
-		"what only Holdfast has begins with `holdfast_`. Label values are names of commands, error codes, databases and nodes: no client can add one.\n\n" +
+		"These metrics are served at /metrics on `metrics-port`, along with the Go runtime (`go_…`) and process (`process_…`) metrics. " +
+		"Names and labels of `redis_` metrics match redis_exporter, so its dashboards and alerts work. " +
+		"Metrics specific to Holdfast start with `holdfast_`. Label values are command names, error codes, databases and node IDs, so clients cannot create new ones.\n\n" +
 		"| metric | type | labels | meaning |\n| --- | --- | --- | --- |\n")
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", name, kindOf(name), all[name][0], cell(all[name][1]))

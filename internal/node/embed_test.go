@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// local is the directives of a node in a directory of the test's, on loopback.
-func local(t *testing.T, directives ...string) *config.Config {
+// localConfig returns the configuration of a node on loopback, with a temporary data directory.
+func localConfig(t *testing.T, directives ...string) *config.Config {
 	t.Helper()
 	args := append([]string{"dir", testkit.MemoryDir(t), "bind", "127.0.0.1"}, directives...)
 	var src config.Sources
@@ -30,8 +30,8 @@ func local(t *testing.T, directives ...string) *config.Config {
 	return c
 }
 
-// opened is a ready node that ends with the test.
-func opened(t *testing.T, cfg Config) *Instance {
+// openReady returns a ready node that is closed when the test finishes.
+func openReady(t *testing.T, cfg Config) *Instance {
 	t.Helper()
 	i, err := Open(cfg)
 	if err != nil {
@@ -50,7 +50,7 @@ func opened(t *testing.T, cfg Config) *Instance {
 	return i
 }
 
-// listenTCP is a listener of the program's own.
+// listenTCP returns a listener to pass to Open.
 func listenTCP(t testing.TB, addr string) net.Listener {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", addr)
@@ -60,10 +60,10 @@ func listenTCP(t testing.TB, addr string) net.Listener {
 	return l
 }
 
-// WaitReady says what was missing when its time is over.
+// When WaitReady times out, its error explains why the node is not ready.
 func TestWaitReadySaysWhatIsMissing(t *testing.T) {
 	t.Parallel()
-	cfg := local(t, "node-id", "a", "peers", "a=127.0.0.1:1,b=127.0.0.1:2,c=127.0.0.1:3", "cluster-secret", "s")
+	cfg := localConfig(t, "node-id", "a", "peers", "a=127.0.0.1:1,b=127.0.0.1:2,c=127.0.0.1:3", "cluster-secret", "s")
 	i, err := Open(Config{Directives: cfg, Data: Disabled(), Sentinel: Disabled(), Metrics: Disabled(), Raft: []net.Listener{listenTCP(t, "127.0.0.1:0")}})
 	if err != nil {
 		t.Fatal(err)
@@ -75,11 +75,11 @@ func TestWaitReadySaysWhatIsMissing(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if i.HasQuorum() {
-		t.Error("one of three is a majority")
+		t.Error("one node of three reports a quorum")
 	}
 }
 
-// A node that does not look at its cluster any more is not alive.
+// A node that has stopped refreshing its role fails the liveness check.
 func TestStuckNodeIsNotAlive(t *testing.T) {
 	n := unstarted(t)
 	if err := n.status.Alive(time.Millisecond); !errors.Is(err, monitor.ErrStuck) {
@@ -91,8 +91,8 @@ func TestStuckNodeIsNotAlive(t *testing.T) {
 	}
 }
 
-// Run is Open, and Close when ctx ends or the node does. The error is why the node
-// could not start or had to stop.
+// Run opens a node and closes it when ctx is canceled or the node stops. It returns the reason why
+// the node failed to start or had to stop.
 func Run(ctx context.Context, cfg *config.Config, log *slog.Logger, version string) error {
 	i, err := Open(Config{Directives: cfg, Log: log, Version: version})
 	if err != nil {
@@ -107,7 +107,7 @@ func Run(ctx context.Context, cfg *config.Config, log *slog.Logger, version stri
 
 func TestLoneNodeHasQuorumAndIsAlive(t *testing.T) {
 	t.Parallel()
-	i := opened(t, Config{Directives: local(t), Data: Disabled(), Sentinel: Disabled(), Metrics: Disabled()})
+	i := openReady(t, Config{Directives: localConfig(t), Data: Disabled(), Sentinel: Disabled(), Metrics: Disabled()})
 	if err := i.Alive(soon); err != nil || !i.HasQuorum() {
 		t.Errorf("Alive() = %v, HasQuorum() = %t", err, i.HasQuorum())
 	}

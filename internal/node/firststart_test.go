@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A node that was given no id draws one, and keeps it whatever its settings say later. Only a node
-// that is to meet no others is n1.
+// A node without node-id generates an ID and keeps it across configuration changes. Only a
+// standalone node defaults to n1.
 func TestNodeKeepsTheIDItHasDrawn(t *testing.T) {
 	id := func(c config.Config) string {
 		t.Helper()
@@ -29,32 +29,33 @@ func TestNodeKeepsTheIDItHasDrawn(t *testing.T) {
 	dir := t.TempDir()
 	lone := config.Config{Dir: dir}
 	if got := id(lone); got != "n1" {
-		t.Errorf("a lone node is %s", got)
+		t.Errorf("standalone node has ID %s", got)
 	}
 	joins := lone
 	joins.ReplicaOf = "10.0.0.1 6379"
-	drawn := id(joins)
-	if drawn == "n1" || id(joins) != drawn {
-		t.Errorf("it drew %s, then %s", drawn, id(joins))
+	generated := id(joins)
+	if generated == "n1" || id(joins) != generated {
+		t.Errorf("generated ID changed from %s to %s", generated, id(joins))
 	}
-	if err := raftlog.WriteObject(filepath.Join(dir, "node.json"), map[string]any{"format": 2, "node_id": drawn}); err != nil {
+	if err := raftlog.WriteObject(filepath.Join(dir, "node.json"), map[string]any{"format": 2, "node_id": generated}); err != nil {
 		t.Fatal(err)
 	}
-	if got := id(lone); got != drawn {
-		t.Errorf("without replicaof it is %s, not %s", got, drawn)
+	if got := id(lone); got != generated {
+		t.Errorf("ID without replicaof is %s, want %s", got, generated)
 	}
 	joins.Dir = t.TempDir()
-	if got := id(joins); got == drawn {
-		t.Error("it has the same id in an empty directory")
+	if got := id(joins); got == generated {
+		t.Error("an empty directory produced the same ID")
 	}
 	for host, want := range map[string]string{"web-2.example": "web-2-01234567", "": "node-01234567", strings.Repeat("x", 90): strings.Repeat("x", 40) + "-01234567"} {
 		if got := generateID(host, "0123456789"); got != want {
-			t.Errorf("%q gives %s", host, got)
+			t.Errorf("host %q: got ID %s", host, got)
 		}
 	}
 }
 
-// A node must not begin alone only if its files say that others watch it from elsewhere.
+// A node waits for a peer before bootstrapping only if its sentinel.conf indicates that other
+// machines monitor it.
 func TestOnlyAWatchedFirstMasterWaitsForASecondNode(t *testing.T) {
 	watched := config.Monitor{Addr: "10.0.0.1:6379", Quorum: 2}
 	for name, tc := range map[string]struct {
@@ -74,14 +75,15 @@ func TestOnlyAWatchedFirstMasterWaitsForASecondNode(t *testing.T) {
 	}
 }
 
-// P1: a node that has not read its data yet does not give it up for another cluster. Nor does one that
-// has users whom only its cluster knows.
+// P1: a node does not leave its cluster before it has loaded its data, or while it has users that
+// exist only in that cluster.
 func TestNodeThatIsStartingKeepsItsData(t *testing.T) {
 	t.Parallel()
 	m := single(t)
-	testkit.Eventually(t, soon, "without data it may leave", m.node.mayLeave) // it is master before it is ready
+	// It becomes master before it is ready.
+	testkit.Eventually(t, soon, "an empty node may leave", m.node.checkLeave)
 	m.dial().MustDo(t, "ACL", "SETUSER", "app", "on")
-	if err := m.node.mayLeave(); err == nil || !strings.Contains(err.Error(), "app") {
+	if err := m.node.checkLeave(); err == nil || !strings.Contains(err.Error(), "app") {
 		t.Errorf("with a user: %v", err)
 	}
 	m.dial().MustDo(t, "ACL", "DELUSER", "app")
@@ -95,13 +97,14 @@ func TestNodeThatIsStartingKeepsItsData(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer n.close()
-	if n.mayLeave() == nil {
-		t.Error("it would leave its cluster, and lose the key")
+	if n.checkLeave() == nil {
+		t.Error("node may leave its cluster although that would lose the key")
 	}
 }
 
-// P1: three nodes whose files name only the data port of the first one become one cluster, in which
-// nothing is served before two are there. Each keeps its id, and is announced where it is reached.
+// P1: three nodes configured only with the first one's data port form one cluster, which serves
+// nothing until two of them are up. Each node keeps its ID and advertises the address at which it
+// was reached.
 func TestNodesBecomeAClusterByReplicaof(t *testing.T) {
 	t.Parallel()
 	const ports = 4
@@ -118,10 +121,10 @@ func TestNodesBecomeAClusterByReplicaof(t *testing.T) {
 	all[2].start()
 	master.start()
 	if reply, err := master.do("SET", "k", "v"); err == nil {
-		t.Errorf("alone it answers %v", reply)
+		t.Errorf("without a peer, got %v", reply)
 	}
 	all[1].start()
-	if _, err := waitWhole(t, all).do("SET", "k", "v"); err != nil {
+	if _, err := waitHealthy(t, all).do("SET", "k", "v"); err != nil {
 		t.Error(err)
 	}
 	ids := map[string]bool{}
@@ -134,13 +137,13 @@ func TestNodesBecomeAClusterByReplicaof(t *testing.T) {
 	own := master.node.raft.View().Self
 	master.halt()
 	master.start()
-	waitWhole(t, all)
+	waitHealthy(t, all)
 	if got := master.node.raft.View().Self; got != own {
 		t.Errorf("%s became %s", own, got)
 	}
 }
 
-// Two nodes that name each other wait, and each says what to do about it.
+// Two nodes that are replicas of each other wait, and each reports the remedy.
 func TestNodesThatNameEachOtherSayWhatToDo(t *testing.T) {
 	t.Parallel()
 	const ports = 4
@@ -151,14 +154,14 @@ func TestNodesThatNameEachOtherSayWhatToDo(t *testing.T) {
 		both[i].start()
 	}
 	for _, m := range both {
-		testkit.Eventually(t, soon, "it says what to do", func() error {
+		testkit.Eventually(t, soon, "the remedy is reported", func() error {
 			waiting := m.node.raft.View().Waiting
-			return testkit.Check(strings.Contains(waiting, "must start without replicaof"), "it waits for %q", waiting)
+			return testkit.Check(strings.Contains(waiting, "must start without replicaof"), "waiting for %q", waiting)
 		})
 	}
 }
 
-// Redis's own files are named in the log, and stay as they are.
+// Redis data files are mentioned in the log and left untouched.
 func TestFilesOfRedisStay(t *testing.T) {
 	t.Parallel()
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), "dbfilename", "sessions.rdb")}
@@ -174,10 +177,10 @@ func TestFilesOfRedisStay(t *testing.T) {
 	}
 	m.halt()
 	if log := m.log.String(); !strings.Contains(log, `files="[sessions.rdb appendonlydir]"`) {
-		t.Errorf("the log does not name them: %s", log)
+		t.Errorf("the log does not mention the files: %s", log)
 	}
 	if log, want := m.log.String(), fmt.Sprintf("holdfast import --from-file %s --server 127.0.0.1:%d", file, m.cfg.Port); !strings.Contains(log, want) {
-		t.Errorf("the log does not say %q: %s", want, log)
+		t.Errorf("the log does not contain %q: %s", want, log)
 	}
 	for path, mode := range map[string]os.FileMode{file: 0o640, folder: os.ModeDir | 0o750} {
 		if info, err := os.Stat(path); err != nil || info.Mode() != mode {

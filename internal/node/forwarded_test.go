@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// If there is no room for one write of a forwarded pipeline, all others are carried out, in their order.
+// If one write in a forwarded pipeline is rejected for lack of memory, the other commands are still
+// executed in order.
 func TestForwardedWritesAreRefusedAlone(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -21,7 +22,7 @@ func TestForwardedWritesAreRefusedAlone(t *testing.T) {
 	})
 	call := func(words ...string) command.Call {
 		args := byteArgs(words)
-		spec, err := commandTable(t).Lookup(args)
+		spec, err := n.table.Lookup(args)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -43,7 +43,7 @@ func (n *Node) openRelay(table *command.Table) error {
 		Conceal:      n.raft.Conceal,
 		HoldAnswers:  n.roles.HoldAnswers,
 		HandOver:     func(to string) error { return n.handovers.Request(to, n.commitTimeout()) },
-		Order:        n.order,
+		Order:        n.serveRequest,
 		Disconnected: n.endWaitsOf,
 		Log:          n.log,
 		Timeouts:     &n.scripts.Timeouts,

@@ -17,27 +17,27 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// P8: a master that has to stop hands over first. When it has ended, another node is already master,
-// and the log says so.
+// P8: a master hands over before it shuts down, and logs that. Another node is already master by
+// the time it has stopped.
 func TestStoppingMasterHandsOver(t *testing.T) {
 	t.Parallel()
 	always := t
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
 		c := old.dial()
 		c.MustDo(t, "SET", "a", "1")
-		c.MustDo(t, "WATCH", "a") // it stays for as long as it may
+		c.MustDo(t, "WATCH", "a") // keeps the connection open as long as possible
 		old.halt()
 		rest := others(all, old)
-		next, err := (&testkit.Client{}), errors.New("nobody is master")
+		next, err := (&testkit.Client{}), errors.New("no master")
 		for _, m := range rest {
 			if role, _ := testkit.Role(m.data()); role == "master" {
 				next, err = m.dial(), nil
 			}
 		}
 		if err != nil || !strings.Contains(old.log.String(), "handed over") {
-			t.Fatalf("%v, or there was no handover", err)
+			t.Fatalf("no handover before shutdown (err: %v)", err)
 		}
 		if got := next.MustDo(t, "GET", "a"); string(got.Text) != "1" {
 			always.Errorf("a is %v", got)
@@ -45,11 +45,11 @@ func TestStoppingMasterHandsOver(t *testing.T) {
 	})
 }
 
-// The old master stays as a replica, with clients that come later; ABORT has nothing to
-// give up then. A second handover brings it back.
+// After FAILOVER TO, the old master serves new clients as a replica and there is nothing left to
+// abort. A second handover can make it master again.
 func TestFailoverToACertainNode(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
 		to := others(all, old)[0]
@@ -58,10 +58,10 @@ func TestFailoverToACertainNode(t *testing.T) {
 		}
 		to.waitRole("master")
 		old.waitRole("slave")
-		waitWhole(t, all)
-		testkit.Eventually(t, soon, "it is over", func() error {
+		waitHealthy(t, all)
+		testkit.Eventually(t, soon, "the handover completes", func() error {
 			r, err := old.do("INFO", "replication")
-			return errors.Join(err, testkit.Check(strings.Contains(string(r.Text), "master_failover_state:no-failover"), "it is not"))
+			return errors.Join(err, testkit.Check(strings.Contains(string(r.Text), "master_failover_state:no-failover"), "still in progress"))
 		})
 		if _, err := old.do("SET", "a", "1"); err == nil || !strings.HasPrefix(err.Error(), "READONLY") {
 			t.Errorf("a write on the old master: %v", err)
@@ -76,47 +76,47 @@ func TestFailoverToACertainNode(t *testing.T) {
 			}
 		}
 		if _, err := old.do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverReplica) {
-			t.Errorf("FAILOVER of a replica: %v", err)
+			t.Errorf("FAILOVER on a replica: %v", err)
 		}
-		if _, err := ask(old.sentinel(), "SENTINEL", "FAILOVER", "mymaster"); err != nil {
+		if _, err := doAt(old.sentinel(), "SENTINEL", "FAILOVER", "mymaster"); err != nil {
 			t.Errorf("SENTINEL FAILOVER on a replica: %v", err)
 		}
 		testkit.Eventually(t, soon, "another master", func() error {
 			role, err := testkit.Role(to.data())
-			return errors.Join(err, testkit.Check(role == "slave", "it says %s", role))
+			return errors.Join(err, testkit.Check(role == "slave", "got %s", role))
 		})
-		waitWhole(t, all)
+		waitHealthy(t, all)
 	})
 }
 
-// P8: a client that a handover sends away asks a Sentinel, any of them, and is not sent back to
-// the old master, not even while others are still served there: it waits until
-// the reply can name the new one.
+// P8: a client disconnected by a handover is never directed back to the old master by any Sentinel
+// port, even while other clients are still served there. Its query blocks until the new master can
+// be reported.
 func TestSentAwayClientsAreNotSentBack(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
 		to := others(all, old)[0]
 		idle, stays := old.dial(), old.dial()
 		idle.MustDo(t, "PING")
 		stays.MustDo(t, "WATCH", "a")
-		began := testkit.Now()
+		start := testkit.Now()
 		moved := make(chan error, 1)
 		go func() {
 			moved <- old.node.handovers.HandOver(t.Context(), mastership.Begin{To: to.node.members.Self().ID}, nil)
 		}()
 		if r, err := idle.Read(); err == nil {
-			t.Fatalf("it got %v", r)
+			t.Fatalf("got %v, want a disconnect", r)
 		}
 		var asked sync.WaitGroup
 		for _, m := range all {
 			asked.Go(func() {
 				if addr, err := masterOf(m.sentinel()); err != nil || addr != to.data() {
-					t.Errorf("%s: %v: it names %s, want %s", m.node.members.Self().ID, err, addr, to.data())
+					t.Errorf("%s: %v: got master %s, want %s", m.node.members.Self().ID, err, addr, to.data())
 				}
-				if took := testkit.Now() - began; took < old.node.masterTimeout()/4 {
-					t.Errorf("%s has answered after %v: nothing was held back", m.node.members.Self().ID, took)
+				if took := testkit.Now() - start; took < old.node.masterTimeout()/4 {
+					t.Errorf("%s replied after only %v, want the reply to be held", m.node.members.Self().ID, took)
 				}
 			})
 		}
@@ -128,28 +128,28 @@ func TestSentAwayClientsAreNotSentBack(t *testing.T) {
 	})
 }
 
-// Answers about the master are held for a moment only, and not for an earlier handover.
+// Master queries are held only briefly, and not at all for a handover in an earlier term.
 func TestHeldAnswersCome(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
 		m := others(all, old)[0]
 		term, long := m.node.raft.View().LeaderTerm, m.node.masterTimeout()*3/4
-		ask := func(held uint64) (waited time.Duration) {
-			began := testkit.Now()
+		doAt := func(held uint64) (waited time.Duration) {
+			start := testkit.Now()
 			m.node.roles.HoldAnswers(held)
 			if addr, err := masterOf(m.sentinel()); err != nil || addr != old.data() {
-				t.Errorf("held for term %d, %v: it names %s, want %s", held, err, addr, old.data())
+				t.Errorf("held for term %d, %v: got master %s, want %s", held, err, addr, old.data())
 			}
-			return testkit.Now() - began
+			return testkit.Now() - start
 		}
-		if waited := ask(term); waited < long {
+		if waited := doAt(term); waited < long {
 			t.Errorf("held for term %d: waited %v", term, waited)
 		}
-		waited := ask(term - 1)
-		for n := 1; n < 5 && waited >= long; n++ { // the machine may have stood still
-			waited = ask(term - 1)
+		waited := doAt(term - 1)
+		for n := 1; n < 5 && waited >= long; n++ { // retry in case the machine stalled
+			waited = doAt(term - 1)
 		}
 		if waited >= long {
 			t.Errorf("held for term %d, master of %d: waited %v", term-1, term, waited)
@@ -157,33 +157,33 @@ func TestHeldAnswersCome(t *testing.T) {
 	})
 }
 
-// A node without others has nobody to hand over to, and stops without delay.
+// A single node cannot hand over, and shuts down without delay.
 func TestLoneNodeHandsOverToNobody(t *testing.T) {
 	testkit.Tries(t, 3, func(t testing.TB) {
 		m := single(t)
 		if _, err := m.do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverAlone) {
 			t.Errorf("FAILOVER: %v", err)
 		}
-		if _, err := ask(m.sentinel(), "SENTINEL", "FAILOVER", "mymaster"); err == nil || err.Error() != string(resp.ErrNoGoodReplica) {
+		if _, err := doAt(m.sentinel(), "SENTINEL", "FAILOVER", "mymaster"); err == nil || err.Error() != string(resp.ErrNoGoodReplica) {
 			t.Errorf("SENTINEL FAILOVER: %v", err)
 		}
-		testkit.Within(t, time.Second, "to stop", m.halt)
+		testkit.Within(t, time.Second, "shutdown", m.halt)
 	})
 }
 
-// P5: a handover that is given up when commands are parked already leaves the master
-// serving, and what was parked is carried out once.
+// P5: if a handover fails after commands were parked, the master keeps serving and executes the
+// parked commands exactly once.
 func TestFailedHandoverGoesOn(t *testing.T) {
 	t.Parallel()
 	always := t
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
 		n, to := old.node, others(all, old)[0].node.members.Self().ID
 		c := old.dial()
 		c.MustDo(t, "INCR", "count")
 		if n.relay.Connect(t.Context(), to) == nil {
-			t.Fatal("the successor is out of reach")
+			t.Fatal("the successor is unreachable")
 		}
 		gone, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -215,43 +215,42 @@ func TestFailedHandoverGoesOn(t *testing.T) {
 			default:
 			}
 			if got := c.MustDo(t, "INCR", "count"); got.Int() != count+1 {
-				always.Fatalf("INCR answers %v, want %d", got, count+1)
+				always.Fatalf("INCR returned %v, want %d", got, count+1)
 			}
 		}
 		old.waitRole("master")
 		if got := n.handovers.Failed(); got != 5 {
-			t.Errorf("%d handovers have failed", got)
+			t.Errorf("Failed() = %d, want 5", got)
 		}
 	})
 }
 
-// A node that is gone is waited for without clients noticing, and for no longer than
-// asked.
+// Waiting for an unreachable successor does not affect clients, and respects the timeout.
 func TestHandoverWaitsForItsSuccessor(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
 		gone := others(all, old)[0]
 		gone.halt()
-		old.dial().MustDo(t, "SET", "a", "1") // which that node lacks
+		old.dial().MustDo(t, "SET", "a", "1") // the stopped node misses this write
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		if err := old.node.handovers.HandOver(ctx, mastership.Begin{To: gone.node.members.Self().ID}, nil); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a handover to a node that is gone: %v", err)
+			t.Errorf("handover to a stopped node: %v", err)
 		}
 		if got := old.node.handovers.Failed(); got != 0 {
-			t.Errorf("%d handovers were begun", got)
+			t.Errorf("Failed() = %d, want 0", got)
 		}
 		old.dial().MustDo(t, "SET", "a", "2")
 	})
 }
 
-// While a handover is under way, another one is refused. FAILOVER ABORT ends it until the successor
-// is asked to start an election.
+// A second handover is rejected while one is in progress. FAILOVER ABORT works until the successor
+// is told to start an election.
 func TestOneHandoverAtATime(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -262,36 +261,37 @@ func TestOneHandoverAtATime(t *testing.T) {
 			}
 		}
 		step(old.node.roles.Report(failover.BeginEvent{Begin: mastership.Begin{To: "n9"}, Cancel: cancel}))
-		step(old.node.roles.Report(mastership.Done{})) // clients wait from now on
+		step(old.node.roles.Report(mastership.Done{})) // clients are blocked from here on
 		if _, err := old.node.handovers.Start("", time.Second); !errors.Is(err, mastership.ErrHandingOver) {
-			t.Errorf("a second one: %v", err)
+			t.Errorf("second handover: %v", err)
 		}
 		if _, err := old.do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverBusy) {
 			t.Errorf("FAILOVER: %v", err)
 		}
-		if _, err := ask(old.sentinel(), "SENTINEL", "FAILOVER", "mymaster"); err == nil || err.Error() != string(resp.ErrInProgress) {
+		if _, err := doAt(old.sentinel(), "SENTINEL", "FAILOVER", "mymaster"); err == nil || err.Error() != string(resp.ErrInProgress) {
 			t.Errorf("SENTINEL FAILOVER: %v", err)
 		}
 		if got := old.info()["master_failover_state"]; got != "failover-in-progress" {
-			testkit.Eventually(t, soon, "INFO shows it", func() error {
+			testkit.Eventually(t, soon, "INFO reports the handover", func() error {
 				got := old.info()["master_failover_state"]
-				return testkit.Check(got == "failover-in-progress", "it says %s", got)
+				return testkit.Check(got == "failover-in-progress", "got %s", got)
 			})
 		}
 		if _, err := old.do("FAILOVER", "ABORT"); err != nil || ctx.Err() == nil {
 			t.Errorf("FAILOVER ABORT: %v, %v", err, ctx.Err())
 		}
 		step(old.node.roles.Report(mastership.Done{Result: mastership.Failed}))
-		step(old.node.roles.Report(mastership.Done{})) // it is still the master
+		step(old.node.roles.Report(mastership.Done{})) // still the master
 		old.waitRole("master")
 	})
 }
 
-// RAFT TRANSFER goes to the voter it names, or to any, and answers when that one is
-// master. What cannot be is refused with the reason, on a replica with the master's name.
+// RAFT TRANSFER hands over to the named voter, or to any voter, and replies once that node is
+// master. Invalid requests are rejected with a reason, which on a replica includes the master's
+// address.
 func TestRaftTransfer(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
 		to := others(all, old)[0]
@@ -303,7 +303,7 @@ func TestRaftTransfer(t *testing.T) {
 				t.Errorf("RAFT TRANSFER %s: %v", id, err)
 			}
 		}
-		want := fmt.Sprintf("ERR only the master can hand over the leadership: it is %s at 127.0.0.1 port %d", old.node.members.Self().ID, old.cfg.Port)
+		want := fmt.Sprintf("ERR only the master can transfer leadership; the master is %s at 127.0.0.1 port %d", old.node.members.Self().ID, old.cfg.Port)
 		if _, err := to.do("RAFT", "TRANSFER"); err == nil || err.Error() != want {
 			t.Errorf("RAFT TRANSFER on a replica: %v, want %s", err, want)
 		}
@@ -311,22 +311,22 @@ func TestRaftTransfer(t *testing.T) {
 			t.Fatalf("RAFT TRANSFER: %v, %v", r, err)
 		}
 		if role, err := testkit.Role(to.data()); err != nil || role != "master" {
-			t.Errorf("%v: the node it was transferred to says %s", err, role)
+			t.Errorf("%v: the target has role %s", err, role)
 		}
-		waitWhole(t, all)
+		waitHealthy(t, all)
 		if _, err := to.do("RAFT", "TRANSFER"); err != nil {
-			t.Errorf("to any: %v", err)
+			t.Errorf("RAFT TRANSFER without a target: %v", err)
 		}
 		to.waitRole("slave")
-		waitWhole(t, all)
+		waitHealthy(t, all)
 	})
 }
 
-// The master hands over to the node with the lowest replica-priority among those that are up to
-// date, and never to one with 0. If its own priority is set to 0, it hands over by itself.
+// The master hands over to the up-to-date node with the lowest replica-priority, and never to one
+// with priority 0. If its own priority is set to 0, it hands over automatically.
 func TestReplicaPriority(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, map[string][]string{"n3": {"replica-priority", "50"}}, times...)
 		byID := map[string]*member{}
 		for _, m := range all {
@@ -338,21 +338,21 @@ func TestReplicaPriority(t *testing.T) {
 				t.Fatal(err)
 			}
 			byID["n3"].waitRole("master")
-			waitWhole(t, all)
+			waitHealthy(t, all)
 		}
 		if _, err := byID["n1"].do("CONFIG", "SET", "replica-priority", "0"); err != nil {
 			t.Fatal(err)
 		}
-		testkit.Eventually(t, soon, "the others know", func() error {
-			r, err := ask(byID["n3"].sentinel(), "SENTINEL", "REPLICAS", "mymaster")
+		testkit.Eventually(t, soon, "peers see the priorities", func() error {
+			r, err := doAt(byID["n3"].sentinel(), "SENTINEL", "REPLICAS", "mymaster")
 			shown := false
 			for _, replica := range r.Elems {
 				shown = shown || string(replica.Map()["slave-priority"].Text) == "0"
 			}
-			return errors.Join(err, testkit.Check(shown, "they do not"))
+			return errors.Join(err, testkit.Check(shown, "not yet"))
 		})
 		if _, err := byID["n3"].do("RAFT", "TRANSFER", "n1"); err == nil || err.Error() != "ERR n1 has replica-priority 0" {
-			t.Errorf("RAFT TRANSFER to a node that is not to be master: %v", err)
+			t.Errorf("RAFT TRANSFER to a node with priority 0: %v", err)
 		}
 		if _, err := byID["n3"].do("CONFIG", "SET", "replica-priority", "0"); err != nil {
 			t.Fatal(err)
@@ -363,16 +363,16 @@ func TestReplicaPriority(t *testing.T) {
 			return testkit.Check(got == 1, "%d times", got)
 		})
 		if _, err := byID["n2"].do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverAlone) {
-			t.Errorf("FAILOVER with nobody to take over: %v", err)
+			t.Errorf("FAILOVER without an eligible successor: %v", err)
 		}
 	})
 }
 
-// A master that is to lose its vote hands over before, and the new master takes it; the
-// command is answered when both are done. With nobody to hand over to nothing changes.
+// A master that is being demoted hands over first, and the new master performs the demotion. The
+// command returns when both are done. Without a successor, nothing changes.
 func TestMasterHandsOverBeforeItsVoteIsTaken(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		old := waitMaster(t, all...)
 		id := old.node.members.Self().ID
@@ -387,7 +387,7 @@ func TestMasterHandsOverBeforeItsVoteIsTaken(t *testing.T) {
 			t.Errorf("voters: %v", v.Voters)
 		}
 		if _, err := next.do("RAFT", "TRANSFER", id); err == nil || err.Error() != "ERR "+id+" has no vote" {
-			t.Errorf("RAFT TRANSFER to a node without a vote: %v", err)
+			t.Errorf("RAFT TRANSFER to a non-voter: %v", err)
 		}
 		rest := others(others(all, old), next)[0]
 		if _, err := next.do("CONFIG", "SET", "replica-priority", "100"); err != nil {
@@ -396,7 +396,7 @@ func TestMasterHandsOverBeforeItsVoteIsTaken(t *testing.T) {
 		if _, err := rest.do("CONFIG", "SET", "replica-priority", "0"); err != nil {
 			t.Fatal(err)
 		}
-		testkit.Eventually(t, soon, "nobody can succeed", func() error {
+		testkit.Eventually(t, soon, "no successor is eligible", func() error {
 			_, err := next.node.handovers.Successor("")
 			return testkit.Check(errors.Is(err, failover.ErrNoSuccessor), "%v", err)
 		})
@@ -406,22 +406,22 @@ func TestMasterHandsOverBeforeItsVoteIsTaken(t *testing.T) {
 	})
 }
 
-// Orders of other nodes are taken by a master only, and only those it knows.
+// Only the master serves peer requests, and it rejects unknown ones.
 func TestOrdersAreChecked(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		m := waitMaster(t, all...)
-		for _, words := range [][]string{nil, {"reboot"}, {orderRemove}, {orderSettings}, {orderSettings, "proto-max-bulk-len"}, {orderSettings, "requirepass", "x"}, {orderReplace, "n1"}} {
-			if _, err := m.node.order(t.Context(), words); err == nil || err.Error() != "ERR "+forward.ErrUnsupported.Error() {
+		for _, words := range [][]string{nil, {"reboot"}, {requestRemove}, {requestSettings}, {requestSettings, "proto-max-bulk-len"}, {requestSettings, "requirepass", "x"}, {requestReplace, "n1"}} {
+			if _, err := m.node.serveRequest(t.Context(), words); err == nil || err.Error() != "ERR "+forward.ErrUnsupported.Error() {
 				t.Errorf("%q: %v", words, err)
 			}
 		}
-		if _, err := m.node.order(t.Context(), []string{orderRemove, "nobody"}); err == nil || err.Error() != "ERR nobody is no member" {
-			t.Errorf("the removal of a stranger: %v", err)
+		if _, err := m.node.serveRequest(t.Context(), []string{requestRemove, "nobody"}); err == nil || err.Error() != "ERR nobody is no member" {
+			t.Errorf("removing a non-member: %v", err)
 		}
-		if _, err := others(all, m)[0].node.order(t.Context(), []string{orderRemove, "nobody"}); !errors.Is(err, forward.ErrRefused) {
-			t.Errorf("an order to a replica: %v", err)
+		if _, err := others(all, m)[0].node.serveRequest(t.Context(), []string{requestRemove, "nobody"}); !errors.Is(err, forward.ErrRefused) {
+			t.Errorf("request to a replica: %v", err)
 		}
 	})
 }

@@ -16,41 +16,40 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// soon bounds everything that takes milliseconds on an idle machine.
+// soon is a generous timeout for anything that takes milliseconds on an idle machine.
 const soon = 20 * time.Second
 
-// TestMain fails the package if any test has left a goroutine behind. Those stay that
-// wait for an entry which stood before the state machine when raft ended: raft answers
-// them never.
+// TestMain fails the package if a test leaks a goroutine. It ignores those waiting for an entry
+// that was queued for the state machine when Raft shut down, because Raft never resolves such
+// entries.
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/holdfast/holdfast/raftfsm.(*Proposer).await"))
 }
 
-// member is one node run by a test, in this process.
+// member is an in-process node run by a test.
 type member struct {
 	tb  testing.TB
 	cfg config.Config
 
-	log   *journal
-	node  *Node // of the present run
+	log   *logBuffer
+	node  *Node // replaced on every start
 	stop  context.CancelFunc
-	ended chan error // takes what Run has returned
+	ended chan error // receives the result of serve
 }
 
-// conf is the configuration of node id on four ports from first on, with
-// directives as pairs of name and value.
+// conf returns the configuration of node id, on four ports starting at first. directives holds
+// name-value pairs.
 func conf(tb testing.TB, id string, first int, directives ...string) *config.Config {
 	tb.Helper()
 	return confWith(tb, "", id, first, directives...)
 }
 
-// confWith does the same for a node with a configuration file.
+// confWith is like conf, but also loads a config file.
 func confWith(tb testing.TB, file, id string, first int, directives ...string) *config.Config {
 	tb.Helper()
 	args := []string{
@@ -70,7 +69,7 @@ func confWith(tb testing.TB, file, id string, first int, directives ...string) *
 	return cfg
 }
 
-// single is a running cluster of one.
+// single starts a single-node cluster.
 func single(tb testing.TB, directives ...string) *member {
 	tb.Helper()
 	m := &member{tb: tb, cfg: *conf(tb, "n1", testkit.Ports(tb), directives...)}
@@ -79,8 +78,7 @@ func single(tb testing.TB, directives ...string) *member {
 	return m
 }
 
-// trio is a running cluster of three; own holds further directives of single
-// nodes by id.
+// trio starts a three-node cluster. own holds additional directives by node ID.
 func trio(tb testing.TB, own map[string][]string, directives ...string) []*member {
 	tb.Helper()
 	const size, ports = 3, 4
@@ -97,27 +95,27 @@ func trio(tb testing.TB, own map[string][]string, directives ...string) []*membe
 		m.start()
 		all = append(all, m)
 	}
-	waitWhole(tb, all)
+	waitHealthy(tb, all)
 	return all
 }
 
-// steadily runs a test of a cluster whose master changes only when the test wants it. If the
-// machine pauses for longer than an election timeout, the nodes rightly elect another one: the test
-// is repeated then, with a longer timeout each time. times is a directive for trio.
-func steadily(t *testing.T, story func(t testing.TB, times []string)) {
+// withStableMaster runs a test that expects no unplanned elections. If the machine stalls for
+// longer than an election timeout, the nodes rightly elect a new master, so a failed test is
+// retried with a longer timeout. times holds the directive to pass to trio.
+func withStableMaster(t *testing.T, test func(t testing.TB, times []string)) {
 	t.Helper()
 	elections := []string{"250ms", "1s", "2s", "2s"}
 	testkit.Tries(t, len(elections), func(t testing.TB) {
 		times := []string{"election-timeout", elections[0]}
 		elections = elections[1:]
-		story(t, times)
+		test(t, times)
 	})
 }
 
-// start runs the node until halt or the end of the test.
+// start runs the node until halt is called or the test finishes.
 func (m *member) start() {
 	m.tb.Helper()
-	cfg := m.cfg // open owns what it is given
+	cfg := m.cfg // open takes ownership of its argument
 	n, err := open(&Config{Directives: &cfg, Log: m.logger(), Version: "test"})
 	if err != nil {
 		m.tb.Fatal(err)
@@ -133,49 +131,47 @@ func (m *member) start() {
 	})
 }
 
-// logger writes to the test's output and keeps what was said in m.log.
+// logger returns a logger that writes to the test's output and to m.log.
 func (m *member) logger() *slog.Logger {
-	m.log = &journal{out: m.tb.Output()}
+	m.log = &logBuffer{out: m.tb.Output()}
 	return slog.New(slog.NewTextHandler(m.log, nil)).With("node", m.cfg.NodeID)
 }
 
-// journal keeps the log of a node.
-type journal struct {
+// logBuffer records a node's log. It is safe for concurrent use.
+type logBuffer struct {
 	out  io.Writer
 	mu   sync.Mutex
 	text strings.Builder // guarded by mu
 }
 
-// Write notes one line.
-func (j *journal) Write(line []byte) (int, error) {
+func (j *logBuffer) Write(line []byte) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.text.Write(line)
 	return j.out.Write(line)
 }
 
-// String is what was logged so far.
-func (j *journal) String() string {
+func (j *logBuffer) String() string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.text.String()
 }
 
-// halt stops the node as a signal would, and wants it to end soon and well.
+// halt stops the node as a signal would, and checks that it exits promptly and without error.
 func (m *member) halt() {
 	m.tb.Helper()
-	const most = 10 * time.Second
+	const limit = 10 * time.Second
 	m.stop()
-	began := testkit.Now()
+	start := testkit.Now()
 	if err := m.wait(soon); err != nil {
-		m.tb.Errorf("%s ended with %v", m.cfg.NodeID, err)
+		m.tb.Errorf("%s exited with %v", m.cfg.NodeID, err)
 	}
-	if took := testkit.Now() - began; took > most {
+	if took := testkit.Now() - start; took > limit {
 		m.tb.Errorf("%s took %v to stop", m.cfg.NodeID, took)
 	}
 }
 
-// wait returns what Run returns.
+// wait returns the result of serve.
 func (m *member) wait(limit time.Duration) error {
 	defer func() { m.ended = nil }()
 	t := time.NewTimer(limit)
@@ -184,7 +180,7 @@ func (m *member) wait(limit time.Duration) error {
 	case err := <-m.ended:
 		return err
 	case <-t.C:
-		return errors.New("it is still running")
+		return errors.New("the node is still running")
 	}
 }
 
@@ -197,11 +193,11 @@ func (m *member) dial() *testkit.Client {
 	return testkit.MustDial(m.tb, m.data())
 }
 
-// do sends one command on a connection of its own.
-func (m *member) do(args ...string) (testkit.Reply, error) { return ask(m.data(), args...) }
+// do sends one command to the data port on a new connection.
+func (m *member) do(args ...string) (testkit.Reply, error) { return doAt(m.data(), args...) }
 
-// ask sends one command to addr on a connection of its own.
-func ask(addr string, args ...string) (testkit.Reply, error) {
+// doAt sends one command to addr on a new connection.
+func doAt(addr string, args ...string) (testkit.Reply, error) {
 	const limit = soon / 2
 	conn, err := (&net.Dialer{Timeout: limit}).DialContext(context.Background(), "tcp", addr)
 	if err != nil {
@@ -212,20 +208,21 @@ func ask(addr string, args ...string) (testkit.Reply, error) {
 	return c.Do(args...)
 }
 
-// masterOf is the address that a Sentinel port answers, however long that takes.
+// masterOf returns the master's address according to a Sentinel port, waiting if the reply is held.
 func masterOf(sentinel string) (addr string, err error) {
-	r, err := ask(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName)
+	r, err := doAt(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName)
 	if words := r.Strings(); len(words) == 2 {
 		return net.JoinHostPort(words[0], words[1]), err
 	}
-	return "", errors.Join(err, fmt.Errorf("no address but %v", r))
+	return "", errors.Join(err, fmt.Errorf("got %v, want an address", r))
 }
 
-// info is INFO by field.
+// info returns the fields of INFO.
 func (m *member) info() map[string]string {
 	m.tb.Helper()
 	var r testkit.Reply
-	testkit.Eventually(m.tb, soon, "INFO", func() (err error) { // a node that loses its role closes connections
+	// A node closes its connections when it steps down.
+	testkit.Eventually(m.tb, soon, "INFO", func() (err error) {
 		r, err = m.do("INFO")
 		return err
 	})
@@ -236,12 +233,12 @@ func (m *member) waitRole(want string) {
 	m.tb.Helper()
 	testkit.Eventually(m.tb, soon, m.cfg.NodeID+" is "+want, func() error {
 		role, err := testkit.Role(m.data())
-		return errors.Join(err, testkit.Check(role == want, "it says %s", role))
+		return errors.Join(err, testkit.Check(role == want, "got %s", role))
 	})
 }
 
-// waitMaster is the one of the running nodes that says it is master and that
-// the Sentinel ports of all name.
+// waitMaster waits until one node reports that it is master and all Sentinel ports agree, and
+// returns that node.
 func waitMaster(tb testing.TB, all ...*member) *member {
 	tb.Helper()
 	var master *member
@@ -249,27 +246,26 @@ func waitMaster(tb testing.TB, all ...*member) *member {
 		for _, m := range all {
 			if role, err := testkit.Role(m.data()); err == nil && role == "master" {
 				master = m
-				return named(master, all)
+				return checkSentinels(master, all)
 			}
 		}
-		return errors.New("nobody says it is")
+		return errors.New("no node is master")
 	})
 	return master
 }
 
-// named returns an error if a Sentinel port does not name master.
-func named(master *member, all []*member) error {
+// checkSentinels returns an error if any Sentinel port does not report master.
+func checkSentinels(master *member, all []*member) error {
 	for _, m := range all {
 		if addr, err := testkit.AskSentinel(m.sentinel()); err != nil || addr != master.data() {
-			return fmt.Errorf("%s names %q, %w", m.cfg.NodeID, addr, err)
+			return fmt.Errorf("%s reports %q, %w", m.cfg.NodeID, addr, err)
 		}
 	}
 	return nil
 }
 
-// waitWhole waits until there is a master with two replicas, known to all, and
-// every node is ready.
-func waitWhole(tb testing.TB, all []*member) *member {
+// waitHealthy waits until there is a master, and all nodes are ready and know each other.
+func waitHealthy(tb testing.TB, all []*member) *member {
 	tb.Helper()
 	master := waitMaster(tb, all...)
 	testkit.Eventually(tb, soon, "members are known and ready everywhere", func() error {
@@ -286,7 +282,7 @@ func waitWhole(tb testing.TB, all []*member) *member {
 	return master
 }
 
-// others are all but one.
+// others returns all members except but.
 func others(all []*member, but *member) []*member {
 	var rest []*member
 	for _, m := range all {
@@ -315,14 +311,4 @@ func unstarted(t *testing.T) *Node {
 		}
 	})
 	return n
-}
-
-// commandTable returns a command table for the data port.
-func commandTable(tb testing.TB) *command.Table {
-	tb.Helper()
-	table, err := logTable()
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return table
 }

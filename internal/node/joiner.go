@@ -17,12 +17,12 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// joiner tells other nodes how to enter this one's cluster, and takes this node into another one.
+// joiner implements REPLICAOF, and tells other nodes how to join this node's cluster.
 type joiner struct{ n *Node }
 
 var _ respserver.Joiner = joiner{}
 
-// Contact is how other nodes find this one.
+// Contact returns the information that another node needs to join this node's cluster.
 func (j joiner) Contact() respserver.Contact {
 	v, own := j.n.raft.View(), j.n.settings.Config()
 	c := respserver.Contact{ID: v.Self, RunID: j.n.members.Self().RunID, Cluster: v.Cluster}
@@ -40,16 +40,16 @@ func (j joiner) Contact() respserver.Contact {
 	return c
 }
 
-// RestartError is why a node has ended that is to join another cluster, as REPLICAOF has asked. Its
-// program opens it again, with other directives.
+// RestartError means that the node stopped because REPLICAOF told it to join another cluster. The
+// caller must reopen the node with the new Directives.
 type RestartError struct{ Directives *config.Config }
 
 func (*RestartError) Error() string {
-	return "the node has left its cluster to join another one, and must be opened again"
+	return "the node must be restarted to join another cluster"
 }
 
-// Follow has this node join the cluster whose node answers on a data port. First it asks there: a
-// mistake changes nothing.
+// Follow joins the cluster of the node at the given data port. It probes the target first, so a
+// wrong address changes nothing.
 func (j joiner) Follow(ctx context.Context, host string, port int) (already bool, err error) {
 	n, v := j.n, j.n.raft.View()
 	at, known := n.members.Lookup(&v, v.Leader)
@@ -59,7 +59,7 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 	next := n.directives()
 	next.ReplicaOf = host + " " + strconv.Itoa(port)
 	f := newFinder(next, n.certs.Dialer(next))
-	if err := n.mayLeave(); err != nil {
+	if err := n.checkLeave(); err != nil {
 		if v.Cluster != "" && len(v.Members) > 1 {
 			return j.followAsMember(ctx, f, err)
 		}
@@ -69,7 +69,7 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 		return false, err
 	}
 	if next.ClusterSecret == "" && next.NodePassword() == "" {
-		return false, errors.New("the nodes need something by which they know each other: set masterauth or cluster-secret, to the same value on all")
+		return false, errors.New("nodes need a shared secret to authenticate each other; set masterauth or cluster-secret to the same value on all nodes")
 	}
 	if _, err := f.Find(ctx); err != nil {
 		return false, fmt.Errorf("nothing was changed: %w", err)
@@ -80,16 +80,17 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 	return false, nil
 }
 
-// followAsMember handles REPLICAOF on a member of a cluster with several nodes, which never leaves
-// it. An empty target may be a wiped member that a Kubernetes operator has just promoted, so it is
-// invited into this cluster before it can bootstrap another one. Other targets yield refusal.
-func (j joiner) followAsMember(ctx context.Context, f *join.Finder, refusal error) (bool, error) {
+// followAsMember handles REPLICAOF on a member of a multi-node cluster, which never leaves its
+// cluster. An empty target may be a wiped member that a Kubernetes operator has just promoted, so
+// it is invited into this cluster before it can bootstrap another one. For a target in another
+// cluster, it returns rejection.
+func (j joiner) followAsMember(ctx context.Context, f *join.Finder, rejection error) (bool, error) {
 	place, err := f.Find(ctx)
 	v := j.n.raft.View()
 	if err == nil && place.Cluster == v.Cluster {
 		// If all members have moved, this is the only way for them to find each other.
 		if err := j.n.raft.Announce(ctx, place.Addrs[0]); err != nil {
-			j.n.log.Warn("cannot reach the member that REPLICAOF names",
+			j.n.log.Warn("cannot reach the REPLICAOF target",
 				"addr", place.Addrs[0], "err", err)
 		}
 	}
@@ -101,7 +102,7 @@ func (j joiner) followAsMember(ctx context.Context, f *join.Finder, refusal erro
 		return false, fmt.Errorf("this node stays in its cluster: the node at %s is empty "+
 			"and was invited to join this cluster instead", f.Target())
 	}
-	return false, refusal
+	return false, rejection
 }
 
 // retarget changes replicaof on a node that was started with it and has no cluster yet, and reports
@@ -141,54 +142,55 @@ func (j joiner) Lead() error {
 	case v.Leader == v.Self, n.retarget(""), n.raft.Bootstrapping():
 		return nil
 	case v.Cluster == "":
-		return errors.New("this node belongs to no cluster yet, and RAFT STATUS says what it waits for")
+		return errors.New("this node has not joined a cluster yet; RAFT STATUS shows what it is waiting for")
 	case v.Leader == "" && n.operatorManaged():
 		// After an error the operator would promote the next pod, which may be a wiped one. After
 		// OK it points the other pods at this one, which has the data.
-		n.log.Warn("REPLICAOF NO ONE cannot promote a member: only a majority elects the master")
+		n.log.Warn("REPLICAOF NO ONE cannot promote a member: the master must be elected by a quorum")
 		return nil
 	}
-	return errors.New("this node stays a replica in its cluster: FAILOVER on the master makes another node master, and RAFT REMOVE takes a node out")
+	return errors.New("this node remains a replica; use FAILOVER on the master to promote it, or RAFT REMOVE to remove it from the cluster")
 }
 
-// directives are those in force, with the node's id only if it was given one.
+// directives returns a copy of the current configuration, with node-id only if it was set
+// explicitly.
 func (n *Node) directives() *config.Config {
 	c := *n.settings.Config()
 	c.NodeID = n.configuredID
 	return &c
 }
 
-// mayLeave returns why this node cannot leave its cluster for another one, nil if nothing is lost.
-func (n *Node) mayLeave() error {
+// checkLeave returns an error if leaving the cluster would lose members, data or users.
+func (n *Node) checkLeave() error {
 	v := n.raft.View()
 	if others := len(v.Members) - 1; others > 0 {
-		return fmt.Errorf("this node belongs to a cluster with %d others, and nothing was changed; to move it, take it out with RAFT REMOVE on the master, "+
-			"and start it with an empty data directory and replicaof", others)
+		return fmt.Errorf("this node belongs to a cluster with %d other nodes, so nothing was changed; to move it, run RAFT REMOVE on the master "+
+			"and restart it with an empty data directory and replicaof", others)
 	}
 	if v.Cluster != "" && !v.Ready && !n.raft.Bootstrapping() {
-		return errors.New("this node has not read all of its data since its start, and nothing was changed; try again when RAFT STATUS shows that it is ready")
+		return errors.New("this node is still loading its data, so nothing was changed; retry when RAFT STATUS shows that it is ready")
 	}
 	for _, db := range n.state.Stats(0).Databases {
 		if db.Keys > 0 {
-			return errors.New("this node has data of its own, and nothing was changed; to give the data up and join another cluster, use FLUSHALL before")
+			return errors.New("this node is not empty, so nothing was changed; to discard its data and join another cluster, run FLUSHALL first")
 		}
 	}
 	if names := n.users.Unsaved(); len(names) > 0 {
-		return fmt.Errorf("this node has users whom its configuration lacks, and nothing was changed: %s; "+
-			"to give them up and join another cluster, use ACL DELUSER before", strings.Join(names, " "))
+		return fmt.Errorf("this node has users that are not in its configuration (%s), so nothing was changed; "+
+			"to discard them and join another cluster, run ACL DELUSER first", strings.Join(names, " "))
 	}
 	return nil
 }
 
-// restart leaves the cluster, after the node has ended, if no data and no member has come since
-// REPLICAOF was answered. Otherwise the node goes on as it was.
+// restart leaves the cluster after the node has stopped. If data or members were added since
+// REPLICAOF replied, the node restarts with its old configuration instead.
 func (n *Node) restart(next *config.Config) error {
-	err := n.mayLeave()
+	err := n.checkLeave()
 	if err == nil {
 		err = cluster.Leave(next.Dir)
 	}
 	if err != nil {
-		n.log.Error("REPLICAOF has failed: the node stays in its cluster", "err", err)
+		n.log.Error("REPLICAOF failed; the node stays in its cluster", "err", err)
 		next = n.directives()
 	}
 	return &RestartError{next}

@@ -16,12 +16,12 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P8: a node that is stopped answers the commands that are under way, closes
-// every connection, and leaves nobody in doubt.
+// P8: at shutdown, a node answers the commands in flight, closes every connection, and leaves no
+// command in doubt.
 func TestStopAnswersWhatIsUnderWay(t *testing.T) {
 	t.Parallel()
 	always := t
-	testkit.Tries(t, 3, func(t testing.TB) { // clients are waited for no longer than two seconds
+	testkit.Tries(t, 3, func(t testing.TB) { // shutdown waits at most two seconds for clients
 		m := single(t)
 		const clients, depth = 8, 20
 		var wg sync.WaitGroup
@@ -50,7 +50,7 @@ func TestStopAnswersWhatIsUnderWay(t *testing.T) {
 				}
 			})
 		}
-		testkit.Eventually(t, soon, "writes go on", func() error { return testkit.Check(written.Load() > 1000, "%d", written.Load()) })
+		testkit.Eventually(t, soon, "writes succeed", func() error { return testkit.Check(written.Load() > 1000, "%d", written.Load()) })
 		m.halt()
 		wg.Wait()
 		close(endings)
@@ -71,14 +71,15 @@ func TestStopAnswersWhatIsUnderWay(t *testing.T) {
 		}
 		switch acknowledged := written.Load(); {
 		case sum < acknowledged:
-			always.Errorf("%d writes were acknowledged, %d are there", acknowledged, sum)
+			always.Errorf("%d writes were acknowledged, %d are stored", acknowledged, sum)
 		case sum > acknowledged:
-			t.Errorf("%d writes were acknowledged, %d are there", acknowledged, sum)
+			t.Errorf("%d writes were acknowledged, %d are stored", acknowledged, sum)
 		}
 	})
 }
 
-// partial is "" for a pipeline that was answered wholly or not at all.
+// partial describes a partly answered pipeline. It returns "" if there were no replies or all of
+// them.
 func partial(replies, depth int) string {
 	if replies == 0 || replies == depth {
 		return ""
@@ -86,45 +87,47 @@ func partial(replies, depth int) string {
 	return itoa(replies) + " of " + itoa(depth) + " replies"
 }
 
-// A node that loses its role and keeps the term, as by a disk that hangs for a
-// while, closes its clients and serves again once it has proved that it can write.
+// A master that steps down without a new term, for example because its disk stalls, disconnects its
+// clients and serves again once it has committed an entry.
 func TestMasterReturnsInTheSameTerm(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	term := m.info()["raft_term"]
 	idle := m.dial()
 	idle.MustDo(t, "PING")
-	if _, err := m.node.roles.Report(mastership.Observed{}); err != nil { // it sees no majority for a moment
+	// Simulate a brief loss of quorum.
+	if _, err := m.node.roles.Report(mastership.Observed{}); err != nil {
 		t.Fatal(err)
 	}
 	if err := idle.Closed(soon); err != nil {
 		t.Error(err)
 	}
-	testkit.Eventually(t, soon, "writes go on", func() error { // connections end before the role does
+	// Connections are closed before the role changes.
+	testkit.Eventually(t, soon, "writes succeed", func() error {
 		_, err := m.do("SET", "k", "v")
 		return err
 	})
 	if got := m.info()["raft_term"]; got != term {
-		t.Errorf("the term was %s and is %s", term, got)
+		t.Errorf("term changed from %s to %s", term, got)
 	}
 }
 
-// A master whose Proposer has shut itself opens it again within moments: it never
-// goes on saying that it is master and refusing to write.
+// If the Proposer closes its own gate, the master promptly reopens it, instead of remaining a
+// master that rejects writes.
 func TestShutProposerIsOpenedAgain(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	for range 3 {
 		m.node.proposer.StepDown()
-		testkit.Eventually(t, soon, "writes go on", func() error {
+		testkit.Eventually(t, soon, "writes succeed", func() error {
 			_, err := m.do("SET", "k", "v")
 			return err
 		})
 	}
 }
 
-// Entries of the largest size are committed while the removal of keys, which may
-// travel with them, is proposed all the time.
+// Entries of the maximum size are committed even while expirations, which may share an entry with
+// them, are proposed continuously.
 func TestLargestEntriesTravelWithTicks(t *testing.T) {
 	t.Parallel()
 	m := single(t, "max-entry-bytes", "2mb", "proto-max-bulk-len", "2mb")
@@ -137,22 +140,22 @@ func TestLargestEntriesTravelWithTicks(t *testing.T) {
 	defer wg.Wait()
 	defer stop()
 	wg.Go(func() {
-		for m.node.proposer.Expire(ctx, keys) == nil { // they are gone already
+		for m.node.proposer.Expire(ctx, keys) == nil { // the keys do not exist
 		}
 	})
 	c := m.dial()
 	value := strings.Repeat("x", 2<<20-200)
 	for range 20 {
 		if _, err := c.Do("SET", "big", value); err != nil {
-			t.Fatalf("SET of nearly max-entry-bytes answers %v; %+v, %+v", err, m.node.proposer.Stats(), m.node.raft.Stats())
+			t.Fatalf("SET of nearly max-entry-bytes returned %v; %+v, %+v", err, m.node.proposer.Stats(), m.node.raft.Stats())
 		}
 	}
 	if _, err := m.do("MSET", "a", value, "b", value); err == nil || !strings.Contains(err.Error(), "max-entry-bytes") {
-		t.Errorf("MSET of twice max-entry-bytes answers %v", err)
+		t.Errorf("MSET of twice max-entry-bytes returned %v", err)
 	}
 }
 
-// What a part reports from a goroutine of its own stops the node with that reason.
+// An error that a component reports from its own goroutine stops the node with that error.
 func TestFailureOfAPartStopsTheNode(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -162,14 +165,14 @@ func TestFailureOfAPartStopsTheNode(t *testing.T) {
 	m.node.stopper.fail(reason)
 	m.node.stopper.fail(errors.New("another"))
 	if err := m.wait(soon); !errors.Is(err, reason) || !errors.Is(err, errState) {
-		t.Errorf("the node ended with %v", err)
+		t.Errorf("the node exited with %v", err)
 	}
 	if err := c.Closed(soon); err != nil {
 		t.Error(err)
 	}
 }
 
-// A part that ends by itself ends the node too.
+// The node stops if any component exits.
 func TestEndOfAPartStopsTheNode(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -178,24 +181,24 @@ func TestEndOfAPartStopsTheNode(t *testing.T) {
 		t.Error(err)
 	}
 	if err := m.wait(soon); err != nil {
-		t.Errorf("the node ended with %v", err)
+		t.Errorf("the node exited with %v", err)
 	}
 	if err := c.Closed(soon); err != nil {
 		t.Error(err)
 	}
 }
 
-// holdState has the node apply nothing until free is called, or the test ends.
+// holdState blocks the state machine until free is called or the test finishes.
 func (m *member) holdState() (free func()) {
-	reading, release, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	mustFind, release, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
 		m.node.state.View(0, 0, func(*store.Reader) {
-			close(reading)
+			close(mustFind)
 			<-release
 		})
 	}()
-	<-reading
+	<-mustFind
 	free = sync.OnceFunc(func() {
 		close(release)
 		<-done
@@ -204,25 +207,25 @@ func (m *member) holdState() (free func()) {
 	return free
 }
 
-// P5: a change of the cluster's settings whose outcome is not known is answered as
-// such, and if it happens after all it counts.
+// P5: a change of cluster-wide settings with an unknown outcome returns INDOUBT, and takes effect
+// if it is committed later.
 func TestSettingInDoubt(t *testing.T) {
 	t.Parallel()
 	m := single(t, "election-timeout", "100ms")
 	c := m.dial()
 	free := m.holdState()
 	if _, err := c.Do("CONFIG", "SET", "proto-max-bulk-len", "2mb"); err == nil || !strings.HasPrefix(err.Error(), "INDOUBT ") {
-		t.Errorf("CONFIG SET answers %v", err)
+		t.Errorf("CONFIG SET returned %v", err)
 	}
 	free()
-	testkit.Eventually(t, soon, "the setting arrives", func() error {
+	testkit.Eventually(t, soon, "the setting takes effect", func() error {
 		r, err := m.do("CONFIG", "GET", "proto-max-bulk-len")
-		return errors.Join(err, testkit.Check(string(r.Map()["proto-max-bulk-len"].Text) == "2097152", "it is %v", r))
+		return errors.Join(err, testkit.Check(string(r.Map()["proto-max-bulk-len"].Text) == "2097152", "got %v", r))
 	})
 }
 
-// A change of the cluster's settings that was submitted takes effect without its client, and CONFIG
-// SET does not wait for it when the client has disconnected.
+// A submitted change of cluster-wide settings takes effect even if its client disconnects, and
+// CONFIG SET stops waiting for it.
 func TestSettingOutlivesItsClient(t *testing.T) {
 	t.Parallel()
 	m := single(t, "election-timeout", "1s") // CONFIG SET may wait for 20 s
@@ -237,24 +240,24 @@ func TestSettingOutlivesItsClient(t *testing.T) {
 	})
 	addr := c.Addr()
 	_ = c.Close()
-	testkit.Within(t, soon/2, "the end of its connection", func() {
-		testkit.Eventually(t, soon, "CONFIG SET waits no longer", func() error {
+	testkit.Within(t, soon/2, "the connection closes", func() {
+		testkit.Eventually(t, soon, "CONFIG SET stops waiting", func() error {
 			return testkit.Check(!strings.Contains(list(), addr), "%s", list())
 		})
 	})
 	free()
-	testkit.Eventually(t, soon, "the setting arrives", func() error {
+	testkit.Eventually(t, soon, "the setting takes effect", func() error {
 		r := other.MustDo(t, "CONFIG", "GET", "proto-max-bulk-len")
-		return testkit.Check(string(r.Map()["proto-max-bulk-len"].Text) == "2097152", "it is %v", r)
+		return testkit.Check(string(r.Map()["proto-max-bulk-len"].Text) == "2097152", "got %v", r)
 	})
 }
 
-// A node listens on every address of bind; those marked optional may be missing.
+// A node listens on every bind address. Optional addresses may be unavailable.
 func TestSeveralAddresses(t *testing.T) {
 	t.Parallel()
 	m := single(t, "bind", "127.0.0.1 127.0.0.2 -192.0.2.1", "protected-mode", "no")
 	for _, port := range []int{m.cfg.Port, m.cfg.SentinelPort} {
-		if _, err := ask("127.0.0.2:"+itoa(port), "PING"); err != nil {
+		if _, err := doAt("127.0.0.2:"+itoa(port), "PING"); err != nil {
 			t.Error(err)
 		}
 	}
@@ -272,16 +275,16 @@ func TestSeveralAddresses(t *testing.T) {
 	}
 }
 
-// A node without ports for clients runs all the same.
+// A node runs even without any client ports.
 func TestNodeWithoutPorts(t *testing.T) {
 	t.Parallel()
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), "port", "0", "sentinel-port", "0", "metrics-port", "0")}
 	m.start()
-	testkit.Eventually(t, soon, "it is master", func() error { return m.node.status.VerifyMaster(t.Context()) })
+	testkit.Eventually(t, soon, "the node is master", func() error { return m.node.status.VerifyMaster(t.Context()) })
 	m.halt()
 }
 
-// The goroutines of a group stop together, when the group stops and when one of them ends. All
+// A group's goroutines stop together, when the group is stopped or when one of them exits. All of
 // their errors are returned.
 func TestGroupStopsTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -304,16 +307,16 @@ func TestGroupStopsTogether(t *testing.T) {
 		g.start("a", func(ctx context.Context) error { <-ctx.Done(); return nil })
 		synctest.Wait()
 		if ended > 0 {
-			t.Error("it ended by itself")
+			t.Error("the group stopped prematurely")
 		}
 		if err := g.wait(); err != nil || ended != 1 {
-			t.Errorf("got %v after %d endings", err, ended)
+			t.Errorf("got %v after %d exits", err, ended)
 		}
 	})
 }
 
-// SAVE and BGSAVE make a snapshot, and INFO and LASTSAVE show it. That there is
-// nothing new is no failure.
+// SAVE and BGSAVE take a snapshot, which INFO and LASTSAVE reflect. They succeed even if nothing
+// has changed.
 func TestSnapshotsOnDemand(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -323,7 +326,7 @@ func TestSnapshotsOnDemand(t *testing.T) {
 	c.MustDo(t, "SAVE")
 	i := m.info()
 	if i["rdb_saves"] != "1" || i["rdb_last_bgsave_status"] != "ok" || i["rdb_changes_since_last_save"] != "0" {
-		t.Errorf("after SAVE INFO says %s saves, %s, %s changes", i["rdb_saves"], i["rdb_last_bgsave_status"], i["rdb_changes_since_last_save"])
+		t.Errorf("after SAVE INFO reports %s saves, %s, %s changes", i["rdb_saves"], i["rdb_last_bgsave_status"], i["rdb_changes_since_last_save"])
 	}
 	if after := c.MustDo(t, "LASTSAVE").Int(); after < before {
 		t.Errorf("LASTSAVE went from %d to %d", before, after)
@@ -331,26 +334,26 @@ func TestSnapshotsOnDemand(t *testing.T) {
 	c.MustDo(t, "SAVE")
 	c.MustDo(t, "SET", "k", "w")
 	if got := m.info()["rdb_changes_since_last_save"]; got != "1" {
-		t.Errorf("INFO says %s changes after one", got)
+		t.Errorf("INFO reports %s changes after one write", got)
 	}
 	c.MustDo(t, "BGSAVE")
-	testkit.Eventually(t, soon, "BGSAVE ends", func() error {
+	testkit.Eventually(t, soon, "BGSAVE completes", func() error {
 		got := m.info()["rdb_saves"]
 		return testkit.Check(got == "3", "%s saves", got)
 	})
 	if _, err := c.Do("SHUTDOWN", "ABORT"); err == nil || !strings.Contains(err.Error(), "No shutdown in progress") {
-		t.Errorf("SHUTDOWN ABORT answers %v", err)
+		t.Errorf("SHUTDOWN ABORT returned %v", err)
 	}
 	m.halt()
-	m.start() // from the snapshot and what follows it
+	m.start() // from the snapshot and the log after it
 	m.waitRole("master")
 	if r, err := m.do("GET", "k"); err != nil || string(r.Text) != "w" {
-		t.Errorf("GET answers %v, %v after a restart", r, err)
+		t.Errorf("GET returned %v, %v after a restart", r, err)
 	}
 }
 
-// The raft port listens on every address of bind, as the other ports do, whichever
-// comes first; what is marked optional may be missing.
+// Like the other ports, the Raft port listens on every bind address in any order. Optional
+// addresses may be unavailable.
 func TestRaftPortFollowsBind(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil, "bind", "-192.0.2.1 127.0.0.2 127.0.0.1", "protected-mode", "no")

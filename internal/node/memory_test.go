@@ -10,22 +10,22 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// What a pipeline has removed makes room for what it adds, as in Redis.
+// Memory freed earlier in a pipeline is available to its later writes, as in Redis.
 func TestPipelinesMakeRoom(t *testing.T) {
 	t.Parallel()
 	c := single(t).dial()
 	c.MustDo(t, "SET", "old", strings.Repeat("v", 2<<20))
 	c.MustDo(t, "CONFIG", "SET", "maxmemory", "1mb")
 	if _, err := c.Do("SET", "new", "v"); err == nil || !strings.HasPrefix(err.Error(), "OOM ") {
-		t.Fatalf("beyond maxmemory SET answers %v", err)
+		t.Fatalf("beyond maxmemory SET returned %v", err)
 	}
 	replies, err := c.Pipeline([]string{"DEL", "old"}, []string{"SET", "new", "v"})
 	if err != nil || replies[1].Type == '-' {
-		t.Errorf("DEL and SET in a pipeline answer %v, %v", replies, err)
+		t.Errorf("DEL and SET in a pipeline returned %v, %v", replies, err)
 	}
 }
 
-// INFO and MEMORY STATS show the scripts and functions that the cluster keeps.
+// INFO and MEMORY STATS account for the stored scripts and functions.
 func TestMemoryOfScripts(t *testing.T) {
 	t.Parallel()
 	c := single(t).dial()
@@ -41,15 +41,15 @@ func TestMemoryOfScripts(t *testing.T) {
 	scripts, _ := strconv.Atoi(info["used_memory_scripts_eval"])
 	functions, _ := strconv.Atoi(info["used_memory_functions"])
 	if scripts == 0 || functions == 0 || info["used_memory_scripts"] != itoa(scripts+functions) {
-		t.Errorf("scripts take %d, functions %d, both %s bytes", scripts, functions, info["used_memory_scripts"])
+		t.Errorf("scripts use %d, functions %d, both %s bytes", scripts, functions, info["used_memory_scripts"])
 	}
 	if stats := c.MustDo(t, "MEMORY", "STATS").Map(); string(stats["lua.caches"].Text) != itoa(scripts) || string(stats["functions.caches"].Text) != itoa(functions) {
-		t.Errorf("MEMORY STATS says %v and %v", stats["lua.caches"], stats["functions.caches"])
+		t.Errorf("MEMORY STATS reports %v and %v", stats["lua.caches"], stats["functions.caches"])
 	}
 }
 
-// Changes of several settings of the cluster at the same time all count, although the log has the
-// settings as a whole.
+// Concurrent changes to different cluster-wide settings all take effect, although each log entry
+// holds all of the settings.
 func TestSettingsThatChangeAtOnce(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -73,7 +73,7 @@ func TestSettingsThatChangeAtOnce(t *testing.T) {
 	}
 }
 
-// P7: a pipeline of MEMORY PURGE does not keep the processors busy.
+// P7: a pipeline of MEMORY PURGE commands does not keep the CPU busy.
 func TestPurgesAreRare(t *testing.T) {
 	c := single(t).dial()
 	collections := func() uint32 {
@@ -86,6 +86,6 @@ func TestPurgesAreRare(t *testing.T) {
 		c.MustDo(t, "MEMORY", "PURGE")
 	}
 	if n := collections() - before; n != 1 {
-		t.Errorf("20 calls have collected garbage %d times", n)
+		t.Errorf("20 calls ran %d garbage collections", n)
 	}
 }

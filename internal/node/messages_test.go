@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// listen subscribes a connection and returns it.
+// listen returns a new connection that has run the given subscribe command.
 func (m *member) listen(words ...string) *testkit.Client {
 	m.tb.Helper()
 	var c *testkit.Client
-	testkit.Eventually(m.tb, soon, m.cfg.NodeID+" takes subscribers", func() error {
+	testkit.Eventually(m.tb, soon, m.cfg.NodeID+" accepts subscribers", func() error {
 		c = m.dial()
 		_, err := c.Do(words...)
 		return err
@@ -23,8 +23,8 @@ func (m *member) listen(words ...string) *testkit.Client {
 	return c
 }
 
-// next returns the last words of the next n messages.
-func next(tb testing.TB, c *testkit.Client, n int) (texts []string) {
+// nextMessages returns the payloads of the next n messages.
+func nextMessages(tb testing.TB, c *testkit.Client, n int) (texts []string) {
 	tb.Helper()
 	for range n {
 		r, err := c.ReadWithin(soon)
@@ -37,13 +37,13 @@ func next(tb testing.TB, c *testkit.Client, n int) (texts []string) {
 	return texts
 }
 
-// Messages that are published on any node, through replicas that refuse writes, too, reach the
-// subscribers of all nodes once and in the same order. Each answer counts the subscribers of its
-// own node. Replicas that forward commands do the same.
+// Messages published on any node, including read-only and forwarding replicas, reach the
+// subscribers of all nodes exactly once and in the same order. Each reply counts only the
+// subscribers of its own node.
 func TestMessagesReachAllNodesInOneOrder(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"redis", "forward"} {
-		steadily(t, func(t testing.TB, times []string) {
+		withStableMaster(t, func(t testing.TB, times []string) {
 			all := trio(t, nil, append(times, "replica-mode", mode)...)
 			const each = 200
 			var subs []*testkit.Client
@@ -58,14 +58,14 @@ func TestMessagesReachAllNodesInOneOrder(t *testing.T) {
 				publishing.Go(func() {
 					for n := range each {
 						if r, err := c.Do("PUBLISH", "c", fmt.Sprintf("%s-%04d", m.cfg.NodeID, n)); err != nil || r.Int() != int64(i+1) {
-							t.Errorf("%s: PUBLISH answers %v, %v, want %d", m.cfg.NodeID, r, err, i+1)
+							t.Errorf("%s: PUBLISH returned %v, %v, want %d", m.cfg.NodeID, r, err, i+1)
 							return
 						}
 					}
 				})
 			}
 			publishing.Wait()
-			first := next(t, subs[0], 3*each)
+			first := nextMessages(t, subs[0], 3*each)
 			for _, m := range all {
 				own := slices.DeleteFunc(slices.Clone(first), func(text string) bool { return !strings.HasPrefix(text, m.cfg.NodeID) })
 				if len(own) != each || !slices.IsSorted(own) {
@@ -73,15 +73,15 @@ func TestMessagesReachAllNodesInOneOrder(t *testing.T) {
 				}
 			}
 			for _, sub := range subs[1:] {
-				if !slices.Equal(next(t, sub, 3*each), first) {
-					t.Error("two subscribers have got different messages, or another order")
+				if !slices.Equal(nextMessages(t, sub, 3*each), first) {
+					t.Error("two subscribers received different message sequences")
 				}
 			}
 		})
 	}
 }
 
-// Without a master PUBLISH is refused.
+// PUBLISH is rejected while there is no master.
 func TestWithoutAMasterNothingIsPublished(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil)
@@ -89,17 +89,17 @@ func TestWithoutAMasterNothingIsPublished(t *testing.T) {
 	for _, m := range others(all, left) {
 		m.halt()
 	}
-	testkit.Eventually(t, soon, "PUBLISH is refused", func() error {
+	testkit.Eventually(t, soon, "PUBLISH is rejected", func() error {
 		r, err := left.do("PUBLISH", "c", "x")
-		return testkit.Check(err != nil && strings.HasPrefix(err.Error(), "READONLY"), "it answers %v, %v", r, err)
+		return testkit.Check(err != nil && strings.HasPrefix(err.Error(), "READONLY"), "got %v, %v", r, err)
 	})
 }
 
-// notify-keyspace-events is one setting for all nodes: that of the first master's file, until
-// CONFIG SET changes it for good. Every node publishes each event.
+// notify-keyspace-events is cluster-wide. It starts with the first master's value, and CONFIG SET
+// changes it permanently. Every node publishes each event.
 func TestEventsAreASettingOfTheCluster(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, append(times, "notify-keyspace-events", "gE$")...)
 		master := waitMaster(t, all...)
 		shows := func(want string) {
@@ -108,7 +108,7 @@ func TestEventsAreASettingOfTheCluster(t *testing.T) {
 				testkit.Eventually(t, soon, "the setting of "+m.cfg.NodeID, func() error {
 					r, err := m.do("CONFIG", "GET", "notify-keyspace-events")
 					if err != nil || len(r.Elems) != 2 || string(r.Elems[1].Text) != want {
-						return fmt.Errorf("it shows %v, %w, want %s", r, err, want)
+						return fmt.Errorf("got %v, %w, want %s", r, err, want)
 					}
 					return nil
 				})
@@ -137,12 +137,12 @@ func TestEventsAreASettingOfTheCluster(t *testing.T) {
 			m.halt()
 			m.start()
 		}
-		waitWhole(t, all)
+		waitHealthy(t, all)
 		shows("xK")
 	})
 }
 
-// n publishes keys that are new, and m those that a read has not found, on the node that was asked.
+// Flag n publishes new keys, and flag m publishes key misses on the node that served the read.
 func TestNewAndMissingKeysArePublished(t *testing.T) {
 	t.Parallel()
 	m := single(t, "notify-keyspace-events", "nmE$")
@@ -151,23 +151,23 @@ func TestNewAndMissingKeysArePublished(t *testing.T) {
 		c.MustDo(t, strings.Fields(words)...)
 	}
 	c.MustDo(t, "PUBLISH", "end", "")
-	var heard []string
+	var received []string
 	for range 6 {
 		r, err := sub.ReadWithin(soon)
 		if err != nil {
 			t.Fatal(err)
 		}
-		heard = append(heard, strings.TrimPrefix(r.Strings()[2], "__keyevent@0__:")+" "+r.Strings()[3])
+		received = append(received, strings.TrimPrefix(r.Strings()[2], "__keyevent@0__:")+" "+r.Strings()[3])
 	}
-	if want := []string{"keymiss a", "new a", "set a", "set a", "keymiss b", "end "}; !slices.Equal(heard, want) {
-		t.Errorf("got %q, want %q", heard, want)
+	if want := []string{"keymiss a", "new a", "set a", "set a", "keymiss b", "end "}; !slices.Equal(received, want) {
+		t.Errorf("got %q, want %q", received, want)
 	}
 }
 
-// A replica that refuses writes passes messages on within pipelines and transactions, too.
+// A read-only replica also forwards PUBLISH inside pipelines and transactions.
 func TestReplicasPassOnPipelinesWithMessages(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		master := waitMaster(t, all...)
 		master.dial().MustDo(t, "SET", "k", "v")
@@ -189,7 +189,7 @@ func TestReplicasPassOnPipelinesWithMessages(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		if texts := next(t, sub, 3); !slices.Equal(texts, []string{"1", "2", "3"}) {
+		if texts := nextMessages(t, sub, 3); !slices.Equal(texts, []string{"1", "2", "3"}) {
 			t.Errorf("the subscriber got %q", texts)
 		}
 	})

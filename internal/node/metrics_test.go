@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// httpGet asks the metrics port for a path.
+// httpGet requests a path from the metrics port.
 func (m *member) httpGet(path string) (status int, body string) {
 	m.tb.Helper()
 	ctx, cancel := context.WithTimeout(m.tb.Context(), 10*time.Second)
@@ -40,12 +40,12 @@ func (m *member) httpGet(path string) (status int, body string) {
 	return r.StatusCode, string(text)
 }
 
-// scrape is the metrics page by family name.
+// scrape returns the node's metrics by family name.
 func (m *member) scrape() map[string]*dto.MetricFamily {
 	m.tb.Helper()
 	status, text := m.httpGet("/metrics")
 	if status != http.StatusOK {
-		m.tb.Fatalf("/metrics answers %d: %s", status, text)
+		m.tb.Fatalf("/metrics returned %d: %s", status, text)
 	}
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(text))
@@ -55,8 +55,7 @@ func (m *member) scrape() map[string]*dto.MetricFamily {
 	return families
 }
 
-// find is the value of the metric of a family that has the label values, in the order
-// of the page.
+// find returns the value of the metric with the given label values, in exposition order.
 func find(page map[string]*dto.MetricFamily, name string, labels ...string) (float64, error) {
 	for _, m := range page[name].GetMetric() {
 		var got []string
@@ -70,8 +69,8 @@ func find(page map[string]*dto.MetricFamily, name string, labels ...string) (flo
 	return 0, fmt.Errorf("there is no %s with labels %q: %v", name, labels, page[name])
 }
 
-// reading is find for what is always there.
-func reading(tb testing.TB, page map[string]*dto.MetricFamily, name string, labels ...string) float64 {
+// mustFind is like find, but fails the test if the metric is missing.
+func mustFind(tb testing.TB, page map[string]*dto.MetricFamily, name string, labels ...string) float64 {
 	tb.Helper()
 	got, err := find(page, name, labels...)
 	if err != nil {
@@ -80,32 +79,31 @@ func reading(tb testing.TB, page map[string]*dto.MetricFamily, name string, labe
 	return got
 }
 
-// onlyOn are the metrics that one role alone has, or only nodes with TLS or with backups.
+// onlyOn lists the metrics that are present only for one role, or only with TLS or backups.
 var onlyOn = map[string]string{
 	"holdfast_certificate_expiry_seconds": "TLS", "holdfast_backup_age_seconds": "backup-to", "holdfast_backup_gap_seconds": "backup-to",
 	"redis_slave_info": "slave", "redis_master_link_up": "slave", "redis_master_last_io_seconds_ago": "slave",
 	"redis_connected_slave_offset_bytes": "master", "redis_connected_slave_lag_seconds": "master",
 }
 
-// The page of a running node has every metric that docs/metrics.md lists, with the
-// labels and the type that it says, and nothing else of ours; and the names by
-// which redis_exporter's dashboards look.
+// A running node exposes exactly the metrics in docs/metrics.md, with the documented labels and
+// types, including the names that redis_exporter dashboards use.
 func TestMetricsPage(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		master := waitMaster(t, all...)
 		for _, m := range all {
 			c := m.dial()
 			for _, args := range [][]string{{"SET", "k", "v", "EX", "100"}, {"GET", "k"}, {"GET", "none"}, {"NOSUCH"}, {"GET"}} {
-				_, _ = c.Do(args...) // some are refused
+				_, _ = c.Do(args...) // some of these fail
 			}
 			c.MustDo(t, "CONFIG", "SET", "latency-monitor-threshold", "1")
 			for len(c.MustDo(t, "LATENCY", "LATEST").Elems) == 0 {
-				c.MustDo(t, "SAVE") // on a fast machine it may take less than 1 ms
+				c.MustDo(t, "SAVE") // may take less than 1 ms on a fast machine
 			}
 		}
-		list := described(t)
+		list := describeMetrics(t)
 		for _, m := range all {
 			role := "slave"
 			if m == master {
@@ -117,7 +115,7 @@ func TestMetricsPage(t *testing.T) {
 				switch {
 				case onlyOn[name] != "" && onlyOn[name] != role:
 					if family != nil {
-						t.Errorf("%s is there on a %s", name, role)
+						t.Errorf("%s is present on a %s", name, role)
 					}
 					continue
 				case family == nil:
@@ -136,21 +134,21 @@ func TestMetricsPage(t *testing.T) {
 					t.Errorf("%s has labels %q, want %q", name, got, want)
 				}
 				if family.GetHelp() != desc[1] {
-					t.Errorf("%s says %q, want %q", name, family.GetHelp(), desc[1])
+					t.Errorf("%s has help %q, want %q", name, family.GetHelp(), desc[1])
 				}
 			}
 			for name := range page {
-				_, listed := list[name]
-				if !listed && !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
-					t.Errorf("%s is on the page but not in the list", name)
+				_, listBackups := list[name]
+				if !listBackups && !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
+					t.Errorf("%s is exposed but not documented", name)
 				}
 			}
 		}
 	})
 }
 
-// unlike returns an error for each metric of a page that lacks the wanted value.
-func unlike(page map[string]*dto.MetricFamily, want map[string]float64, labels ...string) error {
+// checkMetrics returns an error for each metric that does not have the wanted value.
+func checkMetrics(page map[string]*dto.MetricFamily, want map[string]float64, labels ...string) error {
 	var all []error
 	for name, value := range want {
 		got, err := find(page, name, labels...)
@@ -159,10 +157,10 @@ func unlike(page map[string]*dto.MetricFamily, want map[string]float64, labels .
 	return errors.Join(all...)
 }
 
-// What the page says is true of a cluster whose state is known.
+// The metrics are correct for a cluster in a known state.
 func TestMetricsAreTrue(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		master := waitMaster(t, all...)
 		c := master.dial()
@@ -173,19 +171,19 @@ func TestMetricsAreTrue(t *testing.T) {
 		c.MustDo(t, "GET", "k0")
 		equalDigests(t, all)
 		page := master.scrape()
-		if err := unlike(page, map[string]float64{
+		if err := checkMetrics(page, map[string]float64{
 			"redis_loading_dump_file": 0, "holdfast_settings_differ": 0, "holdfast_apply_panics_total": 0,
 			"holdfast_proposal_indoubt_total": 0, "redis_evicted_keys_total": 0, "redis_keyspace_hits_total": 1,
 		}); err != nil {
 			t.Error(err)
 		}
-		if err := unlike(page, map[string]float64{"redis_commands_total": 10}, "set"); err != nil {
+		if err := checkMetrics(page, map[string]float64{"redis_commands_total": 10}, "set"); err != nil {
 			t.Error(err)
 		}
-		if got := reading(t, page, "holdfast_election_timeout_seconds"); got != master.cfg.ElectionTimeout.Seconds() {
+		if got := mustFind(t, page, "holdfast_election_timeout_seconds"); got != master.cfg.ElectionTimeout.Seconds() {
 			t.Errorf("the election timeout is %v s", got)
 		}
-		if used, data := reading(t, page, "redis_memory_used_bytes"), reading(t, page, "redis_memory_used_dataset_bytes"); data <= 0 || used < data {
+		if used, data := mustFind(t, page, "redis_memory_used_bytes"), mustFind(t, page, "redis_memory_used_dataset_bytes"); data <= 0 || used < data {
 			t.Errorf("the process uses %v bytes, the data %v", used, data)
 		}
 		for _, name := range []string{
@@ -196,54 +194,54 @@ func TestMetricsAreTrue(t *testing.T) {
 			"holdfast_proposals_total", "redis_uptime_in_seconds", "redis_net_input_bytes_total",
 			"redis_commands_duration_seconds_total", "redis_cpu_user_seconds_total", "process_open_fds",
 		} {
-			if got := reading(t, page, name); got <= 0 {
+			if got := mustFind(t, page, name); got <= 0 {
 				t.Errorf("%s is %v", name, got)
 			}
 		}
-		presentTruth(t, all, master)
+		checkCurrentGauges(t, all, master)
 	})
 }
 
-// presentTruth looks at what pages say of the moment, which may be a bad one.
-func presentTruth(t testing.TB, all []*member, master *member) {
+// checkCurrentGauges checks the gauges that fluctuate, retrying if they are briefly off.
+func checkCurrentGauges(t testing.TB, all []*member, master *member) {
 	t.Helper()
-	testkit.Eventually(t, soon, "the master's page is true", func() error {
+	testkit.Eventually(t, soon, "the master's metrics are correct", func() error {
 		page := master.scrape()
 		list := []error{
-			unlike(page, map[string]float64{
+			checkMetrics(page, map[string]float64{
 				"redis_up": 1, "redis_connected_slaves": 2, "holdfast_leader": 1, "holdfast_ready": 1, "holdfast_quorum": 1, "holdfast_master_known": 1,
 				"holdfast_voters": 3, "holdfast_voters_reached": 3, "redis_sentinel_masters": 1,
 			}),
-			unlike(page, map[string]float64{
+			checkMetrics(page, map[string]float64{
 				"redis_sentinel_master_slaves": 2, "redis_sentinel_master_ok_slaves": 2,
 				"redis_sentinel_master_sentinels": 3, "redis_sentinel_master_ok_sentinels": 3,
 			}, master.data(), "mymaster"),
-			unlike(page, map[string]float64{"redis_sentinel_master_status": 1}, master.data(), "mymaster", "ok"),
-			unlike(page, map[string]float64{"redis_sentinel_master_ckquorum_status": 1}, "mymaster", "OK"),
-			unlike(page, map[string]float64{"redis_db_keys": 10, "redis_db_keys_expiring": 1}, "db0"),
+			checkMetrics(page, map[string]float64{"redis_sentinel_master_status": 1}, master.data(), "mymaster", "ok"),
+			checkMetrics(page, map[string]float64{"redis_sentinel_master_ckquorum_status": 1}, "mymaster", "OK"),
+			checkMetrics(page, map[string]float64{"redis_db_keys": 10, "redis_db_keys_expiring": 1}, "db0"),
 		}
 		for _, m := range others(all, master) {
 			age, err := find(page, "holdfast_peer_contact_age_seconds", m.cfg.NodeID)
 			list = append(list, err, testkit.Check(age <= 1, "%s was in contact %v s ago", m.cfg.NodeID, age),
-				unlike(page, map[string]float64{"holdfast_peer_contact": 1}, m.cfg.NodeID))
+				checkMetrics(page, map[string]float64{"holdfast_peer_contact": 1}, m.cfg.NodeID))
 		}
 		skew, err := find(page, "holdfast_clock_skew_seconds")
-		return errors.Join(append(list, err, testkit.Check(-1 <= skew && skew <= 1, "a clock differs by %v s from its own cluster", skew))...)
+		return errors.Join(append(list, err, testkit.Check(-1 <= skew && skew <= 1, "clock skew is %v s", skew))...)
 	})
-	testkit.Eventually(t, soon, "a replica's page is true", func() error {
+	testkit.Eventually(t, soon, "a replica's metrics are correct", func() error {
 		page := others(all, master)[0].scrape()
 		return errors.Join(
-			unlike(page, map[string]float64{"redis_master_link_up": 1, "redis_master_last_io_seconds_ago": 0}, "127.0.0.1", itoa(master.cfg.Port)),
-			unlike(page, map[string]float64{"holdfast_leader": 0}),
-			unlike(page, map[string]float64{"redis_db_keys": 10}, "db0"),
+			checkMetrics(page, map[string]float64{"redis_master_link_up": 1, "redis_master_last_io_seconds_ago": 0}, "127.0.0.1", itoa(master.cfg.Port)),
+			checkMetrics(page, map[string]float64{"holdfast_leader": 0}),
+			checkMetrics(page, map[string]float64{"redis_db_keys": 10}, "db0"),
 		)
 	})
 }
 
-// The health of a node as load balancers ask for it.
+// The health endpoints for load balancers reflect each node's role.
 func TestHealthPages(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		master := waitMaster(t, all...)
 		for _, m := range all {
@@ -253,7 +251,7 @@ func TestHealthPages(t *testing.T) {
 				}
 				testkit.Eventually(t, soon, path+" of "+m.cfg.NodeID, func() error {
 					got, text := m.httpGet(path)
-					return testkit.Check(got == want, "answers %d, %s", got, text)
+					return testkit.Check(got == want, "returned %d, %s", got, text)
 				})
 			}
 		}

@@ -246,7 +246,7 @@ func (n *Node) buildInMemory(c *config.Config) {
 	})
 	n.files = limits.ClientFiles()
 	n.stopper = newStopper(n.log)
-	n.settingsCheck = registry.NewSettingsCheck(n.log, n.members, replicated(c), func() string { return n.raft.Secret() })
+	n.settingsCheck = registry.NewSettingsCheck(n.log, n.members, replicatedSettings(c), func() string { return n.raft.Secret() })
 	n.options = discovery.NewOptions(n.settings, n.hub)
 	n.events = discovery.NewEvents(n.settings, n.members, n.hub, n.clock)
 }

@@ -12,31 +12,31 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A node alone is master as soon as it serves, says so wherever it is asked, and
-// has all its data after a restart.
+// A single node is master as soon as it serves, reports that consistently, and keeps its data
+// across a restart.
 func TestSingleNodeServesAndRestarts(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	c := m.dial()
 	c.MustDo(t, "SET", "session", "value", "EX", "1000")
 	if got := c.MustDo(t, "GET", "session"); string(got.Text) != "value" {
-		t.Errorf("GET answers %v", got)
+		t.Errorf("GET returned %v", got)
 	}
 	if got := c.MustDo(t, "ROLE"); string(got.Elems[0].Text) != "master" {
-		t.Errorf("ROLE answers %v", got)
+		t.Errorf("ROLE returned %v", got)
 	}
 	for field, want := range map[string]string{
 		"role": "master", "loading": "0", "raft_established": "1", "raft_ready": "1", "raft_quorum": "1", "raft_state": "Leader", "db0": "",
 	} {
 		if got, ok := m.info()[field]; !ok || want != "" && got != want {
-			t.Errorf("INFO says %s:%s, want %s", field, got, want)
+			t.Errorf("INFO reports %s:%s, want %s", field, got, want)
 		}
 	}
 	if got := c.MustDo(t, "CONFIG", "GET", "databases").Map()["databases"]; string(got.Text) != "16" {
-		t.Errorf("CONFIG GET databases answers %v", got)
+		t.Errorf("CONFIG GET databases returned %v", got)
 	}
 	if addr, err := masterOf(m.sentinel()); err != nil || addr != m.data() {
-		t.Errorf("the Sentinel port names %q, %v", addr, err)
+		t.Errorf("the Sentinel port reports %q, %v", addr, err)
 	}
 	digest := m.info()["raft_digest"]
 	m.halt()
@@ -44,7 +44,7 @@ func TestSingleNodeServesAndRestarts(t *testing.T) {
 	m.waitRole("master")
 	c = m.dial()
 	if got := c.MustDo(t, "GET", "session"); string(got.Text) != "value" {
-		t.Errorf("GET answers %v after a restart", got)
+		t.Errorf("GET returned %v after a restart", got)
 	}
 	if ttl := c.MustDo(t, "TTL", "session").Int(); ttl < 900 || ttl > 1000 {
 		t.Errorf("TTL is %d after a restart", ttl)
@@ -54,7 +54,7 @@ func TestSingleNodeServesAndRestarts(t *testing.T) {
 	}
 }
 
-// SHUTDOWN ends the node as a signal does: without an error and without a reply.
+// SHUTDOWN stops the node as a signal does, without an error or a reply.
 func TestShutdownEndsTheNode(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"SHUTDOWN", "SHUTDOWN NOSAVE", "SHUTDOWN SAVE"} {
@@ -62,15 +62,15 @@ func TestShutdownEndsTheNode(t *testing.T) {
 		c := m.dial()
 		c.MustDo(t, "SET", "k", "v")
 		if r, err := c.Do(strings.Fields(args)...); err == nil || r.Type != 0 {
-			t.Errorf("%s answers %v", args, r)
+			t.Errorf("%s returned %v", args, r)
 		}
 		if err := m.wait(soon); err != nil {
-			t.Errorf("%s: the node ended with %v", args, err)
+			t.Errorf("%s: the node exited with %v", args, err)
 		}
 	}
 }
 
-// What keeps a node from starting is said, and nothing stays open behind it.
+// A failed start reports its cause and leaves nothing open.
 func TestStartFailsWithAReason(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -91,25 +91,26 @@ func TestStartFailsWithAReason(t *testing.T) {
 	}
 	err := Run(t.Context(), conf(t, "n1", testkit.Ports(t), "dir", dir), m.logger(), "test")
 	if err == nil || !strings.Contains(err.Error(), "40 hex digits") {
-		t.Errorf("got %v for a damaged run id", err)
+		t.Errorf("got %v for a corrupt run ID", err)
 	}
 }
 
-// A node serves clients also if an exporter for Redis has the port that is the default for metrics.
+// A node starts even if a Redis exporter occupies the default metrics port.
 func TestAnExporterDoesNotKeepANodeFromStarting(t *testing.T) {
 	port := config.Default().MetricsPort
-	if l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", testkit.Loopback(port)); err == nil { // otherwise another program is there
+	// On error, the port is already occupied.
+	if l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", testkit.Loopback(port)); err == nil {
 		defer l.Close()
 	}
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), "metrics-port", itoa(port))}
 	m.start()
 	m.waitRole("master")
 	if !strings.Contains(m.log.String(), "metrics-port") {
-		t.Error("the log does not say why there are no metrics")
+		t.Error("the log does not explain why metrics are disabled")
 	}
 }
 
-// A node that is stopped before it serves ends without an error.
+// A node that is stopped before it serves exits without an error.
 func TestStopRightAfterTheStart(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())
@@ -122,7 +123,7 @@ func TestStopRightAfterTheStart(t *testing.T) {
 		m.start()
 		testkit.Eventually(t, soon, "raft runs", func() error {
 			got := m.node.raft.View().State
-			return testkit.Check(got == state || got == "Leader", "it is %s", got)
+			return testkit.Check(got == state || got == "Leader", "got %s", got)
 		})
 		m.halt()
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// P7, P8: the ports have passwords of their own: what opens one does not open the
-// other, and without its password a port answers nothing, not even a probe.
+// P7, P8: each port has its own password, which does not work on the other port. Without the
+// password, a port rejects every command, even PING.
 func TestPortsHaveTheirOwnPasswords(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -39,7 +39,7 @@ func TestPortsHaveTheirOwnPasswords(t *testing.T) {
 		}
 		fresh := testkit.MustDial(t, port.addr)
 		if r := fresh.MustDo(t, "HELLO", "3", "AUTH", "default", port.own, "SETNAME", "me"); r.Type != '%' {
-			t.Errorf("%s: HELLO answers %v", port.addr, r)
+			t.Errorf("%s: HELLO returned %v", port.addr, r)
 		}
 		fresh.MustDo(t, port.asks...)
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// moment is a cluster time, ms, that is later than every write so far and earlier than all others.
-func (m *member) moment() time.Time {
+// markTime returns a cluster time that is after all previous writes and before all later ones.
+func (m *member) markTime() time.Time {
 	m.tb.Helper()
 	now := func() int64 {
 		r, err := m.do("TIME")
@@ -42,8 +42,8 @@ func (m *member) must(args ...string) {
 	}
 }
 
-// files are the names, sizes and times of all files below a directory.
-func files(tb testing.TB, dir string) string {
+// listFiles returns the names, sizes and modification times of all files under dir.
+func listFiles(tb testing.TB, dir string) string {
 	tb.Helper()
 	var b strings.Builder
 	err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
@@ -58,8 +58,8 @@ func files(tb testing.TB, dir string) string {
 	return b.String()
 }
 
-// damageNewest changes the beginning of the newest snapshot.
-func damageNewest(tb testing.TB, dir string) {
+// corruptNewestSnapshot modifies the first bytes of the newest snapshot.
+func corruptNewestSnapshot(tb testing.TB, dir string) {
 	tb.Helper()
 	list, err := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*", "state.bin"))
 	if err != nil || len(list) == 0 {
@@ -76,8 +76,9 @@ func damageNewest(tb testing.TB, dir string) {
 	}
 }
 
-// The state before a FLUSHALL comes back from the files of a stopped node, with both kinds of log and
-// with encryption: as commands, and as the directory of a new cluster. The files stay as they were.
+// The state before a FLUSHALL can be recovered from a stopped node's files, with either log store
+// and with encryption, both as commands and as the data directory of a new cluster. The source
+// files are not modified.
 func TestPastStates(t *testing.T) {
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "key")
@@ -94,19 +95,19 @@ func TestPastStates(t *testing.T) {
 			m.must("RPUSH", "list", "a", "b")
 			m.must("COPY", "list", "elsewhere", "DB", "3")
 			m.must("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 'called' end)")
-			at := m.moment()
+			at := m.markTime()
 			m.must("DEL", "sess:2")
 			m.must("FLUSHALL")
-			for i := range 3 { // snapshots of a node that keeps the past
+			for i := range 3 { // snapshots with log retention enabled
 				m.must("SET", "later", itoa(i))
 				m.must("SAVE")
 			}
 			if _, _, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "in use by a node") {
-				t.Errorf("the files of a node that runs: %v", err)
+				t.Errorf("export from a running node: %v", err)
 			}
 			m.halt()
-			damageNewest(t, m.cfg.Dir) // which is not needed
-			before := files(t, m.cfg.Dir)
+			corruptNewestSnapshot(t, m.cfg.Dir) // this recovery does not need it
+			before := listFiles(t, m.cfg.Dir)
 			var out bytes.Buffer
 			_, report, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Match: []string{"sess:*"}, Removed: []string{"DEL:default"}}, &out)
 			if err != nil || !strings.Contains(out.String(), "ann") || strings.Contains(out.String(), "bob") || strings.Contains(out.String(), "list") {
@@ -118,44 +119,44 @@ func TestPastStates(t *testing.T) {
 				}
 			}
 			if _, _, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at.Add(-time.Hour)}, &out); err == nil || !strings.Contains(err.Error(), "the data directory only goes back to") {
-				t.Errorf("an instant before the cluster: %v", err)
+				t.Errorf("time before the cluster existed: %v", err)
 			}
 			again := &member{tb: t, cfg: m.cfg}
 			again.cfg.Dir = filepath.Join(t.TempDir(), "new")
-			listed, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, false)
-			if err == nil || !strings.Contains(err.Error(), "--keep-removed DEL:default") || !strings.Contains(listed, "DEL by default: 1") {
-				t.Errorf("nobody has said what becomes of a logout: %v, %s", err, listed)
+			listBackups, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, false)
+			if err == nil || !strings.Contains(err.Error(), "--keep-removed DEL:default") || !strings.Contains(listBackups, "DEL by default: 1") {
+				t.Errorf("restore without --keep-removed: %v, %s", err, listBackups)
 			}
 			if _, err = Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"DEL:app"}}, false); err == nil || !strings.Contains(err.Error(), "DEL:app names none") {
-				t.Errorf("a logout would be taken back because of a wrong name: %v", err)
+				t.Errorf("restore with a misspelled --keep-removed: %v", err)
 			}
 			if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err != nil {
 				t.Fatal(err)
 			}
-			if after := files(t, m.cfg.Dir); after != before {
+			if after := listFiles(t, m.cfg.Dir); after != before {
 				t.Errorf("the files have changed from\n%s\nto\n%s", before, after)
 			}
 			if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err == nil || !strings.Contains(err.Error(), "is not empty") {
-				t.Errorf("over a node's files: %v", err)
+				t.Errorf("restore into a non-empty directory: %v", err)
 			}
-			joined := m.cfg // as a node that has joined others, and has chosen its id itself
+			joined := m.cfg // like a node that joined a cluster with a generated ID
 			joined.Dir, joined.NodeID, joined.Join = filepath.Join(t.TempDir(), "new"), "", []string{"127.0.0.1:1"}
 			if _, err := Restore(t.Context(), &joined, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err != nil {
 				t.Error(err)
 			}
 			again.start()
 			again.waitRole("master")
-			for _, c := range []struct{ ask, want string }{{"DBSIZE", "3"}, {"GET sess:1", "ann"}, {"HGET sess:2 user", "bob"}, {"LINDEX list 1", "b"}, {"SET more v", "OK"}, {"FCALL f 0", "called"}, {"SWAPDB 0 3", "OK"}, {"LINDEX elsewhere 1", "b"}} {
-				if r, err := again.do(strings.Fields(c.ask)...); err != nil || strings.Trim(r.String(), `:+$"`) != c.want {
-					t.Errorf("%s: got %v, %v, want %s", c.ask, r, err, c.want)
+			for _, c := range []struct{ doAt, want string }{{"DBSIZE", "3"}, {"GET sess:1", "ann"}, {"HGET sess:2 user", "bob"}, {"LINDEX list 1", "b"}, {"SET more v", "OK"}, {"FCALL f 0", "called"}, {"SWAPDB 0 3", "OK"}, {"LINDEX elsewhere 1", "b"}} {
+				if r, err := again.do(strings.Fields(c.doAt)...); err != nil || strings.Trim(r.String(), `:+$"`) != c.want {
+					t.Errorf("%s: got %v, %v, want %s", c.doAt, r, err, c.want)
 				}
 			}
 		})
 	}
 }
 
-// P4: while a cluster was a standby, the logouts of the other one came to it without their users. A restore from its files
-// does not take them back unless somebody says so.
+// P4: a standby receives the primary cluster's deletions (logouts) without their user names. A
+// restore from its files does not undo them unless told to.
 func TestRestoresKnowTheLogoutsOfAnotherCluster(t *testing.T) {
 	t.Parallel()
 	source, m := single(t), single(t)
@@ -167,15 +168,15 @@ func TestRestoresKnowTheLogoutsOfAnotherCluster(t *testing.T) {
 			return cmp.Or(err, testkit.Check(r.Int() == keys, "%d keys", r.Int()))
 		}
 	}
-	testkit.Eventually(t, soon, "the keys are there", has(2))
-	at := m.moment()
+	testkit.Eventually(t, soon, "the keys are replicated", has(2))
+	at := m.markTime()
 	source.must("DEL", "sess:2")
-	testkit.Eventually(t, soon, "the key has gone", has(1))
+	testkit.Eventually(t, soon, "the key is deleted", has(1))
 	m.halt()
 	restored := m.cfg
 	restored.Dir = filepath.Join(t.TempDir(), "new")
 	if _, err := Restore(t.Context(), &restored, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, false); err == nil || !strings.Contains(err.Error(), "--keep-removed IMPORT.") {
-		t.Errorf("nobody has said what becomes of a logout: %v", err)
+		t.Errorf("restore without --keep-removed: %v", err)
 	}
 	report, err := Restore(t.Context(), &restored, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"import"}}, false)
 	if err != nil || !strings.HasPrefix(report, "1 keys ") {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// A cluster whose nodes all support the newest level soon has it, on every node.
+// If all nodes support the newest apply level, every node soon reaches it.
 func TestLevelIsRaisedWhenAllSupportIt(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil)

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// CONFIG REWRITE writes users with hashes instead of passwords, and the secret between nodes. A node
-// with nothing but the new file has the same users.
+// CONFIG REWRITE writes the cluster secret and the users, with hashed passwords. An empty node
+// started from the new file has the same users.
 func TestEmptyNodeHasTheUsersOfItsFile(t *testing.T) {
 	t.Parallel()
 	const before = "# of the team\nrequirepass first\nmasterauth m\n# the end\ntimeout 1\n"

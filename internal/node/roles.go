@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/membership"
 	"github.com/holdfast/holdfast/internal/ha/users"
-	"github.com/holdfast/holdfast/internal/ops/monitor"
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
@@ -24,7 +23,7 @@ func (n *Node) openUsers(table *command.Table, configured users.Configured) {
 		Proposer: n.proposer, Timeouts: &n.scripts.Timeouts, Log: n.log,
 		Loading: func() bool { return n.roles.Role().Loading },
 		CallMaster: func(ctx context.Context, args []string) (uint64, error) {
-			return n.orderMaster(ctx, append([]string{orderUsers}, args...)...)
+			return n.callMaster(ctx, append([]string{requestUsers}, args...)...)
 		},
 	})
 }
@@ -82,19 +81,6 @@ func (n *Node) openMembership() {
 		Advice:          func() string { return n.status.Cluster(context.Background()).Verdict.Advice },
 		MismatchedUsers: n.users.Mismatched,
 	})
-}
-
-// openMonitor builds the source of metrics, INFO and status.
-func (n *Node) openMonitor() error {
-	n.status = monitor.New(monitor.Config{
-		Settings: n.settings, Clock: n.clock, Log: n.log, Started: n.started, Timings: n.timings,
-		Store: n.state, FSM: n.fsm, Proposer: n.proposer, Raft: n.raft, CrashLoop: n.crashLoop, Digests: n.digests,
-		Roles: n.roles, Relay: n.relay, Discovery: n.discovery, Members: n.members, Advertiser: n.advertiser,
-		SettingsCheck: n.settingsCheck, WallClocks: n.wallClocks, Replication: n.replication,
-		Importer: n.importer, Upstream: n.upstream, Backups: n.backups, Memory: n.memory, Scripts: n.scripts,
-		Certs: &n.certs, Saves: n.snapshots.Status, FailedHandshakes: n.sockets.failedHandshakes,
-	})
-	return n.raft.Handle(monitor.Kind, n.status.Serve)
 }
 
 // runRoles runs the failover controller. Afterwards the peers' scripts are no longer tracked, so they

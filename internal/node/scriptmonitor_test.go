@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The watchdog's check and the metrics do not wait for a script that holds the store's lock.
+// The liveness check and the metrics do not wait for a script that holds the store's lock.
 func TestWatchdogDoesNotWaitForAScript(t *testing.T) {
 	n := unstarted(t)
 	n.controller.Refresh(cluster.View{})

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// configCommand shows and changes the directives for CONFIG.
+// configCommand implements the CONFIG subcommands.
 type configCommand struct {
 	*config.Settings
 	n *Node
@@ -27,8 +27,8 @@ type configCommand struct {
 
 var _ respserver.Settings = configCommand{}
 
-// Set changes all or none. If leadership is lost while it changes the cluster's settings, or ctx
-// ends, the outcome is unknown.
+// Set changes the settings atomically. If leadership is lost or ctx is canceled while it changes
+// replicated settings, the outcome is unknown.
 func (c configCommand) Set(ctx context.Context, list []config.Setting) error {
 	next, err := c.Preview(list)
 	if err == nil {
@@ -46,7 +46,7 @@ func (c configCommand) Set(ctx context.Context, list []config.Setting) error {
 		}
 	}
 	if names := config.NotYet(list); err == nil && len(names) > 0 {
-		c.n.log.Warn("CONFIG SET of directives that have no effect yet", "directives", strings.Join(names, " "))
+		c.n.log.Warn("CONFIG SET changed directives that have no effect yet", "directives", strings.Join(names, " "))
 	}
 	if coded, ok := errors.AsType[resp.Error](err); ok {
 		return coded
@@ -54,8 +54,8 @@ func (c configCommand) Set(ctx context.Context, list []config.Setting) error {
 	return err
 }
 
-// checkScriptMemory refuses a change that makes script-memory-limit too large for this node.
-// Changes of other settings are accepted even if the cluster's value is too large already.
+// checkScriptMemory rejects a change that makes script-memory-limit too large for this node.
+// Changes to other settings are accepted even if the cluster's value is already too large.
 func (n *Node) checkScriptMemory(next *config.Config) error {
 	now := n.settings.Config()
 	if next.ScriptMemoryLimit <= now.ScriptMemoryLimit && next.MemoryLimit == now.MemoryLimit {
@@ -67,8 +67,8 @@ func (n *Node) checkScriptMemory(next *config.Config) error {
 	return nil
 }
 
-// replicated are the settings in c that are the same on all nodes.
-func replicated(c *config.Config) store.Settings {
+// replicatedSettings extracts the cluster-wide settings from c.
+func replicatedSettings(c *config.Config) store.Settings {
 	return store.Settings{
 		Databases:     c.Databases,
 		MaxEntryBytes: c.MaxEntryBytes,
@@ -82,10 +82,10 @@ func replicated(c *config.Config) store.Settings {
 	}
 }
 
-// adopt puts the replicated settings in force that come out of the log. On a running node
-// nothing else changes them.
-func adopt(settings *config.Settings, s store.Settings) {
-	if s == (store.Settings{}) || s == replicated(settings.Config()) {
+// adoptSettings applies replicated settings from the log. Nothing else changes them on a running
+// node.
+func adoptSettings(settings *config.Settings, s store.Settings) {
+	if s == (store.Settings{}) || s == replicatedSettings(settings.Config()) {
 		return
 	}
 	settings.Adopt(func(c *config.Config) {
@@ -96,24 +96,24 @@ func adopt(settings *config.Settings, s store.Settings) {
 	})
 }
 
-// errElsewhere is why a setting of the whole cluster was not changed here.
-var errElsewhere = errors.New("only the master can change a setting of the whole cluster")
+var errSettingOnReplica = errors.New("only the master can change a cluster-wide setting")
 
-// errAlone keeps CONFIG SET from changing one of two things and failing to change the other.
-var errAlone = errors.New("the password must be changed alone, without other settings of the whole cluster")
+// errPasswordNotAlone keeps CONFIG SET atomic: the password and other replicated settings are
+// separate log entries.
+var errPasswordNotAlone = errors.New("requirepass cannot be changed together with other cluster-wide settings")
 
-// requirePass is the directive that sets the password of the user "default".
+// requirePass is the directive that sets the default user's password.
 const requirePass = "requirepass"
 
-// submitSettings submits replicated settings, here or to the master. It returns nil once they are
-// in force on this node. The master gets the values of the list even if this node has them already:
-// it may have others, which this node has yet to apply.
+// submitSettings commits replicated settings, through the master if necessary, and returns nil once
+// they are in effect on this node. It sends the values even if they match the local ones, because
+// the master may have newer values that this node has not applied yet.
 func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []config.Setting) error {
 	ctx, cancel := n.withTimeout(ctx, n.commitTimeout())
 	defer cancel()
 	if i := slices.IndexFunc(list, func(s config.Setting) bool { return s.Name == requirePass }); i >= 0 {
 		if len(list) > 1 {
-			return errAlone
+			return errPasswordNotAlone
 		}
 		return n.users.SetPassword(ctx, list[i].Value)
 	}
@@ -121,24 +121,24 @@ func (n *Node) submitSettings(ctx context.Context, _ *config.Config, list []conf
 	case !errors.Is(err, mastership.ErrNotMaster):
 		return err
 	case n.relay.Route() == forward.Here:
-		return errElsewhere
+		return errSettingOnReplica
 	}
-	order := []string{orderSettings}
+	request := []string{requestSettings}
 	for _, s := range list {
-		order = append(order, s.Name, s.Value)
+		request = append(request, s.Name, s.Value)
 	}
-	index, err := n.orderMaster(ctx, order...)
+	index, err := n.callMaster(ctx, request...)
 	switch {
 	case errors.Is(err, mastership.ErrNotMaster):
-		return errElsewhere
+		return errSettingOnReplica
 	case err != nil:
 		return err
 	}
 	return forward.InDoubt(n.fsm.WaitApplied(ctx, index))
 }
 
-// putSettings changes replicated settings, if this node is the master. The log has all of them in one
-// unit. So a change begins when the one before has ended: otherwise it would take that back.
+// putSettings commits replicated settings if this node is the master. Each entry holds all of the
+// settings, so changes are serialized to keep one from reverting another.
 func (n *Node) putSettings(ctx context.Context, list []config.Setting) error {
 	n.settingsMu.Lock()
 	defer n.settingsMu.Unlock()
@@ -149,13 +149,13 @@ func (n *Node) putSettings(ctx context.Context, list []config.Setting) error {
 	if err != nil {
 		return err
 	}
-	if err = n.proposer.PutSettings(ctx, replicated(next)); errors.Is(err, raftfsm.ErrRefused) {
+	if err = n.proposer.PutSettings(ctx, replicatedSettings(next)); errors.Is(err, raftfsm.ErrRefused) {
 		return mastership.ErrNotMaster
 	}
 	return forward.InDoubt(err)
 }
 
-// tuneServers hands the directives that can change to the servers.
+// tuneServers passes the changeable directives to the servers.
 func (n *Node) tuneServers(c *config.Config) {
 	data, sentinel := n.tunings(c)
 	n.data.Tune(data)
@@ -166,26 +166,26 @@ func (n *Node) tuneServers(c *config.Config) {
 	n.roles.Notify() // replica-mode may have changed
 }
 
-// tunings are what the two servers take from the directives.
+// tunings derives the settings of the data and Sentinel servers from c.
 func (n *Node) tunings(c *config.Config) (data, sentinel respserver.Tuning) {
 	data, sentinel = tuning(c), tuning(c)
 	sentinel.Users = n.users.Sentinel(c.SentinelRequirePass)
 	data.MaxClients, sentinel.MaxClients = limits.SplitClients(c.MaxClients, n.files)
 	data.Protected, sentinel.Protected = c.ProtectedMode, c.SentinelProtected
 	sentinel.Requests = sentinelRequests
-	sentinel.Watching = config.Watching{} // that port has no command to show it
-	if most := int64(data.MaxClients); n.clients.Swap(most) != most && data.MaxClients < c.MaxClients {
-		n.log.Warn("the limit of open files is too low for maxclients; fewer clients can connect", "maxclients", c.MaxClients,
+	sentinel.Watching = config.Watching{} // the Sentinel port has no commands to show this data
+	if limit := int64(data.MaxClients); n.clients.Swap(limit) != limit && data.MaxClients < c.MaxClients {
+		n.log.Warn("open file limit is too low for maxclients; reducing the client limit", "maxclients", c.MaxClients,
 			"data_port", data.MaxClients, "sentinel_port", sentinel.MaxClients)
 	}
 	return data, sentinel
 }
 
-// sentinelRequests bound the requests of clients of the Sentinel port, which often has no
-// password. The commands of that port are short.
+// sentinelRequests limits the request size on the Sentinel port, which often has no password and
+// needs only short commands.
 var sentinelRequests = resp.Limits{MaxBulk: 16 << 10, MaxArgs: 1 << 10, MaxQuery: 64 << 10}
 
-// tuning is what both servers take from the directives.
+// tuning returns the settings that both servers share.
 func tuning(c *config.Config) respserver.Tuning {
 	return respserver.Tuning{
 		Databases:     c.Databases,
@@ -206,18 +206,18 @@ func tuning(c *config.Config) respserver.Tuning {
 	}
 }
 
-// hubLimits bound what may wait for one subscriber of the Sentinel port, and for all.
+// hubLimits returns the Sentinel port's per-subscriber and total pub/sub limits.
 func hubLimits(c *config.Config) pubsub.Limits {
-	return pubsub.Limits{Bytes: c.ClientOutputBufferLimit.PubSub.Hard, Messages: maxMessages, Total: sentinelBudget}
+	return pubsub.Limits{Bytes: c.ClientOutputBufferLimit.PubSub.Hard, Messages: maxQueuedMessages, Total: sentinelBudget}
 }
 
-// channelLimits are those of the data port, where clients may publish faster than a subscriber's goroutine
-// runs.
+// channelLimits returns the data port's pub/sub limits. The number of queued messages is not
+// limited, because clients may publish faster than a subscriber's goroutine can run.
 func channelLimits(c *config.Config) pubsub.Limits {
-	return pubsub.Limits{Bytes: c.ClientOutputBufferLimit.PubSub.Hard, Total: maxChannels}
+	return pubsub.Limits{Bytes: c.ClientOutputBufferLimit.PubSub.Hard, Total: maxChannelBytes}
 }
 
 const (
-	maxChannels = 128 << 20 // bytes that subscriptions and waiting messages of the data port may take
-	maxMessages = 1 << 16   // that may wait for one subscriber of the Sentinel port
+	maxChannelBytes   = 128 << 20 // total size of the data port's subscriptions and queued messages
+	maxQueuedMessages = 1 << 16   // per subscriber of the Sentinel port
 )

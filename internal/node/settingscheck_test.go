@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A password that was changed on one node would shut out all clients after the next failover:
-// every node says so, once and without the password, until it is the same everywhere.
+// A password changed on only one node would lock out all clients after the next failover. Every
+// node reports the mismatch until it is resolved, and logs it once without the password.
 func TestDifferentPasswordsAreNoticed(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil)
@@ -19,7 +19,7 @@ func TestDifferentPasswordsAreNoticed(t *testing.T) {
 		for _, m := range all {
 			testkit.Eventually(t, soon, m.cfg.NodeID+" compares the passwords", func() error {
 				return errors.Join(
-					unlike(m.scrape(), map[string]float64{"holdfast_settings_differ": differ}),
+					checkMetrics(m.scrape(), map[string]float64{"holdfast_settings_differ": differ}),
 					testkit.Check(strings.Count(m.log.String(), line) == 1, "%q is not logged once", line),
 				)
 			})
@@ -28,11 +28,11 @@ func TestDifferentPasswordsAreNoticed(t *testing.T) {
 	change(all[0])
 	everywhere(1, "setting=sentinel-requirepass nodes=")
 	if got := all[1].info()["settings_differ_between_nodes"]; got != "sentinel-requirepass" {
-		t.Errorf("INFO says that %q differs", got)
+		t.Errorf("settings_differ_between_nodes = %q", got)
 	}
 	change(all[1])
 	change(all[2])
-	everywhere(0, "same value again")
+	everywhere(0, "matches on all nodes again")
 	for _, m := range all {
 		if strings.Contains(m.log.String(), "-password") {
 			t.Errorf("%s logs a password", m.cfg.NodeID)

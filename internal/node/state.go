@@ -97,7 +97,7 @@ func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
 		Log:       n.log,
 		NodeID:    cfg.NodeID,
 		ClusterID: n.clusterID,
-		Settings:  replicated(cfg),
+		Settings:  replicatedSettings(cfg),
 		Timeouts:  &n.scripts.Timeouts,
 		Throttled: n.scripts.Throttled,
 		Alone:     func() bool { return n.roles.Role().Alone },
@@ -230,7 +230,7 @@ func (n *Node) Applied(u raftfsm.Update) {
 	n.fsm.View(0, func(r *store.Reader) { sys = r.System() })
 	n.members.SetSystem(&sys)
 	before := n.settings.Config()
-	adopt(n.settings, sys.Settings)
+	adoptSettings(n.settings, sys.Settings)
 	n.followScriptLimits(before, n.settings.Config())
 	n.events.Applied(&u, &sys)
 	n.roles.Notify()

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// The page at / has its data from /status.json: what "holdfast status" prints, and the last hour.
+// The status page at / loads /status.json, which holds the output of "holdfast status" and the last
+// hour of statistics.
 func TestStatusPage(t *testing.T) {
 	t.Parallel()
 	m := single(t)

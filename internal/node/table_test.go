@@ -14,18 +14,16 @@ import (
 	"github.com/holdfast/holdfast/sentinelapi"
 )
 
-// noView is a cluster of which nothing is known.
+// noView is a sentinelapi.Source with an empty view.
 type noView struct{}
 
 var _ sentinelapi.Source = noView{}
 
-// View is empty.
 func (noView) View() sentinelapi.View { return sentinelapi.View{} }
 
-// Failover does nothing.
 func (noView) Failover() error { return nil }
 
-// tables are the joined tables of both ports.
+// tables returns the command tables of both ports.
 func tables(tb testing.TB) map[string]*command.Table {
 	tb.Helper()
 	data, err := dataTable(nil, &adminapi.Config{})
@@ -39,8 +37,7 @@ func tables(tb testing.TB) map[string]*command.Table {
 	return map[string]*command.Table{"data": data, "sentinel": sentinel}
 }
 
-// specs are all commands, subcommands and containers of both ports, by port and
-// name.
+// specs returns all commands, subcommands and containers of both ports, keyed by port and name.
 func specs(tb testing.TB) map[string]*command.Spec {
 	tb.Helper()
 	all := map[string]*command.Spec{}
@@ -57,7 +54,8 @@ func specs(tb testing.TB) map[string]*command.Spec {
 	return all
 }
 
-// Who moves from Redis learns that scripts can still call what rename-command took away.
+// The renamed commands that scripts can still call are identified, so that the node can warn about
+// them.
 func TestScriptsCallRenamedCommands(t *testing.T) {
 	var renamed []config.Rename
 	for _, name := range []string{"flushall", "config", "keys", "shutdown", "object", "acl", "debug", "nonsense"} {
@@ -68,8 +66,8 @@ func TestScriptsCallRenamedCommands(t *testing.T) {
 	}
 }
 
-// A command has exactly one route and what runs it there, and nothing for another;
-// a container that is no command has nothing.
+// Each command has exactly one route, and only the handlers for that route. A pure container has
+// none.
 func TestEveryCommandHasExactlyOneRoute(t *testing.T) {
 	type parts struct{ check, read, frozen, apply, local bool }
 	want := map[command.Route]parts{
@@ -83,16 +81,17 @@ func TestEveryCommandHasExactlyOneRoute(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := &s.Do
 			w, known := want[d.Route]
-			w.frozen = d.Route == command.RouteRead && d.Frozen != nil // beside Read, where it pays
+			// Optional, in addition to Read.
+			w.frozen = d.Route == command.RouteRead && d.Frozen != nil
 			got := parts{d.Check != nil, d.Read != nil, d.Frozen != nil, d.Apply != nil, d.Local != nil}
-			if d.Script != nil { // it runs on either way
+			if d.Script != nil { // scripts can take either route
 				w.read, w.apply = false, false
 			}
 			if !known || got != w {
 				t.Errorf("route %d has the handlers %+v, want %+v", d.Route, got, w)
 			}
 			if d.Route == 0 && len(s.Sub) == 0 {
-				t.Error("it has neither a route nor subcommands")
+				t.Error("command has neither a route nor subcommands")
 			}
 			if strings.HasPrefix(name, "sentinel/") && d.Route != 0 && d.Route != command.RouteLocal {
 				t.Errorf("route %d on the Sentinel port, which has no data", d.Route)
@@ -101,17 +100,17 @@ func TestEveryCommandHasExactlyOneRoute(t *testing.T) {
 	}
 }
 
-// The arity counts the name: positive is exact, negative the least. A subcommand
-// counts its container too.
+// Arity includes the command name, and for a subcommand its container. A positive arity is exact,
+// and a negative one is a minimum.
 func TestArityAgreesWithAccepts(t *testing.T) {
-	const most = 40
+	const limit = 40
 	for name, s := range specs(t) {
 		t.Run(name, func(t *testing.T) {
 			least := max(s.Arity, -s.Arity)
 			if words := strings.Count(s.FullName(), "|") + 1; least < words {
-				t.Errorf("arity %d leaves no room for %d words of the name", s.Arity, words)
+				t.Errorf("arity %d is too small for a name of %d words", s.Arity, words)
 			}
-			for n := range most {
+			for n := range limit {
 				want := n == least || n > least && s.Arity < 0
 				if got := s.Accepts(n); got != want {
 					t.Errorf("arity %d: %d arguments accepted: %t", s.Arity, n, got)
@@ -121,8 +120,8 @@ func TestArityAgreesWithAccepts(t *testing.T) {
 	}
 }
 
-// Whatever a call looks like, its keys are among its arguments, behind the name,
-// and a command that has keys has one in its shortest call unless it says so.
+// For any argument count, key positions lie within the arguments and after the name. A command with
+// keys has at least one in its shortest form, unless it declares otherwise.
 func TestKeysAreWithinTheArguments(t *testing.T) {
 	for name, s := range specs(t) {
 		t.Run(name, func(t *testing.T) {
@@ -136,10 +135,10 @@ func TestKeysAreWithinTheArguments(t *testing.T) {
 					keys := s.KeysOf(nil, byteArgs(args))
 					for _, k := range keys {
 						if k.Pos < 1 || k.Pos >= len(args) {
-							t.Errorf("%q: a key at %d", args, k.Pos)
+							t.Errorf("%q: key position %d is out of range", args, k.Pos)
 						}
 						if k.Flags == 0 {
-							t.Errorf("%q: nothing is said of the key at %d", args, k.Pos)
+							t.Errorf("%q: the key at %d has no flags", args, k.Pos)
 						}
 					}
 					if s.HasKeys() && filler == "x" && len(keys) == 0 && !s.Has(command.FlagNoMandatoryKeys) && !s.Has(command.FlagMovableKeys) {
@@ -159,14 +158,14 @@ func byteArgs(args []string) [][]byte {
 	return list
 }
 
-// Rules of users can name every command. Its categories agree with its flags, and these with each other.
+// ACL rules accept every command, and each command's categories and flags are consistent.
 func TestCategoriesAgreeWithFlags(t *testing.T) {
 	for name, s := range specs(t) {
 		t.Run(name, func(t *testing.T) {
 			words, c := s.FlagNames(), s.ACL()
 			has := func(word string) bool { return slices.Contains(words, word) }
 			if has("write") && has("readonly") {
-				t.Error("it is both write and readonly")
+				t.Error("command is both write and readonly")
 			}
 			if s.Do.Route == command.RouteWrite && !has("write") || s.Do.Route == command.RouteReplicated && has("write") {
 				t.Errorf("flags %q contradict route %d", words, s.Do.Route)
@@ -175,17 +174,17 @@ func TestCategoriesAgreeWithFlags(t *testing.T) {
 				return
 			}
 			if c == 0 {
-				t.Error("no rule can name it")
+				t.Error("ACL rules do not accept the command")
 			}
 			if c.In("fast") == c.In("slow") {
-				t.Error("it is not either fast or slow")
+				t.Error("command must be either fast or slow")
 			}
 			for word, implied := range map[string][]string{
 				"write": {"write"}, "admin": {"admin", "dangerous"}, "pubsub": {"pubsub"}, "blocking": {"blocking"}, "fast": {"fast"},
 			} {
 				for _, category := range implied {
 					if has(word) && !c.In(category) {
-						t.Errorf("it is %s but not of %q", word, category)
+						t.Errorf("command has flag %s but not category %q", word, category)
 					}
 				}
 			}
@@ -196,38 +195,36 @@ func TestCategoriesAgreeWithFlags(t *testing.T) {
 	}
 }
 
-// Every command says what documents, COMMAND DOCS and operators need.
+// Every command has the metadata that the documentation and COMMAND DOCS need.
 func TestEveryCommandIsDescribed(t *testing.T) {
 	for name, s := range specs(t) {
 		t.Run(name, func(t *testing.T) {
 			for part, text := range map[string]string{"summary": s.Summary, "group": s.Group, "since": s.Since, "complexity": s.Complexity} {
 				if text == "" {
-					t.Errorf("it has no %s", part)
+					t.Errorf("missing %s", part)
 				}
 			}
 			if !strings.HasSuffix(s.Summary, ".") {
-				t.Errorf("the summary %q is no sentence", s.Summary)
+				t.Errorf("the summary %q is not a sentence", s.Summary)
 			}
 			if _, err := s.Arguments(); err != nil {
-				t.Errorf("its syntax cannot be read: %v", err)
+				t.Errorf("cannot parse the syntax: %v", err)
 			}
 			if (s.Deprecated == "") != (s.ReplacedBy == "") && s.ReplacedBy != "" {
-				t.Error("it is replaced but not deprecated")
+				t.Error("command is replaced but not deprecated")
 			}
 		})
 	}
 }
 
-// What COMMAND says of every command of the data port is what the real server says, so that clients
-// that ask see no difference.
+// COMMAND describes every data port command as redis-server does, so clients see no difference.
 func TestCommandsAreDescribedAsByRedis(t *testing.T) {
 	t.Parallel()
 	theirs := testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	compare(t, "data", single(t).dial(), theirs, reference.Data)
 }
 
-// The Sentinel port has the commands of a Redis 7.2 Sentinel, described as that
-// describes them, and no others.
+// The Sentinel port has exactly the commands of Redis 7.2 Sentinel, with the same descriptions.
 func TestSentinelCommandsAreDescribedAsByRedis(t *testing.T) {
 	t.Parallel()
 	theirs := testkit.MustDial(t, testkit.StartSentinel(t, testkit.StartRedis(t), testkit.MasterName).Addr())
@@ -244,7 +241,7 @@ func TestSentinelCommandsAreDescribedAsByRedis(t *testing.T) {
 	}
 }
 
-// compare compares the descriptions of all commands of a port.
+// compare checks the descriptions of a port's commands against those of Redis.
 func compare(t *testing.T, port string, ours, redis *testkit.Client, differences reference.Differences) {
 	t.Helper()
 	table := tables(t)[port]
@@ -253,13 +250,13 @@ func compare(t *testing.T, port string, ours, redis *testkit.Client, differences
 		func(args ...string) testkit.Reply { return redis.MustDo(t, args...) }, differences)
 	for name := range differences {
 		if table.ByName(name) == nil {
-			t.Errorf("%s is said to differ but does not exist", name)
+			t.Errorf("%s is listed as different but does not exist", name)
 		}
 	}
 }
 
-// Every command and subcommand of the data port is played by a script, whose
-// replies were compared with the real server.
+// Every data port command and subcommand is covered by a test script, whose replies are compared
+// with redis-server's.
 func TestEveryCommandHasAScript(t *testing.T) {
 	table := tables(t)["data"]
 	played := map[string]bool{}
@@ -269,27 +266,27 @@ func TestEveryCommandHasAScript(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, args := range s.Commands() {
-			if spec, err := table.Lookup(byteArgs(args)); err == nil { // a script may also show what is refused
+			// Scripts may include invalid commands.
+			if spec, err := table.Lookup(byteArgs(args)); err == nil {
 				played[spec.FullName()] = true
 			}
 		}
 	}
 	for s := range table.Each() {
 		if s.Do.Route != 0 && !played[s.FullName()] {
-			t.Errorf("no script plays %s", s.FullName())
+			t.Errorf("no script covers %s", s.FullName())
 		}
 	}
 }
 
-// What a client can call on both ports is described alike: tables do not drift
-// apart where Redis has one command.
+// Commands that both ports serve have the same description on each.
 func TestPortsAgreeOnCommonCommands(t *testing.T) {
 	both := tables(t)
 	common := 0
 	for s := range both["sentinel"].Each() {
 		twin := both["data"].ByName(s.FullName())
 		if twin == nil || s.FullName() == "client" || s.Group == "sentinel" || s.Name == "role" {
-			continue // ROLE of a Sentinel is a command of its own
+			continue // Sentinel has its own ROLE command
 		}
 		common++
 		if s.Arity != twin.Arity || s.Syntax != twin.Syntax || !slices.Equal(s.FlagNames(), twin.FlagNames()) {

@@ -29,7 +29,7 @@ func openTLSNode(t *testing.T, dir string, directives ...string) []tlsPort {
 	t.Helper()
 	first := testkit.Ports(t)
 	clusterPort := []string{"cluster-client-tls-port", strconv.Itoa(first + 3)}
-	opened(t, Config{Directives: local(t, slices.Concat(securePorts(first, dir), clusterPort, directives)...)})
+	openReady(t, Config{Directives: localConfig(t, slices.Concat(securePorts(first, dir), clusterPort, directives)...)})
 	return []tlsPort{
 		{"data", first, "PING\r\n", "+PONG"},
 		{"sentinel", first + 1, "PING\r\n", "+PONG"},
@@ -124,7 +124,7 @@ func TestStalledHandshakesDoNotDelayClients(t *testing.T) {
 	ca.Write(t, dir, authority.Want{Names: []string{"127.0.0.1"}})
 	known := ca.Client(t)
 	first := testkit.Ports(t)
-	i := opened(t, Config{Directives: local(t, securePorts(first, dir)...)})
+	i := openReady(t, Config{Directives: localConfig(t, securePorts(first, dir)...)})
 	failed := func() int64 { return i.node.sockets.failedHandshakes() }
 	// On a very slow machine, handshakes time out before the last one is open.
 	testkit.Tries(t, 3, func(try testing.TB) {
@@ -139,10 +139,10 @@ func TestStalledHandshakesDoNotDelayClients(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		began := testkit.Now()
+		start := testkit.Now()
 		mustDialTLS(t, i.DataAddr(), known).MustDo(t, "PING")
 		mustDialTLS(t, i.SentinelAddr(), known).MustDo(t, "PING")
-		t.Logf("both clients were served after %v", testkit.Now()-began)
+		t.Logf("both clients were served after %v", testkit.Now()-start)
 		if n := failed() - before; n > 0 {
 			try.Errorf("the clients were served only after %d stalled handshakes had ended", n)
 		}

@@ -7,16 +7,16 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// A snapshot that replaces the state of a running node closes the clients that track keys or are
-// subscribed, because nobody knows what it changes: those from before, and those that come during
-// the replacement. Others stay.
+// Installing a snapshot on a running node disconnects tracking and subscribed clients, because the
+// changes are unknown. That includes clients that connect during the installation. Other clients
+// stay connected.
 func TestSnapshotClosesTrackingClients(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	plain := m.dial()
 	for what, happens := range map[string]func(){
 		"before the state is replaced": m.node.beforeRestore,
-		"after it was":                 func() { m.node.Applied(raftfsm.Update{Restored: true}) },
+		"after the state is replaced":  func() { m.node.Applied(raftfsm.Update{Restored: true}) },
 	} {
 		tracks, subscribed := m.dial(), m.dial()
 		tracks.MustDo(t, "CLIENT", "TRACKING", "ON")
@@ -31,7 +31,8 @@ func TestSnapshotClosesTrackingClients(t *testing.T) {
 	plain.MustDo(t, "PING")
 }
 
-// CONFIG SET bounds the table at once, and the readers of dropped keys get invalidations.
+// CONFIG SET shrinks the tracking table immediately, and clients that read the dropped keys receive
+// invalidations.
 func TestTrackingTableFollowsItsDirective(t *testing.T) {
 	t.Parallel()
 	m := single(t)

@@ -11,28 +11,28 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A unix socket serves like the data port, to programs of this machine in protected
-// mode too, with the permissions it was given, and is gone after the node.
+// The Unix socket serves like the data port, even in protected mode. It has the configured
+// permissions and is removed at shutdown.
 func TestUnixSocketServes(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "s")
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), "port", "0", "unixsocket", path, "unixsocketperm", "620", "protected-mode", "yes")}
 	m.start()
-	testkit.Eventually(t, soon, "it is master", func() error { return m.node.status.VerifyMaster(t.Context()) })
+	testkit.Eventually(t, soon, "the node is master", func() error { return m.node.status.VerifyMaster(t.Context()) })
 	c := testkit.MustDial(t, path)
 	c.MustDo(t, "SET", "k", "v")
 	if got := c.MustDo(t, "GET", "k"); string(got.Text) != "v" {
-		t.Errorf("GET answers %v", got)
+		t.Errorf("GET returned %v", got)
 	}
 	line := string(c.MustDo(t, "CLIENT", "INFO").Text)
 	for _, want := range []string{" addr=" + path + ":0 ", " laddr=" + path + ":0 ", " flags=U "} {
 		if !strings.Contains(line, want) {
-			t.Errorf("CLIENT INFO says %q, want %q", line, want)
+			t.Errorf("CLIENT INFO reports %q, want %q", line, want)
 		}
 	}
 	for name, want := range map[string]string{"unixsocket": path, "unixsocketperm": "620"} {
 		if got := c.MustDo(t, "CONFIG", "GET", name).Map()[name]; string(got.Text) != want {
-			t.Errorf("CONFIG GET %s answers %v", name, got)
+			t.Errorf("CONFIG GET %s returned %v", name, got)
 		}
 	}
 	info, err := os.Stat(path)

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Another cluster follows a node as it would follow a Redis. It gets the deadlines of fields, too, and
-// learns from INFO when it has everything.
+// Another cluster can replicate from a node as it would from Redis. It also receives the expire
+// times of hash fields, and can tell from INFO when it has caught up.
 func TestAnotherClusterFollowsANode(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -27,7 +27,7 @@ func TestAnotherClusterFollowsANode(t *testing.T) {
 	copied := ""
 	err = link.Copy(1<<20, func(r *rdb.Record) error {
 		return r.Commands(1<<20, func(args [][]byte) error {
-			copied += fmt.Sprintf("%s %s %d", args[0], args[1], len(rdbDeadlines(t, r)))
+			copied += fmt.Sprintf("%s %s %d", args[0], args[1], len(rdbExpireTimes(t, r)))
 			return nil
 		})
 	})
@@ -61,8 +61,8 @@ func TestAnotherClusterFollowsANode(t *testing.T) {
 	}
 }
 
-// rdbDeadlines are the deadlines of the fields of a hash.
-func rdbDeadlines(t *testing.T, r *rdb.Record) (list []int64) {
+// rdbExpireTimes returns the expire times of a hash's fields.
+func rdbExpireTimes(t *testing.T, r *rdb.Record) (list []int64) {
 	t.Helper()
 	in, err := rdb.NewReader(r.Payload, 1<<20)
 	if err != nil {

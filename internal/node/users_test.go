@@ -14,7 +14,7 @@ import (
 
 const wrongPass = "-WRONGPASS invalid username-password pair or user is disabled."
 
-// login is a connection of a user.
+// login returns a connection authenticated as the given user.
 func (m *member) login(name, password string) *testkit.Client {
 	m.tb.Helper()
 	c := m.dial()
@@ -22,7 +22,7 @@ func (m *member) login(name, password string) *testkit.Client {
 	return c
 }
 
-// withUsers adds lines of users to a configuration.
+// withUsers returns a function that adds user directives to a configuration.
 func withUsers(lines ...string) func(c *config.Config) {
 	return func(c *config.Config) {
 		for _, line := range lines {
@@ -31,54 +31,54 @@ func withUsers(lines ...string) func(c *config.Config) {
 	}
 }
 
-// singleWith is a running cluster of one whose configuration was changed.
+// singleWith starts a single-node cluster with a modified configuration.
 func singleWith(tb testing.TB, change func(c *config.Config)) *member {
 	tb.Helper()
 	m := &member{tb: tb, cfg: *conf(tb, "n1", testkit.Ports(tb))}
 	change(&m.cfg)
 	m.start()
-	testkit.Eventually(tb, soon, "it is ready", func() error { return m.node.status.Ready(tb.Context()) })
+	testkit.Eventually(tb, soon, "the node is ready", func() error { return m.node.status.Ready(tb.Context()) })
 	return m
 }
 
-// P7: users of the configuration are in force from the first client on. They stay when the node starts
-// again, with what was changed since, whatever the configuration says then.
+// P7: configured users apply from the first client on. They survive a restart together with any
+// later changes, even if the configuration then disagrees.
 func TestUsersOfTheConfigurationAreServed(t *testing.T) {
 	t.Parallel()
 	m := singleWith(t, withUsers("default off", "app on >secret ~s:* +@all -@admin", "root on >toor ~* &* +@all"))
-	stranger := m.dial()
-	if r, _ := stranger.Do("GET", "s:1"); r.String() != "-NOAUTH Authentication required." {
+	anonymous := m.dial()
+	if r, _ := anonymous.Do("GET", "s:1"); r.String() != "-NOAUTH Authentication required." {
 		t.Errorf("without a login: %v", r)
 	}
-	if r, _ := stranger.Do("AUTH", "app", "wrong"); r.String() != wrongPass {
+	if r, _ := anonymous.Do("AUTH", "app", "wrong"); r.String() != wrongPass {
 		t.Errorf("with a wrong password: %v", r)
 	}
 	app, root := m.login("app", "secret"), m.login("root", "toor")
 	app.MustDo(t, "SET", "s:1", "v")
 	if r, _ := app.Do("SET", "other", "v"); !strings.HasPrefix(r.String(), "-NOPERM") {
-		t.Errorf("a key of others: %v", r)
+		t.Errorf("forbidden key: %v", r)
 	}
 	root.MustDo(t, "ACL", "SETUSER", "app", "resetkeys", "~t:*")
 	root.MustDo(t, "ACL", "SETUSER", "late", "on", ">late", "+@all", "~*")
 	root.MustDo(t, "CONFIG", "SET", "requirepass", "of-default")
 	if r, _ := app.Do("GET", "s:1"); !strings.HasPrefix(r.String(), "-NOPERM") {
-		t.Errorf("a key that was taken away: %v", r)
+		t.Errorf("revoked key: %v", r)
 	}
 	m.halt()
 	m.cfg.Users = nil
 	withUsers("app on >secret ~* +@all", "new on >new ~new:* +@all", "root on >toor ~* &* +@all")(&m.cfg)
 	m.start()
-	testkit.Eventually(t, soon, "it is ready", func() error { return m.node.status.Ready(t.Context()) })
+	testkit.Eventually(t, soon, "the node is ready", func() error { return m.node.status.Ready(t.Context()) })
 	if r, _ := m.login("app", "secret").Do("GET", "s:1"); !strings.HasPrefix(r.String(), "-NOPERM") {
-		t.Errorf("after a start an old line holds: %v", r)
+		t.Errorf("the config file restored a revoked permission: %v", r)
 	}
 	m.login("late", "late").MustDo(t, "PING")
-	testkit.Eventually(t, soon, "a new line is added", func() error {
+	testkit.Eventually(t, soon, "the new user is added", func() error {
 		_, err := m.do("AUTH", "new", "new")
 		return err
 	})
 	testkit.Eventually(t, soon, "the log names the users that differ", func() error {
-		return testkit.Check(strings.Contains(m.log.String(), "users=app\n"), "%s", "it does not")
+		return testkit.Check(strings.Contains(m.log.String(), "users=app\n"), "%s", "not logged yet")
 	})
 	if strings.Contains(m.log.String(), "secret") {
 		t.Error("the log has a password")
@@ -88,7 +88,8 @@ func TestUsersOfTheConfigurationAreServed(t *testing.T) {
 	}
 }
 
-// Nodes add the users of whom the cluster has no record. Passwords and users are changed on any node.
+// Nodes add the configured users that the cluster does not know. Users and passwords can be changed
+// on any node.
 func TestNodesAddTheirUsers(t *testing.T) {
 	t.Parallel()
 	all := trio(t, map[string][]string{"n1": {"user", "a on >a ~* +@all"}, "n2": {"user", "b on >b ~* +@all"}})
@@ -107,16 +108,17 @@ func TestNodesAddTheirUsers(t *testing.T) {
 	replica := others(all, waitMaster(t, all...))[0]
 	admin := replica.dial()
 	admin.MustDo(t, "ACL", "SETUSER", "c", "on", ">c", "+@all", "~*")
-	replica.login("c", "c").MustDo(t, "GET", "k") // at once, where it was made
+	// Effective immediately on the node that made the change.
+	replica.login("c", "c").MustDo(t, "GET", "k")
 	if r := admin.MustDo(t, "ACL", "DELUSER", "c", "nobody"); r.String() != ":1" {
-		t.Errorf("DELUSER answers %v", r)
+		t.Errorf("DELUSER returned %v", r)
 	}
 	if r, _ := replica.do("AUTH", "c", "c"); r.String() != wrongPass {
 		t.Errorf("a deleted user: %v", r)
 	}
 	admin.MustDo(t, "CONFIG", "SET", "requirepass", "first")
 	if r, _ := replica.do("PING"); r.String() != "-NOAUTH Authentication required." {
-		t.Errorf("%s answers %v after CONFIG SET", replica.cfg.NodeID, r)
+		t.Errorf("%s returned %v after CONFIG SET", replica.cfg.NodeID, r)
 	}
 	everywhere("the password", func(m *member) error {
 		_, err := m.do("AUTH", "first")
@@ -127,7 +129,8 @@ func TestNodesAddTheirUsers(t *testing.T) {
 	}
 }
 
-// ACL LOAD makes the file's users those of the cluster, all or none, and ACL SAVE writes them back.
+// ACL LOAD atomically replaces the cluster's users with those in the file, and ACL SAVE writes them
+// back.
 func TestFileOfUsers(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "users.acl")
@@ -146,7 +149,7 @@ func TestFileOfUsers(t *testing.T) {
 	}
 	write("user root on >toor ~* &* +@all\nuser b on +nosuch\n")
 	if r, _ := root.Do("ACL", "LOAD"); !strings.HasPrefix(r.String(), "-ERR "+path+":2: ") || names() != "a default root" {
-		t.Errorf("a wrong file: %v, then %s", r, names())
+		t.Errorf("invalid file: %v, then %s", r, names())
 	}
 	write("user root on >toor ~* &* +@all\nuser b on\n")
 	root.MustDo(t, "ACL", "LOAD")
@@ -154,7 +157,7 @@ func TestFileOfUsers(t *testing.T) {
 		t.Errorf("loaded: %s", got)
 	}
 	if r, _ := m.do("PING"); r.String() != "-NOAUTH Authentication required." {
-		t.Errorf("the file does not name default, which was off, and now a stranger gets %v", r)
+		t.Errorf("default was off and is not in the file, but an unauthenticated client got %v", r)
 	}
 	root.MustDo(t, "ACL", "SETUSER", "c", "on", ">pw")
 	root.MustDo(t, "ACL", "SAVE")
@@ -164,11 +167,11 @@ func TestFileOfUsers(t *testing.T) {
 		t.Errorf("saved: %s, %v, %v", text, err, wrong)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o640 {
-		t.Errorf("the file has other permissions: %v, %v", info, err)
+		t.Errorf("file permissions changed: %v, %v", info, err)
 	}
 }
 
-// A node does not start with users that it does not understand, and the error has no password.
+// A node with invalid users does not start, and the error does not reveal passwords.
 func TestWrongUsersAreRefused(t *testing.T) {
 	for what, change := range map[string]func(c *config.Config){
 		"user app: ":                   withUsers("app on >hidden +nosuch"),
@@ -181,7 +184,7 @@ func TestWrongUsersAreRefused(t *testing.T) {
 		change(c)
 		n, err := open(&Config{Directives: c})
 		if err == nil {
-			err = errors.Join(errors.New("it starts"), n.close())
+			err = errors.Join(errors.New("the node started"), n.close())
 		}
 		if !strings.Contains(err.Error(), what) || strings.Contains(err.Error(), "hidden") {
 			t.Errorf("%s: %v", what, err)
@@ -189,14 +192,14 @@ func TestWrongUsersAreRefused(t *testing.T) {
 	}
 }
 
-// P7: the Sentinel port has users of its own. They are neither in the log nor on the data port.
+// P7: the Sentinel port has its own users, which are neither replicated nor valid on the data port.
 func TestSentinelPortHasItsOwnUsers(t *testing.T) {
 	t.Parallel()
 	m := singleWith(t, func(c *config.Config) {
 		c.SentinelUsers = [][]string{{"default", "off"}, {"app", "on", ">sentinel", "+@all", "&*", "-acl"}}
 		c.Users = [][]string{{"app", "on", ">data", "+@all", "~*"}}
 	})
-	ask := []string{"SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName}
+	doAt := []string{"SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName}
 	c := testkit.MustDial(t, m.sentinel())
 	for _, step := range []struct{ line, want string }{
 		{"PING", "-NOAUTH Authentication required."},
@@ -209,27 +212,28 @@ func TestSentinelPortHasItsOwnUsers(t *testing.T) {
 			t.Errorf("%s: %v, want %s", step.line, r, step.want)
 		}
 	}
-	c.MustDo(t, ask...)
+	c.MustDo(t, doAt...)
 	if r, _ := m.do("AUTH", "app", "sentinel"); r.String() != wrongPass {
 		t.Errorf("the data port: %v", r)
 	}
 }
 
-// P7: a replica may not know yet that a user must not change others any more. The master does.
+// P7: the master checks the permissions for a forwarded change, because the replica may not know
+// yet that they were revoked.
 func TestOrdersForClientsNeedThePermissionOfTheirUser(t *testing.T) {
 	t.Parallel()
 	m := singleWith(t, withUsers("default off", "root on >toor +@all ~*", "shop on >shop +@all -config ~*"))
-	open := []string{orderUsers, "acl", "setuser", acl.DefaultName, "on", "nopass", "+@all"}
+	open := []string{requestUsers, "acl", "setuser", acl.DefaultName, "on", "nopass", "+@all"}
 	for _, user := range []string{"shop", "deleted"} {
-		_, err := m.node.order(t.Context(), append([]string{orderFor, user, "config|set"}, open...))
+		_, err := m.node.serveRequest(t.Context(), append([]string{requestOnBehalf, user, "config|set"}, open...))
 		if err == nil || !strings.HasPrefix(err.Error(), "NOPERM") {
 			t.Errorf("%s: %v", user, err)
 		}
 	}
 	if r, _ := m.do("PING"); r.String() != "-NOAUTH Authentication required." {
-		t.Errorf("a stranger gets %v", r)
+		t.Errorf("unauthenticated client got %v", r)
 	}
-	if _, err := m.node.order(t.Context(), append([]string{orderFor, "root", "config|set"}, open...)); err != nil {
+	if _, err := m.node.serveRequest(t.Context(), append([]string{requestOnBehalf, "root", "config|set"}, open...)); err != nil {
 		t.Error(err)
 	}
 	if _, err := m.do("PING"); err != nil {

@@ -19,13 +19,13 @@ func (n *Node) processID() uint64 { return n.raft.View().Process }
 
 // endWait asks the master to remove the waiter of one of this node's clients.
 func (n *Node) endWait(ctx context.Context, id store.WaitID) error {
-	args := []string{orderEndWait, strconv.FormatUint(id.Process, 10), strconv.FormatUint(id.Seq, 10)}
-	_, err := n.relay.Order(ctx, n.order, args)
+	args := []string{requestEndWait, strconv.FormatUint(id.Process, 10), strconv.FormatUint(id.Seq, 10)}
+	_, err := n.relay.Order(ctx, n.serveRequest, args)
 	return err
 }
 
-// endWaitHere handles an endWait request on the master.
-func (n *Node) endWaitHere(ctx context.Context, process, seq string) error {
+// serveEndWait handles an endWait request on the master.
+func (n *Node) serveEndWait(ctx context.Context, process, seq string) error {
 	p, err := strconv.ParseUint(process, 10, 64)
 	s, err2 := strconv.ParseUint(seq, 10, 64)
 	if err != nil || err2 != nil || p == 0 || s == 0 {
@@ -38,9 +38,9 @@ func (n *Node) endWaitHere(ctx context.Context, process, seq string) error {
 	return forward.InDoubt(err)
 }
 
-// endWaitsOf ends the blocked calls of a peer whose forwarding connection has closed. Its clients
-// are probably gone, and elements popped for them would be lost. If the peer is alive, it closes
-// their connections.
+// endWaitsOf removes the waiters of a peer whose forwarding connection has closed. Its clients are
+// probably gone, and elements popped for them would be lost. If the peer is alive, it closes their
+// connections.
 func (n *Node) endWaitsOf(peer string) {
 	v := n.raft.View()
 	p := v.Peer(peer)
@@ -49,8 +49,8 @@ func (n *Node) endWaitsOf(peer string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), n.masterTimeout())
 	defer cancel()
-	// An error needs no retry: a new master starts without blocked calls, and endWaits
-	// covers a peer that stays silent.
+	// An error needs no retry: a new master starts without waiters, and endOrphanedWaits covers a
+	// peer that stays unreachable.
 	_ = n.proposer.EndWaits(ctx, store.WaitID{Process: p.Process})
 }
 
@@ -66,22 +66,22 @@ func (n *Node) reapOnPeerLoss(prev, cur *failover.State) {
 
 func (n *Node) isDown(p *cluster.PeerView) bool { return !p.Contact && p.Age >= n.masterTimeout() }
 
-// reapWaiters calls endWaits on demand until ctx is canceled.
+// reapWaiters calls endOrphanedWaits on demand until ctx is canceled.
 func (n *Node) reapWaiters(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-n.reapDue:
-			n.endWaits(ctx)
+			n.endOrphanedWaits(ctx)
 		}
 	}
 }
 
-// endWaits removes orphaned waiters, which would otherwise pop elements that no client receives.
+// endOrphanedWaits removes orphaned waiters, which would otherwise pop elements that no client receives.
 // Each node removes those of its own clients that disconnected while the log was unavailable. The
 // master also removes those of dead processes.
-func (n *Node) endWaits(ctx context.Context) {
+func (n *Node) endOrphanedWaits(ctx context.Context) {
 	v := n.raft.View()
 	ctx, cancel := context.WithTimeout(ctx, n.masterTimeout()) // the next run handles the rest
 	defer cancel()

@@ -9,15 +9,15 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P5: a call that is left in the state without a client ends soon, and those with one go on. So no
-// element is lost, whatever has kept a node from ending the call in time.
+// P5: a waiter left without a client is soon removed, while waiters with clients remain. No element
+// is lost, even if a node failed to remove the waiter in time.
 func TestCallsWithoutAClientEnd(t *testing.T) {
 	t.Parallel()
-	steadily(t, func(t testing.TB, times []string) {
+	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, append(times, "replica-mode", "forward")...)
 		master := waitMaster(t, all...)
 		var left []store.WaitID
-		for _, m := range all { // the master, and replicas that pass commands on
+		for _, m := range all { // the master and the forwarding replicas
 			if err := m.dial().Send("BLPOP", "k", "0"); err != nil {
 				t.Fatal(err)
 			}
@@ -25,17 +25,17 @@ func TestCallsWithoutAClientEnd(t *testing.T) {
 			left = append(left, id)
 			b := command.NewBatch()
 			b.Requests = []command.Request{{Wait: id, Call: command.Call{
-				Spec: commandTable(t).ByName("blpop"), Args: [][]byte{[]byte("BLPOP"), []byte("k"), []byte("0")},
+				Spec: master.node.table.ByName("blpop"), Args: [][]byte{[]byte("BLPOP"), []byte("k"), []byte("0")},
 			}}}
 			master.node.proposer.Submit(b)
 			if <-b.Done(); b.Requests[0].Outcome != command.Waiting {
-				t.Fatalf("it does not wait: %v", b.Requests[0].Reply)
+				t.Fatalf("BLPOP did not block: %v", b.Requests[0].Reply)
 			}
 		}
-		testkit.Eventually(t, soon, "only the clients wait", func() error {
+		testkit.Eventually(t, soon, "only waiters with clients remain", func() error {
 			ids := master.node.state.WaitIDs()
 			none := !slices.ContainsFunc(ids, func(id store.WaitID) bool { return slices.Contains(left, id) })
-			return testkit.Check(none && len(ids) == len(all), "%v wait", ids)
+			return testkit.Check(none && len(ids) == len(all), "waiters: %v", ids)
 		})
 	})
 }

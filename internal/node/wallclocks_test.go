@@ -8,16 +8,16 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A cluster of one goes by its wall clock from its first entry on.
+// A single-node cluster follows its wall clock from the first entry on.
 func TestClusterOfOneGoesByItsWallClock(t *testing.T) {
-	testkit.Tries(t, 5, func(t testing.TB) { // one clock is read after the other
+	testkit.Tries(t, 5, func(t testing.TB) { // the two clocks are not read at the same time
 		m := single(t)
 		off := m.node.fsm.Instant() - clock.System{}.WallMilli()
 		if off < -250 || off > 250 {
 			t.Errorf("cluster time is %d ms from the wall clock", off)
 		}
 		page := m.scrape()
-		if got := reading(t, page, "holdfast_clock_skew_seconds"); got < -0.25 || got > 0.25 {
+		if got := mustFind(t, page, "holdfast_clock_skew_seconds"); got < -0.25 || got > 0.25 {
 			t.Errorf("skew %v s", got)
 		}
 		m.eventuallyAgrees()
@@ -34,7 +34,7 @@ func (m *member) eventuallyAgrees() {
 		select {
 		case <-again.C:
 		case <-deadline.C:
-			m.tb.Fatal("the only wall clock does not agree with itself")
+			m.tb.Fatal("a single node reports no clock agreement")
 		}
 	}
 }

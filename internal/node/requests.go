@@ -1,0 +1,123 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/frontend/adminapi"
+	"github.com/holdfast/holdfast/internal/ha/forward"
+	"github.com/holdfast/holdfast/internal/ha/mastership"
+	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/respserver"
+)
+
+// The requests that a node can send to the master, with their arguments.
+const (
+	requestSettings = "settings" // name value ..., for replicated directives
+	requestRemove   = "remove"   // id
+	requestDemote   = "demote"   // id
+	requestReplace  = "replace"  // old new
+	requestUsers    = "users"    // ACL command
+	requestEndWait  = "endwait"  // process and sequence number of a waiter
+	requestOnBehalf = "for"      // user, client command, and the request to execute on their behalf
+)
+
+// serveRequest executes a peer's request and returns a log index that covers its effect. It returns
+// forward.ErrRefused if this node is not the master.
+func (n *Node) serveRequest(ctx context.Context, args []string) (uint64, error) {
+	if !n.roles.Role().Master {
+		return 0, forward.ErrRefused
+	}
+	if len(args) > 3 && args[0] == requestOnBehalf {
+		if err := n.users.Permit(args[1], args[2]); err != nil {
+			return 0, err
+		}
+		args = args[3:]
+	}
+	var err error
+	change, ok := parseMemberChange(args)
+	switch {
+	case ok:
+		err = n.membership.Change(ctx, change)
+	case len(args) == 3 && args[0] == requestEndWait:
+		err = n.serveEndWait(ctx, args[1], args[2])
+	case len(args) > 1 && args[0] == requestUsers:
+		err = n.users.Execute(ctx, args[1:])
+	default:
+		err = n.serveSettings(ctx, args)
+	}
+	_, coded := errors.AsType[resp.Error](err)
+	switch {
+	case errors.Is(err, mastership.ErrNotMaster):
+		return 0, forward.ErrRefused
+	case err != nil && !coded:
+		return 0, resp.Error("ERR " + err.Error())
+	}
+	return n.fsm.Answered(), err
+}
+
+// parseMemberChange parses a membership request. ok is false for any other request.
+func parseMemberChange(args []string) (c adminapi.MemberChange, ok bool) {
+	switch {
+	case len(args) == 2 && args[0] == requestRemove:
+		return adminapi.MemberChange{Kind: adminapi.RemoveMember, ID: args[1]}, true
+	case len(args) == 2 && args[0] == requestDemote:
+		return adminapi.MemberChange{Kind: adminapi.DemoteMember, ID: args[1]}, true
+	case len(args) == 3 && args[0] == requestReplace:
+		return adminapi.MemberChange{Kind: adminapi.ReplaceMember, ID: args[1], With: args[2]}, true
+	}
+	return c, false
+}
+
+// serveSettings executes a request to change replicated directives.
+func (n *Node) serveSettings(ctx context.Context, args []string) error {
+	if len(args) < 3 || len(args)%2 == 0 || args[0] != requestSettings {
+		return forward.ErrUnsupported
+	}
+	var list []config.Setting
+	for pair := range slices.Chunk(args[1:], 2) {
+		// Requirepass is sent as requestUsers.
+		if !config.IsReplicated(pair[0]) || pair[0] == requirePass {
+			return forward.ErrUnsupported
+		}
+		list = append(list, config.Setting{Name: pair[0], Value: pair[1]})
+	}
+	return n.putSettings(ctx, list)
+}
+
+// callMaster executes a request on the master and returns a log index that covers its effect. It
+// retries only if the request was definitely not executed. A client's request includes the user, so
+// that the master can check the current permissions; a node that is still loading rejects it,
+// because its users may be stale.
+func (n *Node) callMaster(ctx context.Context, args ...string) (index uint64, err error) {
+	if by, known := respserver.CallerOf(ctx); known {
+		if n.roles.Role().Loading {
+			return 0, resp.ErrLoading
+		}
+		args = slices.Concat([]string{requestOnBehalf, by.User, by.Command}, args)
+	}
+	index, err = n.relay.Order(ctx, n.serveRequest, args)
+	switch {
+	case errors.Is(err, forward.ErrRefused):
+		return 0, mastership.ErrNotMaster
+	case errors.Is(err, forward.ErrUnknown):
+		return 0, resp.ErrInDoubt
+	}
+	return index, err
+}
+
+// requestMemberChange asks the master to remove, demote or replace a member.
+func (n *Node) requestMemberChange(ctx context.Context, c *adminapi.MemberChange) error {
+	args := []string{requestReplace, c.ID, c.With}
+	switch c.Kind {
+	case adminapi.RemoveMember:
+		args = []string{requestRemove, c.ID}
+	case adminapi.DemoteMember:
+		args = []string{requestDemote, c.ID}
+	default:
+	}
+	_, err := n.callMaster(ctx, args...)
+	return err
+}
