@@ -130,7 +130,7 @@ func TestCertificatesCanBeChanged(t *testing.T) {
 }
 
 // A node with unusable certificates does not start, and the error names the directive.
-func TestUnusableCertificatesStopTheStart(t *testing.T) {
+func TestUnusableCertificatesPreventStartup(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
 	ca.Write(t, dir, authority.Want{Life: time.Hour})
@@ -148,7 +148,7 @@ func TestUnusableCertificatesStopTheStart(t *testing.T) {
 
 // P3, P8: nodes with both plain and TLS ports give each client the matching ports, in replies about
 // the master and replicas and in the +switch-master event.
-func TestClientsAreToldPortsTheyCanUse(t *testing.T) {
+func TestClientsReceiveMatchingPorts(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
 	ca.Write(t, dir, authority.Want{Names: []string{"127.0.0.1"}})

@@ -158,7 +158,7 @@ func switchedMaster(t testing.TB, nodes []*member, event testkit.Reply) *member 
 
 // P3, P5: with two of three nodes down, the remaining one rejects writes, disconnects its Sentinel
 // clients and reports no master until quorum is restored.
-func TestLostMajority(t *testing.T) {
+func TestLostQuorum(t *testing.T) {
 	t.Parallel()
 	for _, role := range []string{"master", "slave"} {
 		t.Run(role, func(t *testing.T) {
@@ -289,7 +289,7 @@ func doOnMaster(t *testing.T, all []*member, args ...string) (id string, err err
 
 // A node started with different replicated settings uses the cluster's, so it neither accepts nor
 // proposes what the other nodes would reject.
-func TestClusterSettingsWin(t *testing.T) {
+func TestClusterSettingsOverrideConfig(t *testing.T) {
 	t.Parallel()
 	all := trio(t, map[string][]string{"n2": {"max-entry-bytes", "2mb"}, "n3": {"max-entry-bytes", "3mb"}}, "max-entry-bytes", "2mb")
 	var seed string

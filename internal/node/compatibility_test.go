@@ -57,7 +57,7 @@ func redisCommands(t *testing.T) []redisCommand {
 }
 
 // ACL rules accept every command of Redis 7.2 and 8, so existing ACL files keep working.
-func TestRulesKnowAllCommandsOfRedis(t *testing.T) {
+func TestACLRulesAcceptAllRedisCommands(t *testing.T) {
 	for _, c := range redisCommands(t) {
 		if acl.Lookup(c.name) == 0 {
 			t.Errorf("ACL rules do not accept %s", c.name)

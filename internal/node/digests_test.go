@@ -70,7 +70,7 @@ func TestCheckpointsAgree(t *testing.T) {
 
 // P6: of three nodes, the one whose state differs stops with an explanation while the others keep
 // serving. The alarm clears once that node is gone.
-func TestOddNodeStops(t *testing.T) {
+func TestDivergentNodeStops(t *testing.T) {
 	t.Parallel()
 	for _, role := range []string{"master", "replica"} {
 		t.Run(role, func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestTwoDigestsRaiseAnAlarm(t *testing.T) {
 }
 
 // A single node compares its contents with its running digest. digest-every 0 disables the check.
-func TestLoneNodeChecksItself(t *testing.T) {
+func TestSingleNodeChecksOwnDigest(t *testing.T) {
 	t.Parallel()
 	m := single(t, frequentDigests...)
 	writeSome(t, m, 50)

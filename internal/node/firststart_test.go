@@ -17,7 +17,7 @@ import (
 
 // A node without node-id generates an ID and keeps it across configuration changes. Only a
 // standalone node defaults to n1.
-func TestNodeKeepsTheIDItHasDrawn(t *testing.T) {
+func TestGeneratedNodeIDIsPersistent(t *testing.T) {
 	id := func(c config.Config) string {
 		t.Helper()
 		got, err := nodeID(&c)
@@ -56,7 +56,7 @@ func TestNodeKeepsTheIDItHasDrawn(t *testing.T) {
 
 // A node waits for a peer before bootstrapping only if its sentinel.conf indicates that other
 // machines monitor it.
-func TestOnlyAWatchedFirstMasterWaitsForASecondNode(t *testing.T) {
+func TestNeedsPeerToBootstrap(t *testing.T) {
 	watched := config.Monitor{Addr: "10.0.0.1:6379", Quorum: 2}
 	for name, tc := range map[string]struct {
 		c    config.Config
@@ -77,7 +77,7 @@ func TestOnlyAWatchedFirstMasterWaitsForASecondNode(t *testing.T) {
 
 // P1: a node does not leave its cluster before it has loaded its data, or while it has users that
 // exist only in that cluster.
-func TestNodeThatIsStartingKeepsItsData(t *testing.T) {
+func TestStartingNodeDoesNotLeaveCluster(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	// It becomes master before it is ready.
@@ -105,7 +105,7 @@ func TestNodeThatIsStartingKeepsItsData(t *testing.T) {
 // P1: three nodes configured only with the first one's data port form one cluster, which serves
 // nothing until two of them are up. Each node keeps its ID and advertises the address at which it
 // was reached.
-func TestNodesBecomeAClusterByReplicaof(t *testing.T) {
+func TestBootstrapWithReplicaof(t *testing.T) {
 	t.Parallel()
 	const ports = 4
 	first := testkit.Ports(t)
@@ -144,7 +144,7 @@ func TestNodesBecomeAClusterByReplicaof(t *testing.T) {
 }
 
 // Two nodes that are replicas of each other wait, and each reports the remedy.
-func TestNodesThatNameEachOtherSayWhatToDo(t *testing.T) {
+func TestMutualReplicaofReportsRemedy(t *testing.T) {
 	t.Parallel()
 	const ports = 4
 	first := testkit.Ports(t)
@@ -162,7 +162,7 @@ func TestNodesThatNameEachOtherSayWhatToDo(t *testing.T) {
 }
 
 // Redis data files are mentioned in the log and left untouched.
-func TestFilesOfRedisStay(t *testing.T) {
+func TestRedisFilesAreLeftUntouched(t *testing.T) {
 	t.Parallel()
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), "dbfilename", "sessions.rdb")}
 	file, folder := filepath.Join(m.cfg.Dir, "sessions.rdb"), filepath.Join(m.cfg.Dir, "appendonlydir")

@@ -47,7 +47,7 @@ func TestStoppingMasterHandsOver(t *testing.T) {
 
 // After FAILOVER TO, the old master serves new clients as a replica and there is nothing left to
 // abort. A second handover can make it master again.
-func TestFailoverToACertainNode(t *testing.T) {
+func TestFailoverToSpecificNode(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
@@ -92,7 +92,7 @@ func TestFailoverToACertainNode(t *testing.T) {
 // P8: a client disconnected by a handover is never directed back to the old master by any Sentinel
 // port, even while other clients are still served there. Its query blocks until the new master can
 // be reported.
-func TestSentAwayClientsAreNotSentBack(t *testing.T) {
+func TestDisconnectedClientsAreNotSentToOldMaster(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
@@ -129,7 +129,7 @@ func TestSentAwayClientsAreNotSentBack(t *testing.T) {
 }
 
 // Master queries are held only briefly, and not at all for a handover in an earlier term.
-func TestHeldAnswersCome(t *testing.T) {
+func TestHeldQueriesAreReleased(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
@@ -158,7 +158,7 @@ func TestHeldAnswersCome(t *testing.T) {
 }
 
 // A single node cannot hand over, and shuts down without delay.
-func TestLoneNodeHandsOverToNobody(t *testing.T) {
+func TestSingleNodeCannotHandOver(t *testing.T) {
 	testkit.Tries(t, 3, func(t testing.TB) {
 		m := single(t)
 		if _, err := m.do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverAlone) {
@@ -173,7 +173,7 @@ func TestLoneNodeHandsOverToNobody(t *testing.T) {
 
 // P5: if a handover fails after commands were parked, the master keeps serving and executes the
 // parked commands exactly once.
-func TestFailedHandoverGoesOn(t *testing.T) {
+func TestMasterResumesAfterFailedHandover(t *testing.T) {
 	t.Parallel()
 	always := t
 	withStableMaster(t, func(t testing.TB, times []string) {
@@ -370,7 +370,7 @@ func TestReplicaPriority(t *testing.T) {
 
 // A master that is being demoted hands over first, and the new master performs the demotion. The
 // command returns when both are done. Without a successor, nothing changes.
-func TestMasterHandsOverBeforeItsVoteIsTaken(t *testing.T) {
+func TestMasterHandsOverBeforeDemotion(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
@@ -407,7 +407,7 @@ func TestMasterHandsOverBeforeItsVoteIsTaken(t *testing.T) {
 }
 
 // Only the master serves peer requests, and it rejects unknown ones.
-func TestOrdersAreChecked(t *testing.T) {
+func TestPeerRequestsAreValidated(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)

@@ -18,7 +18,7 @@ import (
 
 // P8: at shutdown, a node answers the commands in flight, closes every connection, and leaves no
 // command in doubt.
-func TestStopAnswersWhatIsUnderWay(t *testing.T) {
+func TestShutdownAnswersCommandsInFlight(t *testing.T) {
 	t.Parallel()
 	always := t
 	testkit.Tries(t, 3, func(t testing.TB) { // shutdown waits at most two seconds for clients
@@ -114,7 +114,7 @@ func TestMasterReturnsInTheSameTerm(t *testing.T) {
 
 // If the Proposer closes its own gate, the master promptly reopens it, instead of remaining a
 // master that rejects writes.
-func TestShutProposerIsOpenedAgain(t *testing.T) {
+func TestClosedGateIsReopened(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	for range 3 {
@@ -128,7 +128,7 @@ func TestShutProposerIsOpenedAgain(t *testing.T) {
 
 // Entries of the maximum size are committed even while expirations, which may share an entry with
 // them, are proposed continuously.
-func TestLargestEntriesTravelWithTicks(t *testing.T) {
+func TestLargestEntriesCommitAlongsideTicks(t *testing.T) {
 	t.Parallel()
 	m := single(t, "max-entry-bytes", "2mb", "proto-max-bulk-len", "2mb")
 	keys := make([]store.ExpiredKey, 500)
@@ -156,7 +156,7 @@ func TestLargestEntriesTravelWithTicks(t *testing.T) {
 }
 
 // An error that a component reports from its own goroutine stops the node with that error.
-func TestFailureOfAPartStopsTheNode(t *testing.T) {
+func TestComponentFailureStopsNode(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	c := m.dial()
@@ -173,7 +173,7 @@ func TestFailureOfAPartStopsTheNode(t *testing.T) {
 }
 
 // The node stops if any component exits.
-func TestEndOfAPartStopsTheNode(t *testing.T) {
+func TestComponentExitStopsNode(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	c := m.dial()

@@ -11,7 +11,7 @@ import (
 )
 
 // Memory freed earlier in a pipeline is available to its later writes, as in Redis.
-func TestPipelinesMakeRoom(t *testing.T) {
+func TestPipelineReusesFreedMemory(t *testing.T) {
 	t.Parallel()
 	c := single(t).dial()
 	c.MustDo(t, "SET", "old", strings.Repeat("v", 2<<20))
@@ -26,7 +26,7 @@ func TestPipelinesMakeRoom(t *testing.T) {
 }
 
 // INFO and MEMORY STATS account for the stored scripts and functions.
-func TestMemoryOfScripts(t *testing.T) {
+func TestScriptMemoryAccounting(t *testing.T) {
 	t.Parallel()
 	c := single(t).dial()
 	c.MustDo(t, "EVAL", "return 1", "0")
@@ -50,7 +50,7 @@ func TestMemoryOfScripts(t *testing.T) {
 
 // Concurrent changes to different cluster-wide settings all take effect, although each log entry
 // holds all of the settings.
-func TestSettingsThatChangeAtOnce(t *testing.T) {
+func TestConcurrentSettingChanges(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	for i := range 20 {
@@ -74,7 +74,7 @@ func TestSettingsThatChangeAtOnce(t *testing.T) {
 }
 
 // P7: a pipeline of MEMORY PURGE commands does not keep the CPU busy.
-func TestPurgesAreRare(t *testing.T) {
+func TestMemoryPurgeIsRateLimited(t *testing.T) {
 	c := single(t).dial()
 	collections := func() uint32 {
 		var m runtime.MemStats

@@ -97,7 +97,7 @@ func TestWithoutAMasterNothingIsPublished(t *testing.T) {
 
 // notify-keyspace-events is cluster-wide. It starts with the first master's value, and CONFIG SET
 // changes it permanently. Every node publishes each event.
-func TestEventsAreASettingOfTheCluster(t *testing.T) {
+func TestKeyspaceEventsAreClusterWide(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, append(times, "notify-keyspace-events", "gE$")...)
@@ -165,7 +165,7 @@ func TestNewAndMissingKeysArePublished(t *testing.T) {
 }
 
 // A read-only replica also forwards PUBLISH inside pipelines and transactions.
-func TestReplicasPassOnPipelinesWithMessages(t *testing.T) {
+func TestReplicasForwardPublishInPipelines(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)

@@ -158,7 +158,7 @@ func checkMetrics(page map[string]*dto.MetricFamily, want map[string]float64, la
 }
 
 // The metrics are correct for a cluster in a known state.
-func TestMetricsAreTrue(t *testing.T) {
+func TestMetricValues(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
@@ -239,7 +239,7 @@ func checkCurrentGauges(t testing.TB, all []*member, master *member) {
 }
 
 // The health endpoints for load balancers reflect each node's role.
-func TestHealthPages(t *testing.T) {
+func TestHealthEndpoints(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)

@@ -55,7 +55,7 @@ func TestSingleNodeServesAndRestarts(t *testing.T) {
 }
 
 // SHUTDOWN stops the node as a signal does, without an error or a reply.
-func TestShutdownEndsTheNode(t *testing.T) {
+func TestShutdownStopsNode(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"SHUTDOWN", "SHUTDOWN NOSAVE", "SHUTDOWN SAVE"} {
 		m := single(t)
@@ -96,7 +96,7 @@ func TestStartFailsWithAReason(t *testing.T) {
 }
 
 // A node starts even if a Redis exporter occupies the default metrics port.
-func TestAnExporterDoesNotKeepANodeFromStarting(t *testing.T) {
+func TestOccupiedDefaultMetricsPortIsTolerated(t *testing.T) {
 	port := config.Default().MetricsPort
 	// On error, the port is already occupied.
 	if l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", testkit.Loopback(port)); err == nil {
@@ -111,7 +111,7 @@ func TestAnExporterDoesNotKeepANodeFromStarting(t *testing.T) {
 }
 
 // A node that is stopped before it serves exits without an error.
-func TestStopRightAfterTheStart(t *testing.T) {
+func TestStopDuringStartup(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())
 	stop()

@@ -11,7 +11,7 @@ import (
 
 // CONFIG REWRITE writes the cluster secret and the users, with hashed passwords. An empty node
 // started from the new file has the same users.
-func TestEmptyNodeHasTheUsersOfItsFile(t *testing.T) {
+func TestRewrittenConfigPreservesUsers(t *testing.T) {
 	t.Parallel()
 	const before = "# of the team\nrequirepass first\nmasterauth m\n# the end\ntimeout 1\n"
 	path := filepath.Join(t.TempDir(), "redis.conf")

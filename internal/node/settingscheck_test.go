@@ -10,7 +10,7 @@ import (
 
 // A password changed on only one node would lock out all clients after the next failover. Every
 // node reports the mismatch until it is resolved, and logs it once without the password.
-func TestDifferentPasswordsAreNoticed(t *testing.T) {
+func TestPasswordMismatchIsReported(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil)
 	change := func(m *member) { m.dial().MustDo(t, "CONFIG", "SET", "sentinel-requirepass", "new-password") }

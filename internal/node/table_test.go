@@ -218,14 +218,14 @@ func TestEveryCommandIsDescribed(t *testing.T) {
 }
 
 // COMMAND describes every data port command as redis-server does, so clients see no difference.
-func TestCommandsAreDescribedAsByRedis(t *testing.T) {
+func TestCommandDescriptionsMatchRedis(t *testing.T) {
 	t.Parallel()
 	theirs := testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	compare(t, "data", single(t).dial(), theirs, reference.Data)
 }
 
 // The Sentinel port has exactly the commands of Redis 7.2 Sentinel, with the same descriptions.
-func TestSentinelCommandsAreDescribedAsByRedis(t *testing.T) {
+func TestSentinelCommandDescriptionsMatchRedis(t *testing.T) {
 	t.Parallel()
 	theirs := testkit.MustDial(t, testkit.StartSentinel(t, testkit.StartRedis(t), testkit.MasterName).Addr())
 	m := single(t)

@@ -33,7 +33,7 @@ func TestSnapshotClosesTrackingClients(t *testing.T) {
 
 // CONFIG SET shrinks the tracking table immediately, and clients that read the dropped keys receive
 // invalidations.
-func TestTrackingTableFollowsItsDirective(t *testing.T) {
+func TestTrackingTableLimitAppliesImmediately(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	c := m.dial()

@@ -12,7 +12,7 @@ import (
 
 // Another cluster can replicate from a node as it would from Redis. It also receives the expire
 // times of hash fields, and can tell from INFO when it has caught up.
-func TestAnotherClusterFollowsANode(t *testing.T) {
+func TestClusterReplicatesFromNode(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	client := m.dial()

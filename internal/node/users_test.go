@@ -43,7 +43,7 @@ func singleWith(tb testing.TB, change func(c *config.Config)) *member {
 
 // P7: configured users apply from the first client on. They survive a restart together with any
 // later changes, even if the configuration then disagrees.
-func TestUsersOfTheConfigurationAreServed(t *testing.T) {
+func TestConfiguredUsersApply(t *testing.T) {
 	t.Parallel()
 	m := singleWith(t, withUsers("default off", "app on >secret ~s:* +@all -@admin", "root on >toor ~* &* +@all"))
 	anonymous := m.dial()
@@ -131,7 +131,7 @@ func TestNodesAddTheirUsers(t *testing.T) {
 
 // ACL LOAD atomically replaces the cluster's users with those in the file, and ACL SAVE writes them
 // back.
-func TestFileOfUsers(t *testing.T) {
+func TestACLFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "users.acl")
 	write := func(text string) {
@@ -172,7 +172,7 @@ func TestFileOfUsers(t *testing.T) {
 }
 
 // A node with invalid users does not start, and the error does not reveal passwords.
-func TestWrongUsersAreRefused(t *testing.T) {
+func TestInvalidUsersAreRejected(t *testing.T) {
 	for what, change := range map[string]func(c *config.Config){
 		"user app: ":                   withUsers("app on >hidden +nosuch"),
 		"user app: Syntax error":       withUsers("app on hidden"),
@@ -220,7 +220,7 @@ func TestSentinelPortHasItsOwnUsers(t *testing.T) {
 
 // P7: the master checks the permissions for a forwarded change, because the replica may not know
 // yet that they were revoked.
-func TestOrdersForClientsNeedThePermissionOfTheirUser(t *testing.T) {
+func TestMasterChecksPermissionsOfForwardedRequests(t *testing.T) {
 	t.Parallel()
 	m := singleWith(t, withUsers("default off", "root on >toor +@all ~*", "shop on >shop +@all -config ~*"))
 	open := []string{requestUsers, "acl", "setuser", acl.DefaultName, "on", "nopass", "+@all"}

@@ -11,7 +11,7 @@ import (
 
 // P5: a waiter left without a client is soon removed, while waiters with clients remain. No element
 // is lost, even if a node failed to remove the waiter in time.
-func TestCallsWithoutAClientEnd(t *testing.T) {
+func TestOrphanedWaitersAreRemoved(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, append(times, "replica-mode", "forward")...)

@@ -9,7 +9,7 @@ import (
 )
 
 // A single-node cluster follows its wall clock from the first entry on.
-func TestClusterOfOneGoesByItsWallClock(t *testing.T) {
+func TestSingleNodeFollowsWallClock(t *testing.T) {
 	testkit.Tries(t, 5, func(t testing.TB) { // the two clocks are not read at the same time
 		m := single(t)
 		off := m.node.fsm.Instant() - clock.System{}.WallMilli()

@@ -100,7 +100,7 @@ func TestRepliesComeBeforeEvents(t *testing.T) {
 
 // P8: master queries wait for an imminent election, but not without a quorum or once the election
 // has taken too long.
-func TestQuestionsWaitForAnElection(t *testing.T) {
+func TestQueriesWaitForElection(t *testing.T) {
 	n := newFixture(t)
 	s, now := n.source, n.clock.Boot()
 	known, unknown, alone := viewWithMaster("n2", 5), viewWithMaster("", 6), viewWithMaster("", 6)
@@ -138,7 +138,7 @@ func TestQuestionsWaitForAnElection(t *testing.T) {
 // Before any health is recorded, a new master is published once, as soon as replies name it, with
 // one +slave per replica. The master at startup is not published, and nothing is published before
 // the node has caught up.
-func TestSubscribersHearOfChanges(t *testing.T) {
+func TestNewMasterIsPublishedOnce(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
 	if got := l.after(viewWithMaster("n2", 5)); len(got) > 0 {
@@ -168,7 +168,7 @@ func TestSubscribersHearOfChanges(t *testing.T) {
 
 // P8: if the master changed while a node was catching up, the node publishes that once afterwards.
 // It does not publish the old log entries.
-func TestNodeThatWasCatchingUpPublishesTheMaster(t *testing.T) {
+func TestMasterIsPublishedAfterCatchUp(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
 	behind := func(leader string, term uint64) cluster.View {
@@ -244,7 +244,7 @@ func TestEventsFollowTheLog(t *testing.T) {
 
 // P8: a node whose log is behind publishes the master after two election timeouts, and does not
 // repeat the event when the entry arrives.
-func TestMasterIsAnnouncedWithoutTheLog(t *testing.T) {
+func TestMasterIsPublishedWithoutLogEntry(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
 	n.applyEntry("n2", 5)
@@ -309,7 +309,7 @@ func TestEventsContinueAfterASnapshot(t *testing.T) {
 
 // P3, P8: a node's new address is published once for each master name, when replies reflect it.
 // That can be later than the log entry.
-func TestMovedNodesAreAnnounced(t *testing.T) {
+func TestAddressChangeIsPublished(t *testing.T) {
 	n := newFixture(t, "one", "two")
 	l := subscribe(t, n)
 	n.applyEntry("n2", 5)
@@ -332,7 +332,7 @@ func TestMovedNodesAreAnnounced(t *testing.T) {
 }
 
 // P7: while no master is known, the queue is bounded and the current state is not lost.
-func TestWaitingReportsAreBounded(t *testing.T) {
+func TestEventQueueIsBounded(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
 	n.applyEntry("n2", 5)
@@ -357,7 +357,7 @@ func TestWaitingReportsAreBounded(t *testing.T) {
 // P3, P8: replies are consistent with events. A replica recorded as down is reported as down. One
 // recorded as up again is reported as up for a short time, after which this node must be in contact
 // with it. The master and the local node are reported from the local view.
-func TestRepliesShowTheRecord(t *testing.T) {
+func TestRepliesMatchRecordedHealth(t *testing.T) {
 	n := newFixture(t)
 	v := viewWithMaster("n2", 5)
 	v.Peers = []cluster.PeerView{{ID: "n2", Contact: true, Linked: true}, {ID: "n3", Contact: true, Linked: true}}

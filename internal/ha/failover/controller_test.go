@@ -21,7 +21,7 @@ func elected(term uint64) cluster.View {
 
 // A node becomes master once it is the Raft leader and its establishing entry is applied, and only
 // then reports the term. It steps down when any of the conditions stops holding.
-func TestRoleFollowsTheView(t *testing.T) {
+func TestRoleFollowsView(t *testing.T) {
 	follower := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	established := elected(5)
 	established.IsLeader, established.Ready, established.Leader = true, true, "n1"
@@ -80,7 +80,7 @@ func TestRoleFollowsTheView(t *testing.T) {
 }
 
 // A master steps down if the cluster view does not confirm it as the established leader in time.
-func TestMasterNeedsTheClustersAgreement(t *testing.T) {
+func TestUnconfirmedMasterStepsDown(t *testing.T) {
 	n := newFixture(t)
 	n.openTerm = 5
 	n.follow(elected(5))
@@ -92,7 +92,7 @@ func TestMasterNeedsTheClustersAgreement(t *testing.T) {
 }
 
 // A replica reports the master's address as long as the view has a leader.
-func TestReplicaNamesTheMaster(t *testing.T) {
+func TestReplicaReportsMasterAddress(t *testing.T) {
 	n := newFixture(t)
 	v := cluster.View{Self: "n1", Cluster: "c1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	n.follow(v)
@@ -113,7 +113,7 @@ func TestReplicaNamesTheMaster(t *testing.T) {
 
 // P8: for 15 s after a node steps down or restarts, clients are assumed to be looking for the
 // master there.
-func TestFormerMasterIsSought(t *testing.T) {
+func TestFormerMasterExpectsClients(t *testing.T) {
 	t.Parallel()
 	n := newFixture(t)
 	replica := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
@@ -153,7 +153,7 @@ func TestFormerMasterIsSought(t *testing.T) {
 
 // P8: during a handover, parked commands stay parked until the next step, regardless of view
 // changes.
-func TestHandoverKeepsWhatItHasParked(t *testing.T) {
+func TestParkedCommandsSurviveViewChanges(t *testing.T) {
 	n := newFixture(t)
 	n.openTerm = 5
 	n.follow(elected(5))
@@ -180,7 +180,7 @@ func TestHandoverKeepsWhatItHasParked(t *testing.T) {
 
 // A deposed master and unreachable nodes are recorded as down. They are up again only after
 // answering a ping that was sent after that.
-func TestHealthAsAMasterSeesIt(t *testing.T) {
+func TestCurrentHealth(t *testing.T) {
 	n := newFixture(t)
 	bound := n.roles.masterTimeout()
 	v := elected(6)

@@ -22,7 +22,7 @@ func probe(t *testing.T, addr, user, password string) (Server, error) {
 }
 
 // A Redis server is identified with only a replica's permissions, and is not modified.
-func TestWhoLeavesARealRedisAlone(t *testing.T) {
+func TestProbeDoesNotModifyRedis(t *testing.T) {
 	t.Parallel()
 	r := testkit.StartRedis(t)
 	conn := testkit.MustDial(t, r.Addr())
@@ -46,7 +46,7 @@ func TestWhoLeavesARealRedisAlone(t *testing.T) {
 }
 
 // Probing a closed or unresponsive port fails promptly.
-func TestWhoGivesUp(t *testing.T) {
+func TestProbeFailsPromptly(t *testing.T) {
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestWhoGivesUp(t *testing.T) {
 }
 
 // An advertised loopback address is replaced with the address that responded.
-func TestSeenFromReplacesLoopback(t *testing.T) {
+func TestReachableAddrReplacesLoopback(t *testing.T) {
 	remote := &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 6379}
 	for advertised, want := range map[string]string{
 		"127.0.0.1:16379": "10.0.0.1:16379", "[::1]:7": "10.0.0.1:7", "0.0.0.0:7": "10.0.0.1:7", "10.0.0.9:7": "10.0.0.9:7", "host:7": "host:7", "": "",
@@ -75,7 +75,7 @@ func TestSeenFromReplacesLoopback(t *testing.T) {
 }
 
 // A rejected certificate is reported as such, not as a connection failure.
-func TestRefusedCertificateIsNamed(t *testing.T) {
+func TestRejectedCertificateIsReported(t *testing.T) {
 	f := Finder{dir: t.TempDir(), host: "h", port: "1", prober: Prober{Dial: func(context.Context, string, string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "remote error", Err: errors.New("tls: expired certificate")}
 	}}}

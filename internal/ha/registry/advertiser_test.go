@@ -47,7 +47,7 @@ func (a *Advertiser) hosts() [2]string {
 
 // Depending on the directives, host names are advertised as they are or resolved to the preferred
 // address. IP addresses are never changed.
-func TestNamesAreAnnouncedAsTheDirectivesSay(t *testing.T) {
+func TestHostnamesAreAdvertisedAsConfigured(t *testing.T) {
 	names := map[string][]string{
 		"data.example":     {"127.0.1.1", "2001:db8::5", "::ffff:192.0.2.5", "192.0.2.6"},
 		"sentinel.example": {"2001:db8::6"},
@@ -74,7 +74,7 @@ func TestNamesAreAnnouncedAsTheDirectivesSay(t *testing.T) {
 
 // With announce-hostnames, the node that sentinel.conf monitors by name is advertised by that name,
 // as in Redis Sentinel. Other nodes with the same file keep their IP addresses.
-func TestTheNameThatASentinelWatchesIsAnnounced(t *testing.T) {
+func TestMonitoredHostnameIsAdvertised(t *testing.T) {
 	names := map[string][]string{"first.example": {"192.0.2.1"}}
 	for _, tt := range []struct{ bind, hostnames, want string }{
 		{"192.0.2.1", "yes", "first.example"}, {"192.0.2.1", "no", "192.0.2.1"}, {"192.0.2.2", "yes", "192.0.2.2"},
@@ -90,7 +90,7 @@ func TestTheNameThatASentinelWatchesIsAnnounced(t *testing.T) {
 
 // After a failed lookup, the previous address (initially the name) stays advertised and the lookup
 // is retried soon. An address is kept as long as the name resolves to it.
-func TestAnnouncedAddressFollowsItsName(t *testing.T) {
+func TestAdvertisedAddressTracksDNS(t *testing.T) {
 	names := map[string][]string{}
 	a, log := newTestAdvertiser(t, names, "replica-announce-ip", "h", "sentinel-resolve-hostnames", "yes")
 	for _, step := range []struct {
@@ -129,7 +129,7 @@ func (c fakeConn) LocalAddr() net.Addr { return net.TCPAddrFromAddrPort(netip.Mu
 
 // A node warns once about advertising a local address, but only if it has remote peers or a remote
 // client connects.
-func TestLocalAddressesAreWarnedOf(t *testing.T) {
+func TestLocalAddressWarning(t *testing.T) {
 	const warning = "advertising a local address"
 	peers := func(addr string) []string {
 		return []string{"cluster-secret", "s", "peers", "n1=127.0.0.1:7002,n2=" + addr}

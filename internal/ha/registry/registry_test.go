@@ -59,7 +59,7 @@ func TestCommonLevel(t *testing.T) {
 }
 
 // A record is valid only if it is well formed and describes its sender.
-func TestMemberRecordsAreChecked(t *testing.T) {
+func TestParseRecord(t *testing.T) {
 	good := `{"ID":"n2","RunID":"` + strings.Repeat("a", 40) + `","DataHost":"h","DataPort":1,"Priority":7}`
 	if r := parseRecord("n2", []byte(good)); !r.valid || r.entry.DataHost != "h" || r.entry.DataPort != 1 || r.attrs.Priority != 7 {
 		t.Errorf("got %+v", r)

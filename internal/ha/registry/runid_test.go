@@ -7,7 +7,7 @@ import (
 )
 
 // The run ID is generated once and persisted. A corrupt one is not replaced.
-func TestRunIDIsKept(t *testing.T) {
+func TestRunIDIsPersistent(t *testing.T) {
 	dir := t.TempDir()
 	first, err := RunID(dir)
 	if err != nil || len(first) != 40 {

@@ -14,7 +14,7 @@ import (
 
 // Missing information counts as neither a mismatch nor a match: a node without a secret sends no
 // hashes, and an unreachable node may have been reconfigured.
-func TestSettingsThatAreNotReported(t *testing.T) {
+func TestMissingHashesAreNotCompared(t *testing.T) {
 	with := func(password string) *config.Config {
 		c := config.Default()
 		c.SentinelRequirePass = password
@@ -50,7 +50,7 @@ func TestSettingsThatAreNotReported(t *testing.T) {
 }
 
 // Applications enable keyspace notifications at startup, which is not a configuration error.
-func TestApplicationsMayChooseEvents(t *testing.T) {
+func TestNotifyEventsIsNotAnOverride(t *testing.T) {
 	check := NewSettingsCheck(nil, New(nil, nil, nil), store.Settings{Databases: 16}, nil)
 	s := check.configured
 	s.NotifyEvents = "gxE"
@@ -67,7 +67,7 @@ func TestApplicationsMayChooseEvents(t *testing.T) {
 
 // An eviction policy that can log users out causes a warning at every start, even if it was set
 // with CONFIG SET and is not in the node's configuration.
-func TestPolicyOfTheClusterIsWarnedOf(t *testing.T) {
+func TestClusterEvictionPolicyWarning(t *testing.T) {
 	for policy, warned := range map[string]bool{"allkeys-lru": true, "": false} {
 		c := config.Default()
 		var log bytes.Buffer
@@ -85,7 +85,7 @@ func TestPolicyOfTheClusterIsWarnedOf(t *testing.T) {
 
 // An eavesdropper cannot brute-force passwords: the hashes depend on the cluster secret and do not
 // reveal that two settings are equal.
-func TestHashesNeedTheSecret(t *testing.T) {
+func TestHashesDependOnSecret(t *testing.T) {
 	c := config.Default()
 	c.SentinelRequirePass, c.MasterNames = "same", []string{"same"}
 	ours, theirs := hashCommon(c, "s"), hashCommon(c, "another")

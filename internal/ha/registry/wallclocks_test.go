@@ -29,7 +29,7 @@ func newTestWallClocks(out io.Writer) (*WallClocks, *clock.Fake) {
 
 // P4: a node that knows neither cluster time nor the wall clocks must wait before it establishes a
 // term. A node that knows cluster time need not.
-func TestNodeWithoutTheTimeDoesNotEstablish(t *testing.T) {
+func TestAwaitRequiresClusterTime(t *testing.T) {
 	w, _ := newTestWallClocks(t.Output())
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
@@ -47,7 +47,7 @@ func TestNodeWithoutTheTimeDoesNotEstablish(t *testing.T) {
 
 // A skewed clock is reported immediately and then once a minute until it is corrected, both by its
 // own node and by the master.
-func TestWrongWallClocksAreWarnedOf(t *testing.T) {
+func TestClockSkewWarning(t *testing.T) {
 	var logged bytes.Buffer
 	w, fake := newTestWallClocks(&logged)
 	hour := []Skew{{"n1", 10 * time.Millisecond}, {"n2", -time.Hour}, {"n3", time.Second}}

@@ -11,7 +11,7 @@ import (
 
 // A period without a master starts at the last contact with the old one, and is recorded when it is
 // over.
-func TestAbsenceCountsFromTheLastSign(t *testing.T) {
+func TestAbsenceStartsAtLastContact(t *testing.T) {
 	const ms = time.Millisecond
 	delays := latency.NewEvents(func() int64 { return 1 })
 	delays.SetThreshold(100 * ms)
@@ -39,7 +39,7 @@ func TestAbsenceCountsFromTheLastSign(t *testing.T) {
 
 // A node warns once a minute while there is no master. The time before it joined a cluster does not
 // count, because a new node is expected to wait for its peers.
-func TestNewNodesMissNoMaster(t *testing.T) {
+func TestNoMasterWarningIgnoresTimeBeforeJoin(t *testing.T) {
 	const start = time.Hour
 	var a alarm
 	for _, at := range []struct {

@@ -9,7 +9,7 @@ import (
 
 // The trend covers the last hour, each point covers one interval, and a counter reset does not
 // produce a bogus point.
-func TestTrendHasTheLastHour(t *testing.T) {
+func TestTrendCoversLastHour(t *testing.T) {
 	var tr trend
 	data := store.Stats{UsedBytes: 7, Databases: []store.DBStats{{Keys: 3}, {Keys: 2}}}
 	now, s := time.Hour, totals{}

@@ -10,7 +10,7 @@ import (
 
 // If one write in a forwarded pipeline is rejected for lack of memory, the other commands are still
 // executed in order.
-func TestForwardedWritesAreRefusedAlone(t *testing.T) {
+func TestForwardedWritesAreRejectedIndividually(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	c := m.dial()

@@ -11,7 +11,7 @@ import (
 
 // CONFIG SET and SENTINEL CONFIG SET change the advertised addresses on all nodes without a
 // restart. Subscribers receive an event for each master name.
-func TestAnnouncedAddressesChangeAtRunTime(t *testing.T) {
+func TestAdvertisedAddressesChangeAtRunTime(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, append([]string{"master-name", "mymaster,sessions"}, times...)...)
@@ -54,7 +54,7 @@ func TestAnnouncedAddressesChangeAtRunTime(t *testing.T) {
 }
 
 // SENTINEL SET changes the options of one master name on this node, and publishes an event.
-func TestSentinelSetIsShown(t *testing.T) {
+func TestSentinelSet(t *testing.T) {
 	t.Parallel()
 	m := single(t, "master-name", "a b")
 	s, events := testkit.MustDial(t, m.sentinel()), testkit.MustDial(t, m.sentinel())

@@ -11,7 +11,7 @@ import (
 )
 
 // Probing a node's data port returns the Raft addresses of its cluster.
-func TestWhoFindsANodeThroughItsDataPort(t *testing.T) {
+func TestProbeReturnsRaftAddresses(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil)
 	f, err := probe(t, all[1].data(), "", "")
@@ -28,7 +28,7 @@ func TestWhoFindsANodeThroughItsDataPort(t *testing.T) {
 }
 
 // A probe authenticates with masterauth, and its error explains what is missing.
-func TestWhoLogsIn(t *testing.T) {
+func TestProbeAuthenticates(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	m.dial().MustDo(t, "CONFIG", "SET", "requirepass", "right")
@@ -47,7 +47,7 @@ func TestWhoLogsIn(t *testing.T) {
 }
 
 // A probe recognizes a Sentinel port, so that this mistake in replicaof can be reported.
-func TestWhoRecognisesASentinelPort(t *testing.T) {
+func TestProbeRecognizesSentinelPort(t *testing.T) {
 	t.Parallel()
 	real1 := testkit.StartSentinel(t, testkit.StartRedis(t), testkit.MasterName)
 	for name, addr := range map[string]string{"Redis": real1.Addr(), "Holdfast": single(t).sentinel()} {
@@ -58,7 +58,7 @@ func TestWhoRecognisesASentinelPort(t *testing.T) {
 }
 
 // A Redis server can replicate from a node, and receives both existing and new keys.
-func TestRealRedisFollowsANode(t *testing.T) {
+func TestRedisReplicatesFromNode(t *testing.T) {
 	t.Parallel()
 	m := single(t)
 	m.dial().MustDo(t, "SET", "before", "v")
@@ -74,7 +74,7 @@ func TestRealRedisFollowsANode(t *testing.T) {
 }
 
 // If replicaof points to a Redis server, the error includes the command that migrates from it.
-func TestReplicaofARedisSaysHowToTakeOver(t *testing.T) {
+func TestReplicaofRedisSuggestsImport(t *testing.T) {
 	t.Parallel()
 	old, c := testkit.StartRedis(t), localConfig(t)
 	c.ReplicaOf, c.Port = "127.0.0.1 "+strconv.Itoa(old.Port), 7000

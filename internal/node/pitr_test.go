@@ -79,7 +79,7 @@ func corruptNewestSnapshot(tb testing.TB, dir string) {
 // The state before a FLUSHALL can be recovered from a stopped node's files, with either log store
 // and with encryption, both as commands and as the data directory of a new cluster. The source
 // files are not modified.
-func TestPastStates(t *testing.T) {
+func TestPointInTimeRecovery(t *testing.T) {
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(key, []byte(strings.Repeat("0123456789abcdef", 4)+"\n"), 0o600); err != nil {
@@ -157,7 +157,7 @@ func TestPastStates(t *testing.T) {
 
 // P4: a standby receives the primary cluster's deletions (logouts) without their user names. A
 // restore from its files does not undo them unless told to.
-func TestRestoresKnowTheLogoutsOfAnotherCluster(t *testing.T) {
+func TestStandbyRestoreDetectsReplicatedDeletions(t *testing.T) {
 	t.Parallel()
 	source, m := single(t), single(t)
 	source.must("MSET", "sess:1", "ann", "sess:2", "bob")

@@ -61,7 +61,7 @@ func listenTCP(t testing.TB, addr string) net.Listener {
 }
 
 // When WaitReady times out, its error explains why the node is not ready.
-func TestWaitReadySaysWhatIsMissing(t *testing.T) {
+func TestWaitReadyReportsReason(t *testing.T) {
 	t.Parallel()
 	cfg := localConfig(t, "node-id", "a", "peers", "a=127.0.0.1:1,b=127.0.0.1:2,c=127.0.0.1:3", "cluster-secret", "s")
 	i, err := Open(Config{Directives: cfg, Data: Disabled(), Sentinel: Disabled(), Metrics: Disabled(), Raft: []net.Listener{listenTCP(t, "127.0.0.1:0")}})
@@ -105,7 +105,7 @@ func Run(ctx context.Context, cfg *config.Config, log *slog.Logger, version stri
 	return i.Close()
 }
 
-func TestLoneNodeHasQuorumAndIsAlive(t *testing.T) {
+func TestSingleNodeHasQuorumAndIsAlive(t *testing.T) {
 	t.Parallel()
 	i := openReady(t, Config{Directives: localConfig(t), Data: Disabled(), Sentinel: Disabled(), Metrics: Disabled()})
 	if err := i.Alive(soon); err != nil || !i.HasQuorum() {

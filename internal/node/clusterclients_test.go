@@ -24,7 +24,7 @@ func slotsOf(t testing.TB, c *testkit.Client) (ports []int64) {
 
 // P8: a Redis Cluster client is redirected to the master's cluster client port, while the data port
 // behaves as usual. A forwarding replica does not redirect.
-func TestClusterClientsAreSentToTheirPort(t *testing.T) {
+func TestClusterClientsAreRedirectedToClusterPort(t *testing.T) {
 	t.Parallel()
 	first := testkit.Ports(t)
 	own := map[string][]string{}
@@ -63,7 +63,7 @@ func TestClusterClientsAreSentToTheirPort(t *testing.T) {
 
 // With a Redis Cluster redis.conf, the data port serves cluster clients and advertises the
 // configured addresses.
-func TestFileOfARedisClusterStartsANode(t *testing.T) {
+func TestRedisClusterConfigStartsNode(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "redis.conf")
 	text := "cluster-enabled yes\ncluster-config-file nodes.conf\ncluster-node-timeout 5000\nappendonly yes\n" +
