@@ -38,7 +38,7 @@ func restartWithLog(t testing.TB, size int) {
 	}
 	checkTimeDuringStartup(t, c, harness.Pick(250*time.Millisecond, 100*time.Millisecond))
 	for _, n := range c.Nodes {
-		if n.LogContains("far from cluster time") || n.LogContains("cluster time differs from") {
+		if n.LogContains("wall clock differs from cluster time") || n.LogContains("cluster time differs from") {
 			t.Errorf("%s warned about a correct clock", n.ID)
 		}
 	}

@@ -51,7 +51,7 @@ func waitSkewWarning(t testing.TB, n *testkit.Node, id string) {
 			return err
 		}
 		for line := range strings.Lines(string(text)) {
-			if strings.Contains(line, "far from cluster time") && strings.Contains(line, id) {
+			if strings.Contains(line, "wall clock differs from cluster time") && strings.Contains(line, id) {
 				return nil
 			}
 		}

@@ -163,7 +163,7 @@ func checkSentinelEvents(t testing.TB) {
 	expectEvents(t, "replica restart", before, []string{"+reboot " + slave(r, m), "-sdown " + slave(r, m), "-sdown " + rs})
 	c.WaitWhole(harness.Timeout)
 	testkit.Eventually(t, harness.Timeout, "the master logs the failure and the recovery", func() error {
-		return testkit.Check(m.LogContains("level=WARN", r.ID+" does not answer") && m.LogContains("level=INFO", r.ID+" answers again"), "log: %s", m.Tail(500))
+		return testkit.Check(m.LogContains("level=WARN", r.ID+" is unreachable") && m.LogContains("level=INFO", r.ID+" is reachable again"), "log: %s", m.Tail(500))
 	})
 	onR := record(t, r)
 

@@ -212,7 +212,7 @@ func TestFailoverWaitsForALongScript(t *testing.T) {
 	}
 	nodes[0].Start()
 	c.WaitWhole(scriptTimeout)
-	if harness.MasterTerm(t, next) != term || next.LogContains("were not committed") {
+	if harness.MasterTerm(t, next) != term || next.LogContains("failed to commit the first entries") {
 		t.Errorf("new master did not keep its term:\n%s", next.Tail(4000))
 	}
 }
@@ -222,7 +222,7 @@ func TestStoppingMasterFinishesALongScript(t *testing.T) {
 	_, nodes := scriptCluster(t, "--script-time-limit", "60000", "--handover-hold", "250ms")
 	master := nodes[0]
 	client := startLongScript(t, master, harness.Pick(2*time.Second, 10*time.Second))
-	if code := master.Term(scriptTimeout); code != 0 || !master.LogContains("has handed over") {
+	if code := master.Term(scriptTimeout); code != 0 || !master.LogContains("handed over to") {
 		t.Errorf("exit code %d, log:\n%s", code, master.Tail(2000))
 	}
 	if reply, err := client.Read(); err != nil || reply.Int() != 1 {

@@ -207,6 +207,6 @@ func TestOperatorCannotReplaceASurvivor(t *testing.T) {
 	if err := p.slaveOf(1, 0); err != nil {
 		t.Fatal(err)
 	}
-	p.expectWaiting(1, "forms its cluster first")
+	p.expectWaiting(1, "must bootstrap its cluster first")
 	p.expectWaiting(0, "has invited this node")
 }

@@ -264,7 +264,7 @@ func TestReplicatedSettings(t *testing.T) {
 			if r, err := c.Read(); err != nil || !strings.Contains(r.String(), "invalid bulk length") {
 				t.Errorf("%s: oversized bulk string returned %v, %v", m.cfg.NodeID, r, err)
 			}
-			if got := strings.Contains(m.log.String(), "settings are used instead"); got {
+			if got := strings.Contains(m.log.String(), "cluster settings override"); got {
 				t.Errorf("%s warned about a deliberate change", m.cfg.NodeID)
 			}
 		}

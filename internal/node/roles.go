@@ -83,8 +83,8 @@ func (n *Node) openMembership() {
 	})
 }
 
-// runRoles runs the failover controller. Afterwards the peers' scripts are no longer tracked, so they
-// must not keep the timeouts paused.
+// runRoles runs the failover controller. Afterwards the peers' scripts are no longer tracked, so
+// they must not keep the timeouts paused.
 func (n *Node) runRoles(ctx context.Context) error {
 	defer n.scripts.SetRemote(false)
 	return n.controller.Run(ctx)

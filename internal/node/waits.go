@@ -78,9 +78,9 @@ func (n *Node) reapWaiters(ctx context.Context) error {
 	}
 }
 
-// endOrphanedWaits removes orphaned waiters, which would otherwise pop elements that no client receives.
-// Each node removes those of its own clients that disconnected while the log was unavailable. The
-// master also removes those of dead processes.
+// endOrphanedWaits removes orphaned waiters, which would otherwise pop elements that no client
+// receives. Each node removes those of its own clients that disconnected while the log was
+// unavailable. The master also removes those of dead processes.
 func (n *Node) endOrphanedWaits(ctx context.Context) {
 	v := n.raft.View()
 	ctx, cancel := context.WithTimeout(ctx, n.masterTimeout()) // the next run handles the rest

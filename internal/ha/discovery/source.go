@@ -1,5 +1,6 @@
 // Package discovery tells clients where the master is. It presents the cluster in the terms of the
-// Sentinel and Redis Cluster protocols and publishes Sentinel events. It never changes a node's role.
+// Sentinel and Redis Cluster protocols and publishes Sentinel events. It never changes a node's
+// role.
 package discovery
 
 import (

@@ -159,8 +159,8 @@ func (s *MemberSync) HealthAtElection() map[string]store.Health {
 	return s.currentHealth(&v, deposed)
 }
 
-// commitHealth commits the nodes' health if it has changed. It also commits it once per term, because
-// that entry promptly tells the followers that the establishing entry was committed.
+// commitHealth commits the nodes' health if it has changed. It also commits it once per term,
+// because that entry promptly tells the followers that the establishing entry was committed.
 func (s *MemberSync) commitHealth(ctx context.Context, v *cluster.View) {
 	health, recorded := s.currentHealth(v, ""), s.members.Health()
 	if s.term == v.Term && maps.Equal(health, recorded) {

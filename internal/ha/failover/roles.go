@@ -134,8 +134,8 @@ func (r *Roles) Notify() { wake.Notify(r.changed) }
 // Beat must be called on every beat of the cluster's timer. It does not block.
 func (r *Roles) Beat() { wake.Notify(r.beat) }
 
-// HoldAnswers delays replies to master queries while the master of term is handing over, for at most
-// two election timeouts.
+// HoldAnswers delays replies to master queries while the master of term is handing over, for at
+// most two election timeouts.
 func (r *Roles) HoldAnswers(term uint64) {
 	_, _ = r.Report(mastership.HoldAnswers{Term: term, Until: r.cfg.Clock.Boot() + r.masterTimeout()})
 }

@@ -1,6 +1,6 @@
-// Package users manages the data port's ACL users, which are replicated state. A node's configuration
-// only seeds them: the first master of a new cluster commits its users before any client is served,
-// and the other nodes then add the users that the cluster has never had.
+// Package users manages the data port's ACL users, which are replicated state. A node's
+// configuration only seeds them: the first master of a new cluster commits its users before any
+// client is served, and the other nodes then add the users that the cluster has never had.
 package users
 
 import (
@@ -40,7 +40,8 @@ type Config struct {
 
 	// Loading reports whether the node is still catching up.
 	Loading func() bool
-	// CallMaster passes args to Execute on the master, and returns a log index that covers the change.
+	// CallMaster passes args to Execute on the master, and returns a log index that covers the
+	// change.
 	CallMaster func(ctx context.Context, args []string) (uint64, error)
 }
 

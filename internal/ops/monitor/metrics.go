@@ -149,7 +149,8 @@ func (m *Monitor) Registry() *prometheus.Registry {
 	return r
 }
 
-// Describe sends the descriptions of the metrics that this package defines. It needs no running node.
+// Describe sends the descriptions of the metrics that this package defines. It needs no running
+// node.
 func Describe(ch chan<- *prometheus.Desc) {
 	newCollector(nil).Describe(ch)
 	for _, c := range NewTimings(nil).collectors() {
