@@ -25,8 +25,8 @@ import (
 type Options struct {
 	// ConfigFile is the path of a configuration file in redis.conf syntax. It is optional.
 	ConfigFile string
-	// Directives are additional configuration lines, such as "maxmemory 1gb". They use the syntax of
-	// ConfigFile and take precedence over it. Environment variables are not read.
+	// Directives are additional configuration lines, such as "maxmemory 1gb". They use the syntax
+	// of ConfigFile and take precedence over it. Environment variables are not read.
 	Directives []string
 
 	// Data, Sentinel and Metrics select where clients connect. They do not affect the TLS ports and
@@ -60,8 +60,8 @@ func Listeners(l ...net.Listener) Endpoint { return Endpoint{node.Listeners(l...
 // A Node is a running Holdfast node. All methods are safe for concurrent use.
 type Node struct{ instance *node.Instance }
 
-// Open starts a node that runs until [Node.Close] is called. It returns once the node has locked its
-// data directory and is listening; use [Node.WaitReady] to wait until it can serve clients.
+// Open starts a node that runs until [Node.Close] is called. It returns once the node has locked
+// its data directory and is listening; use [Node.WaitReady] to wait until it can serve clients.
 //
 // Open takes ownership of all listeners in opts, and closes them if it fails.
 func Open(opts Options) (*Node, error) {

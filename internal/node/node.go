@@ -43,9 +43,6 @@ import (
 
 // Node holds all components of a running node. Only this package refers to it.
 type Node struct {
-	core
-	front
-
 	log          *slog.Logger
 	version      string
 	settings     *config.Settings
@@ -55,6 +52,7 @@ type Node struct {
 	clock     clock.Clock
 	started   time.Duration // clock.Boot at startup
 
+	// Role changes and lifecycle.
 	roles      *failover.Roles
 	controller *failover.Controller
 	handovers  *failover.Handovers
@@ -69,10 +67,8 @@ type Node struct {
 	stopper    *stopper
 	rewriteMu  sync.Mutex // held while configuration files are written
 	settingsMu sync.Mutex // held while replicated settings change
-}
 
-// core holds the replicated state and the components that modify or observe it.
-type core struct {
+	// The replicated state, and the components that modify or observe it.
 	state       *store.Store
 	fsm         *raftfsm.FSM
 	proposer    *raftfsm.Proposer
@@ -96,10 +92,8 @@ type core struct {
 	certs       certs.Ports
 
 	settingsCheck *registry.SettingsCheck
-}
 
-// front holds the client-facing components.
-type front struct {
+	// Client-facing components.
 	data      *respserver.Server
 	sentinel  *respserver.Server
 	outage    *respserver.Server      // serves the Sentinel port while there is no quorum

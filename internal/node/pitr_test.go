@@ -127,7 +127,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), "--keep-removed DEL:default") || !strings.Contains(listBackups, "DEL by default: 1") {
 				t.Errorf("restore without --keep-removed: %v, %s", err, listBackups)
 			}
-			if _, err = Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"DEL:app"}}, false); err == nil || !strings.Contains(err.Error(), "DEL:app names none") {
+			if _, err = Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"DEL:app"}}, false); err == nil || !strings.Contains(err.Error(), "DEL:app matches none") {
 				t.Errorf("restore with a misspelled --keep-removed: %v", err)
 			}
 			if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err != nil {

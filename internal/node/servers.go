@@ -171,11 +171,19 @@ const sentinelBudget = 32 << 20
 
 // dataSource is the data port's view of the state machine.
 type dataSource struct {
-	*raftfsm.FSM
+	fsm   *raftfsm.FSM
 	relay *forward.Relay
 }
 
 var _ respserver.Data = dataSource{}
+
+func (s dataSource) View(db int, fn func(*store.Reader)) []store.ExpiredKey {
+	return s.fsm.View(db, fn)
+}
+
+func (s dataSource) ViewFrozen(fn func(*store.Frozen)) { s.fsm.ViewFrozen(fn) }
+func (s dataSource) Time() int64                       { return s.fsm.Time() }
+func (s dataSource) Freeze() *store.Frozen             { return s.fsm.Freeze() }
 
 // Expire commits the deletion of expired keys.
 func (s dataSource) Expire(ctx context.Context, keys []store.ExpiredKey) error {

@@ -42,9 +42,9 @@ func fakeLink(t *testing.T, send func(to io.Writer)) *Link {
 	here, there := net.Pipe()
 	go func() {
 		in := bufio.NewReader(there)
-		for _, answer := range []string{"+OK\r\n", "-ERR no such option\r\n", "+FULLRESYNC history 7\r\n"} {
+		for _, reply := range []string{"+OK\r\n", "-ERR no such option\r\n", "+FULLRESYNC history 7\r\n"} {
 			_, _ = resp.ReadReply(in, 1<<10)
-			_, _ = io.WriteString(there, answer)
+			_, _ = io.WriteString(there, reply)
 		}
 		go func() { _, _ = io.Copy(io.Discard, in) }()
 		send(there)

@@ -109,11 +109,11 @@ func slowed(h *history, from uint64, every int64) *retimed {
 // this and switches to another ID, whether it continued the backup or started a new one, and
 // regardless of its write rate. Both histories remain fully restorable.
 func TestCloneSwitchesBackupID(t *testing.T) {
-	for name, c := range map[string]struct{ behind, more uint64 }{
+	for name, c := range map[string]struct{ lag, more uint64 }{
 		"the same backup": {0, 8}, "another backup": {5, 8}, "a busy copy": {0, 8000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			lag := c.behind
+			lag := c.lag
 			target := open(t, testkit.MemoryDir(t))
 			var logs, copied bytes.Buffer
 			h := &history{first: 1, last: 10, term: 1, kept: []uint64{10}}

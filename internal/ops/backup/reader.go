@@ -203,7 +203,7 @@ func read(ctx context.Context, s Store, files []file, open func(f *file, stored 
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		results := make([]chan result, len(files))
-		begin := func(i int) {
+		fetch := func(i int) {
 			results[i] = make(chan result, 1)
 			go func() {
 				stored, err := readOne(ctx, s, &files[i])
@@ -214,7 +214,7 @@ func read(ctx context.Context, s Store, files []file, open func(f *file, stored 
 			}()
 		}
 		for i := range min(concurrency, len(files)) {
-			begin(i)
+			fetch(i)
 		}
 		for i := range files {
 			r := <-results[i]
@@ -223,7 +223,7 @@ func read(ctx context.Context, s Store, files []file, open func(f *file, stored 
 				return
 			}
 			if i+concurrency < len(files) {
-				begin(i + concurrency)
+				fetch(i + concurrency)
 			}
 		}
 	}

@@ -56,8 +56,8 @@ func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
 
 // backupHistory is a history that reads a snapshot and the subsequent log from a backup.
 type backupHistory struct {
-	*backup.Past
-	ctx context.Context // cancels reads
+	point *backup.Past
+	ctx   context.Context // cancels reads
 }
 
 var _ history = backupHistory{}
@@ -136,22 +136,22 @@ func baseIDs(all []backup.Backup) (ids []string) {
 	return ids
 }
 
-func (b backupHistory) id() string { return b.Cluster }
+func (b backupHistory) id() string { return b.point.Cluster }
 
 func (b backupHistory) restore(_ *Target, r *raftfsm.Replay) (next uint64, err error) {
-	contents, err := b.State(b.ctx)
+	contents, err := b.point.State(b.ctx)
 	if err != nil {
 		return 0, err
 	}
-	if b.Index == 0 {
+	if b.point.Index == 0 {
 		return 1, contents.Close()
 	}
-	return b.Index + 1, r.Begin(contents, b.Index, b.Term)
+	return b.point.Index + 1, r.Begin(contents, b.point.Index, b.point.Term)
 }
 
 // Each calls fn for each entry after the snapshot.
 func (b backupHistory) Each(_ uint64, fn func(e *raft.Log) error) error {
-	return b.Past.Each(b.ctx, func(e *backup.Entry) error {
+	return b.point.Each(b.ctx, func(e *backup.Entry) error {
 		return fn(&raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Type), Data: e.Data})
 	})
 }
@@ -168,7 +168,7 @@ func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, location ba
 		from, r := backupHistory{&list[i], ctx}, raftfsm.NewReplay(o.Table.ByName, o.Log, raftfsm.Wanted{At: math.MaxInt64})
 		next, err := from.restore(nil, r)
 		if err == nil && i > 0 && r.Digest() != digest {
-			err = fmt.Errorf("%w: the snapshot of %s does not match the preceding log", backup.ErrDamaged, clock.FormatMilli(from.At))
+			err = fmt.Errorf("%w: the snapshot of %s does not match the preceding log", backup.ErrDamaged, clock.FormatMilli(list[i].At))
 		}
 		if err == nil {
 			err = from.Each(next, func(e *raft.Log) error {
