@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// denialReason is the reason that ACL LOG reports for a denied command or login.
 type denialReason uint8
 
 const (
@@ -37,7 +36,6 @@ func reasonOf(d acl.Denial) denialReason {
 	return deniedCommand
 }
 
-// aclDenial describes a denied command or login.
 type aclDenial struct {
 	reason     denialReason
 	object     []byte // the command, key or channel
@@ -79,7 +77,6 @@ const (
 	aclLogSearchDepth = 10
 )
 
-// scriptContext is the ACL LOG context of denials inside scripts and functions.
 const scriptContext = "lua"
 
 // RecordScriptDenial records in ACL LOG that a script called a command that its user may not run.
@@ -160,7 +157,6 @@ func (l *aclLog) describe(c *client, context string, now int64) string {
 	return d.text
 }
 
-// findLocked returns the entry to merge a denial into, or nil.
 func (l *aclLog) findLocked(kind *aclLogKey, now int64) *list.Element {
 	elem := l.mu.entries.Front()
 	for range aclLogSearchDepth {
@@ -181,7 +177,6 @@ func (l *aclLog) clear() {
 	l.mu.entries.Init()
 }
 
-// latest returns the newest entries in the reply format of ACL LOG.
 func (l *aclLog) latest(limit, now int64) []resp.Value {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// users returns the current ACL users of this port.
 func (s *Server) users() *acl.Users {
 	if s.cfg.Users != nil {
 		return s.cfg.Users.Users()
@@ -45,7 +44,6 @@ func (l *login) isValid(users *acl.Users) bool {
 	return l.upToDate && u.Born() == l.userID || u.On() && u.Accepts(l.hash)
 }
 
-// identity is the user that a session runs as.
 type identity struct {
 	*login
 	users *acl.Users // set in which user was looked up

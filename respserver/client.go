@@ -183,7 +183,6 @@ func (c *client) handleReadError(err error) {
 	_ = c.replies.flush() // the connection is closing anyway
 }
 
-// runPipeline executes one pipeline and sends its replies.
 func (c *client) runPipeline(cmds []resp.Command) error {
 	c.replies.mu.Lock()
 	defer c.replies.mu.Unlock()
@@ -215,7 +214,6 @@ func (c *client) runPipeline(cmds []resp.Command) error {
 	return c.replies.flush()
 }
 
-// closeTimeout limits how long a closing connection may take to send its last replies.
 const closeTimeout = time.Second
 
 // finish closes the connection and releases its resources. It also recovers from panics.

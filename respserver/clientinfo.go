@@ -33,7 +33,6 @@ type clientInfo struct {
 	}
 }
 
-// clientAttrs holds the client's self-reported attributes and its memory usage.
 type clientAttrs struct {
 	name, libName, libVer string
 	noEvict, noTouch      bool
@@ -52,7 +51,6 @@ func (k *clientInfo) update(fn func(p *clientAttrs)) {
 	fn(&k.mu.clientAttrs)
 }
 
-// subscriptions returns the number of channel and pattern subscriptions.
 func (k *clientInfo) subscriptions() int {
 	return int(k.subs[pubsub.ToChannel].Load() + k.subs[pubsub.ToPattern].Load())
 }

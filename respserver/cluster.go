@@ -80,7 +80,6 @@ func (c *client) replicaMayServe(e *entry) bool {
 	return !e.spec.IsWrite()
 }
 
-// movedError returns the error that redirects the client to the master.
 func (c *client) movedError(slot int) error {
 	if addr := c.srv.cfg.Shard.MasterAddr(c.Secure()); addr != "" {
 		return resp.Moved(slot, addr)

@@ -231,7 +231,6 @@ func useFile(conn command.Conn, act func(UserFile, context.Context) error) resp.
 	return c.runChange(func(ctx context.Context) error { return act(c.srv.cfg.UserFile, ctx) })
 }
 
-// defaultACLLogCount is the number of entries that ACL LOG returns by default.
 const defaultACLLogCount = 10
 
 func aclLogCommand(conn command.Conn, args [][]byte) resp.Value {

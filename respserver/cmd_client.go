@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// isKeyword reports whether arg equals w, ignoring case.
 func isKeyword(arg []byte, w string) bool { return strings.EqualFold(string(arg), w) }
 
 func clientID(conn command.Conn, _ [][]byte) resp.Value { return resp.Int(conn.ID()) }

@@ -69,7 +69,6 @@ func clientList(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Verbatim(text.String())
 }
 
-// parseListFilter parses the options of CLIENT LIST.
 func parseListFilter(args [][]byte) (keep func(*client) bool, err error) {
 	switch {
 	case len(args) == 2:
@@ -98,7 +97,6 @@ func clientInfoCommand(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Verbatim(text.String())
 }
 
-// secondsSince returns the whole seconds elapsed since the given tick.
 func (s *Server) secondsSince(since int64) int64 {
 	return (s.tick.Load() - since) * int64(clientconn.TickPeriod) / int64(time.Second)
 }
@@ -146,7 +144,6 @@ func describeClient(w *strings.Builder, c *client, u usage, buffered int) {
 		events, last, c.info.login.Load().name, redir, c.info.proto.Load(), attrs.libName, attrs.libVer)
 }
 
-// flagLetter is one letter of the flags field of CLIENT LIST.
 type flagLetter struct {
 	on     bool
 	letter byte
@@ -165,7 +162,6 @@ func flagLetters(all []flagLetter) string {
 	return string(shown)
 }
 
-// killFilter selects the connections that CLIENT KILL closes.
 type killFilter struct {
 	id          int64 // 0 for any
 	class       clientClass

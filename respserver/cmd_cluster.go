@@ -16,7 +16,6 @@ const clusterGroup = "cluster"
 
 func asking(command.Conn, [][]byte) resp.Value { return resp.OK } // slots never migrate
 
-// setReadOnly returns the handler of READONLY or READWRITE.
 func setReadOnly(allowed bool) handler {
 	return func(conn command.Conn, _ [][]byte) resp.Value {
 		conn.(*client).info.readOnly.Store(allowed)
@@ -86,7 +85,6 @@ type slotCounts struct {
 	keys     []int         // by slot; immutable; nil before the first scan
 }
 
-// scanPauseFactor is the ratio of the pause after a scan to the duration of the scan.
 const scanPauseFactor = 4
 
 func (s *slotCounts) recordScan(from, to time.Duration) { s.nextScan = to + scanPauseFactor*(to-from) }
@@ -133,7 +131,6 @@ func countKeys(d Data) []int {
 	return counts
 }
 
-// errStopScan stops eachKey early.
 var errStopScan = errors.New("stop scan")
 
 // eachKey calls fn for each unexpired key in database 0 until fn returns an error.

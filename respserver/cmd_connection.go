@@ -111,7 +111,6 @@ func auth(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// helloArgs holds the arguments of HELLO.
 type helloArgs struct {
 	proto          int // 0 leaves the version unchanged
 	user, password []byte
@@ -178,7 +177,6 @@ func hello(conn command.Conn, args [][]byte) resp.Value {
 	return helloReply(c)
 }
 
-// mode returns the server mode that HELLO and INFO report to this client.
 func (c *client) mode() string {
 	switch {
 	case c.srv.cfg.Sentinel:

@@ -25,7 +25,6 @@ type infoSection struct {
 	write func(r *infoReport)
 }
 
-// infoReport builds an INFO reply.
 type infoReport struct {
 	c      *client
 	text   strings.Builder
@@ -59,7 +58,6 @@ func (s *Server) info() *Info {
 	return &i
 }
 
-// dataSections returns the sections of the data port in output order.
 func dataSections() []infoSection {
 	return []infoSection{
 		{name: "server", title: "Server", write: (*infoReport).server},
@@ -177,7 +175,6 @@ func (r *infoReport) server() {
 	r.pairs(r.node().More)
 }
 
-// osName returns the OS name, release and architecture as reported by uname.
 func osName() string {
 	var u unix.Utsname
 	if err := unix.Uname(&u); err != nil {

@@ -158,7 +158,6 @@ func (r *infoReport) psyncReplicas() {
 	}
 }
 
-// replicas writes the fields for reachable replicas.
 func (r *infoReport) replicas() {
 	up := r.c.srv.replicas()
 	r.line("connected_slaves", len(up))
@@ -182,7 +181,6 @@ func (s *Server) replicas() []ReplicaState {
 	return up
 }
 
-// master writes the fields that describe this replica's master.
 func (r *infoReport) master(role Role, index uint64) {
 	status := "down"
 	if role.LinkUp {

@@ -60,12 +60,10 @@ func liveHeap() int64 {
 	return int64(samples[0].Value.Uint64())
 }
 
-// overhead returns the memory in use that is not part of the dataset.
 func (f *footprint) overhead() int64 { return f.used - f.data }
 
 func percent(part, whole int64) float64 { return 100 * float64(part) / float64(max(whole, 1)) }
 
-// fragmentation returns the ratio of resident memory to allocated heap.
 func (f *footprint) fragmentation() float64 { return float64(f.resident) / float64(max(f.heap, 1)) }
 
 // memoryStats implements MEMORY STATS. Fields specific to Redis's allocator describe the Go heap.
@@ -155,7 +153,6 @@ func memoryPurge(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.OK
 }
 
-// mallocStats implements MEMORY MALLOC-STATS with the statistics of Go's allocator.
 func mallocStats(command.Conn, [][]byte) resp.Value {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)

@@ -53,7 +53,6 @@ func listTopics(kind pubsub.Kind) handler {
 	}
 }
 
-// countSubscribers returns a handler that counts the local subscribers of the given channels.
 func countSubscribers(kind pubsub.Kind) handler {
 	return func(conn command.Conn, args [][]byte) resp.Value {
 		hub := conn.(*client).srv.cfg.Hub

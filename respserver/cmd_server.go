@@ -45,7 +45,6 @@ func timeCommand(conn command.Conn, _ [][]byte) resp.Value {
 	return timeReply(conn.(*client).srv.cfg.Data.Time())
 }
 
-// timeReply formats Unix milliseconds as seconds and microseconds.
 func timeReply(ms int64) resp.Value {
 	return resp.Array(resp.BulkInt(ms/1000), resp.BulkInt(ms%1000*1000))
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// defaultSlowLogCount is the number of entries that SLOWLOG GET returns by default.
 const defaultSlowLogCount = 10
 
 func slowLogGet(conn command.Conn, args [][]byte) resp.Value {

@@ -6,7 +6,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// topicKind is a type of subscription: channel, pattern or shard channel.
 type topicKind struct {
 	pubsub.Kind
 

@@ -18,7 +18,6 @@ const (
 // maxTrackingBytes limits the memory of all clients' queued invalidations and prefixes.
 const maxTrackingBytes = 256 << 20
 
-// trackingArgs holds the parsed options of CLIENT TRACKING.
 type trackingArgs struct {
 	redirected bool
 	want       trackOptions
@@ -140,7 +139,6 @@ func (t *trackingArgs) validate(was *trackOptions, prefixes []string) error {
 	return nil
 }
 
-// checkPrefixes checks that prefixes can be added to the client's existing ones.
 func checkPrefixes(prefixes, have []string) error {
 	if len(have)+len(prefixes) > maxPrefixes {
 		return resp.ErrTooManyPrefixes
@@ -219,7 +217,6 @@ func clientGetRedir(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.Int(t.redirect)
 }
 
-// trackingSpecs returns the CLIENT subcommands for client-side caching.
 func trackingSpecs() []*command.Spec {
 	track := withDocs(clientSub("tracking", -3, 0, "6.0.0", clientTracking),
 		"<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",

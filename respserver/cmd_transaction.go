@@ -78,7 +78,6 @@ func exec(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.None
 }
 
-// watch records the current versions of the keys.
 func watch(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	if c.tx != nil {

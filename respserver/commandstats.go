@@ -18,7 +18,6 @@ type statShard struct {
 	_ [64]byte // prevents false sharing
 }
 
-// callCounts holds the counters of one command.
 type callCounts struct {
 	nanos     atomic.Int64
 	histogram latency.Histogram
@@ -69,7 +68,6 @@ func (t *statShard) add(s *callRun) {
 	*s = callRun{}
 }
 
-// countLookups counts the keyspace hits and misses that the reply reveals.
 func (s *callRun) countLookups(kind lookupKind, reply resp.Value) {
 	switch {
 	case kind == lookupNone:
@@ -103,7 +101,6 @@ type callStats struct {
 	histogram               *latency.Distribution // nil if never called
 }
 
-// isEmpty reports whether the command was never called.
 func (c *callStats) isEmpty() bool { return c.calls == 0 && c.rejected == 0 }
 
 func (s *Server) callStats(e *entry) callStats {
@@ -136,7 +133,6 @@ func (s *Server) Served() (commands int64, elapsed time.Duration) {
 	return s.stats.commands.Load(), elapsed
 }
 
-// lookups returns the total keyspace hits and misses.
 func (s *Server) lookups() (hits, misses int64) {
 	for i := range s.stats.shards {
 		hits += s.stats.shards[i].hits.Load()

@@ -97,7 +97,6 @@ func (c *client) newCall(e *entry, args [][]byte) command.Call {
 	}
 }
 
-// addLogStep adds a command that goes through the log to the segment.
 func (c *client) addLogStep(s *step) {
 	s.kind, s.tracked = stepLog, s.call.Spec.Do.Script != nil && c.sess.track.tracksReads()
 	if err := checkEntrySize(c, s); err != nil {

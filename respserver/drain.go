@@ -13,7 +13,6 @@ import (
 // closes each connection right after a reply. Most clients wait for a reply before they send the
 // next command, so none is in flight at that point.
 
-// drainPolls is how often WaitDrained checks the connections per quiet period.
 const drainPolls = 4
 
 // StartDrain starts draining connections. Each is closed as soon as all its commands are answered,

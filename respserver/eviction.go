@@ -130,7 +130,6 @@ func (s *Server) evictIdle() bool {
 	return len(chosen) > 0
 }
 
-// candidate is a client that is eligible for eviction.
 type candidate struct {
 	client *client
 	rank   int64

@@ -73,7 +73,6 @@ func (in *input) currentUsage(args [][]byte) usage {
 	return u
 }
 
-// memory returns the total memory retained for the client's requests.
 func (in *input) memory() int64 {
 	return int64(in.rd.Memory()) + in.info.tx.queued.Load() + in.info.tx.watched.Load()
 }

@@ -17,7 +17,6 @@ const (
 	DelayHandover = "handover"
 )
 
-// advice describes a latency event and its remedy.
 type advice struct{ event, meaning, remedy string }
 
 var eventAdvice = []advice{
@@ -51,7 +50,6 @@ var eventAdvice = []advice{
 	},
 }
 
-// latencyReport returns the text of LATENCY DOCTOR.
 func latencyReport(events *latency.Events) string {
 	names := events.Names()
 	threshold := events.Threshold()

@@ -50,7 +50,6 @@ const (
 	wakeNone                       // the command completed without being woken
 )
 
-// closes reports whether the connection closes as well.
 func (w wakeup) closes() bool { return w == wakeClosing || w == wakeDisconnected }
 
 func (l *lifecycle) init(ctx context.Context, sock *clientconn.Socket, tick int64) {
@@ -96,7 +95,6 @@ func (l *lifecycle) closeGracefully() {
 	}
 }
 
-// close closes the connection immediately.
 func (l *lifecycle) close() {
 	if l.bits.Or(stateClosed)&stateClosed != 0 {
 		return

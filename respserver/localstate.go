@@ -24,7 +24,6 @@ func (l *localState) awaitReadBarrier() bool {
 	return !l.isLinearizable() || l.wait(l.srv.cfg.Fresh.Confirm)
 }
 
-// maxExpireRounds limits how often reads are retried because they encountered expired keys.
 const maxExpireRounds = 16
 
 // view runs the reads in fn and reports whether their results may be returned. If fn encounters

@@ -8,13 +8,11 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/latency"
 )
 
-// metricValues is the source of the unlabeled metrics.
 type metricValues struct {
 	stats Stats
 	mem   footprint
 }
 
-// metric is an unlabeled metric and the function that reads its value.
 type metric struct {
 	desc *prometheus.Desc
 	kind prometheus.ValueType

@@ -41,7 +41,6 @@ var prechecks = [...]struct {
 	{checkClusterRules, func(s *command.Spec) bool { return s.Clustered != nil }},
 }
 
-// prechecksFor returns the checks that apply to a command.
 func prechecksFor(s *command.Spec) []precheck {
 	var of []precheck
 	for _, r := range prechecks {
@@ -183,7 +182,6 @@ func rejectHTTP(c *client, name []byte) bool {
 	return true
 }
 
-// checkEntrySize rejects a command whose log entry would be too large.
 func checkEntrySize(c *client, s *step) error {
 	cfg := &c.srv.cfg
 	if cfg.SizeOf == nil {

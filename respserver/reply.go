@@ -82,7 +82,6 @@ func (r *replyWriter) encode(v resp.Value, shared bool) {
 	}
 }
 
-// writeZeroCopy sends a bulk string without copying it.
 func (r *replyWriter) writeZeroCopy(b []byte) {
 	r.out.Buf = append(strconv.AppendInt(append(r.out.Buf, '$'), int64(len(b)), 10), '\r', '\n')
 	if r.flush() != nil {
@@ -111,7 +110,6 @@ func (r *replyWriter) flush() error {
 	return r.err
 }
 
-// sendDeferred sends the replies that must follow an EXEC reply.
 func (r *replyWriter) sendDeferred() {
 	if len(r.deferred) == 0 {
 		return
@@ -133,7 +131,6 @@ func (r *replyWriter) limit() clientconn.OutputLimit {
 	return t.NormalOutput
 }
 
-// overflow closes a client that has exceeded its output limit.
 func (r *replyWriter) overflow() {
 	r.err = clientconn.ErrOutputLimit
 	r.srv.cfg.Log.Warn("closing client: output buffer limit exceeded", "client", r.id)

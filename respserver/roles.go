@@ -61,7 +61,6 @@ func (c *client) selectAddr(data, cluster Place) (host string, port int) {
 	return at.Host, at.Port
 }
 
-// masterAddr returns the master's address for client c.
 func (r *Role) masterAddr(c *client) (host string, port int) {
 	return c.selectAddr(Place{r.MasterHost, r.MasterPort, r.MasterTLSPort}, r.MasterCluster)
 }
@@ -116,7 +115,6 @@ type ReplicaState struct {
 	Up      bool   // the replica is reachable
 }
 
-// addrFor returns the replica's address for client c.
 func (r *ReplicaState) addrFor(c *client) (host string, port int) {
 	return c.selectAddr(Place{r.Host, r.Port, r.TLSPort}, r.Cluster)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// stepKind is how a step will be executed.
 type stepKind uint8
 
 const (
@@ -28,7 +27,6 @@ type call struct {
 	monitored bool // already fed to MONITOR
 }
 
-// step is one command of a segment.
 type step struct {
 	call     call         // call.entry is nil if the step is only a reply, such as an error or QUEUED
 	tx       *transaction // set for EXEC
@@ -42,7 +40,6 @@ type step struct {
 	waiter  *waiter // set for blocking commands
 }
 
-// request converts the step to a log request.
 func (s *step) request() command.Request {
 	r := command.Request{Call: s.call.Call}
 	if s.tx != nil {
@@ -112,7 +109,6 @@ var (
 	errLoadingReply    = resp.Err(resp.ErrLoading)
 )
 
-// add appends a step that has yet to be executed.
 func (g *segment) add(s *step) {
 	if g.logSteps+g.readSteps == 0 {
 		g.timing.started = now()
@@ -125,7 +121,6 @@ func (g *segment) add(s *step) {
 	g.readSteps++
 }
 
-// clear empties the segment and drops its references to the commands.
 func (g *segment) clear() {
 	if cap(g.steps) > 2*maxRetainedSteps { // append overallocates
 		g.steps = nil
@@ -229,7 +224,6 @@ func (g *segment) prefetch(r *store.Reader) {
 	g.cursor.keys = keys
 }
 
-// runFrozen runs the reads among steps[from:to] that need a frozen view.
 func (g *segment) runFrozen() {
 	for i := g.cursor.from; i < g.cursor.to; i++ {
 		if s := &g.steps[i]; s.kind == stepFrozen {
@@ -403,7 +397,6 @@ func (c *client) runReads() {
 	}
 }
 
-// readChunk runs the reads among steps[from:to], which share a view.
 func (c *client) readChunk() {
 	g := &c.seg
 	if s := &g.steps[g.cursor.from]; c.state.view(s.call.DB, g.cursor.view) {
@@ -433,7 +426,6 @@ func (g *segment) splitElapsed(n int, slowThreshold time.Duration) (each time.Du
 	return together / time.Duration(n), slow
 }
 
-// replyMemory returns the memory that the replies of steps[from:to] hold.
 func (g *segment) replyMemory(from, to int) (bytes int64) {
 	for i := from; i < to; i++ {
 		bytes += g.steps[i].reply.Memory()

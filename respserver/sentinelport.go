@@ -46,7 +46,6 @@ func requireTrusted(do handler) handler {
 	}
 }
 
-// sentinelClientSpec returns CLIENT without NO-TOUCH, as in Redis Sentinel.
 func sentinelClientSpec() *command.Spec {
 	s := clientSpec()
 	s.Sub = slices.DeleteFunc(s.Sub, func(sub *command.Spec) bool { return sub.Name == "no-touch" })

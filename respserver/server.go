@@ -205,7 +205,6 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) erro
 	}
 }
 
-// admit starts serving a connection, or rejects it.
 func (s *Server) admit(ctx context.Context, sock *clientconn.Socket, cluster bool) {
 	s.stats.received.Add(1)
 	if rejection := s.checkAdmission(sock); rejection != nil {
@@ -265,7 +264,6 @@ func (s *Server) unregister(c *client) {
 	s.mu.Unlock()
 }
 
-// client returns the client with the given ID, or nil.
 func (s *Server) client(id int64) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,7 +17,6 @@ type timeBreakdown struct {
 	running time.Duration
 }
 
-// waitReason identifies what a command waited for.
 type waitReason uint8
 
 const (
@@ -118,7 +117,6 @@ func (s *Server) CalledByScript(reader int64, c *command.Call, reply resp.Value,
 	}
 }
 
-// slowArgs formats args for SLOWLOG, limiting their number and length.
 func (e *entry) slowArgs(args [][]byte, t *config.Watching) []string {
 	limit := t.SlowArgs
 	if len(args) > limit {
@@ -131,7 +129,6 @@ func (e *entry) slowArgs(args [][]byte, t *config.Watching) []string {
 	return strs
 }
 
-// add appends an entry and drops the oldest ones beyond limit.
 func (l *slowLog) add(limit int, e slowEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -16,14 +16,12 @@ const (
 
 const dependsOnSubcommand = "Depends on subcommand." // complexity of container commands
 
-// serverSpec returns the base spec of a local command in the server group.
 func serverSpec(name string, arity int, flags command.Flags, since string, do handler) *command.Spec {
 	return &command.Spec{
 		Name: name, Arity: arity, Flags: flags, Since: since, Group: "server", Complexity: "O(1)", Do: command.Locally(do),
 	}
 }
 
-// connectionSpec returns the base spec of a local command in the connection group.
 func connectionSpec(name string, arity int, flags command.Flags, since string, do handler) *command.Spec {
 	s := serverSpec(name, arity, flags, since, do)
 	s.Group = "connection"

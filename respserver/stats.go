@@ -58,7 +58,6 @@ func (s *Server) Stats() Stats {
 	return st
 }
 
-// clientStats holds the statistics that are aggregated over all clients.
 type clientStats struct {
 	tick                       int64 // when they were collected
 	connected, blocked, pubSub int
@@ -93,7 +92,6 @@ func (s *Server) clientStats() *clientStats {
 	return all
 }
 
-// serverStats holds the counters and cached statistics of a server.
 type serverStats struct {
 	started time.Duration // clock.Mono
 	lastID  atomic.Int64  // most recently assigned client ID
@@ -129,7 +127,6 @@ type rates struct {
 
 type ratePoint struct{ tick, commands, in, out int64 }
 
-// sample records the counters for one tick.
 func (n *serverStats) sample(tick, out int64) {
 	r := &n.rate
 	r.mu.Lock()
@@ -172,7 +169,6 @@ func errorCode(err resp.Error) string {
 	return code
 }
 
-// errorCounts counts error replies by code.
 type errorCounts struct {
 	sum atomic.Int64
 	mu  struct {
@@ -222,7 +218,6 @@ func (n *errorCounts) reset() {
 	clear(n.mu.byCode)
 }
 
-// recordPanic counts and logs a panic in a read command.
 func (s *Server) recordPanic(c *command.Call) {
 	s.stats.panics.Add(1)
 	s.cfg.Log.Error("read command panicked", "cmd", c.Spec.FullName(), "location", crash.Place())

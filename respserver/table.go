@@ -33,7 +33,6 @@ const (
 	lookupMany                   // one element per key, null for a miss
 )
 
-// table maps command specs to their entries.
 type table struct {
 	*command.Table
 	entries map[*command.Spec]*entry

@@ -20,7 +20,6 @@ type tracker struct {
 	caching bool // CLIENT CACHING applies to the next command or transaction
 }
 
-// trackOptions are the options of CLIENT TRACKING.
 type trackOptions struct {
 	on, broadcast, optIn, optOut, noLoop bool
 	// Recipient of invalidations; 0 for the connection itself.
@@ -41,7 +40,6 @@ func (t *tracker) stop() {
 	}
 }
 
-// tracksReads reports whether the keys of the next read must be added to the tracking table.
 func (t *tracker) tracksReads() bool {
 	switch {
 	case !t.on || t.broadcast:

@@ -113,7 +113,6 @@ func (t *Tuning) queueLimit() int {
 	return defaultQueueLimit
 }
 
-// endTransaction discards the transaction and unwatches all keys.
 func (c *client) endTransaction() {
 	c.tx = nil
 	c.info.tx.multi.Store(-1)
@@ -192,7 +191,6 @@ func (c *client) localInExec(q *call, muted bool, budget *int64) resp.Value {
 	return reply
 }
 
-// inExec reports whether the running command is part of a transaction.
 func (c *client) inExec() bool { return c.seg.executing }
 
 const (

@@ -241,7 +241,6 @@ func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wake
 	return e, why
 }
 
-// cancelWaiter cancels x asynchronously.
 func (s *Server) cancelWaiter(x *waiter) {
 	s.tasks.conns.Go(func() { s.cfg.Waits.cancel(x) })
 }

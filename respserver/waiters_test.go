@@ -157,6 +157,9 @@ func TestDisconnectedWaiterConsumesNothing(t *testing.T) {
 	w := startFullStack(t)
 	q := w.dial(t)
 	for _, extra := range []int{0, 100, 100_000} { // bytes sent after the command
+		if extra == 100_000 && !detectsHangUpBehindData {
+			continue // exceeds the read-ahead buffer
+		}
 		p := w.dial(t)
 		p.sendBlocking(w.testServer, 1, "BLPOP k 0")
 		p.sendBytes([]byte(strings.Repeat("x", extra)))
