@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // Level is the severity of a verdict, and the exit code of "holdfast status".
@@ -473,15 +475,11 @@ func formatFree(n *Node) string {
 	return formatBytes(*n.Health.Free) + " free"
 }
 
-// formatBytes formats a size in decimal units.
-func formatBytes(bytes int64) string {
-	const k = 1000
-	value, units := float64(bytes), []string{"B", "kB", "MB", "GB", "TB"}
-	for len(units) > 1 && value >= k {
-		value, units = value/k, units[1:]
+// formatBytes formats a size in decimal units. Unlike humanize.Bytes, it rounds ties to even.
+func formatBytes(n int64) string {
+	value, prefix := humanize.ComputeSI(float64(n))
+	if value < 10 && prefix != "" {
+		return fmt.Sprintf("%.1f %sB", value, prefix)
 	}
-	if value < 10 && units[0] != "B" {
-		return fmt.Sprintf("%.1f %s", value, units[0])
-	}
-	return fmt.Sprintf("%.0f %s", value, units[0])
+	return fmt.Sprintf("%.0f %sB", value, prefix)
 }
