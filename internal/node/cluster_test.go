@@ -136,9 +136,9 @@ func TestFailover(t *testing.T) {
 // and that the Sentinel port that sent the event reports it.
 func switchedMaster(t testing.TB, nodes []*member, event testkit.Reply) *member {
 	t.Helper()
-	words := strings.Fields(string(event.Elems[2].Text))
+	fields := strings.Fields(string(event.Elems[2].Text))
 	for _, m := range nodes {
-		if len(words) != 5 || words[4] != itoa(m.cfg.Port) {
+		if len(fields) != 5 || fields[4] != itoa(m.cfg.Port) {
 			continue
 		}
 		if r, err := m.do("ROLE"); err != nil || string(r.Elems[0].Text) != "master" {

@@ -70,14 +70,14 @@ func TestACLRulesAcceptAllRedisCommands(t *testing.T) {
 func reasonFor(t *testing.T, table *command.Table, c redisCommand, used map[string]bool) string {
 	t.Helper()
 	if s := table.ByName(c.name); s != nil {
-		if refused, ok := strings.CutPrefix(s.Summary, "Refused: "); ok {
-			return strings.ToUpper(refused[:1]) + refused[1:]
+		if reason, ok := strings.CutPrefix(s.Summary, "Not supported: "); ok {
+			return strings.ToUpper(reason[:1]) + reason[1:]
 		}
 		return ""
 	}
 	for _, r := range reasons {
-		words := strings.Fields(r.which)
-		if slices.Contains(words, c.name) || slices.Contains(words, "@"+c.group) {
+		names := strings.Fields(r.which)
+		if slices.Contains(names, c.name) || slices.Contains(names, "@"+c.group) {
 			used[r.why] = true
 			return r.why
 		}

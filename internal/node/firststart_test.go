@@ -165,9 +165,9 @@ func TestMutualReplicaofReportsRemedy(t *testing.T) {
 func TestRedisFilesAreLeftUntouched(t *testing.T) {
 	t.Parallel()
 	m := &member{tb: t, cfg: *conf(t, "n1", testkit.Ports(t), "dbfilename", "sessions.rdb")}
-	file, folder := filepath.Join(m.cfg.Dir, "sessions.rdb"), filepath.Join(m.cfg.Dir, "appendonlydir")
-	if err := errors.Join(os.Mkdir(folder, 0o750), os.WriteFile(file, []byte("REDIS0010"), 0o640),
-		os.Chtimes(folder, time.Time{}, time.Unix(1, 0))); err != nil {
+	file, aofDir := filepath.Join(m.cfg.Dir, "sessions.rdb"), filepath.Join(m.cfg.Dir, "appendonlydir")
+	if err := errors.Join(os.Mkdir(aofDir, 0o750), os.WriteFile(file, []byte("REDIS0010"), 0o640),
+		os.Chtimes(aofDir, time.Time{}, time.Unix(1, 0))); err != nil {
 		t.Fatal(err)
 	}
 	m.start()
@@ -182,7 +182,7 @@ func TestRedisFilesAreLeftUntouched(t *testing.T) {
 	if log, want := m.log.String(), fmt.Sprintf("holdfast import --from-file %s --server 127.0.0.1:%d", file, m.cfg.Port); !strings.Contains(log, want) {
 		t.Errorf("the log does not contain %q: %s", want, log)
 	}
-	for path, mode := range map[string]os.FileMode{file: 0o640, folder: os.ModeDir | 0o750} {
+	for path, mode := range map[string]os.FileMode{file: 0o640, aofDir: os.ModeDir | 0o750} {
 		if info, err := os.Stat(path); err != nil || info.Mode() != mode {
 			t.Errorf("%s: %v, %v", path, info, err)
 		}

@@ -20,8 +20,8 @@ func TestForwardedWritesAreRejectedIndividually(t *testing.T) {
 		FSM: n.fsm, Proposer: n.proposer, Log: n.log, Role: n.roles.Role,
 		NoMemory: func() error { return resp.ErrOOM },
 	})
-	call := func(words ...string) command.Call {
-		args := byteArgs(words)
+	call := func(cmd ...string) command.Call {
+		args := byteArgs(cmd)
 		spec, err := n.table.Lookup(args)
 		if err != nil {
 			t.Fatal(err)

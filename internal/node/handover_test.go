@@ -412,9 +412,9 @@ func TestPeerRequestsAreValidated(t *testing.T) {
 	withStableMaster(t, func(t testing.TB, times []string) {
 		all := trio(t, nil, times...)
 		m := waitMaster(t, all...)
-		for _, words := range [][]string{nil, {"reboot"}, {requestRemove}, {requestSettings}, {requestSettings, "proto-max-bulk-len"}, {requestSettings, "requirepass", "x"}, {requestReplace, "n1"}} {
-			if _, err := m.node.serveRequest(t.Context(), words); err == nil || err.Error() != "ERR "+forward.ErrUnsupported.Error() {
-				t.Errorf("%q: %v", words, err)
+		for _, args := range [][]string{nil, {"reboot"}, {requestRemove}, {requestSettings}, {requestSettings, "proto-max-bulk-len"}, {requestSettings, "requirepass", "x"}, {requestReplace, "n1"}} {
+			if _, err := m.node.serveRequest(t.Context(), args); err == nil || err.Error() != "ERR "+forward.ErrUnsupported.Error() {
+				t.Errorf("%q: %v", args, err)
 			}
 		}
 		if _, err := m.node.serveRequest(t.Context(), []string{requestRemove, "nobody"}); err == nil || err.Error() != "ERR nobody is no member" {

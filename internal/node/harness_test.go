@@ -211,8 +211,8 @@ func doAt(addr string, args ...string) (testkit.Reply, error) {
 // masterOf returns the master's address according to a Sentinel port, waiting if the reply is held.
 func masterOf(sentinel string) (addr string, err error) {
 	r, err := doAt(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName)
-	if words := r.Strings(); len(words) == 2 {
-		return net.JoinHostPort(words[0], words[1]), err
+	if fields := r.Strings(); len(fields) == 2 {
+		return net.JoinHostPort(fields[0], fields[1]), err
 	}
 	return "", errors.Join(err, fmt.Errorf("got %v, want an address", r))
 }

@@ -12,29 +12,29 @@ import (
 )
 
 // listen returns a new connection that has run the given subscribe command.
-func (m *member) listen(words ...string) *testkit.Client {
+func (m *member) listen(args ...string) *testkit.Client {
 	m.tb.Helper()
 	var c *testkit.Client
 	testkit.Eventually(m.tb, soon, m.cfg.NodeID+" accepts subscribers", func() error {
 		c = m.dial()
-		_, err := c.Do(words...)
+		_, err := c.Do(args...)
 		return err
 	})
 	return c
 }
 
 // nextMessages returns the payloads of the next n messages.
-func nextMessages(tb testing.TB, c *testkit.Client, n int) (texts []string) {
+func nextMessages(tb testing.TB, c *testkit.Client, n int) (payloads []string) {
 	tb.Helper()
 	for range n {
 		r, err := c.ReadWithin(soon)
 		if err != nil {
-			tb.Fatalf("after %d messages: %v", len(texts), err)
+			tb.Fatalf("after %d messages: %v", len(payloads), err)
 		}
-		words := r.Strings()
-		texts = append(texts, words[len(words)-1])
+		args := r.Strings()
+		payloads = append(payloads, args[len(args)-1])
 	}
-	return texts
+	return payloads
 }
 
 // Messages published on any node, including read-only and forwarding replicas, reach the
@@ -147,8 +147,8 @@ func TestNewAndMissingKeysArePublished(t *testing.T) {
 	t.Parallel()
 	m := single(t, "notify-keyspace-events", "nmE$")
 	sub, c := m.listen("PSUBSCRIBE", "*"), m.dial()
-	for _, words := range []string{"GET a", "SET a 1", "SET a 2", "MGET a b", "TYPE c"} {
-		c.MustDo(t, strings.Fields(words)...)
+	for _, args := range []string{"GET a", "SET a 1", "SET a 2", "MGET a b", "TYPE c"} {
+		c.MustDo(t, strings.Fields(args)...)
 	}
 	c.MustDo(t, "PUBLISH", "end", "")
 	var received []string
@@ -174,8 +174,8 @@ func TestReplicasForwardPublishInPipelines(t *testing.T) {
 		replica := others(all, master)[0]
 		sub, c := replica.listen("SUBSCRIBE", "c"), replica.dial()
 		var commands [][]string
-		for _, words := range []string{"GET k", "PUBLISH c 1", "SET k w", "PUBLISH c 2", "MULTI", "GET k", "PUBLISH c 3", "EXEC", "GET k"} {
-			commands = append(commands, strings.Fields(words))
+		for _, args := range []string{"GET k", "PUBLISH c 1", "SET k w", "PUBLISH c 2", "MULTI", "GET k", "PUBLISH c 3", "EXEC", "GET k"} {
+			commands = append(commands, strings.Fields(args))
 		}
 		replies, err := c.Pipeline(commands...)
 		if err != nil {
@@ -189,8 +189,8 @@ func TestReplicasForwardPublishInPipelines(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		if texts := nextMessages(t, sub, 3); !slices.Equal(texts, []string{"1", "2", "3"}) {
-			t.Errorf("the subscriber got %q", texts)
+		if payloads := nextMessages(t, sub, 3); !slices.Equal(payloads, []string{"1", "2", "3"}) {
+			t.Errorf("the subscriber got %q", payloads)
 		}
 	})
 }

@@ -86,7 +86,7 @@ func TestStartFailsWithAReason(t *testing.T) {
 		}
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "run-id"), []byte("damaged"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "run-id"), []byte("corrupt"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	err := Run(t.Context(), conf(t, "n1", testkit.Ports(t), "dir", dir), m.logger(), "test")

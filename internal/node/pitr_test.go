@@ -22,8 +22,8 @@ func (m *member) markTime() time.Time {
 	now := func() int64 {
 		r, err := m.do("TIME")
 		var s, us int64
-		if words := r.Strings(); err == nil && len(words) == 2 {
-			_, err = fmt.Sscan(words[0]+" "+words[1], &s, &us)
+		if fields := r.Strings(); err == nil && len(fields) == 2 {
+			_, err = fmt.Sscan(fields[0]+" "+fields[1], &s, &us)
 		}
 		if err != nil {
 			m.tb.Fatal(err)

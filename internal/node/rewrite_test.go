@@ -23,10 +23,10 @@ func TestRewrittenConfigPreservesUsers(t *testing.T) {
 		m.start()
 		return m
 	}
-	login := func(m *member, words ...string) *testkit.Client {
+	login := func(m *member, args ...string) *testkit.Client {
 		c := testkit.MustDial(t, m.data())
 		testkit.Eventually(t, soon, "a login", func() error {
-			_, err := c.Do(append([]string{"AUTH"}, words...)...)
+			_, err := c.Do(append([]string{"AUTH"}, args...)...)
 			return err
 		})
 		return c

@@ -106,12 +106,12 @@ func TestArityAgreesWithAccepts(t *testing.T) {
 	const limit = 40
 	for name, s := range specs(t) {
 		t.Run(name, func(t *testing.T) {
-			least := max(s.Arity, -s.Arity)
-			if words := strings.Count(s.FullName(), "|") + 1; least < words {
-				t.Errorf("arity %d is too small for a name of %d words", s.Arity, words)
+			minArgs := max(s.Arity, -s.Arity)
+			if nameLen := strings.Count(s.FullName(), "|") + 1; minArgs < nameLen {
+				t.Errorf("arity %d is too small for a name of %d words", s.Arity, nameLen)
 			}
 			for n := range limit {
-				want := n == least || n > least && s.Arity < 0
+				want := n == minArgs || n > minArgs && s.Arity < 0
 				if got := s.Accepts(n); got != want {
 					t.Errorf("arity %d: %d arguments accepted: %t", s.Arity, n, got)
 				}
@@ -125,9 +125,9 @@ func TestArityAgreesWithAccepts(t *testing.T) {
 func TestKeysAreWithinTheArguments(t *testing.T) {
 	for name, s := range specs(t) {
 		t.Run(name, func(t *testing.T) {
-			least := max(s.Arity, -s.Arity)
+			minArgs := max(s.Arity, -s.Arity)
 			for _, filler := range []string{"x", "1", "2", "-1", "99999999999999999999", "KEYS", "STREAMS", "STORE", ""} {
-				for n := least; n < least+6 && s.Accepts(n); n++ {
+				for n := minArgs; n < minArgs+6 && s.Accepts(n); n++ {
 					args := strings.Split(s.FullName(), "|")
 					for len(args) < n {
 						args = append(args, filler)
@@ -162,13 +162,13 @@ func byteArgs(args []string) [][]byte {
 func TestCategoriesAgreeWithFlags(t *testing.T) {
 	for name, s := range specs(t) {
 		t.Run(name, func(t *testing.T) {
-			words, c := s.FlagNames(), s.ACL()
-			has := func(word string) bool { return slices.Contains(words, word) }
+			flagNames, c := s.FlagNames(), s.ACL()
+			has := func(name string) bool { return slices.Contains(flagNames, name) }
 			if has("write") && has("readonly") {
 				t.Error("command is both write and readonly")
 			}
 			if s.Do.Route == command.RouteWrite && !has("write") || s.Do.Route == command.RouteReplicated && has("write") {
-				t.Errorf("flags %q contradict route %d", words, s.Do.Route)
+				t.Errorf("flags %q contradict route %d", flagNames, s.Do.Route)
 			}
 			if s.Has(command.FlagInternal) {
 				return
@@ -179,17 +179,17 @@ func TestCategoriesAgreeWithFlags(t *testing.T) {
 			if c.In("fast") == c.In("slow") {
 				t.Error("command must be either fast or slow")
 			}
-			for word, implied := range map[string][]string{
+			for name, implied := range map[string][]string{
 				"write": {"write"}, "admin": {"admin", "dangerous"}, "pubsub": {"pubsub"}, "blocking": {"blocking"}, "fast": {"fast"},
 			} {
 				for _, category := range implied {
-					if has(word) && !c.In(category) {
-						t.Errorf("command has flag %s but not category %q", word, category)
+					if has(name) && !c.In(category) {
+						t.Errorf("command has flag %s but not category %q", name, category)
 					}
 				}
 			}
 			if c.In("write") && !has("write") || c.In("read") && !has("readonly") {
-				t.Errorf("categories %q contradict flags %q", c.Categories(), words)
+				t.Errorf("categories %q contradict flags %q", c.Categories(), flagNames)
 			}
 		})
 	}

@@ -117,7 +117,7 @@ func TestFormerMasterExpectsClients(t *testing.T) {
 	t.Parallel()
 	n := newFixture(t)
 	replica := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
-	passes := func(what string) {
+	expires := func(what string) {
 		t.Helper()
 		for _, k := range []struct {
 			after time.Duration
@@ -137,7 +137,7 @@ func TestFormerMasterExpectsClients(t *testing.T) {
 	if !n.roles.Role().Sought {
 		t.Error("Sought is not set on a restarted node")
 	}
-	passes("a restart")
+	expires("a restart")
 	n.openTerm = 6
 	established := elected(6)
 	established.IsLeader, established.Ready, established.Leader = true, true, "n1"
@@ -148,7 +148,7 @@ func TestFormerMasterExpectsClients(t *testing.T) {
 		t.Errorf("master has role %+v", r)
 	}
 	replica.Term = 7
-	passes("stepping down")
+	expires("stepping down")
 }
 
 // P8: during a handover, parked commands stay parked until the next step, regardless of view
@@ -182,12 +182,12 @@ func TestParkedCommandsSurviveViewChanges(t *testing.T) {
 // answering a ping that was sent after that.
 func TestCurrentHealth(t *testing.T) {
 	n := newFixture(t)
-	bound := n.roles.masterTimeout()
+	timeout := n.roles.masterTimeout()
 	v := elected(6)
 	v.Process = 77
 	v.Peers = []cluster.PeerView{
-		{ID: "n2", Contact: true, Age: bound / 2, Process: 22},
-		{ID: "n3", Contact: false, Age: bound, Process: 33},
+		{ID: "n2", Contact: true, Age: timeout / 2, Process: 22},
+		{ID: "n3", Contact: false, Age: timeout, Process: 33},
 	}
 	n.commitHealth(map[string]store.Health{"n1": {Process: 1}, "n2": {Process: 1}, "n3": {Process: 1}})
 	want := map[string]store.Health{"n1": {Process: 77}, "n2": {Process: 22}, "n3": {Down: true, Process: 1}}
@@ -203,7 +203,7 @@ func TestCurrentHealth(t *testing.T) {
 	if got := n.sync.currentHealth(&v, ""); !maps.Equal(got, want) {
 		t.Errorf("with a stale ping: %v, want %v", got, want)
 	}
-	n.clock.Advance(bound)
+	n.clock.Advance(timeout)
 	want["n2"] = store.Health{Process: 22}
 	if got := n.sync.currentHealth(&v, ""); !maps.Equal(got, want) {
 		t.Errorf("with a fresh ping: %v, want %v", got, want)

@@ -45,18 +45,18 @@ func TestNoMasterWarningIgnoresTimeBeforeJoin(t *testing.T) {
 	for _, at := range []struct {
 		now     time.Duration // since startup; there is never a master
 		cluster string
-		due     bool
+		warn    bool
 	}{
 		{now: 6 * time.Second},
 		{now: 60 * time.Second},
 		{now: 61 * time.Second, cluster: "c"},
 		{now: 64 * time.Second, cluster: "c"},
-		{now: 66 * time.Second, cluster: "c", due: true},
+		{now: 66 * time.Second, cluster: "c", warn: true},
 		{now: 100 * time.Second, cluster: "c"},
-		{now: 127 * time.Second, cluster: "c", due: true},
+		{now: 127 * time.Second, cluster: "c", warn: true},
 	} {
-		if due := a.shouldWarn(&cluster.View{Cluster: at.cluster}, at.now, start+at.now); due != at.due {
-			t.Errorf("after %v in cluster %q: %v", at.now, at.cluster, due)
+		if warn := a.shouldWarn(&cluster.View{Cluster: at.cluster}, at.now, start+at.now); warn != at.warn {
+			t.Errorf("after %v in cluster %q: %v", at.now, at.cluster, warn)
 		}
 	}
 }

@@ -177,7 +177,9 @@ var families = []family{
 		}
 	}},
 	{"redis_sentinel_master_status", "1 if the master is healthy.", []string{"master_name", "master_address", "master_status"}, func(s *sample, send func(float64, ...string)) {
-		s.masters(func(name string, m *sentinelapi.Summary) { send(boolValue(m.Status == "ok"), name, m.Address, m.Status) })
+		s.masters(func(name string, m *sentinelapi.Summary) {
+			send(boolValue(m.Status == "ok"), name, m.Address, m.Status)
+		})
 	}},
 	{"redis_sentinel_master_ckquorum_status", "1 if enough nodes are reachable for a failover.", []string{"master_name", "message"}, func(s *sample, send func(float64, ...string)) {
 		s.masters(func(name string, m *sentinelapi.Summary) {
