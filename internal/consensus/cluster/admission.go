@@ -11,26 +11,28 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// ErrForeignCluster is why a node stops whose directory belongs to another cluster than its peers.
-var ErrForeignCluster = errors.New("the data directory belongs to another cluster than the peers do; if those have lost their disks, it may have the only copy of the data: keep it; " +
-	"if \"holdfast recover\" was run by mistake, empty this directory and start the node anew: see docs/runbook.md")
+// ErrForeignCluster stops a node whose data directory belongs to a different cluster than its
+// peers.
+var ErrForeignCluster = errors.New("the data directory belongs to a different cluster than the peers; if the peers have lost their disks, keep it, because it may be the only copy of the data; " +
+	"if \"holdfast recover\" was run by mistake, empty this directory and restart the node (see docs/runbook.md)")
 
-// ErrDuplicate is why a node stops whose id another live process has.
-var ErrDuplicate = errors.New("another process with this node's id is alive")
+// ErrDuplicate stops a node whose ID is in use by another running process.
+var ErrDuplicate = errors.New("another process with this node's ID is running")
 
-// ErrRemoved is why a node stops that is not a member of its cluster any more.
-var ErrRemoved = errors.New("this node was removed from its cluster; to take it in again empty its data directory and start it with join")
+// ErrRemoved stops a node that is no longer a member of its cluster.
+var ErrRemoved = errors.New("this node was removed from its cluster; to add it again, empty its data directory and start it with join")
 
-// patience is for how long peers must refuse a node as a duplicate until it stops. A process that
-// has just ended must not keep its successor out.
+// gracePeriod is how long a process is presumed alive after it was last seen. A node tolerates
+// being rejected as a duplicate for this long, so that a process that just exited does not lock out
+// its successor.
 const patience = 3 * time.Second
 
-// admission is what peers decided about this node: whether they accept its connections. Only
-// refusals by nodes that know the secret count. It is safe for concurrent use.
+// admission tracks which peers reject this node's connections. Only authenticated rejections count.
+// It is safe for concurrent use.
 type admission struct {
 	mu         sync.Mutex
-	clusters   map[string]string        // by peer that refuses this node: the other cluster it belongs to
-	duplicates map[string]time.Duration // by peer: since when (clock.Mono) it refuses this node as a duplicate
+	clusters   map[string]string        // by rejecting peer: the different cluster it belongs to
+	duplicates map[string]time.Duration // by peer: clock.Mono of its first rejection as a duplicate
 }
 
 func newAdmission() admission {
@@ -44,8 +46,8 @@ func (a *admission) accepted(peer string) {
 	delete(a.duplicates, peer)
 }
 
-// refused records a refusal. It returns why this node must stop: more than half of the nodes are in
-// one other cluster, or a peer still sees another process with this node's id.
+// rejected records a rejection. It returns an error if this node must stop, because a majority of
+// the nodes belongs to one other cluster or a peer still sees another process with this node's ID.
 func (a *admission) refused(peer string, r *peerconn.RejectedError, nodes int) error {
 	now := clock.Mono()
 	a.mu.Lock()
@@ -67,35 +69,37 @@ func (a *admission) refused(peer string, r *peerconn.RejectedError, nodes int) e
 		if !known {
 			a.duplicates[peer] = now
 		} else if now-since > patience {
-			return fmt.Errorf("%w: node %s sees it", ErrDuplicate, peer)
+			return fmt.Errorf("%w: reported by node %s", ErrDuplicate, peer)
 		}
 	default:
 	}
 	return nil
 }
 
-// notAdmitted logs why a dial failed, and stops the node if it must not be part of this cluster.
+// dialFailed logs a failed dial, and stops the node if it must not be part of this cluster.
 func (n *network) notAdmitted(p *peer, addr string, err error) {
 	var r *peerconn.RejectedError
 	own := n.store.ClusterID()
 	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated && r.Cluster != "" && r.Cluster == own {
-		n.doubted.Store(true) // this node was removed, or the other one is behind; a leader knows
-		n.host.log.Debug("another node does not know this one", "node", p.id, "addr", addr)
+		// This node was removed or the peer is behind; only the leader can tell.
+		n.doubted.Store(true)
+		n.host.log.Debug("peer does not know this node", "node", p.id, "addr", addr)
 		return
 	}
 	if !errors.As(err, &r) || r.Transient() {
-		n.host.log.Debug("no connection", "node", p.id, "addr", addr, "err", err)
+		n.host.log.Debug("cannot connect to peer", "node", p.id, "addr", addr, "err", err)
 		return
 	}
-	if r.Verdict != peerconn.UnknownNode || r.Cluster != "" { // otherwise it has just been added, and does not know yet
-		n.host.limited.Log("dial "+p.id, slog.LevelWarn, "another node refuses this one", "node", p.id, "addr", addr, "reason", r.Error())
+	// Otherwise the peer was just added and has no configuration yet.
+	if r.Verdict != peerconn.UnknownNode || r.Cluster != "" {
+		n.host.limited.Log("dial "+p.id, slog.LevelWarn, "connection rejected by peer", "node", p.id, "addr", addr, "reason", r.Error())
 	}
 	if !r.Authenticated {
 		return
 	}
 	why := n.admission.refused(p.id, r, len(n.roster.others())+1)
 	if errors.Is(why, ErrForeignCluster) {
-		why = fmt.Errorf("%w (ours is %s, theirs %s)", why, own, r.Cluster)
+		why = fmt.Errorf("%w (local cluster %s, peers' cluster %s)", why, own, r.Cluster)
 	}
 	if why != nil {
 		n.host.fail(why)

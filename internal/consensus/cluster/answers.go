@@ -8,13 +8,13 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// answers are a node's answers to questions about membership (see questions.go).
+// memberServer handles membership requests; see member_protocol.go.
 type answers struct {
 	*Membership
-	master func() string // the node that may be named as master, "" if there is none
+	master func() string // returns the confirmed master, or ""
 }
 
-// reply is the answer to a question of a node that has proved the secret.
+// handle returns the response to a request from an authenticated node.
 func (a *answers) reply(said *peerconn.Hello, question []byte) []byte {
 	ctx, cancel := context.WithTimeout(a.host.ctx, memberBound)
 	defer cancel()
@@ -45,29 +45,29 @@ func (a *answers) reply(said *peerconn.Hello, question []byte) []byte {
 	return []byte{sayOK}
 }
 
-// entering is what an empty node says that asks to be added.
+// joinRequest is an empty node's request to be added.
 type entering struct {
-	joins bool   // it was started to join
-	claim string // the cluster in which it had a seat, as a master has said
-	seat  string // the member that callers have found missing at its address
+	joins bool   // the node is configured or was invited to join
+	claim string // the cluster in which, according to a master, it was a member
+	seat  string // the member that notices reported missing at the node's address
 }
 
-// replyToEmpty adds an empty node that was started to join, or that had a seat in this cluster.
+// handleJoin adds an empty node that wants to join, or that used to be a member of this cluster.
 func (a *answers) replyToEmpty(ctx context.Context, said *peerconn.Hello, e *entering) []byte {
 	if said.Cluster != "" {
-		return refused(errors.New("the node belongs to a cluster already"))
+		return refused(errors.New("the node already belongs to a cluster"))
 	}
 	own, seat := a.net.store.ClusterID(), a.seat(ctx, said, e.seat)
 	switch {
 	case e.joins || e.claim == own:
 	case seat != "":
-		// The node stores this before its old place is removed. If this leader fails in between,
-		// the next one finds no trace of the place.
+		// The node persists this before its old membership is removed, because a new leader would
+		// find no trace of that membership if this one failed in between.
 		return peerconn.AppendString([]byte{sayClaim}, own)
 	case e.seat != "":
 		return a.replyToStranger(ctx, e.seat)
 	default:
-		return refused(fmt.Errorf("%s is no member: RAFT ADD %s %s on the master takes it in", said.From, said.From, said.Addr))
+		return refused(fmt.Errorf("%s is not a member: run RAFT ADD %s %s on the master to add it", said.From, said.From, said.Addr))
 	}
 	if err := a.net.reaches(ctx, said); err != nil {
 		return refused(err)
@@ -79,13 +79,13 @@ func (a *answers) replyToEmpty(ctx context.Context, said *peerconn.Hello, e *ent
 	return added.encode()
 }
 
-// replyToStranger answers an empty node that was called in the place of a member, and that this node
-// has not found there. If the member is elsewhere, the caller was behind. Otherwise the empty node may
-// be the member without its disk, and must not begin a cluster.
+// handleUnverified responds to an empty node that was notified at a member's address, but that the
+// leader did not find there. If the member is reachable elsewhere, the notice was stale. Otherwise
+// the node may be that member with a wiped disk, and must not bootstrap a cluster.
 func (a *answers) replyToStranger(ctx context.Context, seat string) []byte {
 	if p := a.roster.peer(seat); p != nil {
 		if _, err := a.form.ask(ctx, p); err != nil {
-			return refused(fmt.Errorf("%s is missing, and the master has not found this node in its place", seat))
+			return refused(fmt.Errorf("%s is unreachable, and the master did not find this node at that member's address", seat))
 		}
 	}
 	return []byte{sayStranger}

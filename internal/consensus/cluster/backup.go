@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// State makes a snapshot, unless nothing is new since the last one, and opens it for a backup. With again
-// it makes none, and opens the last one.
+// OpenSnapshot opens the newest snapshot for a backup. Unless reuse is set, it first takes a
+// snapshot if anything has changed since the last one.
 func (n *Node) State(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if !again {
 		if err := n.Snapshot(ctx); err != nil {
@@ -18,8 +18,8 @@ func (n *Node) State(ctx context.Context, again bool) (*raft.SnapshotMeta, io.Re
 	return n.store.Snapshots.OpenNewest()
 }
 
-// Past opens the newest snapshot from before an entry, or else the oldest one, if the log leads on from
-// there. The description is nil if there is none.
+// OpenSnapshotBefore opens the newest snapshot that precedes index, or else the oldest one,
+// provided that the log continues from it. The metadata is nil if there is none.
 func (n *Node) Past(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	first, err := n.store.Disk.FirstIndex()
 	if err != nil {
@@ -28,7 +28,7 @@ func (n *Node) Past(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return n.store.Snapshots.OpenPast(index, first)
 }
 
-// Committed is the index up to which this node knows entries to be committed, 0 before raft runs.
+// Committed returns this node's commit index, or 0 before Raft starts.
 func (n *Node) Committed() uint64 {
 	if r := n.raftNode(); r != nil {
 		return r.CommitIndex()
@@ -36,5 +36,5 @@ func (n *Node) Committed() uint64 {
 	return 0
 }
 
-// LogBytes counts the bytes of commands that were appended to the log.
+// LogBytes returns the total size of the commands appended to the log.
 func (n *Node) LogBytes() uint64 { return n.store.Logs.Stats().Bytes }

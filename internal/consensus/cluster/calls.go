@@ -14,23 +14,23 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A member that finds another node at a member's address calls that node: it says which cluster
-// counts on a member there. The other node may be that member without its disk, and then has nothing
-// else from which to learn of the cluster. If it has another id, raft's connections and probes do
-// not reach it at all.
+// A member that finds an unexpected node at another member's address sends it a notice, which names
+// the cluster that expects a member there. The node may be that member with a wiped disk, and has
+// no other way to learn about the cluster: if its ID has changed, neither Raft connections nor
+// probes reach it.
 
-// kindCall is the kind of connections for calls. They may go to any node, whatever its cluster.
+// kindNotice is the connection kind for notices. It is accepted from nodes of any cluster.
 const kindCall = "call"
 
-// call is what a member says of its cluster.
+// notice is a member's description of its cluster.
 type call struct {
 	cluster string
-	master  bool   // the caller is the confirmed master
-	seat    string // the member at whose address the called node was found; peerconn.AnyNode in an invitation
-	members []Peer // the others, the caller included
+	master  bool   // the sender is the confirmed master
+	seat    string // the member expected at the recipient's address; AnyNode in an invitation
+	members []Peer // the other members, including the sender
 }
 
-// encode leaves out members that do not fit into a frame. One that answers is enough.
+// encode omits members that do not fit in a frame. The recipient needs only one that responds.
 func (c *call) encode() []byte {
 	b := []byte{0}
 	if c.master {
@@ -61,7 +61,7 @@ func parseCall(b []byte) (call, error) {
 	return c, nil
 }
 
-// invites reports whether the call comes from Node.Invite.
+// isInvitation reports whether the notice comes from Node.Invite.
 func (c *call) invites() bool { return c.seat == peerconn.AnyNode }
 
 func (c *call) addrs() (list []string) {
@@ -71,22 +71,23 @@ func (c *call) addrs() (list []string) {
 	return list
 }
 
-// ErrSecondCluster is why a node stops that has formed a cluster although it belonged to one.
-var ErrSecondCluster = errors.New("another cluster with a master has a member at this node's address: this node has lost its disk and begun anew; " +
-	"to bring it back into that cluster empty its data directory; to keep what it has now, remove that member with RAFT REMOVE on the other master")
+// ErrSecondCluster stops a node that bootstrapped a new cluster although it was a member of
+// another.
+var ErrSecondCluster = errors.New("another cluster with a master has a member at this node's address, so this node lost its disk and bootstrapped a new cluster; " +
+	"to rejoin that cluster, empty the data directory; to keep the new data, run RAFT REMOVE for that member on the other cluster's master")
 
-// calls makes calls and answers them. It is safe for concurrent use.
+// notifier sends and receives notices. It is safe for concurrent use.
 type calls struct {
 	host   *host
 	net    *network
 	roster *roster
 	form   *formation
-	master func() bool // this node is the confirmed master
+	master func() bool // reports whether this node is the confirmed master
 }
 
-// stranger calls the node at a peer's address, if dialing the peer has failed because that node is
-// another one or does not know this one. It calls no more than once in an election timeout, and no
-// node of this cluster: one of the two is only behind, or was removed.
+// dialFailed sends a notice to a peer's address if the dial failed because the node there has a
+// different ID or does not know this node. It sends at most one per election timeout, and none to
+// nodes of this cluster, where the cause is just a stale configuration or a removal.
 func (s *calls) stranger(ctx context.Context, p *peer, err error) {
 	own := datadir.BaseID(s.net.store.ClusterID())
 	var r *peerconn.RejectedError
@@ -99,7 +100,7 @@ func (s *calls) stranger(ctx context.Context, p *peer, err error) {
 	}
 	state, err := s.call(ctx, p, peerconn.AnyNode)
 	if err != nil {
-		s.host.log.Debug("cannot call the node at a member's address", "node", p.id, "err", err)
+		s.host.log.Debug("cannot notify the node at a member's address", "node", p.id, "err", err)
 		return
 	}
 	p.called.Store(int64(now))
@@ -108,8 +109,8 @@ func (s *calls) stranger(ctx context.Context, p *peer, err error) {
 	}
 }
 
-// call tells the node with the given id, or any node, at a peer's address that this cluster counts
-// on the peer there. It returns how far that node has come.
+// notify tells the node at p's address, which must have the given ID unless that is AnyNode, that
+// this cluster expects p there. It returns that node's bootstrap state.
 func (s *calls) call(ctx context.Context, p *peer, id string) (state, error) {
 	if err := s.host.hooks.cut(p.id); err != nil {
 		return state{}, err
@@ -117,21 +118,22 @@ func (s *calls) call(ctx context.Context, p *peer, id string) (state, error) {
 	return s.callAt(ctx, p.address(), id, p.id)
 }
 
-// Invite asks the empty node with the given raft address to join this node's cluster instead of
-// bootstrapping or joining a new one. A node that already belongs to a cluster ignores the
-// invitation. A nil error means that it was delivered.
+// Invite asks the empty node at a Raft address to join this node's cluster instead of bootstrapping
+// or joining a new one. A node that already belongs to a cluster ignores the invitation. A nil
+// error means that it was delivered.
 func (n *Node) Invite(ctx context.Context, addr string) error {
 	_, err := n.calls.callAt(ctx, addr, peerconn.AnyNode, peerconn.AnyNode)
 	return err
 }
 
-// Announce tells the member with the given raft address where this node is. The member then dials
-// this node, which learns the member's address in turn. A nil error means that it was delivered.
+// Advertise sends this node's address to the member at a Raft address. The member then dials this
+// node, which learns the member's address in turn. A nil error means that the address was
+// delivered.
 func (n *Node) Announce(ctx context.Context, addr string) error {
-	return n.Invite(ctx, addr) // a member ignores the invitation; the handshake has the address
+	return n.Invite(ctx, addr) // a member ignores the invitation; the handshake carries the address
 }
 
-// callAt sends a call about a seat to the node with the given id, or peerconn.AnyNode, at addr.
+// send sends a notice about a member to the node with the given ID, or AnyNode, at addr.
 func (s *calls) callAt(ctx context.Context, addr, id, seat string) (state, error) {
 	conn, err := s.net.connect(ctx, addr, id, kindCall)
 	if err != nil {
@@ -150,7 +152,7 @@ func (s *calls) callAt(ctx context.Context, addr, id, seat string) (state, error
 	return stateAfter(ctx, conn, c.encode())
 }
 
-// answer takes a call of a node that has proved the secret. It returns this node's state.
+// handle processes a notice from an authenticated node and returns this node's bootstrap state.
 func (s *calls) answer(said *peerconn.Hello, question []byte) []byte {
 	if c, err := parseCall(question); err == nil {
 		s.form.called(said.From, &c)
@@ -158,29 +160,30 @@ func (s *calls) answer(said *peerconn.Hello, question []byte) []byte {
 	return s.form.answer(said, question)
 }
 
-// called is what a call means for this node. One with a list of others asks those itself.
+// handleNotice records a notice. A node with a static peer list ignores notices, because it queries
+// its peers itself.
 func (f *formation) called(by string, c *call) {
 	id := f.store.Identity()
 	switch {
 	case f.host.cfg.listed() || datadir.BaseID(id.ClusterID) == datadir.BaseID(c.cluster) || f.foreign.is(c.cluster):
 	case id.Stage == datadir.StageEmpty:
 		old := f.caller.Swap(c)
-		// A member with this node's own id is this node, which was just added.
+		// A member with this node's ID is this node, which was just added.
 		if (old == nil || old.cluster != c.cluster) && c.seat != f.host.cfg.NodeID && !c.invites() {
-			f.host.log.Warn("this node's data directory is empty, and a cluster has a member at its address", "cluster", c.cluster, "member", c.seat, "caller", by)
+			f.host.log.Warn("data directory is empty, but a cluster has a member at this node's address", "cluster", c.cluster, "member", c.seat, "caller", by)
 		}
 	case id.Stage != datadir.StageFormed || id.Joined > 0 || c.invites():
 	case c.master || c.cluster == id.Rival:
 		f.rival.Store(c)
 	default:
-		f.host.limited.Log("call "+c.cluster, slog.LevelWarn, "another cluster, which has no master now, has a member at this node's address: "+
-			"if this node has lost its disk, the caller may have data that is missing here", "cluster", c.cluster, "member", c.seat, "caller", by)
+		f.host.limited.Log("call "+c.cluster, slog.LevelWarn, "another cluster, currently without a master, has a member at this node's address; "+
+			"if this node lost its disk, that cluster may have data that is missing here", "cluster", c.cluster, "member", c.seat, "caller", by)
 	}
 }
 
-// yields returns why this node must stop if a rival cluster has called it. The node remembers that. At
-// its next start it serves nobody before it has listened for the others: otherwise it would accept
-// writes for a moment after each start.
+// checkRival returns an error if a rival cluster has sent a notice, in which case the node must
+// stop. The rival is persisted so that the next start waits for notices before serving. Otherwise
+// the node would briefly accept writes after every restart.
 func (f *formation) yields() error {
 	c := f.rival.Load()
 	if c == nil {
@@ -190,11 +193,11 @@ func (f *formation) yields() error {
 	if err := f.store.Update(func(id *datadir.Identity) { id.Rival = c.cluster }); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w (ours is %s, the other one %s)", ErrSecondCluster, own, c.cluster)
+	return fmt.Errorf("%w (local cluster %s, other cluster %s)", ErrSecondCluster, own, c.cluster)
 }
 
-// listen waits until a node that has yielded may go on, because no member of the rival cluster calls
-// it any more.
+// waitOutRival makes a node that was stopped by a rival cluster wait until it is clear that no more
+// notices arrive.
 func (f *formation) listen(ctx context.Context) error {
 	for f.store.Identity().Rival != "" {
 		if err := f.yields(); err != nil {
@@ -203,7 +206,7 @@ func (f *formation) listen(ctx context.Context) error {
 		if clock.Mono()-f.since >= f.host.listenFor() {
 			return f.store.Update(func(id *datadir.Identity) { id.Rival = "" })
 		}
-		f.setWaiting("listening for the cluster that has a member at this node's address")
+		f.setWaiting("checking whether another cluster still has a member at this node's address")
 		if !clock.Pause(ctx, f.host.cfg.ElectionTimeout/2) {
 			return ctx.Err()
 		}
@@ -211,8 +214,8 @@ func (f *formation) listen(ctx context.Context) error {
 	return nil
 }
 
-// foreign is a cluster whose master has said that this node is no member of it: a call from there
-// comes from a node that is behind.
+// foreignCluster holds a cluster whose master has confirmed that this node is not a member. Notices
+// from that cluster are stale.
 type foreign struct{ cluster atomic.Pointer[string] }
 
 func (f *foreign) is(cluster string) bool {

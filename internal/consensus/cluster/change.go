@@ -11,16 +11,16 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
-// change is a change of the membership that is under way on a leader.
+// change is a membership change in progress on the leader.
 type change struct {
 	*Membership
 	raft    *raft.Raft
-	term    uint64   // in which this node was confirmed
-	index   uint64   // of the configuration
-	members []Member // in it
+	term    uint64 // in which leadership was confirmed
+	index   uint64 // of the current configuration
+	members []Member
 }
 
-// read reads the configuration. If it is not committed yet, another change is under way.
+// load reads the current configuration. It fails if that is not committed yet.
 func (c *change) read() error {
 	s := c.roster.quorum.Load().latest()
 	if s.index > c.raft.CommitIndex() || !s.usedBy(c.raft) {
@@ -34,7 +34,7 @@ func without(members []Member, id string) []Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.ID == id })
 }
 
-// enough says why the nodes in contact are no majority of the given members, nil if they are.
+// checkQuorum returns an error unless a majority of the given voters is reachable.
 func (c *change) enough(after []Member) error {
 	voters, live := 0, 0
 	for _, m := range after {
@@ -48,9 +48,9 @@ func (c *change) enough(after []Member) error {
 	}
 	switch {
 	case voters == 0:
-		return errors.New("no node with a vote would be left")
+		return errors.New("no voter would remain")
 	case live <= voters/2:
-		return fmt.Errorf("%d of %d votes would be in contact, and a majority is needed", live, voters)
+		return fmt.Errorf("only %d of %d voters would be reachable, which is not a quorum", live, voters)
 	}
 	return nil
 }
@@ -60,17 +60,16 @@ func (c *change) live(id string) bool {
 	return id == c.host.cfg.NodeID || p != nil && p.contact(c.host.cfg.Clock.Boot(), c.host.window())
 }
 
-// addNonvoter commits a new member without a vote.
 func (c *change) addNonvoter(ctx context.Context, id, addr string) error {
 	switch {
 	case !validAddr(addr):
 		return fmt.Errorf("address %q is not host:port", addr)
 	case len(c.members) >= maxMembers:
-		return fmt.Errorf("a cluster has at most %d nodes", maxMembers)
+		return fmt.Errorf("a cluster can have at most %d nodes", maxMembers)
 	}
 	for _, m := range c.members {
 		if m.Addr == addr {
-			return fmt.Errorf("%s is the address of %s", addr, m.ID)
+			return fmt.Errorf("%s is already the address of %s", addr, m.ID)
 		}
 	}
 	return c.commit(ctx, "add", id, func(r *raft.Raft) raft.IndexFuture {
@@ -78,16 +77,16 @@ func (c *change) addNonvoter(ctx context.Context, id, addr string) error {
 	})
 }
 
-// promote commits a vote for a member that has caught up and would not start without its files. One
-// that could come back without them must not count.
+// promote makes a member a voter once it has caught up and has reached StageFormed. Before that
+// stage it could restart without its files, so it must not count toward a quorum.
 func (c *change) promote(ctx context.Context, id string) error {
 	m, member := find(c.members, id)
 	p := c.roster.peer(id)
 	switch {
 	case !member || p == nil:
-		return fmt.Errorf("%s is no member", id)
+		return fmt.Errorf("%s is not a member", id)
 	case m.Voter:
-		return fmt.Errorf("%s has a vote already", id)
+		return fmt.Errorf("%s is already a voter", id)
 	}
 	if !p.follows() {
 		return fmt.Errorf("%s %w", id, errNotYet)
@@ -106,7 +105,7 @@ func (c *change) promote(ctx context.Context, id string) error {
 
 func (c *change) remove(ctx context.Context, id string) error {
 	if _, member := find(c.members, id); !member {
-		return fmt.Errorf("%s is no member", id)
+		return fmt.Errorf("%s is not a member", id)
 	}
 	if err := c.enough(without(c.members, id)); err != nil {
 		return err
@@ -116,7 +115,7 @@ func (c *change) remove(ctx context.Context, id string) error {
 	})
 }
 
-// move commits a member's new address in the background, and then releases busy.
+// updateAddress commits a member's new address in the background and then releases c.busy.
 func (c *change) move(m Member) {
 	bound := 4 * c.host.window()
 	add := c.raft.AddVoter
@@ -127,14 +126,14 @@ func (c *change) move(m Member) {
 		return add(raft.ServerID(m.ID), raft.ServerAddress(m.Addr), c.index, bound).Error()
 	}, func(err error) {
 		if err != nil {
-			c.host.log.Info("the new address is not committed yet", "node", m.ID, "err", err)
+			c.host.log.Info("new member address is not committed yet", "node", m.ID, "err", err)
 		}
 		<-c.busy
 	})
 }
 
-// commit waits for the entry of one change and reads the new configuration. A future of raft may
-// never resolve; then the outcome is unknown.
+// commit waits for a configuration change to commit and reloads the configuration. A Raft future
+// may never resolve, in which case the outcome is unknown.
 func (c *change) commit(ctx context.Context, what, id string, f func(r *raft.Raft) raft.IndexFuture) error {
 	done := make(chan error, 1)
 	c.host.background(changeBound, func() error { return f(c.raft).Error() }, func(err error) { done <- err })
@@ -153,6 +152,6 @@ func (c *change) commit(ctx context.Context, what, id string, f func(r *raft.Raf
 	case err != nil:
 		return fmt.Errorf("%s %s: %w", what, id, err)
 	}
-	c.host.log.Info("the membership has changed", "change", what, "node", id)
+	c.host.log.Info("membership changed", "change", what, "node", id)
 	return c.read()
 }

@@ -8,41 +8,40 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Clocks are the wall clocks of the voters.
+// Clocks holds the voters' wall clocks.
 type Clocks struct {
-	Voters int // of the latest configuration
-	// Heard are the clocks that voters have reported within the last two election timeouts, and
-	// that of this node if it is a voter.
+	Voters int // in the latest configuration
+	// Reported holds the clocks reported within the last two election timeouts, including this
+	// node's if it is a voter.
 	Heard []WallClock
 }
 
 // WallClock is the wall clock of one voter.
 type WallClock struct {
 	ID string
-	// Wall is the time since the Unix epoch minus CLOCK_BOOTTIME of this node. For another node the
-	// error is at most half the time that its answer took, and so less than half an election
-	// timeout.
+	// Wall is the time since the Unix epoch minus this node's CLOCK_BOOTTIME. For a peer, the error
+	// is at most half the round-trip time, and so less than half an election timeout.
 	Wall time.Duration
 }
 
-// latestWall is the latest plausible wall clock, ms since the epoch, in the year 2116. Differences
-// of nanoseconds up to there fit in 63 bits.
+// maxWall is the latest plausible wall clock time in Unix milliseconds (the year 2116). Differences
+// up to it fit in 63 bits of nanoseconds.
 const latestWall = math.MaxInt64 / int64(time.Millisecond) / 2
 
-// sighting is a wall clock that another node has reported in answer to a ping.
+// clockSample is a wall clock reading from a ping response.
 type sighting struct {
-	wall  time.Duration // minus our CLOCK_BOOTTIME
-	asked time.Duration // our CLOCK_BOOTTIME then; 0 before the first
-	took  time.Duration // until the answer
+	wall  time.Duration // minus the local CLOCK_BOOTTIME
+	asked time.Duration // local CLOCK_BOOTTIME of the ping; 0 if there is no sample
+	took  time.Duration // round-trip time
 }
 
-// better reports whether s, which is newer, replaces old. The quicker answer is more exact, until
-// it is too old.
+// replaces reports whether the newer sample s is preferable to old. A shorter round trip is more
+// accurate, so it wins until it is older than maxAge.
 func (s sighting) better(old sighting, fresh time.Duration) bool {
 	return old.asked == 0 || s.took <= old.took || s.asked-old.asked > fresh
 }
 
-// wallOf is a peer's wall clock, if it was reported within the last while.
+// wallClock returns the peer's wall clock, and whether it was reported within maxAge.
 func (p *peer) wallOf(now, while time.Duration) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -57,11 +56,12 @@ func (p *peer) showed(s sighting, fresh time.Duration) {
 	}
 }
 
-// reportedTime uses what a report, asked for at asked, says about the time.
+// recordTime processes the wall clock and cluster time in a report that was requested at sent.
 func (s *probes) reportedTime(p *peer, r *report, asked, now time.Duration) {
 	took, fresh := now-asked, s.host.cfg.ElectionTimeout
 	if r.wall != 0 && took < fresh {
-		wall := time.Duration(r.wall) * time.Millisecond // at half of took, give or take as much
+		// Assumed to be read halfway through the round trip.
+		wall := time.Duration(r.wall) * time.Millisecond
 		p.showed(sighting{wall: wall - asked - took/2, asked: asked, took: took}, fresh)
 	}
 	to := &s.host.cfg.Observe
@@ -75,8 +75,8 @@ func (s *probes) reportedTime(p *peer, r *report, asked, now time.Duration) {
 	}
 }
 
-// Clocks returns the voters' wall clocks as reported lately. Before there is a configuration it has
-// no voters. It is safe for concurrent use.
+// Clocks returns the voters' recently reported wall clocks. There are no voters until a
+// configuration is known. It is safe for concurrent use.
 func (n *Node) Clocks() Clocks {
 	voters := n.roster.quorum.Load().latest().ids
 	now := n.cfg.Clock.Boot()

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// skewed is the machine's clock with the wall clock shifted.
+// skewed is the system clock with a wall clock offset.
 type skewed struct {
 	clock.System
 	ahead time.Duration
@@ -16,8 +16,8 @@ type skewed struct {
 
 func (s skewed) WallMilli() int64 { return s.System.WallMilli() + s.ahead.Milliseconds() }
 
-// aheadOf is how far a node hears each voter's wall clock to be ahead of the machine's;
-// not exactly, if the test stands still meanwhile.
+// wallOffsets returns each voter's wall clock offset as seen by m. The result is inexact if the
+// test is descheduled.
 func aheadOf(m *member) (voters int, ahead map[string]time.Duration) {
 	c := m.node.Clocks()
 	now := time.Duration(clock.System{}.WallMilli())*time.Millisecond - clock.System{}.Boot()
@@ -28,8 +28,8 @@ func aheadOf(m *member) (voters int, ahead map[string]time.Duration) {
 	return c.Voters, ahead
 }
 
-// P4: every node hears the wall clocks of all voters, its own included, with the way
-// of the answer taken out; a node that is cut off hears nobody else's.
+// P4: every node knows all voters' wall clocks, including its own, corrected for network delay. An
+// isolated node knows only its own.
 func TestNodesHearTheWallClocksOfVoters(t *testing.T) {
 	t.Parallel()
 	shift := map[string]time.Duration{"n1": time.Hour, "n2": 0, "n3": -time.Hour}
@@ -37,7 +37,7 @@ func TestNodesHearTheWallClocksOfVoters(t *testing.T) {
 	c.leader()
 	for _, id := range c.ids {
 		m := c.members[id]
-		c.eventually(id+" hears all as they are", func() bool {
+		c.eventually(id+" knows all wall clocks", func() bool {
 			voters, ahead := aheadOf(m)
 			if voters != 3 || len(ahead) != 3 {
 				return false
@@ -51,7 +51,7 @@ func TestNodesHearTheWallClocksOfVoters(t *testing.T) {
 		})
 	}
 	c.wires.isolate("n1", "n2", "n3")
-	c.eventually("n1 hears nobody", func() bool {
+	c.eventually("n1 knows only its own clock", func() bool {
 		voters, ahead := aheadOf(c.members["n1"])
 		_, own := ahead["n1"]
 		return voters == 3 && own && len(ahead) == 1

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Three empty nodes form a cluster, elect a leader that can be confirmed, name it on
-// every node, and what is written is on all of them; with both log stores.
+// With either log store, three empty nodes bootstrap a cluster, elect a leader that all of them
+// report, and replicate writes.
 func TestThreeNodesFormElectAndReplicate(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
@@ -20,7 +20,7 @@ func TestThreeNodesFormElectAndReplicate(t *testing.T) {
 			c.put("k", "v")
 			for _, m := range c.live() {
 				c.sees(m, "k", "v")
-				c.eventually(m.id+" names the leader, and has records and indexes of the others", func() bool {
+				c.eventually(m.id+" reports the leader and its peers' records and indexes", func() bool {
 					l, v := c.leader(), m.node.View()
 					for _, p := range v.Peers {
 						if string(p.Info) != "info of "+p.ID || !p.Contact || p.Applied == 0 || m == l && p.Acked == 0 {
@@ -34,37 +34,37 @@ func TestThreeNodesFormElectAndReplicate(t *testing.T) {
 	}
 }
 
-// raft asks before it votes: a node that was away does not depose a leader.
+// Pre-votes keep a returning node from deposing the leader.
 func TestTransportKeepsPreVote(t *testing.T) {
 	if !cluster.PreVote() {
-		t.Error("the transport hides pre-votes from raft")
+		t.Error("the transport does not support pre-votes")
 	}
 }
 
-// A leader knows whether the one before it has handed over to it or was lost.
+// A leader knows whether it was elected in a handover or after a failure.
 func TestLeaderKnowsOfAHandover(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
 		old := c.leader()
 		if old.node.View().Transferred {
-			t.Error("the first leader has it from nobody")
+			t.Error("the first leader reports a handover")
 		}
 		to := c.others(old)[0]
 		if err := old.node.HandOver(to.id); err != nil {
 			t.Fatal(err)
 		}
 		if l := c.leader(); l != to || !l.node.View().Transferred {
-			t.Fatalf("%s leads, by a handover: %t", l.id, l.node.View().Transferred)
+			t.Fatalf("leader is %s, transferred = %t", l.id, l.node.View().Transferred)
 		}
 		c.kill(to.id)
 		if l := c.leader(); l.node.View().Transferred {
-			t.Errorf("%s leads by a handover although the leader was lost", l.id)
+			t.Errorf("%s reports a handover after the leader failed", l.id)
 		}
 	})
 }
 
-// When the leader is gone another one is elected, knows every acknowledged write,
-// and the old one comes back as its follower.
+// After the leader fails, a new one is elected with every acknowledged write, and the old one
+// returns as a follower.
 func TestFailoverKeepsAcknowledgedWrites(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -85,7 +85,7 @@ func TestFailoverKeepsAcknowledgedWrites(t *testing.T) {
 	}
 }
 
-// All nodes stopped and started again in another order: everything is there.
+// All data survives a full restart in a different order.
 func TestRestartOfAllKeepsEverything(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -104,8 +104,7 @@ func TestRestartOfAllKeepsEverything(t *testing.T) {
 	}
 }
 
-// A node that was restarted answers LOADING until it has what the master had when
-// it came back, and then never again.
+// A restarted node is not ready until it has caught up with the master, and then stays ready.
 func TestNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -128,39 +127,38 @@ func TestNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 	c.kill(l.id)
 	c.leader()
 	if !m.node.View().Ready {
-		t.Error("not ready any more")
+		t.Error("node is no longer ready")
 	}
 }
 
-// A leader that is cut off stops to claim and to be named, and so does every node
-// without a majority; nobody without a majority names a master for longer than two
-// election timeouts.
+// An isolated leader stops claiming leadership. A node without a quorum reports a master for at
+// most two election timeouts.
 func TestMinorityNamesNoMaster(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
 	old := c.leader()
 	rest := c.others(old)
 	c.wires.isolate(old.id, rest[0].id, rest[1].id)
-	c.eventually("the old leader gives up", func() bool {
+	c.eventually("the old leader steps down", func() bool {
 		v := old.node.View()
 		return !v.IsLeader && v.Leader == "" && !v.Quorum
 	})
 	for _, m := range rest {
-		c.eventually(m.id+" names the new one", func() bool {
+		c.eventually(m.id+" reports the new leader", func() bool {
 			return m.node.View().Leader == c.leaderAmong(rest[0].id, rest[1].id).id
 		})
 	}
 	if v := old.node.View(); v.Leader != "" || v.IsLeader {
-		t.Errorf("the cut off node says %+v", v)
+		t.Errorf("view of the isolated node: %+v", v)
 	}
 	c.put("k", "v")
 	c.wires.heal()
 	c.sees(old, "k", "v")
-	c.eventually("the old one names who leads", func() bool { return old.node.View().Leader == c.leader().id })
+	c.eventually("the old leader reports the current one", func() bool { return old.node.View().Leader == c.leader().id })
 }
 
-// A leader that hears nobody, while all others hear it, does not stay: it cannot
-// commit and is not confirmed.
+// A leader that can send but not receive steps down, because it can neither commit nor be
+// confirmed.
 func TestLeaderThatHearsNobodyStopsClaiming(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -169,13 +167,13 @@ func TestLeaderThatHearsNobodyStopsClaiming(t *testing.T) {
 	for _, m := range rest {
 		c.wires.hold(m.id, old.id)
 	}
-	c.eventually("the deaf leader gives up", func() bool { return !old.node.View().IsLeader })
+	c.eventually("the leader steps down", func() bool { return !old.node.View().IsLeader })
 	if err := confirm(old, 100*time.Millisecond); err == nil {
-		t.Error("a leader that hears nobody was confirmed")
+		t.Error("a leader that receives nothing was confirmed")
 	}
 	l := c.leaderAmong(rest[0].id, rest[1].id)
 	c.wires.heal()
-	c.eventually("all name one master", func() bool {
+	c.eventually("all nodes report the same master", func() bool {
 		for _, m := range c.live() {
 			if v := m.node.View(); v.Leader == "" || v.Leader != l.node.View().Leader {
 				return false
@@ -185,14 +183,13 @@ func TestLeaderThatHearsNobodyStopsClaiming(t *testing.T) {
 	})
 }
 
-// Appends resume soon after a follower was away for so long that raft alone would
-// wait for seconds.
+// Appends resume promptly after an outage long enough for Raft to back off for seconds.
 func TestAppendsResumeAfterOutage(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
 		m := c.others(c.leader())[0]
 		c.kill(m.id)
-		for i := range 12 { // each failed append doubles raft's wait
+		for i := range 12 { // each failed append doubles Raft's backoff
 			c.put(fmt.Sprint("k", i), "v")
 			pause(c.election / 2)
 		}
@@ -209,12 +206,12 @@ func TestAppendsResumeAfterOutage(t *testing.T) {
 	})
 }
 
-// A node that comes back with another address is reached there, and the leader
-// writes the address into the configuration.
+// A node that returns with a new address is reached there, and the leader commits the address to
+// the configuration.
 func TestNodeIsReachedAtItsNewAddress(t *testing.T) {
 	t.Parallel()
 	if testkit.UnderRace {
-		t.Skip("raft reads a peer's id without the lock under which it changes the address (v1.7.3, updateLastAppended): the id stays the same")
+		t.Skip("benign data race in raft v1.7.3: updateLastAppended reads a peer's ID without the lock that guards address changes")
 	}
 	c := started(t, func(cfg *cluster.Config) { cfg.Dial = nil })
 	c.put("k", "v")
@@ -228,7 +225,7 @@ func TestNodeIsReachedAtItsNewAddress(t *testing.T) {
 	c.eventually("the configuration has the new address", func() bool {
 		return c.leader().node.RaftAddress(m.id) == m.cfg.Announce
 	})
-	// It can lead from there.
+	// The node still replicates while the others restart.
 	for _, o := range c.others(m) {
 		c.kill(o.id)
 		c.start(o.id)

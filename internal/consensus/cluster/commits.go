@@ -11,20 +11,21 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// raft sends the commit index to the followers with the next entry, or in an empty append after
-// CommitTimeout. So replicas would show the last of several writes late. The leader therefore sends
-// that empty append at once if no entry follows.
+// Raft sends the commit index to followers with the next entry, or in an empty append after
+// CommitTimeout, so replicas would be slow to show the last of a series of writes. The leader
+// therefore sends that empty append immediately if no entry follows.
 
-// entryPause is how long the leader waits for another entry before it sends an empty append, if the
-// last entries came in quick succession. That entry brings the commit index too and saves a message.
+// entryWait is how long the leader waits for another entry before sending an empty append, if
+// entries have been arriving in quick succession. The next entry carries the commit index and saves
+// a message.
 const entryPause = 3 * time.Millisecond
 
-// commits decides when the followers get the commit index. It is safe for concurrent use.
+// commitNotifier decides when to send the commit index to followers. It is safe for concurrent use.
 type commits struct {
-	due   wake.Signal // rung when the commit index must be sent
+	due   wake.Signal // broadcast when the commit index must be sent
 	later *time.Timer
-	last  atomic.Int64 // clock.Mono of the last entry that was committed
-	alone atomic.Bool  // there was no other one shortly before
+	last  atomic.Int64 // clock.Mono of the last commit
+	alone atomic.Bool  // no other commit shortly preceded it
 }
 
 func newCommits() *commits {
@@ -34,14 +35,14 @@ func newCommits() *commits {
 	return c
 }
 
-// advanced records that this node, the leader, has committed an entry.
+// advanced records that the leader has committed an entry.
 func (c *commits) advanced() {
 	now := clock.Mono()
 	c.alone.Store(now-time.Duration(c.last.Swap(int64(now))) > entryPause)
 	c.notify()
 }
 
-// notify has the commit index sent, unless an entry follows soon.
+// notify schedules sending the commit index, unless an entry follows soon.
 func (c *commits) notify() {
 	if c.alone.Load() {
 		c.due.Broadcast()
@@ -50,14 +51,15 @@ func (c *commits) notify() {
 	c.later.Reset(entryPause)
 }
 
-// committedFSM is the state machine as raft sees it. raft applies an entry when it is committed.
+// committedFSM wraps the state machine to detect commits, since Raft applies each entry as soon as
+// it is committed.
 type committedFSM struct {
 	raft.FSM
 	leader  *leadership
 	commits *commits
 }
 
-// Apply applies an entry. The followers can apply it at the same time.
+// Apply notifies the followers first, so that they apply the entry concurrently.
 func (f committedFSM) Apply(l *raft.Log) any {
 	if f.leader.leads() {
 		f.commits.advanced()
@@ -65,7 +67,7 @@ func (f committedFSM) Apply(l *raft.Log) any {
 	return f.FSM.Apply(l)
 }
 
-// inform sends a peer the commit index whenever it is due, until ctx ends.
+// sendCommits sends the commit index to p whenever it is signaled, until ctx is canceled.
 func (t *transport) inform(ctx context.Context, p *peer) {
 	for {
 		due := t.commits.due.Next()
@@ -78,12 +80,12 @@ func (t *transport) inform(ctx context.Context, p *peer) {
 	}
 }
 
-// sendCommit sends a peer the commit index, if the peer has those entries and does not know that
-// they are committed. If it fails, the next append of raft brings the index.
+// sendCommit sends the commit index to p if p has entries that it does not know to be committed. On
+// failure, Raft's next append carries the index.
 func (t *transport) sendCommit(p *peer) {
 	args, news := p.unaware(t.leader.raftNode().CommitIndex())
-	// The term is read after the commit index. If this node still leads the append's term, the
-	// index belongs to its own log, and not to another leader's.
+	// Read the term after the commit index. If this node still leads the append's term, the index
+	// refers to its own log and not to another leader's.
 	term, leads := t.leader.electedIn()
 	if !news || !leads || args.Term != term || t.refuses(p) != nil {
 		return
@@ -95,7 +97,7 @@ func (t *transport) sendCommit(p *peer) {
 	}
 }
 
-// agreed records that a peer has answered an append with success.
+// appendSucceeded records that p has accepted an append.
 func (t *transport) agreed(p *peer, args *raft.AppendEntriesRequest) {
 	r := t.leader.raftNode()
 	if r == nil || r.CurrentTerm() != args.Term {
@@ -103,6 +105,6 @@ func (t *transport) agreed(p *peer, args *raft.AppendEntriesRequest) {
 	}
 	p.matched(args)
 	if n := len(args.Entries); n > 0 && r.CommitIndex() >= args.Entries[n-1].Index {
-		t.commits.notify() // it was committed without this peer
+		t.commits.notify() // the entry was committed without this peer
 	}
 }

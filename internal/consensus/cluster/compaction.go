@@ -16,38 +16,35 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Bounds of the number of entries kept behind a snapshot.
+// Limits on the number of trailing entries retained after a snapshot.
 const (
 	minTrailing = 8
 	maxTrailing = 1 << 20
-	scarceShare = 4 // of what is usually kept, if space is scarce
+	scarceShare = 4 // divides the trailing log size while space is scarce
 )
 
 const (
-	snapshotRetry = 10 * time.Second // after one that failed
+	snapshotRetry = 10 * time.Second // after a failure
 	snapshotBound = 10 * time.Minute
 )
 
-// reliefShare of the mark is the least that a snapshot must free before one is made only to get
-// space.
+// reclaimShare is the fraction of the space threshold that a snapshot must free to be taken just to
+// reclaim space.
 const reliefShare = 8
 
-// errBusy is why a second snapshot is refused while one is made.
-var errBusy = errors.New("a snapshot is being made already")
+var errBusy = errors.New("a snapshot is already in progress")
 
-// errNoSpace is why no snapshot is made: it could use up the space that the log needs.
-var errNoSpace = errors.New("no snapshot: too little space is free on the disk")
+var errNoSpace = errors.New("not enough disk space for a snapshot")
 
-// Work behind the last snapshot that leads to another one: about 10 s, and ten times of what a
-// snapshot costs.
+// A snapshot is triggered once replaying the log would take about 10 s, and ten times as long as
+// the snapshot itself.
 const (
 	snapshotWork = 10_000_000_000
 	workPerByte  = 10 // of the dataset
 )
 
-// compaction makes snapshots, behind which raft cuts the log: when the log has grown by enough
-// bytes or its entries took much work, when space is scarce, and on request. It is safe for
-// concurrent use.
+// compaction takes the snapshots that let Raft truncate the log: when the log has grown large or
+// expensive to replay, when space is scarce, and on request. It is safe for concurrent use.
 type compaction struct {
 	host   *host
 	store  *datadir.Dir
@@ -56,12 +53,12 @@ type compaction struct {
 
 	mu     sync.Mutex
 	busy   bool
-	notYet time.Duration // clock.Mono before which the next one is not tried
+	notYet time.Duration // clock.Mono of the earliest next attempt
 	stats  SnapshotStats
 
-	little atomic.Bool   // little of the log was kept behind the last snapshot
+	little atomic.Bool   // the last snapshot retained a shortened trailing log
 	worked atomic.Uint64 // LogConfig.Work at the last snapshot
-	before raftlog.Stats // at the last snapshot; for the goroutine that has made busy true
+	before raftlog.Stats // at the last snapshot; owned by the goroutine that set busy
 }
 
 func (c *compaction) figures() SnapshotStats {
@@ -72,7 +69,7 @@ func (c *compaction) figures() SnapshotStats {
 	return s
 }
 
-// begin reports whether a snapshot may begin now, and if so marks one as under way.
+// tryStart reports whether a snapshot may start now, and if so marks it as in progress.
 func (c *compaction) begin(now time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,12 +80,13 @@ func (c *compaction) begin(now time.Duration) bool {
 	return true
 }
 
-// inTurn is by how many bytes the log of a node may grow until its next snapshot, most for the first one of a
-// cluster. The others take less, so that they seldom make snapshots at the same time. While one node is
-// slower because of that, the others are a majority.
+// staggered returns the snapshot threshold for the node at a position in the configuration.
+// Different thresholds make simultaneous snapshots unlikely, so the other nodes form a quorum while
+// one is slowed down.
 func inTurn(most int64, place int) int64 { return most - most/8*int64(place%3) }
 
-// placeOf is the place of a node in raft's configuration, 0 if it has none. It does not wait.
+// positionOf returns a node's position in the Raft configuration, or 0 if it is absent. It does not
+// block.
 func placeOf(id string, r *raft.Raft) int {
 	f := r.GetConfiguration()
 	if f.Error() != nil {
@@ -110,7 +108,7 @@ func (c *compaction) ended(err error) {
 	c.stats.Made++
 }
 
-// fits says why there is no space for a snapshot, nil if there is.
+// checkSpace returns an error if there is not enough space for a snapshot.
 func (c *compaction) fits() error {
 	if need := c.host.cfg.Log.DatasetBytes(); !c.space.Fits(need) {
 		return fmt.Errorf("%w: it may need %d bytes", errNoSpace, need)
@@ -118,38 +116,38 @@ func (c *compaction) fits() error {
 	return nil
 }
 
-// consider makes a snapshot in the background if it is time for one.
+// maybeSnapshot starts a snapshot in the background if one is needed.
 func (c *compaction) consider(r *raft.Raft) {
 	if c.due(r) && c.begin(clock.Mono()) {
 		c.makeIf(r, c.fits())
 	}
 }
 
-// due reports whether the log behind the last snapshot has grown by enough, or would take a start
-// long to apply.
+// needed reports whether the log since the last snapshot is large enough, or would be slow to
+// replay.
 func (c *compaction) due(r *raft.Raft) bool {
 	dataset := c.host.cfg.Log.DatasetBytes()
 	return c.store.Logs.Stats().SinceSnapshot >= inTurn(max(c.host.cfg.Log.SnapshotBytes, dataset), placeOf(c.host.cfg.NodeID, r)) ||
 		c.host.cfg.Log.Work()-c.worked.Load() >= uint64(max(snapshotWork, workPerByte*dataset))
 }
 
-// relieve makes space while it is scarce. It removes the older snapshot, and makes a new one if
-// that frees enough of the log or of the last snapshot. For the goroutine of space only.
+// reclaim frees disk space. It removes the older snapshot, and takes a new one if that would free
+// enough of the log or of the last snapshot. It must be called from Space.Run.
 func (c *compaction) relieve() {
 	r := c.leader.raftNode()
 	if r == nil {
 		return
 	}
 	if err := c.store.Snapshots.RemoveOld(); err != nil {
-		c.host.log.Warn("an old snapshot cannot be removed", "err", err)
+		c.host.log.Warn("cannot remove old snapshot", "err", err)
 	}
 	if c.host.cfg.Log.Keep > 0 && c.store.Logs.Trim() != nil {
-		return // the node stops
+		return // the node is stopping
 	}
 	need := c.host.cfg.Log.DatasetBytes()
 	worth := c.space.Threshold() / reliefShare
 	if c.space.Level() == datadir.SpaceOK {
-		worth = max(worth, need/4) // this is no emergency
+		worth = max(worth, need/4) // not urgent
 	}
 	if c.frees(need) < worth || !c.begin(clock.Mono()) {
 		return
@@ -161,7 +159,7 @@ func (c *compaction) relieve() {
 	c.makeIf(r, err)
 }
 
-// frees is how many bytes a snapshot of need bytes would free.
+// reclaimable returns the number of bytes that a snapshot of size need would free.
 func (c *compaction) frees(need int64) int64 {
 	free := c.store.Logs.Stats().SinceSnapshot
 	if !c.little.Load() {
@@ -173,18 +171,19 @@ func (c *compaction) frees(need int64) int64 {
 	return free
 }
 
-// makeIf makes a snapshot in the background unless noSpace is an error. begin has returned true.
+// snapshotUnless starts a snapshot in the background unless noSpace is non-nil. tryStart must have
+// succeeded.
 func (c *compaction) makeIf(r *raft.Raft, noSpace error) {
 	if noSpace != nil {
-		c.host.log.Warn("the log is not cut", "err", noSpace)
+		c.host.log.Warn("cannot compact the log", "err", noSpace)
 		c.ended(noSpace)
 		return
 	}
 	c.make(r, maxTrailing, func(error) {})
 }
 
-// Snapshot makes a snapshot and cuts the log behind it. If there is nothing new since the last one,
-// that is success. If ctx ends before, the snapshot is still made.
+// Snapshot takes a snapshot and truncates the log. It succeeds if nothing has changed since the
+// last one. Canceling ctx does not abort the snapshot.
 func (n *Node) Snapshot(ctx context.Context) error { return n.compaction.request(ctx) }
 
 func (c *compaction) request(ctx context.Context) error {
@@ -193,7 +192,7 @@ func (c *compaction) request(ctx context.Context) error {
 	case c.host.ctx.Err() != nil:
 		return errClosed
 	case r == nil:
-		return errors.New("no snapshot: the cluster is not formed yet")
+		return errors.New("cannot take a snapshot before the cluster is bootstrapped")
 	}
 	if err := c.fits(); err != nil {
 		return err
@@ -202,8 +201,8 @@ func (c *compaction) request(ctx context.Context) error {
 		return errBusy
 	}
 	done := make(chan error, 1)
-	// Cutting at least the first entry makes an empty node begin with this snapshot. That is how an
-	// operator gets a rebuilt node past an entry that crashes it.
+	// Truncating at least the first entry forces an empty node to start from this snapshot. That is
+	// how an operator gets a rebuilt node past an entry that crashes it.
 	limit := int64(min(r.AppliedIndex(), maxTrailing)) - 1
 	c.make(r, limit, func(err error) { done <- err })
 	select {
@@ -216,8 +215,8 @@ func (c *compaction) request(ctx context.Context) error {
 	}
 }
 
-// make makes a snapshot in the background, and keeps at most limit entries before it. begin has
-// returned true.
+// snapshot takes a snapshot in the background, retaining at most limit trailing entries. tryStart
+// must have succeeded.
 func (c *compaction) make(r *raft.Raft, limit int64, done func(error)) {
 	began := clock.Mono()
 	grown, worked := c.store.Logs.Stats().SinceSnapshot, c.host.cfg.Log.Work()
@@ -232,9 +231,9 @@ func (c *compaction) make(r *raft.Raft, limit int64, done func(error)) {
 			c.store.Logs.Snapshotted(grown)
 			c.little.Store(scarce)
 			c.worked.Store(worked)
-			c.host.log.Info("snapshot made", "took", took, "log_bytes", grown)
+			c.host.log.Info("snapshot created", "took", took, "log_bytes", grown)
 		} else if !errors.Is(err, errClosed) {
-			c.host.log.Warn("cannot make a snapshot", "err", err)
+			c.host.log.Warn("snapshot failed", "err", err)
 		}
 		c.ended(err)
 		if c.host.cfg.Observe.Snapshot != nil {
@@ -244,9 +243,9 @@ func (c *compaction) make(r *raft.Raft, limit int64, done func(error)) {
 	})
 }
 
-// setTrailing sets how many entries raft keeps behind the next snapshot. They are about
-// TrailingBytes, or a part of that if space is scarce, if they are as large as those since the last
-// snapshot.
+// setTrailing sets the number of entries that Raft retains after the next snapshot. It aims for
+// TrailingBytes, or a fraction of that if space is scarce, based on the average entry size since
+// the last snapshot.
 func (c *compaction) setTrailing(scarce bool, limit int64) {
 	trailing := c.host.cfg.Log.TrailingBytes
 	if scarce {

@@ -22,34 +22,35 @@ import (
 // Peer is an entry of the static peer list.
 type Peer = datadir.Peer
 
-// The log stores that can be chosen.
+// The available log stores.
 const (
 	LogStoreWAL  = raftlog.WAL
 	LogStoreBolt = raftlog.Bolt
 )
 
-// Config is what a node is opened with. It is not changed after Open.
+// Config configures a Node. It must not be modified after Open.
 type Config struct {
-	NodeID   string   // letters, digits and ._- ; at most 64
-	Dir      string   // data directory of this node alone; made if it is missing
-	Peers    []Peer   // the nodes that form a cluster, this one included; empty for a node that knows no others
-	Join     []string // host:port of raft ports of a cluster that this node should join, instead of Peers
-	Bind     string   // host:port to listen on; unused without a secret, or with Listen
-	Announce string   // host:port where the others reach this node; "" for its entry in Peers, or what connections show
-	Secret   string   // proved by every connection between nodes; the directory may have a later one
-	Password string   // makes the first secret if there is no other; without any no other node can come
+	NodeID   string   // up to 64 letters, digits and ._-
+	Dir      string   // data directory; created if missing
+	Peers    []Peer   // static list of initial members, including this node; may be empty
+	Join     []string // Raft addresses of a cluster to join; excludes Peers
+	Bind     string   // listen address; unused without a secret, or if Listen is set
+	Announce string   // advertised address; if empty, taken from Peers or learned from connections
+	Secret   string   // cluster secret; a stored one takes precedence
+	// Derives the initial secret if Secret is empty; without either, no node can connect.
+	Password string
 
-	// Find looks for the cluster that this node should join, instead of Join. The error says what is
-	// waited for. Nil for none.
+	// Discover locates the cluster to join, as an alternative to Join. Its error describes what the
+	// node is waiting for. It may be nil.
 	Find func(ctx context.Context) (Place, error)
-	// Together says that an empty node without Peers forms a cluster only when a second empty node
-	// asks to join it, and serves nobody before that one has a vote. See founding.go.
+	// Together makes an empty node without Peers bootstrap only when a second empty node asks to
+	// join, and serve clients only once that node is a voter. See bootstrap_solo.go.
 	Together bool
 
-	EncryptionKeyFile string // file of the master key; "" if the files of the node are in plain text
+	EncryptionKeyFile string // master key file; "" for no encryption at rest
 
-	ElectionTimeout time.Duration // 0 for 250 ms
-	Lease           bool          // Confirm uses leases while they hold
+	ElectionTimeout time.Duration // default 250 ms
+	Lease           bool          // let Confirm use leader leases
 	Log             LogConfig
 	Space           datadir.SpaceConfig
 	FSM             raft.FSM
@@ -57,25 +58,24 @@ type Config struct {
 	// ScriptRunning reports whether a script is running on this node, so that the state machine
 	// may be blocked without being faulty. It must be cheap, and may be nil.
 	ScriptRunning func() bool
-	Clock         clock.Clock // nil for the machine's
+	Clock         clock.Clock // default: the system clock
 	Logger        *slog.Logger
 	Observe       Observe
 
-	// Listen opens the sockets for other nodes; nil for TCP at Bind. With an error it may return
-	// the sockets that it has opened.
+	// Listen opens the peer listeners; the default is TCP at Bind. Along with an error it may
+	// return listeners that it has already opened.
 	Listen func() ([]net.Listener, error)
-	// Dial opens connections to other nodes; nil for TCP.
+	// Dial opens connections to peers; the default is TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// TLS secures the connections between nodes; nil for none. All nodes must agree.
+	// TLS secures peer connections if it is not nil. It must be enabled on all nodes or none.
 	TLS peerconn.TLS
-	// Renew replaces the connections that Dial has opened. It is called when this node proves another
-	// secret to others from now on; the nodes close connections with the old one when all members have
-	// returned from Renew. It takes a second at most. Nil for nothing.
+	// Reconnect replaces the connections opened with Node.Dial. It is called when this node starts
+	// dialing with a new secret, and must return within a second. Connections that use the old
+	// secret are closed once it has returned on all members. It may be nil.
 	Renew func()
-	// Gossip is exchanged whenever two nodes of the cluster connect; nil for nothing.
+	// Gossip is exchanged whenever two nodes of the cluster connect. It may be nil.
 	Gossip Gossip
-	// Flip damages one value of a database, only in builds with the tag "faults"; nil if that is
-	// not possible.
+	// Flip corrupts one value in a database, in builds with the "faults" tag. It may be nil.
 	Flip func(db int, key []byte) bool
 }
 
@@ -85,77 +85,75 @@ type Gossip interface {
 	// Local returns this node's state, encoded in at most 2 KiB.
 	Local() []byte
 	// Merge merges the state of an authenticated node of the same cluster, and reports whether any
-	// of it was new. An error refuses the connection.
+	// of it was new. An error rejects the connection.
 	Merge(remote []byte) (changed bool, err error)
 }
 
-// Place is where a cluster is entered.
+// JoinTarget is the result of Config.Discover.
 type Place struct {
-	Addrs   []string // host:port of raft ports
-	Cluster string   // the id of the cluster there, "" if there is none yet or it is not known
-	Wait    string   // what this node waits for until the cluster adds it; "" for just that
-	// Bootstrap says that there is no cluster to join because this node was told to start one. The
+	Addrs   []string // Raft addresses of the cluster
+	Cluster string   // cluster ID; "" if there is none yet or it is unknown
+	Wait    string   // status to show until the node is added; "" for the default
+	// Bootstrap is set if there is no cluster to join because this node was told to start one. The
 	// node then behaves as with Config.Together.
 	Bootstrap bool
 }
 
-// LogConfig says how the log is kept. Zero values stand for the defaults.
+// LogConfig configures the Raft log. Zero values select the defaults.
 type LogConfig struct {
-	Store         string // LogStoreWAL or LogStoreBolt; "" for the former
-	MaxEntryBytes int64  // largest command; 0 for 32 MiB, at most 60 MiB
-	SnapshotBytes int64  // log bytes that lead to a snapshot; 0 for 512 MiB
-	TrailingBytes int64  // log bytes kept behind a snapshot for slow followers; 0 for 128 MiB
-	// Keep is for how long old snapshots and the log behind them are kept, so that the states of that
-	// time can be made again. Free space limits it. 0 keeps only what the node needs.
+	Store         string // LogStoreWAL (default) or LogStoreBolt
+	MaxEntryBytes int64  // maximum command size; default 32 MiB, at most 60 MiB
+	SnapshotBytes int64  // log growth that triggers a snapshot; default 512 MiB
+	TrailingBytes int64  // log retained after a snapshot for slow followers; default 128 MiB
+	// Retention is how long old snapshots and log entries are retained for point-in-time recovery,
+	// as far as free space allows. If it is 0, only what the node needs is retained.
 	Keep  time.Duration
-	Times Times // needed unless Keep is 0, and for Reach
-	// Check says why this release cannot apply a command in the log. Before raft starts it is
-	// called for the commands behind the last snapshot: a node does not start with a log that it
-	// cannot apply. Nil for no check.
+	Times Times // required for Retention and Node.RecoveryHorizon
+	// Check returns an error if this release cannot apply a command. At startup it is called for
+	// every command after the last snapshot, and an error prevents the start. It may be nil.
 	Check func(cmd []byte) error
-	// DatasetBytes is the approximate size of a snapshot. None is made before the log has grown by
-	// as much. Nil for 0. Called from a goroutine of the node.
+	// DatasetBytes returns the approximate snapshot size. The log must grow by at least that much
+	// to trigger a snapshot. It is called from a goroutine of the node and may be nil.
 	DatasetBytes func() int64
-	// Work is what it has cost to apply all entries so far, those at the start included. A million is
-	// about a millisecond. Much work behind the last snapshot leads to another one, however short the
-	// log is, because the next start repeats it. Nil for 0. Called from a goroutine of the node.
+	// Work returns the total cost of the entries applied so far, including those replayed at
+	// startup; a million units take about a millisecond. Enough work triggers a snapshot however
+	// short the log is, because a restart would repeat it. It is called from a goroutine of the
+	// node and may be nil.
 	Work func() uint64
 }
 
-// Source is what the program knows and the cluster needs. All methods are cheap and safe for
+// Source provides application state to the cluster. All methods must be cheap and safe for
 // concurrent use.
 type Source interface {
-	// Info is this node's record for the other nodes, opaque here, at most
-	// MaxInfo bytes. It is not changed afterwards.
+	// Info returns an opaque record of at most MaxInfo bytes for the other nodes. The result must
+	// not be modified afterward.
 	Info() []byte
-	// Established is the term of the last establishing entry that the state machine has applied.
+	// Established returns the term of the last establishing entry applied.
 	Established() uint64
-	// Applied is the index of the last entry that the state machine has applied.
+	// Applied returns the index of the last entry applied.
 	Applied() uint64
-	// Time is this node's estimate of cluster time, ms, and whether it is known to be right. After
-	// a start a node must first hear it from others.
+	// Time returns this node's estimate of cluster time in milliseconds, and whether it is
+	// reliable. After a restart it is unreliable until another node has reported the time.
 	Time() (instant int64, known bool)
-	// Crowded reports whether this node is short of memory.
+	// LowMemory reports whether this node is short of memory.
 	Crowded() bool
 }
 
-// Observe are callbacks for what happens; nil ones are not called. They must be
-// fast and safe for concurrent use.
+// Observe holds optional event callbacks. They must be fast and safe for concurrent use.
 type Observe struct {
-	StoreLogs func(time.Duration) // one append to the log, fsync included
-	Round     func(time.Duration) // one confirmed round
+	StoreLogs func(time.Duration) // after each log append, including fsync
+	Round     func(time.Duration) // after each successful probe round
 	Snapshot  func(took time.Duration, err error)
-	Beat      func() // after each regular update of the view
-	Seen      func() // after connections have shown where others reach this node
-	// MasterTime gets the cluster time, ms, that the confirmed master has reported when it was
-	// asked at the given clock.Boot.
+	Beat      func() // after each periodic view update
+	Seen      func() // after this node's address was learned from a connection
+	// MasterTime receives the cluster time, in milliseconds, reported by the confirmed master, and
+	// the clock.Boot time of the ping.
 	MasterTime func(ms int64, asked time.Duration)
-	// VouchedTime gets the same from a node that is not the confirmed master, but knows cluster
-	// time.
+	// PeerTime is like MasterTime for other nodes whose cluster time is reliable.
 	VouchedTime func(ms int64, asked time.Duration)
 }
 
-// MaxInfo is the largest record Source.Info may return, bytes.
+// MaxInfo is the maximum size of Source.Info in bytes.
 const MaxInfo = 2048
 
 const (
@@ -169,7 +167,7 @@ const (
 	defaultTiming = 250 * time.Millisecond
 )
 
-// withDefaults sets what is left out, and refuses what cannot work.
+// withDefaults fills in the defaults and validates the result.
 func (c Config) withDefaults() (Config, error) {
 	c.Clock = cmp.Or(c.Clock, clock.Clock(clock.System{}))
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
@@ -230,23 +228,22 @@ func (c *Config) listenAtBind() ([]net.Listener, error) {
 	return []net.Listener{l}, nil
 }
 
-// check refuses what cannot work.
 func (c *Config) check() error {
 	switch {
 	case !peerconn.ValidID(c.NodeID):
-		return fmt.Errorf("node id %q: 1 to %d letters, digits and ._-", c.NodeID, peerconn.MaxNodeID)
+		return fmt.Errorf("invalid node ID %q: must be 1 to %d letters, digits and ._-", c.NodeID, peerconn.MaxNodeID)
 	case c.Dir == "":
-		return errors.New("no data directory")
+		return errors.New("no data directory is configured")
 	case c.ElectionTimeout < minElection:
-		return fmt.Errorf("election timeout %v is below %v", c.ElectionTimeout, minElection)
+		return fmt.Errorf("election timeout %v is below the minimum of %v", c.ElectionTimeout, minElection)
 	case c.Log.Store != LogStoreWAL && c.Log.Store != LogStoreBolt:
-		return fmt.Errorf("log store %q: %s or %s", c.Log.Store, LogStoreWAL, LogStoreBolt)
+		return fmt.Errorf("invalid log store %q: must be %s or %s", c.Log.Store, LogStoreWAL, LogStoreBolt)
 	case c.Log.MaxEntryBytes < 1 || c.Log.MaxEntryBytes > maxEntry:
-		return fmt.Errorf("largest entry %d: 1 to %d bytes", c.Log.MaxEntryBytes, maxEntry)
+		return fmt.Errorf("invalid maximum entry size %d: must be 1 to %d bytes", c.Log.MaxEntryBytes, maxEntry)
 	case c.NodeID == peerconn.AnyNode:
-		return fmt.Errorf("node id %q is reserved", c.NodeID)
+		return fmt.Errorf("node ID %q is reserved", c.NodeID)
 	case c.Announce != "" && !validAddr(c.Announce):
-		return fmt.Errorf("announced address %q is not host:port", c.Announce)
+		return fmt.Errorf("advertised address %q is not host:port", c.Announce)
 	case c.joins():
 		return c.checkJoin()
 	case len(c.Peers) == 0:
@@ -263,20 +260,20 @@ func (c *Config) checkJoin() error {
 	}
 	switch {
 	case len(c.Peers) > 0:
-		return errors.New("peers form a cluster and join enters one: only one of them can be given")
+		return errors.New("peers and join are mutually exclusive: peers bootstraps a new cluster, and join enters an existing one")
 	}
 	return nil
 }
 
 func (c *Config) checkPeers() error {
 	if len(c.Peers) > maxNodes {
-		return fmt.Errorf("%d peers are more than %d", len(c.Peers), maxNodes)
+		return fmt.Errorf("too many peers: %d, maximum %d", len(c.Peers), maxNodes)
 	}
 	seen := map[string]bool{}
 	for _, p := range c.Peers {
 		switch {
 		case !peerconn.ValidID(p.ID):
-			return fmt.Errorf("peer id %q: 1 to %d letters, digits and ._-", p.ID, peerconn.MaxNodeID)
+			return fmt.Errorf("invalid peer ID %q: must be 1 to %d letters, digits and ._-", p.ID, peerconn.MaxNodeID)
 		case seen[p.ID]:
 			return fmt.Errorf("peer %s is listed twice", p.ID)
 		case !validAddr(p.Addr):
@@ -287,20 +284,20 @@ func (c *Config) checkPeers() error {
 	full := state{stage: datadir.StageReady, cluster: strings.Repeat("c", peerconn.MaxClusterID), peers: c.Peers}
 	switch {
 	case len(full.encode()) > peerconn.MaxFrame:
-		return errors.New("the list of peers is too long for a message between nodes: use shorter names")
+		return errors.New("the peer list is too long to send to other nodes: use shorter names")
 	case !seen[c.NodeID]:
-		return fmt.Errorf("node id %s is not among the peers", c.NodeID)
+		return fmt.Errorf("node ID %s is not in the peer list", c.NodeID)
 	}
 	return nil
 }
 
-// listed reports whether the nodes that form the cluster are listed.
+// listed reports whether the initial members are configured statically.
 func (c *Config) listed() bool { return len(c.Peers) > 1 }
 
-// joins reports whether this node should join a cluster that exists.
+// joins reports whether this node is configured to join an existing cluster.
 func (c *Config) joins() bool { return len(c.Join) > 0 || c.Find != nil }
 
-// announced is where the others reach this node by the settings, "" if they do not say it.
+// advertisedAddr returns the configured address of this node, or "".
 func (c *Config) announced() string {
 	if c.Announce != "" {
 		return c.Announce

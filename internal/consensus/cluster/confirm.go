@@ -10,55 +10,52 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// ErrNotMaster is why a round cannot be confirmed: this node is not, or no longer,
-// the established leader.
+// ErrNotMaster indicates that this node is not, or is no longer, the established leader.
 var ErrNotMaster = errors.New("this node is not the established leader")
 
-// ErrUnconfirmed is why a round ended without a majority's answers.
-var ErrUnconfirmed = errors.New("no majority of the voters has answered in time")
+// ErrUnconfirmed indicates that a probe round timed out without a quorum.
+var ErrUnconfirmed = errors.New("a quorum of voters did not respond in time")
 
-// A round asks one voter first, and the others if that one does not answer in time. These are the
-// bounds of that time.
+// A round probes a minimal quorum first, and the remaining voters after a delay within these
+// limits.
 const (
 	minLate = time.Millisecond
 	maxLate = 20 * time.Millisecond
 )
 
-// confirmer makes rounds. A round asks voters for their current term. If a majority, counting this
-// node, is still in the term that this node leads, no other leader was elected before the round
-// began: its voters had stored a higher term before they voted, and any two majorities share a node
-// (Raft thesis, section 6.4, with questions for terms in place of heartbeats). No clock is
-// involved. An answer counts only with the nonce of its round, and over a connection whose peer has
-// proved its id and cluster.
+// confirmer runs probe rounds. A round queries voters for their current term. If a majority,
+// including this node, is still in the term that this node leads, then no other leader was elected
+// before the round started: its voters would have stored a higher term, and any two majorities
+// overlap (Raft thesis, section 6.4, with term probes instead of heartbeats). This does not depend
+// on clocks. A response counts only if it carries the round's nonce and arrives on an authenticated
+// connection.
 //
-// There is one round at a time. Callers that come while it is under way share the next one, which
-// begins when it ends: the goroutine that reads the last answer of a round sends the questions of
-// the next one.
+// One round is in flight at a time. Callers that arrive during a round share the next one, which is
+// started by the goroutine that reads the last response of the current round.
 type confirmer struct {
 	host   *host
 	leader *leadership
 	roster *roster
 
 	mu     sync.Mutex
-	flight *round // under way
-	next   *round // collects callers meanwhile; nil if there are none
+	flight *round // the round in flight
+	next   *round // collects callers for the next round; nil if there are none
 	nonce  uint64
-	first  *link         // the voter to ask first: the last one that answered in time
-	usual  time.Duration // how long a round takes, smoothed
-	timer  *time.Timer   // when the others are asked, and when a round is given up
+	first  *link         // the voter to probe first: the last one that completed a round
+	usual  time.Duration // smoothed round duration
+	timer  *time.Timer   // widens the round, and later times it out
 
 	last  confirmed
 	stats RoundStats
 }
 
-// confirmed is the last round that has confirmed this node.
+// confirmation is the last successful round.
 type confirmed struct {
 	term  uint64
-	start time.Duration // clock.Boot when it began
+	start time.Duration // clock.Boot
 }
 
-// round is one question to the voters. The confirmer's lock guards its fields; waiters read err
-// after done is closed.
+// round is one probe round. confirmer.mu guards its fields. Waiters read err after done is closed.
 type round struct {
 	done  chan struct{}
 	err   error
@@ -66,9 +63,9 @@ type round struct {
 	nonce uint64
 	start time.Duration // clock.Boot
 	began time.Duration // clock.Mono
-	acks  uint64        // mask of the nodes in term
-	asked uint64        // mask of the nodes that were asked
-	wide  bool          // all nodes were asked
+	acks  uint64        // mask of the nodes that confirmed the term
+	asked uint64        // mask of the nodes probed
+	wide  bool          // all nodes have been probed
 }
 
 func newConfirmer(r *roster) *confirmer {
@@ -77,10 +74,9 @@ func newConfirmer(r *roster) *confirmer {
 	return c
 }
 
-// Confirm returns nil if this node was the established leader at an instant after the call began,
-// so that what its state machine has applied by the time Confirm returns may be read. A lease
-// proves that at once, if leases are wanted and this one holds; otherwise a round does. It is safe
-// for concurrent use.
+// Confirm returns nil if this node was the established leader at some time during the call, so that
+// reading its state machine afterward is linearizable. It uses the lease if that is enabled and
+// valid, and a probe round otherwise. It is safe for concurrent use.
 func (n *Node) Confirm(ctx context.Context) error {
 	if n.lease.confirms() {
 		return nil
@@ -88,11 +84,11 @@ func (n *Node) Confirm(ctx context.Context) error {
 	return n.Probe(ctx)
 }
 
-// Probe is Confirm by a round, whatever the clocks say. Callers share rounds.
+// Probe is like Confirm but never relies on the lease. Concurrent callers share rounds.
 func (n *Node) Probe(ctx context.Context) error { return n.confirm.probe(ctx) }
 
-// leading is the term in which this node is the established leader, confirmed by a round that has
-// begun after the call.
+// confirmedTerm returns the term that this node leads, confirmed by a round that starts after the
+// call.
 func (c *confirmer) leading(ctx context.Context) (term uint64, err error) {
 	if err := c.probe(ctx); err != nil {
 		return 0, err
@@ -119,7 +115,7 @@ func (c *confirmer) probe(ctx context.Context) error {
 	}
 }
 
-// join returns a round that begins after the call.
+// join returns a round that starts after the call.
 func (c *confirmer) join() *round {
 	c.mu.Lock()
 	if c.flight != nil {
@@ -137,8 +133,8 @@ func (c *confirmer) join() *round {
 	return r
 }
 
-// begin starts a round while none is under way. It returns which voters to ask after the lock is
-// released. The round may have ended already.
+// start starts a round, which may complete immediately. No round may be in flight. It returns the
+// voters to probe once the lock is released.
 func (c *confirmer) begin(r *round) []*link {
 	c.nonce++
 	r.nonce = c.nonce
@@ -160,11 +156,11 @@ func (c *confirmer) begin(r *round) []*link {
 	return c.fewest(r, q)
 }
 
-// late is how long the first voter may take before the others are asked.
+// widenDelay returns how long to wait for the first voters before probing the rest.
 func (c *confirmer) late() time.Duration { return min(max(2*c.usual, minLate), maxLate) }
 
-// fewest picks voters until their answers would be a majority. The one that has answered the last
-// round comes first.
+// minimalQuorum picks just enough voters for a quorum, preferring the one that completed the last
+// round.
 func (c *confirmer) fewest(r *round, q *quorum) []*link {
 	ask := make([]*link, 0, 4)
 	take := func(l *link) {
@@ -194,7 +190,7 @@ func (c *confirmer) widen(r *round) (ask []*link) {
 	return ask
 }
 
-// ask sends the question. The lock is not held.
+// send sends the probes. The caller must not hold the lock.
 func (c *confirmer) ask(nonce uint64, to []*link) {
 	if len(to) == 0 {
 		return
@@ -207,7 +203,7 @@ func (c *confirmer) ask(nonce uint64, to []*link) {
 	}
 }
 
-// answered handles an answer that came on l.
+// handleResponse processes a term response received on l.
 func (c *confirmer) answered(l *link, nonce, term uint64) {
 	c.mu.Lock()
 	r := c.flight
@@ -222,7 +218,7 @@ func (c *confirmer) answered(l *link, nonce, term uint64) {
 	case term > r.term:
 		c.finish(r, ErrNotMaster)
 	case term < r.term:
-		ask = c.widen(r) // that node has not heard of the election yet
+		ask = c.widen(r) // that node has not learned of the election yet
 	default:
 		r.acks |= l.peer.bit
 		if c.roster.quorum.Load().met(r.acks) {
@@ -244,7 +240,7 @@ func (c *confirmer) answered(l *link, nonce, term uint64) {
 	}
 }
 
-// settle ends a round that a majority has answered. It confirms this node, if that still leads the
+// complete finishes a round that reached a quorum. The round succeeds if this node still leads the
 // term.
 func (c *confirmer) settle(r *round) {
 	if term, ok := c.leader.leading(); !ok || term != r.term {
@@ -254,7 +250,7 @@ func (c *confirmer) settle(r *round) {
 	took := clock.Mono() - r.began
 	c.usual += (took - c.usual) / 8
 	if c.last.term != r.term {
-		c.host.look() // this node may be named from now on
+		c.host.look() // this node can now be reported as master
 	}
 	c.last = confirmed{r.term, r.start}
 	c.stats.Time += took
@@ -274,7 +270,7 @@ func (c *confirmer) finish(r *round, err error) {
 	}
 }
 
-// expire is called when the first voter is late, and again when the round has lasted for two
+// expire is called when the first voters are late, and again when the round times out after two
 // election timeouts.
 func (c *confirmer) expire() {
 	c.mu.Lock()
@@ -303,7 +299,7 @@ func (c *confirmer) expire() {
 	c.ask(nonce, ask)
 }
 
-// connected asks a peer whose link has just come up, if a round is under way.
+// connected probes a newly connected peer if a round is in flight.
 func (c *confirmer) connected(l *link) {
 	c.mu.Lock()
 	r := c.flight
@@ -317,7 +313,7 @@ func (c *confirmer) connected(l *link) {
 	c.ask(nonce, []*link{l})
 }
 
-// abandon ends all rounds because this node does not lead any more.
+// abandon fails all rounds because this node has lost leadership.
 func (c *confirmer) abandon() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -330,7 +326,7 @@ func (c *confirmer) abandon() {
 	}
 }
 
-// refresh begins a round unless the last one is recent, so that an idle master stays confirmed.
+// refresh starts a round unless the last one is recent, so that an idle master stays confirmed.
 func (c *confirmer) refresh(now, recent time.Duration) {
 	term, ok := c.leader.leading()
 	c.mu.Lock()
@@ -341,7 +337,7 @@ func (c *confirmer) refresh(now, recent time.Duration) {
 	}
 }
 
-// age is for how long ago this node was confirmed in term.
+// age returns the time since the last confirmation, and whether that was in term.
 func (c *confirmer) age(term uint64, now time.Duration) (time.Duration, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -354,7 +350,7 @@ func (c *confirmer) figures() RoundStats {
 	return c.stats
 }
 
-// close ends rounds and the timer for good.
+// close fails all rounds and stops the timer.
 func (c *confirmer) close() {
 	c.timer.Stop()
 	c.abandon()

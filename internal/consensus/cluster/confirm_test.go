@@ -14,14 +14,13 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// confirm asks a node for proof that it leads, for at most d.
+// confirm calls Confirm with a timeout.
 func confirm(m *member, d time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	return m.node.Confirm(ctx)
 }
 
-// Followers are never confirmed; the leader is, as often as it is asked.
 func TestOnlyTheLeaderIsConfirmed(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -35,7 +34,7 @@ func TestOnlyTheLeaderIsConfirmed(t *testing.T) {
 	})
 }
 
-// Callers that come while a round is under way share the next one.
+// Callers that arrive while a round is in flight share the next one.
 func TestCallersShareRounds(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -61,7 +60,7 @@ func TestCallersShareRounds(t *testing.T) {
 	})
 }
 
-// One voter is asked first; while it is silent the other one confirms.
+// One voter is probed first. If it is silent, the other one confirms the leader.
 func TestOtherVoterConfirmsWhenTheFirstIsSilent(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -83,9 +82,8 @@ func TestOtherVoterConfirmsWhenTheFirstIsSilent(t *testing.T) {
 	})
 }
 
-// A leader cut off from the others is confirmed by nobody from then on: not while it
-// believes to lead, and not by answers that were under way and arrive after a new
-// leader was elected.
+// An isolated leader is never confirmed again, neither while it believes it leads nor by delayed
+// responses that arrive after a new leader was elected.
 func TestOldAnswersNeverConfirmDeposedLeader(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, oldAnswersNeverConfirm)
@@ -94,14 +92,13 @@ func TestOldAnswersNeverConfirmDeposedLeader(t *testing.T) {
 func oldAnswersNeverConfirm(t testing.TB, c *trio) {
 	old := c.leader()
 	rest := c.others(old)
-	// Questions still reach the others, but answers do not reach the leader: those it
-	// gets later were given before the new leader was elected.
+	// Probes still reach the followers, but their responses are held back until after the election.
 	for _, m := range rest {
 		c.wires.hold(m.id, old.id)
 	}
 	v := old.node.View()
 	if !v.IsLeader {
-		t.Fatal("it was deposed before that")
+		t.Fatal("the leader was deposed too early")
 	}
 	term := v.Term
 	var lies, asked atomic.Int64
@@ -131,20 +128,20 @@ func oldAnswersNeverConfirm(t testing.TB, c *trio) {
 	c.leaderAmong(rest[0].id, rest[1].id)
 	elected.Store(true)
 	pause(c.election / 2)
-	c.wires.heal() // the old answers arrive now, and the news of the new term behind them
-	c.eventually("the old leader hears of the new term", func() bool { return old.node.Stats().Term > term })
+	c.wires.heal() // the old responses arrive now, followed by the new term
+	c.eventually("the old leader learns the new term", func() bool { return old.node.Stats().Term > term })
 	cancel()
 	wg.Wait()
 	if lies.Load() > 0 {
-		c.test.Errorf("%d of %d answers confirmed a deposed leader", lies.Load(), asked.Load())
+		c.test.Errorf("%d of %d calls confirmed a deposed leader", lies.Load(), asked.Load())
 	}
 	if asked.Load() == 0 {
-		t.Error("nobody asked after the election")
+		t.Error("Confirm was not called after the election")
 	}
 }
 
-// A round that began before the partition does not answer callers that came after
-// it, and ends with an error when no majority answers for two election timeouts.
+// A round that started before a partition does not confirm later callers, and a round without a
+// quorum fails after two election timeouts.
 func TestRoundWithoutMajorityEnds(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -153,7 +150,7 @@ func TestRoundWithoutMajorityEnds(t *testing.T) {
 		began := clock.Mono()
 		err := confirm(l, 10*time.Second)
 		if err == nil {
-			c.test.Error("confirmed although it is cut off")
+			c.test.Error("an isolated leader was confirmed")
 		}
 		if took := clock.Mono() - began; took > 4*c.election || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("took %v: %v", took, err)
@@ -161,21 +158,21 @@ func TestRoundWithoutMajorityEnds(t *testing.T) {
 	})
 }
 
-// A cluster of one confirms itself once it is established, and at once.
+// A single-node cluster confirms itself as soon as it is established.
 func TestClusterOfOneConfirmsItself(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
 	eventually(t, "confirmation", func() bool { return confirm(m, time.Second) == nil })
-	eventually(t, "a view that shows it", func() bool {
+	eventually(t, "the view shows the leader", func() bool {
 		v := m.node.View()
 		return v.IsLeader && v.Leader == v.Self && v.Ready && v.Quorum
 	})
 	if addr := m.node.Addr(); addr != nil {
-		t.Errorf("it listens on %v", addr)
+		t.Errorf("unexpectedly listening on %v", addr)
 	}
 }
 
-// single is a started cluster of one.
+// single starts a single-node cluster.
 func single(t *testing.T, tweak func(*cluster.Config), prepare ...func(*cluster.Node)) *member {
 	t.Helper()
 	m := &member{id: "solo", cfg: cluster.Config{
@@ -202,7 +199,7 @@ func single(t *testing.T, tweak func(*cluster.Config), prepare ...func(*cluster.
 	return m
 }
 
-// BenchmarkConfirm measures rounds with many callers at a time, and with one.
+// BenchmarkConfirm measures probe rounds with one caller and with many.
 func BenchmarkConfirm(b *testing.B) {
 	for _, callers := range []int{1, 50} {
 		b.Run(map[int]string{1: "alone", 50: "fifty"}[callers], func(b *testing.B) {

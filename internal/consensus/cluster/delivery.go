@@ -9,55 +9,53 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A network can deliver small packets and lose large ones, for instance through a tunnel with a
-// small MTU whose ICMP messages are blocked. Then heartbeats, probes and pings arrive, and entries
-// do not. The leader notices that, because it sends them. If its entries reach no majority it gives
-// up the leadership, as with a hanging disk. The others elect a leader among themselves, without
-// the entries that did not arrive.
+// A network can deliver small packets and drop large ones, for example in a tunnel with a small MTU
+// and blocked ICMP. Heartbeats, probes and pings then arrive, but entries do not. If the leader's
+// entries do not reach a quorum, it steps down as it would with a hung disk, and the other nodes
+// elect a leader without the undelivered entries.
 
 const (
-	// abstainFor is how many election timeouts such a leader does not stand for election. Its log
-	// is the longest, so the others would vote for it.
+	// abstainTimeouts is the number of election timeouts for which such a leader does not campaign.
+	// It has the longest log, so it would win again.
 	abstainFor = 16
-	// If the network is as bad for the next leader, a change helps only for a moment. So each time
-	// a node waits longer until it gives up the leadership again.
+	// If the network is just as bad for the next leader, stepping down helps only briefly, so a
+	// node backs off exponentially within these limits.
 	firstStay   = 10 * time.Second
 	longestStay = time.Hour
 )
 
 var (
-	errUndelivered = errors.New("nothing is sent: entries reach no majority, and another node should lead")
-	errAbstains    = errors.New("this node has just given up the leadership")
+	errUndelivered = errors.New("append not sent: stepping down because entries do not reach a quorum")
+	errAbstains    = errors.New("this node has just stepped down")
 )
 
-// delivery watches whether the leader's entries arrive. watch is for the goroutine of the watch;
-// the rest is safe for concurrent use.
+// delivery detects when the leader's entries do not arrive. Only the watch goroutine may call
+// watch. The other methods are safe for concurrent use.
 type delivery struct {
 	host   *host
 	leader *leadership
 	roster *roster
 
-	failures  atomic.Uint64 // appends that were lost although heartbeats arrived
-	blocked   atomic.Bool   // this node leads, and its entries reach no majority
-	abstainer atomic.Int64  // clock.Mono until which this node does not stand for election
+	failures  atomic.Uint64 // appends lost while heartbeats arrived
+	blocked   atomic.Bool   // this node leads, but its entries do not reach a quorum
+	abstainer atomic.Int64  // clock.Mono until which this node does not campaign
 
 	stay stay
 }
 
-// stay limits how often a node gives up the leadership.
-type stay struct{ until, lasted time.Duration } // clock.Mono, and how long the last one was
+// stepDownBackoff limits how often a node steps down.
+type stay struct{ until, lasted time.Duration } // until is a clock.Mono time
 
-// failed records that entries did not reach a peer within the time that TCP allows without
-// progress, although heartbeats did.
+// failed records that entries to p hit the TCP user timeout while heartbeats got through.
 func (d *delivery) failed(p *peer, term uint64) {
 	p.reached(false, term, clock.Mono())
 	d.failures.Add(1)
 	d.host.limited.Log("undelivered "+p.id, slog.LevelWarn,
-		"entries do not reach a node that answers heartbeats: the network seems to lose large packets (MTU)", "node", p.id)
+		"peer receives heartbeats but not entries; the network may be dropping large packets (check the MTU)", "node", p.id)
 }
 
-// watch gives up the leadership if entries reach no majority of the voters although a majority
-// answers, and the others are a majority without this node.
+// watch steps down if a quorum responds but does not receive entries, and the other nodes can form
+// a quorum without this one.
 func (d *delivery) watch(now time.Duration) {
 	term, leads := d.leader.electedIn()
 	answering, reached := uint64(selfBit), uint64(selfBit)
@@ -66,7 +64,7 @@ func (d *delivery) watch(now time.Duration) {
 			continue
 		}
 		answering |= p.bit
-		if p.missing(term, now) < d.host.window() { // they are sent again over another connection
+		if p.missing(term, now) < d.host.window() { // entries are retried on another connection
 			reached |= p.bit
 		}
 	}
@@ -78,10 +76,10 @@ func (d *delivery) watch(now time.Duration) {
 	}
 	d.abstainer.Store(int64(now + abstainFor*d.host.cfg.ElectionTimeout))
 	d.leader.gaveUp.Store(term)
-	d.host.log.Warn("this node gives up the leadership: its entries reach no majority, although heartbeats do", "term", term)
+	d.host.log.Warn("stepping down: heartbeats reach a quorum, but entries do not", "term", term)
 }
 
-// over reports whether this node may give up the leadership now. If so, the next stay begins.
+// allow reports whether this node may step down now, and if so starts the next backoff period.
 func (s *stay) over(now time.Duration) bool {
 	if now < s.until {
 		return false
@@ -94,5 +92,5 @@ func (s *stay) over(now time.Duration) bool {
 	return true
 }
 
-// abstains reports whether this node does not stand for election.
+// abstains reports whether this node currently refrains from campaigning.
 func (d *delivery) abstains(now time.Duration) bool { return now < time.Duration(d.abstainer.Load()) }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// When the network loses the large packets of every node, no change of the master helps:
-// there are some at first, and then one an hour and node at most.
+// If the network drops large packets from every node, changing the master does not help, so a node
+// soon backs off to stepping down at most once an hour.
 func TestGivingWayEnds(t *testing.T) {
 	var s stay
 	count := func(from, to time.Duration) (n int) {
@@ -18,12 +18,12 @@ func TestGivingWayEnds(t *testing.T) {
 		return n
 	}
 	if first := count(time.Second, 2*time.Hour); first < 4 || first > 7 {
-		t.Errorf("it gives way %d times in the first two hours", first)
+		t.Errorf("stepped down %d times in the first two hours", first)
 	}
 	if later := count(2*time.Hour, 12*time.Hour); later > 10 {
-		t.Errorf("it gives way %d times in ten hours after that", later)
+		t.Errorf("stepped down %d times in the next ten hours", later)
 	}
 	if !s.over(14*time.Hour) || !s.over(14*time.Hour+firstStay) {
-		t.Error("a bad network long after another one is not met as the first")
+		t.Error("the backoff was not reset after a long quiet period")
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// An error of the log stops the node with a message, and the others still serve.
+// A log error stops the node, and the other nodes continue to serve.
 func TestLogErrorStopsTheNode(t *testing.T) {
 	t.Parallel()
 	for _, who := range []string{"leader", "follower"} {
@@ -41,7 +41,7 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 			if who == "leader" {
 				c.lead(victim)
 			} else {
-				c.eventually("it follows", func() bool { return victim.node.View().Ready })
+				c.eventually("the node is ready", func() bool { return victim.node.View().Ready })
 			}
 			broken.Store(true)
 			go victim.node.Apply([]byte("a=b"), time.Second)
@@ -55,7 +55,7 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 	}
 }
 
-// A leader whose append hangs stops claiming and sending heartbeats, and another one
+// A leader whose append hangs stops claiming leadership and sending heartbeats, and another node
 // takes over.
 func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
 	t.Parallel()
@@ -75,7 +75,7 @@ func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
 	hanging.Store(true)
 	m.node.Apply([]byte("a=b"), time.Second)
 	rest := c.others(m)
-	c.eventually("it stops claiming", func() bool { return !m.node.View().IsLeader })
+	c.eventually("the leader steps down", func() bool { return !m.node.View().IsLeader })
 	c.leaderAmong(rest[0].id, rest[1].id)
 	if err := confirm(m, testElection); err == nil {
 		t.Error("confirmed with a hanging disk")
@@ -83,7 +83,7 @@ func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
 	hanging.Store(false)
 }
 
-// jumping is the machine's clock, moved forward by hand.
+// jumping is the system clock with an adjustable offset.
 type jumping struct {
 	clock.System
 	ahead *atomic.Int64 // ns
@@ -91,8 +91,8 @@ type jumping struct {
 
 func (j jumping) Boot() time.Duration { return j.System.Boot() + time.Duration(j.ahead.Load()) }
 
-// A sole voter whose append hangs, still leads, however long it hangs: nobody could take
-// over. When the disk answers the write succeeds.
+// A sole voter remains leader however long an append hangs, because no node could take over. The
+// write succeeds when the disk responds.
 func TestSoleVoterWaitsForItsDisk(t *testing.T) {
 	t.Parallel()
 	var ahead, beats atomic.Int64
@@ -117,21 +117,21 @@ func TestSoleVoterWaitsForItsDisk(t *testing.T) {
 	eventually(t, "the append hangs", func() bool { return m.node.Stats().Log.Outstanding > 0 })
 	ahead.Store(int64(time.Hour))
 	looked := beats.Load()
-	eventually(t, "it looks at itself", func() bool { return beats.Load() > looked+2 })
+	eventually(t, "the view is updated", func() bool { return beats.Load() > looked+2 })
 	if v := m.node.View(); !v.IsLeader || v.Leader != "solo" {
-		t.Errorf("leader %v, named %q", v.IsLeader, v.Leader)
+		t.Errorf("IsLeader = %v, Leader = %q", v.IsLeader, v.Leader)
 	}
 	if err := confirm(m, time.Second); err != nil {
 		t.Errorf("not confirmed: %v", err)
 	}
 	end()
 	if err := write.Error(); err != nil || m.fsm.get("a") != "b" {
-		t.Errorf("the write: %v", err)
+		t.Errorf("write: %v", err)
 	}
 }
 
-// P1: entries reach the others before the leader's own disk has them, and none of them
-// is acknowledged before it does.
+// P1: entries may reach followers before the leader's disk, but are not committed until they are on
+// it.
 func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -148,7 +148,7 @@ func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
 		open := sync.OnceFunc(func() { close(gate) })
 		defer open()
 		c.lead(m)
-		c.eventually("its log is quiet", func() bool {
+		c.eventually("the log is idle", func() bool {
 			s := m.node.Stats()
 			return s.Log.Outstanding == 0 && s.AppliedIndex == s.LastIndex
 		})
@@ -156,9 +156,9 @@ func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
 		before := m.node.Stats().CommitIndex
 		future := m.node.Apply([]byte("a=b"), time.Second)
 		for _, other := range c.others(m) {
-			c.eventually("another has it", func() bool { return other.node.Stats().LastIndex > before })
+			c.eventually("a follower has the entry", func() bool { return other.node.Stats().LastIndex > before })
 		}
-		pause(50 * time.Millisecond) // both have long answered
+		pause(50 * time.Millisecond) // long enough for both to respond
 		if s := m.node.Stats(); s.CommitIndex != before || m.fsm.get("a") != "" {
 			t.Errorf("committed up to %d, before %d", s.CommitIndex, before)
 		}
@@ -169,8 +169,8 @@ func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
 	})
 }
 
-// One follower is gone and the disk of the other one stalls for 200 ms once a
-// second: the leader stays, at the default election timeout.
+// With one follower down and the other's disk stalling for 200 ms every second, the leader keeps
+// its term at the default election timeout.
 func TestStallingFollowerDoesNotCostTheLeadership(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -182,12 +182,12 @@ func TestStallingFollowerDoesNotCostTheLeadership(t *testing.T) {
 	c.kill(rest[0].id)
 	var calls atomic.Int64
 	m := c.startBroken(rest[0].id, func() error {
-		if calls.Add(1)%20 == 0 { // the writes below come every 50 ms
+		if calls.Add(1)%20 == 0 { // the writes below are 50 ms apart
 			pause(200 * time.Millisecond)
 		}
 		return nil
 	})
-	c.eventually("it follows", func() bool { return m.node.View().Ready })
+	c.eventually("the node is ready", func() bool { return m.node.View().Ready })
 	c.kill(rest[1].id)
 	l = c.leader()
 	if l == m {
@@ -205,8 +205,8 @@ func TestStallingFollowerDoesNotCostTheLeadership(t *testing.T) {
 	}
 }
 
-// P8: the disks of both followers take two election timeouts for an entry, as they do if it is
-// large. The leader stays, and the entry is committed.
+// P8: if both followers take two election timeouts to write an entry, as for a large one, the
+// leader keeps its term and commits the entry.
 func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -225,12 +225,12 @@ func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
 				}
 				return nil
 			})
-			c.eventually("it follows", func() bool { return m.node.View().Ready })
+			c.eventually("the node is ready", func() bool { return m.node.View().Ready })
 		}
 		term := l.node.Stats().Term
 		gated.Store(true)
 		write := l.node.Apply([]byte("a=b"), time.Second)
-		c.eventually("both write", func() bool { return waiting.Load() == 2 })
+		c.eventually("both followers are writing", func() bool { return waiting.Load() == 2 })
 		pause(2 * c.election)
 		if s := l.node.Stats(); s.Term != term || !l.node.View().IsLeader {
 			t.Fatalf("the leader of term %d is %s in term %d", term, l.node.View().State, s.Term)
@@ -242,8 +242,7 @@ func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
 	})
 }
 
-// Snapshots are made when the log has grown by enough bytes, the log is cut, and a
-// node that was away gets the snapshot.
+// Log growth triggers snapshots and truncation, and a node that was down receives the snapshot.
 func TestSnapshotsAreMadeByBytes(t *testing.T) {
 	t.Parallel()
 	var made atomic.Int64
@@ -257,7 +256,7 @@ func TestSnapshotsAreMadeByBytes(t *testing.T) {
 	})
 	away := c.others(c.leader())[0]
 	c.kill(away.id)
-	const count = 100 // more than raft keeps
+	const count = 100 // more than Raft retains
 	value := strings.Repeat("x", 4<<10)
 	l := c.leader()
 	for i := range count {
@@ -266,7 +265,7 @@ func TestSnapshotsAreMadeByBytes(t *testing.T) {
 		}
 	}
 	c.eventually("a snapshot", func() bool { return made.Load() > 1 })
-	c.eventually("the counter starts again", func() bool { return l.node.Stats().Log.SinceSnapshot < 400<<10 })
+	c.eventually("the counter is reset", func() bool { return l.node.Stats().Log.SinceSnapshot < 400<<10 })
 	m := c.start(away.id)
 	for i := range count {
 		c.sees(m, fmt.Sprint("k", i), value)
@@ -276,8 +275,8 @@ func TestSnapshotsAreMadeByBytes(t *testing.T) {
 	}
 }
 
-// A short log of expensive commands would take every start long. So their work leads to a snapshot,
-// once.
+// A short log of expensive commands would slow down every start, so their work triggers one
+// snapshot.
 func TestSnapshotsAreMadeByWork(t *testing.T) {
 	t.Parallel()
 	var work atomic.Uint64
@@ -287,20 +286,20 @@ func TestSnapshotsAreMadeByWork(t *testing.T) {
 	work.Store(5_000_000_000)
 	c.put("k", "w")
 	if made() != 0 {
-		t.Error("five seconds of work lead to a snapshot")
+		t.Error("five seconds of work triggered a snapshot")
 	}
 	work.Store(11_000_000_000)
 	c.eventually("a snapshot", func() bool { return made() == 1 })
 	work.Store(20_000_000_000)
 	c.put("k", "x")
 	if made() != 1 {
-		t.Error("work is counted again behind the snapshot")
+		t.Error("work before the snapshot was counted again")
 	}
 	work.Store(22_000_000_000)
 	c.eventually("another snapshot", func() bool { return made() == 2 })
 }
 
-// Snapshot makes one on demand, and again when there is nothing new.
+// Snapshot succeeds on demand, even if nothing has changed.
 func TestSnapshotOnDemand(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
@@ -312,7 +311,7 @@ func TestSnapshotOnDemand(t *testing.T) {
 		if err := m.node.Snapshot(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		pause(2 * time.Millisecond) // raft names snapshots of one index after the millisecond
+		pause(2 * time.Millisecond) // Raft distinguishes snapshots of one index by the millisecond
 	}
 	m.stop()
 	<-m.ended
@@ -325,7 +324,6 @@ func TestSnapshotOnDemand(t *testing.T) {
 	eventually(t, "the value", func() bool { return m.fsm.get("k") == "v" })
 }
 
-// An entry over the limit is refused before raft sees it.
 func TestOversizedCommandIsRefused(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) { cfg.Log.MaxEntryBytes = 1 << 10 })
@@ -334,15 +332,15 @@ func TestOversizedCommandIsRefused(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if err := m.node.Apply(make([]byte, 1<<10), patience).Error(); err != nil {
-		t.Errorf("an entry of the limit: %v", err)
+		t.Errorf("entry of exactly the maximum size: %v", err)
 	}
 }
 
-// A follower that is far behind gets big entries in requests of bounded size.
+// A follower that is far behind receives large entries in requests of bounded size.
 func TestBigEntriesReachAFollowerThatWasAway(t *testing.T) {
 	t.Parallel()
 	if testkit.UnderRace {
-		t.Skip("the race detector takes long to copy so much; make test runs this without it")
+		t.Skip("too slow with the race detector; make test runs this without it")
 	}
 	const count, size = 4, 3 << 20 // more than one request
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -359,8 +357,8 @@ func TestBigEntriesReachAFollowerThatWasAway(t *testing.T) {
 	})
 }
 
-// P8: a follower accepts an append that its leader repeats, although a snapshot has replaced what comes before
-// it: the answer was lost because the disk took too long, for instance.
+// P8: a follower accepts a resent append, for example after a slow disk lost the response, even if
+// a snapshot has replaced the preceding entries.
 func TestRepeatedAppendsFitBehindASnapshot(t *testing.T) {
 	t.Parallel()
 	tweak := func(cfg *cluster.Config) { cfg.Log.TrailingBytes = 1 }
@@ -383,17 +381,17 @@ func TestRepeatedAppendsFitBehindASnapshot(t *testing.T) {
 		}
 		for _, prev := range []uint64{begins, begins - 3} {
 			if accepted, err := l.node.Repeat(m.id, prev); !accepted || err != nil {
-				t.Errorf("the entries behind %d, with a log behind %d: accepted %v, %v", prev, begins, accepted, err)
+				t.Errorf("entries after %d with a log starting after %d: accepted %v, %v", prev, begins, accepted, err)
 			}
 		}
 	})
 }
 
-// In a release the control file of faults does nothing.
+// Release builds ignore the fault injection file.
 func TestReleaseIgnoresTheControlFile(t *testing.T) {
 	t.Parallel()
 	if cluster.Disturbable() {
-		t.Skip("built with the tag faults")
+		t.Skip("built with the faults tag")
 	}
 	m := single(t, nil)
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// A disk is slow after this many consecutive slow syncs. An election makes two. Appends need a
-	// longer run, because a large entry is slow on any disk.
+	// A disk is slow after this many consecutive slow syncs. An election performs two. Appends need
+	// a longer run, because a large entry is slow on any disk.
 	slowVoteRun   = 2
 	slowAppendRun = 5
 	// slowDiskExpiry is how long a disk counts as slow without another sync.

@@ -16,29 +16,28 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
-// The log of a node that was added, or was away for long, begins behind the snapshot that it was sent. If
-// that node becomes master, backups may still lack entries from before: their store was down meanwhile.
-// Another node has these entries.
+// The log of a node that was added, or was down for a long time, starts after the snapshot that it
+// received. If that node becomes master, backups may still lack earlier entries because the backup
+// target was unavailable. Those entries are fetched from a peer.
 
-// kindEntries is the kind of connections on which a node asks another one for old entries.
+// kindEntries is the connection kind for fetching old entries.
 const kindEntries = "entries"
 
 const (
-	entriesBytes = 8 << 20 // of entries in an answer, unless one of them is larger
+	entriesBytes = 8 << 20 // per response, unless a single entry is larger
 	entriesBound = 30 * time.Second
 )
 
-// elders are the other nodes, as far as their logs go back further than that of this one. It is safe for
-// concurrent use.
+// logBackfill fetches entries older than the local log from peers. It is safe for concurrent use.
 type elders struct {
 	net *network
 
-	mu   sync.Mutex // held while a node is asked
-	read []raft.Log // what it has sent, and nobody has wanted yet
+	mu   sync.Mutex // held during a fetch
+	read []raft.Log // fetched but not yet consumed
 }
 
-// Entry reads a committed entry for a backup, however old it is, from this node's log or from that of
-// another one. If nobody who answers has it, the error is raft.ErrLogNotFound. The data must not be changed.
+// Entry reads a committed entry of any age for a backup, from the local log or a peer's. It returns
+// raft.ErrLogNotFound if no reachable node has the entry. The data must not be modified.
 func (n *Node) Entry(index uint64, into *raft.Log) error {
 	err := n.store.Logs.Past(index, into)
 	if !errors.Is(err, raft.ErrLogNotFound) || index > n.Committed() {
@@ -55,7 +54,7 @@ func (e *elders) entry(ctx context.Context, index uint64, into *raft.Log) error 
 		for _, p := range e.net.roster.others() {
 			read, err := e.ask(ctx, p, index)
 			if err != nil {
-				e.net.host.log.Debug("no old entries from another node", "node", p.id, "index", index, "err", err)
+				e.net.host.log.Debug("cannot fetch old entries from peer", "node", p.id, "index", index, "err", err)
 				continue
 			}
 			e.read = read
@@ -68,12 +67,12 @@ func (e *elders) entry(ctx context.Context, index uint64, into *raft.Log) error 
 	e.read = e.read[index-e.read[0].Index:]
 	*into = e.read[0]
 	if len(e.read) == 1 {
-		e.read = nil // it may be large
+		e.read = nil // release a possibly large entry
 	}
 	return nil
 }
 
-// ask asks one node for entries from an index on. There is at least one, or an error.
+// fetch requests entries starting at index from p. It returns at least one entry or an error.
 func (e *elders) ask(ctx context.Context, p *peer, index uint64) (list []raft.Log, err error) {
 	ctx, cancel := context.WithTimeout(ctx, entriesBound)
 	defer cancel()
@@ -100,7 +99,7 @@ func (e *elders) ask(ctx context.Context, p *peer, index uint64) (list []raft.Lo
 	return list, nil
 }
 
-// serveEntries sends committed entries.
+// serveEntries responds to fetch with committed entries.
 func (n *Node) serveEntries(c *peerconn.Conn) {
 	defer closeConn(c)
 	defer time.AfterFunc(entriesBound, func() { closeConn(c) }).Stop()
@@ -116,5 +115,5 @@ func (n *Node) serveEntries(c *peerconn.Conn) {
 		}
 		list, size = append(list, e), size+len(e.Data)
 	}
-	_ = gob.NewEncoder(c).Encode(list) // it fails if the other node has gone
+	_ = gob.NewEncoder(c).Encode(list) // fails only if the peer has disconnected
 }

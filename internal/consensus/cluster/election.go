@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// electionSyncs is how many syncs an election waits for at most: term and vote on the
+	// electionSyncs is the maximum number of sequential syncs in an election: term and vote on the
 	// candidate, then on a voter.
 	electionSyncs = 4
 	// maxBackoff limits a candidate's wait for votes to election-timeout << maxBackoff.
@@ -36,8 +36,8 @@ func voteTimeout(base, sync time.Duration, failed int) time.Duration {
 	return min((base+electionSyncs*sync)<<min(failed, maxBackoff), base<<maxBackoff)
 }
 
-// extend sets the timeout for a campaign that is about to begin. It is not called before a pre-vote
-// is granted, so a node that cannot win keeps asking at the normal rate.
+// extend sets the timeout for a campaign that is about to start. It is not called before a pre-vote
+// is granted, so a node that cannot win retries at the normal rate.
 func (e *electionTimer) extend() {
 	base := e.host.cfg.ElectionTimeout
 	e.mu.Lock()

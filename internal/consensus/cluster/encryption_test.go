@@ -16,10 +16,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// plainText is part of what the rounds of an order write, in the log and in snapshots.
+// plainText appears in the log and the snapshots that a childTask's rounds write.
 const plainText = "round"
 
-// mustKey makes the file of a key.
+// mustKey writes a key file and returns its path.
 func mustKey(t testing.TB, key string) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "key")
@@ -29,7 +29,7 @@ func mustKey(t testing.TB, key string) (path string) {
 	return path
 }
 
-// showing are the files below dir in which a text can be read.
+// filesContaining returns the files below dir that contain text.
 func showing(dir, text string) (list []string, err error) {
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
@@ -44,17 +44,18 @@ func showing(dir, text string) (list []string, err error) {
 	return list, err
 }
 
-// P1, P7: a node with a key can be killed at any step. No file shows then what was written, and the
-// node comes back with all that was acknowledged.
+// P1, P7: an encrypted node can be killed at any step. No file reveals the data, and the node
+// restarts with every acknowledged write.
 func TestEncryptedNodeShowsNothingAtAnyStep(t *testing.T) {
 	o := order{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Rounds: 1, Key: mustKey(t, "\x01")}
 	each(t, states(t, o, never), func(dir string) error { return comesBack(o, dir) })
 }
 
-// comesBack starts a node that was killed, and wants nothing to be readable before and after.
+// restartEncrypted restarts a killed node and checks that no plaintext is on disk before or after.
 func comesBack(o order, dir string) error {
-	o.Dir, o.Rounds = dir, 1                                  // in haste
-	acked, _ := os.ReadFile(filepath.Join(dir, progressFile)) // none before the first round
+	// Rounds selects the short election timeout.
+	o.Dir, o.Rounds = dir, 1
+	acked, _ := os.ReadFile(filepath.Join(dir, progressFile)) // missing before the first round
 	shown, err := showing(dir, plainText)
 	err = errors.Join(err, (&member{id: o.ID, cfg: o.config()}).serves(plainText, string(acked)))
 	after, bad := showing(dir, plainText)
@@ -64,8 +65,8 @@ func comesBack(o order, dir string) error {
 	return errors.Join(err, bad)
 }
 
-// P1: "holdfast rekey" can be killed at any step, too. The node then starts with the key, or says
-// that the command must run again. After that no file shows what was written before.
+// P1: "holdfast rekey" can be killed at any step. The node then starts with the key or asks for the
+// command to be repeated, after which no file reveals the data.
 func TestRekeyComesBackFromAnyStep(t *testing.T) {
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		t.Run(store, func(t *testing.T) {
@@ -80,7 +81,7 @@ func TestRekeyComesBackFromAnyStep(t *testing.T) {
 				t.Fatal(err)
 			}
 			if shown, err := showing(o.Dir, plainText); err != nil || len(shown) < 2 {
-				t.Fatalf("in plain text it is only in %v, %v", shown, err)
+				t.Fatalf("before encryption, plaintext is only in %v, %v", shown, err)
 			}
 			o.Key, o.Rekey = mustKey(t, "\x01"), true
 			each(t, states(t, o, never), func(dir string) error {
@@ -103,8 +104,7 @@ func TestRekeyComesBackFromAnyStep(t *testing.T) {
 	}
 }
 
-// A key for a directory in plain text, and a wrong one, are refused at the start. Afterwards the
-// node starts as before.
+// A node does not start with a missing or wrong key, and still starts with the right one afterward.
 func TestNodeRefusesWrongKey(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) { cfg.EncryptionKeyFile = mustKey(t, "\x01") })
@@ -135,8 +135,8 @@ func TestNodeRefusesWrongKey(t *testing.T) {
 	}
 }
 
-// Files that the group can read are for their owner after a start. Files of
-// others stay as they are, and so does a directory with such files.
+// Startup restricts the node's files to their owner. Unrelated files, and a directory that contains
+// them, are left unchanged.
 func TestStartRestrictsOwnFiles(t *testing.T) {
 	t.Parallel()
 	for _, foreign := range []bool{false, true} {
@@ -164,7 +164,7 @@ func TestStartRestrictsOwnFiles(t *testing.T) {
 		for path, mode := range open {
 			info, err := os.Stat(path)
 			if err != nil {
-				continue // there is no file of others
+				continue // the unrelated file does not exist
 			}
 			if kept := foreign && (path == dump || path == m.cfg.Dir); (info.Mode().Perm() == mode) != kept || !kept && info.Mode().Perm()&0o077 != 0 {
 				t.Errorf("foreign=%v: %s has %v", foreign, path, info.Mode())
@@ -173,12 +173,14 @@ func TestStartRestrictsOwnFiles(t *testing.T) {
 	}
 }
 
-// Nodes with different keys are one cluster: one that was away for long gets a snapshot of another.
+// Nodes with different keys form one cluster, and a lagging node can install another node's
+// snapshot.
 func TestSnapshotReachesNodeWithAnotherKey(t *testing.T) {
 	t.Parallel()
 	keys := map[string]string{"n1": mustKey(t, "\x01"), "n2": mustKey(t, "\x02"), "n3": mustKey(t, "\x03")}
 	c := started(t, func(cfg *cluster.Config) {
-		cfg.Log.Store, cfg.Log.TrailingBytes = cluster.LogStoreBolt, 1 // it gives no entry that was cut off
+		// Bolt never returns truncated entries.
+		cfg.Log.Store, cfg.Log.TrailingBytes = cluster.LogStoreBolt, 1
 		cfg.EncryptionKeyFile = keys[cfg.NodeID]
 	})
 	m := c.members["n3"]
@@ -199,6 +201,6 @@ func TestSnapshotReachesNodeWithAnotherKey(t *testing.T) {
 	c.start(m.id)
 	c.sees(m, "last", "1")
 	if !installed(m.cfg.Dir) {
-		t.Error("it got no snapshot")
+		t.Error("no snapshot was installed")
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// BreakLog makes appends to a node's log fail with err. Called before Run.
+// BreakLog makes log appends fail with the result of err. It must be called before Run.
 func (n *Node) BreakLog(err func() error) {
 	disk := n.store.Disk.(*hookedStore)
 	disk.Store = failingStore{disk.Store, err}
@@ -36,11 +36,10 @@ func (s failingStore) StoreLogs(entries []*raft.Log) error {
 	return s.Store.StoreLogs(entries)
 }
 
-// EmptyLog removes the log in the directory of a node that does not run, as the installation of a
-// snapshot does.
+// EmptyLog deletes the log of a stopped node, as installing a snapshot does.
 func EmptyLog(dir string) error { return CutLog(dir, math.MaxUint64) }
 
-// CutLog removes the entries up to last from the log of a node that does not run.
+// TruncateLog deletes the entries up to last from the log of a stopped node.
 func CutLog(dir string, last uint64) error {
 	disk, err := raftlog.OpenStore(LogStoreWAL, filepath.Join(dir, "raft"), 32<<20, nil, loglimit.Raft(slog.New(slog.DiscardHandler)))
 	if err != nil {
@@ -51,10 +50,10 @@ func CutLog(dir string, last uint64) error {
 	return errors.Join(err, bad, disk.DeleteRange(first, min(last, end)), disk.Close())
 }
 
-// HeartbeatsStopped reports whether this node would send no heartbeat now.
+// HeartbeatsStopped reports whether this node is withholding heartbeats.
 func (n *Node) HeartbeatsStopped() bool { return n.roster.diskHangs() }
 
-// RaftAddress is what raft's configuration says of a node.
+// RaftAddress returns a node's address in the Raft configuration.
 func (n *Node) RaftAddress(id string) string {
 	f := n.raftNode().GetConfiguration()
 	if f.Error() != nil {
@@ -68,43 +67,42 @@ func (n *Node) RaftAddress(id string) string {
 	return ""
 }
 
-// Members are the nodes of the latest configuration.
+// Members returns the latest configuration.
 func (n *Node) Members() []Member { return n.roster.members() }
 
-// Seeking reports whether the node's directory says that it wants a vote.
+// WantsVote reports whether the stored identity says that the node awaits promotion.
 func (n *Node) Seeking() bool { return n.store.Identity().Seeking }
 
-// Formed reports whether raft was ever started on this node.
+// RaftStarted reports whether Raft has started on this node.
 func (n *Node) Formed() bool { return n.raftNode() != nil }
 
-// PreVote reports whether the transport lets raft ask for pre-votes.
+// PreVote reports whether the transport supports pre-votes.
 func PreVote() bool {
 	_, ok := any(&transport{}).(raft.WithPreVote)
 	return ok
 }
 
-// Disturbable reports whether this build reads the control file of faults.
+// FaultsEnabled reports whether this build supports fault injection.
 func Disturbable() bool { return reflect.TypeFor[hooks]().NumField() > 0 }
 
-// MayVote says why the node must not vote for a candidate now.
+// MayVote returns an error if the lease promise forbids the vote.
 func (n *Node) MayVote(term uint64, candidate string) error {
 	return n.pledge.mayVote(vote{term, candidate})
 }
 
-// Abstains is for how long after its start the node votes for nobody.
+// StartupPromise returns how long after startup the node withholds all votes.
 func (n *Node) Abstains() time.Duration {
 	n.pledge.mu.Lock()
 	defer n.pledge.mu.Unlock()
 	return n.pledge.mu.first
 }
 
-// HandOver has raft hand over the leadership.
+// HandOver performs a plain Raft leadership transfer.
 func (n *Node) HandOver(id string) error {
 	return n.raftNode().LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)).Error()
 }
 
-// OrderToStand sends the order to stand for election alone, as it may arrive after a
-// delay.
+// SendTimeoutNow sends a bare TimeoutNow request, as if it had been delayed.
 func (n *Node) OrderToStand(id string) error {
 	t := newTransport(n)
 	err := t.NetworkTransport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id),
@@ -112,8 +110,8 @@ func (n *Node) OrderToStand(id string) error {
 	return errors.Join(err, t.Close())
 }
 
-// Repeat sends another node once more the entries behind an index, as a leader does that has got no answer. It
-// reports whether they were accepted.
+// Resend resends the entries after prev, as a leader does after a lost response. It reports whether
+// they were accepted.
 func (n *Node) Repeat(id string, prev uint64) (accepted bool, err error) {
 	self := []byte(n.cfg.NodeID)
 	a := raft.AppendEntriesRequest{
@@ -132,10 +130,10 @@ func (n *Node) Repeat(id string, prev uint64) (accepted bool, err error) {
 	return resp.Success, errors.Join(err, t.Close())
 }
 
-// Silent is for how long raft has heard from no leader.
+// SinceContact returns the time since Raft last heard from a leader.
 func (n *Node) Silent() time.Duration { return clock.Since(n.raftNode().LastContact()) }
 
-// Secrets are those that the node accepts, the one that it proves to others first.
+// Secrets returns the accepted secrets, starting with the one used for dialing.
 func (n *Node) Secrets() (list []string) {
 	for _, s := range n.store.Secrets.Current().Secrets {
 		list = append(list, string(s))
@@ -143,8 +141,8 @@ func (n *Node) Secrets() (list []string) {
 	return list
 }
 
-// HalfOpen begins a handshake with the node at an address, as a node that asks about membership. finish
-// ends it and asks; its error says that there was no answer.
+// HalfOpen starts a membership connection to addr and pauses in the middle of the handshake. finish
+// completes the handshake and sends a request, and fails if there is no response.
 func HalfOpen(addr, id, secret string) (finish func() error, err error) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -197,7 +195,7 @@ func (c *pausedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// BeginSecret takes the first step of a change of the secret, and sends it to some members only.
+// StartRotation takes the first step of a secret rotation and sends it only to the given members.
 func (n *Node) BeginSecret(ctx context.Context, secret string, to ...string) error {
 	err := n.change.begin(ctx, []byte(secret))
 	for _, id := range to {
@@ -206,7 +204,7 @@ func (n *Node) BeginSecret(ctx context.Context, secret string, to ...string) err
 	return err
 }
 
-// StepSecret takes the next step, and sends it to some members only.
+// StepRotation takes the next step and sends it only to the given members.
 func (n *Node) StepSecret(ctx context.Context, to ...string) error {
 	err := n.change.step(ctx)
 	for _, id := range to {

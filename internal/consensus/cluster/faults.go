@@ -18,36 +18,38 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// faultFile is read in the data directory whenever it changes. Without it there are no faults.
+// faultFile is the file in the data directory that describes the faults to inject. It is polled for
+// changes.
 const faultFile = "faults.json"
 
 const faultPoll = 20 * time.Millisecond
 
-// faultPlan is what faultFile holds.
+// faultPlan is the content of faultFile.
 type faultPlan struct {
-	WallOffset int64 `json:"wall_offset_ms"` // of this process's wall clock
-	BootOffset int64 `json:"boot_offset_ms"` // of its CLOCK_BOOTTIME
+	WallOffset int64 `json:"wall_offset_ms"` // added to the wall clock
+	BootOffset int64 `json:"boot_offset_ms"` // added to CLOCK_BOOTTIME
 
-	Store      string `json:"store"`          // "" hang eio enospc, or fsync: the data is written and the error comes after
-	StoreDelay int64  `json:"store_delay_ms"` // before each append to the log,
-	StoreEvery int64  `json:"store_every_ms"` // or before the first one after so much time
+	// "", "hang", "eio", "enospc", or "fsync" to fail after writing.
+	Store      string `json:"store"`
+	StoreDelay int64  `json:"store_delay_ms"` // delay before a log append
+	StoreEvery int64  `json:"store_every_ms"` // minimum interval between delayed appends
 
-	Free *int64 `json:"free_bytes"` // on the disk of the data directory, in place of what the file system says
+	Free *int64 `json:"free_bytes"` // overrides the free disk space
 
-	Cut   []string         `json:"cut"`      // nodes to which nothing is sent, and from which nothing is accepted
-	Delay map[string]int64 `json:"delay_ms"` // by node, before anything is sent to it
+	Cut   []string         `json:"cut"`      // nodes to partition this node from
+	Delay map[string]int64 `json:"delay_ms"` // send delay by node
 
 	Flip *struct {
 		DB  int    `json:"db"`
 		Key string `json:"key"`
-	} `json:"flip"` // once each time the file changes
+	} `json:"flip"` // applied once per change of the file
 }
 
-// hooks is where builds with the tag "faults" cause faults.
+// hooks injects faults in builds with the "faults" tag.
 type hooks struct {
 	plan    atomic.Pointer[faultPlan]
 	done    <-chan struct{} // closed when the node stops; set before plan
-	delayed atomic.Int64    // when an append was delayed last, ms of the monotonic clock
+	delayed atomic.Int64    // monotonic time of the last delayed append, in ms
 }
 
 func (h *hooks) watch(n *host) {
@@ -69,9 +71,9 @@ func (h *hooks) watch(n *host) {
 	})
 }
 
-// follow applies the file's contents if they differ from last.
+// reload applies the file's content if it differs from last.
 func (h *hooks) follow(n *host, path string, last []byte) []byte {
-	text, err := os.ReadFile(path) //nolint:gosec // a fixed name in our own directory
+	text, err := os.ReadFile(path) //nolint:gosec // a fixed name in the data directory
 	if err != nil || bytes.Equal(text, last) {
 		if errors.Is(err, os.ErrNotExist) && last != nil {
 			h.apply(n, &faultPlan{})
@@ -81,7 +83,7 @@ func (h *hooks) follow(n *host, path string, last []byte) []byte {
 	}
 	var plan faultPlan
 	if err := json.Unmarshal(text, &plan); err != nil {
-		return last // half written; it is read again
+		return last // partially written; retry on the next poll
 	}
 	h.apply(n, &plan)
 	return text
@@ -91,7 +93,8 @@ func (h *hooks) apply(n *host, plan *faultPlan) {
 	clock.SetWallOffset(plan.WallOffset)
 	clock.SetBootOffset(time.Duration(plan.BootOffset) * time.Millisecond)
 	h.plan.Store(plan)
-	n.log.Warn("faults", "plan", fmt.Sprintf("%+v", *plan)) // tests wait for this line; the plan is in force now
+	// Tests wait for this line to know that the plan is active.
+	n.log.Warn("faults", "plan", fmt.Sprintf("%+v", *plan))
 	if f := plan.Flip; f != nil && n.cfg.Flip != nil {
 		n.log.Warn("faults", "flipped", n.cfg.Flip(f.DB, []byte(f.Key)))
 	}
@@ -132,14 +135,14 @@ func (h *hooks) beforeAppend() error {
 	return nil
 }
 
-// due reports whether the time between two delays has passed. If so it begins again.
+// delayElapsed reports whether the interval between delays has elapsed, and if so restarts it.
 func (h *hooks) due(every int64) bool {
 	now := clock.System{}.Boot().Milliseconds()
 	last := h.delayed.Load()
 	return now-last >= every && h.delayed.CompareAndSwap(last, now)
 }
 
-// afterAppend fails an append whose data is written already.
+// afterAppend fails an append whose data has already been written.
 func (h *hooks) afterAppend() error {
 	if plan := h.plan.Load(); plan != nil && plan.Store == "fsync" {
 		return fmt.Errorf("fsync: %w", unix.EIO)
@@ -147,7 +150,8 @@ func (h *hooks) afterAppend() error {
 	return nil
 }
 
-// cut returns an error if nothing may pass between this node and a peer now.
+// partitioned applies the send delay for a peer, and returns an error if the peer is partitioned
+// from this node.
 func (h *hooks) cut(peer string) error {
 	plan := h.plan.Load()
 	if plan == nil {
@@ -157,12 +161,12 @@ func (h *hooks) cut(peer string) error {
 		h.wait(time.Duration(d) * time.Millisecond)
 	}
 	if slices.Contains(plan.Cut, peer) {
-		return errors.New("cut off by a fault")
+		return errors.New("partitioned by fault injection")
 	}
 	return nil
 }
 
-// free is how much of the disk counts as free.
+// free returns the free disk space, or its override.
 func (h *hooks) free(bytes int64) int64 {
 	if plan := h.plan.Load(); plan != nil && plan.Free != nil {
 		return *plan.Free

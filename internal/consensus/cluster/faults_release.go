@@ -2,7 +2,7 @@
 
 package cluster
 
-// hooks is where builds with the tag "faults" cause faults.
+// hooks does nothing in builds without the "faults" tag.
 type hooks struct{}
 
 func (*hooks) watch(*host)         {}

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// disturb writes the control file of a node.
+// injectFaults writes a node's fault injection file.
 func disturb(t *testing.T, dir, plan string) {
 	t.Helper()
 	tmp := filepath.Join(dir, "faults.tmp")
@@ -26,14 +26,14 @@ func disturb(t *testing.T, dir, plan string) {
 	}
 }
 
-// Each way in which an append can fail stops the node with that error.
+// Each kind of append failure stops the node with that error.
 func TestFaultsOfTheLogStopTheNode(t *testing.T) {
 	for name, want := range map[string]error{"eio": syscall.EIO, "enospc": syscall.ENOSPC, "fsync": syscall.EIO} {
 		t.Run(name, func(t *testing.T) {
 			m := single(t, nil)
 			eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
 			disturb(t, m.cfg.Dir, `{"store":"`+name+`"}`)
-			eventually(t, "the end", func() bool {
+			eventually(t, "the node stops", func() bool {
 				go m.node.Apply([]byte("a=b"), time.Second)
 				select {
 				case <-m.ended:
@@ -49,7 +49,7 @@ func TestFaultsOfTheLogStopTheNode(t *testing.T) {
 	}
 }
 
-// An append hangs for as long as the file says so.
+// An append hangs until the fault is removed.
 func TestFaultHangEnds(t *testing.T) {
 	m := single(t, nil)
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
@@ -64,7 +64,7 @@ func TestFaultHangEnds(t *testing.T) {
 	eventually(t, "the write", func() bool { return m.fsm.get("a") == "b" })
 }
 
-// Clocks are shifted, and back when the file goes away.
+// Clock offsets apply until the file is removed.
 func TestFaultOffsetsShiftClocks(t *testing.T) {
 	m := single(t, nil)
 	boot, wall := clock.System{}.Boot(), clock.System{}.WallMilli()
@@ -78,7 +78,7 @@ func TestFaultOffsetsShiftClocks(t *testing.T) {
 	eventually(t, "no offsets", func() bool { return clock.System{}.Boot()-boot < time.Hour })
 }
 
-// The hook that damages a value is called once for each change of the file.
+// The corruption hook is called once per change of the file.
 func TestFaultFlipReachesTheState(t *testing.T) {
 	flipped := make(chan string, 4)
 	m := single(t, func(cfg *cluster.Config) {
@@ -97,13 +97,13 @@ func TestFaultFlipReachesTheState(t *testing.T) {
 	}
 }
 
-// A node that is cut off by the file loses the leadership and comes back.
+// A node partitioned by fault injection loses leadership and recovers afterward.
 func TestFaultCutSeparatesNodes(t *testing.T) {
 	c := started(t, nil)
 	l := c.leader()
 	rest := c.others(l)
 	disturb(t, l.cfg.Dir, `{"cut":["`+rest[0].id+`","`+rest[1].id+`"]}`)
-	c.eventually("it gives up", func() bool { return !l.node.View().IsLeader })
+	c.eventually("the leader steps down", func() bool { return !l.node.View().IsLeader })
 	c.leaderAmong(rest[0].id, rest[1].id)
 	disturb(t, l.cfg.Dir, `{"delay_ms":{"`+rest[0].id+`":1}}`)
 	c.put("k", "v")

@@ -21,25 +21,24 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Forming a cluster takes two steps, so that a node that has lost its disk is never taken for a new
-// one.
+// Bootstrapping takes two steps, so that a node that has lost its disk is never mistaken for a new
+// one:
 //
-//  1. An empty node asks all listed peers. When every one answers "empty" or "ready", with the same
-//     list of peers, the node stores that it is ready: the list and the cluster's id. The node with
-//     the smallest id draws the cluster's id, and the others copy it from a ready node.
-//  2. A ready node writes raft's first configuration when every peer answers "ready" or "formed"
-//     with the same cluster id.
+//  1. An empty node queries all listed peers. Once all are "empty" or "ready" with the same peer
+//     list, it stores the list and the cluster ID and becomes "ready". The node with the lowest ID
+//     generates the cluster ID, and the others copy it from a ready node.
+//  2. A ready node writes the first Raft configuration once all peers are "ready" or "formed" with
+//     the same cluster ID.
 //
-// Nothing can be committed before two nodes have taken the second step. After the first node has
-// taken it, no empty node hears "ready" from all peers any more. So an empty node that hears
-// "formed" has lost its disk, or never belonged to the cluster. It must not vote until it is added
-// as a new member (see join.go).
+// Nothing can be committed until two nodes have taken the second step, and after the first one has,
+// no empty node can find all its peers ready. So an empty node that finds a formed peer has lost
+// its disk or was never a member. It must not vote until it is added as a new member (see join.go).
 
-// state is what nodes say of themselves while a cluster forms.
+// bootstrapState is the state that nodes exchange while bootstrapping.
 type state struct {
 	stage   datadir.Stage
 	cluster string
-	peers   []Peer // in the order of ids
+	peers   []Peer // sorted by ID
 }
 
 var stageCodes = []datadir.Stage{datadir.StageEmpty, datadir.StageReady, datadir.StageFormed, datadir.StageJoining}
@@ -72,23 +71,25 @@ func parseState(b []byte) (state, error) {
 	return s, nil
 }
 
-// formation gives a node a place in a cluster. It forms one with the listed peers, or has an
-// existing cluster add the node (see join.go).
+// bootstrapper makes a node a cluster member, either by bootstrapping a cluster or by joining an
+// existing one (see join.go).
 type formation struct {
 	host   *host
 	store  *datadir.Dir
 	net    *network
 	roster *roster
 
-	waiting atomic.Pointer[string] // what it waits for, for people; "" for nothing
-	since   time.Duration          // clock.Mono when others could first call
-	caller  atomic.Pointer[call]   // the last call for this empty node; nil if there was none
-	rival   atomic.Pointer[call]   // a call for this node, which has formed a cluster of its own; nil if there was none
+	waiting atomic.Pointer[string] // human-readable reason for waiting, or ""
+	since   time.Duration          // clock.Mono since when notices could arrive
+	caller  atomic.Pointer[call]   // the last notice received while empty, or nil
+	// A notice received after bootstrapping a separate cluster, or nil.
+	rival   atomic.Pointer[call]
 	foreign foreign
 
-	promoted bool // Config.Find last returned Place.Bootstrap; owned by the goroutine of run
+	promoted bool // Config.Discover last requested a bootstrap; owned by run
 
-	missingSince time.Duration // clock.Mono since when a committed configuration lacks this node; 0 if none does
+	// clock.Mono since when the committed configuration omits this node, or 0.
+	missingSince time.Duration
 }
 
 func newFormation(net *network) *formation {
@@ -102,7 +103,7 @@ func (f *formation) state() state {
 	return state{id.Stage, id.ClusterID, f.host.cfg.sortedPeers()}
 }
 
-// answer is this node's state, whatever the question is.
+// respond returns this node's state, regardless of the request.
 func (f *formation) answer(*peerconn.Hello, []byte) []byte {
 	own := f.state()
 	return own.encode()
@@ -116,7 +117,7 @@ func (f *formation) ask(ctx context.Context, p *peer) (state, error) {
 	return stateAfter(ctx, c, f.answer(nil, nil))
 }
 
-// stateAfter is the state with which another node answers a question. It closes the connection.
+// requestState sends a request, parses the state in the response and closes the connection.
 func stateAfter(ctx context.Context, c *peerconn.Conn, question []byte) (state, error) {
 	answer, err := c.Request(ctx, peerconn.HandshakeTimeout, question)
 	if err != nil {
@@ -125,7 +126,7 @@ func stateAfter(ctx context.Context, c *peerconn.Conn, question []byte) (state, 
 	return parseState(answer)
 }
 
-// run returns when this node may open raft: nil, or why it never may.
+// run blocks until this node may start Raft, or returns the reason why it never can.
 func (f *formation) run(ctx context.Context) error {
 	f.since = clock.Mono()
 	if id := f.store.Identity(); id.Stage == datadir.StageEmpty && len(id.Peers) > 0 {
@@ -133,7 +134,7 @@ func (f *formation) run(ctx context.Context) error {
 	}
 	pause := f.host.cfg.ElectionTimeout / 2
 	if f.host.cfg.Find != nil {
-		pause = 4 * f.host.cfg.ElectionTimeout // it asks ports of clients
+		pause = 4 * f.host.cfg.ElectionTimeout // discovery queries client ports
 		if f.store.Identity().HasCluster() {
 			f.host.wg.Go(func() { f.compare(ctx) })
 		}
@@ -157,7 +158,7 @@ func (f *formation) run(ctx context.Context) error {
 	}
 }
 
-// step takes the next step toward a cluster, if the other nodes allow one.
+// step advances one stage if the other nodes allow it.
 func (f *formation) step(ctx context.Context) error {
 	switch {
 	case f.host.cfg.joins() && f.store.Identity().Stage == datadir.StageEmpty:
@@ -185,7 +186,7 @@ func (f *formation) step(ctx context.Context) error {
 	}
 }
 
-// askAll asks every peer at the same time. missing are those that have not answered.
+// queryAll queries all peers concurrently. missing lists those that did not respond.
 func (f *formation) askAll(ctx context.Context) (heard map[string]state, missing []string) {
 	heard = map[string]state{}
 	var mu sync.Mutex
@@ -209,8 +210,8 @@ func (f *formation) askAll(ctx context.Context) (heard map[string]state, missing
 	return heard, missing
 }
 
-// strangeTo is the cluster of a node that has refused this empty one because it does not know it.
-// It is "" if the reason was another one.
+// rejectingCluster returns the cluster of a node that rejected this one as unknown, or "" for any
+// other error.
 func strangeTo(err error) string {
 	var r *peerconn.RejectedError
 	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated {
@@ -219,19 +220,20 @@ func strangeTo(err error) string {
 	return ""
 }
 
-// formedPeer is a node that belongs to a cluster already, and what an empty node waits for then.
+// formedPeer returns a peer that already belongs to a cluster, and the resulting reason for an
+// empty node to wait.
 func formedPeer(heard map[string]state) (id, wait string) {
 	for _, id := range slices.Sorted(maps.Keys(heard)) {
 		if s := heard[id]; s.stage == datadir.StageFormed || s.stage == datadir.StageJoining {
-			return id, fmt.Sprintf("node %s belongs to cluster %s already and this node's data directory is empty: "+
-				"the master must take it in first", id, s.cluster)
+			return id, fmt.Sprintf("node %s already belongs to cluster %s, but this node's data directory is empty: "+
+				"waiting for the master to add this node", id, s.cluster)
 		}
 	}
 	return "", ""
 }
 
-// decide is the rule of formation: which stage a node may enter and with which cluster id, "" for a
-// new one; or what it waits for.
+// decide implements the bootstrap rule. It returns the next stage and the cluster ID ("" to
+// generate one), or the reason to wait.
 func decide(own *state, self string, heard map[string]state, missing []string) (next datadir.Stage, cluster, wait string) {
 	if at, wait := formedPeer(heard); at != "" && own.stage == datadir.StageEmpty {
 		return "", "", wait
@@ -240,10 +242,10 @@ func decide(own *state, self string, heard map[string]state, missing []string) (
 		s := heard[id]
 		switch {
 		case !slices.Equal(s.peers, own.peers):
-			return "", "", fmt.Sprintf("node %s has another list of peers", id)
+			return "", "", fmt.Sprintf("node %s has a different peer list", id)
 		case s.stage == datadir.StageEmpty:
 		case own.stage == datadir.StageReady && s.cluster != own.cluster, cluster != "" && s.cluster != cluster:
-			return "", "", fmt.Sprintf("node %s is forming another cluster: empty the directories of the nodes that never ran", id)
+			return "", "", fmt.Sprintf("node %s is bootstrapping a different cluster: empty the data directories of the nodes that never ran", id)
 		default:
 			cluster = s.cluster
 		}
@@ -253,13 +255,13 @@ func decide(own *state, self string, heard map[string]state, missing []string) (
 	}
 	if own.stage == datadir.StageEmpty {
 		if cluster == "" && self != own.peers[0].ID {
-			return "", "", "waiting for " + own.peers[0].ID + " to name the cluster"
+			return "", "", "waiting for " + own.peers[0].ID + " to generate the cluster ID"
 		}
 		return datadir.StageReady, cluster, ""
 	}
 	for _, id := range slices.Sorted(maps.Keys(heard)) {
 		if heard[id].stage == datadir.StageEmpty {
-			return "", "", "waiting for " + id + " to get ready"
+			return "", "", "waiting for " + id + " to become ready"
 		}
 	}
 	return datadir.StageFormed, own.cluster, ""
@@ -279,21 +281,21 @@ func (f *formation) advance(s datadir.Stage, cluster string) error {
 	switch {
 	case err != nil:
 	case s == datadir.StageFormed:
-		f.host.log.Info("the cluster is formed", "cluster", cluster)
+		f.host.log.Info("cluster bootstrapped", "cluster", cluster)
 	default:
-		f.host.log.Debug("the members of the new cluster are known", "cluster", cluster)
+		f.host.log.Debug("initial members agreed", "cluster", cluster)
 	}
 	return err
 }
 
-// bootstrap writes raft's first configuration and enters the last stage. After a crash at any point
-// it can be repeated. raft.BootstrapCluster cannot: it refuses if the term is there and the
-// configuration is not.
+// bootstrap writes the first Raft configuration and enters StageFormed. It can be repeated after a
+// crash at any point, unlike raft.BootstrapCluster, which fails if the term was stored but the
+// configuration was not.
 func (f *formation) bootstrap() error {
 	id := f.store.Identity()
 	last, err := f.store.Logs.LastIndex()
 	if err != nil {
-		return fmt.Errorf("look for raft's state: %w", err)
+		return fmt.Errorf("read Raft state: %w", err)
 	}
 	if last == 0 {
 		var c raft.Configuration
@@ -311,12 +313,13 @@ func (f *formation) bootstrap() error {
 	return f.advance(datadir.StageFormed, id.ClusterID)
 }
 
-// setWaiting shows in the View and in the log why there is no cluster yet; "" ends that.
-func (f *formation) setWaiting(reason string) { f.wait("the cluster is not formed yet", reason) }
+// setWaiting reports in the View and the log why there is no cluster yet. An empty reason clears
+// it.
+func (f *formation) setWaiting(reason string) { f.wait("cluster is not bootstrapped yet", reason) }
 
-// setJoining shows in the same way why this node is not yet a member with a vote.
+// setJoining is like setWaiting for a node that is not a voter yet.
 func (f *formation) setJoining(reason string) {
-	f.wait("this node is not a full member of the cluster yet", reason)
+	f.wait("this node is not a voting member yet", reason)
 }
 
 func (f *formation) wait(msg, text string) {

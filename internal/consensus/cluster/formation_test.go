@@ -10,7 +10,6 @@ import (
 
 var three = []Peer{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "b:1"}, {ID: "n3", Addr: "c:1"}}
 
-// The rule of formation, case by case.
 func TestDecide(t *testing.T) {
 	empty := state{stage: datadir.StageEmpty, peers: three}
 	ready := state{stage: datadir.StageReady, cluster: "C", peers: three}
@@ -21,28 +20,28 @@ func TestDecide(t *testing.T) {
 	for name, tc := range map[string]struct {
 		own     state
 		self    string
-		n2, n3  *state // answers; nil for none
+		n2, n3  *state // responses; nil for none
 		next    datadir.Stage
 		cluster string
-		wait    string // part of what is waited for
+		wait    string // substring of the reason to wait
 	}{
-		"the smallest names the cluster":                   {empty, "n1", &empty, &empty, datadir.StageReady, "", ""},
-		"the smallest takes over a name that is there":     {empty, "n1", &ready, &empty, datadir.StageReady, "C", ""},
-		"another waits for the name":                       {empty, "n0x", &empty, &empty, "", "", "n1 to name"},
-		"another takes it from a mark":                     {empty, "n0x", &ready, &empty, datadir.StageReady, "C", ""},
-		"nobody gets ready while one is silent":            {empty, "n1", &empty, nil, "", "", "waiting for n3"},
-		"nor with a mark of one and the other silent":      {empty, "n0x", &ready, nil, "", "", "waiting for n3"},
-		"an empty node never joins a formed cluster":       {empty, "n1", &formed, &ready, "", "", "must take it in first"},
-		"not even if only one answers":                     {empty, "n1", nil, &formed, "", "", "must take it in first"},
-		"two names at once are shown":                      {empty, "n1", &ready, &other, "", "", "another cluster"},
-		"another list is shown":                            {empty, "n1", &empty, &list, "", "", "another list"},
-		"a ready node forms when all are ready":            {ready, "n1", &ready, &ready, datadir.StageFormed, "C", ""},
-		"or formed":                                        {ready, "n1", &formed, &ready, datadir.StageFormed, "C", ""},
-		"a ready node waits for an empty one":              {ready, "n1", &empty, &ready, "", "", "n2 to get ready"},
-		"and for a silent one":                             {ready, "n1", nil, &formed, "", "", "waiting for n2"},
-		"a ready node does not join another cluster":       {ready, "n1", &ready, &otherFormed, "", "", "another cluster"},
-		"a ready node whose peers are ready for another":   {ready, "n1", &other, &other, "", "", "another cluster"},
-		"an empty node waits for the formed one above all": {empty, "n1", &formed, &other, "", "", "must take it in first"},
+		"lowest ID generates the cluster ID":                  {empty, "n1", &empty, &empty, datadir.StageReady, "", ""},
+		"lowest ID adopts an existing cluster ID":             {empty, "n1", &ready, &empty, datadir.StageReady, "C", ""},
+		"other nodes wait for the cluster ID":                 {empty, "n0x", &empty, &empty, "", "", "n1 to generate"},
+		"other nodes copy it from a ready node":               {empty, "n0x", &ready, &empty, datadir.StageReady, "C", ""},
+		"empty node waits for a silent peer":                  {empty, "n1", &empty, nil, "", "", "waiting for n3"},
+		"even if another peer is ready":                       {empty, "n0x", &ready, nil, "", "", "waiting for n3"},
+		"empty node does not bootstrap into a formed cluster": {empty, "n1", &formed, &ready, "", "", "master to add this node"},
+		"even if only one peer responds":                      {empty, "n1", nil, &formed, "", "", "master to add this node"},
+		"two cluster IDs are reported":                        {empty, "n1", &ready, &other, "", "", "different cluster"},
+		"different peer list is reported":                     {empty, "n1", &empty, &list, "", "", "different peer list"},
+		"ready node bootstraps when all are ready":            {ready, "n1", &ready, &ready, datadir.StageFormed, "C", ""},
+		"or when some are formed":                             {ready, "n1", &formed, &ready, datadir.StageFormed, "C", ""},
+		"ready node waits for an empty peer":                  {ready, "n1", &empty, &ready, "", "", "n2 to become ready"},
+		"ready node waits for a silent peer":                  {ready, "n1", nil, &formed, "", "", "waiting for n2"},
+		"ready node does not join a different cluster":        {ready, "n1", &ready, &otherFormed, "", "", "different cluster"},
+		"peers are ready with a different cluster ID":         {ready, "n1", &other, &other, "", "", "different cluster"},
+		"formed peer takes precedence":                        {empty, "n1", &formed, &other, "", "", "master to add this node"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			heard, missing := map[string]state{}, []string(nil)
@@ -61,13 +60,12 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// formationModel is three nodes that form a cluster in an order of events that is
-// given, with crashes (which lose nothing) and wiped disks.
+// bootstrapModel simulates three nodes that bootstrap under a given order of events, with crashes
+// (which lose nothing) and wiped disks.
 type formationModel struct {
 	nodes [3]state
-	// Two nodes were formed at the same instant. A vote or an entry counts for a
-	// majority only while both the asking and the answering node are formed, so before
-	// that instant no node has promised anything.
+	// Two nodes have been formed at the same time. A vote or entry counts toward a quorum only
+	// while both its sender and receiver are formed, so nothing is promised before that.
 	promised bool
 }
 
@@ -109,9 +107,8 @@ func (m *formationModel) formed() (count int) {
 	return count
 }
 
-// In every order of events, including wiped disks: once two nodes were formed
-// together, and so may have committed something, a node that is wiped is never formed
-// again; and all formed nodes are in one cluster.
+// For any order of events: once two nodes have been formed together, and so may have committed
+// something, a wiped node never bootstraps again. All formed nodes share one cluster.
 func FuzzFormationIsSafe(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 0, 1, 2, 0, 1, 2})
 	f.Add([]byte{0, 1, 2, 0, 9, 1, 2, 0})
@@ -122,14 +119,14 @@ func FuzzFormationIsSafe(f *testing.F) {
 		for i := range m.nodes {
 			m.nodes[i] = state{stage: datadir.StageEmpty, peers: three}
 		}
-		var wipedAfter [3]bool // wiped when something may have been promised
+		var wipedAfter [3]bool // wiped after something may have been promised
 		for _, e := range events {
 			i := int(e) % 3
 			switch op := int(e) / 3 % 8; op {
 			case 7: // the disk is lost
 				m.nodes[i] = state{stage: datadir.StageEmpty, peers: three}
 				wipedAfter[i] = wipedAfter[i] || m.promised
-			default: // it asks the others, some of which may not answer
+			default: // query the peers, some of which may not respond
 				m.tick(i, func(j int) bool { return op < 4 || op-4 == j }, func() string {
 					names++
 					return strings.Repeat("c", names)
@@ -142,14 +139,14 @@ func FuzzFormationIsSafe(f *testing.F) {
 				}
 			}
 			if lost > 1 {
-				return // a majority of disks is gone: nothing is promised
+				return // a majority of disks is lost, so there are no guarantees
 			}
 			var clusters []string
 			for j, n := range m.nodes {
 				if n.stage == datadir.StageFormed {
 					clusters = append(clusters, n.cluster)
 					if wipedAfter[j] {
-						t.Fatalf("n%d was wiped and formed again: %v", j+1, events)
+						t.Fatalf("n%d was wiped and bootstrapped again: %v", j+1, events)
 					}
 				}
 			}

@@ -16,8 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Nodes that start seconds apart, crash and come back while they form, in every
-// order, become one cluster.
+// Nodes bootstrap one cluster in any start order, with delays and crashes in between.
 func TestFormationSurvivesCrashesInAnyOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range [][]string{{"n2", "n3", "n1"}, {"n1", "n2", "n3"}, {"n3", "n2", "n1"}}[:rounds(1, 3)] {
@@ -29,7 +28,7 @@ func TestFormationSurvivesCrashesInAnyOrder(t *testing.T) {
 				pause(testElection)
 				for _, m := range c.live() {
 					if i < 2 && m.node.Formed() {
-						t.Fatalf("%s opened raft with %d of 3 nodes", m.id, i+1)
+						t.Fatalf("%s started Raft with %d of 3 nodes", m.id, i+1)
 					}
 				}
 				c.kill(order[0])
@@ -44,12 +43,11 @@ func TestFormationSurvivesCrashesInAnyOrder(t *testing.T) {
 	}
 }
 
-// A node says whom it waits for.
 func TestFormationSaysWhomItWaitsFor(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, nil)
 	m := c.start("n1")
-	c.eventually("n2 and n3 are waited for", func() bool {
+	c.eventually("the node waits for n2 and n3", func() bool {
 		v := m.node.View()
 		return v.Waiting == "waiting for n2, n3" && !v.Ready && v.Leader == "" && v.State == "forming"
 	})
@@ -61,9 +59,8 @@ func TestFormationSaysWhomItWaitsFor(t *testing.T) {
 	}
 }
 
-// A node that has lost its disk does not form, vote or count: with it and one other
-// node there is no majority, and it says why. Once a majority of whole disks is back,
-// it is taken in again by itself, with a vote.
+// A node that has lost its disk does not bootstrap, vote or count toward a quorum, and reports why.
+// Once a majority of intact nodes is back, it rejoins automatically as a voter.
 func TestWipedNodeTakesNoPartUntilAMajorityTakesItIn(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -79,10 +76,10 @@ func TestWipedNodeTakesNoPartUntilAMajorityTakesItIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(wiped.id)
-	c.start(gone.id) // it lacks nothing, but is alone with the wiped one
-	c.eventually("the wiped node says why it waits", func() bool {
+	c.start(gone.id) // intact, but alone with the wiped node
+	c.eventually("the wiped node reports why it waits", func() bool {
 		w := wiped.node.View().Waiting
-		return strings.Contains(w, "data directory is empty") && strings.Contains(w, "no master is confirmed") &&
+		return strings.Contains(w, "data directory is empty") && strings.Contains(w, "no confirmed master") &&
 			strings.Contains(w, l.cfg.Bind)
 	})
 	pause(4 * testElection)
@@ -91,7 +88,7 @@ func TestWipedNodeTakesNoPartUntilAMajorityTakesItIn(t *testing.T) {
 			t.Errorf("%s: %+v", m.id, v)
 		}
 	}
-	c.start(l.id) // with two whole disks there is a majority
+	c.start(l.id) // two intact nodes form a quorum
 	if got := c.leaderAmong(l.id, gone.id).fsm.get("precious"); got != "v" {
 		t.Errorf("precious is %q", got)
 	}
@@ -99,11 +96,11 @@ func TestWipedNodeTakesNoPartUntilAMajorityTakesItIn(t *testing.T) {
 	c.sees(wiped, "precious", "v")
 	c.put("after", "v")
 	c.sees(wiped, "after", "v")
-	c.kill(gone.id) // its vote counts
+	c.kill(gone.id) // the rejoined node's vote is now needed
 	c.put("counts", "v")
 }
 
-// A node with the wrong secret gets nowhere, and the others do not notice.
+// A node with the wrong secret cannot take part in bootstrapping.
 func TestWrongSecretStaysOutside(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, nil)
@@ -114,7 +111,7 @@ func TestWrongSecretStaysOutside(t *testing.T) {
 	pause(4 * testElection)
 	for _, m := range c.live() {
 		if m.node.Formed() {
-			t.Errorf("%s formed a cluster", m.id)
+			t.Errorf("%s bootstrapped a cluster", m.id)
 		}
 	}
 	c.kill("n3")
@@ -123,7 +120,7 @@ func TestWrongSecretStaysOutside(t *testing.T) {
 	c.leader()
 }
 
-// Bytes of no node at the raft port do not disturb those who use it.
+// Garbage sent to the Raft port does not disrupt the cluster.
 func TestGarbageAtTheRaftPortIsHarmless(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -147,8 +144,7 @@ func TestGarbageAtTheRaftPortIsHarmless(t *testing.T) {
 	})
 }
 
-// P7: a client without the secret cannot keep the nodes apart by holding every
-// place for a handshake.
+// P7: a client without the secret cannot separate the nodes by occupying every handshake slot.
 func TestStrangersDoNotKeepNodesOut(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, nil)
@@ -157,8 +153,8 @@ func TestStrangersDoNotKeepNodesOut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, id := range []string{"n1", "n2"} { // two others may have formed the cluster
-		c.eventually(id+" is one of them", func() bool { v := c.members[id].node.View(); return v.Ready && v.Leader != "" })
+	for _, id := range []string{"n1", "n2"} { // the cluster may have started without one of them
+		c.eventually(id+" is ready", func() bool { v := c.members[id].node.View(); return v.Ready && v.Leader != "" })
 	}
 	target := c.members["n2"].node
 	for range 200 {
@@ -170,7 +166,7 @@ func TestStrangersDoNotKeepNodesOut(t *testing.T) {
 	}
 	reached := 0
 	var last error
-	for range 30 { // a handshake has an end, which a standstill can go beyond
+	for range 30 { // a handshake can time out on a stalled machine
 		conn, err := c.members["n1"].node.Dial(t.Context(), "n2", "echo")
 		if err != nil {
 			last = err
@@ -184,8 +180,8 @@ func TestStrangersDoNotKeepNodesOut(t *testing.T) {
 	t.Errorf("n2 was reached %d times of 30: %v", reached, last)
 }
 
-// A node whose directory belongs to another cluster stops with an error, and the
-// cluster it was let loose on goes on.
+// A node whose directory belongs to another cluster stops with an error, and the cluster it
+// contacted is unaffected.
 func TestNodeOfAnotherClusterStops(t *testing.T) {
 	t.Parallel()
 	a, b := started(t, nil), started(t, nil)
@@ -200,7 +196,7 @@ func TestNodeOfAnotherClusterStops(t *testing.T) {
 	a.put("k", "v")
 }
 
-// A second process with the same id is kept out and stops; the first one stays.
+// A second process with the same ID is rejected and stops. The first keeps running.
 func TestSecondProcessWithSameIDStops(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -214,7 +210,7 @@ func TestSecondProcessWithSameIDStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(first.id)
-	c.eventually("the first is back", func() bool { return first.node.View().Ready })
+	c.eventually("the first process is ready", func() bool { return first.node.View().Ready })
 	second.cfg.Bind, second.cfg.Announce = "127.0.0.1:0", freeAddr(t)
 	if err := second.start(); err != nil {
 		t.Fatal(err)
@@ -229,7 +225,7 @@ func TestSecondProcessWithSameIDStops(t *testing.T) {
 	c.sees(first, "k2", "v")
 }
 
-// Connections of other kinds reach their handlers, with the proved id of the peer.
+// Connections of custom kinds reach their handlers with the peer's authenticated ID.
 func TestHandledKindsReachTheirHandler(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, nil)
@@ -246,7 +242,7 @@ func TestHandledKindsReachTheirHandler(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m.node.Handle("raft", func(net.Conn, string) {}) == nil {
-			t.Error("raft's own connections can be taken over")
+			t.Error("the Raft connection kind could be overridden")
 		}
 	}
 	c.leader()
@@ -264,6 +260,6 @@ func TestHandledKindsReachTheirHandler(t *testing.T) {
 		t.Errorf("got %q", s)
 	}
 	if _, err := c.members["n1"].node.Dial(t.Context(), "n2", "nothing"); err == nil {
-		t.Error("a kind nobody serves was accepted")
+		t.Error("a kind without a handler was accepted")
 	}
 }

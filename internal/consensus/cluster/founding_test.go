@@ -10,23 +10,22 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// The rule for a node without a list of others, case by case.
 func TestFound(t *testing.T) {
 	const enough = time.Second
 	for name, tc := range map[string]struct {
 		o    outlook
 		next datadir.Stage
-		wait string // part of what is waited for
+		wait string // substring of the reason to wait
 	}{
-		"a node that nobody reaches forms at once":         {outlook{stage: datadir.StageEmpty}, datadir.StageReady, ""},
-		"one that others reach listens first":              {outlook{stage: datadir.StageEmpty, open: true, listened: enough - 1}, "", "listening"},
-		"and forms if nobody calls":                        {outlook{stage: datadir.StageEmpty, open: true, listened: enough}, datadir.StageReady, ""},
-		"a first master waits for a second node":           {outlook{stage: datadir.StageEmpty, open: true, listened: time.Hour, together: true}, "", "second node"},
-		"and forms together with it":                       {outlook{stage: datadir.StageEmpty, open: true, listened: enough, together: true, second: "n2"}, datadir.StageReady, ""},
-		"but not before members could call":                {outlook{stage: datadir.StageEmpty, open: true, together: true, second: "n2"}, "", "listening"},
-		"without a secret it says why nobody comes":        {outlook{stage: datadir.StageEmpty, together: true}, "", "without a cluster secret"},
-		"what was decided is completed after a kill":       {outlook{stage: datadir.StageReady, open: true, together: true}, datadir.StageFormed, ""},
-		"a lone node that was killed completes it as well": {outlook{stage: datadir.StageReady}, datadir.StageFormed, ""},
+		"unreachable node bootstraps immediately":   {outlook{stage: datadir.StageEmpty}, datadir.StageReady, ""},
+		"reachable node waits for notices":          {outlook{stage: datadir.StageEmpty, open: true, listened: enough - 1}, "", "existing cluster"},
+		"and bootstraps if none arrives":            {outlook{stage: datadir.StageEmpty, open: true, listened: enough}, datadir.StageReady, ""},
+		"initial master waits for a second node":    {outlook{stage: datadir.StageEmpty, open: true, listened: time.Hour, together: true}, "", "second node"},
+		"and bootstraps with it":                    {outlook{stage: datadir.StageEmpty, open: true, listened: enough, together: true, second: "n2"}, datadir.StageReady, ""},
+		"but waits for notices first":               {outlook{stage: datadir.StageEmpty, open: true, together: true, second: "n2"}, "", "existing cluster"},
+		"missing secret is reported":                {outlook{stage: datadir.StageEmpty, together: true}, "", "without a cluster secret"},
+		"bootstrap resumes after a kill":            {outlook{stage: datadir.StageReady, open: true, together: true}, datadir.StageFormed, ""},
+		"standalone bootstrap resumes after a kill": {outlook{stage: datadir.StageReady}, datadir.StageFormed, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tc.o.enough = enough
@@ -38,7 +37,7 @@ func TestFound(t *testing.T) {
 	}
 }
 
-// A call arrives as it was sent, without the members that do not fit; anything else is refused.
+// A notice survives a round trip, except for members that do not fit. Invalid notices are rejected.
 func TestCallEncoding(t *testing.T) {
 	c := call{cluster: "C", master: true, seat: "n1", members: []Peer{{ID: "n2", Addr: "a:1"}, {ID: "n3", Addr: "b:1"}}}
 	got, err := parseCall(c.encode())

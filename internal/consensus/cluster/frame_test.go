@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
-// Reports of nodes come back as they were sent, ages rounded up to the next ms so
-// that they never look younger.
+// Reports survive a round trip. Ages are rounded up so that they never appear more recent.
 func TestReportsComeBack(t *testing.T) {
 	for _, r := range []report{
 		{term: 8, low: true, full: true, election: time.Second, wall: latestWall},
@@ -34,19 +33,18 @@ func TestReportsComeBack(t *testing.T) {
 	}
 }
 
-// A wall clock beyond reason counts as unknown.
+// An implausible wall clock is treated as unknown.
 func TestAbsurdWallClocksAreDropped(t *testing.T) {
 	for _, wall := range []int64{-1, latestWall + 1, 1<<63 - 1} {
 		r := report{wall: wall, timed: true}
 		got, err := readReport(bufio.NewReader(bytes.NewReader(r.append(nil))))
 		if err != nil || got.wall != 0 || !got.timed {
-			t.Errorf("a wall clock at %d became %+v, %v", wall, got, err)
+			t.Errorf("wall clock %d became %+v, %v", wall, got, err)
 		}
 	}
 }
 
-// No bytes of a peer make the reader of reports break or take more than a record may
-// be long.
+// No input makes readReport panic or return out-of-range values.
 func FuzzReport(f *testing.F) {
 	r := report{term: 7, master: true, info: []byte("record")}
 	f.Add(r.append(nil))
@@ -54,15 +52,15 @@ func FuzzReport(f *testing.F) {
 		rd := bufio.NewReader(bytes.NewReader(b))
 		got, err := readReport(rd)
 		if err == nil && len(got.info) > MaxInfo {
-			t.Errorf("a record of %d bytes", len(got.info))
+			t.Errorf("info record of %d bytes", len(got.info))
 		}
 		if got.wall < 0 || got.wall > latestWall {
-			t.Errorf("a wall clock at %d", got.wall)
+			t.Errorf("wall clock %d", got.wall)
 		}
 	})
 }
 
-// A formation state that can be read says the same when written again.
+// Any bootstrap state that parses survives a round trip.
 func FuzzState(f *testing.F) {
 	for _, s := range []state{
 		{stage: datadir.StageEmpty, peers: []Peer{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "b:1"}}},

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// grown prepares nodes without a list of others: n1, and others that join the node at its address.
-// None is started. Together says that n1 does not begin alone.
+// unlistedCluster prepares n1 and further nodes that join it, all without a static peer list. None
+// is started. If together is set, n1 does not bootstrap alone.
 func grown(t *testing.T, together bool, others ...string) *trio {
 	t.Helper()
 	c := nobody(t)
@@ -45,7 +45,7 @@ func (c *trio) unlisted(id string) *member {
 	return m
 }
 
-// wipe empties the directory of a node that does not run. The node then draws a new id.
+// wipe empties the directory of a stopped node and gives the node the ID next.
 func (c *trio) wipe(id, next string) *member {
 	c.t.Helper()
 	m := c.members[id]
@@ -63,8 +63,8 @@ func (c *trio) wipe(id, next string) *member {
 	return m
 }
 
-// P1: what a lone node has acknowledged is on all three after two others have joined it. Each of
-// them may then be lost, and a restart needs no setting that names the others.
+// P1: a single node's writes reach two nodes that join it. Any node may then fail, and restarts
+// need no configured peers.
 func TestLoneNodeGrows(t *testing.T) {
 	t.Parallel()
 	c := grown(t, false, "n2", "n3")
@@ -88,8 +88,7 @@ func TestLoneNodeGrows(t *testing.T) {
 	c.sees(c.members["n1"], "after", "v")
 }
 
-// Three nodes that start in any order, some time apart, are one cluster. Nothing is served before
-// two of them are there.
+// Three nodes that start in any order form one cluster, which serves nothing until two are present.
 func TestNodesWithoutAListBecomeOneCluster(t *testing.T) {
 	t.Parallel()
 	for _, order := range [][]string{{"n3", "n2", "n1"}, {"n1", "n2", "n3"}, {"n2", "n1", "n3"}}[:rounds(2, 3)] {
@@ -116,9 +115,8 @@ func TestNodesWithoutAListBecomeOneCluster(t *testing.T) {
 	}
 }
 
-// P1, P3: a first master that has lost its disk, and comes back with the same settings, forms no
-// second cluster. It comes back through the others, and counts again. A lone node has the same id as
-// before.
+// P1, P3: an initial master that loses its disk and restarts with the same configuration rejoins as
+// a voter instead of bootstrapping a second cluster. A standalone node gets the same ID as before.
 func TestWipedFirstMasterComesBackThroughTheOthers(t *testing.T) {
 	t.Parallel()
 	for id, together := range map[string]bool{"n4": true, "n1": false} {
@@ -135,7 +133,7 @@ func TestWipedFirstMasterComesBackThroughTheOthers(t *testing.T) {
 			c.leaderAmong("n2", "n3")
 			first := c.wipe("n1", id)
 			c.start(id)
-			c.eventually("it is a member again", func() bool {
+			c.eventually("the node is a member again", func() bool {
 				if now := first.node.View().Cluster; now != "" && now != old {
 					t.Fatalf("a second cluster: %s", now)
 				}
@@ -149,8 +147,7 @@ func TestWipedFirstMasterComesBackThroughTheOthers(t *testing.T) {
 	}
 }
 
-// P3: a wiped first master waits while the others are down, even if one of them is back, and comes
-// in when a majority is.
+// P3: a wiped initial master waits until a quorum of the other nodes is back, and then rejoins.
 func TestWipedFirstMasterWaitsForAMajority(t *testing.T) {
 	t.Parallel()
 	c := grown(t, true, "n2", "n3")
@@ -169,17 +166,17 @@ func TestWipedFirstMasterWaitsForAMajority(t *testing.T) {
 		t.Fatalf("alone: %+v", v)
 	}
 	c.start("n2")
-	c.eventually("it knows that it was wiped", func() bool { return strings.Contains(first.node.View().Waiting, "has a member at this node's address") })
+	c.eventually("it knows that it was wiped", func() bool { return strings.Contains(first.node.View().Waiting, "the node detects that it was wiped") })
 	pause(5 * testElection)
 	if first.node.Formed() {
-		t.Fatal("it formed a cluster with one other node")
+		t.Fatal("the wiped node started Raft without a quorum")
 	}
 	c.start("n3")
 	c.votes("n2", "n3", "n4")
 	c.sees(first, "k", "v")
 }
 
-// A joined node that has lost its disk and its id gets its place back.
+// A joined node that has lost its disk and its ID replaces its former self.
 func TestWipedJoinerGetsItsPlaceBack(t *testing.T) {
 	t.Parallel()
 	c := grown(t, true, "n2", "n3")
@@ -196,28 +193,27 @@ func TestWipedJoinerGetsItsPlaceBack(t *testing.T) {
 	c.sees(c.members["n5"], "k2", "v")
 }
 
-// A second node that has asked and is gone for good does not hold up the first one: the next node
-// takes its part.
+// If the second node is lost before it becomes a voter, the next node to join takes its role.
 func TestSecondNodeThatIsLostIsReplacedByTheNext(t *testing.T) {
 	t.Parallel()
 	c := grown(t, true, "n2", "n3")
 	c.start("n1")
 	c.start("n2")
-	c.eventually("the first has begun", func() bool { return c.members["n1"].node.Formed() })
+	c.eventually("the first node has bootstrapped", func() bool { return c.members["n1"].node.Formed() })
 	c.kill("n2")
 	if v := c.members["n1"].node.View(); v.Quorum || v.Leader != "" {
-		t.Skipf("n2 had its vote already: %+v", v)
+		t.Skipf("n2 was already a voter: %+v", v)
 	}
 	c.start("n3")
-	c.eventually("the two serve", func() bool { return c.leader().node.View().Quorum })
+	c.eventually("the cluster has a quorum", func() bool { return c.leader().node.View().Quorum })
 	c.put("k", "v")
 	c.wipe("n2", "n5")
 	c.start("n5")
 	c.sees(c.members["n5"], "k", "v")
 }
 
-// P3: a lone node that has begun anew, because no other one could reach it, stops when the master of
-// its old cluster finds it. It keeps its files. Its id may be the one that it had before.
+// P3: a wiped node that bootstrapped a new cluster while unreachable stops when its old cluster's
+// master finds it, and keeps its files. It may have the same ID as before.
 func TestSecondClusterStopsWhenTheFirstOneIsBack(t *testing.T) {
 	t.Parallel()
 	for _, id := range []string{"n1", "n4"} {
@@ -233,7 +229,7 @@ func TestSecondClusterStopsWhenTheFirstOneIsBack(t *testing.T) {
 			}
 			first := c.wipe("n1", id)
 			c.start(id)
-			c.eventually("it has begun alone", func() bool { return first.node.View().IsLeader })
+			c.eventually("the node has bootstrapped alone", func() bool { return first.node.View().IsLeader })
 			c.start("n2")
 			c.start("n3")
 			first.stopsWith(t, cluster.ErrSecondCluster)
@@ -242,14 +238,14 @@ func TestSecondClusterStopsWhenTheFirstOneIsBack(t *testing.T) {
 			c.start(id)
 			first.stopsWith(t, cluster.ErrSecondCluster)
 			if applied := first.fsm.Applied(); applied > 0 {
-				t.Errorf("after its next start it has served, up to entry %d", applied)
+				t.Errorf("the node served up to entry %d after restarting", applied)
 			}
-			c.change("the old place is given up", "is no member", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Remove(ctx, "n1") })
+			c.change("remove the old member", "is not a member", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Remove(ctx, "n1") })
 			c.kill(id)
 			c.start(id)
-			c.eventually("it keeps what it has", func() bool {
+			c.eventually("the node keeps its new cluster", func() bool {
 				select {
-				case <-first.ended: // a member had not heard yet that the old place is given up
+				case <-first.ended: // a member had not yet learned of the removal
 					c.kill(id)
 					c.start(id)
 				default:
@@ -260,8 +256,8 @@ func TestSecondClusterStopsWhenTheFirstOneIsBack(t *testing.T) {
 	}
 }
 
-// P3: a member that has lost its disk, and has begun anew alone, can have drawn the id of its old
-// master, because each lone node is called the same. It stops when that master finds it.
+// P3: a wiped member that bootstrapped alone may have its old master's ID, because all standalone
+// nodes use the same one. It stops when that master finds it.
 func TestSecondClusterWithTheIDOfTheMasterStops(t *testing.T) {
 	t.Parallel()
 	c := grown(t, false, "n2", "n3")
@@ -282,10 +278,10 @@ func TestSecondClusterWithTheIDOfTheMasterStops(t *testing.T) {
 		<-stray.ended
 		_ = stray.node.Close()
 	}()
-	c.eventually("it has begun alone", func() bool { return stray.node.View().IsLeader })
+	c.eventually("the node has bootstrapped alone", func() bool { return stray.node.View().IsLeader })
 	c.members["n3"].cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == stray.cfg.Bind {
-			return nil, syscall.EHOSTUNREACH // only the master finds it
+			return nil, syscall.EHOSTUNREACH // only the master can reach it
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}
@@ -298,8 +294,8 @@ func TestSecondClusterWithTheIDOfTheMasterStops(t *testing.T) {
 	stray.stopsWith(t, cluster.ErrSecondCluster)
 }
 
-// P3: a wiped first master forms no second cluster while the master of its old one cannot reach it,
-// although another member can.
+// P3: a wiped initial master does not bootstrap a second cluster while a member can reach it but
+// the master cannot.
 func TestWipedFirstMasterWaitsForAMasterThatCannotReachIt(t *testing.T) {
 	t.Parallel()
 	c := grown(t, false, "n2", "n3")
@@ -324,7 +320,7 @@ func TestWipedFirstMasterWaitsForAMasterThatCannotReachIt(t *testing.T) {
 	cut.Store(true)
 	first := c.wipe("n1", "n4")
 	c.start("n4")
-	c.eventually("it knows that it was wiped", func() bool { return strings.Contains(first.node.View().Waiting, "has a member at this node's address") })
+	c.eventually("it knows that it was wiped", func() bool { return strings.Contains(first.node.View().Waiting, "the node detects that it was wiped") })
 	pause(5 * testElection)
 	if id := first.node.View().Cluster; id != "" && id != old {
 		t.Fatalf("a second cluster: %s", id)
@@ -333,7 +329,7 @@ func TestWipedFirstMasterWaitsForAMasterThatCannotReachIt(t *testing.T) {
 	c.votes("n2", "n3", "n4")
 }
 
-// A node with data of its own does not join another cluster, and loses nothing.
+// A node that has its own data does not join another cluster, and keeps the data.
 func TestNodeWithDataDoesNotJoin(t *testing.T) {
 	t.Parallel()
 	c := grown(t, false, "n2")
@@ -345,48 +341,48 @@ func TestNodeWithDataDoesNotJoin(t *testing.T) {
 	c.eventually("a write", func() bool { return m.node.Apply([]byte("k=v"), time.Second).Error() == nil })
 	c.kill("n2")
 	m.cfg.Find = find
-	if err := m.start(); err == nil || !strings.Contains(err.Error(), "data of its own") {
-		t.Fatalf("it starts: %v", err)
+	if err := m.start(); err == nil || !strings.Contains(err.Error(), "has its own data") {
+		t.Fatalf("start: got %v, want an error", err)
 	}
 	m.cfg.Find = nil
 	c.start("n2")
 	c.sees(m, "k", "v")
 }
 
-// A node without a secret has no raft port, and tells nodes that want to join.
+// A node without a secret has no Raft port, and reports why nodes cannot join.
 func TestNodeWithoutASecretCannotBeEntered(t *testing.T) {
 	t.Parallel()
 	c := grown(t, false)
 	m := c.members["n1"]
 	m.cfg.Secret = ""
 	c.start("n1")
-	c.eventually("it serves", func() bool { return m.node.View().IsLeader })
+	c.eventually("the node leads", func() bool { return m.node.View().IsLeader })
 	if err := m.node.Membership().Add(t.Context(), "n2", "127.0.0.1:1"); m.node.Addr() != nil || err == nil || !strings.Contains(err.Error(), "secret") {
 		t.Errorf("%v, %v", m.node.Addr(), err)
 	}
 	m.cfg.Dir = testkit.MemoryDir(t)
 	m.cfg.Find = func(context.Context) (cluster.Place, error) { return cluster.Place{}, errors.New("nobody") }
 	if _, err := cluster.Open(m.cfg); err == nil || !strings.Contains(err.Error(), "secret") {
-		t.Errorf("it joins without one: %v", err)
+		t.Errorf("joining without a secret: %v", err)
 	}
 }
 
-// A node whose raft port the master cannot reach is not added, and says why: it would get no entry of
-// the log.
+// A node whose Raft port the master cannot reach would receive no entries, so it is not added and
+// reports why.
 func TestUnreachableNodeIsNotAdded(t *testing.T) {
 	t.Parallel()
 	c := grown(t, false, "n2")
 	c.start("n1")
-	c.eventually("it serves", func() bool { return c.members["n1"].node.View().IsLeader })
+	c.eventually("the node leads", func() bool { return c.members["n1"].node.View().IsLeader })
 	c.members["n2"].cfg.Announce = freeAddr(t)
 	c.start("n2")
-	c.eventually("it says why it waits", func() bool { return strings.Contains(c.members["n2"].node.View().Waiting, "open in the firewall") })
+	c.eventually("the node reports why it waits", func() bool { return strings.Contains(c.members["n2"].node.View().Waiting, "check the firewall") })
 	if members := c.members["n1"].node.View().Members; len(members) != 1 {
-		t.Errorf("the members are %v", members)
+		t.Errorf("members: %v", members)
 	}
 }
 
-// A member whose settings name another cluster stays in its own, and says so.
+// A member whose configuration points to another cluster stays in its own and logs a warning.
 func TestMemberStaysInItsCluster(t *testing.T) {
 	t.Parallel()
 	c := grown(t, false, "n2")
@@ -401,11 +397,11 @@ func TestMemberStaysInItsCluster(t *testing.T) {
 	}
 	c.start("n2")
 	c.votes("n1", "n2")
-	c.eventually("it says so", func() bool { return log.has("names a node of another cluster") })
+	c.eventually("a warning", func() bool { return log.has("points to a node of a different cluster") })
 }
 
-// P1, P3: the network between three nodes fails again and again while they become a cluster. In the
-// end they are one, and have everything that was acknowledged.
+// P1, P3: despite repeated partitions during bootstrap, three nodes form one cluster that has every
+// acknowledged write.
 func TestPartitionsWhileAClusterForms(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
@@ -445,5 +441,5 @@ func TestPartitionsWhileAClusterForms(t *testing.T) {
 			c.sees(m, key, "v")
 		}
 	}
-	t.Logf("%d writes were acknowledged on the way", len(acked))
+	t.Logf("%d writes were acknowledged during the partitions", len(acked))
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// machine is a state machine: a map, and the term of the last establishing entry.
+// machine is a test state machine: a map and the term of the last establishing entry.
 type machine struct {
 	restores atomic.Int64
 
@@ -61,7 +61,7 @@ func (m *machine) get(k string) string {
 	return m.data[k]
 }
 
-// image is what snapshots of a machine hold.
+// image is the snapshot of a machine.
 type image struct {
 	Data                 map[string]string
 	Applied, Established uint64
@@ -96,13 +96,13 @@ func (i image) Persist(sink raft.SnapshotSink) error {
 
 func (image) Release() {}
 
-// The machine is the node's Source as well.
+// machine also provides most of cluster.Source.
 func (m *machine) Established() uint64 { return m.established.Load() }
 func (m *machine) Applied() uint64     { return m.applied.Load() }
 func (m *machine) Time() (int64, bool) { return int64(m.applied.Load()), true }
 func (m *machine) Crowded() bool       { return m.crowded.Load() }
 
-// source adds the record of a node.
+// source adds a node's info record.
 type source struct {
 	*machine
 	id string
@@ -110,7 +110,7 @@ type source struct {
 
 func (s source) Info() []byte { return []byte("info of " + s.id) }
 
-// member is one node with the program around it.
+// member is a node with its state machine.
 type member struct {
 	id   string
 	cfg  cluster.Config
@@ -121,30 +121,30 @@ type member struct {
 
 	stop   context.CancelFunc
 	ended  chan struct{} // closed when Run has returned
-	result error         // of Run, once ended
+	result error         // result of Run, valid once ended is closed
 }
 
-// trio is a cluster under test.
+// testCluster is a cluster under test, initially of three nodes by default.
 type trio struct {
-	t       testing.TB // or one attempt of it, see retry
-	test    testing.TB // hears of what must never happen, however slow the machine is
+	t       testing.TB // the test or the current attempt; see retry
+	test    testing.TB // for safety violations, which are never retried
 	wires   *wires
 	members map[string]*member
 	ids     []string
 	tweak   func(*cluster.Config)
-	dir     string // has the nodes' directories
+	dir     string // parent of the data directories
 
-	election time.Duration // the nodes' election timeout, unless tweak sets another one
+	election time.Duration // unless tweak overrides it
 }
 
-// testElection is the usual election timeout of nodes under test.
 const testElection = 300 * time.Millisecond
 
-// patience is how long tests wait for what must happen. Only a defect takes that long, however busy
-// the machine is.
+// waitTimeout limits waiting for an expected event. Only a bug takes this long, even on a busy
+// machine.
 const patience = time.Minute
 
-// nobody is a cluster without members. They end before their directory does.
+// emptyCluster returns a cluster without members. They are stopped before their directory is
+// removed.
 func nobody(tb testing.TB) *trio {
 	tb.Helper()
 	c := &trio{t: tb, test: tb, wires: newWires(), members: map[string]*member{}, dir: testkit.MemoryDir(tb), election: testElection}
@@ -152,7 +152,7 @@ func nobody(tb testing.TB) *trio {
 	return c
 }
 
-// newTrio prepares three nodes; none is started.
+// newCluster prepares three nodes without starting them.
 func newTrio(tb testing.TB, tweak func(*cluster.Config)) *trio {
 	tb.Helper()
 	c := nobody(tb)
@@ -176,7 +176,7 @@ func newTrio(tb testing.TB, tweak func(*cluster.Config)) *trio {
 	return c
 }
 
-// started is a trio that runs.
+// startCluster starts a three-node cluster.
 func started(tb testing.TB, tweak func(*cluster.Config)) *trio {
 	tb.Helper()
 	c := newTrio(tb, tweak)
@@ -191,12 +191,12 @@ func (c *trio) startAll() {
 	}
 }
 
-// tries is how often a test is repeated that an unplanned election spoils. After a standstill of
-// the machine the timers of all nodes expire at once, and such an election is usual.
+// tries limits the attempts of a test that an unplanned election can spoil. Such elections are
+// common after the machine stalls, because all timers expire at once.
 const tries = 5
 
-// retry runs a story with a new trio each time, until it passes. Each time the election timeout is
-// twice as long, so that a busy machine keeps it in the end.
+// retry runs a scenario on a new cluster until it passes. The election timeout doubles with each
+// attempt to accommodate a busy machine.
 func retry(tb testing.TB, tweak func(*cluster.Config), story func(t testing.TB, c *trio)) {
 	tb.Helper()
 	election := testElection
@@ -227,12 +227,12 @@ func (c *trio) start(id string) *member {
 		c.tweak(&m.cfg)
 	}
 	if err := m.start(); err != nil {
-		c.t.Fatalf("%s does not open: %v", id, err)
+		c.t.Fatalf("open %s: %v", id, err)
 	}
 	return m
 }
 
-// startBroken starts a node whose appends to the log fail with what err returns.
+// startBroken starts a node whose log appends fail with the result of err.
 func (c *trio) startBroken(id string, err func() error) *member {
 	c.t.Helper()
 	m := c.members[id]
@@ -241,7 +241,7 @@ func (c *trio) startBroken(id string, err func() error) *member {
 	return c.start(id)
 }
 
-// lead makes a node the leader, by cutting off others that are elected.
+// makeLeader isolates other leaders until m is elected.
 func (c *trio) lead(m *member) {
 	c.t.Helper()
 	for {
@@ -258,7 +258,7 @@ func (c *trio) lead(m *member) {
 	}
 }
 
-// smallVolume has the log kept in small files. A start reads the last of them.
+// smallVolume selects small log segments, which speeds up startup.
 func smallVolume() (datadir.Volume, error) { return datadir.Volume{Size: 256 << 20}, nil }
 
 func (m *member) start() error {
@@ -286,7 +286,7 @@ func (m *member) start() error {
 	return nil
 }
 
-// establish does what a leader has to do first.
+// establish proposes an establishing entry whenever the node is elected.
 func (m *machine) establish(node *cluster.Node, ended <-chan struct{}) {
 	var term uint64
 	for {
@@ -302,7 +302,7 @@ func (m *machine) establish(node *cluster.Node, ended <-chan struct{}) {
 	}
 }
 
-// kill ends a node if it runs, and waits.
+// kill stops a node, if it is running, and waits for it.
 func (c *trio) kill(id string) {
 	c.t.Helper()
 	m := c.members[id]
@@ -317,7 +317,7 @@ func (c *trio) kill(id string) {
 	m.node = nil
 }
 
-// live are the nodes that run.
+// live returns the running nodes.
 func (c *trio) live() (list []*member) {
 	for _, id := range c.ids {
 		if c.members[id].node != nil {
@@ -327,7 +327,7 @@ func (c *trio) live() (list []*member) {
 	return list
 }
 
-// leader waits for a node that is confirmed as established leader.
+// leader waits for a confirmed leader.
 func (c *trio) leader() *member {
 	c.t.Helper()
 	return c.leaderAmong(c.ids...)
@@ -355,7 +355,7 @@ func (c *trio) leaderAmong(ids ...string) *member {
 	return found
 }
 
-// leadsAlone wants no other node to be confirmed in the term in which l leads.
+// checkSoleLeader checks that no other node is confirmed in the term that l leads.
 func (c *trio) leadsAlone(l *member) {
 	c.t.Helper()
 	v := l.node.View()
@@ -370,7 +370,7 @@ func (c *trio) leadsAlone(l *member) {
 	}
 }
 
-// others are the running nodes but one.
+// others returns the running nodes except m.
 func (c *trio) others(m *member) (list []*member) {
 	for _, o := range c.live() {
 		if o != m {
@@ -380,7 +380,7 @@ func (c *trio) others(m *member) (list []*member) {
 	return list
 }
 
-// join prepares a node that will ask the given ones to add it; it is not started.
+// join prepares a node that joins through the given ones, without starting it.
 func (c *trio) join(id string, through ...string) *member {
 	c.t.Helper()
 	addr := freeAddr(c.t)
@@ -396,7 +396,7 @@ func (c *trio) join(id string, through ...string) *member {
 	return m
 }
 
-// votes waits until the leader has exactly the given voters and each of them serves.
+// awaitVoters waits until the given nodes are ready and are exactly the voters.
 func (c *trio) votes(ids ...string) {
 	c.t.Helper()
 	c.eventually(fmt.Sprintf("the voters are %v", ids), func() bool {
@@ -410,9 +410,8 @@ func (c *trio) votes(ids ...string) {
 	})
 }
 
-// change has the leader change the membership, until it has. The answer of a leader
-// that is lost on the way is not heard: after the first attempt it counts as success
-// that the next one finds it made, as an error with the words made says.
+// change retries a membership change on the leader until it succeeds. A response may be lost along
+// with the leader, so on a retry, an error that contains applied also counts as success.
 func (c *trio) change(what, made string, f func(ctx context.Context, n *cluster.Node) error) {
 	c.t.Helper()
 	var last error
@@ -432,7 +431,7 @@ func (c *trio) change(what, made string, f func(ctx context.Context, n *cluster.
 	})
 }
 
-// put writes through the leader, until it has succeeded.
+// put retries a write on the leader until it succeeds.
 func (c *trio) put(k, v string) {
 	c.t.Helper()
 	c.eventually("a write of "+k, func() bool {
@@ -440,7 +439,7 @@ func (c *trio) put(k, v string) {
 	})
 }
 
-// sees waits until a node's state has k=v.
+// awaitValue waits until m's state has k=v.
 func (c *trio) sees(m *member, k, v string) {
 	c.t.Helper()
 	c.eventually(fmt.Sprintf("%s=%.20s on %s", k, v, m.id), func() bool { return m.fsm.get(k) == v })
@@ -459,13 +458,13 @@ func eventually(tb testing.TB, what string, cond func() bool) {
 	defer tick.Stop()
 	for !cond() {
 		if clock.Mono() > deadline {
-			tb.Fatalf("not within %v: %s", patience, what)
+			tb.Fatalf("timed out after %v waiting for: %s", patience, what)
 		}
 		<-tick.C
 	}
 }
 
-// rounds is how often a test repeats something: short times in the short form, else full times.
+// rounds returns short in short mode, and full otherwise.
 func rounds(short, full int) int {
 	if testing.Short() {
 		return short
@@ -473,10 +472,10 @@ func rounds(short, full int) int {
 	return full
 }
 
-// pause lets time pass in which something must not happen.
+// pause waits for a period in which something must not happen.
 func pause(d time.Duration) { <-time.After(d) }
 
-// freeAddr is an address that nobody else takes before the end of the test.
+// freeAddr returns an address that is reserved until the end of the test.
 func freeAddr(tb testing.TB) string {
 	tb.Helper()
 	return testkit.Loopback(testkit.Ports(tb))
@@ -491,13 +490,13 @@ func testLogger(tb testing.TB, id string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("n", id)
 }
 
-// stopsWith waits until the node has stopped by itself, and wants the error to be why.
+// stopsWith waits for the node to stop on its own with the given error.
 func (m *member) stopsWith(t *testing.T, want error) {
 	t.Helper()
 	select {
 	case <-m.ended:
 	case <-time.After(patience):
-		t.Fatalf("%s still runs", m.id)
+		t.Fatalf("%s is still running", m.id)
 	}
 	if !errors.Is(m.result, want) {
 		t.Fatalf("%s stopped with %v, want %v", m.id, m.result, want)

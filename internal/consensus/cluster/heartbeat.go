@@ -8,34 +8,35 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A follower answers no heartbeat while its disk writes an entry. If that takes all followers longer
-// than an election timeout at the same time, as a large entry does, raft takes them for lost and gives
-// up the leadership. Nothing is won by that: the next leader needs the same nodes, and first has to
-// send them the same entry. So raft is told that a follower is there, too, if it does not answer a
-// heartbeat, but later pings.
+// A follower does not answer heartbeats while it writes an entry to disk. If all followers take
+// longer than an election timeout at once, as with a large entry, the Raft leader considers them
+// lost and steps down. That gains nothing, because the next leader needs the same nodes and must
+// send the same entry. So a follower that misses a heartbeat but answers later pings is reported to
+// Raft as reachable.
 //
-// Only raft's decision to give up the leadership follows from that. Whether this node still is the
-// master, what is committed and how long a lease lasts depends on other answers.
+// This affects only Raft's decision to step down. Leadership confirmation, commits and leases
+// depend on other responses.
 
-// busyLimit is how long a follower may answer pings only, and apply nothing. raft waits as long for an
-// answer. After a restart of all nodes followers may apply entries for much longer.
+// busyLimit is how long a follower may answer only pings without applying anything. It equals
+// Raft's RPC timeout. After a full cluster restart, followers may spend much longer applying
+// entries.
 const busyLimit = rpcTimeout
 
-// heartbeat is one that was sent to a peer.
+// heartbeat is a heartbeat request sent to a peer.
 type heartbeat struct {
 	term uint64
-	done chan struct{} // closed when it has ended; then resp and err are set
+	done chan struct{} // closed once resp and err are set
 	resp raft.AppendEntriesResponse
 	err  error
 
-	// For raft's goroutine that sends heartbeats:
-	since   time.Duration // clock.Mono when the first one was sent that was not answered, or of the last progress
-	applied uint64        // index that the peer had reached at its last ping
+	// Owned by Raft's heartbeat goroutine:
+	since   time.Duration // clock.Mono of the first unanswered heartbeat or the last progress
+	applied uint64        // the peer's applied index at its last ping
 }
 
-// patience reports whether a peer need not have answered yet that has applied the log up to an index.
-// A running script counts as progress: it blocks the peer's raft loop once the queue of its state
-// machine is full.
+// excuses reports whether a peer at the given applied index may still leave the heartbeat
+// unanswered. A running script counts as progress, because it blocks the peer's Raft loop once the
+// state machine's queue is full.
 func (h *heartbeat) patience(now time.Duration, applied uint64, script bool) bool {
 	if applied > h.applied || script {
 		h.applied, h.since = applied, now
@@ -43,12 +44,13 @@ func (h *heartbeat) patience(now time.Duration, applied uint64, script bool) boo
 	return now-h.since < busyLimit
 }
 
-// heartbeat sends a heartbeat, unless the last one is still under way. It returns when that has ended,
-// or when the peer has answered a ping that was sent after the call began.
+// heartbeat sends a heartbeat unless one is in flight. It returns when the heartbeat completes, or
+// when the peer answers a ping sent during the call.
 func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	began, h := t.host.cfg.Clock.Boot(), t.underWay(p, target, args)
 	tick := t.host.cfg.ElectionTimeout / 8
-	late := time.NewTimer(3 * tick) // on a busy node most answers come before that, and need no pings
+	// Even on a busy node, most responses arrive sooner and need no ping.
+	late := time.NewTimer(3 * tick)
 	defer late.Stop()
 	for {
 		select {
@@ -61,7 +63,7 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 			rep, asked := p.last()
 			answered := asked > began && rep.term == args.Term
 			if answered && h.patience(clock.Mono(), rep.applied, rep.script) {
-				*resp = raft.AppendEntriesResponse{} // it confirms nothing
+				*resp = raft.AppendEntriesResponse{} // not a success, so it confirms nothing
 				return nil
 			}
 			p.link.ping(t.host.cfg.Clock.Boot())
@@ -70,7 +72,7 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 	}
 }
 
-// underWay is the heartbeat to a peer that is under way. If there is none one is sent.
+// inFlightHeartbeat returns the heartbeat in flight to p, sending one if necessary.
 func (t *transport) underWay(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest) *heartbeat {
 	next := &heartbeat{term: args.Term, since: clock.Mono(), done: make(chan struct{})}
 	if last := p.heartbeat.Load(); last != nil && last.term == args.Term {
@@ -85,7 +87,7 @@ func (t *transport) underWay(p *peer, target raft.ServerAddress, args *raft.Appe
 	}
 	p.heartbeat.Store(next)
 	request := *args
-	go func() { // ends with the request, whose time is limited
+	go func() { // exits when the request completes or times out
 		defer close(next.done)
 		if next.err = t.send(p, target, &request, &next.resp); next.err == nil {
 			p.beats.Broadcast()

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A follower that answers pings only is excused for busyLimit, and again whenever it has applied more.
+// A follower that answers only pings is excused for busyLimit, which restarts whenever it applies
+// more entries.
 func TestBusyFollowersAreExcused(t *testing.T) {
 	h := &heartbeat{since: time.Hour, applied: 7}
 	for _, c := range []struct {
@@ -15,7 +16,7 @@ func TestBusyFollowersAreExcused(t *testing.T) {
 	}{
 		{busyLimit - 1, 7, true},
 		{busyLimit, 7, false},
-		{busyLimit, 8, true}, // it goes on
+		{busyLimit, 8, true}, // progress
 		{2*busyLimit - 1, 8, true},
 		{2 * busyLimit, 8, false},
 	} {

@@ -15,23 +15,23 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// host is what the parts of a node share: the configuration, the log, the goroutines, and the way
-// to stop the node. It is safe for concurrent use.
+// host holds what the components of a node share: configuration, logging, goroutine tracking and
+// cancellation. It is safe for concurrent use.
 type host struct {
 	cfg     Config
 	log     *slog.Logger
-	hclog   hclog.Logger     // for raft and its stores
+	hclog   hclog.Logger     // for Raft
 	limited *loglimit.Logger // for messages that repeat
 	hooks   hooks
 
-	hint chan struct{} // holds a request for a new view
-	beat wake.Signal   // rung every pingEvery
+	hint chan struct{} // requests a view update
+	beat wake.Signal   // broadcast every pingInterval
 	ctx  context.Context
-	stop context.CancelCauseFunc // the first cause is why the node stops
+	stop context.CancelCauseFunc // the first cause wins
 	wg   sync.WaitGroup          // goroutines of the node and of its connections
-	left atomic.Int32            // what Run did not wait for any longer and has not ended
+	left atomic.Int32            // components whose shutdown timed out and is still pending
 
-	seenAt atomic.Pointer[string] // this node's address as connections show it; see announced
+	seenAt atomic.Pointer[string] // this node's address as learned from connections
 }
 
 func newHost(cfg Config) *host {
@@ -40,24 +40,23 @@ func newHost(cfg Config) *host {
 	return h
 }
 
-// window is for how long an answer says something about the present: two election timeouts.
+// contactWindow returns how long a peer's response counts as current: two election timeouts.
 func (h *host) window() time.Duration { return 2 * h.cfg.ElectionTimeout }
 
-// pingEvery is the time between two pings.
 func (h *host) pingEvery() time.Duration { return h.cfg.ElectionTimeout / 3 }
 
 func (h *host) look() { wake.Notify(h.hint) }
 
-// fail stops the node because of err, if it is not nil. The first error counts.
+// fail stops the node if err is not nil. Only the first error is recorded.
 func (h *host) fail(err error) {
 	if err == nil || h.ctx.Err() != nil {
 		return
 	}
-	h.log.Error("the node stops", "err", err)
+	h.log.Error("stopping the node", "err", err)
 	h.stop(err)
 }
 
-// cause is why the node has stopped; nil if it was asked to.
+// cause returns the error that stopped the node, or nil after a requested stop.
 func (h *host) cause() error {
 	if err := context.Cause(h.ctx); !errors.Is(err, context.Canceled) {
 		return err
@@ -65,12 +64,12 @@ func (h *host) cause() error {
 	return nil
 }
 
-// background runs f in a goroutine and then calls done with its error, or with another one after
-// bound or when the node stops. A future of raft may never resolve; the goroutine that waits for it
-// stays then.
+// background runs f in a goroutine and calls done with its result, or with an error if the timeout
+// expires or the node stops first. If f waits for a Raft future that never resolves, its goroutine
+// leaks.
 func (h *host) background(bound time.Duration, f func() error, done func(error)) {
 	result := make(chan error, 1)
-	go func() { result <- f() }() // ends with f
+	go func() { result <- f() }() // exits when f returns
 	h.wg.Go(func() {
 		t := time.NewTimer(bound)
 		defer t.Stop()
@@ -85,14 +84,14 @@ func (h *host) background(bound time.Duration, f func() error, done func(error))
 	})
 }
 
-// shutdownBound is how long a part may take to stop. A hanging disk can keep it for ever.
+// shutdownTimeout is how long a component may take to stop. A hung disk can block it forever.
 const shutdownBound = 5 * time.Second
 
-// within waits for f, but no longer than shutdownBound, unless a script is still running.
+// awaitStop runs f and waits for up to shutdownTimeout, or longer while a script is running.
 func (h *host) within(what string, f func()) error {
 	done := make(chan struct{})
 	h.left.Add(1)
-	go func() { // ends with f; if that hangs, with the process
+	go func() { // leaks if f hangs
 		defer close(done)
 		defer h.left.Add(-1)
 		f()
@@ -106,11 +105,10 @@ func (h *host) within(what string, f func()) error {
 		case <-t.C:
 		}
 		if !h.cfg.ScriptRunning() {
-			return fmt.Errorf("%s did not end within %v", what, shutdownBound)
+			return fmt.Errorf("%s did not stop within %v", what, shutdownBound)
 		}
 		t.Reset(shutdownBound)
 	}
 }
 
-// errClosed is why an operation on a stopped node fails.
 var errClosed = errors.New("the node has stopped")

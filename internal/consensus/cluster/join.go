@@ -13,20 +13,21 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// How a node enters a cluster that exists.
+// Joining an existing cluster:
 //
-//   - An empty node asks to be added. If its id is that of a member, the member's disk was lost.
-//     Then the leader first commits the removal of the old member, so that no vote and no
-//     acknowledgement of the old disk counts together with those of the new one. A node that lacks
-//     the removal cannot win an election with the empty node's help: fewer than half of the nodes
-//     lack what a majority without the empty node has committed. Then the leader commits the node
-//     as a member without a vote, and sends it the cluster's id and the leader's term. Only then
-//     the node opens raft.
-//   - The node asks for a vote. The leader gives it one when the node follows the log (see
-//     progress.go) and says that it would not start without its files.
-//   - A node that another one does not know asks whether it is a member. If it is not, it stops.
+//   - An empty node asks to be added. If it has a member's ID, that member's disk was lost, so the
+//     leader first commits its removal. Votes and acknowledgments from the old disk then never
+//     count together with those from the new one. A node that missed the removal cannot win an
+//     election with the empty node's vote, because a majority that excludes the empty node has
+//     committed it. The leader then adds the node as a nonvoter and sends it the cluster ID and the
+//     current term. Only then does the node start Raft.
+//   - The node asks to be promoted. The leader agrees once the node keeps up with the log (see
+//     progress.go) and reports that it would not start without its files.
+//   - A node that a peer rejects as unknown asks the leader whether it is still a member, and stops
+//     if it is not.
 
-// join asks the nodes at addrs to add this empty one. If they do not, the View shows wait and why.
+// join asks the nodes at addrs to add this empty node. On failure, the View shows wait and the
+// error.
 func (f *formation) join(ctx context.Context, addrs []string, wait string) error {
 	question := []byte{askEnter, 0}
 	caller := f.caller.Load()
@@ -46,7 +47,8 @@ func (f *formation) join(ctx context.Context, addrs []string, wait string) error
 	}
 	switch {
 	case err == nil:
-	case wait != "" && strings.HasSuffix(err.Error(), (&peerconn.RejectedError{Verdict: peerconn.NoCluster}).Error()): // as wait says
+	// Wait already explains it.
+	case wait != "" && strings.HasSuffix(err.Error(), (&peerconn.RejectedError{Verdict: peerconn.NoCluster}).Error()):
 		f.setJoining(wait)
 	default:
 		f.setJoining(cmp.Or(wait, "waiting for a cluster to add this node") + " (" + err.Error() + ")")
@@ -54,7 +56,7 @@ func (f *formation) join(ctx context.Context, addrs []string, wait string) error
 	return nil
 }
 
-// answered does what a leader's answer to an empty node says.
+// handleJoinResponse acts on the leader's response to a join request.
 func (f *formation) answered(answer byte, rest *peerconn.Decoder) error {
 	switch answer {
 	case sayClaim:
@@ -65,23 +67,23 @@ func (f *formation) answered(answer byte, rest *peerconn.Decoder) error {
 		return f.store.Update(func(id *datadir.Identity) {
 			id.Claim = claim
 			if c := f.caller.Load(); c != nil {
-				id.Peers = c.members // no member calls any more once the old place is removed
+				id.Peers = c.members // notices stop once the old member is removed
 			}
 		})
 	case sayStranger:
 		if c := f.caller.Swap(nil); c != nil {
 			f.foreign.cluster.Store(&c.cluster)
 		}
-		return errors.New("its master does not know this node")
+		return errors.New("that cluster's master does not know this node")
 	case sayAdded:
 	default:
-		return errors.New("a node has answered in a way this release does not understand")
+		return errors.New("unrecognized response to the join request")
 	}
 	e, err := parseEntry(rest)
 	if err != nil {
 		return err
 	}
-	// The term is stored first: with an earlier one this node could be taken for a former voter.
+	// Store the term first. With an earlier term, this node could be mistaken for the former voter.
 	if err := f.store.Stable.SetTerm(e.term); err != nil {
 		return &datadir.WriteError{Err: err}
 	}
@@ -91,13 +93,13 @@ func (f *formation) answered(answer byte, rest *peerconn.Decoder) error {
 	})
 	if err == nil {
 		f.roster.begin()
-		f.host.log.Info("this node was added to a cluster", "cluster", e.cluster, "index", e.index, "term", e.term)
+		f.host.log.Info("joined cluster", "cluster", e.cluster, "index", e.index, "term", e.term)
 	}
 	return err
 }
 
-// settle has a node that was added ask for its vote, and one that may have been removed find out.
-// It runs until the node stops.
+// maintain runs until the node stops. It requests promotion for a newly added node, and checks
+// whether a node has been removed.
 func (f *formation) settle(ctx context.Context) {
 	for clock.Pause(ctx, f.host.cfg.ElectionTimeout) {
 		if err := f.settleStep(ctx); err != nil {
@@ -107,7 +109,6 @@ func (f *formation) settle(ctx context.Context) {
 	}
 }
 
-// settleStep looks once.
 func (f *formation) settleStep(ctx context.Context) error {
 	if err := f.yields(); err != nil {
 		return err
@@ -117,18 +118,18 @@ func (f *formation) settleStep(ctx context.Context) error {
 	_, leading := f.net.leader.leading()
 	switch {
 	case id.Together && latest.voters >= 2 && latest.index <= f.net.leader.raftNode().CommitIndex():
-		f.host.log.Info("a second node has a vote: this cluster serves")
+		f.host.log.Info("second node is a voter; cluster is now serving")
 		f.setWaiting("")
 		return f.store.Update(func(id *datadir.Identity) { id.Together = false })
 	case id.Together:
-		f.wait("the cluster does not serve yet", "the second node has no vote yet")
+		f.wait("cluster is not serving yet", "the second node is not a voter yet")
 	case f.knowsOthers(&latest):
 		return f.store.Update(func(id *datadir.Identity) { id.Peers = peersOf(latest.members) })
 	case id.Stage == datadir.StageJoining && f.net.leader.raftNode().LastIndex() > 0:
-		// From now on the node does not start without its files.
+		// From now on, the node refuses to start without its files.
 		return f.store.Update(func(id *datadir.Identity) { id.Stage = datadir.StageFormed })
 	case id.Seeking && member && self.Voter && latest.index > id.Joined:
-		f.host.log.Info("this node has a vote")
+		f.host.log.Info("this node is now a voter")
 		f.setWaiting("")
 		return f.store.Update(func(id *datadir.Identity) { id.Seeking = false })
 	case f.net.doubted.Swap(false) && !leading:
@@ -138,14 +139,14 @@ func (f *formation) settleStep(ctx context.Context) error {
 		}
 	case id.Seeking && id.Stage == datadir.StageFormed && member && !self.Voter:
 		if _, _, err := f.net.askLeader(ctx, f.roster.addresses(), []byte{askVote}); err != nil {
-			f.setJoining("this node follows and has no vote yet: " + err.Error())
+			f.setJoining("this node is replicating but is not a voter yet: " + err.Error())
 		}
 	}
 	return nil
 }
 
-// knowsOthers reports whether the directory of a node without a list of others lacks a change of the
-// members. Later starts need them, whatever the settings say then.
+// membersChanged reports whether a node without a static peer list must persist a committed
+// membership change. Later starts need the members regardless of the configuration.
 func (f *formation) knowsOthers(latest *voterSet) bool {
 	id := f.store.Identity()
 	return !f.host.cfg.listed() && id.Stage == datadir.StageFormed && latest.index > id.Joined && latest.index <= f.net.leader.raftNode().CommitIndex() &&
@@ -160,9 +161,8 @@ func peersOf(members []Member) []Peer {
 	return list
 }
 
-// watchRemoval stops the node when its own log has said for long enough that it was removed. A
-// leader that has removed itself sends its last answers meanwhile. For the goroutine of the watch
-// only.
+// watchRemoval stops the node a short while after its own log shows that it was removed. The delay
+// lets a leader that removed itself send its last responses. Only the watch goroutine may call it.
 func (f *formation) watchRemoval(commit uint64, now time.Duration) {
 	latest := f.roster.quorum.Load().latest()
 	_, member := find(latest.members, f.host.cfg.NodeID)

@@ -12,30 +12,31 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A node keeps old snapshots, and the log behind the oldest of them, for LogConfig.Keep. From them
-// any state of that time can be made again. See docs/adr/0046-the-past.md.
+// A node retains old snapshots, and the log since the oldest of them, for LogConfig.Retention. They
+// allow point-in-time recovery to any state in that period.
 
-// roomy reports whether the past may grow. The log must still have space until the next snapshot, and that snapshot,
-// too: without it the log is not cut.
+// canRetainMore reports whether the retained history may grow. There must be space for the log
+// until the next snapshot and for that snapshot, without which the log cannot be truncated.
 func (c *compaction) roomy() bool {
 	dataset := c.host.cfg.Log.DatasetBytes()
 	return c.space.AllowsRetention(max(c.host.cfg.Log.SnapshotBytes, dataset) + dataset)
 }
 
-// Times reads cluster time, ms, from what a node stores. The wall clock of a machine may jump, and must not
-// decide what is old.
+// TimeReader extracts cluster time, in milliseconds, from stored data. Retention cannot rely on the
+// wall clock, which may jump.
 type Times interface {
-	// Entry reads it from a command in the log.
+	// Entry returns the time of a logged command.
 	Entry(cmd []byte) (int64, error)
-	// Snapshot reads from the beginning of a snapshot when it was made.
+	// Snapshot reads a snapshot's creation time from its header.
 	Snapshot(from io.Reader) (int64, error)
 }
 
-// Reach is the cluster time, ms, from which on every state can be made again, and whether that is known.
+// RecoveryHorizon returns the earliest cluster time, in milliseconds, available for point-in-time
+// recovery, and whether it is known.
 func (n *Node) Reach() (at int64, known bool) { return n.compaction.reach() }
 
 func (c *compaction) reach() (at int64, known bool) {
-	const begun = 8 // entries within which a cluster has begun
+	const begun = 8 // a new cluster's first command is among this many entries
 	first, err := c.store.Disk.FirstIndex()
 	if err != nil {
 		return 0, false
@@ -53,7 +54,7 @@ func (c *compaction) reach() (at int64, known bool) {
 	if err != nil || len(list) == 0 {
 		return 0, false
 	}
-	if first == 0 { // only the newest snapshot is left
+	if first == 0 { // only the newest snapshot remains
 		first = list[0].Index + 1
 	}
 	for _, m := range slices.Backward(list) {
@@ -65,7 +66,7 @@ func (c *compaction) reach() (at int64, known bool) {
 	return 0, false
 }
 
-// madeAt is the cluster time, ms, of a snapshot.
+// snapshotTime returns the cluster time of a snapshot in milliseconds.
 func (c *compaction) madeAt(m *raft.SnapshotMeta) (int64, error) {
 	from, err := c.store.Snapshots.Peek(m)
 	if err != nil {
@@ -75,8 +76,8 @@ func (c *compaction) madeAt(m *raft.SnapshotMeta) (int64, error) {
 	return at, errors.Join(err, from.Close())
 }
 
-// recent is how many snapshots of a list, the newest first, are so young that the time before them is wanted,
-// too. One that cannot be read is as old as the one after it.
+// countRecent returns the number of snapshots in list, newest first, that are within the retention
+// period. An unreadable snapshot is treated as being as old as the next newer one.
 func (c *compaction) recent(list []*raft.SnapshotMeta) int {
 	instants := make([]int64, len(list))
 	for i, m := range list {
@@ -89,8 +90,8 @@ func (c *compaction) recent(list []*raft.SnapshotMeta) int {
 	return clock.Recent(instants, c.host.cfg.Log.Keep.Milliseconds())
 }
 
-// kept is how many snapshots of a list are kept, the newest first. Without room for more it is half of
-// them, so that the past becomes shorter with each snapshot.
+// countRetained returns the number of snapshots in list, newest first, to retain. If space is short
+// it halves that number, so the history shrinks with each snapshot.
 func (c *compaction) kept(list []*raft.SnapshotMeta) int {
 	first, err := c.store.Disk.FirstIndex()
 	if err != nil {
@@ -106,8 +107,8 @@ func (c *compaction) kept(list []*raft.SnapshotMeta) int {
 	return n
 }
 
-// oldest is the first entry of the log that is kept for the past: the one behind the oldest snapshot,
-// or the first of all while the cluster is young.
+// firstRetained returns the first log index to retain: the one after the oldest snapshot, or 1
+// while the cluster is younger than the retention period.
 func (c *compaction) oldest() uint64 {
 	list, err := c.store.Snapshots.List()
 	if err != nil || len(list) == 0 {
@@ -120,7 +121,7 @@ func (c *compaction) oldest() uint64 {
 	return last.Index + 1
 }
 
-// keepPast says to the stores what to keep. It is called before raft starts.
+// initRetention configures retention in the stores. It must be called before Raft starts.
 func (c *compaction) keepPast() error {
 	if c.host.cfg.Log.Keep == 0 {
 		return nil
@@ -134,7 +135,7 @@ func (c *compaction) keepPast() error {
 	if err != nil || len(list) == 0 || last < list[0].Index { // see CompleteInstall
 		return err
 	}
-	// raft sees the log behind the second snapshot, which it uses if the newest one is damaged.
+	// Raft sees the log after the second snapshot, which is its fallback if the newest is corrupt.
 	if len(list) > 1 {
 		c.store.Logs.Hide(list[1].Index)
 	} else {

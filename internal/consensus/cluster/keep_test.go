@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
-// stored reads the time of a machine, which is its key "time", in ms.
+// machineTimes reads cluster time from a machine's "time" key.
 type stored struct{}
 
 func (stored) Entry([]byte) (int64, error) { return 7, nil }
@@ -37,8 +37,8 @@ func (stored) Snapshot(from io.Reader) (at int64, err error) {
 	return at, err
 }
 
-// Old snapshots and the log behind them are kept as long as the configuration says, over a restart,
-// and while there is space. A clock that jumps removes nothing.
+// Old snapshots and log entries are retained for the configured period, across restarts, while
+// there is space. A clock jump removes nothing.
 func TestThePastIsKept(t *testing.T) {
 	t.Parallel()
 	var d disk
@@ -60,7 +60,7 @@ func TestThePastIsKept(t *testing.T) {
 			if err := m.node.Apply(fmt.Appendf(nil, "time=%d", now.Milliseconds()), patience).Error(); err != nil {
 				t.Fatal(err)
 			}
-			for j := range 20 { // more than raft keeps
+			for j := range 20 { // more than Raft retains
 				if err := m.node.Apply(fmt.Appendf(nil, "k%d=%d", j, i), patience).Error(); err != nil {
 					t.Fatal(err)
 				}
@@ -70,7 +70,7 @@ func TestThePastIsKept(t *testing.T) {
 			}
 		}
 	}
-	// kept stops the node, compares what there is, and starts it again.
+	// checkRetained stops the node, checks its history and restarts it.
 	kept := func(snapshots int, whole bool) {
 		t.Helper()
 		m.stop()
@@ -83,10 +83,10 @@ func TestThePastIsKept(t *testing.T) {
 		list, err := h.Snapshots().List()
 		first := h.First()
 		if err != nil || len(list) != snapshots || (first == 1) != whole {
-			t.Errorf("there are %d snapshots and the log from %d on, %v; want %d, the whole log: %v", len(list), first, err, snapshots, whole)
+			t.Errorf("got %d snapshots and a log starting at %d, %v; want %d, complete log: %v", len(list), first, err, snapshots, whole)
 		}
 		if oldest := list[len(list)-1]; first > oldest.Index+1 {
-			t.Errorf("the log begins at %d, and the oldest snapshot ends at %d", first, oldest.Index)
+			t.Errorf("the log starts at %d, but the oldest snapshot ends at %d", first, oldest.Index)
 		}
 		if err := h.Close(); err != nil {
 			t.Error(err)
@@ -100,10 +100,10 @@ func TestThePastIsKept(t *testing.T) {
 			found, contents, err := m.node.Past(index)
 			switch {
 			case err != nil || (found == nil) != (whole && index == 1):
-				t.Errorf("before %d there is %+v, %v", index, found, err)
+				t.Errorf("snapshot before %d: got %+v, %v", index, found, err)
 			case found != nil:
 				if _, err := io.Copy(io.Discard, contents); found.Index != want || err != nil || contents.Close() != nil {
-					t.Errorf("before %d there is a snapshot of %d, %v, want %d", index, found.Index, err, want)
+					t.Errorf("snapshot before %d: got index %d, %v, want %d", index, found.Index, err, want)
 				}
 			}
 		}
@@ -119,22 +119,22 @@ func TestThePastIsKept(t *testing.T) {
 	write(5, 13*time.Minute)
 	kept(7, false)
 	write(4, time.Minute)
-	dataset.Store(60 * mark) // the past must leave space for the next snapshot
+	dataset.Store(60 * mark) // retention must leave space for the next snapshot
 	write(1, time.Minute)
 	dataset.Store(0)
-	d.free.Store(40 * mark) // the past must not grow
+	d.free.Store(40 * mark) // the history must not grow
 	kept(6, false)
 	write(1, time.Minute)
 	kept(3, false)
-	d.free.Store(3 * mark / 2) // and must go
-	eventually(t, "the past is gone", func() bool {
+	d.free.Store(3 * mark / 2) // the history must be dropped
+	eventually(t, "the history is dropped", func() bool {
 		list, err := filepath.Glob(filepath.Join(m.cfg.Dir, "raft", "snapshots", "*"))
 		return err == nil && len(list) == 1
 	})
 }
 
-// A node starts from an older snapshot and the log behind it if newer ones are damaged, and after two
-// snapshots of one state.
+// A node starts from an older snapshot and the log if newer snapshots are corrupt. It also starts
+// after two snapshots of the same state.
 func TestOlderSnapshotsReplaceDamagedOnes(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) { cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1 })
@@ -147,14 +147,14 @@ func TestOlderSnapshotsReplaceDamagedOnes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return list // by their places in the log, as all numbers have two digits
+		return list // in log order, because all indexes have two digits
 	}
 	ready()
 	if reach, known := m.node.Reach(); reach != 7 || !known {
-		t.Errorf("the past begins at %v, %v", reach, known)
+		t.Errorf("recovery horizon = %v, %v", reach, known)
 	}
 	for i := range 3 {
-		for j := range 20 { // more than raft keeps
+		for j := range 20 { // more than Raft retains
 			if err := m.node.Apply(fmt.Appendf(nil, "k%d=%d", j, i), patience).Error(); err != nil {
 				t.Fatal(err)
 			}
@@ -163,14 +163,14 @@ func TestOlderSnapshotsReplaceDamagedOnes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	pause(2 * time.Millisecond) // raft names snapshots of one index after the millisecond
+	pause(2 * time.Millisecond) // Raft distinguishes snapshots of one index by the millisecond
 	if err := m.node.Snapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	m.halt(t)
 	list := snapshots()
 	if len(list) != 4 {
-		t.Fatalf("there are %v", list)
+		t.Fatalf("snapshots: %v", list)
 	}
 	if err := m.start(); err != nil {
 		t.Fatalf("after two snapshots of one state: %v", err)
@@ -189,18 +189,18 @@ func TestOlderSnapshotsReplaceDamagedOnes(t *testing.T) {
 		}
 	}
 	if err := m.start(); err != nil {
-		t.Fatalf("with damaged snapshots: %v", err)
+		t.Fatalf("with corrupt snapshots: %v", err)
 	}
 	ready()
 	if got := m.fsm.get("k19"); got != "2" {
 		t.Errorf("the last write is %q", got)
 	}
 	if left := snapshots(); !slices.Equal(left, list[:1]) {
-		t.Errorf("there are %v, want %v", left, list[:1])
+		t.Errorf("snapshots: %v, want %v", left, list[:1])
 	}
 }
 
-// halt stops the node.
+// halt stops and closes the node.
 func (m *member) halt(t *testing.T) {
 	t.Helper()
 	m.stop()
@@ -210,14 +210,14 @@ func (m *member) halt(t *testing.T) {
 	}
 }
 
-// A node that was sent a snapshot reads the entries from before it in the logs of the others, for backups.
+// A node that installed a snapshot fetches earlier entries from its peers, for backups.
 func TestOldEntriesComeFromOthers(t *testing.T) {
 	t.Parallel()
 	c := started(t, func(cfg *cluster.Config) { cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1 })
 	m := c.members["n3"]
 	c.put("first", "v")
 	c.kill(m.id)
-	for i := range 20 { // more than raft keeps
+	for i := range 20 { // more than Raft retains
 		c.put("k", strconv.Itoa(i))
 	}
 	for _, m := range c.live() {
@@ -229,7 +229,7 @@ func TestOldEntriesComeFromOthers(t *testing.T) {
 	c.sees(m, "k", "19")
 	var e raft.Log
 	found := false
-	c.eventually("it knows what is committed", func() bool { return m.node.Committed() > 20 })
+	c.eventually("the node learns the commit index", func() bool { return m.node.Committed() > 20 })
 	last := m.node.Committed()
 	for index := uint64(1); index <= last; index++ {
 		if err := m.node.Entry(index, &e); err != nil || e.Index != index {
@@ -238,17 +238,18 @@ func TestOldEntriesComeFromOthers(t *testing.T) {
 		found = found || string(e.Data) == "first=v"
 	}
 	if !found {
-		t.Error("the first write is in no entry")
+		t.Error("no entry contains the first write")
 	}
 	for _, other := range c.others(m) {
 		c.kill(other.id)
 	}
 	if err := m.node.Entry(1, &e); !errors.Is(err, raft.ErrLogNotFound) {
-		t.Errorf("the node has the entry itself: %v", err)
+		t.Errorf("the entry is available without peers: %v", err)
 	}
 }
 
-// A node starts although somebody has removed the oldest file of its log, which only the past needs.
+// A node starts even if its oldest log segment, which only point-in-time recovery needs, was
+// deleted.
 func TestRemovedFilesOfTheLogAreNotMissed(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) { cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1 })
@@ -261,7 +262,7 @@ func TestRemovedFilesOfTheLogAreNotMissed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return list // by their first entries
+		return list // ordered by first index
 	}
 	ready()
 	value := strings.Repeat("x", 4<<20)

@@ -23,27 +23,28 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// apartEnv has this test program do something else than its tests: what an order says, as
-// a process of its own that can be stopped at any moment.
+// childEnv makes the test binary run a childTask instead of the tests, in a separate process that
+// can be stopped at any point.
 const apartEnv = "HOLDFAST_TEST_APART"
 
-// order is what such a process does with a data directory.
+// childTask describes what a child process does with a data directory.
 type order struct {
 	ID, Dir, Bind, Store string
 	Peers                []cluster.Peer
 	Join                 []string
 	Together             bool
-	Key                  string // file of the key
-	Rekey                bool   // encrypt the files with it, instead of running the node
-	Leave                bool   // leave the cluster, instead of running the node
-	Recover              string // the cluster to recover, instead of running the node
-	Rounds               int    // of writes and a snapshot, after which the process ends; 0 to run until it is killed
+	Key                  string // key file
+	Rekey                bool   // encrypt the files with Key instead of running the node
+	Leave                bool   // leave the cluster instead of running the node
+	Recover              string // recover this cluster instead of running the node
+	// Rounds of writes and a snapshot before exiting; 0 to run until killed.
+	Rounds int
 }
 
 func (o *order) config() cluster.Config {
 	cfg := cluster.Config{
 		NodeID: o.ID, Dir: o.Dir, Bind: o.Bind, Peers: o.Peers, Join: o.Join, Secret: "open sesame", Together: o.Together,
-		ElectionTimeout:   2 * time.Second, // it is stopped again and again
+		ElectionTimeout:   2 * time.Second, // the process is stopped repeatedly
 		EncryptionKeyFile: o.Key,
 	}
 	if len(o.Join) > 0 {
@@ -56,7 +57,7 @@ func (o *order) config() cluster.Config {
 	return cfg
 }
 
-// apart carries an order out and returns the exit code.
+// runChild executes a JSON-encoded childTask and returns the exit code.
 func apart(text string) int {
 	var o order
 	err := json.Unmarshal([]byte(text), &o)
@@ -87,10 +88,10 @@ func apart(text string) int {
 	return 0
 }
 
-// progressFile says which round was acknowledged last.
+// progressFile records the last acknowledged round.
 const progressFile = "progress"
 
-// round writes so much that a snapshot cuts the log, and makes one.
+// round writes enough for a snapshot to truncate the log, and takes one.
 func (m *member) round(i int) error {
 	for m.node.Confirm(context.Background()) != nil {
 		pause(time.Millisecond)
@@ -108,18 +109,17 @@ func (m *member) round(i int) error {
 		m.node.Snapshot(context.Background()))
 }
 
-// steps are system calls that change what the next process finds. A file that is written
-// by others is whole when it is synced.
+// steps lists the system calls that change what the next process finds. Files written with other
+// calls are complete when they are synced.
 const steps = "mkdirat,renameat,unlinkat,pwrite64,ftruncate,fallocate,io_submit,fsync"
 
-// states has a process of its own carry an order out. It stops it behind each step, and
-// copies the data directory: what a node would find that was killed there. A write that
-// makes a file is also shown half done. It returns when the process has ended, or kills
-// it when done is true.
+// crashStates runs a task in a child process, stops it after each step and copies its data
+// directory, which yields the states that a kill could leave. Newly created files are also captured
+// half written. It returns when the process exits, or kills it once done returns true.
 func states(t testing.TB, o order, done func() bool) (dirs []string) {
 	t.Helper()
 	if testkit.UnderRace {
-		t.Skip("the race detector sees nothing of other processes; make test runs this without it")
+		t.Skip("the race detector does not cover child processes; make test runs this without it")
 	}
 	text, err := json.Marshal(o)
 	if err != nil {
@@ -135,10 +135,10 @@ func states(t testing.TB, o order, done func() bool) (dirs []string) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = cmd.Wait() // it is killed
+		_ = cmd.Wait() // killed on purpose
 	}()
 	defer func() {
-		_ = cmd.Process.Kill() // it may have ended
+		_ = cmd.Process.Kill() // it may have exited
 		<-ended
 	}()
 	root := testkit.MemoryDir(t)
@@ -172,24 +172,24 @@ func states(t testing.TB, o order, done func() bool) (dirs []string) {
 	return dirs
 }
 
-// stopped reports whether all threads of a process are, until they get a signal. At each system call
-// they also stop for strace, which then lets them go on: it is not asleep meanwhile.
+// stopped reports whether all threads of a process are stopped until the next signal. Threads also
+// stop briefly for strace at each system call, but strace is not asleep then.
 func stopped(pid int) bool {
-	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is right
+	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
 	for _, task := range tasks {
 		if state := stateIn(task); state != "t" && state != "T" {
 			return false
 		}
 	}
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // none of a process that has ended
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // empty if the process has exited
 	_, tracer, _ := strings.Cut(string(status), "TracerPid:")
 	tracer, _, _ = strings.Cut(strings.TrimSpace(tracer), "\n")
 	return len(tasks) > 1 && stateIn("/proc/"+tracer+"/stat") == "S"
 }
 
-// stateIn is the letter for the state of a thread, "" if it has ended.
+// stateIn returns a thread's state letter, or "" if it has exited.
 func stateIn(stat string) string {
-	text, _ := os.ReadFile(stat) // none then
+	text, _ := os.ReadFile(stat) // empty if the thread has exited
 	_, state, _ := strings.Cut(string(text), ") ")
 	return state[:min(len(state), 1)]
 }
@@ -201,8 +201,8 @@ func copyDir(t testing.TB, from, to string) {
 	}
 }
 
-// written are the files that were made since the last look, not renamed. Those of the log
-// are all zeros then.
+// createdFiles returns the files that were created, rather than renamed, between two scans. It
+// skips log segments, which start out as zeros.
 func written(last, now map[string]string) (names []string) {
 	whole := strings.NewReplacer(".tmp", "", ".rewritten", "", ".replaced", "").Replace
 	known := map[string]bool{}
@@ -217,7 +217,7 @@ func written(last, now map[string]string) (names []string) {
 	return names
 }
 
-// halve cuts off the second half of a file.
+// halve truncates a file to half its size.
 func halve(t testing.TB, path string) {
 	t.Helper()
 	info, err := os.Stat(path)
@@ -229,8 +229,8 @@ func halve(t testing.TB, path string) {
 	}
 }
 
-// look is what there is to see of the files below dir. Of a database it is the pages that
-// say which others count.
+// scanDir returns a fingerprint of each file below dir. For a bolt database, that is its meta
+// pages.
 func look(t testing.TB, dir string) map[string]string {
 	t.Helper()
 	seen := map[string]string{}

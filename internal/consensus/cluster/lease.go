@@ -13,63 +13,63 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A lease lets the leader confirm itself without asking other nodes (Raft thesis, section 6.4.1).
-// A node that acknowledges an append promises not to help elect another leader for one election
-// timeout (see pledge.go). So once a majority has acknowledged appends that were sent at s or
-// later, no other leader is elected before s plus an election timeout, by the clocks of those
-// nodes. The clocks must only run at about the same speed; see leaseShare.
-// docs/adr/0022-leases.md has the proof.
+// A lease lets the leader confirm its leadership without contacting other nodes (Raft thesis,
+// section 6.4.1). A node that acknowledges an append promises not to help elect another leader for
+// one election timeout (see leasepromise.go). So once a majority has acknowledged appends sent at
+// time s or later, no other leader can be elected before s plus an election timeout, as measured by
+// those nodes. Clocks need only run at about the same rate; see leaseNumerator. The proof is in
+// docs/adr/0022-leases.md.
 
-// The lease lasts for leaseShare/leaseWhole of an election timeout. The kernel changes the speed
-// of its clocks by at most 10 % and 500 ppm (adjtimex(2), tick and freq). In the worst case the
-// leader's clock is that slow and the others are that fast. Then their election timeout ends after
-// (1−0.1005)/(1+0.1005) = 81.7 % of one by the leader's clock.
+// The lease lasts for this fraction of an election timeout. The kernel adjusts clock rates by at
+// most 10 % plus 500 ppm (tick and freq in adjtimex(2)). If the leader's clock is that slow and the
+// others are that fast, their election timeout expires after (1−0.1005)/(1+0.1005) = 81.7 % of one
+// by the leader's clock.
 const (
 	leaseShare = 8
 	leaseWhole = 10
 )
 
-// instant is the present by two clocks. A lease must hold by both, so one of them may be wrong:
-// the monotonic clock stands still while the machine is suspended, and faults shift Config.Clock.
+// timestamp is a reading of two clocks. A lease must be valid by both, so either may be wrong: the
+// monotonic clock stops while the machine is suspended, and fault injection shifts Config.Clock.
 type instant struct {
 	boot time.Duration // Config.Clock
 	mono time.Duration // clock.Mono
 }
 
-// lease says how long this node may consider itself the leader. It is safe for concurrent use.
+// lease tracks how long this node may assume that it is the leader. It is safe for concurrent use.
 type lease struct {
 	host   *host
 	leader *leadership
 	roster *roster
 	net    *network
 
-	length time.Duration // 0 if leases are not wanted; set before the node runs
+	length time.Duration // 0 if leases are disabled; set before the node runs
 	grant  atomic.Pointer[grant]
-	ended  atomic.Uint64 // the last term in which this node has given up its lease for good
+	ended  atomic.Uint64 // last term whose lease was released
 
-	used, missed atomic.Uint64 // confirmations by a lease, and by a round although leases are wanted
+	used, missed atomic.Uint64 // confirmations by lease, and fallbacks to a probe round
 
 	mu struct {
 		sync.Mutex
 		term uint64            // of sent
-		sent map[*peer]instant // when the newest append that the peer has acknowledged was sent
+		sent map[*peer]instant // send time of the newest append that each peer acknowledged
 	}
 }
 
-// grant is a lease that was computed. It never changes.
+// grant is an immutable computed lease.
 type grant struct {
 	term   uint64
 	quorum *quorum
-	sent   instant // the lease begins here; a majority has acknowledged this append or a newer one
+	sent   instant // start of the lease; a quorum has acknowledged this or a later append
 }
 
-// leaseLength is how long a lease lasts with an election timeout. Nodes compare their timeouts
-// in whole milliseconds, so the rest does not count.
+// leaseLength returns the lease duration for an election timeout. Nodes compare their timeouts in
+// whole milliseconds, so any remainder is ignored.
 func leaseLength(election time.Duration) time.Duration {
 	return election.Truncate(time.Millisecond) * leaseShare / leaseWhole
 }
 
-// note records that p has acknowledged an append of a term.
+// recordAck records that p acknowledged an append of term.
 func (l *lease) note(p *peer, term uint64, sent instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,8 +81,8 @@ func (l *lease) note(p *peer, term uint64, sent instant) {
 	}
 }
 
-// renew computes the lease: it lasts from when the newest append was sent that a majority of q
-// has acknowledged, or a newer one. Only acknowledgements of others count.
+// renew recomputes the lease. It starts at the latest send time for which a quorum of q has
+// acknowledged that append or a later one. A quorum needs at least one acknowledgment from a peer.
 func (l *lease) renew(q *quorum, others []*peer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -103,22 +103,21 @@ func (l *lease) renew(q *quorum, others []*peer) {
 	l.grant.Store(nil)
 }
 
-// end gives up the lease of a term for good.
+// end permanently releases the lease of term.
 func (l *lease) end(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ended.Store(max(l.ended.Load(), term))
 }
 
-// holds reports whether the lease of a term, which this node leads, held at now. The caller must
-// read now first and the term after it, so that a lease that was given up meanwhile does not
-// count.
+// validAt reports whether the lease of term, which this node leads, was valid at now. The caller
+// must read now before term, so that a lease released in between does not count.
 func (l *lease) holds(now instant, term uint64, q *quorum) bool {
 	if l.length == 0 || l.ended.Load() >= term {
 		return false
 	}
 	if q.met(selfBit) {
-		return true // another leader would need this node's own vote
+		return true // another leader would need this node's vote
 	}
 	g := l.grant.Load()
 	return g != nil && g.term == term && g.quorum == q && now.boot-g.sent.boot < l.length && now.mono-g.sent.mono < l.length
@@ -126,8 +125,8 @@ func (l *lease) holds(now instant, term uint64, q *quorum) bool {
 
 func (l *lease) now() instant { return instant{l.host.cfg.Clock.Exact(), clock.Mono()} }
 
-// confirms reports whether the lease confirms that this node was the established leader at an
-// instant after the call began.
+// confirms reports whether the lease proves that this node was the established leader at some time
+// during the call.
 func (l *lease) confirms() bool {
 	if l.length == 0 {
 		return false
@@ -141,10 +140,10 @@ func (l *lease) confirms() bool {
 	return false
 }
 
-// claim is an append under way, from whose sending the lease may count.
+// claim is an in-flight append whose send time may start a lease.
 type claim struct {
 	peer    *peer
-	process [16]byte // that keeps the pledge; zero if the append does not count
+	process [16]byte // the process bound by the lease promise; zero if the append does not count
 	sent    instant
 }
 
@@ -156,10 +155,10 @@ func (l *lease) claim(p *peer) claim {
 	return claim{p, p.pledgedProcess(l.host.cfg.ElectionTimeout), l.now()}
 }
 
-// acknowledged renews the lease after an append of a term was acknowledged with success. The
-// acknowledgement counts if it came from a process that keeps the pledge. If this is the known
-// process both before and after, it has answered: a connection to another process is recorded
-// before anything is sent on it.
+// acknowledged renews the lease after a successful append of term. The acknowledgment counts only
+// if it came from a process that makes the lease promise. That holds if the known process is the
+// same before and after the append, because a connection to a new process is recorded before
+// anything is sent on it.
 func (l *lease) acknowledged(c claim, term uint64) {
 	if c.process == [16]byte{} || c.peer.pledgedProcess(l.host.cfg.ElectionTimeout) != c.process {
 		return
@@ -167,13 +166,13 @@ func (l *lease) acknowledged(c claim, term uint64) {
 	l.note(c.peer, term, c.sent)
 	q := l.roster.quorum.Load()
 	if l.unpledged(q) != "" {
-		q = nil // there is no lease until all voters keep the pledge
+		q = nil // no lease until all voters make the promise
 	}
 	l.renew(q, l.roster.others())
 }
 
-// unpledged names a voter that is not known to keep the pledge with this node's election timeout,
-// and says why. It is "" if all voters do.
+// missingPromise describes a voter that is not known to make the lease promise with this node's
+// election timeout. It returns "" if all voters do.
 func (l *lease) unpledged(q *quorum) string {
 	if q == nil {
 		return "the configuration is not known yet"
@@ -195,8 +194,8 @@ func (l *lease) unpledged(q *quorum) string {
 	return ""
 }
 
-// yield gives up the lease of the term this node leads, for good, and informs p. It must be called
-// before p is asked to stand for election.
+// releaseLease permanently releases the lease of the current term and informs p. It must be called
+// before p is asked to campaign.
 func (l *lease) yield(p *peer) error {
 	term, ok := l.leader.electedIn()
 	if !ok {
@@ -213,24 +212,23 @@ func (l *lease) yield(p *peer) error {
 	return err
 }
 
-// Why a lease does not hold.
+// Reasons why there is no valid lease.
 const (
-	LeaseUnwanted = "read-mode"        // leases are not wanted
+	LeaseUnwanted = "read-mode"        // leases are disabled
 	LeaseReplica  = "not-master"       // this node is not the established leader
-	LeaseYielded  = "handover"         // a handover was begun in this term
-	LeaseVoters   = "voters"           // a voter is not known to keep the pledge
-	LeaseSilence  = "acknowledgements" // no majority has lately acknowledged an append
+	LeaseYielded  = "handover"         // a handover was started in this term
+	LeaseVoters   = "voters"           // a voter is not known to make the lease promise
+	LeaseSilence  = "acknowledgements" // no quorum has acknowledged a recent append
 )
 
-// LeaseStats are about leases. Off is the reason why this node's lease does not hold, one of the
-// constants above, or "" if it holds. Why is the same as text.
+// LeaseStats describes the leader lease. Reason is one of the constants above, or "" if the lease
+// is valid. Detail is its human-readable form.
 type LeaseStats struct {
 	Off, Why     string
-	Used, Missed uint64 // confirmations by a lease, and by a round although leases are wanted
-	Withheld     uint64 // votes this node has not given because of its pledge
+	Used, Missed uint64 // confirmations by lease, and fallbacks to a probe round
+	Withheld     uint64 // votes withheld because of the lease promise
 }
 
-// figures are the counters and the present state of the lease.
 func (l *lease) figures() LeaseStats {
 	s := LeaseStats{Used: l.used.Load(), Missed: l.missed.Load()}
 	now := l.now()
@@ -242,10 +240,10 @@ func (l *lease) figures() LeaseStats {
 	case !ok:
 		s.Off, s.Why = LeaseReplica, "this node is not the master"
 	case l.ended.Load() >= term:
-		s.Off, s.Why = LeaseYielded, "a handover was begun in this term"
+		s.Off, s.Why = LeaseYielded, "a handover was started in this term"
 	case l.holds(now, term, q):
 	default:
-		s.Off, s.Why = LeaseSilence, fmt.Sprintf("no majority has acknowledged an append within %v", l.length)
+		s.Off, s.Why = LeaseSilence, fmt.Sprintf("no quorum has acknowledged an append within %v", l.length)
 		if why := l.unpledged(q); why != "" {
 			s.Off, s.Why = LeaseVoters, why
 		}

@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// leasing has nodes go by leases.
+// withLeases enables leases.
 func leasing(cfg *cluster.Config) { cfg.Lease = true }
 
-// holds waits until the node that leads has a lease.
+// awaitLease waits until the leader has a lease.
 func (c *trio) holds() *member {
 	c.t.Helper()
 	var l *member
@@ -27,7 +27,7 @@ func (c *trio) holds() *member {
 	return l
 }
 
-// While the lease holds the leader is confirmed without rounds, and followers never are.
+// A valid lease confirms the leader without probe rounds. Followers are never confirmed.
 func TestLeaseConfirmsWithoutRounds(t *testing.T) {
 	t.Parallel()
 	retry(t, leasing, func(t testing.TB, c *trio) {
@@ -41,18 +41,17 @@ func TestLeaseConfirmsWithoutRounds(t *testing.T) {
 		}
 		after := l.node.Stats()
 		if after.Lease.Used-before.Lease.Used < asked || after.Rounds.Begun-before.Rounds.Begun >= asked/10 {
-			t.Errorf("the lease is hardly used: %+v", after.Lease) // a standstill ends one
+			t.Errorf("the lease is hardly used: %+v", after.Lease) // a stall can expire the lease
 		}
 		c.leadsAlone(l)
 		for _, m := range c.others(l) {
 			if off := m.node.Stats().Lease.Off; off != cluster.LeaseReplica {
-				t.Errorf("%s has a lease, or would: %q", m.id, off)
+				t.Errorf("lease state of follower %s: %q", m.id, off)
 			}
 		}
 	})
 }
 
-// Without the setting there is no lease, and that is said.
 func TestNoLeaseUnlessWanted(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -62,8 +61,8 @@ func TestNoLeaseUnlessWanted(t *testing.T) {
 	}
 }
 
-// P2: from the instant at which a new leader is confirmed the old one, cut off, never is, and
-// its lease has ended before that.
+// P2: once a new leader is confirmed, the isolated old leader never is, because its lease expired
+// before.
 func TestLeaseOfIsolatedLeaderEndsBeforeTheNextBegins(t *testing.T) {
 	t.Parallel()
 	c := started(t, leasing)
@@ -76,11 +75,11 @@ func TestLeaseOfIsolatedLeaderEndsBeforeTheNextBegins(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("the leader was confirmed before it was cut off in %d rounds of 20 only", shown)
+	t.Errorf("the leader was confirmed before its isolation in only %d of 20 rounds", shown)
 }
 
-// isolatedLeaseEnds cuts off the leader while two callers ask it to confirm itself. It reports
-// whether the leader had done so before.
+// isolatedLeaseExpires isolates the leader while two callers keep confirming it. It reports whether
+// any call succeeded.
 func (c *trio) isolatedLeaseEnds(t *testing.T) bool {
 	t.Helper()
 	old := c.holds()
@@ -103,7 +102,7 @@ func (c *trio) isolatedLeaseEnds(t *testing.T) bool {
 			}
 		})
 	}
-	c.eventually("it is confirmed", func() bool { return asked.Load() > 0 || !old.node.View().IsLeader })
+	c.eventually("the leader is confirmed", func() bool { return asked.Load() > 0 || !old.node.View().IsLeader })
 	c.wires.isolate(old.id, rest[0].id, rest[1].id)
 	next := c.leaderAmong(rest[0].id, rest[1].id)
 	elected.Store(true)
@@ -111,16 +110,16 @@ func (c *trio) isolatedLeaseEnds(t *testing.T) bool {
 	cancel()
 	wg.Wait()
 	if lies.Load() > 0 {
-		t.Errorf("confirmed %d times while another leads", lies.Load())
+		t.Errorf("confirmed %d times while another node leads", lies.Load())
 	}
 	term := next.node.Stats().Term
 	c.wires.heal()
-	c.eventually("the old leader hears of the next one", func() bool { return old.node.Stats().Term >= term })
+	c.eventually("the old leader learns the new term", func() bool { return old.node.Stats().Term >= term })
 	return asked.Load() > 0
 }
 
-// Reads go on by rounds while a voter has another election timeout, and the lease comes with
-// the same one.
+// Reads fall back to probe rounds while a voter has a different election timeout, and leases resume
+// when the timeouts match.
 func TestLeaseIsOffWhileElectionTimeoutsDiffer(t *testing.T) {
 	t.Parallel()
 	other := 2 * testElection
@@ -133,7 +132,7 @@ func TestLeaseIsOffWhileElectionTimeoutsDiffer(t *testing.T) {
 	want := map[bool]string{
 		false: fmt.Sprint("n3 has an election timeout of ", 2*testElection), true: fmt.Sprint("n1 has an election timeout of ", testElection),
 	}
-	c.eventually("no lease, and a round instead", func() bool {
+	c.eventually("a fallback to probe rounds", func() bool {
 		l := c.leader()
 		s := l.node.Stats().Lease
 		if s.Off == "" {
@@ -149,8 +148,8 @@ func TestLeaseIsOffWhileElectionTimeoutsDiffer(t *testing.T) {
 	c.holds()
 }
 
-// With one of three nodes down the lease goes on; a leader that has never heard of the third
-// one has none until it does.
+// The lease stays valid with one of three nodes down, but a leader that has never heard from that
+// node has no lease until it does.
 func TestLeaseWithOneNodeDown(t *testing.T) {
 	t.Parallel()
 	c := started(t, leasing)
@@ -163,19 +162,19 @@ func TestLeaseWithOneNodeDown(t *testing.T) {
 	c.kill(rest[1].id)
 	c.start(l.id)
 	c.start(rest[1].id)
-	c.eventually("it says of whom it has never heard", func() bool {
+	c.eventually("the leader reports the silent voter", func() bool {
 		s := c.leader().node.Stats().Lease
 		if s.Off == "" {
-			t.Error("a lease without having heard of all")
+			t.Error("lease granted without a response from every voter")
 		}
-		return s.Off == cluster.LeaseVoters && s.Why == rest[0].id+" has not answered yet"
+		return s.Off == cluster.LeaseVoters && s.Why == rest[0].id+" has not responded yet"
 	})
 	c.start(rest[0].id)
 	c.holds()
 }
 
-// A leader whose majority is silent says so. It does for as long as raft lets it lead after
-// its lease has ended, which is a moment.
+// A leader whose quorum is silent reports that reason, in the short time between lease expiry and
+// stepping down.
 func TestLeaseEndsWhenNobodyAcknowledges(t *testing.T) {
 	t.Parallel()
 	c := started(t, leasing)
@@ -185,7 +184,7 @@ func TestLeaseEndsWhenNobodyAcknowledges(t *testing.T) {
 			c.wires.hold(m.id, l.id)
 		}
 		seen := false
-		c.eventually("it gives up", func() bool {
+		c.eventually("the leader steps down", func() bool {
 			s := l.node.Stats().Lease
 			seen = seen || s.Off == cluster.LeaseSilence && strings.Contains(s.Why, (testElection*8/10).String())
 			return s.Off == cluster.LeaseReplica
@@ -195,17 +194,17 @@ func TestLeaseEndsWhenNobodyAcknowledges(t *testing.T) {
 			return
 		}
 	}
-	t.Error("it never said that nobody acknowledges")
+	t.Error("missing acknowledgments were never reported")
 }
 
-// P3: a handover ends the lease first, works although voters have pledged themselves a moment
-// ago, and the successor gets a lease of its own.
+// P3: a handover releases the lease first and succeeds despite the voters' recent promises. The
+// successor gets its own lease.
 func TestHandoverMovesTheLease(t *testing.T) {
 	t.Parallel()
 	retry(t, leasing, func(t testing.TB, c *trio) {
 		old := c.holds()
 		next := c.others(old)[0]
-		c.eventually("it has the whole log", func() bool { return old.node.Acked(next.id) == old.node.Stats().LastIndex })
+		c.eventually("the successor has the whole log", func() bool { return old.node.Acked(next.id) == old.node.Stats().LastIndex })
 		term := old.node.Stats().Term
 		began := clock.Mono()
 		if err := old.node.HandOver(next.id); err != nil {
@@ -214,7 +213,7 @@ func TestHandoverMovesTheLease(t *testing.T) {
 		var v cluster.View
 		c.eventually("the successor leads", func() bool { v = next.node.View(); return v.RaftLeader && v.Term > term })
 		if took := clock.Mono() - began; took > c.election {
-			t.Errorf("it took %v: voters did not vote at once", took)
+			t.Errorf("handover took %v: voters did not vote immediately", took)
 		}
 		if confirm(old, time.Second) == nil && old.node.Stats().Term < v.Term {
 			c.test.Error("the old leader is confirmed")
@@ -223,26 +222,26 @@ func TestHandoverMovesTheLease(t *testing.T) {
 	})
 }
 
-// P2: a leader whose handover has failed has no lease in that term any more: its order may
-// still be on the way. Rounds confirm it.
+// P2: after a failed handover the leader has no lease for the rest of the term, because its
+// TimeoutNow may still be in flight. Probe rounds confirm it.
 func TestFailedHandoverLeavesNoLease(t *testing.T) {
 	t.Parallel()
 	retry(t, leasing, func(t testing.TB, c *trio) {
 		l := c.holds()
 		next := c.others(l)[0]
-		c.eventually("it has the whole log", func() bool { return l.node.Acked(next.id) == l.node.Stats().LastIndex })
+		c.eventually("the successor has the whole log", func() bool { return l.node.Acked(next.id) == l.node.Stats().LastIndex })
 		term := l.node.Stats().Term
 		c.wires.isolate(next.id, l.id)
 		if err := l.node.HandOver(next.id); err == nil {
-			t.Fatal("it succeeded")
+			t.Fatal("the handover succeeded")
 		}
 		c.wires.heal()
 		if s := l.node.Stats().Lease; s.Off != cluster.LeaseYielded {
-			t.Fatalf("after it: %+v", s) // or it did not come to the order
+			t.Fatalf("after the handover: %+v", s) // or TimeoutNow was never reached
 		}
 		for range 20 {
 			s := l.node.Stats().Lease
-			same := l.node.Stats().Term == term // and was when the lease was looked at
+			same := l.node.Stats().Term == term // so the lease state belongs to that term
 			if same && s.Off != cluster.LeaseYielded && s.Off != cluster.LeaseReplica {
 				c.test.Errorf("in the same term: %+v", s)
 				return
@@ -253,42 +252,43 @@ func TestFailedHandoverLeavesNoLease(t *testing.T) {
 	})
 }
 
-// P2: an order to stand for election that was delayed, and arrives in the term of a later
-// leader, does not make voters forget what they have pledged.
+// P2: a delayed TimeoutNow that arrives in a later leader's term does not waive the voters'
+// promises.
 func TestDelayedOrderToStandElectsNobody(t *testing.T) {
 	t.Parallel()
 	retry(t, leasing, func(t testing.TB, c *trio) {
 		l := c.holds()
 		target := c.others(l)[0]
-		c.eventually("it has the whole log", func() bool { return l.node.Acked(target.id) == l.node.Stats().LastIndex })
+		c.eventually("the target has the whole log", func() bool { return l.node.Acked(target.id) == l.node.Stats().LastIndex })
 		before := target.node.Stats()
-		if err := l.node.OrderToStand(target.id); err != nil { // without the word that comes before it
+		// Without the preceding lease release.
+		if err := l.node.OrderToStand(target.id); err != nil {
 			t.Fatal(err)
 		}
-		c.eventually("it withholds its own vote", func() bool {
+		c.eventually("the target withholds its own vote", func() bool {
 			s := target.node.Stats()
 			return s.Lease.Withheld > before.Lease.Withheld || s.Elections > before.Elections
 		})
 		if s := target.node.Stats(); s.Elections > before.Elections {
 			c.leaseEndedBefore(l, target)
-			t.Errorf("elected in term %d", s.Term) // its pledge is over if it stood still for that long
+			t.Errorf("elected in term %d", s.Term) // its promise may have expired during a stall
 		}
 		c.put("a", "1")
 		c.holds()
 	})
 }
 
-// leaseEndedBefore wants the lease of a leader to be over once another node leads.
+// checkLeaseExpired checks that the old leader has no lease once another node leads.
 func (c *trio) leaseEndedBefore(old, next *member) {
 	c.t.Helper()
 	v := next.node.View()
 	held := old.node.Stats().Lease.Off == ""
 	if term := old.node.Stats().Term; held && v.RaftLeader && term < v.Term {
-		c.test.Errorf("%s leads in term %d while the lease of %s holds in term %d", next.id, v.Term, old.id, term)
+		c.test.Errorf("%s leads in term %d while the lease of %s is valid in term %d", next.id, v.Term, old.id, term)
 	}
 }
 
-// P2: followers that a leader keeps in touch with give no vote; once it is gone they do.
+// P2: followers withhold votes while they are in contact with a leader, and vote once it is gone.
 func TestFollowersWithholdVotesWhileInTouch(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -300,10 +300,10 @@ func TestFollowersWithholdVotesWhileInTouch(t *testing.T) {
 			silent := m.node.Silent()
 			err := m.node.MayVote(m.node.Stats().Term+1, "another")
 			if silent >= testElection-(clock.Mono()-at) {
-				continue // it was out of touch, perhaps ever since its start, or could have been
+				continue // the follower may have been out of contact
 			}
 			if err == nil {
-				t.Fatalf("%s would vote for another after %v", m.id, silent)
+				t.Fatalf("%s would vote for another node after %v", m.id, silent)
 			}
 			seen++
 		}
@@ -314,8 +314,8 @@ func TestFollowersWithholdVotesWhileInTouch(t *testing.T) {
 	c.leaderAmong(rest[0].id, rest[1].id)
 }
 
-// P2: a node whose election timeout was longer before votes for nobody, itself included,
-// before that time has passed since its start; after that it goes by the new one.
+// P2: after the election timeout is lowered, a restarted node withholds all votes for the old
+// timeout, and uses the new one from then on.
 func TestRestartedNodeWaitsForAsLongAsItHadPledged(t *testing.T) {
 	t.Parallel()
 	const long, short = 4 * testElection, testElection / 2
@@ -339,23 +339,23 @@ func TestRestartedNodeWaitsForAsLongAsItHadPledged(t *testing.T) {
 	restart()
 	leads()
 	if took := clock.Mono() - began; took < long || abstains != long {
-		t.Errorf("elected after %v; it was to give no vote for %v, want %v", took, abstains, long)
+		t.Errorf("elected after %v; startup promise is %v, want %v", took, abstains, long)
 	}
 	restart()
 	if abstains != short {
-		t.Errorf("after an election it gives no vote for %v, want %v", abstains, short)
+		t.Errorf("startup promise after an election is %v, want %v", abstains, short)
 	}
 }
 
-// A cluster of one that goes by leases has one from its first term on.
+// A single-node cluster has a lease from its first term on.
 func TestClusterOfOneHasALease(t *testing.T) {
 	t.Parallel()
 	m := single(t, leasing)
 	eventually(t, "a lease", func() bool { return m.node.Stats().Lease.Off == "" && confirm(m, time.Second) == nil })
 }
 
-// P2: a voter that was started anew, and knows of no leader, gives no vote while the lease may
-// hold that its last acknowledgement before has prolonged.
+// P2: a restarted voter that knows no leader withholds its vote while a lease may still rest on its
+// last acknowledgment.
 func TestRestartedVoterKeepsThePledgeOfItsPredecessor(t *testing.T) {
 	t.Parallel()
 	c := started(t, func(cfg *cluster.Config) {
@@ -366,17 +366,17 @@ func TestRestartedVoterKeepsThePledgeOfItsPredecessor(t *testing.T) {
 	for range rounds(2, 4) {
 		l := c.holds()
 		voter, other := c.others(l)[0], c.others(l)[1]
-		c.wires.isolate(other.id, l.id, voter.id) // the lease rests on the voter alone
+		c.wires.isolate(other.id, l.id, voter.id) // the lease depends on this voter alone
 		pause(testElection)
 		c.wires.isolate(voter.id, l.id)
 		c.kill(voter.id)
 		c.start(voter.id)
 		term := l.node.Stats().Term
-		eventually(t, "the end of the lease", func() bool {
+		eventually(t, "the lease expires", func() bool {
 			votes := voter.node.Formed() && voter.node.MayVote(term+1, other.id) == nil
 			held := l.node.Stats().Lease.Off == ""
 			if votes && held {
-				t.Error("it votes for another while the lease holds")
+				t.Error("the voter would vote for another node while the lease is valid")
 			}
 			if held && voter.node.Formed() {
 				shown++
@@ -386,23 +386,24 @@ func TestRestartedVoterKeepsThePledgeOfItsPredecessor(t *testing.T) {
 		c.wires.heal()
 	}
 	if shown == 0 {
-		t.Skip("the voter took longer to start than the lease lasted") // on a machine as busy as that
+		// Possible on a very busy machine.
+		t.Skip("the voter took longer to start than the lease lasted")
 	}
 }
 
-// P2: such an order wins no votes either where the node that gets it has lost touch with the
-// leader, and others have not.
+// P2: a delayed TimeoutNow wins no votes even if its recipient has lost contact with the leader, as
+// long as the others have not.
 func TestDelayedOrderWinsNoVotesOfOthers(t *testing.T) {
 	t.Parallel()
 	retry(t, leasing, func(t testing.TB, c *trio) {
-		for range 20 { // the order does nothing if it finds a candidate
+		for range 20 { // TimeoutNow has no effect on a candidate
 			l := c.holds()
 			target, other := c.others(l)[0], c.others(l)[1]
-			c.eventually("it is in touch", func() bool {
+			c.eventually("the target is in contact", func() bool {
 				return target.node.Silent() < c.election || !l.node.View().IsLeader
 			})
 			c.wires.isolate(target.id, l.id)
-			c.eventually("it has lost touch", func() bool {
+			c.eventually("the target has lost contact", func() bool {
 				return target.node.Silent() >= c.election || !l.node.View().IsLeader
 			})
 			before := target.node.Stats()
@@ -412,13 +413,14 @@ func TestDelayedOrderWinsNoVotesOfOthers(t *testing.T) {
 			after := target.node.Stats()
 			if after.Elections > before.Elections {
 				c.leaseEndedBefore(l, target)
-				t.Fatalf("elected in term %d", after.Term) // others have lost touch if they stood still for that long
+				// The others may have lost contact during a stall.
+				t.Fatalf("elected in term %d", after.Term)
 			}
 			c.wires.heal()
 			if err == nil && lost && after.Term > before.Term {
 				return
 			}
 		}
-		t.Error("it never stood")
+		t.Error("the target never campaigned")
 	})
 }

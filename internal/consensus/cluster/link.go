@@ -13,24 +13,23 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// link is this node's probe connection to a peer. It sends questions and receives answers. When the
-// connection breaks it is dialed again.
+// link is the outbound probe connection to a peer. It is redialed whenever it breaks.
 type link struct {
 	probes *probes
 	peer   *peer
-	again  chan struct{} // the peer is up: dial at once
+	again  chan struct{} // signals that the peer is up, to redial immediately
 
-	conn atomic.Pointer[peerconn.Conn] // nil while there is none
+	conn atomic.Pointer[peerconn.Conn] // nil while disconnected
 
 	mu struct {
 		sync.Mutex
 		pings [16]ping // by nonce
 		nonce uint64
-		since int // regular pings since the last answer on the present connection
+		since int // periodic pings since the last response on this connection
 	}
 }
 
-// ping is a question that was sent.
+// ping is an outstanding ping.
 type ping struct {
 	nonce uint64
 	asked time.Duration
@@ -42,7 +41,7 @@ func (s *probes) newLink(p *peer) *link {
 
 func (l *link) up() bool { return l.conn.Load() != nil }
 
-// send writes a frame, if the link is up. If the connection does not take it, it is closed.
+// send writes a frame if the link is up, and closes the connection on error.
 func (l *link) send(frame []byte) {
 	conn := l.conn.Load()
 	if conn == nil || l.probes.host.hooks.cut(l.peer.id) != nil {
@@ -64,7 +63,7 @@ func (l *link) ping(now time.Duration) {
 	l.send(binary.BigEndian.AppendUint64(frame, last.hash))
 }
 
-// asked is when the ping with this nonce was sent, which was answered now.
+// completePing records a response and returns when the ping with this nonce was sent.
 func (l *link) asked(nonce uint64) (time.Duration, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,7 +87,7 @@ func (l *link) run(ctx context.Context) {
 			case <-ctx.Done():
 			case <-t.C:
 			case <-l.again:
-				clock.Pause(ctx, 5*time.Millisecond) // let it finish starting
+				clock.Pause(ctx, 5*time.Millisecond) // let the peer finish starting
 			}
 			t.Stop()
 			continue
@@ -112,7 +111,7 @@ func (l *link) serve(ctx context.Context, c *peerconn.Conn) {
 	l.peer.disconnected(c.Remote.Instance)
 	l.probes.host.look()
 	if ctx.Err() == nil {
-		l.probes.host.log.Debug("probe connection ended", "node", l.peer.id, "err", err)
+		l.probes.host.log.Debug("probe connection closed", "node", l.peer.id, "err", err)
 	}
 }
 
@@ -153,8 +152,8 @@ func (l *link) answered(c *peerconn.Conn, nonce uint64, r *report) {
 	}
 }
 
-// stale closes the connection if there was no answer for so many calls, one with each regular ping.
-// A half-open connection does not stay.
+// closeIfSilent is called with each periodic ping, and closes the connection after limit pings
+// without a response. This detects half-open connections.
 func (l *link) stale(limit int) {
 	l.mu.Lock()
 	l.mu.since++

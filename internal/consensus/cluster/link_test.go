@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// sink is a connection that takes everything and answers nothing.
+// sink is a connection that discards writes and never responds.
 type sink struct {
 	net.Conn
 	closed bool
@@ -23,8 +23,8 @@ type sink struct {
 func (s *sink) Write(b []byte) (int, error) { return len(b), nil }
 func (s *sink) Close() error                { s.closed = true; return nil }
 
-// P3: a connection on which pings go out and no answer comes back is given up, so that
-// another one is dialed; one that answers, however late, is not.
+// P3: a connection whose pings go unanswered is closed so that it is redialed. One that responds,
+// however late, is kept.
 func TestSilentProbeConnectionIsGivenUp(t *testing.T) {
 	for name, answers := range map[string]bool{"silent": false, "late": true} {
 		t.Run(name, func(t *testing.T) {
@@ -49,28 +49,26 @@ func TestSilentProbeConnectionIsGivenUp(t *testing.T) {
 	}
 }
 
-// link1 is a link of node n1 to n2, on a clock moved by hand and an election timeout
-// of 100 ms.
+// testLink returns the link from n1 to n2, with a fake clock and a 100 ms election timeout.
 func link1(t *testing.T) (*link, *clock.Fake) {
 	t.Helper()
 	n, c := viewer(t)
 	return n.roster.peer("n2").link, c
 }
 
-// answer is what comes of the last question of a link when it is answered as the
-// report says.
+// respond feeds r to the link as the response to its last ping.
 func answer(t *testing.T, l *link, r *report) {
 	t.Helper()
 	frame := binary.BigEndian.AppendUint64([]byte{sayPing}, l.mu.nonce)
 	frame = r.append(frame)
 	c := &peerconn.Conn{Conn: script{r: bytes.NewReader(frame)}, Remote: peerconn.Hello{Instance: [16]byte{1}}}
 	if err := l.read(c); !errors.Is(err, io.EOF) {
-		t.Fatalf("the answer is not taken: %v", err)
+		t.Fatalf("response was not consumed: %v", err)
 	}
 }
 
-// A wall clock is taken as it was half way through the question's time; the quickest
-// answer of the last election timeout counts, and none counts for longer than two.
+// A wall clock is assumed to be read halfway through the round trip. The fastest response within an
+// election timeout wins, and samples expire after two.
 func TestWallClocksOfOtherNodes(t *testing.T) {
 	l, c := link1(t)
 	hear := func(took time.Duration, ahead int64) {
@@ -85,27 +83,27 @@ func TestWallClocksOfOtherNodes(t *testing.T) {
 		t.Helper()
 		got, ok := l.peer.wallOf(c.Boot(), l.probes.host.window())
 		if ok != heard || ok && got != 1_000_000*time.Millisecond+want {
-			t.Errorf("%s: %v, heard %v", what, got-1_000_000*time.Millisecond, ok)
+			t.Errorf("%s: offset %v, reported %v", what, got-1_000_000*time.Millisecond, ok)
 		}
 	}
 	want("nothing yet", 0, false)
 	hear(40*time.Millisecond, 0)
-	want("the first", 0, true)
+	want("first sample", 0, true)
 	hear(4*time.Millisecond, 3_600_000)
 	want("quicker", time.Hour, true)
 	hear(50*time.Millisecond, 5000)
 	want("slower", time.Hour, true)
 	c.Advance(60 * time.Millisecond)
 	hear(50*time.Millisecond, 7000)
-	want("the quick one is old", 7*time.Second, true)
+	want("faster sample has aged out", 7*time.Second, true)
 	hear(100*time.Millisecond, 9000)
-	want("too slow to be exact", 7*time.Second, true)
+	want("too slow to be accurate", 7*time.Second, true)
 	c.Advance(60 * time.Millisecond)
 	want("silence", 0, false)
 }
 
-// The master's word on the time counts while it is confirmed, and that of other nodes
-// if they say that they know it; nobody else's does.
+// Cluster time is accepted from a recently confirmed master, and from other nodes only if they
+// report it as reliable.
 func TestWhoseTimeCounts(t *testing.T) {
 	l, c := link1(t)
 	var master, vouched []int64
@@ -122,6 +120,6 @@ func TestWhoseTimeCounts(t *testing.T) {
 		answer(t, l, &r)
 	}
 	if !slices.Equal(master, []int64{1}) || !slices.Equal(vouched, []int64{3}) {
-		t.Errorf("the master's %v, others' %v", master, vouched)
+		t.Errorf("from the master: %v, from peers: %v", master, vouched)
 	}
 }

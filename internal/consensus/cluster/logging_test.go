@@ -13,18 +13,18 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
-// What a node without a majority repeats is logged at growing intervals, and what is new at once.
+// A node without a quorum logs repeated messages at increasing intervals, and new ones immediately.
 func TestWaitingIsLoggedRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		f := newFormation(&network{host: newHost(Config{Logger: slog.New(slog.NewTextHandler(&out, nil))})})
 		for range 600 {
 			f.setWaiting("waiting for n2, n3")
-			f.host.limited.Log("dial n2", slog.LevelWarn, "another node refuses this one")
+			f.host.limited.Log("dial n2", slog.LevelWarn, "connection rejected by peer")
 			<-time.After(100 * time.Millisecond)
 		}
 		f.setWaiting("waiting for n3")
-		for text, most := range map[string]int{"n2, n3": 5, "refuses": 5, "for n3": 1} {
+		for text, most := range map[string]int{"n2, n3": 5, "rejected": 5, "for n3": 1} {
 			if got := strings.Count(out.String(), text); got < 1 || got > most {
 				t.Errorf("%q is logged %d times in a minute", text, got)
 			}
@@ -32,8 +32,7 @@ func TestWaitingIsLoggedRarely(t *testing.T) {
 	})
 }
 
-// What a node waits for is the same with each attempt: it names no port of a connection that was
-// closed meanwhile.
+// The reason for waiting is the same on each attempt, because it omits the ephemeral local port.
 func TestWaitingNamesNoPassingPort(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -44,7 +43,7 @@ func TestWaitingNamesNoPassingPort(t *testing.T) {
 	go func() {
 		if c, err := l.Accept(); err == nil {
 			defer c.Close()
-			io.ReadFull(c, make([]byte, 1)) // the handshake has begun
+			io.ReadFull(c, make([]byte, 1)) // the handshake has started
 		}
 		stop()
 	}()

@@ -10,15 +10,15 @@ import (
 	"go.uber.org/goleak"
 )
 
-// atOnce is how many tests run beside each other, unless -parallel says it. Tests of nodes mostly
-// wait for elections, so there are more of them than processors. With many more, the nodes of one
-// test would miss heartbeats because of the others, and hold elections that the test does not expect.
+// parallelTests is the default for -parallel. These tests mostly wait for elections, so it can
+// exceed the number of CPUs. With many more, nodes would miss heartbeats and hold unexpected
+// elections.
 //
-// Every test that starts nodes calls t.Parallel, unless it changes what all nodes of this process
-// share, as faults of clocks do.
+// Every test that starts nodes calls t.Parallel, unless it changes process-wide state such as the
+// clock offsets.
 const atOnce = 4
 
-// Whatever a test starts has ended when all tests have.
+// TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) {
 	if story := os.Getenv(apartEnv); story != "" {
 		os.Exit(apart(story))
@@ -27,11 +27,11 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	// A future of raft may never resolve when raft shuts down (see change.commit).
+	// A Raft future may never resolve when Raft shuts down (see change.commit).
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/raft.(*deferError).Error"))
 }
 
-// bound limits the tests that run beside each other to atOnce.
+// limitParallelism applies parallelTests unless -parallel was given.
 func bound() error {
 	flag.Parse()
 	given := false

@@ -17,25 +17,23 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// maxMembers is how many nodes a cluster may have. The other places in masks are for nodes that
-// come and go.
+// maxMembers is the maximum cluster size. The remaining bits of quorum masks are for nodes that are
+// being added or removed.
 const maxMembers = 16
 
-// changeBound is how long a change waits until one of its entries is committed.
+// changeTimeout is how long a membership change waits for an entry to commit.
 const changeBound = 10 * time.Second
 
-// errChanging is why a change is refused while another one is made.
-var errChanging = errors.New("another change of the membership is under way")
+var errChanging = errors.New("another membership change is in progress")
 
-// errNotYet is why a member gets no vote now, but may get one soon.
 var errNotYet = errors.New("has not caught up yet")
 
-// ErrChangeUnknown is why a change ends whose entry may still be committed.
-var ErrChangeUnknown = errors.New("it is not known whether the change of the membership was made")
+// ErrChangeUnknown indicates that a membership change may still be committed.
+var ErrChangeUnknown = errors.New("the outcome of the membership change is unknown")
 
-// Membership changes who the members are. Changes are made one at a time, on a leader that a round
-// has confirmed after the call began, and only if the nodes in contact are a majority of the new
-// configuration. It is safe for concurrent use.
+// Membership changes the cluster's members. Changes run one at a time, on a leader confirmed by a
+// fresh probe round, and only if a quorum of the new configuration is reachable. It is safe for
+// concurrent use.
 type Membership struct {
 	host    *host
 	leader  *leadership
@@ -43,10 +41,10 @@ type Membership struct {
 	net     *network
 	form    *formation
 	confirm *confirmer
-	call    func(ctx context.Context, p *peer, id string) (state, error) // see calls
+	call    func(ctx context.Context, p *peer, id string) (state, error) // notifier.notify
 
-	busy  chan struct{} // full while a change is under way
-	goals goals         // for the goroutine of the watch
+	busy  chan struct{} // held during a change
+	goals goals         // owned by the watch goroutine
 }
 
 func newMembership(f *formation, c *confirmer) *Membership {
@@ -56,15 +54,15 @@ func newMembership(f *formation, c *confirmer) *Membership {
 	}
 }
 
-// Add adds the node with the given id and address of its raft port, without a vote until it has
-// caught up. The node must be started with an empty directory.
+// Add adds the node with the given ID and Raft address as a nonvoter, to be promoted once it has
+// caught up. The node must be started with an empty data directory.
 func (m *Membership) Add(ctx context.Context, id, addr string) error {
 	if !peerconn.ValidID(id) || id == peerconn.AnyNode {
-		return fmt.Errorf("node id %q is not valid", id)
+		return fmt.Errorf("invalid node ID %q", id)
 	}
 	return m.change(ctx, func(c *change) error {
 		if old, member := find(c.members, id); member {
-			return fmt.Errorf("%s is a member already, at %s", id, old.Addr)
+			return fmt.Errorf("%s is already a member, at %s", id, old.Addr)
 		}
 		return c.addNonvoter(ctx, id, addr)
 	})
@@ -75,12 +73,12 @@ func (m *Membership) Remove(ctx context.Context, id string) error {
 	return m.change(ctx, func(c *change) error { return c.remove(ctx, id) })
 }
 
-// Replace removes old as soon as with has a vote. It waits until with has caught up.
+// Replace waits until with has caught up, promotes it and removes old.
 func (m *Membership) Replace(ctx context.Context, old, with string) error {
 	for {
 		err := m.change(ctx, func(c *change) error {
 			if _, member := find(c.members, old); !member || old == with {
-				return fmt.Errorf("%s is not another member", old)
+				return fmt.Errorf("%s is not a member, or is the replacement itself", old)
 			}
 			if next, _ := find(c.members, with); !next.Voter {
 				if err := c.promote(ctx, with); err != nil {
@@ -95,21 +93,20 @@ func (m *Membership) Replace(ctx context.Context, old, with string) error {
 	}
 }
 
-// Promote gives a member a vote, if it has kept up with the log for a while.
+// Promote makes a member a voter, provided that it has kept up with the log for a while.
 func (m *Membership) Promote(ctx context.Context, id string) error {
 	return m.change(ctx, func(c *change) error { return c.promote(ctx, id) })
 }
 
-// Demote takes a member's vote away. The member still follows, and only Promote gives the vote
-// back.
+// Demote makes a voter a nonvoter. It continues to replicate, and only Promote restores its vote.
 func (m *Membership) Demote(ctx context.Context, id string) error {
 	return m.change(ctx, func(c *change) error {
 		old, member := find(c.members, id)
 		switch {
 		case !member:
-			return fmt.Errorf("%s is no member", id)
+			return fmt.Errorf("%s is not a member", id)
 		case !old.Voter:
-			return fmt.Errorf("%s has no vote", id)
+			return fmt.Errorf("%s is not a voter", id)
 		}
 		if err := c.enough(without(c.members, id)); err != nil {
 			return err
@@ -120,8 +117,8 @@ func (m *Membership) Demote(ctx context.Context, id string) error {
 	})
 }
 
-// Hold prevents changes until release is called. It waits for a change that is under way; err says
-// that ctx ended before.
+// Hold blocks membership changes until release is called. It waits for any change in progress, and
+// fails if ctx is done first.
 func (m *Membership) Hold(ctx context.Context) (release func(), err error) {
 	select {
 	case m.busy <- struct{}{}:
@@ -131,9 +128,9 @@ func (m *Membership) Hold(ctx context.Context) (release func(), err error) {
 	}
 }
 
-// seat is the place in the cluster that an empty node had: that of the member with its id, or of the
-// one at whose address it is, "" if it had none. hint is the member that a caller has found missing
-// there. Whether the node is at that address shows when it is called.
+// formerMember returns the member that an empty node used to be, matched by ID or address, or "".
+// hint is the member named in the notice that the node received. An address match is verified by
+// sending a notice there.
 func (m *Membership) seat(ctx context.Context, said *peerconn.Hello, hint string) string {
 	members := m.roster.members()
 	if _, member := find(members, said.From); member {
@@ -151,10 +148,10 @@ func (m *Membership) seat(ctx context.Context, said *peerconn.Hello, hint string
 	return m.predecessor(members, said)
 }
 
-// generatedID matches a node id that was generated from a host name and a run id.
+// generatedID matches a node ID that was generated from a host name and a run ID.
 var generatedID = regexp.MustCompile(`^(.+)-[0-9a-f]{8}$`)
 
-// idHost returns the host name in a generated node id, or "" for any other id.
+// idHost returns the host name in a generated node ID, or "" for any other ID.
 func idHost(id string) string {
 	if match := generatedID.FindStringSubmatch(id); match != nil {
 		return match[1]
@@ -162,9 +159,9 @@ func idHost(id string) string {
 	return ""
 }
 
-// predecessor returns the unreachable voter that has the host name and raft port of an empty node,
+// predecessor returns the unreachable voter that has the host name and Raft port of an empty node,
 // or "". A recreated pod keeps only these, and each dead voter left behind would count against the
-// majority. A host name that several members share identifies none of them.
+// quorum. A host name that several members share identifies none of them.
 func (m *Membership) predecessor(members []Member, said *peerconn.Hello) string {
 	host := idHost(said.From)
 	same := slices.DeleteFunc(slices.Clone(members), func(old Member) bool {
@@ -182,16 +179,16 @@ func (m *Membership) predecessor(members []Member, said *peerconn.Hello) string 
 	return p.id
 }
 
-// readmit adds a node that has proved to be empty. If it had a seat, that member's disk is gone, and
-// the member is removed before.
+// readmit adds a node that is known to be empty. If it used to be a member, that member's disk is
+// gone, so the member is removed first.
 func (m *Membership) readmit(ctx context.Context, said *peerconn.Hello, seat string) (entry, error) {
 	var e entry
 	err := m.change(ctx, func(c *change) error {
 		if _, member := find(c.members, seat); member {
 			if p := m.roster.peer(seat); p != nil && p.contact(m.host.cfg.Clock.Boot(), max(patience, m.host.window())) {
-				return fmt.Errorf("%s was in contact a moment ago: waiting whether it is really gone", seat)
+				return fmt.Errorf("%s was reachable a moment ago: waiting to confirm that it is gone", seat)
 			}
-			m.host.log.Warn("a member has come back with an empty disk: removing it and adding it again", "member", seat, "node", said.From, "addr", said.Addr)
+			m.host.log.Warn("member returned with an empty disk; removing and re-adding it", "member", seat, "node", said.From, "addr", said.Addr)
 			if err := c.remove(ctx, seat); err != nil {
 				return err
 			}
@@ -202,7 +199,8 @@ func (m *Membership) readmit(ctx context.Context, said *peerconn.Hello, seat str
 		e = entry{cluster: m.net.store.ClusterID(), term: c.term, index: c.index}
 		for _, member := range c.members {
 			if member.ID == m.host.cfg.NodeID {
-				member.Addr = cmp.Or(m.host.announced(), member.Addr) // its first configuration may have none
+				// The initial configuration may have no address.
+				member.Addr = cmp.Or(m.host.announced(), member.Addr)
 			}
 			e.members = append(e.members, member)
 		}
@@ -211,11 +209,10 @@ func (m *Membership) readmit(ctx context.Context, said *peerconn.Hello, seat str
 	return e, err
 }
 
-// change runs f while no other change is made, on a confirmed leader whose configuration is
-// committed.
+// change runs f exclusively, on a confirmed leader whose configuration is committed.
 func (m *Membership) change(ctx context.Context, f func(c *change) error) error {
 	if m.net.closed() {
-		return errors.New("this node has no raft port, because it has no cluster secret: other nodes cannot enter its cluster")
+		return errors.New("other nodes cannot join: this node has no cluster secret, so its Raft port is closed")
 	}
 	release, err := m.Hold(ctx)
 	if err != nil {
@@ -233,8 +230,8 @@ func (m *Membership) change(ctx context.Context, f func(c *change) error) error 
 	return f(c)
 }
 
-// confirmed is the term in which this node is the leader, confirmed by a round that has begun after
-// the call. A node that waits for its second voter needs no round: nobody else has a vote.
+// confirmedTerm returns the term that this node leads, confirmed by a fresh probe round. A node
+// that is waiting for its second voter is the only voter and needs no round.
 func (m *Membership) confirmed(ctx context.Context) (term uint64, err error) {
 	if term, elected := m.leader.electedIn(); elected && m.roster.founding() {
 		return term, nil
@@ -242,8 +239,8 @@ func (m *Membership) confirmed(ctx context.Context) (term uint64, err error) {
 	return m.confirm.leading(ctx)
 }
 
-// watchAddresses has the leader commit the new addresses of members. raft itself finds nodes by the
-// addresses that they announce.
+// watchAddresses makes the leader commit members' new addresses. The transport itself dials the
+// addresses that nodes advertise.
 func (m *Membership) watchAddresses(r *raft.Raft) {
 	if _, ok := m.leader.leading(); !ok || m.net.closed() {
 		return
@@ -268,8 +265,8 @@ func (m *Membership) watchAddresses(r *raft.Raft) {
 			addr = p.announced()
 		}
 		if addr != old.Addr {
-			if old.Addr != old.ID { // a node that was alone had none
-				m.host.log.Info("a node has another address", "node", old.ID, "old", old.Addr, "new", addr)
+			if old.Addr != old.ID { // a formerly single node had no address
+				m.host.log.Info("member address changed", "node", old.ID, "old", old.Addr, "new", addr)
 			}
 			old.Addr = addr
 			c.move(old)

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A node that is started to join is taken in without a vote, catches up, gets a vote by
-// itself, and counts: with it two of the old nodes can fail one after another.
+// A joining node is added as a nonvoter, catches up and is promoted automatically. With two such
+// nodes, the cluster tolerates two failures.
 func TestJoinerIsTakenInAndGetsAVote(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -33,12 +33,12 @@ func TestJoinerIsTakenInAndGetsAVote(t *testing.T) {
 	c.put("k2", "v")
 	for _, m := range c.live() {
 		c.sees(m, "k2", "v")
-		c.eventually("three of five are a majority", func() bool { return m.node.View().Quorum })
+		c.eventually("three of five nodes form a quorum", func() bool { return m.node.View().Quorum })
 	}
 }
 
-// A node that was taken in finds the others again after a restart, from what its own
-// directory says: the nodes it joined through may be gone.
+// A joined node finds its peers from its data directory after a restart, even if the nodes it
+// joined through are gone.
 func TestJoinerRestartsWithoutThoseItJoinedThrough(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -48,14 +48,13 @@ func TestJoinerRestartsWithoutThoseItJoinedThrough(t *testing.T) {
 	c.votes("n1", "n2", "n3", "n4")
 	c.kill("n4")
 	c.kill("n1")
-	c.start("n4") // three of four are a majority
+	c.start("n4") // three of four nodes form a quorum
 	c.put("k2", "v")
 	c.sees(n4, "k2", "v")
 }
 
-// Three nodes are replaced one after another by nodes with other ids and addresses;
-// nothing is lost, the old ones say that they were removed and stop, and the new ones
-// are a cluster without them.
+// Three nodes are replaced one at a time by nodes with new IDs and addresses. No data is lost, the
+// old nodes stop with ErrRemoved, and the new ones run without them.
 func TestEveryNodeIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -68,10 +67,10 @@ func TestEveryNodeIsReplaced(t *testing.T) {
 			return strings.Contains(fmt.Sprint(c.leader().node.Members()), with)
 		})
 		gone := c.members[old]
-		c.change("replace "+old, "is not another member", func(ctx context.Context, n *cluster.Node) error {
+		c.change("replace "+old, "is not a member", func(ctx context.Context, n *cluster.Node) error {
 			err := n.Membership().Replace(ctx, old, with)
 			if err != nil && !hasMember(n, old) {
-				return nil // the removed leader could not see the end of it
+				return nil // the removed leader cannot see the outcome
 			}
 			return err
 		})
@@ -98,16 +97,15 @@ func hasMember(n *cluster.Node, id string) bool {
 	return false
 }
 
-// A node that was down when it was removed learns of it when it comes back, stops, and
-// stops again at every start. With an empty directory it waits, says what an operator
-// can do, and comes in when that is done.
+// A node that was removed while down stops at every start. With an empty directory it waits, tells
+// the operator what to do, and rejoins once it is added.
 func TestNodeRemovedWhileDownStops(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
 	c.put("k", "v")
 	gone := c.others(c.leader())[0]
 	c.kill(gone.id)
-	c.change("remove", "no member", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Remove(ctx, gone.id) })
+	c.change("remove", "not a member", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Remove(ctx, gone.id) })
 	c.put("k2", "v")
 	for range 2 {
 		c.start(gone.id)
@@ -118,20 +116,20 @@ func TestNodeRemovedWhileDownStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(gone.id)
-	c.eventually("it says what to do", func() bool { return strings.Contains(gone.node.View().Waiting, "RAFT ADD "+gone.id) })
+	c.eventually("the node reports the remedy", func() bool { return strings.Contains(gone.node.View().Waiting, "RAFT ADD "+gone.id) })
 	pause(4 * testElection)
 	if gone.node.Formed() {
-		t.Fatal("it came in although it was removed")
+		t.Fatal("a removed node rejoined on its own")
 	}
-	c.change("add", "member already", func(ctx context.Context, n *cluster.Node) error {
+	c.change("add", "already a member", func(ctx context.Context, n *cluster.Node) error {
 		return n.Membership().Add(ctx, gone.id, gone.cfg.Bind)
 	})
 	c.votes("n1", "n2", "n3")
 	c.sees(gone, "k2", "v")
 }
 
-// The old directory of a node whose place was taken by one with an empty disk is
-// refused: it lacks what its successor has acknowledged.
+// A member's old directory is rejected after a node with an empty disk has replaced it, because it
+// lacks what the replacement acknowledged.
 func TestDirectoryOfAnEarlierMemberStops(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -150,8 +148,7 @@ func TestDirectoryOfAnEarlierMemberStops(t *testing.T) {
 	c.put("k2", "v")
 }
 
-// No change takes the cluster below what a majority needs, and one that is not made
-// says why.
+// No change may leave the cluster without a quorum, and rejected changes report the reason.
 func TestChangesKeepAMajority(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -168,16 +165,16 @@ func TestChangesKeepAMajority(t *testing.T) {
 		if err := rest[0].node.Membership().Remove(ctx, "n1"); !errors.Is(err, cluster.ErrNotMaster) {
 			t.Errorf("a follower: %v", err)
 		}
-		refused("no member", l.node.Membership().Remove(ctx, "n9"))
-		refused("no member", l.node.Membership().Promote(ctx, "n9"))
-		refused("vote already", l.node.Membership().Promote(ctx, rest[0].id))
-		refused("member already", l.node.Membership().Add(ctx, rest[0].id, freeAddr(t)))
-		refused("is the address of", l.node.Membership().Add(ctx, "n9", rest[0].cfg.Bind))
+		refused("not a member", l.node.Membership().Remove(ctx, "n9"))
+		refused("not a member", l.node.Membership().Promote(ctx, "n9"))
+		refused("already a voter", l.node.Membership().Promote(ctx, rest[0].id))
+		refused("already a member", l.node.Membership().Add(ctx, rest[0].id, freeAddr(t)))
+		refused("is already the address of", l.node.Membership().Add(ctx, "n9", rest[0].cfg.Bind))
 		refused("not host:port", l.node.Membership().Add(ctx, "n9", "nowhere"))
-		refused("not valid", l.node.Membership().Add(ctx, "-", freeAddr(t)))
-		refused("not another member", l.node.Membership().Replace(ctx, "n9", rest[0].id))
+		refused("invalid node ID", l.node.Membership().Add(ctx, "-", freeAddr(t)))
+		refused("is not a member", l.node.Membership().Replace(ctx, "n9", rest[0].id))
 		c.kill(rest[1].id)
-		c.eventually("the loss is seen", func() bool {
+		c.eventually("the failure is detected", func() bool {
 			for _, p := range l.node.View().Peers {
 				if p.ID == rest[1].id {
 					return !p.Contact
@@ -185,25 +182,25 @@ func TestChangesKeepAMajority(t *testing.T) {
 			}
 			return false
 		})
-		refused("majority", l.node.Membership().Remove(ctx, rest[0].id))
-		refused("majority", l.node.Membership().Demote(ctx, rest[0].id))
+		refused("quorum", l.node.Membership().Remove(ctx, rest[0].id))
+		refused("quorum", l.node.Membership().Demote(ctx, rest[0].id))
 		if err := l.node.Membership().Remove(ctx, rest[1].id); err != nil {
-			t.Errorf("the one that is down cannot be removed: %v", err)
+			t.Errorf("removing the failed node: %v", err)
 		}
 		c.put("k2", "v")
 	})
 }
 
-// A node whose vote was taken away follows and does not count, does not ask for its
-// vote again, and gets it back when it is promoted.
+// A demoted node replicates without voting, does not request promotion, and can be promoted
+// explicitly.
 func TestDemotedNodeFollowsWithoutAVote(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
 	n4 := c.join("n4", "n1")
 	c.start("n4")
 	c.votes("n1", "n2", "n3", "n4")
-	c.eventually("its directory knows", func() bool { return !n4.node.Seeking() })
-	c.change("demote", "no vote", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Demote(ctx, "n4") })
+	c.eventually("the promotion is persisted", func() bool { return !n4.node.Seeking() })
+	c.change("demote", "not a voter", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Demote(ctx, "n4") })
 	c.put("k", "v")
 	c.sees(n4, "k", "v")
 	pause(10 * testElection)
@@ -214,17 +211,17 @@ func TestDemotedNodeFollowsWithoutAVote(t *testing.T) {
 	if !n4.node.View().Ready || n4.node.View().RaftLeader {
 		t.Errorf("n4: %+v", n4.node.View())
 	}
-	c.change("promote", "vote already", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Promote(ctx, "n4") })
+	c.change("promote", "already a voter", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Promote(ctx, "n4") })
 	c.votes("n1", "n2", "n3", "n4")
 }
 
-// A node that is not gone does not lose its place to another one with its id.
+// A running member is not replaced by another node with its ID.
 func TestLiveNodeKeepsItsPlace(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
 	c.put("k", "v")
 	m := c.others(c.leader())[0]
-	c.eventually("it is ready", func() bool { return m.node.View().Ready })
+	c.eventually("the node is ready", func() bool { return m.node.View().Ready })
 	twin := &member{id: m.id, cfg: m.cfg}
 	twin.cfg.Dir, twin.cfg.Bind = filepath.Join(testkit.MemoryDir(t), "twin"), freeAddr(t)
 	twin.cfg.Announce = twin.cfg.Bind
@@ -238,13 +235,12 @@ func TestLiveNodeKeepsItsPlace(t *testing.T) {
 	}()
 	pause(10 * testElection)
 	if twin.node.Formed() {
-		t.Fatal("the twin was taken in")
+		t.Fatal("the duplicate was added")
 	}
 	c.put("k2", "v")
 	c.sees(m, "k2", "v")
 }
 
-// A node without the secret cannot join.
 func TestJoinerWithoutTheSecretStaysOutside(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -252,8 +248,8 @@ func TestJoinerWithoutTheSecretStaysOutside(t *testing.T) {
 	n4 := c.join("n4", "n1")
 	n4.cfg.Secret = "guess"
 	c.start("n4")
-	c.eventually("it says why it waits", func() bool { return strings.Contains(n4.node.View().Waiting, "secrets differ") })
+	c.eventually("the node reports why it waits", func() bool { return strings.Contains(n4.node.View().Waiting, "secrets differ") })
 	if hasMember(c.leader().node, "n4") || n4.node.Formed() {
-		t.Error("it was taken in")
+		t.Error("a node with the wrong secret was added")
 	}
 }

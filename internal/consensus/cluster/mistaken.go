@@ -12,17 +12,18 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// "holdfast recover" makes a node a cluster of its own because the others are lost. If that was a
-// mistake, the others have a majority and a master, and two clusters would serve the same clients. So
-// the node asks them before raft starts. It serves only after nobody was there several times. An
-// attempt that takes long says nothing: this machine may be too slow to hear the answers.
+// "holdfast recover" turns a node into a single-node cluster on the assumption that the other
+// members are lost. If that was a mistake, they still have a quorum and a master, and two clusters
+// would serve the same clients. So the node queries them before Raft starts, and serves only after
+// several attempts have found no quorum. Slow attempts do not count, because this machine may be
+// too overloaded to receive the responses.
 
 const (
-	formerTries    = 3               // attempts in which too few have answered
-	formerPatience = 2 * time.Minute // for nodes that accept connections and do not answer
+	formerTries    = 3               // attempts that must find no quorum
+	formerPatience = 2 * time.Minute // for nodes that accept connections but do not respond
 )
 
-// askFormer returns why this node must not serve: a majority of its former cluster goes on without it.
+// checkFormerCluster returns an error if a quorum of the node's former cluster is still running.
 func (f *formation) askFormer(ctx context.Context) error {
 	began := clock.Mono()
 	for gone := 0; ; {
@@ -34,7 +35,7 @@ func (f *formation) askFormer(ctx context.Context) error {
 		there := f.without(ctx, former)
 		now := clock.Mono()
 		if all := len(former) + 1; len(there) > all/2 {
-			return fmt.Errorf("%w (%s go on without this node)", ErrForeignCluster, strings.Join(there, " and "))
+			return fmt.Errorf("%w (%s are still running without this node)", ErrForeignCluster, strings.Join(there, " and "))
 		}
 		if now-begun < 2*peerconn.DialTimeout {
 			gone++
@@ -42,14 +43,14 @@ func (f *formation) askFormer(ctx context.Context) error {
 		if gone >= formerTries || now-began > formerPatience {
 			return f.store.Update(func(id *datadir.Identity) { id.Former = nil })
 		}
-		f.setWaiting("asking the other nodes of the former cluster whether they go on without this one")
+		f.setWaiting("checking whether the former cluster is still running without this node")
 		if !clock.Pause(ctx, f.host.cfg.ElectionTimeout/2) {
 			return ctx.Err()
 		}
 	}
 }
 
-// without returns which nodes run in the cluster that this node was in before.
+// stillRunning returns the nodes that are running in this node's former cluster.
 func (f *formation) without(ctx context.Context, former []Peer) (there []string) {
 	states := make([]state, len(former))
 	var asked sync.WaitGroup
@@ -66,7 +67,8 @@ func (f *formation) without(ctx context.Context, former []Peer) (there []string)
 	return there
 }
 
-// stateOf asks a node of any cluster for its state. It is empty if there is no answer.
+// queryAnyCluster returns the state of a node in any cluster, or a zero state if it does not
+// respond.
 func (f *formation) stateOf(ctx context.Context, p Peer) state {
 	if f.host.hooks.cut(p.ID) != nil {
 		return state{}

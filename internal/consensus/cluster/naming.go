@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// naming delays the moment in which other nodes name a new master after a planned change,
-// until the clients of the old one are ready for it. Meanwhile they go on naming the old
-// one. They may do so while its last confirmation is not older than a window.
+// visibility delays when other nodes start reporting the new master after a handover, until the old
+// master's clients are ready. In the meantime they report the old master, for as long as its last
+// confirmation is within the contact window.
 type naming struct {
-	concealedUntil atomic.Int64  // clock.Boot, ns: this node is not named as master before
-	keptTerm       atomic.Uint64 // the term in which this node led, while it is still named
+	concealedUntil atomic.Int64  // clock.Boot before which this node is not reported as master
+	keptTerm       atomic.Uint64 // the term for which this node is still reported as master, or 0
 }
 
 func (m *naming) conceals(now time.Duration) bool { return int64(now) < m.concealedUntil.Load() }
 
-// Conceal keeps this node from being named as master until it is called with false, but for no
-// longer than two election timeouts. The node may become master and serve clients meanwhile.
+// Conceal prevents this node from being reported as master until it is called with false, for at
+// most two election timeouts. The node may still become master and serve clients.
 func (n *Node) Conceal(on bool) {
 	var until time.Duration
 	if on {
@@ -26,9 +26,9 @@ func (n *Node) Conceal(on bool) {
 	n.look()
 }
 
-// KeepNamed has other nodes go on naming this node, the leader, after it has ceased to lead.
-// That ends with EndNamed, or when its last confirmation is two election timeouts old.
+// StayVisible makes other nodes continue to report this leader as master after it loses leadership,
+// until EndStayVisible is called or its last confirmation is two election timeouts old.
 func (n *Node) KeepNamed() { n.naming.keptTerm.Store(n.View().Term) }
 
-// EndNamed ends what KeepNamed began.
+// EndStayVisible cancels StayVisible.
 func (n *Node) EndNamed() { n.naming.keptTerm.Store(0) }

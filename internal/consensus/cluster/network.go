@@ -13,14 +13,14 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// The kinds of connections between nodes.
+// Connection kinds. Their values are part of the wire protocol.
 const (
-	kindForm   = "form"   // one exchange of formation states
-	kindRaft   = "raft"   // raft's requests
-	kindProbe  = "probe"  // term probes and pings, for as long as both nodes live
-	kindMember = "member" // one question about membership
-	kindYield  = "yield"  // a leader says that it has given up its lease
-	kindSecret = "secret" // a leader sends the secrets between nodes
+	kindForm   = "form"   // one exchange of bootstrap states
+	kindRaft   = "raft"   // Raft RPCs
+	kindProbe  = "probe"  // long-lived; term probes and pings
+	kindMember = "member" // one membership request
+	kindYield  = "yield"  // a leader reports that it has released its lease
+	kindSecret = "secret" // a leader sends its secret set
 )
 
 // network connects this node to its peers and decides which nodes may connect. It is safe for
@@ -34,8 +34,8 @@ type network struct {
 
 	instance  [16]byte // random; identifies this process
 	admission admission
-	doubted   atomic.Bool // another node does not know this one any more
-	askers    askers      // empty nodes that have asked this empty one
+	doubted   atomic.Bool // a peer has rejected this node as unknown
+	askers    askers      // an empty node that asked to join this empty one
 }
 
 var _ peerconn.Node = (*network)(nil)
@@ -70,23 +70,23 @@ func (n *network) dialTCP(ctx context.Context, network, addr string) (net.Conn, 
 // Keys returns the handshake keys that this node accepts.
 func (n *network) Keys() [][]byte { return n.store.Secrets.Keys() }
 
-// closed reports whether no other node can connect.
+// closed reports whether the Raft port is closed.
 func (n *network) closed() bool { return n.endpoint.Addr() == nil }
 
 // Rejected logs a rejected inbound connection.
 func (n *network) Rejected(from net.Addr, said *peerconn.Hello, r *peerconn.RejectedError) {
 	if r.Transient() || r.Verdict == peerconn.UnknownNode && n.store.ClusterID() == "" {
-		return // in the second case the other one adds this node to its cluster
+		return // in the second case, the dialer is adding this node to its cluster
 	}
 	key := r.Error() + peerconn.HostOf(from.String())
-	if n.roster.peer(said.From) != nil { // anybody can invent other names
+	if n.roster.peer(said.From) != nil { // other IDs could be forged to flood the log
 		key += said.From
 	}
-	n.host.limited.LogAttempt(key, slog.LevelWarn, "refused a connection from another node",
+	n.host.limited.LogAttempt(key, slog.LevelWarn, "rejected peer connection",
 		"from", from, "node", said.From, "kind", said.Kind, "reason", r.Error())
 }
 
-// Hello is what this node says of itself.
+// Hello describes this node in handshakes.
 func (n *network) Hello() peerconn.Hello {
 	h := peerconn.Hello{
 		From:            n.host.cfg.NodeID,
@@ -101,8 +101,8 @@ func (n *network) Hello() peerconn.Hello {
 	return h
 }
 
-// MergeGossip merges the gossip of an authenticated node. If it is new, the other nodes are made to
-// reconnect, so that they receive it too.
+// MergeGossip merges the gossip of an authenticated node. If anything is new, it forces the other
+// nodes to reconnect so that they receive it too.
 func (n *network) MergeGossip(said *peerconn.Hello) error {
 	if n.host.cfg.Gossip == nil || said.Cluster == "" || said.Cluster != n.store.ClusterID() {
 		return nil
@@ -114,13 +114,14 @@ func (n *network) MergeGossip(said *peerconn.Hello) error {
 	return err
 }
 
-// Admit decides about a dialer that knows the secret.
+// Admit decides whether to accept an authenticated dialer.
 func (n *network) Admit(h peerconn.Hello) peerconn.Verdict {
 	own := n.store.ClusterID()
 	p := n.roster.peer(h.From)
 	clusters := compare(own, h.Cluster, h.Kind)
 	switch {
-	case h.From == n.host.cfg.NodeID && h.Kind != kindCall: // a lone node may have the id of a member
+	// A standalone node may share a member's ID.
+	case h.From == n.host.cfg.NodeID && h.Kind != kindCall:
 		return peerconn.SameID
 	case h.To != n.host.cfg.NodeID && (h.To != peerconn.AnyNode || h.Kind != kindMember && h.Kind != kindCall):
 		return peerconn.WrongNode
@@ -139,10 +140,10 @@ func (n *network) Admit(h peerconn.Hello) peerconn.Verdict {
 	return peerconn.Accepted
 }
 
-// acceptsStranger reports whether a node that this one does not know may connect. Every node that
-// knows the secret may ask about membership. raft's requests are accepted from every node of the
-// cluster: this node may be behind, and learns only from the leader that the leader is a member.
-// raft itself ignores candidates that are not members.
+// acceptsUnknown reports whether a node that is not in the roster may connect. Any authenticated
+// node may send membership requests and notices. Raft RPCs are accepted from any node of the
+// cluster, because a lagging node learns only from the leader that the leader is a member. Raft
+// itself ignores candidates that are not members.
 func acceptsStranger(h *peerconn.Hello, own string) bool {
 	return h.Kind == kindMember || h.Kind == kindCall || h.Kind == kindRaft && own != "" && h.Cluster == own
 }
@@ -158,7 +159,8 @@ func (n *network) connect(ctx context.Context, addr, id, kind string) (*peerconn
 	if err != nil {
 		return nil, err
 	}
-	if v := compare(c.Remote.Cluster, n.store.ClusterID(), kind); v != peerconn.Accepted { // as the other node judges
+	// From the acceptor's point of view.
+	if v := compare(c.Remote.Cluster, n.store.ClusterID(), kind); v != peerconn.Accepted {
 		err = &peerconn.RejectedError{Verdict: v, Authenticated: true, Cluster: c.Remote.Cluster}
 	} else {
 		err = n.MergeGossip(&c.Remote)
@@ -170,7 +172,7 @@ func (n *network) connect(ctx context.Context, addr, id, kind string) (*peerconn
 	return c, nil
 }
 
-// dial opens a connection to a peer, which has proved its id.
+// dial opens an authenticated connection to a peer.
 func (n *network) dial(ctx context.Context, p *peer, kind string) (*peerconn.Conn, error) {
 	if err := n.host.hooks.cut(p.id); err != nil {
 		return nil, err
@@ -180,8 +182,8 @@ func (n *network) dial(ctx context.Context, p *peer, kind string) (*peerconn.Con
 	p.dialed(err)
 	if err == nil && !p.meet(&conn.Remote, n.host.cfg.Clock.Boot(), n.host.window()) {
 		closeConn(conn)
-		err = fmt.Errorf("two processes have the id %s", p.id)
-		n.host.limited.Log("two "+p.id, slog.LevelWarn, "two processes have the id of one node", "node", p.id, "addr", addr)
+		err = fmt.Errorf("two processes have the node ID %s", p.id)
+		n.host.limited.Log("two "+p.id, slog.LevelWarn, "two processes have the same node ID", "node", p.id, "addr", addr)
 	}
 	if err != nil {
 		n.notAdmitted(p, addr, err)
@@ -191,19 +193,19 @@ func (n *network) dial(ctx context.Context, p *peer, kind string) (*peerconn.Con
 	return conn, nil
 }
 
-// answering serves connections on which one question comes.
+// responder returns a handler for connections that carry a single request.
 func (n *network) answering(answer func(said *peerconn.Hello, question []byte) []byte) func(*peerconn.Conn) {
 	return func(c *peerconn.Conn) {
 		err := c.Respond(func(question []byte) []byte { return answer(&c.Remote, question) })
 		if err != nil {
-			n.host.log.Debug("cannot answer a question", "node", c.Remote.From, "kind", c.Remote.Kind, "err", err)
+			n.host.log.Debug("cannot send response to peer", "node", c.Remote.From, "kind", c.Remote.Kind, "err", err)
 		}
 	}
 }
 
-// compare judges by clusters alone; "" is none. A node that is forming may say that it has none,
-// and belong to one a moment later when it judges; that does not make the other one a stranger. A
-// node without a cluster may ask one that has one about membership.
+// checkClusters returns the verdict based on the cluster IDs alone, where "" means no cluster. A
+// bootstrapping node may send no ID and have one by the time it decides, so a missing ID is never a
+// mismatch. A node without a cluster may send membership requests to a node that has one.
 func compare(own, other, kind string) peerconn.Verdict {
 	switch {
 	case kind == kindCall:

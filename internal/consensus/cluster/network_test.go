@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Only two clusters that differ make strangers: a node that is forming may still have
-// said that it has none when it accepts a connection as part of one.
+// Only two different cluster IDs are a mismatch. A bootstrapping node may have sent no ID before it
+// gets one.
 func TestClustersAreCompared(t *testing.T) {
 	for _, c := range []struct {
 		own, other, kind string
@@ -38,7 +38,7 @@ func TestClustersAreCompared(t *testing.T) {
 	}
 }
 
-// script is a connection that reads from r and discards writes.
+// scriptedConn reads from r and discards writes.
 type script struct {
 	net.Conn
 	r io.Reader

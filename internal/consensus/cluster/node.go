@@ -1,6 +1,6 @@
-// Package cluster is the raft node: its data directory, the connections to the other nodes, forming
-// a cluster and changing its members, who leads, and the proof that this node still does. It does
-// not know what log entries mean, nor what clients are.
+// Package cluster runs a Raft node. It bootstraps or joins a cluster, changes its membership,
+// compacts the log, and tracks and confirms leadership. It does not interpret log entries and knows
+// nothing about clients.
 package cluster
 
 import (
@@ -21,8 +21,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Node is one member of a cluster. Open makes it, Run runs it, and Close releases its directory. It
-// is safe for concurrent use.
+// Node is a member of a cluster. Create it with Open, start it with Run and release it with Close.
+// It is safe for concurrent use.
 type Node struct {
 	*host
 	*leadership
@@ -38,7 +38,7 @@ type Node struct {
 	membership *Membership
 	change     *secretChange
 	probes     *probes
-	trans      *transport // set before raft
+	trans      *transport // set before Raft starts
 	commits    *commits
 	delivery   *delivery
 	elders     elders
@@ -53,19 +53,19 @@ type Node struct {
 	life life
 }
 
-// life is how far Run and Close have come.
+// lifecycle tracks the progress of Run and Close.
 type life struct {
 	mu      sync.Mutex
 	running chan struct{} // closed when Run has returned; nil before Run
 	closed  bool
-	err     error // of Close
+	err     error // result of Close
 }
 
-// Open takes the data directory, opens what is in it, and listens. Nothing is served before Run.
+// Open opens the data directory and the Raft port. Nothing is served until Run is called.
 func Open(cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err == nil && (cfg.FSM == nil || cfg.Source == nil) {
-		err = errors.New("no state machine")
+		err = errors.New("no state machine is configured")
 	}
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (n *Node) open() error {
 	n.calls = &calls{host: n.host, net: n.net, roster: n.roster, form: n.form, master: func() bool { return n.View().Leader == n.cfg.NodeID }}
 	n.membership.call, n.probes.stranger = n.calls.call, n.calls.stranger
 	if !clock.CountsSleep() {
-		n.log.Warn("this node takes no leases: the kernel or a sandbox refuses CLOCK_BOOTTIME, which counts the time the machine is suspended")
+		n.log.Warn("leases are disabled: the kernel or a sandbox denies CLOCK_BOOTTIME, which is needed to account for system suspend")
 	} else if n.cfg.Lease {
 		n.lease.length = leaseLength(n.cfg.ElectionTimeout)
 	}
@@ -152,8 +152,8 @@ func (n *Node) registerHandlers() error {
 	)
 }
 
-// listen opens the raft port, unless there is no secret. A node that has never had others serves
-// without the port, too.
+// listen opens the Raft port if there is a cluster secret. Failure is not fatal for a node that has
+// never had peers.
 func (n *Node) listen() error {
 	if n.Secret() == "" {
 		return nil
@@ -163,11 +163,10 @@ func (n *Node) listen() error {
 	if err == nil || n.cfg.listed() || n.cfg.joins() || n.cfg.Together || id.Together || len(id.Peers) > 1 || id.Joined > 0 {
 		return err
 	}
-	n.log.Warn("no other node can enter this cluster", "err", err)
+	n.log.Warn("cannot open the Raft port; no other node can join this cluster", "err", err)
 	return nil
 }
 
-// logConfig is how raft's log works on this node.
 func (n *Node) logConfig() *raftlog.Config {
 	c := &raftlog.Config{
 		MaxBytes:      n.cfg.Log.MaxEntryBytes,
@@ -189,10 +188,11 @@ func (n *Node) logConfig() *raftlog.Config {
 	return c
 }
 
-// boltAtOnce is how many entries bolt removes in some 30 ms. A write-ahead log removes files instead.
+// boltDeleteBatch is the number of entries that bolt deletes in about 30 ms. The WAL store deletes
+// whole files instead.
 const boltAtOnce = 1 << 15
 
-// oldestEntry is raftlog.Config.Oldest.
+// firstRetainedFunc returns the callback that limits log truncation, or nil without retention.
 func (n *Node) oldestEntry() func() uint64 {
 	if n.cfg.Log.Keep == 0 {
 		return nil
@@ -200,12 +200,11 @@ func (n *Node) oldestEntry() func() uint64 {
 	return func() uint64 { return n.compaction.oldest() }
 }
 
-// Addr is where the node listens for the others, the first of several addresses; nil in a cluster
-// of one.
+// Addr returns the first address of the Raft port, or nil if the node is not listening.
 func (n *Node) Addr() net.Addr { return n.net.endpoint.Addr() }
 
-// Run runs the node until ctx ends or the node must stop; then the error says why. It is called
-// once.
+// Run runs the node until ctx is canceled or a fatal error occurs, which it returns. It may be
+// called only once.
 func (n *Node) Run(ctx context.Context) error {
 	n.life.mu.Lock()
 	if n.life.closed || n.life.running != nil {
@@ -224,7 +223,6 @@ func (n *Node) Run(ctx context.Context) error {
 	return errors.Join(n.cause(), err)
 }
 
-// start starts the goroutines of the node.
 func (n *Node) start() {
 	n.hooks.watch(n.host)
 	n.wg.Go(func() { n.net.endpoint.Serve(n.ctx) })
@@ -240,29 +238,31 @@ func (n *Node) start() {
 	})
 }
 
-// shutdown ends raft, connections and goroutines.
+// shutdown stops Raft, the connections and all goroutines.
 func (n *Node) shutdown() error {
 	stopRaft := func() error {
 		r := n.raftNode()
 		if r == nil {
 			return nil
 		}
-		return n.within("raft", func() { _ = r.Shutdown().Error() }) // it is nil
+		return n.within("raft", func() { _ = r.Shutdown().Error() }) // always nil
 	}
 	n.store.Snapshots.Stop()
 	err := stopRaft()
 	n.net.endpoint.Close()
 	n.confirm.close()
-	err = errors.Join(err, n.within("its start or a connection", n.wg.Wait))
-	err = errors.Join(err, stopRaft())                                                              // it may have started meanwhile
-	return errors.Join(err, n.within("its log", func() { _ = n.store.Logs.Await(math.MaxUint64) })) // Run returns a failure
+	err = errors.Join(err, n.within("startup or a peer connection", n.wg.Wait))
+	// Raft may have started in the meantime.
+	err = errors.Join(err, stopRaft())
+	// Run reports any failure.
+	return errors.Join(err, n.within("the log writer", func() { _ = n.store.Logs.Await(math.MaxUint64) }))
 }
 
-// Close stops the node if it runs, waits for Run, and releases the directory. If something still
-// hangs on a file, the files stay open. That is an error, and Close can be called again.
+// Close stops the node, waits for Run to return and releases the data directory. If an operation is
+// still hung on a file, Close leaves the files open and returns an error, and may be called again.
 func (n *Node) Close() error {
 	n.stop(nil)
-	n.life.mu.Lock() // held to the end: Run does not begin meanwhile
+	n.life.mu.Lock() // held throughout, so that Run cannot start
 	defer n.life.mu.Unlock()
 	running := n.life.running
 	if running != nil {
@@ -272,7 +272,7 @@ func (n *Node) Close() error {
 		return n.life.err
 	}
 	if n.left.Load() > 0 || n.store.Logs.Outstanding() > 0 {
-		return errors.New("a part of the node has not ended yet: its files stay open")
+		return errors.New("the node has not fully stopped; its files remain open")
 	}
 	n.life.closed = true
 	if running == nil {
@@ -283,11 +283,11 @@ func (n *Node) Close() error {
 	return n.life.err
 }
 
-// ErrTooLarge is why an entry is refused before raft sees it.
-var ErrTooLarge = errors.New("the entry is larger than entries may be")
+// ErrTooLarge indicates an entry that exceeds LogConfig.MaxEntryBytes.
+var ErrTooLarge = errors.New("the entry exceeds the maximum size")
 
-// Apply proposes an entry. Before raft runs, and for an entry over the limit, the future has failed
-// already and nothing was proposed. cmd belongs to raft from then on and must not be changed.
+// Apply proposes an entry. Before Raft starts, or if the entry is too large, it proposes nothing
+// and returns a failed future. Raft takes ownership of cmd.
 func (n *Node) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	r := n.raftNode()
 	switch {
@@ -299,23 +299,23 @@ func (n *Node) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	return r.Apply(cmd, timeout)
 }
 
-// failed is a future that has failed.
+// failedFuture is a future that has already failed.
 type failed struct{ err error }
 
 var _ raft.ApplyFuture = failed{}
 
-// Error returns why.
+// Error implements raft.Future.
 func (f failed) Error() error { return f.err }
 
-// Response is nil.
+// Response implements raft.ApplyFuture.
 func (failed) Response() any { return nil }
 
-// Index is 0.
+// Index implements raft.IndexFuture.
 func (failed) Index() uint64 { return 0 }
 
-// Handle has connections of a kind, at most 16 characters, served by h in a goroutine of its own.
-// They are closed when h returns and when the node stops. peerID has been proved. A kind can be set
-// once.
+// Handle registers h for connections of a kind of at most 16 bytes. Each connection is served in
+// its own goroutine, and is closed when h returns or the node stops. peerID is authenticated. Each
+// kind can be registered once.
 func (n *Node) Handle(kind string, h func(conn net.Conn, peerID string)) error {
 	return n.net.handle(kind, func(c *peerconn.Conn) {
 		defer closeConn(c)
@@ -323,8 +323,7 @@ func (n *Node) Handle(kind string, h func(conn net.Conn, peerID string)) error {
 	})
 }
 
-// Dial opens a connection of a kind to another node, which has proved its id when Dial returns. The
-// caller closes the connection.
+// Dial opens an authenticated connection of the given kind to a peer. The caller must close it.
 func (n *Node) Dial(ctx context.Context, peerID, kind string) (net.Conn, error) {
 	p := n.roster.peer(peerID)
 	if p == nil {
@@ -337,22 +336,22 @@ func (n *Node) Dial(ctx context.Context, peerID, kind string) (net.Conn, error) 
 	return c.Conn, nil
 }
 
-// Membership changes who the members are.
+// Membership returns the API for membership changes.
 func (n *Node) Membership() *Membership { return n.membership }
 
-// View returns the present view, without what has become too old since it was made.
+// View returns the current view, with expired leader and quorum information cleared.
 func (n *Node) View() View { return n.views.now() }
 
-// Changed receives a hint after a new view was published that differs in more than ages and
-// indexes. The receiver then calls View. There is one receiver.
+// Changed returns a channel that is signaled when the view changes in more than ages and indexes.
+// It supports a single receiver, which should then call View.
 func (n *Node) Changed() <-chan struct{} { return n.views.changed }
 
-// Look says that something has changed that the cluster cannot see by itself, for instance that the
-// state machine has applied an establishing entry.
+// Notify triggers a view update after a change that the cluster cannot observe, such as the state
+// machine applying an establishing entry.
 func (n *Node) Look() { n.look() }
 
-// Acked is the index up to which another node has acknowledged this node's log, 0 unless this node
-// leads. When an entry is committed, a majority has acknowledged it, this node included.
+// Acked returns the last index that a peer has acknowledged, or 0 unless this node is the leader. A
+// committed entry has been acknowledged by a quorum that includes this node.
 func (n *Node) Acked(id string) uint64 {
 	p := n.roster.peer(id)
 	term, leads := n.electedIn()

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Open refuses what cannot work, and says what it is.
+// Open rejects invalid configurations and directories with a specific error.
 func TestOpenRefuses(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -46,13 +46,13 @@ func TestOpenRefuses(t *testing.T) {
 	if err := m.node.Close(); err != nil {
 		t.Fatal(err)
 	}
-	refuse("no id", "node id", func(c *cluster.Config) { c.NodeID = "" })
-	refuse("bad id", "node id", func(c *cluster.Config) { c.NodeID = "a b" })
+	refuse("no id", "node ID", func(c *cluster.Config) { c.NodeID = "" })
+	refuse("bad id", "node ID", func(c *cluster.Config) { c.NodeID = "a b" })
 	refuse("no secret", "secret", func(c *cluster.Config) { c.Peers = peers })
-	refuse("self not listed", "not among the peers", func(c *cluster.Config) { c.Peers, c.Secret = peers[1:], "s" })
+	refuse("self not listed", "not in the peer list", func(c *cluster.Config) { c.Peers, c.Secret = peers[1:], "s" })
 	refuse("listed twice", "twice", func(c *cluster.Config) { c.Peers, c.Secret = append(peers, peers[1]), "s" })
 	refuse("bad address", "host:port", func(c *cluster.Config) { c.Peers = []cluster.Peer{{ID: "solo", Addr: "x"}} })
-	refuse("more peers", "a cluster of one node", func(c *cluster.Config) { c.Peers, c.Secret = peers, "s" })
+	refuse("more peers", "single-node cluster", func(c *cluster.Config) { c.Peers, c.Secret = peers, "s" })
 	refuse("too many long addresses", "too long", func(c *cluster.Config) {
 		c.Peers, c.Secret = slices.Clone(peers), "s"
 		for i := range 20 {
@@ -60,15 +60,15 @@ func TestOpenRefuses(t *testing.T) {
 		}
 	})
 	refuse("another node", "belongs to node solo", func(c *cluster.Config) { c.NodeID = "other" })
-	refuse("another store", "kept in wal", func(c *cluster.Config) { c.Log.Store = cluster.LogStoreBolt })
+	refuse("another store", "log store is wal", func(c *cluster.Config) { c.Log.Store = cluster.LogStoreBolt })
 	refuse("unknown store", "log store", func(c *cluster.Config) { c.Log.Store = "paper" })
-	refuse("too big", "largest entry", func(c *cluster.Config) { c.Log.MaxEntryBytes = 1 << 30 })
+	refuse("too big", "maximum entry size", func(c *cluster.Config) { c.Log.MaxEntryBytes = 1 << 30 })
 	edit(t, dir, func(id map[string]any) { id["format"] = 99 })
 	refuse("newer format", "newer release", func(*cluster.Config) {})
 	edit(t, dir, func(id map[string]any) { id["format"] = 1 })
 	refuse("obsolete format", "pre-release version", func(*cluster.Config) {})
 	edit(t, dir, func(id map[string]any) { id["format"] = 2; id["stage"] = "half" })
-	refuse("damaged", "corrupt", func(*cluster.Config) {})
+	refuse("corrupt", "corrupt", func(*cluster.Config) {})
 	edit(t, dir, func(id map[string]any) { id["stage"] = "formed" })
 	move := func(from, to string) {
 		if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {
@@ -76,7 +76,7 @@ func TestOpenRefuses(t *testing.T) {
 		}
 	}
 	move("node.json", "node.json.away")
-	refuse("identity gone", "node.json is gone", func(*cluster.Config) {})
+	refuse("identity gone", "node.json is missing", func(*cluster.Config) {})
 	move("node.json.away", "node.json")
 	move("raft", "raft.away")
 	refuse("raft gone", "term and vote in ", func(*cluster.Config) {})
@@ -86,15 +86,15 @@ func TestOpenRefuses(t *testing.T) {
 	move("raft.away", "raft")
 	n, err := cluster.Open(good)
 	if err != nil {
-		t.Fatalf("after all that: %v", err)
+		t.Fatalf("with the directory restored: %v", err)
 	}
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// Close while Run begins either stops it or keeps it from beginning: nothing runs on
-// files that are closed.
+// A Close that races with Run either stops it or prevents it from starting, so nothing runs on
+// closed files.
 func TestCloseWhileRunBegins(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
@@ -124,7 +124,7 @@ func TestCloseWhileRunBegins(t *testing.T) {
 	}
 }
 
-// stuck is a machine that restores no snapshot before it is let go.
+// blockingRestore is a machine whose Restore blocks until it is released.
 type stuck struct {
 	*machine
 	begun, letGo chan struct{}
@@ -136,11 +136,11 @@ func (s stuck) Restore(r io.ReadCloser) error {
 	return s.machine.Restore(r)
 }
 
-// A node that is stopped while it still restores its snapshot does not wait for
-// ever, keeps the files it still reads open, and never runs.
+// A node that is stopped while restoring its snapshot does not wait forever, leaves the files in
+// use open, and never starts Raft.
 func TestStopWhileASnapshotIsRestored(t *testing.T) {
 	if testing.Short() {
-		t.Skip("waits until the node waits no longer")
+		t.Skip("waits for the shutdown timeout")
 	}
 	t.Parallel()
 	m := single(t, nil)
@@ -165,20 +165,20 @@ func TestStopWhileASnapshotIsRestored(t *testing.T) {
 	go func() { ended <- n.Run(ctx) }()
 	<-fsm.begun
 	stop()
-	if err := <-ended; err == nil || !strings.Contains(err.Error(), "did not end") {
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "did not stop") {
 		t.Errorf("Run: %v", err)
 	}
-	if err := n.Close(); err == nil || !strings.Contains(err.Error(), "stay open") {
+	if err := n.Close(); err == nil || !strings.Contains(err.Error(), "remain open") {
 		t.Errorf("Close: %v", err)
 	}
 	close(fsm.letGo)
 	eventually(t, "the files are closed", func() bool { return n.Close() == nil })
 	if n.Formed() {
-		t.Error("it runs all the same")
+		t.Error("Raft started after the stop")
 	}
 }
 
-// endless is a machine whose snapshot never ends by itself.
+// endless is a machine whose snapshot continues until a write fails.
 type endless struct {
 	*machine
 	begun chan struct{}
@@ -198,7 +198,7 @@ func (e endless) Persist(sink raft.SnapshotSink) error {
 
 func (endless) Release() {}
 
-// A node that is stopped while it makes a snapshot does not wait for it.
+// Stopping a node does not wait for a snapshot in progress.
 func TestStopDuringASnapshot(t *testing.T) {
 	t.Parallel()
 	fsm := endless{&machine{data: map[string]string{}}, make(chan struct{})}
@@ -220,20 +220,21 @@ func TestStopDuringASnapshot(t *testing.T) {
 	}
 }
 
-// P1: a node that has lost its vote, or its log, takes no part: it would grant votes
-// that it has given away already, or to candidates who lack what it acknowledged.
+// P1: a node that has lost its vote or its log does not start. It could vote twice, or for a
+// candidate that lacks entries it acknowledged.
 func TestOpenRefusesHalfALostDisk(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		snapshot bool
 		path     string
-		change   func(path, fresh string) error // fresh is the same of a node that was never formed
-		want     string
+		// Fresh is the same path of a node that never bootstrapped.
+		change func(path, fresh string) error
+		want   string
 	}{
 		"no vote":                     {false, "raft/stable.db", remove, "its term and vote in"},
-		"another vote":                {false, "raft/stable.db", replace, "its term and vote in"},
+		"another vote":                {false, "raft/stable.db", replace, "replaced vote"},
 		"no log":                      {false, "raft/wal", remove, "its log in"},
-		"another log":                 {false, "raft/wal", replace, "its log in"},
+		"replaced log":                {false, "raft/wal", replace, "its log in"},
 		"no vote, with a snapshot":    {true, "raft/stable.db", remove, "its term and vote in"},
 		"no log, with a snapshot":     {true, "raft/wal", remove, "its log in"},
 		"nothing mounted for the log": {true, "raft/wal", vacate, "its log in"},
@@ -278,7 +279,7 @@ func replace(path, fresh string) error {
 	return errors.Join(os.RemoveAll(path), os.Rename(fresh, path))
 }
 
-// edit changes the identity of a closed node.
+// editIdentity modifies node.json of a closed node.
 func edit(t *testing.T, dir string, change func(map[string]any)) {
 	t.Helper()
 	path := filepath.Join(dir, "node.json")

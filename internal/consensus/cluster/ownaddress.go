@@ -7,8 +7,8 @@ import (
 	"strconv"
 )
 
-// announced is where the others reach this node: what the settings say, or else the address of this
-// machine on connections with other nodes. It is "" until it is known.
+// advertisedAddr returns this node's configured address, or else its local address on peer
+// connections. It returns "" until either is known.
 func (h *host) announced() string {
 	if addr := h.cfg.announced(); addr != "" {
 		return addr
@@ -19,17 +19,17 @@ func (h *host) announced() string {
 	return ""
 }
 
-// Announced is where the other nodes reach this one, "" while it is not known.
+// AdvertisedAddr returns the address at which peers reach this node, or "" if it is not known yet.
 func (n *Node) Announced() string { return n.announced() }
 
-// ownPeer is this node as an entry of a configuration, which needs some address.
+// ownPeer returns this node's entry in a Raft configuration, which requires a non-empty address.
 func (h *host) ownPeer() Peer {
 	return Peer{ID: h.cfg.NodeID, Addr: cmp.Or(h.announced(), h.cfg.NodeID)}
 }
 
-// seeOwn learns this node's address from a connection with another one. The first address stays for
-// as long as this machine has it, so that the nodes do not see it change all the time. Loopback
-// gives way to others: only nodes on the same machine reach it.
+// learnAddr learns this node's address from a peer connection. To avoid flapping, the first address
+// is kept for as long as the machine has it. A loopback address is replaced by any other, because
+// only local nodes can reach it.
 func (n *network) seeOwn(conn net.Conn) {
 	at, ok := conn.LocalAddr().(*net.TCPAddr)
 	if !ok || n.closed() || n.host.cfg.announced() != "" {
@@ -48,7 +48,8 @@ func (n *network) seeOwn(conn net.Conn) {
 	}
 }
 
-// keeps reports whether an address that was learned stays although a connection shows another one.
+// keepAddr reports whether the learned address should be kept although a connection has a different
+// local IP.
 func keeps(last string, seen net.IP) bool {
 	host, _, err := net.SplitHostPort(last)
 	ip := net.ParseIP(host)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// An address that was learned from a connection stays while this machine has it. Loopback gives way.
+// A learned address is kept while this machine has it, unless it is a loopback address.
 func TestLearnedAddressStays(t *testing.T) {
 	for _, tt := range []struct {
 		last, seen string
@@ -13,7 +13,7 @@ func TestLearnedAddressStays(t *testing.T) {
 	}{
 		{"127.0.0.1:7", "127.0.0.1", true},
 		{"127.0.0.1:7", "192.0.2.7", false},
-		{"192.0.2.7:7", "127.0.0.1", false}, // no machine has it
+		{"192.0.2.7:7", "127.0.0.1", false}, // documentation address; not local
 		{"name:7", "127.0.0.1", false},
 	} {
 		if got := keeps(tt.last, net.ParseIP(tt.seen)); got != tt.want {

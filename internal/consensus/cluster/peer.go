@@ -12,47 +12,48 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// peer is what this node knows of another one. It is safe for concurrent use.
+// peer is this node's view of another node. It is safe for concurrent use.
 type peer struct {
 	id   string
-	bit  uint64 // its place in the masks of rounds
+	bit  uint64 // the peer's bit in quorum masks
 	link *link
 
-	static bool // it is in the list of peers in the configuration of this node
+	static bool // listed in Config.Peers
 
-	called atomic.Int64 // clock.Mono when a stranger was called at its address
-	busy   atomic.Int64 // clock.Mono when this node's raft last sent entries to it
+	called atomic.Int64 // clock.Mono of the last notice sent to its address
+	busy   atomic.Int64 // clock.Mono when entries were last sent to it
 
-	heartbeat atomic.Pointer[heartbeat] // the last one that this node has sent to it, nil before the first
+	heartbeat atomic.Pointer[heartbeat] // the last one sent, or nil
 
 	mu struct {
 		sync.Mutex
-		listed, heard string // addresses: of the list or else raft's configuration, and the last one that the node has announced
-		failed        int    // dials that failed in a row
+		listed, heard string // configured address, and the last advertised one
+		failed        int    // consecutive failed dials
 		alive         process
-		report        report        // its last answer to a ping
-		asked         time.Duration // clock.Boot when that was asked, 0 before the first
-		nonce         uint64        // of the ping
-		wall          sighting      // of its wall clock
-		answer        contact       // its last successful answer to a request of raft
-		progress      progress      // in following our log
-		trial         uint64        // the term of progress
-		pledged       pledged       // what it has reported about its pledge
-		raft          [16]byte      // the process that gets raft's requests; zero before the first dial
+		report        report        // last ping response
+		asked         time.Duration // clock.Boot when that ping was sent, or 0
+		nonce         uint64        // of that ping
+		wall          sighting
+		answer        contact  // last successful Raft RPC
+		progress      progress // in replicating this node's log
+		trial         uint64   // the term that progress refers to
+		pledged       pledged  // last reported lease promise
+		// The process that receives Raft RPCs; zero before the first dial.
+		raft [16]byte
 
-		agreed raft.AppendEntriesRequest // an empty append behind all entries that it has acknowledged
-		missed contact                   // when entries did not arrive, the first time since some last arrived
+		agreed raft.AppendEntriesRequest // an empty append that follows all acknowledged entries
+		missed contact                   // first undelivered append since the last delivered one
 	}
-	beats wake.Signal // rung when a heartbeat reaches the peer
+	beats wake.Signal // broadcast when a heartbeat reaches the peer
 }
 
-// process is the process that was last seen with a peer's id.
+// process is the process last seen with a peer's ID.
 type process struct {
 	instance [16]byte
-	seen     time.Duration // clock.Boot; 0 if it has ended
+	seen     time.Duration // clock.Boot; 0 after it disconnected
 }
 
-// number identifies a process. It is 0 for none.
+// number returns a numeric process ID, or 0 if no process was seen.
 func (p process) number() uint64 {
 	if p.instance == [16]byte{} {
 		return 0
@@ -60,15 +61,15 @@ func (p process) number() uint64 {
 	return binary.BigEndian.Uint64(p.instance[:]) | 1
 }
 
-// process is the number of the process that was last seen with the peer's id.
+// process returns the number of the process last seen with the peer's ID.
 func (p *peer) process() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.alive.number()
 }
 
-// address is where to dial the peer next. The address that it has announced counts more than the
-// list. If dialing fails, both are tried in turn.
+// address returns the address to dial next. The advertised address is preferred, and after a
+// failure it alternates with the configured one.
 func (p *peer) address() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -78,8 +79,8 @@ func (p *peer) address() string {
 	return p.mu.heard
 }
 
-// configured records the address in raft's configuration. The static list counts more, because the
-// operator has written it.
+// setConfiguredAddr records the address from the Raft configuration, unless the operator has listed
+// the peer statically.
 func (p *peer) configured(addr string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,7 +99,7 @@ func (p *peer) dialed(err error) {
 	p.mu.failed++
 }
 
-// announced is the address that the peer has announced, or else the listed one.
+// advertisedAddr returns the peer's advertised address, or else its configured one.
 func (p *peer) announced() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,8 +109,8 @@ func (p *peer) announced() string {
 	return p.mu.listed
 }
 
-// meet records what a proved hello says. It reports false, and records nothing, if another process
-// with the same id was seen within the last while.
+// recordHello records an authenticated hello. It records nothing and returns false if another
+// process with the same ID was seen within maxAge.
 func (p *peer) meet(h *peerconn.Hello, now, while time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -132,8 +133,8 @@ func (p *peer) sighted(instance [16]byte, now time.Duration) {
 	}
 }
 
-// disconnected records that a connection of a process has ended. Another process with its id may
-// come at once.
+// disconnected records that a process closed a connection, so that a new process with its ID is
+// accepted immediately.
 func (p *peer) disconnected(instance [16]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -142,8 +143,8 @@ func (p *peer) disconnected(instance [16]byte) {
 	}
 }
 
-// reported records the answer to a ping that was sent at asked. Later pings have higher nonces; an
-// answer to an earlier ping than the last one is ignored.
+// recordReport records the response to a ping sent at the given time. Nonces increase, so responses
+// to older pings are ignored.
 func (p *peer) reported(r report, nonce uint64, asked time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -156,21 +157,21 @@ func (p *peer) reported(r report, nonce uint64, asked time.Duration) {
 	p.mu.report, p.mu.nonce, p.mu.asked = r, nonce, asked
 }
 
-// last is the last report, and when it was asked for.
+// lastReport returns the last report and when its ping was sent.
 func (p *peer) last() (report, time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.report, p.mu.asked
 }
 
-// contact reports whether a ping was answered that was sent within the last while.
+// inContact reports whether the peer has answered a ping sent within maxAge.
 func (p *peer) contact(now, while time.Duration) bool {
 	_, asked := p.last()
 	return asked != 0 && now-asked < while
 }
 
-// matched records that the peer has answered an append of this node with success: up to the last
-// entry of the append their logs are the same.
+// matched records that the peer accepted an append, so its log matches this node's up to the last
+// entry of that append.
 func (p *peer) matched(a *raft.AppendEntriesRequest) {
 	next := *a
 	if n := len(a.Entries); n > 0 {
@@ -192,8 +193,8 @@ func (p *peer) matched(a *raft.AppendEntriesRequest) {
 	*last = next
 }
 
-// acked is the index up to which the peer has acknowledged the log of this node as leader of term.
-// Entries of an earlier leader's log may have been cut off since.
+// acked returns the last index that the peer acknowledged to this node in term. Entries
+// acknowledged in earlier terms may since have been truncated.
 func (p *peer) acked(term uint64) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -203,8 +204,8 @@ func (p *peer) acked(term uint64) uint64 {
 	return p.mu.agreed.PrevLogEntry
 }
 
-// unaware is the append that brings the peer the commit index. It reports false if the peer knows
-// of all its entries whether they are committed.
+// commitUpdate returns an empty append that carries the commit index, and whether it would tell the
+// peer anything new.
 func (p *peer) unaware(commit uint64) (a raft.AppendEntriesRequest, news bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -213,14 +214,13 @@ func (p *peer) unaware(commit uint64) (a raft.AppendEntriesRequest, news bool) {
 	return a, a.LeaderCommitIndex > p.mu.agreed.LeaderCommitIndex
 }
 
-// contact is an event in a term of this node.
+// termEvent is the time of an event in a term that this node leads.
 type contact struct {
 	term uint64
 	sent time.Duration // clock.Mono
 }
 
-// answered records that the peer has answered with success a request of raft, sent as leader of
-// term.
+// recordSuccess records a successful Raft RPC that this node sent as leader of term.
 func (p *peer) answered(term uint64, sent time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -229,8 +229,7 @@ func (p *peer) answered(term uint64, sent time.Duration) {
 	}
 }
 
-// lastAnswer is when, by clock.Mono, the last request of a term was sent that the peer has answered
-// with success; 0 if there is none.
+// lastSuccess returns the clock.Mono send time of the last successful RPC in term, or 0.
 func (p *peer) lastAnswer(term uint64) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -240,7 +239,7 @@ func (p *peer) lastAnswer(term uint64) time.Duration {
 	return p.mu.answer.sent
 }
 
-// reached records whether entries that this node has sent as leader of term have arrived.
+// recordDelivery records whether entries that this node sent as leader of term arrived.
 func (p *peer) reached(arrived bool, term uint64, now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -252,7 +251,7 @@ func (p *peer) reached(arrived bool, term uint64, now time.Duration) {
 	}
 }
 
-// missing is for how long entries of this node, the leader of term, have not arrived.
+// undeliveredFor returns how long entries sent in term have failed to arrive.
 func (p *peer) missing(term uint64, now time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

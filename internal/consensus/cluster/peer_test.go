@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// What a follower acknowledged to an earlier leader's term says nothing of the log of
-// this one: no view counts it, even if nobody looked while another node led.
+// Acknowledgments from an earlier term never appear in a view, even if no view was built while
+// another node led.
 func TestAcknowledgementsEndWithTheTerm(t *testing.T) {
 	p := &peer{id: "n2"}
 	n, _ := viewer(t)
@@ -32,8 +32,7 @@ func TestAcknowledgementsEndWithTheTerm(t *testing.T) {
 	}
 }
 
-// A follower gets the commit index at once, but only up to what it has acknowledged to the leader
-// of the term, and only once.
+// A follower is sent the commit index once, and only up to what it has acknowledged in this term.
 func TestCommitIsSentForWhatIsAcknowledged(t *testing.T) {
 	p := &peer{id: "n2"}
 	p.matched(&raft.AppendEntriesRequest{
@@ -45,7 +44,7 @@ func TestCommitIsSentForWhatIsAcknowledged(t *testing.T) {
 		a, news := p.unaware(c.commit)
 		switch {
 		case news != (c.sent > 0):
-			t.Errorf("commit %d: there is something to send: %t", c.commit, news)
+			t.Errorf("commit %d: update needed = %t", c.commit, news)
 		case news && (a.LeaderCommitIndex != c.sent || a.PrevLogEntry != 8 || a.PrevLogTerm != 2 || a.Term != 2 || len(a.Entries) > 0):
 			t.Errorf("commit %d: %+v", c.commit, a)
 		case news:
@@ -53,6 +52,6 @@ func TestCommitIsSentForWhatIsAcknowledged(t *testing.T) {
 		}
 	}
 	if a, news := p.unaware(9); news {
-		t.Errorf("it is sent again: %+v", a)
+		t.Errorf("update was sent twice: %+v", a)
 	}
 }

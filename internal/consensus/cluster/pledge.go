@@ -14,51 +14,51 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// The pledge: after a node has heard from a leader it votes for nobody, itself included, for one
-// election timeout. Every node keeps it, as any leader may use leases. raft has a similar rule, but
-// forgets the leader when it is restarted and at some changes of its state. So the pledge is
-// enforced where a vote is stored. It counts from raft's last contact, which raft records before
-// it acknowledges an append. raft also records one when it votes and when it ceases to lead: the
-// node then withholds votes for longer than necessary, never for less.
+// The lease promise: after hearing from a leader, a node does not vote for anyone, including
+// itself, for one election timeout. Every node makes the promise, because any leader may use
+// leases. Raft has a similar rule but forgets the leader on restart and on some state changes, so
+// the promise is enforced where votes are stored. It runs from Raft's last contact, which Raft
+// records before it acknowledges an append. Raft also records a contact when it votes or steps
+// down, which only extends the promise.
 //
-//   - A process that has just started does not know what its predecessor has acknowledged. It does
-//     not vote for an election timeout, or for its predecessor's if that was longer.
-//   - In a handover of the leadership the pledge does not count. The leader first gives up its
-//     lease for the rest of its term and says so to the successor. Only then it asks the successor
-//     to stand for election. The successor marks its requests for votes (LeadershipTransfer) only
-//     in the very next term. So a TimeoutNow that arrives late does not end a later leader's lease.
+//   - A new process does not know what its predecessor acknowledged, so it does not vote for one
+//     election timeout, or for its predecessor's timeout if that was longer.
+//   - The promise is waived in a handover. The leader releases its lease for the rest of its term
+//     and tells the successor before asking it to campaign. The successor sets LeadershipTransfer
+//     in its vote requests only for the very next term, so a delayed TimeoutNow cannot break a
+//     later leader's lease.
 //
-// Time is measured by the monotonic clock. If the machine is suspended, pledges last longer.
+// The promise uses the monotonic clock, so suspending the machine extends it.
 
-// pledge says when this node must not vote. It is safe for concurrent use.
+// leasePromise decides when this node must not vote. It is safe for concurrent use.
 type pledge struct {
 	host   *host
 	stable *raftlog.Stable
 	leader *leadership
 
-	opened   time.Duration // clock.Mono when this process began to use the data directory
+	opened   time.Duration // clock.Mono when this process opened the data directory
 	withheld atomic.Uint64 // votes
 
 	mu struct {
 		sync.Mutex
-		first    time.Duration // how long after opened this node gives no vote
-		yielded  uint64        // the last term whose leader has given up its lease
-		transfer vote          // the last one that was requested in a handover
+		first    time.Duration // how long after opened this node must not vote
+		yielded  uint64        // last term whose leader released its lease
+		transfer vote          // last vote requested in a handover
 	}
 }
 
-// recall prepares the pledge when this process begins to use the data directory. The process that
-// used it before has ended by then.
+// load initializes the promise when this process opens the data directory, by which time the
+// previous process has exited.
 func (p *pledge) recall(stable *raftlog.Stable) error {
 	p.stable, p.opened = stable, clock.Mono()
 	before := p.stable.LeasePromise()
-	own := uint64(p.host.cfg.ElectionTimeout.Milliseconds()) // of a setting
+	own := uint64(p.host.cfg.ElectionTimeout.Milliseconds()) // positive
 	first := max(p.host.cfg.ElectionTimeout, time.Duration(min(before, uint64(time.Hour.Milliseconds())))*time.Millisecond)
 	p.mu.Lock()
 	p.mu.first = first
 	p.mu.Unlock()
 	if before >= own {
-		return nil // the first vote replaces a longer one
+		return nil // a longer stored promise is lowered at the first vote
 	}
 	if err := p.stable.SetLeasePromise(own); err != nil {
 		return fmt.Errorf("term and vote: %w", err)
@@ -71,11 +71,10 @@ type vote struct {
 	candidate string
 }
 
-// errPledged is why a vote is withheld.
-var errPledged = errors.New("this node has lately heard from a leader, or may have before it was started")
+var errPledged = errors.New("vote withheld: this node recently heard from a leader, or may have before it started")
 
-// mayVote returns why a vote must not be given now, or nil. raft calls it on its main loop, where
-// it also records contacts.
+// mayVote returns an error if a vote must not be granted now. Raft calls it on its main loop, which
+// also records contacts.
 func (p *pledge) mayVote(v vote) error {
 	if p.setAside(v, p.host.cfg.NodeID) {
 		return nil
@@ -88,19 +87,19 @@ func (p *pledge) mayVote(v vote) error {
 	if !p.forgets(p.host.cfg.ElectionTimeout) {
 		return nil
 	}
-	return p.stable.SetLeasePromise(uint64(p.host.cfg.ElectionTimeout.Milliseconds())) // of a setting
+	return p.stable.SetLeasePromise(uint64(p.host.cfg.ElectionTimeout.Milliseconds())) // positive
 }
 
-// forbids reports whether this node must not vote at now, by clock.Mono. Its last contact with a
-// leader was as long ago as silent says.
+// forbids reports whether this node must not vote at now (clock.Mono), given the time since it last
+// heard from a leader.
 func (p *pledge) forbids(now, silent, election time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return silent < election || now-p.opened < p.mu.first
 }
 
-// forgets reports, once, whether the pledge of an earlier process may have been longer than this
-// one's. It must be called after that pledge has ended.
+// dropInherited reports, once, whether a previous process may have made a longer promise than this
+// one. It must be called after that promise has expired.
 func (p *pledge) forgets(election time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -109,7 +108,7 @@ func (p *pledge) forgets(election time.Duration) bool {
 	return longer
 }
 
-// setAside reports whether a vote belongs to a handover, so that the pledge does not count.
+// waived reports whether a vote is part of a handover, to which the promise does not apply.
 func (p *pledge) setAside(v vote, self string) bool {
 	if v.candidate == self {
 		return p.stands(v.term)
@@ -119,36 +118,35 @@ func (p *pledge) setAside(v vote, self string) bool {
 	return p.mu.transfer == v
 }
 
-// stands reports whether this node may stand for election in a term because the leader of the
-// term before it has given up its lease.
+// mayCampaign reports whether the leader of the term before the given one has released its lease.
 func (p *pledge) stands(term uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.yielded+1 == term
 }
 
-// asked records a request for a vote, before raft handles it.
+// recordVoteRequest records a vote request before Raft handles it.
 func (p *pledge) asked(r *raft.RequestVoteRequest) {
 	if !r.LeadershipTransfer {
 		return
 	}
 	candidate := r.Addr
 	if len(candidate) == 0 {
-		candidate = r.Candidate //nolint:staticcheck // what raft takes if there is no address
+		candidate = r.Candidate //nolint:staticcheck // Raft's fallback if Addr is empty
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.transfer = vote{r.Term, string(candidate)}
 }
 
-// heard records that the leader of a term has given up its lease, or uses none.
+// recordRelease records that the leader of term has released its lease or uses none.
 func (p *pledge) heard(term uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.yielded = max(p.mu.yielded, term)
 }
 
-// serveYield receives that a leader has given up its lease.
+// handleRelease handles a leader's message that it has released its lease.
 func (p *pledge) serveYield(from *peerconn.Hello, request []byte) []byte {
 	f := peerconn.NewDecoder(request)
 	term := f.Uint64()
@@ -159,28 +157,28 @@ func (p *pledge) serveYield(from *peerconn.Hello, request []byte) []byte {
 	return []byte{1}
 }
 
-// pledged is what a peer has reported about its pledge.
+// peerPromise is the lease promise that a peer has reported.
 type pledged struct {
-	process  [16]byte // that has reported it; zero if none has
+	process  [16]byte // the reporting process; zero if none
 	election time.Duration
 }
 
-// unpledged says why the peer's pledge does not serve a leader with that election timeout, "" if
-// it does.
+// missingPromise describes why the peer's promise does not support a lease with the given election
+// timeout. It returns "" if it does.
 func (p *peer) unpledged(election time.Duration) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch last := &p.mu.pledged; {
 	case last.process == [16]byte{}:
-		return "has not answered yet"
+		return "has not responded yet"
 	case last.election.Milliseconds() != election.Milliseconds():
 		return fmt.Sprintf("has an election timeout of %v", last.election)
 	}
 	return ""
 }
 
-// pledgedProcess is the process that answers raft's requests. It is zero unless that process is
-// known to keep the pledge for that election timeout.
+// promisingProcess returns the process that receives Raft RPCs if it is known to make the promise
+// for the given election timeout, and zero otherwise.
 func (p *peer) pledgedProcess(election time.Duration) [16]byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -191,15 +189,14 @@ func (p *peer) pledgedProcess(election time.Duration) [16]byte {
 	return last.process
 }
 
-// pledges records what a process of the peer has reported about its pledge.
 func (p *peer) pledges(reported pledged) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.pledged = reported
 }
 
-// answersRaft records the process at the other end of a new connection for raft's requests. It
-// must be called before the first request is sent.
+// setRaftProcess records the process at the other end of a new Raft connection. It must be called
+// before the first RPC is sent.
 func (p *peer) answersRaft(process [16]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// probes ask the other nodes for their terms and reports, and answer the same questions. They are
-// safe for concurrent use, except for keep.
+// probes sends and answers term probes and pings. It is safe for concurrent use, except for
+// syncLinks.
 type probes struct {
 	host    *host
 	net     *network
@@ -23,15 +23,16 @@ type probes struct {
 	pledge  *pledge
 	seed    maphash.Seed
 
-	stranger func(ctx context.Context, p *peer, err error) // is called when dialing a peer has failed
-	inform   func(context.Context, *peer)                  // reports commits to a peer until the context ends
+	stranger func(ctx context.Context, p *peer, err error) // called after a failed dial
+	// Sends commit indexes to a peer until canceled.
+	inform func(context.Context, *peer)
 
-	linked *peers // that links run to
+	linked *peers // the peers that have running links
 	stops  map[*peer]context.CancelFunc
 }
 
-// keep runs a link to every node of the roster, and ends those to others. For the goroutine of the
-// watch only.
+// syncLinks starts a link to every peer in the roster and stops the others. Only the watch
+// goroutine may call it.
 func (s *probes) keep(ctx context.Context) {
 	now := s.net.roster.peers.Load()
 	if now == s.linked || s.net.leader.raftNode() == nil {
@@ -58,13 +59,13 @@ func (s *probes) keep(ctx context.Context) {
 	}
 }
 
-// ping asks every other node for a report, once raft runs.
+// ping requests a report from every peer, once Raft is running.
 func (s *probes) ping() {
 	if s.net.leader.raftNode() == nil {
 		return
 	}
 	for _, p := range s.net.roster.others() {
-		p.link.ping(s.host.cfg.Clock.Boot()) // one may delay the next one
+		p.link.ping(s.host.cfg.Clock.Boot()) // read the clock each time, because a send may block
 	}
 }
 
@@ -94,7 +95,7 @@ func (s *probes) serve(c *peerconn.Conn) {
 			return
 		}
 		if s.net.roster.peer(p.id) != p {
-			return // it was removed; the next handshake says so
+			return // the peer was removed, which its next handshake reports
 		}
 		out = out[:0]
 		switch head[0] {
@@ -110,7 +111,7 @@ func (s *probes) serve(c *peerconn.Conn) {
 			rep := s.report(binary.BigEndian.Uint64(hash[:]))
 			out = appendAnswer(out, head[1:], &rep)
 		default:
-			s.host.limited.Log("probe", slog.LevelInfo, "a node sent a malformed probe", "node", p.id)
+			s.host.limited.Log("probe", slog.LevelInfo, "malformed probe from peer", "node", p.id)
 			return
 		}
 		if s.host.hooks.cut(p.id) != nil {
@@ -122,7 +123,7 @@ func (s *probes) serve(c *peerconn.Conn) {
 	}
 }
 
-// report is this node's answer to a ping of a node that has the record with the given hash.
+// report builds the response to a ping from a node that has the info record with the given hash.
 func (s *probes) report(has uint64) report {
 	short := s.views.space.Level()
 	r := report{
@@ -138,14 +139,14 @@ func (s *probes) report(has uint64) report {
 	if term := s.views.namedTerm(now); term != 0 {
 		if age, confirmed := s.confirm.age(term, now); confirmed {
 			r.term, r.master, r.age = term, true, age
-			r.low = false // a master deals with its own disk
+			r.low = false // the master handles its own low disk space
 		}
 	}
 	info := s.host.cfg.Source.Info()
 	if len(info) > MaxInfo {
 		return r
 	}
-	if r.hash = maphash.Bytes(s.seed, info) | 1; r.hash != has { // never 0, which stands for no record
+	if r.hash = maphash.Bytes(s.seed, info) | 1; r.hash != has { // 0 means no record
 		r.info = info
 	}
 	return r

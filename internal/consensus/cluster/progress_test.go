@@ -6,27 +6,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A node gets its vote soon although it falls behind for a moment now and then, as every node does
-// under load, and none while it cannot follow: behind returns how many beats ago the entries were
-// committed that it has at a beat.
+// A node is promoted soon despite occasional lag, as under load, but never while it cannot keep up.
+// behind returns the node's lag, in samples, at a given sample.
 func TestVoteIsForNodesThatFollow(t *testing.T) {
-	const rate, most = 1000, 2000 // entries in a beat; beats
+	const rate, most = 1000, 2000 // entries per sample; number of samples
 	steady := func(lag int) func(int) int { return func(int) int { return lag } }
-	stands := func(long, every int) func(int) int { // still, for so many beats of so many
+	stands := func(long, every int) func(int) int { // stalls for long out of every samples
 		return func(b int) int { return max(0, b%every-every+long+1) }
 	}
 	for name, tc := range map[string]struct {
 		behind func(beat int) int
-		within int // beats; 0 if it never gets a vote
+		within int // samples; 0 if never promoted
 	}{
-		"always up to date":               {steady(0), trialBeats},
-		"late, but within the timeout":    {steady(lagBeats), trialBeats},
-		"a short lag every second":        {stands(5, 12), trialBeats + 6},
-		"one long lag at the start":       {func(b int) int { return max(0, 40-b) }, 40 + trialBeats},
-		"always later than the timeout":   {steady(lagBeats + 1), 0},
-		"nine tenths of the rate":         {func(b int) int { return 2*lagBeats + b/10 }, 0},
-		"stands still half of the time":   {stands(10, 20), 0},
-		"not in contact, whatever it has": {nil, 0},
+		"always up to date":             {steady(0), trialBeats},
+		"late, but within the timeout":  {steady(lagBeats), trialBeats},
+		"a short lag every second":      {stands(5, 12), trialBeats + 6},
+		"one long lag at the start":     {func(b int) int { return max(0, 40-b) }, 40 + trialBeats},
+		"always later than the timeout": {steady(lagBeats + 1), 0},
+		"nine tenths of the rate":       {func(b int) int { return 2*lagBeats + b/10 }, 0},
+		"stalled half of the time":      {stands(10, 20), 0},
+		"unreachable":                   {nil, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var p peer
@@ -43,13 +42,13 @@ func TestVoteIsForNodesThatFollow(t *testing.T) {
 				}
 			}
 			if (got == 0) != (tc.within == 0) || got > tc.within {
-				t.Errorf("it has a vote after %d beats, want %d", got, tc.within)
+				t.Errorf("promoted after %d samples, want at most %d", got, tc.within)
 			}
 		})
 	}
 }
 
-// A new term begins the trial again: what was acknowledged before may have been cut off.
+// Sampling restarts in a new term, because earlier acknowledged entries may have been truncated.
 func TestTrialBeginsWithTheTerm(t *testing.T) {
 	var p peer
 	p.matched(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 1})
@@ -57,9 +56,9 @@ func TestTrialBeginsWithTheTerm(t *testing.T) {
 		p.tried(1, 1, true)
 	}
 	if !p.follows() {
-		t.Fatal("it does not follow")
+		t.Fatal("peer is not caught up")
 	}
 	if p.tried(2, 1, true); p.follows() {
-		t.Error("it follows in a term in which it has acknowledged nothing")
+		t.Error("peer is caught up in a term in which it acknowledged nothing")
 	}
 }

@@ -13,32 +13,31 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// How nodes ask about membership. A question can go to any node. One that does not lead answers
-// only where the leader is. A leader answers after a round, begun for this question, has confirmed
-// it.
+// Membership requests may be sent to any node. A follower only redirects to the leader. The leader
+// responds after a fresh probe round has confirmed it.
 
-// The questions.
+// Request types.
 const (
-	askEnter  = 'E' // see entering; the seat may be left out
+	askEnter  = 'E' // see joinRequest; the member is optional
 	askVote   = 'V'
 	askMember = 'M'
-	askSpeaks = 'S' // whether the node answers
+	askSpeaks = 'S' // checks that the node is reachable
 )
 
-// The answers.
+// Response types.
 const (
-	sayElsewhere = 'e' // id and address of the leader, or "" twice
-	sayAdded     = 'a' // see entry
+	sayElsewhere = 'e' // the leader's ID and address, or two empty strings
+	sayAdded     = 'a' // see joinResponse
 	sayOK        = 'k'
-	sayRefused   = 'r' // why
-	sayStranger  = 's' // the node is no member
-	sayClaim     = 'c' // the cluster's id: the asking node's id is that of a member, so it may ask to be added
+	sayRefused   = 'r' // followed by the reason
+	sayStranger  = 's'
+	sayClaim     = 'c' // the cluster ID; the node used to be a member and may ask to rejoin
 )
 
-// entry is what a node must know that was added to a cluster.
+// joinResponse is the leader's response to a node that it has added.
 type entry struct {
 	cluster     string
-	term, index uint64 // the leader's term; the configuration that has the node
+	term, index uint64 // the leader's term; the configuration that added the node
 	members     []Member
 }
 
@@ -70,11 +69,11 @@ func parseEntry(f *peerconn.Decoder) (entry, error) {
 	return e, nil
 }
 
-// memberBound is how long a question about membership may take.
+// memberTimeout limits a membership request.
 const memberBound = 15 * time.Second
 
-// ask sends a question to the node at addr. It must be the one with the given id, unless that is
-// peerconn.AnyNode.
+// request sends a membership request to the node at addr, which must have the given ID unless that
+// is AnyNode.
 func (n *network) ask(ctx context.Context, addr, id string, question []byte) (peerconn.Decoder, error) {
 	conn, err := n.connect(ctx, addr, id, kindMember)
 	if err != nil {
@@ -88,31 +87,32 @@ func (n *network) ask(ctx context.Context, addr, id string, question []byte) (pe
 	return peerconn.NewDecoder(answer), err
 }
 
-// reaches returns why this node cannot connect to another one that has asked it something, nil if it
-// can. One that is never reached would get no entry of the log.
+// checkReachable returns an error if this node cannot connect back to the sender of a request,
+// which would then never receive any entries.
 func (n *network) reaches(ctx context.Context, said *peerconn.Hello) error {
 	_, err := n.ask(ctx, said.Addr, said.From, []byte{askSpeaks})
-	if r := (*peerconn.RejectedError)(nil); err == nil || errors.As(err, &r) && r.Verdict != peerconn.WrongNode { // an empty node refuses the question
+	// An empty node rejects the request.
+	if r := (*peerconn.RejectedError)(nil); err == nil || errors.As(err, &r) && r.Verdict != peerconn.WrongNode {
 		return nil
 	}
 	return fmt.Errorf("the master cannot connect to this node: %s", failure(said.Addr, err))
 }
 
-// failure says what has failed with the node at addr. It leaves out the address of this side, whose
-// port differs with each attempt: a repeated error must be recognized.
+// describeFailure formats an error from the node at addr. It omits the local address, whose port
+// differs on each attempt, so that repeated errors compare equal.
 func failure(addr string, err error) string {
 	op, ok := errors.AsType[*net.OpError](err)
 	switch {
 	case !ok:
 		return addr + ": " + err.Error()
 	case op.Op == "dial":
-		return "the raft port " + addr + " is not reached, is it open in the firewall? (" + op.Err.Error() + ")"
+		return "cannot reach the Raft port " + addr + "; check the firewall (" + op.Err.Error() + ")"
 	}
 	return addr + ": " + op.Err.Error()
 }
 
-// askLeader asks the nodes at addrs one after another until a leader has answered. It returns the
-// answer and what follows its first byte. The error has what each node has said.
+// requestLeader tries the nodes at addrs in turn, following redirects, until a leader responds. It
+// returns the response type and a decoder for the rest. The error lists each node's failure.
 func (n *network) askLeader(ctx context.Context, addrs []string, question []byte) (answer byte, f peerconn.Decoder, err error) {
 	type place struct{ addr, id string }
 	var queue []place
@@ -137,7 +137,7 @@ func (n *network) askLeader(ctx context.Context, addrs []string, question []byte
 			if f.Done() && peerconn.ValidID(id) && validAddr(addr) {
 				queue = slices.Insert(queue, 1, place{addr, id})
 			} else {
-				said = append(said, to.addr+": no master is confirmed")
+				said = append(said, to.addr+": no confirmed master")
 			}
 		case sayRefused:
 			return answer, f, errors.New(f.Str())

@@ -7,22 +7,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// quorum says which answers make a majority. It never changes: a new configuration makes a new
-// value.
+// quorum determines which nodes form a majority. It is immutable.
 type quorum struct {
-	sets []voterSet // the latest configuration last; earlier ones that may still count before it
+	sets []voterSet // the configurations that may still apply, latest last
 }
 
-// voterSet is one configuration.
+// voterSet is one Raft configuration.
 type voterSet struct {
 	index   uint64   // of its log entry
-	ids     []string // of the voters, in order
-	mask    uint64   // of the voters that have a place in masks
-	members []Member // voters and others, in order
+	ids     []string // voters, sorted
+	mask    uint64   // bits of the voters that have one
+	members []Member // voters and nonvoters, sorted
 	voters  int
 }
 
-// selfBit is this node's place in masks.
+// selfBit is this node's bit in quorum masks.
 const selfBit = 1
 
 // met reports whether the nodes in acks are a majority of every set.
@@ -38,7 +37,7 @@ func (q *quorum) met(acks uint64) bool {
 	return true
 }
 
-// latest is the newest configuration, empty if there is none.
+// latest returns the newest configuration, or an empty one.
 func (q *quorum) latest() voterSet {
 	if q == nil || len(q.sets) == 0 {
 		return voterSet{}
@@ -46,8 +45,8 @@ func (q *quorum) latest() voterSet {
 	return q.sets[len(q.sets)-1]
 }
 
-// with adds a configuration and drops those that it replaces: the ones with a higher index were cut
-// off the log, and the ones before the newest committed configuration do not count any more.
+// with returns a quorum that includes s. It drops configurations at or after the index of s, which
+// were truncated, and those before the newest committed one.
 func (q *quorum) with(s voterSet, commit uint64) *quorum {
 	next := &quorum{}
 	if q != nil {
@@ -60,7 +59,7 @@ func (q *quorum) with(s voterSet, commit uint64) *quorum {
 	return next
 }
 
-// newVoterSet converts a configuration. Its mask is set when the roster adopts it.
+// newVoterSet converts a Raft configuration. The roster sets the mask when it adopts the result.
 func newVoterSet(index uint64, c *raft.Configuration) voterSet {
 	s := voterSet{index: index, members: membersOf(c)}
 	for _, m := range s.members {
@@ -72,10 +71,10 @@ func newVoterSet(index uint64, c *raft.Configuration) voterSet {
 	return s
 }
 
-// usedBy reports whether raft's latest configuration has the members of s. If not, raft is about to
-// use s, or has another configuration from a snapshot.
+// usedBy reports whether Raft's latest configuration has the members of s. If not, Raft is about to
+// switch to s or has taken a different configuration from a snapshot.
 func (s *voterSet) usedBy(r *raft.Raft) bool {
-	f := r.GetConfiguration() // does not wait
+	f := r.GetConfiguration() // does not block
 	if f.Error() != nil {
 		return false
 	}

@@ -20,7 +20,7 @@ func raftConfig(h *host) *raft.Config {
 	c.CommitTimeout = h.cfg.ElectionTimeout / 3
 	c.MaxAppendEntries = 64
 	c.ShutdownOnRemove = false
-	c.SnapshotThreshold = math.MaxUint64 // compaction decides when
+	c.SnapshotThreshold = math.MaxUint64 // compaction triggers snapshots
 	c.SnapshotInterval = time.Hour
 	c.TrailingLogs = minTrailing
 	c.NoLegacyTelemetry = true
@@ -28,11 +28,11 @@ func raftConfig(h *host) *raft.Config {
 	return c
 }
 
-// startRaft opens raft on the stores and lets other nodes reach it.
+// startRaft starts Raft and makes it reachable for peers.
 func (n *Node) startRaft() error {
 	restored, err := n.store.CompleteInstall()
 	if err != nil {
-		return fmt.Errorf("state at the start: %w", err)
+		return fmt.Errorf("restore state at startup: %w", err)
 	}
 	var trans raft.Transport
 	if n.net.closed() {
@@ -54,14 +54,15 @@ func (n *Node) startRaft() error {
 		return err
 	}
 	if others := len(n.roster.others()); others > 0 && n.net.closed() {
-		return errors.Join(fmt.Errorf("this node belongs to a cluster of %d nodes, and no other node can connect: see raft-port and cluster-secret", others+1), r.Shutdown().Error())
+		return errors.Join(fmt.Errorf("this node belongs to a cluster of %d nodes, but no other node can connect: check raft-port and cluster-secret", others+1), r.Shutdown().Error())
 	}
 	n.store.RemoveCorruptSnapshots(snapshots)
 	n.store.Start()
-	if n.ctx.Err() != nil { // starting may have taken longer than shutdownBound
+	if n.ctx.Err() != nil { // startup may have outlasted shutdownTimeout
 		return r.Shutdown().Error()
 	}
-	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool { // raft waits for this
+	// Blocks Raft while it runs.
+	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch data := o.Data.(type) {
 		case raft.RaftState, raft.LeaderObservation:
 			n.look()
@@ -78,12 +79,12 @@ func (n *Node) startRaft() error {
 	return nil
 }
 
-// newRaft starts raft. Damage in the log makes raft panic while it starts; newRaft returns that as
-// an error. restored says that the state machine already holds the newest snapshot.
+// newRaft creates the Raft instance. A corrupt log makes Raft panic at startup, which newRaft
+// returns as an error. restored means that the state machine already holds the newest snapshot.
 func (n *Node) newRaft(trans raft.Transport, restored bool) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("raft cannot start: %v", p)
+			err = fmt.Errorf("start Raft: %v", p)
 		}
 	}()
 	fsm := n.cfg.FSM
@@ -94,18 +95,18 @@ func (n *Node) newRaft(trans raft.Transport, restored bool) (r *raft.Raft, err e
 	conf.NoSnapshotRestoreOnStart = restored
 	r, err = raft.NewRaft(conf, fsm, n.store.Logs, n.store.Stable, n.store.Snapshots, trans)
 	if err != nil {
-		return nil, fmt.Errorf("raft cannot start: %w", err)
+		return nil, fmt.Errorf("start Raft: %w", err)
 	}
 	return r, nil
 }
 
-// hookedStore is the log on disk, with what tests do to appends.
+// hookedStore adds fault injection to the on-disk log store.
 type hookedStore struct {
 	raftlog.Store
 	hooks *hooks
 }
 
-// StoreLogs appends entries.
+// StoreLogs implements raft.LogStore.
 func (s *hookedStore) StoreLogs(entries []*raft.Log) error {
 	if err := s.hooks.beforeAppend(); err != nil {
 		return err

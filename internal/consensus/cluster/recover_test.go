@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// belongsTo gives the files of a node to a user, if root runs the test, and returns a check that they
-// still belong to that user.
+// belongsTo chowns a node's files if the test runs as root, and returns a check that their owner is
+// unchanged.
 func belongsTo(t *testing.T, dir string, user uint32) (check func()) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -43,8 +43,8 @@ func belongsTo(t *testing.T, dir string, user uint32) (check func()) {
 	}
 }
 
-// A node whose cluster has lost its majority becomes a cluster of its own with what it
-// has, only with consent; nodes of the old cluster cannot reach it, and empty ones enter.
+// With consent, a node whose cluster has lost its quorum becomes a single-node cluster with its own
+// data. Old nodes cannot connect to it, and empty ones can join.
 func TestRecoverBeginsANewIncarnation(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt}[:rounds(1, 2)] {
@@ -89,13 +89,13 @@ func TestRecoverBeginsANewIncarnation(t *testing.T) {
 			c.sees(n4, "k", "v")
 			c.kill("n1")
 			if _, err := datadir.Recover(dirOptions(m.cfg), old); !errors.Is(err, datadir.ErrNoConsent) {
-				t.Errorf("consent to the former incarnation is taken: %v", err)
+				t.Errorf("consent for the previous incarnation was accepted: %v", err)
 			}
 		})
 	}
 }
 
-// A first master that waited for a second node serves alone after its recovery.
+// An initial master that was waiting for a second node serves alone after recovery.
 func TestRecoveredNodeWaitsForNobody(t *testing.T) {
 	t.Parallel()
 	c := grown(t, true, "n2")
@@ -107,7 +107,7 @@ func TestRecoveredNodeWaitsForNobody(t *testing.T) {
 	old := m.node.View().Cluster
 	c.kill("n1")
 	c.kill("n2")
-	// As if it had been killed before it stored that the second node has a vote.
+	// Simulate a kill before the second node's promotion was persisted.
 	edit(t, m.cfg.Dir, func(id map[string]any) { id["together"] = true })
 	if _, err := datadir.Recover(dirOptions(m.cfg), old); err != nil {
 		t.Fatal(err)
@@ -117,24 +117,24 @@ func TestRecoveredNodeWaitsForNobody(t *testing.T) {
 	c.sees(m, "k", "v")
 }
 
-// A directory that is in use, or that holds no member, is not touched.
+// Recover rejects a directory that is in use or has no member's data.
 func TestRecoverRefuses(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
 	c.put("k", "v")
 	m := c.members["n1"]
 	if _, err := datadir.Recover(dirOptions(m.cfg), m.node.View().Cluster); err == nil || !strings.Contains(err.Error(), "in use") {
-		t.Errorf("while it runs: %v", err)
+		t.Errorf("while running: %v", err)
 	}
 	empty := m.cfg
 	empty.Dir = testkit.MemoryDir(t)
-	if _, err := datadir.Recover(dirOptions(empty), ""); err == nil || !strings.Contains(err.Error(), "no node of a cluster") {
+	if _, err := datadir.Recover(dirOptions(empty), ""); err == nil || !strings.Contains(err.Error(), "no data of a cluster member") {
 		t.Errorf("an empty directory: %v", err)
 	}
 }
 
-// P3: a node that was recovered by mistake, while the others had their majority, never serves beside them, however
-// slow its machine is. It stops and says what to do.
+// P3: a node that was recovered by mistake while the others had a quorum never serves alongside
+// them, however slow its machine is. It stops and reports the remedy.
 func TestMistakenRecoverySaysWhatToDo(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -146,16 +146,16 @@ func TestMistakenRecoverySaysWhatToDo(t *testing.T) {
 	}
 	dial, late := m.cfg.Dial, atomic.Int32{}
 	m.cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if late.Add(1) <= 4 { // the machine does nothing for so long that the time for an answer is over
+		if late.Add(1) <= 4 { // simulate a stall that outlasts the dial timeout
 			pause(time.Second)
 			return nil, context.DeadlineExceeded
 		}
 		return dial(ctx, network, addr)
 	}
 	c.start(m.id)
-	c.eventually("it stops", func() bool {
+	c.eventually("the node stops", func() bool {
 		if v := m.node.View(); v.RaftLeader {
-			t.Fatal("it leads")
+			t.Fatal("the recovered node became leader")
 		}
 		select {
 		case <-m.ended:
@@ -165,7 +165,7 @@ func TestMistakenRecoverySaysWhatToDo(t *testing.T) {
 		}
 	})
 	if !errors.Is(m.result, cluster.ErrForeignCluster) {
-		t.Fatalf("it stopped with %v", m.result)
+		t.Fatalf("stopped with %v", m.result)
 	}
 	for _, step := range []string{"holdfast recover", "empty this directory", "docs/runbook.md"} {
 		if !strings.Contains(m.result.Error(), step) {
@@ -174,11 +174,11 @@ func TestMistakenRecoverySaysWhatToDo(t *testing.T) {
 	}
 }
 
-// P1: if the newest snapshot is damaged, and the log does not lead to its end from an earlier one, a recovery loses
-// what clients got OK for. So it needs a consent of its own.
+// P1: if the newest snapshot is corrupt and the log does not bridge the gap from an earlier one,
+// recovery loses acknowledged writes and requires a different consent token.
 func TestRecoveryFromAnEarlierSnapshotIsSaid(t *testing.T) {
 	t.Parallel()
-	for name, behind := range map[string]int{"the log is empty": 0, "the log begins behind the damage": 3} {
+	for name, behind := range map[string]int{"empty log": 0, "log starts after the corrupt snapshot": 3} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			m := single(t, func(cfg *cluster.Config) { cfg.Log.TrailingBytes = 1 })
@@ -187,7 +187,7 @@ func TestRecoveryFromAnEarlierSnapshotIsSaid(t *testing.T) {
 				eventually(t, "a write", func() bool { return m.node.Apply([]byte(k+"="+v), patience).Error() == nil })
 			}
 			for _, value := range []string{"early", "late"} {
-				for range 20 { // more than raft keeps
+				for range 20 { // more than Raft retains
 					write("k", value)
 				}
 				if err := m.node.Snapshot(t.Context()); err != nil {
@@ -205,10 +205,10 @@ func TestRecoveryFromAnEarlierSnapshotIsSaid(t *testing.T) {
 			id := ""
 			found, err := datadir.Recover(dirOptions(m.cfg), id)
 			if id = found.Cluster; !errors.Is(err, datadir.ErrNoConsent) || found.Index >= reached || found.Had != reached+uint64(behind) {
-				t.Fatalf("reached was %d; found is %+v, %v", reached, found, err)
+				t.Fatalf("applied index was %d; found %+v, %v", reached, found, err)
 			}
 			if _, err := datadir.Recover(dirOptions(m.cfg), id); !errors.Is(err, datadir.ErrNoConsent) {
-				t.Errorf("the consent to an intact recovery is taken: %v", err)
+				t.Errorf("consent for a lossless recovery was accepted: %v", err)
 			}
 			if _, err := datadir.Recover(dirOptions(m.cfg), found.Consent()); err != nil {
 				t.Fatal(err)

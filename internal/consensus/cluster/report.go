@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// The frames of probe connections. All have a fixed size, except for the record at the end of an
-// answer to a ping.
+// Frames on probe connections. All have a fixed size, except for the info record at the end of a
+// ping response.
 //
-//	term question  'T' nonce
-//	term answer    't' nonce term
-//	ping question  'P' nonce hash       (of the record the asker has)
-//	ping answer    'p' nonce report record
+//	term request   'T' nonce
+//	term response  't' nonce term
+//	ping request   'P' nonce hash        (of the record that the sender has)
+//	ping response  'p' nonce report record
 const (
 	askTerm = 'T'
 	sayTerm = 't'
@@ -25,28 +25,27 @@ const (
 
 	nonceLen  = 8
 	pingSays  = 1 + nonceLen + reportLen + 2
-	reportLen = 8 + 1 + 4 + 4 + 8 + 8 + 8 + 8 // term flags age election applied instant wall hash
+	reportLen = 8 + 1 + 4 + 4 + 8 + 8 + 8 + 8 // term flags age election applied time wall hash
 )
 
-// report is what a node says of itself in answer to a ping.
+// report is a node's status in a ping response.
 type report struct {
 	term     uint64
-	master   bool          // it is established leader
-	low      bool          // its disk is low; a master does not report it
-	full     bool          // its disk is not only low, but full
-	short    bool          // it is short of memory
-	script   bool          // it is running a script, which may block its state machine
-	age      time.Duration // since the start of its last confirmed round; valid if master
+	master   bool          // is the established leader
+	low      bool          // disk space is low; never set by a master
+	full     bool          // disk is almost full
+	short    bool          // memory is low
+	script   bool          // a script is running and may block the state machine
+	age      time.Duration // since its last successful round started; valid if master
 	election time.Duration
 	applied  uint64
-	instant  int64 // cluster time, ms
-	timed    bool  // instant is known to be cluster time
-	wall     int64 // the wall clock, ms since the epoch; 0 if unknown
+	instant  int64 // in milliseconds
+	timed    bool  // clusterTime is reliable
+	wall     int64 // Unix milliseconds; 0 if unknown
 	hash     uint64
-	info     []byte // nil if the asker has it already
+	info     []byte // nil if the requester already has it
 }
 
-// lack is how little disk space the node has.
 func (r *report) lack() datadir.SpaceLevel {
 	switch {
 	case !r.low:
@@ -57,7 +56,6 @@ func (r *report) lack() datadir.SpaceLevel {
 	return datadir.SpaceLow
 }
 
-// The flags of a report.
 const (
 	flagMaster = 1 << iota
 	flagLow
@@ -74,7 +72,7 @@ func flagIf(set bool, flag byte) byte {
 	return 0
 }
 
-// noAge stands for a node that has never confirmed its term.
+// noAge is the encoded age of a node that has never confirmed its term.
 const noAge = ^uint32(0)
 
 func (r *report) append(b []byte) []byte {
@@ -83,20 +81,21 @@ func (r *report) append(b []byte) []byte {
 		flagIf(r.short, flagShort) | flagIf(r.timed, flagTimed) | flagIf(r.script, flagScript)
 	age := noAge
 	if r.master {
-		age = uint32(min(r.age.Milliseconds()+1, int64(noAge-1))) // bounded
+		age = uint32(min(r.age.Milliseconds()+1, int64(noAge-1)))
 	}
 	b = append(b, flags)
 	b = binary.BigEndian.AppendUint32(b, age)
-	b = binary.BigEndian.AppendUint32(b, uint32(r.election.Milliseconds())) // a setting
+	// Bounded by config validation.
+	b = binary.BigEndian.AppendUint32(b, uint32(r.election.Milliseconds()))
 	b = binary.BigEndian.AppendUint64(b, r.applied)
-	b = binary.BigEndian.AppendUint64(b, uint64(r.instant)) // its bits
-	b = binary.BigEndian.AppendUint64(b, uint64(r.wall))    // its bits
+	b = binary.BigEndian.AppendUint64(b, uint64(r.instant))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.wall))
 	b = binary.BigEndian.AppendUint64(b, r.hash)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(r.info))) // at most MaxInfo
 	return append(b, r.info...)
 }
 
-// readReport reads what append has written. The record is bounded by MaxInfo.
+// readReport decodes a report written by append.
 func readReport(rd *bufio.Reader) (report, error) {
 	var buf [reportLen + 2]byte
 	if _, err := io.ReadFull(rd, buf[:]); err != nil {
@@ -115,7 +114,7 @@ func readReport(rd *bufio.Reader) (report, error) {
 	}
 	r.election = time.Duration(f.Uint32()) * time.Millisecond
 	r.applied = f.Uint64()
-	r.instant = int64(f.Uint64())                                   // its bits
+	r.instant = int64(f.Uint64())
 	if wall := int64(f.Uint64()); wall >= 0 && wall <= latestWall { // ignore an implausible clock
 		r.wall = wall
 	}
@@ -133,7 +132,6 @@ func readReport(rd *bufio.Reader) (report, error) {
 	return r, err
 }
 
-// appendAnswer appends the answer to a ping with the given nonce.
 func appendAnswer(b, nonce []byte, r *report) []byte {
 	return r.append(append(append(b, sayPing), nonce...))
 }

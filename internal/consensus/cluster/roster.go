@@ -13,15 +13,15 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
-// Member is one node of raft's latest configuration.
+// Member is a node in the latest Raft configuration.
 type Member struct {
 	ID    string
-	Addr  string // host:port of its raft port, as the configuration has it
-	Voter bool   // it counts for majorities; others only follow
+	Addr  string // Raft address in the configuration
+	Voter bool   // counts toward quorums
 }
 
-// roster is who the other nodes are and which of them make a majority, by raft's configurations. It
-// is safe for concurrent use.
+// roster tracks the peers and the quorum according to the Raft configurations. It is safe for
+// concurrent use.
 type roster struct {
 	host    *host
 	store   *datadir.Dir
@@ -31,15 +31,14 @@ type roster struct {
 	peers  atomic.Pointer[peers]  // nodes to connect to
 	quorum atomic.Pointer[quorum] // nil until there is a configuration
 
-	mu     sync.Mutex // held while peers and quorum change
+	mu     sync.Mutex // serializes updates of peers and quorum
 	places places
 }
 
-// peers are the other nodes. They never change: a new configuration makes a new value, in which
-// nodes that stay keep their *peer.
+// peerSet is an immutable set of peers. Nodes that remain members keep their *peer across sets.
 type peers struct {
 	byID map[string]*peer
-	list []*peer // in the order of ids
+	list []*peer // sorted by ID
 }
 
 func newRoster(s *datadir.Dir, l *leadership, newLink func(*peer) *link) *roster {
@@ -50,7 +49,7 @@ func newRoster(s *datadir.Dir, l *leadership, newLink func(*peer) *link) *roster
 
 func (r *roster) peer(id string) *peer { return r.peers.Load().byID[id] }
 
-// others are the nodes in the order of ids. They must not be changed.
+// others returns the peers sorted by ID. The slice must not be modified.
 func (r *roster) others() []*peer { return r.peers.Load().list }
 
 func (r *roster) addresses() (addrs []string) {
@@ -60,24 +59,25 @@ func (r *roster) addresses() (addrs []string) {
 	return addrs
 }
 
-// members are the nodes of the latest configuration, in the order of ids.
+// members returns the latest configuration sorted by ID.
 func (r *roster) members() []Member { return r.quorum.Load().latest().members }
 
-// needsOthers reports whether every majority has another node in it. raft counts by the latest
-// configuration.
+// needsOthers reports whether every quorum of the latest configuration, which Raft uses, includes
+// another node.
 func (r *roster) needsOthers() bool { return r.quorum.Load().latest().voters >= 2 }
 
-// diskHangs reports whether an append to this node's log takes so long that another node should
-// lead. A sole voter waits for its disk, as Redis does, because no node could take over.
+// diskHangs reports whether a log append is taking so long that another node should lead. A sole
+// voter waits for its disk, as Redis does, because no node could take over.
 func (r *roster) diskHangs() bool { return r.store.Logs.Hangs(stallLimit) && r.needsOthers() }
 
-// places are the bits of masks. They are assigned in turn, and one is used again only after all
-// others were. Then no round is left that knew its last owner.
+// bitAllocator assigns the bits of quorum masks round-robin. A bit is reused only after all others,
+// by which time no round refers to its previous owner.
 type places struct{ last int }
 
 const placeCount = 64
 
-// next is a bit that is not in used and not selfBit. If there is none it is 0, which never counts.
+// next returns a bit that is neither in used nor selfBit. If none is left it returns 0, which never
+// counts toward a quorum.
 func (p *places) next(used uint64) uint64 {
 	if used|selfBit == math.MaxUint64 {
 		return 0
@@ -90,7 +90,7 @@ func (p *places) next(used uint64) uint64 {
 	}
 }
 
-// connect makes members the nodes to connect to. The lock is held.
+// setPeers makes members the nodes to connect to. The caller holds r.mu.
 func (r *roster) connect(members []Member) {
 	old, next := r.peers.Load(), &peers{byID: map[string]*peer{}}
 	var used uint64
@@ -114,7 +114,6 @@ func (r *roster) connect(members []Member) {
 	r.peers.Store(next)
 }
 
-// newPeer makes a peer that is not in the roster yet.
 func (r *roster) newPeer(m Member, bit uint64) *peer {
 	p := &peer{id: m.ID, bit: bit}
 	p.mu.listed = m.Addr
@@ -127,8 +126,8 @@ func (r *roster) newPeer(m Member, bit uint64) *peer {
 	return p
 }
 
-// begin fills the roster until raft's configuration is known: from the list of peers, or from the
-// identity.
+// seed fills the roster from the static peer list or the identity, until the Raft configuration is
+// known.
 func (r *roster) begin() {
 	id := r.store.Identity()
 	list := r.host.cfg.sortedPeers()
@@ -148,20 +147,20 @@ func asMembers(list []Peer) []Member {
 	return members
 }
 
-// adopt uses a configuration: for majorities, and for the nodes to connect to. The lock is held.
+// adopt updates the quorum and the peers with a configuration. The caller holds r.mu.
 func (r *roster) adopt(set voterSet, commit uint64) {
 	old := r.quorum.Load()
 	next := old.with(set, commit)
 	if r.replaced(old.latest(), set) {
-		r.host.fail(fmt.Errorf("%w (it was removed and a new node has taken its place)", ErrRemoved))
+		r.host.fail(fmt.Errorf("%w (a new node has replaced it)", ErrRemoved))
 	}
 	var members []Member
-	for _, s := range slices.Backward(next.sets) { // the latest address counts
+	for _, s := range slices.Backward(next.sets) { // the latest address wins
 		members = append(members, s.members...)
 	}
 	if id := r.store.Identity(); set.index < id.Joined {
-		// This node still reads old configurations. The members at the time it was added are more
-		// likely to be there.
+		// This node is still replaying old configurations. The members at the time it was added are
+		// more likely to be reachable.
 		members = append(members, asMembers(id.Peers)...)
 	}
 	r.connect(members)
@@ -172,8 +171,8 @@ func (r *roster) adopt(set voterSet, commit uint64) {
 	r.host.look()
 }
 
-// replaced reports whether this node's log has a configuration without it and then one with its id,
-// and its directory is older than both: another node has its place.
+// replaced reports whether another node has taken over this node's ID: the log has a configuration
+// without the ID and then one with it, both newer than this node's membership.
 func (r *roster) replaced(before, after voterSet) bool {
 	_, was := find(before.members, r.host.cfg.NodeID)
 	_, is := find(after.members, r.host.cfg.NodeID)
@@ -191,7 +190,7 @@ func (r *roster) mask(ids []string) (m uint64) {
 	return m
 }
 
-// configured adopts a configuration that raft is about to use.
+// onConfiguration adopts a configuration that Raft is about to use.
 func (r *roster) configured(index uint64, c raft.Configuration) {
 	var commit uint64
 	if node := r.leader.raftNode(); node != nil {
@@ -202,7 +201,7 @@ func (r *roster) configured(index uint64, c raft.Configuration) {
 	r.adopt(newVoterSet(index, &c), commit)
 }
 
-// cut forgets configurations from index first on, which are about to be cut off the log.
+// onTruncate drops the configurations from index first on, which are about to be truncated.
 func (r *roster) cut(first uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -213,9 +212,9 @@ func (r *roster) cut(first uint64) {
 	r.quorum.Store(&quorum{slices.DeleteFunc(slices.Clone(old.sets), func(s voterSet) bool { return s.index >= first })})
 }
 
-// refresh forgets configurations that do not count any more, and adopts one that came with a
-// snapshot. raft does not say at which index its configuration is: the roster sees those in the log
-// when they are appended, cut off, or read at the start.
+// refresh drops obsolete configurations and adopts one that arrived in a snapshot. Raft does not
+// expose the index of its configuration, so the roster observes configurations as they are
+// appended, truncated or read at startup.
 func (r *roster) refresh(node *raft.Raft) {
 	latest := r.quorum.Load().latest()
 	if !latest.usedBy(node) {
@@ -230,12 +229,11 @@ func (r *roster) refresh(node *raft.Raft) {
 	}
 }
 
-// adoptSnapshot adopts the configuration of the latest snapshot, if it is newer than the known
-// ones.
+// adoptSnapshot adopts the latest snapshot's configuration if it is newer than the known ones.
 func (r *roster) adoptSnapshot() {
 	list, err := r.store.Snapshots.List()
 	if err != nil || len(list) == 0 {
-		return // an error shows when raft needs the snapshot
+		return // Raft reports the error when it needs the snapshot
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// A place in masks is nobody's twice at one time, never this node's, and is not given
-// out again before all others were; with none left a node has no place and never counts.
+// Bits are unique, never selfBit, and reused only after all others. If none is left, a node gets 0
+// and never counts.
 func TestPlacesAreGivenOutInTurn(t *testing.T) {
 	var p places
 	var used uint64
@@ -20,30 +20,30 @@ func TestPlacesAreGivenOutInTurn(t *testing.T) {
 	for range placeCount - 1 {
 		bit := p.next(used)
 		if bits.OnesCount64(bit) != 1 || bit == selfBit || seen[bit] {
-			t.Fatalf("place %x after %d others", bit, len(seen))
+			t.Fatalf("bit %x after %d others", bit, len(seen))
 		}
 		seen[bit] = true
 	}
 	if again := p.next(used); !seen[again] {
-		t.Errorf("place %x is new", again)
+		t.Errorf("bit %x is new", again)
 	}
 	used = math.MaxUint64 &^ selfBit
 	if bit := p.next(used); bit != 0 {
-		t.Errorf("place %x although all are in use", bit)
+		t.Errorf("bit %x although all are in use", bit)
 	}
 	if bit := p.next(used &^ 8); bit != 8 {
-		t.Errorf("place %x, the free one is 8", bit)
+		t.Errorf("bit %x, want 8", bit)
 	}
 }
 
-// rosterOf is the roster of a node that has connected to nobody yet.
+// newTestRoster returns a roster without peers.
 func rosterOf(t *testing.T, id string, i datadir.Identity) *roster {
 	t.Helper()
 	return newRoster(testStore(t, i), &leadership{host: newHost(Config{NodeID: id})}, func(*peer) *link { return nil })
 }
 
-// Nodes that stay keep their place and what is known of them through changes of the
-// configuration; majorities are those of the configurations that still count.
+// Remaining members keep their bit and state across configuration changes. A quorum must satisfy
+// every configuration that still applies.
 func TestRosterFollowsTheConfiguration(t *testing.T) {
 	r := rosterOf(t, "n1", datadir.Identity{Stage: datadir.StageFormed})
 	set := func(index uint64, ids ...string) voterSet {
@@ -61,36 +61,36 @@ func TestRosterFollowsTheConfiguration(t *testing.T) {
 	}
 	r.adopt(set(1, "n1", "n2", "n3"), 1)
 	stays := r.peer("n2")
-	r.adopt(set(5, "n1", "n2", "n4"), 4) // not committed: both count
+	r.adopt(set(5, "n1", "n2", "n4"), 4) // uncommitted, so both apply
 	if got := names(); !slices.Equal(got, []string{"n2", "n3", "n4"}) || r.peer("n2") != stays {
-		t.Errorf("while it is not committed: %v", got)
+		t.Errorf("before the commit: %v", got)
 	}
 	q := r.quorum.Load()
 	if !q.met(selfBit|stays.bit) || q.met(selfBit|r.peer("n3").bit) || q.met(selfBit|r.peer("n4").bit) {
-		t.Error("a majority of one of two configurations is enough")
+		t.Error("a majority of only one configuration was accepted")
 	}
 	gone := r.peer("n3").bit
 	r.adopt(set(5, "n1", "n2", "n4"), 5)
 	if got := names(); !slices.Equal(got, []string{"n2", "n4"}) || r.quorum.Load().met(selfBit|gone) {
-		t.Errorf("once it is committed: %v", got)
+		t.Errorf("after the commit: %v", got)
 	}
 	r.cut(5)
 	if got := r.quorum.Load().latest().index; got != 0 {
-		t.Errorf("the configuration at %d was cut off", got)
+		t.Errorf("truncated configuration at %d is still in use", got)
 	}
 }
 
-// A node that still reads old configurations knows the members at the time when it was added.
+// A node that is replaying old configurations still knows the members from when it was added.
 func TestJoinerKnowsThePresentMembersWhileItReadsThePast(t *testing.T) {
 	r := rosterOf(t, "n5", datadir.Identity{Stage: datadir.StageJoining, Joined: 40, Peers: []Peer{{ID: "n4", Addr: "d:1"}, {ID: "n5", Addr: "e:1"}}})
 	past := voterSet{index: 3, ids: []string{"n1"}, voters: 1, members: []Member{{"n1", "a:1", true}}}
 	r.adopt(past, 0)
 	if r.peer("n4") == nil || r.peer("n1") == nil {
-		t.Errorf("it knows %v", r.peers.Load().byID)
+		t.Errorf("peers: %v", r.peers.Load().byID)
 	}
 }
 
-// What a leader sends to a node that it adds arrives complete; no other bytes are accepted.
+// Any join response that parses survives a round trip.
 func FuzzEntry(f *testing.F) {
 	a := entry{cluster: "c", term: 3, index: 9, members: []Member{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "[::1]:2"}}}
 	f.Add(a.encode()[1:])
@@ -109,7 +109,7 @@ func FuzzEntry(f *testing.F) {
 	})
 }
 
-// P7: no question of a node that knows the secret breaks one that leads nothing.
+// P7: no membership request from an authenticated node breaks a follower.
 func FuzzMemberQuestions(f *testing.F) {
 	for _, seed := range [][]byte{{askSpeaks}, {askEnter, 1, 0}, {askVote}, {askMember}, {}, {'x', 255}} {
 		f.Add(seed)
@@ -122,7 +122,7 @@ func FuzzMemberQuestions(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		said := peerconn.Hello{From: "n9", Addr: "a:1"}
 		if answer := a.reply(&said, b); len(answer) == 0 || answer[0] == sayAdded || answer[0] == sayStranger {
-			t.Errorf("it answers %q", answer)
+			t.Errorf("unexpected response %q", answer)
 		}
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
-// agreeOn waits until all running nodes have only one secret.
+// awaitSecret waits until all running nodes have only the given secret.
 func (c *trio) agreeOn(secret string) {
 	c.t.Helper()
 	c.eventually("all nodes have the secret "+secret, func() bool {
@@ -31,7 +31,7 @@ func (c *trio) agreeOn(secret string) {
 	})
 }
 
-// changeSecret has the leader change the secret and returns the members that this waits for.
+// changeSecret rotates the secret on the leader and returns the members that it waits for.
 func (c *trio) changeSecret(secret string) (waits []string) {
 	c.t.Helper()
 	c.eventually("the secret changes to "+secret, func() bool {
@@ -42,7 +42,7 @@ func (c *trio) changeSecret(secret string) (waits []string) {
 	return waits
 }
 
-// wipe empties the directory of a node that does not run.
+// wipe empties the directory of a stopped node.
 func (m *member) wipe(t testing.TB) {
 	t.Helper()
 	if err := os.RemoveAll(m.cfg.Dir); err != nil {
@@ -50,20 +50,20 @@ func (m *member) wipe(t testing.TB) {
 	}
 }
 
-// P7: the secret changes while the nodes serve, without an election. Afterwards a node with a wiped
-// disk comes back with the new secret only.
+// P7: the secret is rotated online without an election. Afterward, a wiped node can rejoin only
+// with the new secret.
 func TestSecretChangesWhileNodesRun(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
 		l := c.leader()
 		term := l.node.View().Term
 		if waits := c.changeSecret("new"); len(waits) > 0 {
-			t.Fatalf("it waits for %v", waits)
+			t.Fatalf("rotation waits for %v", waits)
 		}
 		c.agreeOn("new")
 		c.put("k", "v")
 		if v := l.node.View(); v.Term != term || !v.IsLeader {
-			t.Errorf("%s led term %d, and now there is %+v", l.id, term, v)
+			t.Errorf("%s led term %d; view is now %+v", l.id, term, v)
 		}
 		out := c.others(l)[0]
 		c.kill(out.id)
@@ -71,7 +71,7 @@ func TestSecretChangesWhileNodesRun(t *testing.T) {
 		c.start(out.id)
 		pause(4 * c.election)
 		if out.node.Formed() {
-			c.test.Error("the old secret was accepted after its end")
+			c.test.Error("a retired secret was accepted")
 		}
 		c.kill(out.id)
 		out.cfg.Secret = "new"
@@ -80,7 +80,7 @@ func TestSecretChangesWhileNodesRun(t *testing.T) {
 	})
 }
 
-// P7: who has begun a handshake with the old secret before it ends does not get in afterwards.
+// P7: a handshake that starts before its secret is retired cannot complete afterward.
 func TestHandshakeOutlivesNoSecret(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -100,11 +100,11 @@ func TestHandshakeOutlivesNoSecret(t *testing.T) {
 	c.changeSecret("new")
 	c.agreeOn("new")
 	if finish() == nil {
-		t.Error("the old secret was accepted after its end")
+		t.Error("a retired secret was accepted")
 	}
 }
 
-// A member that is down learns the new secret when it comes back. Until then both are valid.
+// A member that is down receives the new secret when it returns. Both secrets are valid until then.
 func TestAbsentMemberLearnsTheNewSecret(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -112,10 +112,10 @@ func TestAbsentMemberLearnsTheNewSecret(t *testing.T) {
 	out := c.others(c.leader())[0]
 	c.kill(out.id)
 	if waits := c.changeSecret("new"); !slices.Equal(waits, []string{out.id}) {
-		t.Errorf("it waits for %v", waits)
+		t.Errorf("rotation waits for %v", waits)
 	}
-	if _, err := c.leader().node.ChangeSecret(t.Context(), "third"); err == nil || !strings.Contains(err.Error(), "waits for "+out.id) {
-		t.Errorf("a second change: %v", err)
+	if _, err := c.leader().node.ChangeSecret(t.Context(), "third"); err == nil || !strings.Contains(err.Error(), "waiting for "+out.id) {
+		t.Errorf("second rotation: %v", err)
 	}
 	c.start(out.id)
 	c.agreeOn("new")
@@ -123,21 +123,21 @@ func TestAbsentMemberLearnsTheNewSecret(t *testing.T) {
 	c.sees(out, "k", "2")
 }
 
-// Whenever the leader is killed during a change, the nodes go on serving, and have one secret in the
-// end.
+// If the leader is killed at any point of a rotation, the nodes keep serving and converge on one
+// secret.
 func TestSecretChangeSurvivesALostLeader(t *testing.T) {
 	t.Parallel()
 	for name, steps := range map[string]func(ctx context.Context, l *cluster.Node, a, b string) error{
-		"nobody else knows": func(ctx context.Context, l *cluster.Node, _, _ string) error { return l.BeginSecret(ctx, "new") },
-		"one member knows":  func(ctx context.Context, l *cluster.Node, a, _ string) error { return l.BeginSecret(ctx, "new", a) },
-		"all know":          func(ctx context.Context, l *cluster.Node, a, b string) error { return l.BeginSecret(ctx, "new", a, b) },
-		"the leader has the second step": func(ctx context.Context, l *cluster.Node, a, b string) error {
+		"first step on the leader": func(ctx context.Context, l *cluster.Node, _, _ string) error { return l.BeginSecret(ctx, "new") },
+		"first step on one member": func(ctx context.Context, l *cluster.Node, a, _ string) error { return l.BeginSecret(ctx, "new", a) },
+		"first step everywhere":    func(ctx context.Context, l *cluster.Node, a, b string) error { return l.BeginSecret(ctx, "new", a, b) },
+		"second step on the leader": func(ctx context.Context, l *cluster.Node, a, b string) error {
 			if err := l.BeginSecret(ctx, "new", a, b); err != nil {
 				return err
 			}
 			return l.StepSecret(ctx)
 		},
-		"only the leader has ended the old one": func(ctx context.Context, l *cluster.Node, a, b string) error {
+		"last step on the leader": func(ctx context.Context, l *cluster.Node, a, b string) error {
 			if err := l.BeginSecret(ctx, "new", a, b); err != nil {
 				return err
 			}
@@ -170,8 +170,8 @@ func TestSecretChangeSurvivesALostLeader(t *testing.T) {
 	}
 }
 
-// P3: a leader that was cut off has begun a change that nobody else knows, and the next one makes
-// another. All nodes follow the later one.
+// P3: an isolated leader starts a rotation that no other node sees, and its successor starts
+// another. All nodes adopt the later one.
 func TestTwoLeadersChangeTheSecret(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -184,7 +184,7 @@ func TestTwoLeadersChangeTheSecret(t *testing.T) {
 		c.wires.isolate(l.id, rest[0].id, rest[1].id)
 		next := c.leaderAmong(rest[0].id, rest[1].id)
 		if _, err := l.node.ChangeSecret(t.Context(), "too late"); err == nil {
-			c.test.Error("a leader without a majority changes the secret")
+			c.test.Error("a leader without a quorum changed the secret")
 		}
 		c.eventually("the new leader changes the secret", func() bool {
 			_, err := next.node.ChangeSecret(t.Context(), "of the new leader")
@@ -197,8 +197,8 @@ func TestTwoLeadersChangeTheSecret(t *testing.T) {
 	})
 }
 
-// P7: a member that is away keeps the old secret valid until it is removed. The secret can then change
-// again and again, and the old disk of that member is worth nothing: it comes back as a new node.
+// P7: an absent member keeps the old secret valid until it is removed. The secret can then be
+// rotated further, and the member can return only as a new node.
 func TestRemovedMemberEndsTheOldSecret(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -206,9 +206,9 @@ func TestRemovedMemberEndsTheOldSecret(t *testing.T) {
 	out := c.others(c.leader())[0]
 	c.kill(out.id)
 	if waits := c.changeSecret("second"); !slices.Equal(waits, []string{out.id}) {
-		t.Errorf("it waits for %v", waits)
+		t.Errorf("rotation waits for %v", waits)
 	}
-	c.change("removal", "is no member", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Remove(ctx, out.id) })
+	c.change("removal", "is not a member", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Remove(ctx, out.id) })
 	c.agreeOn("second")
 	c.changeSecret("third")
 	c.agreeOn("third")
@@ -216,7 +216,7 @@ func TestRemovedMemberEndsTheOldSecret(t *testing.T) {
 	c.put("k", "2")
 	pause(4 * c.election)
 	if v := out.node.View(); v.Leader != "" || v.Quorum || out.fsm.get("k") == "2" {
-		t.Errorf("with the first secret it sees leader %q, quorum %v, k=%s", v.Leader, v.Quorum, out.fsm.get("k"))
+		t.Errorf("with the original secret, the node sees leader %q, quorum %v, k=%s", v.Leader, v.Quorum, out.fsm.get("k"))
 	}
 	c.kill(out.id)
 	out.wipe(t)
@@ -225,7 +225,7 @@ func TestRemovedMemberEndsTheOldSecret(t *testing.T) {
 	c.sees(out, "k", "2")
 }
 
-// logText is a log that a test reads. It is safe for concurrent use.
+// logBuffer collects log output. It is safe for concurrent use.
 type logText struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -243,8 +243,8 @@ func (l *logText) has(text string) bool {
 	return bytes.Contains(l.text.Bytes(), []byte(text))
 }
 
-// Without a secret the nodes make one of their password, once. An edited password changes nothing,
-// and the log says so.
+// Without a configured secret, nodes derive one from their password once. Changing the password
+// only logs a warning.
 func TestSecretIsDerivedOnce(t *testing.T) {
 	t.Parallel()
 	log := new(logText)
@@ -261,17 +261,17 @@ func TestSecretIsDerivedOnce(t *testing.T) {
 	c.start(out.id)
 	c.put("k", "2")
 	c.sees(out, "k", "2")
-	c.eventually("a warning", func() bool { return log.has("RAFT SECRET on the master accepts it") })
+	c.eventually("a warning", func() bool { return log.has("run RAFT SECRET on the master") })
 	if log.has("pass word") || log.has("=edited") || log.has(c.leader().node.Secret()) {
-		t.Error("the log has a secret")
+		t.Error("the log contains a secret")
 	}
 	if info, err := os.Stat(filepath.Join(out.cfg.Dir, "secret.json")); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the file: %v, %v", info, err)
+		t.Errorf("secret.json: %v, %v", info, err)
 	}
 }
 
-// Operators may also change the secret by restarting one node after the other with a new one. Both
-// are valid until it is made the cluster's.
+// The secret can also be changed with a rolling restart. Both secrets are valid until the new one
+// is activated.
 func TestSecretChangesByRestarts(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -283,25 +283,25 @@ func TestSecretChangesByRestarts(t *testing.T) {
 		c.put("k", id)
 		c.sees(c.members[id], "k", id)
 		if got := c.members[id].node.Secret(); got != "open sesame" {
-			t.Errorf("node %d proves %q", i, got)
+			t.Errorf("node %d dials with %q", i, got)
 		}
 	}
 	if waits := c.changeSecret("edited"); len(waits) > 0 {
-		t.Errorf("it waits for %v", waits)
+		t.Errorf("rotation waits for %v", waits)
 	}
 	c.agreeOn("edited")
 }
 
-// A lone node needs no secret, and can be given one.
+// A standalone node needs no secret, but can be given one.
 func TestLoneNodeGetsASecret(t *testing.T) {
 	t.Parallel()
 	c := newTrio(t, nil)
 	m := c.members["n1"]
 	m.cfg.Peers, m.cfg.Secret = nil, ""
 	c.start("n1")
-	c.eventually("it leads", func() bool { return confirm(m, time.Second) == nil })
+	c.eventually("the node leads", func() bool { return confirm(m, time.Second) == nil })
 	if m.node.Secret() != "" {
-		t.Error("it has a secret")
+		t.Error("the node unexpectedly has a secret")
 	}
 	if waits, err := m.node.ChangeSecret(t.Context(), "first"); err != nil || len(waits) > 0 {
 		t.Fatal(waits, err)
@@ -309,11 +309,12 @@ func TestLoneNodeGetsASecret(t *testing.T) {
 	c.kill("n1")
 	c.start("n1")
 	if got := m.node.Secret(); got != "first" {
-		t.Errorf("it has %q", got)
+		t.Errorf("secret after restart = %q", got)
 	}
 }
 
-// P7: in encrypted files nobody finds the secret, before and after a change. "holdfast rekey" keeps it.
+// P7: encryption at rest covers the secret, before and after a rotation, and "holdfast rekey"
+// preserves it.
 func TestSecretIsEncryptedWithTheFiles(t *testing.T) {
 	t.Parallel()
 	const first, second = "planted-first-secret", "planted-second-secret"

@@ -15,42 +15,42 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// The secret between nodes changes while they run, in three steps. Each is a new ring, which the
-// leader makes and sends to all members:
+// The cluster secret is rotated online in three steps. For each, the leader creates a new secret
+// set and sends it to all members:
 //
-//  1. the old secret, and the new one, which is accepted from now on;
-//  2. the new secret, with which nodes connect from now on, and the old one;
-//  3. the new secret alone.
+//  1. Dial with the old secret, and also accept the new one.
+//  2. Dial with the new secret, and still accept the old one.
+//  3. Use only the new secret.
 //
-// The leader takes a step only when every member has stored the ring of the step before. So whatever
-// rings two members have, each accepts the secret that the other one connects with. A member that is
-// down keeps the change waiting, and both secrets valid. If the leader is lost, the next one goes on
-// with the latest ring that a member has.
+// The leader takes a step only after every member has stored the previous set, so any two members
+// always accept each other's dialing secret. A member that is down blocks the rotation, and both
+// secrets stay valid. After a failover, the new leader continues from the newest set that any
+// member has.
 
-// secretChange has the members store this node's ring while it leads, and takes the next step. It is
-// safe for concurrent use.
+// secretRotation distributes the leader's secret set and advances a rotation. It is safe for
+// concurrent use.
 type secretChange struct {
 	host       *host
 	net        *network
 	ring       *datadir.Keyring
 	membership *Membership
 
-	busy chan struct{} // full while rings are sent
+	busy chan struct{} // held while sets are being sent
 
 	mu     sync.Mutex
 	stored map[string]storedRing // by member
-	next   time.Duration         // clock.Mono before which watch does not try again
+	next   time.Duration         // clock.Mono of the next attempt by watch
 }
 
-// storedRing is a ring that a process has stored.
+// setVersion identifies the secret set that a process has stored.
 type storedRing struct {
 	term, step, process uint64
 }
 
 const (
 	secretPause = time.Second     // between attempts to reach a member
-	secretBound = 5 * time.Second // for a change while all members answer
-	ringBound   = 2 * time.Second // for sending a ring
+	secretBound = 5 * time.Second // for a rotation while all members respond
+	ringBound   = 2 * time.Second // for sending one set
 )
 
 func newSecretChange(m *Membership) *secretChange {
@@ -59,7 +59,7 @@ func newSecretChange(m *Membership) *secretChange {
 	}
 }
 
-// missing are the members that have not stored this node's ring, as far as it knows.
+// missing returns the members that are not known to have stored this node's set.
 func (s *secretChange) missing() (ids []string) {
 	now := s.ring.Current()
 	s.mu.Lock()
@@ -77,8 +77,8 @@ func (s *secretChange) missing() (ids []string) {
 	return ids
 }
 
-// watch goes on with a change, and tells members the ring that may not have it. It is called with
-// each beat.
+// watch continues a rotation and sends the set to members that may lack it. It is called at every
+// ping interval.
 func (s *secretChange) watch(ctx context.Context) {
 	now := clock.Mono()
 	if _, leads := s.net.leader.leading(); !leads || now < s.next || !s.ring.Current().Rotating() && len(s.missing()) == 0 {
@@ -89,13 +89,13 @@ func (s *secretChange) watch(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, secretBound)
 		defer cancel()
 		if err := s.proceed(ctx); err != nil && ctx.Err() == nil {
-			s.host.log.Debug("the secret between nodes is not the same everywhere yet", "err", err)
+			s.host.log.Debug("cluster secret is not yet synchronized", "err", err)
 		}
 	})
 }
 
-// proceed sends the ring to all members and takes the next step, until the change is complete or a
-// member does not answer.
+// proceed sends the set to all members and takes further steps, until the rotation completes or a
+// member does not respond.
 func (s *secretChange) proceed(ctx context.Context) error {
 	select {
 	case s.busy <- struct{}{}:
@@ -113,7 +113,7 @@ func (s *secretChange) proceed(ctx context.Context) error {
 		err := errors.Join(errs...)
 		switch {
 		case err != nil:
-		case len(s.missing()) > 0: // a member had a later ring, or has been started again
+		case len(s.missing()) > 0: // a member had a newer set or has restarted
 			err = ctx.Err()
 		case !s.ring.Current().Rotating():
 			return nil
@@ -126,18 +126,18 @@ func (s *secretChange) proceed(ctx context.Context) error {
 	}
 }
 
-// step takes the next step if all members have the ring of this one.
+// step takes the next step if all members have the current set.
 func (s *secretChange) step(ctx context.Context) error {
 	return s.replace(ctx, func(old *datadir.SecretSet, term uint64) (next datadir.SecretSet, err error) {
 		if len(s.missing()) > 0 || !old.Rotating() {
-			return *old, nil // there is a new member, or a later ring
+			return *old, nil // a new member or a newer set appeared
 		}
 		return old.NextStep(term), nil
 	})
 }
 
-// replace replaces the ring of this node, which must lead, by the one that follows returns. The same
-// one changes nothing. No member is added meanwhile.
+// replace switches the leader to the set returned by successor, which may be the current one.
+// Membership changes are blocked meanwhile.
 func (s *secretChange) replace(ctx context.Context, follows func(old *datadir.SecretSet, term uint64) (datadir.SecretSet, error)) error {
 	release, err := s.membership.Hold(ctx)
 	if err != nil {
@@ -155,30 +155,30 @@ func (s *secretChange) replace(ctx context.Context, follows func(old *datadir.Se
 	return s.adopt(&next, true)
 }
 
-// ErrSecretUnknown is why a change of the secret ends that may still take place.
-var ErrSecretUnknown = errors.New("no majority has stored the new secret yet; it may still come into force")
+// ErrSecretUnknown indicates that a secret rotation may still take effect.
+var ErrSecretUnknown = errors.New("the new secret is not yet stored on a quorum; it may still take effect")
 
-// ChangeSecret replaces the secret between the nodes. Only the leader can. Members that are down
-// learn the new one when they come back; until then both are valid, and ChangeSecret returns their
-// ids.
+// ChangeSecret rotates the cluster secret. It must be called on the leader. It returns the IDs of
+// unreachable members, which receive the new secret when they return. Both secrets are valid until
+// then.
 func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []string, err error) {
 	s := n.change
 	if secret == "" || len(secret) > datadir.MaxSecretBytes {
-		return nil, fmt.Errorf("a secret has 1 to %d bytes", datadir.MaxSecretBytes)
+		return nil, fmt.Errorf("the secret must be 1 to %d bytes long", datadir.MaxSecretBytes)
 	}
 	ctx, cancel := context.WithTimeout(ctx, secretBound)
 	defer cancel()
-	if err := s.proceed(ctx); err != nil { // a member may have a later ring
-		s.host.log.Debug("a member does not answer", "err", err)
+	if err := s.proceed(ctx); err != nil { // a member may have a newer set
+		s.host.log.Debug("member does not respond", "err", err)
 	}
 	if err := s.begin(ctx, []byte(secret)); err != nil {
 		return nil, err
 	}
 	if err := s.proceed(ctx); err != nil {
-		s.host.log.Info("the new secret between nodes is not the only one yet", "err", err)
+		s.host.log.Info("cluster secret rotation is incomplete", "err", err)
 	}
 	if s.net.closed() {
-		s.host.log.Info("this node has a secret now, and opens its raft port at its next start")
+		s.host.log.Info("cluster secret set; the Raft port opens at the next start")
 	}
 	if !s.ring.Current().Rotating() {
 		return nil, nil
@@ -190,8 +190,8 @@ func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []stri
 	return waitsFor, nil
 }
 
-// SecretChange reports whether the secret between the nodes is being changed. waitsFor are the
-// members that do not have the present step yet; only the leader knows them.
+// SecretChange reports whether a secret rotation is in progress. On the leader, waitsFor lists the
+// members that have not stored the current step.
 func (n *Node) SecretChange() (changing bool, waitsFor []string) {
 	changing = n.store.Secrets.Current().Rotating()
 	if _, leads := n.leading(); changing && leads {
@@ -200,24 +200,24 @@ func (n *Node) SecretChange() (changing bool, waitsFor []string) {
 	return changing, waitsFor
 }
 
-// begin takes the first step.
+// start takes the first step of a rotation.
 func (s *secretChange) begin(ctx context.Context, secret []byte) error {
 	return s.replace(ctx, func(old *datadir.SecretSet, term uint64) (next datadir.SecretSet, err error) {
 		switch {
 		case bytes.Equal(old.Latest(), secret):
 			return *old, nil
 		case old.Rotating():
-			return next, fmt.Errorf("the secret is being changed already: that waits for %s", strings.Join(s.missing(), ", "))
+			return next, fmt.Errorf("a secret rotation is already in progress and is waiting for %s", strings.Join(s.missing(), ", "))
 		}
 		return old.StartRotation(secret, term, len(s.membership.roster.members()) < 2), nil
 	})
 }
 
-// send has a member store this node's ring. If the member has a later one, this node takes that.
+// send sends this node's set to a member, and adopts the member's set if that is newer.
 func (s *secretChange) send(ctx context.Context, id string) error {
 	p := s.membership.roster.peer(id)
 	if p == nil || !p.contact(s.host.cfg.Clock.Boot(), s.host.window()) {
-		return errors.New("it does not answer")
+		return errors.New("no response")
 	}
 	ctx, cancel := context.WithTimeout(ctx, ringBound)
 	defer cancel()
@@ -255,7 +255,7 @@ func (s *secretChange) adopt(set *datadir.SecretSet, fromLeader bool) error {
 		s.host.cfg.Renew()
 	}
 	if changed && !set.Rotating() {
-		s.host.log.Info("the secret between nodes has changed")
+		s.host.log.Info("cluster secret changed")
 		s.net.endpoint.DisconnectRetired()
 	}
 	return err
@@ -267,7 +267,7 @@ func (s *secretChange) note(id string, r storedRing) {
 	s.stored[id] = r
 }
 
-// serve stores the ring of a leader, and answers with the one that this node has then.
+// serve stores a leader's set and responds with this node's resulting set.
 func (s *secretChange) serve(c *peerconn.Conn) {
 	err := c.RespondSealed(func(request []byte) ([]byte, error) {
 		theirs, err := datadir.ParseSecretSet(request)
@@ -275,16 +275,16 @@ func (s *secretChange) serve(c *peerconn.Conn) {
 			return nil, err
 		}
 		if err := s.adopt(theirs, true); err != nil {
-			s.host.log.Error("cannot store the secret between nodes", "err", err)
+			s.host.log.Error("cannot store the cluster secret", "err", err)
 			return nil, err
 		}
 		return json.Marshal(s.ring.Current())
 	})
 	if err != nil {
-		s.host.log.Debug("cannot exchange the secret between nodes", "node", c.Remote.From, "err", err)
+		s.host.log.Debug("cannot exchange the cluster secret", "node", c.Remote.From, "err", err)
 	}
 }
 
-// Secret is the secret of this node's cluster, the new one while it changes; "" if there is none.
-// Whoever knows it can join the cluster.
+// Secret returns the cluster secret (the new one during a rotation), or "" if there is none. Anyone
+// who has it can join the cluster.
 func (n *Node) Secret() string { return string(n.store.Secrets.Current().Latest()) }

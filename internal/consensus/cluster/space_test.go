@@ -17,10 +17,10 @@ const (
 	reserve = 2 << 20
 )
 
-// disk is a disk whose free space the test decides.
+// disk is a fake disk whose free space the test controls.
 type disk struct{ free, freeFiles atomic.Int64 }
 
-const files = 80_000 // that a disk may have
+const files = 80_000 // total inodes
 
 func (d *disk) watch(cfg *cluster.Config) {
 	d.free.Store(100 * mark)
@@ -30,7 +30,7 @@ func (d *disk) watch(cfg *cluster.Config) {
 	}}
 }
 
-// reserved is what the reserve of a node takes on the real disk.
+// reserved returns the real disk space allocated to a node's reserve.
 func reserved(m *member) int64 {
 	var st syscall.Stat_t
 	if syscall.Stat(filepath.Join(m.cfg.Dir, "reserve"), &st) != nil {
@@ -39,10 +39,10 @@ func reserved(m *member) int64 {
 	return st.Blocks * 512
 }
 
-// Below the mark the disk is low, at twice the mark it is no longer; below half the mark it
-// is full, at the mark it is no longer. In between it stays as it was, also when the node is
-// started anew. The reserve does not count as free; it is given up at a quarter of
-// the mark and laid down again when there is space for it beside twice the mark.
+// The disk is low below the threshold until twice that is free, and full below half the threshold
+// until the threshold is free. In between, the level persists, even across restarts. The reserve
+// does not count as free. It is released at a quarter of the threshold, and recreated when it fits
+// in addition to twice the threshold.
 func TestDiskIsLowBetweenTheMarks(t *testing.T) {
 	t.Parallel()
 	var d disk
@@ -63,7 +63,7 @@ func TestDiskIsLowBetweenTheMarks(t *testing.T) {
 		{mark, true, false, true},
 		{mark/4 - 1, true, true, false},
 		{mark / 2, true, true, false},
-		{mark + reserve, true, false, false}, // the reserve is missing from it
+		{mark + reserve, true, false, false}, // the missing reserve is subtracted
 		{2*mark + reserve - 1, true, false, false},
 		{2*mark + reserve, false, false, true},
 		{0, true, true, false},
@@ -71,13 +71,13 @@ func TestDiskIsLowBetweenTheMarks(t *testing.T) {
 	} {
 		d.free.Store(step.free)
 		want := cluster.DiskStats{Low: step.low, Reserve: step.haveAReserve}
-		eventually(t, "the node has seen the disk", func() bool {
+		eventually(t, "the disk check", func() bool {
 			got := m.node.Stats().Disk
 			got.Free = 0
 			return got == want
 		})
 		if got := reserved(m) >= reserve; got != step.haveAReserve {
-			t.Errorf("step %d: the file of the reserve is there: %t", i, got)
+			t.Errorf("step %d: reserve file exists = %t", i, got)
 		}
 		v := m.node.View()
 		eventually(t, "the view agrees", func() bool {
@@ -89,12 +89,11 @@ func TestDiskIsLowBetweenTheMarks(t *testing.T) {
 		}
 		restart(t, m)
 		if v := m.node.View(); v.DiskLow != step.low || v.DiskFull != step.full {
-			t.Errorf("step %d: after a start it is low: %t, full: %t", i, v.DiskLow, v.DiskFull)
+			t.Errorf("step %d: after a restart, low = %t, full = %t", i, v.DiskLow, v.DiskFull)
 		}
 	}
 }
 
-// restart ends a node and starts it again.
 func restart(t *testing.T, m *member) {
 	t.Helper()
 	m.stop()
@@ -107,7 +106,7 @@ func restart(t *testing.T, m *member) {
 	}
 }
 
-// A disk on which few files can be made is low as one with few bytes is.
+// A shortage of inodes counts like a shortage of bytes.
 func TestFewFilesAreLittleSpace(t *testing.T) {
 	t.Parallel()
 	var d disk
@@ -117,15 +116,15 @@ func TestFewFilesAreLittleSpace(t *testing.T) {
 		low, full bool
 	}{{files, false, false}, {255, true, false}, {127, true, true}, {511, true, false}, {512, false, false}} {
 		d.freeFiles.Store(step.free)
-		eventually(t, "the node has seen the disk", func() bool {
+		eventually(t, "the disk check", func() bool {
 			v := m.node.View()
 			return v.DiskLow == step.low && v.DiskFull == step.full
 		})
 	}
 }
 
-// A node starts on a low disk, says so from the start, and takes what it finds of
-// the reserve as it is.
+// A node starts on a low disk, reports that immediately, and leaves the reserve file as it finds
+// it.
 func TestStartOnALowDisk(t *testing.T) {
 	t.Parallel()
 	var d disk
@@ -147,9 +146,8 @@ func TestStartOnALowDisk(t *testing.T) {
 	eventually(t, "a write", func() bool { return m.node.Apply([]byte("k=v"), time.Second).Error() == nil })
 }
 
-// The master is short of disk space when its own disk is low, or when no majority
-// can be had without a node whose disk is. Entries of the cluster itself are taken all the time,
-// and the leader says the same.
+// The master restricts writes if its own disk is low, or if every quorum includes a low disk. The
+// cluster's own entries are always accepted.
 func TestMajorityOfLowDisksIsShort(t *testing.T) {
 	t.Parallel()
 	disks := map[string]*disk{"n1": {}, "n2": {}, "n3": {}}
@@ -171,7 +169,7 @@ func TestMajorityOfLowDisksIsShort(t *testing.T) {
 			c.eventually(what, func() bool { return m.node.View().DiskShort == want })
 		}
 		low(rest[0].id)
-		c.eventually("the leader hears of it", func() bool {
+		c.eventually("the leader sees the low disk", func() bool {
 			for _, p := range l.node.View().Peers {
 				if p.ID == rest[0].id {
 					return p.DiskLow
@@ -179,19 +177,19 @@ func TestMajorityOfLowDisksIsShort(t *testing.T) {
 			}
 			return false
 		})
-		short("one follower is not enough", l, false)
+		short("one follower low", l, false)
 		low(rest[0].id, rest[1].id)
-		short("two followers are", l, true)
-		c.put("a", "b") // entries fit all the same
+		short("two followers low", l, true)
+		c.put("a", "b") // Apply itself is not restricted
 		low(rest[0].id)
-		short("one follower again", l, false)
+		short("one follower low again", l, false)
 		c.kill(rest[1].id)
-		short("one follower low and the other one gone", l, true)
+		short("one follower low and the other down", l, true)
 		c.start(rest[1].id)
 		low(rest[0].id)
-		short("the other one is back", l, false)
+		short("the other follower is back", l, false)
 		low(l.id)
-		short("the leader's own", l, true)
+		short("the leader's disk low", l, true)
 		c.wires.isolate(l.id, rest[0].id, rest[1].id)
 		next := c.leaderAmong(rest[0].id, rest[1].id)
 		short("the new leader has space", next, false)
@@ -200,7 +198,7 @@ func TestMajorityOfLowDisksIsShort(t *testing.T) {
 	})
 }
 
-// No snapshot is begun that could use up what the log needs.
+// No snapshot is started if it could use up the space that the log needs.
 func TestSnapshotNeedsSpace(t *testing.T) {
 	t.Parallel()
 	var d disk
@@ -210,25 +208,26 @@ func TestSnapshotNeedsSpace(t *testing.T) {
 	})
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
 	d.free.Store(10 * mark)
-	eventually(t, "the disk is seen", func() bool { return m.node.Stats().Disk.Free == 10*mark })
+	eventually(t, "the disk check", func() bool { return m.node.Stats().Disk.Free == 10*mark })
 	if err := m.node.Snapshot(t.Context()); err == nil || m.node.Stats().Snapshots.Made != 0 {
-		t.Errorf("a snapshot without space for it: %v", err)
+		t.Errorf("snapshot without enough space: %v", err)
 	}
 	d.free.Store(11 * mark)
-	eventually(t, "the disk is seen", func() bool { return m.node.Stats().Disk.Free == 11*mark })
+	eventually(t, "the disk check", func() bool { return m.node.Stats().Disk.Free == 11*mark })
 	if err := m.node.Snapshot(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
 
-// Where space is scarce the log is cut as soon as that frees something, and no more often:
-// the older snapshot goes, and hardly anything is kept for slow followers.
+// While space is scarce, the log is compacted whenever that frees space, but not more often. The
+// older snapshot is removed, and little is retained for slow followers.
 func TestLittleSpaceCutsTheLog(t *testing.T) {
 	t.Parallel()
 	var d disk
 	m := single(t, func(cfg *cluster.Config) {
 		d.watch(cfg)
-		cfg.Log.DatasetBytes = func() int64 { return 6 * mark / 16 } // the snapshots have six bytes for a zero
+		// JSON encodes a zero byte in six bytes.
+		cfg.Log.DatasetBytes = func() int64 { return 6 * mark / 16 }
 	})
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
 	write := func() {
@@ -255,13 +254,13 @@ func TestLittleSpaceCutsTheLog(t *testing.T) {
 		return names
 	}
 	if n := len(snapshots()); n != 2 {
-		t.Fatalf("there are %d snapshots, want 2", n)
+		t.Fatalf("got %d snapshots, want 2", n)
 	}
 	d.free.Store(2*mark - 1)
 	eventually(t, "a snapshot", func() bool { s := m.node.Stats(); return s.Snapshots.Made == 3 && s.Log.SinceSnapshot == 0 })
-	eventually(t, "the older ones to go", func() bool { return len(snapshots()) == 1 })
+	eventually(t, "removal of the older snapshots", func() bool { return len(snapshots()) == 1 })
 	d.free.Store(mark - 1)
-	eventually(t, "the disk is seen", func() bool { return m.node.View().DiskLow })
+	eventually(t, "the disk check", func() bool { return m.node.View().DiskLow })
 	write()
 	eventually(t, "another snapshot", func() bool {
 		s := m.node.Stats()
@@ -269,7 +268,7 @@ func TestLittleSpaceCutsTheLog(t *testing.T) {
 	})
 	made := m.node.Stats().Snapshots.Made
 	d.free.Store(mark / 2)
-	eventually(t, "the disk is seen again", func() bool { return m.node.Stats().Disk.Free == mark/2 })
+	eventually(t, "the next disk check", func() bool { return m.node.Stats().Disk.Free == mark/2 })
 	if s := m.node.Stats().Snapshots; s.Made != made {
 		t.Errorf("%d snapshots although the log has not grown", s.Made-made)
 	}

@@ -7,12 +7,12 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
-// Stats are counters and gauges of a node.
+// Stats holds a node's counters and gauges.
 type Stats struct {
 	Term, LastIndex, CommitIndex, AppliedIndex, SnapshotIndex uint64
 
 	Elections uint64 // won by this node
-	Lost      uint64 // appends that did not reach a node although heartbeats did
+	Lost      uint64 // appends lost while heartbeats arrived
 	Log       LogStats
 	Rounds    RoundStats
 	Snapshots SnapshotStats
@@ -20,38 +20,38 @@ type Stats struct {
 	Lease     LeaseStats
 }
 
-// LogStats are about appends to the log. An append is slow if it takes more than a quarter of the
-// election timeout.
+// LogStats describes log appends. An append is slow if it takes more than a quarter of the election
+// timeout.
 type LogStats struct {
 	raftlog.Stats
-	Slowest time.Duration // the 99.9th percentile of the last 2,000 appends
+	Slowest time.Duration // 99.9th percentile of the last 2,000 appends
 }
 
-// DiskStats are about space on the disk of the data directory.
+// DiskStats describes the disk of the data directory.
 type DiskStats struct {
-	Free    int64 // bytes beside the reserve; 0 if space is not watched
+	Free    int64 // bytes, excluding the reserve; 0 if not monitored
 	Low     bool
-	Reserve bool // the reserve is there
+	Reserve bool // the reserve file exists
 	// SlowSync is how long a sync takes if the last few all took more than a quarter of the
 	// election timeout, and 0 otherwise.
 	SlowSync time.Duration
 }
 
-// RoundStats are about rounds of term probes.
+// RoundStats describes probe rounds.
 type RoundStats struct {
 	Begun, Confirmed, Failed uint64
-	Widened                  uint64        // asked more than the fewest voters
-	Time                     time.Duration // of the confirmed ones
+	Widened                  uint64        // probed more than a minimal quorum
+	Time                     time.Duration // total duration of the confirmed rounds
 }
 
-// SnapshotStats are about snapshots this node has made.
+// SnapshotStats describes the snapshots taken by this node.
 type SnapshotStats struct {
 	Made, Failed uint64
 	Running      bool
-	LastErr      error // of the last one
+	LastErr      error // result of the last snapshot
 }
 
-// Stats reads the counters.
+// Stats returns the current statistics.
 func (n *Node) Stats() Stats {
 	var s Stats
 	if r := n.raftNode(); r != nil {

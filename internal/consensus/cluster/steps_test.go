@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// P1: a node that is alone comes back from any step of its first start, of appends, of
-// a snapshot and of the cut of its log, with all that was acknowledged.
+// P1: a single node killed at any step of its first start, appends, snapshot or log truncation
+// restarts with every acknowledged write.
 func TestLoneNodeComesBackFromAnyStep(t *testing.T) {
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		if testing.Short() && store == cluster.LogStoreBolt {
@@ -31,7 +31,8 @@ func TestLoneNodeComesBackFromAnyStep(t *testing.T) {
 			each(t, states(t, o, never), func(dir string) error {
 				o := o
 				o.Dir = dir
-				acked, _ := os.ReadFile(filepath.Join(dir, progressFile)) // none before the first round
+				// Missing before the first round.
+				acked, _ := os.ReadFile(filepath.Join(dir, progressFile))
 				return (&member{id: o.ID, cfg: o.config()}).serves("round", string(acked))
 			})
 		})
@@ -40,11 +41,11 @@ func TestLoneNodeComesBackFromAnyStep(t *testing.T) {
 
 func never() bool { return false }
 
-// each calls f for some directories at a time.
+// forEachState calls f for each directory, a few at a time.
 func each(t *testing.T, dirs []string, f func(dir string) error) {
 	t.Helper()
 	if len(dirs) < 10 {
-		t.Fatalf("%d states", len(dirs))
+		t.Fatalf("only %d crash states", len(dirs))
 	}
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, 4)
@@ -60,8 +61,8 @@ func each(t *testing.T, dirs []string, f func(dir string) error) {
 	wg.Wait()
 }
 
-// serves starts a node that needs no other, and returns why it does not lead, take a write, or
-// have a value; want may be empty.
+// checkServes starts a standalone node and checks that it leads, has key set to want (unless that
+// is empty) and accepts a write.
 func (m *member) serves(key, want string) (err error) {
 	if err := m.start(); err != nil {
 		return err
@@ -71,7 +72,7 @@ func (m *member) serves(key, want string) (err error) {
 		<-m.ended
 		err = errors.Join(err, m.result, m.node.Close())
 		if left := leftovers(m.cfg.Dir); len(left) > 0 {
-			err = errors.Join(err, fmt.Errorf("%v is left", left))
+			err = errors.Join(err, fmt.Errorf("leftover files: %v", left))
 		}
 	}()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -79,7 +80,7 @@ func (m *member) serves(key, want string) (err error) {
 	for m.node.Confirm(ctx) != nil {
 		select {
 		case <-m.ended:
-			return errors.New("it has stopped")
+			return errors.New("the node stopped")
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(time.Millisecond):
@@ -91,17 +92,17 @@ func (m *member) serves(key, want string) (err error) {
 	return m.node.Apply([]byte("k=v"), patience).Error()
 }
 
-// leftovers are what was never finished in a data directory.
+// leftovers returns the unfinished files in a data directory.
 func leftovers(dir string) (list []string) {
 	for _, pattern := range []string{"*.tmp", "raft/*.tmp", "raft/*/*.tmp", "raft/wal/unsealed"} {
-		found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is right
+		found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is valid
 		list = append(list, found...)
 	}
 	return list
 }
 
-// P1: a follower comes back from any step of the installation of a snapshot, and the
-// cluster can be recovered from what it has. So can it from any step of a recovery.
+// P1: a follower killed at any step of a snapshot installation restarts, and its directory can be
+// recovered. A recovery can also be killed at any step.
 func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
@@ -115,7 +116,7 @@ func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
 				return slices.ContainsFunc(c.live(), func(m *member) bool { return m.node.Acked(o.ID) >= m.fsm.Applied() })
 			})
 			if len(dirs) < 10 {
-				t.Fatalf("%d states", len(dirs))
+				t.Fatalf("only %d crash states", len(dirs))
 			}
 			m := c.members[o.ID]
 			for i, dir := range dirs {
@@ -130,11 +131,11 @@ func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
 			}
 			old := c.leader().node.View().Cluster
 			c.close()
-			for i, dir := range dirs { // without a leader, which would send its snapshot again
+			for i, dir := range dirs { // without a leader, which would resend its snapshot
 				m.cfg.Dir = dir + "-alone"
 				copyDir(t, dir, m.cfg.Dir)
 				c.start(m.id)
-				eventually(t, "raft has started", func() bool { return m.node.Stats().Term > 0 })
+				eventually(t, "Raft has started", func() bool { return m.node.Stats().Term > 0 })
 				if n := m.fsm.restores.Load(); n > 1 {
 					t.Errorf("state %d: %d restores in one start", i, n)
 				}
@@ -153,16 +154,18 @@ func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
 
 // installed reports whether a directory has a complete snapshot.
 func installed(dir string) bool {
-	whole, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*-*[0-9]")) // the pattern is right
+	// The pattern is valid.
+	whole, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*-*[0-9]"))
 	return len(whole) > 0
 }
 
-// leftBehind starts a trio and stops its last node until only a snapshot can bring it
-// up to date. It returns what that node is started with.
+// laggingNode starts a cluster and stops its last node until only a snapshot can catch it up. It
+// returns the task that starts that node.
 func leftBehind(t *testing.T, store string) (*trio, order) {
 	t.Helper()
 	c := started(t, func(cfg *cluster.Config) {
-		cfg.Log.Store, cfg.Log.TrailingBytes = cluster.LogStoreBolt, 1 // it gives no entry that was cut off
+		// Bolt never returns truncated entries.
+		cfg.Log.Store, cfg.Log.TrailingBytes = cluster.LogStoreBolt, 1
 		if cfg.NodeID == "n3" {
 			cfg.Log.Store = store
 		}
@@ -185,10 +188,10 @@ func leftBehind(t *testing.T, store string) (*trio, order) {
 	return c, order{ID: m.id, Dir: m.cfg.Dir, Bind: m.cfg.Bind, Store: store, Peers: m.cfg.Peers}
 }
 
-// recoversNot wants nothing to be changed where recovery could not succeed.
+// checkFailedRecovery checks that a recovery that cannot succeed changes nothing.
 func recoversNot(t *testing.T, o order, old string) {
 	t.Helper()
-	damaged := o.Dir + "-damaged"
+	damaged := o.Dir + "-corrupt"
 	copyDir(t, o.Dir, damaged)
 	if err := damageSnapshot(damaged); err != nil {
 		t.Fatal(err)
@@ -197,21 +200,21 @@ func recoversNot(t *testing.T, o order, old string) {
 	cfg, before := o.config(), look(t, damaged)["node.json"]
 	cfg.FSM = &machine{data: map[string]string{}}
 	if _, err := datadir.Recover(dirOptions(cfg), old); err == nil || !strings.Contains(err.Error(), "CRC mismatch") {
-		t.Errorf("from a damaged snapshot: %v", err)
+		t.Errorf("from a corrupt snapshot: %v", err)
 	}
 	if look(t, damaged)["node.json"] != before {
-		t.Error("a recovery that failed has changed the node's identity")
+		t.Error("a failed recovery changed the node's identity")
 	}
 }
 
-// recovers makes the node of o, of the cluster old, a cluster of its own, and wants the same from
-// any step of that.
+// checkRecovery recovers the node of o from cluster old, and checks that it serves after a kill at
+// any step.
 func recovers(t *testing.T, o order, old string) {
 	t.Helper()
 	o.Recover = old
 	each(t, states(t, o, never), func(dir string) error {
 		o := o
-		o.Dir, o.Rounds = dir, 1 // in haste
+		o.Dir, o.Rounds = dir, 1 // Rounds selects the short election timeout
 		m := &member{id: o.ID, cfg: o.config()}
 		m.cfg.FSM = &machine{data: map[string]string{}}
 		m.cfg.Listen = func() ([]net.Listener, error) {
@@ -232,8 +235,8 @@ func recovers(t *testing.T, o order, old string) {
 	})
 }
 
-// P1: a node whose latest snapshot is damaged does not use an earlier one if its log
-// does not lead from there to what it has acknowledged.
+// P1: a node whose newest snapshot is corrupt does not fall back to an earlier one unless its log
+// covers the acknowledged entries in between.
 func TestEarlierSnapshotNeedsTheLogBehindIt(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
@@ -255,22 +258,23 @@ func TestEarlierSnapshotNeedsTheLogBehindIt(t *testing.T) {
 	case <-m.ended:
 	case <-time.After(patience):
 	}
-	if m.result == nil || !strings.Contains(m.result.Error(), "cannot be restored: CRC mismatch") {
-		t.Errorf("it has ended with %v, and k=%s", m.result, m.fsm.get("k"))
+	if m.result == nil || !strings.Contains(m.result.Error(), ": CRC mismatch") {
+		t.Errorf("stopped with %v, k=%s", m.result, m.fsm.get("k"))
 	}
 }
 
-// damageSnapshot changes the latest snapshot of a node that does not run.
+// corruptSnapshot corrupts the newest snapshot of a stopped node.
 func damageSnapshot(dir string) error {
-	files, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*", "state.bin")) // the pattern is right
+	// The pattern is valid.
+	files, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*", "state.bin"))
 	if len(files) == 0 {
 		return errors.New("no snapshot")
 	}
 	return os.WriteFile(files[len(files)-1], []byte("{}"), 0o600)
 }
 
-// P1: a new node that was killed between the two writes with which it enters a cluster
-// asks again.
+// P1: a new node that is killed between the two writes that record its membership asks to join
+// again.
 func TestJoiningGoesOnAfterAnyStep(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
@@ -289,8 +293,8 @@ func TestJoiningGoesOnAfterAnyStep(t *testing.T) {
 	c.sees(m, "k", "v")
 }
 
-// A node that was killed while it left its cluster serves when it is started again: in that cluster
-// with its data, or in a new one.
+// A node that is killed while leaving its cluster serves after a restart, either with its old data
+// or as a new cluster.
 func TestLeavingGoesOnAfterAnyStep(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
@@ -302,7 +306,7 @@ func TestLeavingGoesOnAfterAnyStep(t *testing.T) {
 	}
 	dirs := states(t, order{ID: m.id, Dir: m.cfg.Dir, Leave: true}, never)
 	if left, _ := filepath.Glob(filepath.Join(dirs[len(dirs)-1], "*.json")); len(left) > 0 || datadir.StoredID(dirs[len(dirs)-1]) != "" {
-		t.Errorf("%v is left", left)
+		t.Errorf("leftover files: %v", left)
 	}
 	for i, dir := range dirs {
 		want := ""
@@ -317,22 +321,22 @@ func TestLeavingGoesOnAfterAnyStep(t *testing.T) {
 	}
 }
 
-// P1, P3: a first master that was killed between any two steps, while it formed its cluster with a
-// second node, goes on with that one.
+// P1, P3: an initial master that is killed at any step of bootstrapping with a second node resumes
+// with that node.
 func TestFoundingGoesOnAfterAnyStep(t *testing.T) {
 	t.Parallel()
 	says := func(m *member, words string) func() bool {
 		return func() bool {
-			text, _ := os.ReadFile(filepath.Join(m.cfg.Dir, "node.json")) // there may be none yet
+			text, _ := os.ReadFile(filepath.Join(m.cfg.Dir, "node.json")) // may not exist yet
 			return strings.Contains(string(text), words)
 		}
 	}
 	for name, moment := range map[string]func(first, second *member) func() bool{
-		"ready":          func(first, _ *member) func() bool { return says(first, `"ready"`) },
-		"formed":         func(first, _ *member) func() bool { return says(first, `"formed"`) },
-		"second added":   func(_, second *member) func() bool { return says(second, `"joining"`) },
-		"second settled": func(_, second *member) func() bool { return says(second, `"formed"`) },
-		"second known":   func(first, _ *member) func() bool { return says(first, `"n2"`) },
+		"ready":         func(first, _ *member) func() bool { return says(first, `"ready"`) },
+		"formed":        func(first, _ *member) func() bool { return says(first, `"formed"`) },
+		"second added":  func(_, second *member) func() bool { return says(second, `"joining"`) },
+		"second formed": func(_, second *member) func() bool { return says(second, `"formed"`) },
+		"second known":  func(first, _ *member) func() bool { return says(first, `"n2"`) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
-// certified are the certificates of a node, signed by an authority.
+// nodeCerts returns node certificates signed by ca.
 func certified(tb testing.TB, ca *authority.Authority) *certs.Keeper {
 	tb.Helper()
 	dir := tb.TempDir()
@@ -33,7 +33,7 @@ func certified(tb testing.TB, ca *authority.Authority) *certs.Keeper {
 	return k
 }
 
-// tap keeps all bytes of the connections that pass through it. It is safe for concurrent use.
+// tap records all bytes of the connections that pass through it. It is safe for concurrent use.
 type tap struct {
 	mu    sync.Mutex
 	bytes bytes.Buffer
@@ -45,7 +45,6 @@ func (t *tap) Write(p []byte) (int, error) {
 	return t.bytes.Write(p)
 }
 
-// contains reports whether a text was among them.
 func (t *tap) contains(text string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,7 +67,7 @@ func (c tapped) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// listen has everything that a node sends and receives on connections that it opens go to the tap.
+// attach records all traffic on the node's outbound connections.
 func (t *tap) listen(cfg *cluster.Config) {
 	dial := cfg.Dial
 	cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -80,8 +79,8 @@ func (t *tap) listen(cfg *cluster.Config) {
 	}
 }
 
-// P1, P7: with TLS the nodes are a cluster as without it, also after a kill, and nobody on the network
-// reads what they write.
+// P1, P7: a cluster works the same with TLS, including failover, and its traffic is not readable on
+// the network.
 func TestNothingIsReadableBetweenNodesWithTLS(t *testing.T) {
 	t.Parallel()
 	const token = "4a1f-planted-token"
@@ -106,13 +105,13 @@ func TestNothingIsReadableBetweenNodesWithTLS(t *testing.T) {
 		c.sees(c.members[old.id], "session", token)
 		c.sees(c.members[old.id], "after", "kill")
 		if seen := wire.contains(token) || wire.contains("info of n"); seen == secure {
-			t.Errorf("with TLS %v: the token or a record was readable: %v", secure, seen)
+			t.Errorf("TLS = %v: token or info record readable = %v", secure, seen)
 		}
 	}
 }
 
-// P7: a node with the secret and the data of the cluster, but with the certificate of another one or
-// without TLS, learns nothing and takes part in nothing. The log of the others names it.
+// P7: a node that has the secret and the cluster's data, but a certificate from another CA or no
+// TLS, can neither receive data nor participate. The failure is logged.
 func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
 	t.Parallel()
 	ca, log := authority.New(t), new(tap)
@@ -133,7 +132,7 @@ func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
 		keepers[out.id] = foreign
 		c.start(out.id)
 		c.put("k", name)
-		c.eventually("the log names the failure", func() bool { return log.contains("TLS between nodes has failed") })
+		c.eventually("the failure is logged", func() bool { return log.contains("TLS handshake with peer failed") })
 		if v := out.node.View(); v.Leader != "" || v.Quorum || out.fsm.get("k") == name {
 			t.Errorf("%s: the node sees leader %q, quorum %v, k=%s", name, v.Leader, v.Quorum, out.fsm.get("k"))
 		}
@@ -145,8 +144,8 @@ func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
 	c.sees(out, "k", "3")
 }
 
-// P8: a peer that accepts a connection and then says nothing does not hold up the node that dials,
-// whose side of TLS waits for an answer.
+// P8: a peer that accepts a connection but never responds does not block the dialer's TLS
+// handshake.
 func TestSilentPeersAreGivenUpWithTLS(t *testing.T) {
 	t.Parallel()
 	ca := authority.New(t)
@@ -158,7 +157,7 @@ func TestSilentPeersAreGivenUpWithTLS(t *testing.T) {
 		c.wires.isolate(l.id, rest[0].id, rest[1].id)
 		next := c.leaderAmong(rest[0].id, rest[1].id)
 		if next == l {
-			t.Fatal("no other leader")
+			t.Fatal("no new leader")
 		}
 		began := clock.Mono()
 		c.put("k", "2")

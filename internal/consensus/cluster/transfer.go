@@ -12,24 +12,21 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Why the leadership is not handed over.
+// Handover errors.
 var (
-	// ErrNoSuccessor says that no voter that may lead next is within reach.
-	ErrNoSuccessor = errors.New("no other voter is within reach")
-	// ErrStuck says that raft still refuses entries after a handover that failed
+	// ErrNoSuccessor indicates that no eligible voter is reachable.
+	ErrNoSuccessor = errors.New("no other voter is reachable")
+	// ErrStuck indicates that Raft still rejects entries after a failed handover
 	// (hashicorp/raft#696).
-	ErrStuck = errors.New("raft takes no entries since a handover of the leadership failed")
+	ErrStuck = errors.New("raft has rejected all entries since a failed leadership transfer")
 )
 
 // transferPoll is how often a handover checks its progress.
 const transferPoll = time.Millisecond
 
-// Successor is the node that should lead after this one, "" if there is none. It is a voter in
-// contact. Nodes that have acknowledged all committed entries come first. Of those the one with the
-// lowest rank is chosen, and then the one with the most of this node's log. A node of rank 0 is
-// never chosen; nil means equal ranks.
-//
-// ready reports whether it has all committed entries.
+// Successor returns the reachable voter that should lead next, or "", and whether it has all
+// committed entries. Voters that do are preferred, then those with the lowest rank, then those with
+// the longest log. A voter of rank 0 is never chosen. If rank is nil, all ranks are equal.
 func (n *Node) Successor(rank func(id string) int) (id string, ready bool) {
 	r := n.raftNode()
 	if r == nil {
@@ -54,15 +51,15 @@ func (n *Node) Successor(rank func(id string) int) (id string, ready bool) {
 	return best.id, best.whole
 }
 
-// successor is a node that may lead next.
+// successor is a handover candidate.
 type successor struct {
 	id    string
-	whole bool // it has all committed entries
+	whole bool // has all committed entries
 	rank  int
 	acked uint64
 }
 
-// before reports whether h is preferred to best, which may be empty.
+// betterThan reports whether h is preferred to best, which may be empty.
 func (h *successor) before(best *successor) bool {
 	switch {
 	case best.id == "" || h.whole != best.whole:
@@ -73,25 +70,25 @@ func (h *successor) before(best *successor) bool {
 	return h.acked > best.acked
 }
 
-// CanSucceed says why the node with the given id cannot lead after this one, nil if it can.
+// CheckSuccessor returns an error if the given node cannot take over leadership.
 func (n *Node) CanSucceed(id string) error {
 	m, member := find(n.roster.members(), id)
 	p := n.roster.peer(id)
 	switch {
 	case !member:
-		return fmt.Errorf("%s is no member", id)
+		return fmt.Errorf("%s is not a member", id)
 	case id == n.cfg.NodeID:
-		return fmt.Errorf("%s is the master already", id)
+		return fmt.Errorf("%s is already the master", id)
 	case !m.Voter:
-		return fmt.Errorf("%s has no vote", id)
+		return fmt.Errorf("%s is not a voter", id)
 	case p == nil || !p.contact(n.cfg.Clock.Boot(), n.window()):
-		return fmt.Errorf("%s is not in contact", id)
+		return fmt.Errorf("%s is unreachable", id)
 	}
 	return nil
 }
 
-// AwaitFollower returns nil when the node with the given id has acknowledged what was committed at
-// the call. Then it can lack only the last moments of the log.
+// AwaitFollower waits until the given node has acknowledged everything that was committed at the
+// time of the call, so that it lacks at most the newest entries.
 func (n *Node) AwaitFollower(ctx context.Context, id string) error {
 	r := n.raftNode()
 	if r == nil || n.roster.peer(id) == nil {
@@ -100,8 +97,7 @@ func (n *Node) AwaitFollower(ctx context.Context, id string) error {
 	return n.awaitAcked(ctx, r, id, r.CommitIndex())
 }
 
-// awaitAcked waits until a node has acknowledged the log up to index, or this one does not lead any
-// more.
+// awaitAcked waits until a node has acknowledged index, or this node loses leadership.
 func (n *Node) awaitAcked(ctx context.Context, r *raft.Raft, id string, index uint64) error {
 	for {
 		switch {
@@ -111,18 +107,18 @@ func (n *Node) awaitAcked(ctx context.Context, r *raft.Raft, id string, index ui
 			return nil
 		}
 		if !clock.Pause(ctx, transferPoll) {
-			return fmt.Errorf("%s has not got the whole log: %w", id, ctx.Err())
+			return fmt.Errorf("%s has not received the whole log: %w", id, ctx.Err())
 		}
 	}
 }
 
-// Transfer has the voter with the given id elected in place of this node, which leads. It returns
-// nil when this node does not lead any more. The log must not grow meanwhile. If Transfer fails,
-// the voter may still be elected a moment later. Then only a probe round says who leads, and raft
-// may refuse entries until Settle has returned.
+// Transfer hands leadership to the given voter, and returns nil once this node is no longer the
+// leader. The log must not grow meanwhile. If Transfer fails, the voter may still be elected
+// shortly afterward. Only a probe round can then tell who leads, and Raft may reject entries until
+// AwaitTransferEnd returns.
 //
-// The voter is asked to stand for election only when it has the whole log. If raft had to send the
-// rest, it might never end (hashicorp/raft#696).
+// The voter is asked to campaign only once it has the whole log, because Raft's own catch-up may
+// never finish (hashicorp/raft#696).
 func (n *Node) Transfer(ctx context.Context, id string) error {
 	r := n.raftNode()
 	if r == nil || n.roster.peer(id) == nil || !slices.Contains(n.View().Voters, id) {
@@ -134,17 +130,17 @@ func (n *Node) Transfer(ctx context.Context, id string) error {
 	if r.State() != raft.Leader {
 		return nil
 	}
-	n.log.Info("handing over the leadership", "to", id)
+	n.log.Info("transferring leadership", "to", id)
 	return resolved(ctx, func() error {
 		return r.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)).Error()
 	})
 }
 
-// Settle is called after a Transfer that failed. It returns nil when raft has taken and committed
-// an entry, so that this node leads, or an error that says why it does not lead. ErrStuck means
-// that raft will never take entries again: the process must be restarted.
+// AwaitTransferEnd is called after a failed Transfer. It returns nil once Raft has committed an
+// entry, which proves that this node still leads. ErrStuck means that Raft will never accept
+// entries again and the process must be restarted.
 func (n *Node) Settle(ctx context.Context) error {
-	const longest = rpcTimeout + 2*time.Second // its request to the other node ends by then
+	const longest = rpcTimeout + 2*time.Second // Raft's request to the successor times out by then
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
 	r := n.raftNode()
@@ -163,10 +159,10 @@ func (n *Node) Settle(ctx context.Context) error {
 	}
 }
 
-// resolved is what a future of raft says, or why ctx has ended before.
+// awaitFuture returns the result of a Raft future, or ctx.Err() if ctx is done first.
 func resolved(ctx context.Context, future func() error) error {
 	done := make(chan error, 1)
-	go func() { done <- future() }() // should it never resolve, this ends with the process
+	go func() { done <- future() }() // leaks if the future never resolves
 	select {
 	case err := <-done:
 		return err

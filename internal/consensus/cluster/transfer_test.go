@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// P8: the leadership goes to the voter it is handed to, and the one with the most of the
-// log is proposed; writes go on there.
+// P8: leadership moves to the proposed successor, which then accepts writes.
 func TestTransferMovesTheLeadership(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -28,12 +27,12 @@ func TestTransferMovesTheLeadership(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if err := old.node.Settle(ctx); err == nil {
-			t.Error("the old leader takes entries")
+			t.Error("the old leader still accepts entries")
 		}
 	})
 }
 
-// successor waits until a leader proposes another node to lead after it.
+// successor waits until the leader proposes a successor.
 func (c *trio) successor(l *member) *member {
 	c.t.Helper()
 	to := l.id
@@ -42,20 +41,20 @@ func (c *trio) successor(l *member) *member {
 		return to != ""
 	})
 	if to == l.id {
-		c.test.Errorf("%s is to succeed itself", to)
+		c.test.Errorf("%s was proposed as its own successor", to)
 	}
 	return c.members[to]
 }
 
-// transfer has a leader hand over, for at most d.
+// transfer calls Transfer with a timeout.
 func transfer(l *member, to string, d time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	return l.node.Transfer(ctx, to)
 }
 
-// Only a voter is asked to start an election. The leader waits for an unreachable voter no longer
-// than the caller allows. Then it still leads, and takes entries again.
+// Only a voter is asked to campaign. The leader waits for an unreachable voter until the caller's
+// deadline, and then continues to lead and accept entries.
 func TestTransferThatFailsLeavesTheLeader(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -72,7 +71,7 @@ func TestTransferThatFailsLeavesTheLeader(t *testing.T) {
 			t.Errorf("to a node that is down: %v", err)
 		}
 		if err := l.node.Settle(t.Context()); err != nil {
-			t.Errorf("the leader does not settle: %v", err)
+			t.Errorf("the leader does not accept entries again: %v", err)
 		}
 		c.put("b", "2")
 		if got := c.leader(); got != l {
@@ -81,8 +80,8 @@ func TestTransferThatFailsLeavesTheLeader(t *testing.T) {
 	})
 }
 
-// The successor is a voter that is in contact and up to date. Of several it is the one with the
-// lowest rank, and never one with rank 0. CanSucceed says why another node cannot take over.
+// The successor is the reachable, up-to-date voter with the lowest nonzero rank. CheckSuccessor
+// reports why other nodes are ineligible.
 func TestSuccessorIsChosen(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -100,31 +99,31 @@ func TestSuccessorIsChosen(t *testing.T) {
 		}
 		c.eventually("the lower rank is chosen", func() bool { return chosen() == b.id })
 		rank[a.id] = 1
-		c.eventually("the other one is chosen", func() bool { return chosen() == a.id })
+		c.eventually("the other voter is chosen", func() bool { return chosen() == a.id })
 		rank[a.id] = 0
-		c.eventually("rank 0 is left out", func() bool { return chosen() == b.id })
+		c.eventually("rank 0 is excluded", func() bool { return chosen() == b.id })
 		rank[b.id] = 0
 		if got := chosen(); got != "" {
-			t.Errorf("%s is chosen of none", got)
+			t.Errorf("%s was chosen although all ranks are 0", got)
 		}
-		c.eventually("a voter in contact can succeed", func() bool { return l.node.CanSucceed(a.id) == nil })
+		c.eventually("a reachable voter is eligible", func() bool { return l.node.CanSucceed(a.id) == nil })
 		rank = map[string]int{a.id: 1, b.id: 9}
 		c.kill(a.id)
 		c.put("b", "2")
-		c.eventually("who is gone is left out", func() bool { return l.node.CanSucceed(a.id) != nil && chosen() == b.id })
+		c.eventually("an unreachable voter is excluded", func() bool { return l.node.CanSucceed(a.id) != nil && chosen() == b.id })
 		for id, want := range map[string]string{
-			a.id: "is not in contact", l.id: "is the master already", "stranger": "is no member",
+			a.id: "is unreachable", l.id: "is already the master", "stranger": "is not a member",
 		} {
 			if err := l.node.CanSucceed(id); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%s: %v, want that it %s", id, err, want)
+				t.Errorf("%s: got %v, want %q", id, err, want)
 			}
 		}
 		c.followersAreAwaited(l, a, b)
 	})
 }
 
-// followersAreAwaited asks a leader for a follower that is gone and one that is not, and
-// for a change of the membership while it is held.
+// checkAwaitFollower waits for a live and a stopped follower, and attempts a membership change
+// during a Hold.
 func (c *trio) followersAreAwaited(l, gone, follows *member) {
 	t := c.t
 	t.Helper()
@@ -136,7 +135,7 @@ func (c *trio) followersAreAwaited(l, gone, follows *member) {
 	short, give := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer give()
 	if err := l.node.AwaitFollower(short, gone.id); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("a follower that is gone: %v", err)
+		t.Errorf("a stopped follower: %v", err)
 	}
 	release, err := l.node.Membership().Hold(t.Context())
 	if err != nil {
@@ -145,13 +144,13 @@ func (c *trio) followersAreAwaited(l, gone, follows *member) {
 	defer release()
 	held, give := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer give()
-	if err := l.node.Membership().Remove(held, follows.id); err == nil || !strings.Contains(err.Error(), "under way") {
-		t.Errorf("a change while the membership is held: %v", err)
+	if err := l.node.Membership().Remove(held, follows.id); err == nil || !strings.Contains(err.Error(), "in progress") {
+		t.Errorf("membership change during a Hold: %v", err)
 	}
 }
 
-// P3: a new leader that keeps it to itself is named by nobody; meanwhile the old one is,
-// but for no longer than a leader that is gone, and not by itself.
+// P3: no node reports a concealed leader. Meanwhile the other nodes report the old leader, for no
+// longer than they would a failed one, and the old leader does not report itself.
 func TestOldLeaderIsNamedUntilTheNewOneIsAnnounced(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
@@ -166,53 +165,53 @@ func TestOldLeaderIsNamedUntilTheNewOneIsAnnounced(t *testing.T) {
 		if err := transfer(old, next.id, 5*time.Second); err != nil {
 			t.Fatal(err)
 		}
-		c.eventually("it leads", func() bool { return confirm(next, time.Second) == nil })
+		c.eventually("the successor leads", func() bool { return confirm(next, time.Second) == nil })
 		for _, m := range c.others(old) {
 			if v := m.node.View(); v.Leader == next.id {
-				t.Errorf("%s names the new leader although it is concealed", m.id)
+				t.Errorf("%s reports the concealed leader", m.id)
 			}
 		}
 		if v := old.node.View(); v.Leader == old.id {
-			t.Error("the old leader names itself")
+			t.Error("the old leader reports itself")
 		}
 		if took := clock.Mono() - began; took >= 2*c.election {
-			t.Errorf("it took %v: the new leader is no longer concealed", took)
+			t.Errorf("took %v: concealment has already expired", took)
 		}
 		next.node.Conceal(false)
 		for _, m := range c.live() {
-			c.eventually(m.id+" names the new leader", func() bool { return m.node.View().Leader == next.id })
+			c.eventually(m.id+" reports the new leader", func() bool { return m.node.View().Leader == next.id })
 		}
 		old.node.EndNamed()
 	})
 }
 
-// A leader that nobody announces is named after a while.
+// A concealed leader is reported after a timeout.
 func TestConcealingEndsByItself(t *testing.T) {
 	t.Parallel()
 	c := started(t, nil)
-	c.eventually("it is not named", func() bool {
+	c.eventually("the leader is concealed", func() bool {
 		l := c.leader()
 		l.node.Conceal(true)
 		return l.node.View().Leader == ""
 	})
 	for _, m := range c.live() {
-		c.eventually(m.id+" names who leads", func() bool { return m.node.View().Leader == c.leader().id })
+		c.eventually(m.id+" reports the leader", func() bool { return m.node.View().Leader == c.leader().id })
 	}
 }
 
-// P8: after all its peers were started anew, every connection a node has kept to them is
-// stale; it is elected at the first attempt nevertheless.
+// P8: after all its peers have restarted, a node's pooled connections are stale, but it is still
+// elected at the first attempt.
 func TestVotesSurviveStaleConnections(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *trio) {
-		a := c.leader() // it has connections to both
+		a := c.leader() // has connections to both peers
 		b, d := c.others(a)[0], c.others(a)[1]
 		move := func(to *member) {
 			t.Helper()
 			c.eventually(to.id+" follows", func() bool { return to.node.View().Ready })
 			from := c.leader()
 			if from == to {
-				return // by an unplanned election
+				return // after an unplanned election
 			}
 			was := from.node.Stats().Term
 			if err := transfer(from, to.id, 5*time.Second); err != nil {
@@ -220,7 +219,7 @@ func TestVotesSurviveStaleConnections(t *testing.T) {
 			}
 			l := c.leader()
 			if is := l.node.View().Term; l != to || is != was+1 {
-				t.Fatalf("%s was elected in term %d, wanted was %s after term %d", l.id, is, to.id, was)
+				t.Fatalf("%s was elected in term %d, want %s after term %d", l.id, is, to.id, was)
 			}
 		}
 		move(b)

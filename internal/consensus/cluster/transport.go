@@ -21,20 +21,20 @@ import (
 const (
 	rpcTimeout  = 5 * time.Second
 	rpcPool     = 4       // idle connections per peer
-	rpcBytes    = 8 << 20 // of commands in one append; a larger command is sent alone
+	rpcBytes    = 8 << 20 // command bytes per append; a larger command is sent alone
 	resumeWait  = 10 * time.Second
 	resumeTries = rpcPool + 1 // every pooled connection may have gone stale
 	stallLimit  = 2 * time.Second
-	heartbeats  = 2               // per election timeout, from a leader that sends nothing else
-	calm        = 2 * time.Second // without entries to a peer until its heartbeats are delayed
+	heartbeats  = 2               // per election timeout from an idle leader
+	calm        = 2 * time.Second // time without entries before a peer's heartbeats are delayed
 )
 
-// streams carries raft's requests over connections that have shaken hands. raft names a peer by its
-// id alone: its address is looked up at every dial.
+// streamLayer carries Raft RPCs over authenticated connections. Raft addresses a peer by ID, and
+// the network address is looked up on every dial.
 type streams struct {
 	net   *network
 	inbox chan net.Conn
-	ctx   context.Context // ends when raft needs no more connections
+	ctx   context.Context // canceled by Close
 	end   context.CancelFunc
 }
 
@@ -46,7 +46,7 @@ func newStreams(n *network) *streams {
 	return s
 }
 
-// deliver hands a connection of another node to raft, which then owns it.
+// deliver hands an inbound connection to Raft, which then owns it.
 func (s *streams) deliver(c *peerconn.Conn) {
 	select {
 	case s.inbox <- c:
@@ -55,7 +55,7 @@ func (s *streams) deliver(c *peerconn.Conn) {
 	}
 }
 
-// Accept waits for a connection of another node.
+// Accept implements net.Listener.
 func (s *streams) Accept() (net.Conn, error) {
 	select {
 	case c := <-s.inbox:
@@ -65,16 +65,16 @@ func (s *streams) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends Accept. The listening sockets belong to the network.
+// Close unblocks Accept. The listening sockets belong to the endpoint.
 func (s *streams) Close() error {
 	s.end()
 	return nil
 }
 
-// Addr is this node as raft names it.
+// Addr returns this node's ID as its Raft address.
 func (s *streams) Addr() net.Addr { return nodeAddr(s.net.host.cfg.NodeID) }
 
-// Dial opens a connection to the peer with the given id.
+// Dial connects to the peer with the given ID.
 func (s *streams) Dial(id raft.ServerAddress, _ time.Duration) (net.Conn, error) {
 	p := s.net.roster.peer(string(id))
 	if p == nil {
@@ -82,30 +82,30 @@ func (s *streams) Dial(id raft.ServerAddress, _ time.Duration) (net.Conn, error)
 	}
 	c, err := s.net.dial(s.net.host.ctx, p, kindRaft)
 	if err != nil {
-		return nil, err // never a nil session in an interface
+		return nil, err // avoid a non-nil interface holding a nil pointer
 	}
 	p.answersRaft(c.Remote.Instance)
 	return s.net.endpoint.Track(c.Conn)
 }
 
-// nodeAddr names a node where raft wants an address.
+// nodeAddr is a node ID used as a Raft address.
 type nodeAddr string
 
-// Network is a name for the log.
+// Network implements net.Addr.
 func (nodeAddr) Network() string { return "holdfast" }
 
-// String is the node's id.
+// String implements net.Addr.
 func (a nodeAddr) String() string { return string(a) }
 
-// byID has raft dial ids. The addresses in its configurations are only shown to people.
+// byID makes Raft dial node IDs. The addresses in its configurations are informational.
 type byID struct{}
 
-// ServerAddr returns the id.
+// ServerAddr implements raft.ServerAddressProvider.
 func (byID) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return raft.ServerAddress(id), nil
 }
 
-// transport is raft's network transport with the corrections that it needs.
+// transport wraps Raft's network transport with workarounds and lease accounting.
 type transport struct {
 	*raft.NetworkTransport
 	host     *host
@@ -118,7 +118,7 @@ type transport struct {
 	lease    *lease
 	pledge   *pledge
 	election *electionTimer
-	elected  *atomic.Uint64 // the last term in which this node was a candidate because of a handover
+	elected  *atomic.Uint64 // last term in which this node campaigned because of a handover
 }
 
 var (
@@ -132,11 +132,12 @@ func newTransport(n *Node) *transport {
 	return &transport{
 		streams: s,
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			ServerAddressProvider:   byID{},
-			Logger:                  n.hclog,
-			Stream:                  s,
-			MaxPool:                 rpcPool,
-			MaxRPCsInFlight:         1, // with more a follower may never resume after one error (hashicorp/raft#612)
+			ServerAddressProvider: byID{},
+			Logger:                n.hclog,
+			Stream:                s,
+			MaxPool:               rpcPool,
+			// With more, a follower may never resume after an error (hashicorp/raft#612).
+			MaxRPCsInFlight:         1,
 			Timeout:                 rpcTimeout,
 			MsgpackUseNewTimeFormat: true,
 		}),
@@ -153,15 +154,14 @@ func newTransport(n *Node) *transport {
 	}
 }
 
-// SetHeartbeatHandler ignores raft's short cut for heartbeats, so that they go through its main
-// loop like all requests. The short cut changes term and state outside that loop, and logs can
-// diverge (hashicorp/raft#695). raft calls this after it has read its state and before it starts
-// its goroutines.
+// SetHeartbeatHandler disables Raft's heartbeat fast path, which changes term and state outside the
+// main loop and can make logs diverge (hashicorp/raft#695). Raft calls it after reading its state
+// and before starting its goroutines, which is when the stores must be started.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) { t.store.Start() }
 
-// Consumer is where raft takes the requests of other nodes from. A request with an entry that was
-// changed on its way is refused, and the leader sends it again. raft would take the term of such an
-// entry for the leader's word, and cut off its own log.
+// Consumer returns the inbound RPCs. It rejects appends with an entry that was corrupted in
+// transit, and the leader resends them. Raft would otherwise trust the entry's term and truncate
+// its own log.
 func (t *transport) Consumer() <-chan raft.RPC {
 	checked := make(chan raft.RPC)
 	t.host.wg.Go(func() {
@@ -169,7 +169,7 @@ func (t *transport) Consumer() <-chan raft.RPC {
 			select {
 			case rpc := <-t.NetworkTransport.Consumer():
 				if err := checkRequest(rpc.Command); err != nil {
-					t.host.limited.Log("damaged request", slog.LevelWarn, "refused entries that were changed on their way", "err", err)
+					t.host.limited.Log("corrupt request", slog.LevelWarn, "rejected entries that were corrupted in transit", "err", err)
 					rpc.Respond(&raft.AppendEntriesResponse{}, err)
 					continue
 				}
@@ -190,7 +190,7 @@ func (t *transport) Consumer() <-chan raft.RPC {
 	return checked
 }
 
-// intercept prepares raft for a request, and reports whether it has answered the request itself.
+// intercept prepares Raft for an RPC, and reports whether it has responded to the RPC itself.
 func (t *transport) intercept(rpc raft.RPC) (answered bool) {
 	switch request := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -198,7 +198,7 @@ func (t *transport) intercept(rpc raft.RPC) (answered bool) {
 	case *raft.TimeoutNowRequest: // starts a campaign without a pre-vote
 		t.election.extend()
 	case *raft.RequestPreVoteRequest:
-		// This node is storing a term or vote, so an election is in progress. raft would grant the
+		// This node is storing a term or vote, so an election is in progress. Raft would grant the
 		// pre-vote after the sync, and the second candidate would split the vote.
 		if t.store.Stable.Writing() {
 			rpc.Respond(&raft.RequestPreVoteResponse{Term: request.Term}, nil)
@@ -221,34 +221,35 @@ func checkRequest(command any) error {
 	return nil
 }
 
-// skipReplaced leaves out of an append what a snapshot has replaced in this node's log. A leader repeats an
-// append if the answer was lost, for instance because the disk took too long. If the log has been cut in the
-// meantime, or began with that append, raft would miss the entry before it and refuse. The leader would then
-// send its snapshot. As that is older than this node's state, the node would get nothing until the next one.
+// skipCompacted removes from an append the entries that a local snapshot has replaced. A leader
+// resends an append whose response was lost, for example because of a slow disk. If the log has
+// since been truncated, or started with that append, Raft would not find the previous entry and
+// would reject it. The leader would then send its snapshot, which is older than this node's state,
+// and the node would receive nothing until the next snapshot.
 func (t *transport) skipReplaced(a *raft.AppendEntriesRequest) {
 	if r := t.leader.raftNode(); a.PrevLogEntry == 0 || r != nil && a.PrevLogEntry == r.LastIndex() {
-		return // as usual
+		return // the common case
 	}
 	if first, err := t.store.Logs.FirstIndex(); err == nil {
 		beginAt(a, first)
 	}
 }
 
-// beginAt leaves out what comes before the first entry of a log, 0 if that is empty. All of it was committed,
-// so every leader has the same, and raft need not compare it.
+// trimBefore removes the entries before first, the start of the local log (0 if it is empty). They
+// are committed and so identical on every leader, and Raft need not compare them.
 func beginAt(a *raft.AppendEntriesRequest, first uint64) {
 	if a.PrevLogEntry >= first {
 		return
 	}
 	last := a.PrevLogEntry + uint64(len(a.Entries))
-	a.LeaderCommitIndex = min(a.LeaderCommitIndex, last) // the rest of the log was not compared
+	a.LeaderCommitIndex = min(a.LeaderCommitIndex, last) // the rest of the log is unverified
 	a.Entries = a.Entries[min(first-1, last)-a.PrevLogEntry:]
 	a.PrevLogEntry, a.PrevLogTerm = 0, 0
 }
 
-// errStalled is why a leader that cannot write sends nothing. raft itself would send heartbeats and
-// empty appends while its own append hangs (hashicorp/raft#503), and the leader would look alive.
-var errStalled = errors.New("nothing is sent: an append to this node's own log hangs")
+// errStalled stops a leader whose disk hangs from sending. Raft would continue to send heartbeats
+// and empty appends (hashicorp/raft#503), so the leader would appear healthy.
+var errStalled = errors.New("append not sent: a write to the local log is hung")
 
 // AppendEntries sends entries or a heartbeat.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
@@ -272,8 +273,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		err = t.resume(p, target, args, resp, err)
 	}
 	if err == nil && resp.Success && len(args.Entries) > 0 {
-		// raft counts this node for entries that may not be on its disk yet. It must not count the
-		// other node before they are.
+		// Raft counts this node for entries that may not be on its disk yet, so the peer must not
+		// be counted until they are.
 		err = t.store.Logs.Await(args.Entries[len(args.Entries)-1].Index)
 	}
 	if err == nil && resp.Success {
@@ -282,8 +283,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-// refuses says why this node must not send appends or heartbeats to a peer now, nil if it may.
-// Without them the peer will stand for election.
+// checkMaySend returns an error if this node must not send appends or heartbeats to p, which makes
+// p start an election.
 func (t *transport) refuses(p *peer) error {
 	if err := t.host.hooks.cut(p.id); err != nil {
 		return err
@@ -297,14 +298,13 @@ func (t *transport) refuses(p *peer) error {
 	return nil
 }
 
-// delay delays a heartbeat that the peer does not need, because it has just answered an append. A
-// peer that gets entries answers nothing else until its disk has written them, so its last answer
-// before should be recent. Therefore heartbeats to peers that lately got entries are not delayed.
-// delay checks again with every beat of the node: a timer of its own that expires would cost more
-// than the heartbeat.
+// delayHeartbeat postpones a heartbeat that p does not need because it has just accepted an append.
+// Heartbeats to peers that recently received entries are not delayed: such a peer responds to
+// nothing while it writes to disk, so its previous response should be fresh. The wait ends on the
+// node's ping tick, because a separate timer firing would cost more than the heartbeat.
 func (t *transport) delay(p *peer, term uint64) {
 	most := t.host.cfg.ElectionTimeout / heartbeats
-	alone := time.NewTimer(most) // beats postpone it while the peer answers
+	alone := time.NewTimer(most) // each ping tick resets it while the peer responds
 	defer alone.Stop()
 	for {
 		now := clock.Mono()
@@ -325,10 +325,10 @@ func (t *transport) delay(p *peer, term uint64) {
 	}
 }
 
-// send makes one request. Success renews this node's lease and counts as contact, as it does for
-// raft on the other node. The kernel ends a connection on which nothing arrives for peerconn.UserTimeout. If
-// that ends a request with entries while smaller ones were answered, the request was too large for
-// the network.
+// send performs one AppendEntries RPC. Success renews the lease and counts as contact, as it does
+// for Raft on the peer. The kernel closes a connection that makes no progress for
+// peerconn.UserTimeout. If that fails an append with entries while smaller requests succeeded, the
+// append was too large for the network.
 func (t *transport) send(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	c, began := t.lease.claim(p), clock.Mono()
 	err := t.NetworkTransport.AppendEntries(raft.ServerID(p.id), target, args, resp)
@@ -345,16 +345,15 @@ func (t *transport) send(p *peer, target raft.ServerAddress, args *raft.AppendEn
 	return err
 }
 
-// isHeartbeat distinguishes heartbeats from appends as raft does.
+// isHeartbeat distinguishes heartbeats from appends in the same way as Raft.
 func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 	return a.PrevLogEntry == 0 && a.PrevLogTerm == 0 && len(a.Entries) == 0 && a.LeaderCommitIndex == 0
 }
 
-// bound cuts the entries of an append after rpcBytes, because raft limits only their number. raft
-// reads from the request what was sent, and continues behind it. The commit index is limited to the
-// last entry too. raft reads it after it has chosen the entries, so it can belong to later ones. A
-// follower would apply it to everything in its log, and so to entries of an earlier leader that
-// were not compared yet.
+// limitAppend truncates an append to rpcBytes, because Raft limits only the number of entries. Raft
+// reads back from the request what was sent and continues from there. The commit index is also
+// capped at the last entry: Raft reads it after choosing the entries, and a follower would apply it
+// to unverified entries from an earlier leader.
 func bound(a *raft.AppendEntriesRequest) {
 	size := 0
 	for i, e := range a.Entries {
@@ -367,8 +366,8 @@ func bound(a *raft.AppendEntriesRequest) {
 	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
 }
 
-// resume repeats a failed append as soon as heartbeats reach the peer. raft waits longer after
-// every failure, up to 10 s, and a peer that is back would get nothing meanwhile.
+// resume retries a failed append as soon as heartbeats reach the peer. Raft backs off for up to 10
+// s, during which a returning peer would receive nothing.
 func (t *transport) resume(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) error {
 	ctx, cancel := context.WithTimeout(t.host.ctx, resumeWait)
 	defer cancel()
@@ -395,7 +394,7 @@ func (t *transport) resume(p *peer, target raft.ServerAddress, args *raft.Append
 	return err
 }
 
-// InstallSnapshot sends a snapshot.
+// InstallSnapshot implements raft.Transport.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if err := t.host.hooks.cut(string(id)); err != nil {
 		return err
@@ -403,7 +402,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
 }
 
-// RequestVote asks for a vote.
+// RequestVote requests a vote, unless this node is abstaining.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	t.election.campaigning(args.Term)
 	if args.LeadershipTransfer {
@@ -416,15 +415,15 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 		return errAbstains
 	}
 	if args.LeadershipTransfer && !t.pledge.stands(args.Term) {
-		plain := *args // it is shared with the requests to others
+		plain := *args // args is shared with the requests to other peers
 		plain.LeadershipTransfer = false
 		args = &plain
 	}
 	return insist(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
 
-// TimeoutNow asks a peer to stand for election. From then on this node has no lease in this term,
-// whether the peer gets the request or not.
+// TimeoutNow asks a peer to campaign. It first releases the lease for this term, whether or not the
+// peer receives the request.
 func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	if err := t.host.hooks.cut(string(id)); err != nil {
 		return err
@@ -439,7 +438,7 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 	return insist(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
 }
 
-// RequestPreVote asks whether a vote would be given.
+// RequestPreVote requests a pre-vote, unless this node is abstaining.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if err := t.host.hooks.cut(string(id)); err != nil {
 		return err
@@ -454,8 +453,8 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	return err
 }
 
-// insist repeats a request that fails at once. The pooled connections to a node that was restarted
-// are stale, and an election that lost votes because of them would fail.
+// retryStale retries a request that fails immediately. Pooled connections to a restarted node are
+// stale, and losing votes to them could fail an election.
 func insist(ask func() error) error {
 	began := clock.Mono()
 	for try := 1; ; try++ {
@@ -466,5 +465,5 @@ func insist(ask func() error) error {
 	}
 }
 
-// insistFor is how long a request is repeated.
+// staleRetryTime limits the retries of retryStale.
 const insistFor = 50 * time.Millisecond

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
-// P8: an append that the peer has refused keeps no heartbeat back: raft there notes no
-// contact, and would begin an election.
+// P8: a rejected append does not delay heartbeats, because the peer records no contact for it and
+// would start an election.
 func TestRefusedAppendsAreNoContact(t *testing.T) {
 	open := func() *raft.NetworkTransport {
 		n, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, 10*time.Second, io.Discard)
@@ -24,7 +24,7 @@ func TestRefusedAppendsAreNoContact(t *testing.T) {
 	}
 	there := open()
 	success := make(chan bool, 2)
-	go func() { // ends with the last answer
+	go func() { // exits after the last response
 		for range cap(success) {
 			rpc := <-there.Consumer()
 			rpc.Respond(&raft.AppendEntriesResponse{Term: 3, Success: <-success}, nil)
@@ -44,8 +44,8 @@ func TestRefusedAppendsAreNoContact(t *testing.T) {
 	}
 }
 
-// P1, P6: an append brings no commit index beyond the entries that it compares or has. What the
-// follower has behind them may be of another leader, and raft would apply it.
+// P1, P6: the commit index of an append never exceeds its last entry. The follower's later entries
+// may come from another leader, and Raft would apply them.
 func TestCommitIndexEndsWithWhatWasCompared(t *testing.T) {
 	for name, c := range map[string]struct {
 		prev, commit, want uint64
@@ -53,30 +53,30 @@ func TestCommitIndexEndsWithWhatWasCompared(t *testing.T) {
 	}{
 		"nothing new, later entries committed": {prev: 7, commit: 9, want: 7},
 		"nothing new":                          {prev: 7, commit: 7, want: 7},
-		"some of what is committed":            {prev: 7, entries: entries(8, 9), commit: 12, want: 9},
+		"part of the committed entries":        {prev: 7, entries: entries(8, 9), commit: 12, want: 9},
 		"not committed yet":                    {prev: 7, entries: entries(8, 9), commit: 7, want: 7},
 		"cut":                                  {prev: 7, entries: []*raft.Log{{Index: 8}, {Index: 9, Data: make([]byte, rpcBytes+1)}}, commit: 9, want: 8},
 	} {
 		a := &raft.AppendEntriesRequest{PrevLogEntry: c.prev, Entries: c.entries, LeaderCommitIndex: c.commit}
 		bound(a)
 		if a.LeaderCommitIndex != c.want {
-			t.Errorf("%s: commit %d is sent, want %d", name, a.LeaderCommitIndex, c.want)
+			t.Errorf("%s: sent commit index %d, want %d", name, a.LeaderCommitIndex, c.want)
 		}
 	}
 }
 
-// P1, P6: of an append only that is left out which comes before the follower's log.
+// P1, P6: only the entries before the start of the follower's log are removed from an append.
 func TestAppendsBeginWithTheLog(t *testing.T) {
 	for name, c := range map[string]struct {
 		first                uint64
-		prev, commit, number uint64 // of what is left
+		prev, commit, number uint64 // after trimming
 	}{
-		"the log is empty":           {first: 0, prev: 7, commit: 12, number: 3},
-		"the log has the one before": {first: 7, prev: 7, commit: 12, number: 3},
-		"the log begins with it":     {first: 8, commit: 10, number: 3},
-		"the log has a part":         {first: 10, commit: 10, number: 1},
-		"the log begins behind it":   {first: 11, commit: 10},
-		"the log begins later":       {first: 99, commit: 10},
+		"empty log":                         {first: 0, prev: 7, commit: 12, number: 3},
+		"log has the previous entry":        {first: 7, prev: 7, commit: 12, number: 3},
+		"log starts with the append":        {first: 8, commit: 10, number: 3},
+		"log starts inside the append":      {first: 10, commit: 10, number: 1},
+		"log starts right after the append": {first: 11, commit: 10},
+		"log starts much later":             {first: 99, commit: 10},
 	} {
 		a := &raft.AppendEntriesRequest{PrevLogEntry: 7, PrevLogTerm: 1, Entries: entries(8, 10), LeaderCommitIndex: 12}
 		beginAt(a, c.first)
@@ -100,7 +100,7 @@ func entries(from, to uint64) (list []*raft.Log) {
 	return list
 }
 
-// P1: an entry that was changed on its way is refused before raft looks at it.
+// P1: an entry that was corrupted in transit is rejected before Raft sees it.
 func TestEntryChangedOnItsWayIsRefused(t *testing.T) {
 	list := entries(4, 6)
 	raftlog.Sign(list)
@@ -115,7 +115,7 @@ func TestEntryChangedOnItsWayIsRefused(t *testing.T) {
 		good := *list[1]
 		change(list[1])
 		if checkRequest(request) == nil {
-			t.Errorf("a changed %s is believed", name)
+			t.Errorf("corrupt %s was accepted", name)
 		}
 		*list[1] = good
 	}

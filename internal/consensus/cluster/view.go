@@ -12,66 +12,65 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// View is the cluster as this node sees it at one instant. It and its slices are
-// never changed.
+// View is an immutable snapshot of the cluster as this node sees it.
 type View struct {
 	Self string
 	Term uint64
-	// TermAge is for how long this node has been in Term.
+	// TermAge is how long this node has been in Term.
 	TermAge time.Duration
-	// RaftLeader says that raft has elected this node in Term.
+	// RaftLeader is set if Raft has elected this node in Term.
 	RaftLeader bool
-	// IsLeader says in addition that the state machine has applied the establishing entry of Term,
-	// that there is no higher term, that a majority is in contact, and that no append hangs. Other
-	// nodes may have elected a new leader meanwhile: only Confirm excludes that.
+	// IsLeader is set if this node is the Raft leader, has applied the establishing entry of Term,
+	// has seen no higher term, is in contact with a quorum and has no hung append. A new leader may
+	// still have been elected; only Confirm rules that out.
 	IsLeader bool
-	// Transferred says that this node leads Term because the leader before has handed over to it.
+	// Transferred is set if this node leads Term because of a handover.
 	Transferred bool
-	Process     uint64 // drawn by this process at its start, never 0
-	// Leader is the node that may be named as master now, because it was confirmed within two
-	// election timeouts; "" if there is none.
+	Process     uint64 // random ID of this process; never 0
+	// Leader is the node to report as master, because it was confirmed within two election
+	// timeouts, or "".
 	Leader     string
-	LeaderTerm uint64 // in which Leader is master
+	LeaderTerm uint64 // the term in which Leader is master
 
-	Voters  []string // in order
-	Members []Member // of the latest configuration, voters and others, in order; none before raft runs
+	Voters  []string // sorted
+	Members []Member // the latest configuration, sorted; empty before Raft starts
 	Peers   []PeerView
-	Quorum  bool   // a majority, this node included, has had contact within two election timeouts
-	Blocked bool   // this node leads, and its log reaches no majority although small messages do
-	Ready   bool   // the state machine has caught up since the start; once true it stays true
-	State   string // for people: forming, Follower, Candidate, Leader, Shutdown
-	Waiting string // what formation, or a node without a vote yet, waits for; for people
-	Cluster string // the cluster's id, "" while there is none
+	Quorum  bool   // a quorum, including this node, was in contact within two election timeouts
+	Blocked bool   // this node leads, but only small messages reach a quorum, not entries
+	Ready   bool   // the state machine has caught up since startup; never reset
+	State   string // for display: forming, Follower, Candidate, Leader or Shutdown
+	Waiting string // for display: what bootstrap or promotion is waiting for
+	Cluster string // cluster ID, or ""
 
-	DiskLow   bool // too little of this node's disk is free
-	DiskShort bool // this node's disk or too many others are low: as master it refuses writes that add data
-	DiskFull  bool // they are so low that as master it refuses all writes of clients
-	Crowded   bool // too many others are short of memory: as master it refuses writes that add data
+	DiskLow   bool // this node's disk space is low
+	DiskShort bool // this disk or too many others are low; the master rejects writes that add data
+	DiskFull  bool // like DiskShort, but almost full; the master rejects all client writes
+	Crowded   bool // too many peers are low on memory; the master rejects writes that add data
 
 	leaderUntil, quorumUntil time.Duration // clock.Boot
 }
 
-// LeaderUntil is until when, by clock.Boot, Leader may be named, if nothing new is heard.
+// LeaderUntil returns the clock.Boot time at which Leader expires unless it is confirmed again.
 func (v *View) LeaderUntil() time.Duration { return v.leaderUntil }
 
-// PeerView is another node.
+// PeerView describes another node in a View.
 type PeerView struct {
 	ID      string
-	Addr    string        // of its raft port
-	DiskLow bool          // it has reported that its disk is low; a master does not
+	Addr    string        // Raft address
+	DiskLow bool          // reported low disk space; a master never does
 	Voter   bool          // in the latest configuration
-	Contact bool          // it has answered a ping of the last two election timeouts
-	Linked  bool          // the probe connection to it is up
-	Age     time.Duration // since the last ping it has answered, or since this node's start
-	Process uint64        // that of its View, of the process seen last; 0 if none was
-	Info    []byte        // its Source.Info; not to be changed
+	Contact bool          // answered a ping within two election timeouts
+	Linked  bool          // the probe connection is up
+	Age     time.Duration // since the last answered ping, or since this node started
+	Process uint64        // View.Process of the process last seen, or 0
+	Info    []byte        // its Source.Info; must not be modified
 	Term    uint64
-	Applied uint64 // index its state machine had reached
-	Script  bool   // it was running a script
-	Acked   uint64 // index up to which it has acknowledged this node's log, 0 unless this node leads
+	Applied uint64 // its applied index
+	Script  bool   // was running a script
+	Acked   uint64 // last index it acknowledged; 0 unless this node leads
 }
 
-// Peer is the other node with the given id, nil if there is none.
+// Peer returns the peer with the given ID, or nil.
 func (v *View) Peer(id string) *PeerView {
 	for i := range v.Peers {
 		if v.Peers[i].ID == id {
@@ -81,8 +80,8 @@ func (v *View) Peer(id string) *PeerView {
 	return nil
 }
 
-// views makes views of what the parts of the node know. publish is for the goroutine of the watch;
-// the other methods are safe for concurrent use.
+// views builds views from the components of the node. Only the watch goroutine may call publish.
+// The other methods are safe for concurrent use.
 type views struct {
 	host     *host
 	roster   *roster
@@ -94,17 +93,17 @@ type views struct {
 	naming   *naming
 
 	latest      atomic.Pointer[View]
-	changed     chan struct{} // holds a hint that latest differs in more than ages and indexes
+	changed     chan struct{} // signaled when latest changes in more than ages and indexes
 	ready       atomic.Bool
-	elections   atomic.Uint64 // this node has won
-	transferred atomic.Uint64 // the last term in which this node was a candidate because a leader has handed over to it
+	elections   atomic.Uint64 // won by this node
+	transferred atomic.Uint64 // last term in which this node campaigned because of a handover
 	started     time.Duration // clock.Boot
 
 	owned struct { // by the goroutine that calls publish
 		termSince time.Duration // clock.Boot
 		lastTerm  uint64
 		wasLeader bool
-		target    uint64 // index to reach before the node is ready; 0 until it is known
+		target    uint64 // index to apply before the node is ready; 0 until known
 	}
 }
 
@@ -118,7 +117,7 @@ func newViews(f *formation, c *confirmer, d *delivery, naming *naming) *views {
 	return v
 }
 
-// now is the present view, without what has become too old since it was made.
+// current returns the latest view, with expired information cleared.
 func (s *views) now() View {
 	v := *s.latest.Load()
 	now := s.host.cfg.Clock.Boot()
@@ -135,22 +134,21 @@ func (s *views) now() View {
 	return v
 }
 
-// settled reports whether everything is as usual. Then an answer to a ping that says the same as
-// the one before it can wait for the next turn of the watch.
+// stable reports whether the cluster is healthy, in which case an unchanged ping response need not
+// trigger a view update.
 func (s *views) settled() bool {
 	v := s.now()
 	return v.Ready && v.Quorum && v.Leader != "" && !s.unsettled() && !slices.ContainsFunc(v.Peers, func(p PeerView) bool { return !p.Contact })
 }
 
-// unsettled reports whether a term has begun a moment ago whose leader is not known yet. Until it
-// is known clients ask in vain.
+// awaitingLeader reports whether a term has just started and its leader is still unknown, so that
+// clients cannot find the master.
 func (s *views) unsettled() bool {
 	v := s.latest.Load()
 	return len(s.roster.others()) > 0 && v.TermAge < 4*s.host.window() && v.LeaderTerm < v.Term
 }
 
-// publish makes a new view. If this node has ceased to lead, it ends the rounds that would confirm
-// it.
+// publish builds a new view. If this node has lost leadership, it fails the pending probe rounds.
 func (s *views) publish() {
 	old := s.latest.Load()
 	v := s.observe(s.host.cfg.Clock.Boot())
@@ -163,7 +161,6 @@ func (s *views) publish() {
 	}
 }
 
-// observe asks all parts of the node.
 func (s *views) observe(now time.Duration) *View {
 	v := &View{
 		Self:        s.host.cfg.NodeID,
@@ -228,7 +225,7 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 	return list
 }
 
-// quorumUntil is until when this node has contact with a majority, if nothing more is answered.
+// quorumUntil returns when this node loses contact with a quorum if no more pings are answered.
 func (s *views) quorumUntil() time.Duration {
 	q := s.roster.quorum.Load()
 	if s.roster.founding() {
@@ -237,8 +234,8 @@ func (s *views) quorumUntil() time.Duration {
 	if q.met(selfBit) {
 		return 1<<63 - 1
 	}
-	// Sort the instants at which contacts end, the latest first. The majority lasts until the first
-	// one ends that it needs.
+	// Sort the contacts by expiry, latest first. The quorum lasts until the earliest one it needs
+	// expires.
 	type end struct {
 		at  time.Duration
 		bit uint64
@@ -259,7 +256,7 @@ func (s *views) quorumUntil() time.Duration {
 	return 0
 }
 
-// named is the node that may be named as master, in which term, and until when.
+// visibleMaster returns the node to report as master, its term, and when that expires.
 func (s *views) named(v *View, now time.Duration) (id string, best uint64, until time.Duration) {
 	concealed := s.naming.conceals(now)
 	if v.IsLeader && !concealed {
@@ -269,19 +266,19 @@ func (s *views) named(v *View, now time.Duration) (id string, best uint64, until
 	}
 	for _, p := range s.roster.others() {
 		rep, asked := p.last()
-		// Its last confirmed round began at least this long ago.
+		// Its last successful round started at or after asked - rep.age.
 		end := asked - rep.age + s.host.window()
 		if rep.master && asked != 0 && now < end && rep.term > best {
 			best, id, until = rep.term, p.id, end
 		}
 	}
 	if id != "" && best < v.Term && v.RaftLeader && !concealed {
-		return "", 0, 0 // this node was elected after it
+		return "", 0, 0 // this node was elected later
 	}
 	return id, best, until
 }
 
-// namedTerm is the term in which other nodes may name this one as master, 0 if they may not.
+// visibleTerm returns the term for which peers may report this node as master, or 0.
 func (s *views) namedTerm(now time.Duration) uint64 {
 	if term, ok := s.leader.leading(); ok && s.latest.Load().IsLeader {
 		if s.naming.conceals(now) {
@@ -292,8 +289,8 @@ func (s *views) namedTerm(now time.Duration) uint64 {
 	return s.naming.keptTerm.Load()
 }
 
-// caughtUp reports whether the state machine has reached what the master had applied when this node
-// first heard of it.
+// caughtUp reports whether the state machine has reached the index that the master had applied when
+// this node first heard from it.
 func (s *views) caughtUp(v *View) bool {
 	if s.ready.Load() {
 		return true
@@ -302,7 +299,7 @@ func (s *views) caughtUp(v *View) bool {
 	case v.IsLeader:
 		s.ready.Store(true)
 	case s.owned.target == 0 && v.Leader != "" && v.Leader != v.Self:
-		if p := s.roster.peer(v.Leader); p != nil { // otherwise it was removed since
+		if p := s.roster.peer(v.Leader); p != nil { // nil if it has since been removed
 			rep, _ := p.last()
 			s.owned.target = max(rep.applied, 1)
 		}
@@ -313,8 +310,8 @@ func (s *views) caughtUp(v *View) bool {
 	return s.ready.Load()
 }
 
-// shortage is how little disk space there is for the writes of clients, if this node is the master:
-// on its own disk, or on so many disks that every majority needs one of them.
+// spaceLevel returns the level that restricts client writes if this node is the master: that of its
+// own disk, or of a set of disks that every quorum includes one of.
 func (s *views) shortage(now time.Duration) datadir.SpaceLevel {
 	for lack := datadir.SpaceFull; lack > datadir.SpaceOK; lack-- {
 		if s.space.Level() >= lack || s.blocked(now, func(r *report) bool { return r.lack() >= lack }) {
@@ -324,7 +321,8 @@ func (s *views) shortage(now time.Duration) datadir.SpaceLevel {
 	return datadir.SpaceOK
 }
 
-// blocked reports whether there is a majority, but none without a node that reports a shortage.
+// quorumNeedsAny reports whether some reachable peer is short of a resource, and the remaining ones
+// do not form a quorum.
 func (s *views) blocked(now time.Duration, lacks func(r *report) bool) bool {
 	mask, some := uint64(selfBit), false
 	for _, p := range s.roster.others() {
@@ -340,7 +338,7 @@ func (s *views) blocked(now time.Duration, lacks func(r *report) bool) bool {
 	return some && !s.roster.quorum.Load().met(mask)
 }
 
-// differs reports whether v has something new besides ages and indexes.
+// differs reports whether v differs from old in more than ages and indexes.
 func differs(old, v *View) bool {
 	if old.Term != v.Term || old.RaftLeader != v.RaftLeader || old.IsLeader != v.IsLeader || old.Leader != v.Leader ||
 		old.DiskLow != v.DiskLow || old.DiskShort != v.DiskShort || old.DiskFull != v.DiskFull || old.Crowded != v.Crowded ||

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// still is a source of nothing.
+// nopSource is a Source that returns zero values.
 type still struct{}
 
 func (still) Info() []byte        { return nil }
@@ -20,8 +20,8 @@ func (still) Applied() uint64     { return 0 }
 func (still) Time() (int64, bool) { return 0, false }
 func (still) Crowded() bool       { return false }
 
-// viewer is a node of three with a clock moved by hand and an election timeout of
-// 100 ms; it is not started.
+// idleNode returns one of three nodes, opened but not started, with a fake clock and a 100 ms
+// election timeout.
 func viewer(t *testing.T) (*Node, *clock.Fake) {
 	t.Helper()
 	now := &clock.Fake{}
@@ -39,50 +39,50 @@ func viewer(t *testing.T) (*Node, *clock.Fake) {
 	return n, now
 }
 
-// Another node is named master for two election timeouts from when its last confirmed
-// round began, however old the view is that is asked: the time the answer took counts.
+// A peer is reported as master for two election timeouts from the start of its last successful
+// round, including the response delay and regardless of the view's age.
 func TestMasterIsNamedForTwoElectionTimeouts(t *testing.T) {
 	n, now := viewer(t)
 	asked := now.Boot()
-	now.Advance(30 * time.Millisecond) // the answer is under way
+	now.Advance(30 * time.Millisecond) // the response is in flight
 	n.roster.peer("n2").reported(report{term: 3, master: true, age: 50 * time.Millisecond}, 1, asked)
 	n.views.publish()
 	if got := n.View().Leader; got != "n2" {
-		t.Fatalf("named %q", got)
+		t.Fatalf("master = %q", got)
 	}
 	now.Advance(119 * time.Millisecond) // 30+50+119 < 200
 	if got := n.View().Leader; got != "n2" {
-		t.Errorf("named %q within the limit", got)
+		t.Errorf("master = %q before expiry", got)
 	}
 	now.Advance(time.Millisecond)
 	if got := n.View().Leader; got != "" {
-		t.Errorf("named %q beyond the limit", got)
+		t.Errorf("master = %q after expiry", got)
 	}
 	n.views.publish()
 	if got := n.View().Leader; got != "" {
-		t.Errorf("named %q by a new view beyond the limit", got)
+		t.Errorf("master = %q in a new view after expiry", got)
 	}
 }
 
-// Of two that say they are master, the one of the higher term is named; one that has
-// never been confirmed is not.
+// Of two nodes that claim to be master, the one with the higher term is reported. An unconfirmed
+// one never is.
 func TestHighestTermIsNamed(t *testing.T) {
 	n, now := viewer(t)
 	n.roster.peer("n2").reported(report{term: 3, master: true}, 1, now.Boot())
 	n.roster.peer("n3").reported(report{term: 4, master: true}, 1, now.Boot())
 	n.views.publish()
 	if got := n.View().Leader; got != "n3" {
-		t.Errorf("named %q", got)
+		t.Errorf("master = %q", got)
 	}
 	n.roster.peer("n3").reported(report{term: 5}, 1, now.Boot())
 	n.views.publish()
 	if got := n.View().Leader; got != "n2" {
-		t.Errorf("named %q when n3 is not confirmed", got)
+		t.Errorf("master = %q while n3 is unconfirmed", got)
 	}
 }
 
-// An answer that comes later than the answer to a later question does not count, and
-// a record that was not sent again stays.
+// A response that arrives after the response to a later ping is ignored, and an omitted info record
+// is retained.
 func TestLateAnswersDoNotReplaceNewerOnes(t *testing.T) {
 	n, now := viewer(t)
 	p := n.roster.peer("n2")
@@ -94,13 +94,13 @@ func TestLateAnswersDoNotReplaceNewerOnes(t *testing.T) {
 	}
 }
 
-// A node has a quorum while pings to one of two others were answered that were sent
-// within two election timeouts.
+// A node of three has a quorum while either peer has answered a ping sent within two election
+// timeouts.
 func TestQuorumLastsTwoElectionTimeouts(t *testing.T) {
 	n, now := viewer(t)
 	n.views.publish()
 	if n.View().Quorum {
-		t.Error("a quorum without any contact")
+		t.Error("quorum without any contact")
 	}
 	n.roster.peer("n2").reported(report{}, 1, now.Boot())
 	now.Advance(100 * time.Millisecond)
@@ -114,11 +114,11 @@ func TestQuorumLastsTwoElectionTimeouts(t *testing.T) {
 	}
 	now.Advance(time.Millisecond)
 	if n.View().Quorum {
-		t.Error("a quorum from old answers")
+		t.Error("quorum based on expired responses")
 	}
 }
 
-// A change of the view is hinted at once, and only changes are.
+// Changed is signaled immediately, and only for significant changes.
 func TestChangedHintsAtChangesOnly(t *testing.T) {
 	n, now := viewer(t)
 	n.views.publish()
@@ -127,30 +127,30 @@ func TestChangedHintsAtChangesOnly(t *testing.T) {
 	}
 	n.views.publish()
 	if len(n.views.changed) != 0 {
-		t.Error("a hint without a change")
+		t.Error("signaled without a change")
 	}
 	n.roster.peer("n2").reported(report{applied: 1}, 1, now.Boot())
 	n.views.publish()
 	n.views.publish()
 	if len(n.views.changed) != 1 {
-		t.Error("no hint at a new contact")
+		t.Error("not signaled for a new contact")
 	}
 	<-n.views.changed
 	n.roster.peer("n2").reported(report{applied: 2}, 1, now.Boot())
 	n.views.publish()
 	if len(n.views.changed) != 0 {
-		t.Error("a hint at a mere index")
+		t.Error("signaled for an index change")
 	}
 }
 
-// A view shows the processes of all nodes, and hints at another one.
+// A view shows each node's process, and a new process counts as a change.
 func TestViewShowsProcesses(t *testing.T) {
 	n, now := viewer(t)
 	n.roster.peer("n2").meet(&peerconn.Hello{Instance: [16]byte{1}}, now.Boot(), time.Minute)
 	n.views.publish()
 	v := n.View()
 	if v.Process == 0 || v.Peers[0].Process == 0 || v.Peers[0].Process == v.Process || v.Peers[1].Process != 0 {
-		t.Errorf("own %d, others %d and %d", v.Process, v.Peers[0].Process, v.Peers[1].Process)
+		t.Errorf("own process %d, peers %d and %d", v.Process, v.Peers[0].Process, v.Peers[1].Process)
 	}
 	for len(n.views.changed) > 0 {
 		<-n.views.changed
@@ -159,11 +159,10 @@ func TestViewShowsProcesses(t *testing.T) {
 	n.roster.peer("n2").meet(&peerconn.Hello{Instance: [16]byte{2}}, now.Boot(), time.Minute)
 	n.views.publish()
 	if again := n.View(); again.Peers[0].Process == v.Peers[0].Process || len(n.views.changed) != 1 {
-		t.Error("another process is not shown")
+		t.Error("new process is not shown")
 	}
 }
 
-// Answers count by majorities of every configuration that may still be in force.
 func TestQuorumNeedsEveryConfigurationInForce(t *testing.T) {
 	abc := voterSet{index: 1, mask: 0b111, voters: 3}
 	abcde := voterSet{index: 9, mask: 0b11111, voters: 5}
@@ -184,57 +183,57 @@ func TestQuorumNeedsEveryConfigurationInForce(t *testing.T) {
 		t.Errorf("after the commit: %+v", later.sets)
 	}
 	if cut := both.with(abc, 5); len(cut.sets) != 1 || cut.sets[0].index != 1 {
-		t.Errorf("after the new one was cut off: %+v", cut.sets)
+		t.Errorf("after truncating the new configuration: %+v", cut.sets)
 	}
 	if (*quorum)(nil).met(0b111) {
 		t.Error("met without any configuration")
 	}
-	// A voter nobody knows an address of counts as one that never answers.
+	// A voter without a known address never responds.
 	strange := (*quorum)(nil).with(voterSet{index: 1, mask: 0b1, voters: 2}, 1)
 	if strange.met(0b1) {
-		t.Error("one of two voters is a majority")
+		t.Error("one of two voters counted as a quorum")
 	}
 }
 
-// A process keeps its id while it is heard of; another one may take it over when the
-// connections of the first have ended or nothing was heard for a while.
+// A process keeps its node ID while it is being seen. Another may take over once the first has
+// disconnected or been silent for a while.
 func TestOneProcessHasAnID(t *testing.T) {
 	const while = 100 * time.Millisecond
 	a, b := &peerconn.Hello{Instance: [16]byte{1}, Addr: "a:1"}, &peerconn.Hello{Instance: [16]byte{2}, Addr: "b:1"}
 	p := &peer{id: "n2"}
 	p.mu.listed = "list:1"
 	if !p.meet(a, time.Second, while) || p.meet(b, time.Second+while/2, while) {
-		t.Fatal("two processes at a time")
+		t.Fatal("two processes were accepted at once")
 	}
 	if p.address() != "a:1" || p.announced() != "a:1" {
-		t.Errorf("dials %s", p.address())
+		t.Errorf("dial address = %s", p.address())
 	}
 	p.sighted(a.Instance, time.Second+while)
 	if p.meet(b, time.Second+3*while/2, while) {
-		t.Error("a process that is heard of lost its id")
+		t.Error("a live process lost its ID")
 	}
 	p.disconnected(b.Instance)
 	if p.meet(b, time.Second+3*while/2, while) {
-		t.Error("the end of another process freed the id")
+		t.Error("another process's disconnect freed the ID")
 	}
 	p.disconnected(a.Instance)
 	if !p.meet(b, time.Second+3*while/2, while) || p.address() != "b:1" {
-		t.Error("the id was not freed")
+		t.Error("the ID was not freed by a disconnect")
 	}
 	if !p.meet(a, 2*time.Second, while) {
-		t.Error("silence did not free the id")
+		t.Error("the ID was not freed by silence")
 	}
 	p.dialed(peerconn.ErrMalformed)
 	if p.address() != "list:1" {
-		t.Errorf("after a failed dial %s is tried again", p.address())
+		t.Errorf("%s is retried after a failed dial", p.address())
 	}
 	p.dialed(nil)
 	if p.address() != "a:1" {
-		t.Errorf("dials %s", p.address())
+		t.Errorf("dial address = %s", p.address())
 	}
 }
 
-// Appends are cut by bytes, and one entry always travels.
+// Appends are limited by size, but always include at least one entry.
 func TestAppendsAreCutByBytes(t *testing.T) {
 	half := &raft.Log{Data: make([]byte, rpcBytes/2)}
 	big := &raft.Log{Data: make([]byte, 2*rpcBytes)}

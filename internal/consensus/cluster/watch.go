@@ -8,12 +8,11 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// hurry is how many pings replace one while it is not clear who leads.
+// fastPingFactor multiplies the ping rate while the leader is unknown.
 const hurry = 12
 
-// watch keeps the View up to date. It looks at everything whenever there is a hint, and at least
-// three times in an election timeout. It also sends the pings, and confirms this node while no
-// caller asks for that.
+// watch keeps the View up to date, refreshing it on request and at every ping interval. It also
+// sends the pings, and confirms leadership while no caller does.
 func (n *Node) watch(ctx context.Context) {
 	tick := time.NewTicker(n.pingEvery())
 	defer tick.Stop()
@@ -73,8 +72,8 @@ func (n *Node) eachBeat(ctx context.Context) {
 }
 
 // warnSlow warns that the disk is too slow for the election timeout. Heartbeats wait for appends,
-// and after a few slow ones in a row the other nodes think that this one is gone.
+// so a few slow appends in a row make this node appear to be down.
 func (n *Node) warnSlow(took time.Duration) {
-	n.limited.Log("slow", slog.LevelWarn, "appends to the log take long for this election timeout; use a faster disk or a longer timeout",
+	n.limited.Log("slow", slog.LevelWarn, "log appends are slow for this election timeout; use a faster disk or raise election-timeout",
 		"dir", n.cfg.Dir, "took", took, "election_timeout", n.cfg.ElectionTimeout)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 )
 
-// wires are the network between nodes under test. Each direction between two nodes
-// can be held up: bytes wait, as they do in a partition, and arrive after it heals.
+// wires is the simulated network between test nodes. Each direction between two nodes can be held,
+// so that bytes wait as in a partition and arrive once it heals.
 type wires struct {
 	mu    sync.Mutex
 	held  map[[2]string]bool
@@ -32,15 +32,15 @@ func (w *wires) set(f func()) {
 	w.moved = make(chan struct{})
 }
 
-// hold keeps back what from sends to to.
+// hold blocks traffic in one direction.
 func (w *wires) hold(from, to string) { w.set(func() { w.held[[2]string{from, to}] = true }) }
 
-// slow delays what from sends to to.
+// slow delays traffic in one direction.
 func (w *wires) slow(from, to string, d time.Duration) {
 	w.set(func() { w.delay[[2]string{from, to}] = d })
 }
 
-// isolate holds everything between a node and the others.
+// isolate blocks all traffic between a node and the given others.
 func (w *wires) isolate(id string, others ...string) {
 	for _, o := range others {
 		w.hold(id, o)
@@ -48,7 +48,7 @@ func (w *wires) isolate(id string, others ...string) {
 	}
 }
 
-// heal lets everything flow.
+// heal removes all blocks and delays.
 func (w *wires) heal() {
 	w.set(func() {
 		clear(w.held)
@@ -56,7 +56,7 @@ func (w *wires) heal() {
 	})
 }
 
-// pass waits until from may send to to; false if the connection ended before.
+// pass waits until traffic may flow. It returns false if the connection closes first.
 func (w *wires) pass(from, to string, ended <-chan struct{}) bool {
 	for {
 		w.mu.Lock()
@@ -76,7 +76,7 @@ func (w *wires) pass(from, to string, ended <-chan struct{}) bool {
 	}
 }
 
-// dialer connects node id to the others through the wires.
+// dialer returns the dial function for node id.
 func (w *wires) dialer(id string, peers []cluster.Peer) func(context.Context, string, string) (net.Conn, error) {
 	names := map[string]string{}
 	for _, p := range peers {
@@ -114,10 +114,9 @@ type wire struct {
 	end      func()
 }
 
-// carry moves bytes through a queue, so that senders do not notice that they are
-// held up.
+// carry copies bytes through a queue, so that senders do not notice when traffic is held.
 func (w *wire) carry(dst io.Writer, src io.Reader) {
-	queue := make(chan []byte, 1024) // ends the connection once it is empty
+	queue := make(chan []byte, 1024) // the connection is closed once this is drained
 	go func() {
 		defer w.end()
 		for b := range queue {

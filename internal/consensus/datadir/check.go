@@ -8,9 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Check runs the validation of Open on the configuration and the data directory. It neither locks
-// nor changes the directory, and does not read the log or the snapshots, so it is safe while a node
-// runs there. FSM and Source may be nil.
+// Check performs the validation of Open without locking or modifying the directory, and without
+// reading the log or snapshots. It is safe to call while a node is running.
 func Check(cfg *Options) error {
 	if err := durable.CheckDir(cfg.Dir); err != nil {
 		return fmt.Errorf("data directory: %w", err)
@@ -21,7 +20,7 @@ func Check(cfg *Options) error {
 	}
 	s := newDir(cfg)
 	s.dir = &directory{path: cfg.Dir}
-	if id, err := s.dir.stored(); err == nil && id.Left { // Open empties the directory
+	if id, err := s.dir.stored(); err == nil && id.Left { // Open would clear the directory
 		return cfg.checkSecret(&Identity{})
 	}
 	id, err := s.dir.readIdentity(cfg)
@@ -42,11 +41,11 @@ func Check(cfg *Options) error {
 	return errors.Join(err, s.checkPeers(), s.checkFiles())
 }
 
-// checkSecret checks the configured secret of a node whose directory has none.
+// checkSecret validates the configured secret of a node that has no stored one.
 func (c *Options) checkSecret(id *Identity) error {
 	switch {
 	case len(c.Secret) > MaxSecretBytes:
-		return fmt.Errorf("the secret between nodes has %d bytes, at most %d are possible",
+		return fmt.Errorf("cluster secret is too long: %d bytes, maximum %d",
 			len(c.Secret), MaxSecretBytes)
 	case c.Secret != "" || c.Password != "":
 	case c.listed() || c.Join || c.Discover || c.Together || len(id.Peers) > 1:

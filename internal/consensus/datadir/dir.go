@@ -106,7 +106,7 @@ func (s *Dir) open(log *raftlog.Config, onStable func(*raftlog.Stable) error) er
 	return s.checkState()
 }
 
-// take locks the directory, and reads the identity in it and the key of the files.
+// lock locks the directory and loads the identity and the data encryption key.
 func (s *Dir) take() error {
 	var err error
 	if s.dir, err = openDirectory(s.cfg.Dir); err != nil {
@@ -114,9 +114,9 @@ func (s *Dir) take() error {
 	}
 	switch open, err := s.dir.restrict(); {
 	case err != nil:
-		s.log.Warn("others may be able to read the node's files", "dir", s.dir.path, "err", err)
+		s.log.Warn("cannot restrict permissions of the data directory; other users may be able to read it", "dir", s.dir.path, "err", err)
 	case open:
-		s.log.Info("others could read the node's files; now only their owner can", "dir", s.dir.path)
+		s.log.Info("restricted permissions of the data directory to its owner", "dir", s.dir.path)
 	}
 	id, err := s.dir.readIdentity(s.cfg)
 	s.identity.Store(&id)
@@ -158,8 +158,8 @@ func (s *Dir) openFiles(log *raftlog.Config, onStable func(*raftlog.Stable) erro
 	return nil
 }
 
-// Start says that raft's goroutines may call the stores from now on. Then a failure ends the
-// goroutine that sees it, because raft would panic.
+// Start must be called before Raft's goroutines use the stores. From then on a store failure
+// terminates the calling goroutine, because Raft would panic on the error.
 func (s *Dir) Start() {
 	s.Logs.Start()
 	s.Stable.Start()
@@ -180,14 +180,13 @@ func (s *Dir) Close() error {
 	return errors.Join(errs...)
 }
 
-// syncNames syncs the directories in which files were made. The stores sync their files, but not
-// all of them the directories: after a crash of the machine a vote could be gone together with its
-// file.
+// syncDirs fsyncs the directories that contain new files. Not all stores do so themselves, and a
+// power failure could otherwise lose the file that holds the vote.
 func (s *Dir) syncNames() error {
 	err := errors.Join(durable.Sync(s.dir.raft()), durable.Sync(s.dir.path))
-	around := durable.Sync(filepath.Dir(s.dir.path))
-	if around != nil && !errors.Is(around, fs.ErrPermission) { // that directory may not be ours
-		err = errors.Join(err, around)
+	parent := durable.Sync(filepath.Dir(s.dir.path))
+	if parent != nil && !errors.Is(parent, fs.ErrPermission) { // the parent may belong to another user
+		err = errors.Join(err, parent)
 	}
 	if err != nil {
 		return fmt.Errorf("data directory: %w", err)
@@ -195,7 +194,7 @@ func (s *Dir) syncNames() error {
 	return nil
 }
 
-// WriteError says that this node's own directory cannot be written.
+// WriteError indicates a failed write to the data directory.
 type WriteError struct{ Err error }
 
 // Error returns the message of the underlying error.
@@ -204,7 +203,8 @@ func (e *WriteError) Error() string { return e.Err.Error() }
 // Unwrap returns the underlying error.
 func (e *WriteError) Unwrap() error { return e.Err }
 
-// Update changes the identity and stores it. For one goroutine at a time: formation, then settle.
+// Update applies change to a copy of the identity and persists the result. It must not be called
+// concurrently.
 func (s *Dir) Update(change func(id *Identity)) error {
 	id := *s.identity.Load()
 	change(&id)
@@ -215,7 +215,7 @@ func (s *Dir) Update(change func(id *Identity)) error {
 	return nil
 }
 
-// ClusterID is the cluster this node belongs to, "" if there is none yet.
+// ClusterID returns the ID of the node's cluster, or "" if it does not belong to one yet.
 func (s *Dir) ClusterID() string {
 	if id := s.identity.Load(); id.HasCluster() {
 		return id.ClusterID
@@ -223,9 +223,9 @@ func (s *Dir) ClusterID() string {
 	return ""
 }
 
-// checkPeers compares the list of peers with the one that has formed the cluster. Changing the list
-// adds and removes no nodes. A cluster of one that looked like one of several would keep every
-// write to itself.
+// checkPeers compares the configured peers with those that bootstrapped the cluster. Editing the
+// list does not change the membership, so a single-node cluster with peers is rejected: it would
+// appear replicated while storing every write only once.
 func (s *Dir) checkPeers() error {
 	id := s.identity.Load()
 	if id.Stage != StageFormed || id.Joined > 0 || !s.cfg.listed() {
@@ -233,18 +233,18 @@ func (s *Dir) checkPeers() error {
 	}
 	now := s.cfg.Peers
 	if len(id.Peers) == 1 && len(now) > 1 {
-		return fmt.Errorf("%s belongs to a cluster of one node, and peers are set: start it without them, "+
-			"or with an empty directory to form a new cluster", identityFile)
+		return fmt.Errorf("%s belongs to a single-node cluster, but peers is set: remove peers, "+
+			"or start with an empty data directory to bootstrap a new cluster", identityFile)
 	}
 	if !slices.EqualFunc(id.Peers, now, func(a, b Peer) bool { return a.ID == b.ID }) {
-		s.log.Warn("peers names other nodes than those that have formed the cluster; this adds and removes no nodes",
+		s.log.Warn("peers differs from the nodes that bootstrapped the cluster; editing it does not change the membership",
 			"formed_of", ids(id.Peers), "peers", ids(now))
 	}
 	return nil
 }
 
-// checkFiles refuses the directory of a member whose vote or log is gone, before new files are
-// made: the node would vote a second time, and for candidates that lack what it has acknowledged.
+// checkFiles fails if a member's vote or log is missing, before new files are created. The node
+// could otherwise vote twice in a term, or for a candidate that lacks entries it has acknowledged.
 func (s *Dir) checkFiles() error {
 	if s.identity.Load().Stage != StageFormed {
 		return nil
@@ -252,7 +252,7 @@ func (s *Dir) checkFiles() error {
 	vote, log, err := raftlog.Found(s.dir.raft())
 	switch {
 	case err != nil:
-		return fmt.Errorf("look for raft's state: %w", err)
+		return fmt.Errorf("read Raft state: %w", err)
 	case !vote:
 		return s.lost("term and vote")
 	case !log:
@@ -262,37 +262,37 @@ func (s *Dir) checkFiles() error {
 }
 
 func (s *Dir) lost(what string) error {
-	return fmt.Errorf("%s says that this node is part of a cluster, but its %s in %s is gone; restore it, or empty the whole directory",
+	return fmt.Errorf("%s lists this node as a cluster member, but its %s in %s is missing; restore the files or empty the whole data directory",
 		identityFile, what, s.dir.raft())
 }
 
-// checkState refuses a directory whose parts do not belong together.
+// checkState verifies that the identity is consistent with the Raft state.
 func (s *Dir) checkState() error {
 	last, err := s.Logs.LastIndex()
 	if err != nil {
-		return fmt.Errorf("look for raft's state: %w", err)
+		return fmt.Errorf("read Raft state: %w", err)
 	}
 	snapshots, err := s.Snapshots.List()
 	if err != nil {
-		return fmt.Errorf("look for raft's state: %w", err)
+		return fmt.Errorf("read Raft state: %w", err)
 	}
 	logged := last > 0 || len(snapshots) > 0
 	voted, candidate := s.Stable.Vote()
 	switch stage := s.identity.Load().Stage; {
 	case candidate != "" && !peerconn.ValidID(candidate):
-		return fmt.Errorf("%w: the vote is for %q", raftlog.ErrDamaged, candidate)
+		return fmt.Errorf("%w: vote for invalid node ID %q", raftlog.ErrDamaged, candidate)
 	case stage == StageFormed && s.Stable.Term() == 0:
 		return s.lost("term and vote")
 	case stage == StageFormed && !logged:
 		return s.lost("log")
-	case stage == StageEmpty && (logged || voted > 0): // a term alone is of a join that was interrupted
-		return fmt.Errorf("%s is gone, but raft's files in %s are there; restore it", identityFile, s.dir.raft())
+	case stage == StageEmpty && (logged || voted > 0): // an interrupted join leaves only a term
+		return fmt.Errorf("%s is missing, but %s contains Raft state; restore the file", identityFile, s.dir.raft())
 	}
 	return nil
 }
 
-// forgetLost gives up the past before files of the log that are gone, if the newest snapshot replaces
-// them. It reports whether there were any.
+// dropLostSegments discards the retained history up to missing log segments, provided that the
+// newest snapshot covers them. It reports whether any were dropped.
 func (s *Dir) forgetLost() bool {
 	list, err := s.Snapshots.List()
 	if err != nil || len(list) == 0 {
@@ -300,7 +300,7 @@ func (s *Dir) forgetLost() bool {
 	}
 	lost, err := raftlog.ForgetLost(s.dir.raft(), list[0].Index+1)
 	if lost > 0 && err == nil {
-		s.log.Warn("old files of the log are gone or damaged; the node does not need them, but the past before them cannot be restored any more", "files", lost)
+		s.log.Warn("old log segments are missing or corrupt; the node can start, but point-in-time recovery to an earlier time is no longer possible", "files", lost)
 	}
 	return lost > 0 && err == nil
 }

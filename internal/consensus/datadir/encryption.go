@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// openKey finds the key of the files. Without the right master key it changes nothing.
+// openKey loads the data encryption key. It changes nothing if the master key is wrong.
 func (s *Dir) openKey() error {
 	master, err := readKey(s.cfg.EncryptionKeyFile)
 	if err != nil {
@@ -25,10 +25,10 @@ func (s *Dir) openKey() error {
 	return err
 }
 
-// readKey reads a master key from a file; nil if there is no file.
+// readKey reads a master key file. It returns nil if path is empty.
 func readKey(path string) (*seal.Key, error) {
 	if path == "" {
-		return nil, nil //nolint:nilnil // plain text has no key
+		return nil, nil //nolint:nilnil // no encryption, no key
 	}
 	key, err := seal.ReadKey(path)
 	if err != nil {
@@ -37,10 +37,10 @@ func readKey(path string) (*seal.Key, error) {
 	return key, nil
 }
 
-// Rekey makes the files of a node, which does not run, as cfg says: encrypted with the key in
-// EncryptionKeyFile, or in plain text without one. Of cfg it uses only Dir, EncryptionKeyFile and
-// Logger. oldKeyFile has the key with which they are encrypted now, "" if they are not. After a
-// crash the files are as they were or as they should be. The report says what was done.
+// Rekey encrypts the files of a stopped node with the key in cfg.EncryptionKeyFile, or decrypts
+// them if that is empty. oldKeyFile holds the current key, or is "" if the files are not encrypted.
+// Only Dir, EncryptionKeyFile and Logger of cfg are used. The operation is crash-safe. The report
+// describes what was done.
 func Rekey(cfg *Options, oldKeyFile string) (report string, err error) {
 	old, err := readKey(oldKeyFile)
 	if err != nil {
@@ -51,17 +51,18 @@ func Rekey(cfg *Options, oldKeyFile string) (report string, err error) {
 		return "", err
 	}
 	if _, err := os.Stat(filepath.Join(cfg.Dir, lockFile)); err != nil {
-		return "", fmt.Errorf("no node has run here: %w", err)
+		return "", fmt.Errorf("not a data directory: %w", err)
 	}
 	dir, err := openDirectory(cfg.Dir)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, dir.release()) }()
-	if _, err := dir.stored(); err != nil && !errors.Is(err, fs.ErrNotExist) { // of a newer release, for example
+	// For example, a newer format.
+	if _, err := dir.stored(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	if next == nil { // the key of the files is about to go
+	if next == nil { // the data key is about to be deleted
 		if err := dir.rewriteRing(old, false); err != nil {
 			return "", err
 		}
@@ -69,7 +70,7 @@ func Rekey(cfg *Options, oldKeyFile string) (report string, err error) {
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	lean := !fitsAgain(dir.raft())
 	if lean {
-		log.Warn("there is no space to write everything anew: what is kept for the past is left out")
+		log.Warn("not enough disk space to rewrite all files; dropping the history retained for point-in-time recovery")
 	}
 	done, err := raftlog.Rekey(raftlog.Rekeying{
 		Dir: dir.raft(), SegmentBytes: sizeSegments(volumeOf(dir.raft())), Log: loglimit.Raft(log), Lean: lean, Old: old, New: next,
@@ -86,13 +87,13 @@ func Rekey(cfg *Options, oldKeyFile string) (report string, err error) {
 	return done.String(), nil
 }
 
-// fitsAgain reports whether there is space for a copy of a directory.
+// hasSpaceForCopy reports whether the volume has space for a copy of dir.
 func fitsAgain(dir string) bool {
 	v, err := volumeOf(dir)
 	size := int64(0)
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, bad error) error {
 		if bad != nil {
-			return bad // it shows when the files are read
+			return bad // reported later, when the files are read
 		}
 		info, bad := e.Info()
 		if bad == nil {

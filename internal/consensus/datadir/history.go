@@ -17,24 +17,24 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
-// History is the past of a node that does not run: the snapshots and the log in its data directory,
-// or in a copy of it. The directory is only read.
+// History provides read-only access to the snapshots and log of a stopped node, or of a copy of its
+// data directory.
 type History struct {
 	*raftlog.History
-	Cluster string // its id
+	Cluster string // cluster ID
 
-	lock *os.File // nil if a copy has none
+	lock *os.File // nil if the directory has no lock file
 }
 
-// ErrNoNode is a directory that is not the data directory of a node.
-var ErrNoNode = errors.New("no node of a cluster")
+// ErrNoNode indicates that a directory is not the data directory of a cluster member.
+var ErrNoNode = errors.New("no data of a cluster member")
 
-// OpenHistory opens the data directory dir. keyFile has the master key, "" if the files are in plain
-// text. While the history is open the node cannot start. Close must be called in the end.
+// OpenHistory opens the data directory dir. keyFile holds the master key, or is "" if the files are
+// not encrypted. The node cannot start until the History is closed.
 func OpenHistory(dir, keyFile string, log *slog.Logger) (*History, error) {
 	id, err := (&directory{path: dir}).stored()
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !id.HasCluster() {
-		return nil, fmt.Errorf("%s holds %w", dir, ErrNoNode)
+		return nil, fmt.Errorf("%s contains %w", dir, ErrNoNode)
 	}
 	if err != nil {
 		return nil, err
@@ -54,7 +54,8 @@ func OpenHistory(dir, keyFile string, log *slog.Logger) (*History, error) {
 	return h, nil
 }
 
-// lockForReading keeps a node from starting in a directory. It refuses one that a node uses.
+// lockForReading takes a shared lock that prevents a node from starting in dir. It fails if a node
+// is running there.
 func lockForReading(dir string) (*os.File, error) {
 	f, err := os.Open(filepath.Join(dir, lockFile)) //nolint:gosec // the caller's directory
 	if errors.Is(err, fs.ErrNotExist) {
@@ -64,8 +65,8 @@ func lockForReading(dir string) (*os.File, error) {
 		return nil, err
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB); err != nil {
-		_ = f.Close() // the reason to fail is the lock
-		return nil, fmt.Errorf("%s is in use by a node that runs: stop it, or use a copy of the directory", dir)
+		_ = f.Close() // the lock error is returned
+		return nil, fmt.Errorf("%s is in use by a running node: stop the node or use a copy of the directory", dir)
 	}
 	return f, nil
 }
@@ -77,33 +78,34 @@ func (h *History) unlock() error {
 	return h.lock.Close()
 }
 
-// Close closes the files.
+// Close closes the files and releases the lock.
 func (h *History) Close() error { return errors.Join(h.History.Close(), h.unlock()) }
 
-// Beginning is the state with which a new cluster begins.
+// InitialState is the snapshot from which a restored cluster starts.
 type Beginning struct {
-	Cluster     string // the id of the cluster that had the state
-	Index, Term uint64 // of its last entry
+	Cluster     string // ID of the original cluster
+	Index, Term uint64 // of the last entry included in the snapshot
 	Write       func(to io.Writer) error
 }
 
-// Begin makes the data directory of a node that is a cluster of its own and has a state already. The
-// directory must be empty or missing. As after Recover, the cluster's id has a new incarnation, so
-// that no node of the old cluster can connect. After an error the directory must be emptied.
+// Create creates the data directory of a single-node cluster with the given state. The directory
+// must be empty or missing, and must be emptied after an error. As with Recover, the cluster ID
+// gets a new incarnation, so that nodes of the original cluster cannot connect.
 func Begin(cfg *Options, b *Beginning) (err error) {
 	if entries, err := os.ReadDir(cfg.Dir); err == nil && len(entries) > 0 {
-		return fmt.Errorf("%s is not empty: name a new directory", cfg.Dir)
+		return fmt.Errorf("%s is not empty: specify a new directory", cfg.Dir)
 	}
 	s := newDir(cfg)
 	defer func() { err = errors.Join(err, s.Close()) }()
 	if err := s.take(); err != nil {
 		return err
 	}
-	if err := s.openFiles(&raftlog.Config{Fail: func(error) {}}, nil); err != nil { // errors are returned too
+	// Errors are also returned.
+	if err := s.openFiles(&raftlog.Config{Fail: func(error) {}}, nil); err != nil {
 		return err
 	}
 	only := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(cfg.NodeID), Address: raft.ServerAddress(s.cfg.ownPeer().Addr)}}}
-	_, trans := raft.NewInmemTransport("") // it encodes addresses as the one between nodes does
+	_, trans := raft.NewInmemTransport("") // encodes addresses like the network transport
 	sink, err := s.Snapshots.Create(1, b.Index, b.Term, only, b.Index, trans)
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
@@ -116,7 +118,7 @@ func Begin(cfg *Options, b *Beginning) (err error) {
 	}
 	id := *s.identity.Load()
 	id.Stage = StageFormed
-	s.identity.Store(&id) // the next step stores it
+	s.identity.Store(&id) // persisted by startIncarnation
 	_, err = s.beginAgain(&Recovery{Cluster: b.Cluster, Index: b.Index, Term: b.Term})
 	return err
 }

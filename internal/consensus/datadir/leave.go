@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Leave makes the data directory of a node that does not run like a new one, so that the node can
-// join another cluster. The node must be alone in its cluster, whose data is lost. After a crash the
-// next start completes this.
+// Leave resets the data directory of a stopped node so that it can join another cluster. The node
+// must be the only member of its cluster, whose data is lost. If Leave is interrupted, the next
+// start completes it.
 func Leave(path string) error {
 	d, err := openDirectory(path)
 	if err != nil {
@@ -23,7 +23,7 @@ func Leave(path string) error {
 		err = nil
 	case err != nil:
 	case id.Stage != StageEmpty && (id.Joined > 0 || len(id.Peers) > 1):
-		err = errors.New("the node belongs to a cluster of several nodes")
+		err = errors.New("the node belongs to a cluster with other members")
 	default:
 		err = d.writeIdentity(Identity{Format: formatVersion, NodeID: id.NodeID, Stage: StageEmpty, LogStore: id.LogStore, Left: true})
 		if err == nil {
@@ -33,7 +33,7 @@ func Leave(path string) error {
 	return errors.Join(err, d.release())
 }
 
-// forget removes what a cluster has left in the directory. The mark that asks for it goes last.
+// clear removes all cluster state. The identity, which carries the Left marker, is removed last.
 func (d *directory) forget() error {
 	for _, name := range []string{raftDir, secretFile, identityFile} {
 		if err := os.RemoveAll(filepath.Join(d.path, name)); err != nil {

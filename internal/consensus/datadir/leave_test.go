@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// An empty node that waits for the cluster in which it was a member can join another one instead.
+// An empty node that is waiting to rejoin its former cluster can join another one instead.
 func TestNodeThatWaitsForItsOldClusterCanLeave(t *testing.T) {
 	path := t.TempDir()
 	d, err := openDirectory(path)
@@ -17,6 +17,6 @@ func TestNodeThatWaitsForItsOldClusterCanLeave(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := Leave(path); err != nil || StoredID(path) != "" {
-		t.Errorf("%v, it is still %q", err, StoredID(path))
+		t.Errorf("Leave: %v; stored ID is still %q", err, StoredID(path))
 	}
 }

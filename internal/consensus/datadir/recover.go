@@ -16,21 +16,21 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Recovery is the state in a data directory from which a cluster can begin again that has lost its
-// majority.
+// Recovery describes the state from which a cluster that has lost its quorum can be restarted.
 type Recovery struct {
-	Cluster     string // its id, with the incarnation
+	Cluster     string // cluster ID, including the incarnation
 	Index, Term uint64 // of the last entry
-	Members     []Peer // of its latest configuration
-	// Had is the last entry that the directory has held, as far as it says. If that is behind Index, a
-	// snapshot is damaged, and the entries between the two are lost.
+	Members     []Peer // of the latest configuration
+	// HighestIndex is the last index that the directory is known to have held. If it exceeds Index,
+	// a snapshot is corrupt and the entries in between are lost.
 	Had uint64
 
 	voters []Peer
 }
 
-// Consent is what Recover takes as consent: the id of the cluster. If the directory has lost entries
-// the last one that is left belongs to it, so that nobody gives them up without knowing.
+// Consent returns the confirmation token that Recover requires: the cluster ID. If entries were
+// lost, the token also includes the last remaining index, so that the operator acknowledges the
+// loss explicitly.
 func (r *Recovery) Consent() string {
 	if r.Had > r.Index {
 		return fmt.Sprintf("%s@%d", r.Cluster, r.Index)
@@ -38,36 +38,34 @@ func (r *Recovery) Consent() string {
 	return r.Cluster
 }
 
-// ErrNoConsent is why Recover has changed nothing: accept was not Recovery.Consent.
+// ErrNoConsent is returned by Recover if accept does not match Recovery.Consent.
 var ErrNoConsent = errors.New("nothing was changed")
 
-// Recover makes the node in a directory, which no process uses, a cluster of its own. From then on
-// it is the only member, and the cluster's id has a new incarnation, so that no node of the old
-// cluster can connect, vote or acknowledge. Entries that others have acknowledged and the directory
-// lacks are lost; entries that it has are kept, even if they were never acknowledged. All this is
-// done only if accept is the Consent of what it finds. Otherwise the error is ErrNoConsent, and Recover
-// returns that.
+// Recover turns a stopped node into a single-node cluster. The cluster ID gets a new incarnation,
+// so that nodes of the old cluster cannot connect, vote or acknowledge entries. Committed entries
+// that the directory lacks are lost, and its uncommitted entries are kept. Unless accept matches
+// the Consent of the state found, Recover returns that state with ErrNoConsent and changes nothing.
 //
-// Everything that the node will need is read first, the snapshot by the state machine. Then one
-// write of the identity decides. Before it nothing is changed. If Recover is interrupted after it,
-// the next call or the next start of the node completes the work.
+// Recover first reads everything that the node will need, including a trial restore of the
+// snapshot. A single write of the identity is then the commit point. If Recover is interrupted
+// after that, the next call or the next start of the node completes the work.
 func Recover(cfg *Options, accept string) (found Recovery, err error) {
 	s := newDir(cfg)
 	defer func() { err = errors.Join(err, s.Close()) }()
 	if err := s.take(); err != nil {
 		return Recovery{}, err
 	}
-	defer func() { // root repairs what another user will run
+	defer func() { // root may be recovering another user's directory
 		err = errors.Join(err, durable.SameOwner(cfg.Dir, filepath.Join(cfg.Dir, lockFile)))
 	}()
 	id := s.identity.Load()
 	if id.Stage != StageFormed {
-		return Recovery{}, fmt.Errorf("%s holds no node of a cluster", cfg.Dir)
+		return Recovery{}, fmt.Errorf("%s contains no data of a cluster member", cfg.Dir)
 	}
 	if err := s.checkFiles(); err != nil {
 		return Recovery{}, err
 	}
-	log := &raftlog.Config{Check: cfg.CheckEntry, Fail: func(error) {}} // errors are returned too
+	log := &raftlog.Config{Check: cfg.CheckEntry, Fail: func(error) {}} // errors are also returned
 	if err := s.openFiles(log, nil); err != nil {
 		return Recovery{}, err
 	}
@@ -83,15 +81,15 @@ func Recover(cfg *Options, accept string) (found Recovery, err error) {
 	return s.beginAgain(&found)
 }
 
-// present reads the latest snapshot that can be restored and the log behind it. It returns where they
-// end and who the members are.
+// inspect reads the newest restorable snapshot and the subsequent log, and returns the last entry
+// and the members.
 func (s *Dir) present() (Recovery, error) {
 	r := Recovery{Cluster: s.identity.Load().ClusterID}
 	list, err := s.Snapshots.List()
 	if err != nil {
 		return r, fmt.Errorf("snapshots: %w", err)
 	}
-	damaged := false // the newest one is
+	damaged := false // the newest snapshot
 	if len(list) > 0 {
 		begin, err := s.restorable(list)
 		if err != nil {
@@ -111,7 +109,8 @@ func (s *Dir) present() (Recovery, error) {
 	for i := r.Index + 1; i <= last; i++ {
 		var e raft.Log
 		err := s.Logs.GetLog(i, &e)
-		if damaged && errors.Is(err, raft.ErrLogNotFound) { // the log begins behind the damaged snapshot
+		// The log starts after the corrupt snapshot.
+		if damaged && errors.Is(err, raft.ErrLogNotFound) {
 			r.Had = last
 			return r, nil
 		}
@@ -126,8 +125,8 @@ func (s *Dir) present() (Recovery, error) {
 	return r, nil
 }
 
-// restorable is the snapshot of a list with which raft will begin: the newest one that the state
-// machine can restore.
+// firstRestorable returns the newest snapshot that the state machine can restore, which is the one
+// that Raft will start from.
 func (s *Dir) restorable(list []*raft.SnapshotMeta) (*raft.SnapshotMeta, error) {
 	var err error
 	for _, m := range list {
@@ -140,7 +139,7 @@ func (s *Dir) restorable(list []*raft.SnapshotMeta) (*raft.SnapshotMeta, error) 
 	return nil, err
 }
 
-// beginAgain decides that the node is a cluster of its own, and makes it one.
+// startIncarnation commits the node to a new single-node cluster and writes its Raft state.
 func (s *Dir) beginAgain(found *Recovery) (Recovery, error) {
 	var drawn [8]byte
 	rand.Read(drawn[:])
@@ -168,20 +167,20 @@ func (r *Recovery) setMembers(c raft.Configuration) {
 	}
 }
 
-// incarnation is the cluster that the identity says has begun.
+// incarnation describes the recovered cluster recorded in the identity.
 func (s *Dir) incarnation() Recovery {
 	id := s.identity.Load()
 	return Recovery{Cluster: id.ClusterID, Index: id.Joined, Term: id.Begun, Members: []Peer{{id.NodeID, id.Peers[0].Addr}}}
 }
 
-// completeRecovery removes what the cluster that the identity says has begun does not continue, and
-// writes its term and its first entry, if they are missing. After a crash it can be repeated.
+// completeRecovery discards the state that the recovered cluster does not inherit, and writes its
+// term and first entry if they are missing. It is idempotent.
 func (s *Dir) completeRecovery() error {
 	id := s.identity.Load()
 	if id.Begun == 0 {
 		return nil
 	}
-	if err := s.Snapshots.RemoveFrom(id.Joined); err != nil { // they are damaged
+	if err := s.Snapshots.RemoveFrom(id.Joined); err != nil { // these are corrupt
 		return fmt.Errorf("snapshots: %w", err)
 	}
 	if err := s.Stable.SetTerm(id.Begun); err != nil {
@@ -195,11 +194,10 @@ func (s *Dir) completeRecovery() error {
 	return s.Update(func(id *Identity) { id.Begun = 0 })
 }
 
-// incarnationMark stands between the id with which a cluster was formed and the incarnation that
-// recovery has added to it.
+// incarnationSeparator separates the original cluster ID from the suffix that recovery adds.
 const incarnationMark = "."
 
-// BaseID is a cluster's id without the incarnation, as it was when the cluster was formed.
+// BaseID returns a cluster ID without its incarnation suffix.
 func BaseID(cluster string) string {
 	base, _, _ := strings.Cut(cluster, incarnationMark)
 	return base

@@ -24,26 +24,26 @@ const MaxSecretBytes = 1024
 
 const (
 	ringFormat = 1
-	maxEnded   = 16 // secrets that are remembered as ended
+	maxEnded   = 16 // retired secrets to remember
 )
 
-// errSecret is why a node does not start that should talk to others.
-var errSecret = errors.New("the nodes have nothing by which they know each other: set cluster-secret, masterauth or requirepass " +
-	"to the same value on all of them; without it anyone who reaches the raft port could join")
+var errSecret = errors.New("no cluster secret is configured: set cluster-secret, masterauth or requirepass " +
+	"to the same value on all nodes; otherwise anyone who can reach the Raft port could join")
 
-// SecretSet are the secrets by which the nodes of a cluster know each other. Rings are ordered by Term
-// and Step, and a node only replaces its ring by a later one. A ring never changes.
+// SecretSet holds the secrets with which nodes authenticate each other. Sets are immutable and
+// ordered by Term and Step, and a node replaces its set only with a newer one.
 type SecretSet struct {
 	Format int    `json:"format"`
-	Term   uint64 `json:"term"` // of the leader that has made it; 0 for one from a configuration
+	// Of the leader that created the set; 0 if it came from a config file.
+	Term   uint64 `json:"term"`
 	Step   uint64 `json:"step"`
-	// Secrets are accepted from other nodes. The first one is what this node proves to them. There
-	// are two while the secret changes.
+	// Secrets are the accepted secrets. The first is used for dialing. There are two during a
+	// rotation.
 	Secrets [][]byte `json:"secrets"`
-	// Coming says that the second secret replaces the first one. Without it the second one is about
-	// to end.
+	// Incoming is set if the second secret is about to replace the first. Otherwise the second is
+	// about to be retired.
 	Coming bool     `json:"coming,omitempty"`
-	Ended  []string `json:"ended,omitempty"` // names of secrets that count no more, the latest last
+	Ended  []string `json:"ended,omitempty"` // fingerprints of retired secrets, oldest first
 }
 
 func (r *SecretSet) newer(than *SecretSet) bool {
@@ -61,7 +61,7 @@ func (r *SecretSet) has(secret []byte) bool {
 // Rotating reports whether a secret rotation is in progress.
 func (r *SecretSet) Rotating() bool { return len(r.Secrets) > 1 }
 
-// Latest is the secret that will be the only one; nil if there is none.
+// Latest returns the secret that remains after any rotation completes, or nil if there is none.
 func (r *SecretSet) Latest() []byte {
 	switch {
 	case len(r.Secrets) == 0:
@@ -72,8 +72,8 @@ func (r *SecretSet) Latest() []byte {
 	return r.Secrets[0]
 }
 
-// StartRotation is the ring after r that brings a new secret. With no other members that is the only one
-// at once. term is that of the leader.
+// StartRotation returns the successor of r that introduces secret, created by the leader of term.
+// If the node is the only member, the new secret replaces the old one immediately.
 func (r *SecretSet) StartRotation(secret []byte, term uint64, alone bool) SecretSet {
 	next := SecretSet{Format: ringFormat, Term: term, Step: r.Step + 1, Secrets: [][]byte{secret}, Ended: slices.Clone(r.Ended)}
 	next.Ended = slices.DeleteFunc(next.Ended, func(name string) bool { return name == peerconn.Fingerprint(secret) })
@@ -83,7 +83,7 @@ func (r *SecretSet) StartRotation(secret []byte, term uint64, alone bool) Secret
 	return next
 }
 
-// NextStep is the ring after r while the secret changes.
+// NextStep returns the successor of r during a rotation.
 func (r *SecretSet) NextStep(term uint64) SecretSet {
 	next := SecretSet{Format: ringFormat, Term: term, Step: r.Step + 1, Ended: r.Ended}
 	if r.Coming {
@@ -96,13 +96,12 @@ func (r *SecretSet) NextStep(term uint64) SecretSet {
 	return next
 }
 
-// yields reports whether a node with r takes another ring instead. Rings from two configurations are
-// not ordered: then the one that a leader sends counts.
+// supersededBy reports whether a node should replace r with to. Sets from different config files
+// are unordered, so the leader's wins.
 func (r *SecretSet) yields(to *SecretSet, leaders bool) bool {
 	return to.newer(r) || leaders && !r.newer(to) && !r.same(to)
 }
 
-// check refuses what cannot be a ring.
 func (r *SecretSet) check() error {
 	if err := raftlog.CheckFormat(r.Format, ringFormat); err != nil {
 		return err
@@ -118,39 +117,40 @@ func (r *SecretSet) check() error {
 	return nil
 }
 
-// DeriveSecret makes a secret of a password. It takes some tenths of a second and 64 MiB, so that
-// nobody can try many passwords. The salt is fixed, because nodes that are to meet have nothing in
-// common yet but the password.
+// DeriveSecret derives a cluster secret from a password. It takes a few hundred milliseconds and 64
+// MiB to slow down brute-force attacks. The salt is fixed because new nodes share nothing but the
+// password.
 func DeriveSecret(password string) string {
-	const passes, kibibytes, lanes, size = 3, 64 << 10, 4, 32 // the second choice of RFC 9106
+	// Second recommended option of RFC 9106.
+	const passes, kibibytes, lanes, size = 3, 64 << 10, 4, 32
 	salt := sha256.Sum256([]byte("holdfast secret between nodes"))
 	return hex.EncodeToString(argon2.IDKey([]byte(password), salt[:16], passes, kibibytes, lanes, size))
 }
 
-// Keyring is the ring of this node, on disk and in use. An empty node takes its secret from the
-// configuration at each start. A node that belongs to a cluster uses the stored ring, and only
-// Node.ChangeSecret changes that. It is safe for concurrent use.
+// Keyring holds the node's current secret set and persists it. An empty node takes its secret from
+// the configuration on every start. A cluster member uses the stored set, which only Adopt changes.
+// A Keyring is safe for concurrent use.
 type Keyring struct {
 	cfg   *Options
 	log   *slog.Logger
 	store *Dir
 	keys  atomic.Pointer[keys]
 
-	found bool // the ring was in the directory
+	found bool // the set was loaded from disk
 
-	mu sync.Mutex // held while the ring changes
+	mu sync.Mutex // serializes changes
 }
 
-// keys are a ring as handshakes use it. They never change.
+// keys is an immutable secret set with its derived handshake keys.
 type keys struct {
 	SecretSet
-	own      []byte   // cluster-secret of this node's configuration, if the ring does not have it
-	accepted [][]byte // the keys of all secrets, the one to prove first
+	own      []byte // the configured cluster-secret, if it is not in the set
+	accepted [][]byte // handshake keys, the one to dial with first
 }
 
 func openKeyring(s *Dir) (*Keyring, error) {
 	k := &Keyring{cfg: s.cfg, log: s.log, store: s}
-	if err := os.RemoveAll(s.dir.ring() + ".tmp"); err != nil { // of a process that was killed
+	if err := os.RemoveAll(s.dir.ring() + ".tmp"); err != nil { // left by a killed process
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	id := s.identity.Load()
@@ -173,7 +173,7 @@ func openKeyring(s *Dir) (*Keyring, error) {
 	return k, nil
 }
 
-// load puts the stored ring in force, if there is one.
+// load activates the stored set, if there is one.
 func (k *Keyring) load() error {
 	stored, sealed, err := k.store.dir.readRing(k.store.key)
 	if err != nil || stored == nil {
@@ -182,13 +182,12 @@ func (k *Keyring) load() error {
 	k.found = true
 	k.use(*stored)
 	k.compare([]byte(k.cfg.Secret))
-	if sealed != (k.store.key != nil) { // "holdfast rekey" was killed
+	if sealed != (k.store.key != nil) { // "holdfast rekey" was interrupted
 		return k.store.dir.writeRing(stored, k.store.key)
 	}
 	return nil
 }
 
-// use puts a ring in force.
 func (k *Keyring) use(r SecretSet) {
 	next := &keys{SecretSet: r}
 	if old := k.keys.Load(); old != nil {
@@ -201,7 +200,6 @@ func (k *Keyring) use(r SecretSet) {
 	k.keys.Store(next)
 }
 
-// settle computes the keys.
 func (k *keys) settle() {
 	k.accepted = nil
 	for _, s := range k.Secrets {
@@ -212,8 +210,7 @@ func (k *keys) settle() {
 	}
 }
 
-// replace stores a ring and puts it in force. After a crash either the old or the new one is there.
-// The lock is held, or the keyring is not shared yet.
+// replace atomically stores r and activates it. The caller holds k.mu or has not shared k yet.
 func (k *Keyring) replace(r SecretSet) error {
 	if err := k.store.dir.writeRing(&r, k.store.key); err != nil {
 		return &WriteError{err}
@@ -243,34 +240,34 @@ func (k *Keyring) Adopt(r *SecretSet, fromLeader bool) (changed bool, err error)
 	return err == nil, err
 }
 
-// compare looks whether the nodes of the cluster would accept the configured secret. One that they
-// do not know is accepted by this node in addition: so the secret can be changed by restarting one
-// node after the other, and a node that was away for long comes back with the present secret.
+// checkConfigured warns if the configured secret is not the cluster's. An unknown secret is
+// accepted in addition to the stored ones, so that the secret can be changed with a rolling
+// restart, and a node that missed a rotation can return with the current secret.
 func (k *Keyring) compare(configured []byte) {
 	now := k.keys.Load()
 	switch {
 	case len(configured) == 0 || now.has(configured):
 	case slices.Contains(now.Ended, peerconn.Fingerprint(configured)):
-		k.log.Warn("cluster-secret of this node was replaced by RAFT SECRET and is not valid any more: " +
-			"write the present one into the configuration, or this node will be refused if it loses its disk")
+		k.log.Warn("this node's cluster-secret was retired by RAFT SECRET: " +
+			"configure the current secret, or the node will be rejected if it loses its disk")
 	default:
-		k.log.Warn("cluster-secret of this node is not the secret of its cluster: this node accepts both; " +
-			"once all nodes have the new one, RAFT SECRET on the master makes it that of the cluster and ends the other")
+		k.log.Warn("this node's cluster-secret differs from the cluster's secret; accepting both: " +
+			"once all nodes have the new secret, run RAFT SECRET on the master to activate it and retire the old one")
 		next := &keys{SecretSet: now.SecretSet, own: configured}
 		next.settle()
 		k.keys.Store(next)
 	}
 }
 
-// CheckPassword does the same for a secret that was derived from a password. Such a secret does
-// not change with the password.
+// CheckPassword warns if the stored secret was not derived from the configured password, which
+// happens when the password is changed.
 func (k *Keyring) CheckPassword(ctx context.Context) {
 	if !k.found || k.cfg.Secret != "" || k.cfg.Password == "" {
 		return
 	}
 	derived := DeriveSecret(k.cfg.Password)
 	if ctx.Err() == nil && !k.keys.Load().has([]byte(derived)) {
-		k.log.Warn("the secret between the nodes was not made from the present masterauth or requirepass. The secret stays, " +
-			"but with a wiped disk this node would be refused. Once all nodes have the new password, RAFT SECRET on the master accepts it")
+		k.log.Warn("the cluster secret was not derived from the current masterauth or requirepass, so this node would be rejected " +
+			"if it lost its disk; once all nodes have the new password, run RAFT SECRET on the master")
 	}
 }

@@ -6,19 +6,19 @@ import (
 	"testing"
 )
 
-// ringNode is a node of the model: its ring, and as a leader what it knows.
+// modelNode is a node's secret set and the state it tracks as leader.
 type ringNode struct {
 	SecretSet
-	term   uint64             // in which it has led last
-	stored map[int]storedRing // by node, as it has heard in that term
+	term   uint64 // last term it led
+	stored map[int]storedRing // by node, as acknowledged in that term
 }
 
-// ringModel are the members of a cluster while secrets change.
+// rotationModel simulates the members of a cluster during secret rotations.
 type ringModel struct {
 	nodes  []*ringNode
 	leader int
 	term   uint64
-	drawn  int // secrets so far
+	drawn  int // secrets generated so far
 }
 
 func newRingModel() *ringModel {
@@ -36,7 +36,7 @@ func (m *ringModel) elect(id int) {
 	m.nodes[id].term, m.nodes[id].stored = m.term, map[int]storedRing{}
 }
 
-// exchange has the leader send its ring to a node, as secretChange.send does.
+// exchange sends the leader's set to a node, as package cluster does.
 func (m *ringModel) exchange(id int) {
 	l, n := m.nodes[m.leader], m.nodes[id]
 	if l == n {
@@ -51,8 +51,8 @@ func (m *ringModel) exchange(id int) {
 	}
 }
 
-// act has a node begin a change or take the next step. It may have lost its leadership since it has
-// made sure of it.
+// act makes a node start a rotation or take the next step. The node may have lost leadership since
+// it confirmed it.
 func (m *ringModel) act(id int) {
 	n := m.nodes[id]
 	var next SecretSet
@@ -75,8 +75,8 @@ func (m *ringModel) act(id int) {
 	}
 }
 
-// P1, P3: in whatever order leaders are lost, take over, act late and reach the others: every member
-// accepts what every other one proves. In the end all have one secret.
+// P1, P3: under any interleaving of leader changes, delayed steps and exchanges, every member
+// accepts the secret that every other member dials with, and all converge on one secret.
 func FuzzSecretChange(f *testing.F) {
 	f.Add([]byte{3, 1, 2, 3, 1, 2, 3, 1, 2})
 	f.Add([]byte{3, 1, 7, 0, 2, 4, 3, 0, 2, 4, 6, 1, 2, 5, 3})
@@ -94,12 +94,12 @@ func FuzzSecretChange(f *testing.F) {
 			for a, from := range m.nodes {
 				for b, to := range m.nodes {
 					if !to.has(from.Secrets[0]) {
-						t.Fatalf("after %v: node %d proves %q, and node %d accepts %q", events[:i+1], a, from.Secrets[0], b, to.Secrets)
+						t.Fatalf("after %v: node %d dials with %q, but node %d accepts %q", events[:i+1], a, from.Secrets[0], b, to.Secrets)
 					}
 				}
 			}
 		}
-		for range 4 { // the last leader stays, and no other change begins
+		for range 4 { // the leader is stable and starts no further rotation
 			for id := range m.nodes {
 				m.exchange(id)
 			}

@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// secretFile has the secrets between nodes. If the files of the node are encrypted, so is it.
+// secretFile holds the secret set. It is encrypted if encryption at rest is enabled.
 const secretFile = "secret.json"
 
-// sealedRing is what secretFile holds then.
+// sealedSecrets is the content of an encrypted secretFile.
 type sealedRing struct {
 	Format int    `json:"format"`
 	Sealed []byte `json:"sealed"`
@@ -24,8 +24,8 @@ type sealedRing struct {
 
 func (d *directory) ring() string { return filepath.Join(d.path, secretFile) }
 
-// readRing reads the stored ring, nil if there is none, and whether it is encrypted. key is that of
-// the files, nil for plain text.
+// readSecrets returns the stored set, or nil if there is none, and whether it is encrypted. key is
+// the data encryption key, or nil without encryption.
 func (d *directory) readRing(key *seal.Key) (r *SecretSet, sealed bool, err error) {
 	var stored struct {
 		SecretSet
@@ -53,7 +53,7 @@ func (d *directory) readRing(key *seal.Key) (r *SecretSet, sealed bool, err erro
 	return r, stored.Sealed != nil, nil
 }
 
-// ParseSecretSet reads a ring from the disk or from another node.
+// ParseSecretSet decodes and validates a JSON-encoded set.
 func ParseSecretSet(text []byte) (*SecretSet, error) {
 	r := new(SecretSet)
 	if err := json.Unmarshal(text, r); err != nil {
@@ -62,7 +62,7 @@ func ParseSecretSet(text []byte) (*SecretSet, error) {
 	return r, r.check()
 }
 
-// writeRing stores a ring. After a crash either the old or the new one is there.
+// writeSecrets atomically replaces the stored set.
 func (d *directory) writeRing(r *SecretSet, key *seal.Key) error {
 	var stored any = r
 	if key != nil {
@@ -73,20 +73,20 @@ func (d *directory) writeRing(r *SecretSet, key *seal.Key) error {
 		stored = sealedRing{ringFormat, key.For(secretFile).Seal(nil, text, nil)}
 	}
 	if err := raftlog.WriteObject(d.ring(), stored); err != nil {
-		return fmt.Errorf("store the secret between nodes: %w", err)
+		return fmt.Errorf("store cluster secret: %w", err)
 	}
 	return nil
 }
 
-// rewriteRing encrypts or decrypts the stored ring for "holdfast rekey". master is the operator's
-// key; if it is not the right one, nothing is changed.
+// rewriteSecrets encrypts or decrypts the stored set for Rekey. It changes nothing if the master
+// key is wrong.
 func (d *directory) rewriteRing(master *seal.Key, sealed bool) error {
 	if _, err := os.Stat(d.ring()); err != nil || master == nil {
-		return nil //nolint:nilerr // there is nothing to do
+		return nil //nolint:nilerr // nothing to rewrite
 	}
 	key, err := raftlog.OpenKey(d.raft(), master)
 	if err != nil {
-		return nil //nolint:nilerr // raftlog.Rekey says so
+		return nil //nolint:nilerr // raftlog.Rekey reports the error
 	}
 	r, is, err := d.readRing(key)
 	if err != nil || is == sealed {

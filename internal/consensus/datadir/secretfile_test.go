@@ -8,8 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// Whatever is on the disk or comes from another node: a ring that is accepted has a secret to prove, fits
-// into a message, and is the same when it is read again.
+// Any set that parses has a usable secret, fits in a frame and survives a round trip.
 func FuzzRing(f *testing.F) {
 	f.Add([]byte(`{"format":1,"term":3,"step":2,"secrets":["b2xk","bmV3"],"coming":true,"ended":["00ff"]}`))
 	f.Add([]byte(`{"format":1,"secrets":[""]}`))
@@ -26,7 +25,7 @@ func FuzzRing(f *testing.F) {
 			t.Fatalf("%s: %v, last %q", text, err, r.Latest())
 		}
 		if len(again) > peerconn.MaxFrame-box {
-			t.Errorf("%d bytes fit into no message", len(again))
+			t.Errorf("%d bytes do not fit in a frame", len(again))
 		}
 		if same, err := ParseSecretSet(again); err != nil || !same.same(r) || !bytes.Equal(same.Latest(), r.Latest()) {
 			t.Errorf("%s became %s, %v", text, again, err)
@@ -34,5 +33,5 @@ func FuzzRing(f *testing.F) {
 	})
 }
 
-// box is what the encryption of a ring adds.
+// sealOverhead is the size of the authentication tag of an encrypted set.
 const box = 16

@@ -18,21 +18,19 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// SpaceConfig says when a disk counts as low. Zero values switch the watch off. On a small volume
-// the marks are lower; see Volume.fit.
+// SpaceConfig configures disk space monitoring. The zero value disables it. The limits are lowered
+// on small volumes.
 type SpaceConfig struct {
-	// Mark is how many bytes must be free on the disk of the data directory. With less the disk is
-	// low, until twice as much is free. With less than half the disk is full, until as much as the
-	// mark is free.
+	// Threshold is the number of free bytes below which the disk is low, until twice as much is
+	// free. Below half the threshold the disk is full, until the threshold is reached again.
 	Mark int64
-	// Reserve is the size of a file that is removed when only a quarter of the mark is free, so
-	// that there is space for what the cluster itself must write. It does not count as free.
+	// Reserve is the size of a file that is deleted when free space falls to a quarter of the
+	// threshold, to leave space for the cluster's own writes. It does not count as free.
 	Reserve int64
-	// Volume returns what is free; nil asks the file system.
+	// Volume overrides the file system statistics if it is not nil.
 	Volume func() (Volume, error)
 }
 
-// volumeOf is the volume of a directory.
 func (s *SpaceConfig) volumeOf(dir string) (Volume, error) {
 	if s.Volume != nil {
 		return s.Volume()
@@ -40,18 +38,17 @@ func (s *SpaceConfig) volumeOf(dir string) (Volume, error) {
 	return volumeOf(dir)
 }
 
-// SpaceLevel is how little space there is.
+// SpaceLevel is the severity of a disk space shortage.
 type SpaceLevel int32
 
 // The space levels, in order of severity.
 const (
 	SpaceOK   SpaceLevel = iota
-	SpaceLow             // the master refuses writes that add data
-	SpaceFull            // the master refuses all writes of clients
+	SpaceLow // the master rejects writes that add data
+	SpaceFull // the master rejects all client writes
 )
 
-// next is the shortage when room bytes are left. A shortage ends with more space than it begins
-// with.
+// next returns the level that follows s for the given free space, with hysteresis.
 func (s SpaceLevel) next(room, mark int64) SpaceLevel {
 	switch {
 	case room < mark/2:
@@ -64,37 +61,38 @@ func (s SpaceLevel) next(room, mark int64) SpaceLevel {
 	return SpaceOK
 }
 
-// lastingShare of the volume is the most that a file may have for the past that never gets smaller.
+// boltShare limits log retention to this fraction of the volume for a bolt file, which never
+// shrinks.
 const lastingShare = 8
 
-// spaceEvery is how often free space is checked. At 500 MB/s less than half of the usual mark is
-// written meanwhile.
+// spaceInterval is how often free space is checked. At 500 MB/s, less than half of the default
+// threshold is written in between.
 const spaceEvery = 250 * time.Millisecond
 
-// Names in the data directory.
+// File names in the data directory.
 const (
 	reserveFile  = "reserve"
 	shortageFile = "disk-low" // exists while the disk is low
-	fullWord     = "full"     // its contents while the disk is full
+	fullWord     = "full" // content of lowSpaceFile while the disk is full
 )
 
-// Space watches the free space on the disk of the data directory. short and fits are safe for
-// concurrent use; the other methods are for one goroutine.
+// Space monitors free space in the data directory. Borrow may only be called from the callbacks of
+// Run. The other methods are safe for concurrent use.
 type Space struct {
 	cfg        SpaceConfig
 	dir        string
 	log        *slog.Logger
 	adjustFree func(int64) int64 // may be nil
 
-	lack    atomic.Int32  // a shortage
-	scarce  atomic.Bool   // there is less space than ends a shortage
-	roomy   atomic.Bool   // there is so much space that some can be used for the past
-	lasting atomic.Int64  // lastingShare of the volume, bytes
-	beside  atomic.Int64  // free bytes without the reserve, whether it exists or not; below 0 if it would not fit
-	have    atomic.Bool   // the reserve exists
+	lack    atomic.Int32 // a SpaceLevel
+	scarce  atomic.Bool // free space is below twice the threshold
+	roomy   atomic.Bool // there is enough free space for log retention
+	lasting atomic.Int64 // boltShare of the volume, in bytes
+	beside  atomic.Int64 // free bytes excluding the reserve; negative if the reserve does not fit
+	have    atomic.Bool // the reserve file exists
 	blind   atomic.Bool   // the last check failed
 	volume  Volume        // at the last check
-	notYet  time.Duration // clock.Mono before which the reserve is not tried again
+	notYet  time.Duration // clock.Mono of the next attempt to create the reserve
 }
 
 // OpenSpace performs the first free space check. It returns the monitor and the measured volume,
@@ -111,7 +109,7 @@ func (s *Space) start() {
 		s.lasting.Store(math.MaxInt64)
 		return
 	}
-	if v, err := s.cfg.volumeOf(s.dir); err == nil { // look logs an error
+	if v, err := s.cfg.volumeOf(s.dir); err == nil { // refresh logs any error
 		v.fit(&s.cfg)
 	}
 	s.have.Store(s.found())
@@ -119,8 +117,8 @@ func (s *Space) start() {
 	s.look()
 }
 
-// Run checks until ctx ends. It calls changed after the shortage has changed, and relieve while
-// space is scarce. A disk that hangs stops only this goroutine.
+// Run checks free space periodically until ctx is canceled. It calls changed when the level
+// changes, and reclaim while space is scarce. A hung disk blocks only this goroutine.
 func (s *Space) Run(ctx context.Context, changed, relieve func()) {
 	if s.cfg.Mark == 0 {
 		return
@@ -142,12 +140,12 @@ func (s *Space) Run(ctx context.Context, changed, relieve func()) {
 	}
 }
 
-// look checks the free space, and makes or removes the reserve. It reports whether the shortage has
+// refresh measures free space and creates or deletes the reserve. It reports whether the level
 // changed.
 func (s *Space) look() (changed bool) {
 	v, err := s.cfg.volumeOf(s.dir)
 	if s.blind.Swap(err != nil) != (err != nil) && err != nil {
-		s.log.Warn("cannot find out how much of the disk is free", "err", err)
+		s.log.Warn("cannot determine free disk space", "err", err)
 	}
 	if err != nil {
 		return false
@@ -185,17 +183,17 @@ func (s *Space) logChange(old, now SpaceLevel) {
 	facts := []any{"free", max(0, s.beside.Load()), "mark", s.cfg.Mark, "free_files", s.volume.FreeFiles}
 	switch {
 	case now == SpaceOK:
-		s.log.Info("the disk has space again", facts...)
+		s.log.Info("disk space has recovered", facts...)
 	case now == SpaceFull:
-		s.log.Error("the disk is low, and almost full: the master refuses all writes while its own disk or too many others are almost full", facts...)
+		s.log.Error("disk is almost full; the master rejects all writes while its disk or too many others are almost full", facts...)
 	case old == SpaceOK:
-		s.log.Error("the disk is low: the master takes only writes that remove data while its own disk or too many others are low", facts...)
+		s.log.Error("disk space is low; the master accepts only writes that remove data while its disk or too many others are low", facts...)
 	default:
-		s.log.Warn("the disk is low, but not almost full any more: the master takes writes that remove data", facts...)
+		s.log.Warn("disk is no longer almost full, but space is still low; the master accepts writes that remove data", facts...)
 	}
 }
 
-// remember stores the shortage for the next start: a restart does not end it.
+// saveLevel persists the level so that a restart does not reset the hysteresis.
 func (s *Space) remember(now SpaceLevel) {
 	const owner = 0o600
 	path := filepath.Join(s.dir, shortageFile)
@@ -209,7 +207,7 @@ func (s *Space) remember(now SpaceLevel) {
 		err = os.WriteFile(path, []byte(fullWord), owner)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Warn("the state of the disk is not stored for the next start", "err", err)
+		s.log.Warn("cannot persist the disk space level", "err", err)
 	}
 }
 
@@ -246,22 +244,22 @@ func (s *Space) AllowsRetention(need int64) bool {
 	return s.roomy.Load() && s.Fits(need) && raftlog.Segments(dir) <= maxSegments && raftlog.BoltSize(dir) <= s.lasting.Load()
 }
 
-// Fits reports whether so many bytes, of a snapshot for instance, may be written without using up
-// the space that the log needs.
+// Fits reports whether bytes can be written, for example for a snapshot, without using up the space
+// that the log needs.
 func (s *Space) Fits(bytes int64) bool {
 	return s.cfg.Mark == 0 || s.blind.Load() || s.beside.Load()-bytes >= s.cfg.Mark/2
 }
 
-// found reports whether the whole reserve exists.
+// reserveExists reports whether the reserve file is fully allocated.
 func (s *Space) found() bool {
-	const sector = 512 // what Blocks counts
+	const sector = 512 // unit of Stat_t.Blocks
 	var st unix.Stat_t
 	return s.cfg.Reserve > 0 && unix.Stat(s.reserve(), &st) == nil && st.Size == s.cfg.Reserve && st.Blocks*sector >= s.cfg.Reserve
 }
 
 func (s *Space) reserve() string { return filepath.Join(s.dir, reserveFile) }
 
-// reserveRetry is the time between two attempts to make the reserve.
+// reserveRetry is the interval between attempts to create the reserve.
 const reserveRetry = time.Minute
 
 func (s *Space) make() {
@@ -275,23 +273,22 @@ func (s *Space) make() {
 		return
 	}
 	s.notYet = now + reserveRetry
-	_ = os.Remove(s.reserve()) // what there is of it
-	s.log.Warn("no space can be reserved on this disk", "bytes", s.cfg.Reserve, "err", err)
+	_ = os.Remove(s.reserve()) // a partial file
+	s.log.Warn("cannot reserve disk space", "bytes", s.cfg.Reserve, "err", err)
 }
 
 func (s *Space) release() {
 	if err := os.Remove(s.reserve()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Error("the reserve cannot be removed", "err", err)
+		s.log.Error("cannot delete the reserve file", "err", err)
 		return
 	}
 	s.have.Store(false)
-	s.log.Error("the disk is almost full: the reserve is given up, so that the log can be cut and the cluster can still change its master and its members",
+	s.log.Error("disk is almost full; released the reserve so that log compaction, failover and membership changes remain possible",
 		"free", s.volume.Free, "reserve", s.cfg.Reserve)
 }
 
-// Borrow reports whether so many bytes may be written in order to make space. It allows more than
-// fits does, and releases the reserve if that is necessary. The reserve is made again when there is
-// space.
+// Borrow reports whether bytes may be written in order to reclaim space. It is more permissive than
+// Fits and releases the reserve if necessary. The reserve is recreated once there is space.
 func (s *Space) Borrow(bytes int64) bool {
 	s.look()
 	if s.Fits(bytes) {

@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Volume is the size and the free space of the file system of the data directory.
+// Volume describes the file system that holds the data directory.
 type Volume struct {
-	Size, Free       int64 // bytes; Free is what a process without privileges may still write
-	Files, FreeFiles int64 // inodes; both 0 where there is no limit
+	Size, Free       int64 // bytes; Free is the space available to unprivileged users
+	Files, FreeFiles int64 // inodes; both 0 if unlimited
 }
 
 func volumeOf(dir string) (Volume, error) {
@@ -19,7 +19,7 @@ func volumeOf(dir string) (Volume, error) {
 		return Volume{}, err
 	}
 	if st.Blocks == 0 {
-		return Volume{}, errors.New("the file system does not say how large it is")
+		return Volume{}, errors.New("the file system does not report its size")
 	}
 	block := int64(st.Bsize) //nolint:unconvert // uint32 on macOS
 	return Volume{
@@ -28,24 +28,24 @@ func volumeOf(dir string) (Volume, error) {
 	}, nil
 }
 
-// The largest shares of a volume for one file of the log, for the log between two snapshots, for
-// the part that is kept for slow followers, and for the mark. From 4 GiB on they do not limit the
-// default settings.
+// The maximum fractions of a volume for a log segment, the log between snapshots, the trailing log
+// for slow followers, and the low-space threshold. They do not limit the defaults on volumes of 4
+// GiB or more.
 const (
 	segmentShare = 64
 	logShare     = 8
 	trailShare   = 32
 	markShare    = 8
 
-	// segmentBytes is the usual size of the log's files. The first file of a new log is written
-	// slowly, because it was not prepared (see walfs). Half of raft-wal's size ends that sooner,
-	// and a prepared file takes half the space.
+	// segmentBytes is the default log segment size. The first segment of a new log is slow to write
+	// because it is not preallocated (see walfs). Half of raft-wal's default shortens that phase
+	// and halves the space taken by a preallocated segment.
 	segmentBytes = 32 << 20
 	minSegment   = 4 << 20
-	minMark      = 64 << 20 // two entries of the largest size fit in it
+	minMark      = 64 << 20 // holds two entries of the default maximum size
 )
 
-// sizeSegments is the size of the log's files on a volume. It takes the results of volumeOf.
+// segmentSize returns the log segment size, given the results of volumeOf.
 func sizeSegments(v Volume, err error) int {
 	if err != nil {
 		return segmentBytes
@@ -53,7 +53,7 @@ func sizeSegments(v Volume, err error) int {
 	return int(min(max(v.Size/segmentShare, minSegment), segmentBytes))
 }
 
-// fit lowers the marks and the limits of the log on a small volume.
+// limitSpace lowers the threshold and the reserve to fit this volume.
 func (v *Volume) fit(s *SpaceConfig) {
 	if v.Size == 0 {
 		return
@@ -70,11 +70,12 @@ func (v *Volume) LimitLog(snapshot, trailing int64) (int64, int64) {
 	return min(snapshot, max(v.Size/logShare, minSegment)), min(trailing, max(v.Size/trailShare, minSegment))
 }
 
-// fewFiles free inodes count as much as the mark; on a small file system an eighth of all inodes
-// does.
+// lowInodes is the number of free inodes that is equivalent to the byte threshold. On small file
+// systems, an eighth of all inodes is used instead.
 const fewFiles = 256
 
-// filesLeft is how many bytes the free inodes count for, without limit if there are many.
+// inodeBytes converts the free inodes to an equivalent number of free bytes, which is unlimited if
+// inodes are plentiful.
 func (v *Volume) filesLeft(mark int64) int64 {
 	few := min(fewFiles, max(v.Files/markShare, 1))
 	if v.Files <= 0 || v.FreeFiles > 4*few {
@@ -83,14 +84,15 @@ func (v *Volume) filesLeft(mark int64) int64 {
 	return v.FreeFiles * mark / few
 }
 
-// The past of the log leaves so many marks free, and so large a part of the volume, or so many bytes of a large one.
+// Log retention leaves free a multiple of the threshold, and a fraction of the volume up to a
+// maximum number of bytes.
 const (
 	roomyMarks = 4
 	roomyShare = 4
 	roomyMost  = 16 << 30
 )
 
-// roomy reports whether the past of the log may grow while room bytes are free.
+// allowsRetention reports whether the retained history may grow with the given free space.
 func (v *Volume) roomy(room, mark int64) bool {
 	return room >= max(roomyMarks*mark, min(v.Size/roomyShare, roomyMost))
 }

@@ -2,12 +2,11 @@ package datadir
 
 import "testing"
 
-// What a node wants to be free, and what it writes before it cuts its log, fit the volume;
-// from 4 GiB on they are as configured.
+// The space threshold and the log limits are lowered on volumes smaller than 4 GiB.
 func TestMarksFitTheVolume(t *testing.T) {
 	const mib = 1 << 20
 	for _, tt := range []struct{ size, mark, reserve, log, trail int64 }{
-		{0, 256, 128, 512, 128}, // not known
+		{0, 256, 128, 512, 128}, // unknown size
 		{256, 64, 32, 32, 8},
 		{800, 100, 50, 100, 25},
 		{4 << 10, 256, 128, 512, 128},
@@ -17,12 +16,12 @@ func TestMarksFitTheVolume(t *testing.T) {
 		v.fit(&s)
 		snapshot, trailing := v.LimitLog(512*mib, 128*mib)
 		if s.Mark != tt.mark*mib || s.Reserve != tt.reserve*mib || snapshot != tt.log*mib || trailing != tt.trail*mib {
-			t.Errorf("%d MiB: mark %d, reserve %d, log %d, kept %d", tt.size, s.Mark/mib, s.Reserve/mib, snapshot/mib, trailing/mib)
+			t.Errorf("%d MiB: threshold %d, reserve %d, log %d, trailing %d", tt.size, s.Mark/mib, s.Reserve/mib, snapshot/mib, trailing/mib)
 		}
 	}
 }
 
-// A large volume that is fuller than three quarters still has room for the past.
+// Log retention continues on a large volume above 75 % usage.
 func TestThePastLeavesSomeOfTheVolume(t *testing.T) {
 	const gib = 1 << 30
 	for _, tt := range []struct {
@@ -36,7 +35,7 @@ func TestThePastLeavesSomeOfTheVolume(t *testing.T) {
 		{2 * gib, gib * 3 / 4, gib / 4, false},
 	} {
 		if v := (Volume{Size: tt.size}); v.roomy(tt.room, tt.mark) != tt.roomy {
-			t.Errorf("%d of %d GiB are free: roomy is %v", tt.room/gib, tt.size/gib, !tt.roomy)
+			t.Errorf("%d of %d GiB free: allowsRetention = %v", tt.room/gib, tt.size/gib, !tt.roomy)
 		}
 	}
 }

@@ -46,39 +46,40 @@ func (l *Logger) write(key string, least time.Duration, level slog.Level, msg st
 	l.log.Info(msg, args...)
 }
 
-// repeats lets a repeated line into the log at growing intervals. Its zero value is ready, and safe
-// for concurrent use.
+// limiter decides which repeated messages are logged. The zero value is ready to use and safe for
+// concurrent use.
 type repeats struct {
 	mu   sync.Mutex
-	last map[string]repeated // by key; only those of the last while
+	last map[string]repeated // by key; stale entries are pruned
 }
 
-// repeated is a line that was logged.
+// entry is the history of one message key.
 type repeated struct {
 	seen, logged time.Duration // clock.Mono
-	pause        time.Duration // until it may be logged again
-	left         int           // how often it was left out since
+	pause        time.Duration // minimum time until it is logged again
+	left         int           // occurrences since it was last logged
 }
 
 const (
 	repeatPause    = 5 * time.Second
 	repeatPauseMax = 10 * time.Minute
-	repeatGap      = 30 * time.Second // raft tries some things every ten seconds only
-	maxRepeats     = 100              // lines that are remembered, except for a shared one
+	repeatGap      = 30 * time.Second // Raft retries some operations only every 10 s
+	maxRepeats     = 100              // excluding the shared overflow key
 )
 
-// stale reports whether a line has not come for so long that the next one is new.
+// stale reports whether the message has been absent long enough to count as new.
 func (r repeated) stale(now time.Duration) bool { return now-r.seen > repeatGap }
 
-// admits reports whether the line with this key may be logged again, and how often it was left out
-// since the last time. Until it has stopped for a while it comes back after least, or later.
+// allow reports whether the message with the given key may be logged, and how many occurrences were
+// suppressed since it last was. While the message keeps recurring, it is logged at most once per
+// atLeast.
 func (r *repeats) admits(key string, least, now time.Duration) (left int, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, known := r.last[key]; !known {
 		maps.DeleteFunc(r.last, func(_ string, old repeated) bool { return old.stale(now) })
 		if len(r.last) >= maxRepeats {
-			key = "" // strangers can cause any number of keys: those beyond the limit share one
+			key = "" // remote hosts can generate unlimited keys, so the overflow shares one
 		}
 	}
 	last, known := r.last[key]

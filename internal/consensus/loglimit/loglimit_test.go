@@ -11,8 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// What is repeated, as raft does with every election, is logged at growing intervals, and at once
-// when it begins anew.
+// A repeated message is logged at increasing intervals, and immediately after a gap.
 func TestRepeatedLinesBecomeRare(t *testing.T) {
 	s := new(repeats)
 	const every = 250 * time.Millisecond
@@ -30,15 +29,15 @@ func TestRepeatedLinesBecomeRare(t *testing.T) {
 	now += 2 * repeatGap
 	left, ok := s.admits("campaign failed", 0, now)
 	if !ok {
-		t.Error("a new beginning is not logged")
+		t.Error("message was not logged after a gap")
 	}
 	if all += left; all != int(time.Minute/every) {
-		t.Errorf("the lines speak of %d events, want %d", all, int(time.Minute/every))
+		t.Errorf("the log accounts for %d events, want %d", all, int(time.Minute/every))
 	}
 }
 
-// Somebody who tries to connect again and again causes few lines, but is never forgotten: the reason
-// may be another one later, or the line may be about somebody else at that address.
+// Continuous connection attempts are logged rarely but never silenced, because the cause or the
+// client at that address may change.
 func TestAttemptsAreFewLines(t *testing.T) {
 	s := new(repeats)
 	var logged []time.Duration
@@ -52,22 +51,22 @@ func TestAttemptsAreFewLines(t *testing.T) {
 		t.Errorf("lines in an hour: %v", logged)
 	}
 	if left, ok := s.admits("refused", repeatPauseMax, 2*time.Hour+2*repeatGap); !ok || left != int(repeatPauseMax/every)-1 {
-		t.Errorf("after a pause: logged is %v, with %d attempts before", ok, left)
+		t.Errorf("after a gap: logged = %v, suppressed = %d", ok, left)
 	}
 }
 
-// P7: a flood of attempts from everywhere does not keep other lines out of the log.
+// P7: a flood of attempts from many addresses does not suppress other messages.
 func TestAttemptsHideNothingElse(t *testing.T) {
 	s := new(repeats)
 	for i := range 10 * maxRepeats {
 		s.admits("refused "+strconv.Itoa(i), repeatPauseMax, time.Hour)
 	}
 	if _, ok := s.admits("the disk is slow", 0, time.Hour+repeatPause); !ok {
-		t.Error("a line is not logged because of attempts")
+		t.Error("connection attempts suppressed an unrelated message")
 	}
 }
 
-// P7: strangers at any number of addresses fill neither the memory nor the log.
+// P7: attempts from any number of addresses use bounded memory and log space.
 func TestRepeatedLinesAreBounded(t *testing.T) {
 	s := new(repeats)
 	logged := 0
@@ -77,16 +76,16 @@ func TestRepeatedLinesAreBounded(t *testing.T) {
 		}
 	}
 	if logged > maxRepeats+1 || len(s.last) > maxRepeats+1 {
-		t.Errorf("%d lines were logged and %d are remembered", logged, len(s.last))
+		t.Errorf("%d lines logged, %d keys tracked", logged, len(s.last))
 	}
 	if _, ok := s.admits("something else", 0, time.Hour+2*repeatGap); !ok {
-		t.Error("a line is not logged because of earlier ones")
+		t.Error("stale keys suppressed a new message")
 	}
 }
 
-// Errors of raft are warnings, except for connections that this node has closed. What is normal in
-// an election is for debugging, and raft's own debugging is never logged. Lines that repeat are
-// logged once in a while; formats are filled in.
+// Raft errors become warnings, except for locally closed connections. Routine election messages
+// become debug messages, and Raft's debug output is dropped. Repeats are suppressed and formats are
+// expanded.
 func TestRaftLinesAreLimited(t *testing.T) {
 	var out strings.Builder
 	l := Raft(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})))
@@ -103,7 +102,7 @@ func TestRaftLinesAreLimited(t *testing.T) {
 		`level=DEBUG msg="raft: heartbeat timeout`: 1, `level=DEBUG msg="raft: entering`: 1, "noise": 0,
 	} {
 		if strings.Count(text, line) != times {
-			t.Errorf("%s is not there %d times:\n%s", line, times, text)
+			t.Errorf("want %s exactly %d times in:\n%s", line, times, text)
 		}
 	}
 }

@@ -14,20 +14,20 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// LogStoreName names the lines of the log store.
+// LogStoreName is the logger name that identifies messages of the log store.
 const LogStoreName = "log store"
 
-// Raft writes what raft logs to log: its errors as warnings, and the rest from INFO on for
-// debugging. The node itself says who is master, and why. Warnings of the log store stay warnings:
-// they are about the disk, and nobody else says them.
+// Raft returns a logger for hashicorp/raft that writes to log. Errors become warnings, and warnings
+// and info messages become debug messages, because the node logs leadership changes itself. Log
+// store warnings remain warnings, since nothing else reports those disk problems.
 func Raft(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Off, Output: io.Discard})
 	l.RegisterSink(&logSink{log: log})
 	return l
 }
 
-// logSink is where raft's log lines go. raft repeats lines, for instance with every election while
-// there is no majority. Repeated lines are recognized by the message, which is a constant of raft.
+// logSink forwards Raft's messages and limits repeats, such as one per failed election. It uses the
+// message as the key, because Raft's messages are constants.
 type logSink struct {
 	log   *slog.Logger
 	lines repeats
@@ -35,12 +35,12 @@ type logSink struct {
 
 var _ hclog.SinkAdapter = (*logSink)(nil)
 
-// Accept logs a line.
+// Accept implements hclog.SinkAdapter.
 func (s *logSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	var to slog.Level
 	switch {
 	case level >= hclog.Error && !slices.ContainsFunc(args, closedHere):
-		to = slog.LevelWarn // whether it is an error for the node is decided above raft
+		to = slog.LevelWarn // the layers above Raft decide whether it is an error
 	case level == hclog.Warn && name == LogStoreName:
 		to = slog.LevelWarn
 	case level >= hclog.Info:
@@ -65,8 +65,7 @@ func (s *logSink) Accept(name string, level hclog.Level, msg string, args ...any
 	s.log.Log(ctx, to, name+": "+msg, args...)
 }
 
-// closedHere reports whether an argument of a log line is the error of a connection that this node
-// has closed itself.
+// isClosedConn reports whether a log argument is an error from a locally closed connection.
 func closedHere(arg any) bool {
 	err, ok := arg.(error)
 	return ok && errors.Is(err, net.ErrClosed)

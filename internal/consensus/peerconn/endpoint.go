@@ -101,7 +101,7 @@ func (e *Endpoint) accept(ctx context.Context, socket net.Listener, wg *sync.Wai
 			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			e.cfg.Log.Log("accept", slog.LevelWarn, "cannot accept a connection from another node", "err", err)
+			e.cfg.Log.Log("accept", slog.LevelWarn, "cannot accept peer connection", "err", err)
 			if !clock.Pause(ctx, 50*time.Millisecond) {
 				return
 			}
@@ -112,7 +112,7 @@ func (e *Endpoint) accept(ctx context.Context, socket net.Listener, wg *sync.Wai
 			return
 		}
 		if e.listener.beginHandshake(conn) {
-			e.cfg.Log.Log("handshakes", slog.LevelWarn, "too many handshakes at once: closed the oldest", "newest_from", conn.RemoteAddr())
+			e.cfg.Log.Log("handshakes", slog.LevelWarn, "too many concurrent handshakes; closed the oldest", "newest_from", conn.RemoteAddr())
 		}
 		wg.Go(func() { e.serveConn(conn) })
 	}
@@ -154,14 +154,14 @@ func (e *Endpoint) acceptsKey(key []byte) bool {
 // logFailure logs why an inbound handshake failed.
 func (e *Endpoint) logFailure(conn net.Conn, remote *Hello, err error) {
 	host := remoteHost(conn)
-	if e.logDistrust("from another node", host, err) {
+	if e.logDistrust("inbound", host, err) {
 		return
 	}
 	if r, ok := errors.AsType[*RejectedError](err); ok {
 		e.cfg.Node.Rejected(conn.RemoteAddr(), remote, r)
 		return
 	}
-	e.cfg.Log.LogAttempt("handshake "+host, slog.LevelInfo, "a connection to the raft port failed its handshake", "from", conn.RemoteAddr(), "err", err)
+	e.cfg.Log.LogAttempt("handshake "+host, slog.LevelInfo, "handshake on the Raft port failed", "from", conn.RemoteAddr(), "err", err)
 }
 
 // Target identifies the node to dial and the purpose of the connection.
@@ -204,17 +204,16 @@ func (e *Endpoint) dialWithKey(ctx context.Context, key []byte, to Target) (*Con
 	defer context.AfterFunc(ctx, func() { closeConn(conn) })()
 	remote, err := shakeOut(conn, key, local)
 	if err != nil {
-		e.logDistrust("to another node", to.Addr, err)
+		e.logDistrust("outbound", to.Addr, err)
 		closeConn(conn)
 		return nil, err
 	}
 	return &Conn{conn, remote}, nil
 }
 
-// remoteHost is the address from which a connection was opened.
 func remoteHost(conn net.Conn) string { return HostOf(conn.RemoteAddr().String()) }
 
-// HostOf is an address without its port, if it has one.
+// HostOf returns addr without its port, if it has one.
 func HostOf(addr string) string {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -14,7 +14,7 @@ const MaxFrame = 4096
 // ErrMalformed indicates a frame that is empty, too large or cannot be parsed.
 var ErrMalformed = errors.New("malformed frame")
 
-// writeFrame sends a length and the body in one write.
+// writeFrame sends the length prefix and the body in a single write.
 func writeFrame(w io.Writer, body []byte) error {
 	if len(body) > MaxFrame {
 		return ErrMalformed
@@ -25,7 +25,7 @@ func writeFrame(w io.Writer, body []byte) error {
 	return err
 }
 
-// readFrame reads a frame into buf, and returns the part of buf that was filled.
+// readFrame reads a frame into buf and returns the body.
 func readFrame(r io.Reader, buf []byte) ([]byte, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -44,7 +44,7 @@ func AppendString(b []byte, s string) []byte {
 	return append(append(b, byte(len(s))), s...)
 }
 
-// Decoder decodes a frame. After the first missing byte bad is set and every result is zero.
+// Decoder reads the fields of a frame. After a read past the end, all reads return zero values.
 type Decoder struct {
 	rest []byte
 	bad  bool
@@ -59,7 +59,7 @@ func (f *Decoder) More() bool { return !f.bad && len(f.rest) > 0 }
 // Failed reports whether a read went past the end of the input.
 func (f *Decoder) Failed() bool { return f.bad }
 
-// take returns the next n bytes, at most 8 if they may be missing: then they are zero.
+// take returns the next n bytes. If they are missing, it returns at most 8 zero bytes.
 func (f *Decoder) take(n int) []byte {
 	if f.bad || len(f.rest) < n {
 		f.bad = true
@@ -91,8 +91,8 @@ func (f *Decoder) Uint32() uint32 { return binary.BigEndian.Uint32(f.take(4)) }
 // Uint64 reads a big-endian uint64.
 func (f *Decoder) Uint64() uint64 { return binary.BigEndian.Uint64(f.take(8)) }
 
-// Done reports whether everything was there and nothing is left.
+// Done reports whether all reads succeeded and the input is exhausted.
 func (f *Decoder) Done() bool { return !f.bad && len(f.rest) == 0 }
 
-// closeConn closes a connection that is not needed any more. An error would change nothing.
-func closeConn(c net.Conn) { _ = c.Close() } // see above
+// closeConn closes a connection that is no longer needed, so the error is irrelevant.
+func closeConn(c net.Conn) { _ = c.Close() }

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// Frames come back as they were sent, and nothing longer than a frame may be is
-// written or read.
+// Frames survive a round trip. Empty and oversized frames are rejected.
 func TestFramesAreBounded(t *testing.T) {
 	var b bytes.Buffer
 	if err := writeFrame(&b, []byte("body")); err != nil {

@@ -12,19 +12,19 @@ import (
 	"time"
 )
 
-// Every connection between nodes begins with a handshake. Both sides prove that they know the
-// secret, over everything that both have said:
+// Every connection starts with a handshake in which both sides prove knowledge of the cluster
+// secret:
 //
 //	dialer   -> hello, with a nonce
 //	acceptor -> hello, with a nonce
 //	dialer   -> HMAC(key, "dialer" ‖ both hellos)
 //	acceptor -> verdict, HMAC(key, "acceptor" ‖ both hellos ‖ verdict)
 //
-// The labels distinguish the directions, so that a proof cannot be sent back to its author. Because
-// of the ids in the hellos a proof is of no use between other nodes, and because of the nonces it
-// cannot be used twice. The dialer proves first, so a dialer without the secret gets nothing from
-// which to guess it. While the secret changes the acceptor takes proofs by either, and answers with
-// the same one. Bytes after the handshake carry no proof, and only TLS below encrypts them.
+// The labels prevent reflection, the node IDs in the hellos prevent reuse between other nodes, and
+// the nonces prevent replay. The dialer sends its proof first, so an unauthenticated dialer learns
+// nothing from which to guess the secret. During a rotation the acceptor accepts either secret and
+// responds with the same one. Data after the handshake is neither authenticated nor encrypted
+// unless TLS is enabled.
 
 const (
 	// HandshakeTimeout limits the handshake, and each network operation of Conn.Respond.
@@ -43,18 +43,18 @@ const (
 
 var magic = []byte("HFN")
 
-// Hello is what each side says of itself.
+// Hello is the first message of each side of the handshake.
 type Hello struct {
-	Kind            string // what the connection is for; the acceptor repeats it
-	From, To        string // node ids; to may be AnyNode
-	Cluster         string // "" if the node belongs to none
-	Addr            string // where the sender is reached
+	Kind            string // purpose of the connection; echoed by the acceptor
+	From, To        string // node IDs; To may be AnyNode
+	Cluster         string // cluster ID; "" if the sender has none
+	Addr            string // the sender's advertised address
 	ElectionTimeout time.Duration
-	Instance        [16]byte // drawn by each process, to distinguish two with one id
+	Instance        [16]byte // random; distinguishes processes with the same node ID
 	nonce           [nonceSize]byte
-	Gossip          []byte // see Gossip
+	Gossip          []byte // opaque application state
 
-	key []byte // that both sides have proved; not sent
+	key []byte // the key that authenticated both sides; not sent
 }
 
 func (h *Hello) encode() []byte {
@@ -63,19 +63,20 @@ func (h *Hello) encode() []byte {
 	for _, s := range []string{h.Kind, h.From, h.To, h.Cluster, h.Addr} {
 		b = AppendString(b, s)
 	}
-	b = binary.BigEndian.AppendUint32(b, uint32(h.ElectionTimeout.Milliseconds())) // bounded by check
+	// Bounded by config validation.
+	b = binary.BigEndian.AppendUint32(b, uint32(h.ElectionTimeout.Milliseconds()))
 	b = append(b, h.Instance[:]...)
 	b = append(b, h.nonce[:]...)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(h.Gossip))) // bounded by MaxFrame
 	return append(b, h.Gossip...)
 }
 
-var errVersion = errors.New("the other node speaks another version of the node protocol")
+var errVersion = errors.New("the remote node uses a different peer protocol version")
 
 func parseHello(b []byte) (Hello, error) {
 	f := Decoder{rest: b}
 	if string(f.take(len(magic))) != string(magic) {
-		return Hello{}, errors.New("this is no node of a cluster")
+		return Hello{}, errors.New("the remote side is not a Holdfast node")
 	}
 	if f.Byte() != handshakeVersion {
 		return Hello{}, errVersion
@@ -91,43 +92,43 @@ func parseHello(b []byte) (Hello, error) {
 	return h, nil
 }
 
-// Verdict is the acceptor's answer.
+// Verdict is the acceptor's decision about a connection.
 type Verdict byte
 
 // The verdicts. Their values are part of the wire protocol.
 const (
 	Accepted Verdict = iota + 1
 	BadSecret
-	WrongCluster // both belong to clusters, and not to the same
-	NoCluster    // one belongs to none, and the connection is not for forming
-	SameID       // the dialer has the acceptor's id
-	WrongNode    // the acceptor is not the node the dialer wants
-	UnknownNode  // the acceptor does not know the dialer's id
-	Duplicate    // another process with the dialer's id is alive
-	UnknownKind  // the acceptor does not serve such connections
-	NotReady     // it will, but raft has not started
+	WrongCluster // the nodes belong to different clusters
+	NoCluster // one node has no cluster, and the connection kind requires one
+	SameID // the dialer has the acceptor's ID
+	WrongNode // the acceptor is not the node that was dialed
+	UnknownNode // the acceptor does not know the dialer's ID
+	Duplicate // another process with the dialer's ID is running
+	UnknownKind // the acceptor has no handler for the connection kind
+	NotReady // Raft has not started on the acceptor
 )
 
 var verdicts = map[Verdict]string{
 	BadSecret:    "the cluster secrets differ: all nodes need the same cluster-secret, or the same masterauth if that is not set",
 	WrongCluster: "the nodes belong to different clusters",
 	NoCluster:    "one of the nodes does not belong to a cluster yet",
-	SameID:       "the other node has the same id: give one of them another node-id",
-	WrongNode:    "another node answers at this address",
-	UnknownNode:  "this node is not among the nodes the other one knows",
-	Duplicate:    "another process with this node's id is alive",
-	UnknownKind:  "the other node does not serve this kind of connection",
-	NotReady:     "the other node is not serving yet",
+	SameID:       "both nodes have the same ID: set a different node-id on one of them",
+	WrongNode:    "a different node is listening at this address",
+	UnknownNode:  "the dialing node is not a known member",
+	Duplicate:    "another process with this node's ID is running",
+	UnknownKind:  "unsupported connection kind",
+	NotReady:     "the remote node is not ready yet",
 }
 
-// RejectedError is a verdict other than accepted, as an error of the dialer.
+// RejectedError reports a verdict other than Accepted.
 type RejectedError struct {
 	Verdict       Verdict
-	Authenticated bool   // it comes from a node that knows the secret
-	Cluster       string // the acceptor's
+	Authenticated bool // the remote node proved that it knows the secret
+	Cluster       string // the remote node's cluster ID
 }
 
-// Transient reports whether the reason passes by itself.
+// Transient reports whether the cause is expected to resolve without intervention.
 func (r *RejectedError) Transient() bool {
 	return r.Verdict == NotReady || r.Verdict == NoCluster
 }
@@ -146,14 +147,14 @@ func DeriveKey(secret string) []byte {
 	return sum[:]
 }
 
-// transcript is what both sides have said in their hellos.
+// transcript returns an unambiguous concatenation of both hellos.
 func transcript(dialer, acceptor []byte) []byte {
-	b := binary.BigEndian.AppendUint32(nil, uint32(len(dialer))) // a frame
+	b := binary.BigEndian.AppendUint32(nil, uint32(len(dialer))) // at most MaxFrame
 	b = append(b, dialer...)
 	return append(b, acceptor...)
 }
 
-// proof is the HMAC of one side, which the label names.
+// proof returns the HMAC of parts for the side identified by label.
 func proof(key []byte, label string, parts ...[]byte) []byte {
 	mac := hmac.New(sha256.New, key)
 	mac.Write(AppendString(nil, label))
@@ -168,16 +169,16 @@ const (
 	labelAcceptor = "holdfast acceptor"
 )
 
-// limit closes conn after HandshakeTimeout, unless the returned function is called before. That
-// function reports whether it was.
-func limit(conn net.Conn) (inTime func() bool) {
+// startTimeout closes conn after HandshakeTimeout unless stop is called first. stop reports whether
+// it was called in time.
+func limit(conn net.Conn) (stop func() bool) {
 	return time.AfterFunc(HandshakeTimeout, func() { closeConn(conn) }).Stop
 }
 
-// inTime ends what limit has begun. If the time was over, that is the error.
+// stopTimeout calls stop and sets *err if the timeout had already expired.
 func inTime(stop func() bool, err *error) {
 	if !stop() && *err == nil {
-		*err = errors.New("the handshake took too long")
+		*err = errors.New("handshake timed out")
 	}
 }
 
@@ -188,8 +189,8 @@ func readHello(conn net.Conn) (frame []byte, h Hello, err error) {
 	return frame, h, err
 }
 
-// shakeOut is the dialer's side. own has no nonce. It returns what the other node has said of
-// itself and proved. After an error the connection is of no use.
+// dialHandshake performs the dialer's side of the handshake and returns the acceptor's
+// authenticated hello. It fills in the nonce of local. After an error the connection is unusable.
 func shakeOut(conn net.Conn, key []byte, own Hello) (peer Hello, err error) {
 	defer inTime(limit(conn), &err)
 	rand.Read(own.nonce[:])
@@ -223,9 +224,9 @@ func shakeOut(conn net.Conn, key []byte, own Hello) (peer Hello, err error) {
 	return peer, nil
 }
 
-// shakeIn is the acceptor's side, which accepts several keys. own has no nonce, kind and to. judge
-// decides about a dialer that has proved one of the keys. If the dialer is refused the error is a
-// *refusal, and what the dialer has said of itself is returned too.
+// acceptHandshake performs the acceptor's side of the handshake. It fills in the nonce, Kind and To
+// of local, and calls admit if the dialer proves one of the keys. If the dialer is rejected, it
+// returns the dialer's hello together with a *RejectedError.
 func shakeIn(conn net.Conn, keys [][]byte, own Hello, judge func(Hello) Verdict) (peer Hello, err error) {
 	defer inTime(limit(conn), &err)
 	heard, peer, err := readHello(conn)
@@ -243,13 +244,14 @@ func shakeIn(conn net.Conn, keys [][]byte, own Hello, judge func(Hello) Verdict)
 	if err != nil {
 		return Hello{}, err
 	}
-	for _, k := range keys { // all, so that the time does not say which
+	for _, k := range keys { // no early exit, so that timing does not reveal the key
 		if hmac.Equal(claim, proof(k, labelDialer, script)) {
 			peer.key = k
 		}
 	}
 	if peer.key == nil {
-		_ = writeFrame(conn, append([]byte{byte(BadSecret)}, make([]byte, sha256.Size)...)) // a courtesy
+		// Best effort.
+		_ = writeFrame(conn, append([]byte{byte(BadSecret)}, make([]byte, sha256.Size)...))
 		return peer, &RejectedError{Verdict: BadSecret}
 	}
 	v := judge(peer)
@@ -263,7 +265,7 @@ func shakeIn(conn net.Conn, keys [][]byte, own Hello, judge func(Hello) Verdict)
 	return peer, nil
 }
 
-// Fingerprint names a secret without telling it to those who do not know it.
+// Fingerprint returns an identifier for a secret that does not reveal it.
 func Fingerprint(secret []byte) string {
 	return hex.EncodeToString(proof(DeriveKey(string(secret)), "holdfast name of a secret")[:8])
 }

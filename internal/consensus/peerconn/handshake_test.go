@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// pipe is both ends of a connection that buffers, as TCP does.
+// pipe returns both ends of a loopback TCP connection, which unlike net.Pipe is buffered.
 func pipe(t *testing.T) (dialer, acceptor net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -36,7 +36,7 @@ func helloOf(from, to, kind string) Hello {
 	return Hello{Kind: kind, From: from, To: to, Cluster: "c1", Addr: from + ":1", ElectionTimeout: time.Second, Instance: [16]byte{1}}
 }
 
-// shake lets a dialer with one secret meet an acceptor with another.
+// handshake runs both sides of a handshake with the given secrets.
 func shake(t *testing.T, dialSecret, acceptSecret string, out Hello, judge func(Hello) Verdict) (heard Hello, dialErr, acceptErr error) {
 	t.Helper()
 	d, a := pipe(t)
@@ -54,7 +54,6 @@ func shake(t *testing.T, dialSecret, acceptSecret string, out Hello, judge func(
 
 func acceptAll(Hello) Verdict { return Accepted }
 
-// Nodes with the same secret accept each other and hear what the other said.
 func TestHandshakeAcceptsTheSameSecret(t *testing.T) {
 	out := helloOf("n1", "n2", "probe")
 	heard, dialErr, acceptErr := shake(t, "s", "s", out, acceptAll)
@@ -62,30 +61,27 @@ func TestHandshakeAcceptsTheSameSecret(t *testing.T) {
 		t.Fatal(dialErr, acceptErr)
 	}
 	if heard.From != "n1" || heard.Kind != "probe" || heard.Cluster != "c1" || heard.Addr != "n1:1" || heard.ElectionTimeout != time.Second || heard.Instance != out.Instance {
-		t.Errorf("heard %+v", heard)
+		t.Errorf("acceptor received %+v", heard)
 	}
 }
 
-// A dialer with another secret is refused by both sides, and the function that judges ids and
-// clusters is not even asked.
 func TestHandshakeRefusesAnotherSecret(t *testing.T) {
 	_, dialErr, acceptErr := shake(t, "s", "other", helloOf("n1", "n2", "probe"), func(Hello) Verdict {
-		t.Error("asked about a dialer without the secret")
+		t.Error("admit was called for an unauthenticated dialer")
 		return Accepted
 	})
 	for _, err := range []error{dialErr, acceptErr} {
 		var r *RejectedError
 		if !errors.As(err, &r) || r.Verdict != BadSecret {
-			t.Errorf("got %v, want a refusal of the secret", err)
+			t.Errorf("got %v, want BadSecret", err)
 		}
 	}
 	var r *RejectedError
 	if errors.As(dialErr, &r) && r.Authenticated {
-		t.Error("a refusal by someone without the secret counts as proved")
+		t.Error("a rejection with the wrong secret is marked as authenticated")
 	}
 }
 
-// What the acceptor decides reaches the dialer, proved.
 func TestHandshakeReportsTheVerdict(t *testing.T) {
 	for v := range verdicts {
 		if v == BadSecret {
@@ -101,7 +97,6 @@ func TestHandshakeReportsTheVerdict(t *testing.T) {
 	}
 }
 
-// A dialer finds out that another node answers at the address.
 func TestDialerRefusesAnotherNode(t *testing.T) {
 	d, a := pipe(t)
 	go func() { _, _ = shakeIn(a, [][]byte{DeriveKey("s")}, helloOf("n2", "", ""), acceptAll) }()
@@ -112,8 +107,7 @@ func TestDialerRefusesAnotherNode(t *testing.T) {
 	}
 }
 
-// An intruder who sends an acceptor its own bytes back does not get in: the proof
-// of the dialer's side is not one of the acceptor's side.
+// An attacker cannot authenticate by relaying another node's proof.
 func TestReflectedProofIsRefused(t *testing.T) {
 	d, a := pipe(t)
 	done := make(chan error, 1)
@@ -125,8 +119,8 @@ func TestReflectedProofIsRefused(t *testing.T) {
 	if err := writeFrame(d, out.encode()); err != nil {
 		t.Fatal(err)
 	}
-	// A victim node is made to dial the intruder, who passes its proof on: made over
-	// other nonces, it is worth nothing.
+	// The attacker makes a victim dial it and forwards the victim's proof, which covers different
+	// nonces.
 	d2, a2 := pipe(t)
 	go func() { _, _ = shakeOut(d2, DeriveKey("s"), helloOf("n1", "n2", "raft")) }()
 	if _, err := readFrame(a2, make([]byte, MaxFrame)); err != nil {
@@ -152,21 +146,19 @@ func TestReflectedProofIsRefused(t *testing.T) {
 	}
 }
 
-// A proof of one side is none of the other, even over the same transcript.
 func TestProofsDifferByDirection(t *testing.T) {
 	k, script := DeriveKey("s"), transcript([]byte("a"), []byte("b"))
 	if bytes.Equal(proof(k, labelDialer, script), proof(k, labelAcceptor, script)) {
-		t.Error("both directions have one proof")
+		t.Error("both directions produce the same proof")
 	}
 	if bytes.Equal(transcript([]byte("ab"), []byte("c")), transcript([]byte("a"), []byte("bc"))) {
-		t.Error("the transcript does not show where one hello ends")
+		t.Error("the transcript does not delimit the hellos")
 	}
 }
 
-// A connection that sends nothing is closed after the deadline.
 func TestSilentDialerIsDropped(t *testing.T) {
 	if testing.Short() {
-		t.Skip("waits for the deadline of two seconds")
+		t.Skip("waits for the handshake timeout")
 	}
 	t.Parallel()
 	_, a := pipe(t)
@@ -175,7 +167,7 @@ func TestSilentDialerIsDropped(t *testing.T) {
 	}
 }
 
-// P7: a connection that was recorded can be sent again, and is worth nothing.
+// P7: a recorded handshake cannot be replayed.
 func TestRecordedHandshakeIsRefused(t *testing.T) {
 	d, a := pipe(t)
 	record := new(bytes.Buffer)
@@ -194,7 +186,7 @@ func TestRecordedHandshakeIsRefused(t *testing.T) {
 	}
 }
 
-// recorded is a connection that keeps what is written.
+// recordingConn copies all writes to another writer.
 type recorded struct {
 	net.Conn
 	to io.Writer
@@ -205,7 +197,6 @@ func (c recorded) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// guest is a connection from an address.
 type guest struct {
 	net.Conn
 	addr   string
@@ -215,8 +206,8 @@ type guest struct {
 func (g *guest) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(g.addr), Port: 1} }
 func (g *guest) Close() error         { g.closed = true; return nil }
 
-// P7: of too many handshakes those from the busiest address end first, so that a flood from one machine
-// keeps no node out.
+// P7: excess handshakes are evicted from the busiest address first, so a flood from one host cannot
+// lock out other nodes.
 func TestFloodEndsItsOwnHandshakes(t *testing.T) {
 	l, node := new(listener), &guest{addr: "10.0.0.1"}
 	l.beginHandshake(node)
@@ -224,11 +215,11 @@ func TestFloodEndsItsOwnHandshakes(t *testing.T) {
 		l.beginHandshake(&guest{addr: "10.0.0.9"})
 	}
 	if node.closed || len(l.mu.shaking) != maxHandshakes {
-		t.Errorf("the handshake of the node was ended: %v; %d are under way", node.closed, len(l.mu.shaking))
+		t.Errorf("node's handshake evicted: %v; %d handshakes in flight", node.closed, len(l.mu.shaking))
 	}
 }
 
-// script is a connection that reads from bytes and drops what is written.
+// scriptedConn reads from r and discards writes.
 type script struct {
 	net.Conn
 	r io.Reader
@@ -238,8 +229,7 @@ func (s script) Read(b []byte) (int, error)  { return s.r.Read(b) }
 func (s script) Write(b []byte) (int, error) { return len(b), nil }
 func (s script) Close() error                { return nil }
 
-// Whatever is sent to the raft port, nobody without the secret is accepted and
-// nothing breaks.
+// No input authenticates without the secret or causes a panic.
 func FuzzHandshake(f *testing.F) {
 	h := helloOf("n1", "n2", "raft")
 	var good bytes.Buffer
@@ -251,15 +241,15 @@ func FuzzHandshake(f *testing.F) {
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if _, err := shakeIn(script{r: bytes.NewReader(b)}, [][]byte{DeriveKey("s")}, helloOf("n2", "", ""), acceptAll); err == nil {
-			t.Error("accepted without the secret")
+			t.Error("dialer accepted without the secret")
 		}
 		if _, err := shakeOut(script{r: bytes.NewReader(b)}, DeriveKey("s"), h); err == nil {
-			t.Error("an acceptor without the secret was believed")
+			t.Error("acceptor trusted without the secret")
 		}
 	})
 }
 
-// A hello that can be read says the same when written again.
+// Any hello that parses survives a round trip.
 func FuzzHello(f *testing.F) {
 	h := helloOf("n1", "n2", "raft")
 	f.Add(h.encode())

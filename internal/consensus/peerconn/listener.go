@@ -8,19 +8,19 @@ import (
 	"sync"
 )
 
-// maxHandshakes is how many inbound handshakes may be under way. With more, the address that has most
-// of them loses its oldest one: strangers hinder those at other addresses as little as possible, and
-// handshakes of nodes are over in a moment.
+// maxHandshakes limits concurrent inbound handshakes. Beyond it, the oldest handshake from the
+// busiest address is closed. Legitimate handshakes are short, so a flood barely affects nodes at
+// other addresses.
 const maxHandshakes = 64
 
-// listener is the listening sockets and the connections accepted from them.
+// listener tracks the listening sockets and the connections to close on shutdown.
 type listener struct {
 	sockets []net.Listener // empty unless listening
 
 	mu struct {
 		sync.Mutex
-		conns   map[net.Conn][]byte // with the key that the other node has proved, nil before
-		shaking []net.Conn          // of conns: whose handshake is under way, the oldest first
+		conns   map[net.Conn][]byte // handshake key of each; nil until authenticated
+		shaking []net.Conn          // connections still in the handshake, oldest first
 		closed  bool
 	}
 }
@@ -30,7 +30,7 @@ type listener struct {
 func (e *Endpoint) Listen(open func() ([]net.Listener, error)) error {
 	sockets, err := open()
 	if err == nil && len(sockets) == 0 {
-		err = errors.New("there is no address to listen on")
+		err = errors.New("no address to listen on")
 	}
 	if err != nil {
 		closeSockets(sockets)
@@ -71,8 +71,8 @@ func closeSockets(sockets []net.Listener) {
 	}
 }
 
-// keep adds a connection that shutdown must close. After shutdown it closes the connection and
-// reports false.
+// track registers a connection to be closed on shutdown. After shutdown it closes the connection
+// and returns false.
 func (l *listener) keep(c net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,7 +84,8 @@ func (l *listener) keep(c net.Conn) bool {
 	return true
 }
 
-// proved notes with which key a connection was opened. It reports false if it was closed meanwhile.
+// setKey records the key that authenticated a connection. It returns false if the connection has
+// been closed.
 func (l *listener) proved(c net.Conn, key []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -95,7 +96,7 @@ func (l *listener) proved(c net.Conn, key []byte) bool {
 	return open
 }
 
-// closeOthers closes the connections that were opened with a key that is not valid.
+// closeInvalid closes the authenticated connections whose key is not valid.
 func (l *listener) closeOthers(valid func(key []byte) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +113,7 @@ func (l *listener) drop(c net.Conn) {
 	delete(l.mu.conns, c)
 }
 
-// beginHandshake records a handshake. It reports whether it had to end another one.
+// beginHandshake registers a handshake and reports whether another one was evicted.
 func (l *listener) beginHandshake(c net.Conn) (crowded bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,7 +126,7 @@ func (l *listener) beginHandshake(c net.Conn) (crowded bool) {
 	return crowded
 }
 
-// fromBusiest is the first connection from the address that has most of them.
+// oldestOfBusiest returns the index of the first connection from the host that has the most.
 func fromBusiest(conns []net.Conn) int {
 	from, first := map[string]int{}, 0
 	for _, c := range conns {
@@ -155,13 +156,13 @@ func (l *listener) shutdown() {
 	}
 }
 
-// acceptedConn is a connection that its listener forgets when it is closed.
+// trackedConn removes itself from its listener when it is closed.
 type acceptedConn struct {
 	net.Conn
 	from *listener
 }
 
-// Close closes the connection.
+// Close implements net.Conn.
 func (c *acceptedConn) Close() error {
 	c.from.drop(c.Conn)
 	return c.Conn.Close()

@@ -9,16 +9,16 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// patientConn is a connection for raft's requests. raft sets one deadline for a request and its
-// answer, however large they are. On a slow network a large entry takes longer, and raft would send
-// it again for ever. Here the deadline ends only a request that makes no progress.
+// progressConn extends deadlines while data is still being delivered. Raft sets one deadline for a
+// request and its response regardless of size, so on a slow network it would otherwise retry a
+// large entry forever.
 type patientConn struct {
 	net.Conn
-	patience time.Duration       // without progress
-	unsent   func() (int, error) // bytes that the other machine has not acknowledged
+	patience time.Duration       // maximum time without progress
+	unsent   func() (int, error) // bytes that the remote host has not acknowledged
 }
 
-// patient makes conn patient, if the system can say how much of what was written has arrived.
+// withProgress wraps conn in a progressConn if it is a TCP socket.
 func patient(conn net.Conn, timeout time.Duration) net.Conn {
 	quiet, ok := conn.(*quietConn)
 	if !ok {
@@ -30,7 +30,7 @@ func patient(conn net.Conn, timeout time.Duration) net.Conn {
 	}}
 }
 
-// Write writes all of b, for as long as some of it can be written.
+// Write extends the deadline whenever it expires after a partial write.
 func (c *patientConn) Write(b []byte) (n int, err error) {
 	for {
 		m, err := c.Conn.Write(b[n:])
@@ -41,7 +41,7 @@ func (c *patientConn) Write(b []byte) (n int, err error) {
 	}
 }
 
-// Read waits for longer while what was written before still makes progress.
+// Read extends the deadline while previously written data is still being acknowledged.
 func (c *patientConn) Read(b []byte) (int, error) {
 	for last := 0; ; {
 		n, err := c.Conn.Read(b)

@@ -9,13 +9,12 @@ import (
 	"time"
 )
 
-// trickle is a connection that takes a little in each span of a deadline, and then continues
-// sending to the other machine for a while.
+// slowConn accepts a few bytes per deadline period, and delivers them over the following periods.
 type trickle struct {
 	net.Conn
-	takes   int // bytes that are taken in all
-	way     int // bytes on their way
-	arrive  int // of these in each span
+	takes   int // total bytes it accepts
+	way     int // bytes in flight
+	arrive  int // bytes delivered per period
 	answers bool
 }
 
@@ -39,23 +38,23 @@ func (c *trickle) Read(b []byte) (int, error) {
 	return 0, os.ErrDeadlineExceeded
 }
 
-// A large request may take as long as it makes progress; one that does not ends with the
-// first deadline, and so does one that has arrived and is not answered.
+// A large request may take any time as long as it progresses. A request that is stuck, or delivered
+// but unanswered, fails at the next deadline.
 func TestRequestsEndWithoutProgressOnly(t *testing.T) {
 	for name, c := range map[string]struct {
 		conn    trickle
 		written int
 		answer  string
 	}{
-		"slow":                  {conn: trickle{takes: 100, arrive: 7, answers: true}, written: 100, answer: "answer"},
-		"stuck while written":   {conn: trickle{takes: 30, arrive: 7, answers: true}, written: 30},
-		"stuck on its way":      {conn: trickle{takes: 100, answers: true}, written: 100},
-		"arrived, not answered": {conn: trickle{takes: 100, arrive: 7}, written: 100},
+		"slow":                   {conn: trickle{takes: 100, arrive: 7, answers: true}, written: 100, answer: "answer"},
+		"stuck while writing":    {conn: trickle{takes: 30, arrive: 7, answers: true}, written: 30},
+		"stuck in flight":        {conn: trickle{takes: 100, answers: true}, written: 100},
+		"delivered, no response": {conn: trickle{takes: 100, arrive: 7}, written: 100},
 	} {
 		conn := &patientConn{Conn: &c.conn, patience: time.Second, unsent: func() (int, error) { return c.conn.way, nil }}
 		n, err := conn.Write(make([]byte, 100))
 		if n != c.written || (err == nil) != (c.written == 100) {
-			t.Errorf("%s: %d bytes were written, %v", name, n, err)
+			t.Errorf("%s: wrote %d bytes, %v", name, n, err)
 		}
 		if err != nil {
 			continue
@@ -63,7 +62,7 @@ func TestRequestsEndWithoutProgressOnly(t *testing.T) {
 		b := make([]byte, 10)
 		n, err = conn.Read(b)
 		if string(b[:n]) != c.answer || n == 0 && !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s: the answer is %q, %v", name, b[:n], err)
+			t.Errorf("%s: got response %q, %v", name, b[:n], err)
 		}
 	}
 }

@@ -43,7 +43,7 @@ func (c *Conn) RespondSealed(handle func(request []byte) ([]byte, error)) error 
 	return writeSealed(c, box, 1, response)
 }
 
-// agree draws the key of a connection.
+// agreeKey performs the key exchange and returns the cipher for the connection.
 func agree(c *Conn, first bool) (cipher.AEAD, error) {
 	own, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
@@ -80,7 +80,7 @@ func agree(c *Conn, first bool) (cipher.AEAD, error) {
 	return cipher.NewGCM(block)
 }
 
-// nonceOf is the nonce of the message with a number. Each key encrypts two messages.
+// messageNonce returns the nonce of message 0 or 1. Each key encrypts only these two.
 func nonceOf(box cipher.AEAD, number byte) []byte {
 	nonce := make([]byte, box.NonceSize())
 	nonce[0] = number

@@ -8,16 +8,16 @@ import (
 	"net"
 )
 
-// TLS gives the configurations for connections between nodes. It is asked for each connection, so
-// that certificates can be replaced. Both sides must check the certificate of the other one. The
-// handshake of handshake.go takes place inside.
+// TLS provides the TLS configurations for peer connections. It is consulted for each connection so
+// that certificates can be reloaded. Both configurations must verify the remote certificate. The
+// peer handshake runs inside the TLS session.
 type TLS interface {
 	Accepting() *tls.Config
-	Dialing(host string) *tls.Config // host is that of the other node's address
+	Dialing(host string) *tls.Config // host is the host part of the dialed address
 }
 
-// secureIn returns a connection that another node has opened, with TLS if nodes use it. The
-// handshake takes place when the connection is first read.
+// secureInbound wraps an accepted connection in TLS, if enabled. The TLS handshake happens on the
+// first read.
 func (e *Endpoint) secureIn(conn net.Conn) net.Conn {
 	if e.cfg.TLS == nil {
 		return conn
@@ -25,7 +25,7 @@ func (e *Endpoint) secureIn(conn net.Conn) net.Conn {
 	return &secureConn{tls.Server(conn, e.cfg.TLS.Accepting()), conn}
 }
 
-// secureOut is the same for a connection that this node has opened to addr.
+// secureOutbound wraps a connection dialed to addr in TLS, if enabled.
 func (e *Endpoint) secureOut(conn net.Conn, addr string) net.Conn {
 	if e.cfg.TLS == nil {
 		return conn
@@ -33,14 +33,14 @@ func (e *Endpoint) secureOut(conn net.Conn, addr string) net.Conn {
 	return &secureConn{tls.Client(conn, e.cfg.TLS.Dialing(HostOf(addr))), conn}
 }
 
-// secureConn is a connection with TLS. Close never waits, as it would if TLS said goodbye first: all
-// that nodes send has a length, so that a connection that was cut off is noticed anyway.
+// secureConn is a TLS connection whose Close never blocks, because it skips the close_notify alert.
+// All messages are length-prefixed, so truncation is still detected.
 type secureConn struct {
 	*tls.Conn
 	under net.Conn
 }
 
-// Read reads what has arrived. A connection without a goodbye ends like any other.
+// Read reports a missing close_notify as a plain io.EOF.
 func (c *secureConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
@@ -49,30 +49,30 @@ func (c *secureConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Close closes the connection at once.
+// Close closes the underlying connection.
 func (c *secureConn) Close() error { return c.under.Close() }
 
-// distrust says how a connection has failed because one side does not accept the certificate of the
-// other one, or does not use TLS. It is empty if that was not the reason.
+// tlsFailure classifies an error caused by a rejected certificate or by a peer that does not use
+// TLS. It returns "" for other errors.
 func distrust(err error) string {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return "refused"
+		return "rejected"
 	}
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		return "plain"
 	}
 	if remote, ok := errors.AsType[*net.OpError](err); ok && remote.Op == "remote error" {
-		return "refused there"
+		return "rejected remotely"
 	}
 	return ""
 }
 
-// logDistrust logs such a failure, and reports whether it was one.
+// logTLSFailure logs err if it is a TLS failure, and reports whether it is.
 func (e *Endpoint) logDistrust(what, addr string, err error) bool {
 	how := distrust(err)
 	if how == "" {
 		return false
 	}
-	e.cfg.Log.LogAttempt("tls "+how+what+addr, slog.LevelWarn, "TLS between nodes has failed", "connection", what, "addr", addr, "err", err)
+	e.cfg.Log.LogAttempt("tls "+how+what+addr, slog.LevelWarn, "TLS handshake with peer failed", "connection", what, "addr", addr, "err", err)
 	return true
 }
