@@ -25,7 +25,7 @@ var ErrRemoved = errors.New("this node was removed from its cluster; to add it a
 // gracePeriod is how long a process is presumed alive after it was last seen. A node tolerates
 // being rejected as a duplicate for this long, so that a process that just exited does not lock out
 // its successor.
-const patience = 3 * time.Second
+const gracePeriod = 3 * time.Second
 
 // admission tracks which peers reject this node's connections. Only authenticated rejections count.
 // It is safe for concurrent use.
@@ -48,7 +48,7 @@ func (a *admission) accepted(peer string) {
 
 // rejected records a rejection. It returns an error if this node must stop, because a majority of
 // the nodes belongs to one other cluster or a peer still sees another process with this node's ID.
-func (a *admission) refused(peer string, r *peerconn.RejectedError, nodes int) error {
+func (a *admission) rejected(peer string, r *peerconn.RejectedError, nodes int) error {
 	now := clock.Mono()
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -68,7 +68,7 @@ func (a *admission) refused(peer string, r *peerconn.RejectedError, nodes int) e
 		since, known := a.duplicates[peer]
 		if !known {
 			a.duplicates[peer] = now
-		} else if now-since > patience {
+		} else if now-since > gracePeriod {
 			return fmt.Errorf("%w: reported by node %s", ErrDuplicate, peer)
 		}
 	default:
@@ -77,12 +77,12 @@ func (a *admission) refused(peer string, r *peerconn.RejectedError, nodes int) e
 }
 
 // dialFailed logs a failed dial, and stops the node if it must not be part of this cluster.
-func (n *network) notAdmitted(p *peer, addr string, err error) {
+func (n *network) dialFailed(p *peer, addr string, err error) {
 	var r *peerconn.RejectedError
 	own := n.store.ClusterID()
 	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated && r.Cluster != "" && r.Cluster == own {
 		// This node was removed or the peer is behind; only the leader can tell.
-		n.doubted.Store(true)
+		n.maybeRemoved.Store(true)
 		n.host.log.Debug("peer does not know this node", "node", p.id, "addr", addr)
 		return
 	}
@@ -97,7 +97,7 @@ func (n *network) notAdmitted(p *peer, addr string, err error) {
 	if !r.Authenticated {
 		return
 	}
-	why := n.admission.refused(p.id, r, len(n.roster.others())+1)
+	why := n.admission.rejected(p.id, r, len(n.roster.others())+1)
 	if errors.Is(why, ErrForeignCluster) {
 		why = fmt.Errorf("%w (local cluster %s, peers' cluster %s)", why, own, r.Cluster)
 	}

@@ -9,72 +9,72 @@ import (
 )
 
 // memberServer handles membership requests; see member_protocol.go.
-type answers struct {
+type memberServer struct {
 	*Membership
 	master func() string // returns the confirmed master, or ""
 }
 
 // handle returns the response to a request from an authenticated node.
-func (a *answers) reply(said *peerconn.Hello, question []byte) []byte {
-	ctx, cancel := context.WithTimeout(a.host.ctx, memberBound)
+func (a *memberServer) handle(hello *peerconn.Hello, request []byte) []byte {
+	ctx, cancel := context.WithTimeout(a.host.ctx, memberTimeout)
 	defer cancel()
-	f := peerconn.NewDecoder(question)
+	f := peerconn.NewDecoder(request)
 	op := f.Byte()
 	switch op {
-	case askSpeaks:
-		return []byte{sayOK}
-	case askEnter, askVote, askMember:
-		if _, err := a.confirmed(ctx); err != nil {
-			return a.elsewhere()
+	case reqReachable:
+		return []byte{respOK}
+	case reqJoin, reqPromote, reqCheckMember:
+		if _, err := a.confirmedTerm(ctx); err != nil {
+			return a.redirect()
 		}
 	default:
-		return refused(peerconn.ErrMalformed)
+		return rejection(peerconn.ErrMalformed)
 	}
 	switch op {
-	case askEnter:
-		return a.replyToEmpty(ctx, said, &entering{joins: f.Byte() == 1, claim: f.Str(), seat: f.Str()})
-	case askVote:
-		if err := a.Promote(ctx, said.From); err != nil {
-			return refused(err)
+	case reqJoin:
+		return a.handleJoin(ctx, hello, &joinRequest{joins: f.Byte() == 1, formerCluster: f.Str(), member: f.Str()})
+	case reqPromote:
+		if err := a.Promote(ctx, hello.From); err != nil {
+			return rejection(err)
 		}
 	default:
-		if _, member := find(a.roster.members(), said.From); !member {
-			return []byte{sayStranger}
+		if _, member := find(a.roster.members(), hello.From); !member {
+			return []byte{respNotMember}
 		}
 	}
-	return []byte{sayOK}
+	return []byte{respOK}
 }
 
 // joinRequest is an empty node's request to be added.
-type entering struct {
-	joins bool   // the node is configured or was invited to join
-	claim string // the cluster in which, according to a master, it was a member
-	seat  string // the member that notices reported missing at the node's address
+type joinRequest struct {
+	joins         bool   // the node is configured or was invited to join
+	formerCluster string // the cluster in which, according to a master, it was a member
+	member        string // the member that notices reported missing at the node's address
 }
 
 // handleJoin adds an empty node that wants to join, or that used to be a member of this cluster.
-func (a *answers) replyToEmpty(ctx context.Context, said *peerconn.Hello, e *entering) []byte {
-	if said.Cluster != "" {
-		return refused(errors.New("the node already belongs to a cluster"))
+func (a *memberServer) handleJoin(ctx context.Context, hello *peerconn.Hello, e *joinRequest) []byte {
+	if hello.Cluster != "" {
+		return rejection(errors.New("the node already belongs to a cluster"))
 	}
-	own, seat := a.net.store.ClusterID(), a.seat(ctx, said, e.seat)
+	own, former := a.net.store.ClusterID(), a.formerMember(ctx, hello, e.member)
 	switch {
-	case e.joins || e.claim == own:
-	case seat != "":
+	case e.joins || e.formerCluster == own:
+	case former != "":
 		// The node persists this before its old membership is removed, because a new leader would
 		// find no trace of that membership if this one failed in between.
-		return peerconn.AppendString([]byte{sayClaim}, own)
-	case e.seat != "":
-		return a.replyToStranger(ctx, e.seat)
+		return peerconn.AppendString([]byte{respRejoin}, own)
+	case e.member != "":
+		return a.handleUnverified(ctx, e.member)
 	default:
-		return refused(fmt.Errorf("%s is not a member: run RAFT ADD %s %s on the master to add it", said.From, said.From, said.Addr))
+		return rejection(fmt.Errorf("%s is not a member: run RAFT ADD %s %s on the master to add it", hello.From, hello.From, hello.Addr))
 	}
-	if err := a.net.reaches(ctx, said); err != nil {
-		return refused(err)
+	if err := a.net.checkReachable(ctx, hello); err != nil {
+		return rejection(err)
 	}
-	added, err := a.readmit(ctx, said, seat)
+	added, err := a.readmit(ctx, hello, former)
 	if err != nil {
-		return refused(err)
+		return rejection(err)
 	}
 	return added.encode()
 }
@@ -82,24 +82,24 @@ func (a *answers) replyToEmpty(ctx context.Context, said *peerconn.Hello, e *ent
 // handleUnverified responds to an empty node that was notified at a member's address, but that the
 // leader did not find there. If the member is reachable elsewhere, the notice was stale. Otherwise
 // the node may be that member with a wiped disk, and must not bootstrap a cluster.
-func (a *answers) replyToStranger(ctx context.Context, seat string) []byte {
-	if p := a.roster.peer(seat); p != nil {
-		if _, err := a.form.ask(ctx, p); err != nil {
-			return refused(fmt.Errorf("%s is unreachable, and the master did not find this node at that member's address", seat))
+func (a *memberServer) handleUnverified(ctx context.Context, former string) []byte {
+	if p := a.roster.peer(former); p != nil {
+		if _, err := a.bootstrap.query(ctx, p); err != nil {
+			return rejection(fmt.Errorf("%s is unreachable, and the master did not find this node at that member's address", former))
 		}
 	}
-	return []byte{sayStranger}
+	return []byte{respNotMember}
 }
 
-func refused(err error) []byte {
+func rejection(err error) []byte {
 	text := err.Error()
-	return peerconn.AppendString([]byte{sayRefused}, text[:min(len(text), maxAddr)])
+	return peerconn.AppendString([]byte{respRejected}, text[:min(len(text), maxAddr)])
 }
 
-func (a *answers) elsewhere() []byte {
+func (a *memberServer) redirect() []byte {
 	p := a.roster.peer(a.master())
 	if p == nil {
-		return peerconn.AppendString(peerconn.AppendString([]byte{sayElsewhere}, ""), "")
+		return peerconn.AppendString(peerconn.AppendString([]byte{respRedirect}, ""), "")
 	}
-	return peerconn.AppendString(peerconn.AppendString([]byte{sayElsewhere}, p.id), p.announced())
+	return peerconn.AppendString(peerconn.AppendString([]byte{respRedirect}, p.id), p.advertisedAddr())
 }

@@ -20,23 +20,23 @@ import (
 // probes reach it.
 
 // kindNotice is the connection kind for notices. It is accepted from nodes of any cluster.
-const kindCall = "call"
+const kindNotice = "call"
 
 // notice is a member's description of its cluster.
-type call struct {
+type notice struct {
 	cluster string
 	master  bool   // the sender is the confirmed master
-	seat    string // the member expected at the recipient's address; AnyNode in an invitation
+	member  string // the member expected at the recipient's address; AnyNode in an invitation
 	members []Peer // the other members, including the sender
 }
 
 // encode omits members that do not fit in a frame. The recipient needs only one that responds.
-func (c *call) encode() []byte {
+func (c *notice) encode() []byte {
 	b := []byte{0}
 	if c.master {
 		b[0] = 1
 	}
-	b = peerconn.AppendString(peerconn.AppendString(b, c.cluster), c.seat)
+	b = peerconn.AppendString(peerconn.AppendString(b, c.cluster), c.member)
 	for _, p := range c.members {
 		if entry := peerconn.AppendString(peerconn.AppendString(nil, p.ID), p.Addr); len(b)+len(entry) <= peerconn.MaxFrame {
 			b = append(b, entry...)
@@ -45,26 +45,26 @@ func (c *call) encode() []byte {
 	return b
 }
 
-func parseCall(b []byte) (call, error) {
+func parseNotice(b []byte) (notice, error) {
 	f := peerconn.NewDecoder(b)
-	c := call{master: f.Byte() == 1, cluster: f.Str(), seat: f.Str()}
+	c := notice{master: f.Byte() == 1, cluster: f.Str(), member: f.Str()}
 	for f.More() && len(c.members) < maxNodes {
 		p := Peer{ID: f.Str(), Addr: f.Str()}
 		if !peerconn.ValidID(p.ID) || !validAddr(p.Addr) {
-			return call{}, peerconn.ErrMalformed
+			return notice{}, peerconn.ErrMalformed
 		}
 		c.members = append(c.members, p)
 	}
-	if !f.Done() || c.cluster == "" || len(c.cluster) > peerconn.MaxClusterID || !peerconn.ValidID(c.seat) {
-		return call{}, peerconn.ErrMalformed
+	if !f.Done() || c.cluster == "" || len(c.cluster) > peerconn.MaxClusterID || !peerconn.ValidID(c.member) {
+		return notice{}, peerconn.ErrMalformed
 	}
 	return c, nil
 }
 
 // isInvitation reports whether the notice comes from Node.Invite.
-func (c *call) invites() bool { return c.seat == peerconn.AnyNode }
+func (c *notice) isInvitation() bool { return c.member == peerconn.AnyNode }
 
-func (c *call) addrs() (list []string) {
+func (c *notice) addrs() (list []string) {
 	for _, p := range c.members {
 		list = append(list, p.Addr)
 	}
@@ -77,52 +77,52 @@ var ErrSecondCluster = errors.New("another cluster with a master has a member at
 	"to rejoin that cluster, empty the data directory; to keep the new data, run RAFT REMOVE for that member on the other cluster's master")
 
 // notifier sends and receives notices. It is safe for concurrent use.
-type calls struct {
-	host   *host
-	net    *network
-	roster *roster
-	form   *formation
-	master func() bool // reports whether this node is the confirmed master
+type notifier struct {
+	host      *host
+	net       *network
+	roster    *roster
+	bootstrap *bootstrapper
+	master    func() bool // reports whether this node is the confirmed master
 }
 
 // dialFailed sends a notice to a peer's address if the dial failed because the node there has a
 // different ID or does not know this node. It sends at most one per election timeout, and none to
 // nodes of this cluster, where the cause is just a stale configuration or a removal.
-func (s *calls) stranger(ctx context.Context, p *peer, err error) {
+func (s *notifier) dialFailed(ctx context.Context, p *peer, err error) {
 	own := datadir.BaseID(s.net.store.ClusterID())
 	var r *peerconn.RejectedError
 	if !errors.As(err, &r) || !slices.Contains([]peerconn.Verdict{peerconn.WrongNode, peerconn.UnknownNode, peerconn.NoCluster}, r.Verdict) || datadir.BaseID(r.Cluster) == own {
 		return
 	}
 	now := clock.Mono()
-	if now-time.Duration(p.called.Load()) < s.host.cfg.ElectionTimeout {
+	if now-time.Duration(p.lastNotice.Load()) < s.host.cfg.ElectionTimeout {
 		return
 	}
-	state, err := s.call(ctx, p, peerconn.AnyNode)
+	state, err := s.notify(ctx, p, peerconn.AnyNode)
 	if err != nil {
 		s.host.log.Debug("cannot notify the node at a member's address", "node", p.id, "err", err)
 		return
 	}
-	p.called.Store(int64(now))
+	p.lastNotice.Store(int64(now))
 	if state.cluster != "" && datadir.BaseID(state.cluster) != own {
-		s.net.notAdmitted(p, p.address(), &peerconn.RejectedError{Verdict: peerconn.WrongCluster, Authenticated: true, Cluster: state.cluster})
+		s.net.dialFailed(p, p.address(), &peerconn.RejectedError{Verdict: peerconn.WrongCluster, Authenticated: true, Cluster: state.cluster})
 	}
 }
 
 // notify tells the node at p's address, which must have the given ID unless that is AnyNode, that
 // this cluster expects p there. It returns that node's bootstrap state.
-func (s *calls) call(ctx context.Context, p *peer, id string) (state, error) {
-	if err := s.host.hooks.cut(p.id); err != nil {
-		return state{}, err
+func (s *notifier) notify(ctx context.Context, p *peer, id string) (bootstrapState, error) {
+	if err := s.host.hooks.partitioned(p.id); err != nil {
+		return bootstrapState{}, err
 	}
-	return s.callAt(ctx, p.address(), id, p.id)
+	return s.send(ctx, p.address(), id, p.id)
 }
 
 // Invite asks the empty node at a Raft address to join this node's cluster instead of bootstrapping
 // or joining a new one. A node that already belongs to a cluster ignores the invitation. A nil
 // error means that it was delivered.
 func (n *Node) Invite(ctx context.Context, addr string) error {
-	_, err := n.calls.callAt(ctx, addr, peerconn.AnyNode, peerconn.AnyNode)
+	_, err := n.notifier.send(ctx, addr, peerconn.AnyNode, peerconn.AnyNode)
 	return err
 }
 
@@ -134,57 +134,57 @@ func (n *Node) Announce(ctx context.Context, addr string) error {
 }
 
 // send sends a notice about a member to the node with the given ID, or AnyNode, at addr.
-func (s *calls) callAt(ctx context.Context, addr, id, seat string) (state, error) {
-	conn, err := s.net.connect(ctx, addr, id, kindCall)
+func (s *notifier) send(ctx context.Context, addr, id, member string) (bootstrapState, error) {
+	conn, err := s.net.connect(ctx, addr, id, kindNotice)
 	if err != nil {
-		return state{}, err
+		return bootstrapState{}, err
 	}
-	c := call{cluster: s.net.store.ClusterID(), master: s.master(), seat: seat}
+	c := notice{cluster: s.net.store.ClusterID(), master: s.master(), member: member}
 	for _, m := range s.roster.members() {
 		addr := m.Addr
 		if m.ID == s.host.cfg.NodeID {
-			addr = s.host.announced()
+			addr = s.host.advertisedAddr()
 		}
-		if m.ID != seat && validAddr(addr) {
+		if m.ID != member && validAddr(addr) {
 			c.members = append(c.members, Peer{ID: m.ID, Addr: addr})
 		}
 	}
-	return stateAfter(ctx, conn, c.encode())
+	return requestState(ctx, conn, c.encode())
 }
 
 // handle processes a notice from an authenticated node and returns this node's bootstrap state.
-func (s *calls) answer(said *peerconn.Hello, question []byte) []byte {
-	if c, err := parseCall(question); err == nil {
-		s.form.called(said.From, &c)
+func (s *notifier) handle(hello *peerconn.Hello, request []byte) []byte {
+	if c, err := parseNotice(request); err == nil {
+		s.bootstrap.handleNotice(hello.From, &c)
 	}
-	return s.form.answer(said, question)
+	return s.bootstrap.respond(hello, request)
 }
 
 // handleNotice records a notice. A node with a static peer list ignores notices, because it queries
 // its peers itself.
-func (f *formation) called(by string, c *call) {
+func (f *bootstrapper) handleNotice(by string, c *notice) {
 	id := f.store.Identity()
 	switch {
 	case f.host.cfg.listed() || datadir.BaseID(id.ClusterID) == datadir.BaseID(c.cluster) || f.foreign.is(c.cluster):
 	case id.Stage == datadir.StageEmpty:
-		old := f.caller.Swap(c)
+		old := f.lastNotice.Swap(c)
 		// A member with this node's ID is this node, which was just added.
-		if (old == nil || old.cluster != c.cluster) && c.seat != f.host.cfg.NodeID && !c.invites() {
-			f.host.log.Warn("data directory is empty, but a cluster has a member at this node's address", "cluster", c.cluster, "member", c.seat, "caller", by)
+		if (old == nil || old.cluster != c.cluster) && c.member != f.host.cfg.NodeID && !c.isInvitation() {
+			f.host.log.Warn("data directory is empty, but a cluster has a member at this node's address", "cluster", c.cluster, "member", c.member, "caller", by)
 		}
-	case id.Stage != datadir.StageFormed || id.Joined > 0 || c.invites():
+	case id.Stage != datadir.StageFormed || id.JoinIndex > 0 || c.isInvitation():
 	case c.master || c.cluster == id.Rival:
 		f.rival.Store(c)
 	default:
 		f.host.limited.Log("call "+c.cluster, slog.LevelWarn, "another cluster, currently without a master, has a member at this node's address; "+
-			"if this node lost its disk, that cluster may have data that is missing here", "cluster", c.cluster, "member", c.seat, "caller", by)
+			"if this node lost its disk, that cluster may have data that is missing here", "cluster", c.cluster, "member", c.member, "caller", by)
 	}
 }
 
 // checkRival returns an error if a rival cluster has sent a notice, in which case the node must
 // stop. The rival is persisted so that the next start waits for notices before serving. Otherwise
 // the node would briefly accept writes after every restart.
-func (f *formation) yields() error {
+func (f *bootstrapper) checkRival() error {
 	c := f.rival.Load()
 	if c == nil {
 		return nil
@@ -198,12 +198,12 @@ func (f *formation) yields() error {
 
 // waitOutRival makes a node that was stopped by a rival cluster wait until it is clear that no more
 // notices arrive.
-func (f *formation) listen(ctx context.Context) error {
+func (f *bootstrapper) waitOutRival(ctx context.Context) error {
 	for f.store.Identity().Rival != "" {
-		if err := f.yields(); err != nil {
+		if err := f.checkRival(); err != nil {
 			return err
 		}
-		if clock.Mono()-f.since >= f.host.listenFor() {
+		if clock.Mono()-f.since >= f.host.noticeWait() {
 			return f.store.Update(func(id *datadir.Identity) { id.Rival = "" })
 		}
 		f.setWaiting("checking whether another cluster still has a member at this node's address")
@@ -216,9 +216,9 @@ func (f *formation) listen(ctx context.Context) error {
 
 // foreignCluster holds a cluster whose master has confirmed that this node is not a member. Notices
 // from that cluster are stale.
-type foreign struct{ cluster atomic.Pointer[string] }
+type foreignCluster struct{ cluster atomic.Pointer[string] }
 
-func (f *foreign) is(cluster string) bool {
+func (f *foreignCluster) is(cluster string) bool {
 	known := f.cluster.Load()
 	return known != nil && *known == cluster
 }

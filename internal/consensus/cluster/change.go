@@ -21,7 +21,7 @@ type change struct {
 }
 
 // load reads the current configuration. It fails if that is not committed yet.
-func (c *change) read() error {
+func (c *change) load() error {
 	s := c.roster.quorum.Load().latest()
 	if s.index > c.raft.CommitIndex() || !s.usedBy(c.raft) {
 		return errChanging
@@ -35,14 +35,14 @@ func without(members []Member, id string) []Member {
 }
 
 // checkQuorum returns an error unless a majority of the given voters is reachable.
-func (c *change) enough(after []Member) error {
+func (c *change) checkQuorum(after []Member) error {
 	voters, live := 0, 0
 	for _, m := range after {
 		if !m.Voter {
 			continue
 		}
 		voters++
-		if c.live(m.ID) {
+		if c.reachable(m.ID) {
 			live++
 		}
 	}
@@ -55,9 +55,9 @@ func (c *change) enough(after []Member) error {
 	return nil
 }
 
-func (c *change) live(id string) bool {
+func (c *change) reachable(id string) bool {
 	p := c.roster.peer(id)
-	return id == c.host.cfg.NodeID || p != nil && p.contact(c.host.cfg.Clock.Boot(), c.host.window())
+	return id == c.host.cfg.NodeID || p != nil && p.inContact(c.host.cfg.Clock.Boot(), c.host.contactWindow())
 }
 
 func (c *change) addNonvoter(ctx context.Context, id, addr string) error {
@@ -73,7 +73,7 @@ func (c *change) addNonvoter(ctx context.Context, id, addr string) error {
 		}
 	}
 	return c.commit(ctx, "add", id, func(r *raft.Raft) raft.IndexFuture {
-		return r.AddNonvoter(raft.ServerID(id), raft.ServerAddress(addr), c.index, changeBound)
+		return r.AddNonvoter(raft.ServerID(id), raft.ServerAddress(addr), c.index, changeTimeout)
 	})
 }
 
@@ -88,18 +88,18 @@ func (c *change) promote(ctx context.Context, id string) error {
 	case m.Voter:
 		return fmt.Errorf("%s is already a voter", id)
 	}
-	if !p.follows() {
-		return fmt.Errorf("%s %w", id, errNotYet)
+	if !p.caughtUp() {
+		return fmt.Errorf("%s %w", id, errLagging)
 	}
-	s, err := c.form.ask(ctx, p)
+	s, err := c.bootstrap.query(ctx, p)
 	if err != nil || s.stage != datadir.StageFormed || s.cluster != c.net.store.ClusterID() {
-		return fmt.Errorf("%s %w", id, errNotYet)
+		return fmt.Errorf("%s %w", id, errLagging)
 	}
-	if err := c.enough(append(without(c.members, id), Member{ID: id, Addr: m.Addr, Voter: true})); err != nil {
+	if err := c.checkQuorum(append(without(c.members, id), Member{ID: id, Addr: m.Addr, Voter: true})); err != nil {
 		return err
 	}
 	return c.commit(ctx, "promote", id, func(r *raft.Raft) raft.IndexFuture {
-		return r.AddVoter(raft.ServerID(id), raft.ServerAddress(m.Addr), c.index, changeBound)
+		return r.AddVoter(raft.ServerID(id), raft.ServerAddress(m.Addr), c.index, changeTimeout)
 	})
 }
 
@@ -107,23 +107,23 @@ func (c *change) remove(ctx context.Context, id string) error {
 	if _, member := find(c.members, id); !member {
 		return fmt.Errorf("%s is not a member", id)
 	}
-	if err := c.enough(without(c.members, id)); err != nil {
+	if err := c.checkQuorum(without(c.members, id)); err != nil {
 		return err
 	}
 	return c.commit(ctx, "remove", id, func(r *raft.Raft) raft.IndexFuture {
-		return r.RemoveServer(raft.ServerID(id), c.index, changeBound)
+		return r.RemoveServer(raft.ServerID(id), c.index, changeTimeout)
 	})
 }
 
 // updateAddress commits a member's new address in the background and then releases c.busy.
-func (c *change) move(m Member) {
-	bound := 4 * c.host.window()
+func (c *change) updateAddress(m Member) {
+	timeout := 4 * c.host.contactWindow()
 	add := c.raft.AddVoter
 	if !m.Voter {
 		add = c.raft.AddNonvoter
 	}
-	c.host.background(bound, func() error {
-		return add(raft.ServerID(m.ID), raft.ServerAddress(m.Addr), c.index, bound).Error()
+	c.host.background(timeout, func() error {
+		return add(raft.ServerID(m.ID), raft.ServerAddress(m.Addr), c.index, timeout).Error()
 	}, func(err error) {
 		if err != nil {
 			c.host.log.Info("new member address is not committed yet", "node", m.ID, "err", err)
@@ -136,7 +136,7 @@ func (c *change) move(m Member) {
 // may never resolve, in which case the outcome is unknown.
 func (c *change) commit(ctx context.Context, what, id string, f func(r *raft.Raft) raft.IndexFuture) error {
 	done := make(chan error, 1)
-	c.host.background(changeBound, func() error { return f(c.raft).Error() }, func(err error) { done <- err })
+	c.host.background(changeTimeout, func() error { return f(c.raft).Error() }, func(err error) { done <- err })
 	var err error
 	select {
 	case err = <-done:
@@ -153,5 +153,5 @@ func (c *change) commit(ctx context.Context, what, id string, f func(r *raft.Raf
 		return fmt.Errorf("%s %s: %w", what, id, err)
 	}
 	c.host.log.Info("membership changed", "change", what, "node", id)
-	return c.read()
+	return c.load()
 }

@@ -26,52 +26,52 @@ type WallClock struct {
 
 // maxWall is the latest plausible wall clock time in Unix milliseconds (the year 2116). Differences
 // up to it fit in 63 bits of nanoseconds.
-const latestWall = math.MaxInt64 / int64(time.Millisecond) / 2
+const maxWall = math.MaxInt64 / int64(time.Millisecond) / 2
 
 // clockSample is a wall clock reading from a ping response.
-type sighting struct {
-	wall  time.Duration // minus the local CLOCK_BOOTTIME
-	asked time.Duration // local CLOCK_BOOTTIME of the ping; 0 if there is no sample
-	took  time.Duration // round-trip time
+type clockSample struct {
+	wall time.Duration // minus the local CLOCK_BOOTTIME
+	sent time.Duration // local CLOCK_BOOTTIME of the ping; 0 if there is no sample
+	rtt  time.Duration // round-trip time
 }
 
 // replaces reports whether the newer sample s is preferable to old. A shorter round trip is more
 // accurate, so it wins until it is older than maxAge.
-func (s sighting) better(old sighting, fresh time.Duration) bool {
-	return old.asked == 0 || s.took <= old.took || s.asked-old.asked > fresh
+func (s clockSample) replaces(old clockSample, maxAge time.Duration) bool {
+	return old.sent == 0 || s.rtt <= old.rtt || s.sent-old.sent > maxAge
 }
 
 // wallClock returns the peer's wall clock, and whether it was reported within maxAge.
-func (p *peer) wallOf(now, while time.Duration) (time.Duration, bool) {
+func (p *peer) wallClock(now, maxAge time.Duration) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.wall.wall, p.mu.wall.asked != 0 && now-p.mu.wall.asked < while
+	return p.mu.wall.wall, p.mu.wall.sent != 0 && now-p.mu.wall.sent < maxAge
 }
 
-func (p *peer) showed(s sighting, fresh time.Duration) {
+func (p *peer) recordClock(s clockSample, maxAge time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s.better(p.mu.wall, fresh) {
+	if s.replaces(p.mu.wall, maxAge) {
 		p.mu.wall = s
 	}
 }
 
 // recordTime processes the wall clock and cluster time in a report that was requested at sent.
-func (s *probes) reportedTime(p *peer, r *report, asked, now time.Duration) {
-	took, fresh := now-asked, s.host.cfg.ElectionTimeout
-	if r.wall != 0 && took < fresh {
+func (s *probes) recordTime(p *peer, r *report, sent, now time.Duration) {
+	took, maxAge := now-sent, s.host.cfg.ElectionTimeout
+	if r.wall != 0 && took < maxAge {
 		// Assumed to be read halfway through the round trip.
 		wall := time.Duration(r.wall) * time.Millisecond
-		p.showed(sighting{wall: wall - asked - took/2, asked: asked, took: took}, fresh)
+		p.recordClock(clockSample{wall: wall - sent - took/2, sent: sent, rtt: took}, maxAge)
 	}
-	to := &s.host.cfg.Observe
+	observe := &s.host.cfg.Observe
 	switch {
 	case r.master:
-		if to.MasterTime != nil && r.age < s.host.window() && r.term >= s.net.leader.highest.Load() {
-			to.MasterTime(r.instant, asked)
+		if observe.MasterTime != nil && r.age < s.host.contactWindow() && r.term >= s.net.leader.highestTerm.Load() {
+			observe.MasterTime(r.clusterTime, sent)
 		}
-	case r.timed && to.VouchedTime != nil && took < fresh:
-		to.VouchedTime(r.instant, asked)
+	case r.timeKnown && observe.VouchedTime != nil && took < maxAge:
+		observe.VouchedTime(r.clusterTime, sent)
 	}
 }
 
@@ -82,11 +82,11 @@ func (n *Node) Clocks() Clocks {
 	now := n.cfg.Clock.Boot()
 	c := Clocks{Voters: len(voters)}
 	if slices.Contains(voters, n.cfg.NodeID) {
-		own := max(-now, min(clock.Wall(n.cfg.Clock), time.Duration(latestWall)*time.Millisecond-now))
+		own := max(-now, min(clock.Wall(n.cfg.Clock), time.Duration(maxWall)*time.Millisecond-now))
 		c.Heard = append(c.Heard, WallClock{n.cfg.NodeID, own})
 	}
 	for _, p := range n.roster.others() {
-		if wall, ok := p.wallOf(now, n.window()); ok && slices.Contains(voters, p.id) {
+		if wall, ok := p.wallClock(now, n.contactWindow()); ok && slices.Contains(voters, p.id) {
 			c.Heard = append(c.Heard, WallClock{p.id, wall})
 		}
 	}

@@ -18,7 +18,7 @@ func (s skewed) WallMilli() int64 { return s.System.WallMilli() + s.ahead.Millis
 
 // wallOffsets returns each voter's wall clock offset as seen by m. The result is inexact if the
 // test is descheduled.
-func aheadOf(m *member) (voters int, ahead map[string]time.Duration) {
+func wallOffsets(m *member) (voters int, ahead map[string]time.Duration) {
 	c := m.node.Clocks()
 	now := time.Duration(clock.System{}.WallMilli())*time.Millisecond - clock.System{}.Boot()
 	ahead = map[string]time.Duration{}
@@ -33,12 +33,12 @@ func aheadOf(m *member) (voters int, ahead map[string]time.Duration) {
 func TestNodesHearTheWallClocksOfVoters(t *testing.T) {
 	t.Parallel()
 	shift := map[string]time.Duration{"n1": time.Hour, "n2": 0, "n3": -time.Hour}
-	c := started(t, func(cfg *cluster.Config) { cfg.Clock = skewed{ahead: shift[cfg.NodeID]} })
+	c := startCluster(t, func(cfg *cluster.Config) { cfg.Clock = skewed{ahead: shift[cfg.NodeID]} })
 	c.leader()
 	for _, id := range c.ids {
 		m := c.members[id]
 		c.eventually(id+" knows all wall clocks", func() bool {
-			voters, ahead := aheadOf(m)
+			voters, ahead := wallOffsets(m)
 			if voters != 3 || len(ahead) != 3 {
 				return false
 			}
@@ -52,7 +52,7 @@ func TestNodesHearTheWallClocksOfVoters(t *testing.T) {
 	}
 	c.wires.isolate("n1", "n2", "n3")
 	c.eventually("n1 knows only its own clock", func() bool {
-		voters, ahead := aheadOf(c.members["n1"])
+		voters, ahead := wallOffsets(c.members["n1"])
 		_, own := ahead["n1"]
 		return voters == 3 && own && len(ahead) == 1
 	})

@@ -16,10 +16,10 @@ func TestThreeNodesFormElectAndReplicate(t *testing.T) {
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			c := started(t, func(cfg *cluster.Config) { cfg.Log.Store = store })
+			c := startCluster(t, func(cfg *cluster.Config) { cfg.Log.Store = store })
 			c.put("k", "v")
 			for _, m := range c.live() {
-				c.sees(m, "k", "v")
+				c.awaitValue(m, "k", "v")
 				c.eventually(m.id+" reports the leader and its peers' records and indexes", func() bool {
 					l, v := c.leader(), m.node.View()
 					for _, p := range v.Peers {
@@ -44,7 +44,7 @@ func TestTransportKeepsPreVote(t *testing.T) {
 // A leader knows whether it was elected in a handover or after a failure.
 func TestLeaderKnowsOfAHandover(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		old := c.leader()
 		if old.node.View().Transferred {
 			t.Error("the first leader reports a handover")
@@ -67,7 +67,7 @@ func TestLeaderKnowsOfAHandover(t *testing.T) {
 // returns as a follower.
 func TestFailoverKeepsAcknowledgedWrites(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	for round := range rounds(2, 3) {
 		c.put(fmt.Sprint("k", round), "v")
 		old := c.leader()
@@ -80,7 +80,7 @@ func TestFailoverKeepsAcknowledgedWrites(t *testing.T) {
 		}
 		c.put(fmt.Sprint("after", round), "v")
 		back := c.start(old.id)
-		c.sees(back, fmt.Sprint("after", round), "v")
+		c.awaitValue(back, fmt.Sprint("after", round), "v")
 		c.eventually("the old leader is ready", func() bool { return back.node.View().Ready })
 	}
 }
@@ -88,7 +88,7 @@ func TestFailoverKeepsAcknowledgedWrites(t *testing.T) {
 // All data survives a full restart in a different order.
 func TestRestartOfAllKeepsEverything(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "v")
 	id := c.leader().node.View().Cluster
 	for _, n := range c.ids {
@@ -98,7 +98,7 @@ func TestRestartOfAllKeepsEverything(t *testing.T) {
 		c.start(n)
 	}
 	l := c.leader()
-	c.sees(l, "k", "v")
+	c.awaitValue(l, "k", "v")
 	if got := l.node.View().Cluster; got != id || id == "" {
 		t.Errorf("cluster %q became %q", id, got)
 	}
@@ -107,7 +107,7 @@ func TestRestartOfAllKeepsEverything(t *testing.T) {
 // A restarted node is not ready until it has caught up with the master, and then stays ready.
 func TestNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	l := c.leader()
 	m := c.others(l)[0]
 	c.kill(m.id)
@@ -135,7 +135,7 @@ func TestNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 // most two election timeouts.
 func TestMinorityNamesNoMaster(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	old := c.leader()
 	rest := c.others(old)
 	c.wires.isolate(old.id, rest[0].id, rest[1].id)
@@ -153,7 +153,7 @@ func TestMinorityNamesNoMaster(t *testing.T) {
 	}
 	c.put("k", "v")
 	c.wires.heal()
-	c.sees(old, "k", "v")
+	c.awaitValue(old, "k", "v")
 	c.eventually("the old leader reports the current one", func() bool { return old.node.View().Leader == c.leader().id })
 }
 
@@ -161,7 +161,7 @@ func TestMinorityNamesNoMaster(t *testing.T) {
 // confirmed.
 func TestLeaderThatHearsNobodyStopsClaiming(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	old := c.leader()
 	rest := c.others(old)
 	for _, m := range rest {
@@ -186,7 +186,7 @@ func TestLeaderThatHearsNobodyStopsClaiming(t *testing.T) {
 // Appends resume promptly after an outage long enough for Raft to back off for seconds.
 func TestAppendsResumeAfterOutage(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		m := c.others(c.leader())[0]
 		c.kill(m.id)
 		for i := range 12 { // each failed append doubles Raft's backoff
@@ -194,11 +194,11 @@ func TestAppendsResumeAfterOutage(t *testing.T) {
 			pause(c.election / 2)
 		}
 		m = c.start(m.id)
-		began := time.NewTimer(2 * time.Second)
-		defer began.Stop()
+		start := time.NewTimer(2 * time.Second)
+		defer start.Stop()
 		for m.fsm.get("k11") != "v" {
 			select {
-			case <-began.C:
+			case <-start.C:
 				t.Fatal("no entries two seconds after the restart")
 			case <-time.After(5 * time.Millisecond):
 			}
@@ -213,7 +213,7 @@ func TestNodeIsReachedAtItsNewAddress(t *testing.T) {
 	if testkit.UnderRace {
 		t.Skip("benign data race in raft v1.7.3: updateLastAppended reads a peer's ID without the lock that guards address changes")
 	}
-	c := started(t, func(cfg *cluster.Config) { cfg.Dial = nil })
+	c := startCluster(t, func(cfg *cluster.Config) { cfg.Dial = nil })
 	c.put("k", "v")
 	m := c.others(c.leader())[0]
 	c.kill(m.id)
@@ -221,7 +221,7 @@ func TestNodeIsReachedAtItsNewAddress(t *testing.T) {
 	m.cfg.Announce = m.cfg.Bind
 	c.start(m.id)
 	c.put("k2", "v")
-	c.sees(m, "k2", "v")
+	c.awaitValue(m, "k2", "v")
 	c.eventually("the configuration has the new address", func() bool {
 		return c.leader().node.RaftAddress(m.id) == m.cfg.Announce
 	})
@@ -230,6 +230,6 @@ func TestNodeIsReachedAtItsNewAddress(t *testing.T) {
 		c.kill(o.id)
 		c.start(o.id)
 		c.put("k3-"+o.id, "v")
-		c.sees(m, "k3-"+o.id, "v")
+		c.awaitValue(m, "k3-"+o.id, "v")
 	}
 }

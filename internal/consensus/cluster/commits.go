@@ -18,37 +18,37 @@ import (
 // entryWait is how long the leader waits for another entry before sending an empty append, if
 // entries have been arriving in quick succession. The next entry carries the commit index and saves
 // a message.
-const entryPause = 3 * time.Millisecond
+const entryWait = 3 * time.Millisecond
 
 // commitNotifier decides when to send the commit index to followers. It is safe for concurrent use.
-type commits struct {
-	due   wake.Signal // broadcast when the commit index must be sent
-	later *time.Timer
-	last  atomic.Int64 // clock.Mono of the last commit
-	alone atomic.Bool  // no other commit shortly preceded it
+type commitNotifier struct {
+	signal   wake.Signal // broadcast when the commit index must be sent
+	timer    *time.Timer
+	last     atomic.Int64 // clock.Mono of the last commit
+	isolated atomic.Bool  // no other commit shortly preceded it
 }
 
-func newCommits() *commits {
-	c := &commits{}
-	c.later = time.AfterFunc(time.Hour, c.due.Broadcast)
-	c.later.Stop()
+func newCommitNotifier() *commitNotifier {
+	c := &commitNotifier{}
+	c.timer = time.AfterFunc(time.Hour, c.signal.Broadcast)
+	c.timer.Stop()
 	return c
 }
 
 // advanced records that the leader has committed an entry.
-func (c *commits) advanced() {
+func (c *commitNotifier) advanced() {
 	now := clock.Mono()
-	c.alone.Store(now-time.Duration(c.last.Swap(int64(now))) > entryPause)
+	c.isolated.Store(now-time.Duration(c.last.Swap(int64(now))) > entryWait)
 	c.notify()
 }
 
 // notify schedules sending the commit index, unless an entry follows soon.
-func (c *commits) notify() {
-	if c.alone.Load() {
-		c.due.Broadcast()
+func (c *commitNotifier) notify() {
+	if c.isolated.Load() {
+		c.signal.Broadcast()
 		return
 	}
-	c.later.Reset(entryPause)
+	c.timer.Reset(entryWait)
 }
 
 // committedFSM wraps the state machine to detect commits, since Raft applies each entry as soon as
@@ -56,24 +56,24 @@ func (c *commits) notify() {
 type committedFSM struct {
 	raft.FSM
 	leader  *leadership
-	commits *commits
+	commits *commitNotifier
 }
 
 // Apply notifies the followers first, so that they apply the entry concurrently.
 func (f committedFSM) Apply(l *raft.Log) any {
-	if f.leader.leads() {
+	if f.leader.isRaftLeader() {
 		f.commits.advanced()
 	}
 	return f.FSM.Apply(l)
 }
 
 // sendCommits sends the commit index to p whenever it is signaled, until ctx is canceled.
-func (t *transport) inform(ctx context.Context, p *peer) {
+func (t *transport) sendCommits(ctx context.Context, p *peer) {
 	for {
-		due := t.commits.due.Next()
+		signaled := t.commits.signal.Next()
 		t.sendCommit(p)
 		select {
-		case <-due:
+		case <-signaled:
 		case <-ctx.Done():
 			return
 		}
@@ -83,11 +83,11 @@ func (t *transport) inform(ctx context.Context, p *peer) {
 // sendCommit sends the commit index to p if p has entries that it does not know to be committed. On
 // failure, Raft's next append carries the index.
 func (t *transport) sendCommit(p *peer) {
-	args, news := p.unaware(t.leader.raftNode().CommitIndex())
+	args, needed := p.commitUpdate(t.leader.raftNode().CommitIndex())
 	// Read the term after the commit index. If this node still leads the append's term, the index
 	// refers to its own log and not to another leader's.
-	term, leads := t.leader.electedIn()
-	if !news || !leads || args.Term != term || t.refuses(p) != nil {
+	term, leads := t.leader.electedTerm()
+	if !needed || !leads || args.Term != term || t.checkMaySend(p) != nil {
 		return
 	}
 	var resp raft.AppendEntriesResponse
@@ -98,7 +98,7 @@ func (t *transport) sendCommit(p *peer) {
 }
 
 // appendSucceeded records that p has accepted an append.
-func (t *transport) agreed(p *peer, args *raft.AppendEntriesRequest) {
+func (t *transport) appendSucceeded(p *peer, args *raft.AppendEntriesRequest) {
 	r := t.leader.raftNode()
 	if r == nil || r.CurrentTerm() != args.Term {
 		return

@@ -24,13 +24,13 @@ const (
 )
 
 const (
-	snapshotRetry = 10 * time.Second // after a failure
-	snapshotBound = 10 * time.Minute
+	snapshotRetry   = 10 * time.Second // after a failure
+	snapshotTimeout = 10 * time.Minute
 )
 
 // reclaimShare is the fraction of the space threshold that a snapshot must free to be taken just to
 // reclaim space.
-const reliefShare = 8
+const reclaimShare = 8
 
 var errBusy = errors.New("a snapshot is already in progress")
 
@@ -51,17 +51,17 @@ type compaction struct {
 	space  *datadir.Space
 	leader *leadership
 
-	mu     sync.Mutex
-	busy   bool
-	notYet time.Duration // clock.Mono of the earliest next attempt
-	stats  SnapshotStats
+	mu      sync.Mutex
+	busy    bool
+	retryAt time.Duration // clock.Mono of the earliest next attempt
+	stats   SnapshotStats
 
-	little atomic.Bool   // the last snapshot retained a shortened trailing log
-	worked atomic.Uint64 // LogConfig.Work at the last snapshot
-	before raftlog.Stats // at the last snapshot; owned by the goroutine that set busy
+	shortTrail atomic.Bool   // the last snapshot retained a shortened trailing log
+	lastWork   atomic.Uint64 // LogConfig.Work at the last snapshot
+	lastStats  raftlog.Stats // at the last snapshot; owned by the goroutine that set busy
 }
 
-func (c *compaction) figures() SnapshotStats {
+func (c *compaction) statistics() SnapshotStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.stats
@@ -70,10 +70,10 @@ func (c *compaction) figures() SnapshotStats {
 }
 
 // tryStart reports whether a snapshot may start now, and if so marks it as in progress.
-func (c *compaction) begin(now time.Duration) bool {
+func (c *compaction) tryStart(now time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.busy || now < c.notYet {
+	if c.busy || now < c.retryAt {
 		return false
 	}
 	c.busy = true
@@ -83,11 +83,11 @@ func (c *compaction) begin(now time.Duration) bool {
 // staggered returns the snapshot threshold for the node at a position in the configuration.
 // Different thresholds make simultaneous snapshots unlikely, so the other nodes form a quorum while
 // one is slowed down.
-func inTurn(most int64, place int) int64 { return most - most/8*int64(place%3) }
+func staggered(limit int64, position int) int64 { return limit - limit/8*int64(position%3) }
 
 // positionOf returns a node's position in the Raft configuration, or 0 if it is absent. It does not
 // block.
-func placeOf(id string, r *raft.Raft) int {
+func positionOf(id string, r *raft.Raft) int {
 	f := r.GetConfiguration()
 	if f.Error() != nil {
 		return 0
@@ -95,21 +95,21 @@ func placeOf(id string, r *raft.Raft) int {
 	return max(0, slices.IndexFunc(f.Configuration().Servers, func(s raft.Server) bool { return string(s.ID) == id }))
 }
 
-func (c *compaction) ended(err error) {
+func (c *compaction) finish(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.busy = false
 	c.stats.LastErr = err
 	if err != nil {
 		c.stats.Failed++
-		c.notYet = clock.Mono() + snapshotRetry
+		c.retryAt = clock.Mono() + snapshotRetry
 		return
 	}
 	c.stats.Made++
 }
 
 // checkSpace returns an error if there is not enough space for a snapshot.
-func (c *compaction) fits() error {
+func (c *compaction) checkSpace() error {
 	if need := c.host.cfg.Log.DatasetBytes(); !c.space.Fits(need) {
 		return fmt.Errorf("%w: it may need %d bytes", errNoSpace, need)
 	}
@@ -117,23 +117,23 @@ func (c *compaction) fits() error {
 }
 
 // maybeSnapshot starts a snapshot in the background if one is needed.
-func (c *compaction) consider(r *raft.Raft) {
-	if c.due(r) && c.begin(clock.Mono()) {
-		c.makeIf(r, c.fits())
+func (c *compaction) maybeSnapshot(r *raft.Raft) {
+	if c.needed(r) && c.tryStart(clock.Mono()) {
+		c.snapshotUnless(r, c.checkSpace())
 	}
 }
 
 // needed reports whether the log since the last snapshot is large enough, or would be slow to
 // replay.
-func (c *compaction) due(r *raft.Raft) bool {
+func (c *compaction) needed(r *raft.Raft) bool {
 	dataset := c.host.cfg.Log.DatasetBytes()
-	return c.store.Logs.Stats().SinceSnapshot >= inTurn(max(c.host.cfg.Log.SnapshotBytes, dataset), placeOf(c.host.cfg.NodeID, r)) ||
-		c.host.cfg.Log.Work()-c.worked.Load() >= uint64(max(snapshotWork, workPerByte*dataset))
+	return c.store.Logs.Stats().SinceSnapshot >= staggered(max(c.host.cfg.Log.SnapshotBytes, dataset), positionOf(c.host.cfg.NodeID, r)) ||
+		c.host.cfg.Log.Work()-c.lastWork.Load() >= uint64(max(snapshotWork, workPerByte*dataset))
 }
 
 // reclaim frees disk space. It removes the older snapshot, and takes a new one if that would free
 // enough of the log or of the last snapshot. It must be called from Space.Run.
-func (c *compaction) relieve() {
+func (c *compaction) reclaim() {
 	r := c.leader.raftNode()
 	if r == nil {
 		return
@@ -145,24 +145,24 @@ func (c *compaction) relieve() {
 		return // the node is stopping
 	}
 	need := c.host.cfg.Log.DatasetBytes()
-	worth := c.space.Threshold() / reliefShare
+	worth := c.space.Threshold() / reclaimShare
 	if c.space.Level() == datadir.SpaceOK {
 		worth = max(worth, need/4) // not urgent
 	}
-	if c.frees(need) < worth || !c.begin(clock.Mono()) {
+	if c.reclaimable(need) < worth || !c.tryStart(clock.Mono()) {
 		return
 	}
 	var err error
 	if !c.space.Borrow(need) {
-		err = c.fits()
+		err = c.checkSpace()
 	}
-	c.makeIf(r, err)
+	c.snapshotUnless(r, err)
 }
 
 // reclaimable returns the number of bytes that a snapshot of size need would free.
-func (c *compaction) frees(need int64) int64 {
+func (c *compaction) reclaimable(need int64) int64 {
 	free := c.store.Logs.Stats().SinceSnapshot
-	if !c.little.Load() {
+	if !c.shortTrail.Load() {
 		free += c.host.cfg.Log.TrailingBytes
 	}
 	if list, err := c.store.Snapshots.List(); err == nil && len(list) > 0 && need < list[0].Size/2 {
@@ -173,13 +173,13 @@ func (c *compaction) frees(need int64) int64 {
 
 // snapshotUnless starts a snapshot in the background unless noSpace is non-nil. tryStart must have
 // succeeded.
-func (c *compaction) makeIf(r *raft.Raft, noSpace error) {
+func (c *compaction) snapshotUnless(r *raft.Raft, noSpace error) {
 	if noSpace != nil {
 		c.host.log.Warn("cannot compact the log", "err", noSpace)
-		c.ended(noSpace)
+		c.finish(noSpace)
 		return
 	}
-	c.make(r, maxTrailing, func(error) {})
+	c.snapshot(r, maxTrailing, func(error) {})
 }
 
 // Snapshot takes a snapshot and truncates the log. It succeeds if nothing has changed since the
@@ -194,17 +194,17 @@ func (c *compaction) request(ctx context.Context) error {
 	case r == nil:
 		return errors.New("cannot take a snapshot before the cluster is bootstrapped")
 	}
-	if err := c.fits(); err != nil {
+	if err := c.checkSpace(); err != nil {
 		return err
 	}
-	if !c.begin(1<<63 - 1) {
+	if !c.tryStart(1<<63 - 1) {
 		return errBusy
 	}
 	done := make(chan error, 1)
 	// Truncating at least the first entry forces an empty node to start from this snapshot. That is
 	// how an operator gets a rebuilt node past an entry that crashes it.
 	limit := int64(min(r.AppliedIndex(), maxTrailing)) - 1
-	c.make(r, limit, func(err error) { done <- err })
+	c.snapshot(r, limit, func(err error) { done <- err })
 	select {
 	case err := <-done:
 		return err
@@ -217,25 +217,25 @@ func (c *compaction) request(ctx context.Context) error {
 
 // snapshot takes a snapshot in the background, retaining at most limit trailing entries. tryStart
 // must have succeeded.
-func (c *compaction) make(r *raft.Raft, limit int64, done func(error)) {
-	began := clock.Mono()
+func (c *compaction) snapshot(r *raft.Raft, limit int64, done func(error)) {
+	start := clock.Mono()
 	grown, worked := c.store.Logs.Stats().SinceSnapshot, c.host.cfg.Log.Work()
 	scarce := c.space.Scarce()
 	c.setTrailing(scarce, limit)
-	c.host.background(snapshotBound, func() error { return r.Snapshot().Error() }, func(err error) {
+	c.host.background(snapshotTimeout, func() error { return r.Snapshot().Error() }, func(err error) {
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			err = nil
 		}
-		took := clock.Mono() - began
+		took := clock.Mono() - start
 		if err == nil {
 			c.store.Logs.Snapshotted(grown)
-			c.little.Store(scarce)
-			c.worked.Store(worked)
+			c.shortTrail.Store(scarce)
+			c.lastWork.Store(worked)
 			c.host.log.Info("snapshot created", "took", took, "log_bytes", grown)
 		} else if !errors.Is(err, errClosed) {
 			c.host.log.Warn("snapshot failed", "err", err)
 		}
-		c.ended(err)
+		c.finish(err)
 		if c.host.cfg.Observe.Snapshot != nil {
 			c.host.cfg.Observe.Snapshot(took, err)
 		}
@@ -251,8 +251,8 @@ func (c *compaction) setTrailing(scarce bool, limit int64) {
 	if scarce {
 		trailing /= scarceShare
 	}
-	now, before := c.store.Logs.Stats(), c.before
-	c.before = now
+	now, before := c.store.Logs.Stats(), c.lastStats
+	c.lastStats = now
 	keep := int64(maxTrailing)
 	if entries, size := now.Entries-before.Entries, now.Bytes-before.Bytes; entries > 0 && size > 0 {
 		keep = trailing / max(1, int64(size/entries))

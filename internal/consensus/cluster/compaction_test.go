@@ -4,15 +4,15 @@ import "testing"
 
 // Nodes use different snapshot thresholds, none above the configured one.
 func TestSnapshotsAreMadeInTurn(t *testing.T) {
-	const most = 512 << 20
+	const limit = 512 << 20
 	seen := map[int64]bool{}
-	for place := range 3 {
-		seen[inTurn(most, place)] = true
+	for position := range 3 {
+		seen[staggered(limit, position)] = true
 	}
-	if len(seen) != 3 || !seen[most] || !seen[most/4*3] {
+	if len(seen) != 3 || !seen[limit] || !seen[limit/4*3] {
 		t.Errorf("thresholds: %v", seen)
 	}
-	if got := inTurn(most, 63); got < most/4*3 || got > most {
+	if got := staggered(limit, 63); got < limit/4*3 || got > limit {
 		t.Errorf("threshold in a large cluster: %d", got)
 	}
 }

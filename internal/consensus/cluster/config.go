@@ -157,21 +157,21 @@ type Observe struct {
 const MaxInfo = 2048
 
 const (
-	maxAddr       = 255
-	maxNodes      = 32
-	minElection   = 20 * time.Millisecond
-	defaultEntry  = 32 << 20
-	maxEntry      = 60 << 20 // raft-wal cannot read entries over 64 MiB
-	defaultSnap   = 512 << 20
-	defaultTrail  = 128 << 20
-	defaultTiming = 250 * time.Millisecond
+	maxAddr         = 255
+	maxNodes        = 32
+	minElection     = 20 * time.Millisecond
+	defaultEntry    = 32 << 20
+	maxEntry        = 60 << 20 // raft-wal cannot read entries over 64 MiB
+	defaultSnap     = 512 << 20
+	defaultTrail    = 128 << 20
+	defaultElection = 250 * time.Millisecond
 )
 
 // withDefaults fills in the defaults and validates the result.
 func (c Config) withDefaults() (Config, error) {
 	c.Clock = cmp.Or(c.Clock, clock.Clock(clock.System{}))
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, defaultTiming)
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, defaultElection)
 	c.Log.Store = cmp.Or(c.Log.Store, LogStoreWAL)
 	c.Log.MaxEntryBytes = cmp.Or(c.Log.MaxEntryBytes, defaultEntry)
 	c.Log.SnapshotBytes = cmp.Or(c.Log.SnapshotBytes, defaultSnap)
@@ -202,7 +202,7 @@ func (c Config) DirOptions() (*datadir.Options, error) {
 
 func (c *Config) dirOptions() *datadir.Options {
 	return &datadir.Options{
-		Dir: c.Dir, NodeID: c.NodeID, Addr: c.announced(),
+		Dir: c.Dir, NodeID: c.NodeID, Addr: c.advertisedAddr(),
 		Peers: c.sortedPeers(), Join: len(c.Join) > 0, Discover: c.Find != nil, Together: c.Together,
 		Secret: c.Secret, Password: c.Password, EncryptionKeyFile: c.EncryptionKeyFile,
 		LogStore: c.Log.Store, Space: c.Space, FSM: c.FSM, CheckEntry: c.Log.Check, Logger: c.Logger,
@@ -281,7 +281,7 @@ func (c *Config) checkPeers() error {
 		}
 		seen[p.ID] = true
 	}
-	full := state{stage: datadir.StageReady, cluster: strings.Repeat("c", peerconn.MaxClusterID), peers: c.Peers}
+	full := bootstrapState{stage: datadir.StageReady, cluster: strings.Repeat("c", peerconn.MaxClusterID), peers: c.Peers}
 	switch {
 	case len(full.encode()) > peerconn.MaxFrame:
 		return errors.New("the peer list is too long to send to other nodes: use shorter names")
@@ -298,7 +298,7 @@ func (c *Config) listed() bool { return len(c.Peers) > 1 }
 func (c *Config) joins() bool { return len(c.Join) > 0 || c.Find != nil }
 
 // advertisedAddr returns the configured address of this node, or "".
-func (c *Config) announced() string {
+func (c *Config) advertisedAddr() string {
 	if c.Announce != "" {
 		return c.Announce
 	}

@@ -19,8 +19,8 @@ var ErrUnconfirmed = errors.New("a quorum of voters did not respond in time")
 // A round probes a minimal quorum first, and the remaining voters after a delay within these
 // limits.
 const (
-	minLate = time.Millisecond
-	maxLate = 20 * time.Millisecond
+	minWidenDelay = time.Millisecond
+	maxWidenDelay = 20 * time.Millisecond
 )
 
 // confirmer runs probe rounds. A round queries voters for their current term. If a majority,
@@ -37,35 +37,35 @@ type confirmer struct {
 	leader *leadership
 	roster *roster
 
-	mu     sync.Mutex
-	flight *round // the round in flight
-	next   *round // collects callers for the next round; nil if there are none
-	nonce  uint64
-	first  *link         // the voter to probe first: the last one that completed a round
-	usual  time.Duration // smoothed round duration
-	timer  *time.Timer   // widens the round, and later times it out
+	mu      sync.Mutex
+	current *round // the round in flight
+	next    *round // collects callers for the next round; nil if there are none
+	nonce   uint64
+	first   *link         // the voter to probe first: the last one that completed a round
+	average time.Duration // smoothed round duration
+	timer   *time.Timer   // widens the round, and later times it out
 
-	last  confirmed
+	last  confirmation
 	stats RoundStats
 }
 
 // confirmation is the last successful round.
-type confirmed struct {
+type confirmation struct {
 	term  uint64
 	start time.Duration // clock.Boot
 }
 
 // round is one probe round. confirmer.mu guards its fields. Waiters read err after done is closed.
 type round struct {
-	done  chan struct{}
-	err   error
-	term  uint64
-	nonce uint64
-	start time.Duration // clock.Boot
-	began time.Duration // clock.Mono
-	acks  uint64        // mask of the nodes that confirmed the term
-	asked uint64        // mask of the nodes probed
-	wide  bool          // all nodes have been probed
+	done      chan struct{}
+	err       error
+	term      uint64
+	nonce     uint64
+	start     time.Duration // clock.Boot
+	startMono time.Duration // clock.Mono
+	acks      uint64        // mask of the nodes that confirmed the term
+	probed    uint64        // mask of the nodes probed
+	wide      bool          // all nodes have been probed
 }
 
 func newConfirmer(r *roster) *confirmer {
@@ -89,11 +89,11 @@ func (n *Node) Probe(ctx context.Context) error { return n.confirm.probe(ctx) }
 
 // confirmedTerm returns the term that this node leads, confirmed by a round that starts after the
 // call.
-func (c *confirmer) leading(ctx context.Context) (term uint64, err error) {
+func (c *confirmer) confirmedTerm(ctx context.Context) (term uint64, err error) {
 	if err := c.probe(ctx); err != nil {
 		return 0, err
 	}
-	term, ok := c.leader.leading()
+	term, ok := c.leader.establishedTerm()
 	if !ok {
 		return 0, ErrNotMaster
 	}
@@ -118,7 +118,7 @@ func (c *confirmer) probe(ctx context.Context) error {
 // join returns a round that starts after the call.
 func (c *confirmer) join() *round {
 	c.mu.Lock()
-	if c.flight != nil {
+	if c.current != nil {
 		if c.next == nil {
 			c.next = &round{done: make(chan struct{})}
 		}
@@ -127,76 +127,78 @@ func (c *confirmer) join() *round {
 		return r
 	}
 	r := &round{done: make(chan struct{})}
-	ask := c.begin(r)
+	targets := c.start(r)
 	c.mu.Unlock()
-	c.ask(r.nonce, ask)
+	c.send(r.nonce, targets)
 	return r
 }
 
 // start starts a round, which may complete immediately. No round may be in flight. It returns the
 // voters to probe once the lock is released.
-func (c *confirmer) begin(r *round) []*link {
+func (c *confirmer) start(r *round) []*link {
 	c.nonce++
 	r.nonce = c.nonce
-	r.start, r.began = c.host.cfg.Clock.Boot(), clock.Mono()
+	r.start, r.startMono = c.host.cfg.Clock.Boot(), clock.Mono()
 	c.stats.Begun++
-	term, ok := c.leader.leading()
+	term, ok := c.leader.establishedTerm()
 	if !ok {
 		c.finish(r, ErrNotMaster)
 		return nil
 	}
 	r.term, r.acks = term, selfBit
-	c.flight = r
+	c.current = r
 	q := c.roster.quorum.Load()
 	if q.met(r.acks) {
-		c.settle(r)
+		c.complete(r)
 		return nil
 	}
-	c.timer.Reset(c.late())
-	return c.fewest(r, q)
+	c.timer.Reset(c.widenDelay())
+	return c.minimalQuorum(r, q)
 }
 
 // widenDelay returns how long to wait for the first voters before probing the rest.
-func (c *confirmer) late() time.Duration { return min(max(2*c.usual, minLate), maxLate) }
+func (c *confirmer) widenDelay() time.Duration {
+	return min(max(2*c.average, minWidenDelay), maxWidenDelay)
+}
 
 // minimalQuorum picks just enough voters for a quorum, preferring the one that completed the last
 // round.
-func (c *confirmer) fewest(r *round, q *quorum) []*link {
-	ask := make([]*link, 0, 4)
+func (c *confirmer) minimalQuorum(r *round, q *quorum) []*link {
+	targets := make([]*link, 0, 4)
 	take := func(l *link) {
-		if l != nil && !q.met(r.acks|r.asked) && r.asked&l.peer.bit == 0 && l.up() {
-			r.asked |= l.peer.bit
-			ask = append(ask, l)
+		if l != nil && !q.met(r.acks|r.probed) && r.probed&l.peer.bit == 0 && l.up() {
+			r.probed |= l.peer.bit
+			targets = append(targets, l)
 		}
 	}
 	take(c.first)
 	for _, p := range c.roster.others() {
 		take(p.link)
 	}
-	return ask
+	return targets
 }
 
-func (c *confirmer) widen(r *round) (ask []*link) {
+func (c *confirmer) widen(r *round) (targets []*link) {
 	if !r.wide {
 		c.stats.Widened++
 	}
 	r.wide = true
 	for _, p := range c.roster.others() {
-		if r.asked&p.bit == 0 && p.link.up() {
-			r.asked |= p.bit
-			ask = append(ask, p.link)
+		if r.probed&p.bit == 0 && p.link.up() {
+			r.probed |= p.bit
+			targets = append(targets, p.link)
 		}
 	}
-	return ask
+	return targets
 }
 
 // send sends the probes. The caller must not hold the lock.
-func (c *confirmer) ask(nonce uint64, to []*link) {
+func (c *confirmer) send(nonce uint64, to []*link) {
 	if len(to) == 0 {
 		return
 	}
 	var frame [1 + nonceLen]byte
-	frame[0] = askTerm
+	frame[0] = reqTerm
 	binary.BigEndian.PutUint64(frame[1:], nonce)
 	for _, l := range to {
 		l.send(frame[:])
@@ -204,55 +206,55 @@ func (c *confirmer) ask(nonce uint64, to []*link) {
 }
 
 // handleResponse processes a term response received on l.
-func (c *confirmer) answered(l *link, nonce, term uint64) {
+func (c *confirmer) handleResponse(l *link, nonce, term uint64) {
 	c.mu.Lock()
-	r := c.flight
+	r := c.current
 	if r == nil || r.nonce != nonce {
 		c.mu.Unlock()
-		c.leader.sawTerm(term)
+		c.leader.observeTerm(term)
 		return
 	}
-	var ask []*link
-	began := r.began
+	var targets []*link
+	start := r.startMono
 	switch {
 	case term > r.term:
 		c.finish(r, ErrNotMaster)
 	case term < r.term:
-		ask = c.widen(r) // that node has not learned of the election yet
+		targets = c.widen(r) // that node has not learned of the election yet
 	default:
 		r.acks |= l.peer.bit
 		if c.roster.quorum.Load().met(r.acks) {
 			c.first = l
-			c.settle(r)
+			c.complete(r)
 		}
 	}
-	confirmed := c.last.start == r.start && c.flight == nil
-	if c.flight == nil && c.next != nil {
+	confirmed := c.last.start == r.start && c.current == nil
+	if c.current == nil && c.next != nil {
 		r, c.next = c.next, nil
-		ask = c.begin(r)
+		targets = c.start(r)
 	}
 	nonce = r.nonce
 	c.mu.Unlock()
-	c.ask(nonce, ask)
-	c.leader.sawTerm(term)
+	c.send(nonce, targets)
+	c.leader.observeTerm(term)
 	if observe := c.host.cfg.Observe.Round; confirmed && observe != nil {
-		observe(clock.Mono() - began)
+		observe(clock.Mono() - start)
 	}
 }
 
 // complete finishes a round that reached a quorum. The round succeeds if this node still leads the
 // term.
-func (c *confirmer) settle(r *round) {
-	if term, ok := c.leader.leading(); !ok || term != r.term {
+func (c *confirmer) complete(r *round) {
+	if term, ok := c.leader.establishedTerm(); !ok || term != r.term {
 		c.finish(r, ErrNotMaster)
 		return
 	}
-	took := clock.Mono() - r.began
-	c.usual += (took - c.usual) / 8
+	took := clock.Mono() - r.startMono
+	c.average += (took - c.average) / 8
 	if c.last.term != r.term {
-		c.host.look() // this node can now be reported as master
+		c.host.refreshView() // this node can now be reported as master
 	}
-	c.last = confirmed{r.term, r.start}
+	c.last = confirmation{r.term, r.start}
 	c.stats.Time += took
 	c.finish(r, nil)
 }
@@ -265,8 +267,8 @@ func (c *confirmer) finish(r *round, err error) {
 	}
 	r.err = err
 	close(r.done)
-	if c.flight == r {
-		c.flight = nil
+	if c.current == r {
+		c.current = nil
 	}
 }
 
@@ -274,51 +276,51 @@ func (c *confirmer) finish(r *round, err error) {
 // election timeouts.
 func (c *confirmer) expire() {
 	c.mu.Lock()
-	r := c.flight
+	r := c.current
 	if r == nil {
 		c.mu.Unlock()
 		return
 	}
-	var ask []*link
-	lasted := clock.Mono() - r.began
-	switch late, limit := c.late(), c.host.window(); {
+	var targets []*link
+	lasted := clock.Mono() - r.startMono
+	switch late, limit := c.widenDelay(), c.host.contactWindow(); {
 	case lasted >= limit:
 		c.finish(r, ErrUnconfirmed)
 		if c.next != nil {
 			r, c.next = c.next, nil
-			ask = c.begin(r)
+			targets = c.start(r)
 		}
 	case lasted >= late:
-		ask = c.widen(r)
+		targets = c.widen(r)
 		c.timer.Reset(limit - lasted)
 	default:
 		c.timer.Reset(late - lasted)
 	}
 	nonce := r.nonce
 	c.mu.Unlock()
-	c.ask(nonce, ask)
+	c.send(nonce, targets)
 }
 
 // connected probes a newly connected peer if a round is in flight.
 func (c *confirmer) connected(l *link) {
 	c.mu.Lock()
-	r := c.flight
+	r := c.current
 	if r == nil {
 		c.mu.Unlock()
 		return
 	}
-	r.asked |= l.peer.bit
+	r.probed |= l.peer.bit
 	nonce := r.nonce
 	c.mu.Unlock()
-	c.ask(nonce, []*link{l})
+	c.send(nonce, []*link{l})
 }
 
 // abandon fails all rounds because this node has lost leadership.
 func (c *confirmer) abandon() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.flight != nil {
-		c.finish(c.flight, ErrNotMaster)
+	if c.current != nil {
+		c.finish(c.current, ErrNotMaster)
 	}
 	if c.next != nil {
 		c.finish(c.next, ErrNotMaster)
@@ -328,9 +330,9 @@ func (c *confirmer) abandon() {
 
 // refresh starts a round unless the last one is recent, so that an idle master stays confirmed.
 func (c *confirmer) refresh(now, recent time.Duration) {
-	term, ok := c.leader.leading()
+	term, ok := c.leader.establishedTerm()
 	c.mu.Lock()
-	last, busy := c.last, c.flight != nil
+	last, busy := c.last, c.current != nil
 	c.mu.Unlock()
 	if ok && !busy && (last.term != term || now-last.start >= recent) {
 		c.join()
@@ -344,7 +346,7 @@ func (c *confirmer) age(term uint64, now time.Duration) (time.Duration, bool) {
 	return max(0, now-c.last.start), c.last.term == term && term != 0
 }
 
-func (c *confirmer) figures() RoundStats {
+func (c *confirmer) statistics() RoundStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stats

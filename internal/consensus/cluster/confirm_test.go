@@ -23,21 +23,21 @@ func confirm(m *member, d time.Duration) error {
 
 func TestOnlyTheLeaderIsConfirmed(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		for range 100 {
 			if err := confirm(l, 5*time.Second); err != nil {
 				t.Fatal(err)
 			}
 		}
-		c.leadsAlone(l)
+		c.checkSoleLeader(l)
 	})
 }
 
 // Callers that arrive while a round is in flight share the next one.
 func TestCallersShareRounds(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		c.wires.slow(c.others(l)[0].id, l.id, 2*time.Millisecond)
 		c.wires.slow(c.others(l)[1].id, l.id, 2*time.Millisecond)
@@ -63,15 +63,15 @@ func TestCallersShareRounds(t *testing.T) {
 // One voter is probed first. If it is silent, the other one confirms the leader.
 func TestOtherVoterConfirmsWhenTheFirstIsSilent(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		for _, m := range c.others(l) {
 			c.wires.isolate(m.id, l.id)
-			began := clock.Mono()
+			start := clock.Mono()
 			if err := confirm(l, 5*time.Second); err != nil {
 				t.Fatalf("%s silent: %v", m.id, err)
 			}
-			if took := clock.Mono() - began; took > c.election {
+			if took := clock.Mono() - start; took > c.election {
 				t.Fatalf("%s silent: confirmed after %v", m.id, took)
 			}
 			c.wires.heal()
@@ -86,10 +86,10 @@ func TestOtherVoterConfirmsWhenTheFirstIsSilent(t *testing.T) {
 // responses that arrive after a new leader was elected.
 func TestOldAnswersNeverConfirmDeposedLeader(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, oldAnswersNeverConfirm)
+	retry(t, nil, checkStaleResponses)
 }
 
-func oldAnswersNeverConfirm(t testing.TB, c *trio) {
+func checkStaleResponses(t testing.TB, c *testCluster) {
 	old := c.leader()
 	rest := c.others(old)
 	// Probes still reach the followers, but their responses are held back until after the election.
@@ -101,7 +101,7 @@ func oldAnswersNeverConfirm(t testing.TB, c *trio) {
 		t.Fatal("the leader was deposed too early")
 	}
 	term := v.Term
-	var lies, asked atomic.Int64
+	var violations, asked atomic.Int64
 	var elected atomic.Bool
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -115,7 +115,7 @@ func oldAnswersNeverConfirm(t testing.TB, c *trio) {
 					asked.Add(1)
 				}
 				if err == nil && late && old.node.Stats().Term == term {
-					lies.Add(1)
+					violations.Add(1)
 				}
 				<-time.After(100 * time.Microsecond)
 			}
@@ -132,8 +132,8 @@ func oldAnswersNeverConfirm(t testing.TB, c *trio) {
 	c.eventually("the old leader learns the new term", func() bool { return old.node.Stats().Term > term })
 	cancel()
 	wg.Wait()
-	if lies.Load() > 0 {
-		c.test.Errorf("%d of %d calls confirmed a deposed leader", lies.Load(), asked.Load())
+	if violations.Load() > 0 {
+		c.test.Errorf("%d of %d calls confirmed a deposed leader", violations.Load(), asked.Load())
 	}
 	if asked.Load() == 0 {
 		t.Error("Confirm was not called after the election")
@@ -144,15 +144,15 @@ func oldAnswersNeverConfirm(t testing.TB, c *trio) {
 // quorum fails after two election timeouts.
 func TestRoundWithoutMajorityEnds(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		c.wires.isolate(l.id, c.others(l)[0].id, c.others(l)[1].id)
-		began := clock.Mono()
+		start := clock.Mono()
 		err := confirm(l, 10*time.Second)
 		if err == nil {
 			c.test.Error("an isolated leader was confirmed")
 		}
-		if took := clock.Mono() - began; took > 4*c.election || errors.Is(err, context.DeadlineExceeded) {
+		if took := clock.Mono() - start; took > 4*c.election || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("took %v: %v", took, err)
 		}
 	})
@@ -203,7 +203,7 @@ func single(t *testing.T, tweak func(*cluster.Config), prepare ...func(*cluster.
 func BenchmarkConfirm(b *testing.B) {
 	for _, callers := range []int{1, 50} {
 		b.Run(map[int]string{1: "alone", 50: "fifty"}[callers], func(b *testing.B) {
-			c := started(b, func(cfg *cluster.Config) { cfg.Dial = nil })
+			c := startCluster(b, func(cfg *cluster.Config) { cfg.Dial = nil })
 			l := c.leader()
 			before := l.node.Stats().Rounds
 			b.ReportAllocs()

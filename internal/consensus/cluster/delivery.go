@@ -17,11 +17,11 @@ import (
 const (
 	// abstainTimeouts is the number of election timeouts for which such a leader does not campaign.
 	// It has the longest log, so it would win again.
-	abstainFor = 16
+	abstainTimeouts = 16
 	// If the network is just as bad for the next leader, stepping down helps only briefly, so a
 	// node backs off exponentially within these limits.
-	firstStay   = 10 * time.Second
-	longestStay = time.Hour
+	minStepDownBackoff = 10 * time.Second
+	maxStepDownBackoff = time.Hour
 )
 
 var (
@@ -36,19 +36,19 @@ type delivery struct {
 	leader *leadership
 	roster *roster
 
-	failures  atomic.Uint64 // appends lost while heartbeats arrived
-	blocked   atomic.Bool   // this node leads, but its entries do not reach a quorum
-	abstainer atomic.Int64  // clock.Mono until which this node does not campaign
+	failures     atomic.Uint64 // appends lost while heartbeats arrived
+	blocked      atomic.Bool   // this node leads, but its entries do not reach a quorum
+	abstainUntil atomic.Int64  // clock.Mono until which this node does not campaign
 
-	stay stay
+	backoff stepDownBackoff
 }
 
 // stepDownBackoff limits how often a node steps down.
-type stay struct{ until, lasted time.Duration } // until is a clock.Mono time
+type stepDownBackoff struct{ until, last time.Duration } // until is a clock.Mono time
 
 // failed records that entries to p hit the TCP user timeout while heartbeats got through.
 func (d *delivery) failed(p *peer, term uint64) {
-	p.reached(false, term, clock.Mono())
+	p.recordDelivery(false, term, clock.Mono())
 	d.failures.Add(1)
 	d.host.limited.Log("undelivered "+p.id, slog.LevelWarn,
 		"peer receives heartbeats but not entries; the network may be dropping large packets (check the MTU)", "node", p.id)
@@ -57,40 +57,42 @@ func (d *delivery) failed(p *peer, term uint64) {
 // watch steps down if a quorum responds but does not receive entries, and the other nodes can form
 // a quorum without this one.
 func (d *delivery) watch(now time.Duration) {
-	term, leads := d.leader.electedIn()
+	term, leads := d.leader.electedTerm()
 	answering, reached := uint64(selfBit), uint64(selfBit)
 	for _, p := range d.roster.others() {
-		if !leads || !p.contact(d.host.cfg.Clock.Boot(), d.host.window()) {
+		if !leads || !p.inContact(d.host.cfg.Clock.Boot(), d.host.contactWindow()) {
 			continue
 		}
 		answering |= p.bit
-		if p.missing(term, now) < d.host.window() { // entries are retried on another connection
+		if p.undeliveredFor(term, now) < d.host.contactWindow() { // entries are retried on another connection
 			reached |= p.bit
 		}
 	}
 	q := d.roster.quorum.Load()
 	blocked := leads && q.met(answering) && !q.met(reached)
 	d.blocked.Store(blocked)
-	if !blocked || !q.met(answering&^selfBit) || d.leader.gaveUp.Load() == term || !d.stay.over(now) {
+	if !blocked || !q.met(answering&^selfBit) || d.leader.steppedDown.Load() == term || !d.backoff.allow(now) {
 		return
 	}
-	d.abstainer.Store(int64(now + abstainFor*d.host.cfg.ElectionTimeout))
-	d.leader.gaveUp.Store(term)
+	d.abstainUntil.Store(int64(now + abstainTimeouts*d.host.cfg.ElectionTimeout))
+	d.leader.steppedDown.Store(term)
 	d.host.log.Warn("stepping down: heartbeats reach a quorum, but entries do not", "term", term)
 }
 
 // allow reports whether this node may step down now, and if so starts the next backoff period.
-func (s *stay) over(now time.Duration) bool {
+func (s *stepDownBackoff) allow(now time.Duration) bool {
 	if now < s.until {
 		return false
 	}
-	if now-s.until > longestStay {
-		s.lasted = 0
+	if now-s.until > maxStepDownBackoff {
+		s.last = 0
 	}
-	s.lasted = min(max(4*s.lasted, firstStay), longestStay)
-	s.until = now + s.lasted
+	s.last = min(max(4*s.last, minStepDownBackoff), maxStepDownBackoff)
+	s.until = now + s.last
 	return true
 }
 
 // abstains reports whether this node currently refrains from campaigning.
-func (d *delivery) abstains(now time.Duration) bool { return now < time.Duration(d.abstainer.Load()) }
+func (d *delivery) abstains(now time.Duration) bool {
+	return now < time.Duration(d.abstainUntil.Load())
+}

@@ -8,10 +8,10 @@ import (
 // If the network drops large packets from every node, changing the master does not help, so a node
 // soon backs off to stepping down at most once an hour.
 func TestGivingWayEnds(t *testing.T) {
-	var s stay
+	var s stepDownBackoff
 	count := func(from, to time.Duration) (n int) {
 		for now := from; now < to; now += time.Second {
-			if s.over(now) {
+			if s.allow(now) {
 				n++
 			}
 		}
@@ -23,7 +23,7 @@ func TestGivingWayEnds(t *testing.T) {
 	if later := count(2*time.Hour, 12*time.Hour); later > 10 {
 		t.Errorf("stepped down %d times in the next ten hours", later)
 	}
-	if !s.over(14*time.Hour) || !s.over(14*time.Hour+firstStay) {
+	if !s.allow(14*time.Hour) || !s.allow(14*time.Hour+minStepDownBackoff) {
 		t.Error("the backoff was not reset after a long quiet period")
 	}
 }

@@ -24,7 +24,7 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 	for _, who := range []string{"leader", "follower"} {
 		t.Run(who, func(t *testing.T) {
 			t.Parallel()
-			c := started(t, nil)
+			c := startCluster(t, nil)
 			var broken atomic.Bool
 			l := c.leader()
 			victim := l
@@ -39,7 +39,7 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 				return nil
 			})
 			if who == "leader" {
-				c.lead(victim)
+				c.makeLeader(victim)
 			} else {
 				c.eventually("the node is ready", func() bool { return victim.node.View().Ready })
 			}
@@ -59,7 +59,7 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 // takes over.
 func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	l := c.leader()
 	c.kill(l.id)
 	hang := make(chan struct{})
@@ -71,7 +71,7 @@ func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
 		return nil
 	})
 	defer close(hang)
-	c.lead(m)
+	c.makeLeader(m)
 	hanging.Store(true)
 	m.node.Apply([]byte("a=b"), time.Second)
 	rest := c.others(m)
@@ -134,7 +134,7 @@ func TestSoleVoterWaitsForItsDisk(t *testing.T) {
 // it.
 func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		c.kill(l.id)
 		gate := make(chan struct{})
@@ -147,7 +147,7 @@ func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
 		})
 		open := sync.OnceFunc(func() { close(gate) })
 		defer open()
-		c.lead(m)
+		c.makeLeader(m)
 		c.eventually("the log is idle", func() bool {
 			s := m.node.Stats()
 			return s.Log.Outstanding == 0 && s.AppliedIndex == s.LastIndex
@@ -176,7 +176,7 @@ func TestStallingFollowerDoesNotCostTheLeadership(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
-	c := started(t, func(cfg *cluster.Config) { cfg.ElectionTimeout = 250 * time.Millisecond })
+	c := startCluster(t, func(cfg *cluster.Config) { cfg.ElectionTimeout = 250 * time.Millisecond })
 	l := c.leader()
 	rest := c.others(l)
 	c.kill(rest[0].id)
@@ -209,7 +209,7 @@ func TestStallingFollowerDoesNotCostTheLeadership(t *testing.T) {
 // leader keeps its term and commits the entry.
 func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		gate := make(chan struct{})
 		open := sync.OnceFunc(func() { close(gate) })
@@ -246,7 +246,7 @@ func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
 func TestSnapshotsAreMadeByBytes(t *testing.T) {
 	t.Parallel()
 	var made atomic.Int64
-	c := started(t, func(cfg *cluster.Config) {
+	c := startCluster(t, func(cfg *cluster.Config) {
 		cfg.Log.SnapshotBytes, cfg.Log.TrailingBytes = 64<<10, 1
 		cfg.Observe.Snapshot = func(_ time.Duration, err error) {
 			if err == nil {
@@ -268,7 +268,7 @@ func TestSnapshotsAreMadeByBytes(t *testing.T) {
 	c.eventually("the counter is reset", func() bool { return l.node.Stats().Log.SinceSnapshot < 400<<10 })
 	m := c.start(away.id)
 	for i := range count {
-		c.sees(m, fmt.Sprint("k", i), value)
+		c.awaitValue(m, fmt.Sprint("k", i), value)
 	}
 	if s := l.node.Stats(); s.SnapshotIndex == 0 || s.Snapshots.Made == 0 {
 		t.Errorf("stats %+v", s)
@@ -280,7 +280,7 @@ func TestSnapshotsAreMadeByBytes(t *testing.T) {
 func TestSnapshotsAreMadeByWork(t *testing.T) {
 	t.Parallel()
 	var work atomic.Uint64
-	c := started(t, func(cfg *cluster.Config) { cfg.Log.Work = work.Load })
+	c := startCluster(t, func(cfg *cluster.Config) { cfg.Log.Work = work.Load })
 	c.put("k", "v")
 	made := func() uint64 { return c.leader().node.Stats().Snapshots.Made }
 	work.Store(5_000_000_000)
@@ -304,7 +304,7 @@ func TestSnapshotOnDemand(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
-	if err := m.node.Apply([]byte("k=v"), patience).Error(); err != nil {
+	if err := m.node.Apply([]byte("k=v"), waitTimeout).Error(); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -328,10 +328,10 @@ func TestOversizedCommandIsRefused(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) { cfg.Log.MaxEntryBytes = 1 << 10 })
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
-	if err := m.node.Apply(make([]byte, 1<<10+1), patience).Error(); !errors.Is(err, cluster.ErrTooLarge) {
+	if err := m.node.Apply(make([]byte, 1<<10+1), waitTimeout).Error(); !errors.Is(err, cluster.ErrTooLarge) {
 		t.Errorf("got %v", err)
 	}
-	if err := m.node.Apply(make([]byte, 1<<10), patience).Error(); err != nil {
+	if err := m.node.Apply(make([]byte, 1<<10), waitTimeout).Error(); err != nil {
 		t.Errorf("entry of exactly the maximum size: %v", err)
 	}
 }
@@ -343,7 +343,7 @@ func TestBigEntriesReachAFollowerThatWasAway(t *testing.T) {
 		t.Skip("too slow with the race detector; make test runs this without it")
 	}
 	const count, size = 4, 3 << 20 // more than one request
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		m := c.others(c.leader())[0]
 		c.kill(m.id)
 		value := strings.Repeat("x", size)
@@ -352,7 +352,7 @@ func TestBigEntriesReachAFollowerThatWasAway(t *testing.T) {
 		}
 		m = c.start(m.id)
 		for i := range count {
-			c.sees(m, fmt.Sprint("k", i), value)
+			c.awaitValue(m, fmt.Sprint("k", i), value)
 		}
 	})
 }
@@ -362,7 +362,7 @@ func TestBigEntriesReachAFollowerThatWasAway(t *testing.T) {
 func TestRepeatedAppendsFitBehindASnapshot(t *testing.T) {
 	t.Parallel()
 	tweak := func(cfg *cluster.Config) { cfg.Log.TrailingBytes = 1 }
-	retry(t, tweak, func(t testing.TB, c *trio) {
+	retry(t, tweak, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		m := c.others(l)[0]
 		c.kill(m.id)
@@ -375,12 +375,12 @@ func TestRepeatedAppendsFitBehindASnapshot(t *testing.T) {
 		begins := l.node.Stats().SnapshotIndex
 		m = c.start(m.id)
 		c.put("after", "v")
-		c.sees(m, "after", "v")
+		c.awaitValue(m, "after", "v")
 		if got := m.node.Stats().SnapshotIndex; got != begins {
 			t.Fatalf("the follower has a snapshot of entry %d, not %d", got, begins)
 		}
 		for _, prev := range []uint64{begins, begins - 3} {
-			if accepted, err := l.node.Repeat(m.id, prev); !accepted || err != nil {
+			if accepted, err := l.node.Resend(m.id, prev); !accepted || err != nil {
 				t.Errorf("entries after %d with a log starting after %d: accepted %v, %v", prev, begins, accepted, err)
 			}
 		}
@@ -390,7 +390,7 @@ func TestRepeatedAppendsFitBehindASnapshot(t *testing.T) {
 // Release builds ignore the fault injection file.
 func TestReleaseIgnoresTheControlFile(t *testing.T) {
 	t.Parallel()
-	if cluster.Disturbable() {
+	if cluster.FaultsEnabled() {
 		t.Skip("built with the faults tag")
 	}
 	m := single(t, nil)
@@ -399,7 +399,7 @@ func TestReleaseIgnoresTheControlFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	pause(100 * time.Millisecond)
-	if err := m.node.Apply([]byte("a=b"), patience).Error(); err != nil {
+	if err := m.node.Apply([]byte("a=b"), waitTimeout).Error(); err != nil {
 		t.Error(err)
 	}
 }

@@ -24,16 +24,16 @@ import (
 const kindEntries = "entries"
 
 const (
-	entriesBytes = 8 << 20 // per response, unless a single entry is larger
-	entriesBound = 30 * time.Second
+	entriesBytes   = 8 << 20 // per response, unless a single entry is larger
+	entriesTimeout = 30 * time.Second
 )
 
 // logBackfill fetches entries older than the local log from peers. It is safe for concurrent use.
-type elders struct {
+type logBackfill struct {
 	net *network
 
-	mu   sync.Mutex // held during a fetch
-	read []raft.Log // fetched but not yet consumed
+	mu       sync.Mutex // held during a fetch
+	buffered []raft.Log // fetched but not yet consumed
 }
 
 // Entry reads a committed entry of any age for a backup, from the local log or a peer's. It returns
@@ -43,38 +43,38 @@ func (n *Node) Entry(index uint64, into *raft.Log) error {
 	if !errors.Is(err, raft.ErrLogNotFound) || index > n.Committed() {
 		return err
 	}
-	return n.elders.entry(n.ctx, index, into)
+	return n.backfill.entry(n.ctx, index, into)
 }
 
-func (e *elders) entry(ctx context.Context, index uint64, into *raft.Log) error {
+func (e *logBackfill) entry(ctx context.Context, index uint64, into *raft.Log) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.read) == 0 || index < e.read[0].Index || index > e.read[len(e.read)-1].Index {
-		e.read = nil
+	if len(e.buffered) == 0 || index < e.buffered[0].Index || index > e.buffered[len(e.buffered)-1].Index {
+		e.buffered = nil
 		for _, p := range e.net.roster.others() {
-			read, err := e.ask(ctx, p, index)
+			read, err := e.fetch(ctx, p, index)
 			if err != nil {
 				e.net.host.log.Debug("cannot fetch old entries from peer", "node", p.id, "index", index, "err", err)
 				continue
 			}
-			e.read = read
+			e.buffered = read
 			break
 		}
 	}
-	if len(e.read) == 0 {
+	if len(e.buffered) == 0 {
 		return raft.ErrLogNotFound
 	}
-	e.read = e.read[index-e.read[0].Index:]
-	*into = e.read[0]
-	if len(e.read) == 1 {
-		e.read = nil // release a possibly large entry
+	e.buffered = e.buffered[index-e.buffered[0].Index:]
+	*into = e.buffered[0]
+	if len(e.buffered) == 1 {
+		e.buffered = nil // release a possibly large entry
 	}
 	return nil
 }
 
 // fetch requests entries starting at index from p. It returns at least one entry or an error.
-func (e *elders) ask(ctx context.Context, p *peer, index uint64) (list []raft.Log, err error) {
-	ctx, cancel := context.WithTimeout(ctx, entriesBound)
+func (e *logBackfill) fetch(ctx context.Context, p *peer, index uint64) (list []raft.Log, err error) {
+	ctx, cancel := context.WithTimeout(ctx, entriesTimeout)
 	defer cancel()
 	c, err := e.net.dial(ctx, p, kindEntries)
 	if err != nil {
@@ -102,13 +102,13 @@ func (e *elders) ask(ctx context.Context, p *peer, index uint64) (list []raft.Lo
 // serveEntries responds to fetch with committed entries.
 func (n *Node) serveEntries(c *peerconn.Conn) {
 	defer closeConn(c)
-	defer time.AfterFunc(entriesBound, func() { closeConn(c) }).Stop()
-	question := make([]byte, 8)
-	if _, err := io.ReadFull(c, question); err != nil {
+	defer time.AfterFunc(entriesTimeout, func() { closeConn(c) }).Stop()
+	request := make([]byte, 8)
+	if _, err := io.ReadFull(c, request); err != nil {
 		return
 	}
 	list, size := []raft.Log{}, 0
-	for index := binary.BigEndian.Uint64(question); index <= n.Committed() && size < entriesBytes; index++ {
+	for index := binary.BigEndian.Uint64(request); index <= n.Committed() && size < entriesBytes; index++ {
 		var e raft.Log
 		if n.store.Logs.Past(index, &e) != nil {
 			break

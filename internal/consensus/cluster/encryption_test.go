@@ -30,7 +30,7 @@ func mustKey(t testing.TB, key string) (path string) {
 }
 
 // filesContaining returns the files below dir that contain text.
-func showing(dir, text string) (list []string, err error) {
+func filesContaining(dir, text string) (list []string, err error) {
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
@@ -47,20 +47,20 @@ func showing(dir, text string) (list []string, err error) {
 // P1, P7: an encrypted node can be killed at any step. No file reveals the data, and the node
 // restarts with every acknowledged write.
 func TestEncryptedNodeShowsNothingAtAnyStep(t *testing.T) {
-	o := order{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Rounds: 1, Key: mustKey(t, "\x01")}
-	each(t, states(t, o, never), func(dir string) error { return comesBack(o, dir) })
+	o := childTask{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Rounds: 1, Key: mustKey(t, "\x01")}
+	forEachState(t, crashStates(t, o, never), func(dir string) error { return restartEncrypted(o, dir) })
 }
 
 // restartEncrypted restarts a killed node and checks that no plaintext is on disk before or after.
-func comesBack(o order, dir string) error {
+func restartEncrypted(o childTask, dir string) error {
 	// Rounds selects the short election timeout.
 	o.Dir, o.Rounds = dir, 1
 	acked, _ := os.ReadFile(filepath.Join(dir, progressFile)) // missing before the first round
-	shown, err := showing(dir, plainText)
-	err = errors.Join(err, (&member{id: o.ID, cfg: o.config()}).serves(plainText, string(acked)))
-	after, bad := showing(dir, plainText)
-	if shown = append(shown, after...); len(shown) > 0 {
-		err = errors.Join(err, fmt.Errorf("%s is in %v", plainText, shown))
+	found, err := filesContaining(dir, plainText)
+	err = errors.Join(err, (&member{id: o.ID, cfg: o.config()}).checkServes(plainText, string(acked)))
+	after, bad := filesContaining(dir, plainText)
+	if found = append(found, after...); len(found) > 0 {
+		err = errors.Join(err, fmt.Errorf("%s is in %v", plainText, found))
 	}
 	return errors.Join(err, bad)
 }
@@ -70,7 +70,7 @@ func comesBack(o order, dir string) error {
 func TestRekeyComesBackFromAnyStep(t *testing.T) {
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		t.Run(store, func(t *testing.T) {
-			o := order{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Store: store, Rounds: 1}
+			o := childTask{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Store: store, Rounds: 1}
 			m := &member{id: o.ID, cfg: o.config()}
 			if err := errors.Join(m.start(), m.round(1)); err != nil {
 				t.Fatal(err)
@@ -80,23 +80,23 @@ func TestRekeyComesBackFromAnyStep(t *testing.T) {
 			if err := errors.Join(m.result, m.node.Close()); err != nil {
 				t.Fatal(err)
 			}
-			if shown, err := showing(o.Dir, plainText); err != nil || len(shown) < 2 {
-				t.Fatalf("before encryption, plaintext is only in %v, %v", shown, err)
+			if found, err := filesContaining(o.Dir, plainText); err != nil || len(found) < 2 {
+				t.Fatalf("before encryption, plaintext is only in %v, %v", found, err)
 			}
 			o.Key, o.Rekey = mustKey(t, "\x01"), true
-			each(t, states(t, o, never), func(dir string) error {
+			forEachState(t, crashStates(t, o, never), func(dir string) error {
 				o := o
 				o.Dir = dir
 				m := &member{id: o.ID, cfg: o.config()}
-				err := m.serves(plainText, "1")
+				err := m.checkServes(plainText, "1")
 				if err != nil && strings.Contains(err.Error(), "holdfast rekey") {
 					if _, err = datadir.Rekey(dirOptions(m.cfg), ""); err == nil {
-						err = m.serves(plainText, "1")
+						err = m.checkServes(plainText, "1")
 					}
 				}
-				shown, bad := showing(dir, plainText)
-				if len(shown) > 0 {
-					err = errors.Join(err, fmt.Errorf("%s is in %v", plainText, shown))
+				found, bad := filesContaining(dir, plainText)
+				if len(found) > 0 {
+					err = errors.Join(err, fmt.Errorf("%s is in %v", plainText, found))
 				}
 				return errors.Join(err, bad)
 			})
@@ -109,7 +109,7 @@ func TestNodeRefusesWrongKey(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) { cfg.EncryptionKeyFile = mustKey(t, "\x01") })
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
-	if err := m.node.Apply([]byte("k=v"), patience).Error(); err != nil {
+	if err := m.node.Apply([]byte("k=v"), waitTimeout).Error(); err != nil {
 		t.Fatal(err)
 	}
 	m.stop()
@@ -130,7 +130,7 @@ func TestNodeRefusesWrongKey(t *testing.T) {
 		}
 	}
 	m.cfg.EncryptionKeyFile = right
-	if err := m.serves("k", "v"); err != nil {
+	if err := m.checkServes("k", "v"); err != nil {
 		t.Error(err)
 	}
 }
@@ -178,14 +178,14 @@ func TestStartRestrictsOwnFiles(t *testing.T) {
 func TestSnapshotReachesNodeWithAnotherKey(t *testing.T) {
 	t.Parallel()
 	keys := map[string]string{"n1": mustKey(t, "\x01"), "n2": mustKey(t, "\x02"), "n3": mustKey(t, "\x03")}
-	c := started(t, func(cfg *cluster.Config) {
+	c := startCluster(t, func(cfg *cluster.Config) {
 		// Bolt never returns truncated entries.
 		cfg.Log.Store, cfg.Log.TrailingBytes = cluster.LogStoreBolt, 1
 		cfg.EncryptionKeyFile = keys[cfg.NodeID]
 	})
 	m := c.members["n3"]
 	c.put("k", "old")
-	c.sees(m, "k", "old")
+	c.awaitValue(m, "k", "old")
 	c.kill(m.id)
 	l := c.leader()
 	for range 300 {
@@ -193,13 +193,13 @@ func TestSnapshotReachesNodeWithAnotherKey(t *testing.T) {
 	}
 	c.put("last", "1")
 	for _, other := range c.live() {
-		c.sees(other, "last", "1")
+		c.awaitValue(other, "last", "1")
 		if err := other.node.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c.start(m.id)
-	c.sees(m, "last", "1")
+	c.awaitValue(m, "last", "1")
 	if !installed(m.cfg.Dir) {
 		t.Error("no snapshot was installed")
 	}

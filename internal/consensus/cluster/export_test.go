@@ -37,10 +37,10 @@ func (s failingStore) StoreLogs(entries []*raft.Log) error {
 }
 
 // EmptyLog deletes the log of a stopped node, as installing a snapshot does.
-func EmptyLog(dir string) error { return CutLog(dir, math.MaxUint64) }
+func EmptyLog(dir string) error { return TruncateLog(dir, math.MaxUint64) }
 
 // TruncateLog deletes the entries up to last from the log of a stopped node.
-func CutLog(dir string, last uint64) error {
+func TruncateLog(dir string, last uint64) error {
 	disk, err := raftlog.OpenStore(LogStoreWAL, filepath.Join(dir, "raft"), 32<<20, nil, loglimit.Raft(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return err
@@ -71,10 +71,10 @@ func (n *Node) RaftAddress(id string) string {
 func (n *Node) Members() []Member { return n.roster.members() }
 
 // WantsVote reports whether the stored identity says that the node awaits promotion.
-func (n *Node) Seeking() bool { return n.store.Identity().Seeking }
+func (n *Node) WantsVote() bool { return n.store.Identity().WantsVote }
 
 // RaftStarted reports whether Raft has started on this node.
-func (n *Node) Formed() bool { return n.raftNode() != nil }
+func (n *Node) RaftStarted() bool { return n.raftNode() != nil }
 
 // PreVote reports whether the transport supports pre-votes.
 func PreVote() bool {
@@ -83,18 +83,18 @@ func PreVote() bool {
 }
 
 // FaultsEnabled reports whether this build supports fault injection.
-func Disturbable() bool { return reflect.TypeFor[hooks]().NumField() > 0 }
+func FaultsEnabled() bool { return reflect.TypeFor[hooks]().NumField() > 0 }
 
 // MayVote returns an error if the lease promise forbids the vote.
 func (n *Node) MayVote(term uint64, candidate string) error {
-	return n.pledge.mayVote(vote{term, candidate})
+	return n.promise.mayVote(vote{term, candidate})
 }
 
 // StartupPromise returns how long after startup the node withholds all votes.
-func (n *Node) Abstains() time.Duration {
-	n.pledge.mu.Lock()
-	defer n.pledge.mu.Unlock()
-	return n.pledge.mu.first
+func (n *Node) StartupPromise() time.Duration {
+	n.promise.mu.Lock()
+	defer n.promise.mu.Unlock()
+	return n.promise.mu.startup
 }
 
 // HandOver performs a plain Raft leadership transfer.
@@ -103,7 +103,7 @@ func (n *Node) HandOver(id string) error {
 }
 
 // SendTimeoutNow sends a bare TimeoutNow request, as if it had been delayed.
-func (n *Node) OrderToStand(id string) error {
+func (n *Node) SendTimeoutNow(id string) error {
 	t := newTransport(n)
 	err := t.NetworkTransport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id),
 		&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}, &raft.TimeoutNowResponse{})
@@ -112,7 +112,7 @@ func (n *Node) OrderToStand(id string) error {
 
 // Resend resends the entries after prev, as a leader does after a lost response. It reports whether
 // they were accepted.
-func (n *Node) Repeat(id string, prev uint64) (accepted bool, err error) {
+func (n *Node) Resend(id string, prev uint64) (accepted bool, err error) {
 	self := []byte(n.cfg.NodeID)
 	a := raft.AppendEntriesRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}, Term: n.raftNode().CurrentTerm(),
@@ -131,7 +131,7 @@ func (n *Node) Repeat(id string, prev uint64) (accepted bool, err error) {
 }
 
 // SinceContact returns the time since Raft last heard from a leader.
-func (n *Node) Silent() time.Duration { return clock.Since(n.raftNode().LastContact()) }
+func (n *Node) SinceContact() time.Duration { return clock.Since(n.raftNode().LastContact()) }
 
 // Secrets returns the accepted secrets, starting with the one used for dialing.
 func (n *Node) Secrets() (list []string) {
@@ -157,7 +157,7 @@ func HalfOpen(addr, id, secret string) (finish func() error, err error) {
 	go func() {
 		c, err := endpoint.Dial(context.Background(), peerconn.Target{Addr: addr, ID: id, Kind: kindMember})
 		if err == nil {
-			_, err = c.Request(context.Background(), time.Second, []byte{askMember})
+			_, err = c.Request(context.Background(), time.Second, []byte{reqCheckMember})
 		}
 		done <- err
 	}()
@@ -196,19 +196,19 @@ func (c *pausedConn) Write(b []byte) (int, error) {
 }
 
 // StartRotation takes the first step of a secret rotation and sends it only to the given members.
-func (n *Node) BeginSecret(ctx context.Context, secret string, to ...string) error {
-	err := n.change.begin(ctx, []byte(secret))
+func (n *Node) StartRotation(ctx context.Context, secret string, to ...string) error {
+	err := n.rotation.start(ctx, []byte(secret))
 	for _, id := range to {
-		err = errors.Join(err, n.change.send(ctx, id))
+		err = errors.Join(err, n.rotation.send(ctx, id))
 	}
 	return err
 }
 
 // StepRotation takes the next step and sends it only to the given members.
-func (n *Node) StepSecret(ctx context.Context, to ...string) error {
-	err := n.change.step(ctx)
+func (n *Node) StepRotation(ctx context.Context, to ...string) error {
+	err := n.rotation.step(ctx)
 	for _, id := range to {
-		err = errors.Join(err, n.change.send(ctx, id))
+		err = errors.Join(err, n.rotation.send(ctx, id))
 	}
 	return err
 }

@@ -56,7 +56,7 @@ func (h *hooks) watch(n *host) {
 	h.done = n.ctx.Done()
 	h.plan.Store(&faultPlan{})
 	path := filepath.Join(n.cfg.Dir, faultFile)
-	last := h.follow(n, path, nil)
+	last := h.reload(n, path, nil)
 	n.wg.Go(func() {
 		tick := time.NewTicker(faultPoll)
 		defer tick.Stop()
@@ -65,14 +65,14 @@ func (h *hooks) watch(n *host) {
 			case <-h.done:
 				return
 			case <-tick.C:
-				last = h.follow(n, path, last)
+				last = h.reload(n, path, last)
 			}
 		}
 	})
 }
 
 // reload applies the file's content if it differs from last.
-func (h *hooks) follow(n *host, path string, last []byte) []byte {
+func (h *hooks) reload(n *host, path string, last []byte) []byte {
 	text, err := os.ReadFile(path) //nolint:gosec // a fixed name in the data directory
 	if err != nil || bytes.Equal(text, last) {
 		if errors.Is(err, os.ErrNotExist) && last != nil {
@@ -115,7 +115,7 @@ func (h *hooks) beforeAppend() error {
 	if plan == nil {
 		return nil
 	}
-	if plan.StoreDelay > 0 && h.due(plan.StoreEvery) {
+	if plan.StoreDelay > 0 && h.delayElapsed(plan.StoreEvery) {
 		h.wait(time.Duration(plan.StoreDelay) * time.Millisecond)
 	}
 	for h.plan.Load().Store == "hang" {
@@ -136,7 +136,7 @@ func (h *hooks) beforeAppend() error {
 }
 
 // delayElapsed reports whether the interval between delays has elapsed, and if so restarts it.
-func (h *hooks) due(every int64) bool {
+func (h *hooks) delayElapsed(every int64) bool {
 	now := clock.System{}.Boot().Milliseconds()
 	last := h.delayed.Load()
 	return now-last >= every && h.delayed.CompareAndSwap(last, now)
@@ -152,7 +152,7 @@ func (h *hooks) afterAppend() error {
 
 // partitioned applies the send delay for a peer, and returns an error if the peer is partitioned
 // from this node.
-func (h *hooks) cut(peer string) error {
+func (h *hooks) partitioned(peer string) error {
 	plan := h.plan.Load()
 	if plan == nil {
 		return nil

@@ -15,7 +15,7 @@ import (
 )
 
 // injectFaults writes a node's fault injection file.
-func disturb(t *testing.T, dir, plan string) {
+func injectFaults(t *testing.T, dir, plan string) {
 	t.Helper()
 	tmp := filepath.Join(dir, "faults.tmp")
 	if err := os.WriteFile(tmp, []byte(plan), 0o600); err != nil {
@@ -32,7 +32,7 @@ func TestFaultsOfTheLogStopTheNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := single(t, nil)
 			eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
-			disturb(t, m.cfg.Dir, `{"store":"`+name+`"}`)
+			injectFaults(t, m.cfg.Dir, `{"store":"`+name+`"}`)
 			eventually(t, "the node stops", func() bool {
 				go m.node.Apply([]byte("a=b"), time.Second)
 				select {
@@ -53,7 +53,7 @@ func TestFaultsOfTheLogStopTheNode(t *testing.T) {
 func TestFaultHangEnds(t *testing.T) {
 	m := single(t, nil)
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
-	disturb(t, m.cfg.Dir, `{"store":"hang"}`)
+	injectFaults(t, m.cfg.Dir, `{"store":"hang"}`)
 	eventually(t, "a hanging append", func() bool {
 		go m.node.Apply([]byte("a=b"), time.Second)
 		return m.node.Stats().Log.Outstanding > 100*time.Millisecond
@@ -68,7 +68,7 @@ func TestFaultHangEnds(t *testing.T) {
 func TestFaultOffsetsShiftClocks(t *testing.T) {
 	m := single(t, nil)
 	boot, wall := clock.System{}.Boot(), clock.System{}.WallMilli()
-	disturb(t, m.cfg.Dir, `{"wall_offset_ms":3600000,"boot_offset_ms":7200000}`)
+	injectFaults(t, m.cfg.Dir, `{"wall_offset_ms":3600000,"boot_offset_ms":7200000}`)
 	eventually(t, "the offsets", func() bool {
 		return clock.System{}.Boot()-boot >= 2*time.Hour && clock.System{}.WallMilli()-wall >= 3600000
 	})
@@ -87,7 +87,7 @@ func TestFaultFlipReachesTheState(t *testing.T) {
 			return db == 2
 		}
 	})
-	disturb(t, m.cfg.Dir, `{"flip":{"db":2,"key":"k"}}`)
+	injectFaults(t, m.cfg.Dir, `{"flip":{"db":2,"key":"k"}}`)
 	if got := <-flipped; got != "k" {
 		t.Errorf("flipped %q", got)
 	}
@@ -99,13 +99,13 @@ func TestFaultFlipReachesTheState(t *testing.T) {
 
 // A node partitioned by fault injection loses leadership and recovers afterward.
 func TestFaultCutSeparatesNodes(t *testing.T) {
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	l := c.leader()
 	rest := c.others(l)
-	disturb(t, l.cfg.Dir, `{"cut":["`+rest[0].id+`","`+rest[1].id+`"]}`)
+	injectFaults(t, l.cfg.Dir, `{"cut":["`+rest[0].id+`","`+rest[1].id+`"]}`)
 	c.eventually("the leader steps down", func() bool { return !l.node.View().IsLeader })
 	c.leaderAmong(rest[0].id, rest[1].id)
-	disturb(t, l.cfg.Dir, `{"delay_ms":{"`+rest[0].id+`":1}}`)
+	injectFaults(t, l.cfg.Dir, `{"delay_ms":{"`+rest[0].id+`":1}}`)
 	c.put("k", "v")
-	c.sees(l, "k", "v")
+	c.awaitValue(l, "k", "v")
 }

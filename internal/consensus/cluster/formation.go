@@ -35,7 +35,7 @@ import (
 // its disk or was never a member. It must not vote until it is added as a new member (see join.go).
 
 // bootstrapState is the state that nodes exchange while bootstrapping.
-type state struct {
+type bootstrapState struct {
 	stage   datadir.Stage
 	cluster string
 	peers   []Peer // sorted by ID
@@ -43,7 +43,7 @@ type state struct {
 
 var stageCodes = []datadir.Stage{datadir.StageEmpty, datadir.StageReady, datadir.StageFormed, datadir.StageJoining}
 
-func (s *state) encode() []byte {
+func (s *bootstrapState) encode() []byte {
 	b := []byte{byte(slices.Index(stageCodes, s.stage))}
 	b = peerconn.AppendString(b, s.cluster)
 	b = append(b, byte(len(s.peers)))
@@ -53,38 +53,38 @@ func (s *state) encode() []byte {
 	return b
 }
 
-func parseState(b []byte) (state, error) {
+func parseState(b []byte) (bootstrapState, error) {
 	f := peerconn.NewDecoder(b)
 	code := int(f.Byte())
-	s := state{cluster: f.Str()}
+	s := bootstrapState{cluster: f.Str()}
 	count := int(f.Byte())
 	for i := 0; i < count && !f.Failed(); i++ {
 		s.peers = append(s.peers, Peer{ID: f.Str(), Addr: f.Str()})
 	}
 	if !f.Done() || code >= len(stageCodes) || count > maxNodes || len(s.cluster) > peerconn.MaxClusterID {
-		return state{}, peerconn.ErrMalformed
+		return bootstrapState{}, peerconn.ErrMalformed
 	}
 	s.stage = stageCodes[code]
 	if (s.stage == datadir.StageEmpty) != (s.cluster == "") {
-		return state{}, peerconn.ErrMalformed
+		return bootstrapState{}, peerconn.ErrMalformed
 	}
 	return s, nil
 }
 
 // bootstrapper makes a node a cluster member, either by bootstrapping a cluster or by joining an
 // existing one (see join.go).
-type formation struct {
+type bootstrapper struct {
 	host   *host
 	store  *datadir.Dir
 	net    *network
 	roster *roster
 
-	waiting atomic.Pointer[string] // human-readable reason for waiting, or ""
-	since   time.Duration          // clock.Mono since when notices could arrive
-	caller  atomic.Pointer[call]   // the last notice received while empty, or nil
+	waiting    atomic.Pointer[string] // human-readable reason for waiting, or ""
+	since      time.Duration          // clock.Mono since when notices could arrive
+	lastNotice atomic.Pointer[notice] // the last notice received while empty, or nil
 	// A notice received after bootstrapping a separate cluster, or nil.
-	rival   atomic.Pointer[call]
-	foreign foreign
+	rival   atomic.Pointer[notice]
+	foreign foreignCluster
 
 	promoted bool // Config.Discover last requested a bootstrap; owned by run
 
@@ -92,59 +92,59 @@ type formation struct {
 	missingSince time.Duration
 }
 
-func newFormation(net *network) *formation {
-	f := &formation{host: net.host, store: net.store, net: net, roster: net.roster}
+func newBootstrapper(net *network) *bootstrapper {
+	f := &bootstrapper{host: net.host, store: net.store, net: net, roster: net.roster}
 	f.waiting.Store(new(string))
 	return f
 }
 
-func (f *formation) state() state {
+func (f *bootstrapper) state() bootstrapState {
 	id := f.store.Identity()
-	return state{id.Stage, id.ClusterID, f.host.cfg.sortedPeers()}
+	return bootstrapState{id.Stage, id.ClusterID, f.host.cfg.sortedPeers()}
 }
 
 // respond returns this node's state, regardless of the request.
-func (f *formation) answer(*peerconn.Hello, []byte) []byte {
+func (f *bootstrapper) respond(*peerconn.Hello, []byte) []byte {
 	own := f.state()
 	return own.encode()
 }
 
-func (f *formation) ask(ctx context.Context, p *peer) (state, error) {
-	c, err := f.net.dial(ctx, p, kindForm)
+func (f *bootstrapper) query(ctx context.Context, p *peer) (bootstrapState, error) {
+	c, err := f.net.dial(ctx, p, kindBootstrap)
 	if err != nil {
-		return state{}, err
+		return bootstrapState{}, err
 	}
-	return stateAfter(ctx, c, f.answer(nil, nil))
+	return requestState(ctx, c, f.respond(nil, nil))
 }
 
 // requestState sends a request, parses the state in the response and closes the connection.
-func stateAfter(ctx context.Context, c *peerconn.Conn, question []byte) (state, error) {
-	answer, err := c.Request(ctx, peerconn.HandshakeTimeout, question)
+func requestState(ctx context.Context, c *peerconn.Conn, request []byte) (bootstrapState, error) {
+	response, err := c.Request(ctx, peerconn.HandshakeTimeout, request)
 	if err != nil {
-		return state{}, err
+		return bootstrapState{}, err
 	}
-	return parseState(answer)
+	return parseState(response)
 }
 
 // run blocks until this node may start Raft, or returns the reason why it never can.
-func (f *formation) run(ctx context.Context) error {
+func (f *bootstrapper) run(ctx context.Context) error {
 	f.since = clock.Mono()
 	if id := f.store.Identity(); id.Stage == datadir.StageEmpty && len(id.Peers) > 0 {
-		f.caller.CompareAndSwap(nil, &call{cluster: id.Claim, members: id.Peers})
+		f.lastNotice.CompareAndSwap(nil, &notice{cluster: id.FormerCluster, members: id.Peers})
 	}
 	pause := f.host.cfg.ElectionTimeout / 2
 	if f.host.cfg.Find != nil {
 		pause = 4 * f.host.cfg.ElectionTimeout // discovery queries client ports
 		if f.store.Identity().HasCluster() {
-			f.host.wg.Go(func() { f.compare(ctx) })
+			f.host.wg.Go(func() { f.checkDiscovered(ctx) })
 		}
 	}
 	for {
 		before := f.store.Identity()
 		if before.HasCluster() {
-			err := f.listen(ctx)
+			err := f.waitOutRival(ctx)
 			if err == nil {
-				err = f.askFormer(ctx)
+				err = f.checkFormerCluster(ctx)
 			}
 			f.setWaiting("")
 			return err
@@ -159,19 +159,19 @@ func (f *formation) run(ctx context.Context) error {
 }
 
 // step advances one stage if the other nodes allow it.
-func (f *formation) step(ctx context.Context) error {
+func (f *bootstrapper) step(ctx context.Context) error {
 	switch {
 	case f.host.cfg.joins() && f.store.Identity().Stage == datadir.StageEmpty:
-		return f.enter(ctx)
+		return f.stepJoin(ctx)
 	case !f.host.cfg.listed():
-		return f.begin(ctx)
+		return f.stepSolo(ctx)
 	}
-	heard, missing := f.askAll(ctx)
-	if at, wait := formedPeer(heard); at != "" && f.store.Identity().Stage == datadir.StageEmpty {
+	states, missing := f.queryAll(ctx)
+	if at, wait := formedPeer(states); at != "" && f.store.Identity().Stage == datadir.StageEmpty {
 		return f.join(ctx, f.roster.addresses(), wait)
 	}
 	own := f.state()
-	next, cluster, wait := decide(&own, f.host.cfg.NodeID, heard, missing)
+	next, cluster, wait := decide(&own, f.host.cfg.NodeID, states, missing)
 	f.setWaiting(wait)
 	switch next {
 	case datadir.StageReady:
@@ -187,32 +187,32 @@ func (f *formation) step(ctx context.Context) error {
 }
 
 // queryAll queries all peers concurrently. missing lists those that did not respond.
-func (f *formation) askAll(ctx context.Context) (heard map[string]state, missing []string) {
-	heard = map[string]state{}
+func (f *bootstrapper) queryAll(ctx context.Context) (states map[string]bootstrapState, missing []string) {
+	states = map[string]bootstrapState{}
 	var mu sync.Mutex
-	var asked sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, p := range f.roster.others() {
-		asked.Go(func() {
-			s, err := f.ask(ctx, p)
+		wg.Go(func() {
+			s, err := f.query(ctx, p)
 			mu.Lock()
 			defer mu.Unlock()
-			if cluster := strangeTo(err); cluster != "" {
-				heard[p.id] = state{stage: datadir.StageFormed, cluster: cluster}
+			if cluster := rejectingCluster(err); cluster != "" {
+				states[p.id] = bootstrapState{stage: datadir.StageFormed, cluster: cluster}
 			} else if err != nil {
 				missing = append(missing, p.id)
 			} else {
-				heard[p.id] = s
+				states[p.id] = s
 			}
 		})
 	}
-	asked.Wait()
+	wg.Wait()
 	slices.Sort(missing)
-	return heard, missing
+	return states, missing
 }
 
 // rejectingCluster returns the cluster of a node that rejected this one as unknown, or "" for any
 // other error.
-func strangeTo(err error) string {
+func rejectingCluster(err error) string {
 	var r *peerconn.RejectedError
 	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated {
 		return r.Cluster
@@ -222,9 +222,9 @@ func strangeTo(err error) string {
 
 // formedPeer returns a peer that already belongs to a cluster, and the resulting reason for an
 // empty node to wait.
-func formedPeer(heard map[string]state) (id, wait string) {
-	for _, id := range slices.Sorted(maps.Keys(heard)) {
-		if s := heard[id]; s.stage == datadir.StageFormed || s.stage == datadir.StageJoining {
+func formedPeer(states map[string]bootstrapState) (id, wait string) {
+	for _, id := range slices.Sorted(maps.Keys(states)) {
+		if s := states[id]; s.stage == datadir.StageFormed || s.stage == datadir.StageJoining {
 			return id, fmt.Sprintf("node %s already belongs to cluster %s, but this node's data directory is empty: "+
 				"waiting for the master to add this node", id, s.cluster)
 		}
@@ -234,12 +234,12 @@ func formedPeer(heard map[string]state) (id, wait string) {
 
 // decide implements the bootstrap rule. It returns the next stage and the cluster ID ("" to
 // generate one), or the reason to wait.
-func decide(own *state, self string, heard map[string]state, missing []string) (next datadir.Stage, cluster, wait string) {
-	if at, wait := formedPeer(heard); at != "" && own.stage == datadir.StageEmpty {
+func decide(own *bootstrapState, self string, states map[string]bootstrapState, missing []string) (next datadir.Stage, cluster, wait string) {
+	if at, wait := formedPeer(states); at != "" && own.stage == datadir.StageEmpty {
 		return "", "", wait
 	}
-	for _, id := range slices.Sorted(maps.Keys(heard)) {
-		s := heard[id]
+	for _, id := range slices.Sorted(maps.Keys(states)) {
+		s := states[id]
 		switch {
 		case !slices.Equal(s.peers, own.peers):
 			return "", "", fmt.Sprintf("node %s has a different peer list", id)
@@ -259,15 +259,15 @@ func decide(own *state, self string, heard map[string]state, missing []string) (
 		}
 		return datadir.StageReady, cluster, ""
 	}
-	for _, id := range slices.Sorted(maps.Keys(heard)) {
-		if heard[id].stage == datadir.StageEmpty {
+	for _, id := range slices.Sorted(maps.Keys(states)) {
+		if states[id].stage == datadir.StageEmpty {
 			return "", "", "waiting for " + id + " to become ready"
 		}
 	}
 	return datadir.StageFormed, own.cluster, ""
 }
 
-func (f *formation) advance(s datadir.Stage, cluster string) error {
+func (f *bootstrapper) advance(s datadir.Stage, cluster string) error {
 	peers := f.host.cfg.sortedPeers()
 	if !f.host.cfg.listed() {
 		peers = []Peer{f.host.ownPeer()}
@@ -275,7 +275,7 @@ func (f *formation) advance(s datadir.Stage, cluster string) error {
 	err := f.store.Update(func(id *datadir.Identity) {
 		id.Stage, id.ClusterID, id.Peers = s, cluster, peers
 		if s == datadir.StageReady {
-			id.Together, id.Promoted = f.needsSecond(), f.promoted
+			id.AwaitsSecond, id.Promoted = f.needsSecond(), f.promoted
 		}
 	})
 	switch {
@@ -291,7 +291,7 @@ func (f *formation) advance(s datadir.Stage, cluster string) error {
 // bootstrap writes the first Raft configuration and enters StageFormed. It can be repeated after a
 // crash at any point, unlike raft.BootstrapCluster, which fails if the term was stored but the
 // configuration was not.
-func (f *formation) bootstrap() error {
+func (f *bootstrapper) bootstrap() error {
 	id := f.store.Identity()
 	last, err := f.store.Logs.LastIndex()
 	if err != nil {
@@ -315,19 +315,19 @@ func (f *formation) bootstrap() error {
 
 // setWaiting reports in the View and the log why there is no cluster yet. An empty reason clears
 // it.
-func (f *formation) setWaiting(reason string) { f.wait("cluster is not bootstrapped yet", reason) }
+func (f *bootstrapper) setWaiting(reason string) { f.wait("cluster is not bootstrapped yet", reason) }
 
 // setJoining is like setWaiting for a node that is not a voter yet.
-func (f *formation) setJoining(reason string) {
+func (f *bootstrapper) setJoining(reason string) {
 	f.wait("this node is not a voting member yet", reason)
 }
 
-func (f *formation) wait(msg, text string) {
+func (f *bootstrapper) wait(msg, text string) {
 	if text != "" {
 		f.host.limited.Log(text, slog.LevelInfo, msg, "reason", text)
 	}
 	if old := f.waiting.Swap(&text); *old != text {
-		f.host.look()
+		f.host.refreshView()
 	}
 }
 

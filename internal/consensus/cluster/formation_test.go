@@ -11,16 +11,16 @@ import (
 var three = []Peer{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "b:1"}, {ID: "n3", Addr: "c:1"}}
 
 func TestDecide(t *testing.T) {
-	empty := state{stage: datadir.StageEmpty, peers: three}
-	ready := state{stage: datadir.StageReady, cluster: "C", peers: three}
-	formed := state{stage: datadir.StageFormed, cluster: "C", peers: three}
-	other := state{stage: datadir.StageReady, cluster: "D", peers: three}
-	otherFormed := state{stage: datadir.StageFormed, cluster: "D", peers: three}
-	list := state{stage: datadir.StageEmpty, peers: three[:2]}
+	empty := bootstrapState{stage: datadir.StageEmpty, peers: three}
+	ready := bootstrapState{stage: datadir.StageReady, cluster: "C", peers: three}
+	formed := bootstrapState{stage: datadir.StageFormed, cluster: "C", peers: three}
+	other := bootstrapState{stage: datadir.StageReady, cluster: "D", peers: three}
+	otherFormed := bootstrapState{stage: datadir.StageFormed, cluster: "D", peers: three}
+	list := bootstrapState{stage: datadir.StageEmpty, peers: three[:2]}
 	for name, tc := range map[string]struct {
-		own     state
+		own     bootstrapState
 		self    string
-		n2, n3  *state // responses; nil for none
+		n2, n3  *bootstrapState // responses; nil for none
 		next    datadir.Stage
 		cluster string
 		wait    string // substring of the reason to wait
@@ -44,15 +44,15 @@ func TestDecide(t *testing.T) {
 		"formed peer takes precedence":                        {empty, "n1", &formed, &other, "", "", "master to add this node"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			heard, missing := map[string]state{}, []string(nil)
-			for id, s := range map[string]*state{"n2": tc.n2, "n3": tc.n3} {
+			states, missing := map[string]bootstrapState{}, []string(nil)
+			for id, s := range map[string]*bootstrapState{"n2": tc.n2, "n3": tc.n3} {
 				if s == nil {
 					missing = append(missing, id)
 				} else {
-					heard[id] = *s
+					states[id] = *s
 				}
 			}
-			next, cluster, wait := decide(&tc.own, tc.self, heard, missing)
+			next, cluster, wait := decide(&tc.own, tc.self, states, missing)
 			if next != tc.next || cluster != tc.cluster || !strings.Contains(wait, tc.wait) || (wait == "") != (tc.wait == "") {
 				t.Errorf("got %q %q, waiting %q", next, cluster, wait)
 			}
@@ -62,29 +62,29 @@ func TestDecide(t *testing.T) {
 
 // bootstrapModel simulates three nodes that bootstrap under a given order of events, with crashes
 // (which lose nothing) and wiped disks.
-type formationModel struct {
-	nodes [3]state
+type bootstrapModel struct {
+	nodes [3]bootstrapState
 	// Two nodes have been formed at the same time. A vote or entry counts toward a quorum only
 	// while both its sender and receiver are formed, so nothing is promised before that.
 	promised bool
 }
 
-func (m *formationModel) tick(i int, reach func(j int) bool, name func() string) {
+func (m *bootstrapModel) tick(i int, reach func(j int) bool, name func() string) {
 	own := m.nodes[i]
 	if own.stage == datadir.StageFormed {
 		return
 	}
-	heard, missing := map[string]state{}, []string(nil)
+	states, missing := map[string]bootstrapState{}, []string(nil)
 	for j := range m.nodes {
 		switch {
 		case j == i:
 		case reach(j):
-			heard[three[j].ID] = m.nodes[j]
+			states[three[j].ID] = m.nodes[j]
 		default:
 			missing = append(missing, three[j].ID)
 		}
 	}
-	next, cluster, _ := decide(&own, three[i].ID, heard, missing)
+	next, cluster, _ := decide(&own, three[i].ID, states, missing)
 	switch next {
 	case datadir.StageReady:
 		if cluster == "" {
@@ -98,7 +98,7 @@ func (m *formationModel) tick(i int, reach func(j int) bool, name func() string)
 	}
 }
 
-func (m *formationModel) formed() (count int) {
+func (m *bootstrapModel) formed() (count int) {
 	for i := range m.nodes {
 		if m.nodes[i].stage == datadir.StageFormed {
 			count++
@@ -114,17 +114,17 @@ func FuzzFormationIsSafe(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 0, 9, 1, 2, 0})
 	f.Add([]byte{48, 50, 49, 48, 21, 48, 50, 215, 50, 50}) // a node formed alone is wiped, then another
 	f.Fuzz(func(t *testing.T, events []byte) {
-		var m formationModel
+		var m bootstrapModel
 		names := 0
 		for i := range m.nodes {
-			m.nodes[i] = state{stage: datadir.StageEmpty, peers: three}
+			m.nodes[i] = bootstrapState{stage: datadir.StageEmpty, peers: three}
 		}
 		var wipedAfter [3]bool // wiped after something may have been promised
 		for _, e := range events {
 			i := int(e) % 3
 			switch op := int(e) / 3 % 8; op {
 			case 7: // the disk is lost
-				m.nodes[i] = state{stage: datadir.StageEmpty, peers: three}
+				m.nodes[i] = bootstrapState{stage: datadir.StageEmpty, peers: three}
 				wipedAfter[i] = wipedAfter[i] || m.promised
 			default: // query the peers, some of which may not respond
 				m.tick(i, func(j int) bool { return op < 4 || op-4 == j }, func() string {

@@ -22,12 +22,12 @@ func TestFormationSurvivesCrashesInAnyOrder(t *testing.T) {
 	for _, order := range [][]string{{"n2", "n3", "n1"}, {"n1", "n2", "n3"}, {"n3", "n2", "n1"}}[:rounds(1, 3)] {
 		t.Run(strings.Join(order, ""), func(t *testing.T) {
 			t.Parallel()
-			c := newTrio(t, nil)
+			c := newCluster(t, nil)
 			for i, id := range order {
 				c.start(id)
 				pause(testElection)
 				for _, m := range c.live() {
-					if i < 2 && m.node.Formed() {
+					if i < 2 && m.node.RaftStarted() {
 						t.Fatalf("%s started Raft with %d of 3 nodes", m.id, i+1)
 					}
 				}
@@ -45,7 +45,7 @@ func TestFormationSurvivesCrashesInAnyOrder(t *testing.T) {
 
 func TestFormationSaysWhomItWaitsFor(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, nil)
+	c := newCluster(t, nil)
 	m := c.start("n1")
 	c.eventually("the node waits for n2 and n3", func() bool {
 		v := m.node.View()
@@ -63,7 +63,7 @@ func TestFormationSaysWhomItWaitsFor(t *testing.T) {
 // Once a majority of intact nodes is back, it rejoins automatically as a voter.
 func TestWipedNodeTakesNoPartUntilAMajorityTakesItIn(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "v")
 	l := c.leader()
 	rest := c.others(l)
@@ -84,7 +84,7 @@ func TestWipedNodeTakesNoPartUntilAMajorityTakesItIn(t *testing.T) {
 	})
 	pause(4 * testElection)
 	for _, m := range []*member{wiped, gone} {
-		if v := m.node.View(); v.RaftLeader || v.Leader != "" || m == wiped && m.node.Formed() {
+		if v := m.node.View(); v.RaftLeader || v.Leader != "" || m == wiped && m.node.RaftStarted() {
 			t.Errorf("%s: %+v", m.id, v)
 		}
 	}
@@ -92,10 +92,10 @@ func TestWipedNodeTakesNoPartUntilAMajorityTakesItIn(t *testing.T) {
 	if got := c.leaderAmong(l.id, gone.id).fsm.get("precious"); got != "v" {
 		t.Errorf("precious is %q", got)
 	}
-	c.votes("n1", "n2", "n3")
-	c.sees(wiped, "precious", "v")
+	c.awaitVoters("n1", "n2", "n3")
+	c.awaitValue(wiped, "precious", "v")
 	c.put("after", "v")
-	c.sees(wiped, "after", "v")
+	c.awaitValue(wiped, "after", "v")
 	c.kill(gone.id) // the rejoined node's vote is now needed
 	c.put("counts", "v")
 }
@@ -103,14 +103,14 @@ func TestWipedNodeTakesNoPartUntilAMajorityTakesItIn(t *testing.T) {
 // A node with the wrong secret cannot take part in bootstrapping.
 func TestWrongSecretStaysOutside(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, nil)
+	c := newCluster(t, nil)
 	c.start("n1")
 	c.start("n2")
 	c.members["n3"].cfg.Secret = "wrong"
 	c.start("n3")
 	pause(4 * testElection)
 	for _, m := range c.live() {
-		if m.node.Formed() {
+		if m.node.RaftStarted() {
 			t.Errorf("%s bootstrapped a cluster", m.id)
 		}
 	}
@@ -123,7 +123,7 @@ func TestWrongSecretStaysOutside(t *testing.T) {
 // Garbage sent to the Raft port does not disrupt the cluster.
 func TestGarbageAtTheRaftPortIsHarmless(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		for i := range 200 {
 			conn, err := net.Dial("tcp", l.node.Addr().String())
@@ -147,7 +147,7 @@ func TestGarbageAtTheRaftPortIsHarmless(t *testing.T) {
 // P7: a client without the secret cannot separate the nodes by occupying every handshake slot.
 func TestStrangersDoNotKeepNodesOut(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, nil)
+	c := newCluster(t, nil)
 	for _, id := range c.ids {
 		if err := c.start(id).node.Handle("echo", func(net.Conn, string) {}); err != nil {
 			t.Fatal(err)
@@ -184,7 +184,7 @@ func TestStrangersDoNotKeepNodesOut(t *testing.T) {
 // contacted is unaffected.
 func TestNodeOfAnotherClusterStops(t *testing.T) {
 	t.Parallel()
-	a, b := started(t, nil), started(t, nil)
+	a, b := startCluster(t, nil), startCluster(t, nil)
 	a.leader()
 	b.leader()
 	b.kill("n3")
@@ -199,7 +199,7 @@ func TestNodeOfAnotherClusterStops(t *testing.T) {
 // A second process with the same ID is rejected and stops. The first keeps running.
 func TestSecondProcessWithSameIDStops(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	l := c.leader()
 	first := c.others(l)[0]
 	c.put("k", "v")
@@ -222,13 +222,13 @@ func TestSecondProcessWithSameIDStops(t *testing.T) {
 	}()
 	second.stopsWith(t, cluster.ErrDuplicate)
 	c.put("k2", "v")
-	c.sees(first, "k2", "v")
+	c.awaitValue(first, "k2", "v")
 }
 
 // Connections of custom kinds reach their handlers with the peer's authenticated ID.
 func TestHandledKindsReachTheirHandler(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, nil)
+	c := newCluster(t, nil)
 	got := make(chan string, 1)
 	for _, id := range c.ids {
 		m := c.start(id)

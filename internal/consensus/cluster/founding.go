@@ -26,23 +26,23 @@ import (
 // alone. See docs/adr/0032-growing.md.
 
 // soloState is the input of decideSolo.
-type outlook struct {
+type soloState struct {
 	stage    datadir.Stage
 	together bool          // Config.Together
 	open     bool          // other nodes can connect
-	listened time.Duration // time since notices could arrive
-	enough   time.Duration // time in which any connected member would have sent one
+	waited   time.Duration // time since notices could arrive
+	minWait  time.Duration // time in which any connected member would have sent one
 	second   string        // an empty node that wants to join, or ""
 }
 
 // decideSolo returns the next stage of a node without a static peer list, or the reason to wait.
-func found(o *outlook) (next datadir.Stage, wait string) {
+func decideSolo(o *soloState) (next datadir.Stage, wait string) {
 	switch {
 	case o.stage == datadir.StageReady: // already decided
 		return datadir.StageFormed, ""
 	case o.together && !o.open:
 		return "", "this node needs a second node to bootstrap, but no node can connect without a cluster secret"
-	case o.open && o.listened < o.enough:
+	case o.open && o.waited < o.minWait:
 		return "", "checking whether this node belongs to an existing cluster"
 	case o.together && o.second == "":
 		return "", "waiting for a second node whose replicaof points to this one: an initial master that may have lost its disk must not bootstrap alone"
@@ -52,45 +52,45 @@ func found(o *outlook) (next datadir.Stage, wait string) {
 
 // noticeWait returns how long a node waits for notices before it bootstraps alone. A member redials
 // half an election timeout after a failure, which it may detect late.
-func (h *host) listenFor() time.Duration { return peerconn.DialTimeout + 2*h.cfg.ElectionTimeout }
+func (h *host) noticeWait() time.Duration { return peerconn.DialTimeout + 2*h.cfg.ElectionTimeout }
 
 // applicant is an empty node that has asked this node to join.
-type asker struct {
+type applicant struct {
 	id   string
 	seen time.Duration // clock.Mono
 }
 
 // lastApplicant holds the most recent applicant. It is safe for concurrent use.
-type askers struct{ last atomic.Pointer[asker] }
+type lastApplicant struct{ last atomic.Pointer[applicant] }
 
-func (a *askers) saw(id string) { a.last.Store(&asker{id, clock.Mono()}) }
+func (a *lastApplicant) record(id string) { a.last.Store(&applicant{id, clock.Mono()}) }
 
 // recent returns the ID of an applicant seen within maxAge, or "".
-func (a *askers) present(while time.Duration) string {
-	if last := a.last.Load(); last != nil && clock.Mono()-last.seen < while {
+func (a *lastApplicant) recent(maxAge time.Duration) string {
+	if last := a.last.Load(); last != nil && clock.Mono()-last.seen < maxAge {
 		return last.id
 	}
 	return ""
 }
 
 // needsSecond reports whether this node may bootstrap a cluster only with a second empty node.
-func (f *formation) needsSecond() bool { return f.host.cfg.Together || f.promoted }
+func (f *bootstrapper) needsSecond() bool { return f.host.cfg.Together || f.promoted }
 
 // stepSolo advances a node without a static peer list by one stage.
-func (f *formation) begin(ctx context.Context) error {
+func (f *bootstrapper) stepSolo(ctx context.Context) error {
 	id := f.store.Identity()
-	if c := f.caller.Load(); c != nil && id.Stage == datadir.StageEmpty {
-		if c.invites() {
+	if c := f.lastNotice.Load(); c != nil && id.Stage == datadir.StageEmpty {
+		if c.isInvitation() {
 			return f.join(ctx, c.addrs(), "cluster "+c.cluster+" has invited this node")
 		}
 		return f.join(ctx, c.addrs(), fmt.Sprintf("cluster %s has a member at this node's address, but this node's data directory is empty: "+
 			"waiting for the master to replace that member with this node", c.cluster))
 	}
-	o := outlook{
+	o := soloState{
 		stage: id.Stage, together: f.needsSecond(), open: !f.net.closed(),
-		listened: clock.Mono() - f.since, enough: f.host.listenFor(), second: f.net.askers.present(patience),
+		waited: clock.Mono() - f.since, minWait: f.host.noticeWait(), second: f.net.applicants.recent(gracePeriod),
 	}
-	next, wait := found(&o)
+	next, wait := decideSolo(&o)
 	f.setWaiting(wait)
 	switch next {
 	case datadir.StageReady:
@@ -106,30 +106,30 @@ func (f *formation) begin(ctx context.Context) error {
 }
 
 // stepJoin asks the configured or discovered cluster to add this node.
-func (f *formation) enter(ctx context.Context) error {
+func (f *bootstrapper) stepJoin(ctx context.Context) error {
 	if f.host.cfg.Find == nil {
 		return f.join(ctx, f.host.cfg.Join, "")
 	}
-	place, err := f.host.cfg.Find(ctx)
-	if place.Bootstrap && !f.promoted {
+	target, err := f.host.cfg.Find(ctx)
+	if target.Bootstrap && !f.promoted {
 		f.since = clock.Mono() // existing members may learn this node's address only now
 	}
-	if f.promoted = place.Bootstrap; f.promoted {
-		return f.begin(ctx)
+	if f.promoted = target.Bootstrap; f.promoted {
+		return f.stepSolo(ctx)
 	}
-	addrs := place.Addrs
+	addrs := target.Addrs
 	// Members that expect a node at this address are more reliable than the configuration, which
 	// may name a node that is gone or has also lost its disk.
-	switch c := f.caller.Load(); {
+	switch c := f.lastNotice.Load(); {
 	case c == nil:
-	case place.Cluster == "":
+	case target.Cluster == "":
 		addrs = c.addrs()
-	case datadir.BaseID(place.Cluster) == datadir.BaseID(c.cluster):
+	case datadir.BaseID(target.Cluster) == datadir.BaseID(c.cluster):
 		addrs = append(slices.Clip(addrs), c.addrs()...)
 	}
 	switch {
 	case len(addrs) > 0:
-		return f.join(ctx, addrs, place.Wait)
+		return f.join(ctx, addrs, target.Wait)
 	case err == nil:
 		err = errors.New("no cluster found")
 	}
@@ -139,20 +139,20 @@ func (f *formation) enter(ctx context.Context) error {
 
 // checkDiscovered warns if a member's configuration points to a different cluster. The data
 // directory takes precedence, because the configuration may be left over from Redis.
-func (f *formation) compare(ctx context.Context) {
-	place, err := f.host.cfg.Find(ctx)
-	if own := f.store.ClusterID(); err == nil && place.Cluster != "" && datadir.BaseID(place.Cluster) != datadir.BaseID(own) {
+func (f *bootstrapper) checkDiscovered(ctx context.Context) {
+	target, err := f.host.cfg.Find(ctx)
+	if own := f.store.ClusterID(); err == nil && target.Cluster != "" && datadir.BaseID(target.Cluster) != datadir.BaseID(own) {
 		f.host.log.Warn("replicaof points to a node of a different cluster; this node stays in its own cluster and keeps its data; "+
-			"to move it, run RAFT REMOVE on its master and empty its data directory", "cluster", own, "other", place.Cluster)
+			"to move it, run RAFT REMOVE on its master and empty its data directory", "cluster", own, "other", target.Cluster)
 	}
 }
 
 // awaitsSecond reports whether this node has bootstrapped a cluster and is waiting for a second
 // voter. Until then it leads and adds nodes, but serves no clients.
-func (r *roster) founding() bool {
-	return r.store.Identity().Together && r.quorum.Load().latest().voters < 2
+func (r *roster) awaitsSecond() bool {
+	return r.store.Identity().AwaitsSecond && r.quorum.Load().latest().voters < 2
 }
 
 // Bootstrapping reports whether this node has created a cluster that has never served clients
 // because it still waits for its second voter.
-func (n *Node) Bootstrapping() bool { return n.raftNode() != nil && n.roster.founding() }
+func (n *Node) Bootstrapping() bool { return n.raftNode() != nil && n.roster.awaitsSecond() }

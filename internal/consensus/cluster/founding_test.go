@@ -13,23 +13,23 @@ import (
 func TestFound(t *testing.T) {
 	const enough = time.Second
 	for name, tc := range map[string]struct {
-		o    outlook
+		o    soloState
 		next datadir.Stage
 		wait string // substring of the reason to wait
 	}{
-		"unreachable node bootstraps immediately":   {outlook{stage: datadir.StageEmpty}, datadir.StageReady, ""},
-		"reachable node waits for notices":          {outlook{stage: datadir.StageEmpty, open: true, listened: enough - 1}, "", "existing cluster"},
-		"and bootstraps if none arrives":            {outlook{stage: datadir.StageEmpty, open: true, listened: enough}, datadir.StageReady, ""},
-		"initial master waits for a second node":    {outlook{stage: datadir.StageEmpty, open: true, listened: time.Hour, together: true}, "", "second node"},
-		"and bootstraps with it":                    {outlook{stage: datadir.StageEmpty, open: true, listened: enough, together: true, second: "n2"}, datadir.StageReady, ""},
-		"but waits for notices first":               {outlook{stage: datadir.StageEmpty, open: true, together: true, second: "n2"}, "", "existing cluster"},
-		"missing secret is reported":                {outlook{stage: datadir.StageEmpty, together: true}, "", "without a cluster secret"},
-		"bootstrap resumes after a kill":            {outlook{stage: datadir.StageReady, open: true, together: true}, datadir.StageFormed, ""},
-		"standalone bootstrap resumes after a kill": {outlook{stage: datadir.StageReady}, datadir.StageFormed, ""},
+		"unreachable node bootstraps immediately":   {soloState{stage: datadir.StageEmpty}, datadir.StageReady, ""},
+		"reachable node waits for notices":          {soloState{stage: datadir.StageEmpty, open: true, waited: enough - 1}, "", "existing cluster"},
+		"and bootstraps if none arrives":            {soloState{stage: datadir.StageEmpty, open: true, waited: enough}, datadir.StageReady, ""},
+		"initial master waits for a second node":    {soloState{stage: datadir.StageEmpty, open: true, waited: time.Hour, together: true}, "", "second node"},
+		"and bootstraps with it":                    {soloState{stage: datadir.StageEmpty, open: true, waited: enough, together: true, second: "n2"}, datadir.StageReady, ""},
+		"but waits for notices first":               {soloState{stage: datadir.StageEmpty, open: true, together: true, second: "n2"}, "", "existing cluster"},
+		"missing secret is reported":                {soloState{stage: datadir.StageEmpty, together: true}, "", "without a cluster secret"},
+		"bootstrap resumes after a kill":            {soloState{stage: datadir.StageReady, open: true, together: true}, datadir.StageFormed, ""},
+		"standalone bootstrap resumes after a kill": {soloState{stage: datadir.StageReady}, datadir.StageFormed, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tc.o.enough = enough
-			next, wait := found(&tc.o)
+			tc.o.minWait = enough
+			next, wait := decideSolo(&tc.o)
 			if next != tc.next || !strings.Contains(wait, tc.wait) || (wait == "") != (tc.wait == "") {
 				t.Errorf("got %q, waiting %q", next, wait)
 			}
@@ -39,29 +39,29 @@ func TestFound(t *testing.T) {
 
 // A notice survives a round trip, except for members that do not fit. Invalid notices are rejected.
 func TestCallEncoding(t *testing.T) {
-	c := call{cluster: "C", master: true, seat: "n1", members: []Peer{{ID: "n2", Addr: "a:1"}, {ID: "n3", Addr: "b:1"}}}
-	got, err := parseCall(c.encode())
+	c := notice{cluster: "C", master: true, member: "n1", members: []Peer{{ID: "n2", Addr: "a:1"}, {ID: "n3", Addr: "b:1"}}}
+	got, err := parseNotice(c.encode())
 	if err != nil || !reflect.DeepEqual(got, c) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	for range 20 {
 		c.members = append(c.members, Peer{ID: "n4", Addr: strings.Repeat("x", 250) + ":1"})
 	}
-	if got, err := parseCall(c.encode()); err != nil || len(got.members) < 10 || len(c.encode()) > peerconn.MaxFrame {
+	if got, err := parseNotice(c.encode()); err != nil || len(got.members) < 10 || len(c.encode()) > peerconn.MaxFrame {
 		t.Errorf("%d members, %v", len(got.members), err)
 	}
-	for _, bad := range []call{{seat: "n1"}, {cluster: "C", seat: "a b"}, {cluster: "C", seat: "n1", members: []Peer{{ID: "n2", Addr: "nowhere"}}}} {
-		if _, err := parseCall(bad.encode()); err == nil {
+	for _, bad := range []notice{{member: "n1"}, {cluster: "C", member: "a b"}, {cluster: "C", member: "n1", members: []Peer{{ID: "n2", Addr: "nowhere"}}}} {
+		if _, err := parseNotice(bad.encode()); err == nil {
 			t.Errorf("%+v was accepted", bad)
 		}
 	}
 }
 
 func FuzzParseCall(f *testing.F) {
-	c := call{cluster: "C", seat: "n1", members: []Peer{{ID: "n2", Addr: "a:1"}}}
+	c := notice{cluster: "C", member: "n1", members: []Peer{{ID: "n2", Addr: "a:1"}}}
 	f.Add(c.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if c, err := parseCall(b); err == nil && len(c.members) > maxNodes {
+		if c, err := parseNotice(b); err == nil && len(c.members) > maxNodes {
 			t.Errorf("%d members", len(c.members))
 		}
 	})

@@ -14,9 +14,9 @@ import (
 // Reports survive a round trip. Ages are rounded up so that they never appear more recent.
 func TestReportsComeBack(t *testing.T) {
 	for _, r := range []report{
-		{term: 8, low: true, full: true, election: time.Second, wall: latestWall},
-		{term: 8, short: true, timed: true, script: true},
-		{term: 7, election: time.Second, applied: 9, instant: -5, hash: 11},
+		{term: 8, low: true, full: true, election: time.Second, wall: maxWall},
+		{term: 8, lowMemory: true, timeKnown: true, script: true},
+		{term: 7, election: time.Second, applied: 9, clusterTime: -5, hash: 11},
 		{term: 1 << 60, master: true, age: 1500 * time.Microsecond, election: 250 * time.Millisecond, info: []byte("record"), hash: 1},
 	} {
 		got, err := readReport(bufio.NewReader(bytes.NewReader(r.append(nil))))
@@ -35,10 +35,10 @@ func TestReportsComeBack(t *testing.T) {
 
 // An implausible wall clock is treated as unknown.
 func TestAbsurdWallClocksAreDropped(t *testing.T) {
-	for _, wall := range []int64{-1, latestWall + 1, 1<<63 - 1} {
-		r := report{wall: wall, timed: true}
+	for _, wall := range []int64{-1, maxWall + 1, 1<<63 - 1} {
+		r := report{wall: wall, timeKnown: true}
 		got, err := readReport(bufio.NewReader(bytes.NewReader(r.append(nil))))
-		if err != nil || got.wall != 0 || !got.timed {
+		if err != nil || got.wall != 0 || !got.timeKnown {
 			t.Errorf("wall clock %d became %+v, %v", wall, got, err)
 		}
 	}
@@ -54,7 +54,7 @@ func FuzzReport(f *testing.F) {
 		if err == nil && len(got.info) > MaxInfo {
 			t.Errorf("info record of %d bytes", len(got.info))
 		}
-		if got.wall < 0 || got.wall > latestWall {
+		if got.wall < 0 || got.wall > maxWall {
 			t.Errorf("wall clock %d", got.wall)
 		}
 	})
@@ -62,7 +62,7 @@ func FuzzReport(f *testing.F) {
 
 // Any bootstrap state that parses survives a round trip.
 func FuzzState(f *testing.F) {
-	for _, s := range []state{
+	for _, s := range []bootstrapState{
 		{stage: datadir.StageEmpty, peers: []Peer{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "b:1"}}},
 		{stage: datadir.StageFormed, cluster: "c"},
 	} {

@@ -22,9 +22,9 @@ import (
 
 // unlistedCluster prepares n1 and further nodes that join it, all without a static peer list. None
 // is started. If together is set, n1 does not bootstrap alone.
-func grown(t *testing.T, together bool, others ...string) *trio {
+func unlistedCluster(t *testing.T, together bool, others ...string) *testCluster {
 	t.Helper()
-	c := nobody(t)
+	c := emptyCluster(t)
 	first := c.unlisted("n1")
 	first.cfg.Together = together
 	for _, id := range others {
@@ -35,7 +35,7 @@ func grown(t *testing.T, together bool, others ...string) *trio {
 	return c
 }
 
-func (c *trio) unlisted(id string) *member {
+func (c *testCluster) unlisted(id string) *member {
 	c.t.Helper()
 	m := &member{id: id, cfg: cluster.Config{
 		NodeID: id, Dir: filepath.Join(c.dir, id), Bind: freeAddr(c.t),
@@ -46,7 +46,7 @@ func (c *trio) unlisted(id string) *member {
 }
 
 // wipe empties the directory of a stopped node and gives the node the ID next.
-func (c *trio) wipe(id, next string) *member {
+func (c *testCluster) wipe(id, next string) *member {
 	c.t.Helper()
 	m := c.members[id]
 	if err := os.RemoveAll(m.cfg.Dir); err != nil {
@@ -67,14 +67,14 @@ func (c *trio) wipe(id, next string) *member {
 // need no configured peers.
 func TestLoneNodeGrows(t *testing.T) {
 	t.Parallel()
-	c := grown(t, false, "n2", "n3")
+	c := unlistedCluster(t, false, "n2", "n3")
 	c.start("n1")
 	c.put("before", "v")
 	c.start("n2")
 	c.start("n3")
-	c.votes("n1", "n2", "n3")
+	c.awaitVoters("n1", "n2", "n3")
 	for _, m := range c.live() {
-		c.sees(m, "before", "v")
+		c.awaitValue(m, "before", "v")
 	}
 	c.kill("n1")
 	c.put("after", "v")
@@ -84,8 +84,8 @@ func TestLoneNodeGrows(t *testing.T) {
 		c.members[id].cfg.Find = nil
 		c.start(id)
 	}
-	c.votes("n1", "n2", "n3")
-	c.sees(c.members["n1"], "after", "v")
+	c.awaitVoters("n1", "n2", "n3")
+	c.awaitValue(c.members["n1"], "after", "v")
 }
 
 // Three nodes that start in any order form one cluster, which serves nothing until two are present.
@@ -94,22 +94,22 @@ func TestNodesWithoutAListBecomeOneCluster(t *testing.T) {
 	for _, order := range [][]string{{"n3", "n2", "n1"}, {"n1", "n2", "n3"}, {"n2", "n1", "n3"}}[:rounds(2, 3)] {
 		t.Run(strings.Join(order, ""), func(t *testing.T) {
 			t.Parallel()
-			c := grown(t, true, "n2", "n3")
+			c := unlistedCluster(t, true, "n2", "n3")
 			for i, id := range order {
 				c.start(id)
 				if i == 0 {
 					pause(5 * testElection)
 				}
 				for _, m := range c.live() {
-					if v := m.node.View(); i == 0 && (m.node.Formed() || v.Quorum || v.Waiting == "") {
+					if v := m.node.View(); i == 0 && (m.node.RaftStarted() || v.Quorum || v.Waiting == "") {
 						t.Fatalf("%s alone: %+v", id, v)
 					}
 				}
 			}
-			c.votes("n1", "n2", "n3")
+			c.awaitVoters("n1", "n2", "n3")
 			c.put("k", "v")
 			for _, m := range c.live() {
-				c.sees(m, "k", "v")
+				c.awaitValue(m, "k", "v")
 			}
 		})
 	}
@@ -122,11 +122,11 @@ func TestWipedFirstMasterComesBackThroughTheOthers(t *testing.T) {
 	for id, together := range map[string]bool{"n4": true, "n1": false} {
 		t.Run(id, func(t *testing.T) {
 			t.Parallel()
-			c := grown(t, together, "n2", "n3")
+			c := unlistedCluster(t, together, "n2", "n3")
 			for _, id := range c.ids {
 				c.start(id)
 			}
-			c.votes("n1", "n2", "n3")
+			c.awaitVoters("n1", "n2", "n3")
 			c.put("k", "v")
 			old := c.leader().node.View().Cluster
 			c.kill("n1")
@@ -139,8 +139,8 @@ func TestWipedFirstMasterComesBackThroughTheOthers(t *testing.T) {
 				}
 				return first.node.View().Cluster == old
 			})
-			c.votes(slices.Sorted(slices.Values(c.ids))...)
-			c.sees(first, "k", "v")
+			c.awaitVoters(slices.Sorted(slices.Values(c.ids))...)
+			c.awaitValue(first, "k", "v")
 			c.kill("n3")
 			c.put("k2", "v")
 		})
@@ -150,11 +150,11 @@ func TestWipedFirstMasterComesBackThroughTheOthers(t *testing.T) {
 // P3: a wiped initial master waits until a quorum of the other nodes is back, and then rejoins.
 func TestWipedFirstMasterWaitsForAMajority(t *testing.T) {
 	t.Parallel()
-	c := grown(t, true, "n2", "n3")
+	c := unlistedCluster(t, true, "n2", "n3")
 	for _, id := range c.ids {
 		c.start(id)
 	}
-	c.votes("n1", "n2", "n3")
+	c.awaitVoters("n1", "n2", "n3")
 	c.put("k", "v")
 	for _, id := range c.ids {
 		c.kill(id)
@@ -162,44 +162,44 @@ func TestWipedFirstMasterWaitsForAMajority(t *testing.T) {
 	first := c.wipe("n1", "n4")
 	c.start("n4")
 	pause(5 * testElection)
-	if v := first.node.View(); first.node.Formed() || !strings.Contains(v.Waiting, "second node") {
+	if v := first.node.View(); first.node.RaftStarted() || !strings.Contains(v.Waiting, "second node") {
 		t.Fatalf("alone: %+v", v)
 	}
 	c.start("n2")
 	c.eventually("it knows that it was wiped", func() bool { return strings.Contains(first.node.View().Waiting, "the node detects that it was wiped") })
 	pause(5 * testElection)
-	if first.node.Formed() {
+	if first.node.RaftStarted() {
 		t.Fatal("the wiped node started Raft without a quorum")
 	}
 	c.start("n3")
-	c.votes("n2", "n3", "n4")
-	c.sees(first, "k", "v")
+	c.awaitVoters("n2", "n3", "n4")
+	c.awaitValue(first, "k", "v")
 }
 
 // A joined node that has lost its disk and its ID replaces its former self.
 func TestWipedJoinerGetsItsPlaceBack(t *testing.T) {
 	t.Parallel()
-	c := grown(t, true, "n2", "n3")
+	c := unlistedCluster(t, true, "n2", "n3")
 	for _, id := range c.ids {
 		c.start(id)
 	}
-	c.votes("n1", "n2", "n3")
+	c.awaitVoters("n1", "n2", "n3")
 	c.put("k", "v")
 	c.kill("n2")
 	c.put("k2", "v")
 	c.wipe("n2", "n5")
 	c.start("n5")
-	c.votes("n1", "n3", "n5")
-	c.sees(c.members["n5"], "k2", "v")
+	c.awaitVoters("n1", "n3", "n5")
+	c.awaitValue(c.members["n5"], "k2", "v")
 }
 
 // If the second node is lost before it becomes a voter, the next node to join takes its role.
 func TestSecondNodeThatIsLostIsReplacedByTheNext(t *testing.T) {
 	t.Parallel()
-	c := grown(t, true, "n2", "n3")
+	c := unlistedCluster(t, true, "n2", "n3")
 	c.start("n1")
 	c.start("n2")
-	c.eventually("the first node has bootstrapped", func() bool { return c.members["n1"].node.Formed() })
+	c.eventually("the first node has bootstrapped", func() bool { return c.members["n1"].node.RaftStarted() })
 	c.kill("n2")
 	if v := c.members["n1"].node.View(); v.Quorum || v.Leader != "" {
 		t.Skipf("n2 was already a voter: %+v", v)
@@ -209,7 +209,7 @@ func TestSecondNodeThatIsLostIsReplacedByTheNext(t *testing.T) {
 	c.put("k", "v")
 	c.wipe("n2", "n5")
 	c.start("n5")
-	c.sees(c.members["n5"], "k", "v")
+	c.awaitValue(c.members["n5"], "k", "v")
 }
 
 // P3: a wiped node that bootstrapped a new cluster while unreachable stops when its old cluster's
@@ -219,11 +219,11 @@ func TestSecondClusterStopsWhenTheFirstOneIsBack(t *testing.T) {
 	for _, id := range []string{"n1", "n4"} {
 		t.Run(id, func(t *testing.T) {
 			t.Parallel()
-			c := grown(t, false, "n2", "n3")
+			c := unlistedCluster(t, false, "n2", "n3")
 			for _, id := range c.ids {
 				c.start(id)
 			}
-			c.votes("n1", "n2", "n3")
+			c.awaitVoters("n1", "n2", "n3")
 			for _, id := range c.ids {
 				c.kill(id)
 			}
@@ -260,11 +260,11 @@ func TestSecondClusterStopsWhenTheFirstOneIsBack(t *testing.T) {
 // nodes use the same one. It stops when that master finds it.
 func TestSecondClusterWithTheIDOfTheMasterStops(t *testing.T) {
 	t.Parallel()
-	c := grown(t, false, "n2", "n3")
+	c := unlistedCluster(t, false, "n2", "n3")
 	for _, id := range c.ids {
 		c.start(id)
 	}
-	c.votes("n1", "n2", "n3")
+	c.awaitVoters("n1", "n2", "n3")
 	for _, id := range c.ids {
 		c.kill(id)
 	}
@@ -298,7 +298,7 @@ func TestSecondClusterWithTheIDOfTheMasterStops(t *testing.T) {
 // the master cannot.
 func TestWipedFirstMasterWaitsForAMasterThatCannotReachIt(t *testing.T) {
 	t.Parallel()
-	c := grown(t, false, "n2", "n3")
+	c := unlistedCluster(t, false, "n2", "n3")
 	var cut atomic.Bool
 	at := c.members["n1"].cfg.Bind
 	for _, id := range []string{"n2", "n3"} {
@@ -313,7 +313,7 @@ func TestWipedFirstMasterWaitsForAMasterThatCannotReachIt(t *testing.T) {
 	for _, id := range c.ids {
 		c.start(id)
 	}
-	c.votes("n1", "n2", "n3")
+	c.awaitVoters("n1", "n2", "n3")
 	old := c.leader().node.View().Cluster
 	c.kill("n1")
 	c.leaderAmong("n2", "n3")
@@ -326,13 +326,13 @@ func TestWipedFirstMasterWaitsForAMasterThatCannotReachIt(t *testing.T) {
 		t.Fatalf("a second cluster: %s", id)
 	}
 	cut.Store(false)
-	c.votes("n2", "n3", "n4")
+	c.awaitVoters("n2", "n3", "n4")
 }
 
 // A node that has its own data does not join another cluster, and keeps the data.
 func TestNodeWithDataDoesNotJoin(t *testing.T) {
 	t.Parallel()
-	c := grown(t, false, "n2")
+	c := unlistedCluster(t, false, "n2")
 	c.start("n1")
 	m := c.members["n2"]
 	find := m.cfg.Find
@@ -346,13 +346,13 @@ func TestNodeWithDataDoesNotJoin(t *testing.T) {
 	}
 	m.cfg.Find = nil
 	c.start("n2")
-	c.sees(m, "k", "v")
+	c.awaitValue(m, "k", "v")
 }
 
 // A node without a secret has no Raft port, and reports why nodes cannot join.
 func TestNodeWithoutASecretCannotBeEntered(t *testing.T) {
 	t.Parallel()
-	c := grown(t, false)
+	c := unlistedCluster(t, false)
 	m := c.members["n1"]
 	m.cfg.Secret = ""
 	c.start("n1")
@@ -371,7 +371,7 @@ func TestNodeWithoutASecretCannotBeEntered(t *testing.T) {
 // reports why.
 func TestUnreachableNodeIsNotAdded(t *testing.T) {
 	t.Parallel()
-	c := grown(t, false, "n2")
+	c := unlistedCluster(t, false, "n2")
 	c.start("n1")
 	c.eventually("the node leads", func() bool { return c.members["n1"].node.View().IsLeader })
 	c.members["n2"].cfg.Announce = freeAddr(t)
@@ -385,18 +385,18 @@ func TestUnreachableNodeIsNotAdded(t *testing.T) {
 // A member whose configuration points to another cluster stays in its own and logs a warning.
 func TestMemberStaysInItsCluster(t *testing.T) {
 	t.Parallel()
-	c := grown(t, false, "n2")
+	c := unlistedCluster(t, false, "n2")
 	c.start("n1")
 	m := c.start("n2")
-	c.votes("n1", "n2")
+	c.awaitVoters("n1", "n2")
 	c.kill("n2")
-	log := new(logText)
+	log := new(logBuffer)
 	m.cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 	m.cfg.Find = func(context.Context) (cluster.Place, error) {
 		return cluster.Place{Addrs: []string{"127.0.0.1:1"}, Cluster: "another"}, nil
 	}
 	c.start("n2")
-	c.votes("n1", "n2")
+	c.awaitVoters("n1", "n2")
 	c.eventually("a warning", func() bool { return log.has("points to a node of a different cluster") })
 }
 
@@ -406,8 +406,8 @@ func TestPartitionsWhileAClusterForms(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
-	draw := rand.New(rand.NewPCG(seed, 0))
-	c := grown(t, true, "n2", "n3")
+	rng := rand.New(rand.NewPCG(seed, 0))
+	c := unlistedCluster(t, true, "n2", "n3")
 	var peers []cluster.Peer
 	for _, id := range c.ids {
 		peers = append(peers, cluster.Peer{ID: id, Addr: c.members[id].cfg.Bind})
@@ -420,25 +420,25 @@ func TestPartitionsWhileAClusterForms(t *testing.T) {
 	}
 	var acked []string
 	for i := range rounds(5, 10) {
-		cut := draw.IntN(len(c.ids))
+		cut := rng.IntN(len(c.ids))
 		c.wires.isolate(c.ids[cut], c.ids[(cut+1)%len(c.ids)])
-		if draw.IntN(2) == 0 {
+		if rng.IntN(2) == 0 {
 			c.wires.isolate(c.ids[cut], c.ids[(cut+2)%len(c.ids)])
 		}
-		pause(time.Duration(draw.Int64N(int64(4 * testElection))))
+		pause(time.Duration(rng.Int64N(int64(4 * testElection))))
 		for _, m := range c.live() {
 			if key := fmt.Sprint(m.id, "-", i); m.node.Apply([]byte(key+"=v"), testElection).Error() == nil {
 				acked = append(acked, key)
 			}
 		}
 		c.wires.heal()
-		pause(time.Duration(draw.Int64N(int64(4 * testElection))))
+		pause(time.Duration(rng.Int64N(int64(4 * testElection))))
 	}
-	c.votes("n1", "n2", "n3")
+	c.awaitVoters("n1", "n2", "n3")
 	c.put("last", "v")
 	for _, m := range c.live() {
 		for _, key := range append(acked, "last") {
-			c.sees(m, key, "v")
+			c.awaitValue(m, key, "v")
 		}
 	}
 	t.Logf("%d writes were acknowledged during the partitions", len(acked))

@@ -30,8 +30,8 @@ type machine struct {
 	restores atomic.Int64
 
 	established, applied atomic.Uint64
-	crowded              atomic.Bool
-	hint                 func()
+	lowMemory            atomic.Bool
+	notify               func()
 
 	mu   sync.Mutex
 	data map[string]string
@@ -43,8 +43,8 @@ func (m *machine) Apply(l *raft.Log) any {
 	defer m.applied.Store(l.Index)
 	if string(l.Data) == establishing {
 		m.established.Store(l.Term)
-		if m.hint != nil {
-			m.hint()
+		if m.notify != nil {
+			m.notify()
 		}
 		return nil
 	}
@@ -100,7 +100,7 @@ func (image) Release() {}
 func (m *machine) Established() uint64 { return m.established.Load() }
 func (m *machine) Applied() uint64     { return m.applied.Load() }
 func (m *machine) Time() (int64, bool) { return int64(m.applied.Load()), true }
-func (m *machine) Crowded() bool       { return m.crowded.Load() }
+func (m *machine) Crowded() bool       { return m.lowMemory.Load() }
 
 // source adds a node's info record.
 type source struct {
@@ -125,7 +125,7 @@ type member struct {
 }
 
 // testCluster is a cluster under test, initially of three nodes by default.
-type trio struct {
+type testCluster struct {
 	t       testing.TB // the test or the current attempt; see retry
 	test    testing.TB // for safety violations, which are never retried
 	wires   *wires
@@ -141,21 +141,21 @@ const testElection = 300 * time.Millisecond
 
 // waitTimeout limits waiting for an expected event. Only a bug takes this long, even on a busy
 // machine.
-const patience = time.Minute
+const waitTimeout = time.Minute
 
 // emptyCluster returns a cluster without members. They are stopped before their directory is
 // removed.
-func nobody(tb testing.TB) *trio {
+func emptyCluster(tb testing.TB) *testCluster {
 	tb.Helper()
-	c := &trio{t: tb, test: tb, wires: newWires(), members: map[string]*member{}, dir: testkit.MemoryDir(tb), election: testElection}
+	c := &testCluster{t: tb, test: tb, wires: newWires(), members: map[string]*member{}, dir: testkit.MemoryDir(tb), election: testElection}
 	tb.Cleanup(c.close)
 	return c
 }
 
 // newCluster prepares three nodes without starting them.
-func newTrio(tb testing.TB, tweak func(*cluster.Config)) *trio {
+func newCluster(tb testing.TB, tweak func(*cluster.Config)) *testCluster {
 	tb.Helper()
-	c := nobody(tb)
+	c := emptyCluster(tb)
 	c.ids, c.tweak = []string{"n1", "n2", "n3"}, tweak
 	var peers []cluster.Peer
 	for _, id := range c.ids {
@@ -177,14 +177,14 @@ func newTrio(tb testing.TB, tweak func(*cluster.Config)) *trio {
 }
 
 // startCluster starts a three-node cluster.
-func started(tb testing.TB, tweak func(*cluster.Config)) *trio {
+func startCluster(tb testing.TB, tweak func(*cluster.Config)) *testCluster {
 	tb.Helper()
-	c := newTrio(tb, tweak)
+	c := newCluster(tb, tweak)
 	c.startAll()
 	return c
 }
 
-func (c *trio) startAll() {
+func (c *testCluster) startAll() {
 	c.t.Helper()
 	for _, id := range c.ids {
 		c.start(id)
@@ -197,22 +197,22 @@ const tries = 5
 
 // retry runs a scenario on a new cluster until it passes. The election timeout doubles with each
 // attempt to accommodate a busy machine.
-func retry(tb testing.TB, tweak func(*cluster.Config), story func(t testing.TB, c *trio)) {
+func retry(tb testing.TB, tweak func(*cluster.Config), scenario func(t testing.TB, c *testCluster)) {
 	tb.Helper()
 	election := testElection
 	testkit.Tries(tb, tries, func(t testing.TB) {
-		c := newTrio(t, tweak)
+		c := newCluster(t, tweak)
 		c.test, c.election = tb, election
 		for _, m := range c.members {
 			m.cfg.ElectionTimeout = election
 		}
 		election *= 2
 		c.startAll()
-		story(t, c)
+		scenario(t, c)
 	})
 }
 
-func (c *trio) close() {
+func (c *testCluster) close() {
 	c.wires.heal()
 	for _, id := range c.ids {
 		c.kill(id)
@@ -220,7 +220,7 @@ func (c *trio) close() {
 }
 
 // start opens and runs a node.
-func (c *trio) start(id string) *member {
+func (c *testCluster) start(id string) *member {
 	c.t.Helper()
 	m := c.members[id]
 	if c.tweak != nil {
@@ -233,7 +233,7 @@ func (c *trio) start(id string) *member {
 }
 
 // startBroken starts a node whose log appends fail with the result of err.
-func (c *trio) startBroken(id string, err func() error) *member {
+func (c *testCluster) startBroken(id string, err func() error) *member {
 	c.t.Helper()
 	m := c.members[id]
 	m.prepare = func(n *cluster.Node) { n.BreakLog(err) }
@@ -242,7 +242,7 @@ func (c *trio) startBroken(id string, err func() error) *member {
 }
 
 // makeLeader isolates other leaders until m is elected.
-func (c *trio) lead(m *member) {
+func (c *testCluster) makeLeader(m *member) {
 	c.t.Helper()
 	for {
 		l := c.leader()
@@ -271,7 +271,7 @@ func (m *member) start() error {
 	if err != nil {
 		return err
 	}
-	m.node, m.fsm.hint = node, node.Look
+	m.node, m.fsm.notify = node, node.Look
 	if m.prepare != nil {
 		m.prepare(node)
 	}
@@ -303,7 +303,7 @@ func (m *machine) establish(node *cluster.Node, ended <-chan struct{}) {
 }
 
 // kill stops a node, if it is running, and waits for it.
-func (c *trio) kill(id string) {
+func (c *testCluster) kill(id string) {
 	c.t.Helper()
 	m := c.members[id]
 	if m.node == nil {
@@ -318,7 +318,7 @@ func (c *trio) kill(id string) {
 }
 
 // live returns the running nodes.
-func (c *trio) live() (list []*member) {
+func (c *testCluster) live() (list []*member) {
 	for _, id := range c.ids {
 		if c.members[id].node != nil {
 			list = append(list, c.members[id])
@@ -328,12 +328,12 @@ func (c *trio) live() (list []*member) {
 }
 
 // leader waits for a confirmed leader.
-func (c *trio) leader() *member {
+func (c *testCluster) leader() *member {
 	c.t.Helper()
 	return c.leaderAmong(c.ids...)
 }
 
-func (c *trio) leaderAmong(ids ...string) *member {
+func (c *testCluster) leaderAmong(ids ...string) *member {
 	c.t.Helper()
 	var found *member
 	c.eventually(fmt.Sprintf("a leader among %v", ids), func() bool {
@@ -356,7 +356,7 @@ func (c *trio) leaderAmong(ids ...string) *member {
 }
 
 // checkSoleLeader checks that no other node is confirmed in the term that l leads.
-func (c *trio) leadsAlone(l *member) {
+func (c *testCluster) checkSoleLeader(l *member) {
 	c.t.Helper()
 	v := l.node.View()
 	for _, m := range c.others(l) {
@@ -371,7 +371,7 @@ func (c *trio) leadsAlone(l *member) {
 }
 
 // others returns the running nodes except m.
-func (c *trio) others(m *member) (list []*member) {
+func (c *testCluster) others(m *member) (list []*member) {
 	for _, o := range c.live() {
 		if o != m {
 			list = append(list, o)
@@ -381,7 +381,7 @@ func (c *trio) others(m *member) (list []*member) {
 }
 
 // join prepares a node that joins through the given ones, without starting it.
-func (c *trio) join(id string, through ...string) *member {
+func (c *testCluster) join(id string, through ...string) *member {
 	c.t.Helper()
 	addr := freeAddr(c.t)
 	cfg := cluster.Config{
@@ -397,7 +397,7 @@ func (c *trio) join(id string, through ...string) *member {
 }
 
 // awaitVoters waits until the given nodes are ready and are exactly the voters.
-func (c *trio) votes(ids ...string) {
+func (c *testCluster) awaitVoters(ids ...string) {
 	c.t.Helper()
 	c.eventually(fmt.Sprintf("the voters are %v", ids), func() bool {
 		for _, id := range ids {
@@ -412,7 +412,7 @@ func (c *trio) votes(ids ...string) {
 
 // change retries a membership change on the leader until it succeeds. A response may be lost along
 // with the leader, so on a retry, an error that contains applied also counts as success.
-func (c *trio) change(what, made string, f func(ctx context.Context, n *cluster.Node) error) {
+func (c *testCluster) change(what, applied string, f func(ctx context.Context, n *cluster.Node) error) {
 	c.t.Helper()
 	var last error
 	again := false
@@ -425,14 +425,14 @@ func (c *trio) change(what, made string, f func(ctx context.Context, n *cluster.
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		last = f(ctx, c.leader().node)
-		done := last == nil || again && strings.Contains(last.Error(), made)
+		done := last == nil || again && strings.Contains(last.Error(), applied)
 		again = true
 		return done
 	})
 }
 
 // put retries a write on the leader until it succeeds.
-func (c *trio) put(k, v string) {
+func (c *testCluster) put(k, v string) {
 	c.t.Helper()
 	c.eventually("a write of "+k, func() bool {
 		return c.leader().node.Apply([]byte(k+"="+v), time.Second).Error() == nil
@@ -440,25 +440,25 @@ func (c *trio) put(k, v string) {
 }
 
 // awaitValue waits until m's state has k=v.
-func (c *trio) sees(m *member, k, v string) {
+func (c *testCluster) awaitValue(m *member, k, v string) {
 	c.t.Helper()
 	c.eventually(fmt.Sprintf("%s=%.20s on %s", k, v, m.id), func() bool { return m.fsm.get(k) == v })
 }
 
 // eventually polls until cond holds.
-func (c *trio) eventually(what string, cond func() bool) {
+func (c *testCluster) eventually(what string, cond func() bool) {
 	c.t.Helper()
 	eventually(c.t, what, cond)
 }
 
 func eventually(tb testing.TB, what string, cond func() bool) {
 	tb.Helper()
-	deadline := clock.Mono() + patience
+	deadline := clock.Mono() + waitTimeout
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for !cond() {
 		if clock.Mono() > deadline {
-			tb.Fatalf("timed out after %v waiting for: %s", patience, what)
+			tb.Fatalf("timed out after %v waiting for: %s", waitTimeout, what)
 		}
 		<-tick.C
 	}
@@ -495,7 +495,7 @@ func (m *member) stopsWith(t *testing.T, want error) {
 	t.Helper()
 	select {
 	case <-m.ended:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatalf("%s is still running", m.id)
 	}
 	if !errors.Is(m.result, want) {

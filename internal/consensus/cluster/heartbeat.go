@@ -37,7 +37,7 @@ type heartbeat struct {
 // excuses reports whether a peer at the given applied index may still leave the heartbeat
 // unanswered. A running script counts as progress, because it blocks the peer's Raft loop once the
 // state machine's queue is full.
-func (h *heartbeat) patience(now time.Duration, applied uint64, script bool) bool {
+func (h *heartbeat) excuses(now time.Duration, applied uint64, script bool) bool {
 	if applied > h.applied || script {
 		h.applied, h.since = applied, now
 	}
@@ -47,7 +47,7 @@ func (h *heartbeat) patience(now time.Duration, applied uint64, script bool) boo
 // heartbeat sends a heartbeat unless one is in flight. It returns when the heartbeat completes, or
 // when the peer answers a ping sent during the call.
 func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	began, h := t.host.cfg.Clock.Boot(), t.underWay(p, target, args)
+	start, h := t.host.cfg.Clock.Boot(), t.inFlightHeartbeat(p, target, args)
 	tick := t.host.cfg.ElectionTimeout / 8
 	// Even on a busy node, most responses arrive sooner and need no ping.
 	late := time.NewTimer(3 * tick)
@@ -60,9 +60,9 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 		case <-t.host.ctx.Done():
 			return errClosed
 		case <-late.C:
-			rep, asked := p.last()
-			answered := asked > began && rep.term == args.Term
-			if answered && h.patience(clock.Mono(), rep.applied, rep.script) {
+			rep, asked := p.lastReport()
+			answered := asked > start && rep.term == args.Term
+			if answered && h.excuses(clock.Mono(), rep.applied, rep.script) {
 				*resp = raft.AppendEntriesResponse{} // not a success, so it confirms nothing
 				return nil
 			}
@@ -73,7 +73,7 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 }
 
 // inFlightHeartbeat returns the heartbeat in flight to p, sending one if necessary.
-func (t *transport) underWay(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest) *heartbeat {
+func (t *transport) inFlightHeartbeat(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest) *heartbeat {
 	next := &heartbeat{term: args.Term, since: clock.Mono(), done: make(chan struct{})}
 	if last := p.heartbeat.Load(); last != nil && last.term == args.Term {
 		select {
@@ -90,7 +90,7 @@ func (t *transport) underWay(p *peer, target raft.ServerAddress, args *raft.Appe
 	go func() { // exits when the request completes or times out
 		defer close(next.done)
 		if next.err = t.send(p, target, &request, &next.resp); next.err == nil {
-			p.beats.Broadcast()
+			p.heartbeatOK.Broadcast()
 		}
 	}()
 	return next

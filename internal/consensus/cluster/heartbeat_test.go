@@ -20,7 +20,7 @@ func TestBusyFollowersAreExcused(t *testing.T) {
 		{2*busyLimit - 1, 8, true},
 		{2 * busyLimit, 8, false},
 	} {
-		if got := h.patience(time.Hour+c.after, c.applied, false); got != c.want {
+		if got := h.excuses(time.Hour+c.after, c.applied, false); got != c.want {
 			t.Errorf("after %v, at entry %d: %v", c.after, c.applied, got)
 		}
 	}
@@ -30,10 +30,10 @@ func TestBusyFollowersAreExcused(t *testing.T) {
 func TestFollowersThatRunAScriptAreExcused(t *testing.T) {
 	h := &heartbeat{since: time.Hour, applied: 7}
 	const end = time.Hour + time.Minute
-	if !h.patience(end, 7, true) || !h.patience(end+busyLimit-1, 7, false) {
+	if !h.excuses(end, 7, true) || !h.excuses(end+busyLimit-1, 7, false) {
 		t.Error("the follower is not excused")
 	}
-	if h.patience(end+busyLimit, 7, false) {
+	if h.excuses(end+busyLimit, 7, false) {
 		t.Error("the follower is still excused long after the script")
 	}
 }

@@ -24,28 +24,28 @@ type host struct {
 	limited *loglimit.Logger // for messages that repeat
 	hooks   hooks
 
-	hint chan struct{} // requests a view update
-	beat wake.Signal   // broadcast every pingInterval
-	ctx  context.Context
-	stop context.CancelCauseFunc // the first cause wins
-	wg   sync.WaitGroup          // goroutines of the node and of its connections
-	left atomic.Int32            // components whose shutdown timed out and is still pending
+	refreshWanted chan struct{} // requests a view update
+	pingTick      wake.Signal   // broadcast every pingInterval
+	ctx           context.Context
+	stop          context.CancelCauseFunc // the first cause wins
+	wg            sync.WaitGroup          // goroutines of the node and of its connections
+	unfinished    atomic.Int32            // components whose shutdown timed out and is still pending
 
-	seenAt atomic.Pointer[string] // this node's address as learned from connections
+	learnedAddr atomic.Pointer[string] // this node's address as learned from connections
 }
 
 func newHost(cfg Config) *host {
-	h := &host{cfg: cfg, log: cfg.Logger, hclog: loglimit.Raft(cfg.Logger), limited: loglimit.New(cfg.Logger), hint: make(chan struct{}, 1)}
+	h := &host{cfg: cfg, log: cfg.Logger, hclog: loglimit.Raft(cfg.Logger), limited: loglimit.New(cfg.Logger), refreshWanted: make(chan struct{}, 1)}
 	h.ctx, h.stop = context.WithCancelCause(context.Background())
 	return h
 }
 
 // contactWindow returns how long a peer's response counts as current: two election timeouts.
-func (h *host) window() time.Duration { return 2 * h.cfg.ElectionTimeout }
+func (h *host) contactWindow() time.Duration { return 2 * h.cfg.ElectionTimeout }
 
-func (h *host) pingEvery() time.Duration { return h.cfg.ElectionTimeout / 3 }
+func (h *host) pingInterval() time.Duration { return h.cfg.ElectionTimeout / 3 }
 
-func (h *host) look() { wake.Notify(h.hint) }
+func (h *host) refreshView() { wake.Notify(h.refreshWanted) }
 
 // fail stops the node if err is not nil. Only the first error is recorded.
 func (h *host) fail(err error) {
@@ -67,11 +67,11 @@ func (h *host) cause() error {
 // background runs f in a goroutine and calls done with its result, or with an error if the timeout
 // expires or the node stops first. If f waits for a Raft future that never resolves, its goroutine
 // leaks.
-func (h *host) background(bound time.Duration, f func() error, done func(error)) {
+func (h *host) background(timeout time.Duration, f func() error, done func(error)) {
 	result := make(chan error, 1)
 	go func() { result <- f() }() // exits when f returns
 	h.wg.Go(func() {
-		t := time.NewTimer(bound)
+		t := time.NewTimer(timeout)
 		defer t.Stop()
 		select {
 		case err := <-result:
@@ -85,18 +85,18 @@ func (h *host) background(bound time.Duration, f func() error, done func(error))
 }
 
 // shutdownTimeout is how long a component may take to stop. A hung disk can block it forever.
-const shutdownBound = 5 * time.Second
+const shutdownTimeout = 5 * time.Second
 
 // awaitStop runs f and waits for up to shutdownTimeout, or longer while a script is running.
-func (h *host) within(what string, f func()) error {
+func (h *host) awaitStop(what string, f func()) error {
 	done := make(chan struct{})
-	h.left.Add(1)
+	h.unfinished.Add(1)
 	go func() { // leaks if f hangs
 		defer close(done)
-		defer h.left.Add(-1)
+		defer h.unfinished.Add(-1)
 		f()
 	}()
-	t := time.NewTimer(shutdownBound)
+	t := time.NewTimer(shutdownTimeout)
 	defer t.Stop()
 	for {
 		select {
@@ -105,9 +105,9 @@ func (h *host) within(what string, f func()) error {
 		case <-t.C:
 		}
 		if !h.cfg.ScriptRunning() {
-			return fmt.Errorf("%s did not stop within %v", what, shutdownBound)
+			return fmt.Errorf("%s did not stop within %v", what, shutdownTimeout)
 		}
-		t.Reset(shutdownBound)
+		t.Reset(shutdownTimeout)
 	}
 }
 

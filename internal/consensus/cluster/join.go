@@ -28,19 +28,19 @@ import (
 
 // join asks the nodes at addrs to add this empty node. On failure, the View shows wait and the
 // error.
-func (f *formation) join(ctx context.Context, addrs []string, wait string) error {
-	question := []byte{askEnter, 0}
-	caller := f.caller.Load()
-	if f.host.cfg.joins() || caller != nil && caller.invites() {
-		question[1] = 1
+func (f *bootstrapper) join(ctx context.Context, addrs []string, wait string) error {
+	request := []byte{reqJoin, 0}
+	lastNotice := f.lastNotice.Load()
+	if f.host.cfg.joins() || lastNotice != nil && lastNotice.isInvitation() {
+		request[1] = 1
 	}
-	question = peerconn.AppendString(question, f.store.Identity().Claim)
-	if caller != nil {
-		question = peerconn.AppendString(question, caller.seat)
+	request = peerconn.AppendString(request, f.store.Identity().FormerCluster)
+	if lastNotice != nil {
+		request = peerconn.AppendString(request, lastNotice.member)
 	}
-	answer, rest, err := f.net.askLeader(ctx, addrs, question)
+	response, rest, err := f.net.requestLeader(ctx, addrs, request)
 	if err == nil {
-		err = f.answered(answer, &rest)
+		err = f.handleJoinResponse(response, &rest)
 	}
 	if own := (*datadir.WriteError)(nil); errors.As(err, &own) {
 		return own.Err
@@ -57,29 +57,29 @@ func (f *formation) join(ctx context.Context, addrs []string, wait string) error
 }
 
 // handleJoinResponse acts on the leader's response to a join request.
-func (f *formation) answered(answer byte, rest *peerconn.Decoder) error {
-	switch answer {
-	case sayClaim:
+func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder) error {
+	switch response {
+	case respRejoin:
 		claim := rest.Str()
 		if !rest.Done() || claim == "" || len(claim) > peerconn.MaxClusterID {
 			return peerconn.ErrMalformed
 		}
 		return f.store.Update(func(id *datadir.Identity) {
-			id.Claim = claim
-			if c := f.caller.Load(); c != nil {
+			id.FormerCluster = claim
+			if c := f.lastNotice.Load(); c != nil {
 				id.Peers = c.members // notices stop once the old member is removed
 			}
 		})
-	case sayStranger:
-		if c := f.caller.Swap(nil); c != nil {
+	case respNotMember:
+		if c := f.lastNotice.Swap(nil); c != nil {
 			f.foreign.cluster.Store(&c.cluster)
 		}
 		return errors.New("that cluster's master does not know this node")
-	case sayAdded:
+	case respAdded:
 	default:
 		return errors.New("unrecognized response to the join request")
 	}
-	e, err := parseEntry(rest)
+	e, err := parseJoinResponse(rest)
 	if err != nil {
 		return err
 	}
@@ -88,11 +88,11 @@ func (f *formation) answered(answer byte, rest *peerconn.Decoder) error {
 		return &datadir.WriteError{Err: err}
 	}
 	err = f.store.Update(func(id *datadir.Identity) {
-		id.Stage, id.ClusterID, id.Claim = datadir.StageJoining, e.cluster, ""
-		id.Joined, id.Seeking, id.Peers = e.index, true, peersOf(e.members)
+		id.Stage, id.ClusterID, id.FormerCluster = datadir.StageJoining, e.cluster, ""
+		id.JoinIndex, id.WantsVote, id.Peers = e.index, true, peersOf(e.members)
 	})
 	if err == nil {
-		f.roster.begin()
+		f.roster.seed()
 		f.host.log.Info("joined cluster", "cluster", e.cluster, "index", e.index, "term", e.term)
 	}
 	return err
@@ -100,45 +100,45 @@ func (f *formation) answered(answer byte, rest *peerconn.Decoder) error {
 
 // maintain runs until the node stops. It requests promotion for a newly added node, and checks
 // whether a node has been removed.
-func (f *formation) settle(ctx context.Context) {
+func (f *bootstrapper) maintain(ctx context.Context) {
 	for clock.Pause(ctx, f.host.cfg.ElectionTimeout) {
-		if err := f.settleStep(ctx); err != nil {
+		if err := f.maintainOnce(ctx); err != nil {
 			f.host.fail(err)
 			return
 		}
 	}
 }
 
-func (f *formation) settleStep(ctx context.Context) error {
-	if err := f.yields(); err != nil {
+func (f *bootstrapper) maintainOnce(ctx context.Context) error {
+	if err := f.checkRival(); err != nil {
 		return err
 	}
 	id, latest := f.store.Identity(), f.roster.quorum.Load().latest()
 	self, member := find(latest.members, f.host.cfg.NodeID)
-	_, leading := f.net.leader.leading()
+	_, leading := f.net.leader.establishedTerm()
 	switch {
-	case id.Together && latest.voters >= 2 && latest.index <= f.net.leader.raftNode().CommitIndex():
+	case id.AwaitsSecond && latest.voters >= 2 && latest.index <= f.net.leader.raftNode().CommitIndex():
 		f.host.log.Info("second node is a voter; cluster is now serving")
 		f.setWaiting("")
-		return f.store.Update(func(id *datadir.Identity) { id.Together = false })
-	case id.Together:
+		return f.store.Update(func(id *datadir.Identity) { id.AwaitsSecond = false })
+	case id.AwaitsSecond:
 		f.wait("cluster is not serving yet", "the second node is not a voter yet")
-	case f.knowsOthers(&latest):
+	case f.membersChanged(&latest):
 		return f.store.Update(func(id *datadir.Identity) { id.Peers = peersOf(latest.members) })
 	case id.Stage == datadir.StageJoining && f.net.leader.raftNode().LastIndex() > 0:
 		// From now on, the node refuses to start without its files.
 		return f.store.Update(func(id *datadir.Identity) { id.Stage = datadir.StageFormed })
-	case id.Seeking && member && self.Voter && latest.index > id.Joined:
+	case id.WantsVote && member && self.Voter && latest.index > id.JoinIndex:
 		f.host.log.Info("this node is now a voter")
 		f.setWaiting("")
-		return f.store.Update(func(id *datadir.Identity) { id.Seeking = false })
-	case f.net.doubted.Swap(false) && !leading:
-		answer, _, err := f.net.askLeader(ctx, f.roster.addresses(), []byte{askMember})
-		if err == nil && answer == sayStranger {
+		return f.store.Update(func(id *datadir.Identity) { id.WantsVote = false })
+	case f.net.maybeRemoved.Swap(false) && !leading:
+		response, _, err := f.net.requestLeader(ctx, f.roster.addresses(), []byte{reqCheckMember})
+		if err == nil && response == respNotMember {
 			return ErrRemoved
 		}
-	case id.Seeking && id.Stage == datadir.StageFormed && member && !self.Voter:
-		if _, _, err := f.net.askLeader(ctx, f.roster.addresses(), []byte{askVote}); err != nil {
+	case id.WantsVote && id.Stage == datadir.StageFormed && member && !self.Voter:
+		if _, _, err := f.net.requestLeader(ctx, f.roster.addresses(), []byte{reqPromote}); err != nil {
 			f.setJoining("this node is replicating but is not a voter yet: " + err.Error())
 		}
 	}
@@ -147,9 +147,9 @@ func (f *formation) settleStep(ctx context.Context) error {
 
 // membersChanged reports whether a node without a static peer list must persist a committed
 // membership change. Later starts need the members regardless of the configuration.
-func (f *formation) knowsOthers(latest *voterSet) bool {
+func (f *bootstrapper) membersChanged(latest *voterSet) bool {
 	id := f.store.Identity()
-	return !f.host.cfg.listed() && id.Stage == datadir.StageFormed && latest.index > id.Joined && latest.index <= f.net.leader.raftNode().CommitIndex() &&
+	return !f.host.cfg.listed() && id.Stage == datadir.StageFormed && latest.index > id.JoinIndex && latest.index <= f.net.leader.raftNode().CommitIndex() &&
 		!slices.Equal(id.Peers, peersOf(latest.members))
 }
 
@@ -163,15 +163,15 @@ func peersOf(members []Member) []Peer {
 
 // watchRemoval stops the node a short while after its own log shows that it was removed. The delay
 // lets a leader that removed itself send its last responses. Only the watch goroutine may call it.
-func (f *formation) watchRemoval(commit uint64, now time.Duration) {
+func (f *bootstrapper) watchRemoval(commit uint64, now time.Duration) {
 	latest := f.roster.quorum.Load().latest()
 	_, member := find(latest.members, f.host.cfg.NodeID)
 	switch {
-	case member || latest.index == 0 || latest.index > commit || latest.index <= f.store.Identity().Joined:
+	case member || latest.index == 0 || latest.index > commit || latest.index <= f.store.Identity().JoinIndex:
 		f.missingSince = 0
 	case f.missingSince == 0:
 		f.missingSince = now
-	case now-f.missingSince > f.host.window():
+	case now-f.missingSince > f.host.contactWindow():
 		f.host.fail(ErrRemoved)
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 // canRetainMore reports whether the retained history may grow. There must be space for the log
 // until the next snapshot and for that snapshot, without which the log cannot be truncated.
-func (c *compaction) roomy() bool {
+func (c *compaction) canRetainMore() bool {
 	dataset := c.host.cfg.Log.DatasetBytes()
 	return c.space.AllowsRetention(max(c.host.cfg.Log.SnapshotBytes, dataset) + dataset)
 }
@@ -33,15 +33,15 @@ type Times interface {
 
 // RecoveryHorizon returns the earliest cluster time, in milliseconds, available for point-in-time
 // recovery, and whether it is known.
-func (n *Node) Reach() (at int64, known bool) { return n.compaction.reach() }
+func (n *Node) Reach() (at int64, known bool) { return n.compaction.horizon() }
 
-func (c *compaction) reach() (at int64, known bool) {
-	const begun = 8 // a new cluster's first command is among this many entries
+func (c *compaction) horizon() (at int64, known bool) {
+	const maxLeading = 8 // a new cluster's first command is among this many entries
 	first, err := c.store.Disk.FirstIndex()
 	if err != nil {
 		return 0, false
 	}
-	for i := first; first == 1 && i < first+begun; i++ {
+	for i := first; first == 1 && i < first+maxLeading; i++ {
 		var e raft.Log
 		if c.store.Disk.GetLog(i, &e) != nil || e.Type != raft.LogCommand {
 			continue
@@ -59,7 +59,7 @@ func (c *compaction) reach() (at int64, known bool) {
 	}
 	for _, m := range slices.Backward(list) {
 		if m.Index+1 >= first {
-			at, err := c.madeAt(m)
+			at, err := c.snapshotTime(m)
 			return at, err == nil
 		}
 	}
@@ -67,7 +67,7 @@ func (c *compaction) reach() (at int64, known bool) {
 }
 
 // snapshotTime returns the cluster time of a snapshot in milliseconds.
-func (c *compaction) madeAt(m *raft.SnapshotMeta) (int64, error) {
+func (c *compaction) snapshotTime(m *raft.SnapshotMeta) (int64, error) {
 	from, err := c.store.Snapshots.Peek(m)
 	if err != nil {
 		return 0, err
@@ -78,30 +78,30 @@ func (c *compaction) madeAt(m *raft.SnapshotMeta) (int64, error) {
 
 // countRecent returns the number of snapshots in list, newest first, that are within the retention
 // period. An unreadable snapshot is treated as being as old as the next newer one.
-func (c *compaction) recent(list []*raft.SnapshotMeta) int {
-	instants := make([]int64, len(list))
+func (c *compaction) countRecent(list []*raft.SnapshotMeta) int {
+	times := make([]int64, len(list))
 	for i, m := range list {
-		at, err := c.madeAt(m)
+		at, err := c.snapshotTime(m)
 		if err != nil && i > 0 {
-			at = instants[len(list)-i]
+			at = times[len(list)-i]
 		}
-		instants[len(list)-1-i] = at
+		times[len(list)-1-i] = at
 	}
-	return clock.Recent(instants, c.host.cfg.Log.Keep.Milliseconds())
+	return clock.Recent(times, c.host.cfg.Log.Keep.Milliseconds())
 }
 
 // countRetained returns the number of snapshots in list, newest first, to retain. If space is short
 // it halves that number, so the history shrinks with each snapshot.
-func (c *compaction) kept(list []*raft.SnapshotMeta) int {
+func (c *compaction) countRetained(list []*raft.SnapshotMeta) int {
 	first, err := c.store.Disk.FirstIndex()
 	if err != nil {
 		return len(list)
 	}
-	n, recent := min(raftlog.MinSnapshots, len(list)), c.recent(list)
+	n, recent := min(raftlog.MinSnapshots, len(list)), c.countRecent(list)
 	for n < len(list) && n <= recent && list[n].Index+1 >= first {
 		n++
 	}
-	if !c.roomy() {
+	if !c.canRetainMore() {
 		n = max(n/2, min(raftlog.MinSnapshots, len(list)))
 	}
 	return n
@@ -109,24 +109,24 @@ func (c *compaction) kept(list []*raft.SnapshotMeta) int {
 
 // firstRetained returns the first log index to retain: the one after the oldest snapshot, or 1
 // while the cluster is younger than the retention period.
-func (c *compaction) oldest() uint64 {
+func (c *compaction) firstRetained() uint64 {
 	list, err := c.store.Snapshots.List()
 	if err != nil || len(list) == 0 {
 		return 1
 	}
 	last := list[len(list)-1]
-	if first, err := c.store.Disk.FirstIndex(); err == nil && first == 1 && c.recent(list) == len(list) && c.roomy() {
+	if first, err := c.store.Disk.FirstIndex(); err == nil && first == 1 && c.countRecent(list) == len(list) && c.canRetainMore() {
 		return 1
 	}
 	return last.Index + 1
 }
 
 // initRetention configures retention in the stores. It must be called before Raft starts.
-func (c *compaction) keepPast() error {
+func (c *compaction) initRetention() error {
 	if c.host.cfg.Log.Keep == 0 {
 		return nil
 	}
-	c.store.Snapshots.Keep = c.kept
+	c.store.Snapshots.Keep = c.countRetained
 	list, err := c.store.Snapshots.List()
 	if err != nil {
 		return fmt.Errorf("snapshots: %w", err)

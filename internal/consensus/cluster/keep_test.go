@@ -22,11 +22,11 @@ import (
 )
 
 // machineTimes reads cluster time from a machine's "time" key.
-type stored struct{}
+type machineTimes struct{}
 
-func (stored) Entry([]byte) (int64, error) { return 7, nil }
+func (machineTimes) Entry([]byte) (int64, error) { return 7, nil }
 
-func (stored) Snapshot(from io.Reader) (at int64, err error) {
+func (machineTimes) Snapshot(from io.Reader) (at int64, err error) {
 	var i image
 	if err := json.NewDecoder(from).Decode(&i); err != nil {
 		return 0, err
@@ -46,8 +46,8 @@ func TestThePastIsKept(t *testing.T) {
 	var dataset atomic.Int64
 	m := single(t, func(cfg *cluster.Config) {
 		d.watch(cfg)
-		cfg.Space.Volume = func() (datadir.Volume, error) { return datadir.Volume{Size: 200 * mark, Free: d.free.Load()}, nil }
-		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1
+		cfg.Space.Volume = func() (datadir.Volume, error) { return datadir.Volume{Size: 200 * threshold, Free: d.free.Load()}, nil }
+		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
 		cfg.Log.DatasetBytes = dataset.Load
 	})
 	again := func() {
@@ -57,11 +57,11 @@ func TestThePastIsKept(t *testing.T) {
 		t.Helper()
 		for i := range snapshots {
 			now += after
-			if err := m.node.Apply(fmt.Appendf(nil, "time=%d", now.Milliseconds()), patience).Error(); err != nil {
+			if err := m.node.Apply(fmt.Appendf(nil, "time=%d", now.Milliseconds()), waitTimeout).Error(); err != nil {
 				t.Fatal(err)
 			}
 			for j := range 20 { // more than Raft retains
-				if err := m.node.Apply(fmt.Appendf(nil, "k%d=%d", j, i), patience).Error(); err != nil {
+				if err := m.node.Apply(fmt.Appendf(nil, "k%d=%d", j, i), waitTimeout).Error(); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -71,7 +71,7 @@ func TestThePastIsKept(t *testing.T) {
 		}
 	}
 	// checkRetained stops the node, checks its history and restarts it.
-	kept := func(snapshots int, whole bool) {
+	checkRetained := func(snapshots int, whole bool) {
 		t.Helper()
 		m.stop()
 		<-m.ended
@@ -111,22 +111,22 @@ func TestThePastIsKept(t *testing.T) {
 	again()
 	const year = 365 * 24 * time.Hour
 	write(4, time.Minute)
-	kept(4, true)
+	checkRetained(4, true)
 	write(1, year)
 	write(1, time.Minute)
 	write(1, year)
-	kept(7, true)
+	checkRetained(7, true)
 	write(5, 13*time.Minute)
-	kept(7, false)
+	checkRetained(7, false)
 	write(4, time.Minute)
-	dataset.Store(60 * mark) // retention must leave space for the next snapshot
+	dataset.Store(60 * threshold) // retention must leave space for the next snapshot
 	write(1, time.Minute)
 	dataset.Store(0)
-	d.free.Store(40 * mark) // the history must not grow
-	kept(6, false)
+	d.free.Store(40 * threshold) // the history must not grow
+	checkRetained(6, false)
 	write(1, time.Minute)
-	kept(3, false)
-	d.free.Store(3 * mark / 2) // the history must be dropped
+	checkRetained(3, false)
+	d.free.Store(3 * threshold / 2) // the history must be dropped
 	eventually(t, "the history is dropped", func() bool {
 		list, err := filepath.Glob(filepath.Join(m.cfg.Dir, "raft", "snapshots", "*"))
 		return err == nil && len(list) == 1
@@ -137,7 +137,9 @@ func TestThePastIsKept(t *testing.T) {
 // after two snapshots of the same state.
 func TestOlderSnapshotsReplaceDamagedOnes(t *testing.T) {
 	t.Parallel()
-	m := single(t, func(cfg *cluster.Config) { cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1 })
+	m := single(t, func(cfg *cluster.Config) {
+		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
+	})
 	ready := func() {
 		t.Helper()
 		eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
@@ -155,7 +157,7 @@ func TestOlderSnapshotsReplaceDamagedOnes(t *testing.T) {
 	}
 	for i := range 3 {
 		for j := range 20 { // more than Raft retains
-			if err := m.node.Apply(fmt.Appendf(nil, "k%d=%d", j, i), patience).Error(); err != nil {
+			if err := m.node.Apply(fmt.Appendf(nil, "k%d=%d", j, i), waitTimeout).Error(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -177,8 +179,8 @@ func TestOlderSnapshotsReplaceDamagedOnes(t *testing.T) {
 	}
 	ready()
 	m.halt(t)
-	for _, damaged := range list[1:] {
-		path := filepath.Join(damaged, "state.bin")
+	for _, corrupt := range list[1:] {
+		path := filepath.Join(corrupt, "state.bin")
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -213,7 +215,9 @@ func (m *member) halt(t *testing.T) {
 // A node that installed a snapshot fetches earlier entries from its peers, for backups.
 func TestOldEntriesComeFromOthers(t *testing.T) {
 	t.Parallel()
-	c := started(t, func(cfg *cluster.Config) { cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1 })
+	c := startCluster(t, func(cfg *cluster.Config) {
+		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
+	})
 	m := c.members["n3"]
 	c.put("first", "v")
 	c.kill(m.id)
@@ -226,7 +230,7 @@ func TestOldEntriesComeFromOthers(t *testing.T) {
 		}
 	}
 	c.start(m.id)
-	c.sees(m, "k", "19")
+	c.awaitValue(m, "k", "19")
 	var e raft.Log
 	found := false
 	c.eventually("the node learns the commit index", func() bool { return m.node.Committed() > 20 })
@@ -252,7 +256,9 @@ func TestOldEntriesComeFromOthers(t *testing.T) {
 // deleted.
 func TestRemovedFilesOfTheLogAreNotMissed(t *testing.T) {
 	t.Parallel()
-	m := single(t, func(cfg *cluster.Config) { cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, stored{}, 1 })
+	m := single(t, func(cfg *cluster.Config) {
+		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
+	})
 	ready := func() {
 		t.Helper()
 		eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
@@ -267,11 +273,11 @@ func TestRemovedFilesOfTheLogAreNotMissed(t *testing.T) {
 	ready()
 	value := strings.Repeat("x", 4<<20)
 	for i := 0; len(files()) < 3; i++ {
-		if err := m.node.Apply(fmt.Appendf(nil, "k=%d %s", i, value), patience).Error(); err != nil {
+		if err := m.node.Apply(fmt.Appendf(nil, "k=%d %s", i, value), waitTimeout).Error(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := m.node.Apply([]byte("k=last"), patience).Error(); err != nil {
+	if err := m.node.Apply([]byte("k=last"), waitTimeout).Error(); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.node.Snapshot(t.Context()); err != nil {

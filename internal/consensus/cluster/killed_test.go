@@ -25,10 +25,10 @@ import (
 
 // childEnv makes the test binary run a childTask instead of the tests, in a separate process that
 // can be stopped at any point.
-const apartEnv = "HOLDFAST_TEST_APART"
+const childEnv = "HOLDFAST_TEST_APART"
 
 // childTask describes what a child process does with a data directory.
-type order struct {
+type childTask struct {
 	ID, Dir, Bind, Store string
 	Peers                []cluster.Peer
 	Join                 []string
@@ -41,7 +41,7 @@ type order struct {
 	Rounds int
 }
 
-func (o *order) config() cluster.Config {
+func (o *childTask) config() cluster.Config {
 	cfg := cluster.Config{
 		NodeID: o.ID, Dir: o.Dir, Bind: o.Bind, Peers: o.Peers, Join: o.Join, Secret: "open sesame", Together: o.Together,
 		ElectionTimeout:   2 * time.Second, // the process is stopped repeatedly
@@ -58,8 +58,8 @@ func (o *order) config() cluster.Config {
 }
 
 // runChild executes a JSON-encoded childTask and returns the exit code.
-func apart(text string) int {
-	var o order
+func runChild(text string) int {
+	var o childTask
 	err := json.Unmarshal([]byte(text), &o)
 	m := member{id: o.ID, cfg: o.config()}
 	switch {
@@ -116,7 +116,7 @@ const steps = "mkdirat,renameat,unlinkat,pwrite64,ftruncate,fallocate,io_submit,
 // crashStates runs a task in a child process, stops it after each step and copies its data
 // directory, which yields the states that a kill could leave. Newly created files are also captured
 // half written. It returns when the process exits, or kills it once done returns true.
-func states(t testing.TB, o order, done func() bool) (dirs []string) {
+func crashStates(t testing.TB, o childTask, done func() bool) (dirs []string) {
 	t.Helper()
 	if testkit.UnderRace {
 		t.Skip("the race detector does not cover child processes; make test runs this without it")
@@ -127,7 +127,7 @@ func states(t testing.TB, o order, done func() bool) (dirs []string) {
 	}
 	cmd := exec.CommandContext(t.Context(), "strace", "-D", "-f", "-qq", "-o", "/dev/null",
 		"-e", "trace="+steps, "-e", "inject="+steps+":signal=SIGSTOP", os.Args[0])
-	cmd.Env = append(os.Environ(), apartEnv+"="+string(text))
+	cmd.Env = append(os.Environ(), childEnv+"="+string(text))
 	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {
 		t.Fatalf("strace must be installed: %v", err)
@@ -148,7 +148,7 @@ func states(t testing.TB, o order, done func() bool) (dirs []string) {
 		dirs = append(dirs, dir)
 		return dir
 	}
-	for last := look(t, o.Dir); !done(); {
+	for last := scanDir(t, o.Dir); !done(); {
 		select {
 		case <-ended:
 			keep()
@@ -158,9 +158,9 @@ func states(t testing.TB, o order, done func() bool) (dirs []string) {
 		if !stopped(cmd.Process.Pid) {
 			continue
 		}
-		if now := look(t, o.Dir); !maps.Equal(now, last) {
+		if now := scanDir(t, o.Dir); !maps.Equal(now, last) {
 			keep()
-			for _, name := range written(last, now) {
+			for _, name := range createdFiles(last, now) {
 				halve(t, filepath.Join(keep(), name))
 			}
 			last = now
@@ -203,7 +203,7 @@ func copyDir(t testing.TB, from, to string) {
 
 // createdFiles returns the files that were created, rather than renamed, between two scans. It
 // skips log segments, which start out as zeros.
-func written(last, now map[string]string) (names []string) {
+func createdFiles(last, now map[string]string) (names []string) {
 	whole := strings.NewReplacer(".tmp", "", ".rewritten", "", ".replaced", "").Replace
 	known := map[string]bool{}
 	for name := range last {
@@ -231,7 +231,7 @@ func halve(t testing.TB, path string) {
 
 // scanDir returns a fingerprint of each file below dir. For a bolt database, that is its meta
 // pages.
-func look(t testing.TB, dir string) map[string]string {
+func scanDir(t testing.TB, dir string) map[string]string {
 	t.Helper()
 	seen := map[string]string{}
 	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, e fs.DirEntry, err error) error {

@@ -9,11 +9,11 @@ import (
 
 // leadership tracks whether this node is the leader. It is safe for concurrent use.
 type leadership struct {
-	host    *host
-	raft    atomic.Pointer[raft.Raft] // nil until Raft starts
-	highest atomic.Uint64             // highest term seen on any peer
-	stalled atomic.Bool               // a log append is hung
-	gaveUp  atomic.Uint64             // last term in which this node stepped down; see delivery
+	host        *host
+	raft        atomic.Pointer[raft.Raft] // nil until Raft starts
+	highestTerm atomic.Uint64             // highest term seen on any peer
+	stalled     atomic.Bool               // a log append is hung
+	steppedDown atomic.Uint64             // last term in which this node stepped down; see delivery
 
 	reloading sync.Mutex // serializes reconfigure
 }
@@ -38,13 +38,13 @@ func (l *leadership) raftNode() *raft.Raft { return l.raft.Load() }
 
 // isRaftLeader reports whether Raft is in the leader state. On Raft's main loop the result is
 // exact, because only that loop changes the state.
-func (l *leadership) leads() bool {
+func (l *leadership) isRaftLeader() bool {
 	r := l.raftNode()
 	return r != nil && r.State() == raft.Leader
 }
 
 // electedTerm returns the current term and whether this node is its Raft leader.
-func (l *leadership) electedIn() (uint64, bool) {
+func (l *leadership) electedTerm() (uint64, bool) {
 	r := l.raftNode()
 	if r == nil {
 		return 0, false
@@ -56,21 +56,21 @@ func (l *leadership) electedIn() (uint64, bool) {
 
 // establishedTerm returns the current term and whether this node is its established leader, with no
 // sign of having lost that role.
-func (l *leadership) leading() (uint64, bool) {
-	term, elected := l.electedIn()
-	return term, elected && l.host.cfg.Source.Established() == term && l.highest.Load() <= term && !l.stalled.Load() && l.gaveUp.Load() != term
+func (l *leadership) establishedTerm() (uint64, bool) {
+	term, elected := l.electedTerm()
+	return term, elected && l.host.cfg.Source.Established() == term && l.highestTerm.Load() <= term && !l.stalled.Load() && l.steppedDown.Load() != term
 }
 
 // observeTerm records a peer's term. A higher term ends this node's leadership immediately, before
 // Raft learns of it.
-func (l *leadership) sawTerm(term uint64) {
+func (l *leadership) observeTerm(term uint64) {
 	for {
-		old := l.highest.Load()
+		old := l.highestTerm.Load()
 		if term <= old {
 			return
 		}
-		if l.highest.CompareAndSwap(old, term) {
-			l.host.look()
+		if l.highestTerm.CompareAndSwap(old, term) {
+			l.host.refreshView()
 			return
 		}
 	}

@@ -25,13 +25,13 @@ import (
 // others are that fast, their election timeout expires after (1−0.1005)/(1+0.1005) = 81.7 % of one
 // by the leader's clock.
 const (
-	leaseShare = 8
-	leaseWhole = 10
+	leaseNumerator   = 8
+	leaseDenominator = 10
 )
 
 // timestamp is a reading of two clocks. A lease must be valid by both, so either may be wrong: the
 // monotonic clock stops while the machine is suspended, and fault injection shifts Config.Clock.
-type instant struct {
+type timestamp struct {
 	boot time.Duration // Config.Clock
 	mono time.Duration // clock.Mono
 }
@@ -43,16 +43,16 @@ type lease struct {
 	roster *roster
 	net    *network
 
-	length time.Duration // 0 if leases are disabled; set before the node runs
-	grant  atomic.Pointer[grant]
-	ended  atomic.Uint64 // last term whose lease was released
+	length   time.Duration // 0 if leases are disabled; set before the node runs
+	grant    atomic.Pointer[grant]
+	released atomic.Uint64 // last term whose lease was released
 
 	used, missed atomic.Uint64 // confirmations by lease, and fallbacks to a probe round
 
 	mu struct {
 		sync.Mutex
-		term uint64            // of sent
-		sent map[*peer]instant // send time of the newest append that each peer acknowledged
+		term uint64              // of sent
+		sent map[*peer]timestamp // send time of the newest append that each peer acknowledged
 	}
 }
 
@@ -60,21 +60,21 @@ type lease struct {
 type grant struct {
 	term   uint64
 	quorum *quorum
-	sent   instant // start of the lease; a quorum has acknowledged this or a later append
+	sent   timestamp // start of the lease; a quorum has acknowledged this or a later append
 }
 
 // leaseLength returns the lease duration for an election timeout. Nodes compare their timeouts in
 // whole milliseconds, so any remainder is ignored.
 func leaseLength(election time.Duration) time.Duration {
-	return election.Truncate(time.Millisecond) * leaseShare / leaseWhole
+	return election.Truncate(time.Millisecond) * leaseNumerator / leaseDenominator
 }
 
 // recordAck records that p acknowledged an append of term.
-func (l *lease) note(p *peer, term uint64, sent instant) {
+func (l *lease) recordAck(p *peer, term uint64, sent timestamp) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if term > l.mu.term {
-		l.mu.term, l.mu.sent = term, map[*peer]instant{}
+		l.mu.term, l.mu.sent = term, map[*peer]timestamp{}
 	}
 	if term == l.mu.term && l.mu.sent[p].mono < sent.mono {
 		l.mu.sent[p] = sent
@@ -107,13 +107,13 @@ func (l *lease) renew(q *quorum, others []*peer) {
 func (l *lease) end(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.ended.Store(max(l.ended.Load(), term))
+	l.released.Store(max(l.released.Load(), term))
 }
 
 // validAt reports whether the lease of term, which this node leads, was valid at now. The caller
 // must read now before term, so that a lease released in between does not count.
-func (l *lease) holds(now instant, term uint64, q *quorum) bool {
-	if l.length == 0 || l.ended.Load() >= term {
+func (l *lease) validAt(now timestamp, term uint64, q *quorum) bool {
+	if l.length == 0 || l.released.Load() >= term {
 		return false
 	}
 	if q.met(selfBit) {
@@ -123,7 +123,7 @@ func (l *lease) holds(now instant, term uint64, q *quorum) bool {
 	return g != nil && g.term == term && g.quorum == q && now.boot-g.sent.boot < l.length && now.mono-g.sent.mono < l.length
 }
 
-func (l *lease) now() instant { return instant{l.host.cfg.Clock.Exact(), clock.Mono()} }
+func (l *lease) now() timestamp { return timestamp{l.host.cfg.Clock.Exact(), clock.Mono()} }
 
 // confirms reports whether the lease proves that this node was the established leader at some time
 // during the call.
@@ -132,7 +132,7 @@ func (l *lease) confirms() bool {
 		return false
 	}
 	now := l.now()
-	if term, ok := l.leader.leading(); ok && l.holds(now, term, l.roster.quorum.Load()) {
+	if term, ok := l.leader.establishedTerm(); ok && l.validAt(now, term, l.roster.quorum.Load()) {
 		l.used.Add(1)
 		return true
 	}
@@ -144,7 +144,7 @@ func (l *lease) confirms() bool {
 type claim struct {
 	peer    *peer
 	process [16]byte // the process bound by the lease promise; zero if the append does not count
-	sent    instant
+	sent    timestamp
 }
 
 // claim must be called before an append is sent.
@@ -152,7 +152,7 @@ func (l *lease) claim(p *peer) claim {
 	if l.length == 0 {
 		return claim{}
 	}
-	return claim{p, p.pledgedProcess(l.host.cfg.ElectionTimeout), l.now()}
+	return claim{p, p.promisingProcess(l.host.cfg.ElectionTimeout), l.now()}
 }
 
 // acknowledged renews the lease after a successful append of term. The acknowledgment counts only
@@ -160,12 +160,12 @@ func (l *lease) claim(p *peer) claim {
 // same before and after the append, because a connection to a new process is recorded before
 // anything is sent on it.
 func (l *lease) acknowledged(c claim, term uint64) {
-	if c.process == [16]byte{} || c.peer.pledgedProcess(l.host.cfg.ElectionTimeout) != c.process {
+	if c.process == [16]byte{} || c.peer.promisingProcess(l.host.cfg.ElectionTimeout) != c.process {
 		return
 	}
-	l.note(c.peer, term, c.sent)
+	l.recordAck(c.peer, term, c.sent)
 	q := l.roster.quorum.Load()
-	if l.unpledged(q) != "" {
+	if l.missingPromise(q) != "" {
 		q = nil // no lease until all voters make the promise
 	}
 	l.renew(q, l.roster.others())
@@ -173,7 +173,7 @@ func (l *lease) acknowledged(c claim, term uint64) {
 
 // missingPromise describes a voter that is not known to make the lease promise with this node's
 // election timeout. It returns "" if all voters do.
-func (l *lease) unpledged(q *quorum) string {
+func (l *lease) missingPromise(q *quorum) string {
 	if q == nil {
 		return "the configuration is not known yet"
 	}
@@ -186,7 +186,7 @@ func (l *lease) unpledged(q *quorum) string {
 			if p == nil {
 				return id + " is not connected"
 			}
-			if why := p.unpledged(l.host.cfg.ElectionTimeout); why != "" {
+			if why := p.missingPromise(l.host.cfg.ElectionTimeout); why != "" {
 				return id + " " + why
 			}
 		}
@@ -196,19 +196,19 @@ func (l *lease) unpledged(q *quorum) string {
 
 // releaseLease permanently releases the lease of the current term and informs p. It must be called
 // before p is asked to campaign.
-func (l *lease) yield(p *peer) error {
-	term, ok := l.leader.electedIn()
+func (l *lease) releaseLease(p *peer) error {
+	term, ok := l.leader.electedTerm()
 	if !ok {
 		return ErrNotMaster
 	}
 	l.end(term)
-	ctx, cancel := context.WithTimeout(l.host.ctx, l.host.window())
+	ctx, cancel := context.WithTimeout(l.host.ctx, l.host.contactWindow())
 	defer cancel()
-	c, err := l.net.dial(ctx, p, kindYield)
+	c, err := l.net.dial(ctx, p, kindRelease)
 	if err != nil {
 		return err
 	}
-	_, err = c.Request(ctx, l.host.window(), binary.BigEndian.AppendUint64(nil, term))
+	_, err = c.Request(ctx, l.host.contactWindow(), binary.BigEndian.AppendUint64(nil, term))
 	return err
 }
 
@@ -229,22 +229,22 @@ type LeaseStats struct {
 	Withheld     uint64 // votes withheld because of the lease promise
 }
 
-func (l *lease) figures() LeaseStats {
+func (l *lease) statistics() LeaseStats {
 	s := LeaseStats{Used: l.used.Load(), Missed: l.missed.Load()}
 	now := l.now()
-	term, ok := l.leader.leading()
+	term, ok := l.leader.establishedTerm()
 	q := l.roster.quorum.Load()
 	switch {
 	case l.length == 0:
 		s.Off, s.Why = LeaseUnwanted, "read-mode is not lease"
 	case !ok:
 		s.Off, s.Why = LeaseReplica, "this node is not the master"
-	case l.ended.Load() >= term:
+	case l.released.Load() >= term:
 		s.Off, s.Why = LeaseYielded, "a handover was started in this term"
-	case l.holds(now, term, q):
+	case l.validAt(now, term, q):
 	default:
 		s.Off, s.Why = LeaseSilence, fmt.Sprintf("no quorum has acknowledged an append within %v", l.length)
-		if why := l.unpledged(q); why != "" {
+		if why := l.missingPromise(q); why != "" {
 			s.Off, s.Why = LeaseVoters, why
 		}
 	}

@@ -10,22 +10,24 @@ import (
 const ms = time.Millisecond
 
 // at returns a timestamp at which both clocks agree.
-func at(d time.Duration) instant { return instant{d, d} }
+func at(d time.Duration) timestamp { return timestamp{d, d} }
 
 // leaseFixture is an 80 ms lease with the peers n2 to n5.
-type lessee struct {
+type leaseFixture struct {
 	lease
 	peers []*peer
 }
 
-func newLessee() *lessee {
-	l := &lessee{peers: []*peer{{id: "n2", bit: 2}, {id: "n3", bit: 4}, {id: "n4", bit: 8}, {id: "n5", bit: 16}}}
+func newLeaseFixture() *leaseFixture {
+	l := &leaseFixture{peers: []*peer{{id: "n2", bit: 2}, {id: "n3", bit: 4}, {id: "n4", bit: 8}, {id: "n5", bit: 16}}}
 	l.length = leaseLength(100 * ms)
 	return l
 }
 
 // acked records an acknowledgment from peer n (2 for n2).
-func (l *lessee) acked(n int, term uint64, sent instant) { l.note(l.peers[n-2], term, sent) }
+func (l *leaseFixture) acked(n int, term uint64, sent timestamp) {
+	l.recordAck(l.peers[n-2], term, sent)
+}
 
 // voters returns a quorum with one voter set per mask, where n1 is 1, n2 is 2 and n3 is 4.
 func voters(masks ...uint64) *quorum {
@@ -61,16 +63,16 @@ func TestLeaseLastsFromTheSendTimeOfAMajority(t *testing.T) {
 		"no configuration":                   {&quorum{}, map[int]int{2: 10}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newLessee()
+			l := newLeaseFixture()
 			for n, sent := range c.acks {
 				l.acked(n, 3, at(time.Duration(sent)*ms))
 			}
 			l.renew(c.q, l.peers)
 			end := time.Duration(c.until) * ms
-			if got := l.holds(at(end-1), 3, c.q); got != (c.until > 0) {
+			if got := l.validAt(at(end-1), 3, c.q); got != (c.until > 0) {
 				t.Errorf("valid just before expiry: %v", got)
 			}
-			if l.holds(at(end), 3, c.q) {
+			if l.validAt(at(end), 3, c.q) {
 				t.Error("lease is valid at its expiry time")
 			}
 		})
@@ -79,10 +81,10 @@ func TestLeaseLastsFromTheSendTimeOfAMajority(t *testing.T) {
 
 // P2: a lease must be valid by both clocks, so the one that is ahead expires it.
 func TestLeaseEndsByTheClockThatIsAhead(t *testing.T) {
-	l, q := newLessee(), voters(7)
+	l, q := newLeaseFixture(), voters(7)
 	l.acked(2, 3, at(10*ms))
 	l.renew(q, l.peers)
-	for now, want := range map[instant]bool{
+	for now, want := range map[timestamp]bool{
 		{89 * ms, 89 * ms}:       true,
 		{time.Hour, 20 * ms}:     false, // suspended machine or clock jump
 		{20 * ms, time.Hour}:     false,
@@ -95,13 +97,13 @@ func TestLeaseEndsByTheClockThatIsAhead(t *testing.T) {
 		{0, 0}:                   true,
 		{10 * ms, 10*ms + 79*ms}: true,
 	} {
-		if got := l.holds(now, 3, q); got != want {
+		if got := l.validAt(now, 3, q); got != want {
 			t.Errorf("at %v: %v", now, got)
 		}
 	}
-	l.acked(2, 3, instant{-time.Hour, 50 * ms}) // sent after the jump
+	l.acked(2, 3, timestamp{-time.Hour, 50 * ms}) // sent after the jump
 	l.renew(q, l.peers)
-	if l.holds(instant{60 * ms, 60 * ms}, 3, q) || !l.holds(instant{10*ms - time.Hour, 60 * ms}, 3, q) {
+	if l.validAt(timestamp{60 * ms, 60 * ms}, 3, q) || !l.validAt(timestamp{10*ms - time.Hour, 60 * ms}, 3, q) {
 		t.Error("the next append did not adopt the clock jump")
 	}
 }
@@ -110,25 +112,30 @@ func TestLeaseEndsByTheClockThatIsAhead(t *testing.T) {
 func TestLeaseEndsWithEachCondition(t *testing.T) {
 	q := voters(7)
 	now := at(20 * ms)
-	for name, f := range map[string]func(l *lessee) (term uint64, q *quorum){
-		"later term":            func(*lessee) (uint64, *quorum) { return 4, q },
-		"earlier term":          func(*lessee) (uint64, *quorum) { return 2, q },
-		"configuration changed": func(*lessee) (uint64, *quorum) { return 3, voters(7) },
-		"leases disabled":       func(l *lessee) (uint64, *quorum) { l.length = 0; return 3, q },
-		"withdrawn":             func(l *lessee) (uint64, *quorum) { l.renew(nil, l.peers); return 3, q },
-		"released":              func(l *lessee) (uint64, *quorum) { l.end(3); return 3, q },
-		"renewed after release": func(l *lessee) (uint64, *quorum) { l.end(3); l.acked(3, 3, now); l.renew(q, l.peers); return 3, q },
-		"later term released":   func(l *lessee) (uint64, *quorum) { l.end(5); l.end(4); return 3, q },
-		"voter removed":         func(l *lessee) (uint64, *quorum) { l.renew(q, l.peers[1:]); return 3, q },
+	for name, f := range map[string]func(l *leaseFixture) (term uint64, q *quorum){
+		"later term":            func(*leaseFixture) (uint64, *quorum) { return 4, q },
+		"earlier term":          func(*leaseFixture) (uint64, *quorum) { return 2, q },
+		"configuration changed": func(*leaseFixture) (uint64, *quorum) { return 3, voters(7) },
+		"leases disabled":       func(l *leaseFixture) (uint64, *quorum) { l.length = 0; return 3, q },
+		"withdrawn":             func(l *leaseFixture) (uint64, *quorum) { l.renew(nil, l.peers); return 3, q },
+		"released":              func(l *leaseFixture) (uint64, *quorum) { l.end(3); return 3, q },
+		"renewed after release": func(l *leaseFixture) (uint64, *quorum) {
+			l.end(3)
+			l.acked(3, 3, now)
+			l.renew(q, l.peers)
+			return 3, q
+		},
+		"later term released": func(l *leaseFixture) (uint64, *quorum) { l.end(5); l.end(4); return 3, q },
+		"voter removed":       func(l *leaseFixture) (uint64, *quorum) { l.renew(q, l.peers[1:]); return 3, q },
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newLessee()
+			l := newLeaseFixture()
 			l.acked(2, 3, at(10*ms))
 			l.renew(q, l.peers)
-			if !l.holds(now, 3, q) {
+			if !l.validAt(now, 3, q) {
 				t.Fatal("lease is not valid initially")
 			}
-			if term, q := f(l); l.holds(now, term, q) {
+			if term, q := f(l); l.validAt(now, term, q) {
 				t.Error("lease is still valid")
 			}
 		})
@@ -137,39 +144,39 @@ func TestLeaseEndsWithEachCondition(t *testing.T) {
 
 // P2: an acknowledgment counts only in its own term.
 func TestAcknowledgementsCountInTheirTermOnly(t *testing.T) {
-	l, q := newLessee(), voters(7)
+	l, q := newLeaseFixture(), voters(7)
 	l.acked(2, 3, at(10*ms))
 	l.acked(3, 4, at(12*ms))
 	l.acked(2, 3, at(50*ms)) // arrives late
 	l.renew(q, l.peers)
-	if l.holds(at(20*ms), 3, q) || !l.holds(at(91*ms), 4, q) || l.holds(at(92*ms), 4, q) {
+	if l.validAt(at(20*ms), 3, q) || !l.validAt(at(91*ms), 4, q) || l.validAt(at(92*ms), 4, q) {
 		t.Error("acknowledgments of different terms were mixed")
 	}
 	l.end(3) // an earlier term
-	if !l.holds(at(20*ms), 4, q) {
+	if !l.validAt(at(20*ms), 4, q) {
 		t.Error("releasing one term's lease released the next one's")
 	}
 }
 
 // A late response does not undo the extension from a later append.
 func TestLateAnswerDoesNotShortenTheLease(t *testing.T) {
-	l, q := newLessee(), voters(7)
+	l, q := newLeaseFixture(), voters(7)
 	l.acked(2, 3, at(30*ms))
 	l.acked(2, 3, at(10*ms))
 	l.renew(q, l.peers)
-	if !l.holds(at(109*ms), 3, q) {
+	if !l.validAt(at(109*ms), 3, q) {
 		t.Error("shortened")
 	}
 }
 
 // A sole voter needs no acknowledgments, but can release its lease like any leader.
 func TestOnlyVoterHasALease(t *testing.T) {
-	l, q := newLessee(), voters(1)
-	if !l.holds(at(time.Hour), 3, q) {
+	l, q := newLeaseFixture(), voters(1)
+	if !l.validAt(at(time.Hour), 3, q) {
 		t.Error("no lease")
 	}
 	l.end(3)
-	if l.holds(at(time.Hour), 3, q) {
+	if l.validAt(at(time.Hour), 3, q) {
 		t.Error("released lease is still valid")
 	}
 }
@@ -187,13 +194,13 @@ func TestLeaseIsShorterThanElectionTimeoutsOfOtherClocks(t *testing.T) {
 }
 
 // leaseNode returns n1 of three nodes with an 80 ms lease, for which n2 and n3 make the promise.
-func leaser(t *testing.T) *Node {
+func leaseNode(t *testing.T) *Node {
 	t.Helper()
-	n, _ := viewer(t)
+	n, _ := idleNode(t)
 	n.lease.length = leaseLength(n.cfg.ElectionTimeout)
 	for i, id := range []string{"n2", "n3"} {
-		n.roster.peer(id).pledges(pledged{process: [16]byte{byte(i + 1)}, election: n.cfg.ElectionTimeout})
-		n.roster.peer(id).answersRaft([16]byte{byte(i + 1)})
+		n.roster.peer(id).recordPromise(peerPromise{process: [16]byte{byte(i + 1)}, election: n.cfg.ElectionTimeout})
+		n.roster.peer(id).setRaftProcess([16]byte{byte(i + 1)})
 	}
 	return n
 }
@@ -205,36 +212,36 @@ func renewed(n *Node, meanwhile func(n2 *peer)) bool {
 	c := n.lease.claim(p)
 	meanwhile(p)
 	n.lease.acknowledged(c, 3)
-	return n.lease.holds(n.lease.now(), 3, n.roster.quorum.Load())
+	return n.lease.validAt(n.lease.now(), 3, n.roster.quorum.Load())
 }
 
 // P2: an acknowledgment counts only if its process is known to make the promise with the same
 // election timeout.
 func TestAcknowledgementsOfUnknownProcessesDoNotCount(t *testing.T) {
-	if n := leaser(t); !renewed(n, func(*peer) {}) {
+	if n := leaseNode(t); !renewed(n, func(*peer) {}) {
 		t.Fatal("no lease in the normal case")
 	}
-	if renewed(leaser(t), func(p *peer) {
-		p.pledges(pledged{process: [16]byte{9}, election: 100 * ms})
-		p.answersRaft([16]byte{9})
+	if renewed(leaseNode(t), func(p *peer) {
+		p.recordPromise(peerPromise{process: [16]byte{9}, election: 100 * ms})
+		p.setRaftProcess([16]byte{9})
 	}) {
 		t.Error("acknowledgment counted although the process was replaced")
 	}
-	fine := pledged{process: [16]byte{1}, election: 100 * ms}
+	fine := peerPromise{process: [16]byte{1}, election: 100 * ms}
 	other, slow := fine, fine
 	other.process, slow.election = [16]byte{9}, 101*ms
 	for name, f := range map[string]func(n2 *peer){
-		"different Raft process":           func(p *peer) { p.answersRaft(other.process) },
-		"different reporting process":      func(p *peer) { p.pledges(other) },
-		"different election timeout":       func(p *peer) { p.pledges(slow) },
-		"no Raft connection yet":           func(p *peer) { p.answersRaft([16]byte{}) },
-		"no report and no Raft connection": func(p *peer) { p.pledges(pledged{}); p.answersRaft([16]byte{}) },
+		"different Raft process":           func(p *peer) { p.setRaftProcess(other.process) },
+		"different reporting process":      func(p *peer) { p.recordPromise(other) },
+		"different election timeout":       func(p *peer) { p.recordPromise(slow) },
+		"no Raft connection yet":           func(p *peer) { p.setRaftProcess([16]byte{}) },
+		"no report and no Raft connection": func(p *peer) { p.recordPromise(peerPromise{}); p.setRaftProcess([16]byte{}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			if renewed(leaser(t), f) {
+			if renewed(leaseNode(t), f) {
 				t.Error("acknowledgment counted after a change in flight")
 			}
-			n := leaser(t)
+			n := leaseNode(t)
 			f(n.roster.peer("n2"))
 			if renewed(n, func(*peer) {}) {
 				t.Error("acknowledgment counted after an earlier change")
@@ -245,37 +252,37 @@ func TestAcknowledgementsOfUnknownProcessesDoNotCount(t *testing.T) {
 
 // There is no lease while any voter's promise is unknown or differs.
 func TestLeaseNeedsEveryVoterToKeepTheRules(t *testing.T) {
-	for want, reported := range map[string]pledged{
+	for want, reported := range map[string]peerPromise{
 		"n3 has not responded yet":            {},
 		"n3 has an election timeout of 250ms": {process: [16]byte{1}, election: 250 * ms},
 		"":                                    {process: [16]byte{1}, election: 100 * ms},
 	} {
-		n := leaser(t)
-		n.roster.peer("n3").pledges(reported)
-		if got := n.lease.unpledged(n.roster.quorum.Load()); got != want {
+		n := leaseNode(t)
+		n.roster.peer("n3").recordPromise(reported)
+		if got := n.lease.missingPromise(n.roster.quorum.Load()); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 		if got := renewed(n, func(*peer) {}); got != (want == "") {
 			t.Errorf("%q: has lease = %v", want, got)
 		}
 	}
-	n := leaser(t)
-	n.roster.configured(2, raft.Configuration{Servers: []raft.Server{{ID: "n1"}, {ID: "n2"}, {ID: "n4"}}})
-	if got := n.lease.unpledged(n.roster.quorum.Load()); got != "n4 has not responded yet" {
+	n := leaseNode(t)
+	n.roster.onConfiguration(2, raft.Configuration{Servers: []raft.Server{{ID: "n1"}, {ID: "n2"}, {ID: "n4"}}})
+	if got := n.lease.missingPromise(n.roster.quorum.Load()); got != "n4 has not responded yet" {
 		t.Errorf("a new voter: %q", got)
 	}
-	if got := n.lease.unpledged(nil); got == "" {
+	if got := n.lease.missingPromise(nil); got == "" {
 		t.Error("missing configuration was not reported")
 	}
 }
 
 // Ping replies report the election timeout during which the peer promises not to vote.
 func TestPingsCarryPledges(t *testing.T) {
-	l, c := link1(t)
+	l, c := testLink(t)
 	for election, want := range map[time.Duration]string{100 * ms: "", 250 * ms: "has an election timeout of 250ms"} {
 		l.ping(c.Boot())
-		answer(t, l, &report{election: election})
-		if got := l.peer.unpledged(100 * ms); got != want {
+		respond(t, l, &report{election: election})
+		if got := l.peer.missingPromise(100 * ms); got != want {
 			t.Errorf("%v: got %q, want %q", election, got, want)
 		}
 	}

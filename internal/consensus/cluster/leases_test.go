@@ -14,10 +14,10 @@ import (
 )
 
 // withLeases enables leases.
-func leasing(cfg *cluster.Config) { cfg.Lease = true }
+func withLeases(cfg *cluster.Config) { cfg.Lease = true }
 
 // awaitLease waits until the leader has a lease.
-func (c *trio) holds() *member {
+func (c *testCluster) awaitLease() *member {
 	c.t.Helper()
 	var l *member
 	c.eventually("a lease", func() bool {
@@ -30,8 +30,8 @@ func (c *trio) holds() *member {
 // A valid lease confirms the leader without probe rounds. Followers are never confirmed.
 func TestLeaseConfirmsWithoutRounds(t *testing.T) {
 	t.Parallel()
-	retry(t, leasing, func(t testing.TB, c *trio) {
-		l := c.holds()
+	retry(t, withLeases, func(t testing.TB, c *testCluster) {
+		l := c.awaitLease()
 		before := l.node.Stats()
 		const asked = 1000
 		for range asked {
@@ -43,7 +43,7 @@ func TestLeaseConfirmsWithoutRounds(t *testing.T) {
 		if after.Lease.Used-before.Lease.Used < asked || after.Rounds.Begun-before.Rounds.Begun >= asked/10 {
 			t.Errorf("the lease is hardly used: %+v", after.Lease) // a stall can expire the lease
 		}
-		c.leadsAlone(l)
+		c.checkSoleLeader(l)
 		for _, m := range c.others(l) {
 			if off := m.node.Stats().Lease.Off; off != cluster.LeaseReplica {
 				t.Errorf("lease state of follower %s: %q", m.id, off)
@@ -54,7 +54,7 @@ func TestLeaseConfirmsWithoutRounds(t *testing.T) {
 
 func TestNoLeaseUnlessWanted(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	l := c.leader()
 	if s := l.node.Stats().Lease; s.Off != cluster.LeaseUnwanted || s.Used+s.Missed > 0 {
 		t.Errorf("got %+v", s)
@@ -65,27 +65,27 @@ func TestNoLeaseUnlessWanted(t *testing.T) {
 // before.
 func TestLeaseOfIsolatedLeaderEndsBeforeTheNextBegins(t *testing.T) {
 	t.Parallel()
-	c := started(t, leasing)
-	shown := 0
+	c := startCluster(t, withLeases)
+	found := 0
 	for range 20 {
-		if c.isolatedLeaseEnds(t) {
-			shown++
+		if c.isolatedLeaseExpires(t) {
+			found++
 		}
-		if shown == rounds(2, 3) {
+		if found == rounds(2, 3) {
 			return
 		}
 	}
-	t.Errorf("the leader was confirmed before its isolation in only %d of 20 rounds", shown)
+	t.Errorf("the leader was confirmed before its isolation in only %d of 20 rounds", found)
 }
 
 // isolatedLeaseExpires isolates the leader while two callers keep confirming it. It reports whether
 // any call succeeded.
-func (c *trio) isolatedLeaseEnds(t *testing.T) bool {
+func (c *testCluster) isolatedLeaseExpires(t *testing.T) bool {
 	t.Helper()
-	old := c.holds()
+	old := c.awaitLease()
 	rest := c.others(old)
 	var elected atomic.Bool
-	var lies, asked atomic.Int64
+	var violations, asked atomic.Int64
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	for range 2 {
@@ -95,7 +95,7 @@ func (c *trio) isolatedLeaseEnds(t *testing.T) bool {
 				if old.node.Confirm(ctx) == nil {
 					asked.Add(1)
 					if late {
-						lies.Add(1)
+						violations.Add(1)
 					}
 				}
 				<-time.After(50 * time.Microsecond)
@@ -109,8 +109,8 @@ func (c *trio) isolatedLeaseEnds(t *testing.T) bool {
 	pause(testElection / 2)
 	cancel()
 	wg.Wait()
-	if lies.Load() > 0 {
-		t.Errorf("confirmed %d times while another node leads", lies.Load())
+	if violations.Load() > 0 {
+		t.Errorf("confirmed %d times while another node leads", violations.Load())
 	}
 	term := next.node.Stats().Term
 	c.wires.heal()
@@ -123,8 +123,8 @@ func (c *trio) isolatedLeaseEnds(t *testing.T) bool {
 func TestLeaseIsOffWhileElectionTimeoutsDiffer(t *testing.T) {
 	t.Parallel()
 	other := 2 * testElection
-	c := started(t, func(cfg *cluster.Config) {
-		leasing(cfg)
+	c := startCluster(t, func(cfg *cluster.Config) {
+		withLeases(cfg)
 		if cfg.NodeID == "n3" {
 			cfg.ElectionTimeout = other
 		}
@@ -145,19 +145,19 @@ func TestLeaseIsOffWhileElectionTimeoutsDiffer(t *testing.T) {
 	c.kill("n3")
 	c.members["n3"].cfg.ElectionTimeout = testElection
 	c.start("n3")
-	c.holds()
+	c.awaitLease()
 }
 
 // The lease stays valid with one of three nodes down, but a leader that has never heard from that
 // node has no lease until it does.
 func TestLeaseWithOneNodeDown(t *testing.T) {
 	t.Parallel()
-	c := started(t, leasing)
-	l := c.holds()
+	c := startCluster(t, withLeases)
+	l := c.awaitLease()
 	rest := c.others(l)
 	c.kill(rest[0].id)
 	pause(testElection)
-	c.holds()
+	c.awaitLease()
 	c.kill(l.id)
 	c.kill(rest[1].id)
 	c.start(l.id)
@@ -170,16 +170,16 @@ func TestLeaseWithOneNodeDown(t *testing.T) {
 		return s.Off == cluster.LeaseVoters && s.Why == rest[0].id+" has not responded yet"
 	})
 	c.start(rest[0].id)
-	c.holds()
+	c.awaitLease()
 }
 
 // A leader whose quorum is silent reports that reason, in the short time between lease expiry and
 // stepping down.
 func TestLeaseEndsWhenNobodyAcknowledges(t *testing.T) {
 	t.Parallel()
-	c := started(t, leasing)
+	c := startCluster(t, withLeases)
 	for range 20 {
-		l := c.holds()
+		l := c.awaitLease()
 		for _, m := range c.others(l) {
 			c.wires.hold(m.id, l.id)
 		}
@@ -201,18 +201,18 @@ func TestLeaseEndsWhenNobodyAcknowledges(t *testing.T) {
 // successor gets its own lease.
 func TestHandoverMovesTheLease(t *testing.T) {
 	t.Parallel()
-	retry(t, leasing, func(t testing.TB, c *trio) {
-		old := c.holds()
+	retry(t, withLeases, func(t testing.TB, c *testCluster) {
+		old := c.awaitLease()
 		next := c.others(old)[0]
 		c.eventually("the successor has the whole log", func() bool { return old.node.Acked(next.id) == old.node.Stats().LastIndex })
 		term := old.node.Stats().Term
-		began := clock.Mono()
+		start := clock.Mono()
 		if err := old.node.HandOver(next.id); err != nil {
 			t.Fatal(err)
 		}
 		var v cluster.View
 		c.eventually("the successor leads", func() bool { v = next.node.View(); return v.RaftLeader && v.Term > term })
-		if took := clock.Mono() - began; took > c.election {
+		if took := clock.Mono() - start; took > c.election {
 			t.Errorf("handover took %v: voters did not vote immediately", took)
 		}
 		if confirm(old, time.Second) == nil && old.node.Stats().Term < v.Term {
@@ -226,8 +226,8 @@ func TestHandoverMovesTheLease(t *testing.T) {
 // TimeoutNow may still be in flight. Probe rounds confirm it.
 func TestFailedHandoverLeavesNoLease(t *testing.T) {
 	t.Parallel()
-	retry(t, leasing, func(t testing.TB, c *trio) {
-		l := c.holds()
+	retry(t, withLeases, func(t testing.TB, c *testCluster) {
+		l := c.awaitLease()
 		next := c.others(l)[0]
 		c.eventually("the successor has the whole log", func() bool { return l.node.Acked(next.id) == l.node.Stats().LastIndex })
 		term := l.node.Stats().Term
@@ -256,13 +256,13 @@ func TestFailedHandoverLeavesNoLease(t *testing.T) {
 // promises.
 func TestDelayedOrderToStandElectsNobody(t *testing.T) {
 	t.Parallel()
-	retry(t, leasing, func(t testing.TB, c *trio) {
-		l := c.holds()
+	retry(t, withLeases, func(t testing.TB, c *testCluster) {
+		l := c.awaitLease()
 		target := c.others(l)[0]
 		c.eventually("the target has the whole log", func() bool { return l.node.Acked(target.id) == l.node.Stats().LastIndex })
 		before := target.node.Stats()
 		// Without the preceding lease release.
-		if err := l.node.OrderToStand(target.id); err != nil {
+		if err := l.node.SendTimeoutNow(target.id); err != nil {
 			t.Fatal(err)
 		}
 		c.eventually("the target withholds its own vote", func() bool {
@@ -270,16 +270,16 @@ func TestDelayedOrderToStandElectsNobody(t *testing.T) {
 			return s.Lease.Withheld > before.Lease.Withheld || s.Elections > before.Elections
 		})
 		if s := target.node.Stats(); s.Elections > before.Elections {
-			c.leaseEndedBefore(l, target)
+			c.checkLeaseExpired(l, target)
 			t.Errorf("elected in term %d", s.Term) // its promise may have expired during a stall
 		}
 		c.put("a", "1")
-		c.holds()
+		c.awaitLease()
 	})
 }
 
 // checkLeaseExpired checks that the old leader has no lease once another node leads.
-func (c *trio) leaseEndedBefore(old, next *member) {
+func (c *testCluster) checkLeaseExpired(old, next *member) {
 	c.t.Helper()
 	v := next.node.View()
 	held := old.node.Stats().Lease.Off == ""
@@ -291,13 +291,13 @@ func (c *trio) leaseEndedBefore(old, next *member) {
 // P2: followers withhold votes while they are in contact with a leader, and vote once it is gone.
 func TestFollowersWithholdVotesWhileInTouch(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	l := c.leader()
 	seen := 0
 	c.eventually("votes withheld", func() bool {
 		for _, m := range c.others(l) {
 			at := clock.Mono()
-			silent := m.node.Silent()
+			silent := m.node.SinceContact()
 			err := m.node.MayVote(m.node.Stats().Term+1, "another")
 			if silent >= testElection-(clock.Mono()-at) {
 				continue // the follower may have been out of contact
@@ -321,7 +321,7 @@ func TestRestartedNodeWaitsForAsLongAsItHadPledged(t *testing.T) {
 	const long, short = 4 * testElection, testElection / 2
 	m := single(t, func(cfg *cluster.Config) { cfg.ElectionTimeout = long })
 	var abstains time.Duration
-	m.prepare = func(n *cluster.Node) { abstains = n.Abstains() }
+	m.prepare = func(n *cluster.Node) { abstains = n.StartupPromise() }
 	leads := func() { eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil }) }
 	leads()
 	restart := func() {
@@ -335,10 +335,10 @@ func TestRestartedNodeWaitsForAsLongAsItHadPledged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	began := clock.Mono()
+	start := clock.Mono()
 	restart()
 	leads()
-	if took := clock.Mono() - began; took < long || abstains != long {
+	if took := clock.Mono() - start; took < long || abstains != long {
 		t.Errorf("elected after %v; startup promise is %v, want %v", took, abstains, long)
 	}
 	restart()
@@ -350,7 +350,7 @@ func TestRestartedNodeWaitsForAsLongAsItHadPledged(t *testing.T) {
 // A single-node cluster has a lease from its first term on.
 func TestClusterOfOneHasALease(t *testing.T) {
 	t.Parallel()
-	m := single(t, leasing)
+	m := single(t, withLeases)
 	eventually(t, "a lease", func() bool { return m.node.Stats().Lease.Off == "" && confirm(m, time.Second) == nil })
 }
 
@@ -358,13 +358,13 @@ func TestClusterOfOneHasALease(t *testing.T) {
 // last acknowledgment.
 func TestRestartedVoterKeepsThePledgeOfItsPredecessor(t *testing.T) {
 	t.Parallel()
-	c := started(t, func(cfg *cluster.Config) {
-		leasing(cfg)
+	c := startCluster(t, func(cfg *cluster.Config) {
+		withLeases(cfg)
 		cfg.ElectionTimeout = 2 * testElection
 	})
-	shown := 0
+	found := 0
 	for range rounds(2, 4) {
-		l := c.holds()
+		l := c.awaitLease()
 		voter, other := c.others(l)[0], c.others(l)[1]
 		c.wires.isolate(other.id, l.id, voter.id) // the lease depends on this voter alone
 		pause(testElection)
@@ -373,19 +373,19 @@ func TestRestartedVoterKeepsThePledgeOfItsPredecessor(t *testing.T) {
 		c.start(voter.id)
 		term := l.node.Stats().Term
 		eventually(t, "the lease expires", func() bool {
-			votes := voter.node.Formed() && voter.node.MayVote(term+1, other.id) == nil
+			votes := voter.node.RaftStarted() && voter.node.MayVote(term+1, other.id) == nil
 			held := l.node.Stats().Lease.Off == ""
 			if votes && held {
 				t.Error("the voter would vote for another node while the lease is valid")
 			}
-			if held && voter.node.Formed() {
-				shown++
+			if held && voter.node.RaftStarted() {
+				found++
 			}
 			return !held
 		})
 		c.wires.heal()
 	}
-	if shown == 0 {
+	if found == 0 {
 		// Possible on a very busy machine.
 		t.Skip("the voter took longer to start than the lease lasted")
 	}
@@ -395,24 +395,24 @@ func TestRestartedVoterKeepsThePledgeOfItsPredecessor(t *testing.T) {
 // long as the others have not.
 func TestDelayedOrderWinsNoVotesOfOthers(t *testing.T) {
 	t.Parallel()
-	retry(t, leasing, func(t testing.TB, c *trio) {
+	retry(t, withLeases, func(t testing.TB, c *testCluster) {
 		for range 20 { // TimeoutNow has no effect on a candidate
-			l := c.holds()
+			l := c.awaitLease()
 			target, other := c.others(l)[0], c.others(l)[1]
 			c.eventually("the target is in contact", func() bool {
-				return target.node.Silent() < c.election || !l.node.View().IsLeader
+				return target.node.SinceContact() < c.election || !l.node.View().IsLeader
 			})
 			c.wires.isolate(target.id, l.id)
 			c.eventually("the target has lost contact", func() bool {
-				return target.node.Silent() >= c.election || !l.node.View().IsLeader
+				return target.node.SinceContact() >= c.election || !l.node.View().IsLeader
 			})
 			before := target.node.Stats()
-			lost := target.node.Silent() >= c.election && target.node.View().State == "Follower"
-			err := other.node.OrderToStand(target.id)
+			lost := target.node.SinceContact() >= c.election && target.node.View().State == "Follower"
+			err := other.node.SendTimeoutNow(target.id)
 			pause(c.election)
 			after := target.node.Stats()
 			if after.Elections > before.Elections {
-				c.leaseEndedBefore(l, target)
+				c.checkLeaseExpired(l, target)
 				// The others may have lost contact during a stall.
 				t.Fatalf("elected in term %d", after.Term)
 			}

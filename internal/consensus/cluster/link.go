@@ -17,26 +17,26 @@ import (
 type link struct {
 	probes *probes
 	peer   *peer
-	again  chan struct{} // signals that the peer is up, to redial immediately
+	redial chan struct{} // signals that the peer is up, to redial immediately
 
 	conn atomic.Pointer[peerconn.Conn] // nil while disconnected
 
 	mu struct {
 		sync.Mutex
-		pings [16]ping // by nonce
-		nonce uint64
-		since int // periodic pings since the last response on this connection
+		pings      [16]ping // by nonce
+		nonce      uint64
+		unanswered int // periodic pings since the last response on this connection
 	}
 }
 
 // ping is an outstanding ping.
 type ping struct {
 	nonce uint64
-	asked time.Duration
+	sent  time.Duration
 }
 
 func (s *probes) newLink(p *peer) *link {
-	return &link{probes: s, peer: p, again: make(chan struct{}, 1)}
+	return &link{probes: s, peer: p, redial: make(chan struct{}, 1)}
 }
 
 func (l *link) up() bool { return l.conn.Load() != nil }
@@ -44,7 +44,7 @@ func (l *link) up() bool { return l.conn.Load() != nil }
 // send writes a frame if the link is up, and closes the connection on error.
 func (l *link) send(frame []byte) {
 	conn := l.conn.Load()
-	if conn == nil || l.probes.host.hooks.cut(l.peer.id) != nil {
+	if conn == nil || l.probes.host.hooks.partitioned(l.peer.id) != nil {
 		return
 	}
 	if _, err := conn.Write(frame); err != nil {
@@ -53,26 +53,26 @@ func (l *link) send(frame []byte) {
 }
 
 func (l *link) ping(now time.Duration) {
-	last, _ := l.peer.last()
+	last, _ := l.peer.lastReport()
 	l.mu.Lock()
 	l.mu.nonce++
 	nonce := l.mu.nonce
 	l.mu.pings[nonce%uint64(len(l.mu.pings))] = ping{nonce, now}
 	l.mu.Unlock()
-	frame := binary.BigEndian.AppendUint64([]byte{askPing}, nonce)
+	frame := binary.BigEndian.AppendUint64([]byte{reqPing}, nonce)
 	l.send(binary.BigEndian.AppendUint64(frame, last.hash))
 }
 
 // completePing records a response and returns when the ping with this nonce was sent.
-func (l *link) asked(nonce uint64) (time.Duration, bool) {
+func (l *link) completePing(nonce uint64) (time.Duration, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.since = 0
+	l.mu.unanswered = 0
 	p := &l.mu.pings[nonce%uint64(len(l.mu.pings))]
-	if p.nonce != nonce || p.asked == 0 {
+	if p.nonce != nonce || p.sent == 0 {
 		return 0, false
 	}
-	at := p.asked
+	at := p.sent
 	*p = ping{}
 	return at, true
 }
@@ -81,12 +81,12 @@ func (l *link) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		c, err := l.probes.net.dial(ctx, l.peer, kindProbe)
 		if err != nil {
-			l.probes.stranger(ctx, l.peer, err)
+			l.probes.dialFailed(ctx, l.peer, err)
 			t := time.NewTimer(l.probes.host.cfg.ElectionTimeout / 2)
 			select {
 			case <-ctx.Done():
 			case <-t.C:
-			case <-l.again:
+			case <-l.redial:
 				clock.Pause(ctx, 5*time.Millisecond) // let the peer finish starting
 			}
 			t.Stop()
@@ -99,7 +99,7 @@ func (l *link) run(ctx context.Context) {
 func (l *link) serve(ctx context.Context, c *peerconn.Conn) {
 	stop := context.AfterFunc(ctx, func() { closeConn(c) })
 	l.mu.Lock()
-	l.mu.since = 0
+	l.mu.unanswered = 0
 	l.mu.Unlock()
 	l.conn.Store(c)
 	l.ping(l.probes.host.cfg.Clock.Boot())
@@ -109,7 +109,7 @@ func (l *link) serve(ctx context.Context, c *peerconn.Conn) {
 	stop()
 	closeConn(c)
 	l.peer.disconnected(c.Remote.Instance)
-	l.probes.host.look()
+	l.probes.host.refreshView()
 	if ctx.Err() == nil {
 		l.probes.host.log.Debug("probe connection closed", "node", l.peer.id, "err", err)
 	}
@@ -124,42 +124,42 @@ func (l *link) read(c *peerconn.Conn) error {
 		}
 		nonce := binary.BigEndian.Uint64(head[1:])
 		switch head[0] {
-		case sayTerm:
+		case respTerm:
 			var term [8]byte
 			if _, err := io.ReadFull(r, term[:]); err != nil {
 				return err
 			}
-			if l.probes.host.hooks.cut(l.peer.id) == nil {
-				l.probes.confirm.answered(l, nonce, binary.BigEndian.Uint64(term[:]))
+			if l.probes.host.hooks.partitioned(l.peer.id) == nil {
+				l.probes.confirm.handleResponse(l, nonce, binary.BigEndian.Uint64(term[:]))
 			}
-		case sayPing:
+		case respPing:
 			rep, err := readReport(r)
 			if err != nil {
 				return err
 			}
-			l.answered(c, nonce, &rep)
+			l.handlePingResponse(c, nonce, &rep)
 		default:
 			return peerconn.ErrMalformed
 		}
 	}
 }
 
-func (l *link) answered(c *peerconn.Conn, nonce uint64, r *report) {
-	if asked, ok := l.asked(nonce); ok && l.probes.host.hooks.cut(l.peer.id) == nil {
-		l.peer.sighted(c.Remote.Instance, l.probes.host.cfg.Clock.Boot())
-		l.peer.pledges(pledged{c.Remote.Instance, r.election})
-		l.probes.reported(l.peer, r, nonce, asked)
+func (l *link) handlePingResponse(c *peerconn.Conn, nonce uint64, r *report) {
+	if asked, ok := l.completePing(nonce); ok && l.probes.host.hooks.partitioned(l.peer.id) == nil {
+		l.peer.touch(c.Remote.Instance, l.probes.host.cfg.Clock.Boot())
+		l.peer.recordPromise(peerPromise{c.Remote.Instance, r.election})
+		l.probes.handleReport(l.peer, r, nonce, asked)
 	}
 }
 
 // closeIfSilent is called with each periodic ping, and closes the connection after limit pings
 // without a response. This detects half-open connections.
-func (l *link) stale(limit int) {
+func (l *link) closeIfSilent(limit int) {
 	l.mu.Lock()
-	l.mu.since++
-	deaf := l.mu.since > limit
+	l.mu.unanswered++
+	silent := l.mu.unanswered > limit
 	l.mu.Unlock()
-	if conn := l.conn.Load(); conn != nil && deaf {
+	if conn := l.conn.Load(); conn != nil && silent {
 		closeConn(conn)
 	}
 }

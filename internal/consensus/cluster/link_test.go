@@ -26,23 +26,23 @@ func (s *sink) Close() error                { s.closed = true; return nil }
 // P3: a connection whose pings go unanswered is closed so that it is redialed. One that responds,
 // however late, is kept.
 func TestSilentProbeConnectionIsGivenUp(t *testing.T) {
-	for name, answers := range map[string]bool{"silent": false, "late": true} {
+	for name, members := range map[string]bool{"silent": false, "late": true} {
 		t.Run(name, func(t *testing.T) {
 			const election, limit, late = 200 * time.Millisecond, 40, 12
 			p := &peer{id: "n2"}
-			n, _ := viewer(t)
+			n, _ := idleNode(t)
 			l := n.probes.newLink(p)
 			conn := &sink{}
 			c := &peerconn.Conn{Conn: conn}
 			l.conn.Store(c)
 			for i := range 10 * limit {
 				l.ping(time.Duration(i+1) * election / 4)
-				l.stale(limit)
-				if answers && l.mu.nonce > late {
-					l.answered(c, l.mu.nonce-late, &report{election: election})
+				l.closeIfSilent(limit)
+				if members && l.mu.nonce > late {
+					l.handlePingResponse(c, l.mu.nonce-late, &report{election: election})
 				}
 			}
-			if conn.closed == answers {
+			if conn.closed == members {
 				t.Errorf("closed: %v", conn.closed)
 			}
 		})
@@ -50,18 +50,18 @@ func TestSilentProbeConnectionIsGivenUp(t *testing.T) {
 }
 
 // testLink returns the link from n1 to n2, with a fake clock and a 100 ms election timeout.
-func link1(t *testing.T) (*link, *clock.Fake) {
+func testLink(t *testing.T) (*link, *clock.Fake) {
 	t.Helper()
-	n, c := viewer(t)
+	n, c := idleNode(t)
 	return n.roster.peer("n2").link, c
 }
 
 // respond feeds r to the link as the response to its last ping.
-func answer(t *testing.T, l *link, r *report) {
+func respond(t *testing.T, l *link, r *report) {
 	t.Helper()
-	frame := binary.BigEndian.AppendUint64([]byte{sayPing}, l.mu.nonce)
+	frame := binary.BigEndian.AppendUint64([]byte{respPing}, l.mu.nonce)
 	frame = r.append(frame)
-	c := &peerconn.Conn{Conn: script{r: bytes.NewReader(frame)}, Remote: peerconn.Hello{Instance: [16]byte{1}}}
+	c := &peerconn.Conn{Conn: scriptedConn{r: bytes.NewReader(frame)}, Remote: peerconn.Hello{Instance: [16]byte{1}}}
 	if err := l.read(c); !errors.Is(err, io.EOF) {
 		t.Fatalf("response was not consumed: %v", err)
 	}
@@ -70,19 +70,19 @@ func answer(t *testing.T, l *link, r *report) {
 // A wall clock is assumed to be read halfway through the round trip. The fastest response within an
 // election timeout wins, and samples expire after two.
 func TestWallClocksOfOtherNodes(t *testing.T) {
-	l, c := link1(t)
+	l, c := testLink(t)
 	hear := func(took time.Duration, ahead int64) {
 		t.Helper()
 		l.ping(c.Boot())
 		c.Advance(took / 2)
 		r := report{election: 100 * time.Millisecond, wall: 1_000_000 + c.Boot().Milliseconds() + ahead}
 		c.Advance(took - took/2)
-		answer(t, l, &r)
+		respond(t, l, &r)
 	}
-	want := func(what string, want time.Duration, heard bool) {
+	want := func(what string, want time.Duration, states bool) {
 		t.Helper()
-		got, ok := l.peer.wallOf(c.Boot(), l.probes.host.window())
-		if ok != heard || ok && got != 1_000_000*time.Millisecond+want {
+		got, ok := l.peer.wallClock(c.Boot(), l.probes.host.contactWindow())
+		if ok != states || ok && got != 1_000_000*time.Millisecond+want {
 			t.Errorf("%s: offset %v, reported %v", what, got-1_000_000*time.Millisecond, ok)
 		}
 	}
@@ -105,19 +105,19 @@ func TestWallClocksOfOtherNodes(t *testing.T) {
 // Cluster time is accepted from a recently confirmed master, and from other nodes only if they
 // report it as reliable.
 func TestWhoseTimeCounts(t *testing.T) {
-	l, c := link1(t)
+	l, c := testLink(t)
 	var master, vouched []int64
 	l.probes.host.cfg.Observe.MasterTime = func(ms int64, _ time.Duration) { master = append(master, ms) }
 	l.probes.host.cfg.Observe.VouchedTime = func(ms int64, _ time.Duration) { vouched = append(vouched, ms) }
 	for i, r := range []report{
-		{master: true, instant: 1},
-		{master: true, age: time.Second, instant: 2, timed: true},
-		{instant: 3, timed: true},
-		{instant: 4},
+		{master: true, clusterTime: 1},
+		{master: true, age: time.Second, clusterTime: 2, timeKnown: true},
+		{clusterTime: 3, timeKnown: true},
+		{clusterTime: 4},
 	} {
 		r.election = 100 * time.Millisecond
 		l.ping(c.Boot() + time.Duration(i+1))
-		answer(t, l, &r)
+		respond(t, l, &r)
 	}
 	if !slices.Equal(master, []int64{1}) || !slices.Equal(vouched, []int64{3}) {
 		t.Errorf("from the master: %v, from peers: %v", master, vouched)

@@ -17,15 +17,15 @@ import (
 func TestWaitingIsLoggedRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
-		f := newFormation(&network{host: newHost(Config{Logger: slog.New(slog.NewTextHandler(&out, nil))})})
+		f := newBootstrapper(&network{host: newHost(Config{Logger: slog.New(slog.NewTextHandler(&out, nil))})})
 		for range 600 {
 			f.setWaiting("waiting for n2, n3")
 			f.host.limited.Log("dial n2", slog.LevelWarn, "connection rejected by peer")
 			<-time.After(100 * time.Millisecond)
 		}
 		f.setWaiting("waiting for n3")
-		for text, most := range map[string]int{"n2, n3": 5, "rejected": 5, "for n3": 1} {
-			if got := strings.Count(out.String(), text); got < 1 || got > most {
+		for text, limit := range map[string]int{"n2, n3": 5, "rejected": 5, "for n3": 1} {
+			if got := strings.Count(out.String(), text); got < 1 || got > limit {
 				t.Errorf("%q is logged %d times in a minute", text, got)
 			}
 		}
@@ -49,7 +49,7 @@ func TestWaitingNamesNoPassingPort(t *testing.T) {
 	}()
 	h := newHost(Config{Dial: new(net.Dialer).DialContext})
 	n := newNetwork(&roster{host: h, store: testStore(t, datadir.Identity{})})
-	_, _, err = n.askLeader(ctx, []string{l.Addr().String()}, []byte{askMember})
+	_, _, err = n.requestLeader(ctx, []string{l.Addr().String()}, []byte{reqCheckMember})
 	if err == nil || strings.Count(err.Error(), "127.0.0.1:") != 1 {
 		t.Errorf("%v", err)
 	}

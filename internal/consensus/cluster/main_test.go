@@ -16,14 +16,14 @@ import (
 //
 // Every test that starts nodes calls t.Parallel, unless it changes process-wide state such as the
 // clock offsets.
-const atOnce = 4
+const parallelTests = 4
 
 // TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) {
-	if story := os.Getenv(apartEnv); story != "" {
-		os.Exit(apart(story))
+	if scenario := os.Getenv(childEnv); scenario != "" {
+		os.Exit(runChild(scenario))
 	}
-	if err := bound(); err != nil {
+	if err := limitParallelism(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -32,12 +32,12 @@ func TestMain(m *testing.M) {
 }
 
 // limitParallelism applies parallelTests unless -parallel was given.
-func bound() error {
+func limitParallelism() error {
 	flag.Parse()
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
 	if given {
 		return nil
 	}
-	return flag.Set("test.parallel", strconv.Itoa(atOnce))
+	return flag.Set("test.parallel", strconv.Itoa(parallelTests))
 }

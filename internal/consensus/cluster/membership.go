@@ -22,11 +22,11 @@ import (
 const maxMembers = 16
 
 // changeTimeout is how long a membership change waits for an entry to commit.
-const changeBound = 10 * time.Second
+const changeTimeout = 10 * time.Second
 
 var errChanging = errors.New("another membership change is in progress")
 
-var errNotYet = errors.New("has not caught up yet")
+var errLagging = errors.New("has not caught up yet")
 
 // ErrChangeUnknown indicates that a membership change may still be committed.
 var ErrChangeUnknown = errors.New("the outcome of the membership change is unknown")
@@ -35,21 +35,21 @@ var ErrChangeUnknown = errors.New("the outcome of the membership change is unkno
 // fresh probe round, and only if a quorum of the new configuration is reachable. It is safe for
 // concurrent use.
 type Membership struct {
-	host    *host
-	leader  *leadership
-	roster  *roster
-	net     *network
-	form    *formation
-	confirm *confirmer
-	call    func(ctx context.Context, p *peer, id string) (state, error) // notifier.notify
+	host      *host
+	leader    *leadership
+	roster    *roster
+	net       *network
+	bootstrap *bootstrapper
+	confirm   *confirmer
+	notify    func(ctx context.Context, p *peer, id string) (bootstrapState, error) // notifier.notify
 
-	busy  chan struct{} // held during a change
-	goals goals         // owned by the watch goroutine
+	busy          chan struct{} // held during a change
+	commitHistory commitHistory // owned by the watch goroutine
 }
 
-func newMembership(f *formation, c *confirmer) *Membership {
+func newMembership(f *bootstrapper, c *confirmer) *Membership {
 	return &Membership{
-		host: f.host, leader: f.net.leader, roster: f.roster, net: f.net, form: f, confirm: c,
+		host: f.host, leader: f.net.leader, roster: f.roster, net: f.net, bootstrap: f, confirm: c,
 		busy: make(chan struct{}, 1),
 	}
 }
@@ -87,7 +87,7 @@ func (m *Membership) Replace(ctx context.Context, old, with string) error {
 			}
 			return c.remove(ctx, old)
 		})
-		if !errors.Is(err, errNotYet) || !clock.Pause(ctx, m.host.cfg.ElectionTimeout) {
+		if !errors.Is(err, errLagging) || !clock.Pause(ctx, m.host.cfg.ElectionTimeout) {
 			return err
 		}
 	}
@@ -108,11 +108,11 @@ func (m *Membership) Demote(ctx context.Context, id string) error {
 		case !old.Voter:
 			return fmt.Errorf("%s is not a voter", id)
 		}
-		if err := c.enough(without(c.members, id)); err != nil {
+		if err := c.checkQuorum(without(c.members, id)); err != nil {
 			return err
 		}
 		return c.commit(ctx, "demote", id, func(r *raft.Raft) raft.IndexFuture {
-			return r.DemoteVoter(raft.ServerID(id), c.index, changeBound)
+			return r.DemoteVoter(raft.ServerID(id), c.index, changeTimeout)
 		})
 	})
 }
@@ -131,21 +131,21 @@ func (m *Membership) Hold(ctx context.Context) (release func(), err error) {
 // formerMember returns the member that an empty node used to be, matched by ID or address, or "".
 // hint is the member named in the notice that the node received. An address match is verified by
 // sending a notice there.
-func (m *Membership) seat(ctx context.Context, said *peerconn.Hello, hint string) string {
+func (m *Membership) formerMember(ctx context.Context, hello *peerconn.Hello, hint string) string {
 	members := m.roster.members()
-	if _, member := find(members, said.From); member {
-		return said.From
+	if _, member := find(members, hello.From); member {
+		return hello.From
 	}
 	for _, old := range members {
 		p := m.roster.peer(old.ID)
-		if p == nil || old.ID != hint && old.Addr != said.Addr && p.address() != said.Addr {
+		if p == nil || old.ID != hint && old.Addr != hello.Addr && p.address() != hello.Addr {
 			continue
 		}
-		if s, err := m.call(ctx, p, said.From); err == nil && s.stage == datadir.StageEmpty {
+		if s, err := m.notify(ctx, p, hello.From); err == nil && s.stage == datadir.StageEmpty {
 			return old.ID
 		}
 	}
-	return m.predecessor(members, said)
+	return m.predecessor(members, hello)
 }
 
 // generatedID matches a node ID that was generated from a host name and a run ID.
@@ -162,8 +162,8 @@ func idHost(id string) string {
 // predecessor returns the unreachable voter that has the host name and Raft port of an empty node,
 // or "". A recreated pod keeps only these, and each dead voter left behind would count against the
 // quorum. A host name that several members share identifies none of them.
-func (m *Membership) predecessor(members []Member, said *peerconn.Hello) string {
-	host := idHost(said.From)
+func (m *Membership) predecessor(members []Member, hello *peerconn.Hello) string {
+	host := idHost(hello.From)
 	same := slices.DeleteFunc(slices.Clone(members), func(old Member) bool {
 		return idHost(old.ID) != host
 	})
@@ -171,9 +171,9 @@ func (m *Membership) predecessor(members []Member, said *peerconn.Hello) string 
 		return ""
 	}
 	_, oldPort, _ := net.SplitHostPort(same[0].Addr)
-	_, newPort, _ := net.SplitHostPort(said.Addr)
+	_, newPort, _ := net.SplitHostPort(hello.Addr)
 	p := m.roster.peer(same[0].ID)
-	if p == nil || oldPort != newPort || p.contact(m.host.cfg.Clock.Boot(), m.host.window()) {
+	if p == nil || oldPort != newPort || p.inContact(m.host.cfg.Clock.Boot(), m.host.contactWindow()) {
 		return ""
 	}
 	return p.id
@@ -181,26 +181,26 @@ func (m *Membership) predecessor(members []Member, said *peerconn.Hello) string 
 
 // readmit adds a node that is known to be empty. If it used to be a member, that member's disk is
 // gone, so the member is removed first.
-func (m *Membership) readmit(ctx context.Context, said *peerconn.Hello, seat string) (entry, error) {
-	var e entry
+func (m *Membership) readmit(ctx context.Context, hello *peerconn.Hello, former string) (joinResponse, error) {
+	var e joinResponse
 	err := m.change(ctx, func(c *change) error {
-		if _, member := find(c.members, seat); member {
-			if p := m.roster.peer(seat); p != nil && p.contact(m.host.cfg.Clock.Boot(), max(patience, m.host.window())) {
-				return fmt.Errorf("%s was reachable a moment ago: waiting to confirm that it is gone", seat)
+		if _, member := find(c.members, former); member {
+			if p := m.roster.peer(former); p != nil && p.inContact(m.host.cfg.Clock.Boot(), max(gracePeriod, m.host.contactWindow())) {
+				return fmt.Errorf("%s was reachable a moment ago: waiting to confirm that it is gone", former)
 			}
-			m.host.log.Warn("member returned with an empty disk; removing and re-adding it", "member", seat, "node", said.From, "addr", said.Addr)
-			if err := c.remove(ctx, seat); err != nil {
+			m.host.log.Warn("member returned with an empty disk; removing and re-adding it", "member", former, "node", hello.From, "addr", hello.Addr)
+			if err := c.remove(ctx, former); err != nil {
 				return err
 			}
 		}
-		if err := c.addNonvoter(ctx, said.From, said.Addr); err != nil {
+		if err := c.addNonvoter(ctx, hello.From, hello.Addr); err != nil {
 			return err
 		}
-		e = entry{cluster: m.net.store.ClusterID(), term: c.term, index: c.index}
+		e = joinResponse{cluster: m.net.store.ClusterID(), term: c.term, index: c.index}
 		for _, member := range c.members {
 			if member.ID == m.host.cfg.NodeID {
 				// The initial configuration may have no address.
-				member.Addr = cmp.Or(m.host.announced(), member.Addr)
+				member.Addr = cmp.Or(m.host.advertisedAddr(), member.Addr)
 			}
 			e.members = append(e.members, member)
 		}
@@ -219,12 +219,12 @@ func (m *Membership) change(ctx context.Context, f func(c *change) error) error 
 		return err
 	}
 	defer release()
-	term, err := m.confirmed(ctx)
+	term, err := m.confirmedTerm(ctx)
 	if err != nil {
 		return err
 	}
 	c := &change{Membership: m, raft: m.leader.raftNode(), term: term}
-	if err := c.read(); err != nil {
+	if err := c.load(); err != nil {
 		return err
 	}
 	return f(c)
@@ -232,17 +232,17 @@ func (m *Membership) change(ctx context.Context, f func(c *change) error) error 
 
 // confirmedTerm returns the term that this node leads, confirmed by a fresh probe round. A node
 // that is waiting for its second voter is the only voter and needs no round.
-func (m *Membership) confirmed(ctx context.Context) (term uint64, err error) {
-	if term, elected := m.leader.electedIn(); elected && m.roster.founding() {
+func (m *Membership) confirmedTerm(ctx context.Context) (term uint64, err error) {
+	if term, elected := m.leader.electedTerm(); elected && m.roster.awaitsSecond() {
 		return term, nil
 	}
-	return m.confirm.leading(ctx)
+	return m.confirm.confirmedTerm(ctx)
 }
 
 // watchAddresses makes the leader commit members' new addresses. The transport itself dials the
 // addresses that nodes advertise.
 func (m *Membership) watchAddresses(r *raft.Raft) {
-	if _, ok := m.leader.leading(); !ok || m.net.closed() {
+	if _, ok := m.leader.establishedTerm(); !ok || m.net.closed() {
 		return
 	}
 	select {
@@ -251,25 +251,25 @@ func (m *Membership) watchAddresses(r *raft.Raft) {
 		return
 	}
 	c := change{Membership: m, raft: r}
-	if c.read() != nil {
+	if c.load() != nil {
 		<-m.busy
 		return
 	}
 	for _, old := range c.members {
-		addr := cmp.Or(m.host.announced(), old.Addr)
+		addr := cmp.Or(m.host.advertisedAddr(), old.Addr)
 		if old.ID != m.host.cfg.NodeID {
 			p := m.roster.peer(old.ID)
-			if p == nil || !p.contact(m.host.cfg.Clock.Boot(), m.host.window()) {
+			if p == nil || !p.inContact(m.host.cfg.Clock.Boot(), m.host.contactWindow()) {
 				continue
 			}
-			addr = p.announced()
+			addr = p.advertisedAddr()
 		}
 		if addr != old.Addr {
 			if old.Addr != old.ID { // a formerly single node had no address
 				m.host.log.Info("member address changed", "node", old.ID, "old", old.Addr, "new", addr)
 			}
 			old.Addr = addr
-			c.move(old)
+			c.updateAddress(old)
 			return
 		}
 	}

@@ -17,22 +17,22 @@ import (
 // nodes, the cluster tolerates two failures.
 func TestJoinerIsTakenInAndGetsAVote(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "v")
 	n4 := c.join("n4", "n2")
 	c.start("n4")
-	c.votes("n1", "n2", "n3", "n4")
-	c.sees(n4, "k", "v")
+	c.awaitVoters("n1", "n2", "n3", "n4")
+	c.awaitValue(n4, "k", "v")
 	c.join("n5", "n4")
 	c.start("n5")
-	c.votes("n1", "n2", "n3", "n4", "n5")
+	c.awaitVoters("n1", "n2", "n3", "n4", "n5")
 	l := c.leader()
 	rest := c.others(l)
 	c.kill(l.id)
 	c.kill(rest[0].id)
 	c.put("k2", "v")
 	for _, m := range c.live() {
-		c.sees(m, "k2", "v")
+		c.awaitValue(m, "k2", "v")
 		c.eventually("three of five nodes form a quorum", func() bool { return m.node.View().Quorum })
 	}
 }
@@ -41,23 +41,23 @@ func TestJoinerIsTakenInAndGetsAVote(t *testing.T) {
 // joined through are gone.
 func TestJoinerRestartsWithoutThoseItJoinedThrough(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "v")
 	n4 := c.join("n4", "n1")
 	c.start("n4")
-	c.votes("n1", "n2", "n3", "n4")
+	c.awaitVoters("n1", "n2", "n3", "n4")
 	c.kill("n4")
 	c.kill("n1")
 	c.start("n4") // three of four nodes form a quorum
 	c.put("k2", "v")
-	c.sees(n4, "k2", "v")
+	c.awaitValue(n4, "k2", "v")
 }
 
 // Three nodes are replaced one at a time by nodes with new IDs and addresses. No data is lost, the
 // old nodes stop with ErrRemoved, and the new ones run without them.
 func TestEveryNodeIsReplaced(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("first", "v")
 	for i := 1; i <= 3; i++ {
 		old, with := fmt.Sprintf("n%d", i), fmt.Sprintf("n%d", i+3)
@@ -78,10 +78,10 @@ func TestEveryNodeIsReplaced(t *testing.T) {
 		gone.stopsWith(t, cluster.ErrRemoved)
 		c.kill(old)
 	}
-	c.votes("n4", "n5", "n6")
+	c.awaitVoters("n4", "n5", "n6")
 	for _, m := range c.live() {
 		for _, k := range []string{"first", "n4", "n5", "n6"} {
-			c.sees(m, k, "v")
+			c.awaitValue(m, k, "v")
 		}
 	}
 	c.kill("n5")
@@ -101,7 +101,7 @@ func hasMember(n *cluster.Node, id string) bool {
 // the operator what to do, and rejoins once it is added.
 func TestNodeRemovedWhileDownStops(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "v")
 	gone := c.others(c.leader())[0]
 	c.kill(gone.id)
@@ -118,29 +118,29 @@ func TestNodeRemovedWhileDownStops(t *testing.T) {
 	c.start(gone.id)
 	c.eventually("the node reports the remedy", func() bool { return strings.Contains(gone.node.View().Waiting, "RAFT ADD "+gone.id) })
 	pause(4 * testElection)
-	if gone.node.Formed() {
+	if gone.node.RaftStarted() {
 		t.Fatal("a removed node rejoined on its own")
 	}
 	c.change("add", "already a member", func(ctx context.Context, n *cluster.Node) error {
 		return n.Membership().Add(ctx, gone.id, gone.cfg.Bind)
 	})
-	c.votes("n1", "n2", "n3")
-	c.sees(gone, "k2", "v")
+	c.awaitVoters("n1", "n2", "n3")
+	c.awaitValue(gone, "k2", "v")
 }
 
 // A member's old directory is rejected after a node with an empty disk has replaced it, because it
 // lacks what the replacement acknowledged.
 func TestDirectoryOfAnEarlierMemberStops(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "v")
 	m := c.others(c.leader())[0]
 	c.kill(m.id)
 	old := m.cfg.Dir
 	m.cfg.Dir = filepath.Join(testkit.MemoryDir(t), "new")
 	c.start(m.id)
-	c.votes("n1", "n2", "n3")
-	c.sees(m, "k", "v")
+	c.awaitVoters("n1", "n2", "n3")
+	c.awaitValue(m, "k", "v")
 	c.kill(m.id)
 	m.cfg.Dir = old
 	c.start(m.id)
@@ -151,7 +151,7 @@ func TestDirectoryOfAnEarlierMemberStops(t *testing.T) {
 // No change may leave the cluster without a quorum, and rejected changes report the reason.
 func TestChangesKeepAMajority(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		c.put("k", "v")
 		l := c.leader()
 		rest := c.others(l)
@@ -195,14 +195,14 @@ func TestChangesKeepAMajority(t *testing.T) {
 // explicitly.
 func TestDemotedNodeFollowsWithoutAVote(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	n4 := c.join("n4", "n1")
 	c.start("n4")
-	c.votes("n1", "n2", "n3", "n4")
-	c.eventually("the promotion is persisted", func() bool { return !n4.node.Seeking() })
+	c.awaitVoters("n1", "n2", "n3", "n4")
+	c.eventually("the promotion is persisted", func() bool { return !n4.node.WantsVote() })
 	c.change("demote", "not a voter", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Demote(ctx, "n4") })
 	c.put("k", "v")
-	c.sees(n4, "k", "v")
+	c.awaitValue(n4, "k", "v")
 	pause(10 * testElection)
 	v := c.leaderAmong("n1", "n2", "n3").node.View()
 	if got := strings.Join(v.Voters, " "); got != "n1 n2 n3" || len(v.Members) != 4 {
@@ -212,13 +212,13 @@ func TestDemotedNodeFollowsWithoutAVote(t *testing.T) {
 		t.Errorf("n4: %+v", n4.node.View())
 	}
 	c.change("promote", "already a voter", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Promote(ctx, "n4") })
-	c.votes("n1", "n2", "n3", "n4")
+	c.awaitVoters("n1", "n2", "n3", "n4")
 }
 
 // A running member is not replaced by another node with its ID.
 func TestLiveNodeKeepsItsPlace(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "v")
 	m := c.others(c.leader())[0]
 	c.eventually("the node is ready", func() bool { return m.node.View().Ready })
@@ -234,22 +234,22 @@ func TestLiveNodeKeepsItsPlace(t *testing.T) {
 		_ = twin.node.Close()
 	}()
 	pause(10 * testElection)
-	if twin.node.Formed() {
+	if twin.node.RaftStarted() {
 		t.Fatal("the duplicate was added")
 	}
 	c.put("k2", "v")
-	c.sees(m, "k2", "v")
+	c.awaitValue(m, "k2", "v")
 }
 
 func TestJoinerWithoutTheSecretStaysOutside(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "v")
 	n4 := c.join("n4", "n1")
 	n4.cfg.Secret = "guess"
 	c.start("n4")
 	c.eventually("the node reports why it waits", func() bool { return strings.Contains(n4.node.View().Waiting, "secrets differ") })
-	if hasMember(c.leader().node, "n4") || n4.node.Formed() {
+	if hasMember(c.leader().node, "n4") || n4.node.RaftStarted() {
 		t.Error("a node with the wrong secret was added")
 	}
 }

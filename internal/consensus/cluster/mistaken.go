@@ -19,29 +19,29 @@ import (
 // too overloaded to receive the responses.
 
 const (
-	formerTries    = 3               // attempts that must find no quorum
-	formerPatience = 2 * time.Minute // for nodes that accept connections but do not respond
+	formerTries   = 3               // attempts that must find no quorum
+	formerTimeout = 2 * time.Minute // for nodes that accept connections but do not respond
 )
 
 // checkFormerCluster returns an error if a quorum of the node's former cluster is still running.
-func (f *formation) askFormer(ctx context.Context) error {
-	began := clock.Mono()
+func (f *bootstrapper) checkFormerCluster(ctx context.Context) error {
+	start := clock.Mono()
 	for gone := 0; ; {
-		former := f.store.Identity().Former
+		former := f.store.Identity().FormerVoters
 		if len(former) == 0 || f.net.closed() {
 			return nil
 		}
-		begun := clock.Mono()
-		there := f.without(ctx, former)
+		attemptStart := clock.Mono()
+		running := f.stillRunning(ctx, former)
 		now := clock.Mono()
-		if all := len(former) + 1; len(there) > all/2 {
-			return fmt.Errorf("%w (%s are still running without this node)", ErrForeignCluster, strings.Join(there, " and "))
+		if all := len(former) + 1; len(running) > all/2 {
+			return fmt.Errorf("%w (%s are still running without this node)", ErrForeignCluster, strings.Join(running, " and "))
 		}
-		if now-begun < 2*peerconn.DialTimeout {
+		if now-attemptStart < 2*peerconn.DialTimeout {
 			gone++
 		}
-		if gone >= formerTries || now-began > formerPatience {
-			return f.store.Update(func(id *datadir.Identity) { id.Former = nil })
+		if gone >= formerTries || now-start > formerTimeout {
+			return f.store.Update(func(id *datadir.Identity) { id.FormerVoters = nil })
 		}
 		f.setWaiting("checking whether the former cluster is still running without this node")
 		if !clock.Pause(ctx, f.host.cfg.ElectionTimeout/2) {
@@ -51,35 +51,35 @@ func (f *formation) askFormer(ctx context.Context) error {
 }
 
 // stillRunning returns the nodes that are running in this node's former cluster.
-func (f *formation) without(ctx context.Context, former []Peer) (there []string) {
-	states := make([]state, len(former))
-	var asked sync.WaitGroup
+func (f *bootstrapper) stillRunning(ctx context.Context, former []Peer) (running []string) {
+	states := make([]bootstrapState, len(former))
+	var wg sync.WaitGroup
 	for i, p := range former {
-		asked.Go(func() { states[i] = f.stateOf(ctx, p) })
+		wg.Go(func() { states[i] = f.queryAnyCluster(ctx, p) })
 	}
-	asked.Wait()
+	wg.Wait()
 	own := f.store.ClusterID()
 	for i, s := range states {
 		if (s.stage == datadir.StageFormed || s.stage == datadir.StageJoining) && s.cluster != own && datadir.BaseID(s.cluster) == datadir.BaseID(own) {
-			there = append(there, former[i].ID)
+			running = append(running, former[i].ID)
 		}
 	}
-	return there
+	return running
 }
 
 // queryAnyCluster returns the state of a node in any cluster, or a zero state if it does not
 // respond.
-func (f *formation) stateOf(ctx context.Context, p Peer) state {
-	if f.host.hooks.cut(p.ID) != nil {
-		return state{}
+func (f *bootstrapper) queryAnyCluster(ctx context.Context, p Peer) bootstrapState {
+	if f.host.hooks.partitioned(p.ID) != nil {
+		return bootstrapState{}
 	}
-	conn, err := f.net.connect(ctx, p.Addr, p.ID, kindCall)
+	conn, err := f.net.connect(ctx, p.Addr, p.ID, kindNotice)
 	if err != nil {
-		return state{}
+		return bootstrapState{}
 	}
-	s, err := stateAfter(ctx, conn, (&call{cluster: f.store.ClusterID(), seat: p.ID}).encode())
+	s, err := requestState(ctx, conn, (&notice{cluster: f.store.ClusterID(), member: p.ID}).encode())
 	if err != nil {
-		return state{}
+		return bootstrapState{}
 	}
 	return s
 }

@@ -8,27 +8,27 @@ import (
 // visibility delays when other nodes start reporting the new master after a handover, until the old
 // master's clients are ready. In the meantime they report the old master, for as long as its last
 // confirmation is within the contact window.
-type naming struct {
+type visibility struct {
 	concealedUntil atomic.Int64  // clock.Boot before which this node is not reported as master
-	keptTerm       atomic.Uint64 // the term for which this node is still reported as master, or 0
+	visibleTerm    atomic.Uint64 // the term for which this node is still reported as master, or 0
 }
 
-func (m *naming) conceals(now time.Duration) bool { return int64(now) < m.concealedUntil.Load() }
+func (m *visibility) conceals(now time.Duration) bool { return int64(now) < m.concealedUntil.Load() }
 
 // Conceal prevents this node from being reported as master until it is called with false, for at
 // most two election timeouts. The node may still become master and serve clients.
 func (n *Node) Conceal(on bool) {
 	var until time.Duration
 	if on {
-		until = n.cfg.Clock.Boot() + n.window()
+		until = n.cfg.Clock.Boot() + n.contactWindow()
 	}
-	n.naming.concealedUntil.Store(int64(until))
-	n.look()
+	n.visibility.concealedUntil.Store(int64(until))
+	n.refreshView()
 }
 
 // StayVisible makes other nodes continue to report this leader as master after it loses leadership,
 // until EndStayVisible is called or its last confirmation is two election timeouts old.
-func (n *Node) KeepNamed() { n.naming.keptTerm.Store(n.View().Term) }
+func (n *Node) KeepNamed() { n.visibility.visibleTerm.Store(n.View().Term) }
 
 // EndStayVisible cancels StayVisible.
-func (n *Node) EndNamed() { n.naming.keptTerm.Store(0) }
+func (n *Node) EndNamed() { n.visibility.visibleTerm.Store(0) }

@@ -15,12 +15,12 @@ import (
 
 // Connection kinds. Their values are part of the wire protocol.
 const (
-	kindForm   = "form"   // one exchange of bootstrap states
-	kindRaft   = "raft"   // Raft RPCs
-	kindProbe  = "probe"  // long-lived; term probes and pings
-	kindMember = "member" // one membership request
-	kindYield  = "yield"  // a leader reports that it has released its lease
-	kindSecret = "secret" // a leader sends its secret set
+	kindBootstrap = "form"   // one exchange of bootstrap states
+	kindRaft      = "raft"   // Raft RPCs
+	kindProbe     = "probe"  // long-lived; term probes and pings
+	kindMember    = "member" // one membership request
+	kindRelease   = "yield"  // a leader reports that it has released its lease
+	kindSecret    = "secret" // a leader sends its secret set
 )
 
 // network connects this node to its peers and decides which nodes may connect. It is safe for
@@ -32,10 +32,10 @@ type network struct {
 	leader   *leadership
 	endpoint *peerconn.Endpoint
 
-	instance  [16]byte // random; identifies this process
-	admission admission
-	doubted   atomic.Bool // a peer has rejected this node as unknown
-	askers    askers      // an empty node that asked to join this empty one
+	instance     [16]byte // random; identifies this process
+	admission    admission
+	maybeRemoved atomic.Bool   // a peer has rejected this node as unknown
+	applicants   lastApplicant // an empty node that asked to join this empty one
 }
 
 var _ peerconn.Node = (*network)(nil)
@@ -50,9 +50,9 @@ func newNetwork(r *roster) *network {
 // handle registers the handler for inbound connections of a kind.
 func (n *network) handle(kind string, h func(*peerconn.Conn)) error {
 	return n.endpoint.Handle(kind, func(c *peerconn.Conn) {
-		n.seeOwn(c)
+		n.learnAddr(c)
 		if p := n.roster.peer(c.Remote.From); p != nil {
-			wake.Notify(p.link.again)
+			wake.Notify(p.link.redial)
 		}
 		h(c)
 	})
@@ -62,7 +62,7 @@ func (n *network) handle(kind string, h func(*peerconn.Conn)) error {
 func (n *network) dialTCP(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := n.host.cfg.Dial(ctx, network, addr)
 	if err == nil {
-		n.seeOwn(conn)
+		n.learnAddr(conn)
 	}
 	return conn, err
 }
@@ -74,16 +74,16 @@ func (n *network) Keys() [][]byte { return n.store.Secrets.Keys() }
 func (n *network) closed() bool { return n.endpoint.Addr() == nil }
 
 // Rejected logs a rejected inbound connection.
-func (n *network) Rejected(from net.Addr, said *peerconn.Hello, r *peerconn.RejectedError) {
+func (n *network) Rejected(from net.Addr, hello *peerconn.Hello, r *peerconn.RejectedError) {
 	if r.Transient() || r.Verdict == peerconn.UnknownNode && n.store.ClusterID() == "" {
 		return // in the second case, the dialer is adding this node to its cluster
 	}
 	key := r.Error() + peerconn.HostOf(from.String())
-	if n.roster.peer(said.From) != nil { // other IDs could be forged to flood the log
-		key += said.From
+	if n.roster.peer(hello.From) != nil { // other IDs could be forged to flood the log
+		key += hello.From
 	}
 	n.host.limited.LogAttempt(key, slog.LevelWarn, "rejected peer connection",
-		"from", from, "node", said.From, "kind", said.Kind, "reason", r.Error())
+		"from", from, "node", hello.From, "kind", hello.Kind, "reason", r.Error())
 }
 
 // Hello describes this node in handshakes.
@@ -91,7 +91,7 @@ func (n *network) Hello() peerconn.Hello {
 	h := peerconn.Hello{
 		From:            n.host.cfg.NodeID,
 		Cluster:         n.store.ClusterID(),
-		Addr:            n.host.announced(),
+		Addr:            n.host.advertisedAddr(),
 		ElectionTimeout: n.host.cfg.ElectionTimeout,
 		Instance:        n.instance,
 	}
@@ -103,11 +103,11 @@ func (n *network) Hello() peerconn.Hello {
 
 // MergeGossip merges the gossip of an authenticated node. If anything is new, it forces the other
 // nodes to reconnect so that they receive it too.
-func (n *network) MergeGossip(said *peerconn.Hello) error {
-	if n.host.cfg.Gossip == nil || said.Cluster == "" || said.Cluster != n.store.ClusterID() {
+func (n *network) MergeGossip(hello *peerconn.Hello) error {
+	if n.host.cfg.Gossip == nil || hello.Cluster == "" || hello.Cluster != n.store.ClusterID() {
 		return nil
 	}
-	changed, err := n.host.cfg.Gossip.Merge(said.Gossip)
+	changed, err := n.host.cfg.Gossip.Merge(hello.Gossip)
 	if changed {
 		n.endpoint.DisconnectAll()
 	}
@@ -118,21 +118,21 @@ func (n *network) MergeGossip(said *peerconn.Hello) error {
 func (n *network) Admit(h peerconn.Hello) peerconn.Verdict {
 	own := n.store.ClusterID()
 	p := n.roster.peer(h.From)
-	clusters := compare(own, h.Cluster, h.Kind)
+	clusters := checkClusters(own, h.Cluster, h.Kind)
 	switch {
 	// A standalone node may share a member's ID.
-	case h.From == n.host.cfg.NodeID && h.Kind != kindCall:
+	case h.From == n.host.cfg.NodeID && h.Kind != kindNotice:
 		return peerconn.SameID
-	case h.To != n.host.cfg.NodeID && (h.To != peerconn.AnyNode || h.Kind != kindMember && h.Kind != kindCall):
+	case h.To != n.host.cfg.NodeID && (h.To != peerconn.AnyNode || h.Kind != kindMember && h.Kind != kindNotice):
 		return peerconn.WrongNode
-	case p == nil && !acceptsStranger(&h, own):
+	case p == nil && !acceptsUnknown(&h, own):
 		return peerconn.UnknownNode
 	case clusters != peerconn.Accepted:
 		if own == "" && h.Cluster == "" && h.Kind == kindMember {
-			n.askers.saw(h.From)
+			n.applicants.record(h.From)
 		}
 		return clusters
-	case p != nil && !p.meet(&h, n.host.cfg.Clock.Boot(), n.host.window()):
+	case p != nil && !p.recordHello(&h, n.host.cfg.Clock.Boot(), n.host.contactWindow()):
 		return peerconn.Duplicate
 	case (h.Kind == kindSecret || h.Kind == kindRaft || h.Kind == kindProbe || h.Kind == kindMember) && n.leader.raftNode() == nil:
 		return peerconn.NotReady
@@ -144,8 +144,8 @@ func (n *network) Admit(h peerconn.Hello) peerconn.Verdict {
 // node may send membership requests and notices. Raft RPCs are accepted from any node of the
 // cluster, because a lagging node learns only from the leader that the leader is a member. Raft
 // itself ignores candidates that are not members.
-func acceptsStranger(h *peerconn.Hello, own string) bool {
-	return h.Kind == kindMember || h.Kind == kindCall || h.Kind == kindRaft && own != "" && h.Cluster == own
+func acceptsUnknown(h *peerconn.Hello, own string) bool {
+	return h.Kind == kindMember || h.Kind == kindNotice || h.Kind == kindRaft && own != "" && h.Cluster == own
 }
 
 // connect opens an authenticated connection to the node at addr, which must have the given ID
@@ -160,7 +160,7 @@ func (n *network) connect(ctx context.Context, addr, id, kind string) (*peerconn
 		return nil, err
 	}
 	// From the acceptor's point of view.
-	if v := compare(c.Remote.Cluster, n.store.ClusterID(), kind); v != peerconn.Accepted {
+	if v := checkClusters(c.Remote.Cluster, n.store.ClusterID(), kind); v != peerconn.Accepted {
 		err = &peerconn.RejectedError{Verdict: v, Authenticated: true, Cluster: c.Remote.Cluster}
 	} else {
 		err = n.MergeGossip(&c.Remote)
@@ -174,19 +174,19 @@ func (n *network) connect(ctx context.Context, addr, id, kind string) (*peerconn
 
 // dial opens an authenticated connection to a peer.
 func (n *network) dial(ctx context.Context, p *peer, kind string) (*peerconn.Conn, error) {
-	if err := n.host.hooks.cut(p.id); err != nil {
+	if err := n.host.hooks.partitioned(p.id); err != nil {
 		return nil, err
 	}
 	addr := p.address()
 	conn, err := n.connect(ctx, addr, p.id, kind)
-	p.dialed(err)
-	if err == nil && !p.meet(&conn.Remote, n.host.cfg.Clock.Boot(), n.host.window()) {
+	p.recordDial(err)
+	if err == nil && !p.recordHello(&conn.Remote, n.host.cfg.Clock.Boot(), n.host.contactWindow()) {
 		closeConn(conn)
 		err = fmt.Errorf("two processes have the node ID %s", p.id)
 		n.host.limited.Log("two "+p.id, slog.LevelWarn, "two processes have the same node ID", "node", p.id, "addr", addr)
 	}
 	if err != nil {
-		n.notAdmitted(p, addr, err)
+		n.dialFailed(p, addr, err)
 		return nil, err
 	}
 	n.admission.accepted(p.id)
@@ -194,9 +194,9 @@ func (n *network) dial(ctx context.Context, p *peer, kind string) (*peerconn.Con
 }
 
 // responder returns a handler for connections that carry a single request.
-func (n *network) answering(answer func(said *peerconn.Hello, question []byte) []byte) func(*peerconn.Conn) {
+func (n *network) responder(response func(hello *peerconn.Hello, request []byte) []byte) func(*peerconn.Conn) {
 	return func(c *peerconn.Conn) {
-		err := c.Respond(func(question []byte) []byte { return answer(&c.Remote, question) })
+		err := c.Respond(func(request []byte) []byte { return response(&c.Remote, request) })
 		if err != nil {
 			n.host.log.Debug("cannot send response to peer", "node", c.Remote.From, "kind", c.Remote.Kind, "err", err)
 		}
@@ -206,12 +206,12 @@ func (n *network) answering(answer func(said *peerconn.Hello, question []byte) [
 // checkClusters returns the verdict based on the cluster IDs alone, where "" means no cluster. A
 // bootstrapping node may send no ID and have one by the time it decides, so a missing ID is never a
 // mismatch. A node without a cluster may send membership requests to a node that has one.
-func compare(own, other, kind string) peerconn.Verdict {
+func checkClusters(own, other, kind string) peerconn.Verdict {
 	switch {
-	case kind == kindCall:
+	case kind == kindNotice:
 	case own != "" && other != "" && own != other:
 		return peerconn.WrongCluster
-	case (own == "" || other == "") && kind != kindForm && (own == "" || kind != kindMember):
+	case (own == "" || other == "") && kind != kindBootstrap && (own == "" || kind != kindMember):
 		return peerconn.NoCluster
 	}
 	return peerconn.Accepted

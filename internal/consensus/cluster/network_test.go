@@ -21,32 +21,32 @@ func TestClustersAreCompared(t *testing.T) {
 	}{
 		{"C", "C", kindRaft, peerconn.Accepted},
 		{"C", "D", kindRaft, peerconn.WrongCluster},
-		{"C", "D", kindForm, peerconn.WrongCluster},
+		{"C", "D", kindBootstrap, peerconn.WrongCluster},
 		{"C", "", kindProbe, peerconn.NoCluster},
 		{"", "C", kindProbe, peerconn.NoCluster},
 		{"", "", kindRaft, peerconn.NoCluster},
-		{"C", "", kindForm, peerconn.Accepted},
-		{"", "C", kindForm, peerconn.Accepted},
-		{"", "", kindForm, peerconn.Accepted},
+		{"C", "", kindBootstrap, peerconn.Accepted},
+		{"", "C", kindBootstrap, peerconn.Accepted},
+		{"", "", kindBootstrap, peerconn.Accepted},
 		{"C", "", kindMember, peerconn.Accepted},
 		{"", "C", kindMember, peerconn.NoCluster},
 		{"C", "D", kindMember, peerconn.WrongCluster},
 	} {
-		if got := compare(c.own, c.other, c.kind); got != c.want {
+		if got := checkClusters(c.own, c.other, c.kind); got != c.want {
 			t.Errorf("%q and %q for %s: %v, want %v", c.own, c.other, c.kind, got, c.want)
 		}
 	}
 }
 
 // scriptedConn reads from r and discards writes.
-type script struct {
+type scriptedConn struct {
 	net.Conn
 	r io.Reader
 }
 
-func (s script) Read(b []byte) (int, error)  { return s.r.Read(b) }
-func (s script) Write(b []byte) (int, error) { return len(b), nil }
-func (s script) Close() error                { return nil }
+func (s scriptedConn) Read(b []byte) (int, error)  { return s.r.Read(b) }
+func (s scriptedConn) Write(b []byte) (int, error) { return len(b), nil }
+func (s scriptedConn) Close() error                { return nil }
 
 // testStore opens a new data directory with the given identity and the secret "s".
 func testStore(tb testing.TB, id datadir.Identity) *datadir.Dir {

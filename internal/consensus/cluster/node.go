@@ -33,28 +33,28 @@ type Node struct {
 
 	roster     *roster
 	net        *network
-	form       *formation
-	calls      *calls
+	bootstrap  *bootstrapper
+	notifier   *notifier
 	membership *Membership
-	change     *secretChange
+	rotation   *secretRotation
 	probes     *probes
 	trans      *transport // set before Raft starts
-	commits    *commits
+	commits    *commitNotifier
 	delivery   *delivery
-	elders     elders
+	backfill   logBackfill
 
-	confirm  *confirmer
-	lease    *lease
-	pledge   *pledge
-	election *electionTimer
-	views    *views
-	naming   naming
+	confirm    *confirmer
+	lease      *lease
+	promise    *leasePromise
+	election   *electionTimer
+	views      *views
+	visibility visibility
 
-	life life
+	lifecycle lifecycle
 }
 
 // lifecycle tracks the progress of Run and Close.
-type life struct {
+type lifecycle struct {
 	mu      sync.Mutex
 	running chan struct{} // closed when Run has returned; nil before Run
 	closed  bool
@@ -78,22 +78,22 @@ func Open(cfg Config) (*Node, error) {
 	if err := n.open(); err != nil {
 		return nil, errors.Join(err, n.store.Close())
 	}
-	n.roster.begin()
+	n.roster.seed()
 	n.views.publish()
 	return n, nil
 }
 
 // openStore opens the data directory.
 func (n *Node) openStore() (err error) {
-	n.pledge = &pledge{host: n.host, leader: n.leadership}
+	n.promise = &leasePromise{host: n.host, leader: n.leadership}
 	n.election = &electionTimer{host: n.host, leader: n.leadership, disk: &diskLatency{host: n.host}}
 	opts := n.cfg.dirOptions()
 	opts.WrapStore = func(s raftlog.Store) raftlog.Store { return &hookedStore{s, &n.hooks} }
 	opts.AdjustFree = n.hooks.free
-	if n.store, err = datadir.Open(opts, n.logConfig(), n.pledge.recall); err != nil {
+	if n.store, err = datadir.Open(opts, n.logConfig(), n.promise.load); err != nil {
 		return err
 	}
-	n.store.Stable.MayVote = func(term uint64, candidate string) error { return n.pledge.mayVote(vote{term, candidate}) }
+	n.store.Stable.MayVote = func(term uint64, candidate string) error { return n.promise.mayVote(vote{term, candidate}) }
 	n.store.Stable.Synced = n.election.disk.voteSynced
 	return nil
 }
@@ -105,28 +105,28 @@ func (n *Node) open() error {
 	limits := &n.cfg.Log
 	limits.SnapshotBytes, limits.TrailingBytes = volume.LimitLog(limits.SnapshotBytes, limits.TrailingBytes)
 	n.compaction = &compaction{host: n.host, store: n.store, space: n.space, leader: n.leadership}
-	if err := n.compaction.keepPast(); err != nil {
+	if err := n.compaction.initRetention(); err != nil {
 		return err
 	}
 
 	n.roster = newRoster(n.store, n.leadership, func(p *peer) *link { return n.probes.newLink(p) })
 	n.confirm = newConfirmer(n.roster)
 	n.delivery = &delivery{host: n.host, leader: n.leadership, roster: n.roster}
-	n.commits = newCommits()
+	n.commits = newCommitNotifier()
 	n.net = newNetwork(n.roster)
-	n.elders.net = n.net
+	n.backfill.net = n.net
 	n.lease = &lease{host: n.host, leader: n.leadership, roster: n.roster, net: n.net}
-	n.form = newFormation(n.net)
-	n.membership = newMembership(n.form, n.confirm)
-	n.change = newSecretChange(n.membership)
-	n.views = newViews(n.form, n.confirm, n.delivery, &n.naming)
+	n.bootstrap = newBootstrapper(n.net)
+	n.membership = newMembership(n.bootstrap, n.confirm)
+	n.rotation = newSecretRotation(n.membership)
+	n.views = newViews(n.bootstrap, n.confirm, n.delivery, &n.visibility)
 	n.views.space = n.space
 	n.probes = &probes{
-		host: n.host, net: n.net, confirm: n.confirm, views: n.views, pledge: n.pledge, seed: maphash.MakeSeed(),
-		inform: func(ctx context.Context, p *peer) { n.trans.inform(ctx, p) }, stops: map[*peer]context.CancelFunc{},
+		host: n.host, net: n.net, confirm: n.confirm, views: n.views, promise: n.promise, seed: maphash.MakeSeed(),
+		sendCommits: func(ctx context.Context, p *peer) { n.trans.sendCommits(ctx, p) }, stops: map[*peer]context.CancelFunc{},
 	}
-	n.calls = &calls{host: n.host, net: n.net, roster: n.roster, form: n.form, master: func() bool { return n.View().Leader == n.cfg.NodeID }}
-	n.membership.call, n.probes.stranger = n.calls.call, n.calls.stranger
+	n.notifier = &notifier{host: n.host, net: n.net, roster: n.roster, bootstrap: n.bootstrap, master: func() bool { return n.View().Leader == n.cfg.NodeID }}
+	n.membership.notify, n.probes.dialFailed = n.notifier.notify, n.notifier.dialFailed
 	if !clock.CountsSleep() {
 		n.log.Warn("leases are disabled: the kernel or a sandbox denies CLOCK_BOOTTIME, which is needed to account for system suspend")
 	} else if n.cfg.Lease {
@@ -139,15 +139,15 @@ func (n *Node) open() error {
 }
 
 func (n *Node) registerHandlers() error {
-	answers := &answers{n.membership, func() string { return n.View().Leader }}
+	members := &memberServer{n.membership, func() string { return n.View().Leader }}
 	return errors.Join(
-		n.net.handle(kindForm, n.net.answering(n.form.answer)),
+		n.net.handle(kindBootstrap, n.net.responder(n.bootstrap.respond)),
 		n.net.handle(kindRaft, func(c *peerconn.Conn) { n.trans.streams.deliver(c) }),
 		n.net.handle(kindProbe, n.probes.serve),
-		n.net.handle(kindMember, n.net.answering(answers.reply)),
-		n.net.handle(kindYield, n.net.answering(n.pledge.serveYield)),
-		n.net.handle(kindSecret, n.change.serve),
-		n.net.handle(kindCall, n.net.answering(n.calls.answer)),
+		n.net.handle(kindMember, n.net.responder(members.handle)),
+		n.net.handle(kindRelease, n.net.responder(n.promise.handleRelease)),
+		n.net.handle(kindSecret, n.rotation.serve),
+		n.net.handle(kindNotice, n.net.responder(n.notifier.handle)),
 		n.net.handle(kindEntries, n.serveEntries),
 	)
 }
@@ -160,7 +160,7 @@ func (n *Node) listen() error {
 	}
 	err := n.net.endpoint.Listen(n.cfg.Listen)
 	id := n.store.Identity()
-	if err == nil || n.cfg.listed() || n.cfg.joins() || n.cfg.Together || id.Together || len(id.Peers) > 1 || id.Joined > 0 {
+	if err == nil || n.cfg.listed() || n.cfg.joins() || n.cfg.Together || id.AwaitsSecond || len(id.Peers) > 1 || id.JoinIndex > 0 {
 		return err
 	}
 	n.log.Warn("cannot open the Raft port; no other node can join this cluster", "err", err)
@@ -176,28 +176,28 @@ func (n *Node) logConfig() *raftlog.Config {
 		Check:         n.cfg.Log.Check,
 		Appended:      n.election.disk.appended,
 		Slow:          n.warnSlow,
-		Configuration: func(index uint64, c raft.Configuration) { n.roster.configured(index, c) },
-		Cut:           func(first uint64) { n.roster.cut(first) },
-		Oldest:        n.oldestEntry(),
-		Leads:         n.leads,
+		Configuration: func(index uint64, c raft.Configuration) { n.roster.onConfiguration(index, c) },
+		Cut:           func(first uint64) { n.roster.onTruncate(first) },
+		Oldest:        n.firstRetainedFunc(),
+		Leads:         n.isRaftLeader,
 		NeedsOthers:   func() bool { return n.roster.needsOthers() },
 	}
 	if n.cfg.Log.Store == LogStoreBolt {
-		c.AtOnce = boltAtOnce
+		c.AtOnce = boltDeleteBatch
 	}
 	return c
 }
 
 // boltDeleteBatch is the number of entries that bolt deletes in about 30 ms. The WAL store deletes
 // whole files instead.
-const boltAtOnce = 1 << 15
+const boltDeleteBatch = 1 << 15
 
 // firstRetainedFunc returns the callback that limits log truncation, or nil without retention.
-func (n *Node) oldestEntry() func() uint64 {
+func (n *Node) firstRetainedFunc() func() uint64 {
 	if n.cfg.Log.Keep == 0 {
 		return nil
 	}
-	return func() uint64 { return n.compaction.oldest() }
+	return func() uint64 { return n.compaction.firstRetained() }
 }
 
 // Addr returns the first address of the Raft port, or nil if the node is not listening.
@@ -206,14 +206,14 @@ func (n *Node) Addr() net.Addr { return n.net.endpoint.Addr() }
 // Run runs the node until ctx is canceled or a fatal error occurs, which it returns. It may be
 // called only once.
 func (n *Node) Run(ctx context.Context) error {
-	n.life.mu.Lock()
-	if n.life.closed || n.life.running != nil {
-		n.life.mu.Unlock()
+	n.lifecycle.mu.Lock()
+	if n.lifecycle.closed || n.lifecycle.running != nil {
+		n.lifecycle.mu.Unlock()
 		return errClosed
 	}
-	n.life.running = make(chan struct{})
-	n.life.mu.Unlock()
-	defer close(n.life.running)
+	n.lifecycle.running = make(chan struct{})
+	n.lifecycle.mu.Unlock()
+	defer close(n.lifecycle.running)
 
 	stop := context.AfterFunc(ctx, func() { n.stop(nil) })
 	defer stop()
@@ -228,9 +228,9 @@ func (n *Node) start() {
 	n.wg.Go(func() { n.net.endpoint.Serve(n.ctx) })
 	n.wg.Go(func() { n.watch(n.ctx) })
 	n.wg.Go(func() { n.store.Secrets.CheckPassword(n.ctx) })
-	n.wg.Go(func() { n.space.Run(n.ctx, n.look, n.compaction.relieve) })
+	n.wg.Go(func() { n.space.Run(n.ctx, n.refreshView, n.compaction.reclaim) })
 	n.wg.Go(func() {
-		err := n.form.run(n.ctx)
+		err := n.bootstrap.run(n.ctx)
 		if err == nil {
 			err = n.startRaft()
 		}
@@ -245,42 +245,42 @@ func (n *Node) shutdown() error {
 		if r == nil {
 			return nil
 		}
-		return n.within("raft", func() { _ = r.Shutdown().Error() }) // always nil
+		return n.awaitStop("raft", func() { _ = r.Shutdown().Error() }) // always nil
 	}
 	n.store.Snapshots.Stop()
 	err := stopRaft()
 	n.net.endpoint.Close()
 	n.confirm.close()
-	err = errors.Join(err, n.within("startup or a peer connection", n.wg.Wait))
+	err = errors.Join(err, n.awaitStop("startup or a peer connection", n.wg.Wait))
 	// Raft may have started in the meantime.
 	err = errors.Join(err, stopRaft())
 	// Run reports any failure.
-	return errors.Join(err, n.within("the log writer", func() { _ = n.store.Logs.Await(math.MaxUint64) }))
+	return errors.Join(err, n.awaitStop("the log writer", func() { _ = n.store.Logs.Await(math.MaxUint64) }))
 }
 
 // Close stops the node, waits for Run to return and releases the data directory. If an operation is
 // still hung on a file, Close leaves the files open and returns an error, and may be called again.
 func (n *Node) Close() error {
 	n.stop(nil)
-	n.life.mu.Lock() // held throughout, so that Run cannot start
-	defer n.life.mu.Unlock()
-	running := n.life.running
+	n.lifecycle.mu.Lock() // held throughout, so that Run cannot start
+	defer n.lifecycle.mu.Unlock()
+	running := n.lifecycle.running
 	if running != nil {
 		<-running
 	}
-	if n.life.closed {
-		return n.life.err
+	if n.lifecycle.closed {
+		return n.lifecycle.err
 	}
-	if n.left.Load() > 0 || n.store.Logs.Outstanding() > 0 {
+	if n.unfinished.Load() > 0 || n.store.Logs.Outstanding() > 0 {
 		return errors.New("the node has not fully stopped; its files remain open")
 	}
-	n.life.closed = true
+	n.lifecycle.closed = true
 	if running == nil {
 		n.net.endpoint.Close()
 	}
 	n.confirm.close()
-	n.life.err = n.store.Close()
-	return n.life.err
+	n.lifecycle.err = n.store.Close()
+	return n.lifecycle.err
 }
 
 // ErrTooLarge indicates an entry that exceeds LogConfig.MaxEntryBytes.
@@ -292,26 +292,26 @@ func (n *Node) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	r := n.raftNode()
 	switch {
 	case int64(len(cmd)) > n.cfg.Log.MaxEntryBytes:
-		return failed{ErrTooLarge}
+		return failedFuture{ErrTooLarge}
 	case r == nil:
-		return failed{raft.ErrNotLeader}
+		return failedFuture{raft.ErrNotLeader}
 	}
 	return r.Apply(cmd, timeout)
 }
 
 // failedFuture is a future that has already failed.
-type failed struct{ err error }
+type failedFuture struct{ err error }
 
-var _ raft.ApplyFuture = failed{}
+var _ raft.ApplyFuture = failedFuture{}
 
 // Error implements raft.Future.
-func (f failed) Error() error { return f.err }
+func (f failedFuture) Error() error { return f.err }
 
 // Response implements raft.ApplyFuture.
-func (failed) Response() any { return nil }
+func (failedFuture) Response() any { return nil }
 
 // Index implements raft.IndexFuture.
-func (failed) Index() uint64 { return 0 }
+func (failedFuture) Index() uint64 { return 0 }
 
 // Handle registers h for connections of a kind of at most 16 bytes. Each connection is served in
 // its own goroutine, and is closed when h returns or the node stops. peerID is authenticated. Each
@@ -340,7 +340,7 @@ func (n *Node) Dial(ctx context.Context, peerID, kind string) (net.Conn, error) 
 func (n *Node) Membership() *Membership { return n.membership }
 
 // View returns the current view, with expired leader and quorum information cleared.
-func (n *Node) View() View { return n.views.now() }
+func (n *Node) View() View { return n.views.current() }
 
 // Changed returns a channel that is signaled when the view changes in more than ages and indexes.
 // It supports a single receiver, which should then call View.
@@ -348,13 +348,13 @@ func (n *Node) Changed() <-chan struct{} { return n.views.changed }
 
 // Notify triggers a view update after a change that the cluster cannot observe, such as the state
 // machine applying an establishing entry.
-func (n *Node) Look() { n.look() }
+func (n *Node) Look() { n.refreshView() }
 
 // Acked returns the last index that a peer has acknowledged, or 0 unless this node is the leader. A
 // committed entry has been acknowledged by a quorum that includes this node.
 func (n *Node) Acked(id string) uint64 {
 	p := n.roster.peer(id)
-	term, leads := n.electedIn()
+	term, leads := n.electedTerm()
 	if p == nil || !leads {
 		return 0
 	}

@@ -63,13 +63,13 @@ func TestOpenRefuses(t *testing.T) {
 	refuse("another store", "log store is wal", func(c *cluster.Config) { c.Log.Store = cluster.LogStoreBolt })
 	refuse("unknown store", "log store", func(c *cluster.Config) { c.Log.Store = "paper" })
 	refuse("too big", "maximum entry size", func(c *cluster.Config) { c.Log.MaxEntryBytes = 1 << 30 })
-	edit(t, dir, func(id map[string]any) { id["format"] = 99 })
+	editIdentity(t, dir, func(id map[string]any) { id["format"] = 99 })
 	refuse("newer format", "newer release", func(*cluster.Config) {})
-	edit(t, dir, func(id map[string]any) { id["format"] = 1 })
+	editIdentity(t, dir, func(id map[string]any) { id["format"] = 1 })
 	refuse("obsolete format", "pre-release version", func(*cluster.Config) {})
-	edit(t, dir, func(id map[string]any) { id["format"] = 2; id["stage"] = "half" })
+	editIdentity(t, dir, func(id map[string]any) { id["format"] = 2; id["stage"] = "half" })
 	refuse("corrupt", "corrupt", func(*cluster.Config) {})
-	edit(t, dir, func(id map[string]any) { id["stage"] = "formed" })
+	editIdentity(t, dir, func(id map[string]any) { id["stage"] = "formed" })
 	move := func(from, to string) {
 		if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {
 			t.Fatal(err)
@@ -125,14 +125,14 @@ func TestCloseWhileRunBegins(t *testing.T) {
 }
 
 // blockingRestore is a machine whose Restore blocks until it is released.
-type stuck struct {
+type blockingRestore struct {
 	*machine
-	begun, letGo chan struct{}
+	started, release chan struct{}
 }
 
-func (s stuck) Restore(r io.ReadCloser) error {
-	close(s.begun)
-	<-s.letGo
+func (s blockingRestore) Restore(r io.ReadCloser) error {
+	close(s.started)
+	<-s.release
 	return s.machine.Restore(r)
 }
 
@@ -153,7 +153,7 @@ func TestStopWhileASnapshotIsRestored(t *testing.T) {
 	if err := m.node.Close(); err != nil {
 		t.Fatal(err)
 	}
-	fsm := stuck{m.fsm, make(chan struct{}), make(chan struct{})}
+	fsm := blockingRestore{m.fsm, make(chan struct{}), make(chan struct{})}
 	cfg := m.cfg
 	cfg.FSM = fsm
 	n, err := cluster.Open(cfg)
@@ -163,7 +163,7 @@ func TestStopWhileASnapshotIsRestored(t *testing.T) {
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
-	<-fsm.begun
+	<-fsm.started
 	stop()
 	if err := <-ended; err == nil || !strings.Contains(err.Error(), "did not stop") {
 		t.Errorf("Run: %v", err)
@@ -171,9 +171,9 @@ func TestStopWhileASnapshotIsRestored(t *testing.T) {
 	if err := n.Close(); err == nil || !strings.Contains(err.Error(), "remain open") {
 		t.Errorf("Close: %v", err)
 	}
-	close(fsm.letGo)
+	close(fsm.release)
 	eventually(t, "the files are closed", func() bool { return n.Close() == nil })
-	if n.Formed() {
+	if n.RaftStarted() {
 		t.Error("Raft started after the stop")
 	}
 }
@@ -181,13 +181,13 @@ func TestStopWhileASnapshotIsRestored(t *testing.T) {
 // endless is a machine whose snapshot continues until a write fails.
 type endless struct {
 	*machine
-	begun chan struct{}
+	started chan struct{}
 }
 
 func (e endless) Snapshot() (raft.FSMSnapshot, error) { return e, nil }
 
 func (e endless) Persist(sink raft.SnapshotSink) error {
-	close(e.begun)
+	close(e.started)
 	for {
 		if _, err := sink.Write([]byte("more")); err != nil {
 			return errors.Join(err, sink.Cancel())
@@ -211,9 +211,9 @@ func TestStopDuringASnapshot(t *testing.T) {
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
-	eventually(t, "an entry", func() bool { return n.Apply([]byte("a=b"), patience).Error() == nil })
+	eventually(t, "an entry", func() bool { return n.Apply([]byte("a=b"), waitTimeout).Error() == nil })
 	go func() { _ = n.Snapshot(ctx) }()
-	<-fsm.begun
+	<-fsm.started
 	stop()
 	if err := errors.Join(<-ended, n.Close()); err != nil {
 		t.Error(err)
@@ -228,7 +228,7 @@ func TestOpenRefusesHalfALostDisk(t *testing.T) {
 		snapshot bool
 		path     string
 		// Fresh is the same path of a node that never bootstrapped.
-		change func(path, fresh string) error
+		change func(path, maxAge string) error
 		want   string
 	}{
 		"no vote":                     {false, "raft/stable.db", remove, "its term and vote in"},
@@ -250,13 +250,13 @@ func TestOpenRefusesHalfALostDisk(t *testing.T) {
 			}
 			m.stop()
 			<-m.ended
-			fresh := m.cfg
-			fresh.Dir = testkit.MemoryDir(t)
-			n, err := cluster.Open(fresh)
+			maxAge := m.cfg
+			maxAge.Dir = testkit.MemoryDir(t)
+			n, err := cluster.Open(maxAge)
 			if err = errors.Join(err, m.node.Close()); err != nil {
 				t.Fatal(err)
 			}
-			err = errors.Join(n.Close(), tc.change(filepath.Join(m.cfg.Dir, tc.path), filepath.Join(fresh.Dir, tc.path)))
+			err = errors.Join(n.Close(), tc.change(filepath.Join(m.cfg.Dir, tc.path), filepath.Join(maxAge.Dir, tc.path)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -275,12 +275,12 @@ func remove(path, _ string) error { return os.RemoveAll(path) }
 
 func vacate(path, _ string) error { return errors.Join(os.RemoveAll(path), os.Mkdir(path, 0o700)) }
 
-func replace(path, fresh string) error {
-	return errors.Join(os.RemoveAll(path), os.Rename(fresh, path))
+func replace(path, maxAge string) error {
+	return errors.Join(os.RemoveAll(path), os.Rename(maxAge, path))
 }
 
 // editIdentity modifies node.json of a closed node.
-func edit(t *testing.T, dir string, change func(map[string]any)) {
+func editIdentity(t *testing.T, dir string, change func(map[string]any)) {
 	t.Helper()
 	path := filepath.Join(dir, "node.json")
 	text, err := os.ReadFile(path)

@@ -9,30 +9,30 @@ import (
 
 // advertisedAddr returns this node's configured address, or else its local address on peer
 // connections. It returns "" until either is known.
-func (h *host) announced() string {
-	if addr := h.cfg.announced(); addr != "" {
+func (h *host) advertisedAddr() string {
+	if addr := h.cfg.advertisedAddr(); addr != "" {
 		return addr
 	}
-	if seen := h.seenAt.Load(); seen != nil {
+	if seen := h.learnedAddr.Load(); seen != nil {
 		return *seen
 	}
 	return ""
 }
 
 // AdvertisedAddr returns the address at which peers reach this node, or "" if it is not known yet.
-func (n *Node) Announced() string { return n.announced() }
+func (n *Node) Announced() string { return n.advertisedAddr() }
 
 // ownPeer returns this node's entry in a Raft configuration, which requires a non-empty address.
 func (h *host) ownPeer() Peer {
-	return Peer{ID: h.cfg.NodeID, Addr: cmp.Or(h.announced(), h.cfg.NodeID)}
+	return Peer{ID: h.cfg.NodeID, Addr: cmp.Or(h.advertisedAddr(), h.cfg.NodeID)}
 }
 
 // learnAddr learns this node's address from a peer connection. To avoid flapping, the first address
 // is kept for as long as the machine has it. A loopback address is replaced by any other, because
 // only local nodes can reach it.
-func (n *network) seeOwn(conn net.Conn) {
+func (n *network) learnAddr(conn net.Conn) {
 	at, ok := conn.LocalAddr().(*net.TCPAddr)
-	if !ok || n.closed() || n.host.cfg.announced() != "" {
+	if !ok || n.closed() || n.host.cfg.advertisedAddr() != "" {
 		return
 	}
 	listens, ok := n.endpoint.Addr().(*net.TCPAddr)
@@ -40,8 +40,8 @@ func (n *network) seeOwn(conn net.Conn) {
 		return
 	}
 	addr := net.JoinHostPort(at.IP.String(), strconv.Itoa(listens.Port))
-	if last := n.host.seenAt.Load(); last == nil || *last != addr && !keeps(*last, at.IP) {
-		n.host.seenAt.Store(&addr)
+	if last := n.host.learnedAddr.Load(); last == nil || *last != addr && !keepAddr(*last, at.IP) {
+		n.host.learnedAddr.Store(&addr)
 		if n.host.cfg.Observe.Seen != nil {
 			n.host.cfg.Observe.Seen()
 		}
@@ -50,7 +50,7 @@ func (n *network) seeOwn(conn net.Conn) {
 
 // keepAddr reports whether the learned address should be kept although a connection has a different
 // local IP.
-func keeps(last string, seen net.IP) bool {
+func keepAddr(last string, seen net.IP) bool {
 	host, _, err := net.SplitHostPort(last)
 	ip := net.ParseIP(host)
 	if err != nil || ip == nil || ip.IsLoopback() && !seen.IsLoopback() {

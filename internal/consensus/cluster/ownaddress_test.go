@@ -16,7 +16,7 @@ func TestLearnedAddressStays(t *testing.T) {
 		{"192.0.2.7:7", "127.0.0.1", false}, // documentation address; not local
 		{"name:7", "127.0.0.1", false},
 	} {
-		if got := keeps(tt.last, net.ParseIP(tt.seen)); got != tt.want {
+		if got := keepAddr(tt.last, net.ParseIP(tt.seen)); got != tt.want {
 			t.Errorf("%s, then %s: %v", tt.last, tt.seen, got)
 		}
 	}

@@ -20,31 +20,31 @@ type peer struct {
 
 	static bool // listed in Config.Peers
 
-	called atomic.Int64 // clock.Mono of the last notice sent to its address
-	busy   atomic.Int64 // clock.Mono when entries were last sent to it
+	lastNotice  atomic.Int64 // clock.Mono of the last notice sent to its address
+	lastEntries atomic.Int64 // clock.Mono when entries were last sent to it
 
 	heartbeat atomic.Pointer[heartbeat] // the last one sent, or nil
 
 	mu struct {
 		sync.Mutex
-		listed, heard string // configured address, and the last advertised one
-		failed        int    // consecutive failed dials
-		alive         process
-		report        report        // last ping response
-		asked         time.Duration // clock.Boot when that ping was sent, or 0
-		nonce         uint64        // of that ping
-		wall          sighting
-		answer        contact  // last successful Raft RPC
-		progress      progress // in replicating this node's log
-		trial         uint64   // the term that progress refers to
-		pledged       pledged  // last reported lease promise
+		listed, advertised string // configured address, and the last advertised one
+		failed             int    // consecutive failed dials
+		alive              process
+		report             report        // last ping response
+		reportSent         time.Duration // clock.Boot when that ping was sent, or 0
+		nonce              uint64        // of that ping
+		wall               clockSample
+		success            termEvent   // last successful Raft RPC
+		progress           progress    // in replicating this node's log
+		progressTerm       uint64      // the term that progress refers to
+		promise            peerPromise // last reported lease promise
 		// The process that receives Raft RPCs; zero before the first dial.
 		raft [16]byte
 
-		agreed raft.AppendEntriesRequest // an empty append that follows all acknowledged entries
-		missed contact                   // first undelivered append since the last delivered one
+		matchedAppend raft.AppendEntriesRequest // an empty append that follows all acknowledged entries
+		undelivered   termEvent                 // first undelivered append since the last delivered one
 	}
-	beats wake.Signal // broadcast when a heartbeat reaches the peer
+	heartbeatOK wake.Signal // broadcast when a heartbeat reaches the peer
 }
 
 // process is the process last seen with a peer's ID.
@@ -73,15 +73,15 @@ func (p *peer) process() uint64 {
 func (p *peer) address() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.heard == "" || p.mu.failed%2 == 1 && p.mu.listed != "" {
+	if p.mu.advertised == "" || p.mu.failed%2 == 1 && p.mu.listed != "" {
 		return p.mu.listed
 	}
-	return p.mu.heard
+	return p.mu.advertised
 }
 
 // setConfiguredAddr records the address from the Raft configuration, unless the operator has listed
 // the peer statically.
-func (p *peer) configured(addr string) {
+func (p *peer) setConfiguredAddr(addr string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.static && validAddr(addr) {
@@ -89,7 +89,7 @@ func (p *peer) configured(addr string) {
 	}
 }
 
-func (p *peer) dialed(err error) {
+func (p *peer) recordDial(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
@@ -100,32 +100,32 @@ func (p *peer) dialed(err error) {
 }
 
 // advertisedAddr returns the peer's advertised address, or else its configured one.
-func (p *peer) announced() string {
+func (p *peer) advertisedAddr() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.heard != "" {
-		return p.mu.heard
+	if p.mu.advertised != "" {
+		return p.mu.advertised
 	}
 	return p.mu.listed
 }
 
 // recordHello records an authenticated hello. It records nothing and returns false if another
 // process with the same ID was seen within maxAge.
-func (p *peer) meet(h *peerconn.Hello, now, while time.Duration) bool {
+func (p *peer) recordHello(h *peerconn.Hello, now, maxAge time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last := p.mu.alive
-	if last.seen != 0 && last.instance != h.Instance && now-last.seen < while {
+	if last.seen != 0 && last.instance != h.Instance && now-last.seen < maxAge {
 		return false
 	}
 	p.mu.alive = process{h.Instance, now}
 	if validAddr(h.Addr) {
-		p.mu.heard = h.Addr
+		p.mu.advertised = h.Addr
 	}
 	return true
 }
 
-func (p *peer) sighted(instance [16]byte, now time.Duration) {
+func (p *peer) touch(instance [16]byte, now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.alive.instance == instance {
@@ -145,7 +145,7 @@ func (p *peer) disconnected(instance [16]byte) {
 
 // recordReport records the response to a ping sent at the given time. Nonces increase, so responses
 // to older pings are ignored.
-func (p *peer) reported(r report, nonce uint64, asked time.Duration) {
+func (p *peer) recordReport(r report, nonce uint64, asked time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if nonce < p.mu.nonce {
@@ -154,20 +154,20 @@ func (p *peer) reported(r report, nonce uint64, asked time.Duration) {
 	if r.info == nil {
 		r.info = p.mu.report.info
 	}
-	p.mu.report, p.mu.nonce, p.mu.asked = r, nonce, asked
+	p.mu.report, p.mu.nonce, p.mu.reportSent = r, nonce, asked
 }
 
 // lastReport returns the last report and when its ping was sent.
-func (p *peer) last() (report, time.Duration) {
+func (p *peer) lastReport() (report, time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.report, p.mu.asked
+	return p.mu.report, p.mu.reportSent
 }
 
 // inContact reports whether the peer has answered a ping sent within maxAge.
-func (p *peer) contact(now, while time.Duration) bool {
-	_, asked := p.last()
-	return asked != 0 && now-asked < while
+func (p *peer) inContact(now, maxAge time.Duration) bool {
+	_, asked := p.lastReport()
+	return asked != 0 && now-asked < maxAge
 }
 
 // matched records that the peer accepted an append, so its log matches this node's up to the last
@@ -180,7 +180,7 @@ func (p *peer) matched(a *raft.AppendEntriesRequest) {
 	next.Entries = nil
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	last := &p.mu.agreed
+	last := &p.mu.matchedAppend
 	if next.Term < last.Term {
 		return
 	}
@@ -198,65 +198,65 @@ func (p *peer) matched(a *raft.AppendEntriesRequest) {
 func (p *peer) acked(term uint64) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.agreed.Term != term {
+	if p.mu.matchedAppend.Term != term {
 		return 0
 	}
-	return p.mu.agreed.PrevLogEntry
+	return p.mu.matchedAppend.PrevLogEntry
 }
 
 // commitUpdate returns an empty append that carries the commit index, and whether it would tell the
 // peer anything new.
-func (p *peer) unaware(commit uint64) (a raft.AppendEntriesRequest, news bool) {
+func (p *peer) commitUpdate(commit uint64) (a raft.AppendEntriesRequest, needed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	a = p.mu.agreed
+	a = p.mu.matchedAppend
 	a.LeaderCommitIndex = min(commit, a.PrevLogEntry)
-	return a, a.LeaderCommitIndex > p.mu.agreed.LeaderCommitIndex
+	return a, a.LeaderCommitIndex > p.mu.matchedAppend.LeaderCommitIndex
 }
 
 // termEvent is the time of an event in a term that this node leads.
-type contact struct {
+type termEvent struct {
 	term uint64
 	sent time.Duration // clock.Mono
 }
 
 // recordSuccess records a successful Raft RPC that this node sent as leader of term.
-func (p *peer) answered(term uint64, sent time.Duration) {
+func (p *peer) recordSuccess(term uint64, sent time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if last := p.mu.answer; term > last.term || term == last.term && sent > last.sent {
-		p.mu.answer = contact{term, sent}
+	if last := p.mu.success; term > last.term || term == last.term && sent > last.sent {
+		p.mu.success = termEvent{term, sent}
 	}
 }
 
 // lastSuccess returns the clock.Mono send time of the last successful RPC in term, or 0.
-func (p *peer) lastAnswer(term uint64) time.Duration {
+func (p *peer) lastSuccess(term uint64) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.answer.term != term {
+	if p.mu.success.term != term {
 		return 0
 	}
-	return p.mu.answer.sent
+	return p.mu.success.sent
 }
 
 // recordDelivery records whether entries that this node sent as leader of term arrived.
-func (p *peer) reached(arrived bool, term uint64, now time.Duration) {
+func (p *peer) recordDelivery(arrived bool, term uint64, now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case arrived:
-		p.mu.missed = contact{}
-	case p.mu.missed.term != term:
-		p.mu.missed = contact{term, now}
+		p.mu.undelivered = termEvent{}
+	case p.mu.undelivered.term != term:
+		p.mu.undelivered = termEvent{term, now}
 	}
 }
 
 // undeliveredFor returns how long entries sent in term have failed to arrive.
-func (p *peer) missing(term uint64, now time.Duration) time.Duration {
+func (p *peer) undeliveredFor(term uint64, now time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.missed.term != term {
+	if p.mu.undelivered.term != term {
 		return 0
 	}
-	return now - p.mu.missed.sent
+	return now - p.mu.undelivered.sent
 }

@@ -10,9 +10,9 @@ import (
 // another node led.
 func TestAcknowledgementsEndWithTheTerm(t *testing.T) {
 	p := &peer{id: "n2"}
-	n, _ := viewer(t)
+	n, _ := idleNode(t)
 	p.link = n.probes.newLink(p)
-	n.roster.peers.Store(&peers{byID: map[string]*peer{"n2": p}, list: []*peer{p}})
+	n.roster.peers.Store(&peerSet{byID: map[string]*peer{"n2": p}, list: []*peer{p}})
 	acked := func(term uint64, leads bool) uint64 {
 		return n.views.peers(&View{Term: term, RaftLeader: leads}, 0)[0].Acked
 	}
@@ -41,17 +41,17 @@ func TestCommitIsSentForWhatIsAcknowledged(t *testing.T) {
 	})
 	p.matched(&raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 5, PrevLogTerm: 1, LeaderCommitIndex: 5}) // late
 	for _, c := range []struct{ commit, sent uint64 }{{6, 0}, {7, 7}, {9, 8}} {
-		a, news := p.unaware(c.commit)
+		a, needed := p.commitUpdate(c.commit)
 		switch {
-		case news != (c.sent > 0):
-			t.Errorf("commit %d: update needed = %t", c.commit, news)
-		case news && (a.LeaderCommitIndex != c.sent || a.PrevLogEntry != 8 || a.PrevLogTerm != 2 || a.Term != 2 || len(a.Entries) > 0):
+		case needed != (c.sent > 0):
+			t.Errorf("commit %d: update needed = %t", c.commit, needed)
+		case needed && (a.LeaderCommitIndex != c.sent || a.PrevLogEntry != 8 || a.PrevLogTerm != 2 || a.Term != 2 || len(a.Entries) > 0):
 			t.Errorf("commit %d: %+v", c.commit, a)
-		case news:
+		case needed:
 			p.matched(&a)
 		}
 	}
-	if a, news := p.unaware(9); news {
+	if a, needed := p.commitUpdate(9); needed {
 		t.Errorf("update was sent twice: %+v", a)
 	}
 }

@@ -31,7 +31,7 @@ import (
 // The promise uses the monotonic clock, so suspending the machine extends it.
 
 // leasePromise decides when this node must not vote. It is safe for concurrent use.
-type pledge struct {
+type leasePromise struct {
 	host   *host
 	stable *raftlog.Stable
 	leader *leadership
@@ -41,21 +41,21 @@ type pledge struct {
 
 	mu struct {
 		sync.Mutex
-		first    time.Duration // how long after opened this node must not vote
-		yielded  uint64        // last term whose leader released its lease
+		startup  time.Duration // how long after opened this node must not vote
+		released uint64        // last term whose leader released its lease
 		transfer vote          // last vote requested in a handover
 	}
 }
 
 // load initializes the promise when this process opens the data directory, by which time the
 // previous process has exited.
-func (p *pledge) recall(stable *raftlog.Stable) error {
+func (p *leasePromise) load(stable *raftlog.Stable) error {
 	p.stable, p.opened = stable, clock.Mono()
 	before := p.stable.LeasePromise()
 	own := uint64(p.host.cfg.ElectionTimeout.Milliseconds()) // positive
 	first := max(p.host.cfg.ElectionTimeout, time.Duration(min(before, uint64(time.Hour.Milliseconds())))*time.Millisecond)
 	p.mu.Lock()
-	p.mu.first = first
+	p.mu.startup = first
 	p.mu.Unlock()
 	if before >= own {
 		return nil // a longer stored promise is lowered at the first vote
@@ -71,20 +71,20 @@ type vote struct {
 	candidate string
 }
 
-var errPledged = errors.New("vote withheld: this node recently heard from a leader, or may have before it started")
+var errPromised = errors.New("vote withheld: this node recently heard from a leader, or may have before it started")
 
 // mayVote returns an error if a vote must not be granted now. Raft calls it on its main loop, which
 // also records contacts.
-func (p *pledge) mayVote(v vote) error {
-	if p.setAside(v, p.host.cfg.NodeID) {
+func (p *leasePromise) mayVote(v vote) error {
+	if p.waived(v, p.host.cfg.NodeID) {
 		return nil
 	}
 	r := p.leader.raftNode()
 	if r == nil || p.forbids(clock.Mono(), clock.Since(r.LastContact()), p.host.cfg.ElectionTimeout) {
 		p.withheld.Add(1)
-		return errPledged
+		return errPromised
 	}
-	if !p.forgets(p.host.cfg.ElectionTimeout) {
+	if !p.dropInherited(p.host.cfg.ElectionTimeout) {
 		return nil
 	}
 	return p.stable.SetLeasePromise(uint64(p.host.cfg.ElectionTimeout.Milliseconds())) // positive
@@ -92,26 +92,26 @@ func (p *pledge) mayVote(v vote) error {
 
 // forbids reports whether this node must not vote at now (clock.Mono), given the time since it last
 // heard from a leader.
-func (p *pledge) forbids(now, silent, election time.Duration) bool {
+func (p *leasePromise) forbids(now, silent, election time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return silent < election || now-p.opened < p.mu.first
+	return silent < election || now-p.opened < p.mu.startup
 }
 
 // dropInherited reports, once, whether a previous process may have made a longer promise than this
 // one. It must be called after that promise has expired.
-func (p *pledge) forgets(election time.Duration) bool {
+func (p *leasePromise) dropInherited(election time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	longer := p.mu.first > election
-	p.mu.first = min(p.mu.first, election)
+	longer := p.mu.startup > election
+	p.mu.startup = min(p.mu.startup, election)
 	return longer
 }
 
 // waived reports whether a vote is part of a handover, to which the promise does not apply.
-func (p *pledge) setAside(v vote, self string) bool {
+func (p *leasePromise) waived(v vote, self string) bool {
 	if v.candidate == self {
-		return p.stands(v.term)
+		return p.mayCampaign(v.term)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,14 +119,14 @@ func (p *pledge) setAside(v vote, self string) bool {
 }
 
 // mayCampaign reports whether the leader of the term before the given one has released its lease.
-func (p *pledge) stands(term uint64) bool {
+func (p *leasePromise) mayCampaign(term uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.yielded+1 == term
+	return p.mu.released+1 == term
 }
 
 // recordVoteRequest records a vote request before Raft handles it.
-func (p *pledge) asked(r *raft.RequestVoteRequest) {
+func (p *leasePromise) recordVoteRequest(r *raft.RequestVoteRequest) {
 	if !r.LeadershipTransfer {
 		return
 	}
@@ -140,35 +140,35 @@ func (p *pledge) asked(r *raft.RequestVoteRequest) {
 }
 
 // recordRelease records that the leader of term has released its lease or uses none.
-func (p *pledge) heard(term uint64) {
+func (p *leasePromise) recordRelease(term uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.yielded = max(p.mu.yielded, term)
+	p.mu.released = max(p.mu.released, term)
 }
 
 // handleRelease handles a leader's message that it has released its lease.
-func (p *pledge) serveYield(from *peerconn.Hello, request []byte) []byte {
+func (p *leasePromise) handleRelease(from *peerconn.Hello, request []byte) []byte {
 	f := peerconn.NewDecoder(request)
 	term := f.Uint64()
-	if !f.Done() || p.host.hooks.cut(from.From) != nil {
+	if !f.Done() || p.host.hooks.partitioned(from.From) != nil {
 		return nil
 	}
-	p.heard(term)
+	p.recordRelease(term)
 	return []byte{1}
 }
 
 // peerPromise is the lease promise that a peer has reported.
-type pledged struct {
+type peerPromise struct {
 	process  [16]byte // the reporting process; zero if none
 	election time.Duration
 }
 
 // missingPromise describes why the peer's promise does not support a lease with the given election
 // timeout. It returns "" if it does.
-func (p *peer) unpledged(election time.Duration) string {
+func (p *peer) missingPromise(election time.Duration) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	switch last := &p.mu.pledged; {
+	switch last := &p.mu.promise; {
 	case last.process == [16]byte{}:
 		return "has not responded yet"
 	case last.election.Milliseconds() != election.Milliseconds():
@@ -179,25 +179,25 @@ func (p *peer) unpledged(election time.Duration) string {
 
 // promisingProcess returns the process that receives Raft RPCs if it is known to make the promise
 // for the given election timeout, and zero otherwise.
-func (p *peer) pledgedProcess(election time.Duration) [16]byte {
+func (p *peer) promisingProcess(election time.Duration) [16]byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	last := &p.mu.pledged
+	last := &p.mu.promise
 	if last.process != p.mu.raft || last.election.Milliseconds() != election.Milliseconds() {
 		return [16]byte{}
 	}
 	return last.process
 }
 
-func (p *peer) pledges(reported pledged) {
+func (p *peer) recordPromise(reported peerPromise) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.pledged = reported
+	p.mu.promise = reported
 }
 
 // setRaftProcess records the process at the other end of a new Raft connection. It must be called
 // before the first RPC is sent.
-func (p *peer) answersRaft(process [16]byte) {
+func (p *peer) setRaftProcess(process [16]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.raft = process

@@ -31,8 +31,8 @@ func TestPledgeForbidsVotes(t *testing.T) {
 		"inherited longer promise":         {time.Second, 999 * ms, time.Hour, true},
 		"inherited longer promise expired": {time.Second, time.Second, time.Hour, false},
 	} {
-		p := &pledge{opened: time.Minute}
-		p.mu.first = c.first
+		p := &leasePromise{opened: time.Minute}
+		p.mu.startup = c.first
 		if got := p.forbids(time.Minute+c.now, c.silent, election); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
@@ -42,32 +42,32 @@ func TestPledgeForbidsVotes(t *testing.T) {
 // P2: a handover waives the promise only for the term after the released lease, and only for the
 // handover candidate.
 func TestHandoverSetsPledgeAsideForOneTermOnly(t *testing.T) {
-	p := &pledge{}
-	if p.setAside(vote{1, "n1"}, "n2") || p.stands(2) {
+	p := &leasePromise{}
+	if p.waived(vote{1, "n1"}, "n2") || p.mayCampaign(2) {
 		t.Error("promise waived without a handover")
 	}
-	p.heard(7)
-	p.heard(5) // delayed message
+	p.recordRelease(7)
+	p.recordRelease(5) // delayed message
 	for term, want := range map[uint64]bool{6: false, 7: false, 8: true, 9: false} {
-		if p.setAside(vote{term, "n1"}, "n1") != want || p.stands(term) != want {
+		if p.waived(vote{term, "n1"}, "n1") != want || p.mayCampaign(term) != want {
 			t.Errorf("own vote in term %d: %v", term, !want)
 		}
-		if p.setAside(vote{term, "n2"}, "n1") {
+		if p.waived(vote{term, "n2"}, "n1") {
 			t.Errorf("promise waived for another candidate in term %d", term)
 		}
 	}
-	p.asked(&raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n3")}, Term: 8})
-	if p.setAside(vote{8, "n3"}, "n1") {
+	p.recordVoteRequest(&raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n3")}, Term: 8})
+	if p.waived(vote{8, "n3"}, "n1") {
 		t.Error("promise waived for an ordinary election")
 	}
-	p.asked(&raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n3")}, Term: 8, LeadershipTransfer: true})
+	p.recordVoteRequest(&raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n3")}, Term: 8, LeadershipTransfer: true})
 	for v, want := range map[vote]bool{{8, "n3"}: true, {9, "n3"}: false, {8, "n4"}: false, {8, "n2"}: false} {
-		if p.setAside(v, "n1") != want {
+		if p.waived(v, "n1") != want {
 			t.Errorf("vote %v: %v", v, !want)
 		}
 	}
-	p.asked(&raft.RequestVoteRequest{Candidate: []byte("n4"), Term: 9, LeadershipTransfer: true}) //nolint:staticcheck // Raft's fallback
-	if !p.setAside(vote{9, "n4"}, "n1") {
+	p.recordVoteRequest(&raft.RequestVoteRequest{Candidate: []byte("n4"), Term: 9, LeadershipTransfer: true}) //nolint:staticcheck // Raft's fallback
+	if !p.waived(vote{9, "n4"}, "n1") {
 		t.Error("promise not waived for a candidate without an address")
 	}
 }
@@ -82,7 +82,7 @@ func TestWithheldVoteIsNotStored(t *testing.T) {
 	s.MayVote = func(term uint64, candidate string) error {
 		asked = append(asked, vote{term, candidate})
 		if withhold {
-			return errPledged
+			return errPromised
 		}
 		return nil
 	}
@@ -94,7 +94,7 @@ func TestWithheldVoteIsNotStored(t *testing.T) {
 		}
 	}
 	must(t, s.SetTerm(5))
-	stores(errPledged, vote{5, "n2"})
+	stores(errPromised, vote{5, "n2"})
 	if term, candidate := s.Vote(); term != 0 || candidate != "" {
 		t.Errorf("stored vote: term %d for %q", term, candidate)
 	}
@@ -109,12 +109,12 @@ func TestWithheldVoteIsNotStored(t *testing.T) {
 }
 
 // withReopened opens one of three nodes with the given election timeout, calls f and closes it.
-func reopened(t *testing.T, dir string, election time.Duration, f func(n *Node)) {
+func withReopened(t *testing.T, dir string, election time.Duration, f func(n *Node)) {
 	t.Helper()
 	n, err := Open(Config{
 		NodeID: "n1", Dir: dir, Bind: "127.0.0.1:0", Secret: "s", ElectionTimeout: election,
 		Peers: []Peer{{ID: "n1", Addr: "127.0.0.1:1"}, {ID: "n2", Addr: "127.0.0.1:2"}, {ID: "n3", Addr: "127.0.0.1:3"}},
-		FSM:   &raft.MockFSM{}, Source: still{},
+		FSM:   &raft.MockFSM{}, Source: nopSource{},
 	})
 	must(t, err)
 	f(n)
@@ -128,41 +128,41 @@ func TestNewElectionTimeoutDoesNotShortenPledges(t *testing.T) {
 	first := func(want time.Duration) func(n *Node) {
 		return func(n *Node) {
 			t.Helper()
-			if got := n.pledge.mu.first; got != want {
+			if got := n.promise.mu.startup; got != want {
 				t.Errorf("votes withheld for %v, want %v", got, want)
 			}
 		}
 	}
-	reopened(t, dir, 300*ms, first(300*ms))
-	reopened(t, dir, 2*time.Second, first(2*time.Second))
-	reopened(t, dir, 100*ms, first(2*time.Second))
-	reopened(t, dir, 100*ms, func(n *Node) {
+	withReopened(t, dir, 300*ms, first(300*ms))
+	withReopened(t, dir, 2*time.Second, first(2*time.Second))
+	withReopened(t, dir, 100*ms, first(2*time.Second))
+	withReopened(t, dir, 100*ms, func(n *Node) {
 		first(2 * time.Second)(n)
-		if !n.pledge.forgets(n.cfg.ElectionTimeout) || n.pledge.forgets(n.cfg.ElectionTimeout) {
+		if !n.promise.dropInherited(n.cfg.ElectionTimeout) || n.promise.dropInherited(n.cfg.ElectionTimeout) {
 			t.Error("the inherited promise was not dropped exactly once")
 		}
 		must(t, n.store.Stable.SetLeasePromise(100)) // as mayVote does
 	})
-	reopened(t, dir, 100*ms, first(100*ms))
+	withReopened(t, dir, 100*ms, first(100*ms))
 }
 
 // P2: the startup promise runs from when the directory was locked, because a previous process may
 // have heard from a leader until then.
 func TestPledgeCountsFromTakingTheDirectory(t *testing.T) {
-	reopened(t, t.TempDir(), 100*ms, func(n *Node) {
-		n.pledge.opened = 0 // as if acquiring the lock had taken that long
+	withReopened(t, t.TempDir(), 100*ms, func(n *Node) {
+		n.promise.opened = 0 // as if acquiring the lock had taken that long
 		before := clock.Mono()
-		must(t, n.pledge.recall(n.store.Stable))
-		if n.pledge.opened < before || !n.pledge.forbids(before+99*ms, time.Hour, 100*ms) {
-			t.Errorf("promise starts at %v, directory was locked at %v", n.pledge.opened, before)
+		must(t, n.promise.load(n.store.Stable))
+		if n.promise.opened < before || !n.promise.forbids(before+99*ms, time.Hour, 100*ms) {
+			t.Errorf("promise starts at %v, directory was locked at %v", n.promise.opened, before)
 		}
 	})
 }
 
 func TestNoVoteBeforeRaftRuns(t *testing.T) {
-	n, _ := viewer(t)
-	n.pledge.opened -= time.Hour
-	if err := n.pledge.mayVote(vote{3, "n2"}); !errors.Is(err, errPledged) {
+	n, _ := idleNode(t)
+	n.promise.opened -= time.Hour
+	if err := n.promise.mayVote(vote{3, "n2"}); !errors.Is(err, errPromised) {
 		t.Errorf("got %v", err)
 	}
 	if n.Stats().Lease.Withheld != 1 {
@@ -172,7 +172,7 @@ func TestNoVoteBeforeRaftRuns(t *testing.T) {
 
 // P7: a malformed release message closes the connection and has no effect.
 func TestMalformedYieldIsIgnored(t *testing.T) {
-	n, _ := viewer(t)
+	n, _ := idleNode(t)
 	for name, sent := range map[string][]byte{
 		"nothing": nil, "short": {0, 3, 0, 0, 9}, "long": append([]byte{0, 9}, make([]byte, 9)...), "empty": {0, 0}, "truncated": {0, 8, 1, 2},
 	} {
@@ -181,20 +181,20 @@ func TestMalformedYieldIsIgnored(t *testing.T) {
 			_, _ = near.Write(sent)
 			_ = near.Close()
 		}()
-		n.net.answering(n.pledge.serveYield)(&peerconn.Conn{Conn: far, Remote: peerconn.Hello{From: "n2"}})
-		if n.pledge.mu.yielded != 0 {
-			t.Errorf("%s: recorded a release for term %d", name, n.pledge.mu.yielded)
+		n.net.responder(n.promise.handleRelease)(&peerconn.Conn{Conn: far, Remote: peerconn.Hello{From: "n2"}})
+		if n.promise.mu.released != 0 {
+			t.Errorf("%s: recorded a release for term %d", name, n.promise.mu.released)
 		}
 	}
 	near, far := net.Pipe()
 	got := make(chan []byte, 1)
 	go func() {
 		_, _ = near.Write([]byte{0, 8, 0, 0, 0, 0, 0, 0, 0, 7})
-		answer, _ := io.ReadAll(near)
-		got <- answer
+		response, _ := io.ReadAll(near)
+		got <- response
 	}()
-	n.net.answering(n.pledge.serveYield)(&peerconn.Conn{Conn: far, Remote: peerconn.Hello{From: "n2"}})
-	if answer := <-got; n.pledge.mu.yielded != 7 || !bytes.Equal(answer, []byte{0, 1, 1}) {
-		t.Errorf("term %d, response %x", n.pledge.mu.yielded, answer)
+	n.net.responder(n.promise.handleRelease)(&peerconn.Conn{Conn: far, Remote: peerconn.Hello{From: "n2"}})
+	if response := <-got; n.promise.mu.released != 7 || !bytes.Equal(response, []byte{0, 1, 1}) {
+		t.Errorf("term %d, response %x", n.promise.mu.released, response)
 	}
 }

@@ -20,20 +20,20 @@ type probes struct {
 	net     *network
 	confirm *confirmer
 	views   *views
-	pledge  *pledge
+	promise *leasePromise
 	seed    maphash.Seed
 
-	stranger func(ctx context.Context, p *peer, err error) // called after a failed dial
+	dialFailed func(ctx context.Context, p *peer, err error) // called after a failed dial
 	// Sends commit indexes to a peer until canceled.
-	inform func(context.Context, *peer)
+	sendCommits func(context.Context, *peer)
 
-	linked *peers // the peers that have running links
+	linked *peerSet // the peers that have running links
 	stops  map[*peer]context.CancelFunc
 }
 
 // syncLinks starts a link to every peer in the roster and stops the others. Only the watch
 // goroutine may call it.
-func (s *probes) keep(ctx context.Context) {
+func (s *probes) syncLinks(ctx context.Context) {
 	now := s.net.roster.peers.Load()
 	if now == s.linked || s.net.leader.raftNode() == nil {
 		return
@@ -55,7 +55,7 @@ func (s *probes) keep(ctx context.Context) {
 			defer stop()
 			p.link.run(alive)
 		})
-		s.host.wg.Go(func() { s.inform(alive, p) })
+		s.host.wg.Go(func() { s.sendCommits(alive, p) })
 	}
 }
 
@@ -69,14 +69,14 @@ func (s *probes) ping() {
 	}
 }
 
-func (s *probes) reported(p *peer, r *report, nonce uint64, asked time.Duration) {
+func (s *probes) handleReport(p *peer, r *report, nonce uint64, asked time.Duration) {
 	now := s.host.cfg.Clock.Boot()
-	known, heard := p.last()
-	p.reported(*r, nonce, asked)
-	s.net.leader.sawTerm(r.term)
-	s.reportedTime(p, r, asked, now)
-	if heard == 0 || r.info != nil || r.term != known.term || r.master != known.master || r.lack() != known.lack() || !s.views.settled() {
-		s.host.look()
+	known, lastSent := p.lastReport()
+	p.recordReport(*r, nonce, asked)
+	s.net.leader.observeTerm(r.term)
+	s.recordTime(p, r, asked, now)
+	if lastSent == 0 || r.info != nil || r.term != known.term || r.master != known.master || r.spaceLevel() != known.spaceLevel() || !s.views.stable() {
+		s.host.refreshView()
 	}
 }
 
@@ -89,7 +89,7 @@ func (s *probes) serve(c *peerconn.Conn) {
 	defer p.disconnected(c.Remote.Instance)
 	r := bufio.NewReader(c.Conn)
 	var head [1 + nonceLen]byte
-	out := make([]byte, 0, pingSays+MaxInfo)
+	out := make([]byte, 0, pingResponseLen+MaxInfo)
 	for {
 		if _, err := io.ReadFull(r, head[:]); err != nil {
 			return
@@ -99,22 +99,22 @@ func (s *probes) serve(c *peerconn.Conn) {
 		}
 		out = out[:0]
 		switch head[0] {
-		case askTerm:
-			out = append(append(out, sayTerm), head[1:]...)
+		case reqTerm:
+			out = append(append(out, respTerm), head[1:]...)
 			out = binary.BigEndian.AppendUint64(out, s.net.leader.raftNode().CurrentTerm())
-		case askPing:
+		case reqPing:
 			var hash [8]byte
 			if _, err := io.ReadFull(r, hash[:]); err != nil {
 				return
 			}
-			p.sighted(c.Remote.Instance, s.host.cfg.Clock.Boot())
+			p.touch(c.Remote.Instance, s.host.cfg.Clock.Boot())
 			rep := s.report(binary.BigEndian.Uint64(hash[:]))
-			out = appendAnswer(out, head[1:], &rep)
+			out = appendPingResponse(out, head[1:], &rep)
 		default:
 			s.host.limited.Log("probe", slog.LevelInfo, "malformed probe from peer", "node", p.id)
 			return
 		}
-		if s.host.hooks.cut(p.id) != nil {
+		if s.host.hooks.partitioned(p.id) != nil {
 			continue
 		}
 		if _, err := c.Write(out); err != nil {
@@ -125,18 +125,18 @@ func (s *probes) serve(c *peerconn.Conn) {
 
 // report builds the response to a ping from a node that has the info record with the given hash.
 func (s *probes) report(has uint64) report {
-	short := s.views.space.Level()
+	lowMemory := s.views.space.Level()
 	r := report{
 		term:     s.net.leader.raftNode().CurrentTerm(),
 		election: s.host.cfg.ElectionTimeout,
 		applied:  s.host.cfg.Source.Applied(),
-		low:      short >= datadir.SpaceLow,
+		low:      lowMemory >= datadir.SpaceLow,
 	}
-	r.full, r.short = short >= datadir.SpaceFull, s.host.cfg.Source.Crowded()
-	r.instant, r.timed = s.host.cfg.Source.Time()
+	r.full, r.lowMemory = lowMemory >= datadir.SpaceFull, s.host.cfg.Source.Crowded()
+	r.clusterTime, r.timeKnown = s.host.cfg.Source.Time()
 	r.wall, r.script = s.host.cfg.Clock.WallMilli(), s.host.cfg.ScriptRunning()
 	now := s.host.cfg.Clock.Boot()
-	if term := s.views.namedTerm(now); term != 0 {
+	if term := s.views.visibleTerm(now); term != 0 {
 		if age, confirmed := s.confirm.age(term, now); confirmed {
 			r.term, r.master, r.age = term, true, age
 			r.low = false // the master handles its own low disk space

@@ -9,7 +9,7 @@ import (
 // A node is promoted soon despite occasional lag, as under load, but never while it cannot keep up.
 // behind returns the node's lag, in samples, at a given sample.
 func TestVoteIsForNodesThatFollow(t *testing.T) {
-	const rate, most = 1000, 2000 // entries per sample; number of samples
+	const rate, limit = 1000, 2000 // entries per sample; number of samples
 	steady := func(lag int) func(int) int { return func(int) int { return lag } }
 	stands := func(long, every int) func(int) int { // stalls for long out of every samples
 		return func(b int) int { return max(0, b%every-every+long+1) }
@@ -18,26 +18,26 @@ func TestVoteIsForNodesThatFollow(t *testing.T) {
 		behind func(beat int) int
 		within int // samples; 0 if never promoted
 	}{
-		"always up to date":             {steady(0), trialBeats},
-		"late, but within the timeout":  {steady(lagBeats), trialBeats},
-		"a short lag every second":      {stands(5, 12), trialBeats + 6},
-		"one long lag at the start":     {func(b int) int { return max(0, 40-b) }, 40 + trialBeats},
-		"always later than the timeout": {steady(lagBeats + 1), 0},
-		"nine tenths of the rate":       {func(b int) int { return 2*lagBeats + b/10 }, 0},
+		"always up to date":             {steady(0), trialSamples},
+		"late, but within the timeout":  {steady(lagSamples), trialSamples},
+		"a short lag every second":      {stands(5, 12), trialSamples + 6},
+		"one long lag at the start":     {func(b int) int { return max(0, 40-b) }, 40 + trialSamples},
+		"always later than the timeout": {steady(lagSamples + 1), 0},
+		"nine tenths of the rate":       {func(b int) int { return 2*lagSamples + b/10 }, 0},
 		"stalled half of the time":      {stands(10, 20), 0},
 		"unreachable":                   {nil, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var p peer
-			var c goals
+			var c commitHistory
 			got := 0
-			for beat := 1; beat <= most && got == 0; beat++ {
+			for beat := 1; beat <= limit && got == 0; beat++ {
 				committed := uint64(beat+100) * rate
 				if tc.behind != nil {
 					p.matched(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: committed - uint64(tc.behind(beat))*rate})
 				}
-				p.tried(1, c.push(committed), tc.behind != nil)
-				if p.follows() {
+				p.sampleProgress(1, c.push(committed), tc.behind != nil)
+				if p.caughtUp() {
 					got = beat
 				}
 			}
@@ -52,13 +52,13 @@ func TestVoteIsForNodesThatFollow(t *testing.T) {
 func TestTrialBeginsWithTheTerm(t *testing.T) {
 	var p peer
 	p.matched(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 1})
-	for range trialBeats {
-		p.tried(1, 1, true)
+	for range trialSamples {
+		p.sampleProgress(1, 1, true)
 	}
-	if !p.follows() {
+	if !p.caughtUp() {
 		t.Fatal("peer is not caught up")
 	}
-	if p.tried(2, 1, true); p.follows() {
+	if p.sampleProgress(2, 1, true); p.caughtUp() {
 		t.Error("peer is caught up in a term in which it acknowledged nothing")
 	}
 }

@@ -18,31 +18,31 @@ import (
 
 // Request types.
 const (
-	askEnter  = 'E' // see joinRequest; the member is optional
-	askVote   = 'V'
-	askMember = 'M'
-	askSpeaks = 'S' // checks that the node is reachable
+	reqJoin        = 'E' // see joinRequest; the member is optional
+	reqPromote     = 'V'
+	reqCheckMember = 'M'
+	reqReachable   = 'S' // checks that the node is reachable
 )
 
 // Response types.
 const (
-	sayElsewhere = 'e' // the leader's ID and address, or two empty strings
-	sayAdded     = 'a' // see joinResponse
-	sayOK        = 'k'
-	sayRefused   = 'r' // followed by the reason
-	sayStranger  = 's'
-	sayClaim     = 'c' // the cluster ID; the node used to be a member and may ask to rejoin
+	respRedirect  = 'e' // the leader's ID and address, or two empty strings
+	respAdded     = 'a' // see joinResponse
+	respOK        = 'k'
+	respRejected  = 'r' // followed by the reason
+	respNotMember = 's'
+	respRejoin    = 'c' // the cluster ID; the node used to be a member and may ask to rejoin
 )
 
 // joinResponse is the leader's response to a node that it has added.
-type entry struct {
+type joinResponse struct {
 	cluster     string
 	term, index uint64 // the leader's term; the configuration that added the node
 	members     []Member
 }
 
-func (e *entry) encode() []byte {
-	b := peerconn.AppendString([]byte{sayAdded}, e.cluster)
+func (e *joinResponse) encode() []byte {
+	b := peerconn.AppendString([]byte{respAdded}, e.cluster)
 	b = binary.BigEndian.AppendUint64(b, e.term)
 	b = binary.BigEndian.AppendUint64(b, e.index)
 	b = append(b, byte(len(e.members))) // at most maxNodes
@@ -52,55 +52,55 @@ func (e *entry) encode() []byte {
 	return b
 }
 
-func parseEntry(f *peerconn.Decoder) (entry, error) {
-	e := entry{cluster: f.Str(), term: f.Uint64(), index: f.Uint64()}
+func parseJoinResponse(f *peerconn.Decoder) (joinResponse, error) {
+	e := joinResponse{cluster: f.Str(), term: f.Uint64(), index: f.Uint64()}
 	count := int(f.Byte())
 	for i := 0; i < count && !f.Failed(); i++ {
 		e.members = append(e.members, Member{ID: f.Str(), Addr: f.Str()})
 	}
 	if !f.Done() || count > maxNodes || e.cluster == "" || len(e.cluster) > peerconn.MaxClusterID || e.index == 0 || e.term == 0 {
-		return entry{}, peerconn.ErrMalformed
+		return joinResponse{}, peerconn.ErrMalformed
 	}
 	for _, m := range e.members {
 		if !peerconn.ValidID(m.ID) || !validAddr(m.Addr) {
-			return entry{}, peerconn.ErrMalformed
+			return joinResponse{}, peerconn.ErrMalformed
 		}
 	}
 	return e, nil
 }
 
 // memberTimeout limits a membership request.
-const memberBound = 15 * time.Second
+const memberTimeout = 15 * time.Second
 
 // request sends a membership request to the node at addr, which must have the given ID unless that
 // is AnyNode.
-func (n *network) ask(ctx context.Context, addr, id string, question []byte) (peerconn.Decoder, error) {
+func (n *network) request(ctx context.Context, addr, id string, request []byte) (peerconn.Decoder, error) {
 	conn, err := n.connect(ctx, addr, id, kindMember)
 	if err != nil {
 		return peerconn.Decoder{}, err
 	}
-	if err := n.host.hooks.cut(conn.Remote.From); err != nil {
+	if err := n.host.hooks.partitioned(conn.Remote.From); err != nil {
 		closeConn(conn)
 		return peerconn.Decoder{}, err
 	}
-	answer, err := conn.Request(ctx, memberBound, question)
-	return peerconn.NewDecoder(answer), err
+	response, err := conn.Request(ctx, memberTimeout, request)
+	return peerconn.NewDecoder(response), err
 }
 
 // checkReachable returns an error if this node cannot connect back to the sender of a request,
 // which would then never receive any entries.
-func (n *network) reaches(ctx context.Context, said *peerconn.Hello) error {
-	_, err := n.ask(ctx, said.Addr, said.From, []byte{askSpeaks})
+func (n *network) checkReachable(ctx context.Context, hello *peerconn.Hello) error {
+	_, err := n.request(ctx, hello.Addr, hello.From, []byte{reqReachable})
 	// An empty node rejects the request.
 	if r := (*peerconn.RejectedError)(nil); err == nil || errors.As(err, &r) && r.Verdict != peerconn.WrongNode {
 		return nil
 	}
-	return fmt.Errorf("the master cannot connect to this node: %s", failure(said.Addr, err))
+	return fmt.Errorf("the master cannot connect to this node: %s", describeFailure(hello.Addr, err))
 }
 
 // describeFailure formats an error from the node at addr. It omits the local address, whose port
 // differs on each attempt, so that repeated errors compare equal.
-func failure(addr string, err error) string {
+func describeFailure(addr string, err error) string {
 	op, ok := errors.AsType[*net.OpError](err)
 	switch {
 	case !ok:
@@ -113,37 +113,37 @@ func failure(addr string, err error) string {
 
 // requestLeader tries the nodes at addrs in turn, following redirects, until a leader responds. It
 // returns the response type and a decoder for the rest. The error lists each node's failure.
-func (n *network) askLeader(ctx context.Context, addrs []string, question []byte) (answer byte, f peerconn.Decoder, err error) {
-	type place struct{ addr, id string }
-	var queue []place
+func (n *network) requestLeader(ctx context.Context, addrs []string, request []byte) (response byte, f peerconn.Decoder, err error) {
+	type target struct{ addr, id string }
+	var queue []target
 	for _, a := range addrs {
-		queue = append(queue, place{a, peerconn.AnyNode})
+		queue = append(queue, target{a, peerconn.AnyNode})
 	}
-	var said []string
-	for asked := map[place]bool{}; len(queue) > 0; queue = queue[1:] {
+	var failures []string
+	for tried := map[target]bool{}; len(queue) > 0; queue = queue[1:] {
 		to := queue[0]
-		if asked[to] || len(asked) > 2*maxNodes {
+		if tried[to] || len(tried) > 2*maxNodes {
 			continue
 		}
-		asked[to] = true
-		f, err := n.ask(ctx, to.addr, to.id, question)
+		tried[to] = true
+		f, err := n.request(ctx, to.addr, to.id, request)
 		if err != nil {
-			said = append(said, failure(to.addr, err))
+			failures = append(failures, describeFailure(to.addr, err))
 			continue
 		}
-		switch answer := f.Byte(); answer {
-		case sayElsewhere:
+		switch response := f.Byte(); response {
+		case respRedirect:
 			id, addr := f.Str(), f.Str()
 			if f.Done() && peerconn.ValidID(id) && validAddr(addr) {
-				queue = slices.Insert(queue, 1, place{addr, id})
+				queue = slices.Insert(queue, 1, target{addr, id})
 			} else {
-				said = append(said, to.addr+": no confirmed master")
+				failures = append(failures, to.addr+": no confirmed master")
 			}
-		case sayRefused:
-			return answer, f, errors.New(f.Str())
+		case respRejected:
+			return response, f, errors.New(f.Str())
 		default:
-			return answer, f, nil
+			return response, f, nil
 		}
 	}
-	return 0, peerconn.Decoder{}, errors.New(strings.Join(said, "; "))
+	return 0, peerconn.Decoder{}, errors.New(strings.Join(failures, "; "))
 }

@@ -65,16 +65,16 @@ func (n *Node) startRaft() error {
 	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch data := o.Data.(type) {
 		case raft.RaftState, raft.LeaderObservation:
-			n.look()
+			n.refreshView()
 		case raft.RequestVoteRequest:
-			n.pledge.asked(&data)
+			n.promise.recordVoteRequest(&data)
 		}
 		return false
 	}))
 	n.raft.Store(r)
-	n.look()
+	n.refreshView()
 	if !n.net.closed() {
-		n.wg.Go(func() { n.form.settle(n.ctx) })
+		n.wg.Go(func() { n.bootstrap.maintain(n.ctx) })
 	}
 	return nil
 }

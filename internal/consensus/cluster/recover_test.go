@@ -50,10 +50,10 @@ func TestRecoverBeginsANewIncarnation(t *testing.T) {
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt}[:rounds(1, 2)] {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			c := started(t, func(cfg *cluster.Config) { cfg.Log.Store = store })
+			c := startCluster(t, func(cfg *cluster.Config) { cfg.Log.Store = store })
 			c.put("k", "v")
 			for _, id := range c.ids {
-				c.sees(c.members[id], "k", "v")
+				c.awaitValue(c.members[id], "k", "v")
 			}
 			old := c.leader().node.View().Cluster
 			for _, id := range c.ids {
@@ -73,7 +73,7 @@ func TestRecoverBeginsANewIncarnation(t *testing.T) {
 			c.start("n1")
 			c.start("n2") // of the old cluster
 			c.put("alone", "v")
-			c.sees(m, "k", "v")
+			c.awaitValue(m, "k", "v")
 			pause(4 * testElection)
 			if v := c.members["n2"].node.View(); v.Leader != "" || v.RaftLeader || c.members["n2"].fsm.get("alone") != "" {
 				t.Errorf("n2: %+v", v)
@@ -85,8 +85,8 @@ func TestRecoverBeginsANewIncarnation(t *testing.T) {
 			n4 := c.join("n4", "n1")
 			n4.cfg.Log.Store = store
 			c.start("n4")
-			c.votes("n1", "n4")
-			c.sees(n4, "k", "v")
+			c.awaitVoters("n1", "n4")
+			c.awaitValue(n4, "k", "v")
 			c.kill("n1")
 			if _, err := datadir.Recover(dirOptions(m.cfg), old); !errors.Is(err, datadir.ErrNoConsent) {
 				t.Errorf("consent for the previous incarnation was accepted: %v", err)
@@ -98,29 +98,29 @@ func TestRecoverBeginsANewIncarnation(t *testing.T) {
 // An initial master that was waiting for a second node serves alone after recovery.
 func TestRecoveredNodeWaitsForNobody(t *testing.T) {
 	t.Parallel()
-	c := grown(t, true, "n2")
+	c := unlistedCluster(t, true, "n2")
 	c.start("n1")
 	c.start("n2")
-	c.votes("n1", "n2")
+	c.awaitVoters("n1", "n2")
 	c.put("k", "v")
 	m := c.members["n1"]
 	old := m.node.View().Cluster
 	c.kill("n1")
 	c.kill("n2")
 	// Simulate a kill before the second node's promotion was persisted.
-	edit(t, m.cfg.Dir, func(id map[string]any) { id["together"] = true })
+	editIdentity(t, m.cfg.Dir, func(id map[string]any) { id["together"] = true })
 	if _, err := datadir.Recover(dirOptions(m.cfg), old); err != nil {
 		t.Fatal(err)
 	}
 	c.start("n1")
 	c.put("alone", "v")
-	c.sees(m, "k", "v")
+	c.awaitValue(m, "k", "v")
 }
 
 // Recover rejects a directory that is in use or has no member's data.
 func TestRecoverRefuses(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "v")
 	m := c.members["n1"]
 	if _, err := datadir.Recover(dirOptions(m.cfg), m.node.View().Cluster); err == nil || !strings.Contains(err.Error(), "in use") {
@@ -137,7 +137,7 @@ func TestRecoverRefuses(t *testing.T) {
 // them, however slow its machine is. It stops and reports the remedy.
 func TestMistakenRecoverySaysWhatToDo(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	m := c.others(c.leader())[0]
 	old := m.node.View().Cluster
 	c.kill(m.id)
@@ -184,7 +184,7 @@ func TestRecoveryFromAnEarlierSnapshotIsSaid(t *testing.T) {
 			m := single(t, func(cfg *cluster.Config) { cfg.Log.TrailingBytes = 1 })
 			write := func(k, v string) {
 				t.Helper()
-				eventually(t, "a write", func() bool { return m.node.Apply([]byte(k+"="+v), patience).Error() == nil })
+				eventually(t, "a write", func() bool { return m.node.Apply([]byte(k+"="+v), waitTimeout).Error() == nil })
 			}
 			for _, value := range []string{"early", "late"} {
 				for range 20 { // more than Raft retains
@@ -199,7 +199,7 @@ func TestRecoveryFromAnEarlierSnapshotIsSaid(t *testing.T) {
 				write("k", "latest")
 			}
 			m.halt(t)
-			if err := errors.Join(cluster.CutLog(m.cfg.Dir, reached), damageSnapshot(m.cfg.Dir)); err != nil {
+			if err := errors.Join(cluster.TruncateLog(m.cfg.Dir, reached), corruptSnapshot(m.cfg.Dir)); err != nil {
 				t.Fatal(err)
 			}
 			id := ""
@@ -213,7 +213,7 @@ func TestRecoveryFromAnEarlierSnapshotIsSaid(t *testing.T) {
 			if _, err := datadir.Recover(dirOptions(m.cfg), found.Consent()); err != nil {
 				t.Fatal(err)
 			}
-			if err := m.serves("k", "early"); err != nil {
+			if err := m.checkServes("k", "early"); err != nil {
 				t.Error(err)
 			}
 		})

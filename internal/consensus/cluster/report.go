@@ -18,35 +18,35 @@ import (
 //	ping request   'P' nonce hash        (of the record that the sender has)
 //	ping response  'p' nonce report record
 const (
-	askTerm = 'T'
-	sayTerm = 't'
-	askPing = 'P'
-	sayPing = 'p'
+	reqTerm  = 'T'
+	respTerm = 't'
+	reqPing  = 'P'
+	respPing = 'p'
 
-	nonceLen  = 8
-	pingSays  = 1 + nonceLen + reportLen + 2
-	reportLen = 8 + 1 + 4 + 4 + 8 + 8 + 8 + 8 // term flags age election applied time wall hash
+	nonceLen        = 8
+	pingResponseLen = 1 + nonceLen + reportLen + 2
+	reportLen       = 8 + 1 + 4 + 4 + 8 + 8 + 8 + 8 // term flags age election applied time wall hash
 )
 
 // report is a node's status in a ping response.
 type report struct {
-	term     uint64
-	master   bool          // is the established leader
-	low      bool          // disk space is low; never set by a master
-	full     bool          // disk is almost full
-	short    bool          // memory is low
-	script   bool          // a script is running and may block the state machine
-	age      time.Duration // since its last successful round started; valid if master
-	election time.Duration
-	applied  uint64
-	instant  int64 // in milliseconds
-	timed    bool  // clusterTime is reliable
-	wall     int64 // Unix milliseconds; 0 if unknown
-	hash     uint64
-	info     []byte // nil if the requester already has it
+	term        uint64
+	master      bool          // is the established leader
+	low         bool          // disk space is low; never set by a master
+	full        bool          // disk is almost full
+	lowMemory   bool          // memory is low
+	script      bool          // a script is running and may block the state machine
+	age         time.Duration // since its last successful round started; valid if master
+	election    time.Duration
+	applied     uint64
+	clusterTime int64 // in milliseconds
+	timeKnown   bool  // clusterTime is reliable
+	wall        int64 // Unix milliseconds; 0 if unknown
+	hash        uint64
+	info        []byte // nil if the requester already has it
 }
 
-func (r *report) lack() datadir.SpaceLevel {
+func (r *report) spaceLevel() datadir.SpaceLevel {
 	switch {
 	case !r.low:
 		return datadir.SpaceOK
@@ -60,8 +60,8 @@ const (
 	flagMaster = 1 << iota
 	flagLow
 	flagFull
-	flagShort
-	flagTimed
+	flagLowMemory
+	flagTimeKnown
 	flagScript
 )
 
@@ -78,7 +78,7 @@ const noAge = ^uint32(0)
 func (r *report) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, r.term)
 	flags := flagIf(r.master, flagMaster) | flagIf(r.low, flagLow) | flagIf(r.full, flagFull) |
-		flagIf(r.short, flagShort) | flagIf(r.timed, flagTimed) | flagIf(r.script, flagScript)
+		flagIf(r.lowMemory, flagLowMemory) | flagIf(r.timeKnown, flagTimeKnown) | flagIf(r.script, flagScript)
 	age := noAge
 	if r.master {
 		age = uint32(min(r.age.Milliseconds()+1, int64(noAge-1)))
@@ -88,7 +88,7 @@ func (r *report) append(b []byte) []byte {
 	// Bounded by config validation.
 	b = binary.BigEndian.AppendUint32(b, uint32(r.election.Milliseconds()))
 	b = binary.BigEndian.AppendUint64(b, r.applied)
-	b = binary.BigEndian.AppendUint64(b, uint64(r.instant))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.clusterTime))
 	b = binary.BigEndian.AppendUint64(b, uint64(r.wall))
 	b = binary.BigEndian.AppendUint64(b, r.hash)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(r.info))) // at most MaxInfo
@@ -105,7 +105,7 @@ func readReport(rd *bufio.Reader) (report, error) {
 	r := report{term: f.Uint64()}
 	flags := f.Byte()
 	r.master, r.low = flags&flagMaster != 0, flags&flagLow != 0
-	r.full, r.short, r.timed = flags&flagFull != 0, flags&flagShort != 0, flags&flagTimed != 0
+	r.full, r.lowMemory, r.timeKnown = flags&flagFull != 0, flags&flagLowMemory != 0, flags&flagTimeKnown != 0
 	r.script = flags&flagScript != 0
 	age := f.Uint32()
 	r.age = time.Duration(age) * time.Millisecond
@@ -114,8 +114,8 @@ func readReport(rd *bufio.Reader) (report, error) {
 	}
 	r.election = time.Duration(f.Uint32()) * time.Millisecond
 	r.applied = f.Uint64()
-	r.instant = int64(f.Uint64())
-	if wall := int64(f.Uint64()); wall >= 0 && wall <= latestWall { // ignore an implausible clock
+	r.clusterTime = int64(f.Uint64())
+	if wall := int64(f.Uint64()); wall >= 0 && wall <= maxWall { // ignore an implausible clock
 		r.wall = wall
 	}
 	r.hash = f.Uint64()
@@ -132,6 +132,6 @@ func readReport(rd *bufio.Reader) (report, error) {
 	return r, err
 }
 
-func appendAnswer(b, nonce []byte, r *report) []byte {
-	return r.append(append(append(b, sayPing), nonce...))
+func appendPingResponse(b, nonce []byte, r *report) []byte {
+	return r.append(append(append(b, respPing), nonce...))
 }

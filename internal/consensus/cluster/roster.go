@@ -28,22 +28,22 @@ type roster struct {
 	leader  *leadership
 	newLink func(*peer) *link
 
-	peers  atomic.Pointer[peers]  // nodes to connect to
-	quorum atomic.Pointer[quorum] // nil until there is a configuration
+	peers  atomic.Pointer[peerSet] // nodes to connect to
+	quorum atomic.Pointer[quorum]  // nil until there is a configuration
 
-	mu     sync.Mutex // serializes updates of peers and quorum
-	places places
+	mu   sync.Mutex // serializes updates of peers and quorum
+	bits bitAllocator
 }
 
 // peerSet is an immutable set of peers. Nodes that remain members keep their *peer across sets.
-type peers struct {
+type peerSet struct {
 	byID map[string]*peer
 	list []*peer // sorted by ID
 }
 
 func newRoster(s *datadir.Dir, l *leadership, newLink func(*peer) *link) *roster {
 	r := &roster{host: l.host, store: s, leader: l, newLink: newLink}
-	r.peers.Store(&peers{})
+	r.peers.Store(&peerSet{})
 	return r
 }
 
@@ -72,18 +72,18 @@ func (r *roster) diskHangs() bool { return r.store.Logs.Hangs(stallLimit) && r.n
 
 // bitAllocator assigns the bits of quorum masks round-robin. A bit is reused only after all others,
 // by which time no round refers to its previous owner.
-type places struct{ last int }
+type bitAllocator struct{ last int }
 
-const placeCount = 64
+const maskBits = 64
 
 // next returns a bit that is neither in used nor selfBit. If none is left it returns 0, which never
 // counts toward a quorum.
-func (p *places) next(used uint64) uint64 {
+func (p *bitAllocator) next(used uint64) uint64 {
 	if used|selfBit == math.MaxUint64 {
 		return 0
 	}
 	for {
-		p.last = (p.last + 1) % placeCount
+		p.last = (p.last + 1) % maskBits
 		if bit := uint64(1) << p.last; bit != selfBit && used&bit == 0 {
 			return bit
 		}
@@ -91,8 +91,8 @@ func (p *places) next(used uint64) uint64 {
 }
 
 // setPeers makes members the nodes to connect to. The caller holds r.mu.
-func (r *roster) connect(members []Member) {
-	old, next := r.peers.Load(), &peers{byID: map[string]*peer{}}
+func (r *roster) setPeers(members []Member) {
+	old, next := r.peers.Load(), &peerSet{byID: map[string]*peer{}}
 	var used uint64
 	for _, p := range old.list {
 		used |= p.bit
@@ -103,10 +103,10 @@ func (r *roster) connect(members []Member) {
 		}
 		p := old.byID[m.ID]
 		if p == nil || p.bit == 0 {
-			p = r.newPeer(m, r.places.next(used))
+			p = r.newPeer(m, r.bits.next(used))
 			used |= p.bit
 		}
-		p.configured(m.Addr)
+		p.setConfiguredAddr(m.Addr)
 		next.byID[p.id] = p
 		next.list = append(next.list, p)
 	}
@@ -128,15 +128,15 @@ func (r *roster) newPeer(m Member, bit uint64) *peer {
 
 // seed fills the roster from the static peer list or the identity, until the Raft configuration is
 // known.
-func (r *roster) begin() {
+func (r *roster) seed() {
 	id := r.store.Identity()
 	list := r.host.cfg.sortedPeers()
-	if id.Stage != datadir.StageEmpty && (id.Joined > 0 || !r.host.cfg.listed()) {
+	if id.Stage != datadir.StageEmpty && (id.JoinIndex > 0 || !r.host.cfg.listed()) {
 		list = id.Peers
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.connect(asMembers(list))
+	r.setPeers(asMembers(list))
 }
 
 func asMembers(list []Peer) []Member {
@@ -158,17 +158,17 @@ func (r *roster) adopt(set voterSet, commit uint64) {
 	for _, s := range slices.Backward(next.sets) { // the latest address wins
 		members = append(members, s.members...)
 	}
-	if id := r.store.Identity(); set.index < id.Joined {
+	if id := r.store.Identity(); set.index < id.JoinIndex {
 		// This node is still replaying old configurations. The members at the time it was added are
 		// more likely to be reachable.
 		members = append(members, asMembers(id.Peers)...)
 	}
-	r.connect(members)
+	r.setPeers(members)
 	for i := range next.sets {
 		next.sets[i].mask = r.mask(next.sets[i].ids)
 	}
 	r.quorum.Store(next)
-	r.host.look()
+	r.host.refreshView()
 }
 
 // replaced reports whether another node has taken over this node's ID: the log has a configuration
@@ -176,7 +176,7 @@ func (r *roster) adopt(set voterSet, commit uint64) {
 func (r *roster) replaced(before, after voterSet) bool {
 	_, was := find(before.members, r.host.cfg.NodeID)
 	_, is := find(after.members, r.host.cfg.NodeID)
-	return is && !was && after.index > before.index && before.index > r.store.Identity().Joined
+	return is && !was && after.index > before.index && before.index > r.store.Identity().JoinIndex
 }
 
 func (r *roster) mask(ids []string) (m uint64) {
@@ -191,7 +191,7 @@ func (r *roster) mask(ids []string) (m uint64) {
 }
 
 // onConfiguration adopts a configuration that Raft is about to use.
-func (r *roster) configured(index uint64, c raft.Configuration) {
+func (r *roster) onConfiguration(index uint64, c raft.Configuration) {
 	var commit uint64
 	if node := r.leader.raftNode(); node != nil {
 		commit = node.CommitIndex()
@@ -202,7 +202,7 @@ func (r *roster) configured(index uint64, c raft.Configuration) {
 }
 
 // onTruncate drops the configurations from index first on, which are about to be truncated.
-func (r *roster) cut(first uint64) {
+func (r *roster) onTruncate(first uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.quorum.Load()

@@ -14,10 +14,10 @@ import (
 // Bits are unique, never selfBit, and reused only after all others. If none is left, a node gets 0
 // and never counts.
 func TestPlacesAreGivenOutInTurn(t *testing.T) {
-	var p places
+	var p bitAllocator
 	var used uint64
 	seen := map[uint64]bool{}
-	for range placeCount - 1 {
+	for range maskBits - 1 {
 		bit := p.next(used)
 		if bits.OnesCount64(bit) != 1 || bit == selfBit || seen[bit] {
 			t.Fatalf("bit %x after %d others", bit, len(seen))
@@ -37,7 +37,7 @@ func TestPlacesAreGivenOutInTurn(t *testing.T) {
 }
 
 // newTestRoster returns a roster without peers.
-func rosterOf(t *testing.T, id string, i datadir.Identity) *roster {
+func newTestRoster(t *testing.T, id string, i datadir.Identity) *roster {
 	t.Helper()
 	return newRoster(testStore(t, i), &leadership{host: newHost(Config{NodeID: id})}, func(*peer) *link { return nil })
 }
@@ -45,7 +45,7 @@ func rosterOf(t *testing.T, id string, i datadir.Identity) *roster {
 // Remaining members keep their bit and state across configuration changes. A quorum must satisfy
 // every configuration that still applies.
 func TestRosterFollowsTheConfiguration(t *testing.T) {
-	r := rosterOf(t, "n1", datadir.Identity{Stage: datadir.StageFormed})
+	r := newTestRoster(t, "n1", datadir.Identity{Stage: datadir.StageFormed})
 	set := func(index uint64, ids ...string) voterSet {
 		s := voterSet{index: index, ids: ids, voters: len(ids)}
 		for _, id := range ids {
@@ -74,7 +74,7 @@ func TestRosterFollowsTheConfiguration(t *testing.T) {
 	if got := names(); !slices.Equal(got, []string{"n2", "n4"}) || r.quorum.Load().met(selfBit|gone) {
 		t.Errorf("after the commit: %v", got)
 	}
-	r.cut(5)
+	r.onTruncate(5)
 	if got := r.quorum.Load().latest().index; got != 0 {
 		t.Errorf("truncated configuration at %d is still in use", got)
 	}
@@ -82,7 +82,7 @@ func TestRosterFollowsTheConfiguration(t *testing.T) {
 
 // A node that is replaying old configurations still knows the members from when it was added.
 func TestJoinerKnowsThePresentMembersWhileItReadsThePast(t *testing.T) {
-	r := rosterOf(t, "n5", datadir.Identity{Stage: datadir.StageJoining, Joined: 40, Peers: []Peer{{ID: "n4", Addr: "d:1"}, {ID: "n5", Addr: "e:1"}}})
+	r := newTestRoster(t, "n5", datadir.Identity{Stage: datadir.StageJoining, JoinIndex: 40, Peers: []Peer{{ID: "n4", Addr: "d:1"}, {ID: "n5", Addr: "e:1"}}})
 	past := voterSet{index: 3, ids: []string{"n1"}, voters: 1, members: []Member{{"n1", "a:1", true}}}
 	r.adopt(past, 0)
 	if r.peer("n4") == nil || r.peer("n1") == nil {
@@ -92,17 +92,17 @@ func TestJoinerKnowsThePresentMembersWhileItReadsThePast(t *testing.T) {
 
 // Any join response that parses survives a round trip.
 func FuzzEntry(f *testing.F) {
-	a := entry{cluster: "c", term: 3, index: 9, members: []Member{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "[::1]:2"}}}
+	a := joinResponse{cluster: "c", term: 3, index: 9, members: []Member{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "[::1]:2"}}}
 	f.Add(a.encode()[1:])
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		d := peerconn.NewDecoder(b)
-		got, err := parseEntry(&d)
+		got, err := parseJoinResponse(&d)
 		if err != nil {
 			return
 		}
 		d = peerconn.NewDecoder(got.encode()[1:])
-		again, err := parseEntry(&d)
+		again, err := parseJoinResponse(&d)
 		if err != nil || fmt.Sprint(again) != fmt.Sprint(got) {
 			t.Errorf("%+v became %+v, %v", got, again, err)
 		}
@@ -111,18 +111,18 @@ func FuzzEntry(f *testing.F) {
 
 // P7: no membership request from an authenticated node breaks a follower.
 func FuzzMemberQuestions(f *testing.F) {
-	for _, seed := range [][]byte{{askSpeaks}, {askEnter, 1, 0}, {askVote}, {askMember}, {}, {'x', 255}} {
+	for _, seed := range [][]byte{{reqReachable}, {reqJoin, 1, 0}, {reqPromote}, {reqCheckMember}, {}, {'x', 255}} {
 		f.Add(seed)
 	}
 	cfg, _ := Config{NodeID: "n1", Dir: "unused"}.withDefaults()
 	r := newRoster(testStore(f, datadir.Identity{Stage: datadir.StageFormed, ClusterID: "c"}), &leadership{host: newHost(cfg)}, nil)
 	confirm := newConfirmer(r)
 	defer confirm.close()
-	a := answers{newMembership(newFormation(newNetwork(r)), confirm), func() string { return "" }}
+	a := memberServer{newMembership(newBootstrapper(newNetwork(r)), confirm), func() string { return "" }}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		said := peerconn.Hello{From: "n9", Addr: "a:1"}
-		if answer := a.reply(&said, b); len(answer) == 0 || answer[0] == sayAdded || answer[0] == sayStranger {
-			t.Errorf("unexpected response %q", answer)
+		hello := peerconn.Hello{From: "n9", Addr: "a:1"}
+		if response := a.handle(&hello, b); len(response) == 0 || response[0] == respAdded || response[0] == respNotMember {
+			t.Errorf("unexpected response %q", response)
 		}
 	})
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // awaitSecret waits until all running nodes have only the given secret.
-func (c *trio) agreeOn(secret string) {
+func (c *testCluster) awaitSecret(secret string) {
 	c.t.Helper()
 	c.eventually("all nodes have the secret "+secret, func() bool {
 		for _, m := range c.live() {
@@ -32,7 +32,7 @@ func (c *trio) agreeOn(secret string) {
 }
 
 // changeSecret rotates the secret on the leader and returns the members that it waits for.
-func (c *trio) changeSecret(secret string) (waits []string) {
+func (c *testCluster) changeSecret(secret string) (waits []string) {
 	c.t.Helper()
 	c.eventually("the secret changes to "+secret, func() bool {
 		var err error
@@ -54,13 +54,13 @@ func (m *member) wipe(t testing.TB) {
 // with the new secret.
 func TestSecretChangesWhileNodesRun(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		term := l.node.View().Term
 		if waits := c.changeSecret("new"); len(waits) > 0 {
 			t.Fatalf("rotation waits for %v", waits)
 		}
-		c.agreeOn("new")
+		c.awaitSecret("new")
 		c.put("k", "v")
 		if v := l.node.View(); v.Term != term || !v.IsLeader {
 			t.Errorf("%s led term %d; view is now %+v", l.id, term, v)
@@ -70,20 +70,20 @@ func TestSecretChangesWhileNodesRun(t *testing.T) {
 		out.wipe(t)
 		c.start(out.id)
 		pause(4 * c.election)
-		if out.node.Formed() {
+		if out.node.RaftStarted() {
 			c.test.Error("a retired secret was accepted")
 		}
 		c.kill(out.id)
 		out.cfg.Secret = "new"
 		c.start(out.id)
-		c.sees(out, "k", "v")
+		c.awaitValue(out, "k", "v")
 	})
 }
 
 // P7: a handshake that starts before its secret is retired cannot complete afterward.
 func TestHandshakeOutlivesNoSecret(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "1")
 	l := c.leader()
 	half := func() func() error {
@@ -98,7 +98,7 @@ func TestHandshakeOutlivesNoSecret(t *testing.T) {
 	}
 	finish := half()
 	c.changeSecret("new")
-	c.agreeOn("new")
+	c.awaitSecret("new")
 	if finish() == nil {
 		t.Error("a retired secret was accepted")
 	}
@@ -107,7 +107,7 @@ func TestHandshakeOutlivesNoSecret(t *testing.T) {
 // A member that is down receives the new secret when it returns. Both secrets are valid until then.
 func TestAbsentMemberLearnsTheNewSecret(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "1")
 	out := c.others(c.leader())[0]
 	c.kill(out.id)
@@ -118,9 +118,9 @@ func TestAbsentMemberLearnsTheNewSecret(t *testing.T) {
 		t.Errorf("second rotation: %v", err)
 	}
 	c.start(out.id)
-	c.agreeOn("new")
+	c.awaitSecret("new")
 	c.put("k", "2")
-	c.sees(out, "k", "2")
+	c.awaitValue(out, "k", "2")
 }
 
 // If the leader is killed at any point of a rotation, the nodes keep serving and converge on one
@@ -128,28 +128,30 @@ func TestAbsentMemberLearnsTheNewSecret(t *testing.T) {
 func TestSecretChangeSurvivesALostLeader(t *testing.T) {
 	t.Parallel()
 	for name, steps := range map[string]func(ctx context.Context, l *cluster.Node, a, b string) error{
-		"first step on the leader": func(ctx context.Context, l *cluster.Node, _, _ string) error { return l.BeginSecret(ctx, "new") },
-		"first step on one member": func(ctx context.Context, l *cluster.Node, a, _ string) error { return l.BeginSecret(ctx, "new", a) },
-		"first step everywhere":    func(ctx context.Context, l *cluster.Node, a, b string) error { return l.BeginSecret(ctx, "new", a, b) },
+		"first step on the leader": func(ctx context.Context, l *cluster.Node, _, _ string) error { return l.StartRotation(ctx, "new") },
+		"first step on one member": func(ctx context.Context, l *cluster.Node, a, _ string) error { return l.StartRotation(ctx, "new", a) },
+		"first step everywhere": func(ctx context.Context, l *cluster.Node, a, b string) error {
+			return l.StartRotation(ctx, "new", a, b)
+		},
 		"second step on the leader": func(ctx context.Context, l *cluster.Node, a, b string) error {
-			if err := l.BeginSecret(ctx, "new", a, b); err != nil {
+			if err := l.StartRotation(ctx, "new", a, b); err != nil {
 				return err
 			}
-			return l.StepSecret(ctx)
+			return l.StepRotation(ctx)
 		},
 		"last step on the leader": func(ctx context.Context, l *cluster.Node, a, b string) error {
-			if err := l.BeginSecret(ctx, "new", a, b); err != nil {
+			if err := l.StartRotation(ctx, "new", a, b); err != nil {
 				return err
 			}
-			if err := l.StepSecret(ctx, a, b); err != nil {
+			if err := l.StepRotation(ctx, a, b); err != nil {
 				return err
 			}
-			return l.StepSecret(ctx)
+			return l.StepRotation(ctx)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			retry(t, nil, func(t testing.TB, c *trio) {
+			retry(t, nil, func(t testing.TB, c *testCluster) {
 				c.put("k", "0")
 				l := c.leader()
 				rest := c.others(l)
@@ -160,7 +162,7 @@ func TestSecretChangeSurvivesALostLeader(t *testing.T) {
 				c.put("k", "1")
 				c.start(l.id)
 				c.put("k", "2")
-				c.sees(l, "k", "2")
+				c.awaitValue(l, "k", "2")
 				c.eventually("one secret everywhere", func() bool {
 					first := l.node.Secrets()
 					return len(first) == 1 && slices.Equal(first, rest[0].node.Secrets()) && slices.Equal(first, rest[1].node.Secrets())
@@ -174,10 +176,10 @@ func TestSecretChangeSurvivesALostLeader(t *testing.T) {
 // another. All nodes adopt the later one.
 func TestTwoLeadersChangeTheSecret(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		c.put("k", "0")
 		l := c.leader()
-		if err := l.node.BeginSecret(t.Context(), "of the old leader"); err != nil {
+		if err := l.node.StartRotation(t.Context(), "of the old leader"); err != nil {
 			t.Fatal(err)
 		}
 		rest := c.others(l)
@@ -191,9 +193,9 @@ func TestTwoLeadersChangeTheSecret(t *testing.T) {
 			return err == nil
 		})
 		c.wires.heal()
-		c.agreeOn("of the new leader")
+		c.awaitSecret("of the new leader")
 		c.put("k", "1")
-		c.sees(l, "k", "1")
+		c.awaitValue(l, "k", "1")
 	})
 }
 
@@ -201,7 +203,7 @@ func TestTwoLeadersChangeTheSecret(t *testing.T) {
 // rotated further, and the member can return only as a new node.
 func TestRemovedMemberEndsTheOldSecret(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "1")
 	out := c.others(c.leader())[0]
 	c.kill(out.id)
@@ -209,9 +211,9 @@ func TestRemovedMemberEndsTheOldSecret(t *testing.T) {
 		t.Errorf("rotation waits for %v", waits)
 	}
 	c.change("removal", "is not a member", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Remove(ctx, out.id) })
-	c.agreeOn("second")
+	c.awaitSecret("second")
 	c.changeSecret("third")
-	c.agreeOn("third")
+	c.awaitSecret("third")
 	c.start(out.id)
 	c.put("k", "2")
 	pause(4 * c.election)
@@ -222,22 +224,22 @@ func TestRemovedMemberEndsTheOldSecret(t *testing.T) {
 	out.wipe(t)
 	out.cfg.Secret, out.cfg.Join, out.cfg.Announce, out.cfg.Peers = "third", []string{c.leader().cfg.Bind}, out.cfg.Bind, nil
 	c.start(out.id)
-	c.sees(out, "k", "2")
+	c.awaitValue(out, "k", "2")
 }
 
 // logBuffer collects log output. It is safe for concurrent use.
-type logText struct {
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (l *logText) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *logText) has(text string) bool {
+func (l *logBuffer) has(text string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return bytes.Contains(l.text.Bytes(), []byte(text))
@@ -247,20 +249,20 @@ func (l *logText) has(text string) bool {
 // only logs a warning.
 func TestSecretIsDerivedOnce(t *testing.T) {
 	t.Parallel()
-	log := new(logText)
+	log := new(logBuffer)
 	password := "pass word"
-	c := started(t, func(cfg *cluster.Config) {
+	c := startCluster(t, func(cfg *cluster.Config) {
 		cfg.Secret, cfg.Password = "", password
 		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 	})
 	c.put("k", "1")
-	c.agreeOn(datadir.DeriveSecret(password))
+	c.awaitSecret(datadir.DeriveSecret(password))
 	out := c.others(c.leader())[0]
 	c.kill(out.id)
 	password = "edited"
 	c.start(out.id)
 	c.put("k", "2")
-	c.sees(out, "k", "2")
+	c.awaitValue(out, "k", "2")
 	c.eventually("a warning", func() bool { return log.has("run RAFT SECRET on the master") })
 	if log.has("pass word") || log.has("=edited") || log.has(c.leader().node.Secret()) {
 		t.Error("the log contains a secret")
@@ -274,14 +276,14 @@ func TestSecretIsDerivedOnce(t *testing.T) {
 // is activated.
 func TestSecretChangesByRestarts(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "formed")
 	for i, id := range slices.Clone(c.ids) {
 		c.kill(id)
 		c.members[id].cfg.Secret = "edited"
 		c.start(id)
 		c.put("k", id)
-		c.sees(c.members[id], "k", id)
+		c.awaitValue(c.members[id], "k", id)
 		if got := c.members[id].node.Secret(); got != "open sesame" {
 			t.Errorf("node %d dials with %q", i, got)
 		}
@@ -289,13 +291,13 @@ func TestSecretChangesByRestarts(t *testing.T) {
 	if waits := c.changeSecret("edited"); len(waits) > 0 {
 		t.Errorf("rotation waits for %v", waits)
 	}
-	c.agreeOn("edited")
+	c.awaitSecret("edited")
 }
 
 // A standalone node needs no secret, but can be given one.
 func TestLoneNodeGetsASecret(t *testing.T) {
 	t.Parallel()
-	c := newTrio(t, nil)
+	c := newCluster(t, nil)
 	m := c.members["n1"]
 	m.cfg.Peers, m.cfg.Secret = nil, ""
 	c.start("n1")
@@ -339,9 +341,9 @@ func TestSecretIsEncryptedWithTheFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, text := range []string{first, second} {
-			shown, err := showing(m.cfg.Dir, base64.StdEncoding.EncodeToString([]byte(text)))
-			if readable := text == second && step.now == ""; err != nil || len(shown) > 0 != readable {
-				t.Errorf("with key %q: %s is in %v, %v", step.now, text, shown, err)
+			found, err := filesContaining(m.cfg.Dir, base64.StdEncoding.EncodeToString([]byte(text)))
+			if readable := text == second && step.now == ""; err != nil || len(found) > 0 != readable {
+				t.Errorf("with key %q: %s is in %v, %v", step.now, text, found, err)
 			}
 		}
 		if err := m.start(); err != nil {

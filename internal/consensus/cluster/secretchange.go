@@ -29,39 +29,39 @@ import (
 
 // secretRotation distributes the leader's secret set and advances a rotation. It is safe for
 // concurrent use.
-type secretChange struct {
+type secretRotation struct {
 	host       *host
 	net        *network
-	ring       *datadir.Keyring
+	keyring    *datadir.Keyring
 	membership *Membership
 
 	busy chan struct{} // held while sets are being sent
 
 	mu     sync.Mutex
-	stored map[string]storedRing // by member
+	stored map[string]setVersion // by member
 	next   time.Duration         // clock.Mono of the next attempt by watch
 }
 
 // setVersion identifies the secret set that a process has stored.
-type storedRing struct {
+type setVersion struct {
 	term, step, process uint64
 }
 
 const (
-	secretPause = time.Second     // between attempts to reach a member
-	secretBound = 5 * time.Second // for a rotation while all members respond
-	ringBound   = 2 * time.Second // for sending one set
+	rotationRetry      = time.Second     // between attempts to reach a member
+	rotationTimeout    = 5 * time.Second // for a rotation while all members respond
+	sendSecretsTimeout = 2 * time.Second // for sending one set
 )
 
-func newSecretChange(m *Membership) *secretChange {
-	return &secretChange{
-		host: m.host, net: m.net, ring: m.net.store.Secrets, membership: m, busy: make(chan struct{}, 1), stored: map[string]storedRing{},
+func newSecretRotation(m *Membership) *secretRotation {
+	return &secretRotation{
+		host: m.host, net: m.net, keyring: m.net.store.Secrets, membership: m, busy: make(chan struct{}, 1), stored: map[string]setVersion{},
 	}
 }
 
 // missing returns the members that are not known to have stored this node's set.
-func (s *secretChange) missing() (ids []string) {
-	now := s.ring.Current()
+func (s *secretRotation) missing() (ids []string) {
+	now := s.keyring.Current()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range s.membership.roster.members() {
@@ -79,14 +79,14 @@ func (s *secretChange) missing() (ids []string) {
 
 // watch continues a rotation and sends the set to members that may lack it. It is called at every
 // ping interval.
-func (s *secretChange) watch(ctx context.Context) {
+func (s *secretRotation) watch(ctx context.Context) {
 	now := clock.Mono()
-	if _, leads := s.net.leader.leading(); !leads || now < s.next || !s.ring.Current().Rotating() && len(s.missing()) == 0 {
+	if _, leads := s.net.leader.establishedTerm(); !leads || now < s.next || !s.keyring.Current().Rotating() && len(s.missing()) == 0 {
 		return
 	}
-	s.next = now + secretPause
+	s.next = now + rotationRetry
 	s.host.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(ctx, secretBound)
+		ctx, cancel := context.WithTimeout(ctx, rotationTimeout)
 		defer cancel()
 		if err := s.proceed(ctx); err != nil && ctx.Err() == nil {
 			s.host.log.Debug("cluster secret is not yet synchronized", "err", err)
@@ -96,7 +96,7 @@ func (s *secretChange) watch(ctx context.Context) {
 
 // proceed sends the set to all members and takes further steps, until the rotation completes or a
 // member does not respond.
-func (s *secretChange) proceed(ctx context.Context) error {
+func (s *secretRotation) proceed(ctx context.Context) error {
 	select {
 	case s.busy <- struct{}{}:
 		defer func() { <-s.busy }()
@@ -115,7 +115,7 @@ func (s *secretChange) proceed(ctx context.Context) error {
 		case err != nil:
 		case len(s.missing()) > 0: // a member had a newer set or has restarted
 			err = ctx.Err()
-		case !s.ring.Current().Rotating():
+		case !s.keyring.Current().Rotating():
 			return nil
 		default:
 			err = s.step(ctx)
@@ -127,7 +127,7 @@ func (s *secretChange) proceed(ctx context.Context) error {
 }
 
 // step takes the next step if all members have the current set.
-func (s *secretChange) step(ctx context.Context) error {
+func (s *secretRotation) step(ctx context.Context) error {
 	return s.replace(ctx, func(old *datadir.SecretSet, term uint64) (next datadir.SecretSet, err error) {
 		if len(s.missing()) > 0 || !old.Rotating() {
 			return *old, nil // a new member or a newer set appeared
@@ -138,17 +138,17 @@ func (s *secretChange) step(ctx context.Context) error {
 
 // replace switches the leader to the set returned by successor, which may be the current one.
 // Membership changes are blocked meanwhile.
-func (s *secretChange) replace(ctx context.Context, follows func(old *datadir.SecretSet, term uint64) (datadir.SecretSet, error)) error {
+func (s *secretRotation) replace(ctx context.Context, successor func(old *datadir.SecretSet, term uint64) (datadir.SecretSet, error)) error {
 	release, err := s.membership.Hold(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	term, err := s.membership.confirm.leading(ctx)
+	term, err := s.membership.confirm.confirmedTerm(ctx)
 	if err != nil {
 		return err
 	}
-	next, err := follows(s.ring.Current(), term)
+	next, err := successor(s.keyring.Current(), term)
 	if err != nil {
 		return err
 	}
@@ -162,16 +162,16 @@ var ErrSecretUnknown = errors.New("the new secret is not yet stored on a quorum;
 // unreachable members, which receive the new secret when they return. Both secrets are valid until
 // then.
 func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []string, err error) {
-	s := n.change
+	s := n.rotation
 	if secret == "" || len(secret) > datadir.MaxSecretBytes {
 		return nil, fmt.Errorf("the secret must be 1 to %d bytes long", datadir.MaxSecretBytes)
 	}
-	ctx, cancel := context.WithTimeout(ctx, secretBound)
+	ctx, cancel := context.WithTimeout(ctx, rotationTimeout)
 	defer cancel()
 	if err := s.proceed(ctx); err != nil { // a member may have a newer set
 		s.host.log.Debug("member does not respond", "err", err)
 	}
-	if err := s.begin(ctx, []byte(secret)); err != nil {
+	if err := s.start(ctx, []byte(secret)); err != nil {
 		return nil, err
 	}
 	if err := s.proceed(ctx); err != nil {
@@ -180,7 +180,7 @@ func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []stri
 	if s.net.closed() {
 		s.host.log.Info("cluster secret set; the Raft port opens at the next start")
 	}
-	if !s.ring.Current().Rotating() {
+	if !s.keyring.Current().Rotating() {
 		return nil, nil
 	}
 	waitsFor = s.missing()
@@ -194,14 +194,14 @@ func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []stri
 // members that have not stored the current step.
 func (n *Node) SecretChange() (changing bool, waitsFor []string) {
 	changing = n.store.Secrets.Current().Rotating()
-	if _, leads := n.leading(); changing && leads {
-		waitsFor = n.change.missing()
+	if _, leads := n.establishedTerm(); changing && leads {
+		waitsFor = n.rotation.missing()
 	}
 	return changing, waitsFor
 }
 
 // start takes the first step of a rotation.
-func (s *secretChange) begin(ctx context.Context, secret []byte) error {
+func (s *secretRotation) start(ctx context.Context, secret []byte) error {
 	return s.replace(ctx, func(old *datadir.SecretSet, term uint64) (next datadir.SecretSet, err error) {
 		switch {
 		case bytes.Equal(old.Latest(), secret):
@@ -214,14 +214,14 @@ func (s *secretChange) begin(ctx context.Context, secret []byte) error {
 }
 
 // send sends this node's set to a member, and adopts the member's set if that is newer.
-func (s *secretChange) send(ctx context.Context, id string) error {
+func (s *secretRotation) send(ctx context.Context, id string) error {
 	p := s.membership.roster.peer(id)
-	if p == nil || !p.contact(s.host.cfg.Clock.Boot(), s.host.window()) {
+	if p == nil || !p.inContact(s.host.cfg.Clock.Boot(), s.host.contactWindow()) {
 		return errors.New("no response")
 	}
-	ctx, cancel := context.WithTimeout(ctx, ringBound)
+	ctx, cancel := context.WithTimeout(ctx, sendSecretsTimeout)
 	defer cancel()
-	if err := s.host.hooks.cut(id); err != nil {
+	if err := s.host.hooks.partitioned(id); err != nil {
 		return err
 	}
 	c, err := s.net.connect(ctx, p.address(), id, kindSecret)
@@ -230,7 +230,7 @@ func (s *secretChange) send(ctx context.Context, id string) error {
 	}
 	defer closeConn(c)
 	defer context.AfterFunc(ctx, func() { closeConn(c) })()
-	request, err := json.Marshal(s.ring.Current())
+	request, err := json.Marshal(s.keyring.Current())
 	if err != nil {
 		return err
 	}
@@ -242,15 +242,15 @@ func (s *secretChange) send(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	s.note(id, storedRing{term: theirs.Term, step: theirs.Step, process: process{instance: c.Remote.Instance}.number()})
+	s.recordStored(id, setVersion{term: theirs.Term, step: theirs.Step, process: process{instance: c.Remote.Instance}.number()})
 	return s.adopt(theirs, false)
 }
 
 // adopt switches to a secret set unless the current one is newer, and replaces the connections that
 // use an outdated secret.
-func (s *secretChange) adopt(set *datadir.SecretSet, fromLeader bool) error {
-	old := s.ring.Current().Secrets
-	changed, err := s.ring.Adopt(set, fromLeader)
+func (s *secretRotation) adopt(set *datadir.SecretSet, fromLeader bool) error {
+	old := s.keyring.Current().Secrets
+	changed, err := s.keyring.Adopt(set, fromLeader)
 	if changed && s.host.cfg.Renew != nil && len(old) > 0 && !bytes.Equal(old[0], set.Secrets[0]) {
 		s.host.cfg.Renew()
 	}
@@ -261,14 +261,14 @@ func (s *secretChange) adopt(set *datadir.SecretSet, fromLeader bool) error {
 	return err
 }
 
-func (s *secretChange) note(id string, r storedRing) {
+func (s *secretRotation) recordStored(id string, r setVersion) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stored[id] = r
 }
 
 // serve stores a leader's set and responds with this node's resulting set.
-func (s *secretChange) serve(c *peerconn.Conn) {
+func (s *secretRotation) serve(c *peerconn.Conn) {
 	err := c.RespondSealed(func(request []byte) ([]byte, error) {
 		theirs, err := datadir.ParseSecretSet(request)
 		if err != nil {
@@ -278,7 +278,7 @@ func (s *secretChange) serve(c *peerconn.Conn) {
 			s.host.log.Error("cannot store the cluster secret", "err", err)
 			return nil, err
 		}
-		return json.Marshal(s.ring.Current())
+		return json.Marshal(s.keyring.Current())
 	})
 	if err != nil {
 		s.host.log.Debug("cannot exchange the cluster secret", "node", c.Remote.From, "err", err)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	mark    = 4 << 20
-	reserve = 2 << 20
+	threshold = 4 << 20
+	reserve   = 2 << 20
 )
 
 // disk is a fake disk whose free space the test controls.
@@ -23,9 +23,9 @@ type disk struct{ free, freeFiles atomic.Int64 }
 const files = 80_000 // total inodes
 
 func (d *disk) watch(cfg *cluster.Config) {
-	d.free.Store(100 * mark)
+	d.free.Store(100 * threshold)
 	d.freeFiles.Store(files)
-	cfg.Space = datadir.SpaceConfig{Mark: mark, Reserve: reserve, Volume: func() (datadir.Volume, error) {
+	cfg.Space = datadir.SpaceConfig{Mark: threshold, Reserve: reserve, Volume: func() (datadir.Volume, error) {
 		return datadir.Volume{Size: 1 << 40, Free: d.free.Load(), Files: files, FreeFiles: d.freeFiles.Load()}, nil
 	}}
 }
@@ -51,23 +51,23 @@ func TestDiskIsLowBetweenTheMarks(t *testing.T) {
 		free                    int64
 		low, full, haveAReserve bool
 	}{
-		{100 * mark, false, false, true},
-		{2 * mark, false, false, true},
-		{mark, false, false, true},
-		{mark - 1, true, false, true},
-		{2*mark - 1, true, false, true},
-		{2 * mark, false, false, true},
-		{mark / 2, true, false, true},
-		{mark/2 - 1, true, true, true},
-		{mark - 1, true, true, true},
-		{mark, true, false, true},
-		{mark/4 - 1, true, true, false},
-		{mark / 2, true, true, false},
-		{mark + reserve, true, false, false}, // the missing reserve is subtracted
-		{2*mark + reserve - 1, true, false, false},
-		{2*mark + reserve, false, false, true},
+		{100 * threshold, false, false, true},
+		{2 * threshold, false, false, true},
+		{threshold, false, false, true},
+		{threshold - 1, true, false, true},
+		{2*threshold - 1, true, false, true},
+		{2 * threshold, false, false, true},
+		{threshold / 2, true, false, true},
+		{threshold/2 - 1, true, true, true},
+		{threshold - 1, true, true, true},
+		{threshold, true, false, true},
+		{threshold/4 - 1, true, true, false},
+		{threshold / 2, true, true, false},
+		{threshold + reserve, true, false, false}, // the missing reserve is subtracted
+		{2*threshold + reserve - 1, true, false, false},
+		{2*threshold + reserve, false, false, true},
 		{0, true, true, false},
-		{100 * mark, false, false, true},
+		{100 * threshold, false, false, true},
 	} {
 		d.free.Store(step.free)
 		want := cluster.DiskStats{Low: step.low, Reserve: step.haveAReserve}
@@ -129,7 +129,7 @@ func TestStartOnALowDisk(t *testing.T) {
 	t.Parallel()
 	var d disk
 	m := single(t, d.watch)
-	d.free.Store(mark - 1)
+	d.free.Store(threshold - 1)
 	restart(t, m)
 	if s := m.node.Stats().Disk; !s.Low || !s.Reserve {
 		t.Errorf("with a reserve: %+v", s)
@@ -138,10 +138,10 @@ func TestStartOnALowDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	restart(t, m)
-	if s := m.node.Stats().Disk; !s.Low || s.Reserve || s.Free != 0 && s.Free != mark-1-reserve {
+	if s := m.node.Stats().Disk; !s.Low || s.Reserve || s.Free != 0 && s.Free != threshold-1-reserve {
 		t.Errorf("with half a reserve: %+v", s)
 	}
-	d.free.Store(3*mark + reserve)
+	d.free.Store(3*threshold + reserve)
 	eventually(t, "space", func() bool { return !m.node.Stats().Disk.Low && reserved(m) >= reserve })
 	eventually(t, "a write", func() bool { return m.node.Apply([]byte("k=v"), time.Second).Error() == nil })
 }
@@ -151,15 +151,15 @@ func TestStartOnALowDisk(t *testing.T) {
 func TestMajorityOfLowDisksIsShort(t *testing.T) {
 	t.Parallel()
 	disks := map[string]*disk{"n1": {}, "n2": {}, "n3": {}}
-	retry(t, func(cfg *cluster.Config) { disks[cfg.NodeID].watch(cfg) }, func(t testing.TB, c *trio) {
+	retry(t, func(cfg *cluster.Config) { disks[cfg.NodeID].watch(cfg) }, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		rest := c.others(l)
 		low := func(ids ...string) {
 			for id, d := range disks {
-				d.free.Store(100 * mark)
+				d.free.Store(100 * threshold)
 				for _, other := range ids {
 					if id == other {
-						d.free.Store(mark / 2)
+						d.free.Store(threshold / 2)
 					}
 				}
 			}
@@ -194,7 +194,7 @@ func TestMajorityOfLowDisksIsShort(t *testing.T) {
 		next := c.leaderAmong(rest[0].id, rest[1].id)
 		short("the new leader has space", next, false)
 		c.wires.heal()
-		c.sees(l, "a", "b")
+		c.awaitValue(l, "a", "b")
 	})
 }
 
@@ -204,16 +204,16 @@ func TestSnapshotNeedsSpace(t *testing.T) {
 	var d disk
 	m := single(t, func(cfg *cluster.Config) {
 		d.watch(cfg)
-		cfg.Log.DatasetBytes = func() int64 { return 10 * mark }
+		cfg.Log.DatasetBytes = func() int64 { return 10 * threshold }
 	})
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
-	d.free.Store(10 * mark)
-	eventually(t, "the disk check", func() bool { return m.node.Stats().Disk.Free == 10*mark })
+	d.free.Store(10 * threshold)
+	eventually(t, "the disk check", func() bool { return m.node.Stats().Disk.Free == 10*threshold })
 	if err := m.node.Snapshot(t.Context()); err == nil || m.node.Stats().Snapshots.Made != 0 {
 		t.Errorf("snapshot without enough space: %v", err)
 	}
-	d.free.Store(11 * mark)
-	eventually(t, "the disk check", func() bool { return m.node.Stats().Disk.Free == 11*mark })
+	d.free.Store(11 * threshold)
+	eventually(t, "the disk check", func() bool { return m.node.Stats().Disk.Free == 11*threshold })
 	if err := m.node.Snapshot(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -227,13 +227,13 @@ func TestLittleSpaceCutsTheLog(t *testing.T) {
 	m := single(t, func(cfg *cluster.Config) {
 		d.watch(cfg)
 		// JSON encodes a zero byte in six bytes.
-		cfg.Log.DatasetBytes = func() int64 { return 6 * mark / 16 }
+		cfg.Log.DatasetBytes = func() int64 { return 6 * threshold / 16 }
 	})
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
 	write := func() {
 		t.Helper()
 		for range 16 {
-			if err := m.node.Apply(append([]byte("k="), make([]byte, mark/16)...), patience).Error(); err != nil {
+			if err := m.node.Apply(append([]byte("k="), make([]byte, threshold/16)...), waitTimeout).Error(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -256,19 +256,19 @@ func TestLittleSpaceCutsTheLog(t *testing.T) {
 	if n := len(snapshots()); n != 2 {
 		t.Fatalf("got %d snapshots, want 2", n)
 	}
-	d.free.Store(2*mark - 1)
+	d.free.Store(2*threshold - 1)
 	eventually(t, "a snapshot", func() bool { s := m.node.Stats(); return s.Snapshots.Made == 3 && s.Log.SinceSnapshot == 0 })
 	eventually(t, "removal of the older snapshots", func() bool { return len(snapshots()) == 1 })
-	d.free.Store(mark - 1)
+	d.free.Store(threshold - 1)
 	eventually(t, "the disk check", func() bool { return m.node.View().DiskLow })
 	write()
 	eventually(t, "another snapshot", func() bool {
 		s := m.node.Stats()
-		return s.Snapshots.Made > 3 && !s.Snapshots.Running && s.Log.SinceSnapshot < mark/8
+		return s.Snapshots.Made > 3 && !s.Snapshots.Running && s.Log.SinceSnapshot < threshold/8
 	})
 	made := m.node.Stats().Snapshots.Made
-	d.free.Store(mark / 2)
-	eventually(t, "the next disk check", func() bool { return m.node.Stats().Disk.Free == mark/2 })
+	d.free.Store(threshold / 2)
+	eventually(t, "the next disk check", func() bool { return m.node.Stats().Disk.Free == threshold/2 })
 	if s := m.node.Stats().Snapshots; s.Made != made {
 		t.Errorf("%d snapshots although the log has not grown", s.Made-made)
 	}

@@ -61,12 +61,12 @@ func (n *Node) Stats() Stats {
 	s.Log = LogStats{n.store.Logs.Stats(), n.store.Logs.Slowest()}
 	free, reserved := n.space.Free()
 	s.Disk = DiskStats{free, n.space.Level() >= datadir.SpaceLow, reserved, n.election.disk.slowSync()}
-	s.Rounds = n.confirm.figures()
-	s.Lease = n.lease.figures()
-	s.Lease.Withheld = n.pledge.withheld.Load()
+	s.Rounds = n.confirm.statistics()
+	s.Lease = n.lease.statistics()
+	s.Lease.Withheld = n.promise.withheld.Load()
 	if list, err := n.store.Snapshots.List(); err == nil && len(list) > 0 {
 		s.SnapshotIndex = list[0].Index
 	}
-	s.Snapshots = n.compaction.figures()
+	s.Snapshots = n.compaction.statistics()
 	return s
 }

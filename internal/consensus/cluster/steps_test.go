@@ -27,13 +27,13 @@ func TestLoneNodeComesBackFromAnyStep(t *testing.T) {
 			continue
 		}
 		t.Run(store, func(t *testing.T) {
-			o := order{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Store: store, Rounds: 1}
-			each(t, states(t, o, never), func(dir string) error {
+			o := childTask{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Store: store, Rounds: 1}
+			forEachState(t, crashStates(t, o, never), func(dir string) error {
 				o := o
 				o.Dir = dir
 				// Missing before the first round.
 				acked, _ := os.ReadFile(filepath.Join(dir, progressFile))
-				return (&member{id: o.ID, cfg: o.config()}).serves("round", string(acked))
+				return (&member{id: o.ID, cfg: o.config()}).checkServes("round", string(acked))
 			})
 		})
 	}
@@ -42,7 +42,7 @@ func TestLoneNodeComesBackFromAnyStep(t *testing.T) {
 func never() bool { return false }
 
 // forEachState calls f for each directory, a few at a time.
-func each(t *testing.T, dirs []string, f func(dir string) error) {
+func forEachState(t *testing.T, dirs []string, f func(dir string) error) {
 	t.Helper()
 	if len(dirs) < 10 {
 		t.Fatalf("only %d crash states", len(dirs))
@@ -63,7 +63,7 @@ func each(t *testing.T, dirs []string, f func(dir string) error) {
 
 // checkServes starts a standalone node and checks that it leads, has key set to want (unless that
 // is empty) and accepts a write.
-func (m *member) serves(key, want string) (err error) {
+func (m *member) checkServes(key, want string) (err error) {
 	if err := m.start(); err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (m *member) serves(key, want string) (err error) {
 	if got := m.fsm.get(key); want != "" && got != want {
 		return fmt.Errorf("%s is %q, want %q", key, got, want)
 	}
-	return m.node.Apply([]byte("k=v"), patience).Error()
+	return m.node.Apply([]byte("k=v"), waitTimeout).Error()
 }
 
 // leftovers returns the unfinished files in a data directory.
@@ -111,8 +111,8 @@ func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
 		}
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			c, o := leftBehind(t, store)
-			dirs := states(t, o, func() bool {
+			c, o := laggingNode(t, store)
+			dirs := crashStates(t, o, func() bool {
 				return slices.ContainsFunc(c.live(), func(m *member) bool { return m.node.Acked(o.ID) >= m.fsm.Applied() })
 			})
 			if len(dirs) < 10 {
@@ -125,8 +125,8 @@ func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
 				m.cfg.Dir = copied
 				c.start(m.id)
 				c.put("k", strconv.Itoa(i))
-				c.sees(m, "k", strconv.Itoa(i))
-				c.sees(m, "last", "1")
+				c.awaitValue(m, "k", strconv.Itoa(i))
+				c.awaitValue(m, "last", "1")
 				c.kill(m.id)
 			}
 			old := c.leader().node.View().Cluster
@@ -146,8 +146,8 @@ func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
 				t.Fatal("no snapshot was installed")
 			}
 			o.Dir = dirs[i]
-			recoversNot(t, o, old)
-			recovers(t, o, old)
+			checkFailedRecovery(t, o, old)
+			checkRecovery(t, o, old)
 		})
 	}
 }
@@ -161,9 +161,9 @@ func installed(dir string) bool {
 
 // laggingNode starts a cluster and stops its last node until only a snapshot can catch it up. It
 // returns the task that starts that node.
-func leftBehind(t *testing.T, store string) (*trio, order) {
+func laggingNode(t *testing.T, store string) (*testCluster, childTask) {
 	t.Helper()
-	c := started(t, func(cfg *cluster.Config) {
+	c := startCluster(t, func(cfg *cluster.Config) {
 		// Bolt never returns truncated entries.
 		cfg.Log.Store, cfg.Log.TrailingBytes = cluster.LogStoreBolt, 1
 		if cfg.NodeID == "n3" {
@@ -172,7 +172,7 @@ func leftBehind(t *testing.T, store string) (*trio, order) {
 	})
 	m := c.members["n3"]
 	c.put("k", "old")
-	c.sees(m, "k", "old")
+	c.awaitValue(m, "k", "old")
 	c.kill(m.id)
 	l := c.leader()
 	for range 300 {
@@ -180,39 +180,39 @@ func leftBehind(t *testing.T, store string) (*trio, order) {
 	}
 	c.put("last", "1")
 	for _, m := range c.live() {
-		c.sees(m, "last", "1")
+		c.awaitValue(m, "last", "1")
 		if err := m.node.Snapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return c, order{ID: m.id, Dir: m.cfg.Dir, Bind: m.cfg.Bind, Store: store, Peers: m.cfg.Peers}
+	return c, childTask{ID: m.id, Dir: m.cfg.Dir, Bind: m.cfg.Bind, Store: store, Peers: m.cfg.Peers}
 }
 
 // checkFailedRecovery checks that a recovery that cannot succeed changes nothing.
-func recoversNot(t *testing.T, o order, old string) {
+func checkFailedRecovery(t *testing.T, o childTask, old string) {
 	t.Helper()
-	damaged := o.Dir + "-corrupt"
-	copyDir(t, o.Dir, damaged)
-	if err := damageSnapshot(damaged); err != nil {
+	corrupt := o.Dir + "-corrupt"
+	copyDir(t, o.Dir, corrupt)
+	if err := corruptSnapshot(corrupt); err != nil {
 		t.Fatal(err)
 	}
-	o.Dir = damaged
-	cfg, before := o.config(), look(t, damaged)["node.json"]
+	o.Dir = corrupt
+	cfg, before := o.config(), scanDir(t, corrupt)["node.json"]
 	cfg.FSM = &machine{data: map[string]string{}}
 	if _, err := datadir.Recover(dirOptions(cfg), old); err == nil || !strings.Contains(err.Error(), "CRC mismatch") {
 		t.Errorf("from a corrupt snapshot: %v", err)
 	}
-	if look(t, damaged)["node.json"] != before {
+	if scanDir(t, corrupt)["node.json"] != before {
 		t.Error("a failed recovery changed the node's identity")
 	}
 }
 
 // checkRecovery recovers the node of o from cluster old, and checks that it serves after a kill at
 // any step.
-func recovers(t *testing.T, o order, old string) {
+func checkRecovery(t *testing.T, o childTask, old string) {
 	t.Helper()
 	o.Recover = old
-	each(t, states(t, o, never), func(dir string) error {
+	forEachState(t, crashStates(t, o, never), func(dir string) error {
 		o := o
 		o.Dir, o.Rounds = dir, 1 // Rounds selects the short election timeout
 		m := &member{id: o.ID, cfg: o.config()}
@@ -231,7 +231,7 @@ func recovers(t *testing.T, o order, old string) {
 		if err != nil {
 			return err
 		}
-		return m.serves("last", "1")
+		return m.checkServes("last", "1")
 	})
 }
 
@@ -242,13 +242,13 @@ func TestEarlierSnapshotNeedsTheLogBehindIt(t *testing.T) {
 	m := single(t, nil)
 	for i := range 2 {
 		eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
-		if err := errors.Join(m.node.Apply(fmt.Appendf(nil, "k=%d", i), patience).Error(), m.node.Snapshot(t.Context())); err != nil {
+		if err := errors.Join(m.node.Apply(fmt.Appendf(nil, "k=%d", i), waitTimeout).Error(), m.node.Snapshot(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 	}
 	m.stop()
 	<-m.ended
-	if err := errors.Join(m.node.Close(), cluster.EmptyLog(m.cfg.Dir), damageSnapshot(m.cfg.Dir)); err != nil {
+	if err := errors.Join(m.node.Close(), cluster.EmptyLog(m.cfg.Dir), corruptSnapshot(m.cfg.Dir)); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.start(); err != nil {
@@ -256,7 +256,7 @@ func TestEarlierSnapshotNeedsTheLogBehindIt(t *testing.T) {
 	}
 	select {
 	case <-m.ended:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 	}
 	if m.result == nil || !strings.Contains(m.result.Error(), ": CRC mismatch") {
 		t.Errorf("stopped with %v, k=%s", m.result, m.fsm.get("k"))
@@ -264,7 +264,7 @@ func TestEarlierSnapshotNeedsTheLogBehindIt(t *testing.T) {
 }
 
 // corruptSnapshot corrupts the newest snapshot of a stopped node.
-func damageSnapshot(dir string) error {
+func corruptSnapshot(dir string) error {
 	// The pattern is valid.
 	files, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*", "state.bin"))
 	if len(files) == 0 {
@@ -277,20 +277,20 @@ func damageSnapshot(dir string) error {
 // again.
 func TestJoiningGoesOnAfterAnyStep(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.put("k", "v")
 	m := c.join("n4", "n1")
-	o := order{ID: m.id, Dir: m.cfg.Dir, Bind: m.cfg.Bind, Join: m.cfg.Join}
+	o := childTask{ID: m.id, Dir: m.cfg.Dir, Bind: m.cfg.Bind, Join: m.cfg.Join}
 	identity := func(dir string) bool {
 		_, err := os.Stat(filepath.Join(dir, "node.json"))
 		return err == nil
 	}
-	dirs := states(t, o, func() bool { return identity(o.Dir) })
+	dirs := crashStates(t, o, func() bool { return identity(o.Dir) })
 	dirs = slices.DeleteFunc(dirs, identity)
 	m.cfg.Dir = dirs[len(dirs)-1]
 	c.start(m.id)
-	c.votes("n1", "n2", "n3", "n4")
-	c.sees(m, "k", "v")
+	c.awaitVoters("n1", "n2", "n3", "n4")
+	c.awaitValue(m, "k", "v")
 }
 
 // A node that is killed while leaving its cluster serves after a restart, either with its old data
@@ -304,7 +304,7 @@ func TestLeavingGoesOnAfterAnyStep(t *testing.T) {
 	if err := m.node.Close(); err != nil {
 		t.Fatal(err)
 	}
-	dirs := states(t, order{ID: m.id, Dir: m.cfg.Dir, Leave: true}, never)
+	dirs := crashStates(t, childTask{ID: m.id, Dir: m.cfg.Dir, Leave: true}, never)
 	if left, _ := filepath.Glob(filepath.Join(dirs[len(dirs)-1], "*.json")); len(left) > 0 || datadir.StoredID(dirs[len(dirs)-1]) != "" {
 		t.Errorf("leftover files: %v", left)
 	}
@@ -315,7 +315,7 @@ func TestLeavingGoesOnAfterAnyStep(t *testing.T) {
 		}
 		cfg := m.cfg
 		cfg.Dir = dir
-		if err := (&member{id: m.id, cfg: cfg}).serves("k", want); err != nil {
+		if err := (&member{id: m.id, cfg: cfg}).checkServes("k", want); err != nil {
 			t.Errorf("state %d of %d: %v", i, len(dirs), err)
 		}
 	}
@@ -325,13 +325,13 @@ func TestLeavingGoesOnAfterAnyStep(t *testing.T) {
 // with that node.
 func TestFoundingGoesOnAfterAnyStep(t *testing.T) {
 	t.Parallel()
-	says := func(m *member, words string) func() bool {
+	says := func(m *member, substr string) func() bool {
 		return func() bool {
 			text, _ := os.ReadFile(filepath.Join(m.cfg.Dir, "node.json")) // may not exist yet
-			return strings.Contains(string(text), words)
+			return strings.Contains(string(text), substr)
 		}
 	}
-	for name, moment := range map[string]func(first, second *member) func() bool{
+	for name, trigger := range map[string]func(first, second *member) func() bool{
 		"ready":         func(first, _ *member) func() bool { return says(first, `"ready"`) },
 		"formed":        func(first, _ *member) func() bool { return says(first, `"formed"`) },
 		"second added":  func(_, second *member) func() bool { return says(second, `"joining"`) },
@@ -340,13 +340,13 @@ func TestFoundingGoesOnAfterAnyStep(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := grown(t, true, "n2")
+			c := unlistedCluster(t, true, "n2")
 			first, second := c.members["n1"], c.start("n2")
-			states(t, order{ID: "n1", Dir: first.cfg.Dir, Bind: first.cfg.Bind, Together: true, Rounds: 1}, moment(first, second))
+			crashStates(t, childTask{ID: "n1", Dir: first.cfg.Dir, Bind: first.cfg.Bind, Together: true, Rounds: 1}, trigger(first, second))
 			c.start("n1")
-			c.votes("n1", "n2")
+			c.awaitVoters("n1", "n2")
 			c.put("k", "v")
-			c.sees(second, "k", "v")
+			c.awaitValue(second, "k", "v")
 		})
 	}
 }

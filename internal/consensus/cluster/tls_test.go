@@ -19,7 +19,7 @@ import (
 )
 
 // nodeCerts returns node certificates signed by ca.
-func certified(tb testing.TB, ca *authority.Authority) *certs.Keeper {
+func nodeCerts(tb testing.TB, ca *authority.Authority) *certs.Keeper {
 	tb.Helper()
 	dir := tb.TempDir()
 	ca.Write(tb, dir, authority.Want{Names: []string{"127.0.0.1"}})
@@ -68,7 +68,7 @@ func (c tapped) Write(p []byte) (int, error) {
 }
 
 // attach records all traffic on the node's outbound connections.
-func (t *tap) listen(cfg *cluster.Config) {
+func (t *tap) attach(cfg *cluster.Config) {
 	dial := cfg.Dial
 	cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
@@ -87,14 +87,14 @@ func TestNothingIsReadableBetweenNodesWithTLS(t *testing.T) {
 	for _, secure := range []bool{true, false} {
 		ca, wire := authority.New(t), new(tap)
 		tweaked := map[string]bool{}
-		c := started(t, func(cfg *cluster.Config) {
+		c := startCluster(t, func(cfg *cluster.Config) {
 			if tweaked[cfg.NodeID] {
 				return
 			}
 			tweaked[cfg.NodeID] = true
-			wire.listen(cfg)
+			wire.attach(cfg)
 			if secure {
-				cfg.TLS = certified(t, ca)
+				cfg.TLS = nodeCerts(t, ca)
 			}
 		})
 		c.put("session", token)
@@ -102,8 +102,8 @@ func TestNothingIsReadableBetweenNodesWithTLS(t *testing.T) {
 		c.kill(old.id)
 		c.put("after", "kill")
 		c.start(old.id)
-		c.sees(c.members[old.id], "session", token)
-		c.sees(c.members[old.id], "after", "kill")
+		c.awaitValue(c.members[old.id], "session", token)
+		c.awaitValue(c.members[old.id], "after", "kill")
 		if seen := wire.contains(token) || wire.contains("info of n"); seen == secure {
 			t.Errorf("TLS = %v: token or info record readable = %v", secure, seen)
 		}
@@ -116,18 +116,18 @@ func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
 	t.Parallel()
 	ca, log := authority.New(t), new(tap)
 	keepers := map[string]peerconn.TLS{}
-	c := newTrio(t, func(cfg *cluster.Config) {
+	c := newCluster(t, func(cfg *cluster.Config) {
 		cfg.TLS = keepers[cfg.NodeID]
 		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 	})
 	for _, id := range c.ids {
-		keepers[id] = certified(t, ca)
+		keepers[id] = nodeCerts(t, ca)
 		c.start(id)
 	}
 	c.put("k", "1")
 	out := c.others(c.leader())[0]
-	c.sees(out, "k", "1")
-	for name, foreign := range map[string]peerconn.TLS{"another authority": certified(t, authority.New(t)), "no TLS": nil} {
+	c.awaitValue(out, "k", "1")
+	for name, foreign := range map[string]peerconn.TLS{"another authority": nodeCerts(t, authority.New(t)), "no TLS": nil} {
 		c.kill(out.id)
 		keepers[out.id] = foreign
 		c.start(out.id)
@@ -138,10 +138,10 @@ func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
 		}
 	}
 	c.kill(out.id)
-	keepers[out.id] = certified(t, ca)
+	keepers[out.id] = nodeCerts(t, ca)
 	c.start(out.id)
 	c.put("k", "3")
-	c.sees(out, "k", "3")
+	c.awaitValue(out, "k", "3")
 }
 
 // P8: a peer that accepts a connection but never responds does not block the dialer's TLS
@@ -149,8 +149,8 @@ func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
 func TestSilentPeersAreGivenUpWithTLS(t *testing.T) {
 	t.Parallel()
 	ca := authority.New(t)
-	secure := func(cfg *cluster.Config) { cfg.TLS = certified(t, ca) }
-	retry(t, secure, func(t testing.TB, c *trio) {
+	secure := func(cfg *cluster.Config) { cfg.TLS = nodeCerts(t, ca) }
+	retry(t, secure, func(t testing.TB, c *testCluster) {
 		c.put("k", "1")
 		l := c.leader()
 		rest := c.others(l)
@@ -159,12 +159,12 @@ func TestSilentPeersAreGivenUpWithTLS(t *testing.T) {
 		if next == l {
 			t.Fatal("no new leader")
 		}
-		began := clock.Mono()
+		start := clock.Mono()
 		c.put("k", "2")
-		if took := clock.Mono() - began; took > 5*time.Second {
+		if took := clock.Mono() - start; took > 5*time.Second {
 			t.Errorf("a write took %v", took)
 		}
 		c.wires.heal()
-		c.sees(l, "k", "2")
+		c.awaitValue(l, "k", "2")
 	})
 }

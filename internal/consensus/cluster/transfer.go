@@ -36,35 +36,35 @@ func (n *Node) Successor(rank func(id string) int) (id string, ready bool) {
 	var best successor
 	for _, m := range n.roster.members() {
 		p := n.roster.peer(m.ID)
-		if p == nil || !m.Voter || !p.contact(now, n.window()) {
+		if p == nil || !m.Voter || !p.inContact(now, n.contactWindow()) {
 			continue
 		}
 		h := successor{id: m.ID, rank: 1, acked: n.Acked(m.ID)}
-		h.whole = h.acked >= commit
+		h.upToDate = h.acked >= commit
 		if rank != nil {
 			h.rank = rank(m.ID)
 		}
-		if h.rank != 0 && h.before(&best) {
+		if h.rank != 0 && h.betterThan(&best) {
 			best = h
 		}
 	}
-	return best.id, best.whole
+	return best.id, best.upToDate
 }
 
 // successor is a handover candidate.
 type successor struct {
-	id    string
-	whole bool // has all committed entries
-	rank  int
-	acked uint64
+	id       string
+	upToDate bool // has all committed entries
+	rank     int
+	acked    uint64
 }
 
 // betterThan reports whether h is preferred to best, which may be empty.
-func (h *successor) before(best *successor) bool {
+func (h *successor) betterThan(best *successor) bool {
 	switch {
-	case best.id == "" || h.whole != best.whole:
-		return best.id == "" || h.whole
-	case h.whole && h.rank != best.rank:
+	case best.id == "" || h.upToDate != best.upToDate:
+		return best.id == "" || h.upToDate
+	case h.upToDate && h.rank != best.rank:
 		return h.rank < best.rank
 	}
 	return h.acked > best.acked
@@ -81,7 +81,7 @@ func (n *Node) CanSucceed(id string) error {
 		return fmt.Errorf("%s is already the master", id)
 	case !m.Voter:
 		return fmt.Errorf("%s is not a voter", id)
-	case p == nil || !p.contact(n.cfg.Clock.Boot(), n.window()):
+	case p == nil || !p.inContact(n.cfg.Clock.Boot(), n.contactWindow()):
 		return fmt.Errorf("%s is unreachable", id)
 	}
 	return nil
@@ -131,7 +131,7 @@ func (n *Node) Transfer(ctx context.Context, id string) error {
 		return nil
 	}
 	n.log.Info("transferring leadership", "to", id)
-	return resolved(ctx, func() error {
+	return awaitFuture(ctx, func() error {
 		return r.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)).Error()
 	})
 }
@@ -148,7 +148,7 @@ func (n *Node) Settle(ctx context.Context) error {
 		return raft.ErrNotLeader
 	}
 	for {
-		err := resolved(ctx, func() error { return r.Barrier(n.window()).Error() })
+		err := awaitFuture(ctx, func() error { return r.Barrier(n.contactWindow()).Error() })
 		switch {
 		case !errors.Is(err, raft.ErrLeadershipTransferInProgress):
 			return err
@@ -160,7 +160,7 @@ func (n *Node) Settle(ctx context.Context) error {
 }
 
 // awaitFuture returns the result of a Raft future, or ctx.Err() if ctx is done first.
-func resolved(ctx context.Context, future func() error) error {
+func awaitFuture(ctx context.Context, future func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- future() }() // leaks if the future never resolves
 	select {

@@ -14,7 +14,7 @@ import (
 // P8: leadership moves to the proposed successor, which then accepts writes.
 func TestTransferMovesTheLeadership(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		old := c.leader()
 		c.put("a", "1")
 		to := c.successor(old)
@@ -23,7 +23,7 @@ func TestTransferMovesTheLeadership(t *testing.T) {
 		}
 		c.eventually("the successor leads", func() bool { return c.leader() == to })
 		c.put("b", "2")
-		c.sees(old, "b", "2")
+		c.awaitValue(old, "b", "2")
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if err := old.node.Settle(ctx); err == nil {
@@ -33,7 +33,7 @@ func TestTransferMovesTheLeadership(t *testing.T) {
 }
 
 // successor waits until the leader proposes a successor.
-func (c *trio) successor(l *member) *member {
+func (c *testCluster) successor(l *member) *member {
 	c.t.Helper()
 	to := l.id
 	c.eventually("a successor", func() bool {
@@ -57,7 +57,7 @@ func transfer(l *member, to string, d time.Duration) error {
 // deadline, and then continues to lead and accept entries.
 func TestTransferThatFailsLeavesTheLeader(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		for _, id := range []string{"", l.id, "stranger"} {
 			if err := transfer(l, id, 5*time.Second); !errors.Is(err, cluster.ErrNoSuccessor) {
@@ -84,7 +84,7 @@ func TestTransferThatFailsLeavesTheLeader(t *testing.T) {
 // reports why other nodes are ineligible.
 func TestSuccessorIsChosen(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
 		c.put("a", "1")
 		rest := c.others(l)
@@ -118,22 +118,22 @@ func TestSuccessorIsChosen(t *testing.T) {
 				t.Errorf("%s: got %v, want %q", id, err, want)
 			}
 		}
-		c.followersAreAwaited(l, a, b)
+		c.checkAwaitFollower(l, a, b)
 	})
 }
 
 // checkAwaitFollower waits for a live and a stopped follower, and attempts a membership change
 // during a Hold.
-func (c *trio) followersAreAwaited(l, gone, follows *member) {
+func (c *testCluster) checkAwaitFollower(l, gone, follows *member) {
 	t := c.t
 	t.Helper()
-	long, give := context.WithTimeout(t.Context(), 5*time.Second)
-	defer give()
+	long, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
 	if err := l.node.AwaitFollower(long, follows.id); err != nil {
 		t.Errorf("a follower that is up to date: %v", err)
 	}
-	short, give := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer give()
+	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
 	if err := l.node.AwaitFollower(short, gone.id); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a stopped follower: %v", err)
 	}
@@ -142,8 +142,8 @@ func (c *trio) followersAreAwaited(l, gone, follows *member) {
 		t.Fatal(err)
 	}
 	defer release()
-	held, give := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer give()
+	held, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
 	if err := l.node.Membership().Remove(held, follows.id); err == nil || !strings.Contains(err.Error(), "in progress") {
 		t.Errorf("membership change during a Hold: %v", err)
 	}
@@ -153,13 +153,13 @@ func (c *trio) followersAreAwaited(l, gone, follows *member) {
 // longer than they would a failed one, and the old leader does not report itself.
 func TestOldLeaderIsNamedUntilTheNewOneIsAnnounced(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		old := c.leader()
 		next := c.successor(old)
 		if err := confirm(old, 5*time.Second); err != nil {
 			t.Fatal(err)
 		}
-		began := clock.Mono()
+		start := clock.Mono()
 		next.node.Conceal(true)
 		old.node.KeepNamed()
 		if err := transfer(old, next.id, 5*time.Second); err != nil {
@@ -174,7 +174,7 @@ func TestOldLeaderIsNamedUntilTheNewOneIsAnnounced(t *testing.T) {
 		if v := old.node.View(); v.Leader == old.id {
 			t.Error("the old leader reports itself")
 		}
-		if took := clock.Mono() - began; took >= 2*c.election {
+		if took := clock.Mono() - start; took >= 2*c.election {
 			t.Errorf("took %v: concealment has already expired", took)
 		}
 		next.node.Conceal(false)
@@ -188,7 +188,7 @@ func TestOldLeaderIsNamedUntilTheNewOneIsAnnounced(t *testing.T) {
 // A concealed leader is reported after a timeout.
 func TestConcealingEndsByItself(t *testing.T) {
 	t.Parallel()
-	c := started(t, nil)
+	c := startCluster(t, nil)
 	c.eventually("the leader is concealed", func() bool {
 		l := c.leader()
 		l.node.Conceal(true)
@@ -203,7 +203,7 @@ func TestConcealingEndsByItself(t *testing.T) {
 // elected at the first attempt.
 func TestVotesSurviveStaleConnections(t *testing.T) {
 	t.Parallel()
-	retry(t, nil, func(t testing.TB, c *trio) {
+	retry(t, nil, func(t testing.TB, c *testCluster) {
 		a := c.leader() // has connections to both peers
 		b, d := c.others(a)[0], c.others(a)[1]
 		move := func(to *member) {

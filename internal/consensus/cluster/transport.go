@@ -26,28 +26,28 @@ const (
 	resumeTries = rpcPool + 1 // every pooled connection may have gone stale
 	stallLimit  = 2 * time.Second
 	heartbeats  = 2               // per election timeout from an idle leader
-	calm        = 2 * time.Second // time without entries before a peer's heartbeats are delayed
+	idleAfter   = 2 * time.Second // time without entries before a peer's heartbeats are delayed
 )
 
 // streamLayer carries Raft RPCs over authenticated connections. Raft addresses a peer by ID, and
 // the network address is looked up on every dial.
-type streams struct {
-	net   *network
-	inbox chan net.Conn
-	ctx   context.Context // canceled by Close
-	end   context.CancelFunc
+type streamLayer struct {
+	net    *network
+	inbox  chan net.Conn
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
 }
 
-var _ raft.StreamLayer = (*streams)(nil)
+var _ raft.StreamLayer = (*streamLayer)(nil)
 
-func newStreams(n *network) *streams {
-	s := &streams{net: n, inbox: make(chan net.Conn)}
-	s.ctx, s.end = context.WithCancel(context.Background())
+func newStreamLayer(n *network) *streamLayer {
+	s := &streamLayer{net: n, inbox: make(chan net.Conn)}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
 
 // deliver hands an inbound connection to Raft, which then owns it.
-func (s *streams) deliver(c *peerconn.Conn) {
+func (s *streamLayer) deliver(c *peerconn.Conn) {
 	select {
 	case s.inbox <- c:
 	case <-s.ctx.Done():
@@ -56,7 +56,7 @@ func (s *streams) deliver(c *peerconn.Conn) {
 }
 
 // Accept implements net.Listener.
-func (s *streams) Accept() (net.Conn, error) {
+func (s *streamLayer) Accept() (net.Conn, error) {
 	select {
 	case c := <-s.inbox:
 		return c, nil
@@ -66,16 +66,16 @@ func (s *streams) Accept() (net.Conn, error) {
 }
 
 // Close unblocks Accept. The listening sockets belong to the endpoint.
-func (s *streams) Close() error {
-	s.end()
+func (s *streamLayer) Close() error {
+	s.cancel()
 	return nil
 }
 
 // Addr returns this node's ID as its Raft address.
-func (s *streams) Addr() net.Addr { return nodeAddr(s.net.host.cfg.NodeID) }
+func (s *streamLayer) Addr() net.Addr { return nodeAddr(s.net.host.cfg.NodeID) }
 
 // Dial connects to the peer with the given ID.
-func (s *streams) Dial(id raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+func (s *streamLayer) Dial(id raft.ServerAddress, _ time.Duration) (net.Conn, error) {
 	p := s.net.roster.peer(string(id))
 	if p == nil {
 		return nil, fmt.Errorf("node %s is not a member", id)
@@ -84,7 +84,7 @@ func (s *streams) Dial(id raft.ServerAddress, _ time.Duration) (net.Conn, error)
 	if err != nil {
 		return nil, err // avoid a non-nil interface holding a nil pointer
 	}
-	p.answersRaft(c.Remote.Instance)
+	p.setRaftProcess(c.Remote.Instance)
 	return s.net.endpoint.Track(c.Conn)
 }
 
@@ -109,14 +109,14 @@ func (byID) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 type transport struct {
 	*raft.NetworkTransport
 	host     *host
-	streams  *streams
+	streams  *streamLayer
 	store    *datadir.Dir
 	roster   *roster
 	leader   *leadership
 	delivery *delivery
-	commits  *commits
+	commits  *commitNotifier
 	lease    *lease
-	pledge   *pledge
+	promise  *leasePromise
 	election *electionTimer
 	elected  *atomic.Uint64 // last term in which this node campaigned because of a handover
 }
@@ -128,7 +128,7 @@ var (
 )
 
 func newTransport(n *Node) *transport {
-	s := newStreams(n.net)
+	s := newStreamLayer(n.net)
 	return &transport{
 		streams: s,
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -148,7 +148,7 @@ func newTransport(n *Node) *transport {
 		delivery: n.delivery,
 		commits:  n.commits,
 		lease:    n.lease,
-		pledge:   n.pledge,
+		promise:  n.promise,
 		election: n.election,
 		elected:  &n.views.transferred,
 	}
@@ -194,7 +194,7 @@ func (t *transport) Consumer() <-chan raft.RPC {
 func (t *transport) intercept(rpc raft.RPC) (answered bool) {
 	switch request := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		t.skipReplaced(request)
+		t.skipCompacted(request)
 	case *raft.TimeoutNowRequest: // starts a campaign without a pre-vote
 		t.election.extend()
 	case *raft.RequestPreVoteRequest:
@@ -226,18 +226,18 @@ func checkRequest(command any) error {
 // since been truncated, or started with that append, Raft would not find the previous entry and
 // would reject it. The leader would then send its snapshot, which is older than this node's state,
 // and the node would receive nothing until the next snapshot.
-func (t *transport) skipReplaced(a *raft.AppendEntriesRequest) {
+func (t *transport) skipCompacted(a *raft.AppendEntriesRequest) {
 	if r := t.leader.raftNode(); a.PrevLogEntry == 0 || r != nil && a.PrevLogEntry == r.LastIndex() {
 		return // the common case
 	}
 	if first, err := t.store.Logs.FirstIndex(); err == nil {
-		beginAt(a, first)
+		trimBefore(a, first)
 	}
 }
 
 // trimBefore removes the entries before first, the start of the local log (0 if it is empty). They
 // are committed and so identical on every leader, and Raft need not compare them.
-func beginAt(a *raft.AppendEntriesRequest, first uint64) {
+func trimBefore(a *raft.AppendEntriesRequest, first uint64) {
 	if a.PrevLogEntry >= first {
 		return
 	}
@@ -257,16 +257,16 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if p == nil {
 		return fmt.Errorf("node %s is not a member", id)
 	}
-	if err := t.refuses(p); err != nil {
+	if err := t.checkMaySend(p); err != nil {
 		return err
 	}
 	if isHeartbeat(args) {
-		t.delay(p, args.Term)
+		t.delayHeartbeat(p, args.Term)
 		return t.heartbeat(p, target, args, resp)
 	}
-	bound(args)
+	limitAppend(args)
 	if len(args.Entries) > 0 {
-		p.busy.Store(int64(clock.Mono()))
+		p.lastEntries.Store(int64(clock.Mono()))
 	}
 	err := t.send(p, target, args, resp)
 	if err != nil {
@@ -278,21 +278,21 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		err = t.store.Logs.Await(args.Entries[len(args.Entries)-1].Index)
 	}
 	if err == nil && resp.Success {
-		t.agreed(p, args)
+		t.appendSucceeded(p, args)
 	}
 	return err
 }
 
 // checkMaySend returns an error if this node must not send appends or heartbeats to p, which makes
 // p start an election.
-func (t *transport) refuses(p *peer) error {
-	if err := t.host.hooks.cut(p.id); err != nil {
+func (t *transport) checkMaySend(p *peer) error {
+	if err := t.host.hooks.partitioned(p.id); err != nil {
 		return err
 	}
 	switch r := t.leader.raftNode(); {
 	case t.roster.diskHangs():
 		return errStalled
-	case r != nil && t.leader.gaveUp.Load() == r.CurrentTerm():
+	case r != nil && t.leader.steppedDown.Load() == r.CurrentTerm():
 		return errUndelivered
 	}
 	return nil
@@ -302,20 +302,20 @@ func (t *transport) refuses(p *peer) error {
 // Heartbeats to peers that recently received entries are not delayed: such a peer responds to
 // nothing while it writes to disk, so its previous response should be fresh. The wait ends on the
 // node's ping tick, because a separate timer firing would cost more than the heartbeat.
-func (t *transport) delay(p *peer, term uint64) {
-	most := t.host.cfg.ElectionTimeout / heartbeats
-	alone := time.NewTimer(most) // each ping tick resets it while the peer responds
-	defer alone.Stop()
+func (t *transport) delayHeartbeat(p *peer, term uint64) {
+	limit := t.host.cfg.ElectionTimeout / heartbeats
+	timer := time.NewTimer(limit) // each ping tick resets it while the peer responds
+	defer timer.Stop()
 	for {
 		now := clock.Mono()
-		left := p.lastAnswer(term) + most - now
-		if left <= 0 || now-time.Duration(p.busy.Load()) < calm {
+		left := p.lastSuccess(term) + limit - now
+		if left <= 0 || now-time.Duration(p.lastEntries.Load()) < idleAfter {
 			return
 		}
-		alone.Reset(left)
+		timer.Reset(left)
 		select {
-		case <-t.host.beat.Next():
-		case <-alone.C:
+		case <-t.host.pingTick.Next():
+		case <-timer.C:
 		case <-t.host.ctx.Done():
 			return
 		}
@@ -330,16 +330,16 @@ func (t *transport) delay(p *peer, term uint64) {
 // peerconn.UserTimeout. If that fails an append with entries while smaller requests succeeded, the
 // append was too large for the network.
 func (t *transport) send(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	c, began := t.lease.claim(p), clock.Mono()
+	c, start := t.lease.claim(p), clock.Mono()
 	err := t.NetworkTransport.AppendEntries(raft.ServerID(p.id), target, args, resp)
 	switch {
 	case err == nil && resp.Success:
-		p.answered(args.Term, began)
+		p.recordSuccess(args.Term, start)
 		t.lease.acknowledged(c, args.Term)
 		if len(args.Entries) > 0 {
-			p.reached(true, args.Term, 0)
+			p.recordDelivery(true, args.Term, 0)
 		}
-	case err != nil && len(args.Entries) > 0 && p.lastAnswer(args.Term)-began > peerconn.UserTimeout/2:
+	case err != nil && len(args.Entries) > 0 && p.lastSuccess(args.Term)-start > peerconn.UserTimeout/2:
 		t.delivery.failed(p, args.Term)
 	}
 	return err
@@ -354,7 +354,7 @@ func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 // reads back from the request what was sent and continues from there. The commit index is also
 // capped at the last entry: Raft reads it after choosing the entries, and a follower would apply it
 // to unverified entries from an earlier leader.
-func bound(a *raft.AppendEntriesRequest) {
+func limitAppend(a *raft.AppendEntriesRequest) {
 	size := 0
 	for i, e := range a.Entries {
 		size += len(e.Data)
@@ -371,16 +371,16 @@ func bound(a *raft.AppendEntriesRequest) {
 func (t *transport) resume(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) error {
 	ctx, cancel := context.WithTimeout(t.host.ctx, resumeWait)
 	defer cancel()
-	look := time.NewTicker(50 * time.Millisecond)
-	defer look.Stop()
+	poll := time.NewTicker(50 * time.Millisecond)
+	defer poll.Stop()
 	for range resumeTries {
-		for beat := p.beats.Next(); beat != nil; {
+		for beat := p.heartbeatOK.Next(); beat != nil; {
 			select {
 			case <-ctx.Done():
 				return err
 			case <-beat:
 				beat = nil
-			case <-look.C:
+			case <-poll.C:
 				if r := t.leader.raftNode(); r == nil || r.State() != raft.Leader || r.CurrentTerm() != args.Term {
 					return err
 				}
@@ -396,7 +396,7 @@ func (t *transport) resume(p *peer, target raft.ServerAddress, args *raft.Append
 
 // InstallSnapshot implements raft.Transport.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if err := t.host.hooks.cut(string(id)); err != nil {
+	if err := t.host.hooks.partitioned(string(id)); err != nil {
 		return err
 	}
 	return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
@@ -408,45 +408,45 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	if args.LeadershipTransfer {
 		t.elected.Store(args.Term) // before this node can win
 	}
-	if err := t.host.hooks.cut(string(id)); err != nil {
+	if err := t.host.hooks.partitioned(string(id)); err != nil {
 		return err
 	}
 	if !args.LeadershipTransfer && t.delivery.abstains(clock.Mono()) {
 		return errAbstains
 	}
-	if args.LeadershipTransfer && !t.pledge.stands(args.Term) {
+	if args.LeadershipTransfer && !t.promise.mayCampaign(args.Term) {
 		plain := *args // args is shared with the requests to other peers
 		plain.LeadershipTransfer = false
 		args = &plain
 	}
-	return insist(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
+	return retryStale(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
 
 // TimeoutNow asks a peer to campaign. It first releases the lease for this term, whether or not the
 // peer receives the request.
 func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	if err := t.host.hooks.cut(string(id)); err != nil {
+	if err := t.host.hooks.partitioned(string(id)); err != nil {
 		return err
 	}
 	p := t.roster.peer(string(id))
 	if p == nil {
 		return fmt.Errorf("node %s is not a member", id)
 	}
-	if err := t.lease.yield(p); err != nil {
+	if err := t.lease.releaseLease(p); err != nil {
 		return err
 	}
-	return insist(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
+	return retryStale(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
 }
 
 // RequestPreVote requests a pre-vote, unless this node is abstaining.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := t.host.hooks.cut(string(id)); err != nil {
+	if err := t.host.hooks.partitioned(string(id)); err != nil {
 		return err
 	}
 	if t.delivery.abstains(clock.Mono()) {
 		return errAbstains
 	}
-	err := insist(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
+	err := retryStale(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
 	if err == nil && resp.Granted {
 		t.election.extend()
 	}
@@ -455,15 +455,15 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 
 // retryStale retries a request that fails immediately. Pooled connections to a restarted node are
 // stale, and losing votes to them could fail an election.
-func insist(ask func() error) error {
-	began := clock.Mono()
+func retryStale(send func() error) error {
+	start := clock.Mono()
 	for try := 1; ; try++ {
-		err := ask()
-		if err == nil || try == resumeTries || clock.Mono()-began > insistFor {
+		err := send()
+		if err == nil || try == resumeTries || clock.Mono()-start > staleRetryTime {
 			return err
 		}
 	}
 }
 
 // staleRetryTime limits the retries of retryStale.
-const insistFor = 50 * time.Millisecond
+const staleRetryTime = 50 * time.Millisecond

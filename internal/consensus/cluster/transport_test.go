@@ -22,11 +22,11 @@ func TestRefusedAppendsAreNoContact(t *testing.T) {
 		t.Cleanup(func() { _ = n.Close() })
 		return n
 	}
-	there := open()
+	running := open()
 	success := make(chan bool, 2)
 	go func() { // exits after the last response
 		for range cap(success) {
-			rpc := <-there.Consumer()
+			rpc := <-running.Consumer()
 			rpc.Respond(&raft.AppendEntriesResponse{Term: 3, Success: <-success}, nil)
 		}
 	}()
@@ -35,10 +35,10 @@ func TestRefusedAppendsAreNoContact(t *testing.T) {
 	for _, ok := range []bool{false, true} {
 		success <- ok
 		args := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, PrevLogTerm: 2}
-		if err := tr.send(p, there.LocalAddr(), args, &raft.AppendEntriesResponse{}); err != nil {
+		if err := tr.send(p, running.LocalAddr(), args, &raft.AppendEntriesResponse{}); err != nil {
 			t.Fatal(err)
 		}
-		if got := p.lastAnswer(3) != 0; got != ok {
+		if got := p.lastSuccess(3) != 0; got != ok {
 			t.Errorf("success %v counts as contact: %v", ok, got)
 		}
 	}
@@ -58,7 +58,7 @@ func TestCommitIndexEndsWithWhatWasCompared(t *testing.T) {
 		"cut":                                  {prev: 7, entries: []*raft.Log{{Index: 8}, {Index: 9, Data: make([]byte, rpcBytes+1)}}, commit: 9, want: 8},
 	} {
 		a := &raft.AppendEntriesRequest{PrevLogEntry: c.prev, Entries: c.entries, LeaderCommitIndex: c.commit}
-		bound(a)
+		limitAppend(a)
 		if a.LeaderCommitIndex != c.want {
 			t.Errorf("%s: sent commit index %d, want %d", name, a.LeaderCommitIndex, c.want)
 		}
@@ -79,7 +79,7 @@ func TestAppendsBeginWithTheLog(t *testing.T) {
 		"log starts much later":             {first: 99, commit: 10},
 	} {
 		a := &raft.AppendEntriesRequest{PrevLogEntry: 7, PrevLogTerm: 1, Entries: entries(8, 10), LeaderCommitIndex: 12}
-		beginAt(a, c.first)
+		trimBefore(a, c.first)
 		if a.PrevLogEntry != c.prev || a.LeaderCommitIndex != c.commit || len(a.Entries) != int(c.number) || c.number > 0 && a.Entries[c.number-1].Index != 10 {
 			t.Errorf("%s: %+v", name, a)
 		}

@@ -83,14 +83,14 @@ func (v *View) Peer(id string) *PeerView {
 // views builds views from the components of the node. Only the watch goroutine may call publish.
 // The other methods are safe for concurrent use.
 type views struct {
-	host     *host
-	roster   *roster
-	leader   *leadership
-	form     *formation
-	confirm  *confirmer
-	delivery *delivery
-	space    *datadir.Space
-	naming   *naming
+	host       *host
+	roster     *roster
+	leader     *leadership
+	bootstrap  *bootstrapper
+	confirm    *confirmer
+	delivery   *delivery
+	space      *datadir.Space
+	visibility *visibility
 
 	latest      atomic.Pointer[View]
 	changed     chan struct{} // signaled when latest changes in more than ages and indexes
@@ -107,9 +107,9 @@ type views struct {
 	}
 }
 
-func newViews(f *formation, c *confirmer, d *delivery, naming *naming) *views {
+func newViews(f *bootstrapper, c *confirmer, d *delivery, visibility *visibility) *views {
 	v := &views{
-		host: f.host, roster: f.roster, leader: f.net.leader, form: f, confirm: c, delivery: d, naming: naming,
+		host: f.host, roster: f.roster, leader: f.net.leader, bootstrap: f, confirm: c, delivery: d, visibility: visibility,
 		changed: make(chan struct{}, 1), started: f.host.cfg.Clock.Boot(),
 	}
 	v.owned.termSince = v.started
@@ -118,7 +118,7 @@ func newViews(f *formation, c *confirmer, d *delivery, naming *naming) *views {
 }
 
 // current returns the latest view, with expired information cleared.
-func (s *views) now() View {
+func (s *views) current() View {
 	v := *s.latest.Load()
 	now := s.host.cfg.Clock.Boot()
 	if now >= v.leaderUntil {
@@ -128,7 +128,7 @@ func (s *views) now() View {
 		v.Quorum = false
 	}
 	if v.IsLeader {
-		term, ok := s.leader.leading()
+		term, ok := s.leader.establishedTerm()
 		v.IsLeader = ok && term == v.Term && v.Quorum
 	}
 	return v
@@ -136,16 +136,16 @@ func (s *views) now() View {
 
 // stable reports whether the cluster is healthy, in which case an unchanged ping response need not
 // trigger a view update.
-func (s *views) settled() bool {
-	v := s.now()
-	return v.Ready && v.Quorum && v.Leader != "" && !s.unsettled() && !slices.ContainsFunc(v.Peers, func(p PeerView) bool { return !p.Contact })
+func (s *views) stable() bool {
+	v := s.current()
+	return v.Ready && v.Quorum && v.Leader != "" && !s.awaitingLeader() && !slices.ContainsFunc(v.Peers, func(p PeerView) bool { return !p.Contact })
 }
 
 // awaitingLeader reports whether a term has just started and its leader is still unknown, so that
 // clients cannot find the master.
-func (s *views) unsettled() bool {
+func (s *views) awaitingLeader() bool {
 	v := s.latest.Load()
-	return len(s.roster.others()) > 0 && v.TermAge < 4*s.host.window() && v.LeaderTerm < v.Term
+	return len(s.roster.others()) > 0 && v.TermAge < 4*s.host.contactWindow() && v.LeaderTerm < v.Term
 }
 
 // publish builds a new view. If this node has lost leadership, it fails the pending probe rounds.
@@ -165,9 +165,9 @@ func (s *views) observe(now time.Duration) *View {
 	v := &View{
 		Self:        s.host.cfg.NodeID,
 		State:       "forming",
-		Cluster:     s.form.net.store.ClusterID(),
-		Process:     process{instance: s.form.net.instance}.number(),
-		Waiting:     *s.form.waiting.Load(),
+		Cluster:     s.bootstrap.net.store.ClusterID(),
+		Process:     process{instance: s.bootstrap.net.instance}.number(),
+		Waiting:     *s.bootstrap.waiting.Load(),
 		quorumUntil: s.quorumUntil(),
 	}
 	v.Quorum, v.Blocked = now < v.quorumUntil, s.delivery.blocked.Load()
@@ -176,19 +176,19 @@ func (s *views) observe(now time.Duration) *View {
 		v.Voters, v.Members = latest.ids, latest.members
 		v.Term = r.CurrentTerm()
 		v.State = r.State().String()
-		v.RaftLeader = r.State() == raft.Leader && s.leader.highest.Load() <= v.Term
+		v.RaftLeader = r.State() == raft.Leader && s.leader.highestTerm.Load() <= v.Term
 		v.Transferred = v.RaftLeader && s.transferred.Load() == v.Term
 	}
 	s.recordTerm(v, now)
 	v.Peers = s.peers(v, now)
-	lack := s.shortage(now)
-	v.DiskLow, v.DiskShort, v.DiskFull = s.space.Level() >= datadir.SpaceLow, lack >= datadir.SpaceLow, lack >= datadir.SpaceFull
-	v.Crowded = s.blocked(now, func(r *report) bool { return r.short })
+	level := s.spaceLevel(now)
+	v.DiskLow, v.DiskShort, v.DiskFull = s.space.Level() >= datadir.SpaceLow, level >= datadir.SpaceLow, level >= datadir.SpaceFull
+	v.Crowded = s.quorumNeedsAny(now, func(r *report) bool { return r.lowMemory })
 	v.TermAge = now - s.owned.termSince
-	if term, ok := s.leader.leading(); ok && term == v.Term {
+	if term, ok := s.leader.establishedTerm(); ok && term == v.Term {
 		v.IsLeader = v.Quorum
 	}
-	v.Leader, v.LeaderTerm, v.leaderUntil = s.named(v, now)
+	v.Leader, v.LeaderTerm, v.leaderUntil = s.visibleMaster(v, now)
 	v.Ready = s.caughtUp(v)
 	return v
 }
@@ -210,14 +210,14 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 	others := s.roster.others()
 	list := make([]PeerView, 0, len(others))
 	for _, p := range others {
-		rep, asked := p.last()
+		rep, asked := p.lastReport()
 		var acked uint64
 		if v.RaftLeader {
 			acked = p.acked(v.Term)
 		}
 		list = append(list, PeerView{
-			ID: p.id, Addr: p.announced(), Voter: slices.Contains(v.Voters, p.id),
-			Contact: p.contact(now, s.host.window()), Linked: p.link.up(), Age: now - cmp.Or(asked, s.started), Process: p.process(),
+			ID: p.id, Addr: p.advertisedAddr(), Voter: slices.Contains(v.Voters, p.id),
+			Contact: p.inContact(now, s.host.contactWindow()), Linked: p.link.up(), Age: now - cmp.Or(asked, s.started), Process: p.process(),
 			DiskLow: rep.low, Info: rep.info, Term: rep.term, Applied: rep.applied, Acked: acked,
 			Script: rep.script,
 		})
@@ -228,7 +228,7 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 // quorumUntil returns when this node loses contact with a quorum if no more pings are answered.
 func (s *views) quorumUntil() time.Duration {
 	q := s.roster.quorum.Load()
-	if s.roster.founding() {
+	if s.roster.awaitsSecond() {
 		return 0
 	}
 	if q.met(selfBit) {
@@ -242,8 +242,8 @@ func (s *views) quorumUntil() time.Duration {
 	}
 	var ends []end
 	for _, p := range s.roster.others() {
-		if _, asked := p.last(); asked != 0 {
-			ends = append(ends, end{asked + s.host.window(), p.bit})
+		if _, asked := p.lastReport(); asked != 0 {
+			ends = append(ends, end{asked + s.host.contactWindow(), p.bit})
 		}
 	}
 	slices.SortFunc(ends, func(a, b end) int { return int(b.at - a.at) })
@@ -257,17 +257,17 @@ func (s *views) quorumUntil() time.Duration {
 }
 
 // visibleMaster returns the node to report as master, its term, and when that expires.
-func (s *views) named(v *View, now time.Duration) (id string, best uint64, until time.Duration) {
-	concealed := s.naming.conceals(now)
+func (s *views) visibleMaster(v *View, now time.Duration) (id string, best uint64, until time.Duration) {
+	concealed := s.visibility.conceals(now)
 	if v.IsLeader && !concealed {
-		if age, ok := s.confirm.age(v.Term, now); ok && age < s.host.window() {
-			return s.host.cfg.NodeID, v.Term, now - age + s.host.window()
+		if age, ok := s.confirm.age(v.Term, now); ok && age < s.host.contactWindow() {
+			return s.host.cfg.NodeID, v.Term, now - age + s.host.contactWindow()
 		}
 	}
 	for _, p := range s.roster.others() {
-		rep, asked := p.last()
+		rep, asked := p.lastReport()
 		// Its last successful round started at or after asked - rep.age.
-		end := asked - rep.age + s.host.window()
+		end := asked - rep.age + s.host.contactWindow()
 		if rep.master && asked != 0 && now < end && rep.term > best {
 			best, id, until = rep.term, p.id, end
 		}
@@ -279,14 +279,14 @@ func (s *views) named(v *View, now time.Duration) (id string, best uint64, until
 }
 
 // visibleTerm returns the term for which peers may report this node as master, or 0.
-func (s *views) namedTerm(now time.Duration) uint64 {
-	if term, ok := s.leader.leading(); ok && s.latest.Load().IsLeader {
-		if s.naming.conceals(now) {
+func (s *views) visibleTerm(now time.Duration) uint64 {
+	if term, ok := s.leader.establishedTerm(); ok && s.latest.Load().IsLeader {
+		if s.visibility.conceals(now) {
 			return 0
 		}
 		return term
 	}
-	return s.naming.keptTerm.Load()
+	return s.visibility.visibleTerm.Load()
 }
 
 // caughtUp reports whether the state machine has reached the index that the master had applied when
@@ -300,7 +300,7 @@ func (s *views) caughtUp(v *View) bool {
 		s.ready.Store(true)
 	case s.owned.target == 0 && v.Leader != "" && v.Leader != v.Self:
 		if p := s.roster.peer(v.Leader); p != nil { // nil if it has since been removed
-			rep, _ := p.last()
+			rep, _ := p.lastReport()
 			s.owned.target = max(rep.applied, 1)
 		}
 	}
@@ -312,10 +312,10 @@ func (s *views) caughtUp(v *View) bool {
 
 // spaceLevel returns the level that restricts client writes if this node is the master: that of its
 // own disk, or of a set of disks that every quorum includes one of.
-func (s *views) shortage(now time.Duration) datadir.SpaceLevel {
-	for lack := datadir.SpaceFull; lack > datadir.SpaceOK; lack-- {
-		if s.space.Level() >= lack || s.blocked(now, func(r *report) bool { return r.lack() >= lack }) {
-			return lack
+func (s *views) spaceLevel(now time.Duration) datadir.SpaceLevel {
+	for level := datadir.SpaceFull; level > datadir.SpaceOK; level-- {
+		if s.space.Level() >= level || s.quorumNeedsAny(now, func(r *report) bool { return r.spaceLevel() >= level }) {
+			return level
 		}
 	}
 	return datadir.SpaceOK
@@ -323,13 +323,13 @@ func (s *views) shortage(now time.Duration) datadir.SpaceLevel {
 
 // quorumNeedsAny reports whether some reachable peer is short of a resource, and the remaining ones
 // do not form a quorum.
-func (s *views) blocked(now time.Duration, lacks func(r *report) bool) bool {
+func (s *views) quorumNeedsAny(now time.Duration, isShort func(r *report) bool) bool {
 	mask, some := uint64(selfBit), false
 	for _, p := range s.roster.others() {
-		if !p.contact(now, s.host.window()) {
+		if !p.inContact(now, s.host.contactWindow()) {
 			continue
 		}
-		if rep, _ := p.last(); lacks(&rep) {
+		if rep, _ := p.lastReport(); isShort(&rep) {
 			some = true
 			continue
 		}

@@ -12,40 +12,40 @@ import (
 )
 
 // nopSource is a Source that returns zero values.
-type still struct{}
+type nopSource struct{}
 
-func (still) Info() []byte        { return nil }
-func (still) Established() uint64 { return 0 }
-func (still) Applied() uint64     { return 0 }
-func (still) Time() (int64, bool) { return 0, false }
-func (still) Crowded() bool       { return false }
+func (nopSource) Info() []byte        { return nil }
+func (nopSource) Established() uint64 { return 0 }
+func (nopSource) Applied() uint64     { return 0 }
+func (nopSource) Time() (int64, bool) { return 0, false }
+func (nopSource) Crowded() bool       { return false }
 
 // idleNode returns one of three nodes, opened but not started, with a fake clock and a 100 ms
 // election timeout.
-func viewer(t *testing.T) (*Node, *clock.Fake) {
+func idleNode(t *testing.T) (*Node, *clock.Fake) {
 	t.Helper()
 	now := &clock.Fake{}
 	now.Advance(time.Hour)
 	n, err := Open(Config{
 		NodeID: "n1", Dir: testkit.MemoryDir(t), Bind: "127.0.0.1:0", Secret: "s", Clock: now, ElectionTimeout: 100 * time.Millisecond,
 		Peers: []Peer{{ID: "n1", Addr: "127.0.0.1:1"}, {ID: "n2", Addr: "127.0.0.1:2"}, {ID: "n3", Addr: "127.0.0.1:3"}},
-		FSM:   &raft.MockFSM{}, Source: still{},
+		FSM:   &raft.MockFSM{}, Source: nopSource{},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = n.Close() })
-	n.roster.configured(1, raft.Configuration{Servers: []raft.Server{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}})
+	n.roster.onConfiguration(1, raft.Configuration{Servers: []raft.Server{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}})
 	return n, now
 }
 
 // A peer is reported as master for two election timeouts from the start of its last successful
 // round, including the response delay and regardless of the view's age.
 func TestMasterIsNamedForTwoElectionTimeouts(t *testing.T) {
-	n, now := viewer(t)
+	n, now := idleNode(t)
 	asked := now.Boot()
 	now.Advance(30 * time.Millisecond) // the response is in flight
-	n.roster.peer("n2").reported(report{term: 3, master: true, age: 50 * time.Millisecond}, 1, asked)
+	n.roster.peer("n2").recordReport(report{term: 3, master: true, age: 50 * time.Millisecond}, 1, asked)
 	n.views.publish()
 	if got := n.View().Leader; got != "n2" {
 		t.Fatalf("master = %q", got)
@@ -67,14 +67,14 @@ func TestMasterIsNamedForTwoElectionTimeouts(t *testing.T) {
 // Of two nodes that claim to be master, the one with the higher term is reported. An unconfirmed
 // one never is.
 func TestHighestTermIsNamed(t *testing.T) {
-	n, now := viewer(t)
-	n.roster.peer("n2").reported(report{term: 3, master: true}, 1, now.Boot())
-	n.roster.peer("n3").reported(report{term: 4, master: true}, 1, now.Boot())
+	n, now := idleNode(t)
+	n.roster.peer("n2").recordReport(report{term: 3, master: true}, 1, now.Boot())
+	n.roster.peer("n3").recordReport(report{term: 4, master: true}, 1, now.Boot())
 	n.views.publish()
 	if got := n.View().Leader; got != "n3" {
 		t.Errorf("master = %q", got)
 	}
-	n.roster.peer("n3").reported(report{term: 5}, 1, now.Boot())
+	n.roster.peer("n3").recordReport(report{term: 5}, 1, now.Boot())
 	n.views.publish()
 	if got := n.View().Leader; got != "n2" {
 		t.Errorf("master = %q while n3 is unconfirmed", got)
@@ -84,12 +84,12 @@ func TestHighestTermIsNamed(t *testing.T) {
 // A response that arrives after the response to a later ping is ignored, and an omitted info record
 // is retained.
 func TestLateAnswersDoNotReplaceNewerOnes(t *testing.T) {
-	n, now := viewer(t)
+	n, now := idleNode(t)
 	p := n.roster.peer("n2")
-	p.reported(report{applied: 7, info: []byte("r")}, 2, now.Boot())
-	p.reported(report{applied: 5, info: []byte("old")}, 1, now.Boot()-time.Second)
-	p.reported(report{applied: 8}, 3, now.Boot())
-	if rep, _ := p.last(); rep.applied != 8 || string(rep.info) != "r" {
+	p.recordReport(report{applied: 7, info: []byte("r")}, 2, now.Boot())
+	p.recordReport(report{applied: 5, info: []byte("old")}, 1, now.Boot()-time.Second)
+	p.recordReport(report{applied: 8}, 3, now.Boot())
+	if rep, _ := p.lastReport(); rep.applied != 8 || string(rep.info) != "r" {
 		t.Errorf("%+v", rep)
 	}
 }
@@ -97,14 +97,14 @@ func TestLateAnswersDoNotReplaceNewerOnes(t *testing.T) {
 // A node of three has a quorum while either peer has answered a ping sent within two election
 // timeouts.
 func TestQuorumLastsTwoElectionTimeouts(t *testing.T) {
-	n, now := viewer(t)
+	n, now := idleNode(t)
 	n.views.publish()
 	if n.View().Quorum {
 		t.Error("quorum without any contact")
 	}
-	n.roster.peer("n2").reported(report{}, 1, now.Boot())
+	n.roster.peer("n2").recordReport(report{}, 1, now.Boot())
 	now.Advance(100 * time.Millisecond)
-	n.roster.peer("n3").reported(report{}, 1, now.Boot())
+	n.roster.peer("n3").recordReport(report{}, 1, now.Boot())
 	n.views.publish()
 	for range 199 {
 		now.Advance(time.Millisecond)
@@ -120,7 +120,7 @@ func TestQuorumLastsTwoElectionTimeouts(t *testing.T) {
 
 // Changed is signaled immediately, and only for significant changes.
 func TestChangedHintsAtChangesOnly(t *testing.T) {
-	n, now := viewer(t)
+	n, now := idleNode(t)
 	n.views.publish()
 	for len(n.views.changed) > 0 {
 		<-n.views.changed
@@ -129,14 +129,14 @@ func TestChangedHintsAtChangesOnly(t *testing.T) {
 	if len(n.views.changed) != 0 {
 		t.Error("signaled without a change")
 	}
-	n.roster.peer("n2").reported(report{applied: 1}, 1, now.Boot())
+	n.roster.peer("n2").recordReport(report{applied: 1}, 1, now.Boot())
 	n.views.publish()
 	n.views.publish()
 	if len(n.views.changed) != 1 {
 		t.Error("not signaled for a new contact")
 	}
 	<-n.views.changed
-	n.roster.peer("n2").reported(report{applied: 2}, 1, now.Boot())
+	n.roster.peer("n2").recordReport(report{applied: 2}, 1, now.Boot())
 	n.views.publish()
 	if len(n.views.changed) != 0 {
 		t.Error("signaled for an index change")
@@ -145,8 +145,8 @@ func TestChangedHintsAtChangesOnly(t *testing.T) {
 
 // A view shows each node's process, and a new process counts as a change.
 func TestViewShowsProcesses(t *testing.T) {
-	n, now := viewer(t)
-	n.roster.peer("n2").meet(&peerconn.Hello{Instance: [16]byte{1}}, now.Boot(), time.Minute)
+	n, now := idleNode(t)
+	n.roster.peer("n2").recordHello(&peerconn.Hello{Instance: [16]byte{1}}, now.Boot(), time.Minute)
 	n.views.publish()
 	v := n.View()
 	if v.Process == 0 || v.Peers[0].Process == 0 || v.Peers[0].Process == v.Process || v.Peers[1].Process != 0 {
@@ -156,7 +156,7 @@ func TestViewShowsProcesses(t *testing.T) {
 		<-n.views.changed
 	}
 	n.roster.peer("n2").disconnected([16]byte{1})
-	n.roster.peer("n2").meet(&peerconn.Hello{Instance: [16]byte{2}}, now.Boot(), time.Minute)
+	n.roster.peer("n2").recordHello(&peerconn.Hello{Instance: [16]byte{2}}, now.Boot(), time.Minute)
 	n.views.publish()
 	if again := n.View(); again.Peers[0].Process == v.Peers[0].Process || len(n.views.changed) != 1 {
 		t.Error("new process is not shown")
@@ -198,36 +198,36 @@ func TestQuorumNeedsEveryConfigurationInForce(t *testing.T) {
 // A process keeps its node ID while it is being seen. Another may take over once the first has
 // disconnected or been silent for a while.
 func TestOneProcessHasAnID(t *testing.T) {
-	const while = 100 * time.Millisecond
+	const maxAge = 100 * time.Millisecond
 	a, b := &peerconn.Hello{Instance: [16]byte{1}, Addr: "a:1"}, &peerconn.Hello{Instance: [16]byte{2}, Addr: "b:1"}
 	p := &peer{id: "n2"}
 	p.mu.listed = "list:1"
-	if !p.meet(a, time.Second, while) || p.meet(b, time.Second+while/2, while) {
+	if !p.recordHello(a, time.Second, maxAge) || p.recordHello(b, time.Second+maxAge/2, maxAge) {
 		t.Fatal("two processes were accepted at once")
 	}
-	if p.address() != "a:1" || p.announced() != "a:1" {
+	if p.address() != "a:1" || p.advertisedAddr() != "a:1" {
 		t.Errorf("dial address = %s", p.address())
 	}
-	p.sighted(a.Instance, time.Second+while)
-	if p.meet(b, time.Second+3*while/2, while) {
+	p.touch(a.Instance, time.Second+maxAge)
+	if p.recordHello(b, time.Second+3*maxAge/2, maxAge) {
 		t.Error("a live process lost its ID")
 	}
 	p.disconnected(b.Instance)
-	if p.meet(b, time.Second+3*while/2, while) {
+	if p.recordHello(b, time.Second+3*maxAge/2, maxAge) {
 		t.Error("another process's disconnect freed the ID")
 	}
 	p.disconnected(a.Instance)
-	if !p.meet(b, time.Second+3*while/2, while) || p.address() != "b:1" {
+	if !p.recordHello(b, time.Second+3*maxAge/2, maxAge) || p.address() != "b:1" {
 		t.Error("the ID was not freed by a disconnect")
 	}
-	if !p.meet(a, 2*time.Second, while) {
+	if !p.recordHello(a, 2*time.Second, maxAge) {
 		t.Error("the ID was not freed by silence")
 	}
-	p.dialed(peerconn.ErrMalformed)
+	p.recordDial(peerconn.ErrMalformed)
 	if p.address() != "list:1" {
 		t.Errorf("%s is retried after a failed dial", p.address())
 	}
-	p.dialed(nil)
+	p.recordDial(nil)
 	if p.address() != "a:1" {
 		t.Errorf("dial address = %s", p.address())
 	}
@@ -248,7 +248,7 @@ func TestAppendsAreCutByBytes(t *testing.T) {
 		"big one later": {[]*raft.Log{half, big}, 1},
 	} {
 		args := &raft.AppendEntriesRequest{Entries: tc.entries}
-		if bound(args); len(args.Entries) != tc.want {
+		if limitAppend(args); len(args.Entries) != tc.want {
 			t.Errorf("%s: %d sent", name, len(args.Entries))
 		}
 	}

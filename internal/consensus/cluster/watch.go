@@ -9,53 +9,53 @@ import (
 )
 
 // fastPingFactor multiplies the ping rate while the leader is unknown.
-const hurry = 12
+const fastPingFactor = 12
 
 // watch keeps the View up to date, refreshing it on request and at every ping interval. It also
 // sends the pings, and confirms leadership while no caller does.
 func (n *Node) watch(ctx context.Context) {
-	tick := time.NewTicker(n.pingEvery())
+	tick := time.NewTicker(n.pingInterval())
 	defer tick.Stop()
-	soon, hurrying := time.NewTimer(time.Hour), false
-	soon.Stop()
-	defer soon.Stop()
+	fast, fastPings := time.NewTimer(time.Hour), false
+	fast.Stop()
+	defer fast.Stop()
 	for {
-		passed := false
+		ticked := false
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.hint:
+		case <-n.refreshWanted:
 		case <-tick.C:
-			passed = true
-			n.beat.Broadcast()
-			n.eachBeat(ctx)
-		case <-soon.C:
+			ticked = true
+			n.pingTick.Broadcast()
+			n.onPingTick(ctx)
+		case <-fast.C:
 			n.probes.ping()
-			soon.Reset(n.pingEvery() / hurry)
+			fast.Reset(n.pingInterval() / fastPingFactor)
 		}
 		n.stalled.Store(n.roster.diskHangs())
 		n.delivery.watch(clock.Mono())
 		if r := n.raftNode(); r != nil {
 			n.roster.refresh(r)
-			n.form.watchRemoval(r.CommitIndex(), clock.Mono())
+			n.bootstrap.watchRemoval(r.CommitIndex(), clock.Mono())
 		}
-		n.probes.keep(ctx)
+		n.probes.syncLinks(ctx)
 		n.views.publish()
 		n.confirm.refresh(n.cfg.Clock.Boot(), n.cfg.ElectionTimeout/2)
-		if wants := n.views.unsettled(); wants != hurrying {
-			if hurrying = wants; wants {
-				soon.Reset(n.pingEvery() / hurry)
+		if wants := n.views.awaitingLeader(); wants != fastPings {
+			if fastPings = wants; wants {
+				fast.Reset(n.pingInterval() / fastPingFactor)
 			} else {
-				soon.Stop()
+				fast.Stop()
 			}
 		}
-		if passed && n.cfg.Observe.Beat != nil {
+		if ticked && n.cfg.Observe.Beat != nil {
 			n.cfg.Observe.Beat()
 		}
 	}
 }
 
-func (n *Node) eachBeat(ctx context.Context) {
+func (n *Node) onPingTick(ctx context.Context) {
 	r := n.raftNode()
 	if r == nil {
 		return
@@ -63,12 +63,12 @@ func (n *Node) eachBeat(ctx context.Context) {
 	n.probes.ping()
 	n.election.resetIfLed(r)
 	for _, p := range n.roster.others() {
-		p.link.stale(int(max(4*n.window(), 2*time.Second) / n.pingEvery()))
+		p.link.closeIfSilent(int(max(4*n.contactWindow(), 2*time.Second) / n.pingInterval()))
 	}
 	n.membership.watchProgress(r, n.cfg.Clock.Boot())
-	n.compaction.consider(r)
+	n.compaction.maybeSnapshot(r)
 	n.membership.watchAddresses(r)
-	n.change.watch(ctx)
+	n.rotation.watch(ctx)
 }
 
 // warnSlow warns that the disk is too slow for the election timeout. Heartbeats wait for appends,

@@ -98,9 +98,9 @@ func (w *wires) dialer(id string, peers []cluster.Peer) func(context.Context, st
 			_ = mine.Close()
 			_ = far.Close()
 		})
-		there := &wire{wires: w, from: id, to: to, ended: ended, end: end}
+		running := &wire{wires: w, from: id, to: to, ended: ended, end: end}
 		back := &wire{wires: w, from: to, to: id, ended: ended, end: end}
-		go there.carry(far, mine)
+		go running.carry(far, mine)
 		go back.carry(mine, far)
 		return near, nil
 	}

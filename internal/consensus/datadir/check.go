@@ -10,33 +10,33 @@ import (
 
 // Check performs the validation of Open without locking or modifying the directory, and without
 // reading the log or snapshots. It is safe to call while a node is running.
-func Check(cfg *Options) error {
-	if err := durable.CheckDir(cfg.Dir); err != nil {
+func Check(opts *Options) error {
+	if err := durable.CheckDir(opts.Dir); err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
-	master, err := readKey(cfg.EncryptionKeyFile)
+	master, err := readKey(opts.EncryptionKeyFile)
 	if err != nil {
 		return err
 	}
-	s := newDir(cfg)
-	s.dir = &directory{path: cfg.Dir}
-	if id, err := s.dir.stored(); err == nil && id.Left { // Open would clear the directory
-		return cfg.checkSecret(&Identity{})
+	s := newDir(opts)
+	s.dir = &directory{path: opts.Dir}
+	if id, err := s.dir.loadIdentity(); err == nil && id.Left { // Open would clear the directory
+		return opts.checkSecret(&Identity{})
 	}
-	id, err := s.dir.readIdentity(cfg)
+	id, err := s.dir.readIdentity(opts)
 	if err != nil {
 		return err
 	}
 	s.identity.Store(&id)
-	if s.key, err = raftlog.StoredKey(s.dir.raft(), master); err != nil {
+	if s.key, err = raftlog.StoredKey(s.dir.raftPath(), master); err != nil {
 		return err
 	}
 	var stored *SecretSet
 	if id.Stage != StageEmpty {
-		stored, _, err = s.dir.readRing(s.key)
+		stored, _, err = s.dir.readSecrets(s.key)
 	}
 	if stored == nil && err == nil {
-		err = cfg.checkSecret(&id)
+		err = opts.checkSecret(&id)
 	}
 	return errors.Join(err, s.checkPeers(), s.checkFiles())
 }
@@ -49,7 +49,7 @@ func (c *Options) checkSecret(id *Identity) error {
 			len(c.Secret), MaxSecretBytes)
 	case c.Secret != "" || c.Password != "":
 	case c.listed() || c.Join || c.Discover || c.Together || len(id.Peers) > 1:
-		return errSecret
+		return errNoSecret
 	}
 	return nil
 }

@@ -64,7 +64,7 @@ type Dir struct {
 	Stable    *raftlog.Stable
 	Snapshots *raftlog.Snapshots
 
-	cfg      *Options
+	opts     *Options
 	log      *slog.Logger
 	dir      *directory
 	key      *seal.Key // data encryption key; nil without encryption at rest
@@ -81,13 +81,13 @@ func Open(opts *Options, log *raftlog.Config, onStable func(*raftlog.Stable) err
 	return s, nil
 }
 
-func newDir(opts *Options) *Dir { return &Dir{cfg: opts, log: opts.Logger} }
+func newDir(opts *Options) *Dir { return &Dir{opts: opts, log: opts.Logger} }
 
 // Identity returns the node's current identity, which must not be modified.
 func (s *Dir) Identity() *Identity { return s.identity.Load() }
 
 func (s *Dir) open(log *raftlog.Config, onStable func(*raftlog.Stable) error) error {
-	err := s.take()
+	err := s.lock()
 	if err == nil {
 		s.Secrets, err = openKeyring(s)
 	}
@@ -100,16 +100,16 @@ func (s *Dir) open(log *raftlog.Config, onStable func(*raftlog.Stable) error) er
 	if err := s.openFiles(log, onStable); err != nil {
 		return err
 	}
-	if err := errors.Join(s.completeRecovery(), s.syncNames()); err != nil {
+	if err := errors.Join(s.completeRecovery(), s.syncDirs()); err != nil {
 		return err
 	}
 	return s.checkState()
 }
 
 // lock locks the directory and loads the identity and the data encryption key.
-func (s *Dir) take() error {
+func (s *Dir) lock() error {
 	var err error
-	if s.dir, err = openDirectory(s.cfg.Dir); err != nil {
+	if s.dir, err = openDirectory(s.opts.Dir); err != nil {
 		return err
 	}
 	switch open, err := s.dir.restrict(); {
@@ -118,7 +118,7 @@ func (s *Dir) take() error {
 	case open:
 		s.log.Info("restricted permissions of the data directory to its owner", "dir", s.dir.path)
 	}
-	id, err := s.dir.readIdentity(s.cfg)
+	id, err := s.dir.readIdentity(s.opts)
 	s.identity.Store(&id)
 	if err != nil {
 		return err
@@ -128,7 +128,7 @@ func (s *Dir) take() error {
 
 func (s *Dir) openFiles(log *raftlog.Config, onStable func(*raftlog.Stable) error) error {
 	var err error
-	if s.Stable, err = raftlog.OpenStable(s.dir.raft(), s.key, log.Fail); err != nil {
+	if s.Stable, err = raftlog.OpenStable(s.dir.raftPath(), s.key, log.Fail); err != nil {
 		return fmt.Errorf("term and vote: %w", err)
 	}
 	if onStable != nil {
@@ -137,22 +137,22 @@ func (s *Dir) openFiles(log *raftlog.Config, onStable func(*raftlog.Stable) erro
 		}
 	}
 	logger := loglimit.Raft(s.log)
-	if s.Snapshots, err = raftlog.OpenSnapshots(s.dir.raft(), s.key, logger); err != nil {
+	if s.Snapshots, err = raftlog.OpenSnapshots(s.dir.raftPath(), s.key, logger); err != nil {
 		return err
 	}
-	size := sizeSegments(s.cfg.Space.volumeOf(s.dir.raft()))
+	size := segmentSize(s.opts.Space.volumeOf(s.dir.raftPath()))
 	openLog := func() (raftlog.Store, error) {
-		return raftlog.OpenStore(s.cfg.LogStore, s.dir.raft(), size, s.key, logger.ResetNamed(loglimit.LogStoreName))
+		return raftlog.OpenStore(s.opts.LogStore, s.dir.raftPath(), size, s.key, logger.ResetNamed(loglimit.LogStoreName))
 	}
 	disk, err := openLog()
-	if err != nil && s.forgetLost() {
+	if err != nil && s.dropLostSegments() {
 		disk, err = openLog()
 	}
 	if err != nil {
 		return fmt.Errorf("log: %w", err)
 	}
-	if s.Disk = disk; s.cfg.WrapStore != nil {
-		s.Disk = s.cfg.WrapStore(disk)
+	if s.Disk = disk; s.opts.WrapStore != nil {
+		s.Disk = s.opts.WrapStore(disk)
 	}
 	s.Logs = raftlog.New(s.Disk, *log)
 	return nil
@@ -182,8 +182,8 @@ func (s *Dir) Close() error {
 
 // syncDirs fsyncs the directories that contain new files. Not all stores do so themselves, and a
 // power failure could otherwise lose the file that holds the vote.
-func (s *Dir) syncNames() error {
-	err := errors.Join(durable.Sync(s.dir.raft()), durable.Sync(s.dir.path))
+func (s *Dir) syncDirs() error {
+	err := errors.Join(durable.Sync(s.dir.raftPath()), durable.Sync(s.dir.path))
 	parent := durable.Sync(filepath.Dir(s.dir.path))
 	if parent != nil && !errors.Is(parent, fs.ErrPermission) { // the parent may belong to another user
 		err = errors.Join(err, parent)
@@ -228,10 +228,10 @@ func (s *Dir) ClusterID() string {
 // appear replicated while storing every write only once.
 func (s *Dir) checkPeers() error {
 	id := s.identity.Load()
-	if id.Stage != StageFormed || id.Joined > 0 || !s.cfg.listed() {
+	if id.Stage != StageFormed || id.JoinIndex > 0 || !s.opts.listed() {
 		return nil
 	}
-	now := s.cfg.Peers
+	now := s.opts.Peers
 	if len(id.Peers) == 1 && len(now) > 1 {
 		return fmt.Errorf("%s belongs to a single-node cluster, but peers is set: remove peers, "+
 			"or start with an empty data directory to bootstrap a new cluster", identityFile)
@@ -249,21 +249,21 @@ func (s *Dir) checkFiles() error {
 	if s.identity.Load().Stage != StageFormed {
 		return nil
 	}
-	vote, log, err := raftlog.Found(s.dir.raft())
+	vote, log, err := raftlog.Found(s.dir.raftPath())
 	switch {
 	case err != nil:
 		return fmt.Errorf("read Raft state: %w", err)
 	case !vote:
-		return s.lost("term and vote")
+		return s.missingError("term and vote")
 	case !log:
-		return s.lost("log")
+		return s.missingError("log")
 	}
 	return nil
 }
 
-func (s *Dir) lost(what string) error {
+func (s *Dir) missingError(what string) error {
 	return fmt.Errorf("%s lists this node as a cluster member, but its %s in %s is missing; restore the files or empty the whole data directory",
-		identityFile, what, s.dir.raft())
+		identityFile, what, s.dir.raftPath())
 }
 
 // checkState verifies that the identity is consistent with the Raft state.
@@ -282,23 +282,23 @@ func (s *Dir) checkState() error {
 	case candidate != "" && !peerconn.ValidID(candidate):
 		return fmt.Errorf("%w: vote for invalid node ID %q", raftlog.ErrDamaged, candidate)
 	case stage == StageFormed && s.Stable.Term() == 0:
-		return s.lost("term and vote")
+		return s.missingError("term and vote")
 	case stage == StageFormed && !logged:
-		return s.lost("log")
+		return s.missingError("log")
 	case stage == StageEmpty && (logged || voted > 0): // an interrupted join leaves only a term
-		return fmt.Errorf("%s is missing, but %s contains Raft state; restore the file", identityFile, s.dir.raft())
+		return fmt.Errorf("%s is missing, but %s contains Raft state; restore the file", identityFile, s.dir.raftPath())
 	}
 	return nil
 }
 
 // dropLostSegments discards the retained history up to missing log segments, provided that the
 // newest snapshot covers them. It reports whether any were dropped.
-func (s *Dir) forgetLost() bool {
+func (s *Dir) dropLostSegments() bool {
 	list, err := s.Snapshots.List()
 	if err != nil || len(list) == 0 {
 		return false
 	}
-	lost, err := raftlog.ForgetLost(s.dir.raft(), list[0].Index+1)
+	lost, err := raftlog.ForgetLost(s.dir.raftPath(), list[0].Index+1)
 	if lost > 0 && err == nil {
 		s.log.Warn("old log segments are missing or corrupt; the node can start, but point-in-time recovery to an earlier time is no longer possible", "files", lost)
 	}

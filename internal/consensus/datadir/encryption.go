@@ -17,11 +17,11 @@ import (
 
 // openKey loads the data encryption key. It changes nothing if the master key is wrong.
 func (s *Dir) openKey() error {
-	master, err := readKey(s.cfg.EncryptionKeyFile)
+	master, err := readKey(s.opts.EncryptionKeyFile)
 	if err != nil {
 		return err
 	}
-	s.key, err = raftlog.OpenKey(s.dir.raft(), master)
+	s.key, err = raftlog.OpenKey(s.dir.raftPath(), master)
 	return err
 }
 
@@ -41,45 +41,45 @@ func readKey(path string) (*seal.Key, error) {
 // them if that is empty. oldKeyFile holds the current key, or is "" if the files are not encrypted.
 // Only Dir, EncryptionKeyFile and Logger of cfg are used. The operation is crash-safe. The report
 // describes what was done.
-func Rekey(cfg *Options, oldKeyFile string) (report string, err error) {
+func Rekey(opts *Options, oldKeyFile string) (report string, err error) {
 	old, err := readKey(oldKeyFile)
 	if err != nil {
 		return "", err
 	}
-	next, err := readKey(cfg.EncryptionKeyFile)
+	next, err := readKey(opts.EncryptionKeyFile)
 	if err != nil {
 		return "", err
 	}
-	if _, err := os.Stat(filepath.Join(cfg.Dir, lockFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(opts.Dir, lockFile)); err != nil {
 		return "", fmt.Errorf("not a data directory: %w", err)
 	}
-	dir, err := openDirectory(cfg.Dir)
+	dir, err := openDirectory(opts.Dir)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, dir.release()) }()
 	// For example, a newer format.
-	if _, err := dir.stored(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if _, err := dir.loadIdentity(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
 	if next == nil { // the data key is about to be deleted
-		if err := dir.rewriteRing(old, false); err != nil {
+		if err := dir.rewriteSecrets(old, false); err != nil {
 			return "", err
 		}
 	}
-	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	lean := !fitsAgain(dir.raft())
+	log := cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
+	lean := !hasSpaceForCopy(dir.raftPath())
 	if lean {
 		log.Warn("not enough disk space to rewrite all files; dropping the history retained for point-in-time recovery")
 	}
 	done, err := raftlog.Rekey(raftlog.Rekeying{
-		Dir: dir.raft(), SegmentBytes: sizeSegments(volumeOf(dir.raft())), Log: loglimit.Raft(log), Lean: lean, Old: old, New: next,
+		Dir: dir.raftPath(), SegmentBytes: segmentSize(volumeOf(dir.raftPath())), Log: loglimit.Raft(log), Lean: lean, Old: old, New: next,
 	})
 	if err == nil && next != nil {
-		err = dir.rewriteRing(next, true)
+		err = dir.rewriteSecrets(next, true)
 	}
 	if err == nil {
-		err = durable.SameOwner(dir.raft(), filepath.Join(dir.path, lockFile))
+		err = durable.SameOwner(dir.raftPath(), filepath.Join(dir.path, lockFile))
 	}
 	if err != nil {
 		return "", err
@@ -88,7 +88,7 @@ func Rekey(cfg *Options, oldKeyFile string) (report string, err error) {
 }
 
 // hasSpaceForCopy reports whether the volume has space for a copy of dir.
-func fitsAgain(dir string) bool {
+func hasSpaceForCopy(dir string) bool {
 	v, err := volumeOf(dir)
 	size := int64(0)
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, bad error) error {

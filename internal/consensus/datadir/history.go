@@ -32,7 +32,7 @@ var ErrNoNode = errors.New("no data of a cluster member")
 // OpenHistory opens the data directory dir. keyFile holds the master key, or is "" if the files are
 // not encrypted. The node cannot start until the History is closed.
 func OpenHistory(dir, keyFile string, log *slog.Logger) (*History, error) {
-	id, err := (&directory{path: dir}).stored()
+	id, err := (&directory{path: dir}).loadIdentity()
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !id.HasCluster() {
 		return nil, fmt.Errorf("%s contains %w", dir, ErrNoNode)
 	}
@@ -91,20 +91,20 @@ type Beginning struct {
 // Create creates the data directory of a single-node cluster with the given state. The directory
 // must be empty or missing, and must be emptied after an error. As with Recover, the cluster ID
 // gets a new incarnation, so that nodes of the original cluster cannot connect.
-func Begin(cfg *Options, b *Beginning) (err error) {
-	if entries, err := os.ReadDir(cfg.Dir); err == nil && len(entries) > 0 {
-		return fmt.Errorf("%s is not empty: specify a new directory", cfg.Dir)
+func Begin(opts *Options, b *Beginning) (err error) {
+	if entries, err := os.ReadDir(opts.Dir); err == nil && len(entries) > 0 {
+		return fmt.Errorf("%s is not empty: specify a new directory", opts.Dir)
 	}
-	s := newDir(cfg)
+	s := newDir(opts)
 	defer func() { err = errors.Join(err, s.Close()) }()
-	if err := s.take(); err != nil {
+	if err := s.lock(); err != nil {
 		return err
 	}
 	// Errors are also returned.
 	if err := s.openFiles(&raftlog.Config{Fail: func(error) {}}, nil); err != nil {
 		return err
 	}
-	only := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(cfg.NodeID), Address: raft.ServerAddress(s.cfg.ownPeer().Addr)}}}
+	only := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(opts.NodeID), Address: raft.ServerAddress(s.opts.ownPeer().Addr)}}}
 	_, trans := raft.NewInmemTransport("") // encodes addresses like the network transport
 	sink, err := s.Snapshots.Create(1, b.Index, b.Term, only, b.Index, trans)
 	if err != nil {
@@ -113,12 +113,12 @@ func Begin(cfg *Options, b *Beginning) (err error) {
 	if err := b.Write(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
-	if err := errors.Join(sink.Close(), s.syncNames()); err != nil {
+	if err := errors.Join(sink.Close(), s.syncDirs()); err != nil {
 		return err
 	}
 	id := *s.identity.Load()
 	id.Stage = StageFormed
 	s.identity.Store(&id) // persisted by startIncarnation
-	_, err = s.beginAgain(&Recovery{Cluster: b.Cluster, Index: b.Index, Term: b.Term})
+	_, err = s.startIncarnation(&Recovery{Cluster: b.Cluster, Index: b.Index, Term: b.Term})
 	return err
 }

@@ -42,8 +42,8 @@ type Stage string
 
 // The stages, as stored in node.json.
 const (
-	StageEmpty  Stage = "empty" // no cluster
-	StageReady  Stage = "ready" // peers and cluster ID are stored; Raft has never run
+	StageEmpty  Stage = "empty"  // no cluster
+	StageReady  Stage = "ready"  // peers and cluster ID are stored; Raft has never run
 	StageFormed Stage = "formed" // the first Raft configuration is durable
 
 	// StageJoining precedes StageFormed on a node that is added to an existing cluster. Its log may
@@ -58,20 +58,20 @@ type Identity struct {
 	ClusterID string `json:"cluster_id,omitempty"` // set from StageReady on
 	Stage     Stage  `json:"stage"`
 	// Bootstrap peers; without a static list, later the members.
-	Peers     []Peer `json:"peers,omitempty"`
-	LogStore  string `json:"log_store"`
+	Peers    []Peer `json:"peers,omitempty"`
+	LogStore string `json:"log_store"`
 
 	// FormerCluster is the cluster in which, according to its leader, this empty node used to be a
 	// member. The node may ask to rejoin it, and Peers may list members to contact.
-	Claim string `json:"claim,omitempty"`
+	FormerCluster string `json:"claim,omitempty"`
 	// JoinIndex is the index of the configuration that added this node, or 0 if the node
 	// bootstrapped the cluster. Peers holds the members as of that index or later.
-	Joined uint64 `json:"joined,omitempty"`
+	JoinIndex uint64 `json:"joined,omitempty"`
 	// WantsVote is set from when the node is added until it first becomes a voter.
-	Seeking bool `json:"seeking,omitempty"`
+	WantsVote bool `json:"seeking,omitempty"`
 	// AwaitsSecond is set while a cluster bootstrapped for two or more nodes must not serve clients
 	// because it has no second voter yet.
-	Together bool `json:"together,omitempty"`
+	AwaitsSecond bool `json:"together,omitempty"`
 	// Promoted is set if the node bootstrapped its cluster on request, so that it starts even
 	// though it is still configured to join one.
 	Promoted bool `json:"promoted,omitempty"`
@@ -82,10 +82,10 @@ type Identity struct {
 	Left bool `json:"left,omitempty"`
 	// RecoveryTerm is the term in which Recover made this node a single-node cluster, starting at
 	// JoinIndex. It is cleared once the log contains that configuration.
-	Begun uint64 `json:"begun,omitempty"`
+	RecoveryTerm uint64 `json:"begun,omitempty"`
 	// FormerVoters are the other voters of the node's cluster before Recover. The node checks that
 	// they no longer have a quorum before it serves clients.
-	Former []Peer `json:"former,omitempty"`
+	FormerVoters []Peer `json:"former,omitempty"`
 }
 
 // HasCluster reports whether the node belongs to a cluster. Raft must not run otherwise.
@@ -117,32 +117,32 @@ func openDirectory(path string) (*directory, error) {
 		return nil, fmt.Errorf("lock data directory %s: %w", path, err)
 	}
 	d := &directory{path: path, lock: f}
-	if err := d.complete(); err != nil {
+	if err := d.cleanUp(); err != nil {
 		return nil, errors.Join(fmt.Errorf("data directory: %w", err), d.release())
 	}
 	return d, nil
 }
 
 // cleanUp completes or removes the work of a killed process and syncs the remaining files.
-func (d *directory) complete() error {
-	if id, err := d.stored(); err == nil && id.Left {
-		if err := d.forget(); err != nil {
+func (d *directory) cleanUp() error {
+	if id, err := d.loadIdentity(); err == nil && id.Left {
+		if err := d.clear(); err != nil {
 			return err
 		}
 	}
-	if err := raftlog.CompleteRekey(d.raft()); err != nil {
+	if err := raftlog.CompleteRekey(d.raftPath()); err != nil {
 		return err
 	}
 	return errors.Join(
-		os.MkdirAll(d.raft(), 0o700),
+		os.MkdirAll(d.raftPath(), 0o700),
 		os.RemoveAll(filepath.Join(d.path, identityFile+".tmp")),
-		raftlog.Clean(d.raft()),
-		durable.SyncTree(d.raft()))
+		raftlog.Clean(d.raftPath()),
+		durable.SyncTree(d.raftPath()))
 }
 
 // ownFiles lists everything that a node creates in its data directory.
 var ownFiles = map[string]bool{
-	lockFile: true, identityFile: true, secretFile: true, raftDir: true, reserveFile: true, shortageFile: true,
+	lockFile: true, identityFile: true, secretFile: true, raftDir: true, reserveFile: true, lowSpaceFile: true,
 	RunIDFile: true, ApplyMarkerFile: true, SkippedFile: true,
 }
 
@@ -169,12 +169,12 @@ func (d *directory) restrict() (changed bool, err error) {
 
 func (d *directory) release() error { return d.lock.Close() }
 
-func (d *directory) raft() string { return filepath.Join(d.path, raftDir) }
+func (d *directory) raftPath() string { return filepath.Join(d.path, raftDir) }
 
 // readIdentity reads the identity and validates it against c. For a new directory it returns an
 // unsaved identity at StageEmpty.
 func (d *directory) readIdentity(c *Options) (Identity, error) {
-	id, err := d.stored()
+	id, err := d.loadIdentity()
 	if errors.Is(err, fs.ErrNotExist) {
 		return Identity{Format: formatVersion, NodeID: c.NodeID, Stage: StageEmpty, LogStore: c.LogStore}, nil
 	}
@@ -186,7 +186,7 @@ func (d *directory) readIdentity(c *Options) (Identity, error) {
 
 // loadIdentity reads the identity without validating it. The error is fs.ErrNotExist for a new
 // directory.
-func (d *directory) stored() (id Identity, err error) {
+func (d *directory) loadIdentity() (id Identity, err error) {
 	err = raftlog.ReadObject(filepath.Join(d.path, identityFile), formatVersion, &id)
 	return id, err
 }
@@ -194,7 +194,7 @@ func (d *directory) stored() (id Identity, err error) {
 // StoredID returns the ID of the node that owns a data directory, or "" if it cannot be read. Open
 // reports any error.
 func StoredID(dir string) string {
-	id, err := (&directory{path: dir}).stored()
+	id, err := (&directory{path: dir}).loadIdentity()
 	if err != nil || id.Left {
 		return ""
 	}
@@ -213,7 +213,7 @@ func (id *Identity) check(path string, c *Options) error {
 		return fmt.Errorf("%s is corrupt: stage %q with cluster ID %q", path, id.Stage, id.ClusterID)
 	case id.Stage == StageReady && joins:
 		return fmt.Errorf("%s: this node has started to bootstrap its own cluster; empty the data directory to join another one", path)
-	case id.Stage == StageFormed && id.Joined == 0 && len(id.Peers) == 1 && joins:
+	case id.Stage == StageFormed && id.JoinIndex == 0 && len(id.Peers) == 1 && joins:
 		return fmt.Errorf("%s belongs to a single-node cluster that has its own data; nothing was changed: "+
 			"to keep that data, start the node without join and replicaof; to join another cluster, empty the directory", path)
 	case id.Stage == StageReady && (c.listed() || len(id.Peers) > 1) && !slices.Equal(id.Peers, c.Peers):

@@ -49,7 +49,7 @@ func (s *Dir) restore(id string) error {
 	_, from, err := s.Snapshots.Open(id)
 	if err == nil {
 		defer func() { _ = from.Close() }() // the state machine may have closed it already
-		err = s.cfg.FSM.Restore(from)
+		err = s.opts.FSM.Restore(from)
 	}
 	if err != nil {
 		return fmt.Errorf("restore snapshot %s: %w", id, err)

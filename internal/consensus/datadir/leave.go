@@ -17,24 +17,24 @@ func Leave(path string) error {
 	if err != nil {
 		return err
 	}
-	id, err := d.stored()
+	id, err := d.loadIdentity()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		err = nil
 	case err != nil:
-	case id.Stage != StageEmpty && (id.Joined > 0 || len(id.Peers) > 1):
+	case id.Stage != StageEmpty && (id.JoinIndex > 0 || len(id.Peers) > 1):
 		err = errors.New("the node belongs to a cluster with other members")
 	default:
 		err = d.writeIdentity(Identity{Format: formatVersion, NodeID: id.NodeID, Stage: StageEmpty, LogStore: id.LogStore, Left: true})
 		if err == nil {
-			err = d.forget()
+			err = d.clear()
 		}
 	}
 	return errors.Join(err, d.release())
 }
 
 // clear removes all cluster state. The identity, which carries the Left marker, is removed last.
-func (d *directory) forget() error {
+func (d *directory) clear() error {
 	for _, name := range []string{raftDir, secretFile, identityFile} {
 		if err := os.RemoveAll(filepath.Join(d.path, name)); err != nil {
 			return err

@@ -12,7 +12,7 @@ func TestNodeThatWaitsForItsOldClusterCanLeave(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	claim := Identity{Format: formatVersion, NodeID: "n1", Stage: StageEmpty, Claim: "C", Peers: []Peer{{"n2", "a:1"}, {"n3", "b:1"}}}
+	claim := Identity{Format: formatVersion, NodeID: "n1", Stage: StageEmpty, FormerCluster: "C", Peers: []Peer{{"n2", "a:1"}, {"n3", "b:1"}}}
 	if err := errors.Join(d.writeIdentity(claim), d.release()); err != nil {
 		t.Fatal(err)
 	}

@@ -49,56 +49,56 @@ var ErrNoConsent = errors.New("nothing was changed")
 // Recover first reads everything that the node will need, including a trial restore of the
 // snapshot. A single write of the identity is then the commit point. If Recover is interrupted
 // after that, the next call or the next start of the node completes the work.
-func Recover(cfg *Options, accept string) (found Recovery, err error) {
-	s := newDir(cfg)
+func Recover(opts *Options, accept string) (found Recovery, err error) {
+	s := newDir(opts)
 	defer func() { err = errors.Join(err, s.Close()) }()
-	if err := s.take(); err != nil {
+	if err := s.lock(); err != nil {
 		return Recovery{}, err
 	}
 	defer func() { // root may be recovering another user's directory
-		err = errors.Join(err, durable.SameOwner(cfg.Dir, filepath.Join(cfg.Dir, lockFile)))
+		err = errors.Join(err, durable.SameOwner(opts.Dir, filepath.Join(opts.Dir, lockFile)))
 	}()
 	id := s.identity.Load()
 	if id.Stage != StageFormed {
-		return Recovery{}, fmt.Errorf("%s contains no data of a cluster member", cfg.Dir)
+		return Recovery{}, fmt.Errorf("%s contains no data of a cluster member", opts.Dir)
 	}
 	if err := s.checkFiles(); err != nil {
 		return Recovery{}, err
 	}
-	log := &raftlog.Config{Check: cfg.CheckEntry, Fail: func(error) {}} // errors are also returned
+	log := &raftlog.Config{Check: opts.CheckEntry, Fail: func(error) {}} // errors are also returned
 	if err := s.openFiles(log, nil); err != nil {
 		return Recovery{}, err
 	}
 	if err := s.checkState(); err != nil {
 		return Recovery{}, err
 	}
-	if id.Begun > 0 {
+	if id.RecoveryTerm > 0 {
 		return s.incarnation(), s.completeRecovery()
 	}
-	if found, err = s.present(); err != nil || accept != found.Consent() {
+	if found, err = s.inspect(); err != nil || accept != found.Consent() {
 		return found, errors.Join(err, ErrNoConsent)
 	}
-	return s.beginAgain(&found)
+	return s.startIncarnation(&found)
 }
 
 // inspect reads the newest restorable snapshot and the subsequent log, and returns the last entry
 // and the members.
-func (s *Dir) present() (Recovery, error) {
+func (s *Dir) inspect() (Recovery, error) {
 	r := Recovery{Cluster: s.identity.Load().ClusterID}
 	list, err := s.Snapshots.List()
 	if err != nil {
 		return r, fmt.Errorf("snapshots: %w", err)
 	}
-	damaged := false // the newest snapshot
+	corrupt := false // the newest snapshot
 	if len(list) > 0 {
-		begin, err := s.restorable(list)
+		base, err := s.firstRestorable(list)
 		if err != nil {
 			return r, err
 		}
-		r.Index, r.Term, r.Had = begin.Index, begin.Term, list[0].Index
-		r.setMembers(begin.Configuration)
-		damaged = begin != list[0]
-		if old, err := s.Logs.Outdated(begin); err != nil || old {
+		r.Index, r.Term, r.Had = base.Index, base.Term, list[0].Index
+		r.setMembers(base.Configuration)
+		corrupt = base != list[0]
+		if old, err := s.Logs.Outdated(base); err != nil || old {
 			return r, err
 		}
 	}
@@ -110,7 +110,7 @@ func (s *Dir) present() (Recovery, error) {
 		var e raft.Log
 		err := s.Logs.GetLog(i, &e)
 		// The log starts after the corrupt snapshot.
-		if damaged && errors.Is(err, raft.ErrLogNotFound) {
+		if corrupt && errors.Is(err, raft.ErrLogNotFound) {
 			r.Had = last
 			return r, nil
 		}
@@ -127,7 +127,7 @@ func (s *Dir) present() (Recovery, error) {
 
 // firstRestorable returns the newest snapshot that the state machine can restore, which is the one
 // that Raft will start from.
-func (s *Dir) restorable(list []*raft.SnapshotMeta) (*raft.SnapshotMeta, error) {
+func (s *Dir) firstRestorable(list []*raft.SnapshotMeta) (*raft.SnapshotMeta, error) {
 	var err error
 	for _, m := range list {
 		bad := s.restore(m.ID)
@@ -140,14 +140,14 @@ func (s *Dir) restorable(list []*raft.SnapshotMeta) (*raft.SnapshotMeta, error) 
 }
 
 // startIncarnation commits the node to a new single-node cluster and writes its Raft state.
-func (s *Dir) beginAgain(found *Recovery) (Recovery, error) {
-	var drawn [8]byte
-	rand.Read(drawn[:])
+func (s *Dir) startIncarnation(found *Recovery) (Recovery, error) {
+	var suffix [8]byte
+	rand.Read(suffix[:])
 	err := s.Update(func(id *Identity) {
-		id.ClusterID = BaseID(found.Cluster) + incarnationMark + hex.EncodeToString(drawn[:])
-		id.Joined, id.Begun = found.Index+1, max(s.Stable.Term(), found.Term)+1
-		id.Seeking, id.Together = false, false
-		id.Peers, id.Former = []Peer{s.cfg.ownPeer()}, slices.DeleteFunc(slices.Clone(found.voters), func(p Peer) bool { return p.ID == id.NodeID })
+		id.ClusterID = BaseID(found.Cluster) + incarnationSeparator + hex.EncodeToString(suffix[:])
+		id.JoinIndex, id.RecoveryTerm = found.Index+1, max(s.Stable.Term(), found.Term)+1
+		id.WantsVote, id.AwaitsSecond = false, false
+		id.Peers, id.FormerVoters = []Peer{s.opts.ownPeer()}, slices.DeleteFunc(slices.Clone(found.voters), func(p Peer) bool { return p.ID == id.NodeID })
 	})
 	if err != nil {
 		return *found, err
@@ -170,35 +170,35 @@ func (r *Recovery) setMembers(c raft.Configuration) {
 // incarnation describes the recovered cluster recorded in the identity.
 func (s *Dir) incarnation() Recovery {
 	id := s.identity.Load()
-	return Recovery{Cluster: id.ClusterID, Index: id.Joined, Term: id.Begun, Members: []Peer{{id.NodeID, id.Peers[0].Addr}}}
+	return Recovery{Cluster: id.ClusterID, Index: id.JoinIndex, Term: id.RecoveryTerm, Members: []Peer{{id.NodeID, id.Peers[0].Addr}}}
 }
 
 // completeRecovery discards the state that the recovered cluster does not inherit, and writes its
 // term and first entry if they are missing. It is idempotent.
 func (s *Dir) completeRecovery() error {
 	id := s.identity.Load()
-	if id.Begun == 0 {
+	if id.RecoveryTerm == 0 {
 		return nil
 	}
-	if err := s.Snapshots.RemoveFrom(id.Joined); err != nil { // these are corrupt
+	if err := s.Snapshots.RemoveFrom(id.JoinIndex); err != nil { // these are corrupt
 		return fmt.Errorf("snapshots: %w", err)
 	}
-	if err := s.Stable.SetTerm(id.Begun); err != nil {
+	if err := s.Stable.SetTerm(id.RecoveryTerm); err != nil {
 		return err
 	}
 	only := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id.NodeID), Address: raft.ServerAddress(id.Peers[0].Addr)}}}
-	err := s.Logs.Continue(&raft.Log{Index: id.Joined, Term: id.Begun, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(only)})
+	err := s.Logs.Continue(&raft.Log{Index: id.JoinIndex, Term: id.RecoveryTerm, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(only)})
 	if err != nil {
 		return fmt.Errorf("log: %w", err)
 	}
-	return s.Update(func(id *Identity) { id.Begun = 0 })
+	return s.Update(func(id *Identity) { id.RecoveryTerm = 0 })
 }
 
 // incarnationSeparator separates the original cluster ID from the suffix that recovery adds.
-const incarnationMark = "."
+const incarnationSeparator = "."
 
 // BaseID returns a cluster ID without its incarnation suffix.
 func BaseID(cluster string) string {
-	base, _, _ := strings.Cut(cluster, incarnationMark)
+	base, _, _ := strings.Cut(cluster, incarnationSeparator)
 	return base
 }

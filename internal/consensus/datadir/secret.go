@@ -23,34 +23,34 @@ import (
 const MaxSecretBytes = 1024
 
 const (
-	ringFormat = 1
-	maxEnded   = 16 // retired secrets to remember
+	secretFormat = 1
+	maxRetired   = 16 // retired secrets to remember
 )
 
-var errSecret = errors.New("no cluster secret is configured: set cluster-secret, masterauth or requirepass " +
+var errNoSecret = errors.New("no cluster secret is configured: set cluster-secret, masterauth or requirepass " +
 	"to the same value on all nodes; otherwise anyone who can reach the Raft port could join")
 
 // SecretSet holds the secrets with which nodes authenticate each other. Sets are immutable and
 // ordered by Term and Step, and a node replaces its set only with a newer one.
 type SecretSet struct {
-	Format int    `json:"format"`
+	Format int `json:"format"`
 	// Of the leader that created the set; 0 if it came from a config file.
-	Term   uint64 `json:"term"`
-	Step   uint64 `json:"step"`
+	Term uint64 `json:"term"`
+	Step uint64 `json:"step"`
 	// Secrets are the accepted secrets. The first is used for dialing. There are two during a
 	// rotation.
 	Secrets [][]byte `json:"secrets"`
 	// Incoming is set if the second secret is about to replace the first. Otherwise the second is
 	// about to be retired.
-	Coming bool     `json:"coming,omitempty"`
-	Ended  []string `json:"ended,omitempty"` // fingerprints of retired secrets, oldest first
+	Incoming bool     `json:"coming,omitempty"`
+	Retired  []string `json:"ended,omitempty"` // fingerprints of retired secrets, oldest first
 }
 
 func (r *SecretSet) newer(than *SecretSet) bool {
 	return r.Term > than.Term || r.Term == than.Term && r.Step > than.Step
 }
 
-func (r *SecretSet) same(as *SecretSet) bool {
+func (r *SecretSet) equal(as *SecretSet) bool {
 	return r.Term == as.Term && r.Step == as.Step && slices.EqualFunc(r.Secrets, as.Secrets, bytes.Equal)
 }
 
@@ -66,7 +66,7 @@ func (r *SecretSet) Latest() []byte {
 	switch {
 	case len(r.Secrets) == 0:
 		return nil
-	case r.Coming:
+	case r.Incoming:
 		return r.Secrets[1]
 	}
 	return r.Secrets[0]
@@ -75,38 +75,38 @@ func (r *SecretSet) Latest() []byte {
 // StartRotation returns the successor of r that introduces secret, created by the leader of term.
 // If the node is the only member, the new secret replaces the old one immediately.
 func (r *SecretSet) StartRotation(secret []byte, term uint64, alone bool) SecretSet {
-	next := SecretSet{Format: ringFormat, Term: term, Step: r.Step + 1, Secrets: [][]byte{secret}, Ended: slices.Clone(r.Ended)}
-	next.Ended = slices.DeleteFunc(next.Ended, func(name string) bool { return name == peerconn.Fingerprint(secret) })
+	next := SecretSet{Format: secretFormat, Term: term, Step: r.Step + 1, Secrets: [][]byte{secret}, Retired: slices.Clone(r.Retired)}
+	next.Retired = slices.DeleteFunc(next.Retired, func(name string) bool { return name == peerconn.Fingerprint(secret) })
 	if len(r.Secrets) > 0 && !alone {
-		next.Secrets, next.Coming = [][]byte{r.Secrets[0], secret}, true
+		next.Secrets, next.Incoming = [][]byte{r.Secrets[0], secret}, true
 	}
 	return next
 }
 
 // NextStep returns the successor of r during a rotation.
 func (r *SecretSet) NextStep(term uint64) SecretSet {
-	next := SecretSet{Format: ringFormat, Term: term, Step: r.Step + 1, Ended: r.Ended}
-	if r.Coming {
+	next := SecretSet{Format: secretFormat, Term: term, Step: r.Step + 1, Retired: r.Retired}
+	if r.Incoming {
 		next.Secrets = [][]byte{r.Secrets[1], r.Secrets[0]}
 		return next
 	}
 	next.Secrets = r.Secrets[:1]
-	next.Ended = append(slices.Clone(r.Ended), peerconn.Fingerprint(r.Secrets[1]))
-	next.Ended = next.Ended[max(0, len(next.Ended)-maxEnded):]
+	next.Retired = append(slices.Clone(r.Retired), peerconn.Fingerprint(r.Secrets[1]))
+	next.Retired = next.Retired[max(0, len(next.Retired)-maxRetired):]
 	return next
 }
 
 // supersededBy reports whether a node should replace r with to. Sets from different config files
 // are unordered, so the leader's wins.
-func (r *SecretSet) yields(to *SecretSet, leaders bool) bool {
-	return to.newer(r) || leaders && !r.newer(to) && !r.same(to)
+func (r *SecretSet) supersededBy(to *SecretSet, fromLeader bool) bool {
+	return to.newer(r) || fromLeader && !r.newer(to) && !r.equal(to)
 }
 
 func (r *SecretSet) check() error {
-	if err := raftlog.CheckFormat(r.Format, ringFormat); err != nil {
+	if err := raftlog.CheckFormat(r.Format, secretFormat); err != nil {
 		return err
 	}
-	if len(r.Secrets) < 1 || len(r.Secrets) > 2 || r.Coming && !r.Rotating() || len(r.Ended) > maxEnded {
+	if len(r.Secrets) < 1 || len(r.Secrets) > 2 || r.Incoming && !r.Rotating() || len(r.Retired) > maxRetired {
 		return raftlog.ErrDamaged
 	}
 	for _, s := range r.Secrets {
@@ -131,12 +131,12 @@ func DeriveSecret(password string) string {
 // the configuration on every start. A cluster member uses the stored set, which only Adopt changes.
 // A Keyring is safe for concurrent use.
 type Keyring struct {
-	cfg   *Options
+	opts  *Options
 	log   *slog.Logger
 	store *Dir
 	keys  atomic.Pointer[keys]
 
-	found bool // the set was loaded from disk
+	loaded bool // the set was loaded from disk
 
 	mu sync.Mutex // serializes changes
 }
@@ -144,78 +144,78 @@ type Keyring struct {
 // keys is an immutable secret set with its derived handshake keys.
 type keys struct {
 	SecretSet
-	own      []byte // the configured cluster-secret, if it is not in the set
-	accepted [][]byte // handshake keys, the one to dial with first
+	configured []byte   // the configured cluster-secret, if it is not in the set
+	accepted   [][]byte // handshake keys, the one to dial with first
 }
 
 func openKeyring(s *Dir) (*Keyring, error) {
-	k := &Keyring{cfg: s.cfg, log: s.log, store: s}
-	if err := os.RemoveAll(s.dir.ring() + ".tmp"); err != nil { // left by a killed process
+	k := &Keyring{opts: s.opts, log: s.log, store: s}
+	if err := os.RemoveAll(s.dir.secretPath() + ".tmp"); err != nil { // left by a killed process
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	id := s.identity.Load()
 	if id.Stage != StageEmpty {
-		if err := k.load(); err != nil || k.found {
+		if err := k.load(); err != nil || k.loaded {
 			return k, err
 		}
 	}
-	if err := s.cfg.checkSecret(id); err != nil {
+	if err := s.opts.checkSecret(id); err != nil {
 		return nil, err
 	}
-	secret := s.cfg.Secret
-	if secret == "" && s.cfg.Password != "" {
-		secret = DeriveSecret(s.cfg.Password)
+	secret := s.opts.Secret
+	if secret == "" && s.opts.Password != "" {
+		secret = DeriveSecret(s.opts.Password)
 	}
 	if secret != "" {
-		return k, k.replace(SecretSet{Format: ringFormat, Secrets: [][]byte{[]byte(secret)}})
+		return k, k.replace(SecretSet{Format: secretFormat, Secrets: [][]byte{[]byte(secret)}})
 	}
-	k.use(SecretSet{})
+	k.activate(SecretSet{})
 	return k, nil
 }
 
 // load activates the stored set, if there is one.
 func (k *Keyring) load() error {
-	stored, sealed, err := k.store.dir.readRing(k.store.key)
+	stored, sealed, err := k.store.dir.readSecrets(k.store.key)
 	if err != nil || stored == nil {
 		return err
 	}
-	k.found = true
-	k.use(*stored)
-	k.compare([]byte(k.cfg.Secret))
+	k.loaded = true
+	k.activate(*stored)
+	k.checkConfigured([]byte(k.opts.Secret))
 	if sealed != (k.store.key != nil) { // "holdfast rekey" was interrupted
-		return k.store.dir.writeRing(stored, k.store.key)
+		return k.store.dir.writeSecrets(stored, k.store.key)
 	}
 	return nil
 }
 
-func (k *Keyring) use(r SecretSet) {
+func (k *Keyring) activate(r SecretSet) {
 	next := &keys{SecretSet: r}
 	if old := k.keys.Load(); old != nil {
-		next.own = old.own
+		next.configured = old.configured
 	}
-	if r.has(next.own) || slices.Contains(r.Ended, peerconn.Fingerprint(next.own)) {
-		next.own = nil
+	if r.has(next.configured) || slices.Contains(r.Retired, peerconn.Fingerprint(next.configured)) {
+		next.configured = nil
 	}
-	next.settle()
+	next.derive()
 	k.keys.Store(next)
 }
 
-func (k *keys) settle() {
+func (k *keys) derive() {
 	k.accepted = nil
 	for _, s := range k.Secrets {
 		k.accepted = append(k.accepted, peerconn.DeriveKey(string(s)))
 	}
-	if k.own != nil {
-		k.accepted = append(k.accepted, peerconn.DeriveKey(string(k.own)))
+	if k.configured != nil {
+		k.accepted = append(k.accepted, peerconn.DeriveKey(string(k.configured)))
 	}
 }
 
 // replace atomically stores r and activates it. The caller holds k.mu or has not shared k yet.
 func (k *Keyring) replace(r SecretSet) error {
-	if err := k.store.dir.writeRing(&r, k.store.key); err != nil {
+	if err := k.store.dir.writeSecrets(&r, k.store.key); err != nil {
 		return &WriteError{err}
 	}
-	k.use(r)
+	k.activate(r)
 	return nil
 }
 
@@ -233,7 +233,7 @@ func (k *Keyring) Adopt(r *SecretSet, fromLeader bool) (changed bool, err error)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if !k.Current().yields(r, fromLeader) {
+	if !k.Current().supersededBy(r, fromLeader) {
 		return false, nil
 	}
 	err = k.replace(*r)
@@ -243,18 +243,18 @@ func (k *Keyring) Adopt(r *SecretSet, fromLeader bool) (changed bool, err error)
 // checkConfigured warns if the configured secret is not the cluster's. An unknown secret is
 // accepted in addition to the stored ones, so that the secret can be changed with a rolling
 // restart, and a node that missed a rotation can return with the current secret.
-func (k *Keyring) compare(configured []byte) {
+func (k *Keyring) checkConfigured(configured []byte) {
 	now := k.keys.Load()
 	switch {
 	case len(configured) == 0 || now.has(configured):
-	case slices.Contains(now.Ended, peerconn.Fingerprint(configured)):
+	case slices.Contains(now.Retired, peerconn.Fingerprint(configured)):
 		k.log.Warn("this node's cluster-secret was retired by RAFT SECRET: " +
 			"configure the current secret, or the node will be rejected if it loses its disk")
 	default:
 		k.log.Warn("this node's cluster-secret differs from the cluster's secret; accepting both: " +
 			"once all nodes have the new secret, run RAFT SECRET on the master to activate it and retire the old one")
-		next := &keys{SecretSet: now.SecretSet, own: configured}
-		next.settle()
+		next := &keys{SecretSet: now.SecretSet, configured: configured}
+		next.derive()
 		k.keys.Store(next)
 	}
 }
@@ -262,10 +262,10 @@ func (k *Keyring) compare(configured []byte) {
 // CheckPassword warns if the stored secret was not derived from the configured password, which
 // happens when the password is changed.
 func (k *Keyring) CheckPassword(ctx context.Context) {
-	if !k.found || k.cfg.Secret != "" || k.cfg.Password == "" {
+	if !k.loaded || k.opts.Secret != "" || k.opts.Password == "" {
 		return
 	}
-	derived := DeriveSecret(k.cfg.Password)
+	derived := DeriveSecret(k.opts.Password)
 	if ctx.Err() == nil && !k.keys.Load().has([]byte(derived)) {
 		k.log.Warn("the cluster secret was not derived from the current masterauth or requirepass, so this node would be rejected " +
 			"if it lost its disk; once all nodes have the new password, run RAFT SECRET on the master")

@@ -7,61 +7,61 @@ import (
 )
 
 // modelNode is a node's secret set and the state it tracks as leader.
-type ringNode struct {
+type modelNode struct {
 	SecretSet
-	term   uint64 // last term it led
-	stored map[int]storedRing // by node, as acknowledged in that term
+	term   uint64             // last term it led
+	stored map[int]setVersion // by node, as acknowledged in that term
 }
 
 // rotationModel simulates the members of a cluster during secret rotations.
-type ringModel struct {
-	nodes  []*ringNode
-	leader int
-	term   uint64
-	drawn  int // secrets generated so far
+type rotationModel struct {
+	nodes     []*modelNode
+	leader    int
+	term      uint64
+	generated int // secrets generated so far
 }
 
-func newRingModel() *ringModel {
-	m := new(ringModel)
+func newRotationModel() *rotationModel {
+	m := new(rotationModel)
 	for range 3 {
-		m.nodes = append(m.nodes, &ringNode{SecretSet: SecretSet{Format: ringFormat, Secrets: [][]byte{[]byte("first")}}})
+		m.nodes = append(m.nodes, &modelNode{SecretSet: SecretSet{Format: secretFormat, Secrets: [][]byte{[]byte("first")}}})
 	}
 	m.elect(0)
 	return m
 }
 
-func (m *ringModel) elect(id int) {
+func (m *rotationModel) elect(id int) {
 	m.term++
 	m.leader = id
-	m.nodes[id].term, m.nodes[id].stored = m.term, map[int]storedRing{}
+	m.nodes[id].term, m.nodes[id].stored = m.term, map[int]setVersion{}
 }
 
 // exchange sends the leader's set to a node, as package cluster does.
-func (m *ringModel) exchange(id int) {
+func (m *rotationModel) exchange(id int) {
 	l, n := m.nodes[m.leader], m.nodes[id]
 	if l == n {
 		return
 	}
-	if n.yields(&l.SecretSet, true) {
+	if n.supersededBy(&l.SecretSet, true) {
 		n.SecretSet = l.SecretSet
 	}
-	l.stored[id] = storedRing{term: n.Term, step: n.Step}
-	if l.yields(&n.SecretSet, false) {
+	l.stored[id] = setVersion{term: n.Term, step: n.Step}
+	if l.supersededBy(&n.SecretSet, false) {
 		l.SecretSet = n.SecretSet
 	}
 }
 
 // act makes a node start a rotation or take the next step. The node may have lost leadership since
 // it confirmed it.
-func (m *ringModel) act(id int) {
+func (m *rotationModel) act(id int) {
 	n := m.nodes[id]
 	var next SecretSet
 	switch {
 	case n.stored == nil:
 		return
 	case !n.Rotating():
-		m.drawn++
-		next = n.StartRotation(fmt.Append(nil, "secret ", m.drawn), n.term, false)
+		m.generated++
+		next = n.StartRotation(fmt.Append(nil, "secret ", m.generated), n.term, false)
 	default:
 		for other := range m.nodes {
 			if has := n.stored[other]; other != id && (has.term != n.Term || has.step != n.Step) {
@@ -70,7 +70,7 @@ func (m *ringModel) act(id int) {
 		}
 		next = n.NextStep(n.term)
 	}
-	if n.yields(&next, true) {
+	if n.supersededBy(&next, true) {
 		n.SecretSet = next
 	}
 }
@@ -81,7 +81,7 @@ func FuzzSecretChange(f *testing.F) {
 	f.Add([]byte{3, 1, 2, 3, 1, 2, 3, 1, 2})
 	f.Add([]byte{3, 1, 7, 0, 2, 4, 3, 0, 2, 4, 6, 1, 2, 5, 3})
 	f.Fuzz(func(t *testing.T, events []byte) {
-		m := newRingModel()
+		m := newRotationModel()
 		for i, e := range events {
 			switch id := int(e % 3); e / 3 % 3 {
 			case 0:
@@ -118,5 +118,5 @@ func FuzzSecretChange(f *testing.F) {
 	})
 }
 
-// storedRing is the version of a secret set that a node has stored.
-type storedRing struct{ term, step uint64 }
+// setVersion is the version of a secret set that a node has stored.
+type setVersion struct{ term, step uint64 }

@@ -17,21 +17,21 @@ import (
 const secretFile = "secret.json"
 
 // sealedSecrets is the content of an encrypted secretFile.
-type sealedRing struct {
+type sealedSecrets struct {
 	Format int    `json:"format"`
 	Sealed []byte `json:"sealed"`
 }
 
-func (d *directory) ring() string { return filepath.Join(d.path, secretFile) }
+func (d *directory) secretPath() string { return filepath.Join(d.path, secretFile) }
 
 // readSecrets returns the stored set, or nil if there is none, and whether it is encrypted. key is
 // the data encryption key, or nil without encryption.
-func (d *directory) readRing(key *seal.Key) (r *SecretSet, sealed bool, err error) {
+func (d *directory) readSecrets(key *seal.Key) (r *SecretSet, sealed bool, err error) {
 	var stored struct {
 		SecretSet
 		Sealed []byte `json:"sealed"`
 	}
-	err = raftlog.ReadObject(d.ring(), ringFormat, &stored)
+	err = raftlog.ReadObject(d.secretPath(), secretFormat, &stored)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, false, nil
@@ -42,37 +42,37 @@ func (d *directory) readRing(key *seal.Key) (r *SecretSet, sealed bool, err erro
 	case key == nil:
 		err = raftlog.ErrNoKey
 	default:
-		var text []byte
-		if text, err = key.For(secretFile).Open(stored.Sealed, nil); err == nil {
-			r, err = ParseSecretSet(text)
+		var data []byte
+		if data, err = key.For(secretFile).Open(stored.Sealed, nil); err == nil {
+			r, err = ParseSecretSet(data)
 		}
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("%s: %w", d.ring(), err)
+		return nil, false, fmt.Errorf("%s: %w", d.secretPath(), err)
 	}
 	return r, stored.Sealed != nil, nil
 }
 
 // ParseSecretSet decodes and validates a JSON-encoded set.
-func ParseSecretSet(text []byte) (*SecretSet, error) {
+func ParseSecretSet(data []byte) (*SecretSet, error) {
 	r := new(SecretSet)
-	if err := json.Unmarshal(text, r); err != nil {
+	if err := json.Unmarshal(data, r); err != nil {
 		return nil, fmt.Errorf("%w: %w", raftlog.ErrDamaged, err)
 	}
 	return r, r.check()
 }
 
 // writeSecrets atomically replaces the stored set.
-func (d *directory) writeRing(r *SecretSet, key *seal.Key) error {
+func (d *directory) writeSecrets(r *SecretSet, key *seal.Key) error {
 	var stored any = r
 	if key != nil {
-		text, err := json.Marshal(r)
+		data, err := json.Marshal(r)
 		if err != nil {
 			return err
 		}
-		stored = sealedRing{ringFormat, key.For(secretFile).Seal(nil, text, nil)}
+		stored = sealedSecrets{secretFormat, key.For(secretFile).Seal(nil, data, nil)}
 	}
-	if err := raftlog.WriteObject(d.ring(), stored); err != nil {
+	if err := raftlog.WriteObject(d.secretPath(), stored); err != nil {
 		return fmt.Errorf("store cluster secret: %w", err)
 	}
 	return nil
@@ -80,23 +80,23 @@ func (d *directory) writeRing(r *SecretSet, key *seal.Key) error {
 
 // rewriteSecrets encrypts or decrypts the stored set for Rekey. It changes nothing if the master
 // key is wrong.
-func (d *directory) rewriteRing(master *seal.Key, sealed bool) error {
-	if _, err := os.Stat(d.ring()); err != nil || master == nil {
+func (d *directory) rewriteSecrets(master *seal.Key, sealed bool) error {
+	if _, err := os.Stat(d.secretPath()); err != nil || master == nil {
 		return nil //nolint:nilerr // nothing to rewrite
 	}
-	key, err := raftlog.OpenKey(d.raft(), master)
+	key, err := raftlog.OpenKey(d.raftPath(), master)
 	if err != nil {
 		return nil //nolint:nilerr // raftlog.Rekey reports the error
 	}
-	r, is, err := d.readRing(key)
-	if err != nil || is == sealed {
+	r, wasSealed, err := d.readSecrets(key)
+	if err != nil || wasSealed == sealed {
 		return err
 	}
 	if !sealed {
 		key = nil
 	}
-	if err := d.writeRing(r, key); err != nil {
+	if err := d.writeSecrets(r, key); err != nil {
 		return err
 	}
-	return durable.SameOwner(d.ring(), filepath.Join(d.path, lockFile))
+	return durable.SameOwner(d.secretPath(), filepath.Join(d.path, lockFile))
 }

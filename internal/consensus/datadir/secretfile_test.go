@@ -15,23 +15,23 @@ func FuzzRing(f *testing.F) {
 	f.Add([]byte(`{"format":1,"secrets":["b2xk"],"coming":true}`))
 	f.Add([]byte(`{"format":2}`))
 	f.Add([]byte(`null`))
-	f.Fuzz(func(t *testing.T, text []byte) {
-		r, err := ParseSecretSet(text)
+	f.Fuzz(func(t *testing.T, data []byte) {
+		r, err := ParseSecretSet(data)
 		if err != nil {
 			return
 		}
 		again, err := json.Marshal(r)
 		if err != nil || len(r.Latest()) == 0 {
-			t.Fatalf("%s: %v, last %q", text, err, r.Latest())
+			t.Fatalf("%s: %v, last %q", data, err, r.Latest())
 		}
-		if len(again) > peerconn.MaxFrame-box {
+		if len(again) > peerconn.MaxFrame-sealOverhead {
 			t.Errorf("%d bytes do not fit in a frame", len(again))
 		}
-		if same, err := ParseSecretSet(again); err != nil || !same.same(r) || !bytes.Equal(same.Latest(), r.Latest()) {
-			t.Errorf("%s became %s, %v", text, again, err)
+		if same, err := ParseSecretSet(again); err != nil || !same.equal(r) || !bytes.Equal(same.Latest(), r.Latest()) {
+			t.Errorf("%s became %s, %v", data, again, err)
 		}
 	})
 }
 
 // sealOverhead is the size of the authentication tag of an encrypted set.
-const box = 16
+const sealOverhead = 16

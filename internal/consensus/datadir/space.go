@@ -44,18 +44,18 @@ type SpaceLevel int32
 // The space levels, in order of severity.
 const (
 	SpaceOK   SpaceLevel = iota
-	SpaceLow // the master rejects writes that add data
-	SpaceFull // the master rejects all client writes
+	SpaceLow             // the master rejects writes that add data
+	SpaceFull            // the master rejects all client writes
 )
 
 // next returns the level that follows s for the given free space, with hysteresis.
-func (s SpaceLevel) next(room, mark int64) SpaceLevel {
+func (s SpaceLevel) next(free, threshold int64) SpaceLevel {
 	switch {
-	case room < mark/2:
+	case free < threshold/2:
 		return SpaceFull
-	case room < mark:
+	case free < threshold:
 		return max(s, SpaceLow)
-	case room < 2*mark:
+	case free < 2*threshold:
 		return min(s, SpaceLow)
 	}
 	return SpaceOK
@@ -63,17 +63,17 @@ func (s SpaceLevel) next(room, mark int64) SpaceLevel {
 
 // boltShare limits log retention to this fraction of the volume for a bolt file, which never
 // shrinks.
-const lastingShare = 8
+const boltShare = 8
 
 // spaceInterval is how often free space is checked. At 500 MB/s, less than half of the default
 // threshold is written in between.
-const spaceEvery = 250 * time.Millisecond
+const spaceInterval = 250 * time.Millisecond
 
 // File names in the data directory.
 const (
 	reserveFile  = "reserve"
-	shortageFile = "disk-low" // exists while the disk is low
-	fullWord     = "full" // content of lowSpaceFile while the disk is full
+	lowSpaceFile = "disk-low" // exists while the disk is low
+	fullMarker   = "full"     // content of lowSpaceFile while the disk is full
 )
 
 // Space monitors free space in the data directory. Borrow may only be called from the callbacks of
@@ -84,57 +84,57 @@ type Space struct {
 	log        *slog.Logger
 	adjustFree func(int64) int64 // may be nil
 
-	lack    atomic.Int32 // a SpaceLevel
-	scarce  atomic.Bool // free space is below twice the threshold
-	roomy   atomic.Bool // there is enough free space for log retention
-	lasting atomic.Int64 // boltShare of the volume, in bytes
-	beside  atomic.Int64 // free bytes excluding the reserve; negative if the reserve does not fit
-	have    atomic.Bool // the reserve file exists
-	blind   atomic.Bool   // the last check failed
-	volume  Volume        // at the last check
-	notYet  time.Duration // clock.Mono of the next attempt to create the reserve
+	level        atomic.Int32  // a SpaceLevel
+	scarce       atomic.Bool   // free space is below twice the threshold
+	canRetain    atomic.Bool   // there is enough free space for log retention
+	maxBoltBytes atomic.Int64  // boltShare of the volume, in bytes
+	available    atomic.Int64  // free bytes excluding the reserve; negative if the reserve does not fit
+	reserved     atomic.Bool   // the reserve file exists
+	unknown      atomic.Bool   // the last check failed
+	volume       Volume        // at the last check
+	retryAt      time.Duration // clock.Mono of the next attempt to create the reserve
 }
 
 // OpenSpace performs the first free space check. It returns the monitor and the measured volume,
 // which is zero if monitoring is disabled or the check failed.
 func (s *Dir) OpenSpace() (*Space, Volume) {
-	space := &Space{cfg: s.cfg.Space, dir: s.cfg.Dir, log: s.log, adjustFree: s.cfg.AdjustFree}
+	space := &Space{cfg: s.opts.Space, dir: s.opts.Dir, log: s.log, adjustFree: s.opts.AdjustFree}
 	space.start()
 	return space, space.volume
 }
 
 func (s *Space) start() {
 	if s.cfg.Mark == 0 {
-		s.roomy.Store(true)
-		s.lasting.Store(math.MaxInt64)
+		s.canRetain.Store(true)
+		s.maxBoltBytes.Store(math.MaxInt64)
 		return
 	}
 	if v, err := s.cfg.volumeOf(s.dir); err == nil { // refresh logs any error
-		v.fit(&s.cfg)
+		v.limitSpace(&s.cfg)
 	}
-	s.have.Store(s.found())
-	s.lack.Store(int32(s.remembered()))
-	s.look()
+	s.reserved.Store(s.reserveExists())
+	s.level.Store(int32(s.loadLevel()))
+	s.refresh()
 }
 
 // Run checks free space periodically until ctx is canceled. It calls changed when the level
 // changes, and reclaim while space is scarce. A hung disk blocks only this goroutine.
-func (s *Space) Run(ctx context.Context, changed, relieve func()) {
+func (s *Space) Run(ctx context.Context, changed, reclaim func()) {
 	if s.cfg.Mark == 0 {
 		return
 	}
-	tick := time.NewTicker(spaceEvery)
+	tick := time.NewTicker(spaceInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			if s.look() {
+			if s.refresh() {
 				changed()
 			}
 			if s.scarce.Load() {
-				relieve()
+				reclaim()
 			}
 		}
 	}
@@ -142,9 +142,9 @@ func (s *Space) Run(ctx context.Context, changed, relieve func()) {
 
 // refresh measures free space and creates or deletes the reserve. It reports whether the level
 // changed.
-func (s *Space) look() (changed bool) {
+func (s *Space) refresh() (changed bool) {
 	v, err := s.cfg.volumeOf(s.dir)
-	if s.blind.Swap(err != nil) != (err != nil) && err != nil {
+	if s.unknown.Swap(err != nil) != (err != nil) && err != nil {
 		s.log.Warn("cannot determine free disk space", "err", err)
 	}
 	if err != nil {
@@ -153,50 +153,50 @@ func (s *Space) look() (changed bool) {
 	if s.adjustFree != nil {
 		v.Free = s.adjustFree(v.Free)
 	}
-	beside := v.Free
-	if !s.have.Load() {
-		beside -= s.cfg.Reserve
+	available := v.Free
+	if !s.reserved.Load() {
+		available -= s.cfg.Reserve
 	}
 	s.volume = v
-	s.beside.Store(beside)
-	room := min(beside, v.filesLeft(s.cfg.Mark))
-	s.scarce.Store(room < 2*s.cfg.Mark)
-	s.roomy.Store(v.roomy(room, s.cfg.Mark))
-	s.lasting.Store(v.Size / lastingShare)
+	s.available.Store(available)
+	free := min(available, v.inodeBytes(s.cfg.Mark))
+	s.scarce.Store(free < 2*s.cfg.Mark)
+	s.canRetain.Store(v.allowsRetention(free, s.cfg.Mark))
+	s.maxBoltBytes.Store(v.Size / boltShare)
 	old := s.Level()
-	now := old.next(room, s.cfg.Mark)
+	now := old.next(free, s.cfg.Mark)
 	if now != old {
-		s.lack.Store(int32(now))
+		s.level.Store(int32(now))
 		s.logChange(old, now)
-		s.remember(now)
+		s.saveLevel(now)
 	}
-	switch have := s.have.Load(); {
-	case have && v.Free < s.cfg.Mark/4:
-		s.release()
-	case !have && now == SpaceOK:
-		s.make()
+	switch reserved := s.reserved.Load(); {
+	case reserved && v.Free < s.cfg.Mark/4:
+		s.releaseReserve()
+	case !reserved && now == SpaceOK:
+		s.createReserve()
 	}
 	return now != old
 }
 
 func (s *Space) logChange(old, now SpaceLevel) {
-	facts := []any{"free", max(0, s.beside.Load()), "mark", s.cfg.Mark, "free_files", s.volume.FreeFiles}
+	attrs := []any{"free", max(0, s.available.Load()), "mark", s.cfg.Mark, "free_files", s.volume.FreeFiles}
 	switch {
 	case now == SpaceOK:
-		s.log.Info("disk space has recovered", facts...)
+		s.log.Info("disk space has recovered", attrs...)
 	case now == SpaceFull:
-		s.log.Error("disk is almost full; the master rejects all writes while its disk or too many others are almost full", facts...)
+		s.log.Error("disk is almost full; the master rejects all writes while its disk or too many others are almost full", attrs...)
 	case old == SpaceOK:
-		s.log.Error("disk space is low; the master accepts only writes that remove data while its disk or too many others are low", facts...)
+		s.log.Error("disk space is low; the master accepts only writes that remove data while its disk or too many others are low", attrs...)
 	default:
-		s.log.Warn("disk is no longer almost full, but space is still low; the master accepts writes that remove data", facts...)
+		s.log.Warn("disk is no longer almost full, but space is still low; the master accepts writes that remove data", attrs...)
 	}
 }
 
 // saveLevel persists the level so that a restart does not reset the hysteresis.
-func (s *Space) remember(now SpaceLevel) {
+func (s *Space) saveLevel(now SpaceLevel) {
 	const owner = 0o600
-	path := filepath.Join(s.dir, shortageFile)
+	path := filepath.Join(s.dir, lowSpaceFile)
 	var err error
 	switch now {
 	case SpaceOK:
@@ -204,26 +204,26 @@ func (s *Space) remember(now SpaceLevel) {
 	case SpaceLow:
 		err = os.WriteFile(path, nil, owner)
 	case SpaceFull:
-		err = os.WriteFile(path, []byte(fullWord), owner)
+		err = os.WriteFile(path, []byte(fullMarker), owner)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("cannot persist the disk space level", "err", err)
 	}
 }
 
-func (s *Space) remembered() SpaceLevel {
-	word, err := os.ReadFile(filepath.Join(s.dir, shortageFile))
+func (s *Space) loadLevel() SpaceLevel {
+	content, err := os.ReadFile(filepath.Join(s.dir, lowSpaceFile))
 	switch {
 	case err != nil:
 		return SpaceOK
-	case string(word) == fullWord:
+	case string(content) == fullMarker:
 		return SpaceFull
 	}
 	return SpaceLow
 }
 
 // Level returns the current space level.
-func (s *Space) Level() SpaceLevel { return SpaceLevel(s.lack.Load()) }
+func (s *Space) Level() SpaceLevel { return SpaceLevel(s.level.Load()) }
 
 // Threshold returns the effective low-space threshold in bytes.
 func (s *Space) Threshold() int64 { return s.cfg.Mark }
@@ -232,7 +232,9 @@ func (s *Space) Threshold() int64 { return s.cfg.Mark }
 func (s *Space) Scarce() bool { return s.scarce.Load() }
 
 // Free returns the free bytes, excluding the reserve, and whether the reserve file exists.
-func (s *Space) Free() (bytes int64, reserved bool) { return max(0, s.beside.Load()), s.have.Load() }
+func (s *Space) Free() (bytes int64, reserved bool) {
+	return max(0, s.available.Load()), s.reserved.Load()
+}
 
 // maxSegments limits the number of retained log segments, each of which is an open file.
 const maxSegments = 256
@@ -241,48 +243,48 @@ const maxSegments = 256
 // still fit.
 func (s *Space) AllowsRetention(need int64) bool {
 	dir := filepath.Join(s.dir, raftDir)
-	return s.roomy.Load() && s.Fits(need) && raftlog.Segments(dir) <= maxSegments && raftlog.BoltSize(dir) <= s.lasting.Load()
+	return s.canRetain.Load() && s.Fits(need) && raftlog.Segments(dir) <= maxSegments && raftlog.BoltSize(dir) <= s.maxBoltBytes.Load()
 }
 
 // Fits reports whether bytes can be written, for example for a snapshot, without using up the space
 // that the log needs.
 func (s *Space) Fits(bytes int64) bool {
-	return s.cfg.Mark == 0 || s.blind.Load() || s.beside.Load()-bytes >= s.cfg.Mark/2
+	return s.cfg.Mark == 0 || s.unknown.Load() || s.available.Load()-bytes >= s.cfg.Mark/2
 }
 
 // reserveExists reports whether the reserve file is fully allocated.
-func (s *Space) found() bool {
+func (s *Space) reserveExists() bool {
 	const sector = 512 // unit of Stat_t.Blocks
 	var st unix.Stat_t
-	return s.cfg.Reserve > 0 && unix.Stat(s.reserve(), &st) == nil && st.Size == s.cfg.Reserve && st.Blocks*sector >= s.cfg.Reserve
+	return s.cfg.Reserve > 0 && unix.Stat(s.reservePath(), &st) == nil && st.Size == s.cfg.Reserve && st.Blocks*sector >= s.cfg.Reserve
 }
 
-func (s *Space) reserve() string { return filepath.Join(s.dir, reserveFile) }
+func (s *Space) reservePath() string { return filepath.Join(s.dir, reserveFile) }
 
 // reserveRetry is the interval between attempts to create the reserve.
 const reserveRetry = time.Minute
 
-func (s *Space) make() {
+func (s *Space) createReserve() {
 	now := clock.Mono()
-	if s.cfg.Reserve == 0 || now < s.notYet {
+	if s.cfg.Reserve == 0 || now < s.retryAt {
 		return
 	}
-	err := durable.Reserve(s.reserve(), s.cfg.Reserve)
+	err := durable.Reserve(s.reservePath(), s.cfg.Reserve)
 	if err == nil {
-		s.have.Store(true)
+		s.reserved.Store(true)
 		return
 	}
-	s.notYet = now + reserveRetry
-	_ = os.Remove(s.reserve()) // a partial file
+	s.retryAt = now + reserveRetry
+	_ = os.Remove(s.reservePath()) // a partial file
 	s.log.Warn("cannot reserve disk space", "bytes", s.cfg.Reserve, "err", err)
 }
 
-func (s *Space) release() {
-	if err := os.Remove(s.reserve()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (s *Space) releaseReserve() {
+	if err := os.Remove(s.reservePath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Error("cannot delete the reserve file", "err", err)
 		return
 	}
-	s.have.Store(false)
+	s.reserved.Store(false)
 	s.log.Error("disk is almost full; released the reserve so that log compaction, failover and membership changes remain possible",
 		"free", s.volume.Free, "reserve", s.cfg.Reserve)
 }
@@ -290,16 +292,16 @@ func (s *Space) release() {
 // Borrow reports whether bytes may be written in order to reclaim space. It is more permissive than
 // Fits and releases the reserve if necessary. The reserve is recreated once there is space.
 func (s *Space) Borrow(bytes int64) bool {
-	s.look()
+	s.refresh()
 	if s.Fits(bytes) {
 		return true
 	}
 	if s.volume.Free-bytes >= s.cfg.Mark/4 {
 		return true
 	}
-	if !s.have.Load() || s.volume.Free+s.cfg.Reserve-bytes < s.cfg.Mark/4 {
+	if !s.reserved.Load() || s.volume.Free+s.cfg.Reserve-bytes < s.cfg.Mark/4 {
 		return false
 	}
-	s.release()
+	s.releaseReserve()
 	return true
 }

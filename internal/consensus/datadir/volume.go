@@ -32,21 +32,21 @@ func volumeOf(dir string) (Volume, error) {
 // for slow followers, and the low-space threshold. They do not limit the defaults on volumes of 4
 // GiB or more.
 const (
-	segmentShare = 64
-	logShare     = 8
-	trailShare   = 32
-	markShare    = 8
+	segmentShare   = 64
+	logShare       = 8
+	trailShare     = 32
+	thresholdShare = 8
 
 	// segmentBytes is the default log segment size. The first segment of a new log is slow to write
 	// because it is not preallocated (see walfs). Half of raft-wal's default shortens that phase
 	// and halves the space taken by a preallocated segment.
 	segmentBytes = 32 << 20
 	minSegment   = 4 << 20
-	minMark      = 64 << 20 // holds two entries of the default maximum size
+	minThreshold = 64 << 20 // holds two entries of the default maximum size
 )
 
 // segmentSize returns the log segment size, given the results of volumeOf.
-func sizeSegments(v Volume, err error) int {
+func segmentSize(v Volume, err error) int {
 	if err != nil {
 		return segmentBytes
 	}
@@ -54,11 +54,11 @@ func sizeSegments(v Volume, err error) int {
 }
 
 // limitSpace lowers the threshold and the reserve to fit this volume.
-func (v *Volume) fit(s *SpaceConfig) {
+func (v *Volume) limitSpace(s *SpaceConfig) {
 	if v.Size == 0 {
 		return
 	}
-	s.Mark = min(s.Mark, max(v.Size/markShare, minMark))
+	s.Mark = min(s.Mark, max(v.Size/thresholdShare, minThreshold))
 	s.Reserve = min(s.Reserve, s.Mark/2)
 }
 
@@ -72,27 +72,27 @@ func (v *Volume) LimitLog(snapshot, trailing int64) (int64, int64) {
 
 // lowInodes is the number of free inodes that is equivalent to the byte threshold. On small file
 // systems, an eighth of all inodes is used instead.
-const fewFiles = 256
+const lowInodes = 256
 
 // inodeBytes converts the free inodes to an equivalent number of free bytes, which is unlimited if
 // inodes are plentiful.
-func (v *Volume) filesLeft(mark int64) int64 {
-	few := min(fewFiles, max(v.Files/markShare, 1))
+func (v *Volume) inodeBytes(threshold int64) int64 {
+	few := min(lowInodes, max(v.Files/thresholdShare, 1))
 	if v.Files <= 0 || v.FreeFiles > 4*few {
 		return math.MaxInt64
 	}
-	return v.FreeFiles * mark / few
+	return v.FreeFiles * threshold / few
 }
 
 // Log retention leaves free a multiple of the threshold, and a fraction of the volume up to a
 // maximum number of bytes.
 const (
-	roomyMarks = 4
-	roomyShare = 4
-	roomyMost  = 16 << 30
+	retentionThresholds  = 4
+	retentionShare       = 4
+	maxRetentionHeadroom = 16 << 30
 )
 
 // allowsRetention reports whether the retained history may grow with the given free space.
-func (v *Volume) roomy(room, mark int64) bool {
-	return room >= max(roomyMarks*mark, min(v.Size/roomyShare, roomyMost))
+func (v *Volume) allowsRetention(free, threshold int64) bool {
+	return free >= max(retentionThresholds*threshold, min(v.Size/retentionShare, maxRetentionHeadroom))
 }

@@ -13,7 +13,7 @@ func TestMarksFitTheVolume(t *testing.T) {
 		{1 << 20, 256, 128, 512, 128},
 	} {
 		s, v := SpaceConfig{Mark: 256 * mib, Reserve: 128 * mib}, Volume{Size: tt.size * mib}
-		v.fit(&s)
+		v.limitSpace(&s)
 		snapshot, trailing := v.LimitLog(512*mib, 128*mib)
 		if s.Mark != tt.mark*mib || s.Reserve != tt.reserve*mib || snapshot != tt.log*mib || trailing != tt.trail*mib {
 			t.Errorf("%d MiB: threshold %d, reserve %d, log %d, trailing %d", tt.size, s.Mark/mib, s.Reserve/mib, snapshot/mib, trailing/mib)
@@ -25,8 +25,8 @@ func TestMarksFitTheVolume(t *testing.T) {
 func TestThePastLeavesSomeOfTheVolume(t *testing.T) {
 	const gib = 1 << 30
 	for _, tt := range []struct {
-		size, room, mark int64
-		roomy            bool
+		size, free, mark int64
+		want             bool
 	}{
 		{250 * gib, 50 * gib, gib / 4, true},
 		{250 * gib, 15 * gib, gib / 4, false},
@@ -34,8 +34,8 @@ func TestThePastLeavesSomeOfTheVolume(t *testing.T) {
 		{20 * gib, 4 * gib, gib / 4, false},
 		{2 * gib, gib * 3 / 4, gib / 4, false},
 	} {
-		if v := (Volume{Size: tt.size}); v.roomy(tt.room, tt.mark) != tt.roomy {
-			t.Errorf("%d of %d GiB free: allowsRetention = %v", tt.room/gib, tt.size/gib, !tt.roomy)
+		if v := (Volume{Size: tt.size}); v.allowsRetention(tt.free, tt.mark) != tt.want {
+			t.Errorf("%d of %d GiB free: allowsRetention = %v", tt.free/gib, tt.size/gib, !tt.want)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 // Logger logs repeated messages at increasing intervals. It is safe for concurrent use.
 type Logger struct {
 	log     *slog.Logger
-	limiter repeats
+	limiter limiter
 }
 
 // New returns a Logger that writes to log.
@@ -28,16 +28,16 @@ func (l *Logger) Log(key string, level slog.Level, msg string, args ...any) {
 // LogAttempt is like Log for failed connection attempts, but always uses the longest interval. The
 // message still recurs, because the cause may have changed.
 func (l *Logger) LogAttempt(key string, level slog.Level, msg string, args ...any) {
-	l.write(key, repeatPauseMax, level, msg, args)
+	l.write(key, maxInterval, level, msg, args)
 }
 
-func (l *Logger) write(key string, least time.Duration, level slog.Level, msg string, args []any) {
-	left, ok := l.limiter.admits(key, least, clock.Mono())
+func (l *Logger) write(key string, atLeast time.Duration, level slog.Level, msg string, args []any) {
+	suppressed, ok := l.limiter.allow(key, atLeast, clock.Mono())
 	if !ok {
 		return
 	}
-	if left > 0 {
-		args = append(args, "times_before", left)
+	if suppressed > 0 {
+		args = append(args, "times_before", suppressed)
 	}
 	if level >= slog.LevelWarn {
 		l.log.Warn(msg, args...)
@@ -48,57 +48,57 @@ func (l *Logger) write(key string, least time.Duration, level slog.Level, msg st
 
 // limiter decides which repeated messages are logged. The zero value is ready to use and safe for
 // concurrent use.
-type repeats struct {
-	mu   sync.Mutex
-	last map[string]repeated // by key; stale entries are pruned
+type limiter struct {
+	mu      sync.Mutex
+	entries map[string]entry // by key; stale entries are pruned
 }
 
 // entry is the history of one message key.
-type repeated struct {
+type entry struct {
 	seen, logged time.Duration // clock.Mono
-	pause        time.Duration // minimum time until it is logged again
-	left         int           // occurrences since it was last logged
+	interval     time.Duration // minimum time until it is logged again
+	suppressed   int           // occurrences since it was last logged
 }
 
 const (
-	repeatPause    = 5 * time.Second
-	repeatPauseMax = 10 * time.Minute
-	repeatGap      = 30 * time.Second // Raft retries some operations only every 10 s
-	maxRepeats     = 100              // excluding the shared overflow key
+	minInterval = 5 * time.Second
+	maxInterval = 10 * time.Minute
+	staleAfter  = 30 * time.Second // Raft retries some operations only every 10 s
+	maxKeys     = 100              // excluding the shared overflow key
 )
 
 // stale reports whether the message has been absent long enough to count as new.
-func (r repeated) stale(now time.Duration) bool { return now-r.seen > repeatGap }
+func (r entry) stale(now time.Duration) bool { return now-r.seen > staleAfter }
 
 // allow reports whether the message with the given key may be logged, and how many occurrences were
 // suppressed since it last was. While the message keeps recurring, it is logged at most once per
 // atLeast.
-func (r *repeats) admits(key string, least, now time.Duration) (left int, ok bool) {
+func (r *limiter) allow(key string, atLeast, now time.Duration) (suppressed int, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, known := r.last[key]; !known {
-		maps.DeleteFunc(r.last, func(_ string, old repeated) bool { return old.stale(now) })
-		if len(r.last) >= maxRepeats {
+	if _, known := r.entries[key]; !known {
+		maps.DeleteFunc(r.entries, func(_ string, old entry) bool { return old.stale(now) })
+		if len(r.entries) >= maxKeys {
 			key = "" // remote hosts can generate unlimited keys, so the overflow shares one
 		}
 	}
-	last, known := r.last[key]
+	last, known := r.entries[key]
 	ok = true
 	switch {
 	case !known || last.stale(now):
-		left = last.left
-		last = repeated{logged: now, pause: repeatPause}
-	case now-last.logged < max(last.pause, least):
+		suppressed = last.suppressed
+		last = entry{logged: now, interval: minInterval}
+	case now-last.logged < max(last.interval, atLeast):
 		ok = false
-		last.left++
+		last.suppressed++
 	default:
-		left = last.left
-		last.logged, last.pause, last.left = now, min(2*last.pause, repeatPauseMax), 0
+		suppressed = last.suppressed
+		last.logged, last.interval, last.suppressed = now, min(2*last.interval, maxInterval), 0
 	}
 	last.seen = now
-	if r.last == nil {
-		r.last = map[string]repeated{}
+	if r.entries == nil {
+		r.entries = map[string]entry{}
 	}
-	r.last[key] = last
-	return left, ok
+	r.entries[key] = last
+	return suppressed, ok
 }

@@ -13,25 +13,25 @@ import (
 
 // A repeated message is logged at increasing intervals, and immediately after a gap.
 func TestRepeatedLinesBecomeRare(t *testing.T) {
-	s := new(repeats)
+	s := new(limiter)
 	const every = 250 * time.Millisecond
 	lines, all, now := 0, 0, time.Hour
 	for range int(time.Minute / every) {
-		if left, ok := s.admits("campaign failed", 0, now); ok {
+		if suppressed, ok := s.allow("campaign failed", 0, now); ok {
 			lines++
-			all += left + 1
+			all += suppressed + 1
 		}
 		now += every
 	}
 	if lines < 2 || lines > 5 {
 		t.Errorf("%d lines in a minute", lines)
 	}
-	now += 2 * repeatGap
-	left, ok := s.admits("campaign failed", 0, now)
+	now += 2 * staleAfter
+	suppressed, ok := s.allow("campaign failed", 0, now)
 	if !ok {
 		t.Error("message was not logged after a gap")
 	}
-	if all += left; all != int(time.Minute/every) {
+	if all += suppressed; all != int(time.Minute/every) {
 		t.Errorf("the log accounts for %d events, want %d", all, int(time.Minute/every))
 	}
 }
@@ -39,46 +39,46 @@ func TestRepeatedLinesBecomeRare(t *testing.T) {
 // Continuous connection attempts are logged rarely but never silenced, because the cause or the
 // client at that address may change.
 func TestAttemptsAreFewLines(t *testing.T) {
-	s := new(repeats)
+	s := new(limiter)
 	var logged []time.Duration
 	const every = 10 * time.Second
 	for now := time.Duration(0); now < time.Hour; now += every {
-		if _, ok := s.admits("refused", repeatPauseMax, time.Hour+now); ok {
+		if _, ok := s.allow("refused", maxInterval, time.Hour+now); ok {
 			logged = append(logged, now)
 		}
 	}
-	if len(logged) != int(time.Hour/repeatPauseMax) {
+	if len(logged) != int(time.Hour/maxInterval) {
 		t.Errorf("lines in an hour: %v", logged)
 	}
-	if left, ok := s.admits("refused", repeatPauseMax, 2*time.Hour+2*repeatGap); !ok || left != int(repeatPauseMax/every)-1 {
-		t.Errorf("after a gap: logged = %v, suppressed = %d", ok, left)
+	if suppressed, ok := s.allow("refused", maxInterval, 2*time.Hour+2*staleAfter); !ok || suppressed != int(maxInterval/every)-1 {
+		t.Errorf("after a gap: logged = %v, suppressed = %d", ok, suppressed)
 	}
 }
 
 // P7: a flood of attempts from many addresses does not suppress other messages.
 func TestAttemptsHideNothingElse(t *testing.T) {
-	s := new(repeats)
-	for i := range 10 * maxRepeats {
-		s.admits("refused "+strconv.Itoa(i), repeatPauseMax, time.Hour)
+	s := new(limiter)
+	for i := range 10 * maxKeys {
+		s.allow("refused "+strconv.Itoa(i), maxInterval, time.Hour)
 	}
-	if _, ok := s.admits("the disk is slow", 0, time.Hour+repeatPause); !ok {
+	if _, ok := s.allow("the disk is slow", 0, time.Hour+minInterval); !ok {
 		t.Error("connection attempts suppressed an unrelated message")
 	}
 }
 
 // P7: attempts from any number of addresses use bounded memory and log space.
 func TestRepeatedLinesAreBounded(t *testing.T) {
-	s := new(repeats)
+	s := new(limiter)
 	logged := 0
-	for i := range 10 * maxRepeats {
-		if _, ok := s.admits("refused "+strconv.Itoa(i), 0, time.Hour); ok {
+	for i := range 10 * maxKeys {
+		if _, ok := s.allow("refused "+strconv.Itoa(i), 0, time.Hour); ok {
 			logged++
 		}
 	}
-	if logged > maxRepeats+1 || len(s.last) > maxRepeats+1 {
-		t.Errorf("%d lines logged, %d keys tracked", logged, len(s.last))
+	if logged > maxKeys+1 || len(s.entries) > maxKeys+1 {
+		t.Errorf("%d lines logged, %d keys tracked", logged, len(s.entries))
 	}
-	if _, ok := s.admits("something else", 0, time.Hour+2*repeatGap); !ok {
+	if _, ok := s.allow("something else", 0, time.Hour+2*staleAfter); !ok {
 		t.Error("stale keys suppressed a new message")
 	}
 }

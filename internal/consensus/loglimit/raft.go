@@ -29,8 +29,8 @@ func Raft(log *slog.Logger) hclog.Logger {
 // logSink forwards Raft's messages and limits repeats, such as one per failed election. It uses the
 // message as the key, because Raft's messages are constants.
 type logSink struct {
-	log   *slog.Logger
-	lines repeats
+	log     *slog.Logger
+	limiter limiter
 }
 
 var _ hclog.SinkAdapter = (*logSink)(nil)
@@ -39,7 +39,7 @@ var _ hclog.SinkAdapter = (*logSink)(nil)
 func (s *logSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	var to slog.Level
 	switch {
-	case level >= hclog.Error && !slices.ContainsFunc(args, closedHere):
+	case level >= hclog.Error && !slices.ContainsFunc(args, isClosedConn):
 		to = slog.LevelWarn // the layers above Raft decide whether it is an error
 	case level == hclog.Warn && name == LogStoreName:
 		to = slog.LevelWarn
@@ -52,7 +52,7 @@ func (s *logSink) Accept(name string, level hclog.Level, msg string, args ...any
 	if !s.log.Enabled(ctx, to) {
 		return
 	}
-	if _, ok := s.lines.admits(msg, 0, clock.Mono()); !ok {
+	if _, ok := s.limiter.allow(msg, 0, clock.Mono()); !ok {
 		return
 	}
 	for i, a := range args {
@@ -66,7 +66,7 @@ func (s *logSink) Accept(name string, level hclog.Level, msg string, args ...any
 }
 
 // isClosedConn reports whether a log argument is an error from a locally closed connection.
-func closedHere(arg any) bool {
+func isClosedConn(arg any) bool {
 	err, ok := arg.(error)
 	return ok && errors.Is(err, net.ErrClosed)
 }

@@ -29,7 +29,7 @@ func (c *Conn) Request(ctx context.Context, timeout time.Duration, request []byt
 // it is nil, and closes the connection. It returns only errors from sending the response.
 func (c *Conn) Respond(handle func(request []byte) []byte) error {
 	defer closeConn(c)
-	stop := limit(c)
+	stop := startTimeout(c)
 	request, err := readFrame(c, make([]byte, MaxFrame))
 	if !stop() || err != nil {
 		return nil //nolint:nilerr // the dialer is gone or too slow
@@ -38,6 +38,6 @@ func (c *Conn) Respond(handle func(request []byte) []byte) error {
 	if response == nil {
 		return nil
 	}
-	defer limit(c)()
+	defer startTimeout(c)()
 	return writeFrame(c, response)
 }

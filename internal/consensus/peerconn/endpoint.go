@@ -107,8 +107,8 @@ func (e *Endpoint) accept(ctx context.Context, socket net.Listener, wg *sync.Wai
 			}
 			continue
 		}
-		conn = tuned(conn)
-		if !e.listener.keep(conn) {
+		conn = tune(conn)
+		if !e.listener.track(conn) {
 			return
 		}
 		if e.listener.beginHandshake(conn) {
@@ -120,8 +120,8 @@ func (e *Endpoint) accept(ctx context.Context, socket net.Listener, wg *sync.Wai
 
 // serveConn authenticates an inbound connection and passes it to its handler.
 func (e *Endpoint) serveConn(raw net.Conn) {
-	node, conn := e.cfg.Node, e.secureIn(&acceptedConn{raw, &e.listener})
-	remote, err := shakeIn(conn, node.Keys(), node.Hello(), e.admit)
+	node, conn := e.cfg.Node, e.secureInbound(&trackedConn{raw, &e.listener})
+	remote, err := acceptHandshake(conn, node.Keys(), node.Hello(), e.admit)
 	e.listener.endHandshake(raw)
 	if err == nil {
 		err = node.MergeGossip(&remote)
@@ -132,7 +132,7 @@ func (e *Endpoint) serveConn(raw net.Conn) {
 		return
 	}
 	// The secret may have been retired during the handshake.
-	if !e.listener.proved(raw, remote.key) || !e.acceptsKey(remote.key) {
+	if !e.listener.setKey(raw, remote.key) || !e.acceptsKey(remote.key) {
 		closeConn(conn)
 		return
 	}
@@ -154,7 +154,7 @@ func (e *Endpoint) acceptsKey(key []byte) bool {
 // logFailure logs why an inbound handshake failed.
 func (e *Endpoint) logFailure(conn net.Conn, remote *Hello, err error) {
 	host := remoteHost(conn)
-	if e.logDistrust("inbound", host, err) {
+	if e.logTLSFailure("inbound", host, err) {
 		return
 	}
 	if r, ok := errors.AsType[*RejectedError](err); ok {
@@ -194,17 +194,17 @@ func (e *Endpoint) dialWithKey(ctx context.Context, key []byte, to Target) (*Con
 	if err != nil {
 		return nil, err
 	}
-	conn = tuned(conn)
+	conn = tune(conn)
 	if to.ProgressTimeout > 0 {
-		conn = patient(conn, to.ProgressTimeout) // below TLS, where a partial write can be resumed
+		conn = withProgress(conn, to.ProgressTimeout) // below TLS, where a partial write can be resumed
 	}
-	conn = e.secureOut(conn, to.Addr)
+	conn = e.secureOutbound(conn, to.Addr)
 	local := e.cfg.Node.Hello()
 	local.Kind, local.To = to.Kind, to.ID
 	defer context.AfterFunc(ctx, func() { closeConn(conn) })()
-	remote, err := shakeOut(conn, key, local)
+	remote, err := dialHandshake(conn, key, local)
 	if err != nil {
-		e.logDistrust("outbound", to.Addr, err)
+		e.logTLSFailure("outbound", to.Addr, err)
 		closeConn(conn)
 		return nil, err
 	}

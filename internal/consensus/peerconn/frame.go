@@ -46,23 +46,23 @@ func AppendString(b []byte, s string) []byte {
 
 // Decoder reads the fields of a frame. After a read past the end, all reads return zero values.
 type Decoder struct {
-	rest []byte
-	bad  bool
+	rest   []byte
+	failed bool
 }
 
 // NewDecoder returns a Decoder that reads from b.
 func NewDecoder(b []byte) Decoder { return Decoder{rest: b} }
 
 // More reports whether input remains and no read has failed.
-func (f *Decoder) More() bool { return !f.bad && len(f.rest) > 0 }
+func (f *Decoder) More() bool { return !f.failed && len(f.rest) > 0 }
 
 // Failed reports whether a read went past the end of the input.
-func (f *Decoder) Failed() bool { return f.bad }
+func (f *Decoder) Failed() bool { return f.failed }
 
 // take returns the next n bytes. If they are missing, it returns at most 8 zero bytes.
 func (f *Decoder) take(n int) []byte {
-	if f.bad || len(f.rest) < n {
-		f.bad = true
+	if f.failed || len(f.rest) < n {
+		f.failed = true
 		return make([]byte, min(n, 8))
 	}
 	b := f.rest[:n]
@@ -76,7 +76,7 @@ func (f *Decoder) Byte() byte { return f.take(1)[0] }
 // Str reads a string written by AppendString.
 func (f *Decoder) Str() string {
 	s := string(f.take(int(f.Byte())))
-	if f.bad {
+	if f.failed {
 		return ""
 	}
 	return s
@@ -92,7 +92,7 @@ func (f *Decoder) Uint32() uint32 { return binary.BigEndian.Uint32(f.take(4)) }
 func (f *Decoder) Uint64() uint64 { return binary.BigEndian.Uint64(f.take(8)) }
 
 // Done reports whether all reads succeeded and the input is exhausted.
-func (f *Decoder) Done() bool { return !f.bad && len(f.rest) == 0 }
+func (f *Decoder) Done() bool { return !f.failed && len(f.rest) == 0 }
 
 // closeConn closes a connection that is no longer needed, so the error is irrelevant.
 func closeConn(c net.Conn) { _ = c.Close() }

@@ -100,16 +100,16 @@ const (
 	Accepted Verdict = iota + 1
 	BadSecret
 	WrongCluster // the nodes belong to different clusters
-	NoCluster // one node has no cluster, and the connection kind requires one
-	SameID // the dialer has the acceptor's ID
-	WrongNode // the acceptor is not the node that was dialed
-	UnknownNode // the acceptor does not know the dialer's ID
-	Duplicate // another process with the dialer's ID is running
-	UnknownKind // the acceptor has no handler for the connection kind
-	NotReady // Raft has not started on the acceptor
+	NoCluster    // one node has no cluster, and the connection kind requires one
+	SameID       // the dialer has the acceptor's ID
+	WrongNode    // the acceptor is not the node that was dialed
+	UnknownNode  // the acceptor does not know the dialer's ID
+	Duplicate    // another process with the dialer's ID is running
+	UnknownKind  // the acceptor has no handler for the connection kind
+	NotReady     // Raft has not started on the acceptor
 )
 
-var verdicts = map[Verdict]string{
+var verdictMessages = map[Verdict]string{
 	BadSecret:    "the cluster secrets differ: all nodes need the same cluster-secret, or the same masterauth if that is not set",
 	WrongCluster: "the nodes belong to different clusters",
 	NoCluster:    "one of the nodes does not belong to a cluster yet",
@@ -124,7 +124,7 @@ var verdicts = map[Verdict]string{
 // RejectedError reports a verdict other than Accepted.
 type RejectedError struct {
 	Verdict       Verdict
-	Authenticated bool // the remote node proved that it knows the secret
+	Authenticated bool   // the remote node proved that it knows the secret
 	Cluster       string // the remote node's cluster ID
 }
 
@@ -135,7 +135,7 @@ func (r *RejectedError) Transient() bool {
 
 // Error describes the verdict.
 func (r *RejectedError) Error() string {
-	if text, ok := verdicts[r.Verdict]; ok {
+	if text, ok := verdictMessages[r.Verdict]; ok {
 		return text
 	}
 	return fmt.Sprintf("rejected with code %d", r.Verdict)
@@ -171,12 +171,12 @@ const (
 
 // startTimeout closes conn after HandshakeTimeout unless stop is called first. stop reports whether
 // it was called in time.
-func limit(conn net.Conn) (stop func() bool) {
+func startTimeout(conn net.Conn) (stop func() bool) {
 	return time.AfterFunc(HandshakeTimeout, func() { closeConn(conn) }).Stop
 }
 
 // stopTimeout calls stop and sets *err if the timeout had already expired.
-func inTime(stop func() bool, err *error) {
+func stopTimeout(stop func() bool, err *error) {
 	if !stop() && *err == nil {
 		*err = errors.New("handshake timed out")
 	}
@@ -191,33 +191,33 @@ func readHello(conn net.Conn) (frame []byte, h Hello, err error) {
 
 // dialHandshake performs the dialer's side of the handshake and returns the acceptor's
 // authenticated hello. It fills in the nonce of local. After an error the connection is unusable.
-func shakeOut(conn net.Conn, key []byte, own Hello) (peer Hello, err error) {
-	defer inTime(limit(conn), &err)
-	rand.Read(own.nonce[:])
-	said := own.encode()
-	if err := writeFrame(conn, said); err != nil {
+func dialHandshake(conn net.Conn, key []byte, local Hello) (peer Hello, err error) {
+	defer stopTimeout(startTimeout(conn), &err)
+	rand.Read(local.nonce[:])
+	sent := local.encode()
+	if err := writeFrame(conn, sent); err != nil {
 		return Hello{}, err
 	}
-	heard, peer, err := readHello(conn)
+	received, peer, err := readHello(conn)
 	if err != nil {
 		return Hello{}, err
 	}
-	if peer.From != own.To && own.To != AnyNode || peer.To != own.From || peer.Kind != own.Kind {
+	if peer.From != local.To && local.To != AnyNode || peer.To != local.From || peer.Kind != local.Kind {
 		return Hello{}, &RejectedError{Verdict: WrongNode}
 	}
-	script := transcript(said, heard)
-	if err := writeFrame(conn, proof(key, labelDialer, script)); err != nil {
+	hellos := transcript(sent, received)
+	if err := writeFrame(conn, proof(key, labelDialer, hellos)); err != nil {
 		return Hello{}, err
 	}
-	answer, err := readFrame(conn, make([]byte, 1+sha256.Size))
+	response, err := readFrame(conn, make([]byte, 1+sha256.Size))
 	if err != nil {
 		return Hello{}, err
 	}
-	proved := hmac.Equal(answer[1:], proof(key, labelAcceptor, script, answer[:1]))
-	switch v := Verdict(answer[0]); {
+	authenticated := hmac.Equal(response[1:], proof(key, labelAcceptor, hellos, response[:1]))
+	switch v := Verdict(response[0]); {
 	case v != Accepted:
-		return Hello{}, &RejectedError{Verdict: v, Authenticated: proved, Cluster: peer.Cluster}
-	case !proved:
+		return Hello{}, &RejectedError{Verdict: v, Authenticated: authenticated, Cluster: peer.Cluster}
+	case !authenticated:
 		return Hello{}, &RejectedError{Verdict: BadSecret}
 	}
 	peer.key = key
@@ -227,25 +227,25 @@ func shakeOut(conn net.Conn, key []byte, own Hello) (peer Hello, err error) {
 // acceptHandshake performs the acceptor's side of the handshake. It fills in the nonce, Kind and To
 // of local, and calls admit if the dialer proves one of the keys. If the dialer is rejected, it
 // returns the dialer's hello together with a *RejectedError.
-func shakeIn(conn net.Conn, keys [][]byte, own Hello, judge func(Hello) Verdict) (peer Hello, err error) {
-	defer inTime(limit(conn), &err)
-	heard, peer, err := readHello(conn)
+func acceptHandshake(conn net.Conn, keys [][]byte, local Hello, admit func(Hello) Verdict) (peer Hello, err error) {
+	defer stopTimeout(startTimeout(conn), &err)
+	received, peer, err := readHello(conn)
 	if err != nil {
 		return Hello{}, err
 	}
-	rand.Read(own.nonce[:])
-	own.Kind, own.To = peer.Kind, peer.From
-	said := own.encode()
-	if err := writeFrame(conn, said); err != nil {
+	rand.Read(local.nonce[:])
+	local.Kind, local.To = peer.Kind, peer.From
+	sent := local.encode()
+	if err := writeFrame(conn, sent); err != nil {
 		return Hello{}, err
 	}
-	script := transcript(heard, said)
-	claim, err := readFrame(conn, make([]byte, sha256.Size))
+	hellos := transcript(received, sent)
+	dialerProof, err := readFrame(conn, make([]byte, sha256.Size))
 	if err != nil {
 		return Hello{}, err
 	}
 	for _, k := range keys { // no early exit, so that timing does not reveal the key
-		if hmac.Equal(claim, proof(k, labelDialer, script)) {
+		if hmac.Equal(dialerProof, proof(k, labelDialer, hellos)) {
 			peer.key = k
 		}
 	}
@@ -254,9 +254,9 @@ func shakeIn(conn net.Conn, keys [][]byte, own Hello, judge func(Hello) Verdict)
 		_ = writeFrame(conn, append([]byte{byte(BadSecret)}, make([]byte, sha256.Size)...))
 		return peer, &RejectedError{Verdict: BadSecret}
 	}
-	v := judge(peer)
-	answer := append([]byte{byte(v)}, proof(peer.key, labelAcceptor, script, []byte{byte(v)})...)
-	if err := writeFrame(conn, answer); err != nil {
+	v := admit(peer)
+	response := append([]byte{byte(v)}, proof(peer.key, labelAcceptor, hellos, []byte{byte(v)})...)
+	if err := writeFrame(conn, response); err != nil {
 		return peer, err
 	}
 	if v != Accepted {

@@ -32,41 +32,41 @@ func pipe(t *testing.T) (dialer, acceptor net.Conn) {
 	return dialer, acceptor
 }
 
-func helloOf(from, to, kind string) Hello {
+func testHello(from, to, kind string) Hello {
 	return Hello{Kind: kind, From: from, To: to, Cluster: "c1", Addr: from + ":1", ElectionTimeout: time.Second, Instance: [16]byte{1}}
 }
 
 // handshake runs both sides of a handshake with the given secrets.
-func shake(t *testing.T, dialSecret, acceptSecret string, out Hello, judge func(Hello) Verdict) (heard Hello, dialErr, acceptErr error) {
+func handshake(t *testing.T, dialSecret, acceptSecret string, out Hello, admit func(Hello) Verdict) (received Hello, dialErr, acceptErr error) {
 	t.Helper()
 	d, a := pipe(t)
 	done := make(chan error, 1)
-	var said Hello
+	var remote Hello
 	go func() {
 		var err error
-		said, err = shakeIn(a, [][]byte{DeriveKey(acceptSecret)}, helloOf("n2", "", ""), judge)
+		remote, err = acceptHandshake(a, [][]byte{DeriveKey(acceptSecret)}, testHello("n2", "", ""), admit)
 		done <- err
 	}()
-	_, dialErr = shakeOut(d, DeriveKey(dialSecret), out)
+	_, dialErr = dialHandshake(d, DeriveKey(dialSecret), out)
 	acceptErr = <-done
-	return said, dialErr, acceptErr
+	return remote, dialErr, acceptErr
 }
 
 func acceptAll(Hello) Verdict { return Accepted }
 
 func TestHandshakeAcceptsTheSameSecret(t *testing.T) {
-	out := helloOf("n1", "n2", "probe")
-	heard, dialErr, acceptErr := shake(t, "s", "s", out, acceptAll)
+	out := testHello("n1", "n2", "probe")
+	received, dialErr, acceptErr := handshake(t, "s", "s", out, acceptAll)
 	if dialErr != nil || acceptErr != nil {
 		t.Fatal(dialErr, acceptErr)
 	}
-	if heard.From != "n1" || heard.Kind != "probe" || heard.Cluster != "c1" || heard.Addr != "n1:1" || heard.ElectionTimeout != time.Second || heard.Instance != out.Instance {
-		t.Errorf("acceptor received %+v", heard)
+	if received.From != "n1" || received.Kind != "probe" || received.Cluster != "c1" || received.Addr != "n1:1" || received.ElectionTimeout != time.Second || received.Instance != out.Instance {
+		t.Errorf("acceptor received %+v", received)
 	}
 }
 
 func TestHandshakeRefusesAnotherSecret(t *testing.T) {
-	_, dialErr, acceptErr := shake(t, "s", "other", helloOf("n1", "n2", "probe"), func(Hello) Verdict {
+	_, dialErr, acceptErr := handshake(t, "s", "other", testHello("n1", "n2", "probe"), func(Hello) Verdict {
 		t.Error("admit was called for an unauthenticated dialer")
 		return Accepted
 	})
@@ -83,11 +83,11 @@ func TestHandshakeRefusesAnotherSecret(t *testing.T) {
 }
 
 func TestHandshakeReportsTheVerdict(t *testing.T) {
-	for v := range verdicts {
+	for v := range verdictMessages {
 		if v == BadSecret {
 			continue
 		}
-		_, dialErr, acceptErr := shake(t, "s", "s", helloOf("n1", "n2", "raft"), func(Hello) Verdict { return v })
+		_, dialErr, acceptErr := handshake(t, "s", "s", testHello("n1", "n2", "raft"), func(Hello) Verdict { return v })
 		for _, err := range []error{dialErr, acceptErr} {
 			var r *RejectedError
 			if !errors.As(err, &r) || r.Verdict != v || !r.Authenticated {
@@ -99,8 +99,8 @@ func TestHandshakeReportsTheVerdict(t *testing.T) {
 
 func TestDialerRefusesAnotherNode(t *testing.T) {
 	d, a := pipe(t)
-	go func() { _, _ = shakeIn(a, [][]byte{DeriveKey("s")}, helloOf("n2", "", ""), acceptAll) }()
-	_, err := shakeOut(d, DeriveKey("s"), helloOf("n1", "n3", "raft"))
+	go func() { _, _ = acceptHandshake(a, [][]byte{DeriveKey("s")}, testHello("n2", "", ""), acceptAll) }()
+	_, err := dialHandshake(d, DeriveKey("s"), testHello("n1", "n3", "raft"))
 	var r *RejectedError
 	if !errors.As(err, &r) || r.Verdict != WrongNode {
 		t.Errorf("got %v", err)
@@ -112,25 +112,25 @@ func TestReflectedProofIsRefused(t *testing.T) {
 	d, a := pipe(t)
 	done := make(chan error, 1)
 	go func() {
-		_, err := shakeIn(a, [][]byte{DeriveKey("s")}, helloOf("n2", "", ""), acceptAll)
+		_, err := acceptHandshake(a, [][]byte{DeriveKey("s")}, testHello("n2", "", ""), acceptAll)
 		done <- err
 	}()
-	out := helloOf("n1", "n2", "raft")
+	out := testHello("n1", "n2", "raft")
 	if err := writeFrame(d, out.encode()); err != nil {
 		t.Fatal(err)
 	}
 	// The attacker makes a victim dial it and forwards the victim's proof, which covers different
 	// nonces.
 	d2, a2 := pipe(t)
-	go func() { _, _ = shakeOut(d2, DeriveKey("s"), helloOf("n1", "n2", "raft")) }()
+	go func() { _, _ = dialHandshake(d2, DeriveKey("s"), testHello("n1", "n2", "raft")) }()
 	if _, err := readFrame(a2, make([]byte, MaxFrame)); err != nil {
 		t.Fatal(err)
 	}
-	heard, err := readFrame(d, make([]byte, MaxFrame))
+	received, err := readFrame(d, make([]byte, MaxFrame))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := writeFrame(a2, heard); err != nil {
+	if err := writeFrame(a2, received); err != nil {
 		t.Fatal(err)
 	}
 	stolen, err := readFrame(a2, make([]byte, MaxFrame))
@@ -162,7 +162,7 @@ func TestSilentDialerIsDropped(t *testing.T) {
 	}
 	t.Parallel()
 	_, a := pipe(t)
-	if _, err := shakeIn(a, [][]byte{DeriveKey("s")}, helloOf("n2", "", ""), acceptAll); err == nil {
+	if _, err := acceptHandshake(a, [][]byte{DeriveKey("s")}, testHello("n2", "", ""), acceptAll); err == nil {
 		t.Error("a silent dialer was accepted")
 	}
 }
@@ -173,65 +173,65 @@ func TestRecordedHandshakeIsRefused(t *testing.T) {
 	record := new(bytes.Buffer)
 	done := make(chan error, 1)
 	go func() {
-		_, err := shakeIn(a, [][]byte{DeriveKey("s")}, helloOf("n2", "", ""), acceptAll)
+		_, err := acceptHandshake(a, [][]byte{DeriveKey("s")}, testHello("n2", "", ""), acceptAll)
 		done <- err
 	}()
-	_, err := shakeOut(recorded{d, record}, DeriveKey("s"), helloOf("n1", "n2", "raft"))
+	_, err := dialHandshake(recordingConn{d, record}, DeriveKey("s"), testHello("n1", "n2", "raft"))
 	if err := errors.Join(err, <-done); err != nil {
 		t.Fatal(err)
 	}
-	_, err = shakeIn(script{r: record}, [][]byte{DeriveKey("s")}, helloOf("n2", "", ""), acceptAll)
+	_, err = acceptHandshake(scriptedConn{r: record}, [][]byte{DeriveKey("s")}, testHello("n2", "", ""), acceptAll)
 	if r := (*RejectedError)(nil); !errors.As(err, &r) || r.Verdict != BadSecret {
 		t.Errorf("got %v", err)
 	}
 }
 
 // recordingConn copies all writes to another writer.
-type recorded struct {
+type recordingConn struct {
 	net.Conn
 	to io.Writer
 }
 
-func (c recorded) Write(b []byte) (int, error) {
+func (c recordingConn) Write(b []byte) (int, error) {
 	_, _ = c.to.Write(b)
 	return c.Conn.Write(b)
 }
 
-type guest struct {
+type remoteConn struct {
 	net.Conn
 	addr   string
 	closed bool
 }
 
-func (g *guest) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(g.addr), Port: 1} }
-func (g *guest) Close() error         { g.closed = true; return nil }
+func (g *remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(g.addr), Port: 1} }
+func (g *remoteConn) Close() error         { g.closed = true; return nil }
 
 // P7: excess handshakes are evicted from the busiest address first, so a flood from one host cannot
 // lock out other nodes.
 func TestFloodEndsItsOwnHandshakes(t *testing.T) {
-	l, node := new(listener), &guest{addr: "10.0.0.1"}
+	l, node := new(listener), &remoteConn{addr: "10.0.0.1"}
 	l.beginHandshake(node)
 	for range 10 * maxHandshakes {
-		l.beginHandshake(&guest{addr: "10.0.0.9"})
+		l.beginHandshake(&remoteConn{addr: "10.0.0.9"})
 	}
-	if node.closed || len(l.mu.shaking) != maxHandshakes {
-		t.Errorf("node's handshake evicted: %v; %d handshakes in flight", node.closed, len(l.mu.shaking))
+	if node.closed || len(l.mu.handshaking) != maxHandshakes {
+		t.Errorf("node's handshake evicted: %v; %d handshakes in flight", node.closed, len(l.mu.handshaking))
 	}
 }
 
 // scriptedConn reads from r and discards writes.
-type script struct {
+type scriptedConn struct {
 	net.Conn
 	r io.Reader
 }
 
-func (s script) Read(b []byte) (int, error)  { return s.r.Read(b) }
-func (s script) Write(b []byte) (int, error) { return len(b), nil }
-func (s script) Close() error                { return nil }
+func (s scriptedConn) Read(b []byte) (int, error)  { return s.r.Read(b) }
+func (s scriptedConn) Write(b []byte) (int, error) { return len(b), nil }
+func (s scriptedConn) Close() error                { return nil }
 
 // No input authenticates without the secret or causes a panic.
 func FuzzHandshake(f *testing.F) {
-	h := helloOf("n1", "n2", "raft")
+	h := testHello("n1", "n2", "raft")
 	var good bytes.Buffer
 	_ = writeFrame(&good, h.encode())
 	_ = writeFrame(&good, make([]byte, 32))
@@ -240,10 +240,10 @@ func FuzzHandshake(f *testing.F) {
 	f.Add([]byte{0xff, 0xff, 1})
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, err := shakeIn(script{r: bytes.NewReader(b)}, [][]byte{DeriveKey("s")}, helloOf("n2", "", ""), acceptAll); err == nil {
+		if _, err := acceptHandshake(scriptedConn{r: bytes.NewReader(b)}, [][]byte{DeriveKey("s")}, testHello("n2", "", ""), acceptAll); err == nil {
 			t.Error("dialer accepted without the secret")
 		}
-		if _, err := shakeOut(script{r: bytes.NewReader(b)}, DeriveKey("s"), h); err == nil {
+		if _, err := dialHandshake(scriptedConn{r: bytes.NewReader(b)}, DeriveKey("s"), h); err == nil {
 			t.Error("acceptor trusted without the secret")
 		}
 	})
@@ -251,7 +251,7 @@ func FuzzHandshake(f *testing.F) {
 
 // Any hello that parses survives a round trip.
 func FuzzHello(f *testing.F) {
-	h := helloOf("n1", "n2", "raft")
+	h := testHello("n1", "n2", "raft")
 	f.Add(h.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, err := parseHello(b)

@@ -19,9 +19,9 @@ type listener struct {
 
 	mu struct {
 		sync.Mutex
-		conns   map[net.Conn][]byte // handshake key of each; nil until authenticated
-		shaking []net.Conn          // connections still in the handshake, oldest first
-		closed  bool
+		conns       map[net.Conn][]byte // handshake key of each; nil until authenticated
+		handshaking []net.Conn          // connections still in the handshake, oldest first
+		closed      bool
 	}
 }
 
@@ -50,17 +50,17 @@ func (e *Endpoint) Addr() net.Addr {
 
 // Track returns a wrapper of an outbound connection that is closed when the endpoint closes.
 func (e *Endpoint) Track(c net.Conn) (net.Conn, error) {
-	if !e.listener.keep(c) {
+	if !e.listener.track(c) {
 		return nil, net.ErrClosed
 	}
-	return &acceptedConn{c, &e.listener}, nil
+	return &trackedConn{c, &e.listener}, nil
 }
 
 // DisconnectAll closes all authenticated inbound connections.
-func (e *Endpoint) DisconnectAll() { e.listener.closeOthers(func([]byte) bool { return false }) }
+func (e *Endpoint) DisconnectAll() { e.listener.closeInvalid(func([]byte) bool { return false }) }
 
 // DisconnectRetired closes the inbound connections whose key is no longer accepted.
-func (e *Endpoint) DisconnectRetired() { e.listener.closeOthers(e.acceptsKey) }
+func (e *Endpoint) DisconnectRetired() { e.listener.closeInvalid(e.acceptsKey) }
 
 // Close closes the listening sockets and all inbound and tracked connections.
 func (e *Endpoint) Close() { e.listener.shutdown() }
@@ -73,7 +73,7 @@ func closeSockets(sockets []net.Listener) {
 
 // track registers a connection to be closed on shutdown. After shutdown it closes the connection
 // and returns false.
-func (l *listener) keep(c net.Conn) bool {
+func (l *listener) track(c net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.closed {
@@ -86,7 +86,7 @@ func (l *listener) keep(c net.Conn) bool {
 
 // setKey records the key that authenticated a connection. It returns false if the connection has
 // been closed.
-func (l *listener) proved(c net.Conn, key []byte) bool {
+func (l *listener) setKey(c net.Conn, key []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, open := l.mu.conns[c]
@@ -97,7 +97,7 @@ func (l *listener) proved(c net.Conn, key []byte) bool {
 }
 
 // closeInvalid closes the authenticated connections whose key is not valid.
-func (l *listener) closeOthers(valid func(key []byte) bool) {
+func (l *listener) closeInvalid(valid func(key []byte) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for c, key := range l.mu.conns {
@@ -114,20 +114,20 @@ func (l *listener) drop(c net.Conn) {
 }
 
 // beginHandshake registers a handshake and reports whether another one was evicted.
-func (l *listener) beginHandshake(c net.Conn) (crowded bool) {
+func (l *listener) beginHandshake(c net.Conn) (evicted bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if crowded = len(l.mu.shaking) == maxHandshakes; crowded {
-		at := fromBusiest(l.mu.shaking)
-		closeConn(l.mu.shaking[at])
-		l.mu.shaking = slices.Delete(l.mu.shaking, at, at+1)
+	if evicted = len(l.mu.handshaking) == maxHandshakes; evicted {
+		at := oldestOfBusiest(l.mu.handshaking)
+		closeConn(l.mu.handshaking[at])
+		l.mu.handshaking = slices.Delete(l.mu.handshaking, at, at+1)
 	}
-	l.mu.shaking = append(l.mu.shaking, c)
-	return crowded
+	l.mu.handshaking = append(l.mu.handshaking, c)
+	return evicted
 }
 
 // oldestOfBusiest returns the index of the first connection from the host that has the most.
-func fromBusiest(conns []net.Conn) int {
+func oldestOfBusiest(conns []net.Conn) int {
 	from, first := map[string]int{}, 0
 	for _, c := range conns {
 		from[remoteHost(c)]++
@@ -143,7 +143,7 @@ func fromBusiest(conns []net.Conn) int {
 func (l *listener) endHandshake(c net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.shaking = slices.DeleteFunc(l.mu.shaking, func(other net.Conn) bool { return other == c })
+	l.mu.handshaking = slices.DeleteFunc(l.mu.handshaking, func(other net.Conn) bool { return other == c })
 }
 
 func (l *listener) shutdown() {
@@ -157,13 +157,13 @@ func (l *listener) shutdown() {
 }
 
 // trackedConn removes itself from its listener when it is closed.
-type acceptedConn struct {
+type trackedConn struct {
 	net.Conn
-	from *listener
+	owner *listener
 }
 
 // Close implements net.Conn.
-func (c *acceptedConn) Close() error {
-	c.from.drop(c.Conn)
+func (c *trackedConn) Close() error {
+	c.owner.drop(c.Conn)
 	return c.Conn.Close()
 }

@@ -12,26 +12,26 @@ import (
 // progressConn extends deadlines while data is still being delivered. Raft sets one deadline for a
 // request and its response regardless of size, so on a slow network it would otherwise retry a
 // large entry forever.
-type patientConn struct {
+type progressConn struct {
 	net.Conn
-	patience time.Duration       // maximum time without progress
-	unsent   func() (int, error) // bytes that the remote host has not acknowledged
+	timeout time.Duration       // maximum time without progress
+	unacked func() (int, error) // bytes that the remote host has not acknowledged
 }
 
 // withProgress wraps conn in a progressConn if it is a TCP socket.
-func patient(conn net.Conn, timeout time.Duration) net.Conn {
-	quiet, ok := conn.(*quietConn)
+func withProgress(conn net.Conn, timeout time.Duration) net.Conn {
+	raw, ok := conn.(*rawConn)
 	if !ok {
 		return conn
 	}
-	return &patientConn{conn, timeout, func() (left int, err error) {
-		failed := quiet.socket.Control(func(fd uintptr) { left, err = unackedBytes(fd) })
+	return &progressConn{conn, timeout, func() (left int, err error) {
+		failed := raw.socket.Control(func(fd uintptr) { left, err = unackedBytes(fd) })
 		return left, errors.Join(failed, err)
 	}}
 }
 
 // Write extends the deadline whenever it expires after a partial write.
-func (c *patientConn) Write(b []byte) (n int, err error) {
+func (c *progressConn) Write(b []byte) (n int, err error) {
 	for {
 		m, err := c.Conn.Write(b[n:])
 		n += m
@@ -42,13 +42,13 @@ func (c *patientConn) Write(b []byte) (n int, err error) {
 }
 
 // Read extends the deadline while previously written data is still being acknowledged.
-func (c *patientConn) Read(b []byte) (int, error) {
+func (c *progressConn) Read(b []byte) (int, error) {
 	for last := 0; ; {
 		n, err := c.Conn.Read(b)
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
-		left, failed := c.unsent()
+		left, failed := c.unacked()
 		if failed != nil || left == last || c.extend() != nil {
 			return n, err
 		}
@@ -56,4 +56,4 @@ func (c *patientConn) Read(b []byte) (int, error) {
 	}
 }
 
-func (c *patientConn) extend() error { return c.SetDeadline(clock.In(c.patience)) }
+func (c *progressConn) extend() error { return c.SetDeadline(clock.In(c.timeout)) }

@@ -10,31 +10,31 @@ import (
 )
 
 // slowConn accepts a few bytes per deadline period, and delivers them over the following periods.
-type trickle struct {
+type slowConn struct {
 	net.Conn
-	takes   int // total bytes it accepts
-	way     int // bytes in flight
-	arrive  int // bytes delivered per period
-	answers bool
+	accepts  int // total bytes it accepts
+	inFlight int // bytes in flight
+	delivers int // bytes delivered per period
+	responds bool
 }
 
-func (c *trickle) SetDeadline(time.Time) error { return nil }
+func (c *slowConn) SetDeadline(time.Time) error { return nil }
 
-func (c *trickle) Write(b []byte) (int, error) {
-	n := min(len(b), c.takes, 10)
-	c.takes -= n
-	c.way += n
+func (c *slowConn) Write(b []byte) (int, error) {
+	n := min(len(b), c.accepts, 10)
+	c.accepts -= n
+	c.inFlight += n
 	if n < len(b) {
 		return n, os.ErrDeadlineExceeded
 	}
 	return n, nil
 }
 
-func (c *trickle) Read(b []byte) (int, error) {
-	if c.way == 0 && c.answers {
+func (c *slowConn) Read(b []byte) (int, error) {
+	if c.inFlight == 0 && c.responds {
 		return copy(b, "answer"), io.EOF
 	}
-	c.way = max(0, c.way-c.arrive)
+	c.inFlight = max(0, c.inFlight-c.delivers)
 	return 0, os.ErrDeadlineExceeded
 }
 
@@ -42,16 +42,16 @@ func (c *trickle) Read(b []byte) (int, error) {
 // but unanswered, fails at the next deadline.
 func TestRequestsEndWithoutProgressOnly(t *testing.T) {
 	for name, c := range map[string]struct {
-		conn    trickle
+		conn    slowConn
 		written int
 		answer  string
 	}{
-		"slow":                   {conn: trickle{takes: 100, arrive: 7, answers: true}, written: 100, answer: "answer"},
-		"stuck while writing":    {conn: trickle{takes: 30, arrive: 7, answers: true}, written: 30},
-		"stuck in flight":        {conn: trickle{takes: 100, answers: true}, written: 100},
-		"delivered, no response": {conn: trickle{takes: 100, arrive: 7}, written: 100},
+		"slow":                   {conn: slowConn{accepts: 100, delivers: 7, responds: true}, written: 100, answer: "answer"},
+		"stuck while writing":    {conn: slowConn{accepts: 30, delivers: 7, responds: true}, written: 30},
+		"stuck in flight":        {conn: slowConn{accepts: 100, responds: true}, written: 100},
+		"delivered, no response": {conn: slowConn{accepts: 100, delivers: 7}, written: 100},
 	} {
-		conn := &patientConn{Conn: &c.conn, patience: time.Second, unsent: func() (int, error) { return c.conn.way, nil }}
+		conn := &progressConn{Conn: &c.conn, timeout: time.Second, unacked: func() (int, error) { return c.conn.inFlight, nil }}
 		n, err := conn.Write(make([]byte, 100))
 		if n != c.written || (err == nil) != (c.written == 100) {
 			t.Errorf("%s: wrote %d bytes, %v", name, n, err)

@@ -8,19 +8,19 @@ import (
 
 // rawConn performs I/O with raw system calls that bypass the Go scheduler. It is safe for
 // concurrent use, which probe connections rely on.
-type quietConn struct {
+type rawConn struct {
 	net.Conn
 	socket *rawio.Socket
 }
 
 // Read implements net.Conn.
-func (c *quietConn) Read(b []byte) (int, error) { return c.socket.Read(b) }
+func (c *rawConn) Read(b []byte) (int, error) { return c.socket.Read(b) }
 
 // Write implements net.Conn.
-func (c *quietConn) Write(b []byte) (int, error) { return c.socket.Write(b) }
+func (c *rawConn) Write(b []byte) (int, error) { return c.socket.Write(b) }
 
 // tune sets the socket options of a TCP connection and wraps it in a rawConn.
-func tuned(conn net.Conn) net.Conn {
+func tune(conn net.Conn) net.Conn {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
 		return conn
@@ -32,5 +32,5 @@ func tuned(conn net.Conn) net.Conn {
 		return conn
 	}
 	_ = socket.Control(setUserTimeout) // best effort
-	return &quietConn{conn, socket}
+	return &rawConn{conn, socket}
 }

@@ -14,25 +14,25 @@ import (
 // ephemeral X25519 exchange, so recorded traffic stays confidential if the cluster secret leaks
 // later, and from the handshake key, which prevents man-in-the-middle attacks.
 func (c *Conn) RequestSealed(request []byte) ([]byte, error) {
-	box, err := agree(c, true)
+	aead, err := agreeKey(c, true)
 	if err != nil {
 		return nil, err
 	}
-	if err := writeSealed(c, box, 0, request); err != nil {
+	if err := writeSealed(c, aead, 0, request); err != nil {
 		return nil, err
 	}
-	return readSealed(c, box, 1)
+	return readSealed(c, aead, 1)
 }
 
 // RespondSealed is the server side of RequestSealed. It closes the connection.
 func (c *Conn) RespondSealed(handle func(request []byte) ([]byte, error)) error {
 	defer closeConn(c)
-	defer limit(c)()
-	box, err := agree(c, false)
+	defer startTimeout(c)()
+	aead, err := agreeKey(c, false)
 	if err != nil {
 		return err
 	}
-	request, err := readSealed(c, box, 0)
+	request, err := readSealed(c, aead, 0)
 	if err != nil {
 		return err
 	}
@@ -40,16 +40,16 @@ func (c *Conn) RespondSealed(handle func(request []byte) ([]byte, error)) error 
 	if err != nil {
 		return err
 	}
-	return writeSealed(c, box, 1, response)
+	return writeSealed(c, aead, 1, response)
 }
 
 // agreeKey performs the key exchange and returns the cipher for the connection.
-func agree(c *Conn, first bool) (cipher.AEAD, error) {
-	own, err := ecdh.X25519().GenerateKey(rand.Reader)
+func agreeKey(c *Conn, isDialer bool) (cipher.AEAD, error) {
+	private, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
 	}
-	if err := writeFrame(c, own.PublicKey().Bytes()); err != nil {
+	if err := writeFrame(c, private.PublicKey().Bytes()); err != nil {
 		return nil, err
 	}
 	frame, err := readFrame(c, make([]byte, 32))
@@ -60,12 +60,12 @@ func agree(c *Conn, first bool) (cipher.AEAD, error) {
 	if err != nil {
 		return nil, err
 	}
-	shared, err := own.ECDH(other)
+	shared, err := private.ECDH(other)
 	if err != nil {
 		return nil, err
 	}
-	dialer, acceptor := own.PublicKey().Bytes(), frame
-	if !first {
+	dialer, acceptor := private.PublicKey().Bytes(), frame
+	if !isDialer {
 		dialer, acceptor = acceptor, dialer
 	}
 	info := slices.Concat([]byte("holdfast ring"), dialer, acceptor)
@@ -81,24 +81,24 @@ func agree(c *Conn, first bool) (cipher.AEAD, error) {
 }
 
 // messageNonce returns the nonce of message 0 or 1. Each key encrypts only these two.
-func nonceOf(box cipher.AEAD, number byte) []byte {
-	nonce := make([]byte, box.NonceSize())
+func messageNonce(aead cipher.AEAD, number byte) []byte {
+	nonce := make([]byte, aead.NonceSize())
 	nonce[0] = number
 	return nonce
 }
 
-func writeSealed(c *Conn, box cipher.AEAD, number byte, text []byte) error {
-	return writeFrame(c, box.Seal(nil, nonceOf(box, number), text, nil)) //nolint:gosec // each key encrypts two messages
+func writeSealed(c *Conn, aead cipher.AEAD, number byte, plaintext []byte) error {
+	return writeFrame(c, aead.Seal(nil, messageNonce(aead, number), plaintext, nil)) //nolint:gosec // each key encrypts two messages
 }
 
-func readSealed(c *Conn, box cipher.AEAD, number byte) ([]byte, error) {
+func readSealed(c *Conn, aead cipher.AEAD, number byte) ([]byte, error) {
 	frame, err := readFrame(c, make([]byte, MaxFrame))
 	if err != nil {
 		return nil, err
 	}
-	text, err := box.Open(nil, nonceOf(box, number), frame, nil)
+	plaintext, err := aead.Open(nil, messageNonce(aead, number), frame, nil)
 	if err != nil {
 		return nil, ErrMalformed
 	}
-	return text, nil
+	return plaintext, nil
 }

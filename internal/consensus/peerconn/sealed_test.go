@@ -10,7 +10,9 @@ func FuzzSealedExchange(f *testing.F) {
 	f.Add([]byte{0, 32})
 	f.Add(append([]byte{0, 32}, make([]byte, 64)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		conn := func() *Conn { return &Conn{Conn: script{r: bytes.NewReader(b)}, Remote: Hello{key: DeriveKey("s")}} }
+		conn := func() *Conn {
+			return &Conn{Conn: scriptedConn{r: bytes.NewReader(b)}, Remote: Hello{key: DeriveKey("s")}}
+		}
 		if _, err := conn().RequestSealed([]byte("s")); err == nil {
 			t.Error("a forged response was accepted")
 		}

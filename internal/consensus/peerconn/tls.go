@@ -18,7 +18,7 @@ type TLS interface {
 
 // secureInbound wraps an accepted connection in TLS, if enabled. The TLS handshake happens on the
 // first read.
-func (e *Endpoint) secureIn(conn net.Conn) net.Conn {
+func (e *Endpoint) secureInbound(conn net.Conn) net.Conn {
 	if e.cfg.TLS == nil {
 		return conn
 	}
@@ -26,7 +26,7 @@ func (e *Endpoint) secureIn(conn net.Conn) net.Conn {
 }
 
 // secureOutbound wraps a connection dialed to addr in TLS, if enabled.
-func (e *Endpoint) secureOut(conn net.Conn, addr string) net.Conn {
+func (e *Endpoint) secureOutbound(conn net.Conn, addr string) net.Conn {
 	if e.cfg.TLS == nil {
 		return conn
 	}
@@ -37,7 +37,7 @@ func (e *Endpoint) secureOut(conn net.Conn, addr string) net.Conn {
 // All messages are length-prefixed, so truncation is still detected.
 type secureConn struct {
 	*tls.Conn
-	under net.Conn
+	raw net.Conn
 }
 
 // Read reports a missing close_notify as a plain io.EOF.
@@ -50,11 +50,11 @@ func (c *secureConn) Read(b []byte) (int, error) {
 }
 
 // Close closes the underlying connection.
-func (c *secureConn) Close() error { return c.under.Close() }
+func (c *secureConn) Close() error { return c.raw.Close() }
 
 // tlsFailure classifies an error caused by a rejected certificate or by a peer that does not use
 // TLS. It returns "" for other errors.
-func distrust(err error) string {
+func tlsFailure(err error) string {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return "rejected"
 	}
@@ -68,11 +68,11 @@ func distrust(err error) string {
 }
 
 // logTLSFailure logs err if it is a TLS failure, and reports whether it is.
-func (e *Endpoint) logDistrust(what, addr string, err error) bool {
-	how := distrust(err)
-	if how == "" {
+func (e *Endpoint) logTLSFailure(direction, addr string, err error) bool {
+	cause := tlsFailure(err)
+	if cause == "" {
 		return false
 	}
-	e.cfg.Log.LogAttempt("tls "+how+what+addr, slog.LevelWarn, "TLS handshake with peer failed", "connection", what, "addr", addr, "err", err)
+	e.cfg.Log.LogAttempt("tls "+cause+direction+addr, slog.LevelWarn, "TLS handshake with peer failed", "connection", direction, "addr", addr, "err", err)
 	return true
 }
