@@ -30,7 +30,7 @@ func wallOffsets(m *member) (voters int, ahead map[string]time.Duration) {
 
 // P4: every node knows all voters' wall clocks, including its own, corrected for network delay. An
 // isolated node knows only its own.
-func TestNodesHearTheWallClocksOfVoters(t *testing.T) {
+func TestNodesKnowVotersWallClocks(t *testing.T) {
 	t.Parallel()
 	shift := map[string]time.Duration{"n1": time.Hour, "n2": 0, "n3": -time.Hour}
 	c := startCluster(t, func(cfg *cluster.Config) { cfg.Clock = skewed{ahead: shift[cfg.NodeID]} })

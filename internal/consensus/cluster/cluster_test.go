@@ -11,7 +11,7 @@ import (
 
 // With either log store, three empty nodes bootstrap a cluster, elect a leader that all of them
 // report, and replicate writes.
-func TestThreeNodesFormElectAndReplicate(t *testing.T) {
+func TestThreeNodesBootstrapElectAndReplicate(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		t.Run(store, func(t *testing.T) {
@@ -35,14 +35,14 @@ func TestThreeNodesFormElectAndReplicate(t *testing.T) {
 }
 
 // Pre-votes keep a returning node from deposing the leader.
-func TestTransportKeepsPreVote(t *testing.T) {
+func TestTransportSupportsPreVote(t *testing.T) {
 	if !cluster.PreVote() {
 		t.Error("the transport does not support pre-votes")
 	}
 }
 
 // A leader knows whether it was elected in a handover or after a failure.
-func TestLeaderKnowsOfAHandover(t *testing.T) {
+func TestViewReportsHandover(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
 		old := c.leader()
@@ -86,7 +86,7 @@ func TestFailoverKeepsAcknowledgedWrites(t *testing.T) {
 }
 
 // All data survives a full restart in a different order.
-func TestRestartOfAllKeepsEverything(t *testing.T) {
+func TestFullRestartKeepsData(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "v")
@@ -133,7 +133,7 @@ func TestNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 
 // An isolated leader stops claiming leadership. A node without a quorum reports a master for at
 // most two election timeouts.
-func TestMinorityNamesNoMaster(t *testing.T) {
+func TestMinorityReportsNoMaster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	old := c.leader()
@@ -159,7 +159,7 @@ func TestMinorityNamesNoMaster(t *testing.T) {
 
 // A leader that can send but not receive steps down, because it can neither commit nor be
 // confirmed.
-func TestLeaderThatHearsNobodyStopsClaiming(t *testing.T) {
+func TestLeaderThatCannotReceiveStepsDown(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	old := c.leader()

@@ -3,7 +3,7 @@ package cluster
 import "testing"
 
 // Nodes use different snapshot thresholds, none above the configured one.
-func TestSnapshotsAreMadeInTurn(t *testing.T) {
+func TestSnapshotsAreStaggered(t *testing.T) {
 	const limit = 512 << 20
 	seen := map[int64]bool{}
 	for position := range 3 {

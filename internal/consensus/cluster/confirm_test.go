@@ -84,7 +84,7 @@ func TestOtherVoterConfirmsWhenTheFirstIsSilent(t *testing.T) {
 
 // An isolated leader is never confirmed again, neither while it believes it leads nor by delayed
 // responses that arrive after a new leader was elected.
-func TestOldAnswersNeverConfirmDeposedLeader(t *testing.T) {
+func TestStaleResponsesNeverConfirmDeposedLeader(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, checkStaleResponses)
 }
@@ -142,7 +142,7 @@ func checkStaleResponses(t testing.TB, c *testCluster) {
 
 // A round that started before a partition does not confirm later callers, and a round without a
 // quorum fails after two election timeouts.
-func TestRoundWithoutMajorityEnds(t *testing.T) {
+func TestRoundWithoutQuorumFails(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
@@ -159,7 +159,7 @@ func TestRoundWithoutMajorityEnds(t *testing.T) {
 }
 
 // A single-node cluster confirms itself as soon as it is established.
-func TestClusterOfOneConfirmsItself(t *testing.T) {
+func TestSingleNodeConfirmsItself(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
 	eventually(t, "confirmation", func() bool { return confirm(m, time.Second) == nil })

@@ -7,7 +7,7 @@ import (
 
 // If the network drops large packets from every node, changing the master does not help, so a node
 // soon backs off to stepping down at most once an hour.
-func TestGivingWayEnds(t *testing.T) {
+func TestStepDownBacksOff(t *testing.T) {
 	var s stepDownBackoff
 	count := func(from, to time.Duration) (n int) {
 		for now := from; now < to; now += time.Second {

@@ -243,7 +243,7 @@ func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
 }
 
 // Log growth triggers snapshots and truncation, and a node that was down receives the snapshot.
-func TestSnapshotsAreMadeByBytes(t *testing.T) {
+func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	t.Parallel()
 	var made atomic.Int64
 	c := startCluster(t, func(cfg *cluster.Config) {
@@ -277,7 +277,7 @@ func TestSnapshotsAreMadeByBytes(t *testing.T) {
 
 // A short log of expensive commands would slow down every start, so their work triggers one
 // snapshot.
-func TestSnapshotsAreMadeByWork(t *testing.T) {
+func TestWorkTriggersSnapshot(t *testing.T) {
 	t.Parallel()
 	var work atomic.Uint64
 	c := startCluster(t, func(cfg *cluster.Config) { cfg.Log.Work = work.Load })
@@ -324,7 +324,7 @@ func TestSnapshotOnDemand(t *testing.T) {
 	eventually(t, "the value", func() bool { return m.fsm.get("k") == "v" })
 }
 
-func TestOversizedCommandIsRefused(t *testing.T) {
+func TestOversizedCommandIsRejected(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) { cfg.Log.MaxEntryBytes = 1 << 10 })
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
@@ -337,7 +337,7 @@ func TestOversizedCommandIsRefused(t *testing.T) {
 }
 
 // A follower that is far behind receives large entries in requests of bounded size.
-func TestBigEntriesReachAFollowerThatWasAway(t *testing.T) {
+func TestBigEntriesReachLaggingFollower(t *testing.T) {
 	t.Parallel()
 	if testkit.UnderRace {
 		t.Skip("too slow with the race detector; make test runs this without it")
@@ -359,7 +359,7 @@ func TestBigEntriesReachAFollowerThatWasAway(t *testing.T) {
 
 // P8: a follower accepts a resent append, for example after a slow disk lost the response, even if
 // a snapshot has replaced the preceding entries.
-func TestRepeatedAppendsFitBehindASnapshot(t *testing.T) {
+func TestResentAppendIsAcceptedAfterSnapshot(t *testing.T) {
 	t.Parallel()
 	tweak := func(cfg *cluster.Config) { cfg.Log.TrailingBytes = 1 }
 	retry(t, tweak, func(t testing.TB, c *testCluster) {
@@ -388,7 +388,7 @@ func TestRepeatedAppendsFitBehindASnapshot(t *testing.T) {
 }
 
 // Release builds ignore the fault injection file.
-func TestReleaseIgnoresTheControlFile(t *testing.T) {
+func TestReleaseBuildIgnoresFaultFile(t *testing.T) {
 	t.Parallel()
 	if cluster.FaultsEnabled() {
 		t.Skip("built with the faults tag")

@@ -46,7 +46,7 @@ func filesContaining(dir, text string) (list []string, err error) {
 
 // P1, P7: an encrypted node can be killed at any step. No file reveals the data, and the node
 // restarts with every acknowledged write.
-func TestEncryptedNodeShowsNothingAtAnyStep(t *testing.T) {
+func TestEncryptedNodeLeaksNothingAtAnyStep(t *testing.T) {
 	o := childTask{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Rounds: 1, Key: mustKey(t, "\x01")}
 	forEachState(t, crashStates(t, o, never), func(dir string) error { return restartEncrypted(o, dir) })
 }
@@ -67,7 +67,7 @@ func restartEncrypted(o childTask, dir string) error {
 
 // P1: "holdfast rekey" can be killed at any step. The node then starts with the key or asks for the
 // command to be repeated, after which no file reveals the data.
-func TestRekeyComesBackFromAnyStep(t *testing.T) {
+func TestRekeySurvivesKillAtAnyStep(t *testing.T) {
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		t.Run(store, func(t *testing.T) {
 			o := childTask{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Store: store, Rounds: 1}
@@ -105,7 +105,7 @@ func TestRekeyComesBackFromAnyStep(t *testing.T) {
 }
 
 // A node does not start with a missing or wrong key, and still starts with the right one afterward.
-func TestNodeRefusesWrongKey(t *testing.T) {
+func TestNodeRejectsWrongKey(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) { cfg.EncryptionKeyFile = mustKey(t, "\x01") })
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })

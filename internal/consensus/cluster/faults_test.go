@@ -27,7 +27,7 @@ func injectFaults(t *testing.T, dir, plan string) {
 }
 
 // Each kind of append failure stops the node with that error.
-func TestFaultsOfTheLogStopTheNode(t *testing.T) {
+func TestLogFaultsStopTheNode(t *testing.T) {
 	for name, want := range map[string]error{"eio": syscall.EIO, "enospc": syscall.ENOSPC, "fsync": syscall.EIO} {
 		t.Run(name, func(t *testing.T) {
 			m := single(t, nil)
@@ -50,7 +50,7 @@ func TestFaultsOfTheLogStopTheNode(t *testing.T) {
 }
 
 // An append hangs until the fault is removed.
-func TestFaultHangEnds(t *testing.T) {
+func TestFaultHangCanBeCleared(t *testing.T) {
 	m := single(t, nil)
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
 	injectFaults(t, m.cfg.Dir, `{"store":"hang"}`)
@@ -98,7 +98,7 @@ func TestFaultFlipReachesTheState(t *testing.T) {
 }
 
 // A node partitioned by fault injection loses leadership and recovers afterward.
-func TestFaultCutSeparatesNodes(t *testing.T) {
+func TestFaultPartitionsNodes(t *testing.T) {
 	c := startCluster(t, nil)
 	l := c.leader()
 	rest := c.others(l)

@@ -43,7 +43,7 @@ func voters(masks ...uint64) *quorum {
 }
 
 // P2: a lease runs from the send time of the append that completes a quorum.
-func TestLeaseLastsFromTheSendTimeOfAMajority(t *testing.T) {
+func TestLeaseStartsAtQuorumSendTime(t *testing.T) {
 	for name, c := range map[string]struct {
 		q     *quorum
 		acks  map[int]int // ms, by node
@@ -80,7 +80,7 @@ func TestLeaseLastsFromTheSendTimeOfAMajority(t *testing.T) {
 }
 
 // P2: a lease must be valid by both clocks, so the one that is ahead expires it.
-func TestLeaseEndsByTheClockThatIsAhead(t *testing.T) {
+func TestLeaseExpiresByEitherClock(t *testing.T) {
 	l, q := newLeaseFixture(), voters(7)
 	l.acked(2, 3, at(10*ms))
 	l.renew(q, l.peers)
@@ -109,7 +109,7 @@ func TestLeaseEndsByTheClockThatIsAhead(t *testing.T) {
 }
 
 // P2: every condition is necessary for a valid lease.
-func TestLeaseEndsWithEachCondition(t *testing.T) {
+func TestLeaseRequiresEveryCondition(t *testing.T) {
 	q := voters(7)
 	now := at(20 * ms)
 	for name, f := range map[string]func(l *leaseFixture) (term uint64, q *quorum){
@@ -143,7 +143,7 @@ func TestLeaseEndsWithEachCondition(t *testing.T) {
 }
 
 // P2: an acknowledgment counts only in its own term.
-func TestAcknowledgementsCountInTheirTermOnly(t *testing.T) {
+func TestAcksCountOnlyInTheirTerm(t *testing.T) {
 	l, q := newLeaseFixture(), voters(7)
 	l.acked(2, 3, at(10*ms))
 	l.acked(3, 4, at(12*ms))
@@ -159,7 +159,7 @@ func TestAcknowledgementsCountInTheirTermOnly(t *testing.T) {
 }
 
 // A late response does not undo the extension from a later append.
-func TestLateAnswerDoesNotShortenTheLease(t *testing.T) {
+func TestLateResponseDoesNotShortenLease(t *testing.T) {
 	l, q := newLeaseFixture(), voters(7)
 	l.acked(2, 3, at(30*ms))
 	l.acked(2, 3, at(10*ms))
@@ -170,7 +170,7 @@ func TestLateAnswerDoesNotShortenTheLease(t *testing.T) {
 }
 
 // A sole voter needs no acknowledgments, but can release its lease like any leader.
-func TestOnlyVoterHasALease(t *testing.T) {
+func TestSoleVoterHasLease(t *testing.T) {
 	l, q := newLeaseFixture(), voters(1)
 	if !l.validAt(at(time.Hour), 3, q) {
 		t.Error("no lease")
@@ -183,7 +183,7 @@ func TestOnlyVoterHasALease(t *testing.T) {
 
 // P2: for any election timeout, a lease on the slowest clock that the kernel allows expires before
 // the timeout on the fastest.
-func TestLeaseIsShorterThanElectionTimeoutsOfOtherClocks(t *testing.T) {
+func TestLeaseToleratesClockDrift(t *testing.T) {
 	const off = 0.1005
 	for _, election := range []time.Duration{minElection, 50 * ms, 50*ms + 999*time.Microsecond, 250 * ms, 10 * time.Second} {
 		lasts := float64(leaseLength(election)) / (1 - off)
@@ -217,7 +217,7 @@ func renewed(n *Node, meanwhile func(n2 *peer)) bool {
 
 // P2: an acknowledgment counts only if its process is known to make the promise with the same
 // election timeout.
-func TestAcknowledgementsOfUnknownProcessesDoNotCount(t *testing.T) {
+func TestAcksFromUnknownProcessesDoNotCount(t *testing.T) {
 	if n := leaseNode(t); !renewed(n, func(*peer) {}) {
 		t.Fatal("no lease in the normal case")
 	}
@@ -251,7 +251,7 @@ func TestAcknowledgementsOfUnknownProcessesDoNotCount(t *testing.T) {
 }
 
 // There is no lease while any voter's promise is unknown or differs.
-func TestLeaseNeedsEveryVoterToKeepTheRules(t *testing.T) {
+func TestLeaseNeedsEveryVotersPromise(t *testing.T) {
 	for want, reported := range map[string]peerPromise{
 		"n3 has not responded yet":            {},
 		"n3 has an election timeout of 250ms": {process: [16]byte{1}, election: 250 * ms},
@@ -277,7 +277,7 @@ func TestLeaseNeedsEveryVoterToKeepTheRules(t *testing.T) {
 }
 
 // Ping replies report the election timeout during which the peer promises not to vote.
-func TestPingsCarryPledges(t *testing.T) {
+func TestPingsCarryLeasePromises(t *testing.T) {
 	l, c := testLink(t)
 	for election, want := range map[time.Duration]string{100 * ms: "", 250 * ms: "has an election timeout of 250ms"} {
 		l.ping(c.Boot())

@@ -25,7 +25,7 @@ func (s *sink) Close() error                { s.closed = true; return nil }
 
 // P3: a connection whose pings go unanswered is closed so that it is redialed. One that responds,
 // however late, is kept.
-func TestSilentProbeConnectionIsGivenUp(t *testing.T) {
+func TestSilentProbeConnectionIsClosed(t *testing.T) {
 	for name, members := range map[string]bool{"silent": false, "late": true} {
 		t.Run(name, func(t *testing.T) {
 			const election, limit, late = 200 * time.Millisecond, 40, 12
@@ -69,7 +69,7 @@ func respond(t *testing.T, l *link, r *report) {
 
 // A wall clock is assumed to be read halfway through the round trip. The fastest response within an
 // election timeout wins, and samples expire after two.
-func TestWallClocksOfOtherNodes(t *testing.T) {
+func TestPeerWallClockSamples(t *testing.T) {
 	l, c := testLink(t)
 	hear := func(took time.Duration, ahead int64) {
 		t.Helper()
@@ -104,7 +104,7 @@ func TestWallClocksOfOtherNodes(t *testing.T) {
 
 // Cluster time is accepted from a recently confirmed master, and from other nodes only if they
 // report it as reliable.
-func TestWhoseTimeCounts(t *testing.T) {
+func TestClusterTimeSources(t *testing.T) {
 	l, c := testLink(t)
 	var master, vouched []int64
 	l.probes.host.cfg.Observe.MasterTime = func(ms int64, _ time.Duration) { master = append(master, ms) }

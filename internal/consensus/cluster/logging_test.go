@@ -14,7 +14,7 @@ import (
 )
 
 // A node without a quorum logs repeated messages at increasing intervals, and new ones immediately.
-func TestWaitingIsLoggedRarely(t *testing.T) {
+func TestWaitReasonIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		f := newBootstrapper(&network{host: newHost(Config{Logger: slog.New(slog.NewTextHandler(&out, nil))})})
@@ -33,7 +33,7 @@ func TestWaitingIsLoggedRarely(t *testing.T) {
 }
 
 // The reason for waiting is the same on each attempt, because it omits the ephemeral local port.
-func TestWaitingNamesNoPassingPort(t *testing.T) {
+func TestWaitReasonOmitsEphemeralPort(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

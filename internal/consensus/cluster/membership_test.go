@@ -15,7 +15,7 @@ import (
 
 // A joining node is added as a nonvoter, catches up and is promoted automatically. With two such
 // nodes, the cluster tolerates two failures.
-func TestJoinerIsTakenInAndGetsAVote(t *testing.T) {
+func TestJoinerIsAddedAndPromoted(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "v")
@@ -39,7 +39,7 @@ func TestJoinerIsTakenInAndGetsAVote(t *testing.T) {
 
 // A joined node finds its peers from its data directory after a restart, even if the nodes it
 // joined through are gone.
-func TestJoinerRestartsWithoutThoseItJoinedThrough(t *testing.T) {
+func TestJoinerRestartsWithoutSeedNodes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "v")
@@ -130,7 +130,7 @@ func TestNodeRemovedWhileDownStops(t *testing.T) {
 
 // A member's old directory is rejected after a node with an empty disk has replaced it, because it
 // lacks what the replacement acknowledged.
-func TestDirectoryOfAnEarlierMemberStops(t *testing.T) {
+func TestReplacedMembersDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "v")
@@ -149,7 +149,7 @@ func TestDirectoryOfAnEarlierMemberStops(t *testing.T) {
 }
 
 // No change may leave the cluster without a quorum, and rejected changes report the reason.
-func TestChangesKeepAMajority(t *testing.T) {
+func TestChangesPreserveQuorum(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
 		c.put("k", "v")
@@ -216,7 +216,7 @@ func TestDemotedNodeFollowsWithoutAVote(t *testing.T) {
 }
 
 // A running member is not replaced by another node with its ID.
-func TestLiveNodeKeepsItsPlace(t *testing.T) {
+func TestLiveMemberIsNotReplaced(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "v")
@@ -241,7 +241,7 @@ func TestLiveNodeKeepsItsPlace(t *testing.T) {
 	c.awaitValue(m, "k2", "v")
 }
 
-func TestJoinerWithoutTheSecretStaysOutside(t *testing.T) {
+func TestJoinerWithWrongSecretIsRejected(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "v")

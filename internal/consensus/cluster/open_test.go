@@ -21,7 +21,7 @@ import (
 )
 
 // Open rejects invalid configurations and directories with a specific error.
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejectsInvalidSetup(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	m := single(t, func(cfg *cluster.Config) { cfg.Dir = dir })
@@ -95,7 +95,7 @@ func TestOpenRefuses(t *testing.T) {
 
 // A Close that races with Run either stops it or prevents it from starting, so nothing runs on
 // closed files.
-func TestCloseWhileRunBegins(t *testing.T) {
+func TestCloseRacesWithRun(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
 	m.stop()
@@ -222,7 +222,7 @@ func TestStopDuringASnapshot(t *testing.T) {
 
 // P1: a node that has lost its vote or its log does not start. It could vote twice, or for a
 // candidate that lacks entries it acknowledged.
-func TestOpenRefusesHalfALostDisk(t *testing.T) {
+func TestOpenRejectsMissingRaftState(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		snapshot bool

@@ -8,7 +8,7 @@ import (
 
 // Acknowledgments from an earlier term never appear in a view, even if no view was built while
 // another node led.
-func TestAcknowledgementsEndWithTheTerm(t *testing.T) {
+func TestAcksAreResetWithTheTerm(t *testing.T) {
 	p := &peer{id: "n2"}
 	n, _ := idleNode(t)
 	p.link = n.probes.newLink(p)
@@ -33,7 +33,7 @@ func TestAcknowledgementsEndWithTheTerm(t *testing.T) {
 }
 
 // A follower is sent the commit index once, and only up to what it has acknowledged in this term.
-func TestCommitIsSentForWhatIsAcknowledged(t *testing.T) {
+func TestCommitIsSentUpToAckedIndex(t *testing.T) {
 	p := &peer{id: "n2"}
 	p.matched(&raft.AppendEntriesRequest{
 		Term: 2, PrevLogEntry: 6, PrevLogTerm: 1, LeaderCommitIndex: 6,

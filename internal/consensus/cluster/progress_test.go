@@ -8,7 +8,7 @@ import (
 
 // A node is promoted soon despite occasional lag, as under load, but never while it cannot keep up.
 // behind returns the node's lag, in samples, at a given sample.
-func TestVoteIsForNodesThatFollow(t *testing.T) {
+func TestPromotionRequiresKeepingUp(t *testing.T) {
 	const rate, limit = 1000, 2000 // entries per sample; number of samples
 	steady := func(lag int) func(int) int { return func(int) int { return lag } }
 	stands := func(long, every int) func(int) int { // stalls for long out of every samples
@@ -49,7 +49,7 @@ func TestVoteIsForNodesThatFollow(t *testing.T) {
 }
 
 // Sampling restarts in a new term, because earlier acknowledged entries may have been truncated.
-func TestTrialBeginsWithTheTerm(t *testing.T) {
+func TestProgressIsResetWithTheTerm(t *testing.T) {
 	var p peer
 	p.matched(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 1})
 	for range trialSamples {

@@ -45,7 +45,7 @@ func belongsTo(t *testing.T, dir string, user uint32) (check func()) {
 
 // With consent, a node whose cluster has lost its quorum becomes a single-node cluster with its own
 // data. Old nodes cannot connect to it, and empty ones can join.
-func TestRecoverBeginsANewIncarnation(t *testing.T) {
+func TestRecoverStartsNewIncarnation(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt}[:rounds(1, 2)] {
 		t.Run(store, func(t *testing.T) {
@@ -96,7 +96,7 @@ func TestRecoverBeginsANewIncarnation(t *testing.T) {
 }
 
 // An initial master that was waiting for a second node serves alone after recovery.
-func TestRecoveredNodeWaitsForNobody(t *testing.T) {
+func TestRecoveredNodeServesAlone(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, true, "n2")
 	c.start("n1")
@@ -118,7 +118,7 @@ func TestRecoveredNodeWaitsForNobody(t *testing.T) {
 }
 
 // Recover rejects a directory that is in use or has no member's data.
-func TestRecoverRefuses(t *testing.T) {
+func TestRecoverRejectsUnusableDirectory(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "v")
@@ -135,7 +135,7 @@ func TestRecoverRefuses(t *testing.T) {
 
 // P3: a node that was recovered by mistake while the others had a quorum never serves alongside
 // them, however slow its machine is. It stops and reports the remedy.
-func TestMistakenRecoverySaysWhatToDo(t *testing.T) {
+func TestMistakenRecoveryReportsRemedy(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	m := c.others(c.leader())[0]
@@ -176,7 +176,7 @@ func TestMistakenRecoverySaysWhatToDo(t *testing.T) {
 
 // P1: if the newest snapshot is corrupt and the log does not bridge the gap from an earlier one,
 // recovery loses acknowledged writes and requires a different consent token.
-func TestRecoveryFromAnEarlierSnapshotIsSaid(t *testing.T) {
+func TestLossyRecoveryNeedsExplicitConsent(t *testing.T) {
 	t.Parallel()
 	for name, behind := range map[string]int{"empty log": 0, "log starts after the corrupt snapshot": 3} {
 		t.Run(name, func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 // Bits are unique, never selfBit, and reused only after all others. If none is left, a node gets 0
 // and never counts.
-func TestPlacesAreGivenOutInTurn(t *testing.T) {
+func TestBitsAreAllocatedRoundRobin(t *testing.T) {
 	var p bitAllocator
 	var used uint64
 	seen := map[uint64]bool{}
@@ -81,7 +81,7 @@ func TestRosterFollowsTheConfiguration(t *testing.T) {
 }
 
 // A node that is replaying old configurations still knows the members from when it was added.
-func TestJoinerKnowsThePresentMembersWhileItReadsThePast(t *testing.T) {
+func TestJoinerKnowsCurrentMembersDuringReplay(t *testing.T) {
 	r := newTestRoster(t, "n5", datadir.Identity{Stage: datadir.StageJoining, JoinIndex: 40, Peers: []Peer{{ID: "n4", Addr: "d:1"}, {ID: "n5", Addr: "e:1"}}})
 	past := voterSet{index: 3, ids: []string{"n1"}, voters: 1, members: []Member{{"n1", "a:1", true}}}
 	r.adopt(past, 0)
@@ -91,7 +91,7 @@ func TestJoinerKnowsThePresentMembersWhileItReadsThePast(t *testing.T) {
 }
 
 // Any join response that parses survives a round trip.
-func FuzzEntry(f *testing.F) {
+func FuzzJoinResponse(f *testing.F) {
 	a := joinResponse{cluster: "c", term: 3, index: 9, members: []Member{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "[::1]:2"}}}
 	f.Add(a.encode()[1:])
 	f.Add([]byte{})
@@ -110,7 +110,7 @@ func FuzzEntry(f *testing.F) {
 }
 
 // P7: no membership request from an authenticated node breaks a follower.
-func FuzzMemberQuestions(f *testing.F) {
+func FuzzMemberRequests(f *testing.F) {
 	for _, seed := range [][]byte{{reqReachable}, {reqJoin, 1, 0}, {reqPromote}, {reqCheckMember}, {}, {'x', 255}} {
 		f.Add(seed)
 	}

@@ -81,7 +81,7 @@ func TestSecretChangesWhileNodesRun(t *testing.T) {
 }
 
 // P7: a handshake that starts before its secret is retired cannot complete afterward.
-func TestHandshakeOutlivesNoSecret(t *testing.T) {
+func TestHandshakeFailsAfterSecretIsRetired(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "1")
@@ -201,7 +201,7 @@ func TestTwoLeadersChangeTheSecret(t *testing.T) {
 
 // P7: an absent member keeps the old secret valid until it is removed. The secret can then be
 // rotated further, and the member can return only as a new node.
-func TestRemovedMemberEndsTheOldSecret(t *testing.T) {
+func TestRemovingMemberRetiresOldSecret(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "1")
@@ -295,7 +295,7 @@ func TestSecretChangesByRestarts(t *testing.T) {
 }
 
 // A standalone node needs no secret, but can be given one.
-func TestLoneNodeGetsASecret(t *testing.T) {
+func TestStandaloneNodeCanSetSecret(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, nil)
 	m := c.members["n1"]

@@ -43,7 +43,7 @@ func reserved(m *member) int64 {
 // until the threshold is free. In between, the level persists, even across restarts. The reserve
 // does not count as free. It is released at a quarter of the threshold, and recreated when it fits
 // in addition to twice the threshold.
-func TestDiskIsLowBetweenTheMarks(t *testing.T) {
+func TestSpaceLevelHysteresis(t *testing.T) {
 	t.Parallel()
 	var d disk
 	m := single(t, d.watch)
@@ -107,7 +107,7 @@ func restart(t *testing.T, m *member) {
 }
 
 // A shortage of inodes counts like a shortage of bytes.
-func TestFewFilesAreLittleSpace(t *testing.T) {
+func TestInodeShortageCountsAsLowSpace(t *testing.T) {
 	t.Parallel()
 	var d disk
 	m := single(t, d.watch)
@@ -148,7 +148,7 @@ func TestStartOnALowDisk(t *testing.T) {
 
 // The master restricts writes if its own disk is low, or if every quorum includes a low disk. The
 // cluster's own entries are always accepted.
-func TestMajorityOfLowDisksIsShort(t *testing.T) {
+func TestLowDisksInEveryQuorumRestrictWrites(t *testing.T) {
 	t.Parallel()
 	disks := map[string]*disk{"n1": {}, "n2": {}, "n3": {}}
 	retry(t, func(cfg *cluster.Config) { disks[cfg.NodeID].watch(cfg) }, func(t testing.TB, c *testCluster) {
@@ -221,7 +221,7 @@ func TestSnapshotNeedsSpace(t *testing.T) {
 
 // While space is scarce, the log is compacted whenever that frees space, but not more often. The
 // older snapshot is removed, and little is retained for slow followers.
-func TestLittleSpaceCutsTheLog(t *testing.T) {
+func TestLowSpaceCompactsLog(t *testing.T) {
 	t.Parallel()
 	var d disk
 	m := single(t, func(cfg *cluster.Config) {

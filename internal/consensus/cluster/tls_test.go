@@ -112,7 +112,7 @@ func TestNothingIsReadableBetweenNodesWithTLS(t *testing.T) {
 
 // P7: a node that has the secret and the cluster's data, but a certificate from another CA or no
 // TLS, can neither receive data nor participate. The failure is logged.
-func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
+func TestForeignCertificatesAreRejected(t *testing.T) {
 	t.Parallel()
 	ca, log := authority.New(t), new(tap)
 	keepers := map[string]peerconn.TLS{}
@@ -146,7 +146,7 @@ func TestNodesWithForeignCertificatesStayOut(t *testing.T) {
 
 // P8: a peer that accepts a connection but never responds does not block the dialer's TLS
 // handshake.
-func TestSilentPeersAreGivenUpWithTLS(t *testing.T) {
+func TestSilentPeersTimeOutWithTLS(t *testing.T) {
 	t.Parallel()
 	ca := authority.New(t)
 	secure := func(cfg *cluster.Config) { cfg.TLS = nodeCerts(t, ca) }

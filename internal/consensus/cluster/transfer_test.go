@@ -55,7 +55,7 @@ func transfer(l *member, to string, d time.Duration) error {
 
 // Only a voter is asked to campaign. The leader waits for an unreachable voter until the caller's
 // deadline, and then continues to lead and accept entries.
-func TestTransferThatFailsLeavesTheLeader(t *testing.T) {
+func TestFailedTransferKeepsLeader(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
@@ -151,7 +151,7 @@ func (c *testCluster) checkAwaitFollower(l, gone, follows *member) {
 
 // P3: no node reports a concealed leader. Meanwhile the other nodes report the old leader, for no
 // longer than they would a failed one, and the old leader does not report itself.
-func TestOldLeaderIsNamedUntilTheNewOneIsAnnounced(t *testing.T) {
+func TestOldLeaderIsReportedWhileSuccessorIsConcealed(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
 		old := c.leader()
@@ -186,7 +186,7 @@ func TestOldLeaderIsNamedUntilTheNewOneIsAnnounced(t *testing.T) {
 }
 
 // A concealed leader is reported after a timeout.
-func TestConcealingEndsByItself(t *testing.T) {
+func TestConcealmentExpires(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.eventually("the leader is concealed", func() bool {

@@ -13,7 +13,7 @@ import (
 
 // P8: a rejected append does not delay heartbeats, because the peer records no contact for it and
 // would start an election.
-func TestRefusedAppendsAreNoContact(t *testing.T) {
+func TestRejectedAppendIsNotContact(t *testing.T) {
 	open := func() *raft.NetworkTransport {
 		n, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, 10*time.Second, io.Discard)
 		if err != nil {
@@ -46,7 +46,7 @@ func TestRefusedAppendsAreNoContact(t *testing.T) {
 
 // P1, P6: the commit index of an append never exceeds its last entry. The follower's later entries
 // may come from another leader, and Raft would apply them.
-func TestCommitIndexEndsWithWhatWasCompared(t *testing.T) {
+func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 	for name, c := range map[string]struct {
 		prev, commit, want uint64
 		entries            []*raft.Log
@@ -66,7 +66,7 @@ func TestCommitIndexEndsWithWhatWasCompared(t *testing.T) {
 }
 
 // P1, P6: only the entries before the start of the follower's log are removed from an append.
-func TestAppendsBeginWithTheLog(t *testing.T) {
+func TestAppendIsTrimmedToLocalLog(t *testing.T) {
 	for name, c := range map[string]struct {
 		first                uint64
 		prev, commit, number uint64 // after trimming
@@ -101,7 +101,7 @@ func entries(from, to uint64) (list []*raft.Log) {
 }
 
 // P1: an entry that was corrupted in transit is rejected before Raft sees it.
-func TestEntryChangedOnItsWayIsRefused(t *testing.T) {
+func TestEntryCorruptedInTransitIsRejected(t *testing.T) {
 	list := entries(4, 6)
 	raftlog.Sign(list)
 	request := &raft.AppendEntriesRequest{Entries: list}

@@ -41,7 +41,7 @@ func idleNode(t *testing.T) (*Node, *clock.Fake) {
 
 // A peer is reported as master for two election timeouts from the start of its last successful
 // round, including the response delay and regardless of the view's age.
-func TestMasterIsNamedForTwoElectionTimeouts(t *testing.T) {
+func TestMasterIsReportedForTwoElectionTimeouts(t *testing.T) {
 	n, now := idleNode(t)
 	asked := now.Boot()
 	now.Advance(30 * time.Millisecond) // the response is in flight
@@ -66,7 +66,7 @@ func TestMasterIsNamedForTwoElectionTimeouts(t *testing.T) {
 
 // Of two nodes that claim to be master, the one with the higher term is reported. An unconfirmed
 // one never is.
-func TestHighestTermIsNamed(t *testing.T) {
+func TestMasterWithHighestTermIsReported(t *testing.T) {
 	n, now := idleNode(t)
 	n.roster.peer("n2").recordReport(report{term: 3, master: true}, 1, now.Boot())
 	n.roster.peer("n3").recordReport(report{term: 4, master: true}, 1, now.Boot())
@@ -83,7 +83,7 @@ func TestHighestTermIsNamed(t *testing.T) {
 
 // A response that arrives after the response to a later ping is ignored, and an omitted info record
 // is retained.
-func TestLateAnswersDoNotReplaceNewerOnes(t *testing.T) {
+func TestLateResponsesDoNotReplaceNewerOnes(t *testing.T) {
 	n, now := idleNode(t)
 	p := n.roster.peer("n2")
 	p.recordReport(report{applied: 7, info: []byte("r")}, 2, now.Boot())
@@ -119,7 +119,7 @@ func TestQuorumLastsTwoElectionTimeouts(t *testing.T) {
 }
 
 // Changed is signaled immediately, and only for significant changes.
-func TestChangedHintsAtChangesOnly(t *testing.T) {
+func TestChangedSignalsOnlySignificantChanges(t *testing.T) {
 	n, now := idleNode(t)
 	n.views.publish()
 	for len(n.views.changed) > 0 {
@@ -163,7 +163,7 @@ func TestViewShowsProcesses(t *testing.T) {
 	}
 }
 
-func TestQuorumNeedsEveryConfigurationInForce(t *testing.T) {
+func TestQuorumNeedsEveryActiveConfiguration(t *testing.T) {
 	abc := voterSet{index: 1, mask: 0b111, voters: 3}
 	abcde := voterSet{index: 9, mask: 0b11111, voters: 5}
 	other := voterSet{index: 12, mask: 0b11011, voters: 4}
@@ -197,7 +197,7 @@ func TestQuorumNeedsEveryConfigurationInForce(t *testing.T) {
 
 // A process keeps its node ID while it is being seen. Another may take over once the first has
 // disconnected or been silent for a while.
-func TestOneProcessHasAnID(t *testing.T) {
+func TestOneProcessPerNodeID(t *testing.T) {
 	const maxAge = 100 * time.Millisecond
 	a, b := &peerconn.Hello{Instance: [16]byte{1}, Addr: "a:1"}, &peerconn.Hello{Instance: [16]byte{2}, Addr: "b:1"}
 	p := &peer{id: "n2"}
@@ -234,7 +234,7 @@ func TestOneProcessHasAnID(t *testing.T) {
 }
 
 // Appends are limited by size, but always include at least one entry.
-func TestAppendsAreCutByBytes(t *testing.T) {
+func TestAppendsAreLimitedBySize(t *testing.T) {
 	half := &raft.Log{Data: make([]byte, rpcBytes/2)}
 	big := &raft.Log{Data: make([]byte, 2*rpcBytes)}
 	for name, tc := range map[string]struct {

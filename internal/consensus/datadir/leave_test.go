@@ -6,7 +6,7 @@ import (
 )
 
 // An empty node that is waiting to rejoin its former cluster can join another one instead.
-func TestNodeThatWaitsForItsOldClusterCanLeave(t *testing.T) {
+func TestNodeWaitingToRejoinCanLeave(t *testing.T) {
 	path := t.TempDir()
 	d, err := openDirectory(path)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // Any set that parses has a usable secret, fits in a frame and survives a round trip.
-func FuzzRing(f *testing.F) {
+func FuzzSecretSet(f *testing.F) {
 	f.Add([]byte(`{"format":1,"term":3,"step":2,"secrets":["b2xk","bmV3"],"coming":true,"ended":["00ff"]}`))
 	f.Add([]byte(`{"format":1,"secrets":[""]}`))
 	f.Add([]byte(`{"format":1,"secrets":["b2xk"],"coming":true}`))

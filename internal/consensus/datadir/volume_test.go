@@ -3,7 +3,7 @@ package datadir
 import "testing"
 
 // The space threshold and the log limits are lowered on volumes smaller than 4 GiB.
-func TestMarksFitTheVolume(t *testing.T) {
+func TestLimitsFitTheVolume(t *testing.T) {
 	const mib = 1 << 20
 	for _, tt := range []struct{ size, mark, reserve, log, trail int64 }{
 		{0, 256, 128, 512, 128}, // unknown size
@@ -22,7 +22,7 @@ func TestMarksFitTheVolume(t *testing.T) {
 }
 
 // Log retention continues on a large volume above 75 % usage.
-func TestThePastLeavesSomeOfTheVolume(t *testing.T) {
+func TestRetentionLeavesHeadroom(t *testing.T) {
 	const gib = 1 << 30
 	for _, tt := range []struct {
 		size, free, mark int64

@@ -12,7 +12,7 @@ import (
 )
 
 // A repeated message is logged at increasing intervals, and immediately after a gap.
-func TestRepeatedLinesBecomeRare(t *testing.T) {
+func TestRepeatedLinesBackOff(t *testing.T) {
 	s := new(limiter)
 	const every = 250 * time.Millisecond
 	lines, all, now := 0, 0, time.Hour
@@ -38,7 +38,7 @@ func TestRepeatedLinesBecomeRare(t *testing.T) {
 
 // Continuous connection attempts are logged rarely but never silenced, because the cause or the
 // client at that address may change.
-func TestAttemptsAreFewLines(t *testing.T) {
+func TestAttemptsAreLoggedRarely(t *testing.T) {
 	s := new(limiter)
 	var logged []time.Duration
 	const every = 10 * time.Second
@@ -56,7 +56,7 @@ func TestAttemptsAreFewLines(t *testing.T) {
 }
 
 // P7: a flood of attempts from many addresses does not suppress other messages.
-func TestAttemptsHideNothingElse(t *testing.T) {
+func TestAttemptsDoNotSuppressOtherLines(t *testing.T) {
 	s := new(limiter)
 	for i := range 10 * maxKeys {
 		s.allow("refused "+strconv.Itoa(i), maxInterval, time.Hour)

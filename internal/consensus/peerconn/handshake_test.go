@@ -65,7 +65,7 @@ func TestHandshakeAcceptsTheSameSecret(t *testing.T) {
 	}
 }
 
-func TestHandshakeRefusesAnotherSecret(t *testing.T) {
+func TestHandshakeRejectsWrongSecret(t *testing.T) {
 	_, dialErr, acceptErr := handshake(t, "s", "other", testHello("n1", "n2", "probe"), func(Hello) Verdict {
 		t.Error("admit was called for an unauthenticated dialer")
 		return Accepted
@@ -97,7 +97,7 @@ func TestHandshakeReportsTheVerdict(t *testing.T) {
 	}
 }
 
-func TestDialerRefusesAnotherNode(t *testing.T) {
+func TestDialerRejectsWrongNode(t *testing.T) {
 	d, a := pipe(t)
 	go func() { _, _ = acceptHandshake(a, [][]byte{DeriveKey("s")}, testHello("n2", "", ""), acceptAll) }()
 	_, err := dialHandshake(d, DeriveKey("s"), testHello("n1", "n3", "raft"))
@@ -108,7 +108,7 @@ func TestDialerRefusesAnotherNode(t *testing.T) {
 }
 
 // An attacker cannot authenticate by relaying another node's proof.
-func TestReflectedProofIsRefused(t *testing.T) {
+func TestRelayedProofIsRejected(t *testing.T) {
 	d, a := pipe(t)
 	done := make(chan error, 1)
 	go func() {
@@ -168,7 +168,7 @@ func TestSilentDialerIsDropped(t *testing.T) {
 }
 
 // P7: a recorded handshake cannot be replayed.
-func TestRecordedHandshakeIsRefused(t *testing.T) {
+func TestReplayedHandshakeIsRejected(t *testing.T) {
 	d, a := pipe(t)
 	record := new(bytes.Buffer)
 	done := make(chan error, 1)
@@ -208,7 +208,7 @@ func (g *remoteConn) Close() error         { g.closed = true; return nil }
 
 // P7: excess handshakes are evicted from the busiest address first, so a flood from one host cannot
 // lock out other nodes.
-func TestFloodEndsItsOwnHandshakes(t *testing.T) {
+func TestFloodEvictsItsOwnHandshakes(t *testing.T) {
 	l, node := new(listener), &remoteConn{addr: "10.0.0.1"}
 	l.beginHandshake(node)
 	for range 10 * maxHandshakes {

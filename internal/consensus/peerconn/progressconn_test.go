@@ -40,7 +40,7 @@ func (c *slowConn) Read(b []byte) (int, error) {
 
 // A large request may take any time as long as it progresses. A request that is stuck, or delivered
 // but unanswered, fails at the next deadline.
-func TestRequestsEndWithoutProgressOnly(t *testing.T) {
+func TestRequestsTimeOutOnlyWithoutProgress(t *testing.T) {
 	for name, c := range map[string]struct {
 		conn    slowConn
 		written int

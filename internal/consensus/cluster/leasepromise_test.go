@@ -17,7 +17,7 @@ import (
 
 // P2: no vote is granted within an election timeout of the last leader contact or of startup, or
 // while a previous process's promise may still run.
-func TestPledgeForbidsVotes(t *testing.T) {
+func TestLeasePromiseForbidsVotes(t *testing.T) {
 	const election = 100 * ms
 	for name, c := range map[string]struct {
 		first, now, silent time.Duration
@@ -41,7 +41,7 @@ func TestPledgeForbidsVotes(t *testing.T) {
 
 // P2: a handover waives the promise only for the term after the released lease, and only for the
 // handover candidate.
-func TestHandoverSetsPledgeAsideForOneTermOnly(t *testing.T) {
+func TestHandoverWaivesPromiseForOneTerm(t *testing.T) {
 	p := &leasePromise{}
 	if p.waived(vote{1, "n1"}, "n2") || p.mayCampaign(2) {
 		t.Error("promise waived without a handover")
@@ -123,7 +123,7 @@ func withReopened(t *testing.T, dir string, election time.Duration, f func(n *No
 
 // P2: a shorter election timeout takes effect only at the first vote, however often the node
 // restarts. A longer one takes effect immediately.
-func TestNewElectionTimeoutDoesNotShortenPledges(t *testing.T) {
+func TestNewElectionTimeoutDoesNotShortenPromise(t *testing.T) {
 	dir := t.TempDir()
 	first := func(want time.Duration) func(n *Node) {
 		return func(n *Node) {
@@ -148,7 +148,7 @@ func TestNewElectionTimeoutDoesNotShortenPledges(t *testing.T) {
 
 // P2: the startup promise runs from when the directory was locked, because a previous process may
 // have heard from a leader until then.
-func TestPledgeCountsFromTakingTheDirectory(t *testing.T) {
+func TestPromiseStartsAtDirectoryLock(t *testing.T) {
 	withReopened(t, t.TempDir(), 100*ms, func(n *Node) {
 		n.promise.opened = 0 // as if acquiring the lock had taken that long
 		before := clock.Mono()
@@ -171,7 +171,7 @@ func TestNoVoteBeforeRaftRuns(t *testing.T) {
 }
 
 // P7: a malformed release message closes the connection and has no effect.
-func TestMalformedYieldIsIgnored(t *testing.T) {
+func TestMalformedReleaseIsIgnored(t *testing.T) {
 	n, _ := idleNode(t)
 	for name, sent := range map[string][]byte{
 		"nothing": nil, "short": {0, 3, 0, 0, 9}, "long": append([]byte{0, 9}, make([]byte, 9)...), "empty": {0, 0}, "truncated": {0, 8, 1, 2},

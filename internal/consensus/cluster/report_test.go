@@ -12,7 +12,7 @@ import (
 )
 
 // Reports survive a round trip. Ages are rounded up so that they never appear more recent.
-func TestReportsComeBack(t *testing.T) {
+func TestReportRoundTrip(t *testing.T) {
 	for _, r := range []report{
 		{term: 8, low: true, full: true, election: time.Second, wall: maxWall},
 		{term: 8, lowMemory: true, timeKnown: true, script: true},
@@ -34,7 +34,7 @@ func TestReportsComeBack(t *testing.T) {
 }
 
 // An implausible wall clock is treated as unknown.
-func TestAbsurdWallClocksAreDropped(t *testing.T) {
+func TestImplausibleWallClocksAreDropped(t *testing.T) {
 	for _, wall := range []int64{-1, maxWall + 1, 1<<63 - 1} {
 		r := report{wall: wall, timeKnown: true}
 		got, err := readReport(bufio.NewReader(bytes.NewReader(r.append(nil))))
@@ -61,7 +61,7 @@ func FuzzReport(f *testing.F) {
 }
 
 // Any bootstrap state that parses survives a round trip.
-func FuzzState(f *testing.F) {
+func FuzzBootstrapState(f *testing.F) {
 	for _, s := range []bootstrapState{
 		{stage: datadir.StageEmpty, peers: []Peer{{ID: "n1", Addr: "a:1"}, {ID: "n2", Addr: "b:1"}}},
 		{stage: datadir.StageFormed, cluster: "c"},

@@ -65,7 +65,7 @@ func (c *testCluster) wipe(id, next string) *member {
 
 // P1: a single node's writes reach two nodes that join it. Any node may then fail, and restarts
 // need no configured peers.
-func TestLoneNodeGrows(t *testing.T) {
+func TestSingleNodeGrows(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false, "n2", "n3")
 	c.start("n1")
@@ -89,7 +89,7 @@ func TestLoneNodeGrows(t *testing.T) {
 }
 
 // Three nodes that start in any order form one cluster, which serves nothing until two are present.
-func TestNodesWithoutAListBecomeOneCluster(t *testing.T) {
+func TestNodesWithoutPeerListFormOneCluster(t *testing.T) {
 	t.Parallel()
 	for _, order := range [][]string{{"n3", "n2", "n1"}, {"n1", "n2", "n3"}, {"n2", "n1", "n3"}}[:rounds(2, 3)] {
 		t.Run(strings.Join(order, ""), func(t *testing.T) {
@@ -117,7 +117,7 @@ func TestNodesWithoutAListBecomeOneCluster(t *testing.T) {
 
 // P1, P3: an initial master that loses its disk and restarts with the same configuration rejoins as
 // a voter instead of bootstrapping a second cluster. A standalone node gets the same ID as before.
-func TestWipedFirstMasterComesBackThroughTheOthers(t *testing.T) {
+func TestWipedInitialMasterRejoins(t *testing.T) {
 	t.Parallel()
 	for id, together := range map[string]bool{"n4": true, "n1": false} {
 		t.Run(id, func(t *testing.T) {
@@ -148,7 +148,7 @@ func TestWipedFirstMasterComesBackThroughTheOthers(t *testing.T) {
 }
 
 // P3: a wiped initial master waits until a quorum of the other nodes is back, and then rejoins.
-func TestWipedFirstMasterWaitsForAMajority(t *testing.T) {
+func TestWipedInitialMasterWaitsForQuorum(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, true, "n2", "n3")
 	for _, id := range c.ids {
@@ -177,7 +177,7 @@ func TestWipedFirstMasterWaitsForAMajority(t *testing.T) {
 }
 
 // A joined node that has lost its disk and its ID replaces its former self.
-func TestWipedJoinerGetsItsPlaceBack(t *testing.T) {
+func TestWipedJoinerRejoins(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, true, "n2", "n3")
 	for _, id := range c.ids {
@@ -194,7 +194,7 @@ func TestWipedJoinerGetsItsPlaceBack(t *testing.T) {
 }
 
 // If the second node is lost before it becomes a voter, the next node to join takes its role.
-func TestSecondNodeThatIsLostIsReplacedByTheNext(t *testing.T) {
+func TestLostSecondNodeIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, true, "n2", "n3")
 	c.start("n1")
@@ -214,7 +214,7 @@ func TestSecondNodeThatIsLostIsReplacedByTheNext(t *testing.T) {
 
 // P3: a wiped node that bootstrapped a new cluster while unreachable stops when its old cluster's
 // master finds it, and keeps its files. It may have the same ID as before.
-func TestSecondClusterStopsWhenTheFirstOneIsBack(t *testing.T) {
+func TestSecondClusterStopsWhenOriginalReturns(t *testing.T) {
 	t.Parallel()
 	for _, id := range []string{"n1", "n4"} {
 		t.Run(id, func(t *testing.T) {
@@ -258,7 +258,7 @@ func TestSecondClusterStopsWhenTheFirstOneIsBack(t *testing.T) {
 
 // P3: a wiped member that bootstrapped alone may have its old master's ID, because all standalone
 // nodes use the same one. It stops when that master finds it.
-func TestSecondClusterWithTheIDOfTheMasterStops(t *testing.T) {
+func TestSecondClusterWithMastersIDStops(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false, "n2", "n3")
 	for _, id := range c.ids {
@@ -296,7 +296,7 @@ func TestSecondClusterWithTheIDOfTheMasterStops(t *testing.T) {
 
 // P3: a wiped initial master does not bootstrap a second cluster while a member can reach it but
 // the master cannot.
-func TestWipedFirstMasterWaitsForAMasterThatCannotReachIt(t *testing.T) {
+func TestWipedInitialMasterWaitsWhileUnreachable(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false, "n2", "n3")
 	var cut atomic.Bool
@@ -350,7 +350,7 @@ func TestNodeWithDataDoesNotJoin(t *testing.T) {
 }
 
 // A node without a secret has no Raft port, and reports why nodes cannot join.
-func TestNodeWithoutASecretCannotBeEntered(t *testing.T) {
+func TestNodeWithoutSecretCannotBeJoined(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false)
 	m := c.members["n1"]
@@ -402,7 +402,7 @@ func TestMemberStaysInItsCluster(t *testing.T) {
 
 // P1, P3: despite repeated partitions during bootstrap, three nodes form one cluster that has every
 // acknowledged write.
-func TestPartitionsWhileAClusterForms(t *testing.T) {
+func TestPartitionsDuringBootstrap(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

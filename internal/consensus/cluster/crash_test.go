@@ -21,7 +21,7 @@ import (
 
 // P1: a single node killed at any step of its first start, appends, snapshot or log truncation
 // restarts with every acknowledged write.
-func TestLoneNodeComesBackFromAnyStep(t *testing.T) {
+func TestSingleNodeSurvivesKillAtAnyStep(t *testing.T) {
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		if testing.Short() && store == cluster.LogStoreBolt {
 			continue
@@ -103,7 +103,7 @@ func leftovers(dir string) (list []string) {
 
 // P1: a follower killed at any step of a snapshot installation restarts, and its directory can be
 // recovered. A recovery can also be killed at any step.
-func TestFollowerComesBackFromAnyStepOfAnInstallation(t *testing.T) {
+func TestSnapshotInstallSurvivesKillAtAnyStep(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		if testing.Short() && store == cluster.LogStoreBolt {
@@ -237,7 +237,7 @@ func checkRecovery(t *testing.T, o childTask, old string) {
 
 // P1: a node whose newest snapshot is corrupt does not fall back to an earlier one unless its log
 // covers the acknowledged entries in between.
-func TestEarlierSnapshotNeedsTheLogBehindIt(t *testing.T) {
+func TestEarlierSnapshotNeedsSubsequentLog(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
 	for i := range 2 {
@@ -275,7 +275,7 @@ func corruptSnapshot(dir string) error {
 
 // P1: a new node that is killed between the two writes that record its membership asks to join
 // again.
-func TestJoiningGoesOnAfterAnyStep(t *testing.T) {
+func TestJoinResumesAfterAnyStep(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "v")
@@ -295,7 +295,7 @@ func TestJoiningGoesOnAfterAnyStep(t *testing.T) {
 
 // A node that is killed while leaving its cluster serves after a restart, either with its old data
 // or as a new cluster.
-func TestLeavingGoesOnAfterAnyStep(t *testing.T) {
+func TestLeaveResumesAfterAnyStep(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
 	eventually(t, "a write", func() bool { return m.node.Apply([]byte("k=v"), time.Second).Error() == nil })
@@ -323,7 +323,7 @@ func TestLeavingGoesOnAfterAnyStep(t *testing.T) {
 
 // P1, P3: an initial master that is killed at any step of bootstrapping with a second node resumes
 // with that node.
-func TestFoundingGoesOnAfterAnyStep(t *testing.T) {
+func TestBootstrapResumesAfterAnyStep(t *testing.T) {
 	t.Parallel()
 	says := func(m *member, substr string) func() bool {
 		return func() bool {

@@ -6,7 +6,7 @@ import (
 )
 
 // A learned address is kept while this machine has it, unless it is a loopback address.
-func TestLearnedAddressStays(t *testing.T) {
+func TestLearnedAddressIsStable(t *testing.T) {
 	for _, tt := range []struct {
 		last, seen string
 		want       bool

@@ -39,7 +39,7 @@ func (machineTimes) Snapshot(from io.Reader) (at int64, err error) {
 
 // Old snapshots and log entries are retained for the configured period, across restarts, while
 // there is space. A clock jump removes nothing.
-func TestThePastIsKept(t *testing.T) {
+func TestLogRetention(t *testing.T) {
 	t.Parallel()
 	var d disk
 	now := time.Duration(0)
@@ -135,7 +135,7 @@ func TestThePastIsKept(t *testing.T) {
 
 // A node starts from an older snapshot and the log if newer snapshots are corrupt. It also starts
 // after two snapshots of the same state.
-func TestOlderSnapshotsReplaceDamagedOnes(t *testing.T) {
+func TestOlderSnapshotsReplaceCorruptOnes(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) {
 		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
@@ -213,7 +213,7 @@ func (m *member) halt(t *testing.T) {
 }
 
 // A node that installed a snapshot fetches earlier entries from its peers, for backups.
-func TestOldEntriesComeFromOthers(t *testing.T) {
+func TestOldEntriesAreFetchedFromPeers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, func(cfg *cluster.Config) {
 		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
@@ -254,7 +254,7 @@ func TestOldEntriesComeFromOthers(t *testing.T) {
 
 // A node starts even if its oldest log segment, which only point-in-time recovery needs, was
 // deleted.
-func TestRemovedFilesOfTheLogAreNotMissed(t *testing.T) {
+func TestNodeStartsWithoutOldSegments(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) {
 		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1

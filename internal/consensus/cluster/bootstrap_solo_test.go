@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-func TestFound(t *testing.T) {
+func TestDecideSolo(t *testing.T) {
 	const enough = time.Second
 	for name, tc := range map[string]struct {
 		o    soloState
@@ -38,7 +38,7 @@ func TestFound(t *testing.T) {
 }
 
 // A notice survives a round trip, except for members that do not fit. Invalid notices are rejected.
-func TestCallEncoding(t *testing.T) {
+func TestNoticeEncoding(t *testing.T) {
 	c := notice{cluster: "C", master: true, member: "n1", members: []Peer{{ID: "n2", Addr: "a:1"}, {ID: "n3", Addr: "b:1"}}}
 	got, err := parseNotice(c.encode())
 	if err != nil || !reflect.DeepEqual(got, c) {
@@ -57,7 +57,7 @@ func TestCallEncoding(t *testing.T) {
 	}
 }
 
-func FuzzParseCall(f *testing.F) {
+func FuzzParseNotice(f *testing.F) {
 	c := notice{cluster: "C", member: "n1", members: []Peer{{ID: "n2", Addr: "a:1"}}}
 	f.Add(c.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {

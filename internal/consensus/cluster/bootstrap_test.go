@@ -109,7 +109,7 @@ func (m *bootstrapModel) formed() (count int) {
 
 // For any order of events: once two nodes have been formed together, and so may have committed
 // something, a wiped node never bootstraps again. All formed nodes share one cluster.
-func FuzzFormationIsSafe(f *testing.F) {
+func FuzzBootstrapIsSafe(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 0, 1, 2, 0, 1, 2})
 	f.Add([]byte{0, 1, 2, 0, 9, 1, 2, 0})
 	f.Add([]byte{48, 50, 49, 48, 21, 48, 50, 215, 50, 50}) // a node formed alone is wiped, then another

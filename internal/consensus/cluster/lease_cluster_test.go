@@ -52,7 +52,7 @@ func TestLeaseConfirmsWithoutRounds(t *testing.T) {
 	})
 }
 
-func TestNoLeaseUnlessWanted(t *testing.T) {
+func TestNoLeaseUnlessEnabled(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	l := c.leader()
@@ -63,7 +63,7 @@ func TestNoLeaseUnlessWanted(t *testing.T) {
 
 // P2: once a new leader is confirmed, the isolated old leader never is, because its lease expired
 // before.
-func TestLeaseOfIsolatedLeaderEndsBeforeTheNextBegins(t *testing.T) {
+func TestIsolatedLeadersLeaseExpiresBeforeElection(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, withLeases)
 	found := 0
@@ -175,7 +175,7 @@ func TestLeaseWithOneNodeDown(t *testing.T) {
 
 // A leader whose quorum is silent reports that reason, in the short time between lease expiry and
 // stepping down.
-func TestLeaseEndsWhenNobodyAcknowledges(t *testing.T) {
+func TestLeaseExpiresWithoutAcks(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, withLeases)
 	for range 20 {
@@ -254,7 +254,7 @@ func TestFailedHandoverLeavesNoLease(t *testing.T) {
 
 // P2: a delayed TimeoutNow that arrives in a later leader's term does not waive the voters'
 // promises.
-func TestDelayedOrderToStandElectsNobody(t *testing.T) {
+func TestDelayedTimeoutNowWinsNoElection(t *testing.T) {
 	t.Parallel()
 	retry(t, withLeases, func(t testing.TB, c *testCluster) {
 		l := c.awaitLease()
@@ -289,7 +289,7 @@ func (c *testCluster) checkLeaseExpired(old, next *member) {
 }
 
 // P2: followers withhold votes while they are in contact with a leader, and vote once it is gone.
-func TestFollowersWithholdVotesWhileInTouch(t *testing.T) {
+func TestFollowersWithholdVotesWhileInContact(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	l := c.leader()
@@ -316,7 +316,7 @@ func TestFollowersWithholdVotesWhileInTouch(t *testing.T) {
 
 // P2: after the election timeout is lowered, a restarted node withholds all votes for the old
 // timeout, and uses the new one from then on.
-func TestRestartedNodeWaitsForAsLongAsItHadPledged(t *testing.T) {
+func TestRestartedNodeHonorsLongerPromise(t *testing.T) {
 	t.Parallel()
 	const long, short = 4 * testElection, testElection / 2
 	m := single(t, func(cfg *cluster.Config) { cfg.ElectionTimeout = long })
@@ -348,7 +348,7 @@ func TestRestartedNodeWaitsForAsLongAsItHadPledged(t *testing.T) {
 }
 
 // A single-node cluster has a lease from its first term on.
-func TestClusterOfOneHasALease(t *testing.T) {
+func TestSingleNodeHasLease(t *testing.T) {
 	t.Parallel()
 	m := single(t, withLeases)
 	eventually(t, "a lease", func() bool { return m.node.Stats().Lease.Off == "" && confirm(m, time.Second) == nil })
@@ -356,7 +356,7 @@ func TestClusterOfOneHasALease(t *testing.T) {
 
 // P2: a restarted voter that knows no leader withholds its vote while a lease may still rest on its
 // last acknowledgment.
-func TestRestartedVoterKeepsThePledgeOfItsPredecessor(t *testing.T) {
+func TestRestartedVoterKeepsLeasePromise(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, func(cfg *cluster.Config) {
 		withLeases(cfg)
@@ -393,7 +393,7 @@ func TestRestartedVoterKeepsThePledgeOfItsPredecessor(t *testing.T) {
 
 // P2: a delayed TimeoutNow wins no votes even if its recipient has lost contact with the leader, as
 // long as the others have not.
-func TestDelayedOrderWinsNoVotesOfOthers(t *testing.T) {
+func TestDelayedTimeoutNowWinsNoPeerVotes(t *testing.T) {
 	t.Parallel()
 	retry(t, withLeases, func(t testing.TB, c *testCluster) {
 		for range 20 { // TimeoutNow has no effect on a candidate

@@ -17,7 +17,7 @@ import (
 )
 
 // Nodes bootstrap one cluster in any start order, with delays and crashes in between.
-func TestFormationSurvivesCrashesInAnyOrder(t *testing.T) {
+func TestBootstrapSurvivesCrashesInAnyOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range [][]string{{"n2", "n3", "n1"}, {"n1", "n2", "n3"}, {"n3", "n2", "n1"}}[:rounds(1, 3)] {
 		t.Run(strings.Join(order, ""), func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestFormationSurvivesCrashesInAnyOrder(t *testing.T) {
 	}
 }
 
-func TestFormationSaysWhomItWaitsFor(t *testing.T) {
+func TestBootstrapReportsMissingPeers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, nil)
 	m := c.start("n1")
@@ -61,7 +61,7 @@ func TestFormationSaysWhomItWaitsFor(t *testing.T) {
 
 // A node that has lost its disk does not bootstrap, vote or count toward a quorum, and reports why.
 // Once a majority of intact nodes is back, it rejoins automatically as a voter.
-func TestWipedNodeTakesNoPartUntilAMajorityTakesItIn(t *testing.T) {
+func TestWipedNodeIsInactiveUntilReadmitted(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	c.put("k", "v")
@@ -101,7 +101,7 @@ func TestWipedNodeTakesNoPartUntilAMajorityTakesItIn(t *testing.T) {
 }
 
 // A node with the wrong secret cannot take part in bootstrapping.
-func TestWrongSecretStaysOutside(t *testing.T) {
+func TestWrongSecretCannotBootstrap(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, nil)
 	c.start("n1")
@@ -145,7 +145,7 @@ func TestGarbageAtTheRaftPortIsHarmless(t *testing.T) {
 }
 
 // P7: a client without the secret cannot separate the nodes by occupying every handshake slot.
-func TestStrangersDoNotKeepNodesOut(t *testing.T) {
+func TestIdleConnectionsDoNotBlockPeers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, nil)
 	for _, id := range c.ids {
