@@ -15,8 +15,8 @@ func TestRunbook(t *testing.T) {
 		{"", exitOK, "Usage:"},
 		{"no-master", exitOK, "### No master\n"},
 		{"A clock is wrong", exitOK, "### A clock is wrong\n"},
-		{"the reserve is given up", exitOK, "### The disk fills\n"},
-		{"level=ERROR msg=\"the disk is low, and almost full: the reserve is given up, so that\" free=18550784", exitOK, "### The disk fills\n"},
+		{"released the reserve", exitOK, "### The disk fills\n"},
+		{"level=ERROR msg=\"disk is almost full; released the reserve so that\" free=18550784", exitOK, "### The disk fills\n"},
 		{"certificate", exitOK, "Several sections match."},
 		{"no such text anywhere", exitFailed, "holdfast: runbook: no match for 'no such text anywhere'"},
 	} {

@@ -55,7 +55,7 @@ func lowDisks(t testing.TB) {
 
 	harness.SetFreeSpace(t, harness.CriticalSpace, replicas[0])
 	testkit.Eventually(t, 15*time.Second, "the replica detects low disk space", func() error {
-		return testkit.Check(replicas[0].LogContains("the disk is low"), "not yet")
+		return testkit.Check(replicas[0].LogContains("disk space is low"), "not yet")
 	})
 	for range 20 {
 		m.MustDo(t, "SET", "k", "v")
@@ -113,7 +113,7 @@ func lowDisks(t testing.TB) {
 		}
 		if n != c.Nodes[lead] {
 			testkit.Eventually(t, 15*time.Second, n.ID+" logs that space is available again", func() error {
-				return testkit.Check(n.LogContains("the disk has space again"), "not yet")
+				return testkit.Check(n.LogContains("disk space has recovered"), "not yet")
 			})
 		}
 	}
@@ -136,7 +136,7 @@ func fullDisk(strict, t testing.TB) {
 	harness.InjectFaults(t, full, map[string]any{"free_bytes": 1 << 20})
 	testkit.Eventually(t, 15*time.Second, "the node releases its reserve", func() error {
 		_, err := os.Stat(filepath.Join(full.DataDir, "reserve"))
-		return testkit.Check(os.IsNotExist(err) && full.LogContains("the reserve is given up"), "stat reserve: %v", err)
+		return testkit.Check(os.IsNotExist(err) && full.LogContains("released the reserve"), "stat reserve: %v", err)
 	})
 	harness.WaitWritesRejected(t, c) // the node is still serving
 	harness.InjectFaults(t, full, map[string]any{"free_bytes": 0, "store": "enospc"})

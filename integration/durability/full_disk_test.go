@@ -106,7 +106,7 @@ func fullFileSystem(t testing.TB) {
 	full, disk := c.Nodes[at], disks[at]
 	disk.Fill()
 	testkit.Eventually(t, harness.Timeout, "the node releases its reserve", func() error {
-		return testkit.Check(!hasReserve(full) && full.LogContains("the reserve is given up"), "not yet")
+		return testkit.Check(!hasReserve(full) && full.LogContains("released the reserve"), "not yet")
 	})
 	value := strings.Repeat("x", 1<<20)
 	wrote := 0

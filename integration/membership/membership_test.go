@@ -134,11 +134,11 @@ func TestWipedNodeAloneDoesNotBootstrap(t *testing.T) {
 	}
 	alone.Start()
 	testkit.Eventually(t, harness.Timeout, "the node logs which peers it is waiting for", func() error {
-		return testkit.Check(alone.LogContains("the cluster is not formed yet", "n2", "n3"), "log: %s", alone.Tail(500))
+		return testkit.Check(alone.LogContains("cluster is not bootstrapped yet", "n2", "n3"), "log: %s", alone.Tail(500))
 	})
 	c.Nodes[1].Start()
 	testkit.Eventually(t, harness.Timeout, "the node logs why it is waiting", func() error {
-		return testkit.Check(alone.LogContains("data directory is empty", "no master is confirmed"), "log: %s", alone.Tail(500))
+		return testkit.Check(alone.LogContains("data directory is empty", "no confirmed master"), "log: %s", alone.Tail(500))
 	})
 	for range 20 {
 		for _, n := range c.Nodes[:2] {

@@ -198,7 +198,7 @@ func TestOperatorCannotReplaceASurvivor(t *testing.T) {
 		return err
 	})
 	p.promote(2, 0, 1)
-	p.expectWaiting(0, "no master is confirmed")
+	p.expectWaiting(0, "no confirmed master")
 
 	p.promote(0)
 	if err := p.slaveOf(2, 0); err == nil {

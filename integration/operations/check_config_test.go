@@ -46,7 +46,7 @@ var startupCases = map[string]startupCase{
 	},
 	"data, then replicaof": {
 		before: "masterauth pw", conf: "masterauth pw\nreplicaof 192.0.2.1 6379",
-		wantErr: "has data of its own",
+		wantErr: "has its own data",
 	},
 	"plain files, then key": {
 		before: "node-id a", conf: "encryption-key-file @/key", wantErr: "not encrypted",

@@ -31,7 +31,7 @@ func TestDeniedSystemCalls(t *testing.T) {
 		{"io_destroy", testkit.Refusal{Call: unix.SYS_IO_DESTROY}, ""},
 		{"fallocate", testkit.Refusal{Call: unix.SYS_FALLOCATE}, "fallocate"},
 		{"fadvise64", testkit.Refusal{Call: unix.SYS_FADVISE64}, ""},
-		{"statfs", testkit.Refusal{Call: unix.SYS_STATFS}, "how much of the disk is free"},
+		{"statfs", testkit.Refusal{Call: unix.SYS_STATFS}, "cannot determine free disk space"},
 		{"O_DIRECT", testkit.Refusal{Call: unix.SYS_OPENAT, Arg: 2, Bits: unix.O_DIRECT}, "O_DIRECT"},
 		{"CLOCK_BOOTTIME", testkit.Refusal{Call: unix.SYS_CLOCK_GETTIME, Bits: unix.CLOCK_BOOTTIME}, "CLOCK_BOOTTIME"},
 	} {

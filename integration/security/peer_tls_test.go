@@ -39,9 +39,9 @@ func TestImpostorsCannotReplicateOrVote(t *testing.T) {
 	harness.Parallel(t)
 	const host = "127.0.0.1"
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(tlsFlags(t, host), "--tls-replication", "yes")})
-	distrusted := []string{"TLS between nodes has failed", "from another node"}
+	distrusted := []string{"TLS handshake with peer failed", "connection=inbound"}
 	for name, s := range map[string]impostor{
-		"another secret":              {[]string{"--cluster-secret", "guessed"}, true, []string{"refused a connection from another node", "secrets differ"}},
+		"another secret":              {[]string{"--cluster-secret", "guessed"}, true, []string{"rejected peer connection", "secrets differ"}},
 		"another cluster's authority": {tlsFlags(t, host), false, distrusted},
 		"no TLS":                      {[]string{"--tls-replication", "no"}, false, distrusted},
 	} {

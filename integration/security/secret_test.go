@@ -17,7 +17,7 @@ import (
 
 // P1, P7: nodes without cluster-secret derive it from masterauth, and keep working after masterauth
 // is edited in their config files. A node that then loses its disk knows only the new password, and
-// is rejected until RAFT SECRET on the master accepts it. No password is logged.
+// is rejected until was not derived from the current masterauth. No password is logged.
 func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 	harness.Parallel(t)
 	dir := t.TempDir()
@@ -43,7 +43,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 	}
 	testkit.Eventually(t, harness.Timeout, "all nodes log the remedy", func() error {
 		for _, n := range c.Nodes {
-			if !n.LogContains("level=WARN", "RAFT SECRET on the master accepts it") {
+			if !n.LogContains("level=WARN", "was not derived from the current masterauth") {
 				return errors.New(n.ID + " has not logged it")
 			}
 		}
@@ -59,7 +59,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 	out.Start()
 	testkit.Eventually(t, harness.Timeout, "the wiped node is rejected", func() error {
 		logged := func(n *testkit.Node) bool {
-			return n.LogContains("refused a connection from another node", "node="+out.ID, "secrets differ")
+			return n.LogContains("rejected peer connection", "node="+out.ID, "secrets differ")
 		}
 		return testkit.Check(slices.ContainsFunc(harness.OtherNodes(c, out), logged), "no peer logged the rejection")
 	})

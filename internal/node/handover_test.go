@@ -296,8 +296,8 @@ func TestRaftTransfer(t *testing.T) {
 		old := waitMaster(t, all...)
 		to := others(all, old)[0]
 		for id, want := range map[string]string{
-			"nobody":                   "ERR nobody is no member",
-			old.node.members.Self().ID: "ERR " + old.node.members.Self().ID + " is the master already",
+			"nobody":                   "ERR nobody is not a member",
+			old.node.members.Self().ID: "ERR " + old.node.members.Self().ID + " is already the master",
 		} {
 			if _, err := old.do("RAFT", "TRANSFER", id); err == nil || err.Error() != want {
 				t.Errorf("RAFT TRANSFER %s: %v", id, err)
@@ -386,7 +386,7 @@ func TestMasterHandsOverBeforeDemotion(t *testing.T) {
 		if v := next.node.raft.View(); len(v.Voters) != 2 || slices.Contains(v.Voters, id) {
 			t.Errorf("voters: %v", v.Voters)
 		}
-		if _, err := next.do("RAFT", "TRANSFER", id); err == nil || err.Error() != "ERR "+id+" has no vote" {
+		if _, err := next.do("RAFT", "TRANSFER", id); err == nil || err.Error() != "ERR "+id+" is not a voter" {
 			t.Errorf("RAFT TRANSFER to a non-voter: %v", err)
 		}
 		rest := others(others(all, old), next)[0]
@@ -417,7 +417,7 @@ func TestPeerRequestsAreValidated(t *testing.T) {
 				t.Errorf("%q: %v", args, err)
 			}
 		}
-		if _, err := m.node.serveRequest(t.Context(), []string{requestRemove, "nobody"}); err == nil || err.Error() != "ERR nobody is no member" {
+		if _, err := m.node.serveRequest(t.Context(), []string{requestRemove, "nobody"}); err == nil || err.Error() != "ERR nobody is not a member" {
 			t.Errorf("removing a non-member: %v", err)
 		}
 		if _, err := others(all, m)[0].node.serveRequest(t.Context(), []string{requestRemove, "nobody"}); !errors.Is(err, forward.ErrRefused) {

@@ -102,7 +102,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 				m.must("SET", "later", itoa(i))
 				m.must("SAVE")
 			}
-			if _, _, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "in use by a node") {
+			if _, _, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "in use by a running node") {
 				t.Errorf("export from a running node: %v", err)
 			}
 			m.halt()

@@ -263,7 +263,7 @@ func TestSecretIsDerivedOnce(t *testing.T) {
 	c.start(out.id)
 	c.put("k", "2")
 	c.awaitValue(out, "k", "2")
-	c.eventually("a warning", func() bool { return log.has("run RAFT SECRET on the master") })
+	c.eventually("a warning", func() bool { return log.has("was not derived from the current masterauth") })
 	if log.has("pass word") || log.has("=edited") || log.has(c.leader().node.Secret()) {
 		t.Error("the log contains a secret")
 	}
