@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/ha/registry"
 )
 
@@ -50,7 +50,7 @@ var errRedisClusterFiles = errors.New("cluster-enabled is set, but nothing names
 // fixedNodeID returns the ID determined by the directives or the data directory, or "" if the node
 // must generate one. It changes nothing.
 func fixedNodeID(c *config.Config) (string, error) {
-	switch id := cmp.Or(c.NodeID, cluster.StoredID(c.Dir)); {
+	switch id := cmp.Or(c.NodeID, datadir.StoredID(c.Dir)); {
 	case id != "" || len(c.Join) > 0 || c.ReplicaOf != "" || needsPeerToBootstrap(c):
 		return id, nil
 	case c.ClusterEnabled:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/ha/failover"
 	"github.com/holdfast/holdfast/internal/ha/join"
 	"github.com/holdfast/holdfast/internal/ha/registry"
@@ -187,7 +188,7 @@ func (n *Node) checkLeave() error {
 func (n *Node) restart(next *config.Config) error {
 	err := n.checkLeave()
 	if err == nil {
-		err = cluster.Leave(next.Dir)
+		err = datadir.Leave(next.Dir)
 	}
 	if err != nil {
 		n.log.Error("REPLICAOF failed; the node stays in its cluster", "err", err)

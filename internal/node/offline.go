@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/ops/limits"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
@@ -20,7 +21,7 @@ import (
 // them if that directive is unset. oldKeyFile holds the current key, and is empty if the files are
 // unencrypted. The report is for the operator.
 func Rekey(cfg *config.Config, log *slog.Logger, oldKeyFile string) (report string, err error) {
-	report, err = cluster.Rekey(cluster.Config{Dir: cfg.Dir, EncryptionKeyFile: cfg.EncryptionKeyFile, Logger: log}, oldKeyFile)
+	report, err = datadir.Rekey(&datadir.Options{Dir: cfg.Dir, EncryptionKeyFile: cfg.EncryptionKeyFile, Logger: log}, oldKeyFile)
 	if err != nil {
 		return "", err
 	}
@@ -29,7 +30,7 @@ func Rekey(cfg *config.Config, log *slog.Logger, oldKeyFile string) (report stri
 
 // Recover turns a stopped node into a single-node cluster. See [pitr.Recover].
 func Recover(cfg *config.Config, log *slog.Logger, accept string) (report string, err error) {
-	c, err := stoppedConfig(cfg, log)
+	c, err := stoppedOptions(cfg, log)
 	if err != nil {
 		return "", err
 	}
@@ -53,13 +54,13 @@ func Restore(
 ) (report string, err error) {
 	own := *cfg
 	if own.NodeID == "" && len(own.Peers) == 0 { // generating an ID would write to the new directory
-		own.NodeID = cmp.Or(cluster.StoredID(t.Dir), defaultNodeID)
+		own.NodeID = cmp.Or(datadir.StoredID(t.Dir), defaultNodeID)
 	}
 	o, err := offline(cfg, log)
 	if err != nil {
 		return "", err
 	}
-	c, err := stoppedConfig(&own, log)
+	c, err := stoppedOptions(&own, log)
 	if err != nil {
 		return "", err
 	}
@@ -91,17 +92,17 @@ func offline(cfg *config.Config, log *slog.Logger) (pitr.Offline, error) {
 	return pitr.Offline{Config: cfg, Table: table, Log: log}, err
 }
 
-// stoppedConfig returns the cluster configuration for modifying the files of a stopped node.
-func stoppedConfig(cfg *config.Config, log *slog.Logger) (c cluster.Config, err error) {
+// stoppedOptions returns the data directory options for modifying the files of a stopped node.
+func stoppedOptions(cfg *config.Config, log *slog.Logger) (*datadir.Options, error) {
 	table, err := logTable()
 	if err != nil {
-		return c, err
+		return nil, err
 	}
 	id, err := nodeID(cfg)
 	if err != nil {
-		return c, err
+		return nil, err
 	}
-	c = cluster.Config{
+	c := cluster.Config{
 		NodeID: id, Dir: cfg.Dir, Announce: cfg.AnnouncedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
 		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
@@ -111,5 +112,5 @@ func stoppedConfig(cfg *config.Config, log *slog.Logger) (c cluster.Config, err 
 	for _, p := range cfg.Peers {
 		c.Peers = append(c.Peers, cluster.Peer(p))
 	}
-	return c, nil
+	return c.DirOptions()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/crashloop"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/frontend/listen"
 	"github.com/holdfast/holdfast/internal/ha/digestcheck"
 	"github.com/holdfast/holdfast/internal/ha/registry"
@@ -117,7 +118,7 @@ func (n *Node) clusterID() string {
 	if n.raft == nil { // cluster.Open is still restoring the snapshot
 		return ""
 	}
-	return cluster.BaseID(n.raft.View().Cluster)
+	return datadir.BaseID(n.raft.View().Cluster)
 }
 
 // bootstrapConfig returns the part of the cluster configuration that decides whether a node may
@@ -155,7 +156,7 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	c.Log.Check = raftfsm.CheckEntry
 	c.Log.DatasetBytes = n.state.Used // pings to peers block on this call
 	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
-	c.Space = cluster.SpaceConfig{Mark: lowDisk, Reserve: diskReserve}
+	c.Space = datadir.SpaceConfig{Mark: lowDisk, Reserve: diskReserve}
 	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, clusterSource{n}, n.clock, n.log
 	c.Observe = n.timings.Observe(func(took time.Duration, err error) {
 		n.crashLoop.SnapshotTaken()

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
@@ -20,7 +21,7 @@ func (m *Manager) ChangeSecret(ctx context.Context, secret string) (pending []st
 		if c.NodePassword() == "" {
 			return nil, errNoSecret
 		}
-		secret = cluster.DeriveSecret(c.NodePassword())
+		secret = datadir.DeriveSecret(c.NodePassword())
 	}
 	pending, err = m.cfg.Raft.ChangeSecret(ctx, secret)
 	switch {

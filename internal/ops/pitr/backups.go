@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/consensus/applyguard"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/ops/backup"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
@@ -22,7 +22,7 @@ import (
 // SaveBackup updates a cluster's backups from the files of a stopped node. It sets w.Cluster and
 // w.Copied.
 func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
-	h, err := cluster.OpenHistory(o.Config.Dir, o.Config.EncryptionKeyFile, o.Log)
+	h, err := datadir.OpenHistory(o.Config.Dir, o.Config.EncryptionKeyFile, o.Log)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func openBackup(ctx context.Context, p *Target) (history, error) {
 		return nil, fmt.Errorf("%s contains neither a node's data files nor backups", p.Dir)
 	}
 	all = slices.DeleteFunc(all, func(b backup.Backup) bool {
-		return p.Cluster != "" && p.Cluster != b.Cluster && p.Cluster != cluster.BaseID(b.Cluster)
+		return p.Cluster != "" && p.Cluster != b.Cluster && p.Cluster != datadir.BaseID(b.Cluster)
 	})
 	if found := baseIDs(all); len(found) > 1 {
 		return nil, fmt.Errorf("%s contains backups of several clusters: use --cluster to select one of %s", p.Dir, strings.Join(found, ", "))
@@ -129,7 +129,7 @@ func (p *Target) choose(all []backup.Backup) (*backup.Backup, error) {
 // baseIDs returns the distinct bootstrap IDs of the clusters that made the backups.
 func baseIDs(all []backup.Backup) (ids []string) {
 	for i := range all {
-		if id := cluster.BaseID(all[i].Cluster); !slices.Contains(ids, id) {
+		if id := datadir.BaseID(all[i].Cluster); !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}
 	}

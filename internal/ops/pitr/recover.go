@@ -5,16 +5,16 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
 // Recover turns a stopped node into a single-node cluster. It is the last resort when a majority of
 // the cluster's disks is permanently lost. It changes nothing unless accept is the confirmation
 // value from a previous report. The report describes the findings or the result for the operator.
-func Recover(c cluster.Config, accept string) (report string, err error) {
-	found, err := cluster.Recover(c, accept)
+func Recover(c *datadir.Options, accept string) (report string, err error) {
+	found, err := datadir.Recover(c, accept)
 	switch {
-	case errors.Is(err, cluster.ErrNoConsent):
+	case errors.Is(err, datadir.ErrNoConsent):
 		return dryRunReport(c.Dir, c.NodeID, &found), err
 	case err != nil:
 		return "", err
@@ -26,7 +26,7 @@ with peers do not join automatically: add each with RAFT ADD ID HOST:PORT, using
 }
 
 // dryRunReport describes the consequences of a recovery.
-func dryRunReport(dir, id string, found *cluster.Recovery) string {
+func dryRunReport(dir, id string, found *datadir.Recovery) string {
 	var members []string
 	for _, m := range found.Members {
 		members = append(members, m.ID)

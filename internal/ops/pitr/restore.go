@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/consensus/applyguard"
-	"github.com/holdfast/holdfast/internal/consensus/cluster"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/redis/glob"
 	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/internal/sys/durable"
@@ -102,7 +102,7 @@ func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64
 // Restore creates a single-node cluster with the state at the target time in c.Dir, which must be
 // new. Users, settings and scripts are the latest ones, unless withSystem is set, in which case
 // they are restored as well. The report is for the operator.
-func (o Offline) Restore(ctx context.Context, c cluster.Config, p Target, withSystem bool) (report string, err error) {
+func (o Offline) Restore(ctx context.Context, c *datadir.Options, p Target, withSystem bool) (report string, err error) {
 	h, r, err := o.replay(ctx, &p)
 	if err != nil {
 		return "", err
@@ -113,7 +113,7 @@ func (o Offline) Restore(ctx context.Context, c cluster.Config, p Target, withSy
 	}
 	var keys int64
 	index, term := r.Place()
-	err = cluster.Begin(c, &cluster.Beginning{Cluster: h.id(), Index: index, Term: term, Write: func(to io.Writer) (err error) {
+	err = datadir.Begin(c, &datadir.Beginning{Cluster: h.id(), Index: index, Term: term, Write: func(to io.Writer) (err error) {
 		keys, err = r.WriteSnapshot(to, withSystem)
 		return err
 	}})
@@ -143,9 +143,9 @@ type history interface {
 
 // open opens p.Dir as a node's data directory or, failing that, as a backup location.
 func (o Offline) open(ctx context.Context, p *Target) (history, error) {
-	h, err := cluster.OpenHistory(p.Dir, o.Config.EncryptionKeyFile, o.Log)
+	h, err := datadir.OpenHistory(p.Dir, o.Config.EncryptionKeyFile, o.Log)
 	switch {
-	case errors.Is(err, cluster.ErrNoNode):
+	case errors.Is(err, datadir.ErrNoNode):
 		return openBackup(ctx, p)
 	case err != nil:
 		return nil, err
@@ -196,7 +196,7 @@ func (p *Target) replayOptions(now int64) raftfsm.Wanted {
 
 // nodeHistory is a history that reads the files of a stopped node.
 type nodeHistory struct {
-	*cluster.History
+	*datadir.History
 	record *applyguard.Record
 	table  *command.Table
 }
