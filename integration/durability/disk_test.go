@@ -55,7 +55,7 @@ func lowDisks(t testing.TB) {
 
 	harness.SetFreeSpace(t, harness.CriticalSpace, replicas[0])
 	testkit.Eventually(t, 15*time.Second, "the replica detects low disk space", func() error {
-		return testkit.Check(replicas[0].LogContains("disk space is low"), "not yet")
+		return testkit.Check(replicas[0].LogContains("disk is almost full"), "not yet")
 	})
 	for range 20 {
 		m.MustDo(t, "SET", "k", "v")

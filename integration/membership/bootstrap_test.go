@@ -213,7 +213,7 @@ func TestReplicaOfJoinsRunningNode(t *testing.T) {
 	}
 	harness.MustQuery(t, first, "SET", "k", "v")
 	harness.MustQuery(t, second, "SET", "own", "v")
-	expectError(first.Port, "has its own data")
+	expectError(first.Port, "is not empty")
 	harness.MustQuery(t, second, "DEL", "own")
 	expectError(redis.Port, "Redis server")
 	expectError(second.Port, "this node itself")

@@ -155,7 +155,7 @@ func TestMutualReplicaofReportsRemedy(t *testing.T) {
 	}
 	for _, m := range both {
 		testkit.Eventually(t, soon, "the remedy is reported", func() error {
-			waiting := m.node.raft.View().Waiting
+			waiting := m.node.raft.View().Local.Waiting
 			return testkit.Check(strings.Contains(waiting, "must start without replicaof"), "waiting for %q", waiting)
 		})
 	}

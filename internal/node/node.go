@@ -164,7 +164,7 @@ func (n *Node) build(cfg *Config) error {
 	n.started = n.clock.Boot()
 	n.tickDue, n.reapDue = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.buildInMemory(c)
-	n.memory = limits.NewMemory(n.log, n.settings, n.state, cfg.OwnsProcess, func() bool { return n.roles.State().View.Crowded })
+	n.memory = limits.NewMemory(n.log, n.settings, n.state, cfg.OwnsProcess, func() bool { return n.roles.State().View.Pressure.LowMemory })
 	var err error
 	if n.certs, err = certs.OpenPorts(n.settings, n.clock, n.log); err != nil {
 		return err

@@ -122,7 +122,7 @@ func TestStopDuringStartup(t *testing.T) {
 	for _, state := range []string{"Follower", "Leader"} {
 		m.start()
 		testkit.Eventually(t, soon, "raft runs", func() error {
-			got := m.node.raft.View().State
+			got := m.node.raft.View().Local.State
 			return testkit.Check(got == state || got == "Leader", "got %s", got)
 		})
 		m.halt()

@@ -156,7 +156,7 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	c.Log.Check = raftfsm.CheckEntry
 	c.Log.DatasetBytes = n.state.Used // pings to peers block on this call
 	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
-	c.Space = datadir.SpaceConfig{Mark: lowDisk, Reserve: diskReserve}
+	c.Space = datadir.SpaceConfig{Threshold: lowDisk, Reserve: diskReserve}
 	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, clusterSource{n}, n.clock, n.log
 	c.Observe = n.timings.Observe(func(took time.Duration, err error) {
 		n.crashLoop.SnapshotTaken()

@@ -49,7 +49,7 @@ func TestBootstrapReportsMissingPeers(t *testing.T) {
 	m := c.start("n1")
 	c.eventually("the node waits for n2 and n3", func() bool {
 		v := m.node.View()
-		return v.Waiting == "waiting for n2, n3" && !v.Ready && v.Leader == "" && v.State == "forming"
+		return v.Local.Waiting == "waiting for n2, n3" && !v.Ready && v.Leader == "" && v.Local.State == "forming"
 	})
 	if err := m.node.Apply([]byte("a=b"), time.Second).Error(); !errors.Is(err, raft.ErrNotLeader) {
 		t.Errorf("a write before raft runs: %v", err)
@@ -78,13 +78,13 @@ func TestWipedNodeIsInactiveUntilReadmitted(t *testing.T) {
 	c.start(wiped.id)
 	c.start(gone.id) // intact, but alone with the wiped node
 	c.eventually("the wiped node reports why it waits", func() bool {
-		w := wiped.node.View().Waiting
+		w := wiped.node.View().Local.Waiting
 		return strings.Contains(w, "data directory is empty") && strings.Contains(w, "no confirmed master") &&
 			strings.Contains(w, l.cfg.Bind)
 	})
 	pause(4 * testElection)
 	for _, m := range []*member{wiped, gone} {
-		if v := m.node.View(); v.RaftLeader || v.Leader != "" || m == wiped && m.node.RaftStarted() {
+		if v := m.node.View(); v.Local.RaftLeader || v.Leader != "" || m == wiped && m.node.RaftStarted() {
 			t.Errorf("%s: %+v", m.id, v)
 		}
 	}

@@ -46,18 +46,18 @@ func TestViewReportsHandover(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
 		old := c.leader()
-		if old.node.View().Transferred {
+		if old.node.View().Local.Transferred {
 			t.Error("the first leader reports a handover")
 		}
 		to := c.others(old)[0]
 		if err := old.node.HandOver(to.id); err != nil {
 			t.Fatal(err)
 		}
-		if l := c.leader(); l != to || !l.node.View().Transferred {
-			t.Fatalf("leader is %s, transferred = %t", l.id, l.node.View().Transferred)
+		if l := c.leader(); l != to || !l.node.View().Local.Transferred {
+			t.Fatalf("leader is %s, transferred = %t", l.id, l.node.View().Local.Transferred)
 		}
 		c.kill(to.id)
-		if l := c.leader(); l.node.View().Transferred {
+		if l := c.leader(); l.node.View().Local.Transferred {
 			t.Errorf("%s reports a handover after the leader failed", l.id)
 		}
 	})

@@ -233,7 +233,7 @@ func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
 		c.eventually("both followers are writing", func() bool { return waiting.Load() == 2 })
 		pause(2 * c.election)
 		if s := l.node.Stats(); s.Term != term || !l.node.View().IsLeader {
-			t.Fatalf("the leader of term %d is %s in term %d", term, l.node.View().State, s.Term)
+			t.Fatalf("the leader of term %d is %s in term %d", term, l.node.View().Local.State, s.Term)
 		}
 		open()
 		if err := write.Error(); err != nil || l.node.Stats().Term != term {

@@ -101,7 +101,7 @@ func TestNodesWithoutPeerListFormOneCluster(t *testing.T) {
 					pause(5 * testElection)
 				}
 				for _, m := range c.live() {
-					if v := m.node.View(); i == 0 && (m.node.RaftStarted() || v.Quorum || v.Waiting == "") {
+					if v := m.node.View(); i == 0 && (m.node.RaftStarted() || v.Quorum || v.Local.Waiting == "") {
 						t.Fatalf("%s alone: %+v", id, v)
 					}
 				}
@@ -162,11 +162,13 @@ func TestWipedInitialMasterWaitsForQuorum(t *testing.T) {
 	first := c.wipe("n1", "n4")
 	c.start("n4")
 	pause(5 * testElection)
-	if v := first.node.View(); first.node.RaftStarted() || !strings.Contains(v.Waiting, "second node") {
+	if v := first.node.View(); first.node.RaftStarted() || !strings.Contains(v.Local.Waiting, "second node") {
 		t.Fatalf("alone: %+v", v)
 	}
 	c.start("n2")
-	c.eventually("it knows that it was wiped", func() bool { return strings.Contains(first.node.View().Waiting, "the node detects that it was wiped") })
+	c.eventually("it knows that it was wiped", func() bool {
+		return strings.Contains(first.node.View().Local.Waiting, "the node detects that it was wiped")
+	})
 	pause(5 * testElection)
 	if first.node.RaftStarted() {
 		t.Fatal("the wiped node started Raft without a quorum")
@@ -304,7 +306,7 @@ func TestWipedInitialMasterWaitsWhileUnreachable(t *testing.T) {
 	for _, id := range []string{"n2", "n3"} {
 		m := c.members[id]
 		m.cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if cut.Load() && addr == at && m.node.View().RaftLeader {
+			if cut.Load() && addr == at && m.node.View().Local.RaftLeader {
 				return nil, syscall.EHOSTUNREACH
 			}
 			return new(net.Dialer).DialContext(ctx, network, addr)
@@ -320,7 +322,9 @@ func TestWipedInitialMasterWaitsWhileUnreachable(t *testing.T) {
 	cut.Store(true)
 	first := c.wipe("n1", "n4")
 	c.start("n4")
-	c.eventually("it knows that it was wiped", func() bool { return strings.Contains(first.node.View().Waiting, "the node detects that it was wiped") })
+	c.eventually("it knows that it was wiped", func() bool {
+		return strings.Contains(first.node.View().Local.Waiting, "the node detects that it was wiped")
+	})
 	pause(5 * testElection)
 	if id := first.node.View().Cluster; id != "" && id != old {
 		t.Fatalf("a second cluster: %s", id)
@@ -376,7 +380,7 @@ func TestUnreachableNodeIsNotAdded(t *testing.T) {
 	c.eventually("the node leads", func() bool { return c.members["n1"].node.View().IsLeader })
 	c.members["n2"].cfg.Announce = freeAddr(t)
 	c.start("n2")
-	c.eventually("the node reports why it waits", func() bool { return strings.Contains(c.members["n2"].node.View().Waiting, "check the firewall") })
+	c.eventually("the node reports why it waits", func() bool { return strings.Contains(c.members["n2"].node.View().Local.Waiting, "check the firewall") })
 	if members := c.members["n1"].node.View().Members; len(members) != 1 {
 		t.Errorf("members: %v", members)
 	}

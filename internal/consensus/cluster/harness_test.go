@@ -254,7 +254,7 @@ func (c *testCluster) makeLeader(m *member) {
 		c.wires.isolate(l.id, rest[0].id, rest[1].id)
 		c.leaderAmong(rest[0].id, rest[1].id)
 		c.wires.heal()
-		c.eventually(l.id+" follows", func() bool { return !l.node.View().RaftLeader && l.node.View().Leader != "" })
+		c.eventually(l.id+" follows", func() bool { return !l.node.View().Local.RaftLeader && l.node.View().Leader != "" })
 	}
 }
 
@@ -290,7 +290,7 @@ func (m *member) start() error {
 func (m *machine) establish(node *cluster.Node, ended <-chan struct{}) {
 	var term uint64
 	for {
-		if v := node.View(); v.RaftLeader && v.Term != term {
+		if v := node.View(); v.Local.RaftLeader && v.Term != term {
 			term = v.Term
 			node.Apply([]byte(establishing), time.Second)
 		}
@@ -361,7 +361,7 @@ func (c *testCluster) checkSoleLeader(l *member) {
 	v := l.node.View()
 	for _, m := range c.others(l) {
 		err := confirm(m, time.Second)
-		if err == nil && v.RaftLeader && m.node.Stats().Term == v.Term {
+		if err == nil && v.Local.RaftLeader && m.node.Stats().Term == v.Term {
 			c.test.Errorf("%s is confirmed in term %d, which %s leads", m.id, v.Term, l.id)
 		}
 		if !errors.Is(err, cluster.ErrNotMaster) {

@@ -211,7 +211,7 @@ func TestHandoverMovesTheLease(t *testing.T) {
 			t.Fatal(err)
 		}
 		var v cluster.View
-		c.eventually("the successor leads", func() bool { v = next.node.View(); return v.RaftLeader && v.Term > term })
+		c.eventually("the successor leads", func() bool { v = next.node.View(); return v.Local.RaftLeader && v.Term > term })
 		if took := clock.Mono() - start; took > c.election {
 			t.Errorf("handover took %v: voters did not vote immediately", took)
 		}
@@ -283,7 +283,7 @@ func (c *testCluster) checkLeaseExpired(old, next *member) {
 	c.t.Helper()
 	v := next.node.View()
 	held := old.node.Stats().Lease.Off == ""
-	if term := old.node.Stats().Term; held && v.RaftLeader && term < v.Term {
+	if term := old.node.Stats().Term; held && v.Local.RaftLeader && term < v.Term {
 		c.test.Errorf("%s leads in term %d while the lease of %s is valid in term %d", next.id, v.Term, old.id, term)
 	}
 }
@@ -407,7 +407,7 @@ func TestDelayedTimeoutNowWinsNoPeerVotes(t *testing.T) {
 				return target.node.SinceContact() >= c.election || !l.node.View().IsLeader
 			})
 			before := target.node.Stats()
-			lost := target.node.SinceContact() >= c.election && target.node.View().State == "Follower"
+			lost := target.node.SinceContact() >= c.election && target.node.View().Local.State == "Follower"
 			err := other.node.SendTimeoutNow(target.id)
 			pause(c.election)
 			after := target.node.Stats()

@@ -116,7 +116,7 @@ func TestNodeRemovedWhileDownStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(gone.id)
-	c.eventually("the node reports the remedy", func() bool { return strings.Contains(gone.node.View().Waiting, "RAFT ADD "+gone.id) })
+	c.eventually("the node reports the remedy", func() bool { return strings.Contains(gone.node.View().Local.Waiting, "RAFT ADD "+gone.id) })
 	pause(4 * testElection)
 	if gone.node.RaftStarted() {
 		t.Fatal("a removed node rejoined on its own")
@@ -208,7 +208,7 @@ func TestDemotedNodeFollowsWithoutAVote(t *testing.T) {
 	if got := strings.Join(v.Voters, " "); got != "n1 n2 n3" || len(v.Members) != 4 {
 		t.Errorf("voters %s of %v", got, v.Members)
 	}
-	if !n4.node.View().Ready || n4.node.View().RaftLeader {
+	if !n4.node.View().Ready || n4.node.View().Local.RaftLeader {
 		t.Errorf("n4: %+v", n4.node.View())
 	}
 	c.change("promote", "already a voter", func(ctx context.Context, n *cluster.Node) error { return n.Membership().Promote(ctx, "n4") })
@@ -248,7 +248,7 @@ func TestJoinerWithWrongSecretIsRejected(t *testing.T) {
 	n4 := c.join("n4", "n1")
 	n4.cfg.Secret = "guess"
 	c.start("n4")
-	c.eventually("the node reports why it waits", func() bool { return strings.Contains(n4.node.View().Waiting, "secrets differ") })
+	c.eventually("the node reports why it waits", func() bool { return strings.Contains(n4.node.View().Local.Waiting, "secrets differ") })
 	if hasMember(c.leader().node, "n4") || n4.node.RaftStarted() {
 		t.Error("a node with the wrong secret was added")
 	}

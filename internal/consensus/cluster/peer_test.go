@@ -14,7 +14,7 @@ func TestAcksAreResetWithTheTerm(t *testing.T) {
 	p.link = n.probes.newLink(p)
 	n.roster.peers.Store(&peerSet{byID: map[string]*peer{"n2": p}, list: []*peer{p}})
 	acked := func(term uint64, leads bool) uint64 {
-		return n.views.peers(&View{Term: term, RaftLeader: leads}, 0)[0].Acked
+		return n.views.peers(&View{Term: term, Local: LocalView{RaftLeader: leads}}, 0)[0].Acked
 	}
 	p.matched(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 100})
 	if got := acked(1, true); got != 100 {

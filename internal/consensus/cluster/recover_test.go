@@ -75,7 +75,7 @@ func TestRecoverStartsNewIncarnation(t *testing.T) {
 			c.put("alone", "v")
 			c.awaitValue(m, "k", "v")
 			pause(4 * testElection)
-			if v := c.members["n2"].node.View(); v.Leader != "" || v.RaftLeader || c.members["n2"].fsm.get("alone") != "" {
+			if v := c.members["n2"].node.View(); v.Leader != "" || v.Local.RaftLeader || c.members["n2"].fsm.get("alone") != "" {
 				t.Errorf("n2: %+v", v)
 			}
 			c.kill("n2")
@@ -154,7 +154,7 @@ func TestMistakenRecoveryReportsRemedy(t *testing.T) {
 	}
 	c.start(m.id)
 	c.eventually("the node stops", func() bool {
-		if v := m.node.View(); v.RaftLeader {
+		if v := m.node.View(); v.Local.RaftLeader {
 			t.Fatal("the recovered node became leader")
 		}
 		select {
@@ -204,7 +204,7 @@ func TestLossyRecoveryNeedsExplicitConsent(t *testing.T) {
 			}
 			id := ""
 			found, err := datadir.Recover(dirOptions(m.cfg), id)
-			if id = found.Cluster; !errors.Is(err, datadir.ErrNoConsent) || found.Index >= reached || found.Had != reached+uint64(behind) {
+			if id = found.Cluster; !errors.Is(err, datadir.ErrNoConsent) || found.Index >= reached || found.HighestIndex != reached+uint64(behind) {
 				t.Fatalf("applied index was %d; found %+v, %v", reached, found, err)
 			}
 			if _, err := datadir.Recover(dirOptions(m.cfg), id); !errors.Is(err, datadir.ErrNoConsent) {

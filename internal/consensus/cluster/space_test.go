@@ -25,7 +25,7 @@ const files = 80_000 // total inodes
 func (d *disk) watch(cfg *cluster.Config) {
 	d.free.Store(100 * threshold)
 	d.freeFiles.Store(files)
-	cfg.Space = datadir.SpaceConfig{Mark: threshold, Reserve: reserve, Volume: func() (datadir.Volume, error) {
+	cfg.Space = datadir.SpaceConfig{Threshold: threshold, Reserve: reserve, Volume: func() (datadir.Volume, error) {
 		return datadir.Volume{Size: 1 << 40, Free: d.free.Load(), Files: files, FreeFiles: d.freeFiles.Load()}, nil
 	}}
 }
@@ -82,14 +82,14 @@ func TestSpaceLevelHysteresis(t *testing.T) {
 		v := m.node.View()
 		eventually(t, "the view agrees", func() bool {
 			v = m.node.View()
-			return v.DiskLow == step.low && v.DiskShort == step.low && v.DiskFull == step.full
+			return v.Pressure.DiskLow == step.low && v.Pressure.DiskShort == step.low && v.Pressure.DiskFull == step.full
 		})
 		if testing.Short() && i%3 != 1 {
 			continue
 		}
 		restart(t, m)
-		if v := m.node.View(); v.DiskLow != step.low || v.DiskFull != step.full {
-			t.Errorf("step %d: after a restart, low = %t, full = %t", i, v.DiskLow, v.DiskFull)
+		if v := m.node.View(); v.Pressure.DiskLow != step.low || v.Pressure.DiskFull != step.full {
+			t.Errorf("step %d: after a restart, low = %t, full = %t", i, v.Pressure.DiskLow, v.Pressure.DiskFull)
 		}
 	}
 }
@@ -118,7 +118,7 @@ func TestInodeShortageCountsAsLowSpace(t *testing.T) {
 		d.freeFiles.Store(step.free)
 		eventually(t, "the disk check", func() bool {
 			v := m.node.View()
-			return v.DiskLow == step.low && v.DiskFull == step.full
+			return v.Pressure.DiskLow == step.low && v.Pressure.DiskFull == step.full
 		})
 	}
 }
@@ -166,7 +166,7 @@ func TestLowDisksInEveryQuorumRestrictWrites(t *testing.T) {
 		}
 		short := func(what string, m *member, want bool) {
 			t.Helper()
-			c.eventually(what, func() bool { return m.node.View().DiskShort == want })
+			c.eventually(what, func() bool { return m.node.View().Pressure.DiskShort == want })
 		}
 		low(rest[0].id)
 		c.eventually("the leader sees the low disk", func() bool {
@@ -260,7 +260,7 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 	eventually(t, "a snapshot", func() bool { s := m.node.Stats(); return s.Snapshots.Made == 3 && s.Log.SinceSnapshot == 0 })
 	eventually(t, "removal of the older snapshots", func() bool { return len(snapshots()) == 1 })
 	d.free.Store(threshold - 1)
-	eventually(t, "the disk check", func() bool { return m.node.View().DiskLow })
+	eventually(t, "the disk check", func() bool { return m.node.View().Pressure.DiskLow })
 	write()
 	eventually(t, "another snapshot", func() bool {
 		s := m.node.Stats()

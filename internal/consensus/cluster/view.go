@@ -14,44 +14,52 @@ import (
 
 // View is an immutable snapshot of the cluster as this node sees it.
 type View struct {
-	Self string
-	Term uint64
-	// TermAge is how long this node has been in Term.
-	TermAge time.Duration
-	// RaftLeader is set if Raft has elected this node in Term.
-	RaftLeader bool
+	Self    string
+	Process uint64 // random ID of this process; never 0
+	Cluster string // cluster ID, or ""
+	Term    uint64
+	Local   LocalView
+
 	// IsLeader is set if this node is the Raft leader, has applied the establishing entry of Term,
 	// has seen no higher term, is in contact with a quorum and has no hung append. A new leader may
 	// still have been elected; only Confirm rules that out.
 	IsLeader bool
-	// Transferred is set if this node leads Term because of a handover.
-	Transferred bool
-	Process     uint64 // random ID of this process; never 0
 	// Leader is the node to report as master, because it was confirmed within two election
 	// timeouts, or "".
 	Leader     string
 	LeaderTerm uint64 // the term in which Leader is master
 
-	Voters  []string // sorted
-	Members []Member // the latest configuration, sorted; empty before Raft starts
-	Peers   []PeerView
-	Quorum  bool   // a quorum, including this node, was in contact within two election timeouts
-	Blocked bool   // this node leads, but only small messages reach a quorum, not entries
-	Ready   bool   // the state machine has caught up since startup; never reset
-	State   string // for display: forming, Follower, Candidate, Leader or Shutdown
-	Waiting string // for display: what bootstrap or promotion is waiting for
-	Cluster string // cluster ID, or ""
+	Voters   []string // sorted
+	Members  []Member // the latest configuration, sorted; empty before Raft starts
+	Peers    []PeerView
+	Quorum   bool // a quorum, including this node, was in contact within two election timeouts
+	Ready    bool // the state machine has caught up since startup; never reset
+	Pressure Pressure
 
+	expiry struct{ leader, quorum time.Duration } // clock.Boot
+}
+
+// LocalView is this node's own Raft state in a View.
+type LocalView struct {
+	State       string        // for display: forming, Follower, Candidate, Leader or Shutdown
+	Waiting     string        // for display: what bootstrap or promotion is waiting for
+	TermAge     time.Duration // time spent in the current term
+	RaftLeader  bool          // Raft has elected this node in the current term
+	Transferred bool          // that election was a handover
+	Blocked     bool          // this node leads, but only small messages reach a quorum, not entries
+}
+
+// Pressure describes resource shortages. The master rejects writes that add data under DiskShort or
+// LowMemory, and all client writes under DiskFull.
+type Pressure struct {
 	DiskLow   bool // this node's disk space is low
-	DiskShort bool // this disk or too many others are low; the master rejects writes that add data
-	DiskFull  bool // like DiskShort, but almost full; the master rejects all client writes
-	Crowded   bool // too many peers are low on memory; the master rejects writes that add data
-
-	leaderUntil, quorumUntil time.Duration // clock.Boot
+	DiskShort bool // this disk or too many others are low
+	DiskFull  bool // this disk or too many others are almost full
+	LowMemory bool // too many peers are low on memory
 }
 
 // LeaderUntil returns the clock.Boot time at which Leader expires unless it is confirmed again.
-func (v *View) LeaderUntil() time.Duration { return v.leaderUntil }
+func (v *View) LeaderUntil() time.Duration { return v.expiry.leader }
 
 // PeerView describes another node in a View.
 type PeerView struct {
@@ -121,10 +129,10 @@ func newViews(f *bootstrapper, c *confirmer, d *delivery, visibility *visibility
 func (s *views) current() View {
 	v := *s.latest.Load()
 	now := s.host.cfg.Clock.Boot()
-	if now >= v.leaderUntil {
+	if now >= v.expiry.leader {
 		v.Leader = ""
 	}
-	if now >= v.quorumUntil {
+	if now >= v.expiry.quorum {
 		v.Quorum = false
 	}
 	if v.IsLeader {
@@ -145,7 +153,7 @@ func (s *views) stable() bool {
 // clients cannot find the master.
 func (s *views) awaitingLeader() bool {
 	v := s.latest.Load()
-	return len(s.roster.others()) > 0 && v.TermAge < 4*s.host.contactWindow() && v.LeaderTerm < v.Term
+	return len(s.roster.others()) > 0 && v.Local.TermAge < 4*s.host.contactWindow() && v.LeaderTerm < v.Term
 }
 
 // publish builds a new view. If this node has lost leadership, it fails the pending probe rounds.
@@ -163,47 +171,46 @@ func (s *views) publish() {
 
 func (s *views) observe(now time.Duration) *View {
 	v := &View{
-		Self:        s.host.cfg.NodeID,
-		State:       "forming",
-		Cluster:     s.bootstrap.net.store.ClusterID(),
-		Process:     process{instance: s.bootstrap.net.instance}.number(),
-		Waiting:     *s.bootstrap.waiting.Load(),
-		quorumUntil: s.quorumUntil(),
+		Self:    s.host.cfg.NodeID,
+		Cluster: s.bootstrap.net.store.ClusterID(),
+		Process: process{instance: s.bootstrap.net.instance}.number(),
+		Local:   LocalView{State: "forming", Waiting: *s.bootstrap.waiting.Load()},
 	}
-	v.Quorum, v.Blocked = now < v.quorumUntil, s.delivery.blocked.Load()
+	v.expiry.quorum = s.quorumUntil()
+	v.Quorum, v.Local.Blocked = now < v.expiry.quorum, s.delivery.blocked.Load()
 	if r := s.leader.raftNode(); r != nil {
 		latest := s.roster.quorum.Load().latest()
 		v.Voters, v.Members = latest.ids, latest.members
 		v.Term = r.CurrentTerm()
-		v.State = r.State().String()
-		v.RaftLeader = r.State() == raft.Leader && s.leader.highestTerm.Load() <= v.Term
-		v.Transferred = v.RaftLeader && s.transferred.Load() == v.Term
+		v.Local.State = r.State().String()
+		v.Local.RaftLeader = r.State() == raft.Leader && s.leader.highestTerm.Load() <= v.Term
+		v.Local.Transferred = v.Local.RaftLeader && s.transferred.Load() == v.Term
 	}
 	s.recordTerm(v, now)
 	v.Peers = s.peers(v, now)
 	level := s.spaceLevel(now)
-	v.DiskLow, v.DiskShort, v.DiskFull = s.space.Level() >= datadir.SpaceLow, level >= datadir.SpaceLow, level >= datadir.SpaceFull
-	v.Crowded = s.quorumNeedsAny(now, func(r *report) bool { return r.lowMemory })
-	v.TermAge = now - s.owned.termSince
+	v.Pressure.DiskLow, v.Pressure.DiskShort, v.Pressure.DiskFull = s.space.Level() >= datadir.SpaceLow, level >= datadir.SpaceLow, level >= datadir.SpaceFull
+	v.Pressure.LowMemory = s.quorumNeedsAny(now, func(r *report) bool { return r.lowMemory })
+	v.Local.TermAge = now - s.owned.termSince
 	if term, ok := s.leader.establishedTerm(); ok && term == v.Term {
 		v.IsLeader = v.Quorum
 	}
-	v.Leader, v.LeaderTerm, v.leaderUntil = s.visibleMaster(v, now)
+	v.Leader, v.LeaderTerm, v.expiry.leader = s.visibleMaster(v, now)
 	v.Ready = s.caughtUp(v)
 	return v
 }
 
 func (s *views) recordTerm(v *View, now time.Duration) {
-	if v.Term == s.owned.lastTerm && v.RaftLeader == s.owned.wasLeader {
+	if v.Term == s.owned.lastTerm && v.Local.RaftLeader == s.owned.wasLeader {
 		return
 	}
 	if v.Term != s.owned.lastTerm {
 		s.owned.termSince = now
 	}
-	if v.RaftLeader {
+	if v.Local.RaftLeader {
 		s.elections.Add(1)
 	}
-	s.owned.lastTerm, s.owned.wasLeader = v.Term, v.RaftLeader
+	s.owned.lastTerm, s.owned.wasLeader = v.Term, v.Local.RaftLeader
 }
 
 func (s *views) peers(v *View, now time.Duration) []PeerView {
@@ -212,7 +219,7 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 	for _, p := range others {
 		rep, asked := p.lastReport()
 		var acked uint64
-		if v.RaftLeader {
+		if v.Local.RaftLeader {
 			acked = p.acked(v.Term)
 		}
 		list = append(list, PeerView{
@@ -272,7 +279,7 @@ func (s *views) visibleMaster(v *View, now time.Duration) (id string, best uint6
 			best, id, until = rep.term, p.id, end
 		}
 	}
-	if id != "" && best < v.Term && v.RaftLeader && !concealed {
+	if id != "" && best < v.Term && v.Local.RaftLeader && !concealed {
 		return "", 0, 0 // this node was elected later
 	}
 	return id, best, until
@@ -340,9 +347,9 @@ func (s *views) quorumNeedsAny(now time.Duration, isShort func(r *report) bool) 
 
 // differs reports whether v differs from old in more than ages and indexes.
 func differs(old, v *View) bool {
-	if old.Term != v.Term || old.RaftLeader != v.RaftLeader || old.IsLeader != v.IsLeader || old.Leader != v.Leader ||
-		old.DiskLow != v.DiskLow || old.DiskShort != v.DiskShort || old.DiskFull != v.DiskFull || old.Crowded != v.Crowded ||
-		old.Quorum != v.Quorum || old.Blocked != v.Blocked || old.Ready != v.Ready || old.State != v.State || old.Waiting != v.Waiting ||
+	if old.Term != v.Term || old.Local.RaftLeader != v.Local.RaftLeader || old.IsLeader != v.IsLeader || old.Leader != v.Leader ||
+		old.Pressure != v.Pressure || old.Quorum != v.Quorum || old.Ready != v.Ready ||
+		old.Local.Blocked != v.Local.Blocked || old.Local.State != v.Local.State || old.Local.Waiting != v.Local.Waiting ||
 		!slices.Equal(old.Members, v.Members) || len(old.Peers) != len(v.Peers) {
 		return true
 	}

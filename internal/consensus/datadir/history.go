@@ -82,7 +82,7 @@ func (h *History) unlock() error {
 func (h *History) Close() error { return errors.Join(h.History.Close(), h.unlock()) }
 
 // InitialState is the snapshot from which a restored cluster starts.
-type Beginning struct {
+type InitialState struct {
 	Cluster     string // ID of the original cluster
 	Index, Term uint64 // of the last entry included in the snapshot
 	Write       func(to io.Writer) error
@@ -91,7 +91,7 @@ type Beginning struct {
 // Create creates the data directory of a single-node cluster with the given state. The directory
 // must be empty or missing, and must be emptied after an error. As with Recover, the cluster ID
 // gets a new incarnation, so that nodes of the original cluster cannot connect.
-func Begin(opts *Options, b *Beginning) (err error) {
+func Create(opts *Options, b *InitialState) (err error) {
 	if entries, err := os.ReadDir(opts.Dir); err == nil && len(entries) > 0 {
 		return fmt.Errorf("%s is not empty: specify a new directory", opts.Dir)
 	}

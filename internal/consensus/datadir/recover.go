@@ -23,7 +23,7 @@ type Recovery struct {
 	Members     []Peer // of the latest configuration
 	// HighestIndex is the last index that the directory is known to have held. If it exceeds Index,
 	// a snapshot is corrupt and the entries in between are lost.
-	Had uint64
+	HighestIndex uint64
 
 	voters []Peer
 }
@@ -32,7 +32,7 @@ type Recovery struct {
 // lost, the token also includes the last remaining index, so that the operator acknowledges the
 // loss explicitly.
 func (r *Recovery) Consent() string {
-	if r.Had > r.Index {
+	if r.HighestIndex > r.Index {
 		return fmt.Sprintf("%s@%d", r.Cluster, r.Index)
 	}
 	return r.Cluster
@@ -95,7 +95,7 @@ func (s *Dir) inspect() (Recovery, error) {
 		if err != nil {
 			return r, err
 		}
-		r.Index, r.Term, r.Had = base.Index, base.Term, list[0].Index
+		r.Index, r.Term, r.HighestIndex = base.Index, base.Term, list[0].Index
 		r.setMembers(base.Configuration)
 		corrupt = base != list[0]
 		if old, err := s.Logs.Outdated(base); err != nil || old {
@@ -111,7 +111,7 @@ func (s *Dir) inspect() (Recovery, error) {
 		err := s.Logs.GetLog(i, &e)
 		// The log starts after the corrupt snapshot.
 		if corrupt && errors.Is(err, raft.ErrLogNotFound) {
-			r.Had = last
+			r.HighestIndex = last
 			return r, nil
 		}
 		if err != nil {

@@ -23,7 +23,7 @@ import (
 type SpaceConfig struct {
 	// Threshold is the number of free bytes below which the disk is low, until twice as much is
 	// free. Below half the threshold the disk is full, until the threshold is reached again.
-	Mark int64
+	Threshold int64
 	// Reserve is the size of a file that is deleted when free space falls to a quarter of the
 	// threshold, to leave space for the cluster's own writes. It does not count as free.
 	Reserve int64
@@ -104,7 +104,7 @@ func (s *Dir) OpenSpace() (*Space, Volume) {
 }
 
 func (s *Space) start() {
-	if s.cfg.Mark == 0 {
+	if s.cfg.Threshold == 0 {
 		s.canRetain.Store(true)
 		s.maxBoltBytes.Store(math.MaxInt64)
 		return
@@ -120,7 +120,7 @@ func (s *Space) start() {
 // Run checks free space periodically until ctx is canceled. It calls changed when the level
 // changes, and reclaim while space is scarce. A hung disk blocks only this goroutine.
 func (s *Space) Run(ctx context.Context, changed, reclaim func()) {
-	if s.cfg.Mark == 0 {
+	if s.cfg.Threshold == 0 {
 		return
 	}
 	tick := time.NewTicker(spaceInterval)
@@ -159,19 +159,19 @@ func (s *Space) refresh() (changed bool) {
 	}
 	s.volume = v
 	s.available.Store(available)
-	free := min(available, v.inodeBytes(s.cfg.Mark))
-	s.scarce.Store(free < 2*s.cfg.Mark)
-	s.canRetain.Store(v.allowsRetention(free, s.cfg.Mark))
+	free := min(available, v.inodeBytes(s.cfg.Threshold))
+	s.scarce.Store(free < 2*s.cfg.Threshold)
+	s.canRetain.Store(v.allowsRetention(free, s.cfg.Threshold))
 	s.maxBoltBytes.Store(v.Size / boltShare)
 	old := s.Level()
-	now := old.next(free, s.cfg.Mark)
+	now := old.next(free, s.cfg.Threshold)
 	if now != old {
 		s.level.Store(int32(now))
 		s.logChange(old, now)
 		s.saveLevel(now)
 	}
 	switch reserved := s.reserved.Load(); {
-	case reserved && v.Free < s.cfg.Mark/4:
+	case reserved && v.Free < s.cfg.Threshold/4:
 		s.releaseReserve()
 	case !reserved && now == SpaceOK:
 		s.createReserve()
@@ -180,7 +180,7 @@ func (s *Space) refresh() (changed bool) {
 }
 
 func (s *Space) logChange(old, now SpaceLevel) {
-	attrs := []any{"free", max(0, s.available.Load()), "mark", s.cfg.Mark, "free_files", s.volume.FreeFiles}
+	attrs := []any{"free", max(0, s.available.Load()), "mark", s.cfg.Threshold, "free_files", s.volume.FreeFiles}
 	switch {
 	case now == SpaceOK:
 		s.log.Info("disk space has recovered", attrs...)
@@ -226,7 +226,7 @@ func (s *Space) loadLevel() SpaceLevel {
 func (s *Space) Level() SpaceLevel { return SpaceLevel(s.level.Load()) }
 
 // Threshold returns the effective low-space threshold in bytes.
-func (s *Space) Threshold() int64 { return s.cfg.Mark }
+func (s *Space) Threshold() int64 { return s.cfg.Threshold }
 
 // Scarce reports whether free space is below twice the threshold.
 func (s *Space) Scarce() bool { return s.scarce.Load() }
@@ -249,7 +249,7 @@ func (s *Space) AllowsRetention(need int64) bool {
 // Fits reports whether bytes can be written, for example for a snapshot, without using up the space
 // that the log needs.
 func (s *Space) Fits(bytes int64) bool {
-	return s.cfg.Mark == 0 || s.unknown.Load() || s.available.Load()-bytes >= s.cfg.Mark/2
+	return s.cfg.Threshold == 0 || s.unknown.Load() || s.available.Load()-bytes >= s.cfg.Threshold/2
 }
 
 // reserveExists reports whether the reserve file is fully allocated.
@@ -296,10 +296,10 @@ func (s *Space) Borrow(bytes int64) bool {
 	if s.Fits(bytes) {
 		return true
 	}
-	if s.volume.Free-bytes >= s.cfg.Mark/4 {
+	if s.volume.Free-bytes >= s.cfg.Threshold/4 {
 		return true
 	}
-	if !s.reserved.Load() || s.volume.Free+s.cfg.Reserve-bytes < s.cfg.Mark/4 {
+	if !s.reserved.Load() || s.volume.Free+s.cfg.Reserve-bytes < s.cfg.Threshold/4 {
 		return false
 	}
 	s.releaseReserve()

@@ -58,8 +58,8 @@ func (v *Volume) limitSpace(s *SpaceConfig) {
 	if v.Size == 0 {
 		return
 	}
-	s.Mark = min(s.Mark, max(v.Size/thresholdShare, minThreshold))
-	s.Reserve = min(s.Reserve, s.Mark/2)
+	s.Threshold = min(s.Threshold, max(v.Size/thresholdShare, minThreshold))
+	s.Reserve = min(s.Reserve, s.Threshold/2)
 }
 
 // LimitLog lowers the snapshot threshold and the trailing log size, in bytes, to fit this volume.

@@ -12,11 +12,11 @@ func TestLimitsFitTheVolume(t *testing.T) {
 		{4 << 10, 256, 128, 512, 128},
 		{1 << 20, 256, 128, 512, 128},
 	} {
-		s, v := SpaceConfig{Mark: 256 * mib, Reserve: 128 * mib}, Volume{Size: tt.size * mib}
+		s, v := SpaceConfig{Threshold: 256 * mib, Reserve: 128 * mib}, Volume{Size: tt.size * mib}
 		v.limitSpace(&s)
 		snapshot, trailing := v.LimitLog(512*mib, 128*mib)
-		if s.Mark != tt.mark*mib || s.Reserve != tt.reserve*mib || snapshot != tt.log*mib || trailing != tt.trail*mib {
-			t.Errorf("%d MiB: threshold %d, reserve %d, log %d, trailing %d", tt.size, s.Mark/mib, s.Reserve/mib, snapshot/mib, trailing/mib)
+		if s.Threshold != tt.mark*mib || s.Reserve != tt.reserve*mib || snapshot != tt.log*mib || trailing != tt.trail*mib {
+			t.Errorf("%d MiB: threshold %d, reserve %d, log %d, trailing %d", tt.size, s.Threshold/mib, s.Reserve/mib, snapshot/mib, trailing/mib)
 		}
 	}
 }

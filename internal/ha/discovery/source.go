@@ -172,7 +172,7 @@ func (s *Source) describeNode(v *cluster.View, m registry.Entry) sentinelapi.Nod
 		RunID:    m.RunID,
 		Data:     m.DataAddr(s.cfg.Settings.Config()),
 		Sentinel: m.SentinelAddr(),
-		RoleFor:  v.TermAge.Milliseconds(),
+		RoleFor:  v.Local.TermAge.Milliseconds(),
 		Offset:   int64(s.cfg.Applied()),
 		LinkUp:   v.Leader != "",
 		Priority: s.cfg.Members.Priority(v, m.ID),

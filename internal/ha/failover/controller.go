@@ -125,7 +125,7 @@ func (c *Controller) observe(v *cluster.View) mastership.Observed {
 	r := c.roles
 	o := mastership.Observed{
 		Now: r.cfg.Clock.Boot(), Window: r.masterTimeout(), Term: v.Term,
-		Elected: v.RaftLeader, Transferred: v.Transferred, Quorum: v.Quorum,
+		Elected: v.Local.RaftLeader, Transferred: v.Local.Transferred, Quorum: v.Quorum,
 		Agreed: v.IsLeader, Ready: v.Ready, Master: v.Leader,
 	}
 	if !r.awaitingUsers() {
@@ -250,5 +250,5 @@ func (c *Controller) establish(ctx context.Context, term uint64) {
 
 func (c *Controller) isLeader(term uint64) bool {
 	v := c.cfg.Raft.View()
-	return v.RaftLeader && v.Term == term
+	return v.Local.RaftLeader && v.Term == term
 }

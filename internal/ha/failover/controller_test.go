@@ -16,7 +16,7 @@ import (
 
 // elected returns the view of a node that is the Raft leader in term.
 func elected(term uint64) cluster.View {
-	return cluster.View{Self: "n1", Term: term, RaftLeader: true, Quorum: true, Voters: []string{"n1", "n2", "n3"}}
+	return cluster.View{Self: "n1", Term: term, Local: cluster.LocalView{RaftLeader: true}, Quorum: true, Voters: []string{"n1", "n2", "n3"}}
 }
 
 // A node becomes master once it is the Raft leader and its establishing entry is applied, and only
@@ -27,7 +27,7 @@ func TestRoleFollowsView(t *testing.T) {
 	established.IsLeader, established.Ready, established.Leader = true, true, "n1"
 	for name, end := range map[string]func(v *cluster.View){
 		"another leader elected": func(v *cluster.View) { *v = follower },
-		"higher term seen":       func(v *cluster.View) { v.RaftLeader, v.IsLeader = false, false },
+		"higher term seen":       func(v *cluster.View) { v.Local.RaftLeader, v.IsLeader = false, false },
 		"quorum lost":            func(v *cluster.View) { v.Quorum = false },
 		"append stalled":         func(v *cluster.View) { v.IsLeader = false },
 		"elected again":          func(v *cluster.View) { v.Term, v.IsLeader = 7, false },

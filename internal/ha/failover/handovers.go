@@ -143,7 +143,7 @@ func (s *Handovers) yield(v *cluster.View) {
 		return
 	case s.settings.Config().ReplicaPriority == 0:
 		reason = "replica-priority is 0"
-	case v.DiskLow: // this node would reject writes
+	case v.Pressure.DiskLow: // this node would reject writes
 		reason, priority = "disk space is low", func(id string) int {
 			if slices.ContainsFunc(v.Peers, func(p cluster.PeerView) bool { return p.ID == id && p.DiskLow }) {
 				return 0

@@ -153,7 +153,7 @@ func (s *MemberSync) healthOf(v *cluster.View, id string, last store.Health) sto
 // that.
 func (s *MemberSync) HealthAtElection() map[string]store.Health {
 	v, deposed := s.cfg.View(), s.cfg.LastMaster()
-	if deposed == v.Self || v.Transferred {
+	if deposed == v.Self || v.Local.Transferred {
 		deposed = ""
 	}
 	return s.currentHealth(&v, deposed)

@@ -170,8 +170,8 @@ func (r *Roles) derive(s mastership.State, v cluster.View) *State {
 	role := respserver.Role{
 		Master:      master,
 		Loading:     !v.Ready && !master || r.awaitingUsers(),
-		DiskShort:   master && v.DiskShort,
-		DiskFull:    master && v.DiskFull,
+		DiskShort:   master && v.Pressure.DiskShort,
+		DiskFull:    master && v.Pressure.DiskFull,
 		HandingOver: s.HandingOver(),
 		Forward:     !master && (s.HandingOver() || r.Forwards()),
 		Alone:       len(v.Voters) == 1 && v.Voters[0] == v.Self,

@@ -51,13 +51,13 @@ func (m *Monitor) storeStats() storeStats {
 // raftLines returns the Raft section of INFO. supported is this release's highest apply level.
 func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) []respserver.Pair {
 	role := "follower"
-	if v.RaftLeader {
+	if v.Local.RaftLeader {
 		role = "leader"
 	}
 	lines := []respserver.Pair{
 		{Name: "raft_node_id", Value: v.Self},
 		{Name: "raft_role", Value: role},
-		{Name: "raft_state", Value: v.State},
+		{Name: "raft_state", Value: v.Local.State},
 		{Name: "raft_term", Value: strconv.FormatUint(v.Term, 10)},
 		{Name: "raft_leader_id", Value: v.Leader},
 		{Name: "raft_established", Value: decimal.FormatBool(v.IsLeader)},

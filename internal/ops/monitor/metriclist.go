@@ -33,7 +33,7 @@ var metrics = []metric{
 
 	{"holdfast_leader", "1 if this node serves as master.", gauge, func(s *sample) float64 { return boolValue(s.role.Master) }},
 	{"holdfast_ready", "1 once the node has caught up after startup.", gauge, func(s *sample) float64 { return boolValue(s.view.Ready) }},
-	{"holdfast_quorum", "1 while this node is in contact with a quorum and, if it is the master, can replicate to it.", gauge, func(s *sample) float64 { return boolValue(s.view.Quorum && !s.view.Blocked) }},
+	{"holdfast_quorum", "1 while this node is in contact with a quorum and, if it is the master, can replicate to it.", gauge, func(s *sample) float64 { return boolValue(s.view.Quorum && !s.view.Local.Blocked) }},
 	{"holdfast_voters", "Number of voting members.", gauge, func(s *sample) float64 { return float64(len(s.view.Voters)) }},
 	{"holdfast_voters_reached", "Number of voting members that this node can reach, including itself.", gauge, func(s *sample) float64 { return float64(s.votersReached()) }},
 	{"holdfast_master_known", "1 while this node knows the master.", gauge, func(s *sample) float64 { return boolValue(s.view.Leader != "") }},

@@ -111,7 +111,7 @@ func (m *Monitor) Ready(context.Context) error {
 		return ErrNotReady
 	case v.Leader == "":
 		return errors.New(m.localView(&v).Judge().Advice)
-	case v.Blocked:
+	case v.Local.Blocked:
 		return errors.New("log entries are not reaching a quorum; the network may be dropping large packets")
 	}
 	return nil

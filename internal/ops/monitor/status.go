@@ -193,7 +193,7 @@ func mergeNode(seen, reported status.Node) status.Node {
 // localView returns the cluster status without querying any peer.
 func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 	self := m.selfStatus()
-	c := &status.Cluster{Seen: v.Self, ID: v.Cluster, Waiting: v.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters}
+	c := &status.Cluster{Seen: v.Self, ID: v.Cluster, Waiting: v.Local.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters}
 	if m.cfg.FSM.TimeKnown() {
 		c.At = m.cfg.FSM.Instant()
 	}
@@ -234,7 +234,7 @@ func (m *Monitor) selfStatus() *response {
 	v, disk := m.cfg.Raft.View(), m.cfg.Raft.Stats().Disk
 	s := &response{Masters: m.recentMasters(), Node: status.Node{
 		Ready: v.Ready && !m.cfg.Store.Unloaded(), Applied: m.cfg.FSM.Applied(),
-		Health: status.Health{Low: disk.Low, Blocked: v.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
+		Health: status.Health{Low: disk.Low, Blocked: v.Local.Blocked, Differs: m.cfg.Digests.Stats().Differs, Paused: m.cfg.CrashLoop.PausedBefore()},
 	}}
 	s.Node.Health.SlowSync = disk.SlowSync.Milliseconds()
 	if disk.Free > 0 || disk.Low {

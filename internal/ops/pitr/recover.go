@@ -32,12 +32,12 @@ func dryRunReport(dir, id string, found *datadir.Recovery) string {
 		members = append(members, m.ID)
 	}
 	corruption := ""
-	if found.Had > found.Index {
+	if found.HighestIndex > found.Index {
 		corruption = fmt.Sprintf(`
 CORRUPT: a snapshot is unreadable. This node's log reached entry %d, but the usable part ends at
 entry %d. All later writes are missing, including acknowledged ones. Use another node if its log is
 longer, or restore a backup.
-`, found.Had, found.Index)
+`, found.HighestIndex, found.Index)
 	}
 	return fmt.Sprintf(`%s holds node %s of cluster %s, with the log up to entry %d of term %d.
 The members are %s.

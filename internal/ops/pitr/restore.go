@@ -113,7 +113,7 @@ func (o Offline) Restore(ctx context.Context, c *datadir.Options, p Target, with
 	}
 	var keys int64
 	index, term := r.Place()
-	err = datadir.Begin(c, &datadir.Beginning{Cluster: h.id(), Index: index, Term: term, Write: func(to io.Writer) (err error) {
+	err = datadir.Create(c, &datadir.InitialState{Cluster: h.id(), Index: index, Term: term, Write: func(to io.Writer) (err error) {
 		keys, err = r.WriteSnapshot(to, withSystem)
 		return err
 	}})
