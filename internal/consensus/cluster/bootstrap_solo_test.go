@@ -11,24 +11,24 @@ import (
 )
 
 func TestDecideSolo(t *testing.T) {
-	const enough = time.Second
+	const minWait = time.Second
 	for name, tc := range map[string]struct {
 		o    soloState
 		next datadir.Stage
 		wait string // substring of the reason to wait
 	}{
 		"unreachable node bootstraps immediately":   {soloState{stage: datadir.StageEmpty}, datadir.StageReady, ""},
-		"reachable node waits for notices":          {soloState{stage: datadir.StageEmpty, open: true, waited: enough - 1}, "", "existing cluster"},
-		"and bootstraps if none arrives":            {soloState{stage: datadir.StageEmpty, open: true, waited: enough}, datadir.StageReady, ""},
+		"reachable node waits for notices":          {soloState{stage: datadir.StageEmpty, open: true, waited: minWait - 1}, "", "existing cluster"},
+		"and bootstraps if none arrives":            {soloState{stage: datadir.StageEmpty, open: true, waited: minWait}, datadir.StageReady, ""},
 		"initial master waits for a second node":    {soloState{stage: datadir.StageEmpty, open: true, waited: time.Hour, together: true}, "", "second node"},
-		"and bootstraps with it":                    {soloState{stage: datadir.StageEmpty, open: true, waited: enough, together: true, second: "n2"}, datadir.StageReady, ""},
+		"and bootstraps with it":                    {soloState{stage: datadir.StageEmpty, open: true, waited: minWait, together: true, second: "n2"}, datadir.StageReady, ""},
 		"but waits for notices first":               {soloState{stage: datadir.StageEmpty, open: true, together: true, second: "n2"}, "", "existing cluster"},
 		"missing secret is reported":                {soloState{stage: datadir.StageEmpty, together: true}, "", "without a cluster secret"},
 		"bootstrap resumes after a kill":            {soloState{stage: datadir.StageReady, open: true, together: true}, datadir.StageFormed, ""},
 		"standalone bootstrap resumes after a kill": {soloState{stage: datadir.StageReady}, datadir.StageFormed, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tc.o.minWait = enough
+			tc.o.minWait = minWait
 			next, wait := decideSolo(&tc.o)
 			if next != tc.next || !strings.Contains(wait, tc.wait) || (wait == "") != (tc.wait == "") {
 				t.Errorf("got %q, waiting %q", next, wait)

@@ -145,11 +145,11 @@ func (c *compaction) reclaim() {
 		return // the node is stopping
 	}
 	need := c.host.cfg.Log.DatasetBytes()
-	worth := c.space.Threshold() / reclaimShare
+	minGain := c.space.Threshold() / reclaimShare
 	if c.space.Level() == datadir.SpaceOK {
-		worth = max(worth, need/4) // not urgent
+		minGain = max(minGain, need/4) // not urgent
 	}
-	if c.reclaimable(need) < worth || !c.tryStart(clock.Mono()) {
+	if c.reclaimable(need) < minGain || !c.tryStart(clock.Mono()) {
 		return
 	}
 	var err error

@@ -134,7 +134,7 @@ type Source interface {
 	Applied() uint64
 	// Time returns this node's estimate of cluster time in milliseconds, and whether it is
 	// reliable. After a restart it is unreliable until another node has reported the time.
-	Time() (instant int64, known bool)
+	Time() (ms int64, known bool)
 	// LowMemory reports whether this node is short of memory.
 	Crowded() bool
 }
@@ -148,9 +148,9 @@ type Observe struct {
 	Seen      func() // after this node's address was learned from a connection
 	// MasterTime receives the cluster time, in milliseconds, reported by the confirmed master, and
 	// the clock.Boot time of the ping.
-	MasterTime func(ms int64, asked time.Duration)
+	MasterTime func(ms int64, sent time.Duration)
 	// PeerTime is like MasterTime for other nodes whose cluster time is reliable.
-	VouchedTime func(ms int64, asked time.Duration)
+	VouchedTime func(ms int64, sent time.Duration)
 }
 
 // MaxInfo is the maximum size of Source.Info in bytes.

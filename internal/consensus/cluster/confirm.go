@@ -282,19 +282,19 @@ func (c *confirmer) expire() {
 		return
 	}
 	var targets []*link
-	lasted := clock.Mono() - r.startMono
+	elapsed := clock.Mono() - r.startMono
 	switch late, limit := c.widenDelay(), c.host.contactWindow(); {
-	case lasted >= limit:
+	case elapsed >= limit:
 		c.finish(r, ErrUnconfirmed)
 		if c.next != nil {
 			r, c.next = c.next, nil
 			targets = c.start(r)
 		}
-	case lasted >= late:
+	case elapsed >= late:
 		targets = c.widen(r)
-		c.timer.Reset(limit - lasted)
+		c.timer.Reset(limit - elapsed)
 	default:
-		c.timer.Reset(late - lasted)
+		c.timer.Reset(late - elapsed)
 	}
 	nonce := r.nonce
 	c.mu.Unlock()

@@ -101,7 +101,7 @@ func checkStaleResponses(t testing.TB, c *testCluster) {
 		t.Fatal("the leader was deposed too early")
 	}
 	term := v.Term
-	var violations, asked atomic.Int64
+	var violations, calls atomic.Int64
 	var elected atomic.Bool
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -112,7 +112,7 @@ func checkStaleResponses(t testing.TB, c *testCluster) {
 				late := elected.Load()
 				err := old.node.Confirm(ctx)
 				if late {
-					asked.Add(1)
+					calls.Add(1)
 				}
 				if err == nil && late && old.node.Stats().Term == term {
 					violations.Add(1)
@@ -133,9 +133,9 @@ func checkStaleResponses(t testing.TB, c *testCluster) {
 	cancel()
 	wg.Wait()
 	if violations.Load() > 0 {
-		c.test.Errorf("%d of %d calls confirmed a deposed leader", violations.Load(), asked.Load())
+		c.test.Errorf("%d of %d calls confirmed a deposed leader", violations.Load(), calls.Load())
 	}
-	if asked.Load() == 0 {
+	if calls.Load() == 0 {
 		t.Error("Confirm was not called after the election")
 	}
 }

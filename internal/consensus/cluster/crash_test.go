@@ -155,8 +155,8 @@ func TestSnapshotInstallSurvivesKillAtAnyStep(t *testing.T) {
 // installed reports whether a directory has a complete snapshot.
 func installed(dir string) bool {
 	// The pattern is valid.
-	whole, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*-*[0-9]"))
-	return len(whole) > 0
+	complete, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*-*[0-9]"))
+	return len(complete) > 0
 }
 
 // laggingNode starts a cluster and stops its last node until only a snapshot can catch it up. It
@@ -325,18 +325,18 @@ func TestLeaveResumesAfterAnyStep(t *testing.T) {
 // with that node.
 func TestBootstrapResumesAfterAnyStep(t *testing.T) {
 	t.Parallel()
-	says := func(m *member, substr string) func() bool {
+	hasIdentity := func(m *member, substr string) func() bool {
 		return func() bool {
 			text, _ := os.ReadFile(filepath.Join(m.cfg.Dir, "node.json")) // may not exist yet
 			return strings.Contains(string(text), substr)
 		}
 	}
 	for name, trigger := range map[string]func(first, second *member) func() bool{
-		"ready":         func(first, _ *member) func() bool { return says(first, `"ready"`) },
-		"formed":        func(first, _ *member) func() bool { return says(first, `"formed"`) },
-		"second added":  func(_, second *member) func() bool { return says(second, `"joining"`) },
-		"second formed": func(_, second *member) func() bool { return says(second, `"formed"`) },
-		"second known":  func(first, _ *member) func() bool { return says(first, `"n2"`) },
+		"ready":         func(first, _ *member) func() bool { return hasIdentity(first, `"ready"`) },
+		"formed":        func(first, _ *member) func() bool { return hasIdentity(first, `"formed"`) },
+		"second added":  func(_, second *member) func() bool { return hasIdentity(second, `"joining"`) },
+		"second formed": func(_, second *member) func() bool { return hasIdentity(second, `"formed"`) },
+		"second known":  func(first, _ *member) func() bool { return hasIdentity(first, `"n2"`) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

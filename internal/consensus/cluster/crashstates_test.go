@@ -204,13 +204,13 @@ func copyDir(t testing.TB, from, to string) {
 // createdFiles returns the files that were created, rather than renamed, between two scans. It
 // skips log segments, which start out as zeros.
 func createdFiles(last, now map[string]string) (names []string) {
-	whole := strings.NewReplacer(".tmp", "", ".rewritten", "", ".replaced", "").Replace
+	finalName := strings.NewReplacer(".tmp", "", ".rewritten", "", ".replaced", "").Replace
 	known := map[string]bool{}
 	for name := range last {
-		known[whole(name)] = true
+		known[finalName(name)] = true
 	}
 	for name := range now {
-		if !known[whole(name)] && !strings.HasSuffix(name, ".wal") {
+		if !known[finalName(name)] && !strings.HasSuffix(name, ".wal") {
 			names = append(names, name)
 		}
 	}

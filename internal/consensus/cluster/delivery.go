@@ -58,20 +58,20 @@ func (d *delivery) failed(p *peer, term uint64) {
 // a quorum without this one.
 func (d *delivery) watch(now time.Duration) {
 	term, leads := d.leader.electedTerm()
-	answering, reached := uint64(selfBit), uint64(selfBit)
+	responding, reached := uint64(selfBit), uint64(selfBit)
 	for _, p := range d.roster.others() {
 		if !leads || !p.inContact(d.host.cfg.Clock.Boot(), d.host.contactWindow()) {
 			continue
 		}
-		answering |= p.bit
+		responding |= p.bit
 		if p.undeliveredFor(term, now) < d.host.contactWindow() { // entries are retried on another connection
 			reached |= p.bit
 		}
 	}
 	q := d.roster.quorum.Load()
-	blocked := leads && q.met(answering) && !q.met(reached)
+	blocked := leads && q.met(responding) && !q.met(reached)
 	d.blocked.Store(blocked)
-	if !blocked || !q.met(answering&^selfBit) || d.leader.steppedDown.Load() == term || !d.backoff.allow(now) {
+	if !blocked || !q.met(responding&^selfBit) || d.leader.steppedDown.Load() == term || !d.backoff.allow(now) {
 		return
 	}
 	d.abstainUntil.Store(int64(now + abstainTimeouts*d.host.cfg.ElectionTimeout))

@@ -95,13 +95,13 @@ func (j jumping) Boot() time.Duration { return j.System.Boot() + time.Duration(j
 // write succeeds when the disk responds.
 func TestSoleVoterWaitsForItsDisk(t *testing.T) {
 	t.Parallel()
-	var ahead, beats atomic.Int64
+	var ahead, ticks atomic.Int64
 	var hanging atomic.Bool
 	hang := make(chan struct{})
 	end := sync.OnceFunc(func() { close(hang) })
 	m := single(t, func(cfg *cluster.Config) {
 		cfg.Clock = jumping{ahead: &ahead}
-		cfg.Observe.Beat = func() { beats.Add(1) }
+		cfg.Observe.Beat = func() { ticks.Add(1) }
 	}, func(n *cluster.Node) {
 		n.BreakLog(func() error {
 			if hanging.Load() {
@@ -116,8 +116,8 @@ func TestSoleVoterWaitsForItsDisk(t *testing.T) {
 	write := m.node.Apply([]byte("a=b"), 0)
 	eventually(t, "the append hangs", func() bool { return m.node.Stats().Log.Outstanding > 0 })
 	ahead.Store(int64(time.Hour))
-	looked := beats.Load()
-	eventually(t, "the view is updated", func() bool { return beats.Load() > looked+2 })
+	before := ticks.Load()
+	eventually(t, "the view is updated", func() bool { return ticks.Load() > before+2 })
 	if v := m.node.View(); !v.IsLeader || v.Leader != "solo" {
 		t.Errorf("IsLeader = %v, Leader = %q", v.IsLeader, v.Leader)
 	}
@@ -245,12 +245,12 @@ func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
 // Log growth triggers snapshots and truncation, and a node that was down receives the snapshot.
 func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	t.Parallel()
-	var made atomic.Int64
+	var created atomic.Int64
 	c := startCluster(t, func(cfg *cluster.Config) {
 		cfg.Log.SnapshotBytes, cfg.Log.TrailingBytes = 64<<10, 1
 		cfg.Observe.Snapshot = func(_ time.Duration, err error) {
 			if err == nil {
-				made.Add(1)
+				created.Add(1)
 			}
 		}
 	})
@@ -264,7 +264,7 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 			c.put(fmt.Sprint("k", i), value)
 		}
 	}
-	c.eventually("a snapshot", func() bool { return made.Load() > 1 })
+	c.eventually("a snapshot", func() bool { return created.Load() > 1 })
 	c.eventually("the counter is reset", func() bool { return l.node.Stats().Log.SinceSnapshot < 400<<10 })
 	m := c.start(away.id)
 	for i := range count {
@@ -282,21 +282,21 @@ func TestWorkTriggersSnapshot(t *testing.T) {
 	var work atomic.Uint64
 	c := startCluster(t, func(cfg *cluster.Config) { cfg.Log.Work = work.Load })
 	c.put("k", "v")
-	made := func() uint64 { return c.leader().node.Stats().Snapshots.Made }
+	created := func() uint64 { return c.leader().node.Stats().Snapshots.Made }
 	work.Store(5_000_000_000)
 	c.put("k", "w")
-	if made() != 0 {
+	if created() != 0 {
 		t.Error("five seconds of work triggered a snapshot")
 	}
 	work.Store(11_000_000_000)
-	c.eventually("a snapshot", func() bool { return made() == 1 })
+	c.eventually("a snapshot", func() bool { return created() == 1 })
 	work.Store(20_000_000_000)
 	c.put("k", "x")
-	if made() != 1 {
+	if created() != 1 {
 		t.Error("work before the snapshot was counted again")
 	}
 	work.Store(22_000_000_000)
-	c.eventually("another snapshot", func() bool { return made() == 2 })
+	c.eventually("another snapshot", func() bool { return created() == 2 })
 }
 
 // Snapshot succeeds on demand, even if nothing has changed.
@@ -372,16 +372,16 @@ func TestResentAppendIsAcceptedAfterSnapshot(t *testing.T) {
 		if err := l.node.Snapshot(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		begins := l.node.Stats().SnapshotIndex
+		snapIndex := l.node.Stats().SnapshotIndex
 		m = c.start(m.id)
 		c.put("after", "v")
 		c.awaitValue(m, "after", "v")
-		if got := m.node.Stats().SnapshotIndex; got != begins {
-			t.Fatalf("the follower has a snapshot of entry %d, not %d", got, begins)
+		if got := m.node.Stats().SnapshotIndex; got != snapIndex {
+			t.Fatalf("the follower has a snapshot of entry %d, not %d", got, snapIndex)
 		}
-		for _, prev := range []uint64{begins, begins - 3} {
+		for _, prev := range []uint64{snapIndex, snapIndex - 3} {
 			if accepted, err := l.node.Resend(m.id, prev); !accepted || err != nil {
-				t.Errorf("entries after %d with a log starting after %d: accepted %v, %v", prev, begins, accepted, err)
+				t.Errorf("entries after %d with a log starting after %d: accepted %v, %v", prev, snapIndex, accepted, err)
 			}
 		}
 	})

@@ -30,8 +30,8 @@ type heartbeat struct {
 	err  error
 
 	// Owned by Raft's heartbeat goroutine:
-	since   time.Duration // clock.Mono of the first unanswered heartbeat or the last progress
-	applied uint64        // the peer's applied index at its last ping
+	lastProgress time.Duration // clock.Mono of the first unanswered heartbeat or the last progress
+	applied      uint64        // the peer's applied index at its last ping
 }
 
 // excuses reports whether a peer at the given applied index may still leave the heartbeat
@@ -39,9 +39,9 @@ type heartbeat struct {
 // state machine's queue is full.
 func (h *heartbeat) excuses(now time.Duration, applied uint64, script bool) bool {
 	if applied > h.applied || script {
-		h.applied, h.since = applied, now
+		h.applied, h.lastProgress = applied, now
 	}
-	return now-h.since < busyLimit
+	return now-h.lastProgress < busyLimit
 }
 
 // heartbeat sends a heartbeat unless one is in flight. It returns when the heartbeat completes, or
@@ -60,9 +60,9 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 		case <-t.host.ctx.Done():
 			return errClosed
 		case <-late.C:
-			rep, asked := p.lastReport()
-			answered := asked > start && rep.term == args.Term
-			if answered && h.excuses(clock.Mono(), rep.applied, rep.script) {
+			rep, sent := p.lastReport()
+			responded := sent > start && rep.term == args.Term
+			if responded && h.excuses(clock.Mono(), rep.applied, rep.script) {
 				*resp = raft.AppendEntriesResponse{} // not a success, so it confirms nothing
 				return nil
 			}
@@ -74,12 +74,12 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 
 // inFlightHeartbeat returns the heartbeat in flight to p, sending one if necessary.
 func (t *transport) inFlightHeartbeat(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest) *heartbeat {
-	next := &heartbeat{term: args.Term, since: clock.Mono(), done: make(chan struct{})}
+	next := &heartbeat{term: args.Term, lastProgress: clock.Mono(), done: make(chan struct{})}
 	if last := p.heartbeat.Load(); last != nil && last.term == args.Term {
 		select {
 		case <-last.done:
 			if last.err != nil {
-				next.since, next.applied = last.since, last.applied
+				next.lastProgress, next.applied = last.lastProgress, last.applied
 			}
 		default:
 			return last

@@ -8,7 +8,7 @@ import (
 // A follower that answers only pings is excused for busyLimit, which restarts whenever it applies
 // more entries.
 func TestBusyFollowersAreExcused(t *testing.T) {
-	h := &heartbeat{since: time.Hour, applied: 7}
+	h := &heartbeat{lastProgress: time.Hour, applied: 7}
 	for _, c := range []struct {
 		after   time.Duration
 		applied uint64
@@ -28,7 +28,7 @@ func TestBusyFollowersAreExcused(t *testing.T) {
 
 // A follower is excused for as long as it runs a script, and for busyLimit after that.
 func TestFollowersThatRunAScriptAreExcused(t *testing.T) {
-	h := &heartbeat{since: time.Hour, applied: 7}
+	h := &heartbeat{lastProgress: time.Hour, applied: 7}
 	const end = time.Hour + time.Minute
 	if !h.excuses(end, 7, true) || !h.excuses(end+busyLimit-1, 7, false) {
 		t.Error("the follower is not excused")

@@ -103,8 +103,8 @@ func (l *lease) renew(q *quorum, others []*peer) {
 	l.grant.Store(nil)
 }
 
-// end permanently releases the lease of term.
-func (l *lease) end(term uint64) {
+// release permanently releases the lease of term.
+func (l *lease) release(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.released.Store(max(l.released.Load(), term))
@@ -201,7 +201,7 @@ func (l *lease) releaseLease(p *peer) error {
 	if !ok {
 		return ErrNotMaster
 	}
-	l.end(term)
+	l.release(term)
 	ctx, cancel := context.WithTimeout(l.host.ctx, l.host.contactWindow())
 	defer cancel()
 	c, err := l.net.dial(ctx, p, kindRelease)

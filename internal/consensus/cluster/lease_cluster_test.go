@@ -33,14 +33,14 @@ func TestLeaseConfirmsWithoutRounds(t *testing.T) {
 	retry(t, withLeases, func(t testing.TB, c *testCluster) {
 		l := c.awaitLease()
 		before := l.node.Stats()
-		const asked = 1000
-		for range asked {
+		const calls = 1000
+		for range calls {
 			if err := confirm(l, 5*time.Second); err != nil {
 				t.Fatal(err)
 			}
 		}
 		after := l.node.Stats()
-		if after.Lease.Used-before.Lease.Used < asked || after.Rounds.Begun-before.Rounds.Begun >= asked/10 {
+		if after.Lease.Used-before.Lease.Used < calls || after.Rounds.Begun-before.Rounds.Begun >= calls/10 {
 			t.Errorf("the lease is hardly used: %+v", after.Lease) // a stall can expire the lease
 		}
 		c.checkSoleLeader(l)
@@ -85,7 +85,7 @@ func (c *testCluster) isolatedLeaseExpires(t *testing.T) bool {
 	old := c.awaitLease()
 	rest := c.others(old)
 	var elected atomic.Bool
-	var violations, asked atomic.Int64
+	var violations, calls atomic.Int64
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	for range 2 {
@@ -93,7 +93,7 @@ func (c *testCluster) isolatedLeaseExpires(t *testing.T) bool {
 			for ctx.Err() == nil {
 				late := elected.Load()
 				if old.node.Confirm(ctx) == nil {
-					asked.Add(1)
+					calls.Add(1)
 					if late {
 						violations.Add(1)
 					}
@@ -102,7 +102,7 @@ func (c *testCluster) isolatedLeaseExpires(t *testing.T) bool {
 			}
 		})
 	}
-	c.eventually("the leader is confirmed", func() bool { return asked.Load() > 0 || !old.node.View().IsLeader })
+	c.eventually("the leader is confirmed", func() bool { return calls.Load() > 0 || !old.node.View().IsLeader })
 	c.wires.isolate(old.id, rest[0].id, rest[1].id)
 	next := c.leaderAmong(rest[0].id, rest[1].id)
 	elected.Store(true)
@@ -115,7 +115,7 @@ func (c *testCluster) isolatedLeaseExpires(t *testing.T) bool {
 	term := next.node.Stats().Term
 	c.wires.heal()
 	c.eventually("the old leader learns the new term", func() bool { return old.node.Stats().Term >= term })
-	return asked.Load() > 0
+	return calls.Load() > 0
 }
 
 // Reads fall back to probe rounds while a voter has a different election timeout, and leases resume

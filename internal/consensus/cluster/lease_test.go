@@ -118,14 +118,14 @@ func TestLeaseRequiresEveryCondition(t *testing.T) {
 		"configuration changed": func(*leaseFixture) (uint64, *quorum) { return 3, voters(7) },
 		"leases disabled":       func(l *leaseFixture) (uint64, *quorum) { l.length = 0; return 3, q },
 		"withdrawn":             func(l *leaseFixture) (uint64, *quorum) { l.renew(nil, l.peers); return 3, q },
-		"released":              func(l *leaseFixture) (uint64, *quorum) { l.end(3); return 3, q },
+		"released":              func(l *leaseFixture) (uint64, *quorum) { l.release(3); return 3, q },
 		"renewed after release": func(l *leaseFixture) (uint64, *quorum) {
-			l.end(3)
+			l.release(3)
 			l.acked(3, 3, now)
 			l.renew(q, l.peers)
 			return 3, q
 		},
-		"later term released": func(l *leaseFixture) (uint64, *quorum) { l.end(5); l.end(4); return 3, q },
+		"later term released": func(l *leaseFixture) (uint64, *quorum) { l.release(5); l.release(4); return 3, q },
 		"voter removed":       func(l *leaseFixture) (uint64, *quorum) { l.renew(q, l.peers[1:]); return 3, q },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -152,7 +152,7 @@ func TestAcksCountOnlyInTheirTerm(t *testing.T) {
 	if l.validAt(at(20*ms), 3, q) || !l.validAt(at(91*ms), 4, q) || l.validAt(at(92*ms), 4, q) {
 		t.Error("acknowledgments of different terms were mixed")
 	}
-	l.end(3) // an earlier term
+	l.release(3) // an earlier term
 	if !l.validAt(at(20*ms), 4, q) {
 		t.Error("releasing one term's lease released the next one's")
 	}
@@ -175,7 +175,7 @@ func TestSoleVoterHasLease(t *testing.T) {
 	if !l.validAt(at(time.Hour), 3, q) {
 		t.Error("no lease")
 	}
-	l.end(3)
+	l.release(3)
 	if l.validAt(at(time.Hour), 3, q) {
 		t.Error("released lease is still valid")
 	}

@@ -77,10 +77,10 @@ func TestWithheldVoteIsNotStored(t *testing.T) {
 	s, err := raftlog.OpenStable(t.TempDir(), nil, func(err error) { t.Errorf("reported as fatal: %v", err) })
 	must(t, err)
 	defer s.Close()
-	var asked []vote
+	var calls []vote
 	withhold := true
 	s.MayVote = func(term uint64, candidate string) error {
-		asked = append(asked, vote{term, candidate})
+		calls = append(calls, vote{term, candidate})
 		if withhold {
 			return errPromised
 		}
@@ -103,8 +103,8 @@ func TestWithheldVoteIsNotStored(t *testing.T) {
 	if term, candidate := s.Vote(); term != 6 || candidate != "n3" {
 		t.Errorf("stored vote: term %d for %q", term, candidate)
 	}
-	if len(asked) != 2 || asked[0] != (vote{5, "n2"}) || asked[1] != (vote{6, "n3"}) {
-		t.Errorf("MayVote was called for %v", asked)
+	if len(calls) != 2 || calls[0] != (vote{5, "n2"}) || calls[1] != (vote{6, "n3"}) {
+		t.Errorf("MayVote was called for %v", calls)
 	}
 }
 

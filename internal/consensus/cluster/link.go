@@ -145,10 +145,10 @@ func (l *link) read(c *peerconn.Conn) error {
 }
 
 func (l *link) handlePingResponse(c *peerconn.Conn, nonce uint64, r *report) {
-	if asked, ok := l.completePing(nonce); ok && l.probes.host.hooks.partitioned(l.peer.id) == nil {
+	if sent, ok := l.completePing(nonce); ok && l.probes.host.hooks.partitioned(l.peer.id) == nil {
 		l.peer.touch(c.Remote.Instance, l.probes.host.cfg.Clock.Boot())
 		l.peer.recordPromise(peerPromise{c.Remote.Instance, r.election})
-		l.probes.handleReport(l.peer, r, nonce, asked)
+		l.probes.handleReport(l.peer, r, nonce, sent)
 	}
 }
 

@@ -71,7 +71,7 @@ func respond(t *testing.T, l *link, r *report) {
 // election timeout wins, and samples expire after two.
 func TestPeerWallClockSamples(t *testing.T) {
 	l, c := testLink(t)
-	hear := func(took time.Duration, ahead int64) {
+	ping := func(took time.Duration, ahead int64) {
 		t.Helper()
 		l.ping(c.Boot())
 		c.Advance(took / 2)
@@ -87,16 +87,16 @@ func TestPeerWallClockSamples(t *testing.T) {
 		}
 	}
 	want("nothing yet", 0, false)
-	hear(40*time.Millisecond, 0)
+	ping(40*time.Millisecond, 0)
 	want("first sample", 0, true)
-	hear(4*time.Millisecond, 3_600_000)
+	ping(4*time.Millisecond, 3_600_000)
 	want("quicker", time.Hour, true)
-	hear(50*time.Millisecond, 5000)
+	ping(50*time.Millisecond, 5000)
 	want("slower", time.Hour, true)
 	c.Advance(60 * time.Millisecond)
-	hear(50*time.Millisecond, 7000)
+	ping(50*time.Millisecond, 7000)
 	want("faster sample has aged out", 7*time.Second, true)
-	hear(100*time.Millisecond, 9000)
+	ping(100*time.Millisecond, 9000)
 	want("too slow to be accurate", 7*time.Second, true)
 	c.Advance(60 * time.Millisecond)
 	want("silence", 0, false)
@@ -106,9 +106,9 @@ func TestPeerWallClockSamples(t *testing.T) {
 // report it as reliable.
 func TestClusterTimeSources(t *testing.T) {
 	l, c := testLink(t)
-	var master, vouched []int64
+	var master, fromPeers []int64
 	l.probes.host.cfg.Observe.MasterTime = func(ms int64, _ time.Duration) { master = append(master, ms) }
-	l.probes.host.cfg.Observe.VouchedTime = func(ms int64, _ time.Duration) { vouched = append(vouched, ms) }
+	l.probes.host.cfg.Observe.VouchedTime = func(ms int64, _ time.Duration) { fromPeers = append(fromPeers, ms) }
 	for i, r := range []report{
 		{master: true, clusterTime: 1},
 		{master: true, age: time.Second, clusterTime: 2, timeKnown: true},
@@ -119,7 +119,7 @@ func TestClusterTimeSources(t *testing.T) {
 		l.ping(c.Boot() + time.Duration(i+1))
 		respond(t, l, &r)
 	}
-	if !slices.Equal(master, []int64{1}) || !slices.Equal(vouched, []int64{3}) {
-		t.Errorf("from the master: %v, from peers: %v", master, vouched)
+	if !slices.Equal(master, []int64{1}) || !slices.Equal(fromPeers, []int64{3}) {
+		t.Errorf("from the master: %v, from peers: %v", master, fromPeers)
 	}
 }

@@ -131,14 +131,14 @@ func (m *Membership) Hold(ctx context.Context) (release func(), err error) {
 // formerMember returns the member that an empty node used to be, matched by ID or address, or "".
 // hint is the member named in the notice that the node received. An address match is verified by
 // sending a notice there.
-func (m *Membership) formerMember(ctx context.Context, hello *peerconn.Hello, hint string) string {
+func (m *Membership) formerMember(ctx context.Context, hello *peerconn.Hello, noticed string) string {
 	members := m.roster.members()
 	if _, member := find(members, hello.From); member {
 		return hello.From
 	}
 	for _, old := range members {
 		p := m.roster.peer(old.ID)
-		if p == nil || old.ID != hint && old.Addr != hello.Addr && p.address() != hello.Addr {
+		if p == nil || old.ID != noticed && old.Addr != hello.Addr && p.address() != hello.Addr {
 			continue
 		}
 		if s, err := m.notify(ctx, p, hello.From); err == nil && s.stage == datadir.StageEmpty {

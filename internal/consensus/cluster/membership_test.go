@@ -155,7 +155,7 @@ func TestChangesPreserveQuorum(t *testing.T) {
 		c.put("k", "v")
 		l := c.leader()
 		rest := c.others(l)
-		refused := func(part string, err error) {
+		expectError := func(part string, err error) {
 			t.Helper()
 			if err == nil || !strings.Contains(err.Error(), part) {
 				t.Errorf("got %v, want %q", err, part)
@@ -165,14 +165,14 @@ func TestChangesPreserveQuorum(t *testing.T) {
 		if err := rest[0].node.Membership().Remove(ctx, "n1"); !errors.Is(err, cluster.ErrNotMaster) {
 			t.Errorf("a follower: %v", err)
 		}
-		refused("not a member", l.node.Membership().Remove(ctx, "n9"))
-		refused("not a member", l.node.Membership().Promote(ctx, "n9"))
-		refused("already a voter", l.node.Membership().Promote(ctx, rest[0].id))
-		refused("already a member", l.node.Membership().Add(ctx, rest[0].id, freeAddr(t)))
-		refused("is already the address of", l.node.Membership().Add(ctx, "n9", rest[0].cfg.Bind))
-		refused("not host:port", l.node.Membership().Add(ctx, "n9", "nowhere"))
-		refused("invalid node ID", l.node.Membership().Add(ctx, "-", freeAddr(t)))
-		refused("is not a member", l.node.Membership().Replace(ctx, "n9", rest[0].id))
+		expectError("not a member", l.node.Membership().Remove(ctx, "n9"))
+		expectError("not a member", l.node.Membership().Promote(ctx, "n9"))
+		expectError("already a voter", l.node.Membership().Promote(ctx, rest[0].id))
+		expectError("already a member", l.node.Membership().Add(ctx, rest[0].id, freeAddr(t)))
+		expectError("is already the address of", l.node.Membership().Add(ctx, "n9", rest[0].cfg.Bind))
+		expectError("not host:port", l.node.Membership().Add(ctx, "n9", "nowhere"))
+		expectError("invalid node ID", l.node.Membership().Add(ctx, "-", freeAddr(t)))
+		expectError("is not a member", l.node.Membership().Replace(ctx, "n9", rest[0].id))
 		c.kill(rest[1].id)
 		c.eventually("the failure is detected", func() bool {
 			for _, p := range l.node.View().Peers {
@@ -182,8 +182,8 @@ func TestChangesPreserveQuorum(t *testing.T) {
 			}
 			return false
 		})
-		refused("quorum", l.node.Membership().Remove(ctx, rest[0].id))
-		refused("quorum", l.node.Membership().Demote(ctx, rest[0].id))
+		expectError("quorum", l.node.Membership().Remove(ctx, rest[0].id))
+		expectError("quorum", l.node.Membership().Demote(ctx, rest[0].id))
 		if err := l.node.Membership().Remove(ctx, rest[1].id); err != nil {
 			t.Errorf("removing the failed node: %v", err)
 		}

@@ -28,7 +28,7 @@ func TestOpenRejectsInvalidSetup(t *testing.T) {
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
 	good := m.cfg
 	peers := []cluster.Peer{{ID: "solo", Addr: "127.0.0.1:1"}, {ID: "n2", Addr: "127.0.0.1:2"}}
-	refuse := func(name, want string, change func(*cluster.Config)) {
+	expectError := func(name, want string, change func(*cluster.Config)) {
 		t.Helper()
 		cfg := good
 		change(&cfg)
@@ -40,35 +40,35 @@ func TestOpenRejectsInvalidSetup(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", name, err, want)
 		}
 	}
-	refuse("in use", "in use by another process", func(*cluster.Config) {})
+	expectError("in use", "in use by another process", func(*cluster.Config) {})
 	m.stop()
 	<-m.ended
 	if err := m.node.Close(); err != nil {
 		t.Fatal(err)
 	}
-	refuse("no id", "node ID", func(c *cluster.Config) { c.NodeID = "" })
-	refuse("bad id", "node ID", func(c *cluster.Config) { c.NodeID = "a b" })
-	refuse("no secret", "secret", func(c *cluster.Config) { c.Peers = peers })
-	refuse("self not listed", "not in the peer list", func(c *cluster.Config) { c.Peers, c.Secret = peers[1:], "s" })
-	refuse("listed twice", "twice", func(c *cluster.Config) { c.Peers, c.Secret = append(peers, peers[1]), "s" })
-	refuse("bad address", "host:port", func(c *cluster.Config) { c.Peers = []cluster.Peer{{ID: "solo", Addr: "x"}} })
-	refuse("more peers", "single-node cluster", func(c *cluster.Config) { c.Peers, c.Secret = peers, "s" })
-	refuse("too many long addresses", "too long", func(c *cluster.Config) {
+	expectError("no id", "node ID", func(c *cluster.Config) { c.NodeID = "" })
+	expectError("bad id", "node ID", func(c *cluster.Config) { c.NodeID = "a b" })
+	expectError("no secret", "secret", func(c *cluster.Config) { c.Peers = peers })
+	expectError("self not listed", "not in the peer list", func(c *cluster.Config) { c.Peers, c.Secret = peers[1:], "s" })
+	expectError("listed twice", "twice", func(c *cluster.Config) { c.Peers, c.Secret = append(peers, peers[1]), "s" })
+	expectError("bad address", "host:port", func(c *cluster.Config) { c.Peers = []cluster.Peer{{ID: "solo", Addr: "x"}} })
+	expectError("more peers", "single-node cluster", func(c *cluster.Config) { c.Peers, c.Secret = peers, "s" })
+	expectError("too many long addresses", "too long", func(c *cluster.Config) {
 		c.Peers, c.Secret = slices.Clone(peers), "s"
 		for i := range 20 {
 			c.Peers = append(c.Peers, cluster.Peer{ID: "m" + string(rune('a'+i)), Addr: strings.Repeat("x", 250) + ":1"})
 		}
 	})
-	refuse("another node", "belongs to node solo", func(c *cluster.Config) { c.NodeID = "other" })
-	refuse("another store", "log store is wal", func(c *cluster.Config) { c.Log.Store = cluster.LogStoreBolt })
-	refuse("unknown store", "log store", func(c *cluster.Config) { c.Log.Store = "paper" })
-	refuse("too big", "maximum entry size", func(c *cluster.Config) { c.Log.MaxEntryBytes = 1 << 30 })
+	expectError("another node", "belongs to node solo", func(c *cluster.Config) { c.NodeID = "other" })
+	expectError("another store", "log store is wal", func(c *cluster.Config) { c.Log.Store = cluster.LogStoreBolt })
+	expectError("unknown store", "log store", func(c *cluster.Config) { c.Log.Store = "paper" })
+	expectError("too big", "maximum entry size", func(c *cluster.Config) { c.Log.MaxEntryBytes = 1 << 30 })
 	editIdentity(t, dir, func(id map[string]any) { id["format"] = 99 })
-	refuse("newer format", "newer release", func(*cluster.Config) {})
+	expectError("newer format", "newer release", func(*cluster.Config) {})
 	editIdentity(t, dir, func(id map[string]any) { id["format"] = 1 })
-	refuse("obsolete format", "pre-release version", func(*cluster.Config) {})
+	expectError("obsolete format", "pre-release version", func(*cluster.Config) {})
 	editIdentity(t, dir, func(id map[string]any) { id["format"] = 2; id["stage"] = "half" })
-	refuse("corrupt", "corrupt", func(*cluster.Config) {})
+	expectError("corrupt", "corrupt", func(*cluster.Config) {})
 	editIdentity(t, dir, func(id map[string]any) { id["stage"] = "formed" })
 	move := func(from, to string) {
 		if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {
@@ -76,10 +76,10 @@ func TestOpenRejectsInvalidSetup(t *testing.T) {
 		}
 	}
 	move("node.json", "node.json.away")
-	refuse("identity gone", "node.json is missing", func(*cluster.Config) {})
+	expectError("identity gone", "node.json is missing", func(*cluster.Config) {})
 	move("node.json.away", "node.json")
 	move("raft", "raft.away")
-	refuse("raft gone", "term and vote in ", func(*cluster.Config) {})
+	expectError("raft gone", "term and vote in ", func(*cluster.Config) {})
 	if err := os.RemoveAll(filepath.Join(dir, "raft")); err != nil {
 		t.Fatal(err)
 	}

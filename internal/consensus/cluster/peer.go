@@ -145,7 +145,7 @@ func (p *peer) disconnected(instance [16]byte) {
 
 // recordReport records the response to a ping sent at the given time. Nonces increase, so responses
 // to older pings are ignored.
-func (p *peer) recordReport(r report, nonce uint64, asked time.Duration) {
+func (p *peer) recordReport(r report, nonce uint64, sent time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if nonce < p.mu.nonce {
@@ -154,7 +154,7 @@ func (p *peer) recordReport(r report, nonce uint64, asked time.Duration) {
 	if r.info == nil {
 		r.info = p.mu.report.info
 	}
-	p.mu.report, p.mu.nonce, p.mu.reportSent = r, nonce, asked
+	p.mu.report, p.mu.nonce, p.mu.reportSent = r, nonce, sent
 }
 
 // lastReport returns the last report and when its ping was sent.
@@ -166,8 +166,8 @@ func (p *peer) lastReport() (report, time.Duration) {
 
 // inContact reports whether the peer has answered a ping sent within maxAge.
 func (p *peer) inContact(now, maxAge time.Duration) bool {
-	_, asked := p.lastReport()
-	return asked != 0 && now-asked < maxAge
+	_, sent := p.lastReport()
+	return sent != 0 && now-sent < maxAge
 }
 
 // matched records that the peer accepted an append, so its log matches this node's up to the last

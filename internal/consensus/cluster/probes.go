@@ -69,12 +69,12 @@ func (s *probes) ping() {
 	}
 }
 
-func (s *probes) handleReport(p *peer, r *report, nonce uint64, asked time.Duration) {
+func (s *probes) handleReport(p *peer, r *report, nonce uint64, sent time.Duration) {
 	now := s.host.cfg.Clock.Boot()
 	known, lastSent := p.lastReport()
-	p.recordReport(*r, nonce, asked)
+	p.recordReport(*r, nonce, sent)
 	s.net.leader.observeTerm(r.term)
-	s.recordTime(p, r, asked, now)
+	s.recordTime(p, r, sent, now)
 	if lastSent == 0 || r.info != nil || r.term != known.term || r.master != known.master || r.spaceLevel() != known.spaceLevel() || !s.views.stable() {
 		s.host.refreshView()
 	}

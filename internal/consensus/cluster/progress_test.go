@@ -11,34 +11,34 @@ import (
 func TestPromotionRequiresKeepingUp(t *testing.T) {
 	const rate, limit = 1000, 2000 // entries per sample; number of samples
 	steady := func(lag int) func(int) int { return func(int) int { return lag } }
-	stands := func(long, every int) func(int) int { // stalls for long out of every samples
+	stalls := func(long, every int) func(int) int { // stalls for long out of every samples
 		return func(b int) int { return max(0, b%every-every+long+1) }
 	}
 	for name, tc := range map[string]struct {
-		behind func(beat int) int
+		behind func(sample int) int
 		within int // samples; 0 if never promoted
 	}{
 		"always up to date":             {steady(0), trialSamples},
 		"late, but within the timeout":  {steady(lagSamples), trialSamples},
-		"a short lag every second":      {stands(5, 12), trialSamples + 6},
+		"a short lag every second":      {stalls(5, 12), trialSamples + 6},
 		"one long lag at the start":     {func(b int) int { return max(0, 40-b) }, 40 + trialSamples},
 		"always later than the timeout": {steady(lagSamples + 1), 0},
 		"nine tenths of the rate":       {func(b int) int { return 2*lagSamples + b/10 }, 0},
-		"stalled half of the time":      {stands(10, 20), 0},
+		"stalled half of the time":      {stalls(10, 20), 0},
 		"unreachable":                   {nil, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var p peer
 			var c commitHistory
 			got := 0
-			for beat := 1; beat <= limit && got == 0; beat++ {
-				committed := uint64(beat+100) * rate
+			for sample := 1; sample <= limit && got == 0; sample++ {
+				committed := uint64(sample+100) * rate
 				if tc.behind != nil {
-					p.matched(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: committed - uint64(tc.behind(beat))*rate})
+					p.matched(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: committed - uint64(tc.behind(sample))*rate})
 				}
 				p.sampleProgress(1, c.push(committed), tc.behind != nil)
 				if p.caughtUp() {
-					got = beat
+					got = sample
 				}
 			}
 			if (got == 0) != (tc.within == 0) || got > tc.within {

@@ -71,7 +71,7 @@ func TestLogRetention(t *testing.T) {
 		}
 	}
 	// checkRetained stops the node, checks its history and restarts it.
-	checkRetained := func(snapshots int, whole bool) {
+	checkRetained := func(snapshots int, complete bool) {
 		t.Helper()
 		m.stop()
 		<-m.ended
@@ -82,8 +82,8 @@ func TestLogRetention(t *testing.T) {
 		}
 		list, err := h.Snapshots().List()
 		first := h.First()
-		if err != nil || len(list) != snapshots || (first == 1) != whole {
-			t.Errorf("got %d snapshots and a log starting at %d, %v; want %d, complete log: %v", len(list), first, err, snapshots, whole)
+		if err != nil || len(list) != snapshots || (first == 1) != complete {
+			t.Errorf("got %d snapshots and a log starting at %d, %v; want %d, complete log: %v", len(list), first, err, snapshots, complete)
 		}
 		if oldest := list[len(list)-1]; first > oldest.Index+1 {
 			t.Errorf("the log starts at %d, but the oldest snapshot ends at %d", first, oldest.Index)
@@ -99,7 +99,7 @@ func TestLogRetention(t *testing.T) {
 		for index, want := range map[uint64]uint64{1: oldest, oldest + 1: oldest, math.MaxUint64: list[0].Index} {
 			found, contents, err := m.node.Past(index)
 			switch {
-			case err != nil || (found == nil) != (whole && index == 1):
+			case err != nil || (found == nil) != (complete && index == 1):
 				t.Errorf("snapshot before %d: got %+v, %v", index, found, err)
 			case found != nil:
 				if _, err := io.Copy(io.Discard, contents); found.Index != want || err != nil || contents.Close() != nil {

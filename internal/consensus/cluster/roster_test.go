@@ -60,13 +60,13 @@ func TestRosterFollowsTheConfiguration(t *testing.T) {
 		return list
 	}
 	r.adopt(set(1, "n1", "n2", "n3"), 1)
-	stays := r.peer("n2")
+	kept := r.peer("n2")
 	r.adopt(set(5, "n1", "n2", "n4"), 4) // uncommitted, so both apply
-	if got := names(); !slices.Equal(got, []string{"n2", "n3", "n4"}) || r.peer("n2") != stays {
+	if got := names(); !slices.Equal(got, []string{"n2", "n3", "n4"}) || r.peer("n2") != kept {
 		t.Errorf("before the commit: %v", got)
 	}
 	q := r.quorum.Load()
-	if !q.met(selfBit|stays.bit) || q.met(selfBit|r.peer("n3").bit) || q.met(selfBit|r.peer("n4").bit) {
+	if !q.met(selfBit|kept.bit) || q.met(selfBit|r.peer("n3").bit) || q.met(selfBit|r.peer("n4").bit) {
 		t.Error("a majority of only one configuration was accepted")
 	}
 	gone := r.peer("n3").bit
@@ -83,8 +83,8 @@ func TestRosterFollowsTheConfiguration(t *testing.T) {
 // A node that is replaying old configurations still knows the members from when it was added.
 func TestJoinerKnowsCurrentMembersDuringReplay(t *testing.T) {
 	r := newTestRoster(t, "n5", datadir.Identity{Stage: datadir.StageJoining, JoinIndex: 40, Peers: []Peer{{ID: "n4", Addr: "d:1"}, {ID: "n5", Addr: "e:1"}}})
-	past := voterSet{index: 3, ids: []string{"n1"}, voters: 1, members: []Member{{"n1", "a:1", true}}}
-	r.adopt(past, 0)
+	old := voterSet{index: 3, ids: []string{"n1"}, voters: 1, members: []Member{{"n1", "a:1", true}}}
+	r.adopt(old, 0)
 	if r.peer("n4") == nil || r.peer("n1") == nil {
 		t.Errorf("peers: %v", r.peers.Load().byID)
 	}

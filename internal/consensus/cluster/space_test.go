@@ -48,8 +48,8 @@ func TestSpaceLevelHysteresis(t *testing.T) {
 	var d disk
 	m := single(t, d.watch)
 	for i, step := range []struct {
-		free                    int64
-		low, full, haveAReserve bool
+		free                int64
+		low, full, reserved bool
 	}{
 		{100 * threshold, false, false, true},
 		{2 * threshold, false, false, true},
@@ -70,13 +70,13 @@ func TestSpaceLevelHysteresis(t *testing.T) {
 		{100 * threshold, false, false, true},
 	} {
 		d.free.Store(step.free)
-		want := cluster.DiskStats{Low: step.low, Reserve: step.haveAReserve}
+		want := cluster.DiskStats{Low: step.low, Reserve: step.reserved}
 		eventually(t, "the disk check", func() bool {
 			got := m.node.Stats().Disk
 			got.Free = 0
 			return got == want
 		})
-		if got := reserved(m) >= reserve; got != step.haveAReserve {
+		if got := reserved(m) >= reserve; got != step.reserved {
 			t.Errorf("step %d: reserve file exists = %t", i, got)
 		}
 		v := m.node.View()
@@ -266,10 +266,10 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 		s := m.node.Stats()
 		return s.Snapshots.Made > 3 && !s.Snapshots.Running && s.Log.SinceSnapshot < threshold/8
 	})
-	made := m.node.Stats().Snapshots.Made
+	created := m.node.Stats().Snapshots.Made
 	d.free.Store(threshold / 2)
 	eventually(t, "the next disk check", func() bool { return m.node.Stats().Disk.Free == threshold/2 })
-	if s := m.node.Stats().Snapshots; s.Made != made {
-		t.Errorf("%d snapshots although the log has not grown", s.Made-made)
+	if s := m.node.Stats().Snapshots; s.Made != created {
+		t.Errorf("%d snapshots although the log has not grown", s.Made-created)
 	}
 }

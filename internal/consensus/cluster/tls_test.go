@@ -115,13 +115,13 @@ func TestNothingIsReadableBetweenNodesWithTLS(t *testing.T) {
 func TestForeignCertificatesAreRejected(t *testing.T) {
 	t.Parallel()
 	ca, log := authority.New(t), new(tap)
-	keepers := map[string]peerconn.TLS{}
+	configs := map[string]peerconn.TLS{}
 	c := newCluster(t, func(cfg *cluster.Config) {
-		cfg.TLS = keepers[cfg.NodeID]
+		cfg.TLS = configs[cfg.NodeID]
 		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 	})
 	for _, id := range c.ids {
-		keepers[id] = nodeCerts(t, ca)
+		configs[id] = nodeCerts(t, ca)
 		c.start(id)
 	}
 	c.put("k", "1")
@@ -129,7 +129,7 @@ func TestForeignCertificatesAreRejected(t *testing.T) {
 	c.awaitValue(out, "k", "1")
 	for name, foreign := range map[string]peerconn.TLS{"another authority": nodeCerts(t, authority.New(t)), "no TLS": nil} {
 		c.kill(out.id)
-		keepers[out.id] = foreign
+		configs[out.id] = foreign
 		c.start(out.id)
 		c.put("k", name)
 		c.eventually("the failure is logged", func() bool { return log.contains("TLS handshake with peer failed") })
@@ -138,7 +138,7 @@ func TestForeignCertificatesAreRejected(t *testing.T) {
 		}
 	}
 	c.kill(out.id)
-	keepers[out.id] = nodeCerts(t, ca)
+	configs[out.id] = nodeCerts(t, ca)
 	c.start(out.id)
 	c.put("k", "3")
 	c.awaitValue(out, "k", "3")

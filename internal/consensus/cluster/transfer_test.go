@@ -124,17 +124,17 @@ func TestSuccessorIsChosen(t *testing.T) {
 
 // checkAwaitFollower waits for a live and a stopped follower, and attempts a membership change
 // during a Hold.
-func (c *testCluster) checkAwaitFollower(l, gone, follows *member) {
+func (c *testCluster) checkAwaitFollower(l, stopped, live *member) {
 	t := c.t
 	t.Helper()
 	long, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	if err := l.node.AwaitFollower(long, follows.id); err != nil {
+	if err := l.node.AwaitFollower(long, live.id); err != nil {
 		t.Errorf("a follower that is up to date: %v", err)
 	}
 	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := l.node.AwaitFollower(short, gone.id); !errors.Is(err, context.DeadlineExceeded) {
+	if err := l.node.AwaitFollower(short, stopped.id); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a stopped follower: %v", err)
 	}
 	release, err := l.node.Membership().Hold(t.Context())
@@ -144,7 +144,7 @@ func (c *testCluster) checkAwaitFollower(l, gone, follows *member) {
 	defer release()
 	held, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if err := l.node.Membership().Remove(held, follows.id); err == nil || !strings.Contains(err.Error(), "in progress") {
+	if err := l.node.Membership().Remove(held, live.id); err == nil || !strings.Contains(err.Error(), "in progress") {
 		t.Errorf("membership change during a Hold: %v", err)
 	}
 }

@@ -108,17 +108,17 @@ func (byID) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 // transport wraps Raft's network transport with workarounds and lease accounting.
 type transport struct {
 	*raft.NetworkTransport
-	host     *host
-	streams  *streamLayer
-	store    *datadir.Dir
-	roster   *roster
-	leader   *leadership
-	delivery *delivery
-	commits  *commitNotifier
-	lease    *lease
-	promise  *leasePromise
-	election *electionTimer
-	elected  *atomic.Uint64 // last term in which this node campaigned because of a handover
+	host         *host
+	streams      *streamLayer
+	store        *datadir.Dir
+	roster       *roster
+	leader       *leadership
+	delivery     *delivery
+	commits      *commitNotifier
+	lease        *lease
+	promise      *leasePromise
+	election     *electionTimer
+	handoverTerm *atomic.Uint64 // last term in which this node campaigned because of a handover
 }
 
 var (
@@ -141,16 +141,16 @@ func newTransport(n *Node) *transport {
 			Timeout:                 rpcTimeout,
 			MsgpackUseNewTimeFormat: true,
 		}),
-		host:     n.host,
-		store:    n.store,
-		roster:   n.roster,
-		leader:   n.leadership,
-		delivery: n.delivery,
-		commits:  n.commits,
-		lease:    n.lease,
-		promise:  n.promise,
-		election: n.election,
-		elected:  &n.views.transferred,
+		host:         n.host,
+		store:        n.store,
+		roster:       n.roster,
+		leader:       n.leadership,
+		delivery:     n.delivery,
+		commits:      n.commits,
+		lease:        n.lease,
+		promise:      n.promise,
+		election:     n.election,
+		handoverTerm: &n.views.transferred,
 	}
 }
 
@@ -191,7 +191,7 @@ func (t *transport) Consumer() <-chan raft.RPC {
 }
 
 // intercept prepares Raft for an RPC, and reports whether it has responded to the RPC itself.
-func (t *transport) intercept(rpc raft.RPC) (answered bool) {
+func (t *transport) intercept(rpc raft.RPC) (responded bool) {
 	switch request := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		t.skipCompacted(request)
@@ -374,12 +374,12 @@ func (t *transport) resume(p *peer, target raft.ServerAddress, args *raft.Append
 	poll := time.NewTicker(50 * time.Millisecond)
 	defer poll.Stop()
 	for range resumeTries {
-		for beat := p.heartbeatOK.Next(); beat != nil; {
+		for tick := p.heartbeatOK.Next(); tick != nil; {
 			select {
 			case <-ctx.Done():
 				return err
-			case <-beat:
-				beat = nil
+			case <-tick:
+				tick = nil
 			case <-poll.C:
 				if r := t.leader.raftNode(); r == nil || r.State() != raft.Leader || r.CurrentTerm() != args.Term {
 					return err
@@ -406,7 +406,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	t.election.campaigning(args.Term)
 	if args.LeadershipTransfer {
-		t.elected.Store(args.Term) // before this node can win
+		t.handoverTerm.Store(args.Term) // before this node can win
 	}
 	if err := t.host.hooks.partitioned(string(id)); err != nil {
 		return err

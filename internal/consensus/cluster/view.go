@@ -217,14 +217,14 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 	others := s.roster.others()
 	list := make([]PeerView, 0, len(others))
 	for _, p := range others {
-		rep, asked := p.lastReport()
+		rep, sent := p.lastReport()
 		var acked uint64
 		if v.Local.RaftLeader {
 			acked = p.acked(v.Term)
 		}
 		list = append(list, PeerView{
 			ID: p.id, Addr: p.advertisedAddr(), Voter: slices.Contains(v.Voters, p.id),
-			Contact: p.inContact(now, s.host.contactWindow()), Linked: p.link.up(), Age: now - cmp.Or(asked, s.started), Process: p.process(),
+			Contact: p.inContact(now, s.host.contactWindow()), Linked: p.link.up(), Age: now - cmp.Or(sent, s.started), Process: p.process(),
 			DiskLow: rep.low, Info: rep.info, Term: rep.term, Applied: rep.applied, Acked: acked,
 			Script: rep.script,
 		})
@@ -249,8 +249,8 @@ func (s *views) quorumUntil() time.Duration {
 	}
 	var ends []end
 	for _, p := range s.roster.others() {
-		if _, asked := p.lastReport(); asked != 0 {
-			ends = append(ends, end{asked + s.host.contactWindow(), p.bit})
+		if _, sent := p.lastReport(); sent != 0 {
+			ends = append(ends, end{sent + s.host.contactWindow(), p.bit})
 		}
 	}
 	slices.SortFunc(ends, func(a, b end) int { return int(b.at - a.at) })
@@ -272,10 +272,10 @@ func (s *views) visibleMaster(v *View, now time.Duration) (id string, best uint6
 		}
 	}
 	for _, p := range s.roster.others() {
-		rep, asked := p.lastReport()
+		rep, sent := p.lastReport()
 		// Its last successful round started at or after asked - rep.age.
-		end := asked - rep.age + s.host.contactWindow()
-		if rep.master && asked != 0 && now < end && rep.term > best {
+		end := sent - rep.age + s.host.contactWindow()
+		if rep.master && sent != 0 && now < end && rep.term > best {
 			best, id, until = rep.term, p.id, end
 		}
 	}

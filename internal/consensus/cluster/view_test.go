@@ -43,9 +43,9 @@ func idleNode(t *testing.T) (*Node, *clock.Fake) {
 // round, including the response delay and regardless of the view's age.
 func TestMasterIsReportedForTwoElectionTimeouts(t *testing.T) {
 	n, now := idleNode(t)
-	asked := now.Boot()
+	sent := now.Boot()
 	now.Advance(30 * time.Millisecond) // the response is in flight
-	n.roster.peer("n2").recordReport(report{term: 3, master: true, age: 50 * time.Millisecond}, 1, asked)
+	n.roster.peer("n2").recordReport(report{term: 3, master: true, age: 50 * time.Millisecond}, 1, sent)
 	n.views.publish()
 	if got := n.View().Leader; got != "n2" {
 		t.Fatalf("master = %q", got)
@@ -189,8 +189,8 @@ func TestQuorumNeedsEveryActiveConfiguration(t *testing.T) {
 		t.Error("met without any configuration")
 	}
 	// A voter without a known address never responds.
-	strange := (*quorum)(nil).with(voterSet{index: 1, mask: 0b1, voters: 2}, 1)
-	if strange.met(0b1) {
+	unknown := (*quorum)(nil).with(voterSet{index: 1, mask: 0b1, voters: 2}, 1)
+	if unknown.met(0b1) {
 		t.Error("one of two voters counted as a quorum")
 	}
 }

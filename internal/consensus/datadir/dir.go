@@ -44,8 +44,8 @@ type Options struct {
 	CheckEntry func(cmd []byte) error // raftlog.Config.Check for Recover; may be nil
 	Logger     *slog.Logger
 
-	// WrapStore and AdjustFree inject faults into the log store and the measured free space. Both may be
-	// nil.
+	// WrapStore and AdjustFree inject faults into the log store and the measured free space. Both
+	// may be nil.
 	WrapStore  func(raftlog.Store) raftlog.Store
 	AdjustFree func(bytes int64) int64
 }

@@ -5,7 +5,7 @@ import "testing"
 // The space threshold and the log limits are lowered on volumes smaller than 4 GiB.
 func TestLimitsFitTheVolume(t *testing.T) {
 	const mib = 1 << 20
-	for _, tt := range []struct{ size, mark, reserve, log, trail int64 }{
+	for _, tt := range []struct{ size, threshold, reserve, log, trail int64 }{
 		{0, 256, 128, 512, 128}, // unknown size
 		{256, 64, 32, 32, 8},
 		{800, 100, 50, 100, 25},
@@ -15,7 +15,7 @@ func TestLimitsFitTheVolume(t *testing.T) {
 		s, v := SpaceConfig{Threshold: 256 * mib, Reserve: 128 * mib}, Volume{Size: tt.size * mib}
 		v.limitSpace(&s)
 		snapshot, trailing := v.LimitLog(512*mib, 128*mib)
-		if s.Threshold != tt.mark*mib || s.Reserve != tt.reserve*mib || snapshot != tt.log*mib || trailing != tt.trail*mib {
+		if s.Threshold != tt.threshold*mib || s.Reserve != tt.reserve*mib || snapshot != tt.log*mib || trailing != tt.trail*mib {
 			t.Errorf("%d MiB: threshold %d, reserve %d, log %d, trailing %d", tt.size, s.Threshold/mib, s.Reserve/mib, snapshot/mib, trailing/mib)
 		}
 	}
@@ -25,8 +25,8 @@ func TestLimitsFitTheVolume(t *testing.T) {
 func TestRetentionLeavesHeadroom(t *testing.T) {
 	const gib = 1 << 30
 	for _, tt := range []struct {
-		size, free, mark int64
-		want             bool
+		size, free, threshold int64
+		want                  bool
 	}{
 		{250 * gib, 50 * gib, gib / 4, true},
 		{250 * gib, 15 * gib, gib / 4, false},
@@ -34,7 +34,7 @@ func TestRetentionLeavesHeadroom(t *testing.T) {
 		{20 * gib, 4 * gib, gib / 4, false},
 		{2 * gib, gib * 3 / 4, gib / 4, false},
 	} {
-		if v := (Volume{Size: tt.size}); v.allowsRetention(tt.free, tt.mark) != tt.want {
+		if v := (Volume{Size: tt.size}); v.allowsRetention(tt.free, tt.threshold) != tt.want {
 			t.Errorf("%d of %d GiB free: allowsRetention = %v", tt.free/gib, tt.size/gib, !tt.want)
 		}
 	}

@@ -43,14 +43,14 @@ func TestAttemptsAreLoggedRarely(t *testing.T) {
 	var logged []time.Duration
 	const every = 10 * time.Second
 	for now := time.Duration(0); now < time.Hour; now += every {
-		if _, ok := s.allow("refused", maxInterval, time.Hour+now); ok {
+		if _, ok := s.allow("rejected", maxInterval, time.Hour+now); ok {
 			logged = append(logged, now)
 		}
 	}
 	if len(logged) != int(time.Hour/maxInterval) {
 		t.Errorf("lines in an hour: %v", logged)
 	}
-	if suppressed, ok := s.allow("refused", maxInterval, 2*time.Hour+2*staleAfter); !ok || suppressed != int(maxInterval/every)-1 {
+	if suppressed, ok := s.allow("rejected", maxInterval, 2*time.Hour+2*staleAfter); !ok || suppressed != int(maxInterval/every)-1 {
 		t.Errorf("after a gap: logged = %v, suppressed = %d", ok, suppressed)
 	}
 }
@@ -59,7 +59,7 @@ func TestAttemptsAreLoggedRarely(t *testing.T) {
 func TestAttemptsDoNotSuppressOtherLines(t *testing.T) {
 	s := new(limiter)
 	for i := range 10 * maxKeys {
-		s.allow("refused "+strconv.Itoa(i), maxInterval, time.Hour)
+		s.allow("rejected "+strconv.Itoa(i), maxInterval, time.Hour)
 	}
 	if _, ok := s.allow("the disk is slow", 0, time.Hour+minInterval); !ok {
 		t.Error("connection attempts suppressed an unrelated message")
@@ -71,7 +71,7 @@ func TestRepeatedLinesAreBounded(t *testing.T) {
 	s := new(limiter)
 	logged := 0
 	for i := range 10 * maxKeys {
-		if _, ok := s.allow("refused "+strconv.Itoa(i), 0, time.Hour); ok {
+		if _, ok := s.allow("rejected "+strconv.Itoa(i), 0, time.Hour); ok {
 			logged++
 		}
 	}

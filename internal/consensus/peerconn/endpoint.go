@@ -1,6 +1,6 @@
 // Package peerconn provides mutually authenticated connections between nodes. It implements the
-// handshake, framing and optional TLS. It knows nothing about Raft or membership: the caller decides
-// which nodes to admit.
+// handshake, framing and optional TLS. It knows nothing about Raft or membership: the caller
+// decides which nodes to admit.
 package peerconn
 
 import (
@@ -169,13 +169,13 @@ type Target struct {
 	Addr string
 	ID   string // expected node ID, or AnyNode
 	Kind string
-	// ProgressTimeout, if not 0, extends an expired deadline by this duration as long as data is still
-	// being delivered.
+	// ProgressTimeout, if not 0, extends an expired deadline by this duration as long as data is
+	// still being delivered.
 	ProgressTimeout time.Duration
 }
 
-// Dial opens an authenticated connection, trying each key until the remote node accepts one. If that
-// node rejects the connection, the error is a *RejectedError.
+// Dial opens an authenticated connection, trying each key until the remote node accepts one. If
+// that node rejects the connection, the error is a *RejectedError.
 func (e *Endpoint) Dial(ctx context.Context, to Target) (c *Conn, err error) {
 	err = &RejectedError{Verdict: BadSecret} // if there are no keys
 	for _, key := range e.cfg.Node.Keys() {

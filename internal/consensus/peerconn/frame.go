@@ -7,8 +7,8 @@ import (
 	"net"
 )
 
-// MaxFrame is the maximum size of a frame body. Frames are read into fixed-size buffers, so a length
-// received from the network never determines an allocation.
+// MaxFrame is the maximum size of a frame body. Frames are read into fixed-size buffers, so a
+// length received from the network never determines an allocation.
 const MaxFrame = 4096
 
 // ErrMalformed indicates a frame that is empty, too large or cannot be parsed.

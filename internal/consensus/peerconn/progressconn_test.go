@@ -32,7 +32,7 @@ func (c *slowConn) Write(b []byte) (int, error) {
 
 func (c *slowConn) Read(b []byte) (int, error) {
 	if c.inFlight == 0 && c.responds {
-		return copy(b, "answer"), io.EOF
+		return copy(b, "response"), io.EOF
 	}
 	c.inFlight = max(0, c.inFlight-c.delivers)
 	return 0, os.ErrDeadlineExceeded
@@ -42,11 +42,11 @@ func (c *slowConn) Read(b []byte) (int, error) {
 // but unanswered, fails at the next deadline.
 func TestRequestsTimeOutOnlyWithoutProgress(t *testing.T) {
 	for name, c := range map[string]struct {
-		conn    slowConn
-		written int
-		answer  string
+		conn     slowConn
+		written  int
+		response string
 	}{
-		"slow":                   {conn: slowConn{accepts: 100, delivers: 7, responds: true}, written: 100, answer: "answer"},
+		"slow":                   {conn: slowConn{accepts: 100, delivers: 7, responds: true}, written: 100, response: "response"},
 		"stuck while writing":    {conn: slowConn{accepts: 30, delivers: 7, responds: true}, written: 30},
 		"stuck in flight":        {conn: slowConn{accepts: 100, responds: true}, written: 100},
 		"delivered, no response": {conn: slowConn{accepts: 100, delivers: 7}, written: 100},
@@ -61,7 +61,7 @@ func TestRequestsTimeOutOnlyWithoutProgress(t *testing.T) {
 		}
 		b := make([]byte, 10)
 		n, err = conn.Read(b)
-		if string(b[:n]) != c.answer || n == 0 && !errors.Is(err, os.ErrDeadlineExceeded) {
+		if string(b[:n]) != c.response || n == 0 && !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s: got response %q, %v", name, b[:n], err)
 		}
 	}
