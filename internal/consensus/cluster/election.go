@@ -16,7 +16,7 @@ const (
 )
 
 // electionTimer sets how long a candidate waits for votes. With a fixed timeout, slow disks make
-// every election expire before its votes are stored. Failure detection (raft's HeartbeatTimeout)
+// every election expire before its votes are stored. Failure detection (Raft's HeartbeatTimeout)
 // and leases do not depend on it, and neither does safety. It is safe for concurrent use.
 type electionTimer struct {
 	host   *host

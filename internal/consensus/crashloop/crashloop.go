@@ -85,7 +85,7 @@ func (h *Handler) Run(ctx context.Context) error {
 func (h *Handler) transferLeadership(ctx context.Context, r applyguard.Request) {
 	v := h.raft.View()
 	for _, id := range v.Voters {
-		if p := v.Peer(id); v.RaftLeader && p != nil && p.Contact && p.Applied >= r.Index() {
+		if p := v.Peer(id); v.Local.RaftLeader && p != nil && p.Contact && p.Applied >= r.Index() {
 			limited, cancel := context.WithTimeout(ctx, skipTimeout)
 			err := h.raft.Transfer(limited, id)
 			cancel()
