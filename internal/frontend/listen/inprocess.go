@@ -72,7 +72,14 @@ func (l *InProcess) Dial(ctx context.Context) (net.Conn, error) {
 // socketPair returns a connected pair of sockets. Unlike net.Pipe they have file descriptors, so
 // the server can treat them like any other client connection.
 func socketPair() (a, b net.Conn, err error) {
-	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	// macOS has no SOCK_CLOEXEC. ForkLock prevents a fork before close-on-exec is set.
+	syscall.ForkLock.RLock()
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err == nil {
+		syscall.CloseOnExec(pair[0])
+		syscall.CloseOnExec(pair[1])
+	}
+	syscall.ForkLock.RUnlock()
 	if err != nil {
 		return nil, nil, os.NewSyscallError("socketpair", err)
 	}
