@@ -54,7 +54,7 @@ func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic
 		a.work += tx.Work()
 	}
 	a.cb.view = func(r *store.Reader) { a.cb.reply = a.runRead(r, a.cb.read) }
-	a.cb.prefetch = func(r *store.Reader) { r.Warm(a.cb.keys) }
+	a.cb.prefetch = func(r *store.Reader) { r.Prefetch(a.cb.keys) }
 	return a
 }
 
@@ -64,7 +64,7 @@ var _ command.Observer = (*applier)(nil)
 func (a *applier) Panicked(c *command.Call) { a.onPanic(c) }
 
 // Ran records the latency of a command in a local client's transaction.
-func (a *applier) Ran(x *command.Exec, i int, work int64) { x.Note(i, a.laps.End(work)) }
+func (a *applier) Ran(x *command.Exec, i int, work int64) { x.SetDuration(i, a.laps.End(work)) }
 
 // Called is called after each command that a script runs.
 func (a *applier) Called(c *command.Call, reply resp.Value, work int64) {
@@ -237,14 +237,14 @@ func (a *applier) exec(tx *store.Tx, x *unitPayload) resp.Value {
 			return resp.NullArray
 		}
 		tx.Begin(w.DB)
-		tx.Spend(store.LookWork)
+		tx.Spend(store.LookupWork)
 		tx.Peek(w.Key) // removes the key if it has expired, which changes its version
 		if !tx.Unchanged(w.Key, w.Version) {
 			return resp.NullArray
 		}
 	}
 	for i := range x.queue {
-		if err := x.queue[i].Shortage(&tx.Reader); err != nil {
+		if err := x.queue[i].CheckMemory(&tx.Reader); err != nil {
 			return resp.Err(resp.ExecAborted(err))
 		}
 	}
@@ -257,7 +257,7 @@ func (a *applier) exec(tx *store.Tx, x *unitPayload) resp.Value {
 		return resp.Array(replies...)
 	}
 	replies := make([]resp.Value, len(x.full.Queue))
-	reader, next := tx.Beside(min(max(entryReadWork-a.readWork, minReadWork), store.MaxWork)), 0
+	reader, next := tx.InlineReader(min(max(entryReadWork-a.readWork, minReadWork), store.MaxWork)), 0
 	for i := range x.full.Queue {
 		before := tx.Work() + reader.Work()
 		if c := &x.full.Queue[i]; !isLogged(c) {

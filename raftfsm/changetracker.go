@@ -23,7 +23,7 @@ func (w *changeTracker) begin(tx *store.Tx) { w.tx, w.authors = tx, w.authors[:0
 
 // ran is called after each command. Commands run by a script are reported before the script itself.
 func (w *changeTracker) ran(c *command.Call) {
-	n := w.tx.Noted()
+	n := w.tx.EventCount()
 	for len(w.authors) > 0 && w.authors[len(w.authors)-1].to > n {
 		w.authors = w.authors[:len(w.authors)-1] // the script was rolled back
 	}

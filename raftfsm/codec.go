@@ -61,7 +61,7 @@ func (d *decoder) expiredKeys() []store.ExpiredKey {
 	n := d.Count()
 	list := make([]store.ExpiredKey, 0, min(n, len(d.Rest)/minSize))
 	for range n {
-		list = append(list, store.ExpiredKey{DB: d.db(), Key: d.Text(), Deadline: d.Int64()})
+		list = append(list, store.ExpiredKey{DB: d.db(), Key: d.Text(), ExpireTime: d.Int64()})
 		if d.Bad {
 			break
 		}

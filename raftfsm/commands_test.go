@@ -178,7 +178,7 @@ func TestRepliesDoNotAliasEntry(t *testing.T) {
 	for range 300 {
 		var a, b []command.Request
 		for range 4 {
-			q := randomRequest(t, table, rnd, r.fsm.Instant())
+			q := randomRequest(t, table, rnd, r.fsm.Now())
 			a, b = append(a, q), append(b, q)
 		}
 		want := outcomes(other.submit(b...))
@@ -235,9 +235,9 @@ func TestKeysOmitsKeysHiddenAsExpired(t *testing.T) {
 	}
 	r := newFSMWithTable(t, table)
 	r.apply(1, raftfsm.EstablishEntry(wall, "c1", settings))
-	end := r.fsm.Instant() + 1000
+	end := r.fsm.Now() + 1000
 	set := requestWithNumber(t, table, "set k v pxat", end)
-	r.apply(2, raftfsm.Entry(r.fsm.Instant(), 1, set))
+	r.apply(2, raftfsm.Entry(r.fsm.Now(), 1, set))
 	if got := list(r); got != "*1\r\n$1\r\nk\r\n" {
 		t.Fatalf("before expiration: %q", got)
 	}
@@ -252,13 +252,13 @@ func TestKeysOmitsKeysHiddenAsExpired(t *testing.T) {
 	m := newFSMWithTable(t, table)
 	m.run()
 	m.establish(1)
-	end = m.fsm.Instant() + 1000
+	end = m.fsm.Now() + 1000
 	m.submit(requestWithNumber(t, table, "set k v pxat", end))
 	m.clock.Advance(time.Second)
 	if got := list(m); got != "*1\r\n$1\r\nk\r\n" {
 		t.Errorf("the master hides a key whose removal is not committed: %q", got)
 	}
-	if err := m.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", Deadline: end}}); err != nil {
+	if err := m.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", ExpireTime: end}}); err != nil {
 		t.Fatal(err)
 	}
 	if got := list(m); got != "*0\r\n" {

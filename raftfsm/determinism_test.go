@@ -142,7 +142,7 @@ func (s *scenario) play(t *testing.T, cut func(reqs []command.Request) [][]comma
 			seen = append(seen, outcomes(r.submit(slices.Clone(reqs)...))...)
 			pause(r)
 		}
-		expired, _ := r.store.Due(nil, r.fsm.Instant(), 100)
+		expired, _ := r.store.Expired(nil, r.fsm.Now(), 100)
 		if err := r.prop.Expire(t.Context(), expired); err != nil {
 			t.Fatal(err)
 		}

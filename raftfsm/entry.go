@@ -244,10 +244,10 @@ func appendCall(dst []byte, c *command.Call, h *entryHeader) []byte {
 	dst = codec.AppendBytes(dst, c.Spec.FullName())
 	dst = appendInt(dst, c.DB)
 	user := userNumber(c.User, h.users) << 2
-	if c.Short || h.noMemory && c.User != "" || (h.noMemory || h.noDisk) && c.Spec.Do.Script != nil {
+	if c.LowMemory || h.noMemory && c.User != "" || (h.noMemory || h.noDisk) && c.Spec.Do.Script != nil {
 		user |= callShort
 	}
-	if c.Clustered {
+	if c.ClusterMode {
 		user |= callClustered
 	}
 	dst = binary.AppendUvarint(dst, user)
@@ -282,7 +282,7 @@ func appendTick(dst []byte, keys []store.ExpiredKey) []byte {
 		v := &keys[i]
 		dst = appendInt(dst, v.DB)
 		dst = codec.AppendBytes(dst, v.Key)
-		dst = appendInt(dst, v.Deadline)
+		dst = appendInt(dst, v.ExpireTime)
 	}
 	return dst
 }
@@ -303,7 +303,7 @@ const tickOverhead = 1 + binary.MaxVarintLen64
 
 // expiredKeySize returns the exact encoded size of v.
 func expiredKeySize(v *store.ExpiredKey) int {
-	return codec.Len(uint64(v.DB)) + codec.BytesLen(len(v.Key)) + codec.Len(uint64(v.Deadline))
+	return codec.Len(uint64(v.DB)) + codec.BytesLen(len(v.Key)) + codec.Len(uint64(v.ExpireTime))
 }
 
 func appendEstablish(dst []byte, e establishment) []byte {
@@ -530,7 +530,7 @@ func (x *entryDecoder) call(d *decoder) (command.Call, error) {
 	name := d.Bytes()
 	c := command.Call{DB: d.db()}
 	user, n := d.Uvarint(), d.Count()
-	c.Short, c.Clustered = user&callShort != 0, user&callClustered != 0
+	c.LowMemory, c.ClusterMode = user&callShort != 0, user&callClustered != 0
 	user >>= 2
 	if d.Bad || user > uint64(len(x.callers)) {
 		return c, ErrBadEntry

@@ -44,12 +44,12 @@ func sampleEntry() []byte {
 		Wait: store.WaitID{Process: 7, Seq: 1 << 40},
 	})
 	reqs[0].User, reqs[1].User, reqs[2].User = "app", "admin", "app"
-	reqs[0].Short, reqs[1].Clustered = true, true
+	reqs[0].LowMemory, reqs[1].ClusterMode = true, true
 	for i := range reqs {
 		h.addUsers(&reqs[i])
 	}
 	data := appendHeader(nil, h, len(reqs)+own)
-	data = appendTick(data, []store.ExpiredKey{{DB: 1, Key: "k", Deadline: 5}, {Key: "", Deadline: 1 << 40}})
+	data = appendTick(data, []store.ExpiredKey{{DB: 1, Key: "k", ExpireTime: 5}, {Key: "", ExpireTime: 1 << 40}})
 	data = appendEstablish(data, establishment{
 		node: "n1", clusterID: "c", hashSeed: [2]uint64{1, 2}, settings: store.Settings{Databases: 16, MaxEntryBytes: 1},
 	})
@@ -223,7 +223,7 @@ func FuzzEntry(f *testing.F) {
 	for _, r := range sampleRequests() {
 		f.Add(Entry(1000, 1, r))
 	}
-	f.Add(TickEntry(5, store.ExpiredKey{Key: "k", Deadline: 3}))
+	f.Add(TickEntry(5, store.ExpiredKey{Key: "k", ExpireTime: 3}))
 	f.Add(EstablishEntry(5, "c", store.Settings{}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		x := newEntryDecoder(Lookup)

@@ -45,7 +45,7 @@ func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 	var size, excess int64
 	if st.Pressure() != store.NoPressure {
 		excess = p.evictor.Excess()
-		keys, size = p.evictor.Choose(p.cfg.FSM.Instant(), excess, maxEvicted, p.cfg.Samples())
+		keys, size = p.evictor.Choose(p.cfg.FSM.Now(), excess, maxEvicted, p.cfg.Samples())
 	}
 	p.eviction.excess = min(p.eviction.excess, excess)
 	p.mu.Lock()

@@ -186,7 +186,7 @@ func TestEvictionsAreNeverDeferred(t *testing.T) {
 	var expired []store.ExpiredKey
 	for i := range expiring {
 		reqs = append(reqs, setUntil(fmt.Sprint(i), wall+1))
-		expired = append(expired, store.ExpiredKey{Key: fmt.Sprint(i), Deadline: wall + 1})
+		expired = append(expired, store.ExpiredKey{Key: fmt.Sprint(i), ExpireTime: wall + 1})
 	}
 	index := uint64(4)
 	for chunk := range slices.Chunk(reqs, 10_000) {

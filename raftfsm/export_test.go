@@ -70,7 +70,7 @@ func applyIncr(tx *store.Tx, args [][]byte) resp.Value {
 		n, _ = strconv.ParseInt(string(e.Value().Bytes()), 10, 64)
 	}
 	n++
-	tx.Set(args[1], store.StringValue(strconv.AppendInt(nil, n, 10)), store.KeepDeadline)
+	tx.Set(args[1], store.StringValue(strconv.AppendInt(nil, n, 10)), store.KeepTTL)
 	return resp.Int(n)
 }
 
@@ -80,7 +80,7 @@ func applyExpire(tx *store.Tx, args [][]byte) resp.Value {
 		return resp.Zero
 	}
 	expireTime, _ := strconv.ParseInt(string(args[2]), 10, 64)
-	tx.SetDeadline(e, expireTime)
+	tx.SetExpireTime(e, expireTime)
 	return resp.One
 }
 
@@ -98,10 +98,10 @@ func applyFields(tx *store.Tx, args [][]byte) resp.Value {
 	}
 	expireTime, _ := strconv.ParseInt(string(args[2]), 10, 64)
 	for _, name := range args[3:] {
-		h.Set(collection.Field{Name: name, Deadline: expireTime})
+		h.Set(collection.Field{Name: name, ExpireTime: expireTime})
 	}
 	n := h.Len()
-	tx.Set(args[1], store.CollectionValue(store.TypeHash, h.Body()), store.KeepDeadline)
+	tx.Set(args[1], store.CollectionValue(store.TypeHash, h.Body()), store.KeepTTL)
 	return resp.Int(int64(n))
 }
 

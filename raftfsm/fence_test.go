@@ -14,7 +14,7 @@ import (
 // preserve the fence (P1, P6).
 func TestFenceRejectsClientWrites(t *testing.T) {
 	r := newImportRig(t)
-	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
 	write, script := call(t, r.table, "set k v"), newRequest(t, r.table, "eval", "return redis.pcall('set', 'k', 'other').err", "0")
 	write.User, script.User = "app", "app"
 	wantOutcomes(t, r.submit(write), ok)
@@ -23,11 +23,11 @@ func TestFenceRejectsClientWrites(t *testing.T) {
 	r.submit(wait)
 
 	set := func(number uint64, where string) command.Request {
-		return r.request("", command.FenceSet(number, &store.Fence{Where: where}))
+		return r.request("", command.FenceSet(number, &store.Fence{Addrs: where}))
 	}
 	late := "-" + string(resp.ErrFenceMoved) + "\r\n"
 	wantOutcomes(t, r.submit(set(1, "b:1"), set(0, "b:1 b:2"), set(0, "")), late, ok, late)
-	if r.store.Waiting() != 0 {
+	if r.store.WaiterCount() != 0 {
 		t.Error("a waiter is still blocked on a fenced cluster")
 	}
 	got := outcomes(r.submit(write, script, transaction(nil, write)))
@@ -53,19 +53,19 @@ func TestFenceRejectsClientWrites(t *testing.T) {
 func TestFencedClusterCanBecomeStandby(t *testing.T) {
 	r := newImportRig(t)
 	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)
-	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
-	follow := r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportCopying, Source: "b:1", Way: store.ImportStandby}))
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
+	follow := r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportCopying, Source: "b:1", Mode: store.ImportStandby}))
 	wantOutcomes(t, r.submit(follow), "-"+string(resp.ErrImportFull)+"\r\n")
-	fence := r.request("", command.FenceSet(0, &store.Fence{Where: "b:1"}))
+	fence := r.request("", command.FenceSet(0, &store.Fence{Addrs: "b:1"}))
 	wantOutcomes(t, r.submit(fence, follow), ok, ok)
-	wantOutcomes(t, r.submit(r.request("", command.FenceSet(1, &store.Fence{Where: "b:1"}))), "-"+string(resp.ErrFenceMoved)+"\r\n")
+	wantOutcomes(t, r.submit(r.request("", command.FenceSet(1, &store.Fence{Addrs: "b:1"}))), "-"+string(resp.ErrFenceMoved)+"\r\n")
 	write := call(t, r.table, "set k v")
 	write.User = "app"
 	wantOutcomes(t, r.submit(write), "-"+string(resp.StandbyOf("b:1"))+"\r\n")
-	if r.store.Fence().Stands() || r.value("k") != "v" {
-		t.Errorf("fenced: %v, k is %s", r.store.Fence().Stands(), r.value("k"))
+	if r.store.Fence().IsActive() || r.value("k") != "v" {
+		t.Errorf("fenced: %v, k is %s", r.store.Fence().IsActive(), r.value("k"))
 	}
-	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
 	wantOutcomes(t, r.submit(write), "-"+string(resp.Fenced("b:1"))+"\r\n") // no longer a standby
 	r.replay(r.table)
 }

@@ -71,8 +71,8 @@ type Config struct {
 	Watch  []Watcher
 	// OnSettings, if set, is called whenever the replicated settings may have changed. It runs on
 	// the FSM goroutine, in log order with the keyspace events.
-	Settle func(s store.Settings)
-	Waits  Waits // may be nil
+	OnSettings func(s store.Settings)
+	Waits      Waits // may be nil
 	// Called, if set, receives each command run by a local client's script, with its cost. It runs
 	// on the FSM goroutine under the store lock and must return quickly. reader is the connection
 	// ID if the client caches what the script reads, and 0 otherwise.
@@ -149,17 +149,17 @@ func New(cfg Config) *FSM {
 	}
 	sys := f.system()
 	f.level.Store(levelOf(&sys))
-	if sys.Stamp > 0 {
-		f.timestamp = sys.Stamp
-		f.time.applied(sys.Stamp)
+	if sys.Timestamp > 0 {
+		f.timestamp = sys.Timestamp
+		f.time.applied(sys.Timestamp)
 	}
 	f.reportSettings(&sys)
 	return f
 }
 
 func (f *FSM) reportSettings(sys *store.System) {
-	if f.cfg.Settle != nil {
-		f.cfg.Settle(sys.Settings)
+	if f.cfg.OnSettings != nil {
+		f.cfg.OnSettings(sys.Settings)
 	}
 }
 
@@ -254,17 +254,17 @@ func (f *FSM) deliver(p *proposal, t *part, step func(full *command.Exec) resp.V
 			break
 		}
 		r := &t.batch.Requests[i]
-		if f.cur.reader = 0; r.Cached {
+		if f.cur.reader = 0; r.Tracked {
 			f.cur.reader = f.cur.origin
 		}
 		if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
 			reply, sawExpired := f.applier.readInline(&r.Call, f.timestamp)
 			f.cur.sawExpired = f.cur.sawExpired || sawExpired
-			t.batch.End(i, command.Replied, reply)
+			t.batch.Complete(i, command.Replied, reply)
 		} else {
 			before := f.applier.work
 			reply, outcome := step(r.Exec), command.Replied
-			r.Ran = f.applier.laps.End(f.applier.work - before)
+			r.Duration = f.applier.laps.End(f.applier.work - before)
 			t.held += reply.Memory()
 			if f.applier.exhausted() {
 				p.expensive = kindOf(r)
@@ -272,7 +272,7 @@ func (f *FSM) deliver(p *proposal, t *part, step func(full *command.Exec) resp.V
 			if reply.Kind() == resp.KindNone {
 				outcome = command.Waiting
 			}
-			t.batch.End(i, outcome, reply)
+			t.batch.Complete(i, outcome, reply)
 		}
 	}
 	f.cur.origin, f.applier.onDenied = 0, nil
@@ -294,9 +294,9 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	}
 	reply, events := f.applier.applyUnit(x, f.timestamp, seed)
 	f.report(f.cur.origin, events)
-	switch waiting := f.cfg.Store.Waiting() > 0; {
+	switch waiting := f.cfg.Store.WaiterCount() > 0; {
 	// Writes are disabled, so the waiters would never be served.
-	case waiting && command.Barred(f.cfg.Store.Import(), f.cfg.Store.Fence()) != nil:
+	case waiting && command.CheckWritable(f.cfg.Store.Import(), f.cfg.Store.Fence()) != nil:
 		f.cfg.Store.Update(f.timestamp, seed, func(tx *store.Tx) { f.applier.endWaits(tx, store.WaitID{}) })
 	case waiting:
 		f.report(0, f.applier.serve(events, f.timestamp, seed))
@@ -396,7 +396,7 @@ func (f *FSM) denied(c *command.Call, why acl.Denial, object []byte) {
 func (f *FSM) recoverAccounting(c *command.Call) {
 	if recover() != nil {
 		f.stats.panics.Add(1)
-		f.cfg.Log.Error("script command accounting panicked", "cmd", c.Spec.FullName(), "location", crash.Place())
+		f.cfg.Log.Error("script command accounting panicked", "cmd", c.Spec.FullName(), "location", crash.Location())
 	}
 }
 
@@ -404,7 +404,7 @@ func (f *FSM) recoverAccounting(c *command.Call) {
 func (f *FSM) panicked(c *command.Call) {
 	f.stats.panics.Add(1)
 	f.cur.panicked = true
-	f.cfg.Log.Error("command panicked and was rolled back", "cmd", c.Spec.FullName(), "location", crash.Place(), "index", f.cur.index)
+	f.cfg.Log.Error("command panicked and was rolled back", "cmd", c.Spec.FullName(), "location", crash.Location(), "index", f.cur.index)
 }
 
 // Applied returns the index of the last applied entry, ignoring Raft's internal entries.
@@ -412,13 +412,13 @@ func (f *FSM) Applied() uint64 { return f.applied.index.Load() }
 
 // RepliedIndex returns an index that covers every reply this node has sent. Requests complete while
 // their entry is being applied, so it may be ahead of Applied.
-func (f *FSM) Answered() uint64 { return max(f.applying.Load(), f.applied.index.Load()) }
+func (f *FSM) RepliedIndex() uint64 { return max(f.applying.Load(), f.applied.index.Load()) }
 
 // WaitApplied blocks until the entry at index has been applied or ctx is done.
 func (f *FSM) WaitApplied(ctx context.Context, index uint64) error { return f.applied.wait(ctx, index) }
 
 // Now returns the current cluster time in ms, at which reads execute. It never decreases.
-func (f *FSM) Instant() int64 { return f.time.now() }
+func (f *FSM) Now() int64 { return f.time.now() }
 
 // View runs fn with a reader for database db at the current cluster time and returns the expired
 // keys that fn encountered; see store.Store.View.
@@ -454,7 +454,7 @@ func (f *FSM) Freeze() *store.Frozen {
 	if f.time.leading.Load() {
 		return view
 	}
-	return view.At(f.time.now())
+	return view.AdvanceTo(f.time.now())
 }
 
 // Digest returns a checksum of the logical state, equal on nodes that applied the same entries.

@@ -103,7 +103,7 @@ func TestExecComparesWatchedVersions(t *testing.T) {
 	r.submit(set("absent", "x"))
 	wantOutcomes(t, r.submit(transaction(w, incr("k"))), aborted)
 
-	r.submit(setUntil("expiring", r.fsm.Instant()+1000))
+	r.submit(setUntil("expiring", r.fsm.Now()+1000))
 	w = watch("expiring")
 	r.clock.Advance(time.Second)
 	wantOutcomes(t, r.submit(transaction(w, incr("k"))), aborted)
@@ -116,7 +116,7 @@ func TestExecComparesWatchedVersions(t *testing.T) {
 // read sees the key as absent, and so do all later reads (P4).
 func TestExpiredKeyIsAbsentDuringApply(t *testing.T) {
 	r := newMaster(t)
-	end := r.fsm.Instant() + 1000
+	end := r.fsm.Now() + 1000
 	r.submit(setUntil("touched", end), setUntil("read", end))
 	r.clock.Advance(time.Second)
 	wantOutcomes(t, r.submit(get("read"), req(raftfsm.SpecExpire, "touched", "0"), get("touched"), get("read")), null, ":0\r\n", null, null)
@@ -136,8 +136,8 @@ func TestTimestampNeverDecreases(t *testing.T) {
 	if got := r.value("k"); got != "1" {
 		t.Fatalf("k is %q: an expired key reappeared", got)
 	}
-	if r.fsm.Instant() < 7000 {
-		t.Fatalf("cluster time is %d", r.fsm.Instant())
+	if r.fsm.Now() < 7000 {
+		t.Fatalf("cluster time is %d", r.fsm.Now())
 	}
 }
 

@@ -28,7 +28,7 @@ func smallEntry() []byte {
 		}},
 	}
 	data := appendHeader(nil, entryHeader{level: 1, timestamp: 1000, seed: 5, proposal: proposalID{process: 7, seq: 3}}, len(reqs)+4)
-	data = appendTick(data, []store.ExpiredKey{{DB: 1, Key: "k", Deadline: 5}, {Key: "", Deadline: 1 << 40}})
+	data = appendTick(data, []store.ExpiredKey{{DB: 1, Key: "k", ExpireTime: 5}, {Key: "", ExpireTime: 1 << 40}})
 	data = appendEstablish(data, establishment{node: "n1", clusterID: "c", settings: store.Settings{Databases: 16}})
 	data = appendMember(append(data, byte(unitMember)), store.Member{ID: "n1", DataPort: 6379})
 	data = appendSettings(append(data, byte(unitSettings)), store.Settings{MaxBulkBytes: 512 << 20})

@@ -65,7 +65,7 @@ func effects(lines ...string) (list []command.Effect) {
 // step returns the next import step, which executes the given commands.
 func (r *importRig) step(offset int64, lines ...string) command.Request {
 	r.t.Helper()
-	return r.request("", command.ImportStep(r.store.Import().Change, command.Progress{Offset: offset}, effects(lines...)...))
+	return r.request("", command.ImportStep(r.store.Import().Version, command.Progress{Offset: offset}, effects(lines...)...))
 }
 
 // An import step is applied atomically and only once, even if it is resent. Other nodes and
@@ -135,11 +135,11 @@ func TestImportAcceptsExpireTimesBefore1970(t *testing.T) {
 // TTLs. They expire normally afterward (P1, P4).
 func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	r := newImportRig(t)
-	end := r.fsm.Instant() + 100
+	end := r.fsm.Now() + 100
 	until := fmt.Sprint(end)
 	wantOutcomes(t, r.submit(r.step(1, "set kept v pxat "+until, "set prolonged v pxat "+until, "set expiring v pxat "+until)), ok)
 	r.clock.Advance(time.Second)
-	if err := r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "kept", Deadline: end}}); err != nil {
+	if err := r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "kept", ExpireTime: end}}); err != nil {
 		t.Fatal(err)
 	}
 	if r.value("kept") != null {
@@ -147,7 +147,7 @@ func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	}
 	late := fmt.Sprint(end + 1)
 	wantOutcomes(t, r.submit(r.step(2, "persist kept", "pexpireat prolonged "+fmt.Sprint(end+10_000), "set late v pxat "+late, "persist late")), ok)
-	if expired, _ := r.store.Due(nil, r.fsm.Instant(), 10); len(expired) > 0 {
+	if expired, _ := r.store.Expired(nil, r.fsm.Now(), 10); len(expired) > 0 {
 		t.Errorf("%v are reported as expired", expired)
 	}
 	if r.value("kept") != "v" || r.value("prolonged") != "v" || r.value("late") != "v" {
@@ -155,8 +155,8 @@ func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	}
 	done := *r.store.Import()
 	done.Phase = store.ImportDone
-	wantOutcomes(t, r.submit(r.request("", command.ImportSet(done.Change, &done))), ok)
-	if expired, _ := r.store.Due(nil, r.fsm.Instant(), 10); len(expired) != 1 || expired[0].Key != "expiring" {
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(done.Version, &done))), ok)
+	if expired, _ := r.store.Expired(nil, r.fsm.Now(), 10); len(expired) != 1 || expired[0].Key != "expiring" {
 		t.Errorf("%v are expired after the import, want only the key whose TTL was not extended", expired)
 	}
 	r.replay(r.table)
@@ -174,7 +174,7 @@ func TestOnlySourceWritesDuringImport(t *testing.T) {
 	if got[0] != follows || !strings.Contains(got[1], "READONLY") || !strings.Contains(got[2], "READONLY") || r.value("k") != "v" {
 		t.Errorf("got %q, and k is %s", got, r.value("k"))
 	}
-	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
 	wantOutcomes(t, r.submit(write), ok)
 	again := r.submit(r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportCopying, Source: "old:6379"})))
 	wantOutcomes(t, again, "-"+string(resp.ErrImportFull)+"\r\n")
@@ -185,14 +185,14 @@ func TestOnlySourceWritesDuringImport(t *testing.T) {
 // imported elements would never be delivered to them.
 func TestImportReleasesWaiters(t *testing.T) {
 	r := newImportRig(t)
-	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Change, nil))), ok)
+	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
 	wait := call(t, r.table, "blpop q 0")
 	wait.Wait = store.WaitID{Process: 1, Seq: 1}
-	if r.submit(wait); r.store.Waiting() != 1 {
+	if r.submit(wait); r.store.WaiterCount() != 1 {
 		t.Fatal("the command did not block")
 	}
 	r.begin()
-	if r.store.Waiting() != 0 {
+	if r.store.WaiterCount() != 0 {
 		t.Error("the waiter is still blocked")
 	}
 	r.replay(r.table)
@@ -202,7 +202,7 @@ func TestImportReleasesWaiters(t *testing.T) {
 // user in the cluster.
 func TestImportCannotCreateUsers(t *testing.T) {
 	r := newImportRig(t)
-	r.submit(r.request("", bytes.Fields([]byte(strings.Join(command.ShareUsers(command.UsersMissing, nil), " ")))))
+	r.submit(r.request("", bytes.Fields([]byte(strings.Join(command.ShareUsers(command.UsersAddMissing, nil), " ")))))
 	got := outcomes(r.submit(r.step(1, "acl setuser eve on nopass +@all ~*")))
 	if !strings.Contains(got[0], "no counterpart") || r.store.Users().Find("eve") != nil {
 		t.Errorf("got %q", got)
@@ -224,7 +224,7 @@ func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 func TestRestoredClusterHasNoImport(t *testing.T) {
 	r := newImportRig(t)
 	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)
-	replay := raftfsm.NewReplay(r.table.ByName, quiet(), raftfsm.Wanted{At: r.fsm.Instant()})
+	replay := raftfsm.NewReplay(r.table.ByName, quiet(), raftfsm.ReplayOptions{At: r.fsm.Now()})
 	for _, l := range r.loop.Log() {
 		if err := replay.Apply(l); err != nil {
 			t.Fatal(err)

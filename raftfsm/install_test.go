@@ -43,7 +43,7 @@ func putWideHash(s *store.Store, n int, expireTime int64) {
 		tx.Begin(0)
 		h := tx.Hash(nil)
 		for i := range n {
-			h.Set(collection.Field{Name: fmt.Append(nil, i), Value: make([]byte, 64<<10), Deadline: expireTime})
+			h.Set(collection.Field{Name: fmt.Append(nil, i), Value: make([]byte, 64<<10), ExpireTime: expireTime})
 		}
 		tx.Set([]byte("wide"), store.CollectionValue(store.TypeHash, h.Body()), 0)
 	})
@@ -55,7 +55,7 @@ func TestInstallDropsTheOldKeysBeforeLoading(t *testing.T) {
 	for name, fields := range map[string]int{"small": 1, "oversized": 300} {
 		t.Run(name, func(t *testing.T) {
 			leader, r := filled(t), follower(t)
-			expireTime := leader.fsm.Instant() + 3_600_000
+			expireTime := leader.fsm.Now() + 3_600_000
 			leader.exclusively(func() {
 				putValues(leader.store, 1000, expireTime)
 				putWideHash(leader.store, fields, expireTime)

@@ -62,7 +62,7 @@ func TestRedactedEntriesGiveSameState(t *testing.T) {
 	call := func(args ...string) command.Request { return req(table.ByName(args[0]), args[1:]...) }
 	entry := raftfsm.Entry(wall, 1, call("set", "a", "kept"), call("publish", "news", "hidden"),
 		transaction(nil, call("spublish", "news", "hidden"), call("set", "b", "publish")))
-	blank, err := raftfsm.NewBlanker(table.ByName).Blank(entry)
+	blank, err := raftfsm.NewRedactor(table.ByName).Redact(entry)
 	if err != nil || len(blank) != len(entry) || bytes.Contains(blank, []byte("hidden")) || !bytes.Contains(blank, []byte("kept")) {
 		t.Errorf("got %q, %v", blank, err)
 	}

@@ -61,7 +61,7 @@ func TestStepDownDuringApply(t *testing.T) {
 	<-r.paused
 	second, waiting := batch(set("b", fat)), batch(set("c", "1"))
 	r.prop.Submit(second)
-	eventually(t, "the second entry is in flight", func() bool { return r.prop.Stats().Flying == 2 && r.loop.Waiting() == 1 })
+	eventually(t, "the second entry is in flight", func() bool { return r.prop.Stats().InFlight == 2 && r.loop.Waiting() == 1 })
 	r.prop.Submit(waiting)
 
 	r.prop.StepDown()
@@ -270,7 +270,7 @@ func TestBatchOutcomesAreOrdered(t *testing.T) {
 		last := command.Replied
 		for i := range b.Requests {
 			x := &b.Requests[i]
-			order := map[command.Outcome]int{command.Replied: 0, command.InDoubt: 1, command.Refused: 2}
+			order := map[command.Outcome]int{command.Replied: 0, command.InDoubt: 1, command.Rejected: 2}
 			if order[x.Outcome] < order[last] {
 				t.Fatalf("round %d: request %d has outcome %v after outcome %v", round, i, x.Outcome, last)
 			}
@@ -285,7 +285,7 @@ func TestBatchOutcomesAreOrdered(t *testing.T) {
 		n, _ := strconv.Atoi(r.value(name))
 		if n < count[command.Replied] || n > count[command.Replied]+count[command.InDoubt] || count[command.InDoubt] > 1024 {
 			t.Fatalf("round %d: %d executed, %d in doubt, %d rejected; counter is %d", round,
-				count[command.Replied], count[command.InDoubt], count[command.Refused], n)
+				count[command.Replied], count[command.InDoubt], count[command.Rejected], n)
 		}
 	}
 }
@@ -345,7 +345,7 @@ func TestOutcomesAreAccurateOnFlakyRaft(t *testing.T) {
 		for i := range enough {
 			err := r.prop.PutMember(t.Context(), store.Member{ID: "n1", DataPort: i + 1})
 			if err == nil {
-				err = r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", Deadline: 1}})
+				err = r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", ExpireTime: 1}})
 			}
 			if err != nil && !errors.Is(err, raftfsm.ErrRefused) && !errors.Is(err, raftfsm.ErrUnknown) {
 				t.Errorf("operation %d: %v", i, err)
@@ -371,7 +371,7 @@ func TestOutcomesAreAccurateOnFlakyRaft(t *testing.T) {
 	results.check(t, r)
 	eventually(t, "the counts add up", func() bool {
 		s := r.prop.Stats()
-		return s.Requests+s.Refused+s.InDoubt == results.submitted.Load() && s.Flying+s.Queued == 0
+		return s.Requests+s.Refused+s.InDoubt == results.submitted.Load() && s.InFlight+s.Queued == 0
 	})
 }
 

@@ -108,7 +108,7 @@ func TestRepliedIndexCoversEveryReply(t *testing.T) {
 	r := newMaster(t)
 	for range 200 {
 		r.submit(incr("a"))
-		index := r.fsm.Answered()
+		index := r.fsm.RepliedIndex()
 		if err := r.fsm.WaitApplied(t.Context(), index); err != nil {
 			t.Fatal(err)
 		}

@@ -117,7 +117,7 @@ func (p *proposal) end(o command.Outcome) {
 // end completes the part's requests.
 func (t *part) end(o command.Outcome, reply resp.Value) {
 	for i := t.from; i < t.to; i++ {
-		t.batch.End(i, o, reply)
+		t.batch.Complete(i, o, reply)
 	}
 }
 

@@ -150,11 +150,11 @@ func (p *Proposer) Submit(b *command.Batch) {
 	size, largest := all.measure()
 	if err := p.admit(b, largest); err != nil {
 		p.stats.rejected.Add(uint64(all.to))
-		all.end(command.Refused, resp.Err(err))
+		all.end(command.Rejected, resp.Err(err))
 		return
 	}
 	if p.throttled(&all) {
-		all.end(command.Refused, throttledReply)
+		all.end(command.Rejected, throttledReply)
 		return
 	}
 	p.mu.Lock()
@@ -288,7 +288,7 @@ func (p *Proposer) propose(f *proposal) {
 	p.cfg.FSM.proposals.add(f)
 	if !p.launch(f) {
 		p.cfg.FSM.proposals.remove(f)
-		p.end(f, command.Refused)
+		p.end(f, command.Rejected)
 		return
 	}
 	p.stats.entries.Add(1)
@@ -454,7 +454,7 @@ func outcomeOf(err error, index uint64) command.Outcome {
 		errors.Is(err, raft.ErrEnqueueTimeout),
 		errors.Is(err, raft.ErrLeadershipTransferInProgress),
 		errors.Is(err, raft.ErrRaftShutdown) && index == 0:
-		return command.Refused
+		return command.Rejected
 	default:
 		return command.InDoubt
 	}
@@ -496,7 +496,7 @@ func (p *Proposer) end(f *proposal, o command.Outcome) {
 func (p *Proposer) reject(t part) {
 	if t.from < t.to {
 		p.stats.rejected.Add(uint64(t.to - t.from))
-		t.end(command.Refused, outcomeReply(command.Refused))
+		t.end(command.Rejected, outcomeReply(command.Rejected))
 	}
 }
 
@@ -528,7 +528,7 @@ func (p *Proposer) applied(f *proposal) {
 			rejected = append(rejected, rest)
 			continue
 		}
-		if rest.held > command.MaxHeld {
+		if rest.held > command.MaxBatchReplyBytes {
 			deferred = append(deferred, rest)
 			continue
 		}
@@ -546,7 +546,7 @@ func (p *Proposer) applied(f *proposal) {
 		p.reject(t)
 	}
 	for _, t := range deferred {
-		t.end(command.Refused, resp.Err(resp.ErrPutOff))
+		t.end(command.Rejected, resp.Err(resp.ErrPutOff))
 	}
 	for _, x := range f.ops {
 		x.done <- nil
@@ -564,7 +564,7 @@ type ProposerStats struct {
 	Refused, InDoubt uint64 // client requests with these outcomes
 	Timeouts         uint64 // proposals that Raft did not resolve in time
 	Ticks            uint64 // proposed
-	Queued, Flying   int    // batches queued, entries in flight
+	Queued, InFlight int    // batches queued, entries in flight
 }
 
 type proposerStats struct {
@@ -585,6 +585,6 @@ func (p *Proposer) Stats() ProposerStats {
 		Timeouts: p.stats.timeouts.Load(),
 		Ticks:    p.stats.ticks.Load(),
 		Queued:   queued,
-		Flying:   inFlight,
+		InFlight: inFlight,
 	}
 }

@@ -24,7 +24,7 @@ func TestEverythingIsRejectedBeforeEstablish(t *testing.T) {
 	r := newRig(t)
 	wantOutcomes(t, r.submit(set("k", "v"), get("k")), rejected, rejected)
 	for name, err := range map[string]error{
-		"expire":   r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", Deadline: 1}}),
+		"expire":   r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", ExpireTime: 1}}),
 		"member":   r.prop.PutMember(t.Context(), store.Member{ID: "n1"}),
 		"settings": r.prop.PutSettings(t.Context(), settings),
 	} {
@@ -127,7 +127,7 @@ func TestUnresolvedEntryTimesOutInDoubt(t *testing.T) {
 		}
 		wantOutcomes(t, r.submit(set("k", "v")), ok)
 		// The reply precedes the bookkeeping.
-		eventually(t, "no entry is in flight", func() bool { return r.prop.Stats().Flying == 0 })
+		eventually(t, "no entry is in flight", func() bool { return r.prop.Stats().InFlight == 0 })
 		if s := r.prop.Stats(); s.Timeouts != 3 || s.InDoubt != 3 {
 			t.Fatalf("%+v", s)
 		}
@@ -166,7 +166,7 @@ func TestTwoEntriesInFlight(t *testing.T) {
 	}
 	fatter := batch(set("k", fat))
 	r.prop.Submit(fatter)
-	if s := r.prop.Stats(); s.Flying != 2 || s.Queued != 19 {
+	if s := r.prop.Stats(); s.InFlight != 2 || s.Queued != 19 {
 		t.Fatalf("%+v", s)
 	}
 	r.loop.Release()
@@ -196,7 +196,7 @@ func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 	unsent := batch(set("c", "1"))
 	r.prop.Submit(unsent)
 	expire := make(chan error, 1)
-	go func() { expire <- r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", Deadline: 1}}) }()
+	go func() { expire <- r.prop.Expire(t.Context(), []store.ExpiredKey{{Key: "k", ExpireTime: 1}}) }()
 
 	r.prop.StepDown()
 	waitDone(t, sent[0])
@@ -403,16 +403,16 @@ func TestEverythingIsRejectedAfterRunReturns(t *testing.T) {
 // unchanged.
 func TestExpireRemovesOnlyExpiredKeys(t *testing.T) {
 	r := newMaster(t)
-	end := r.fsm.Instant() + 1000
+	end := r.fsm.Now() + 1000
 	var reqs []command.Request
 	var keys []store.ExpiredKey
 	for i := range 1200 {
 		reqs = append(reqs, setUntil(fmt.Sprint(i), end))
-		keys = append(keys, store.ExpiredKey{Key: fmt.Sprint(i), Deadline: end})
+		keys = append(keys, store.ExpiredKey{Key: fmt.Sprint(i), ExpireTime: end})
 	}
 	reqs = append(reqs, setUntil("moved", end+5000))
 	r.submit(reqs...)
-	keys = append(keys, store.ExpiredKey{Key: "moved", Deadline: end}, store.ExpiredKey{Key: "none", Deadline: end}, store.ExpiredKey{DB: 99, Key: "x", Deadline: 1})
+	keys = append(keys, store.ExpiredKey{Key: "moved", ExpireTime: end}, store.ExpiredKey{Key: "none", ExpireTime: end}, store.ExpiredKey{DB: 99, Key: "x", ExpireTime: 1})
 
 	if err := r.prop.Expire(t.Context(), keys); err != nil {
 		t.Fatal(err)
@@ -480,16 +480,16 @@ func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 // for the log store, which would halt every node. Ticks and requests do not starve each other (P7).
 func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	r := newMaster(t)
-	end := r.fsm.Instant() + 1000
+	end := r.fsm.Now() + 1000
 	var keys []store.ExpiredKey
 	for i := range 40 {
 		key := fmt.Sprint(i) + strings.Repeat("k", 100<<10)
 		r.submit(setUntil(key, end))
-		keys = append(keys, store.ExpiredKey{Key: key, Deadline: end})
+		keys = append(keys, store.ExpiredKey{Key: key, ExpireTime: end})
 	}
 	huge := strings.Repeat("h", 5<<20)
 	r.submit(setUntil(huge, end))
-	keys = append(keys, store.ExpiredKey{Key: huge, Deadline: end})
+	keys = append(keys, store.ExpiredKey{Key: huge, ExpireTime: end})
 	r.clock.Advance(time.Second)
 	r.loop.Keep()
 	r.loop.Hold()

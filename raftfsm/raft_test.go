@@ -145,7 +145,7 @@ func TestOutcomesAreAccurateOnRealRaft(t *testing.T) {
 				b.Requests = append(b.Requests, incr(fmt.Sprint(w)), incr(fmt.Sprint(w)))
 				peers[i%len(peers)].prop.Submit(b)
 				waitDone(t, b)
-				if b.Requests[0].Outcome == command.Refused {
+				if b.Requests[0].Outcome == command.Rejected {
 					<-time.After(time.Millisecond) // allow time for an election
 				}
 				for k := range b.Requests {

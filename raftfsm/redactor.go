@@ -11,7 +11,7 @@ import (
 type Redactor struct{ decoder *entryDecoder }
 
 // NewRedactor returns a Redactor. lookup is as in Config.
-func NewBlanker(lookup func(name string) *command.Spec) *Redactor {
+func NewRedactor(lookup func(name string) *command.Spec) *Redactor {
 	return &Redactor{newEntryDecoder(lookup)}
 }
 
@@ -21,7 +21,7 @@ const publishMarker = "publish"
 // Redact returns the entry with its message payloads zeroed. Lengths are preserved, so applying the
 // entry costs the same work. Messages published by scripts are not redacted. data is not modified,
 // and is returned as is if it contains no messages.
-func (b *Redactor) Blank(data []byte) ([]byte, error) {
+func (b *Redactor) Redact(data []byte) ([]byte, error) {
 	if !bytes.Contains(data, []byte(publishMarker)) {
 		return data, nil
 	}

@@ -23,7 +23,7 @@ import (
 type Replay struct {
 	fsm   *FSM
 	state *store.Store
-	opts  Wanted
+	opts  ReplayOptions
 
 	target      *store.Frozen // state at opts.At; nil until a later entry is seen
 	index, term uint64        // position of the last entry
@@ -37,7 +37,7 @@ type Replay struct {
 }
 
 // ReplayOptions selects the point in time and the keys to recover. The functions may be nil.
-type Wanted struct {
+type ReplayOptions struct {
 	At  int64                 // target time: cluster time in ms
 	Key func(key string) bool // reports whether to recover key
 	// Stays reports whether keys that user removed with cmd after At stay removed. It does not
@@ -77,7 +77,7 @@ type Removal struct {
 const Imported = "IMPORT"
 
 // NewReplay returns a Replay with an empty state. lookup is as in Config.
-func NewReplay(lookup func(name string) *command.Spec, log *slog.Logger, opts Wanted) *Replay {
+func NewReplay(lookup func(name string) *command.Spec, log *slog.Logger, opts ReplayOptions) *Replay {
 	if opts.Key == nil {
 		opts.Key = func(string) bool { return true }
 	}
@@ -151,7 +151,7 @@ func (r *Replay) Apply(e *raft.Log) error {
 
 // freeze captures the current state and starts tracking removals.
 func (r *Replay) freeze() {
-	r.target = r.state.Freeze().At(r.opts.At)
+	r.target = r.state.Freeze().AdvanceTo(r.opts.At)
 	r.keys = r.appendKeyCounts(nil)
 	r.fsm.applier.tracker = &changeTracker{report: r.countRemovals}
 }
@@ -169,7 +169,7 @@ func (r *Replay) Ignored() int64 { return r.ignored }
 func (r *Replay) appendKeyCounts(list []int) []int {
 	r.state.View(0, 0, func(rd *store.Reader) {
 		for db := range rd.Databases() {
-			rd.Use(db)
+			rd.Select(db)
 			list = append(list, rd.Len())
 		}
 	})
@@ -253,7 +253,7 @@ func (r *Replay) each(fn func(rec *store.Record) error) error {
 				r.existing++
 				return nil
 			}
-			if rec = rec.Later(r.opts.At, r.opts.Later, seed); !rec.Live(r.opts.Now) {
+			if rec = rec.ExtendTTLs(r.opts.At, r.opts.Later, seed); !rec.Live(r.opts.Now) {
 				return nil
 			}
 			return fn(&rec)
@@ -282,7 +282,7 @@ func (r *Replay) WriteCommands(to io.Writer) (keys int64, err error) {
 }
 
 // RestoreStats counts the keys that WriteRestores wrote and omitted.
-type Restores struct {
+type RestoreStats struct {
 	Keys      int64
 	Large     int64 // omitted because the value is too large
 	Elsewhere int64 // omitted because the database does not exist
@@ -292,15 +292,15 @@ type Restores struct {
 // WriteRestores is like WriteCommands but writes one RESTORE per key, which never overwrites an
 // existing key. databases and maxArgBytes are the limits of the target server. Each write to the
 // writer is self-contained, so it can be sent on any connection.
-func (r *Replay) WriteRestores(to io.Writer, databases int, maxArgBytes int64) (n Restores, err error) {
+func (r *Replay) WriteRestores(to io.Writer, databases int, maxArgBytes int64) (n RestoreStats, err error) {
 	n.Elsewhere, err = r.write(to, databases, func(w *keyWriter, rec *store.Record) {
-		payload := command.Payload(rec.Value, 0)
+		payload := command.DumpPayload(rec.Value, 0)
 		if int64(len(payload)) > maxArgBytes {
 			n.Large++
 			return
 		}
 		n.Keys++
-		w.record(recordKey, 0, "RESTORE", rec.Key, strconv.AppendInt(nil, rec.Deadline, 10), payload, []byte("ABSTTL"))
+		w.record(recordKey, 0, "RESTORE", rec.Key, strconv.AppendInt(nil, rec.ExpireTime, 10), payload, []byte("ABSTTL"))
 	})
 	n.Present = r.existing
 	return n, err
@@ -350,7 +350,7 @@ func (r *Replay) write(to io.Writer, databases int, put func(w *keyWriter, rec *
 }
 
 // Position returns the index and term of the last entry, which WriteSnapshot also records.
-func (r *Replay) Place() (index, term uint64) { return r.index, r.term }
+func (r *Replay) Position() (index, term uint64) { return r.index, r.term }
 
 // WriteSnapshot writes a snapshot with the selected keys. Users, settings and scripts are taken
 // from the end of the log, or from the target time if withSystem is set.
@@ -368,7 +368,7 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 	built := store.New(r.fsm.databases())
 	built.LoadSystem(sys)
 	for db := range r.fsm.databases() {
-		built.LoadSide(db, last.Side(db))
+		built.LoadDBMeta(db, last.DBMeta(db))
 	}
 	err = r.each(func(rec *store.Record) error {
 		keys++
@@ -381,7 +381,7 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 	view := built.Freeze()
 	defer view.Release()
 	_, err = writeSnapshot(to, snapshotHeader{
-		clusterID: sys.ClusterID, index: r.index, term: r.term, level: levelOf(&sys), clock: sys.Stamp, databases: r.fsm.databases(),
+		clusterID: sys.ClusterID, index: r.index, term: r.term, level: levelOf(&sys), clock: sys.Timestamp, databases: r.fsm.databases(),
 	}, view)
 	return keys, err
 }

@@ -82,7 +82,7 @@ func record(rnd *rand.Rand) *recorded {
 }
 
 // replay replays the whole log, starting from snapshot if it is not nil.
-func (l *recorded) replay(t *testing.T, want raftfsm.Wanted, snapshot []byte, from int) *raftfsm.Replay {
+func (l *recorded) replay(t *testing.T, want raftfsm.ReplayOptions, snapshot []byte, from int) *raftfsm.Replay {
 	t.Helper()
 	r := raftfsm.NewReplay(raftfsm.Lookup, quiet(), want)
 	if snapshot != nil {
@@ -105,7 +105,7 @@ func (r *rig) contents() map[string]int64 {
 	defer view.Release()
 	for db := range view.Databases() {
 		_ = view.Each(db, func(rec store.Record) error { // never fails
-			state[rec.Key] = rec.Deadline
+			state[rec.Key] = rec.ExpireTime
 			return nil
 		})
 	}
@@ -131,9 +131,9 @@ func TestReplayMatchesModel(t *testing.T) {
 	for range 20 {
 		until := wall + rnd.Int64N(61_000)
 		want := l.at(until)
-		replay := l.replay(t, raftfsm.Wanted{At: until}, nil, 0)
+		replay := l.replay(t, raftfsm.ReplayOptions{At: until}, nil, 0)
 		if until >= l.timestamps[half-1] {
-			replay = l.replay(t, raftfsm.Wanted{At: until}, snapshot, half)
+			replay = l.replay(t, raftfsm.ReplayOptions{At: until}, snapshot, half)
 		}
 		var encoded bytes.Buffer
 		if n, err := replay.WriteSnapshot(&encoded, false); err != nil || int(n) != len(want) {
@@ -146,11 +146,11 @@ func TestReplayMatchesModel(t *testing.T) {
 		if got := again.contents(); !maps.Equal(got, want) {
 			t.Errorf("at %d: got %v\nwant %v", until, got, want)
 		}
-		if index, _ := replay.Place(); again.fsm.Applied() != index || index != uint64(len(l.entries)) {
+		if index, _ := replay.Position(); again.fsm.Applied() != index || index != uint64(len(l.entries)) {
 			t.Errorf("the restored state is at index %d, want %d", again.fsm.Applied(), index)
 		}
 		var commands bytes.Buffer
-		n, err := l.replay(t, raftfsm.Wanted{At: until, Key: func(key string) bool { return key == "k1" }}, nil, 0).WriteCommands(&commands)
+		n, err := l.replay(t, raftfsm.ReplayOptions{At: until, Key: func(key string) bool { return key == "k1" }}, nil, 0).WriteCommands(&commands)
 		_, there := want["k1"]
 		if err != nil || (n == 1) != there || bytes.Contains(commands.Bytes(), []byte("\r\nk1\r\n")) != there {
 			t.Errorf("at %d: %d keys, %v, in %q", until, n, err, commands.String())
@@ -169,7 +169,7 @@ func dataCommands(t *testing.T) (lookup func(name string) *command.Spec, call fu
 }
 
 // replayAll replays the whole log with the given commands.
-func (l *recorded) replayAll(t *testing.T, lookup func(name string) *command.Spec, want raftfsm.Wanted) *raftfsm.Replay {
+func (l *recorded) replayAll(t *testing.T, lookup func(name string) *command.Spec, want raftfsm.ReplayOptions) *raftfsm.Replay {
 	t.Helper()
 	r := raftfsm.NewReplay(lookup, quiet(), want)
 	for _, e := range l.entries {
@@ -195,7 +195,7 @@ func TestReplayCountsRemovals(t *testing.T) {
 	l.add(3300, nil, call("hset", "hash", "field", "v"), call("hpexpireat", "hash", "3350", "FIELDS", "1", "field"))
 	l.add(3400, nil, call("hset", "hash", "other", "v"))
 	l.add(4000, nil, call("flushall"))
-	r := l.replayAll(t, lookup, raftfsm.Wanted{
+	r := l.replayAll(t, lookup, raftfsm.ReplayOptions{
 		At: 1000, Key: func(key string) bool { return key != "f" },
 		Stays: func(user, cmd string) bool { return user == "admin" && cmd == "UNLINK" },
 	})
@@ -228,13 +228,13 @@ func TestReplayForRunningCluster(t *testing.T) {
 	}
 	l.add(3000, nil, call("del", "lost", "short", "hash"))
 	for _, c := range []struct {
-		want raftfsm.Wanted
+		want raftfsm.ReplayOptions
 		keys string
 	}{
-		{raftfsm.Wanted{}, "hash late 90000 soon 5000, lost, short 5000, stays"},
-		{raftfsm.Wanted{Missing: true}, "hash late 90000 soon 5000, lost, short 5000"},
-		{raftfsm.Wanted{Missing: true, Now: 8000}, "hash late 90000 soon 5000, lost"},
-		{raftfsm.Wanted{Missing: true, Now: 8000, Later: 6000}, "hash late 96000 soon 11000, lost, short 11000"},
+		{raftfsm.ReplayOptions{}, "hash late 90000 soon 5000, lost, short 5000, stays"},
+		{raftfsm.ReplayOptions{Missing: true}, "hash late 90000 soon 5000, lost, short 5000"},
+		{raftfsm.ReplayOptions{Missing: true, Now: 8000}, "hash late 90000 soon 5000, lost"},
+		{raftfsm.ReplayOptions{Missing: true, Now: 8000, Later: 6000}, "hash late 96000 soon 11000, lost, short 11000"},
 	} {
 		c.want.At = 2000
 		r := l.replayAll(t, lookup, c.want)
@@ -249,7 +249,7 @@ func TestReplayForRunningCluster(t *testing.T) {
 		if got := again.expireTimes(); got != c.keys {
 			t.Errorf("%+v: got %s, want %s", c.want, got, c.keys)
 		}
-		want := raftfsm.Restores{Keys: int64(strings.Count(c.keys, ",")), Large: 1}
+		want := raftfsm.RestoreStats{Keys: int64(strings.Count(c.keys, ",")), Large: 1}
 		if c.want.Missing {
 			want.Present = 1
 		}
@@ -270,15 +270,15 @@ func (r *rig) expireTimes() string {
 	defer view.Release()
 	_ = view.Each(0, func(rec store.Record) error { // never fails
 		argv := []string{rec.Key}
-		if rec.Deadline != 0 {
-			argv = append(argv, fmt.Sprint(rec.Deadline))
+		if rec.ExpireTime != 0 {
+			argv = append(argv, fmt.Sprint(rec.ExpireTime))
 		}
 		if rec.Value.Type() == store.TypeHash {
 			h := collection.HashOf(rec.Value.Body(), 0)
 			var fields []string
 			for f := range h.All() {
-				if f.Deadline != 0 {
-					fields = append(fields, fmt.Sprint(string(f.Name), " ", f.Deadline))
+				if f.ExpireTime != 0 {
+					fields = append(fields, fmt.Sprint(string(f.Name), " ", f.ExpireTime))
 				}
 			}
 			slices.Sort(fields)

@@ -116,8 +116,8 @@ func newFSMOf(tb testing.TB, c clock.Clock, lookup func(name string) *command.Sp
 	r := &rig{t: tb, store: store.New(16), sink: &sink{}, watch: &watcher{}, waits: &waitRecorder{}}
 	r.fsm = raftfsm.New(raftfsm.Config{
 		Store: r.store, Lookup: lookup, Clock: c, Log: quiet(), Sink: r.sink, Watch: []raftfsm.Watcher{r.sink, r.watch}, Waits: r.waits,
-		Fatal:  func(err error) { r.fatal = err },
-		Settle: func(s store.Settings) { r.settings = s },
+		Fatal:      func(err error) { r.fatal = err },
+		OnSettings: func(s store.Settings) { r.settings = s },
 	})
 	return r
 }
@@ -233,7 +233,7 @@ func outcomes(b *command.Batch) []string {
 		switch r := &b.Requests[i]; r.Outcome {
 		case command.Replied:
 			out = append(out, wire(r.Reply))
-		case command.Refused:
+		case command.Rejected:
 			out = append(out, "rejected "+wire(r.Reply))
 		case command.InDoubt:
 			out = append(out, "doubt "+wire(r.Reply))

@@ -39,7 +39,7 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 			index:     f.applied.index.Load(),
 			term:      f.term,
 			level:     levelOf(&sys),
-			clock:     sys.Stamp,
+			clock:     sys.Timestamp,
 			databases: f.databases(),
 		},
 	}, nil
@@ -92,7 +92,7 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	}
 	f.cur.index, f.term = h.index, h.term
 	sys := f.system()
-	f.timestamp = sys.Stamp
+	f.timestamp = sys.Timestamp
 	f.level.Store(levelOf(&sys))
 	f.time.applied(f.timestamp)
 	f.reportSettings(&sys)
@@ -169,7 +169,7 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (snapshotHeader, *store.Stor
 	load, skipped := (*store.Store).LoadRecord, false
 	var oversized func()
 	if verifyOnly {
-		load, oversized = (*store.Store).SumRecord, func() { skipped = true }
+		load, oversized = (*store.Store).DigestRecord, func() { skipped = true }
 	}
 	err := readSnapshot(r, visitor{
 		oversized: oversized,
@@ -201,8 +201,8 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (snapshotHeader, *store.Stor
 			}
 			return nil
 		},
-		side: func(db int, s store.Side) error {
-			built.LoadSide(db, s)
+		side: func(db int, s store.DBMeta) error {
+			built.LoadDBMeta(db, s)
 			return nil
 		},
 		waiter: func(id store.WaitID, c *command.Call, since uint64) error {

@@ -161,7 +161,7 @@ func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error
 	writeWaiters(b, f.Waiters())
 	b.begin(blockSide)
 	for db := range h.databases {
-		b.write(appendSide(nil, db, f.Side(db)))
+		b.write(appendSide(nil, db, f.DBMeta(db)))
 	}
 	b.begin(blockData)
 	counts := make([]uint64, h.databases)
@@ -243,7 +243,7 @@ func encodeSystem(sys store.System) []byte {
 	dst := codec.AppendBytes(nil, sys.ClusterID)
 	dst = binary.LittleEndian.AppendUint64(dst, sys.HashSeed[0])
 	dst = binary.LittleEndian.AppendUint64(dst, sys.HashSeed[1])
-	dst = appendInt(dst, sys.Stamp)
+	dst = appendInt(dst, sys.Timestamp)
 	dst = binary.AppendUvarint(dst, sys.Ops)
 	dst = appendSettings(dst, sys.Settings)
 	ids := make([]string, 0, len(sys.Members))
@@ -260,7 +260,7 @@ func encodeSystem(sys store.System) []byte {
 	return codec.AppendBytes(codec.AppendBytes(dst, sys.Import.Encode()), sys.Fence.Encode())
 }
 
-func appendSide(dst []byte, db int, s store.Side) []byte {
+func appendSide(dst []byte, db int, s store.DBMeta) []byte {
 	dst = appendInt(dst, db)
 	dst = binary.AppendUvarint(dst, s.Epoch)
 	dst = binary.AppendUvarint(dst, uint64(len(s.Removals)))

@@ -51,13 +51,13 @@ func TestSnapshotContentsAreInOrder(t *testing.T) {
 			return nil
 		},
 		system: func(sys store.System) error {
-			if sys.ClusterID != "c1" || sys.Stamp != 5000 || sys.Members["a"].DataPort != 1 || sys.HashSeed != [2]uint64{3, 4} {
+			if sys.ClusterID != "c1" || sys.Timestamp != 5000 || sys.Members["a"].DataPort != 1 || sys.HashSeed != [2]uint64{3, 4} {
 				t.Errorf("system %+v", sys)
 			}
 			parts = append(parts, "system")
 			return nil
 		},
-		side: func(db int, s store.Side) error {
+		side: func(db int, s store.DBMeta) error {
 			if (db == 2) != (len(s.Removals) > 0) {
 				t.Errorf("side %d: %d removals", db, len(s.Removals))
 			}
@@ -92,7 +92,7 @@ func TestVisitorErrorStopsReading(t *testing.T) {
 	for i, v := range []visitor{
 		{head: func(snapshotHeader) error { return enough }},
 		{system: func(store.System) error { return enough }},
-		{side: func(int, store.Side) error { return enough }},
+		{side: func(int, store.DBMeta) error { return enough }},
 		{command: func([]byte) error { return enough }},
 		{key: func(store.Record) error { return enough }},
 		{trailer: func(uint64) error { return enough }},
@@ -122,7 +122,7 @@ func TestMalformedSnapshotIsRejected(t *testing.T) {
 	system := encodeSystem(store.System{})
 	// Offset of the member count, which precedes health, import and fence.
 	members := len(system) - 4
-	side := appendSide(nil, 0, store.Side{})
+	side := appendSide(nil, 0, store.DBMeta{})
 	end := encodeTrailer([]uint64{0}, 0)
 	one := encodeTrailer([]uint64{1}, 0)
 	record := func(kind byte, cmd string) []byte {
@@ -148,7 +148,7 @@ func TestMalformedSnapshotIsRejected(t *testing.T) {
 		"long head":             forge(blockHeader, append(bytes.Clone(head), 0), blockSystem, system, blockSide, side, blockTrailer, end),
 		"no databases":          forge(blockHeader, encodeSnapshotHeader(snapshotHeader{level: 1}), blockSystem, system, blockTrailer, end),
 		"two sides":             forge(blockHeader, head, blockSystem, system, blockSide, append(bytes.Clone(side), side...), blockTrailer, end),
-		"wrong side":            forge(blockHeader, head, blockSystem, system, blockSide, appendSide(nil, 1, store.Side{}), blockTrailer, end),
+		"wrong side":            forge(blockHeader, head, blockSystem, system, blockSide, appendSide(nil, 1, store.DBMeta{}), blockTrailer, end),
 		"many removals":         forge(blockHeader, head, blockSystem, system, blockSide, []byte{0, 0, 0xff, 0xff, 0xff, 7}, blockTrailer, end),
 		"wrong count":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockTrailer, one),
 		"other block":           forge(blockHeader, head, blockSystem, system, blockSide, side, byte('?'), end, blockTrailer, end),
@@ -239,7 +239,7 @@ func FuzzSnapshot(f *testing.F) {
 // FuzzSnapshotContents fuzzes block contents, with valid checksums.
 func FuzzSnapshotContents(f *testing.F) {
 	head := encodeSnapshotHeader(snapshotHeader{level: 1, databases: 2})
-	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.Side{}), 1, store.Side{Removals: []uint64{0, 5}}),
+	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.DBMeta{}), 1, store.DBMeta{Removals: []uint64{0, 5}}),
 		append([]byte{recordSelect, 0, 23}, "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"...), encodeTrailer([]uint64{0, 0}, 1))
 	var data []byte
 	for i, line := range []string{
@@ -249,7 +249,7 @@ func FuzzSnapshotContents(f *testing.F) {
 		data = append(data, appendInt([]byte{[]byte{recordSelect, recordKey, recordMore, recordKey, recordMore, recordKey, recordKey, recordMore}[i], 1}, len(cmd))...)
 		data = append(data, cmd...)
 	}
-	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.Side{}), 1, store.Side{}), data, encodeTrailer([]uint64{4, 0}, 1))
+	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.DBMeta{}), 1, store.DBMeta{}), data, encodeTrailer([]uint64{4, 0}, 1))
 	f.Fuzz(func(t *testing.T, head, system, side, data, end []byte) {
 		encoded := forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data, blockTrailer, end)
 		err := readSnapshot(bytes.NewReader(encoded), visitor{})

@@ -86,11 +86,11 @@ func (w *keyWriter) end(name string) {
 // key writes the records of a key.
 func (w *keyWriter) key(rec *store.Record) {
 	w.name, w.version, w.kind = rec.Key, rec.Version, recordKey
-	expireTime := strconv.AppendInt(make([]byte, 0, 20), rec.Deadline, 10)
+	expireTime := strconv.AppendInt(make([]byte, 0, 20), rec.ExpireTime, 10)
 	body := rec.Value.Body()
 	switch rec.Value.Type() {
 	case store.TypeString:
-		if rec.Deadline == 0 {
+		if rec.ExpireTime == 0 {
 			w.command("SET", rec.Value.Bytes())
 		} else {
 			w.command("SET", rec.Value.Bytes(), []byte("PXAT"), expireTime)
@@ -118,7 +118,7 @@ func (w *keyWriter) key(rec *store.Record) {
 		w.end("ZADD")
 	case store.TypeNone:
 	}
-	if rec.Deadline != 0 {
+	if rec.ExpireTime != 0 {
 		w.command("PEXPIREAT", expireTime)
 	}
 }
@@ -128,12 +128,12 @@ func (w *keyWriter) hash(h collection.Hash) {
 		w.add("HSET", f.Name, f.Value)
 	}
 	w.end("HSET")
-	if h.Deadline() == 0 {
+	if h.NextExpiry() == 0 {
 		return
 	}
 	for f := range h.All() {
-		if f.Deadline != 0 {
-			w.command("HPEXPIREAT", strconv.AppendInt(nil, f.Deadline, 10), []byte("FIELDS"), []byte("1"), f.Name)
+		if f.ExpireTime != 0 {
+			w.command("HPEXPIREAT", strconv.AppendInt(nil, f.ExpireTime, 10), []byte("FIELDS"), []byte("1"), f.Name)
 		}
 	}
 }
@@ -187,9 +187,9 @@ func (k *keyReader) begin(db int, version uint64, args [][]byte) error {
 // parseSet fills the current record from a SET command.
 func (k *keyReader) parseSet(args [][]byte) (err error) {
 	if len(args) == 5 && string(args[3]) == "PXAT" {
-		k.rec.Deadline, err = strconv.ParseInt(string(args[4]), 10, 64)
+		k.rec.ExpireTime, err = strconv.ParseInt(string(args[4]), 10, 64)
 	}
-	if err != nil || len(args) != 3 && (len(args) != 5 || k.rec.Deadline <= 0) {
+	if err != nil || len(args) != 3 && (len(args) != 5 || k.rec.ExpireTime <= 0) {
 		return fmt.Errorf("%w: malformed SET command", ErrBadSnapshot)
 	}
 	k.rec.Value = store.StringValue(bytes.Clone(args[2]))
@@ -207,8 +207,8 @@ func (k *keyReader) extend(args [][]byte) (err error) {
 	ok := false
 	switch name, rest := string(args[0]), args[2:]; {
 	case name == "PEXPIREAT":
-		k.rec.Deadline, err = strconv.ParseInt(string(rest[0]), 10, 64)
-		ok = len(rest) == 1 && k.rec.Deadline > 0
+		k.rec.ExpireTime, err = strconv.ParseInt(string(rest[0]), 10, 64)
+		ok = len(rest) == 1 && k.rec.ExpireTime > 0
 	case name == "HSET" && k.typ == store.TypeHash:
 		ok = len(rest)%2 == 0
 		for pair := range slices.Chunk(rest, 2) {
@@ -260,7 +260,7 @@ func (k *keyReader) setFieldExpireTime(args [][]byte) bool {
 	if err != nil || expireTime <= 0 || !found {
 		return false
 	}
-	f.Deadline = expireTime
+	f.ExpireTime = expireTime
 	f.Value = bytes.Clone(f.Value)
 	return !k.hash.Set(f)
 }

@@ -169,7 +169,7 @@ type visitor struct {
 	// blocked. It requires lookup. If it is nil, waiters are skipped.
 	waiter func(id store.WaitID, c *command.Call, since uint64) error
 	lookup func(name string) *command.Spec
-	side   func(db int, s store.Side) error
+	side   func(db int, s store.DBMeta) error
 	// command receives each raw command, valid only during the call, and key each rebuilt key.
 	command func(cmd []byte) error
 	key     func(rec store.Record) error
@@ -254,7 +254,7 @@ func (b *blockReader) readSystem(visit func(sys store.System) error) error {
 		return err
 	}
 	sys := store.System{ClusterID: d.Text(), HashSeed: [2]uint64{d.Fixed64(), d.Fixed64()}}
-	sys.Stamp, sys.Ops = d.Int64(), d.Uvarint()
+	sys.Timestamp, sys.Ops = d.Int64(), d.Uvarint()
 	sys.Settings = d.settings()
 	n := d.Count()
 	if n > maxMembers {
@@ -366,7 +366,7 @@ func (b *blockReader) readString(limit uint64) (string, error) {
 }
 
 // readSides reads the side state of every database.
-func (b *blockReader) readSides(databases int, visit func(db int, s store.Side) error) error {
+func (b *blockReader) readSides(databases int, visit func(db int, s store.DBMeta) error) error {
 	for db := range databases {
 		if ok, err := b.more(blockSide); err != nil {
 			return err
@@ -386,8 +386,8 @@ func (b *blockReader) readSides(databases int, visit func(db int, s store.Side) 
 	return nil
 }
 
-func (b *blockReader) readSide(db int) (store.Side, error) {
-	var s store.Side
+func (b *blockReader) readSide(db int) (store.DBMeta, error) {
+	var s store.DBMeta
 	got, err := b.uvarint(maxDatabases)
 	if err == nil && got != uint64(db) {
 		err = fmt.Errorf("%w: side state out of order", ErrBadSnapshot)

@@ -17,11 +17,11 @@ import (
 func filled(tb testing.TB) *rig {
 	tb.Helper()
 	r := newMaster(tb)
-	other := setUntil("k", r.fsm.Instant()+3_600_000)
+	other := setUntil("k", r.fsm.Now()+3_600_000)
 	other.DB = 7
 	swapped := set("", "empty name")
 	r.submit(set("k", "v"), set("n", "12"), set("bin", "\x00\r\n\xff$3"), set("", ""), other, swapped,
-		setUntil("e", r.fsm.Instant()+60_000), set("gone", "x"), req(raftfsm.SpecDel, "gone"))
+		setUntil("e", r.fsm.Now()+60_000), set("gone", "x"), req(raftfsm.SpecDel, "gone"))
 	if err := r.prop.PutMember(tb.Context(), store.Member{ID: "n1", RunID: "r", DataHost: "::1", DataPort: 1}); err != nil {
 		tb.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestRestoredStateEqualsTheOriginal(t *testing.T) {
 			t.Errorf("%q has version %d, want %d", k, b, a)
 		}
 	}
-	if twin.fsm.Instant() < r.fsm.Instant() {
+	if twin.fsm.Now() < r.fsm.Now() {
 		t.Error("cluster time went backward")
 	}
 	if !bytes.Equal(twin.snapshot(), encoded) {

@@ -32,7 +32,7 @@ func TestTicksResumeAfterRaftStall(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, r *rig) {
 		t.Helper()
 		for i := range 600 { // more than one tick
-			r.submit(setUntil(fmt.Sprint(i), r.fsm.Instant()+100))
+			r.submit(setUntil(fmt.Sprint(i), r.fsm.Now()+100))
 		}
 		r.loop.Hold()
 		sleep(12 * time.Second) // more than twice the proposal timeout
@@ -58,7 +58,7 @@ func TestTicksResumeAfterLeadershipChange(t *testing.T) {
 	for _, committed := range []bool{false, true} {
 		inBubble(t, 0, func(t *testing.T, r *rig) {
 			t.Helper()
-			r.submit(setUntil("k", r.fsm.Instant()+100))
+			r.submit(setUntil("k", r.fsm.Now()+100))
 			r.loop.Hold()
 			sleep(170 * time.Millisecond)
 			if r.loop.Waiting() != 1 {
@@ -86,9 +86,9 @@ func TestTicksResumeAfterLeadershipChange(t *testing.T) {
 func TestExtendedKeySurvivesTickInFlight(t *testing.T) {
 	inBubble(t, 100*time.Millisecond, func(t *testing.T, r *rig) {
 		t.Helper()
-		end := r.fsm.Instant() + 1000
+		end := r.fsm.Now() + 1000
 		r.submit(setUntil("k", end), setUntil("other", end))
-		sleep(time.Duration(end-10-r.fsm.Instant()) * time.Millisecond)
+		sleep(time.Duration(end-10-r.fsm.Now()) * time.Millisecond)
 		b := batch(req(raftfsm.SpecExpire, "k", fmt.Sprint(end+5000)))
 		r.prop.Submit(b)
 		sleep(90 * time.Millisecond)
@@ -115,7 +115,7 @@ func TestRunTicksReturnsWhileRaftIsStalled(t *testing.T) {
 		r := newFSMOn(t, bubbleClock{start: time.Now()})
 		r.run()
 		r.establish(1)
-		r.submit(setUntil("k", r.fsm.Instant()+100))
+		r.submit(setUntil("k", r.fsm.Now()+100))
 		r.loop.Hold()
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
@@ -145,7 +145,7 @@ func TestRunTicksReturnsWhileRaftIsStalled(t *testing.T) {
 func TestKeyHiddenFromInlineReadStaysHidden(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Keep()
-	end := r.fsm.Instant() + 1000
+	end := r.fsm.Now() + 1000
 	r.submit(setUntil("k", end))
 	r.clock.Advance(time.Second)
 	wantOutcomes(t, r.submit(set("x", "1"), get("k"), get("k")), ok, null, null)
@@ -187,7 +187,7 @@ func TestKeyHiddenFromInlineReadStaysHidden(t *testing.T) {
 // expired while the entry was in flight, because a later master could return it too (P4).
 func TestInlineReadUsesEntryTimestamp(t *testing.T) {
 	r := newMaster(t)
-	r.submit(setUntil("k", r.fsm.Instant()+1000))
+	r.submit(setUntil("k", r.fsm.Now()+1000))
 	r.clock.Advance(999 * time.Millisecond)
 	r.loop.Hold()
 	b := batch(set("x", "1"), get("k"))
@@ -205,16 +205,16 @@ func TestInlineReadUsesEntryTimestamp(t *testing.T) {
 func TestInlineReadTriggersExpiration(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, r *rig) {
 		t.Helper()
-		r.submit(setUntil("k", r.fsm.Instant()+130)) // expires between two expire cycles
+		r.submit(setUntil("k", r.fsm.Now()+130)) // expires between two expire cycles
 		sleep(140 * time.Millisecond)
-		before := r.fsm.Instant()
+		before := r.fsm.Now()
 		b := batch(set("a", "1"), get("k"), set("b", "1"))
 		r.prop.Submit(b)
 		waitDone(t, b)
 		wantOutcomes(t, b, "+OK\r\n", null, "+OK\r\n")
 		synctest.Wait()
-		if r.removals()["k"] != 1 || r.fsm.Instant() != before {
-			t.Errorf("the key was removed %d times within %d ms", r.removals()["k"], r.fsm.Instant()-before)
+		if r.removals()["k"] != 1 || r.fsm.Now() != before {
+			t.Errorf("the key was removed %d times within %d ms", r.removals()["k"], r.fsm.Now()-before)
 		}
 	})
 }

@@ -38,7 +38,7 @@ func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 
 // expireCycle removes the keys that have expired by now.
 func (p *Proposer) expireCycle(ctx context.Context, buf []store.ExpiredKey) {
-	now, st := p.cfg.FSM.Instant(), p.cfg.FSM.cfg.Store
+	now, st := p.cfg.FSM.Now(), p.cfg.FSM.cfg.Store
 	if p.Established() == 0 {
 		for steps := 0; steps < maxWheelSteps && !st.Advance(now); steps++ {
 		}
@@ -46,7 +46,7 @@ func (p *Proposer) expireCycle(ctx context.Context, buf []store.ExpiredKey) {
 	}
 	p.requestEviction()
 	for steps := 0; steps < maxWheelSteps; {
-		expired, done := st.Due(buf[:0], now, expireBatch)
+		expired, done := st.Expired(buf[:0], now, expireBatch)
 		if len(expired) == 0 {
 			if done {
 				return

@@ -61,14 +61,14 @@ func (r *rig) expired() map[string]uint64 {
 func TestKeysExpireOnTime(t *testing.T) {
 	inBubble(t, 2*time.Millisecond, func(t *testing.T, r *rig) {
 		t.Helper()
-		now := r.fsm.Instant()
+		now := r.fsm.Now()
 		for i := range int64(40) {
 			r.submit(setUntil(fmt.Sprint(i), now+1000+i*37))
 		}
 		for range 300 {
 			sleep(10 * time.Millisecond)
 			synctest.Wait()
-			gone, current := r.expired(), r.fsm.Instant()
+			gone, current := r.expired(), r.fsm.Now()
 			for i := range int64(40) {
 				_, ended := gone[fmt.Sprint(i)]
 				expireTime := now + 1000 + i*37
@@ -92,19 +92,19 @@ func TestExpirationBacklogYieldsToClients(t *testing.T) {
 	inBubble(t, time.Millisecond, func(t *testing.T, r *rig) {
 		t.Helper()
 		const keys = 50_000
-		end := r.fsm.Instant() + 60_000
+		end := r.fsm.Now() + 60_000
 		var reqs []command.Request
 		for i := range keys {
 			reqs = append(reqs, setUntil(fmt.Sprint(i), end))
 		}
 		r.submit(reqs...)
-		sleep(time.Duration(end-r.fsm.Instant()) * time.Millisecond)
+		sleep(time.Duration(end-r.fsm.Now()) * time.Millisecond)
 		var worst time.Duration
 		for len(r.expired()) < keys {
 			start := time.Now()
 			r.submit(set("client", "v"))
 			worst = max(worst, time.Since(start))
-			if late := r.fsm.Instant() - end; late > 1000 {
+			if late := r.fsm.Now() - end; late > 1000 {
 				t.Fatalf("%d of %d keys expired after %d ms", len(r.expired()), keys, late)
 			}
 		}
@@ -127,7 +127,7 @@ func TestKeysExpireAtSameIndexOnAllNodes(t *testing.T) {
 	inBubble(t, time.Millisecond, func(t *testing.T, r *rig) {
 		t.Helper()
 		r.loop.Keep()
-		now := r.fsm.Instant()
+		now := r.fsm.Now()
 		for i := range int64(2000) {
 			r.submit(setUntil(fmt.Sprint(i), now+3000+i%7*100))
 		}
@@ -183,7 +183,7 @@ func TestFollowerOnlyAdvancesTimingWheel(t *testing.T) {
 		if !slices.ContainsFunc(met, func(v store.ExpiredKey) bool { return v.Key == "5" }) {
 			t.Errorf("expired keys: %v", met)
 		}
-		expired, ready := r.store.Due(nil, r.fsm.Instant(), 10_000)
+		expired, ready := r.store.Expired(nil, r.fsm.Now(), 10_000)
 		if !ready || len(expired) < 600 {
 			t.Fatalf("the first scan found %d of 600 expired keys, done %v", len(expired), ready)
 		}

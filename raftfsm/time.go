@@ -11,19 +11,19 @@ func (f *FSM) clocks() Clocks {
 	if f.cfg.Clocks != nil {
 		return f.cfg.Clocks()
 	}
-	return Clocks{Voters: 1, Walls: []time.Duration{clock.Wall(f.cfg.Clock)}}
+	return Clocks{Voters: 1, Walls: []time.Duration{clock.WallMinusBoot(f.cfg.Clock)}}
 }
 
 // ObserveMasterTime records a cluster time (ms) from the confirmed master, requested at clock.Boot
 // time requestedAt. This node's estimate is trusted from then on, so it does not need wall clocks
 // if it becomes the master.
-func (f *FSM) Observe(clusterTime int64, requestedAt time.Duration) {
+func (f *FSM) ObserveMasterTime(clusterTime int64, requestedAt time.Duration) {
 	f.time.observeMaster(clusterTime, requestedAt)
 }
 
 // ObservePeerTime records a cluster time (ms) from a replica whose TimeKnown is true, requested at
 // clock.Boot time requestedAt. It is ignored once this node's TimeKnown is true.
-func (f *FSM) Vouched(clusterTime int64, requestedAt time.Duration) {
+func (f *FSM) ObservePeerTime(clusterTime int64, requestedAt time.Duration) {
 	f.time.observePeer(clusterTime, requestedAt)
 }
 
@@ -45,7 +45,7 @@ func (f *FSM) ClusterClock() time.Duration { return time.Duration(f.time.offset.
 // ClockReadiness reports whether this node has all possible inputs for an establishing entry's
 // timestamp, and whether it has enough of them. Waiting briefly for more clocks is worthwhile,
 // because a wrong timestamp forces cluster time to step later.
-func (f *FSM) Dated() (all, enough bool) { return f.time.readiness(f.clocks()) }
+func (f *FSM) ClockReadiness() (all, enough bool) { return f.time.readiness(f.clocks()) }
 
 // Steering is a comparison of cluster time with the voters' wall clocks.
 type Steering struct {

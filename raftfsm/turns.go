@@ -118,7 +118,7 @@ func (p *Proposer) dropThrottled(f *proposal) {
 			return false
 		}
 		t.to = t.total
-		t.end(command.Refused, throttledReply)
+		t.end(command.Rejected, throttledReply)
 		return true
 	})
 }

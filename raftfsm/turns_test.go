@@ -113,7 +113,7 @@ func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
 	later := r.submit(eval)
 	for _, got := range [][]command.Request{pipeline.Requests[1:], retry.Requests, later.Requests} {
 		for _, q := range got {
-			if q.Outcome != command.Refused || resp.Error(q.Reply.Bytes()) != resp.ErrScriptThrottled {
+			if q.Outcome != command.Rejected || resp.Error(q.Reply.Bytes()) != resp.ErrScriptThrottled {
 				t.Errorf("%s returned %q", q.Spec.Name, wire(q.Reply))
 			}
 		}

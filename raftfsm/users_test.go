@@ -28,7 +28,7 @@ func newUsersRig(t testing.TB) *usersRig {
 	r := &usersRig{newFSMWith(t, table.ByName), table}
 	r.run()
 	r.establish(1)
-	wantOutcomes(t, r.submit(r.as("default", "ACL SETUSER app on"), r.as("", "ACL DELUSER app"), r.share(command.UsersMissing)), tooEarly, tooEarly, ok)
+	wantOutcomes(t, r.submit(r.as("default", "ACL SETUSER app on"), r.as("", "ACL DELUSER app"), r.share(command.UsersAddMissing)), tooEarly, tooEarly, ok)
 	return r
 }
 
@@ -141,15 +141,15 @@ func TestLoadingUsersFromFile(t *testing.T) {
 		return strings.Join(list, " ")
 	}
 	r.submit(r.as("", "ACL SETUSER a off"), r.as("", "ACL SETUSER b on"), r.as("", "ACL DELUSER b"))
-	share(command.UsersMissing, user("a", "on"), user("b", "on"), user("c", "on"), user("default", "off"))
+	share(command.UsersAddMissing, user("a", "on"), user("b", "on"), user("c", "on"), user("default", "off"))
 	if got := names(); got != "a=off c=on default=off" {
 		t.Errorf("users after adding the missing ones: %s", got)
 	}
-	share(command.UsersOnly, user("b", "on"))
+	share(command.UsersReplace, user("b", "on"))
 	if got := names(); got != "b=on default=on" {
 		t.Errorf("users after replacing all: %s", got)
 	}
-	share(command.UsersMissing, user("a", "on"), user("c", "on"))
+	share(command.UsersAddMissing, user("a", "on"), user("c", "on"))
 	if got := names(); got != "b=on default=on" {
 		t.Errorf("loading a file restored deleted users: %s", got)
 	}
@@ -166,7 +166,7 @@ func BenchmarkManyUsers(b *testing.B) {
 		list = append(list, u)
 	}
 	r := newUsersRig(b)
-	share := r.share(command.UsersOnly, list...)
+	share := r.share(command.UsersReplace, list...)
 	for b.Loop() {
 		wantOutcomes(b, r.submit(share), ok)
 	}

@@ -23,7 +23,7 @@ func putValues(s *store.Store, n int, until int64) {
 			name := fmt.Append(nil, i, "\x00\r\n")
 			f := collection.Field{Name: name, Value: bytes.Repeat([]byte{byte(i)}, i%300)}
 			if until != 0 && i%5 == 0 {
-				f.Deadline = until + int64(i%50)
+				f.ExpireTime = until + int64(i%50)
 			}
 			h.Set(f)
 			l.Insert(i/2, name)
@@ -45,7 +45,7 @@ func putValues(s *store.Store, n int, until int64) {
 // Snapshots preserve values of all types and sizes, including hash field TTLs (P6).
 func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 	r := newMaster(t)
-	until := r.fsm.Instant() + 10_000
+	until := r.fsm.Now() + 10_000
 	for _, n := range []int{1, 2, 64, 65, 1000} {
 		putValues(r.store, n, until)
 	}
@@ -58,7 +58,7 @@ func TestSnapshotsHoldValuesOfAllTypes(t *testing.T) {
 		t.Fatal("the restored state differs")
 	}
 	expire := func(s *store.Store, now int64) string {
-		expired, _ := s.Due(nil, now, 1000)
+		expired, _ := s.Expired(nil, now, 1000)
 		s.Update(now, 1, func(tx *store.Tx) {
 			for _, v := range expired {
 				tx.Expire(v)

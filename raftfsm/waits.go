@@ -40,12 +40,12 @@ func (a *applier) wait(tx *store.Tx, u *unit) resp.Value {
 func (a *applier) endWaits(tx *store.Tx, id store.WaitID) {
 	ended := []store.WaitID{id}
 	if id.Seq == 0 {
-		ended = tx.EndWaits(id.Process)
-	} else if !tx.EndWait(id) {
+		ended = tx.RemoveWaiters(id.Process)
+	} else if !tx.RemoveWaiter(id) {
 		return
 	}
 	for _, id := range ended {
-		a.ended = append(a.ended, endedWait{id: id, outcome: command.Refused})
+		a.ended = append(a.ended, endedWait{id: id, outcome: command.Rejected})
 	}
 }
 
@@ -56,7 +56,7 @@ func (a *applier) endWaits(tx *store.Tx, id store.WaitID) {
 func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all []store.Event) {
 	for len(events) > 0 {
 		var next []store.Event
-		keys, work := a.store.Awaited(events)
+		keys, work := a.store.ReadyKeys(events)
 		a.work += work
 		for _, p := range keys {
 			for served := true; served; {
@@ -79,15 +79,15 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 }
 
 // serveNext runs the first waiter on p and reports whether there was one.
-func (a *applier) serveNext(tx *store.Tx, p store.Place) bool {
+func (a *applier) serveNext(tx *store.Tx, p store.WaitKey) bool {
 	w := tx.NextWaiter(p)
 	if w == nil {
 		return false
 	}
 	c := command.Call{Spec: a.lookup(w.Command), DB: w.DB, User: w.User}
-	c.Args = c.Spec.Do.Wait(w.Args).Alone([]byte(p.Key))
+	c.Args = c.Spec.Do.Wait(w.Args).ForKey([]byte(p.Key))
 	reply := a.write(tx, &c)
-	tx.EndWait(w.ID)
+	tx.RemoveWaiter(w.ID)
 	a.ended = append(a.ended, endedWait{id: w.ID, outcome: command.Replied, reply: reply})
 	return true
 }

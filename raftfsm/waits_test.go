@@ -151,12 +151,12 @@ func TestWaitersAreReplicated(t *testing.T) {
 	if err := r.prop.EndWaits(t.Context(), store.WaitID{Process: 2}); err != nil { // 4 and 7
 		t.Fatal(err)
 	}
-	if got := r.waits.take(); len(got) != 2 || r.store.Waiting() != 4 {
-		t.Errorf("released %q, %d still waiting", got, r.store.Waiting())
+	if got := r.waits.take(); len(got) != 2 || r.store.WaiterCount() != 4 {
+		t.Errorf("released %q, %d still waiting", got, r.store.WaiterCount())
 	}
 	r.elect()
-	if got := r.waits.take(); len(got) != 4 || r.store.Waiting() != 0 || !r.digestIsValid() {
-		t.Errorf("after an election: released %q, %d still waiting", got, r.store.Waiting())
+	if got := r.waits.take(); len(got) != 4 || r.store.WaiterCount() != 0 || !r.digestIsValid() {
+		t.Errorf("after an election: released %q, %d still waiting", got, r.store.WaiterCount())
 	}
 }
 
@@ -194,7 +194,7 @@ func TestWaiterMemoryIsBounded(t *testing.T) {
 func TestLargeWaitersLeaveSpaceForSmallOnes(t *testing.T) {
 	r := newWaitRig(t)
 	seq := uint64(1)
-	for size := 8 << 20; size > store.WaiterShare; size /= 2 {
+	for size := 8 << 20; size > store.WaiterAllowance; size /= 2 {
 		for ; r.do(seq, "BLPOP "+strings.Repeat("k", size)+" 0") == "waits"; seq++ {
 			if seq > 1000 {
 				t.Fatal("large waiters are not limited")
@@ -423,7 +423,7 @@ func TestSnapshotWithInvalidWaiterIsRejected(t *testing.T) {
 			// Brpop is a valid waiter, but changes the digest.
 			t.Errorf("restored a waiter for %s", name)
 		}
-		if twin.store.Waiting() != 0 {
+		if twin.store.WaiterCount() != 0 {
 			t.Error("the state has changed")
 		}
 	}

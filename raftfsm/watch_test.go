@@ -82,7 +82,7 @@ func TestWatcherIsNotifiedBeforeReply(t *testing.T) {
 	r.submit(transaction(nil, set("x", "1"), set("y", "1")))
 	check("a transaction without an origin", "0 set(x)", "0 set(y)")
 
-	r.submit(setUntil("expiring", r.fsm.Instant()+1000))
+	r.submit(setUntil("expiring", r.fsm.Now()+1000))
 	check("a key with a TTL", "0 set(expiring)")
 
 	w.mu.Lock()

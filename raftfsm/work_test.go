@@ -74,7 +74,7 @@ func (r *rig) replay(table *command.Table) *rig {
 func TestReadsInTransactionsHaveNoSideEffects(t *testing.T) {
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)
-	end := r.fsm.Instant() + 1000
+	end := r.fsm.Now() + 1000
 	r.submit(requestWithNumber(t, table, "set expiring v pxat", end))
 	before := r.replay(table).fsm.Digest()
 	r.clock.Advance(2 * 1e9)
@@ -222,7 +222,7 @@ func TestReadWorkPerTransactionIsLimited(t *testing.T) {
 		lines = append(lines, fmt.Sprintf("set key:%d v", i))
 	}
 	r.submit(calls(t, table, lines...)...)
-	limit := store.MaxWork / (keys * store.LookWork) / 2
+	limit := store.MaxWork / (keys * store.LookupWork) / 2
 	queue := calls(t, table, "set a 1")
 	for range 2 * limit {
 		queue = append(queue, call(t, table, "keys *"))

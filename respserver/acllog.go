@@ -82,7 +82,7 @@ const scriptContext = "lua"
 // RecordScriptDenial records in ACL LOG that a script called a command that its user may not run.
 // origin is the ID of the script's client, or 0 if another node forwarded the script. It is safe
 // for concurrent use.
-func (s *Server) DeniedInScript(origin int64, c *command.Call, why acl.Denial, object []byte) {
+func (s *Server) RecordScriptDenial(origin int64, c *command.Call, why acl.Denial, object []byte) {
 	if why == acl.DeniedCommand {
 		object = []byte(c.Spec.FullName())
 	}
@@ -102,7 +102,7 @@ func (l *aclLog) record(c *client, a *aclDenial) {
 // add counts and logs a denial. c is nil if the client is not connected to this node.
 func (l *aclLog) add(s *Server, c *client, context string, a *aclDenial) {
 	l.counts[a.reason].Add(1)
-	limit := s.runtimeConfig().AccessLog
+	limit := s.runtimeConfig().ACLLogMaxLen
 	if limit <= 0 {
 		return
 	}

@@ -137,7 +137,7 @@ func (c *client) delayAuthFailure() {
 	c.info.authDelayed.Store(true)
 	defer c.info.authDelayed.Store(false)
 	c.blockedFor += wait
-	for wait > 0 && !c.lc.is(stateClosing) && clock.Pause(c.lc.ctx, min(wait, delayStep)) {
+	for wait > 0 && !c.lc.is(stateClosing) && clock.Sleep(c.lc.ctx, min(wait, delayStep)) {
 		wait -= delayStep
 	}
 }

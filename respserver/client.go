@@ -56,9 +56,9 @@ type session struct {
 	identity   identity
 	authorized bool
 	muted      muteMode
-	track      tracker // CLIENT TRACKING state
-	noTouch    bool    // reads do not update key access statistics
-	runtime    *Tuning // source of the reader's current limits
+	track      tracker        // CLIENT TRACKING state
+	noTouch    bool           // reads do not update key access statistics
+	runtime    *RuntimeConfig // source of the reader's current limits
 }
 
 // muteMode is the CLIENT REPLY mode.

@@ -42,7 +42,7 @@ func checkClusterRules(c *client, e *entry, args [][]byte) error {
 	if !c.cluster {
 		return nil
 	}
-	return e.spec.Clustered(args)
+	return e.spec.ClusterCheck(args)
 }
 
 // slot returns the hash slot of a command's keys, or of the whole transaction for EXEC.

@@ -49,7 +49,7 @@ func startCluster(tb testing.TB) (clients, others *testServer, shard *fakeShard)
 	others = start(tb, func(c *respserver.Config) {
 		c.Shard = shard
 		c.Identity.ClusterPort = 7000
-		c.Tuning.DebugCommand = "yes"
+		c.Runtime.DebugCommand = "yes"
 	})
 	return serveCluster(tb, others), others, shard
 }
@@ -225,20 +225,20 @@ func TestClusterClientsStayConnectedOnStepDown(t *testing.T) {
 	stays.want("SET foo 1", "OK")
 	reads.want("READONLY", "OK")
 	other.want("GET foo", "1")
-	clients.node.setOutcome(command.Refused)
+	clients.node.setOutcome(command.Rejected)
 	stays.want("SET foo 2", movedFoo)
 	stays.want("MULTI", "OK")
 	stays.want("SET foo 2", "QUEUED")
 	stays.want("EXEC", movedFoo)
-	clients.Retire()
+	clients.StartDrain()
 	stays.want("SET foo 2", movedFoo)
 	clients.dial(t).want("GET foo", "1") // new connections are served too
-	if !clients.Retired(t.Context(), quietPeriod, nil) {
+	if !clients.WaitDrained(t.Context(), quietPeriod, nil) {
 		t.Error("the drain waits for clients that may stay connected")
 	}
 	reads.wantClosed()
 	other.wantClosed()
-	clients.Stay()
+	clients.StopDrain()
 	blocked := clients.dial(t)
 	blocked.want("SET foo 3", movedFoo)
 	blocked.send("DEBUG SLEEP 1000")
@@ -261,7 +261,7 @@ func TestClusterClientsAreRedirectedBeforeShutdown(t *testing.T) {
 	defer cancel()
 	gone := make(chan struct{})
 	go func() {
-		clients.Leave(ctx)
+		clients.DrainClusterClients(ctx)
 		close(gone)
 	}()
 	for open := true; open; { // the first commands may precede the drain

@@ -195,7 +195,7 @@ func aclDryRun(conn command.Conn, args [][]byte) resp.Value {
 	case acl.DeniedKey:
 		return resp.BulkString("This user has no permissions to access the '" + string(object) + "' key")
 	case acl.DeniedAllKeys:
-		return resp.BulkString(s.Refusal(denial, object).Error())
+		return resp.BulkString(s.DenialError(denial, object).Error())
 	case acl.DeniedChannel:
 		return resp.BulkString("This user has no permissions to access the '" + string(object) + "' channel")
 	case acl.Permitted:

@@ -61,7 +61,7 @@ func getKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 			}
 			f.User(c.User())
 			eachKey(f, func(key string) error {
-				if command.SlotOf([]byte(key)) == int(slot) && f.Shows(key) {
+				if command.SlotOf([]byte(key)) == int(slot) && f.CanSeeKey(key) {
 					names = append(names, resp.BulkString(key))
 				}
 				if int64(len(names)) == limit {
@@ -102,7 +102,7 @@ func (l *localState) withSlotCounts(fn func(counts []int) resp.Value) resp.Value
 		return errMasterDownReply
 	}
 	defer func() { <-s.sem }()
-	if !clock.Pause(l.lc.ctx, s.nextScan-clock.Mono()) {
+	if !clock.Sleep(l.lc.ctx, s.nextScan-clock.Mono()) {
 		return errMasterDownReply
 	}
 	started := clock.Mono()

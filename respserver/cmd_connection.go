@@ -90,7 +90,7 @@ func selectInScript(r *store.Reader, args [][]byte) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	r.Use(db)
+	r.Select(db)
 	return resp.OK
 }
 
@@ -217,9 +217,9 @@ func ConnectionSpecs() []*command.Spec {
 	echoSpec := connectionSpec("echo", 2, command.FlagLoading|command.FlagStale|fast, "1.0.0", echo)
 	echoSpec.Do.InScript = func(_ *store.Reader, args [][]byte) resp.Value { return echo(nil, args) }
 	echoSpec.Syntax, echoSpec.Summary = "message", "Returns the message."
-	quitSpec := connectionSpec("quit", -1, always|command.FlagSubscribed|command.FlagQueueless, "1.0.0", quit)
+	quitSpec := connectionSpec("quit", -1, always|command.FlagSubscribed|command.FlagNoQueue, "1.0.0", quit)
 	quitSpec.Summary = "Closes the connection after pending replies are sent."
-	resetSpec := connectionSpec("reset", 1, always|command.FlagSubscribed|command.FlagQueueless, "6.2.0", resetConn)
+	resetSpec := connectionSpec("reset", 1, always|command.FlagSubscribed|command.FlagNoQueue, "6.2.0", resetConn)
 	resetSpec.Summary = "Resets the connection to its initial state."
 	authSpec := connectionSpec("auth", -2, always, "1.0.0", auth)
 	authSpec.Syntax, authSpec.Summary = "[username] password", "Authenticates the connection."
@@ -233,7 +233,7 @@ func ConnectionSpecs() []*command.Spec {
 	}
 	selectSpec := connectionSpec(selectName, 2, command.FlagLoading|command.FlagStale|fast, "1.0.0", selectCommand)
 	selectSpec.Do.InScript = selectInScript
-	selectSpec.Clustered = func(args [][]byte) error {
+	selectSpec.ClusterCheck = func(args [][]byte) error {
 		if n, err := resp.ParseInt(args[1]); err == nil && n != 0 {
 			return resp.ErrClusterSelect
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 // withPassword sets requirepass.
-func withPassword(c *respserver.Config) { c.Tuning.Users = respserver.PortUsers("sesame") }
+func withPassword(c *respserver.Config) { c.Runtime.Users = respserver.PortUsers("sesame") }
 
 // exchange is a command and its expected reply, as formatted by formatReply.
 type exchange struct{ line, reply string }
@@ -79,10 +79,10 @@ func TestReconfigureKeepsAuthenticatedClients(t *testing.T) {
 	r := start(t)
 	old := r.dial(t)
 	old.want("PING", "PONG")
-	r.Tune(respserver.Tuning{Users: respserver.PortUsers("sesame")})
+	r.Reconfigure(respserver.RuntimeConfig{Users: respserver.PortUsers("sesame")})
 	old.want("PING", "PONG")
 	r.dial(t).want("PING", noAuth)
-	r.Tune(respserver.Tuning{})
+	r.Reconfigure(respserver.RuntimeConfig{})
 	r.dial(t).want("AUTH x", "!ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")
 }
 

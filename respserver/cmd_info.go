@@ -172,7 +172,7 @@ func (r *infoReport) server() {
 	r.line("executable", executable)
 	r.line("config_file", id.ConfigFile)
 	r.line("io_threads_active", 0)
-	r.pairs(r.node().More)
+	r.pairs(r.node().Extra)
 }
 
 func osName() string {

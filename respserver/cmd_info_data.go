@@ -63,7 +63,7 @@ func (r *infoReport) stats() {
 	r.line("total_net_output_bytes", st.Net.Out)
 	r.line("instantaneous_input_kbps", fmt.Sprintf("%.2f", in/1024))
 	r.line("instantaneous_output_kbps", fmt.Sprintf("%.2f", out/1024))
-	r.line("rejected_connections", st.Refused)
+	r.line("rejected_connections", st.Rejected)
 	var followers psyncserver.Counts
 	if u := s.cfg.Upstream; u != nil {
 		followers = u.Counts()
@@ -135,12 +135,12 @@ func (r *infoReport) psyncReplicas() {
 	}
 	for _, st := range r.c.srv.cfg.Upstream.Status() {
 		of := "redis"
-		if st.Lives {
+		if st.FieldTTLs {
 			of = "holdfast"
 		}
 		r.line(of+"_stream_id", st.ID)
 		r.line(of+"_stream_offset", st.Offset)
-		if st.Lives {
+		if st.FieldTTLs {
 			r.line(of+"_stream_mark", streamMark(r.c.srv.cfg.Replication, st.Op))
 		}
 		if st.Lost {
@@ -216,7 +216,7 @@ func (r *infoReport) commandStats() {
 }
 
 func (r *infoReport) latencyStats() {
-	t := &r.c.srv.runtimeConfig().Watching
+	t := &r.c.srv.runtimeConfig().Diagnostics
 	if !t.Distribution {
 		return
 	}
@@ -242,7 +242,7 @@ func (r *infoReport) errorStats() {
 func (r *infoReport) keyspace() {
 	for i, db := range r.node().Store.Databases {
 		if db.Keys > 0 {
-			r.line(fmt.Sprintf("db%d", i), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", db.Keys, db.Expiring, db.AverageLife))
+			r.line(fmt.Sprintf("db%d", i), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", db.Keys, db.Expiring, db.AverageTTL))
 		}
 	}
 }

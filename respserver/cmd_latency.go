@@ -8,7 +8,7 @@ import (
 )
 
 func latencyHistory(conn command.Conn, args [][]byte) resp.Value {
-	samples, _ := conn.(*client).srv.cfg.Delays.History(string(args[2]))
+	samples, _ := conn.(*client).srv.cfg.Latency.History(string(args[2]))
 	list := make([]resp.Value, len(samples))
 	for i, s := range samples {
 		list[i] = resp.Array(resp.Int(s.Second), resp.Int(s.Took.Milliseconds()))
@@ -17,7 +17,7 @@ func latencyHistory(conn command.Conn, args [][]byte) resp.Value {
 }
 
 func latencyLatest(conn command.Conn, _ [][]byte) resp.Value {
-	events := conn.(*client).srv.cfg.Delays
+	events := conn.(*client).srv.cfg.Latency
 	var list []resp.Value
 	for _, name := range events.Names() {
 		if samples, worst := events.History(name); len(samples) > 0 {
@@ -33,11 +33,11 @@ func latencyReset(conn command.Conn, args [][]byte) resp.Value {
 	for _, a := range args[2:] {
 		names = append(names, string(a))
 	}
-	return resp.Int(int64(conn.(*client).srv.cfg.Delays.Reset(names...)))
+	return resp.Int(int64(conn.(*client).srv.cfg.Latency.Reset(names...)))
 }
 
 func latencyGraph(conn command.Conn, args [][]byte) resp.Value {
-	graph := conn.(*client).srv.cfg.Delays.Graph(string(args[2]))
+	graph := conn.(*client).srv.cfg.Latency.Graph(string(args[2]))
 	if graph == "" {
 		return resp.Err(resp.NoLatencySamples.Of(resp.OptionName(args[2])))
 	}
@@ -45,7 +45,7 @@ func latencyGraph(conn command.Conn, args [][]byte) resp.Value {
 }
 
 func latencyDoctor(conn command.Conn, _ [][]byte) resp.Value {
-	return resp.Verbatim(latencyReport(conn.(*client).srv.cfg.Delays))
+	return resp.Verbatim(latencyReport(conn.(*client).srv.cfg.Latency))
 }
 
 // latencyHistogram returns the call count and cumulative latency histogram, in microseconds, of

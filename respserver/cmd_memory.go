@@ -13,7 +13,7 @@ import (
 )
 
 // MemoryLimits holds the node's memory limits.
-type Memory struct {
+type MemoryLimits struct {
 	Max    int64  // maxmemory
 	Policy string // maxmemory-policy
 	Limit  int64  // memory-limit, or the host's limit; 0 for none
@@ -28,7 +28,7 @@ type footprint struct {
 	data     int64 // keys and values
 	clients  int64 // buffered requests and replies
 	keys     int
-	limits   Memory
+	limits   MemoryLimits
 	// Memory used by scripts and functions, and their counts.
 	scripts, functions                       int64
 	scriptCount, functionCount, libraryCount int

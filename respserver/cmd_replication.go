@@ -23,12 +23,12 @@ const ContactOption = "holdfast-node"
 
 // Contact holds the information that other nodes need to reach a node and its cluster.
 type Contact struct {
-	ID      string
-	RunID   string   // as in INFO
-	Cluster string   // cluster ID; empty if the node has not joined one
-	Addr    string   // Raft address; empty if there is none
-	Members []string // Raft addresses of the other members
-	Follows string   // "host port" from the node's replicaof, until it joins a cluster
+	ID        string
+	RunID     string   // as in INFO
+	Cluster   string   // cluster ID; empty if the node has not joined one
+	Addr      string   // Raft address; empty if there is none
+	Members   []string // Raft addresses of the other members
+	ReplicaOf string   // "host port" from the node's replicaof, until it joins a cluster
 }
 
 // reply encodes the contact as name-value pairs. Later releases may add fields.
@@ -43,7 +43,7 @@ func (c *Contact) reply() resp.Value {
 		resp.BulkString("cluster"), resp.BulkString(c.Cluster),
 		resp.BulkString("raft"), resp.BulkString(c.Addr),
 		resp.BulkString("members"), resp.Array(members...),
-		resp.BulkString("follows"), resp.BulkString(c.Follows),
+		resp.BulkString("follows"), resp.BulkString(c.ReplicaOf),
 	)
 }
 
@@ -66,7 +66,7 @@ func ParseContact(v resp.Value) (c Contact, err error) {
 				c.Members = append(c.Members, string(m.Bytes()))
 			}
 		case "follows":
-			c.Follows = string(value.Bytes())
+			c.ReplicaOf = string(value.Bytes())
 		}
 	}
 	if c.ID == "" {
@@ -92,7 +92,7 @@ func replconf(conn command.Conn, args [][]byte) resp.Value {
 			return contact.reply()
 		case "capa":
 			c.replica.Marked = c.replica.Marked || value == "eof"
-			c.replica.Lives = c.replica.Lives || value == psyncserver.CapaLives
+			c.replica.FieldTTLs = c.replica.FieldTTLs || value == psyncserver.CapaFieldTTLs
 		case "listening-port":
 			port, err := resp.ParseInt(args[i+1])
 			if err != nil {

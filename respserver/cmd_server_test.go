@@ -58,7 +58,7 @@ func TestMasterIsConfirmed(t *testing.T) {
 	}
 	r.node.setRole(respserver.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true, Loading: true})
 	p.want("ROLE", "[slave 10.0.0.1 :6380 sync :7]")
-	r.node.setRole(respserver.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true, NamedUntil: time.Nanosecond})
+	r.node.setRole(respserver.Role{MasterHost: "10.0.0.1", MasterPort: 6380, LinkUp: true, MasterValidUntil: time.Nanosecond})
 	p.want("ROLE", "[slave  :0 connect :7]") // the master's address is too old to report
 	if got := p.do("INFO replication"); !strings.Contains(got, "master_host:\r\nmaster_port:0\r\nmaster_link_status:down\r\n") {
 		t.Errorf("INFO replication: %s", got)
@@ -291,7 +291,7 @@ func TestSmallServerCommands(t *testing.T) {
 		t.Error(got)
 	}
 	for _, allowed := range []string{"yes", "local"} {
-		r.Tune(respserver.Tuning{DebugCommand: allowed})
+		r.Reconfigure(respserver.RuntimeConfig{DebugCommand: allowed})
 		p.want("DEBUG SLEEP 0.001", "OK")
 		p.want("DEBUG SLEEP x", "!ERR value is not a valid float")
 		p.want("DEBUG WHAT", "!ERR unknown subcommand or wrong number of arguments for 'WHAT'. Try DEBUG HELP.")

@@ -18,7 +18,7 @@ func startSentinelPort(t *testing.T, changes ...func(*respserver.Config)) (*test
 	hub := pubsub.NewHub(pubsub.Limits{})
 	n := newFakeNode()
 	base := baseConfig(n)
-	cfg := respserver.Config{Identity: base.Identity, Tuning: base.Tuning, Sentinel: true, Hub: hub, Info: sentinelInfo{}}
+	cfg := respserver.Config{Identity: base.Identity, Runtime: base.Runtime, Sentinel: true, Hub: hub, Info: sentinelInfo{}}
 	role := &command.Spec{
 		Name: "role", Arity: 1, Flags: command.FlagFast, Group: "server",
 		Do: command.Locally(func(command.Conn, [][]byte) resp.Value { return resp.Array(resp.BulkString("sentinel")) }),
@@ -122,7 +122,7 @@ func TestMessagesKeepTheirOrder(t *testing.T) {
 
 // A subscriber that does not read is closed without affecting the others.
 func TestSlowSubscriberIsClosed(t *testing.T) {
-	r, hub := startSentinelPort(t, func(c *respserver.Config) { c.Tuning.PubSubOutput.Hard = 1 << 20 })
+	r, hub := startSentinelPort(t, func(c *respserver.Config) { c.Runtime.PubSubOutput.Hard = 1 << 20 })
 	hub.SetLimits(pubsub.Limits{Bytes: 1 << 20})
 	slow, quick := r.dial(t), r.dial(t)
 	slow.want("SUBSCRIBE a", "[subscribe a :1]")

@@ -58,7 +58,7 @@ func exec(conn command.Conn, _ [][]byte) resp.Value {
 	switch {
 	case t.hasLogged || reads && c.forwardsReads():
 		// Memory or disk space may have run out since the commands were queued.
-		if err := c.state.role.Shortage(c.srv.cfg.NoMemory, &command.Request{Exec: &t.exec}); err != nil {
+		if err := c.state.role.CheckCapacity(c.srv.cfg.CheckMemory, &command.Request{Exec: &t.exec}); err != nil {
 			return resp.Err(resp.ExecAborted(err))
 		}
 		s.kind = stepLog
@@ -94,7 +94,7 @@ func watch(conn command.Conn, args [][]byte) resp.Value {
 	var known bool
 	if c.forwardsReads() {
 		known = c.state.wait(func(ctx context.Context) (err error) {
-			versions, err = c.srv.cfg.Passed.Versions(ctx, c.sess.db, names)
+			versions, err = c.srv.cfg.Forwarder.Versions(ctx, c.sess.db, names)
 			return err
 		})
 	} else {
@@ -128,15 +128,15 @@ func TransactionSpecs() []*command.Spec {
 			Complexity: "O(1)", Do: command.Locally(do),
 		}
 	}
-	multi := spec("multi", 1, fast|command.FlagQueueless, multi)
+	multi := spec("multi", 1, fast|command.FlagNoQueue, multi)
 	multi.Since, multi.Summary = "1.2.0", "Starts a transaction. Subsequent commands are queued until EXEC."
-	exec := spec(execName, 1, common|command.FlagSkipSlowlog|command.FlagQueueless, exec)
+	exec := spec(execName, 1, common|command.FlagSkipSlowlog|command.FlagNoQueue, exec)
 	exec.Since, exec.Summary = "1.2.0", "Executes the queued commands atomically, unless a watched key has changed."
 	exec.Complexity = "Depends on commands in the transaction"
-	discard := spec("discard", 1, fast|command.FlagQueueless, discard)
+	discard := spec("discard", 1, fast|command.FlagNoQueue, discard)
 	discard.Since, discard.Summary = "2.0.0", "Discards the transaction and unwatches all keys."
 	discard.Complexity = "O(N), when N is the number of queued commands"
-	watch := spec("watch", -2, fast|command.FlagQueueless, watch)
+	watch := spec("watch", -2, fast|command.FlagNoQueue, watch)
 	watch.Since, watch.Summary = "2.2.0", "Watches keys, so that the next EXEC aborts if any of them changes."
 	watch.Complexity, watch.Syntax = "O(1) for every key.", "key [key ...]"
 	watch.Keys = []command.Keys{{Flags: command.KeyRO, First: 1, Last: -1, Step: 1}}

@@ -94,7 +94,7 @@ func (s *Server) writtenIndex(role *Role) (index uint64) {
 		index = s.cfg.Replication.Index()
 	}
 	if role.Forward {
-		index = max(index, s.cfg.Passed.Written())
+		index = max(index, s.cfg.Forwarder.Written())
 	}
 	return index
 }
@@ -103,7 +103,7 @@ func (s *Server) writtenIndex(role *Role) (index uint64) {
 // the master, and returns 0 if that fails.
 func (s *Server) ackCount(ctx context.Context, role *Role, index uint64) (n int64) {
 	if role.Forward {
-		n, err := s.cfg.Passed.Acknowledged(ctx, index)
+		n, err := s.cfg.Forwarder.Acknowledged(ctx, index)
 		if err != nil {
 			return 0
 		}

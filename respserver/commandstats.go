@@ -122,7 +122,7 @@ func (s *Server) callStats(e *entry) callStats {
 
 // CommandTotals returns the number of executed commands and their total duration. CONFIG RESETSTAT
 // resets both.
-func (s *Server) Served() (commands int64, elapsed time.Duration) {
+func (s *Server) CommandTotals() (commands int64, elapsed time.Duration) {
 	for i := range s.stats.shards {
 		for j := range s.stats.shards[i].calls {
 			if n := s.stats.shards[i].calls[j].Load(); n != nil {

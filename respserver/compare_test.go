@@ -20,7 +20,7 @@ func TestSizeLimitsBeforeAuthMatchRedis(t *testing.T) {
 	dialPeer(t, redis.Addr()).want("CONFIG SET requirepass secret", "OK")
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		// The default.
-		c.Users, c.Tuning.Users, c.Tuning.Requests.MaxBulk = nil, respserver.PortUsers("secret"), 32<<20
+		c.Users, c.Runtime.Users, c.Runtime.Requests.MaxBulk = nil, respserver.PortUsers("secret"), 32<<20
 	})
 	for _, header := range []string{
 		"*10\r\n$16385\r\n", "*1\r\n$100000000\r\n", "*1\r\n$536870912\r\n", "*1\r\n$536870913\r\n", "*1\r\n$-1\r\n", "*1\r\n$x\r\n",
@@ -127,7 +127,7 @@ func TestClientMemoryMatchesRedis(t *testing.T) {
 // As in redis-server, a reply above the hard limit closes the connection without being sent.
 func TestHardOutputLimitMatchesRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--client-output-buffer-limit", "normal 100000 0 0")
-	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.NormalOutput.Hard = 100_000 })
+	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.NormalOutput.Hard = 100_000 })
 	ends := func(addr string) (seen []string) {
 		p := dialPeer(t, addr)
 		for _, line := range []string{"SETRANGE a 14999 x", "SETRANGE b 79999 x", "SETRANGE c 199999 x"} {

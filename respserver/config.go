@@ -31,14 +31,14 @@ type Config struct {
 	// LocalReads skips leadership confirmation for reads (read-mode local).
 	LocalReads bool
 	// Runtime holds the initial runtime parameters; see Server.Reconfigure.
-	Tuning Tuning
+	Runtime RuntimeConfig
 
 	Submit  Submitter
 	Confirm Confirmer
 	// ReadBarrier returns nil once the local state includes every write that the master had
 	// acknowledged before the call. It defaults to Confirm, which is equivalent on the master.
-	Fresh       Confirmer
-	Passed      Passed // required if Role.Forward can be set
+	ReadBarrier Confirmer
+	Forwarder   Forwarder // required if Role.Forward can be set
 	Data        Data
 	Roles       Roles
 	Replication Replication
@@ -48,7 +48,7 @@ type Config struct {
 	Users       Users    // if nil, Runtime.Users is used
 	UserFile    UserFile // nil without an ACL file
 	Joiner      Joiner
-	Upstream    *psyncserver.Upstream // serves Redis replicas; may be nil
+	Upstream    *psyncserver.Server // serves Redis replicas; may be nil
 	Info        InfoSource
 	Hub         *pubsub.Hub // required for SUBSCRIBE
 	Messages    Messages    // required for PUBLISH; nil if the log does not feed Hub
@@ -57,14 +57,14 @@ type Config struct {
 	Tracking *tracking.Table
 	// Latency holds the events that LATENCY reports. If nil, only command events are recorded. The
 	// server sets the threshold.
-	Delays *latency.Events
+	Latency *latency.Events
 
 	// Shutdown implements SHUTDOWN and is called once per command. If it returns nil, the
 	// connection closes without a reply, unless mode.Abort is set to cancel a shutdown.
 	Shutdown func(mode ShutdownMode) error
 
 	// Waiters tracks blocked commands such as BLPOP. If nil, they never block.
-	Waits *Waits
+	Waiters *Waiters
 
 	// WriteGuard returns an error while clients must not write because another server is the
 	// primary. It is called for every write and must be cheap. It may be nil.
@@ -74,7 +74,7 @@ type Config struct {
 	Outage func() string
 	// CheckMemory returns an error if the master has no memory for more data. It is called for
 	// every command that adds data and must be cheap. It may be nil.
-	NoMemory func() error
+	CheckMemory func() error
 
 	// Level returns the cluster's apply level. Commands that need a higher level are rejected. It
 	// may be nil.
@@ -87,14 +87,14 @@ type Config struct {
 	// CommandTimeout limits how long a connection waits for the log or a confirmation before it is
 	// closed. It is a backstop: both have their own timeouts, which should be shorter. The default
 	// is 15s.
-	CommandBound time.Duration
+	CommandTimeout time.Duration
 	// Timeouts is the clock for CommandTimeout and other waits for the log. Nil means real time.
 	Timeouts *clock.Pausable
 	// Throttled, if set, reports whether a read must not run yet. The connection retries it.
 	Throttled func(c *command.Call) bool
 	// WriteTimeout is how long a client with pending replies may read nothing before it is
 	// disconnected. The default is 60s.
-	WriteBound time.Duration
+	WriteTimeout time.Duration
 	// PendingBudget limits the total memory of replies queued for slow readers; beyond it, their
 	// connections stall. If the stalled connections hold as much again, some are closed; see
 	// evictStalled. The default is 512 MiB.
@@ -121,11 +121,11 @@ type Identity struct {
 }
 
 // RuntimeConfig holds the parameters that can change while the server runs.
-type Tuning struct {
+type RuntimeConfig struct {
 	// Users applies if Config.Users is nil. Nil means only the default user, without a password.
 	Users *acl.Users
 	// ACLLogMaxLen is the maximum number of ACL LOG entries.
-	AccessLog int
+	ACLLogMaxLen int
 	// AllChannels grants new users access to all channels by default.
 	AllChannels bool
 	// Databases is the number of databases. Zero means 1.
@@ -151,7 +151,7 @@ type Tuning struct {
 	// ReplicaPriority is reported by INFO as slave_priority.
 	ReplicaPriority int
 	// Diagnostics configures SLOWLOG, LATENCY and MONITOR.
-	Watching      config.Watching
+	Diagnostics   config.Monitoring
 	slowThreshold time.Duration // derived from Diagnostics
 }
 
@@ -166,24 +166,24 @@ const (
 func (c Config) withDefaults() Config {
 	c.Clock = cmp.Or(c.Clock, clock.Clock(clock.System{}))
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
-	c.Fresh = cmp.Or(c.Fresh, c.Confirm)
-	if c.Delays == nil {
-		c.Delays = latency.NewEvents(func() int64 { return c.Clock.WallMilli() / 1000 })
+	c.ReadBarrier = cmp.Or(c.ReadBarrier, c.Confirm)
+	if c.Latency == nil {
+		c.Latency = latency.NewEvents(func() int64 { return c.Clock.WallMilli() / 1000 })
 	}
-	c.CommandBound = cmp.Or(c.CommandBound, defaultCommandTimeout)
-	c.WriteBound = cmp.Or(c.WriteBound, defaultWriteTimeout)
+	c.CommandTimeout = cmp.Or(c.CommandTimeout, defaultCommandTimeout)
+	c.WriteTimeout = cmp.Or(c.WriteTimeout, defaultWriteTimeout)
 	c.PendingBudget = cmp.Or(c.PendingBudget, defaultPendingBudget)
 	c.RequestBudget = cmp.Or(c.RequestBudget, defaultRequestBudget)
 	return c
 }
 
-func (t Tuning) withDefaults() Tuning {
+func (t RuntimeConfig) withDefaults() RuntimeConfig {
 	t.MaxClients = cmp.Or(t.MaxClients, defaultMaxClients)
 	t.Databases = max(t.Databases, 1)
 	if t.Users == nil {
 		t.Users = acl.Join(acl.Default())
 	}
-	t.slowThreshold = minSlowThreshold(&t.Watching)
+	t.slowThreshold = minSlowThreshold(&t.Diagnostics)
 	redis := resp.DefaultLimits()
 	t.Requests.MaxBulk = cmp.Or(t.Requests.MaxBulk, redis.MaxBulk)
 	t.Requests.MaxArgs = cmp.Or(t.Requests.MaxArgs, redis.MaxArgs)

@@ -56,7 +56,7 @@ func dataSpecs() []*command.Spec {
 					return resp.Err(resp.ErrNotInteger)
 				}
 			}
-			tx.Set(args[1], store.StringValue(strconv.AppendInt(nil, n+1, 10)), store.KeepDeadline)
+			tx.Set(args[1], store.StringValue(strconv.AppendInt(nil, n+1, 10)), store.KeepTTL)
 			return resp.Int(n + 1)
 		}),
 	}
@@ -64,7 +64,7 @@ func dataSpecs() []*command.Spec {
 		Name: "keys", Arity: 2, Group: "generic",
 		Do: command.Reads(raw, func(r *store.Reader, _ [][]byte) resp.Value { return resp.Int(int64(r.Len())) }),
 	}
-	keys.Do.FrozenFrom = 1001
+	keys.Do.FrozenMinKeys = 1001
 	keys.Do.Frozen = func(f *store.Frozen, db int, _ [][]byte) resp.Value {
 		return resp.Simple("frozen " + strconv.Itoa(f.Len(db)))
 	}

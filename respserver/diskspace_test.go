@@ -10,8 +10,8 @@ import (
 // As the disk fills up, writes that add data are rejected before deletions. Reads are never
 // rejected.
 func TestDeletionsAreAllowedOnLowDisk(t *testing.T) {
-	low := respserver.Role{Master: true, DiskShort: true}
-	full := respserver.Role{Master: true, DiskShort: true, DiskFull: true}
+	low := respserver.Role{Master: true, DiskLow: true}
+	full := respserver.Role{Master: true, DiskLow: true, DiskFull: true}
 	for _, tt := range []struct {
 		name                      string
 		rejectedLow, rejectedFull bool
@@ -27,10 +27,10 @@ func TestDeletionsAreAllowedOnLowDisk(t *testing.T) {
 		{"get", false, false},
 	} {
 		spec := specOf(t, tt.name)
-		if got := low.NoRoom(spec); got != tt.rejectedLow {
+		if got := low.LacksDiskSpace(spec); got != tt.rejectedLow {
 			t.Errorf("%s rejected on a low disk: %t", tt.name, got)
 		}
-		if got := full.NoRoom(spec); got != tt.rejectedFull {
+		if got := full.LacksDiskSpace(spec); got != tt.rejectedFull {
 			t.Errorf("%s rejected on a full disk: %t", tt.name, got)
 		}
 	}

@@ -29,7 +29,7 @@ func (c *client) handle(args [][]byte) {
 		return
 	}
 	s := step{call: call{Call: c.newCall(e, args), entry: e}, muted: muted}
-	if c.tx != nil && !e.spec.Has(command.FlagQueueless) {
+	if c.tx != nil && !e.spec.Has(command.FlagNoQueue) {
 		c.queue(&s)
 		return
 	}
@@ -92,8 +92,8 @@ func (c *client) routeOf(s *command.Spec) command.Route {
 
 func (c *client) newCall(e *entry, args [][]byte) command.Call {
 	return command.Call{
-		Spec: e.spec, DB: c.sess.db, Args: args, User: c.sess.identity.name, Unseen: c.sess.noTouch && !e.isTouch,
-		Clustered: c.cluster && e.spec.Do.Script != nil,
+		Spec: e.spec, DB: c.sess.db, Args: args, User: c.sess.identity.name, NoTouch: c.sess.noTouch && !e.isTouch,
+		ClusterMode: c.cluster && e.spec.Do.Script != nil,
 	}
 }
 
@@ -167,7 +167,7 @@ func (c *client) sendReply(v resp.Value, muted bool) {
 // runLocal runs a local command and replies. If the command may be slow or may affect earlier
 // commands, the pending segment runs first.
 func (c *client) runLocal(s *step) {
-	prompt := s.call.Spec.Flags&(command.FlagFast|command.FlagQueueless) != 0 || s.call.entry.isCaching
+	prompt := s.call.Spec.Flags&(command.FlagFast|command.FlagNoQueue) != 0 || s.call.entry.isCaching
 	if !prompt && !c.runSegmentBefore(s.call.entry, s.muted) {
 		return
 	}
@@ -189,7 +189,7 @@ const (
 // sends any. WATCH has a single reply, and the subscription commands send theirs one by one, except
 // in a transaction.
 func (c *client) collectsReplies(s *command.Spec) bool {
-	return !s.Has(command.FlagQueueless) && (!s.Has(command.FlagSubscribed) || c.inExec())
+	return !s.Has(command.FlagNoQueue) && (!s.Has(command.FlagSubscribed) || c.inExec())
 }
 
 // callLocal calls the handler of a local command, inside or outside a transaction. A panic closes

@@ -19,7 +19,7 @@ const drainPolls = 4
 // unless it has an open transaction or watched keys, or has just sent a connection command. New
 // connections are accepted but held. Redis Cluster clients are still served where possible; see
 // DrainClusterClients.
-func (s *Server) Retire() {
+func (s *Server) StartDrain() {
 	s.mu.Lock()
 	s.mu.hold = true
 	s.mu.Unlock()
@@ -30,13 +30,13 @@ func (s *Server) Retire() {
 // none is left, or false if ctx is canceled. It ignores held connections, and those running a
 // membership change, which itself waits for the handover. seen is an earlier result of IdleTimes,
 // or nil.
-func (s *Server) Retired(ctx context.Context, quiet time.Duration, seen IdleTimes) bool {
+func (s *Server) WaitDrained(ctx context.Context, quiet time.Duration, seen IdleTimes) bool {
 	for {
 		var left int
 		if seen, left = s.closeIdle(seen, quiet); left == 0 {
 			return true
 		}
-		if !clock.Pause(ctx, quiet/drainPolls) {
+		if !clock.Sleep(ctx, quiet/drainPolls) {
 			return false
 		}
 	}
@@ -49,7 +49,7 @@ const clusterQuietPeriod = 300 * time.Millisecond
 // DrainClusterClients drains the Redis Cluster clients that StartDrain leaves connected, before the
 // node stops. Their commands get MOVED, and a connection is closed once it has sent a command and
 // then gone idle. It returns when all are closed or ctx is canceled.
-func (s *Server) Leave(ctx context.Context) {
+func (s *Server) DrainClusterClients(ctx context.Context) {
 	seen := s.IdleTimes()
 	for c, t := range seen {
 		t.since = math.MaxInt64 // the client has not been redirected yet
@@ -57,7 +57,7 @@ func (s *Server) Leave(ctx context.Context) {
 	}
 	s.drain.clusterClients.Store(true)
 	s.drain.active.Store(true)
-	s.Retired(ctx, clusterQuietPeriod, seen)
+	s.WaitDrained(ctx, clusterQuietPeriod, seen)
 }
 
 // IdleTimes records when each connection became idle.
@@ -115,7 +115,7 @@ func (c *client) shouldDrain() bool {
 
 // CloseHeld closes the connections held since StartDrain without executing any of their commands.
 // Later connections are served normally.
-func (s *Server) Release() {
+func (s *Server) CloseHeld() {
 	s.mu.Lock()
 	held := s.mu.held
 	s.mu.hold, s.mu.held = false, nil
@@ -131,9 +131,9 @@ func (s *Server) Release() {
 }
 
 // StopDrain undoes StartDrain.
-func (s *Server) Stay() {
+func (s *Server) StopDrain() {
 	s.drain.active.Store(false)
-	s.Release()
+	s.CloseHeld()
 }
 
 // holdIfDraining holds a new connection if StartDrain was called, and reports whether it did.

@@ -27,9 +27,9 @@ func TestDrainClosesAfterReplies(t *testing.T) {
 	r.node.setHold(true)
 	busy.send("SET a 1")
 	r.node.awaitHeld(t)
-	r.Retire()
+	r.StartDrain()
 	gone := make(chan bool, 1)
-	go func() { gone <- r.Retired(t.Context(), quietPeriod, nil) }()
+	go func() { gone <- r.WaitDrained(t.Context(), quietPeriod, nil) }()
 	idle.wantClosed()
 	select {
 	case <-gone:
@@ -53,7 +53,7 @@ func TestDrainAnswersReceivedCommands(t *testing.T) {
 	r.node.awaitHeld(t)
 	p.send("SET a 2")
 	eventually(t, "the command has arrived", p.arrived)
-	r.Retire()
+	r.StartDrain()
 	r.node.setHold(false)
 	r.node.release(command.Replied)
 	p.wantAll("OK", "OK")
@@ -73,7 +73,7 @@ func TestDrainAnswersReadAheadCommands(t *testing.T) {
 	other := r.dial(t)
 	other.want("PING", "PONG")
 	p.send("SET a 2")
-	r.Retire()
+	r.StartDrain()
 	other.send("CLIENT UNBLOCK 1")
 	other.wantAll(":1")
 	p.wantAll(":0", "OK")
@@ -90,10 +90,10 @@ func TestDrainLetsSlowReadersFinish(t *testing.T) {
 		p.send("GET a")
 	}
 	eventually(t, "all commands are executed", func() bool { return r.Stats().Commands == times+1 && r.Stats().Buffers.Pending > 0 })
-	r.Retire()
+	r.StartDrain()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*quietPeriod)
 	defer cancel()
-	if r.Retired(ctx, quietPeriod, r.IdleTimes()) {
+	if r.WaitDrained(ctx, quietPeriod, r.IdleTimes()) {
 		t.Error("the connection was closed before its replies were sent")
 	}
 	for i := range times {
@@ -102,7 +102,7 @@ func TestDrainLetsSlowReadersFinish(t *testing.T) {
 			t.Fatalf("reply %d: %d bytes, %v", i, len(v.Bytes()), err)
 		}
 	}
-	if !r.Retired(t.Context(), quietPeriod, nil) {
+	if !r.WaitDrained(t.Context(), quietPeriod, nil) {
 		t.Error("the drain did not complete")
 	}
 	p.wantClosed()
@@ -115,10 +115,10 @@ func TestDrainWaitsForTransactions(t *testing.T) {
 			r := start(t)
 			p := r.dial(t)
 			p.want(first, "OK")
-			r.Retire()
+			r.StartDrain()
 			ctx, cancel := context.WithTimeout(t.Context(), 5*quietPeriod)
 			defer cancel()
-			if r.Retired(ctx, quietPeriod, r.IdleTimes()) {
+			if r.WaitDrained(ctx, quietPeriod, r.IdleTimes()) {
 				t.Error("the connection was closed")
 			}
 			if first != "MULTI" {
@@ -135,7 +135,7 @@ func TestDrainWaitsForTransactions(t *testing.T) {
 // drain, clients are served normally.
 func TestDrainHoldsNewConnections(t *testing.T) {
 	r := start(t)
-	r.Retire()
+	r.StartDrain()
 	p := r.dial(t)
 	p.send("SET a 1")
 	r.dial(t)
@@ -143,10 +143,10 @@ func TestDrainHoldsNewConnections(t *testing.T) {
 	if _, err := p.tryRead(5 * quietPeriod); !errors.Is(err, context.DeadlineExceeded) && !timedOut(err) {
 		t.Errorf("a held connection got a reply: %v", err)
 	}
-	if !r.Retired(t.Context(), quietPeriod, nil) {
+	if !r.WaitDrained(t.Context(), quietPeriod, nil) {
 		t.Error("the drain waits for held connections")
 	}
-	r.Release()
+	r.CloseHeld()
 	p.wantClosed()
 	if n := len(r.node.batchSizes()); n != 0 {
 		t.Errorf("%d batches were executed", n)
@@ -155,7 +155,7 @@ func TestDrainHoldsNewConnections(t *testing.T) {
 	late.want("PING", "PONG")
 	late.want("SET a 1", "OK")
 	late.wantClosed() // after its reply
-	r.Stay()
+	r.StopDrain()
 	p = r.dial(t)
 	p.want("SET a 1", "OK")
 	p.want("GET a", "1")
@@ -168,7 +168,7 @@ func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 	p, silent := r.dial(t), r.dial(t)
 	p.want("PING", "PONG")
 	silent.want("PING", "PONG")
-	r.Retire()
+	r.StartDrain()
 	for _, first := range []struct{ line, reply string }{
 		{"PING", "PONG"}, {"SELECT 1", "OK"}, {"CLIENT SETNAME me", "OK"}, {"ECHO a", "a"}, {"AUTH default any", "OK"},
 	} {
@@ -177,7 +177,7 @@ func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 	p.want("SET a 1", "OK")
 	p.wantClosed()
 	silent.want("PING", "PONG")
-	if !r.Retired(t.Context(), quietPeriod, nil) {
+	if !r.WaitDrained(t.Context(), quietPeriod, nil) {
 		t.Error("the drain did not complete")
 	}
 	silent.wantClosed()
@@ -195,16 +195,16 @@ func TestDrainedClientsSeeNoReset(t *testing.T) {
 		idle, held := r.dial(try), r.dial(try)
 		idle.want("PING", "PONG")
 		held.want("PING", "PONG")
-		r.Retire()
+		r.StartDrain()
 		held = r.dial(try)
 		held.send("AUTH secret")
 		r.dial(try)
 		eventually(try, "the third connection is held", func() bool { return r.Stats().Received == 4 })
 		started := time.Now()
-		if !r.Retired(t.Context(), quietPeriod, r.IdleTimes()) {
+		if !r.WaitDrained(t.Context(), quietPeriod, r.IdleTimes()) {
 			t.Fatal("the drain did not complete")
 		}
-		r.Release()
+		r.CloseHeld()
 		var faults []error
 		for name, p := range map[string]*peer{"idle": idle, "held": held} {
 			if err := p.expectEOF(); err != nil {
@@ -266,7 +266,7 @@ func (p fakeForwarder) Acknowledged(_ context.Context, index uint64) (int64, err
 // withForwarding makes the fake node forward commands to the master.
 func withForwarding(p fakeForwarder) func(*respserver.Config) {
 	return func(c *respserver.Config) {
-		c.Passed = p
+		c.Forwarder = p
 		c.Roles.(*fakeNode).setRole(respserver.Role{Forward: true, MasterHost: "m", MasterPort: 1, LinkUp: true})
 	}
 }
@@ -282,9 +282,9 @@ func (n limitedSubmitter) Submit(b *command.Batch) {
 	b.Start()
 	for i := range len(b.Requests) {
 		if r := &b.Requests[i]; i >= n.capacity || string(r.Args[1]) == "huge" {
-			b.End(i, command.Refused, resp.Err(resp.ErrReplyTooBig))
+			b.Complete(i, command.Rejected, resp.Err(resp.ErrReplyTooBig))
 		} else {
-			b.End(i, command.Replied, n.apply(r))
+			b.Complete(i, command.Replied, n.apply(r))
 		}
 	}
 }
@@ -346,7 +346,7 @@ func TestForwardingNodeWithoutMaster(t *testing.T) {
 // answered.
 func TestClientsOfTheFormerMasterAreClosed(t *testing.T) {
 	r := start(t)
-	r.node.setRole(respserver.Role{Sought: true})
+	r.node.setRole(respserver.Role{MistakenForMaster: true})
 	reader, writer, pooled := r.dial(t), r.dial(t), r.dial(t)
 	reader.want("GET a", "null")
 	pooled.want("PING", "PONG")

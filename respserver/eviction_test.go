@@ -94,7 +94,7 @@ func TestRequestMemoryIsReleased(t *testing.T) {
 // clients are authenticated, the new one is rejected, as in Redis.
 func TestUnauthenticatedClientsAreEvictedAtMaxClients(t *testing.T) {
 	const limit = 20
-	r := start(t, withPassword, func(c *respserver.Config) { c.Tuning.MaxClients = limit })
+	r := start(t, withPassword, func(c *respserver.Config) { c.Runtime.MaxClients = limit })
 	p := r.dial(t)
 	p.want("AUTH sesame", "OK")
 	flood(t, r, 3*limit, nil)
@@ -114,7 +114,7 @@ func TestUnauthenticatedClientsAreEvictedAtMaxClients(t *testing.T) {
 func TestIdleClientsAreEvictedOnPasswordlessSentinelPort(t *testing.T) {
 	const limit = 20
 	r, _ := startSentinelPort(t, func(c *respserver.Config) {
-		c.Tuning = respserver.Tuning{MaxClients: limit, Requests: resp.Limits{MaxArgs: 10}}
+		c.Runtime = respserver.RuntimeConfig{MaxClients: limit, Requests: resp.Limits{MaxArgs: 10}}
 	})
 	sub := r.dial(t)
 	sub.want("SUBSCRIBE a", "[subscribe a :1]")

@@ -169,7 +169,7 @@ func TestWatchRunsAfterEarlierWrites(t *testing.T) {
 
 // The queue has a size limit and holds copies of the arguments.
 func TestQueueIsBoundedAndCopied(t *testing.T) {
-	r := start(t, func(c *respserver.Config) { c.Tuning.MaxEntryBytes = 10_000 })
+	r := start(t, func(c *respserver.Config) { c.Runtime.MaxEntryBytes = 10_000 })
 	p := r.dial(t)
 	p.want("MULTI", "OK")
 	p.want("SET a first", "QUEUED")

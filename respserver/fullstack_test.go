@@ -34,7 +34,7 @@ type fullStack struct {
 	loop     *loopback.Loop
 	proposer *raftfsm.Proposer
 	tracked  *tracking.Table
-	waits    *respserver.Waits
+	waits    *respserver.Waiters
 	feed     *notify.Feed
 	role     atomic.Pointer[respserver.Role]
 }
@@ -76,25 +76,25 @@ func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.
 	quiet := slog.New(slog.DiscardHandler)
 	hub := pubsub.NewHub(pubsub.Limits{})
 	w := &fullStack{tracked: tracking.New(tracking.Limits{}), store: store.New(16), feed: notify.New(hub, func() { tb.Error("a message was lost") })}
-	w.waits = respserver.NewWaits(respserver.WaitsConfig{
+	w.waits = respserver.NewWaiters(respserver.WaitersConfig{
 		Process: func() uint64 { return 7 },
 		End:     func(ctx context.Context, id store.WaitID) error { return w.proposer.EndWaits(ctx, id) },
 	})
 	w.fsm = raftfsm.New(raftfsm.Config{
 		Store: w.store, Lookup: table.ByName, Clock: clock.System{}, Log: quiet, Sink: nopSink{},
-		Watch: []raftfsm.Watcher{respserver.NewChanges(w.tracked), w.feed},
+		Watch: []raftfsm.Watcher{respserver.NewInvalidator(w.tracked), w.feed},
 		Waits: w.waits,
 		Called: func(reader int64, c *command.Call, reply resp.Value, work int64) {
-			w.CalledByScript(reader, c, reply, work)
+			w.RecordScriptCall(reader, c, reply, work)
 		},
-		Settle: func(s store.Settings) { w.feed.Select(s.NotifyEvents) },
-		Fatal:  func(err error) { tb.Errorf("the state machine stopped: %v", err) },
+		OnSettings: func(s store.Settings) { w.feed.Select(s.NotifyEvents) },
+		Fatal:      func(err error) { tb.Errorf("the state machine stopped: %v", err) },
 	})
 	w.loop = loopback.New(w.fsm)
 	tb.Cleanup(w.loop.Close)
 	n := newFakeNode()
 	cfg := baseConfig(n)
-	cfg.Tracking, cfg.Hub, cfg.Messages, cfg.Waits = w.tracked, hub, w.feed, w.waits
+	cfg.Tracking, cfg.Hub, cfg.Messages, cfg.Waiters = w.tracked, hub, w.feed, w.waits
 	cfg.Users = w
 	settings := store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20}
 	prop := raftfsm.ProposerConfig{
@@ -114,7 +114,7 @@ func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.
 		running.Wait()
 	})
 	cfg.Table, cfg.Submit, cfg.Confirm, cfg.Roles, cfg.Data = table, w.proposer, w, w, fullStackState{w.fsm, w.proposer}
-	cfg.Level, cfg.SizeOf, cfg.Tuning.MaxEntryBytes = w.fsm.Level, raftfsm.SizeOf, int(settings.MaxEntryBytes)
+	cfg.Level, cfg.SizeOf, cfg.Runtime.MaxEntryBytes = w.fsm.Level, raftfsm.SizeOf, int(settings.MaxEntryBytes)
 	w.establish(tb)
 	w.initUsers(tb, table)
 	w.testServer = serve(tb, n, cfg)
@@ -125,7 +125,7 @@ func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.
 func (w *fullStack) initUsers(tb testing.TB, table *command.Table) {
 	tb.Helper()
 	var args [][]byte
-	for _, arg := range command.ShareUsers(command.UsersMissing, nil) {
+	for _, arg := range command.ShareUsers(command.UsersAddMissing, nil) {
 		args = append(args, []byte(arg))
 	}
 	b := command.NewBatch()

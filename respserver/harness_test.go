@@ -73,7 +73,7 @@ func (n *fakeNode) Info() respserver.Info {
 		Store: n.store.Stats(n.clock.WallMilli()),
 		Raft:  []respserver.Pair{{Name: "raft_term", Value: "7"}},
 
-		Memory: respserver.Memory{Policy: "noeviction"},
+		Memory: respserver.MemoryLimits{Policy: "noeviction"},
 	}
 }
 
@@ -187,12 +187,12 @@ func (n *fakeNode) Submit(b *command.Batch) {
 func (n *fakeNode) end(b *command.Batch, outcome command.Outcome) {
 	for i := range len(b.Requests) {
 		switch outcome {
-		case command.Refused:
-			b.End(i, command.Refused, resp.Err(resp.ErrReadOnly))
+		case command.Rejected:
+			b.Complete(i, command.Rejected, resp.Err(resp.ErrReadOnly))
 		case command.InDoubt:
-			b.End(i, command.InDoubt, resp.Err(resp.ErrInDoubt))
+			b.Complete(i, command.InDoubt, resp.Err(resp.ErrInDoubt))
 		default:
-			b.End(i, command.Replied, n.apply(&b.Requests[i]))
+			b.Complete(i, command.Replied, n.apply(&b.Requests[i]))
 		}
 	}
 }
@@ -205,7 +205,7 @@ func (n *fakeNode) apply(r *command.Request) (reply resp.Value) {
 			return
 		}
 		for _, w := range r.Exec.Watch {
-			tx.Use(w.DB)
+			tx.Select(w.DB)
 			if !tx.Unchanged(w.Key, w.Version) {
 				reply = resp.NullArray
 				return
@@ -282,7 +282,7 @@ type testServer struct {
 func baseConfig(n *fakeNode) respserver.Config {
 	return respserver.Config{
 		Identity: respserver.Identity{Version: "0.1.0", RedisVersion: "7.2.4", RunID: strings.Repeat("a", 40), NodeID: "n1", Port: 6379},
-		Tuning:   respserver.Tuning{Requests: resp.DefaultLimits(), Databases: 16, AccessLog: 128},
+		Runtime:  respserver.RuntimeConfig{Requests: resp.DefaultLimits(), Databases: 16, ACLLogMaxLen: 128},
 		Submit:   n, Confirm: n, Data: n, Roles: n, Replication: n, Info: n, Persist: n, Settings: n,
 		Hub: pubsub.NewHub(pubsub.Limits{}),
 		Shutdown: func(m respserver.ShutdownMode) error {

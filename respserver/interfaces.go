@@ -23,7 +23,7 @@ type Confirmer interface {
 }
 
 // Forwarder provides the state of commands that the node has forwarded to the master.
-type Passed interface {
+type Forwarder interface {
 	// Written returns a log index that covers every completed forwarded command.
 	Written() uint64
 	// Versions returns the master's versions of keys, for WATCH.
@@ -87,7 +87,7 @@ type callerKey struct{}
 
 // CallerFromContext returns the Caller of a context passed to Settings or UserFile. There is none
 // for operations that the node initiates itself.
-func CallerOf(ctx context.Context) (c Caller, known bool) {
+func CallerFromContext(ctx context.Context) (c Caller, known bool) {
 	c, known = ctx.Value(callerKey{}).(Caller)
 	return c, known
 }
@@ -120,10 +120,10 @@ type Info struct {
 	Store   store.Stats
 	Expired int64 // keys expired since startup
 	Evicted int64 // keys evicted since startup
-	Memory  Memory
+	Memory  MemoryLimits
 	Raft    []Pair // fields of the Raft section
 	TLS     []Pair // fields of the TLS section
-	More    []Pair // additional fields of the Server section
+	Extra   []Pair // additional fields of the Server section
 	// Sentinel returns the Sentinel section, including its heading, for TLS or plaintext clients.
 	Sentinel func(tls bool) string
 }

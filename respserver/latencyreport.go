@@ -10,11 +10,11 @@ import (
 
 // Latency events that the node records in addition to the command events.
 const (
-	DelayLog      = "log-sync"
-	DelaySnapshot = "snapshot"
-	DelayConfirm  = "confirmation"
-	DelayMaster   = "no-master"
-	DelayHandover = "handover"
+	EventLogSync      = "log-sync"
+	EventSnapshot     = "snapshot"
+	EventConfirmation = "confirmation"
+	EventNoMaster     = "no-master"
+	EventHandover     = "handover"
 )
 
 type advice struct{ event, meaning, remedy string }
@@ -29,23 +29,23 @@ var eventAdvice = []advice{
 		"The command was waiting for something else. Check the other events, the CPU load, and any long-running commands.",
 	},
 	{
-		DelayLog, "a write to the local log was slow, including its fsync",
+		EventLogSync, "a write to the local log was slow, including its fsync",
 		"The disk is slow or busy. Put the data directory on a dedicated local SSD, and check for other processes that write to it. The master waits only for the fastest quorum, so one slow disk out of three is harmless unless it is the master's.",
 	},
 	{
-		DelaySnapshot, "a snapshot was written",
+		EventSnapshot, "a snapshot was written",
 		"Snapshots do not block commands. If commands are slow at the same times, the disk or the CPU is overloaded.",
 	},
 	{
-		DelayConfirm, "leadership confirmation was slow, which delays reads",
+		EventConfirmation, "leadership confirmation was slow, which delays reads",
 		"A peer or the network between the nodes is slow. With read-mode lease, most reads need no round trip to other nodes.",
 	},
 	{
-		DelayMaster, "no master was known, so clients had to wait",
+		EventNoMaster, "no master was known, so clients had to wait",
 		"The node's log shows why the master changed. Check whether a node was killed, starved of CPU, or cut off from the network.",
 	},
 	{
-		DelayHandover, "clients waited during a planned handover to another node",
+		EventHandover, "clients waited during a planned handover to another node",
 		"Pauses shorter than a second need no action.",
 	},
 }

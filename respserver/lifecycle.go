@@ -140,7 +140,7 @@ func (l *lifecycle) beginBlocked() {
 // spuriously. done reports whether the awaited event has already happened.
 func (l *lifecycle) sleep(timeout time.Duration, over func() bool) (woken <-chan wakeup, unblocked func()) {
 	if timeout > 0 {
-		l.sock.SetReadDeadline(clock.In(timeout))
+		l.sock.SetReadDeadline(clock.Deadline(timeout))
 	}
 	l.setAsleep(true)
 	l.beginBlocked()
@@ -184,7 +184,7 @@ func (l *lifecycle) untilDisconnect() (ctx context.Context, stop func()) {
 				return
 			case why := <-woken:
 				if why == wakeDisconnected {
-					clock.Pause(ctx, halfCloseGrace)
+					clock.Sleep(ctx, halfCloseGrace)
 					cancel()
 				}
 			}

@@ -89,7 +89,7 @@ func serveMemory(t *testing.T, changes ...func(*respserver.Config)) (l *memoryLi
 
 // In protected mode without a password, only local clients are served.
 func TestProtectedMode(t *testing.T) {
-	protected := func(c *respserver.Config) { c.Tuning.Protected = true }
+	protected := func(c *respserver.Config) { c.Runtime.Protected = true }
 	_, srv, dial := serveMemory(t, protected)
 	p := dial("10.0.0.9:1234")
 	if got := formatReply(p.read()); !strings.HasPrefix(got, "!DENIED ") {
@@ -98,10 +98,10 @@ func TestProtectedMode(t *testing.T) {
 	p.wantClosed()
 	dial("127.0.0.1:1234").want("PING", "PONG")
 	dial("[::1]:1234").want("PING", "PONG")
-	if st := srv.Stats(); st.Refused != 1 || st.Received != 3 {
+	if st := srv.Stats(); st.Rejected != 1 || st.Received != 3 {
 		t.Errorf("%+v", st)
 	}
-	srv.Tune(respserver.Tuning{Protected: true, Users: respserver.PortUsers("sesame")})
+	srv.Reconfigure(respserver.RuntimeConfig{Protected: true, Users: respserver.PortUsers("sesame")})
 	dial("10.0.0.9:1234").want("AUTH sesame", "OK")
 }
 
@@ -117,7 +117,7 @@ func TestAcceptErrorsAreRetried(t *testing.T) {
 
 // Connections beyond maxclients get an error, and are counted.
 func TestMaxClients(t *testing.T) {
-	r := start(t, func(c *respserver.Config) { c.Tuning.MaxClients = 2 })
+	r := start(t, func(c *respserver.Config) { c.Runtime.MaxClients = 2 })
 	a, b := r.dial(t), r.dial(t)
 	a.want("PING", "PONG")
 	b.want("PING", "PONG")
@@ -128,7 +128,7 @@ func TestMaxClients(t *testing.T) {
 	a.wantClosed()
 	eventually(t, "a connection slot is free", func() bool { return r.Stats().Connected == 1 })
 	r.dial(t).want("PING", "PONG")
-	if st := r.Stats(); st.Refused != 1 || st.Received != 4 {
+	if st := r.Stats(); st.Rejected != 1 || st.Received != 4 {
 		t.Errorf("%+v", st)
 	}
 }
@@ -140,7 +140,7 @@ func TestIdleTimeout(t *testing.T) {
 	sub.want("SUBSCRIBE a", "[subscribe a :1]")
 	p.want("PING", "PONG")
 	// Only after the subscription is in place.
-	r.Tune(respserver.Tuning{Timeout: 200 * time.Millisecond})
+	r.Reconfigure(respserver.RuntimeConfig{Timeout: 200 * time.Millisecond})
 	p.wantClosed()
 	r.dial(t).wantClosed() // so the subscriber has been idle for longer than the timeout
 	sub.want("PING", "[pong ]")
@@ -188,13 +188,13 @@ func slowReader(t *testing.T, r *testServer, request []byte) {
 // Until then, its pending output is bounded.
 func TestSlowReaders(t *testing.T) {
 	for name, limit := range map[string]func(*respserver.Config){
-		"hard limit": func(c *respserver.Config) { c.Tuning.NormalOutput.Hard = 8 << 20 },
+		"hard limit": func(c *respserver.Config) { c.Runtime.NormalOutput.Hard = 8 << 20 },
 		"soft limit": func(c *respserver.Config) {
-			c.Tuning.NormalOutput = clientconn.OutputLimit{Soft: 4 << 20, SoftFor: 100 * time.Millisecond}
+			c.Runtime.NormalOutput = clientconn.OutputLimit{Soft: 4 << 20, SoftFor: 100 * time.Millisecond}
 		},
-		"no progress":  func(c *respserver.Config) { c.WriteBound = 300 * time.Millisecond },
-		"one reply":    func(c *respserver.Config) { c.WriteBound = 300 * time.Millisecond },
-		"small budget": func(c *respserver.Config) { c.WriteBound, c.PendingBudget = 300*time.Millisecond, 4<<20 },
+		"no progress":  func(c *respserver.Config) { c.WriteTimeout = 300 * time.Millisecond },
+		"one reply":    func(c *respserver.Config) { c.WriteTimeout = 300 * time.Millisecond },
+		"small budget": func(c *respserver.Config) { c.WriteTimeout, c.PendingBudget = 300*time.Millisecond, 4<<20 },
 	} {
 		request := bytes.Repeat(encode("GET a"), 1000)
 		if name == "one reply" {
@@ -226,7 +226,7 @@ func TestSlowReaders(t *testing.T) {
 
 // Unauthenticated clients cannot accumulate pending replies.
 func TestUnauthenticatedOutputIsBounded(t *testing.T) {
-	r := start(t, withPassword, func(c *respserver.Config) { c.WriteBound = 600 * time.Millisecond })
+	r := start(t, withPassword, func(c *respserver.Config) { c.WriteTimeout = 600 * time.Millisecond })
 	// Over TCP, a full receive buffer may also stop the client from sending.
 	_, dial := serveUnix(t, r)
 	p := dial()
@@ -350,12 +350,12 @@ func TestServeStopsWhenContextIsCanceled(t *testing.T) {
 
 // Unset request limits default to those of Redis.
 func TestRequestLimits(t *testing.T) {
-	r := start(t, func(c *respserver.Config) { c.Tuning.Requests = resp.Limits{MaxBulk: 100, MaxArgs: 5} })
+	r := start(t, func(c *respserver.Config) { c.Runtime.Requests = resp.Limits{MaxBulk: 100, MaxArgs: 5} })
 	p := r.dial(t)
 	p.want("SET a "+strings.Repeat("v", 100), "OK")
 	p.send("SET a " + strings.Repeat("v", 101))
 	p.wantAll("!ERR Protocol error: invalid bulk length")
-	r = start(t, func(c *respserver.Config) { c.Tuning.Requests = resp.Limits{MaxQuery: 1000} })
+	r = start(t, func(c *respserver.Config) { c.Runtime.Requests = resp.Limits{MaxQuery: 1000} })
 	p = r.dial(t)
 	p.send("SET a " + strings.Repeat("v", 1000))
 	p.wantClosed()

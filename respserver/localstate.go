@@ -21,7 +21,7 @@ func (l *localState) isLinearizable() bool { return l.role.actsAsMaster() && !l.
 // awaitReadBarrier waits until the local state is recent enough for the next reads, and reports
 // whether it succeeded.
 func (l *localState) awaitReadBarrier() bool {
-	return !l.isLinearizable() || l.wait(l.srv.cfg.Fresh.Confirm)
+	return !l.isLinearizable() || l.wait(l.srv.cfg.ReadBarrier.Confirm)
 }
 
 const maxExpireRounds = 16
@@ -53,7 +53,7 @@ func (l *localState) wait(fn func(ctx context.Context) error) bool {
 	return err == nil
 }
 
-func (l *localState) checkMemory() error { return l.role.checkMemory(l.srv.cfg.NoMemory) }
+func (l *localState) checkMemory() error { return l.role.checkMemory(l.srv.cfg.CheckMemory) }
 
 // confirmedRole returns the role to report to the client. The node claims to be master only if
 // leadership is confirmed during the call; otherwise it reports a replica without a master.
@@ -65,8 +65,8 @@ func (l *localState) confirmedRole() Role {
 	if r.Master && !l.wait(l.srv.cfg.Confirm.Confirm) {
 		return Role{Loading: r.Loading}
 	}
-	if r.NamedUntil != 0 && l.srv.cfg.Clock.Boot() >= r.NamedUntil {
-		r.MasterHost, r.MasterPort, r.MasterTLSPort, r.MasterCluster, r.LinkUp = "", 0, 0, Place{}, false
+	if r.MasterValidUntil != 0 && l.srv.cfg.Clock.Boot() >= r.MasterValidUntil {
+		r.MasterHost, r.MasterPort, r.MasterTLSPort, r.MasterCluster, r.LinkUp = "", 0, 0, Endpoint{}, false
 	}
 	return r
 }

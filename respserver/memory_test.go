@@ -16,7 +16,7 @@ func TestWritesAreRejectedWhenOutOfMemory(t *testing.T) {
 	var short atomic.Bool
 	r := start(t, func(cfg *respserver.Config) {
 		cfg.Table = fullTable(t)
-		cfg.NoMemory = func() error {
+		cfg.CheckMemory = func() error {
 			if short.Load() {
 				return resp.ErrOOM
 			}

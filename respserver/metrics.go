@@ -69,7 +69,7 @@ func serverMetrics() []metric {
 		gauge("redis_max_clients", "The value of maxclients.", func(s *metricValues) float64 { return float64(s.stats.MaxClients) }),
 		gauge("redis_config_maxclients", "The value of maxclients (alias of redis_max_clients).", func(s *metricValues) float64 { return float64(s.stats.MaxClients) }),
 		counter("redis_connections_received_total", "Connections accepted, including rejected ones.", func(s *metricValues) float64 { return float64(s.stats.Received) }),
-		counter("redis_rejected_connections_total", "Connections rejected by maxclients or protected-mode.", func(s *metricValues) float64 { return float64(s.stats.Refused) }),
+		counter("redis_rejected_connections_total", "Connections rejected by maxclients or protected-mode.", func(s *metricValues) float64 { return float64(s.stats.Rejected) }),
 		counter("redis_evicted_clients_total", "Connections closed because of the client memory budgets or maxclients.",
 			func(s *metricValues) float64 { return float64(s.stats.Closed.Evicted) }),
 		counter("redis_commands_processed_total", "Commands executed.", func(s *metricValues) float64 { return float64(s.stats.Commands) }),
@@ -81,9 +81,9 @@ func serverMetrics() []metric {
 		gauge("redis_tracking_total_keys", "Keys in the tracking table.", func(s *metricValues) float64 { return float64(s.stats.Tracking.Keys) }),
 		gauge("redis_tracking_total_items", "Key-client pairs in the tracking table.", func(s *metricValues) float64 { return float64(s.stats.Tracking.Items) }),
 		gauge("redis_tracking_total_prefixes", "Prefixes tracked in broadcast mode.", func(s *metricValues) float64 { return float64(s.stats.Tracking.Prefixes) }),
-		gauge("redis_slowlog_length", "Entries in the slow log.", func(s *metricValues) float64 { return float64(s.stats.Slow.Kept) }),
-		gauge("redis_slowlog_last_id", "ID of the latest slow log entry, or -1 before the first.", func(s *metricValues) float64 { return float64(s.stats.Slow.Last) }),
-		gauge("redis_last_slow_execution_duration_seconds", "Duration of the latest slow log entry.", func(s *metricValues) float64 { return s.stats.Slow.Took.Seconds() }),
+		gauge("redis_slowlog_length", "Entries in the slow log.", func(s *metricValues) float64 { return float64(s.stats.Slow.Len) }),
+		gauge("redis_slowlog_last_id", "ID of the latest slow log entry, or -1 before the first.", func(s *metricValues) float64 { return float64(s.stats.Slow.LastID) }),
+		gauge("redis_last_slow_execution_duration_seconds", "Duration of the latest slow log entry.", func(s *metricValues) float64 { return s.stats.Slow.LastDuration.Seconds() }),
 		gauge("redis_memory_used_bytes", "Memory in use, excluding garbage (used_memory in INFO).", func(s *metricValues) float64 { return float64(s.mem.used) }),
 		gauge("redis_memory_used_peak_bytes", "Peak heap size, including garbage.", func(s *metricValues) float64 { return float64(s.mem.peak) }),
 		gauge("redis_memory_used_rss_bytes", "Resident set size of the process.", func(s *metricValues) float64 { return float64(s.mem.resident) }),
@@ -132,7 +132,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	for _, e := range c.srv.stats.errors.list() {
 		ch <- prometheus.MustNewConstMetric(c.errors, prometheus.CounterValue, float64(e.n), e.code)
 	}
-	events := c.srv.cfg.Delays
+	events := c.srv.cfg.Latency
 	for _, name := range events.Names() {
 		if samples, _ := events.History(name); len(samples) > 0 {
 			last := samples[len(samples)-1]

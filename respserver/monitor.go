@@ -79,7 +79,7 @@ func (s *Server) feedMonitors(db int, from string, q *call) {
 	}
 	line = append(strconv.AppendInt(append(line, " ["...), int64(db), 10), ' ')
 	line = append(append(line, from...), ']')
-	for _, arg := range q.entry.formatArgs(q.Args, maxMonitorArgs, maxMonitorArgBytes, s.runtimeConfig().Watching.Arguments) {
+	for _, arg := range q.entry.formatArgs(q.Args, maxMonitorArgs, maxMonitorArgBytes, s.runtimeConfig().Diagnostics.Arguments) {
 		line = appendQuoted(append(line, ' '), arg)
 	}
 	s.diag.monitors.Publish(monitorChannel, line)

@@ -33,12 +33,12 @@ var prechecks = [...]struct {
 	{checkWriteGuard, (*command.Spec).IsWrite},
 	{checkLevel, func(s *command.Spec) bool { return s.Level != 0 }},
 	{checkMemory, func(s *command.Spec) bool {
-		return s.Has(command.FlagDenyOOM) || !s.Has(command.FlagQueueless)
+		return s.Has(command.FlagDenyOOM) || !s.Has(command.FlagNoQueue)
 	}},
 	{checkDisk, func(s *command.Spec) bool {
 		return s.Do.Route == command.RouteWrite || s.Do.Route == command.RouteReplicated
 	}},
-	{checkClusterRules, func(s *command.Spec) bool { return s.Clustered != nil }},
+	{checkClusterRules, func(s *command.Spec) bool { return s.ClusterCheck != nil }},
 }
 
 func prechecksFor(s *command.Spec) []precheck {
@@ -99,7 +99,7 @@ func checkPermission(c *client, e *entry, args [][]byte) error {
 		object = []byte(e.name)
 	}
 	c.srv.diag.aclLog.record(c, &aclDenial{reason: reasonOf(denial), object: object, user: u.Name(), userExists: true})
-	return e.spec.Refusal(denial, object)
+	return e.spec.DenialError(denial, object)
 }
 
 // checkLoading rejects commands while the state is catching up after startup or being replaced by a
@@ -150,7 +150,7 @@ func checkLevel(c *client, e *entry, _ [][]byte) error {
 // checkMemory rejects commands that add data when memory is exhausted. As in Redis, no command can
 // be queued in a transaction then, because the queue uses memory too.
 func checkMemory(c *client, e *entry, args [][]byte) error {
-	if !e.spec.Has(command.FlagDenyOOM) && (c.tx == nil || e.spec.Has(command.FlagQueueless)) {
+	if !e.spec.Has(command.FlagDenyOOM) && (c.tx == nil || e.spec.Has(command.FlagNoQueue)) {
 		return nil
 	}
 	err := c.state.checkMemory()
@@ -162,7 +162,7 @@ func checkMemory(c *client, e *entry, args [][]byte) error {
 }
 
 func checkDisk(c *client, e *entry, _ [][]byte) error {
-	if c.state.role.NoRoom(e.spec) {
+	if c.state.role.LacksDiskSpace(e.spec) {
 		return resp.ErrDisk
 	}
 	return nil

@@ -169,7 +169,7 @@ func dialPeer(tb testing.TB, addr string) *peer {
 // both protocols. Each case uses a new connection.
 func TestCommandRepliesMatchRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
-	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.DebugCommand = "yes" })
+	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.DebugCommand = "yes" })
 	for _, pipeline := range [][]string{
 		{"PING"},
 		{"PING hello"},

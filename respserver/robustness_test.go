@@ -44,7 +44,7 @@ func TestBlockedClientDisconnectWithUnreadInput(t *testing.T) {
 
 // Watched keys are limited in number and size, and watching a key again uses no more memory.
 func TestWatchedKeysAreBounded(t *testing.T) {
-	r := start(t, func(c *respserver.Config) { c.Tuning.MaxEntryBytes = 10_000 })
+	r := start(t, func(c *respserver.Config) { c.Runtime.MaxEntryBytes = 10_000 })
 	p := r.dial(t)
 	for range 300 {
 		p.want("WATCH a b a", "OK")
@@ -139,7 +139,7 @@ func TestRemovingPasswordAdmitsConnectedClients(t *testing.T) {
 	r := start(t, withPassword)
 	p := r.dial(t)
 	p.want("GET a", "!NOAUTH Authentication required.")
-	r.Tune(respserver.Tuning{Databases: 16})
+	r.Reconfigure(respserver.RuntimeConfig{Databases: 16})
 	p.want("GET a", "null")
 	p.want("RESET", "RESET")
 	p.want("GET a", "null")
@@ -173,8 +173,8 @@ func TestNoUserDataInLogsListsOrMetrics(t *testing.T) {
 	var log logBuffer
 	r := start(t, withPassword, func(c *respserver.Config) {
 		c.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-		c.CommandBound = 500 * time.Millisecond
-		c.Tuning.Requests.MaxQuery = 1 << 20
+		c.CommandTimeout = 500 * time.Millisecond
+		c.Runtime.Requests.MaxQuery = 1 << 20
 		var err error
 		if c.Table, err = command.Join(dataSpecs(), respserver.ConnectionSpecs(), respserver.TransactionSpecs(), respserver.ServerSpecs(),
 			[]*command.Spec{fault}); err != nil {
@@ -240,7 +240,7 @@ func TestConfigSetInDoubt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := start(t, func(c *respserver.Config) {
-				c.CommandBound = 500 * time.Millisecond
+				c.CommandTimeout = 500 * time.Millisecond
 				c.Settings = stubSettings{c.Settings, answer}
 			})
 			p := r.dial(t)

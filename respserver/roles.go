@@ -8,7 +8,7 @@ import (
 )
 
 // Endpoint is an address at which a node serves clients.
-type Place struct {
+type Endpoint struct {
 	Host          string
 	Port, TLSPort int // if TLSPort is 0, TLS clients use Port
 }
@@ -25,16 +25,16 @@ type Role struct {
 	MasterHost                string
 	MasterPort, MasterTLSPort int
 	// MasterCluster is the master's address for Redis Cluster clients.
-	MasterCluster Place
+	MasterCluster Endpoint
 	// MasterValidUntil is the clock.Boot time until which the master's address may be reported.
 	// Zero means no limit.
-	NamedUntil time.Duration
+	MasterValidUntil time.Duration
 	// Alone is true if no other node can become master. Commands then wait for the log
 	// indefinitely.
 	Alone bool
 	// With DiskLow, the master rejects writes that grow the dataset. With DiskFull, it rejects all
 	// writes.
-	DiskShort, DiskFull bool
+	DiskLow, DiskFull bool
 	// LinkUp is true if this replica has recently heard from the master.
 	LinkUp bool
 	// Forward is true if the node serves clients on behalf of the master. Submit then forwards all
@@ -45,12 +45,12 @@ type Role struct {
 	// MistakenForMaster is true if the node was recently master, so a proxy may still route clients
 	// to it. Connections accepted in this state are closed after their first READONLY error, so
 	// that the client rediscovers the master.
-	Sought bool
+	MistakenForMaster bool
 }
 
 // selectAddr returns the address at which another node serves clients of the same kind as c: its
 // data port or Redis Cluster port, with or without TLS.
-func (c *client) selectAddr(data, cluster Place) (host string, port int) {
+func (c *client) selectAddr(data, cluster Endpoint) (host string, port int) {
 	at := data
 	if c.cluster {
 		at = cluster
@@ -62,7 +62,7 @@ func (c *client) selectAddr(data, cluster Place) (host string, port int) {
 }
 
 func (r *Role) masterAddr(c *client) (host string, port int) {
-	return c.selectAddr(Place{r.MasterHost, r.MasterPort, r.MasterTLSPort}, r.MasterCluster)
+	return c.selectAddr(Endpoint{r.MasterHost, r.MasterPort, r.MasterTLSPort}, r.MasterCluster)
 }
 
 // actsAsMaster reports whether clients can write and read the latest state through this node.
@@ -71,11 +71,11 @@ func (r *Role) actsAsMaster() bool { return r.Master || r.Forward }
 // LacksDiskSpace reports whether there is too little disk space for a command. Commands that Redis
 // rejects when out of memory are rejected first; the others remain available for longer, so that
 // clients can free space.
-func (r *Role) NoRoom(s *command.Spec) bool {
+func (r *Role) LacksDiskSpace(s *command.Spec) bool {
 	if s.Do.Route != command.RouteWrite && s.Do.Route != command.RouteReplicated {
 		return false
 	}
-	return r.DiskFull || r.DiskShort && s.Has(command.FlagDenyOOM)
+	return r.DiskFull || r.DiskLow && s.Has(command.FlagDenyOOM)
 }
 
 // checkMemory returns the result of check on the master, and nil on other nodes or if check is nil.
@@ -88,12 +88,12 @@ func (r *Role) checkMemory(fn func() error) error {
 
 // CheckCapacity returns an error if the node lacks the memory or disk space for a request.
 // checkMemory is Config.CheckMemory.
-func (r *Role) Shortage(checkMemory func() error, q *command.Request) error {
+func (r *Role) CheckCapacity(checkMemory func() error, q *command.Request) error {
 	rejection := r.checkMemory(checkMemory)
 	switch {
 	case rejection != nil && q.Any(func(c *command.Call) bool { return c.Spec.Has(command.FlagDenyOOM) }):
 		return rejection
-	case q.Any(func(c *command.Call) bool { return r.NoRoom(c.Spec) }):
+	case q.Any(func(c *command.Call) bool { return r.LacksDiskSpace(c.Spec) }):
 		return resp.ErrDisk
 	}
 	return nil
@@ -108,15 +108,15 @@ type Roles interface {
 type ReplicaState struct {
 	Host    string
 	Port    int
-	TLSPort int    // if 0, TLS clients use Port
-	Cluster Place  // address for Redis Cluster clients
-	Acked   uint64 // highest log index that the replica has fsynced and acknowledged
-	Lag     int    // seconds since the last response
-	Up      bool   // the replica is reachable
+	TLSPort int      // if 0, TLS clients use Port
+	Cluster Endpoint // address for Redis Cluster clients
+	Acked   uint64   // highest log index that the replica has fsynced and acknowledged
+	Lag     int      // seconds since the last response
+	Up      bool     // the replica is reachable
 }
 
 func (r *ReplicaState) addrFor(c *client) (host string, port int) {
-	return c.selectAddr(Place{r.Host, r.Port, r.TLSPort}, r.Cluster)
+	return c.selectAddr(Endpoint{r.Host, r.Port, r.TLSPort}, r.Cluster)
 }
 
 // Replication reports replication progress.

@@ -48,7 +48,7 @@ func (s *step) request() command.Request {
 	if s.waiter != nil {
 		r.Wait = s.waiter.id
 	}
-	r.Cached = s.isTracked()
+	r.Tracked = s.isTracked()
 	return r
 }
 
@@ -195,18 +195,18 @@ func (g *segment) Panicked(c *command.Call) { g.srv.recordPanic(c) }
 
 // Called records a command called by a read-only script.
 func (g *segment) Called(c *command.Call, reply resp.Value, work int64) {
-	g.srv.CalledByScript(g.cursor.reader, c, reply, work)
+	g.srv.RecordScriptCall(g.cursor.reader, c, reply, work)
 }
 
 // Denied records an ACL denial inside a read-only script.
 func (g *segment) Denied(c *command.Call, why acl.Denial, object []byte) {
-	g.srv.DeniedInScript(g.id, c, why, object)
+	g.srv.RecordScriptDenial(g.id, c, why, object)
 }
 
 // Ran records the execution time of a read in a transaction.
 func (g *segment) Ran(x *command.Exec, i int, work int64) {
-	x.Note(i, g.timing.laps.End(work))
-	g.timing.measured += x.RanFor(i)
+	x.SetDuration(i, g.timing.laps.End(work))
+	g.timing.measured += x.Duration(i)
 }
 
 // prefetch prefetches the keys that steps[from:to] read from r's selected database.
@@ -219,7 +219,7 @@ func (g *segment) prefetch(r *store.Reader) {
 			}
 		}
 	}
-	r.Warm(keys)
+	r.Prefetch(keys)
 	clear(keys)
 	g.cursor.keys = keys
 }
@@ -247,7 +247,7 @@ func (g *segment) submit(from int) {
 		g.batch.Origin = g.id
 	}
 	b := g.batch
-	b.Elsewhere = !g.state.role.actsAsMaster()
+	b.ToMaster = !g.state.role.actsAsMaster()
 	for i := from; i < len(g.steps); i++ {
 		if s := &g.steps[i]; s.kind != stepAnswered {
 			b.Requests = append(b.Requests, s.request())
@@ -269,11 +269,11 @@ func (g *segment) submit(from int) {
 	for i := from; i < len(g.steps); i++ {
 		if s := &g.steps[i]; s.kind != stepAnswered {
 			r := &b.Requests[n]
-			s.reply, s.runTime, s.rejected = r.Reply, r.Ran, r.Outcome == command.Refused
-			g.timing.measured += r.Ran
+			s.reply, s.runTime, s.rejected = r.Reply, r.Duration, r.Outcome == command.Rejected
+			g.timing.measured += r.Duration
 			if r.Exec != nil {
-				for i := range r.Exec.Ran {
-					g.timing.measured += r.Exec.Ran[i]
+				for i := range r.Exec.Durations {
+					g.timing.measured += r.Exec.Durations[i]
 				}
 			}
 			g.inDoubt = g.inDoubt || r.Outcome == command.InDoubt

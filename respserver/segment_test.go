@@ -129,7 +129,7 @@ func TestWritesAreRejectedWithoutDiskSpace(t *testing.T) {
 	q.send("MULTI", "SET a 2")
 	q.wantAll("OK", "QUEUED")
 	batches := r.node.batches.Load()
-	r.node.setRole(respserver.Role{Master: true, DiskShort: true})
+	r.node.setRole(respserver.Role{Master: true, DiskLow: true})
 	p.send("GET a", "SET a 3", "INCR a", "GET a", "PING")
 	p.wantAll("1", misconf, misconf, "1", "PONG")
 	q.send("EXEC", "MULTI", "GET a", "EXEC", "MULTI", "SET a 4", "EXEC")
@@ -220,7 +220,7 @@ func TestLargeScansUseFrozenView(t *testing.T) {
 // A write or transaction that exceeds the entry size limit is rejected before it reaches the log.
 func TestOversizedEntriesAreRejected(t *testing.T) {
 	r := start(t, func(c *respserver.Config) {
-		c.Tuning.MaxEntryBytes = 1000
+		c.Runtime.MaxEntryBytes = 1000
 		c.SizeOf = func(r *command.Request) int {
 			n := 0
 			for _, a := range r.Args {
@@ -262,7 +262,7 @@ func TestInDoubtClosesTheConnection(t *testing.T) {
 func TestRejectedWritesKeepConnectionOpen(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
-	r.node.setOutcome(command.Refused)
+	r.node.setOutcome(command.Rejected)
 	p.send("SET a 1", "SET a 2")
 	p.wantAll(readOnly, readOnly)
 	r.node.setOutcome(command.Pending)
@@ -298,7 +298,7 @@ func TestCloseClientsAnswersInFlightCommands(t *testing.T) {
 
 // A command that the log never completes does not hang its connection forever.
 func TestStuckCommandsTimeOut(t *testing.T) {
-	short := func(c *respserver.Config) { c.CommandBound = 100 * time.Millisecond }
+	short := func(c *respserver.Config) { c.CommandTimeout = 100 * time.Millisecond }
 	t.Run("write", func(t *testing.T) {
 		r := start(t, short)
 		p := r.dial(t)
@@ -324,7 +324,7 @@ func TestStuckCommandsTimeOut(t *testing.T) {
 // If no other node can become master, a command waits for the log indefinitely, as in Redis.
 func TestSoleMasterHasNoCommandTimeout(t *testing.T) {
 	const bound = 100 * time.Millisecond
-	r := start(t, func(c *respserver.Config) { c.CommandBound, c.Tuning.Timeout = bound, 2*bound })
+	r := start(t, func(c *respserver.Config) { c.CommandTimeout, c.Runtime.Timeout = bound, 2*bound })
 	r.node.setRole(respserver.Role{Master: true, Alone: true})
 	p := r.dial(t)
 	r.node.setHold(true)
@@ -341,7 +341,7 @@ func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
 	var timeouts clock.Pausable
 	timeouts.Pause()
 	r := start(t, func(c *respserver.Config) {
-		c.CommandBound, c.Tuning.Timeout, c.Timeouts = bound, 4*bound, &timeouts
+		c.CommandTimeout, c.Runtime.Timeout, c.Timeouts = bound, 4*bound, &timeouts
 	})
 	p := r.dial(t)
 	r.node.setHold(true)

@@ -123,7 +123,7 @@ func TestUntrustedClientsCannotStopOrPause(t *testing.T) {
 	}
 	near := r.dial(t)
 	near.want("SHUTDOWN ABORT", "!ERR No shutdown in progress.")
-	r.Tune(respserver.Tuning{Users: respserver.PortUsers("sesame")})
+	r.Reconfigure(respserver.RuntimeConfig{Users: respserver.PortUsers("sesame")})
 	remote = dialPeer(t, ln.Addr().String())
 	remote.want("SHUTDOWN", noAuth)
 	remote.want("AUTH sesame", "OK")
@@ -212,7 +212,7 @@ func TestSentinelInfoFieldOrder(t *testing.T) {
 // Proxy health checks end with QUIT, so the Sentinel port answers it before closing, even without
 // authentication.
 func TestSentinelPortAnswersQuit(t *testing.T) {
-	r, _ := startSentinelPort(t, func(c *respserver.Config) { c.Tuning.Users = respserver.PortUsers("secret") })
+	r, _ := startSentinelPort(t, func(c *respserver.Config) { c.Runtime.Users = respserver.PortUsers("secret") })
 	p := r.dial(t)
 	p.sendBytes([]byte("QUIT\r\nPING\r\n"))
 	p.wantAll("OK")

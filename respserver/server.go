@@ -26,7 +26,7 @@ type Server struct {
 	cfg      Config
 	table    *table
 	renames  renameMap // nil if no command is renamed
-	runtime  atomic.Pointer[Tuning]
+	runtime  atomic.Pointer[RuntimeConfig]
 	tick     atomic.Int64 // advanced by housekeep
 	waitTick atomic.Int64 // like tick, but follows Config.Timeouts
 	outputs  *clientconn.Pool
@@ -78,17 +78,17 @@ func New(cfg Config) *Server {
 	}
 	s.tick.Store(1)
 	s.waitTick.Store(1)
-	s.Tune(cfg.Tuning)
+	s.Reconfigure(cfg.Runtime)
 	return s
 }
 
 // Reconfigure replaces the runtime parameters. As in Redis, authenticated connections stay
 // authenticated when the password changes.
-func (s *Server) Tune(t Tuning) {
+func (s *Server) Reconfigure(t RuntimeConfig) {
 	t = t.withDefaults()
 	s.runtime.Store(&t)
-	s.diag.slow.trim(t.Watching.SlowKept)
-	s.cfg.Delays.SetThreshold(t.Watching.Threshold)
+	s.diag.slow.trim(t.Diagnostics.SlowMaxLen)
+	s.cfg.Latency.SetThreshold(t.Diagnostics.Threshold)
 	limit := int64(maxTrackingBytes)
 	if s.cfg.Sentinel { // has no keys to track, but anyone can enable tracking
 		limit = s.cfg.PendingBudget
@@ -98,7 +98,7 @@ func (s *Server) Tune(t Tuning) {
 	})
 }
 
-func (s *Server) runtimeConfig() *Tuning { return s.runtime.Load() }
+func (s *Server) runtimeConfig() *RuntimeConfig { return s.runtime.Load() }
 
 // Serve accepts connections until ctx is canceled or the listener fails. It then closes the
 // listener and the connections, letting in-flight commands finish first. It returns nil if ctx was
@@ -159,7 +159,7 @@ func (s *Server) leave() {
 	s.mu.ending = ending
 	s.mu.Unlock()
 	cancelServe()
-	s.Release()
+	s.CloseHeld()
 	for _, c := range s.clients() {
 		c.lc.closeAfterReply()
 	}
@@ -198,7 +198,7 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) erro
 			return err
 		}
 		s.cfg.Log.Warn("accept failed", "err", err, "pause", pause)
-		if !clock.Pause(ctx, pause) {
+		if !clock.Sleep(ctx, pause) {
 			return nil
 		}
 		pause = min(2*pause, maxAcceptBackoff)
@@ -240,7 +240,7 @@ func (s *Server) newClient(ctx context.Context, sock *clientconn.Socket, cluster
 	c.state = localState{srv: s, lc: &c.lc}
 	if s.cfg.Roles != nil {
 		c.state.role = s.cfg.Roles.Role()
-		c.misrouted = c.state.role.Sought
+		c.misrouted = c.state.role.MistakenForMaster
 	}
 	c.lc.init(context.WithoutCancel(ctx), sock, s.tick.Load())
 	c.out.Init(sock, s.outputs)
@@ -341,9 +341,9 @@ func (s *Server) housekeep(ctx context.Context) {
 	}
 }
 
-func (s *Server) enforceTimeouts(c *client, tick int64, t *Tuning) {
+func (s *Server) enforceTimeouts(c *client, tick int64, t *RuntimeConfig) {
 	waited := c.lc.waitingFor(s.waitTick.Load())
-	if waited > clientconn.Ticks(s.cfg.CommandBound) && !s.cfg.Roles.Role().Alone {
+	if waited > clientconn.Ticks(s.cfg.CommandTimeout) && !s.cfg.Roles.Role().Alone {
 		s.cfg.Log.Warn("abandoning command: timed out waiting for the log or the cluster", "client", c.id)
 		c.lc.cancel()
 	}
@@ -354,7 +354,7 @@ func (s *Server) enforceTimeouts(c *client, tick int64, t *Tuning) {
 	if idle > 0 && !c.info.isListening() && c.lc.idleFor(tick) > idle && c.out.LastProgress() < tick-idle {
 		c.lc.closeAfterReply()
 	}
-	bound := s.cfg.WriteBound
+	bound := s.cfg.WriteTimeout
 	if c.lc.is(stateClosing) {
 		bound = min(bound, closeTimeout)
 	}

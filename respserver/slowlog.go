@@ -55,10 +55,10 @@ type slowEntry struct {
 }
 
 // minSlowThreshold returns the lower of the SLOWLOG and LATENCY thresholds that are enabled.
-func minSlowThreshold(w *config.Watching) time.Duration {
+func minSlowThreshold(w *config.Monitoring) time.Duration {
 	const never = 1<<63 - 1
 	threshold := time.Duration(never)
-	if w.SlowerThan >= 0 && w.SlowKept > 0 {
+	if w.SlowerThan >= 0 && w.SlowMaxLen > 0 {
 		threshold = w.SlowerThan
 	}
 	if w.Threshold > 0 {
@@ -73,14 +73,14 @@ func (s *Server) recordSlow(q *call, w *timeBreakdown, clientID func() (from, na
 	if q.Spec.Has(command.FlagFast) {
 		event = "fast-command"
 	}
-	s.cfg.Delays.Note(event, w.total())
-	t := &s.runtimeConfig().Watching
+	s.cfg.Latency.Note(event, w.total())
+	t := &s.runtimeConfig().Diagnostics
 	if t.SlowerThan < 0 || w.total() < t.SlowerThan || q.Spec.Has(command.FlagSkipSlowlog) {
 		return
 	}
 	e := slowEntry{second: s.cfg.Clock.WallMilli() / 1000, elapsed: w.total(), args: append(q.entry.slowArgs(q.Args, t), w.String())}
 	e.client, e.name = clientID()
-	s.diag.slow.add(t.SlowKept, e)
+	s.diag.slow.add(t.SlowMaxLen, e)
 }
 
 // Scripts block all writes, and formatting a command can take longer than running it. MONITOR and
@@ -94,7 +94,7 @@ const (
 // RecordScriptCall records a command called by a client's script. Its duration is estimated from
 // work, at about one nanosecond per unit. reader is the client ID if the script's reads are
 // tracked, and otherwise 0. It is safe for concurrent use.
-func (s *Server) CalledByScript(reader int64, c *command.Call, reply resp.Value, work int64) {
+func (s *Server) RecordScriptCall(reader int64, c *command.Call, reply resp.Value, work int64) {
 	if reader != 0 {
 		rememberCall(s.tracking, reader, c)
 	}
@@ -106,7 +106,7 @@ func (s *Server) CalledByScript(reader int64, c *command.Call, reply resp.Value,
 		k.countLookups(q.entry.lookups, reply)
 	}
 	s.stats.shards[0].add(&k)
-	if c.Before >= maxScriptArgs && k.elapsed < slowScriptCall {
+	if c.PriorArgs >= maxScriptArgs && k.elapsed < slowScriptCall {
 		return
 	}
 	if s.diag.monitors.Active() {
@@ -117,7 +117,7 @@ func (s *Server) CalledByScript(reader int64, c *command.Call, reply resp.Value,
 	}
 }
 
-func (e *entry) slowArgs(args [][]byte, t *config.Watching) []string {
+func (e *entry) slowArgs(args [][]byte, t *config.Monitoring) []string {
 	limit := t.SlowArgs
 	if len(args) > limit {
 		limit--
@@ -153,17 +153,17 @@ func (l *slowLog) trimLocked(limit int) {
 
 // SlowStats describes the slow log.
 type SlowStats struct {
-	Kept int           // number of entries
-	Last int64         // ID of the latest entry; -1 before the first
-	Took time.Duration // duration of the latest entry; 0 if the log is empty
+	Len          int           // number of entries
+	LastID       int64         // ID of the latest entry; -1 before the first
+	LastDuration time.Duration // duration of the latest entry; 0 if the log is empty
 }
 
 func (l *slowLog) stats() SlowStats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	st := SlowStats{Kept: len(l.mu.entries), Last: l.mu.created - 1}
-	if st.Kept > 0 {
-		st.Took = l.mu.entries[st.Kept-1].elapsed
+	st := SlowStats{Len: len(l.mu.entries), LastID: l.mu.created - 1}
+	if st.Len > 0 {
+		st.LastDuration = l.mu.entries[st.Len-1].elapsed
 	}
 	return st
 }

@@ -15,11 +15,11 @@ import (
 )
 
 // withDiagnostics makes SLOWLOG record every command, then applies change.
-func withDiagnostics(change func(w *config.Watching)) func(*respserver.Config, *raftfsm.ProposerConfig) {
+func withDiagnostics(change func(w *config.Monitoring)) func(*respserver.Config, *raftfsm.ProposerConfig) {
 	return func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
-		c.Tuning.Watching = config.Default().Watching
-		c.Tuning.Watching.SlowerThan = 0
-		change(&c.Tuning.Watching)
+		c.Runtime.Diagnostics = config.Default().Monitoring
+		c.Runtime.Diagnostics.SlowerThan = 0
+		change(&c.Runtime.Diagnostics)
 	}
 }
 
@@ -48,7 +48,7 @@ func slowCommands(p *peer, own bool) (lines []string) {
 // Both omit passwords.
 func TestSlowLogEntriesMatchRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--slowlog-log-slower-than", "0", "--slowlog-max-len", "1000")
-	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.Arguments, w.SlowKept = config.ArgumentsAll, 1000 }))
+	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.Arguments, w.SlowMaxLen = config.ArgumentsAll, 1000 }))
 	long := strings.Repeat("x", 200)
 	play := func(addr string, own bool) []string {
 		p := dialPeer(t, addr)
@@ -71,7 +71,7 @@ func TestSlowLogEntriesMatchRedis(t *testing.T) {
 
 // SLOWLOG, LATENCY and MONITOR reply like redis-server.
 func TestSlowLogRepliesMatchRedis(t *testing.T) {
-	redis, w := testkit.StartRedis(t), startFullStack(t, withDiagnostics(func(w *config.Watching) { w.SlowerThan = time.Hour }))
+	redis, w := testkit.StartRedis(t), startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.SlowerThan = time.Hour }))
 	for _, line := range []string{
 		"SLOWLOG", "SLOWLOG GET", "SLOWLOG GET 1", "SLOWLOG GET -1", "SLOWLOG GET -2", "SLOWLOG GET x", "SLOWLOG GET 1 2", "SLOWLOG LEN", "SLOWLOG LEN x", "SLOWLOG RESET",
 		"SLOWLOG WHAT", "LATENCY", "LATENCY LATEST", "LATENCY LATEST x", "LATENCY HISTORY", "LATENCY HISTORY command", "LATENCY RESET", "LATENCY RESET command other",
@@ -98,7 +98,7 @@ var monitorLine = regexp.MustCompile(`^\d+\.\d{6} \[(\d+ )[^\]]*\] (.*)$`)
 // MONITOR reports the same commands as redis-server, in the same format and order.
 func TestMonitorOutputMatchesRedis(t *testing.T) {
 	redis := testkit.StartRedis(t)
-	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.Arguments = config.ArgumentsAll }))
+	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.Arguments = config.ArgumentsAll }))
 	play := func(addr string) (lines []string) {
 		m, p := dialPeer(t, addr), dialPeer(t, addr)
 		m.want("MONITOR", "OK")
@@ -128,7 +128,7 @@ func TestMonitorOutputMatchesRedis(t *testing.T) {
 // By default, SLOWLOG and MONITOR redact values, key suffixes and other potentially sensitive
 // arguments. Command names, options and counts are shown.
 func TestSensitiveArgumentsAreRedacted(t *testing.T) {
-	w := startFullStack(t, withDiagnostics(func(*config.Watching) {}))
+	w := startFullStack(t, withDiagnostics(func(*config.Monitoring) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
 	p.do("SLOWLOG RESET")
@@ -168,8 +168,8 @@ func TestSensitiveArgumentsAreRedacted(t *testing.T) {
 // An entry splits the command's time into waiting and running.
 func TestSlowLogIncludesTimeBreakdown(t *testing.T) {
 	const threshold = 20 * time.Millisecond
-	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.SlowerThan, w.Threshold = threshold, threshold }),
-		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.DebugCommand = "yes" })
+	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.SlowerThan, w.Threshold = threshold, threshold }),
+		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.DebugCommand = "yes" })
 	p := w.dial(t)
 	last := func() (line string) {
 		entries := slowCommands(p, false)
@@ -204,8 +204,8 @@ func TestSlowLogIncludesTimeBreakdown(t *testing.T) {
 
 // A monitoring client that does not read is closed without affecting other clients.
 func TestSlowMonitorsAreClosed(t *testing.T) {
-	w := startFullStack(t, withDiagnostics(func(w *config.Watching) { w.Arguments = config.ArgumentsAll }),
-		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Tuning.PubSubOutput.Hard = 1 << 20 })
+	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.Arguments = config.ArgumentsAll }),
+		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.PubSubOutput.Hard = 1 << 20 })
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
 	line := "ECHO " + strings.Repeat("x", 4000)
@@ -221,7 +221,7 @@ func TestSlowMonitorsAreClosed(t *testing.T) {
 // MONITOR reports only a script's first commands, because formatting them prolongs the script and
 // so blocks writes.
 func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
-	w := startFullStack(t, withDiagnostics(func(*config.Watching) {}))
+	w := startFullStack(t, withDiagnostics(func(*config.Monitoring) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
 	p.do("EVAL while(redis.call('incr','n')<2000)do(redis.call)('get','a')end 0")
@@ -236,7 +236,7 @@ func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
 
 // CLIENT LIST flags monitoring clients, and RESET leaves MONITOR mode.
 func TestResetStopsMonitor(t *testing.T) {
-	w := startFullStack(t, withDiagnostics(func(*config.Watching) {}))
+	w := startFullStack(t, withDiagnostics(func(*config.Monitoring) {}))
 	m, p := w.dial(t), w.dial(t)
 	m.want("MONITOR", "OK")
 	if got := p.do("CLIENT LIST"); !strings.Contains(got, " flags=O ") {

@@ -29,7 +29,7 @@ func flushBytes(t *testing.T, c *client, n int) {
 func TestSlowClientIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		serverEnd, _ := net.Pipe()
-		s := New(Config{Table: new(command.Table), WriteBound: time.Second})
+		s := New(Config{Table: new(command.Table), WriteTimeout: time.Second})
 		c := s.newClient(context.Background(), clientconn.NewSocket(serverEnd), false)
 		defer c.lc.close()
 		flushBytes(t, c, 4*writeChunk)
@@ -51,7 +51,7 @@ func TestReadingIsNotIdling(t *testing.T) {
 		s := New(Config{Table: new(command.Table)})
 		c := s.newClient(context.Background(), clientconn.NewSocket(serverEnd), false)
 		defer c.lc.close()
-		limits := &Tuning{Timeout: time.Second}
+		limits := &RuntimeConfig{Timeout: time.Second}
 		flushBytes(t, c, 4*writeChunk)
 		c.lc.begin(1)
 		c.lc.end(1)

@@ -13,4 +13,4 @@ const detectsHangUpBehindData = false
 
 // arrived waits long enough for loopback delivery, because there is no portable way to inspect the
 // send queue.
-func (p *peer) arrived() bool { return clock.Pause(p.tb.Context(), 100*time.Millisecond) }
+func (p *peer) arrived() bool { return clock.Sleep(p.tb.Context(), 100*time.Millisecond) }

@@ -105,11 +105,11 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 		p.send("GET a")
 		eventually(p.tb, "the commands have arrived", p.arrived)
 		idle := r.dial(p.tb)
-		runtime := baseConfig(r.node).Tuning
+		runtime := baseConfig(r.node).Runtime
 		runtime.Timeout = time.Millisecond
-		r.Tune(runtime)
+		r.Reconfigure(runtime)
 		idle.wantClosed() // proves that the timeout was checked for both clients
-		r.Retire()
+		r.StartDrain()
 		r.node.setHold(false)
 		r.node.release(command.Replied)
 		p.wantAll("OK", "OK", "OK", "3")

@@ -154,7 +154,7 @@ func TestWakingKeepsRepliesInOrder(t *testing.T) {
 // A closed connection frees its slot, whatever its state. Lowering maxclients does not disconnect
 // existing clients.
 func TestClosedConnectionsFreeTheirSlots(t *testing.T) {
-	r := start(t, func(c *respserver.Config) { c.Tuning.MaxClients = 3 })
+	r := start(t, func(c *respserver.Config) { c.Runtime.MaxClients = 3 })
 	r.node.twoReplicas(0)
 	for range 5 {
 		a, b, c := r.dial(t), r.dial(t), r.dial(t)
@@ -172,7 +172,7 @@ func TestClosedConnectionsFreeTheirSlots(t *testing.T) {
 	}
 	p := r.dial(t)
 	p.want("PING", "PONG")
-	r.Tune(respserver.Tuning{MaxClients: 1})
+	r.Reconfigure(respserver.RuntimeConfig{MaxClients: 1})
 	over := r.dial(t)
 	over.wantAll("!ERR max number of clients reached")
 	p.want("PING", "PONG")

@@ -17,7 +17,7 @@ import (
 // Stats holds the server's statistics since startup or the last CONFIG RESETSTAT.
 type Stats struct {
 	Connected, Blocked, PubSub int
-	Received, Refused          int64 // connections
+	Received, Rejected         int64 // connections
 	Commands                   int64
 	Net                        struct{ In, Out int64 } // bytes
 	Keyspace                   struct{ Hits, Misses int64 }
@@ -47,7 +47,7 @@ func (s *Server) Stats() Stats {
 	all := s.clientStats()
 	st := Stats{
 		Connected: all.connected, Blocked: all.blocked, PubSub: all.pubSub, MaxClients: s.runtimeConfig().MaxClients,
-		Received: s.stats.received.Load(), Refused: s.stats.refused.Load(),
+		Received: s.stats.received.Load(), Rejected: s.stats.refused.Load(),
 		Commands: s.stats.commands.Load(), Errors: s.stats.errors.sum.Load(), Panics: s.stats.panics.Load(),
 		Buffers:  BufferStats{Pending: s.outputs.Pending(), MaxInput: all.input, MaxOutput: all.output},
 		Closed:   DisconnectStats{TooSlow: s.stats.tooSlow.Load(), Evicted: s.stats.evicted.Load()},
@@ -220,5 +220,5 @@ func (n *errorCounts) reset() {
 
 func (s *Server) recordPanic(c *command.Call) {
 	s.stats.panics.Add(1)
-	s.cfg.Log.Error("read command panicked", "cmd", c.Spec.FullName(), "location", crash.Place())
+	s.cfg.Log.Error("read command panicked", "cmd", c.Spec.FullName(), "location", crash.Location())
 }

@@ -121,7 +121,7 @@ func TestReconfigureChangesRequestLimits(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a "+strings.Repeat("v", 200), "OK")
-	r.Tune(respserver.Tuning{Requests: resp.Limits{MaxBulk: 100}})
+	r.Reconfigure(respserver.RuntimeConfig{Requests: resp.Limits{MaxBulk: 100}})
 	p.want("PING", "PONG") // applies the new limits to the next command
 	p.send("SET a " + strings.Repeat("v", 200))
 	p.wantAll("!ERR Protocol error: invalid bulk length")
@@ -157,7 +157,7 @@ func TestUnixSocket(t *testing.T) {
 	n := newFakeNode()
 	cfg := baseConfig(n)
 	cfg.Table = dataTable(t)
-	cfg.Tuning.Protected = true
+	cfg.Runtime.Protected = true
 	var lc net.ListenConfig
 	path := t.TempDir() + "/s"
 	ln, err := lc.Listen(t.Context(), "unix", path)

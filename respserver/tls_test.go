@@ -21,7 +21,7 @@ func (s *transport) listen(l net.Listener) net.Listener {
 	if s.server == nil {
 		return l
 	}
-	return listen.NewSecure(l, func() *tls.Config { return s.server }, listen.NewHandshakes(listen.MaxHandshakes), slog.New(slog.DiscardHandler))
+	return listen.NewTLS(l, func() *tls.Config { return s.server }, listen.NewHandshakes(listen.MaxHandshakes), slog.New(slog.DiscardHandler))
 }
 
 // wrap adds TLS to a client's connection.

@@ -198,20 +198,20 @@ func (s *Server) CloseCaching() {
 
 // Invalidator reports the log's key changes to a tracking table. Only Watching is safe for
 // concurrent use.
-type Changes struct {
+type Invalidator struct {
 	table   *tracking.Table
 	pending []tracking.Change // reused buffer
 }
 
 // NewInvalidator returns an Invalidator for table.
-func NewChanges(table *tracking.Table) *Changes { return &Changes{table: table} }
+func NewInvalidator(table *tracking.Table) *Invalidator { return &Invalidator{table: table} }
 
 // Watching reports whether any client has tracking enabled. It is a single atomic load.
-func (w *Changes) Watching() bool { return w.table.Watching() }
+func (w *Invalidator) Watching() bool { return w.table.Watching() }
 
 // Changed reports the events of one unit, after it is applied and before it is answered. origin is
 // the ID of the local client that submitted the unit, or 0.
-func (w *Changes) Changed(origin int64, events []store.Event) {
+func (w *Invalidator) Changed(origin int64, events []store.Event) {
 	flushed := false
 	for i := range events {
 		switch e := &events[i]; e.Class {
@@ -238,7 +238,7 @@ func (w *Changes) Changed(origin int64, events []store.Event) {
 // maxRetainedChanges limits the capacity of the reused buffer.
 const maxRetainedChanges = 1024
 
-func (w *Changes) send() {
+func (w *Invalidator) send() {
 	if len(w.pending) > 0 {
 		w.table.Changed(w.pending)
 	}

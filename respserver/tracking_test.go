@@ -134,7 +134,7 @@ func blockedClientID(_, asking *peer) string {
 // blocking the writer.
 func TestSlowTrackingClientIsClosed(t *testing.T) {
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
-		c.Tuning.PubSubOutput = clientconn.OutputLimit{Hard: 64 << 10}
+		c.Runtime.PubSubOutput = clientconn.OutputLimit{Hard: 64 << 10}
 	})
 	a, b := w.dialRESP3(t), w.dial(t)
 	a.want("CLIENT TRACKING ON BCAST", "OK")

@@ -106,7 +106,7 @@ func (c *client) queue(s *step) {
 }
 
 // queueLimit returns the memory limit for a transaction's queue, and for its watched keys.
-func (t *Tuning) queueLimit() int {
+func (t *RuntimeConfig) queueLimit() int {
 	if t.MaxEntryBytes > 0 {
 		return t.MaxEntryBytes
 	}
@@ -152,7 +152,7 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *timeBreakdown)
 			all[i], replies = c.publishReply(q, replies[0]), replies[1:]
 			c.record.count(q, all[i], share)
 			if slow != nil {
-				slow.running += t.exec.RanFor(done)
+				slow.running += t.exec.Duration(done)
 				c.record.recordSlow(q, slow)
 			}
 			done++

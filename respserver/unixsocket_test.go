@@ -43,7 +43,7 @@ func serveUnix(t *testing.T, r *testServer) (path string, dial func() *peer) {
 // Unix socket clients count as local for protected mode and enable-debug-command. CLIENT LIST and
 // CLIENT KILL identify them by the socket path.
 func TestUnixSocketClients(t *testing.T) {
-	r := start(t, func(c *respserver.Config) { c.Tuning.Protected, c.Tuning.DebugCommand = true, "local" })
+	r := start(t, func(c *respserver.Config) { c.Runtime.Protected, c.Runtime.DebugCommand = true, "local" })
 	path, dial := serveUnix(t, r)
 	p, other := dial(), r.dial(t)
 	p.want("SET a 1", "OK")
@@ -87,7 +87,7 @@ func TestBlockedUnixClientDisconnect(t *testing.T) {
 func TestIdleTimeoutAfterQuietPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 5 * time.Second
-		_, srv, dial := serveMemory(t, func(c *respserver.Config) { c.Tuning.Timeout = limit })
+		_, srv, dial := serveMemory(t, func(c *respserver.Config) { c.Runtime.Timeout = limit })
 		for range 3 {
 			<-time.After(time.Hour)
 			p := dial("127.0.0.1:1")

@@ -252,7 +252,7 @@ func FuzzBeforeLogin(f *testing.F) {
 	f.Add([]byte("auth \"a b\" c\r\nhello 3 auth a b\r\n"))
 	f.Fuzz(func(t *testing.T, request []byte) {
 		synctest.Test(t, func(t *testing.T) {
-			_, srv, dial := serveMemory(t, func(c *respserver.Config) { c.Tuning.Users = respserver.PortUsers(strings.Repeat("secret", 9)) })
+			_, srv, dial := serveMemory(t, func(c *respserver.Config) { c.Runtime.Users = respserver.PortUsers(strings.Repeat("secret", 9)) })
 			replies := allReplies(dial("10.0.0.9:1").conn, request)
 			for len(replies) > 0 {
 				v, n, err := decode.Reply(replies)

@@ -14,8 +14,8 @@ import (
 // Waiters tracks the blocking commands, such as BLPOP, of this node's clients. The log determines
 // how each one completes, and the local state machine reports the result here. It is safe for
 // concurrent use.
-type Waits struct {
-	cfg WaitsConfig
+type Waiters struct {
+	cfg WaitersConfig
 
 	mu struct {
 		sync.Mutex
@@ -25,7 +25,7 @@ type Waits struct {
 }
 
 // WaitersConfig configures Waiters. Both functions are required.
-type WaitsConfig struct {
+type WaitersConfig struct {
 	// Process returns the random, nonzero ID of this process.
 	Process func() uint64
 	// End cancels a waiter through the log. The waiter may already have completed. After an error
@@ -36,8 +36,8 @@ type WaitsConfig struct {
 }
 
 // NewWaiters returns an empty set of waiters.
-func NewWaits(cfg WaitsConfig) *Waits {
-	w := &Waits{cfg: cfg}
+func NewWaiters(cfg WaitersConfig) *Waiters {
+	w := &Waiters{cfg: cfg}
 	w.mu.open = map[store.WaitID]*waiter{}
 	return w
 }
@@ -58,7 +58,7 @@ type waitResult struct {
 	reply   resp.Value
 }
 
-func (w *Waits) register(wake func()) *waiter {
+func (w *Waiters) register(wake func()) *waiter {
 	process := w.cfg.Process()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -68,14 +68,14 @@ func (w *Waits) register(wake func()) *waiter {
 	return x
 }
 
-func (w *Waits) unregister(x *waiter) {
+func (w *Waiters) unregister(x *waiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.mu.open, x.id)
 }
 
 // Ended is called by the state machine when a waiter of any node completes.
-func (w *Waits) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
+func (w *Waiters) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
 	w.mu.Lock()
 	x := w.mu.open[id]
 	delete(w.mu.open, id)
@@ -86,13 +86,13 @@ func (w *Waits) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
 }
 
 // Lost completes all waiters as in doubt, because the node has skipped part of the log.
-func (w *Waits) Lost() { w.failInDoubt(func(*waiter) bool { return true }) }
+func (w *Waiters) Lost() { w.failInDoubt(func(*waiter) bool { return true }) }
 
 // Deposed completes the blocked waiters as in doubt, because the node is no longer master. Waiters
 // that are still being submitted may reach the next master.
-func (w *Waits) Deposed() { w.failInDoubt(func(x *waiter) bool { return x.blocked }) }
+func (w *Waiters) Deposed() { w.failInDoubt(func(x *waiter) bool { return x.blocked }) }
 
-func (w *Waits) failInDoubt(which func(x *waiter) bool) {
+func (w *Waiters) failInDoubt(which func(x *waiter) bool) {
 	var lost []*waiter
 	w.mu.Lock()
 	for id, x := range w.mu.open {
@@ -108,13 +108,13 @@ func (w *Waits) failInDoubt(which func(x *waiter) bool) {
 }
 
 // Has reports whether a local client is waiting for the given waiter to complete.
-func (w *Waits) Has(id store.WaitID) bool {
+func (w *Waiters) Has(id store.WaitID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.mu.open[id] != nil
 }
 
-func (w *Waits) markBlocked(x *waiter) {
+func (w *Waiters) markBlocked(x *waiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	x.blocked = true
@@ -131,7 +131,7 @@ func (x *waiter) complete(e waitResult) {
 
 // cancel cancels a waiter through the log, retrying until it succeeds, the waiter completes or
 // cancelTimeout expires.
-func (w *Waits) cancel(x *waiter) {
+func (w *Waiters) cancel(x *waiter) {
 	ctx, cancel := w.cfg.Timeouts.WithTimeout(context.Background(), cancelTimeout)
 	defer cancel()
 	w.mu.Lock()
@@ -140,7 +140,7 @@ func (w *Waits) cancel(x *waiter) {
 	}
 	w.mu.Unlock()
 	for ctx.Err() == nil && w.cfg.End(ctx, x.id) != nil {
-		clock.Pause(ctx, cancelRetryInterval)
+		clock.Sleep(ctx, cancelRetryInterval)
 	}
 }
 
@@ -155,8 +155,8 @@ func (c *client) runBlocking(s *step) {
 	if !c.runSegmentBefore(s.call.entry, s.muted) {
 		return
 	}
-	if c.srv.cfg.Waits != nil {
-		s.waiter = c.srv.cfg.Waits.register(c.lc.interruptSleep)
+	if c.srv.cfg.Waiters != nil {
+		s.waiter = c.srv.cfg.Waiters.register(c.lc.interruptSleep)
 	}
 	c.seg.add(s)
 	c.runSegment()
@@ -165,7 +165,7 @@ func (c *client) runBlocking(s *step) {
 // await waits for a blocking step to complete, unless the log has already answered it.
 func (c *client) await(s *step) {
 	x := s.waiter
-	defer c.srv.cfg.Waits.unregister(x)
+	defer c.srv.cfg.Waiters.unregister(x)
 	switch {
 	case c.seg.inDoubt: // the waiter may have been registered anyway
 		c.srv.cancelWaiter(x)
@@ -173,7 +173,7 @@ func (c *client) await(s *step) {
 	case s.reply.Kind() != resp.KindNone:
 		return
 	}
-	c.srv.cfg.Waits.markBlocked(x)
+	c.srv.cfg.Waiters.markBlocked(x)
 	started := now()
 	if c.replies.flush() != nil { // do not delay earlier replies
 		c.srv.cancelWaiter(x)
@@ -184,9 +184,9 @@ func (c *client) await(s *step) {
 	switch {
 	case e.outcome == command.Replied:
 		s.reply = e.reply
-	case e.outcome == command.Refused && why == wakeTimeout:
+	case e.outcome == command.Rejected && why == wakeTimeout:
 		s.reply = resp.NullArray
-	case e.outcome == command.Refused && why == wakeError:
+	case e.outcome == command.Rejected && why == wakeError:
 		s.reply = errUnblockedReply
 	default: // the client has disconnected, or must retry on the new master
 		c.lc.closing = true
@@ -242,5 +242,5 @@ func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wake
 }
 
 func (s *Server) cancelWaiter(x *waiter) {
-	s.tasks.conns.Go(func() { s.cfg.Waits.cancel(x) })
+	s.tasks.conns.Go(func() { s.cfg.Waiters.cancel(x) })
 }

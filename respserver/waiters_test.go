@@ -130,7 +130,7 @@ func TestBlockingCommandTimeoutAndUnblock(t *testing.T) {
 	}
 	q.want("RPUSH k x", ":1")
 	q.want("EXISTS k", ":1")
-	if n := w.store.Waiting(); n != 0 {
+	if n := w.store.WaiterCount(); n != 0 {
 		t.Errorf("%d waiters remain in the store", n)
 	}
 }
@@ -164,7 +164,7 @@ func TestDisconnectedWaiterConsumesNothing(t *testing.T) {
 		p.sendBlocking(w.testServer, 1, "BLPOP k 0")
 		p.sendBytes([]byte(strings.Repeat("x", extra)))
 		_ = p.conn.Close()
-		eventually(t, "the waiter is removed", func() bool { return w.store.Waiting() == 0 })
+		eventually(t, "the waiter is removed", func() bool { return w.store.WaiterCount() == 0 })
 		q.want("RPUSH k x", ":1")
 		q.want("LPOP k", "x")
 	}
@@ -289,12 +289,12 @@ func TestDrainClosesBlockedClients(t *testing.T) {
 	w := startFullStack(t)
 	p := w.dial(t)
 	p.sendBlocking(w.testServer, 1, "BLPOP k 0")
-	w.Retire()
-	if !w.Retired(t.Context(), quietPeriod, nil) {
+	w.StartDrain()
+	if !w.WaitDrained(t.Context(), quietPeriod, nil) {
 		t.Error("the drain did not complete")
 	}
 	p.wantClosed()
-	if n := w.store.Waiting(); n != 0 {
+	if n := w.store.WaiterCount(); n != 0 {
 		t.Errorf("%d waiters remain", n)
 	}
 }

@@ -80,7 +80,7 @@ func (v *View) describeMaster() resp.Value {
 	roleFor := v.MasterGone
 	i.contact, i.sDownFor = v.MasterGone, v.MasterGone
 	if m := v.master(); m != nil {
-		i.runID, i.contact, i.disconnected = m.RunID, m.Contact, m.Cut
+		i.runID, i.contact, i.disconnected = m.RunID, m.Contact, m.Disconnected
 		i.sDown, i.sDownFor = m.Down, m.DownFor
 		roleFor = m.RoleFor
 	}
@@ -139,6 +139,6 @@ func (v *View) describeSentinel(n *Node) resp.Value {
 func (n *Node) instance(name, kind string, v *View) instance {
 	return instance{
 		name: name, addr: n.Data, runID: n.RunID, kind: kind,
-		contact: n.Contact, downAfter: v.DownAfter, sDown: n.Down, sDownFor: n.DownFor, disconnected: n.Cut,
+		contact: n.Contact, downAfter: v.DownAfter, sDown: n.Down, sDownFor: n.DownFor, disconnected: n.Disconnected,
 	}
 }

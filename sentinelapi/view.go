@@ -72,21 +72,21 @@ func (v *View) ForClient(tls bool) View {
 
 // Node is a cluster member, which acts as both a data server and a Sentinel.
 type Node struct {
-	ID       string
-	RunID    string // 40 hex digits, stored in the node's data directory
-	Data     Addr   // advertised address of the data port
-	Sentinel Addr   // advertised address of the Sentinel port
-	Contact  int64  // time since the last ping response; 0 for the local node
-	Down     bool   // no contact for longer than DownAfter, or known to be stopped
-	DownFor  int64  // how long it has been Down
-	Deposed  bool   // it was master when it went Down, and has not recovered since
-	Process  uint64 // changes on every restart; 0 if unknown
-	RoleFor  int64  // how long it has had its current role
-	Offset   int64  // reported as slave-repl-offset
-	Cut      bool   // its connection was lost; reported as disconnected
-	LinkUp   bool   // it is replicating from the master
-	LinkDown int64  // how long LinkUp has been false
-	Priority int    // reported as slave-priority; 0 means never promote
+	ID           string
+	RunID        string // 40 hex digits, stored in the node's data directory
+	Data         Addr   // advertised address of the data port
+	Sentinel     Addr   // advertised address of the Sentinel port
+	Contact      int64  // time since the last ping response; 0 for the local node
+	Down         bool   // no contact for longer than DownAfter, or known to be stopped
+	DownFor      int64  // how long it has been Down
+	Deposed      bool   // it was master when it went Down, and has not recovered since
+	Process      uint64 // changes on every restart; 0 if unknown
+	RoleFor      int64  // how long it has had its current role
+	Offset       int64  // reported as slave-repl-offset
+	Disconnected bool   // its connection was lost; reported as disconnected
+	LinkUp       bool   // it is replicating from the master
+	LinkDown     int64  // how long LinkUp has been false
+	Priority     int    // reported as slave-priority; 0 means never promote
 }
 
 // Addr is an address advertised to clients.

@@ -35,12 +35,12 @@ type lfuParams struct {
 
 // Defaults for SetLFUParams.
 const (
-	DefaultGrowth = 10
-	DefaultDecay  = 1
+	DefaultLFULogFactor = 10
+	DefaultLFUDecayTime = 1
 )
 
 // SetLFUParams sets lfu-log-factor and lfu-decay-time. It is safe for concurrent use.
-func (s *Store) TuneFrequency(logFactor, decayMinutes int) {
+func (s *Store) SetLFUParams(logFactor, decayMinutes int) {
 	s.memory.lfu.logFactor.Store(int32(logFactor))
 	s.memory.lfu.decayMinutes.Store(int32(decayMinutes))
 }
@@ -81,15 +81,15 @@ func (s *Store) recordAccess(e *Entry, u accessInfo, now int64) {
 
 // AccessTime returns the cluster time (ms) at which this node last accessed the key. It may lag by
 // up to a second, and is not replicated.
-func (e *Entry) Accessed() int64 { return accessInfo(e.access.Load()).at() }
+func (e *Entry) AccessTime() int64 { return accessInfo(e.access.Load()).at() }
 
 // SetAccessTime overrides the last access time (ms).
-func (e *Entry) SetAccessed(at int64) {
+func (e *Entry) SetAccessTime(at int64) {
 	e.access.Store(int64(newAccessInfo(at, int(e.access.Load()&maxFrequency))))
 }
 
 // SetFrequency overrides the LFU counter, which ranges from 0 to 255.
-func (e *Entry) SetFrequency(n int) { e.access.Store(int64(newAccessInfo(e.Accessed(), n))) }
+func (e *Entry) SetFrequency(n int) { e.access.Store(int64(newAccessInfo(e.AccessTime(), n))) }
 
 // Frequency returns the key's logarithmic LFU counter (0 to 255) on this node. It is not
 // replicated.

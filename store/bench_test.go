@@ -32,11 +32,11 @@ func benchKey(dst []byte, i int) []byte { return fmt.Appendf(dst[:0], "session:%
 func sessions(tb testing.TB, n int) *store.Store {
 	tb.Helper()
 	s := store.New(16)
-	s.LoadSystem(store.System{HashSeed: [2]uint64{1, 2}, Stamp: 1, Ops: 1})
+	s.LoadSystem(store.System{HashSeed: [2]uint64{1, 2}, Timestamp: 1, Ops: 1})
 	for i := range n {
 		s.LoadRecord(store.Record{
 			Key: string(benchKey(nil, i)), Value: store.StringValue(make([]byte, benchValue)),
-			Deadline: benchTTL + int64(i), Version: 1,
+			ExpireTime: benchTTL + int64(i), Version: 1,
 		})
 	}
 	return s
@@ -77,7 +77,7 @@ func BenchmarkSet(b *testing.B) {
 
 // BenchmarkSetExpireTime measures the EXPIRE of a sliding session.
 func BenchmarkSetExpireTime(b *testing.B) {
-	updateKeys(b, func(tx *store.Tx, key []byte) { tx.SetDeadline(tx.Find(key), benchTTL*2) })
+	updateKeys(b, func(tx *store.Tx, key []byte) { tx.SetExpireTime(tx.Find(key), benchTTL*2) })
 }
 
 // BenchmarkAppend grows values a little at a time.
@@ -131,7 +131,7 @@ func BenchmarkLoad(b *testing.B) {
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		key = benchKey(key, i)
-		s.LoadRecord(store.Record{Key: string(key), Value: store.StringValue(make([]byte, benchValue)), Deadline: benchTTL, Version: 1})
+		s.LoadRecord(store.Record{Key: string(key), Value: store.StringValue(make([]byte, benchValue)), ExpireTime: benchTTL, Version: 1})
 	}
 }
 
@@ -141,7 +141,7 @@ func TestOverwritingAllocatesNothing(t *testing.T) {
 	key, value := benchKey(nil, 7), store.StringValue(make([]byte, benchValue))
 	changes := map[string]func(tx *store.Tx){
 		"Set":           func(tx *store.Tx) { tx.Set(key, value, benchTTL*2) },
-		"SetExpireTime": func(tx *store.Tx) { tx.SetDeadline(tx.Find(key), benchTTL*3) },
+		"SetExpireTime": func(tx *store.Tx) { tx.SetExpireTime(tx.Find(key), benchTTL*3) },
 		"Undo":          func(tx *store.Tx) { tx.Set(key, value, 0); tx.Undo() },
 	}
 	for name, change := range changes {

@@ -77,7 +77,7 @@ func contentsOf(v store.Value) (string, elements) {
 	case store.TypeHash:
 		h := collection.HashOf(b, 0)
 		for f := range h.All() {
-			m[string(f.Name)] = element{string(f.Value), f.Deadline}
+			m[string(f.Name)] = element{string(f.Value), f.ExpireTime}
 		}
 	case store.TypeList:
 		l := collection.ListOf(b, 0)
@@ -122,7 +122,7 @@ func newBuilder(typ store.Type, b collection.Body, seed uint64) *builder {
 func (b *builder) put(name string, el element) {
 	switch b.typ {
 	case store.TypeHash:
-		b.hash.Set(collection.Field{Name: []byte(name), Value: []byte(el.text), Deadline: el.expireTime})
+		b.hash.Set(collection.Field{Name: []byte(name), Value: []byte(el.text), ExpireTime: el.expireTime})
 	case store.TypeList:
 		if i, _ := strconv.Atoi(name); i < b.list.Len() {
 			b.list.Set(i, []byte(el.text))
@@ -203,7 +203,7 @@ func rebuild(tb testing.TB, view *store.Frozen, databases int, rnd *rand.Rand) *
 		built.LoadRecord(rec)
 	}
 	for db := range databases {
-		built.LoadSide(db, view.Side(db))
+		built.LoadDBMeta(db, view.DBMeta(db))
 	}
 	return built
 }
@@ -306,7 +306,7 @@ func TestExpiredFieldsAreFilteredOnce(t *testing.T) {
 		command(s, func(tx *store.Tx) {
 			h := tx.Hash(nil)
 			for i := range fields {
-				h.Set(collection.Field{Name: fmt.Append(nil, i), Value: []byte("v"), Deadline: 1000 + int64(i%2)*last})
+				h.Set(collection.Field{Name: fmt.Append(nil, i), Value: []byte("v"), ExpireTime: 1000 + int64(i%2)*last})
 			}
 			tx.Set([]byte("k"), store.CollectionValue(store.TypeHash, h.Body()), 0)
 		})

@@ -84,5 +84,5 @@ func (f *Frozen) Recompute(check func() error) (uint64, error) {
 // digest computes the hash of a record from scratch. It equals Entry.digest unless memory is
 // corrupt.
 func (s *seeds) digest(rec *Record) uint64 {
-	return mixAll(s.hash([]byte(rec.Key)), rec.Value.recomputedSum(s.value), uint64(rec.Value.typ), uint64(rec.Deadline), rec.Version)
+	return mixAll(s.hash([]byte(rec.Key)), rec.Value.recomputedSum(s.value), uint64(rec.Value.typ), uint64(rec.ExpireTime), rec.Version)
 }

@@ -13,7 +13,7 @@ import (
 // base returns the system state used by these tests.
 func base() store.System {
 	return store.System{
-		ClusterID: "c", HashSeed: [2]uint64{3, 4}, Stamp: 1000, Ops: 500,
+		ClusterID: "c", HashSeed: [2]uint64{3, 4}, Timestamp: 1000, Ops: 500,
 		Settings: store.Settings{Databases: 2, MaxEntryBytes: 32, MaxBulkBytes: 16},
 		Members:  map[string]store.Member{"n1": {ID: "n1", DataPort: 1}, "n2": {ID: "n2"}},
 	}
@@ -21,14 +21,14 @@ func base() store.System {
 
 // loaded returns a store loaded with the base state, some records and database metadata, after edit
 // has modified them.
-func loaded(edit func(sys *store.System, records []store.Record, sides []store.Side)) *store.Store {
+func loaded(edit func(sys *store.System, records []store.Record, sides []store.DBMeta)) *store.Store {
 	sys := base()
 	records := []store.Record{
-		{DB: 0, Key: "a", Value: text("1"), Deadline: 5000, Version: 7},
+		{DB: 0, Key: "a", Value: text("1"), ExpireTime: 5000, Version: 7},
 		{DB: 1, Key: "a", Value: text("2"), Version: 8},
 		{DB: 0, Key: "b", Value: text(""), Version: 9},
 	}
-	sides := []store.Side{{Epoch: 3, Removals: []uint64{0, 5}}, {Epoch: 0}}
+	sides := []store.DBMeta{{Epoch: 3, Removals: []uint64{0, 5}}, {Epoch: 0}}
 	if edit != nil {
 		edit(&sys, records, sides)
 	}
@@ -39,7 +39,7 @@ func loaded(edit func(sys *store.System, records []store.Record, sides []store.S
 			s.LoadRecord(rec)
 		}
 		if i < len(sides) {
-			s.LoadSide(i, sides[i])
+			s.LoadDBMeta(i, sides[i])
 		}
 	}
 	return s
@@ -47,60 +47,64 @@ func loaded(edit func(sys *store.System, records []store.Record, sides []store.S
 
 // The digest changes with every part of the logical state.
 func TestDigestCoversAllState(t *testing.T) {
-	type edit = func(sys *store.System, rs []store.Record, sides []store.Side)
+	type edit = func(sys *store.System, rs []store.Record, sides []store.DBMeta)
 	edits := map[string]edit{
-		"value":       func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Value = text("x") },
-		"key":         func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Key = "c" },
-		"expire time": func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Deadline++ },
-		"no TTL":      func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Deadline = 0 },
-		"version":     func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].Version++ },
-		"missing":     func(_ *store.System, rs []store.Record, _ []store.Side) { rs[2].DB = -1 },
-		"database":    func(_ *store.System, rs []store.Record, _ []store.Side) { rs[2].DB = 1 },
-		"swapped":     func(_ *store.System, rs []store.Record, _ []store.Side) { rs[0].DB, rs[1].DB, rs[2].DB = 1, 0, 1 },
-		"exchanged": func(_ *store.System, rs []store.Record, _ []store.Side) {
+		"value":       func(_ *store.System, rs []store.Record, _ []store.DBMeta) { rs[0].Value = text("x") },
+		"key":         func(_ *store.System, rs []store.Record, _ []store.DBMeta) { rs[0].Key = "c" },
+		"expire time": func(_ *store.System, rs []store.Record, _ []store.DBMeta) { rs[0].ExpireTime++ },
+		"no TTL":      func(_ *store.System, rs []store.Record, _ []store.DBMeta) { rs[0].ExpireTime = 0 },
+		"version":     func(_ *store.System, rs []store.Record, _ []store.DBMeta) { rs[0].Version++ },
+		"missing":     func(_ *store.System, rs []store.Record, _ []store.DBMeta) { rs[2].DB = -1 },
+		"database":    func(_ *store.System, rs []store.Record, _ []store.DBMeta) { rs[2].DB = 1 },
+		"swapped":     func(_ *store.System, rs []store.Record, _ []store.DBMeta) { rs[0].DB, rs[1].DB, rs[2].DB = 1, 0, 1 },
+		"exchanged": func(_ *store.System, rs []store.Record, _ []store.DBMeta) {
 			rs[0].Value, rs[2].Value = rs[2].Value, rs[0].Value
 		},
-		"epoch":         func(_ *store.System, _ []store.Record, sd []store.Side) { sd[0].Epoch++ },
-		"removal":       func(_ *store.System, _ []store.Record, sd []store.Side) { sd[0].Removals[1]++ },
-		"bucket":        func(_ *store.System, _ []store.Record, sd []store.Side) { sd[0].Removals = []uint64{5} },
-		"cluster":       func(s *store.System, _ []store.Record, _ []store.Side) { s.ClusterID = "d" },
-		"seed":          func(s *store.System, _ []store.Record, _ []store.Side) { s.HashSeed[1]++ },
-		"timestamp":     func(s *store.System, _ []store.Record, _ []store.Side) { s.Stamp++ },
-		"operations":    func(s *store.System, _ []store.Record, _ []store.Side) { s.Ops++ },
-		"databases":     func(s *store.System, _ []store.Record, _ []store.Side) { s.Settings.Databases++ },
-		"entry size":    func(s *store.System, _ []store.Record, _ []store.Side) { s.Settings.MaxEntryBytes++ },
-		"script time":   func(s *store.System, _ []store.Record, _ []store.Side) { s.Settings.ScriptTimeLimitMilli++ },
-		"script memory": func(s *store.System, _ []store.Record, _ []store.Side) { s.Settings.ScriptMemoryBytes++ },
-		"bulk size":     func(s *store.System, _ []store.Record, _ []store.Side) { s.Settings.MaxBulkBytes++ },
-		"apply level":   func(s *store.System, _ []store.Record, _ []store.Side) { s.Level = 2 },
-		"health":        func(s *store.System, _ []store.Record, _ []store.Side) { s.Health = map[string]store.Health{"n1": {}} },
-		"whose":         func(s *store.System, _ []store.Record, _ []store.Side) { s.Health = map[string]store.Health{"n2": {}} },
-		"down": func(s *store.System, _ []store.Record, _ []store.Side) {
+		"epoch":         func(_ *store.System, _ []store.Record, sd []store.DBMeta) { sd[0].Epoch++ },
+		"removal":       func(_ *store.System, _ []store.Record, sd []store.DBMeta) { sd[0].Removals[1]++ },
+		"bucket":        func(_ *store.System, _ []store.Record, sd []store.DBMeta) { sd[0].Removals = []uint64{5} },
+		"cluster":       func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.ClusterID = "d" },
+		"seed":          func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.HashSeed[1]++ },
+		"timestamp":     func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Timestamp++ },
+		"operations":    func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Ops++ },
+		"databases":     func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.Databases++ },
+		"entry size":    func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.MaxEntryBytes++ },
+		"script time":   func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.ScriptTimeLimitMilli++ },
+		"script memory": func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.ScriptMemoryBytes++ },
+		"bulk size":     func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Settings.MaxBulkBytes++ },
+		"apply level":   func(s *store.System, _ []store.Record, _ []store.DBMeta) { s.Level = 2 },
+		"health": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
+			s.Health = map[string]store.Health{"n1": {}}
+		},
+		"whose": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
+			s.Health = map[string]store.Health{"n2": {}}
+		},
+		"down": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Health = map[string]store.Health{"n1": {Down: true}}
 		},
-		"deposed": func(s *store.System, _ []store.Record, _ []store.Side) {
+		"deposed": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Health = map[string]store.Health{"n1": {Deposed: true}}
 		},
-		"process": func(s *store.System, _ []store.Record, _ []store.Side) {
+		"process": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Health = map[string]store.Health{"n1": {Process: 1}}
 		},
-		"member": func(s *store.System, _ []store.Record, _ []store.Side) { delete(s.Members, "n1") },
-		"run id": func(s *store.System, _ []store.Record, _ []store.Side) {
+		"member": func(s *store.System, _ []store.Record, _ []store.DBMeta) { delete(s.Members, "n1") },
+		"run id": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Members["n2"] = store.Member{ID: "n2", RunID: "r"}
 		},
-		"host": func(s *store.System, _ []store.Record, _ []store.Side) {
+		"host": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Members["n2"] = store.Member{ID: "n2", DataHost: "r"}
 		},
-		"port": func(s *store.System, _ []store.Record, _ []store.Side) {
+		"port": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Members["n2"] = store.Member{ID: "n2", SentinelPort: 1}
 		},
-		"sentinel": func(s *store.System, _ []store.Record, _ []store.Side) {
+		"sentinel": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Members["n2"] = store.Member{ID: "n2", SentinelHost: "r"}
 		},
-		"release": func(s *store.System, _ []store.Record, _ []store.Side) {
+		"release": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Members["n2"] = store.Member{ID: "n2", Version: "r"}
 		},
-		"level": func(s *store.System, _ []store.Record, _ []store.Side) {
+		"level": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Members["n2"] = store.Member{ID: "n2", Level: 1}
 		},
 	}
@@ -180,7 +184,7 @@ func TestReplicasWithSameChangesStayEqual(t *testing.T) {
 // Of two records with the same key, LoadRecord keeps the last.
 func TestLoadRecordReplaces(t *testing.T) {
 	s := store.New(1)
-	s.LoadRecord(store.Record{Key: "k", Value: text("old"), Deadline: 5, Version: 1})
+	s.LoadRecord(store.Record{Key: "k", Value: text("old"), ExpireTime: 5, Version: 1})
 	s.LoadRecord(store.Record{Key: "k", Value: text("new"), Version: 2})
 	twin := store.New(1)
 	twin.LoadRecord(store.Record{Key: "k", Value: text("new"), Version: 2})

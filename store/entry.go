@@ -43,7 +43,7 @@ func (e *Entry) Key() string { return e.key }
 func (e *Entry) Value() Value { return e.value.clipped() }
 
 // ExpireTime returns the cluster time (ms) at which the key expires, or 0 if it has no TTL.
-func (e *Entry) Deadline() int64 { return e.expireTime }
+func (e *Entry) ExpireTime() int64 { return e.expireTime }
 
 // Version returns the number of the operation that last changed the key.
 func (e *Entry) Version() uint64 { return e.version }

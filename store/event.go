@@ -22,7 +22,7 @@ const (
 	ClassHash                        // h
 	ClassSortedSet                   // z
 	ClassNew                         // n; recorded only if enabled
-	ClassMissed                      // m; recorded only if enabled
+	ClassKeyMiss                     // m; recorded only if enabled
 	// ClassFlushed signals that any key in the database may have changed. It carries no key, and
 	// clients cannot subscribe to it.
 	ClassFlushed
@@ -34,7 +34,7 @@ const (
 
 // ExpiredKey identifies a key that has expired, or has expired fields, and is awaiting removal.
 type ExpiredKey struct {
-	DB       int
-	Key      string
-	Deadline int64 // the earliest one that has passed, in ms of cluster time
+	DB         int
+	Key        string
+	ExpireTime int64 // the earliest one that has passed, in ms of cluster time
 }

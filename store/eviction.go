@@ -52,7 +52,7 @@ var policies = map[string]policy{
 }
 
 // UsesLFU reports whether the policy evicts the least frequently used keys.
-func (s *Settings) ByFrequency() bool { return policies[s.Policy].order == byLFU }
+func (s *Settings) UsesLFU() bool { return policies[s.Policy].order == byLFU }
 
 // Pressure describes the size of the dataset relative to Settings.MaxMemory.
 type Pressure int32
@@ -85,7 +85,7 @@ func (s *Store) SetCeiling(bytes int64) {
 }
 
 // AboveCeiling reports whether the dataset size exceeds the ceiling. It is lock-free.
-func (s *Store) Crowded() bool { return s.memory.aboveCeiling.Load() }
+func (s *Store) AboveCeiling() bool { return s.memory.aboveCeiling.Load() }
 
 // updatePressure refreshes Used, Pressure and AboveCeiling. The latter two are written only when
 // they change, because connections read them from every CPU.
@@ -96,7 +96,7 @@ func (s *Store) updatePressure() {
 	}
 	pressure, maxMemory := NoPressure, s.sys.Settings.MaxMemory
 	// During an import, the source evicts.
-	if maxMemory > 0 && *s.total > maxMemory && !s.sys.Import.Follows() {
+	if maxMemory > 0 && *s.total > maxMemory && !s.sys.Import.IsFollowing() {
 		pressure = OutOfMemory
 		if p, evicts := policies[s.sys.Settings.Policy]; evicts &&
 			slices.ContainsFunc(s.dbs, func(d database) bool { return d.keys.evictable(p) > 0 }) {

@@ -72,7 +72,7 @@ func TestPoliciesEvictTheirTargetKeys(t *testing.T) {
 		}
 		s.View(evictNow+2000, 0, func(r *store.Reader) {
 			for i := range 2 {
-				r.Use(i)
+				r.Select(i)
 				r.Scan(0, keys, func(e *store.Entry) {
 					if strings.HasPrefix(e.Key(), "other") {
 						r.Find([]byte(e.Key()))
@@ -107,7 +107,7 @@ func TestEvictorFindsRareVolatileKeys(t *testing.T) {
 		s.Update(evictNow, 1, func(tx *store.Tx) {
 			tx.Begin(0)
 			h := tx.Hash(nil)
-			h.Set(collection.Field{Name: []byte("f"), Deadline: evictNow + 1000})
+			h.Set(collection.Field{Name: []byte("f"), ExpireTime: evictNow + 1000})
 			tx.Set(fmt.Append(nil, "hash", i), store.CollectionValue(store.TypeHash, h.Body()), 0)
 		})
 	}
@@ -207,15 +207,15 @@ func TestPressureTracksDatasetSize(t *testing.T) {
 	want("after FLUSHALL", store.NoPressure)
 
 	s.SetCeiling(100)
-	if s.Crowded() {
+	if s.AboveCeiling() {
 		t.Error("an empty store is above the ceiling")
 	}
 	write(s, evictNow, 0, "c", 0)
-	if !s.Crowded() {
+	if !s.AboveCeiling() {
 		t.Errorf("%d bytes are not above the ceiling", s.Used())
 	}
 	s.SetCeiling(math.MaxInt64)
-	if s.Crowded() {
+	if s.AboveCeiling() {
 		t.Error("AboveCeiling is true with the maximum ceiling")
 	}
 }
@@ -241,7 +241,7 @@ func TestLFUCounterGrowsAndDecays(t *testing.T) {
 	if n := frequency(evictNow); n != 5 {
 		t.Errorf("after many accesses in one second: frequency %d, want 5", n)
 	}
-	s.TuneFrequency(1, 1)
+	s.SetLFUParams(1, 1)
 	use(evictNow+1000, evictNow+50_000, 1000)
 	busy := frequency(evictNow + 50_000)
 	if busy < 9 || busy > 30 {
@@ -250,7 +250,7 @@ func TestLFUCounterGrowsAndDecays(t *testing.T) {
 	if n := frequency(evictNow + 50_000 + 3*60_000); n != busy-3 {
 		t.Errorf("three minutes later: frequency %d, was %d", n, busy)
 	}
-	s.TuneFrequency(0, 0)
+	s.SetLFUParams(0, 0)
 	if n := frequency(evictNow + 50_000 + 3*60_000); n != busy {
 		t.Errorf("without decay: frequency %d, want %d", n, busy)
 	}

@@ -13,7 +13,7 @@ type Fence struct {
 	// Number is incremented by every change. A change names the number it is based on, so a stale
 	// change has no effect.
 	Number uint64
-	Where  string // human-readable addresses of the other cluster; "" if the fence is lifted
+	Addrs  string // human-readable addresses of the other cluster; "" if the fence is lifted
 	// Cluster is the ID of the other cluster, or "" if an operator set the fence.
 	Cluster string
 	// Mark identifies a state of the other cluster that had the same keys as this one, or is empty.
@@ -21,19 +21,19 @@ type Fence struct {
 	Mark string
 	// CompleteUntil is the cluster time (ms) up to which this cluster has all session writes, or 0
 	// if unknown.
-	At    int64
-	Ahead int64 // of a stopped standby; see StandbyState.ClockSkew
+	CompleteUntil int64
+	ClockSkew     int64 // of a stopped standby; see StandbyState.ClockSkew
 	// Forked is set if the other cluster took over unilaterally and may lack writes accepted here.
 	Forked bool
 	Moves  uint64 // the other cluster's StandbyState.Moves
 }
 
 // IsActive reports whether the fence blocks writes. A nil Fence does not.
-func (f *Fence) Stands() bool { return f != nil && f.Where != "" }
+func (f *Fence) IsActive() bool { return f != nil && f.Addrs != "" }
 
 // MaxFenceBytes limits the total length of the strings in a Fence. It matches the import limit
 // because a stopped standby copies these strings from its Import.
-const MaxFenceText = MaxImportText
+const MaxFenceBytes = MaxImportBytes
 
 var errFence = errors.New("malformed fence record")
 
@@ -43,8 +43,8 @@ func (f *Fence) Encode() string {
 		return ""
 	}
 	b := binary.AppendUvarint(binary.AppendUvarint(nil, f.Number), f.Moves)
-	b = append(binary.AppendUvarint(binary.AppendUvarint(b, uint64(f.At)), uint64(f.Ahead)), flag(f.Forked))
-	return string(codec.AppendBytes(codec.AppendBytes(codec.AppendBytes(b, f.Where), f.Cluster), f.Mark))
+	b = append(binary.AppendUvarint(binary.AppendUvarint(b, uint64(f.CompleteUntil)), uint64(f.ClockSkew)), flag(f.Forked))
+	return string(codec.AppendBytes(codec.AppendBytes(codec.AppendBytes(b, f.Addrs), f.Cluster), f.Mark))
 }
 
 // ParseFence parses the output of Fence.Encode.
@@ -53,8 +53,8 @@ func ParseFence(text string) (*Fence, error) {
 		return nil, nil //nolint:nilnil // nil means no fence
 	}
 	r := codec.Reader{Rest: []byte(text)}
-	f := &Fence{Number: r.Uvarint(), Moves: r.Uvarint(), At: r.Int64(), Ahead: r.Int64(), Forked: r.Byte() == 1, Where: r.Text(), Cluster: r.Text(), Mark: r.Text()}
-	if !r.Done() || len(f.Where)+len(f.Cluster)+len(f.Mark) > MaxFenceText || f.At < 0 || f.Ahead < 0 || f.Encode() != text {
+	f := &Fence{Number: r.Uvarint(), Moves: r.Uvarint(), CompleteUntil: r.Int64(), ClockSkew: r.Int64(), Forked: r.Byte() == 1, Addrs: r.Text(), Cluster: r.Text(), Mark: r.Text()}
+	if !r.Done() || len(f.Addrs)+len(f.Cluster)+len(f.Mark) > MaxFenceBytes || f.CompleteUntil < 0 || f.ClockSkew < 0 || f.Encode() != text {
 		return nil, errFence
 	}
 	return f, nil

@@ -12,17 +12,17 @@ import (
 
 // Record is one key of a frozen view. It remains valid after the view is released.
 type Record struct {
-	DB       int
-	Key      string
-	Value    Value
-	Deadline int64
-	Version  uint64
+	DB         int
+	Key        string
+	Value      Value
+	ExpireTime int64
+	Version    uint64
 }
 
 // Live reports whether the key exists at now (ms): neither the key nor all of its fields have
 // expired.
 func (r *Record) Live(now int64) bool {
-	if r.Deadline != 0 && r.Deadline <= now {
+	if r.ExpireTime != 0 && r.ExpireTime <= now {
 		return false
 	}
 	return !r.Value.hasTTLs || r.Value.nextFieldExpiry() > now || r.Value.withoutExpired(now, 0).elements > 0
@@ -30,21 +30,21 @@ func (r *Record) Live(now int64) bool {
 
 // ExtendTTLs returns a copy of the record without the fields that have expired at now, and with all
 // expire times postponed by the given number of ms. seed is System.ValueSeed.
-func (r Record) Later(now, by int64, seed uint64) Record {
+func (r Record) ExtendTTLs(now, by int64, seed uint64) Record {
 	later := func(expireTime int64) int64 {
 		if expireTime == 0 {
 			return 0
 		}
 		return min(expireTime, math.MaxInt64-by) + by
 	}
-	r.Deadline = later(r.Deadline)
+	r.ExpireTime = later(r.ExpireTime)
 	if !r.Value.hasTTLs {
 		return r
 	}
 	before, after := collection.HashOf(r.Value.withoutExpired(now, seed).Body(), seed), collection.HashOf(collection.Body{}, seed)
 	after.Load(func(yield func(collection.Field) bool) {
 		for f := range before.All() {
-			f.Deadline = later(f.Deadline)
+			f.ExpireTime = later(f.ExpireTime)
 			if !yield(f) {
 				return
 			}
@@ -55,7 +55,7 @@ func (r Record) Later(now, by int64, seed uint64) Record {
 }
 
 // DBMeta is the state of a database other than its keys. Snapshots must include it.
-type Side struct {
+type DBMeta struct {
 	Epoch uint64
 	// Removals holds the highest removed version of each shard, without trailing zeros.
 	Removals []uint64
@@ -130,7 +130,7 @@ func (s *Store) Freeze() *Frozen {
 
 func (s *Store) freeze() *Frozen {
 	s.freezes++
-	f := &Frozen{store: s, system: s.sys, seeds: s.seeds, digest: s.digestLocked(), now: s.sys.Stamp, waiters: s.waiters.list(), dbs: make([]*frozenDB, len(s.dbs))}
+	f := &Frozen{store: s, system: s.sys, seeds: s.seeds, digest: s.digestLocked(), now: s.sys.Timestamp, waiters: s.waiters.list(), dbs: make([]*frozenDB, len(s.dbs))}
 	f.unloaded = s.Unloaded()
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
@@ -157,7 +157,7 @@ func (f *Frozen) System() System { return f.system }
 func (f *Frozen) Now() int64 { return f.now }
 
 // AdvanceTo moves Now forward to now, if that is later, and returns f.
-func (f *Frozen) At(now int64) *Frozen {
+func (f *Frozen) AdvanceTo(now int64) *Frozen {
 	f.now = max(f.now, now)
 	return f
 }
@@ -172,13 +172,13 @@ func (f *Frozen) Databases() int { return len(f.dbs) }
 func (f *Frozen) Len(db int) int { return f.dbs[db].len }
 
 // DBMeta returns the metadata of database db.
-func (f *Frozen) Side(db int) Side {
+func (f *Frozen) DBMeta(db int) DBMeta {
 	part := f.dbs[db]
 	n := len(part.removals)
 	for n > 0 && part.removals[n-1] == 0 {
 		n--
 	}
-	return Side{Epoch: part.epoch, Removals: slices.Clone(part.removals[:n])}
+	return DBMeta{Epoch: part.epoch, Removals: slices.Clone(part.removals[:n])}
 }
 
 var errUsed = errors.New("store: database of frozen view was already read")
@@ -200,7 +200,7 @@ func (f *Frozen) Each(db int, fn func(rec Record) error) error {
 		batch, done = f.readChunk(part, batch[:0])
 		for i := range batch {
 			r := &batch[i]
-			err := fn(Record{DB: db, Key: r.key, Value: r.value, Deadline: r.expireTime, Version: r.version})
+			err := fn(Record{DB: db, Key: r.key, Value: r.value, ExpireTime: r.expireTime, Version: r.version})
 			if err != nil {
 				return err
 			}

@@ -170,7 +170,7 @@ func TestDBMetaPreservesVersionsOfRemovedKeys(t *testing.T) {
 		}
 	}
 	for db := range 2 {
-		side := view.Side(db)
+		side := view.DBMeta(db)
 		if n := len(side.Removals); n > 0 && side.Removals[n-1] == 0 {
 			t.Error("trailing zeros were not trimmed")
 		}
@@ -190,7 +190,7 @@ func TestConcurrentUse(t *testing.T) {
 				s.View(now, 0, func(r *store.Reader) {
 					key := fmt.Appendf(nil, "key:%d", rnd.IntN(keys))
 					if e := r.Find(key); e != nil {
-						_, _ = e.Accessed(), len(e.Value().Bytes())
+						_, _ = e.AccessTime(), len(e.Value().Bytes())
 					}
 					r.Scan(rnd.Uint64N(1<<44), 10, func(*store.Entry) {})
 					r.Random(rnd.Uint64())
@@ -206,7 +206,7 @@ func TestConcurrentUse(t *testing.T) {
 			if got := len(readAll(t, view, 0)); got != view.Len(0) {
 				t.Errorf("view yields %d keys, want %d", got, view.Len(0))
 			}
-			view.Side(0)
+			view.DBMeta(0)
 			view.Release()
 		}
 	})
@@ -221,12 +221,12 @@ func TestConcurrentUse(t *testing.T) {
 			case i%3 == 0:
 				tx.Append(e, []byte("more"))
 			case i%3 == 1:
-				tx.SetDeadline(e, int64(i+1+rnd.IntN(2000)))
+				tx.SetExpireTime(e, int64(i+1+rnd.IntN(2000)))
 			default:
 				tx.Delete(key)
 			}
 		})
-		s.Due(nil, int64(i), 10)
+		s.Expired(nil, int64(i), 10)
 	}
 	stop.Store(true)
 	users.Wait()

@@ -12,10 +12,10 @@ import (
 type Import struct {
 	// Version is incremented by every change. A change names the version it is based on, so it is
 	// applied at most once even if its log entry is proposed again.
-	Change uint64
-	Phase  ImportPhase
-	Way    ImportWay
-	Source string // host:port of the source's master
+	Version uint64
+	Phase   ImportPhase
+	Mode    ImportMode
+	Source  string // host:port of the source's master
 	// Sentinel and Name are the addresses of the source's Sentinels and the master name they use.
 	// Both are empty if the operator specified Source directly. On a standby, Sentinel lists nodes
 	// of the other cluster until that cluster has learned of the promotion.
@@ -24,18 +24,18 @@ type Import struct {
 	Cluster  string // on a standby, the ID of the source cluster
 	// ReplicationID identifies the source's replication stream. Offset is the number of stream
 	// bytes applied so far, and DB is the database selected at that offset.
-	History string
-	Offset  int64
-	DB      int
-	Keys    int64 // keys copied so far, or by the last full copy
+	ReplicationID string
+	Offset        int64
+	DB            int
+	Keys          int64 // keys copied so far, or by the last full copy
 	// CompleteUntil is the cluster time (ms) up to which all writes of the source have been
 	// applied, or 0 until the initial copy is complete. It is a lower bound.
-	Complete int64
+	CompleteUntil int64
 	// Fence lists the source's servers that a cutover may have made read-only. They must be made
 	// writable again unless this cluster takes over.
-	Fence   []FencedServer
-	Problem string // why the import stopped
-	Standby StandbyState
+	Fence      []FencedServer
+	StopReason string // why the import stopped
+	Standby    StandbyState
 }
 
 // StandbyState is the part of an Import that applies only if the source is a Holdfast cluster.
@@ -49,11 +49,11 @@ type StandbyState struct {
 	Moves uint64
 	// ClockSkew is how far (ms) the local cluster time was ahead of the source's, or 0 if it was
 	// behind. Keys written at the source expire that much earlier here.
-	Ahead int64
+	ClockSkew int64
 	// Unfenced lists the clusters that were unreachable when their sessions moved away and have not
 	// been fenced yet. A standby inherits the source's list and fences them after a promotion.
-	Unaware []UnawareCluster
-	Forked  bool // the standby was promoted while the source may still have been accepting writes
+	Unfenced []UnfencedCluster
+	Forked   bool // the standby was promoted while the source may still have been accepting writes
 }
 
 // FencedServer is a Redis server or a cluster that may have been made read-only, with its previous
@@ -70,21 +70,21 @@ type FencedServer struct {
 
 // UnfencedCluster is a cluster whose sessions moved away while it was unreachable. When it comes
 // back, it accepts writes until it is fenced.
-type UnawareCluster struct {
+type UnfencedCluster struct {
 	ID    string
 	Nodes []string // some of its addresses
 	Since int64    // it may lack writes after this cluster time (ms)
 }
 
 // ImportMode is how keys are transferred. The values are part of the log format.
-type ImportWay uint8
+type ImportMode uint8
 
 // Import modes.
 const (
-	ImportStream  ImportWay = 0 // replicate from Source with PSYNC
-	ImportScan    ImportWay = 1 // scan all keys of Source repeatedly
-	ImportCluster ImportWay = 2 // like ImportScan, for the Redis Cluster that Source belongs to
-	ImportStandby ImportWay = 3 // like ImportStream, as the standby of another Holdfast cluster
+	ImportStream  ImportMode = 0 // replicate from Source with PSYNC
+	ImportScan    ImportMode = 1 // scan all keys of Source repeatedly
+	ImportCluster ImportMode = 2 // like ImportScan, for the Redis Cluster that Source belongs to
+	ImportStandby ImportMode = 3 // like ImportStream, as the standby of another Holdfast cluster
 )
 
 // ImportPhase is the progress of an import. The values are part of the log format.
@@ -96,14 +96,14 @@ const (
 	ImportFollowing ImportPhase = 2 // all writes of Source are being applied
 	ImportFenced    ImportPhase = 3 // cutover in progress: Source is being made read-only
 	ImportStopped   ImportPhase = 4 // stopped by data that cannot be imported
-	ImportTaken     ImportPhase = 5 // this cluster accepts writes; Source may still have clients
+	ImportTakenOver ImportPhase = 5 // this cluster accepts writes; Source may still have clients
 	ImportDone      ImportPhase = 6
 	ImportAborted   ImportPhase = 7 // see IsOver
 )
 
 // IsFollowing reports whether the source owns the keys. While it does, clients cannot write here,
 // and keys expire or are evicted only when the source removes them. It is false for a nil Import.
-func (i *Import) Follows() bool { return i != nil && i.Phase < ImportTaken }
+func (i *Import) IsFollowing() bool { return i != nil && i.Phase < ImportTakenOver }
 
 // IsOver reports whether an aborted import needs no further action. An import from Redis is never
 // over: Redis still has the sessions but applications may already point here, so writes stay
@@ -113,20 +113,20 @@ func (i *Import) IsOver() bool { return i.Phase == ImportAborted && len(i.Fence)
 // Reclaims reports whether this import takes the sessions back from the cluster that set f. It is
 // false for a nil Import.
 func (i *Import) Reclaims(f *Fence) bool {
-	return i.IsStandby() && i.Phase == ImportTaken && i.Cluster == f.Cluster && i.Standby.Moves == f.Moves+1
+	return i.IsStandby() && i.Phase == ImportTakenOver && i.Cluster == f.Cluster && i.Standby.Moves == f.Moves+1
 }
 
 // Streams reports whether the source sends a replication stream.
-func (i *Import) Streams() bool { return i.Way == ImportStream || i.Way == ImportStandby }
+func (i *Import) Streams() bool { return i.Mode == ImportStream || i.Mode == ImportStandby }
 
 // IsStandby reports whether this cluster is, or most recently was, the standby of another. It is
 // false for a nil Import.
-func (i *Import) IsStandby() bool { return i != nil && i.Way == ImportStandby }
+func (i *Import) IsStandby() bool { return i != nil && i.Mode == ImportStandby }
 
 // MaxImportBytes limits the encoded strings and lists of an Import. The counters are excluded
 // because they grow with every step, and a record that was once accepted must stay parsable for
 // snapshots to be restorable.
-const MaxImportText = 16 << 10
+const MaxImportBytes = 16 << 10
 
 var errImport = errors.New("malformed import record")
 
@@ -135,12 +135,12 @@ func (i *Import) Encode() string {
 	if i == nil {
 		return ""
 	}
-	b := binary.AppendUvarint(binary.AppendUvarint(nil, i.Change), i.Standby.Moves)
-	b = append(b, byte(i.Phase), byte(i.Way), flag(i.Standby.Forked))
-	for _, n := range []int64{i.Offset, int64(i.DB), i.Keys, i.Complete, i.Standby.Ahead} {
+	b := binary.AppendUvarint(binary.AppendUvarint(nil, i.Version), i.Standby.Moves)
+	b = append(b, byte(i.Phase), byte(i.Mode), flag(i.Standby.Forked))
+	for _, n := range []int64{i.Offset, int64(i.DB), i.Keys, i.CompleteUntil, i.Standby.ClockSkew} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
-	for _, text := range []string{i.Source, i.Name, i.Cluster, i.History, i.Standby.Mark, i.Problem} {
+	for _, text := range []string{i.Source, i.Name, i.Cluster, i.ReplicationID, i.Standby.Mark, i.StopReason} {
 		b = codec.AppendBytes(b, text)
 	}
 	b = appendStrings(b, i.Sentinel)
@@ -151,8 +151,8 @@ func (i *Import) Encode() string {
 		}
 		b = binary.AppendUvarint(b, f.Number)
 	}
-	b = binary.AppendUvarint(b, uint64(len(i.Standby.Unaware)))
-	for _, u := range i.Standby.Unaware {
+	b = binary.AppendUvarint(b, uint64(len(i.Standby.Unfenced)))
+	for _, u := range i.Standby.Unfenced {
 		b = binary.AppendUvarint(appendStrings(codec.AppendBytes(b, u.ID), u.Nodes), uint64(u.Since))
 	}
 	return string(b)
@@ -180,24 +180,24 @@ func ParseImport(text string) (*Import, error) {
 		return nil, nil //nolint:nilnil // nil means no import
 	}
 	r := codec.Reader{Rest: []byte(text)}
-	i := &Import{Change: r.Uvarint(), Standby: StandbyState{Moves: r.Uvarint()}}
-	i.Phase, i.Way, i.Standby.Forked = ImportPhase(r.Uvarint()), ImportWay(r.Uvarint()), r.Byte() == 1
-	i.Offset, i.DB, i.Keys, i.Complete, i.Standby.Ahead = r.Int64(), int(r.Uvarint()), r.Int64(), r.Int64(), r.Int64()
-	if len(r.Rest) > MaxImportText {
+	i := &Import{Version: r.Uvarint(), Standby: StandbyState{Moves: r.Uvarint()}}
+	i.Phase, i.Mode, i.Standby.Forked = ImportPhase(r.Uvarint()), ImportMode(r.Uvarint()), r.Byte() == 1
+	i.Offset, i.DB, i.Keys, i.CompleteUntil, i.Standby.ClockSkew = r.Int64(), int(r.Uvarint()), r.Int64(), r.Int64(), r.Int64()
+	if len(r.Rest) > MaxImportBytes {
 		return nil, errImport
 	}
-	for _, field := range []*string{&i.Source, &i.Name, &i.Cluster, &i.History, &i.Standby.Mark, &i.Problem} {
+	for _, field := range []*string{&i.Source, &i.Name, &i.Cluster, &i.ReplicationID, &i.Standby.Mark, &i.StopReason} {
 		*field = r.Text()
 	}
 	i.Sentinel = readList(&r, r.Text)
 	i.Fence = readList(&r, func() FencedServer {
 		return FencedServer{r.Text(), r.Text(), r.Text(), r.Text(), r.Uvarint()}
 	})
-	i.Standby.Unaware = readList(&r, func() UnawareCluster {
-		return UnawareCluster{r.Text(), readList(&r, r.Text), int64(r.Uvarint())}
+	i.Standby.Unfenced = readList(&r, func() UnfencedCluster {
+		return UnfencedCluster{r.Text(), readList(&r, r.Text), int64(r.Uvarint())}
 	})
-	if !r.Done() || i.Phase < ImportCopying || i.Phase > ImportAborted || i.Way > ImportStandby ||
-		i.Offset < 0 || i.DB < 0 || i.Keys < 0 || i.Complete < 0 || i.Standby.Ahead < 0 || i.Encode() != text {
+	if !r.Done() || i.Phase < ImportCopying || i.Phase > ImportAborted || i.Mode > ImportStandby ||
+		i.Offset < 0 || i.DB < 0 || i.Keys < 0 || i.CompleteUntil < 0 || i.Standby.ClockSkew < 0 || i.Encode() != text {
 		return nil, errImport
 	}
 	return i, nil
@@ -217,11 +217,11 @@ func (tx *Tx) SetImport(next *Import) {
 
 // HasPassed reports whether writes must treat an expire time (ms) as passed. It is always false
 // during an import, because the source removes the key itself and may extend its TTL first.
-func (r *Reader) Passed(expireTime int64) bool { return expireTime <= r.now && !r.defersExpiry() }
+func (r *Reader) HasPassed(expireTime int64) bool { return expireTime <= r.now && !r.defersExpiry() }
 
 // defersExpiry reports whether expired keys are kept until the import source deletes them. Reads
 // inside View still hide such keys, as on a Redis replica.
-func (r *Reader) defersExpiry() bool { return r.tx != nil && r.store.sys.Import.Follows() }
+func (r *Reader) defersExpiry() bool { return r.tx != nil && r.store.sys.Import.IsFollowing() }
 
 // expired reports whether e or any of its fields must be treated as expired.
 func (r *Reader) expired(e *Entry) bool { return e.anyExpired(r.now) && !r.defersExpiry() }

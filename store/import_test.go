@@ -12,16 +12,16 @@ import (
 // P1: the counters of an import keep growing after its strings were accepted. The record must
 // remain parsable, or no node could restore its snapshot.
 func TestImportWithLargeCountersIsParsable(t *testing.T) {
-	i := store.Import{Phase: store.ImportStopped, Source: "old:6379", Problem: strings.Repeat("x", store.MaxImportText-18)}
+	i := store.Import{Phase: store.ImportStopped, Source: "old:6379", StopReason: strings.Repeat("x", store.MaxImportBytes-18)}
 	if _, err := store.ParseImport(i.Encode()); err != nil {
 		t.Fatal(err)
 	}
-	i.Change, i.Offset, i.DB, i.Keys = math.MaxUint64, math.MaxInt64, math.MaxInt32, math.MaxInt64
-	i.Complete, i.Standby.Ahead = math.MaxInt64, math.MaxInt64
+	i.Version, i.Offset, i.DB, i.Keys = math.MaxUint64, math.MaxInt64, math.MaxInt32, math.MaxInt64
+	i.CompleteUntil, i.Standby.ClockSkew = math.MaxInt64, math.MaxInt64
 	if got, err := store.ParseImport(i.Encode()); err != nil || !reflect.DeepEqual(*got, i) {
 		t.Errorf("got %v, %v", got, err)
 	}
-	i.Problem += "x"
+	i.StopReason += "x"
 	if _, err := store.ParseImport(i.Encode()); err == nil {
 		t.Error("ParseImport accepted strings above the size limit")
 	}
@@ -34,7 +34,7 @@ func TestImportListsRoundTrip(t *testing.T) {
 		Fence: []store.FencedServer{
 			{Addr: "b:1", Replicas: "0", Lag: ""}, {Addr: "c:1,d:1", Cluster: "C", Number: 300},
 		},
-		Standby: store.StandbyState{Unaware: []store.UnawareCluster{{ID: "D", Nodes: []string{"e:1", "f:1"}, Since: 1 << 40}}},
+		Standby: store.StandbyState{Unfenced: []store.UnfencedCluster{{ID: "D", Nodes: []string{"e:1", "f:1"}, Since: 1 << 40}}},
 	}
 	text := i.Encode()
 	if got, err := store.ParseImport(text); err != nil || !reflect.DeepEqual(*got, i) {

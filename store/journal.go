@@ -17,9 +17,9 @@ type ChangeKind uint8
 
 // Kinds of changes.
 const (
-	ChangedKey    ChangeKind = iota // Key in database DB changed from Before to After
-	ChangedAll                      // database DB was flushed
-	ChangedPlaces                   // databases DB and Other were swapped
+	ChangedKey ChangeKind = iota // Key in database DB changed from Before to After
+	FlushedDB                    // database DB was flushed
+	SwappedDBs                   // databases DB and Other were swapped
 	// Function libraries changed from Libraries[0] to Libraries[1].
 	ChangedLibraries
 	Published // Text was published to channel Key as a message of Class
@@ -37,14 +37,14 @@ type Change struct {
 
 // Content is the value and expire time of a key. The zero Content means that the key is absent.
 type Content struct {
-	Value    Value
-	Deadline int64 // in ms of cluster time; 0 for none
+	Value      Value
+	ExpireTime int64 // in ms of cluster time; 0 for none
 }
 
 // StartJournal returns a frozen view and sends every later change to j until StopJournal. begin is
 // called under the exclusive lock at the time of the freeze. StartJournal may be called repeatedly
 // for the same journal.
-func (s *Store) Record(j Journal, begin func()) *Frozen {
+func (s *Store) StartJournal(j Journal, begin func()) *Frozen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !slices.Contains(s.journals, j) {
@@ -55,7 +55,7 @@ func (s *Store) Record(j Journal, begin func()) *Frozen {
 }
 
 // StopJournal unregisters j. No method of j is called after it returns.
-func (s *Store) EndRecord(j Journal) {
+func (s *Store) StopJournal(j Journal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.journals = slices.DeleteFunc(s.journals, func(other Journal) bool { return other == j })
@@ -120,5 +120,5 @@ func (tx *Tx) unmerge(n int) {
 }
 
 func (st *state) content() Content {
-	return Content{Value: st.value.clipped(), Deadline: st.expireTime}
+	return Content{Value: st.value.clipped(), ExpireTime: st.expireTime}
 }

@@ -38,7 +38,7 @@ func (s *Store) LoadShared(list iter.Seq2[SharedID, Shared]) error {
 }
 
 // LoadDBMeta sets the metadata of database db, which must be valid.
-func (s *Store) LoadSide(db int, side Side) {
+func (s *Store) LoadDBMeta(db int, side DBMeta) {
 	s.dbs[db].epoch = side.Epoch
 	for shard, op := range side.Removals[:min(len(side.Removals), shardCount)] {
 		if op != 0 {
@@ -54,14 +54,14 @@ func (s *Store) LoadRecord(rec Record) {
 	if old := keys.find(e.hash, []byte(rec.Key)); old != nil {
 		keys.unlink(old)
 	}
-	s.touch(e, s.sys.Stamp)
+	s.touch(e, s.sys.Timestamp)
 	keys.link(e)
-	keys.arm(e, s.sys.Stamp)
+	keys.arm(e, s.sys.Timestamp)
 }
 
 // DigestRecord adds a key to the digest as LoadRecord would, but does not store it. Afterward the
 // store may be used only for Digest.
-func (s *Store) SumRecord(rec Record) {
+func (s *Store) DigestRecord(rec Record) {
 	keys := s.dbs[rec.DB].keys
 	keys.digest += s.entryOf(&rec).digest()
 	keys.len++
@@ -69,7 +69,7 @@ func (s *Store) SumRecord(rec Record) {
 
 func (s *Store) entryOf(rec *Record) *Entry {
 	return &Entry{hash: s.seeds.hash([]byte(rec.Key)), key: rec.Key, state: state{
-		value: rec.Value, sum: rec.Value.sum(s.seeds.value), expireTime: rec.Deadline, version: rec.Version,
+		value: rec.Value, sum: rec.Value.sum(s.seeds.value), expireTime: rec.ExpireTime, version: rec.Version,
 	}}
 }
 

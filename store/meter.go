@@ -38,7 +38,7 @@ func (m *Meter) Work() int64 { return min(m.work, m.outer) }
 
 // IsTrial reports whether the request runs with a reduced limit and is retried if it exceeds it.
 // See Store.TryView.
-func (m *Meter) Trial() bool { return m.trial }
+func (m *Meter) IsTrial() bool { return m.trial }
 
 // RunScript calls run with Left set to limit minus the work of the request's earlier scripts. The
 // script's work is not charged to the request's other commands. run receives the size in bytes of

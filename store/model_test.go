@@ -123,7 +123,7 @@ func (p *pair) randomExpireTime() int64 {
 	case 0, 1:
 		return 0
 	case 2:
-		return store.KeepDeadline
+		return store.KeepTTL
 	case 3:
 		return p.now - p.rnd.Int64N(3)
 	case 4:
@@ -280,11 +280,11 @@ func (p *pair) scan(tx *store.Tx, db int) {
 
 func (p *pair) expire(tx *store.Tx, db int, key string) {
 	k, ok := p.model.dbs[db][key]
-	v := store.ExpiredKey{DB: db, Key: key, Deadline: k.nextExpiry()}
+	v := store.ExpiredKey{DB: db, Key: key, ExpireTime: k.nextExpiry()}
 	if p.rnd.IntN(4) == 0 {
-		v.Deadline--
+		v.ExpireTime--
 	}
-	want := ok && k.nextExpiry() != 0 && k.nextExpiry() == v.Deadline && k.nextExpiry() <= p.now
+	want := ok && k.nextExpiry() != 0 && k.nextExpiry() == v.ExpireTime && k.nextExpiry() <= p.now
 	if got := tx.Expire(v); got != want {
 		p.t.Fatalf("Expire(%v) = %v, want %v", v, got, want)
 	}
@@ -306,7 +306,7 @@ func (p *pair) change(tx *store.Tx, db int, key string) {
 	switch {
 	case p.rnd.IntN(2) == 0:
 		k.expireTime = max(p.randomExpireTime(), 0)
-		tx.SetDeadline(e, k.expireTime)
+		tx.SetExpireTime(e, k.expireTime)
 	case k.typ == store.TypeString:
 		suffix := fmt.Sprint(p.rnd.IntN(1000))
 		tx.Append(e, []byte(suffix))
@@ -340,9 +340,9 @@ func (p *pair) set(tx *store.Tx, db int, key string) {
 	old, live := p.model.touch(db, key, p.now)
 	e := tx.Set([]byte(key), v, expireTime)
 	switch {
-	case expireTime == store.KeepDeadline && live:
+	case expireTime == store.KeepTTL && live:
 		expireTime = old.expireTime
-	case expireTime == store.KeepDeadline:
+	case expireTime == store.KeepTTL:
 		expireTime = 0
 	case expireTime != 0 && expireTime <= p.now:
 		if e != nil {
@@ -353,8 +353,8 @@ func (p *pair) set(tx *store.Tx, db int, key string) {
 	}
 	k.expireTime = expireTime
 	p.model.put(db, key, k)
-	if e.Key() != key || !k.matches(e.Value()) || e.Deadline() != expireTime || e.Version() != p.model.ops {
-		p.t.Fatalf("Set returned %q %v %d %d", e.Key(), e.Value(), e.Deadline(), e.Version())
+	if e.Key() != key || !k.matches(e.Value()) || e.ExpireTime() != expireTime || e.Version() != p.model.ops {
+		p.t.Fatalf("Set returned %q %v %d %d", e.Key(), e.Value(), e.ExpireTime(), e.Version())
 	}
 }
 
@@ -380,7 +380,7 @@ func (p *pair) check() {
 		p.store.View(0, db, func(r *store.Reader) { // nothing has expired at time 0
 			for key, k := range want {
 				e := r.Peek([]byte(key))
-				if e == nil || !k.matches(e.Value()) || e.Deadline() != k.expireTime {
+				if e == nil || !k.matches(e.Value()) || e.ExpireTime() != k.expireTime {
 					p.t.Fatalf("key %q differs from the model, want %+v", key, k)
 				}
 				bytesUsed += e.Size()
@@ -407,13 +407,13 @@ func (p *pair) checkHidden(db int) {
 			p.t.Fatalf("Find(%s) found %v, exists %v, expired %v", key, found, ok, isExpired)
 		}
 	})
-	if isExpired != slices.Equal(expired, []store.ExpiredKey{{DB: db, Key: key, Deadline: k.nextExpiry()}}) {
+	if isExpired != slices.Equal(expired, []store.ExpiredKey{{DB: db, Key: key, ExpireTime: k.nextExpiry()}}) {
 		p.t.Fatalf("reported expired keys %v; key expired: %v", expired, isExpired)
 	}
 }
 
 func (p *pair) checkExpired() {
-	expired, done := p.store.Due(nil, p.now, 1<<20)
+	expired, done := p.store.Expired(nil, p.now, 1<<20)
 	if !done {
 		p.t.Fatal("Expired did not finish")
 	}
@@ -429,7 +429,7 @@ func (p *pair) checkExpired() {
 		p.t.Fatalf("Expired returned %d, want %d", len(expired), want)
 	}
 	for _, v := range expired {
-		if k, ok := p.model.dbs[v.DB][v.Key]; !ok || k.nextExpiry() != v.Deadline || k.nextExpiry() > p.now {
+		if k, ok := p.model.dbs[v.DB][v.Key]; !ok || k.nextExpiry() != v.ExpireTime || k.nextExpiry() > p.now {
 			p.t.Fatalf("Expired returned %v, the model has %v", v, k)
 		}
 	}
@@ -446,7 +446,7 @@ func (p *pair) thaw(f frozenPair) {
 		}
 		err := f.view.Each(db, func(rec store.Record) error {
 			k, ok := left[rec.Key]
-			if _, live := k.at(p.now); !ok || rec.DB != db || !k.matches(rec.Value) || rec.Deadline != k.expireTime || rec.Live(p.now) != live {
+			if _, live := k.at(p.now); !ok || rec.DB != db || !k.matches(rec.Value) || rec.ExpireTime != k.expireTime || rec.Live(p.now) != live {
 				p.t.Fatalf("frozen record %+v, want %+v, %v", rec, k, ok)
 			}
 			delete(left, rec.Key)

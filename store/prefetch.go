@@ -7,7 +7,7 @@ const prefetchBatch = 64
 // or five dependent reads. Prefetch performs each stage for all keys before moving to the next, so
 // that the cache misses overlap. Call it just before looking up several keys in the selected
 // database. Nil keys are allowed.
-func (r *Reader) Warm(keys [][]byte) {
+func (r *Reader) Prefetch(keys [][]byte) {
 	ks := r.keys()
 	if ks.len == 0 {
 		return

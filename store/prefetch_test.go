@@ -14,11 +14,11 @@ func TestPrefetchHasNoSideEffects(t *testing.T) {
 	}
 	warm := func() {
 		if visited := s.View(50, 0, func(r *Reader) {
-			r.Warm(nil)
-			r.Warm(keys[:1])
-			r.Warm(append([][]byte{nil, {}}, keys...))
-			r.Use(1)
-			r.Warm(keys)
+			r.Prefetch(nil)
+			r.Prefetch(keys[:1])
+			r.Prefetch(append([][]byte{nil, {}}, keys...))
+			r.Select(1)
+			r.Prefetch(keys)
 		}); len(visited) > 0 {
 			t.Fatalf("Prefetch reported %d expired keys", len(visited))
 		}
@@ -61,7 +61,7 @@ func BenchmarkPrefetch(b *testing.B) {
 				}
 				s.View(1, 0, func(r *Reader) {
 					if warm {
-						r.Warm(keys)
+						r.Prefetch(keys)
 					}
 					for _, key := range keys {
 						if r.Peek(key) == nil {

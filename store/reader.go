@@ -43,13 +43,13 @@ func (r *Reader) Now() int64 { return r.now }
 func (r *Reader) DB() int { return r.db }
 
 // Select selects database db, which must be valid.
-func (r *Reader) Use(db int) { r.db = db }
+func (r *Reader) Select(db int) { r.db = db }
 
 // Databases returns the number of databases.
 func (r *Reader) Databases() int { return len(r.store.dbs) }
 
 // SetNoTouch controls whether subsequent reads leave access times unchanged (CLIENT NO-TOUCH).
-func (r *Reader) Unseen(on bool) { r.noTouch = on }
+func (r *Reader) SetNoTouch(on bool) { r.noTouch = on }
 
 // Find returns the live entry for key in the selected database, or nil. It counts as an access.
 func (r *Reader) Find(key []byte) *Entry {
@@ -59,7 +59,7 @@ func (r *Reader) Find(key []byte) *Entry {
 			r.store.touch(e, r.now)
 		}
 	} else if r.tx == nil && r.store.views.onMiss != nil && strings.Contains(r.store.sys.Settings.NotifyEvents, "m") {
-		r.seen.misses = append(r.seen.misses, Event{Class: ClassMissed, Name: "keymiss", DB: r.db, Key: string(key)})
+		r.seen.misses = append(r.seen.misses, Event{Class: ClassKeyMiss, Name: "keymiss", DB: r.db, Key: string(key)})
 	}
 	return e
 }
@@ -105,8 +105,8 @@ func (r *Reader) handleExpired(e *Entry) *Entry {
 	if r.tx != nil {
 		return r.tx.expire(r.db, e)
 	}
-	if len(r.seen.expired) < maxExpiredPerView && !r.store.sys.Import.Follows() {
-		r.seen.expired = append(r.seen.expired, ExpiredKey{DB: r.db, Key: e.key, Deadline: e.nextExpiry()})
+	if len(r.seen.expired) < maxExpiredPerView && !r.store.sys.Import.IsFollowing() {
+		r.seen.expired = append(r.seen.expired, ExpiredKey{DB: r.db, Key: e.key, ExpireTime: e.nextExpiry()})
 	}
 	if e.expired(r.now) {
 		return nil

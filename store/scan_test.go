@@ -235,7 +235,7 @@ func TestAverageTTLDoesNotOverflow(t *testing.T) {
 		}
 	})
 	const now = 5000
-	if got := s.Stats(now).Databases[0].AverageLife; got < never-now-64 || got > never-now {
+	if got := s.Stats(now).Databases[0].AverageTTL; got < never-now-64 || got > never-now {
 		t.Errorf("all TTLs are %d, but the average is %d", int64(never-now), got)
 	}
 }

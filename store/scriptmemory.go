@@ -31,7 +31,7 @@ type heldValue struct {
 }
 
 // HeldBytes returns the memory held by the changes of this Update's scripts.
-func (tx *Tx) Held() int64 {
+func (tx *Tx) HeldBytes() int64 {
 	return tx.held.bytes + recordBytes*int64(len(tx.undo.changes)) + eventBytes*int64(len(tx.events))
 }
 

@@ -181,7 +181,7 @@ type SharedChange struct {
 
 // PutShared applies the changes atomically. The first call, even one without changes, also enables
 // replicated users: from then on System.Users is not nil.
-func (tx *Tx) Share(changes ...SharedChange) error {
+func (tx *Tx) PutShared(changes ...SharedChange) error {
 	s := tx.store
 	next, users := s.sys.Shared.clone(), s.sys.Users
 	if users == nil {

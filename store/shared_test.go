@@ -30,13 +30,13 @@ func TestSharedRecordsAreWrittenAtomically(t *testing.T) {
 	huge := store.SharedChange{ID: store.SharedID{Kind: store.SharedUser, Name: "c"}, Contents: strings.Repeat("x", store.MaxSharedContents+1)}
 	wrong := store.SharedChange{ID: store.SharedID{Kind: store.SharedUser, Name: "c"}, Contents: "\x05+nosu"}
 	command(s, func(tx *store.Tx) {
-		if err := tx.Share(a, huge); !errors.Is(err, store.ErrSharedSize) {
+		if err := tx.PutShared(a, huge); !errors.Is(err, store.ErrSharedSize) {
 			t.Errorf("a record that is too large: %v", err)
 		}
-		if err := tx.Share(a, wrong); err == nil || tx.KeepsUsers() {
+		if err := tx.PutShared(a, wrong); err == nil || tx.HasUsers() {
 			t.Errorf("a malformed record: %v", err)
 		}
-		if err := tx.Share(a); err != nil || tx.User("a") == nil || userNames(s) != "uninitialized" {
+		if err := tx.PutShared(a); err != nil || tx.User("a") == nil || userNames(s) != "uninitialized" {
 			t.Errorf("%v; published users: %s", err, userNames(s))
 		}
 		tx.Undo()
@@ -46,7 +46,7 @@ func TestSharedRecordsAreWrittenAtomically(t *testing.T) {
 	}
 	before := s.Digest()
 	command(s, func(tx *store.Tx) {
-		if err := tx.Share(a, b); err != nil {
+		if err := tx.PutShared(a, b); err != nil {
 			t.Error(err)
 		}
 	})
@@ -54,7 +54,7 @@ func TestSharedRecordsAreWrittenAtomically(t *testing.T) {
 		t.Errorf("%s, the digest was %x and is %x", got, before, s.Digest())
 	}
 	command(s, func(tx *store.Tx) {
-		if err := tx.Share(store.NoUser("a"), store.NoUser(acl.DefaultName)); err != nil || tx.User("a") != nil {
+		if err := tx.PutShared(store.UserTombstone("a"), store.UserTombstone(acl.DefaultName)); err != nil || tx.User("a") != nil {
 			t.Errorf("a deletion: %v", err)
 		}
 	})
@@ -71,7 +71,7 @@ func TestSharedRecordsHaveLimits(t *testing.T) {
 		for i := from; i < to; i++ {
 			list = append(list, change(fmt.Sprintf("u%05d", i)))
 		}
-		command(s, func(tx *store.Tx) { err = tx.Share(list...) })
+		command(s, func(tx *store.Tx) { err = tx.PutShared(list...) })
 		return err
 	}
 	user := func(name string) store.SharedChange { return store.UserRecord(acl.New(name)) }
@@ -88,7 +88,7 @@ func TestSharedRecordsHaveLimits(t *testing.T) {
 		return known
 	}
 	for _, part := range []int{0, 600} { // the first ones are the oldest
-		if err := share(part, part+600, store.NoUser); err != nil {
+		if err := share(part, part+600, store.UserTombstone); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -107,7 +107,7 @@ func TestRecreatedUserGetsNewIdentity(t *testing.T) {
 	s := store.New(1)
 	share := func(changes ...store.SharedChange) uint64 {
 		command(s, func(tx *store.Tx) {
-			if err := tx.Share(changes...); err != nil {
+			if err := tx.PutShared(changes...); err != nil {
 				t.Error(err)
 			}
 		})
@@ -121,7 +121,7 @@ func TestRecreatedUserGetsNewIdentity(t *testing.T) {
 	if again := share(a); first == 0 || again != first {
 		t.Errorf("creation version %d became %d after a modification", first, again)
 	}
-	share(store.NoUser("a"))
+	share(store.UserTombstone("a"))
 	if next := share(a); next <= first {
 		t.Errorf("creation version %d, then %d after recreation", first, next)
 	}

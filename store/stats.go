@@ -11,7 +11,7 @@ type Stats struct {
 type DBStats struct {
 	Keys, Expiring int
 	// AverageTTL is the mean TTL, in ms, of a sample of the expiring keys.
-	AverageLife int64
+	AverageTTL int64
 }
 
 // ttlSampleSize is the target size of the sample for AverageTTL.
@@ -26,7 +26,7 @@ func (s *Store) Stats(now int64) Stats {
 	for i := range s.dbs {
 		keys := s.dbs[i].keys
 		st.UsedBytes += keys.bytes
-		st.Databases[i] = DBStats{Keys: keys.len, Expiring: keys.expiring, AverageLife: keys.averageTTL(now)}
+		st.Databases[i] = DBStats{Keys: keys.len, Expiring: keys.expiring, AverageTTL: keys.averageTTL(now)}
 	}
 	return st
 }

@@ -91,7 +91,7 @@ func New(databases int) *Store {
 	for i := range s.dbs {
 		s.dbs[i].keys = newKeyspace(s.total)
 	}
-	s.TuneFrequency(DefaultGrowth, DefaultDecay)
+	s.SetLFUParams(DefaultLFULogFactor, DefaultLFUDecayTime)
 	s.memory.ceiling.Store(math.MaxInt64)
 	s.seeds = newSeeds(s.sys.HashSeed)
 	s.tx.store = s
@@ -142,8 +142,8 @@ func (s *Store) view(now int64, db int, m Meter, fn func(r *Reader)) (expired []
 func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 	s.mu.Lock()
 	tx := &s.tx
-	s.sys.Stamp = max(s.sys.Stamp, timestamp)
-	tx.open(s.sys.Stamp, seed)
+	s.sys.Timestamp = max(s.sys.Timestamp, timestamp)
+	tx.open(s.sys.Timestamp, seed)
 	finished := false
 	defer func() {
 		if !finished {
@@ -167,10 +167,10 @@ const stepsPerCall = 4096
 // different database. done reports whether there are no more such keys. Expired holds the exclusive
 // lock only briefly, so it may return few or no keys, with done false, while the TTL index catches
 // up. Keys are returned again by later calls until they are removed.
-func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (expired []ExpiredKey, done bool) {
+func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []ExpiredKey, done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.sys.Import.Follows() {
+	if s.sys.Import.IsFollowing() {
 		return dst, true // during an import, the source expires keys
 	}
 	s.expiry.turn++
@@ -187,7 +187,7 @@ func (s *Store) Due(dst []ExpiredKey, now int64, limit int) (expired []ExpiredKe
 		limit -= len(timers)
 		for _, t := range timers {
 			if t.Deadline() <= now { // the index may be ahead of now
-				dst = append(dst, ExpiredKey{DB: db, Key: t.Item.key, Deadline: t.Item.nextExpiry()})
+				dst = append(dst, ExpiredKey{DB: db, Key: t.Item.key, ExpireTime: t.Item.nextExpiry()})
 			}
 		}
 		s.expiry.timers = timers

@@ -15,7 +15,7 @@ import (
 type System struct {
 	ClusterID string            // chosen at bootstrap
 	HashSeed  [2]uint64         // seeds the keyed hash; set once, while there are no keys
-	Stamp     int64             // latest applied timestamp, in ms
+	Timestamp int64             // latest applied timestamp, in ms
 	Ops       uint64            // operation counter: the last version used
 	Settings  Settings          // replicated settings
 	Members   map[string]Member // by node ID
@@ -104,7 +104,7 @@ func (s System) clone() System {
 func (s *System) digest(seed uint64) uint64 {
 	b := appendString(nil, s.ClusterID)
 	for _, n := range []uint64{
-		s.HashSeed[0], s.HashSeed[1], uint64(s.Stamp), s.Ops, uint64(s.Settings.Databases),
+		s.HashSeed[0], s.HashSeed[1], uint64(s.Timestamp), s.Ops, uint64(s.Settings.Databases),
 		uint64(s.Settings.MaxEntryBytes), uint64(s.Settings.MaxBulkBytes),
 		uint64(s.Settings.MaxMemory), uint64(s.Level),
 		uint64(s.Settings.ScriptTimeLimitMilli), uint64(s.Settings.ScriptMemoryBytes),

@@ -3,7 +3,7 @@ package store
 import "strings"
 
 // KeepTTL makes Tx.Set preserve the expire time of an existing key.
-const KeepDeadline = -1
+const KeepTTL = -1
 
 // Tx modifies the store. It is valid only inside Update.
 type Tx struct {
@@ -58,7 +58,7 @@ func (tx *Tx) Begin(db int) {
 
 // BeginNested starts a command within the current one, with database db selected. The changes that
 // follow get a new version. Undo reverts them together with the rest of the outer command.
-func (tx *Tx) Next(db int) {
+func (tx *Tx) BeginNested(db int) {
 	tx.op, tx.db, tx.held.active = 0, db, true
 	tx.version()
 }
@@ -98,11 +98,11 @@ func (tx *Tx) set(key []byte, v Value, expireTime int64) *Entry {
 	hash := tx.store.seeds.hash(key)
 	e := tx.lookup(hash, key)
 	switch {
-	case expireTime == KeepDeadline && e != nil:
+	case expireTime == KeepTTL && e != nil:
 		expireTime = e.expireTime
-	case expireTime == KeepDeadline:
+	case expireTime == KeepTTL:
 		expireTime = 0
-	case expireTime != 0 && tx.Passed(expireTime):
+	case expireTime != 0 && tx.HasPassed(expireTime):
 		if e != nil {
 			tx.remove(e)
 		}
@@ -151,7 +151,7 @@ func (tx *Tx) Replace(e *Entry, v Value) {
 // SetExpireTime sets the expire time of e; 0 removes the TTL. It is O(1), and does not allocate if
 // the key already had a TTL. A key with an expire time at or before Now remains until it is next
 // looked up or returned by Store.Expired.
-func (tx *Tx) SetDeadline(e *Entry, expireTime int64) {
+func (tx *Tx) SetExpireTime(e *Entry, expireTime int64) {
 	st := e.state
 	st.expireTime = expireTime
 	st.version = tx.version()
@@ -174,7 +174,7 @@ func (tx *Tx) Delete(key []byte) bool {
 func (tx *Tx) Expire(v ExpiredKey) bool {
 	key := []byte(v.Key)
 	e := tx.store.dbs[v.DB].keys.find(tx.store.seeds.hash(key), key)
-	if e == nil || e.nextExpiry() != v.Deadline || !tx.expired(e) {
+	if e == nil || e.nextExpiry() != v.ExpireTime || !tx.expired(e) {
 		return false
 	}
 	tx.expire(v.DB, e)
@@ -191,7 +191,7 @@ func (tx *Tx) Flush(db int) {
 		tx.hold(tableWork)
 	}
 	if tx.journaling && old.keys.len > 0 {
-		tx.changes = append(tx.changes, Change{Kind: ChangedAll, DB: db})
+		tx.changes = append(tx.changes, Change{Kind: FlushedDB, DB: db})
 	}
 	tx.version()
 	epoch := max(old.epoch, old.keys.maxVersion)
@@ -219,7 +219,7 @@ func (tx *Tx) Swap(a, b int) {
 	dbs[a].keys, dbs[b].keys = dbs[b].keys, dbs[a].keys
 	dbs[a].epoch, dbs[b].epoch = tx.version(), tx.version()
 	if tx.journaling {
-		tx.changes = append(tx.changes, Change{Kind: ChangedPlaces, DB: a, Other: b})
+		tx.changes = append(tx.changes, Change{Kind: SwappedDBs, DB: a, Other: b})
 	}
 	tx.notifyFlushed("swap", a)
 	tx.notifyFlushed("swap", b)
@@ -252,7 +252,7 @@ func (tx *Tx) Notify(class Class, name string, key []byte) {
 }
 
 // EventCount returns the number of events that the Update has recorded so far.
-func (tx *Tx) Noted() int { return len(tx.events) }
+func (tx *Tx) EventCount() int { return len(tx.events) }
 
 // Publish records a pub/sub message of class ClassMessage or ClassShardMessage. The message is not
 // part of the state. Publish returns the message number, which increases monotonically and is the
@@ -278,7 +278,7 @@ func (tx *Tx) ChangeSystem(fn func(s *System)) {
 	tx.undo.saveSystem(old)
 	next := old.clone()
 	fn(&next)
-	next.Stamp = max(next.Stamp, old.Stamp)
+	next.Timestamp = max(next.Timestamp, old.Timestamp)
 	if next.HashSeed != old.HashSeed && !tx.reseed(next.HashSeed) {
 		next.HashSeed = old.HashSeed
 	}
@@ -331,7 +331,7 @@ func (tx *Tx) insert(keys *keyspace, e *Entry) {
 	tx.hold(entryOverhead + len(e.key))
 	tx.undo.add(change{kind: inserted, entry: e, keys: keys})
 	keys.link(e)
-	keys.arm(e, tx.store.sys.Stamp)
+	keys.arm(e, tx.store.sys.Timestamp)
 	tx.last = e
 	if strings.Contains(tx.store.sys.Settings.NotifyEvents, "n") {
 		tx.events = append(tx.events, Event{Class: ClassNew, Name: "new", DB: tx.db, Key: e.key})
@@ -348,7 +348,7 @@ func (tx *Tx) assign(e *Entry, st state) {
 		tx.undo.add(change{kind: assigned, entry: e, keys: e.keyspace, state: e.state})
 	}
 	e.keyspace.assign(e, st)
-	e.keyspace.arm(e, tx.store.sys.Stamp)
+	e.keyspace.arm(e, tx.store.sys.Timestamp)
 	tx.last = e
 }
 

@@ -130,10 +130,10 @@ func TestSetWithKeepTTL(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
 		tx.Set([]byte("old"), text("v"), 5000)
-		if got := tx.Set([]byte("old"), text("w"), store.KeepDeadline).Deadline(); got != 5000 {
+		if got := tx.Set([]byte("old"), text("w"), store.KeepTTL).ExpireTime(); got != 5000 {
 			t.Errorf("old key: expire time %d, want 5000", got)
 		}
-		if got := tx.Set([]byte("new"), text("w"), store.KeepDeadline).Deadline(); got != 0 {
+		if got := tx.Set([]byte("new"), text("w"), store.KeepTTL).ExpireTime(); got != 0 {
 			t.Errorf("new key: expire time %d, want 0", got)
 		}
 	})
@@ -147,10 +147,10 @@ func TestExpiredKeyIsRemovedOnAccess(t *testing.T) {
 		"Peek":    func(tx *store.Tx) { tx.Peek([]byte("k")) },
 		"Version": func(tx *store.Tx) { tx.Version([]byte("k")) },
 		"Delete":  func(tx *store.Tx) { tx.Delete([]byte("k")) },
-		"Set":     func(tx *store.Tx) { tx.Set([]byte("k"), text("w"), store.KeepDeadline) },
+		"Set":     func(tx *store.Tx) { tx.Set([]byte("k"), text("w"), store.KeepTTL) },
 		"Scan":    func(tx *store.Tx) { tx.Scan(0, 10, func(*store.Entry) {}) },
 		"Random":  func(tx *store.Tx) { tx.Random(9) },
-		"Expire":  func(tx *store.Tx) { tx.Expire(store.ExpiredKey{Key: "k", Deadline: 2000}) },
+		"Expire":  func(tx *store.Tx) { tx.Expire(store.ExpiredKey{Key: "k", ExpireTime: 2000}) },
 	}
 	for name, touch := range touches {
 		s := store.New(1)
@@ -165,7 +165,7 @@ func TestExpiredKeyIsRemovedOnAccess(t *testing.T) {
 			if got := r.Version([]byte("k")); got == watched {
 				t.Errorf("%s: the version is still %d", name, got)
 			}
-			if e := r.Peek([]byte("k")); e != nil && e.Deadline() != 0 {
+			if e := r.Peek([]byte("k")); e != nil && e.ExpireTime() != 0 {
 				t.Errorf("%s: the expired key still exists", name)
 			}
 		})
@@ -186,11 +186,11 @@ func TestExpireChecksExpireTime(t *testing.T) {
 		key       store.ExpiredKey
 		want      bool
 	}{
-		{"another database", 100, store.ExpiredKey{DB: 0, Key: "k", Deadline: 100}, false},
-		{"another expire time", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 99}, false},
-		{"another key", 100, store.ExpiredKey{DB: 1, Key: "l", Deadline: 100}, false},
-		{"expired", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 100}, true},
-		{"already removed", 100, store.ExpiredKey{DB: 1, Key: "k", Deadline: 100}, false},
+		{"another database", 100, store.ExpiredKey{DB: 0, Key: "k", ExpireTime: 100}, false},
+		{"another expire time", 100, store.ExpiredKey{DB: 1, Key: "k", ExpireTime: 99}, false},
+		{"another key", 100, store.ExpiredKey{DB: 1, Key: "l", ExpireTime: 100}, false},
+		{"expired", 100, store.ExpiredKey{DB: 1, Key: "k", ExpireTime: 100}, true},
+		{"already removed", 100, store.ExpiredKey{DB: 1, Key: "k", ExpireTime: 100}, false},
 	}
 	for _, tt := range tests {
 		var got bool
@@ -205,7 +205,7 @@ func TestExpireChecksExpireTime(t *testing.T) {
 	s.Update(200, 0, func(tx *store.Tx) {
 		tx.Begin(0)
 		tx.Set([]byte("later"), text("v"), 300)
-		if tx.Expire(store.ExpiredKey{DB: 0, Key: "later", Deadline: 300}) {
+		if tx.Expire(store.ExpiredKey{DB: 0, Key: "later", ExpireTime: 300}) {
 			t.Error("Expire removed a key before its expire time")
 		}
 	})
@@ -215,8 +215,8 @@ func TestTimestampNeverDecreases(t *testing.T) {
 	s := store.New(1)
 	s.Update(2000, 0, func(*store.Tx) {})
 	s.Update(1500, 0, func(tx *store.Tx) {
-		if tx.Now() != 2000 || tx.System().Stamp != 2000 {
-			t.Errorf("Now() = %d, Stamp = %d, want 2000", tx.Now(), tx.System().Stamp)
+		if tx.Now() != 2000 || tx.System().Timestamp != 2000 {
+			t.Errorf("Now() = %d, Stamp = %d, want 2000", tx.Now(), tx.System().Timestamp)
 		}
 	})
 }
@@ -291,7 +291,7 @@ func TestUndoLeavesNoTrace(t *testing.T) {
 			tx.Delete([]byte("key:2"))
 			random = tx.Random64()
 		})
-		if expired, done := s.Due(nil, 5000, 10); len(expired) != 1 || !done {
+		if expired, done := s.Expired(nil, 5000, 10); len(expired) != 1 || !done {
 			t.Errorf("undone %v: expired %v, %v", undone, expired, done)
 		}
 		return s.Digest(), s.Stats(0).UsedBytes, events, random
@@ -307,10 +307,10 @@ func TestUndoLeavesNoTrace(t *testing.T) {
 func changeEverything(tx *store.Tx) {
 	tx.Random64()
 	tx.Set([]byte("new"), text("v"), 2000)
-	tx.Use(0)
+	tx.Select(0)
 	tx.Append(tx.Find([]byte("key:3")), []byte("more"))
-	tx.SetDeadline(tx.Find([]byte("key:1")), 1001)
-	tx.SetDeadline(tx.Find([]byte("key:4")), 1001)
+	tx.SetExpireTime(tx.Find([]byte("key:1")), 1001)
+	tx.SetExpireTime(tx.Find([]byte("key:4")), 1001)
 	tx.Delete([]byte("key:1"))
 	tx.Set([]byte("key:1"), text("again"), 0)
 	tx.Notify(store.ClassGeneric, "del", []byte("key:1"))
@@ -356,9 +356,9 @@ func TestChangeSystemKeepsCountersMonotonic(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
 		tx.Begin(0)
-		tx.ChangeSystem(func(sys *store.System) { sys.Stamp, sys.Ops = 0, 0 })
-		if sys := tx.System(); sys.Stamp != 1000 || sys.Ops != 2 {
-			t.Errorf("timestamp %d, operations %d, want 1000 and 2", sys.Stamp, sys.Ops)
+		tx.ChangeSystem(func(sys *store.System) { sys.Timestamp, sys.Ops = 0, 0 })
+		if sys := tx.System(); sys.Timestamp != 1000 || sys.Ops != 2 {
+			t.Errorf("timestamp %d, operations %d, want 1000 and 2", sys.Timestamp, sys.Ops)
 		}
 	})
 }
@@ -414,9 +414,9 @@ func TestAccessIsRecorded(t *testing.T) {
 		s.View(now, 0, func(r *store.Reader) {
 			if e := r.Peek([]byte("k")); find {
 				e = r.Find([]byte("k"))
-				accessed = e.Accessed()
+				accessed = e.AccessTime()
 			} else {
-				accessed = e.Accessed()
+				accessed = e.AccessTime()
 			}
 		})
 		return accessed
@@ -449,7 +449,7 @@ func TestExpiredIsFairAcrossDatabases(t *testing.T) {
 	found := map[int]int{}
 	var expired []store.ExpiredKey
 	for range 16 {
-		expired, _ = s.Due(expired[:0], 50, 100)
+		expired, _ = s.Expired(expired[:0], 50, 100)
 		if len(expired) > 100 {
 			t.Fatalf("got %d, limit 100", len(expired))
 		}
@@ -488,7 +488,7 @@ func TestAdvanceReachesTargetTime(t *testing.T) {
 	if calls < 3 {
 		t.Errorf("20,000 timers processed in %d calls: the lock is held too long", calls)
 	}
-	if expired, done := s.Due(nil, 110_000, 500); len(expired) != 500 || done {
+	if expired, done := s.Expired(nil, 110_000, 500); len(expired) != 500 || done {
 		t.Errorf("after Advance, Expired returned %d, done %v; want 500, false", len(expired), done)
 	}
 }
@@ -497,9 +497,9 @@ func TestAdvanceReachesTargetTime(t *testing.T) {
 func TestRestoredTTLIndexIsCurrent(t *testing.T) {
 	const timestamp = 1_700_000_000_000
 	s := store.New(1)
-	s.LoadSystem(store.System{Stamp: timestamp})
+	s.LoadSystem(store.System{Timestamp: timestamp})
 	for i := range 20_000 {
-		s.LoadRecord(store.Record{Key: fmt.Sprint("k", i), Value: text("v"), Deadline: timestamp + 600_000 + int64(i)})
+		s.LoadRecord(store.Record{Key: fmt.Sprint("k", i), Value: text("v"), ExpireTime: timestamp + 600_000 + int64(i)})
 	}
 	if !s.Advance(timestamp + 1) {
 		t.Error("one call of Advance did not reach the target time")

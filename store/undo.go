@@ -151,7 +151,7 @@ func (tx *Tx) revert(c *change) {
 		c.keys.link(c.entry)
 	}
 	if c.kind != inserted {
-		c.keys.arm(c.entry, tx.store.sys.Stamp)
+		c.keys.arm(c.entry, tx.store.sys.Timestamp)
 	}
 	c.keys.maxVersion = c.maxVersion
 }

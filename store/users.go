@@ -20,7 +20,7 @@ func UserRecord(u *acl.User) SharedChange {
 }
 
 // UserTombstone returns the record that deletes a user.
-func NoUser(name string) SharedChange {
+func UserTombstone(name string) SharedChange {
 	return SharedChange{ID: SharedID{SharedUser, name}, Deleted: true}
 }
 
@@ -116,7 +116,7 @@ func (r *Reader) User(name string) *acl.User {
 
 // CanSeeKey reports whether the user last returned by User may learn the name of a key. It returns
 // true if that user is nil.
-func (r *Reader) Shows(key string) bool {
+func (r *Reader) CanSeeKey(key string) bool {
 	if r.lastUser.user == nil {
 		return true
 	}
@@ -132,7 +132,7 @@ func (f *Frozen) User(name string) *acl.User {
 }
 
 // CanSeeKey is like Reader.CanSeeKey.
-func (f *Frozen) Shows(key string) bool {
+func (f *Frozen) CanSeeKey(key string) bool {
 	if f.user == nil {
 		return true
 	}
@@ -142,4 +142,4 @@ func (f *Frozen) Shows(key string) bool {
 
 // HasUsers reports whether the cluster's users are initialized, and thus whether permissions are
 // enforced.
-func (r *Reader) KeepsUsers() bool { return r.store.sys.Users != nil }
+func (r *Reader) HasUsers() bool { return r.store.sys.Users != nil }

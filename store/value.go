@@ -50,7 +50,7 @@ func StringValue(b []byte) Value {
 // CollectionValue returns a collection value of type t.
 func CollectionValue(t Type, b collection.Body) Value {
 	v := StringValue(b.Block)
-	v.typ, v.tree, v.elements, v.hasTTLs = t, b.Tree, uint32(b.Len), b.Timed
+	v.typ, v.tree, v.elements, v.hasTTLs = t, b.Tree, uint32(b.Len), b.HasTTLs
 	return v
 }
 
@@ -65,12 +65,12 @@ func (v Value) withCapacity() []byte { return unsafe.Slice(v.data, v.capacity)[:
 
 // Body returns the contents of a collection value.
 func (v Value) Body() collection.Body {
-	return collection.Body{Block: v.Bytes(), Tree: v.tree, Len: int(v.elements), Timed: v.hasTTLs}
+	return collection.Body{Block: v.Bytes(), Tree: v.tree, Len: int(v.elements), HasTTLs: v.hasTTLs}
 }
 
 // Identical reports whether two values share the same memory. Identical values are equal, but equal
 // values need not be identical.
-func (v Value) Is(o Value) bool {
+func (v Value) Identical(o Value) bool {
 	return v.typ == o.typ && v.data == o.data && v.size == o.size && v.tree == o.tree
 }
 
@@ -111,7 +111,7 @@ func (v Value) nextFieldExpiry() int64 {
 		return 0
 	}
 	h := collection.HashOf(v.Body(), 0)
-	return h.Deadline()
+	return h.NextExpiry()
 }
 
 // withoutExpired returns the hash without the fields that have expired at now.

@@ -31,7 +31,7 @@ type Waiter struct {
 }
 
 // WaitKey identifies a queue of waiters: a key and the value type they wait for.
-type Place struct {
+type WaitKey struct {
 	DB   int
 	Type Type
 	Key  string
@@ -43,24 +43,24 @@ const (
 	MaxWaiterBytes = 32 << 20 // keys and arguments, plus estimated overhead
 	// WaiterAllowance is the size up to which a waiter is exempt from MaxWaiterBytes, so that large
 	// waiters cannot lock out small ones.
-	WaiterShare = 1 << 10
+	WaiterAllowance = 1 << 10
 
 	waiterOverhead = 300
 	argOverhead    = 100 // per key or argument
 )
 
 // ErrTooManyWaiters is returned for a waiter that would exceed the limits.
-var ErrWaiters = errors.New("store: too many blocked clients")
+var ErrTooManyWaiters = errors.New("store: too many blocked clients")
 
 // waiters indexes all blocked calls.
 type waiters struct {
 	byID   map[WaitID]*Waiter
-	byKey  map[Place][]*Waiter // sorted by Since
-	digest uint64              // sum of the waiter hashes
+	byKey  map[WaitKey][]*Waiter // sorted by Since
+	digest uint64                // sum of the waiter hashes
 	bytes  int64
 }
 
-func (w *Waiter) waitKey(key string) Place { return Place{DB: w.DB, Type: w.Type, Key: key} }
+func (w *Waiter) waitKey(key string) WaitKey { return WaitKey{DB: w.DB, Type: w.Type, Key: key} }
 
 // size returns the approximate memory usage of the waiter in bytes.
 func (w *Waiter) size() int64 {
@@ -89,7 +89,7 @@ func (w *Waiter) hash() uint64 {
 
 func (ws *waiters) add(w *Waiter) {
 	if ws.byID == nil {
-		ws.byID, ws.byKey = map[WaitID]*Waiter{}, map[Place][]*Waiter{}
+		ws.byID, ws.byKey = map[WaitID]*Waiter{}, map[WaitKey][]*Waiter{}
 	}
 	ws.byID[w.ID] = w
 	for _, key := range w.Keys {
@@ -137,8 +137,8 @@ func (ws *waiters) list() []*Waiter {
 func (tx *Tx) Wait(w Waiter) error {
 	ws := &tx.store.waiters
 	size := w.size()
-	if len(ws.byID) >= MaxWaiters || size > WaiterShare && ws.bytes+size > MaxWaiterBytes || ws.byID[w.ID] != nil {
-		return ErrWaiters
+	if len(ws.byID) >= MaxWaiters || size > WaiterAllowance && ws.bytes+size > MaxWaiterBytes || ws.byID[w.ID] != nil {
+		return ErrTooManyWaiters
 	}
 	w.Since = tx.version()
 	ws.add(&w)
@@ -146,8 +146,8 @@ func (tx *Tx) Wait(w Waiter) error {
 	return nil
 }
 
-// EndWait removes a waiter and reports whether it existed. Undo does not revert this.
-func (tx *Tx) EndWait(id WaitID) bool {
+// RemoveWaiter removes a waiter and reports whether it existed. Undo does not revert this.
+func (tx *Tx) RemoveWaiter(id WaitID) bool {
 	ws := &tx.store.waiters
 	w := ws.byID[id]
 	if w != nil {
@@ -157,24 +157,24 @@ func (tx *Tx) EndWait(id WaitID) bool {
 	return w != nil
 }
 
-// EndWaits removes the waiters of a process, or all waiters if process is 0. It returns their
+// RemoveWaiters removes the waiters of a process, or all waiters if process is 0. It returns their
 // IDs in unspecified order.
-func (tx *Tx) EndWaits(process uint64) (ended []WaitID) {
+func (tx *Tx) RemoveWaiters(process uint64) (ended []WaitID) {
 	for id := range tx.store.waiters.byID {
 		if process == 0 || id.Process == process {
 			ended = append(ended, id)
 		}
 	}
 	for _, id := range ended {
-		tx.EndWait(id)
+		tx.RemoveWaiter(id)
 	}
 	return ended
 }
 
 // NextWaiter returns the first waiter queued at p, or nil if there is none or the key holds no
 // value of the awaited type. It selects database p.DB.
-func (tx *Tx) NextWaiter(p Place) *Waiter {
-	tx.Use(p.DB)
+func (tx *Tx) NextWaiter(p WaitKey) *Waiter {
+	tx.Select(p.DB)
 	queue := tx.store.waiters.byKey[p]
 	if len(queue) == 0 {
 		return nil
@@ -186,13 +186,13 @@ func (tx *Tx) NextWaiter(p Place) *Waiter {
 }
 
 // WaiterCount returns the number of waiters. It is lock-free.
-func (s *Store) Waiting() int { return int(s.published.waiters.Load()) }
+func (s *Store) WaiterCount() int { return int(s.published.waiters.Load()) }
 
 func (s *Store) countWaiters() { s.published.waiters.Store(int64(len(s.waiters.byID))) }
 
 // WaitIDs returns the IDs of all waiters in unspecified order.
 func (s *Store) WaitIDs() []WaitID {
-	if s.Waiting() == 0 {
+	if s.WaiterCount() == 0 {
 		return nil
 	}
 	s.mu.RLock()
@@ -203,14 +203,14 @@ func (s *Store) WaitIDs() []WaitID {
 // ReadyKeys returns the keys in events whose waiters can now be served, in event order and without
 // duplicates. It is lock-free if there are no waiters. work is the cost beyond one lookup per
 // event, which can be large after SWAPDB.
-func (s *Store) Awaited(events []Event) (ready []Place, work int64) {
-	if s.Waiting() == 0 {
+func (s *Store) ReadyKeys(events []Event) (ready []WaitKey, work int64) {
+	if s.WaiterCount() == 0 {
 		return nil, 0
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	seen, swapped := map[Place]bool{}, map[int]bool{}
-	add := func(p Place) {
+	seen, swapped := map[WaitKey]bool{}, map[int]bool{}
+	add := func(p WaitKey) {
 		if !seen[p] {
 			seen[p] = true
 			ready = append(ready, p)
@@ -219,14 +219,14 @@ func (s *Store) Awaited(events []Event) (ready []Place, work int64) {
 	for i := range events {
 		e := &events[i]
 		if e.Class != ClassFlushed {
-			if p := (Place{DB: e.DB, Type: s.typeAt(e.DB, e.Key), Key: e.Key}); len(s.waiters.byKey[p]) > 0 {
+			if p := (WaitKey{DB: e.DB, Type: s.typeAt(e.DB, e.Key), Key: e.Key}); len(s.waiters.byKey[p]) > 0 {
 				add(p)
 			}
 			continue
 		}
 		if !swapped[e.DB] && s.dbs[e.DB].keys.len > 0 {
 			swapped[e.DB] = true
-			work += LookWork * int64(len(s.waiters.byKey))
+			work += LookupWork * int64(len(s.waiters.byKey))
 			for _, p := range s.readyKeysIn(e.DB) {
 				add(p)
 			}
@@ -244,14 +244,14 @@ func (s *Store) typeAt(db int, key string) Type {
 
 // readyKeysIn returns the keys of a database whose waiters can be served, starting with the key
 // that has the oldest waiter.
-func (s *Store) readyKeysIn(db int) (ready []Place) {
+func (s *Store) readyKeysIn(db int) (ready []WaitKey) {
 	all := s.waiters.byKey
 	for p := range all {
 		if p.DB == db && s.typeAt(db, p.Key) == p.Type {
 			ready = append(ready, p)
 		}
 	}
-	slices.SortFunc(ready, func(a, b Place) int {
+	slices.SortFunc(ready, func(a, b WaitKey) int {
 		return cmp.Or(cmp.Compare(all[a][0].Since, all[b][0].Since), cmp.Compare(a.Key, b.Key))
 	})
 	return ready

@@ -38,7 +38,7 @@ func TestReadyKeysAreDerivedFromEvents(t *testing.T) {
 			if err := tx.Wait(w); err != nil {
 				t.Fatalf("call %d: %v", seq+1, err)
 			}
-			if err := tx.Wait(w); !errors.Is(err, store.ErrWaiters) {
+			if err := tx.Wait(w); !errors.Is(err, store.ErrTooManyWaiters) {
 				t.Errorf("duplicate waiter: %v", err)
 			}
 		})
@@ -46,7 +46,7 @@ func TestReadyKeysAreDerivedFromEvents(t *testing.T) {
 	check := func(what string, events []store.Event, want ...string) {
 		t.Helper()
 		var got []string
-		ready, _ := s.Awaited(events)
+		ready, _ := s.ReadyKeys(events)
 		for _, p := range ready {
 			got = append(got, fmt.Sprint(p.DB, p.Key))
 		}
@@ -75,9 +75,9 @@ func TestReadyKeysAreDerivedFromEvents(t *testing.T) {
 
 	next := func(key string) (seq uint64) {
 		change(s, 0, func(tx *store.Tx) {
-			if w := tx.NextWaiter(store.Place{Type: store.TypeList, Key: key}); w != nil {
+			if w := tx.NextWaiter(store.WaitKey{Type: store.TypeList, Key: key}); w != nil {
 				seq = w.ID.Seq
-				tx.EndWait(w.ID)
+				tx.RemoveWaiter(w.ID)
 			}
 		})
 		return seq
@@ -90,7 +90,7 @@ func TestReadyKeysAreDerivedFromEvents(t *testing.T) {
 	if got := next("b"); got != 0 {
 		t.Errorf("waiter %d is still queued at b after being served at a", got)
 	}
-	if s.Waiting() != 2 {
-		t.Errorf("%d waiters, want 2", s.Waiting())
+	if s.WaiterCount() != 2 {
+		t.Errorf("%d waiters, want 2", s.WaiterCount())
 	}
 }

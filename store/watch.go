@@ -15,7 +15,7 @@ func (r *Reader) Version(key []byte) uint64 {
 // Versions returns the Version of each key, or nil if that exceeds the work limit or the store is
 // unloaded.
 func (r *Reader) Versions(keys [][]byte) []uint64 {
-	if r.Spend(LookWork * int64(len(keys))); r.Left() < 0 || r.Unloaded() {
+	if r.Spend(LookupWork * int64(len(keys))); r.Left() < 0 || r.Unloaded() {
 		return nil
 	}
 	list := make([]uint64, len(keys))

@@ -7,8 +7,8 @@ const (
 	// MaxWork is the limit for one command or transaction: 100 MiB, or 100,000 keys.
 	MaxWork = 100 << 20
 	// KeyWork is the cost of setting a key, and LookupWork the cost of looking one up.
-	KeyWork  = 1000
-	LookWork = 100
+	KeyWork    = 1000
+	LookupWork = 100
 
 	// treeWork covers the blocks and nodes copied by a change to a large collection.
 	treeWork = 4 << 10
@@ -29,6 +29,6 @@ func expiryWork(before, after Value) int64 {
 // InlineReader returns a Reader that sees the changes so far and is valid as long as tx. It has no
 // effect on tx: it does not remove expired keys, its random numbers are local to this node, and its
 // work is metered separately, up to limit.
-func (tx *Tx) Beside(limit int64) *Reader {
+func (tx *Tx) InlineReader(limit int64) *Reader {
 	return &Reader{Meter: newMeter(limit), store: tx.store, now: tx.now, db: tx.db}
 }

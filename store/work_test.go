@@ -14,7 +14,7 @@ import (
 func TestWorkIsTheSameAfterARestore(t *testing.T) {
 	s := store.New(3)
 	emptied := func(tx *store.Tx) {
-		tx.Use(2)
+		tx.Select(2)
 		tx.Set([]byte("gone"), text("v"), 0)
 		tx.Delete([]byte("gone"))
 	}
@@ -33,7 +33,7 @@ func TestWorkIsTheSameAfterARestore(t *testing.T) {
 	}{
 		"append": {func(tx *store.Tx) { tx.Append(tx.Find([]byte("key:1")), make([]byte, 5000)) }, 2500},
 		"set":    {func(tx *store.Tx) { tx.Set([]byte("key:2"), store.StringValue(make([]byte, 7000)), 0) }, 3500},
-		"scan":   {func(tx *store.Tx) { tx.Scan(0, 50, func(*store.Entry) {}) }, 50 * store.LookWork},
+		"scan":   {func(tx *store.Tx) { tx.Scan(0, 50, func(*store.Entry) {}) }, 50 * store.LookupWork},
 		"delete": {func(tx *store.Tx) { tx.Delete([]byte("key:3")) }, 1},
 		"swap":   {func(tx *store.Tx) { tx.Swap(0, 1) }, 1},
 		"flush":  {func(tx *store.Tx) { tx.FlushAll() }, 3 * store.KeyWork},
@@ -61,7 +61,7 @@ func TestExpiringFewFieldsIsCheap(t *testing.T) {
 		for i := range fields {
 			f := collection.Field{Name: fmt.Append(nil, i)}
 			if i < expired {
-				f.Deadline = 2000
+				f.ExpireTime = 2000
 			}
 			h.Set(f)
 		}
@@ -91,11 +91,11 @@ func TestInlineReadsHaveNoSideEffects(t *testing.T) {
 		events := s.Update(10, 2, func(tx *store.Tx) {
 			tx.Begin(1)
 			tx.Set([]byte("k"), text("v"), 0)
-			if r := tx.Beside(store.MaxWork); inline {
+			if r := tx.InlineReader(store.MaxWork); inline {
 				if r.DB() != 1 || get(r, "k") != "v" {
 					t.Error("the inline reader does not see the transaction's changes")
 				}
-				r.Use(0)
+				r.Select(0)
 				if get(r, "expired") != get(r, "none") || r.Random(r.Random64()) != nil || r.Scan(0, 10, func(*store.Entry) {}) != 0 {
 					t.Error("the inline reader sees an expired key")
 				}

@@ -103,7 +103,7 @@ func (c *backupCall) list(ctx context.Context) error {
 	fmt.Fprintln(table, "FROM\tTO\tSNAPSHOTS\tMB\tCLUSTER")
 	for i := range all {
 		b := &all[i]
-		fmt.Fprintf(table, "%s\t%s\t%d\t%.1f\t%s\n", formatSeconds(b.From), formatSeconds(b.To), b.States(), float64(b.Bytes)/1e6, b.Cluster)
+		fmt.Fprintf(table, "%s\t%s\t%d\t%.1f\t%s\n", formatSeconds(b.From), formatSeconds(b.To), b.Snapshots(), float64(b.Bytes)/1e6, b.Cluster)
 	}
 	if err := table.Flush(); err != nil {
 		return err

@@ -21,11 +21,11 @@ func (shortLog) Entry(uint64) (backup.Entry, error) {
 	return backup.Entry{Index: 1, Term: 1, Type: 1, At: 1_800_000_000_000}, nil
 }
 
-func (shortLog) State(context.Context, bool) (*backup.State, error) {
-	return &backup.State{At: 1_800_000_000_000, Contents: io.NopCloser(strings.NewReader(""))}, nil
+func (shortLog) Snapshot(context.Context, bool) (*backup.Snapshot, error) {
+	return &backup.Snapshot{At: 1_800_000_000_000, Contents: io.NopCloser(strings.NewReader(""))}, nil
 }
 
-func (shortLog) Past(uint64) (*backup.State, error) { return nil, backup.ErrGone }
+func (shortLog) SnapshotBefore(uint64) (*backup.Snapshot, error) { return nil, backup.ErrGone }
 
 // compactedLog is shortLog at a later time, with the intervening entries missing.
 type compactedLog struct{ shortLog }
@@ -39,8 +39,8 @@ func (compactedLog) Entry(index uint64) (backup.Entry, error) {
 	return backup.Entry{Index: 9, Term: 1, Type: 1, At: 1_800_000_060_000}, nil
 }
 
-func (compactedLog) State(context.Context, bool) (*backup.State, error) {
-	return &backup.State{Index: 9, Term: 1, At: 1_800_000_060_000, Contents: io.NopCloser(strings.NewReader(""))}, nil
+func (compactedLog) Snapshot(context.Context, bool) (*backup.Snapshot, error) {
+	return &backup.Snapshot{Index: 9, Term: 1, At: 1_800_000_060_000, Contents: io.NopCloser(strings.NewReader(""))}, nil
 }
 
 func TestGapsAreListed(t *testing.T) {

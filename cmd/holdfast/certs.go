@@ -71,14 +71,14 @@ func (o certsOptions) run(out io.Writer, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	fresh := authority.Made()
+	fresh := authority.Created()
 	if o.newAuthority {
 		if err := authority.Replace(); err != nil {
 			return err
 		}
 	}
 	if len(requests) == 0 || o.newAuthority {
-		existing, err := authority.Present()
+		existing, err := authority.Existing()
 		if err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ func (o certsOptions) run(out io.Writer, now time.Time) error {
 	}
 	var list []pki.Issued
 	for _, request := range requests {
-		request.Life, request.NewKey = time.Duration(o.days)*day, o.newKeys
+		request.Validity, request.NewKey = time.Duration(o.days)*day, o.newKeys
 		issued, err := authority.Issue(request)
 		if err != nil {
 			return err
@@ -98,25 +98,25 @@ func (o certsOptions) run(out io.Writer, now time.Time) error {
 }
 
 // requests returns the certificate requests for the --node and --client flags.
-func (o certsOptions) requests() (requests []pki.Order) {
+func (o certsOptions) requests() (requests []pki.Request) {
 	for _, node := range o.nodes {
 		name, addresses, given := strings.Cut(node, "=")
-		request := pki.Order{Name: name, Node: true}
+		request := pki.Request{Name: name, Node: true}
 		if given {
 			request.Addresses = strings.Split(addresses, ",")
 		}
 		requests = append(requests, request)
 	}
 	for _, name := range o.clients {
-		requests = append(requests, pki.Order{Name: name})
+		requests = append(requests, pki.Request{Name: name})
 	}
 	return requests
 }
 
 // merge combines two lists of requests; named overrides entries of existing with the same name.
-func merge(existing, named []pki.Order) []pki.Order {
-	existing = slices.DeleteFunc(existing, func(p pki.Order) bool {
-		return slices.ContainsFunc(named, func(n pki.Order) bool { return n.Name == p.Name })
+func merge(existing, named []pki.Request) []pki.Request {
+	existing = slices.DeleteFunc(existing, func(p pki.Request) bool {
+		return slices.ContainsFunc(named, func(n pki.Request) bool { return n.Name == p.Name })
 	})
 	return append(existing, named...)
 }
@@ -129,14 +129,14 @@ func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fre
 		if c.Node {
 			kind = "node  "
 		}
-		line := fmt.Sprintf("%s  %s  valid until %s  %s", kind, c.Folder, c.Until.UTC().Format(time.DateOnly), strings.Join(c.Addresses, " "))
+		line := fmt.Sprintf("%s  %s  valid until %s  %s", kind, c.Dir, c.Until.UTC().Format(time.DateOnly), strings.Join(c.Addresses, " "))
 		fmt.Fprintln(out, strings.TrimSpace(line))
 		short = short || !c.Until.Before(authority.Until())
 	}
 	if short {
 		fmt.Fprint(out, "\nThe CA expires on the same day. Replace it before then with --new-authority.\n")
 	}
-	if authority.Made() {
+	if authority.Created() {
 		fmt.Fprintf(out, "\nCreated a new CA. Its private key is %s.\nAnyone with that file can issue certificates that your nodes accept, so keep it off the nodes.\n", authority.KeyPath())
 	}
 	if previous := authority.Previous(); previous != "" {
@@ -145,7 +145,7 @@ func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fre
 	fmt.Fprint(out, "\nCopy each node's files to its machine, and make tls.key readable only by the holdfast user:\n")
 	for _, c := range list {
 		if c.Node {
-			fmt.Fprintf(out, "  scp %s/* %s:%s/\n", c.Folder, c.Addresses[0], installDir)
+			fmt.Fprintf(out, "  scp %s/* %s:%s/\n", c.Dir, c.Addresses[0], installDir)
 		}
 	}
 	if fresh {
@@ -166,7 +166,7 @@ func printTLSSetup(out io.Writer, list []pki.Issued) {
 		host = list[at].Addresses[0]
 	}
 	if at := slices.IndexFunc(list, func(c pki.Issued) bool { return !c.Node }); at >= 0 {
-		file := func(name string) string { return path.Join(list[at].Folder, name) }
+		file := func(name string) string { return path.Join(list[at].Dir, name) }
 		fmt.Fprintf(out, "\nClients connect with the files in their directory:\n  redis-cli --tls --cacert %s --cert %s --key %s -h %s\n",
 			file(pki.AuthorityFile), file(pki.CertFile), file(pki.KeyFile), host)
 	}

@@ -31,7 +31,7 @@ func (p program) checkConfig(_ context.Context, args []string) error {
 	cfg, rows, err := p.explainFiles(args)
 	table := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
-		fmt.Fprintf(table, "%s\t%s\t%s\n", row.Place, row.Name, cmp.Or(row.Becomes, "honored"))
+		fmt.Fprintf(table, "%s\t%s\t%s\n", row.Location, row.Name, cmp.Or(row.Status, "honored"))
 	}
 	_ = table.Flush()
 	if err == nil {

@@ -126,7 +126,7 @@ func TestSubcommandsUseTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, request := range []pki.Order{{Name: "n1", Node: true, Addresses: []string{"127.0.0.1"}, Life: time.Hour}, {Name: "app", Life: time.Hour}} {
+	for _, request := range []pki.Request{{Name: "n1", Node: true, Addresses: []string{"127.0.0.1"}, Validity: time.Hour}, {Name: "app", Validity: time.Hour}} {
 		if _, err := authority.Issue(request); err != nil {
 			t.Fatal(err)
 		}

@@ -205,7 +205,7 @@ func (c *recordStats) add(r *rdb.Record) error {
 
 // report prints a summary of the files' contents.
 func (c *recordStats) report(out io.Writer, path string, data *redisfiles.Data) {
-	notes := data.Notes()
+	notes := data.Metadata()
 	fmt.Fprint(out, path)
 	for _, server := range []string{"redis", "valkey"} {
 		if version := notes[server+"-ver"]; version != "" {
@@ -216,7 +216,7 @@ func (c *recordStats) report(out io.Writer, path string, data *redisfiles.Data) 
 		fmt.Fprintf(out, " at %s", time.Unix(seconds, 0).UTC().Format(time.RFC3339))
 	}
 	fmt.Fprintln(out)
-	for _, remark := range data.Remarks() {
+	for _, remark := range data.Warnings() {
 		fmt.Fprintln(out, remark)
 	}
 	line := func(n int, what string) {

@@ -80,7 +80,7 @@ func (p program) runForeground(ctx context.Context, cfg *config.Config) int {
 func logUnused(logger *slog.Logger, list []config.Unused) {
 	for _, u := range list {
 		names := strings.Join(u.Names, " ")
-		if u.NotYet {
+		if u.Unimplemented {
 			logger.Warn("ignoring unimplemented directives: "+u.Reason, "directives", names)
 			continue
 		}

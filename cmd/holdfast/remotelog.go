@@ -71,8 +71,8 @@ func (r *remoteLog) Entry(index uint64) (backup.Entry, error) {
 	return r.batch[index-r.batch[0].Index], nil
 }
 
-// State makes the node take a snapshot and returns a reader for it.
-func (r *remoteLog) State(context.Context, bool) (*backup.State, error) {
+// Snapshot makes the node take a snapshot and returns a reader for it.
+func (r *remoteLog) Snapshot(context.Context, bool) (*backup.Snapshot, error) {
 	s := &remoteSnapshot{log: r}
 	err := s.next()
 	if err != nil {
@@ -84,13 +84,13 @@ func (r *remoteLog) State(context.Context, bool) (*backup.State, error) {
 	return &s.state, nil
 }
 
-// Past returns ErrGone, because a running node serves only new snapshots.
-func (r *remoteLog) Past(uint64) (*backup.State, error) { return nil, backup.ErrGone }
+// SnapshotBefore returns ErrGone, because a running node serves only new snapshots.
+func (r *remoteLog) SnapshotBefore(uint64) (*backup.Snapshot, error) { return nil, backup.ErrGone }
 
 // remoteSnapshot streams a snapshot from a node.
 type remoteSnapshot struct {
 	log    *remoteLog
-	state  backup.State
+	state  backup.Snapshot
 	offset int64
 	rest   []byte
 	done   bool

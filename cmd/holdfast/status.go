@@ -48,7 +48,7 @@ Exit codes:
 				text = clearScreen + text
 			}
 			fmt.Fprint(p.stdout, text)
-			if !watch || !clock.Pause(ctx, watchInterval) {
+			if !watch || !clock.Sleep(ctx, watchInterval) {
 				return exitError(level)
 			}
 		}
@@ -67,7 +67,7 @@ func (p program) pollStatus(ctx context.Context, s *server, asJSON bool) (text s
 		}
 	case c.ID != "" && !c.Quorum:
 		if other := p.statusFromPeers(ctx, s, c); other != nil {
-			note = c.Seen + " has lost contact with the other nodes; showing another node's view.\n"
+			note = c.ReportedBy + " has lost contact with the other nodes; showing another node's view.\n"
 			c = other
 		}
 	}
@@ -88,7 +88,7 @@ func (p program) pollStatus(ctx context.Context, s *server, asJSON bool) (text s
 // has a master, or nil.
 func (p program) statusFromPeers(ctx context.Context, s *server, c *status.Cluster) *status.Cluster {
 	for i := range c.Nodes {
-		if c.Nodes[i].Answers || c.Nodes[i].Address == "" {
+		if c.Nodes[i].Responding || c.Nodes[i].Address == "" {
 			continue
 		}
 		other := *s

@@ -28,7 +28,7 @@ func statusServer(t *testing.T, c *status.Cluster) (addr string) {
 
 // status prints the node's advice, or its reply with --json, and exits with the verdict level.
 func TestStatusCommand(t *testing.T) {
-	c := &status.Cluster{ID: "c", Quorum: true, Seen: "n1", Verdict: status.Verdict{Level: status.Degraded, Advice: "Start n2."}}
+	c := &status.Cluster{ID: "c", Quorum: true, ReportedBy: "n1", Verdict: status.Verdict{Level: status.Degraded, Advice: "Start n2."}}
 	addr := statusServer(t, c)
 	if o := runProgram(t, nil, nil, "status", "--server", addr); o.code != 1 || !strings.HasPrefix(o.stdout, "Start n2.\n") {
 		t.Errorf("got %+v", o)
@@ -63,11 +63,11 @@ func TestStatusOfUnavailableServer(t *testing.T) {
 // If the queried node is partitioned, status asks its peers for a master.
 func TestStatusOfPartitionedNode(t *testing.T) {
 	well := status.Verdict{Advice: "All is well."}
-	other := statusServer(t, &status.Cluster{ID: "c", Quorum: true, Seen: "n2", Master: "n2", Verdict: well})
-	foreign := statusServer(t, &status.Cluster{ID: "d", Quorum: true, Seen: "n3", Master: "n3"})
+	other := statusServer(t, &status.Cluster{ID: "c", Quorum: true, ReportedBy: "n2", Master: "n2", Verdict: well})
+	foreign := statusServer(t, &status.Cluster{ID: "d", Quorum: true, ReportedBy: "n3", Master: "n3"})
 	cut := statusServer(t, &status.Cluster{
-		ID: "c", Seen: "n1", Verdict: status.Verdict{Level: status.NoService, Advice: "NO MASTER"},
-		Nodes: []status.Node{{ID: "n1", Answers: true}, {ID: "n3", Address: foreign}, {ID: "n2", Address: other}},
+		ID: "c", ReportedBy: "n1", Verdict: status.Verdict{Level: status.NoService, Advice: "NO MASTER"},
+		Nodes: []status.Node{{ID: "n1", Responding: true}, {ID: "n3", Address: foreign}, {ID: "n2", Address: other}},
 	})
 	o := runProgram(t, nil, nil, "status", "--server", cut)
 	if want := "n1 has lost contact with the other nodes; showing another node's view.\nAll is well.\n"; o.code != 0 || !strings.HasPrefix(o.stdout, want) {

@@ -52,13 +52,13 @@ func deploy(t testing.TB) *redisDeployment {
 	if err != nil {
 		t.Fatal(err)
 	}
-	issue := func(o pki.Order) string {
-		o.Life = 24 * time.Hour
+	issue := func(o pki.Request) string {
+		o.Validity = 24 * time.Hour
 		issued, err := authority.Issue(o)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return issued.Folder
+		return issued.Dir
 	}
 	for i, host := range deployedHosts {
 		root := t.TempDir()
@@ -68,7 +68,7 @@ func deploy(t testing.TB) *redisDeployment {
 				t.Fatal(err)
 			}
 		}
-		if err := os.CopyFS(filepath.Join(root, "etc/redis/tls"), os.DirFS(issue(pki.Order{Name: "redis" + string(rune('1'+i)), Node: true, Addresses: []string{host}}))); err != nil {
+		if err := os.CopyFS(filepath.Join(root, "etc/redis/tls"), os.DirFS(issue(pki.Request{Name: "redis" + string(rune('1'+i)), Node: true, Addresses: []string{host}}))); err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range []string{"redis.conf", "sentinel.conf"} {
@@ -76,7 +76,7 @@ func deploy(t testing.TB) *redisDeployment {
 		}
 		dumpLogsOnFailure(t, root)
 	}
-	dir := issue(pki.Order{Name: "webapp"})
+	dir := issue(pki.Request{Name: "webapp"})
 	files := &deployment.TLSFiles{CA: filepath.Join(dir, pki.AuthorityFile), Cert: filepath.Join(dir, pki.CertFile), Key: filepath.Join(dir, pki.KeyFile)}
 	operator := deployment.Login{User: "operator", Password: deployedPasswords["operator"]}
 	d.operator = deployment.Credentials{Data: operator, Sentinel: operator, TLS: files}

@@ -152,7 +152,7 @@ func (a *audit) load(t *testing.T) {
 	a.do(t, "COPY", "hash:many", "hash:expiring")
 	a.do(t, append([]string{"HEXPIRE", "hash:expiring", "1000", "FIELDS", "1000"}, numbered(1000, "%d")...)...)
 	a.do(t, "MSET", "string:small", "1", "string:huge", huge, "string:digits", "1."+strings.Repeat("1", auditHuge()), huge, "1")
-	users := command.ShareUsers(command.UsersMissing, nil)
+	users := command.ShareUsers(command.UsersAddMissing, nil)
 	a.dispatch(a.table.ByName(users[0]), 0, byteArgs(users))
 	a.do(t, "SCRIPT", "LOAD", auditScript)
 	a.do(t, "FUNCTION", "LOAD", auditLibrary)
@@ -172,7 +172,7 @@ func (a *audit) reset() {
 			tx.Begin(db)
 			tx.Set([]byte("first"), store.StringValue(nil), 0)
 			tx.Scan(0, 1<<20, func(e *store.Entry) {
-				if v, ok := missing[e.Key()]; db == 0 && ok && v.Is(e.Value()) && e.Deadline() == 0 {
+				if v, ok := missing[e.Key()]; db == 0 && ok && v.Identical(e.Value()) && e.ExpireTime() == 0 {
 					delete(missing, e.Key())
 				} else {
 					tx.Delete([]byte(e.Key()))

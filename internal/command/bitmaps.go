@@ -112,7 +112,7 @@ func setBit(tx *store.Tx, op bitOp) resp.Value {
 	if was != is || length > int64(len(old)) {
 		value := resized(tx, old, length)
 		putBit(value, op.offset, is)
-		setString(tx, op.key, value, store.KeepDeadline, "setbit")
+		setString(tx, op.key, value, store.KeepTTL, "setbit")
 	}
 	return resp.Int(int64(was))
 }

@@ -237,7 +237,7 @@ func bitField(tx *store.Tx, op bitFieldOp) resp.Value {
 		}
 	}
 	if changed {
-		setString(tx, op.key, value, store.KeepDeadline, "setbit")
+		setString(tx, op.key, value, store.KeepTTL, "setbit")
 	}
 	return resp.Array(replies...)
 }

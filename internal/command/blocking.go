@@ -93,7 +93,7 @@ func parseCountedPop(first, last string) func(args [][]byte) (mpopOp, error) {
 
 func waitForAny(t store.Type) func(args [][]byte, op mpopOp) Wait {
 	return func(args [][]byte, op mpopOp) Wait {
-		return Wait{Type: t, Keys: op.keys, Alone: func(key []byte) [][]byte {
+		return Wait{Type: t, Keys: op.keys, ForKey: func(key []byte) [][]byte {
 			return [][]byte{args[0], key, args[len(args)-1]}
 		}}
 	}
@@ -101,14 +101,14 @@ func waitForAny(t store.Type) func(args [][]byte, op mpopOp) Wait {
 
 func waitForCounted(t store.Type) func(args [][]byte, op mpopOp) Wait {
 	return func(args [][]byte, op mpopOp) Wait {
-		return Wait{Type: t, Keys: op.keys, Alone: func(key []byte) [][]byte {
+		return Wait{Type: t, Keys: op.keys, ForKey: func(key []byte) [][]byte {
 			return slices.Concat([][]byte{args[0], args[1], []byte("1"), key}, args[3+len(op.keys):])
 		}}
 	}
 }
 
 func waitForSource(args [][]byte, op lmoveOp) Wait {
-	return Wait{Type: store.TypeList, Keys: [][]byte{op.from}, Alone: func([]byte) [][]byte { return args }}
+	return Wait{Type: store.TypeList, Keys: [][]byte{op.from}, ForKey: func([]byte) [][]byte { return args }}
 }
 
 // popWithKey pops one item and replies with the key and the item.

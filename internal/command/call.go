@@ -21,15 +21,15 @@ type Call struct {
 	User string
 	// LowMemory is set if the proposing node was out of memory. Commands that may allocate more are
 	// then rejected, including within scripts.
-	Short bool
+	LowMemory bool
 	// ClusterMode is set for a script call from a Redis Cluster client. All keys that the script
 	// touches must then be in one slot.
-	Clustered bool
+	ClusterMode bool
 	// NoTouch keeps reads from updating access times. It is not forwarded to other nodes.
-	Unseen bool
+	NoTouch bool
 	// PriorArgs is, for a command called by a script, the total argument count of the script's
 	// earlier commands.
-	Before int32
+	PriorArgs int32
 }
 
 // Observer is notified as calls execute. It provides what this package must not depend on: logging,
@@ -49,19 +49,19 @@ type Observer interface {
 }
 
 // NopObserver is an Observer that does nothing.
-type Unobserved struct{}
+type NopObserver struct{}
 
 // Panicked implements Observer.
-func (Unobserved) Panicked(*Call) {}
+func (NopObserver) Panicked(*Call) {}
 
 // Ran implements Observer.
-func (Unobserved) Ran(*Exec, int, int64) {}
+func (NopObserver) Ran(*Exec, int, int64) {}
 
 // Called implements Observer.
-func (Unobserved) Called(*Call, resp.Value, int64) {}
+func (NopObserver) Called(*Call, resp.Value, int64) {}
 
 // Denied implements Observer.
-func (Unobserved) Denied(*Call, acl.Denial, []byte) {}
+func (NopObserver) Denied(*Call, acl.Denial, []byte) {}
 
 // Read executes a read command. Reads that share r, as in a transaction, share one work limit.
 func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
@@ -73,12 +73,12 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 			reply = c.panicked(o)
 		}
 	}()
-	if err := c.permit(r.User(c.User), r.KeepsUsers(), &r.Meter); err != nil {
+	if err := c.permit(r.User(c.User), r.HasUsers(), &r.Meter); err != nil {
 		return resp.Err(err)
 	}
-	r.Use(c.DB)
-	r.Unseen(c.Unseen)
-	if reply = c.run(r, nil, o); r.Trial() && r.Left() < 0 {
+	r.Select(c.DB)
+	r.SetNoTouch(c.NoTouch)
+	if reply = c.run(r, nil, o); r.IsTrial() && r.Left() < 0 {
 		return resp.None // the caller retries with the full limit
 	}
 	return reply
@@ -96,7 +96,7 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	}
 	var reply resp.Value
 	switch do := &c.Spec.Do; {
-	case do.Script != nil && r.Trial(): // its commands are observed, so it must not run twice
+	case do.Script != nil && r.IsTrial(): // its commands are observed, so it must not run twice
 		r.Spend(store.MaxWork)
 	case do.Script != nil:
 		return do.Script(newScriptContext(c, r, tx, o), c.Args)
@@ -120,8 +120,8 @@ func (c *Call) WantsFrozen(r *store.Reader) bool {
 	if c.Spec.Do.Frozen == nil || c.DB >= r.Databases() {
 		return false
 	}
-	r.Use(c.DB)
-	return r.Len() >= c.Spec.Do.FrozenFrom
+	r.Select(c.DB)
+	return r.Len() >= c.Spec.Do.FrozenMinKeys
 }
 
 // ReadFrozen executes a potentially slow read on a frozen view, without blocking writes.
@@ -150,14 +150,14 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 			reply = c.panicked(o)
 		}
 	}()
-	if err := c.permit(tx.User(c.User), tx.KeepsUsers(), &tx.Meter); err != nil {
+	if err := c.permit(tx.User(c.User), tx.HasUsers(), &tx.Meter); err != nil {
 		return resp.Err(err)
 	}
-	if err := c.Shortage(&tx.Reader); err != nil {
+	if err := c.CheckMemory(&tx.Reader); err != nil {
 		return resp.Err(err)
 	}
 	if c.User != "" && c.Spec.IsWrite() {
-		if err := Barred(tx.Import(), tx.Fence()); err != nil {
+		if err := CheckWritable(tx.Import(), tx.Fence()); err != nil {
 			return resp.Err(err)
 		}
 	}
@@ -171,8 +171,8 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 
 // CheckMemory returns an error if the command adds data and memory was low when it was proposed.
 // The connection checks this too, but possibly before earlier commands had consumed the memory.
-func (c *Call) Shortage(r *store.Reader) error {
-	if !c.Short || !c.Spec.Has(FlagDenyOOM) {
+func (c *Call) CheckMemory(r *store.Reader) error {
+	if !c.LowMemory || !c.Spec.Has(FlagDenyOOM) {
 		return nil
 	}
 	if limit := r.System().Settings.MaxMemory; limit > 0 && r.Used() > limit {
@@ -194,26 +194,26 @@ type Exec struct {
 	Watch []Watched
 	// Durations holds the execution time of each queued command on the replying node. An element is
 	// 0 if the command was too fast to measure, and the slice is nil if all were.
-	Ran []time.Duration
+	Durations []time.Duration
 }
 
 // SetDuration records the execution time of command i, unless it is 0.
-func (x *Exec) Note(i int, took time.Duration) {
+func (x *Exec) SetDuration(i int, took time.Duration) {
 	if took == 0 {
 		return
 	}
-	if x.Ran == nil {
-		x.Ran = make([]time.Duration, len(x.Queue))
+	if x.Durations == nil {
+		x.Durations = make([]time.Duration, len(x.Queue))
 	}
-	x.Ran[i] = took
+	x.Durations[i] = took
 }
 
 // Duration returns the recorded execution time of command i, or 0.
-func (x *Exec) RanFor(i int) time.Duration {
-	if x.Ran == nil {
+func (x *Exec) Duration(i int) time.Duration {
+	if x.Durations == nil {
 		return 0
 	}
-	return x.Ran[i]
+	return x.Durations[i]
 }
 
 // Watched is a key and its version at the time of WATCH. The transaction executes only if the
@@ -231,7 +231,7 @@ func (x *Exec) Read(r *store.Reader, o Observer) resp.Value {
 		if w.DB >= r.Databases() {
 			return resp.NullArray
 		}
-		r.Use(w.DB)
+		r.Select(w.DB)
 		r.Peek(w.Key) // an expired key counts as changed once its removal is committed
 		if !r.Unchanged(w.Key, w.Version) {
 			return resp.NullArray

@@ -17,7 +17,7 @@ import (
 // recorder is an Observer that records panic locations and work.
 type recorder []string
 
-func (w *recorder) Panicked(c *command.Call) { *w = append(*w, c.Spec.Name+" "+crash.Place()) }
+func (w *recorder) Panicked(c *command.Call) { *w = append(*w, c.Spec.Name+" "+crash.Location()) }
 
 func (w *recorder) Ran(x *command.Exec, i int, work int64) {
 	*w = append(*w, x.Queue[i].Spec.Name+" "+strconv.FormatInt(work, 10))

@@ -25,7 +25,7 @@ func allKeys(s *store.Store) map[string]content {
 			for cursor := uint64(0); ; {
 				cursor = r.Scan(cursor, 100, func(e *store.Entry) {
 					b := e.Value().Body()
-					all[fmt.Sprint(db, "/", e.Key())] = content{e.Value().Type(), b.Hash(0), e.Deadline()}
+					all[fmt.Sprint(db, "/", e.Key())] = content{e.Value().Type(), b.Hash(0), e.ExpireTime()}
 				})
 				if cursor == 0 {
 					return

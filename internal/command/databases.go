@@ -35,8 +35,8 @@ func databaseSpecs() []*Spec {
 		{
 			Name: "swapdb", Arity: 3, Flags: FlagFast, Since: "4.0.0", Complexity: "O(1)",
 			Summary: "Swaps the contents of two databases.", Syntax: "index1 index2",
-			Do:        Writes(parseSwap, swap),
-			Clustered: func([][]byte) error { return resp.ErrClusterSwap },
+			Do:           Writes(parseSwap, swap),
+			ClusterCheck: func([][]byte) error { return resp.ErrClusterSwap },
 		},
 	}
 }

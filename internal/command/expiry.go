@@ -67,7 +67,7 @@ func (m *expiry) resolve(now int64) (int64, error) {
 // removed, which counts as an expiration.
 func notifyExpire(tx *store.Tx, key []byte, expireTime int64) {
 	tx.Notify(store.ClassGeneric, "expire", key)
-	if tx.Passed(expireTime) {
+	if tx.HasPassed(expireTime) {
 		tx.Notify(store.ClassExpired, "expired", key)
 	}
 }

@@ -11,16 +11,16 @@ const fenceSetName = "fenceset"
 
 // CheckWritable returns the error for client writes if an import or a fence blocks them, and nil
 // otherwise.
-func Barred(i *store.Import, f *store.Fence) error {
+func CheckWritable(i *store.Import, f *store.Fence) error {
 	switch {
-	case i.Follows() && i.IsStandby():
+	case i.IsFollowing() && i.IsStandby():
 		return resp.StandbyOf(i.Source)
-	case i.Follows():
+	case i.IsFollowing():
 		return resp.ErrFollows
 	case i != nil && i.Phase == store.ImportAborted && !i.IsStandby():
 		return resp.ErrAborted
-	case f.Stands():
-		return resp.Fenced(f.Where)
+	case f.IsActive():
+		return resp.Fenced(f.Addrs)
 	}
 	return nil
 }
@@ -46,7 +46,7 @@ func fenceSet(sc *ScriptContext, args [][]byte) resp.Value {
 		current = &store.Fence{}
 	}
 	i := sc.r.Import()
-	if current.Number != number || i.Follows() {
+	if current.Number != number || i.IsFollowing() {
 		return resp.Err(resp.ErrFenceMoved)
 	}
 	moves := uint64(1)
@@ -56,11 +56,11 @@ func fenceSet(sc *ScriptContext, args [][]byte) resp.Value {
 	next.Moves = max(next.Moves, moves)
 	switch {
 	case next.Forked: // the time comes from another clock or from an operator
-		next.At = min(next.At, sc.r.Now())
-	case current.Stands(): // no writes have been accepted since then
-		next.At = current.At
+		next.CompleteUntil = min(next.CompleteUntil, sc.r.Now())
+	case current.IsActive(): // no writes have been accepted since then
+		next.CompleteUntil = current.CompleteUntil
 	default:
-		next.At = sc.r.Now()
+		next.CompleteUntil = sc.r.Now()
 	}
 	sc.setFence(next)
 	return resp.OK

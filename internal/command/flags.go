@@ -32,11 +32,11 @@ var keyFlagNames = [...]string{
 }
 
 // IsWrite reports whether Redis marks the command as write.
-func (s *Spec) IsWrite() bool { return s.Do.Route == RouteWrite || s.Has(FlagWriteReply) }
+func (s *Spec) IsWrite() bool { return s.Do.Route == RouteWrite || s.Has(FlagMarkedWrite) }
 
 // IsReadOnly reports whether Redis marks the command as readonly.
 func (s *Spec) IsReadOnly() bool {
-	return s.Do.Route == RouteRead && !s.Has(FlagWriteReply) && !s.Has(FlagUnmarked)
+	return s.Do.Route == RouteRead && !s.Has(FlagMarkedWrite) && !s.Has(FlagNotReadOnly)
 }
 
 // FlagNames returns the flags as shown by COMMAND INFO.

@@ -41,7 +41,7 @@ func (x *scripting) functionSpecs() []*Spec {
 	}
 	reads := func(name string, arity int, tips []string, summary, syntax string, do Handler) *Spec {
 		return &Spec{
-			Name: name, Arity: arity, Flags: FlagNoScript | FlagUnmarked, Since: "7.0.0", Complexity: "O(N) in the number of functions",
+			Name: name, Arity: arity, Flags: FlagNoScript | FlagNotReadOnly, Since: "7.0.0", Complexity: "O(N) in the number of functions",
 			Tips: tips, Summary: summary, Syntax: syntax, Do: do,
 		}
 	}

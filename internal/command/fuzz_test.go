@@ -72,7 +72,7 @@ func contents(st *store.Store) string {
 	var b strings.Builder
 	for db := range limits.Databases {
 		_ = frozen.Each(db, func(rec store.Record) error {
-			_, err := fmt.Fprintf(&b, "%d %q %q %d\n", db, rec.Key, rec.Value.Bytes(), rec.Deadline)
+			_, err := fmt.Fprintf(&b, "%d %q %q %d\n", db, rec.Key, rec.Value.Bytes(), rec.ExpireTime)
 			return err
 		})
 	}

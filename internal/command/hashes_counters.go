@@ -52,7 +52,7 @@ func hincrby(tx *store.Tx, op addFieldOp) resp.Value {
 	if n, err = checkedAdd(n, op.by); err != nil {
 		return resp.Err(err)
 	}
-	h.Set(collection.Field{Name: op.field, Value: formatInt(n), Deadline: f.Deadline})
+	h.Set(collection.Field{Name: op.field, Value: formatInt(n), ExpireTime: f.ExpireTime})
 	storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hincrby")
 	return resp.Int(n)
 }
@@ -91,7 +91,7 @@ func hincrbyfloat(tx *store.Tx, op addFieldFloatOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	h.Set(collection.Field{Name: op.field, Value: text, Deadline: f.Deadline})
+	h.Set(collection.Field{Name: op.field, Value: text, ExpireTime: f.ExpireTime})
 	storeCollection(tx, e, op.key, store.TypeHash, h.Body(), "hincrbyfloat")
 	return resp.Bulk(text)
 }

@@ -63,10 +63,10 @@ func fieldTTLs(r *store.Reader, op namesOp, u timeUnit) resp.Value {
 		switch {
 		case !found:
 			return resp.Int(noField)
-		case f.Deadline == 0:
+		case f.ExpireTime == 0:
 			return resp.Int(noFieldTTL)
 		}
-		n := f.Deadline
+		n := f.ExpireTime
 		if u.isRelative() {
 			n -= r.Now()
 		}
@@ -79,7 +79,7 @@ func fieldTTLs(r *store.Reader, op namesOp, u timeUnit) resp.Value {
 
 func hpersist(tx *store.Tx, op namesOp) resp.Value {
 	return changeFields(tx, op, "hpersist", resp.Int(noField), func(c *fieldChange, name []byte, f collection.Field) resp.Value {
-		if f.Deadline == 0 {
+		if f.ExpireTime == 0 {
 			return resp.Int(noFieldTTL)
 		}
 		c.setExpireTime(name, clone(f.Value), 0)
@@ -119,12 +119,12 @@ type fieldChange struct {
 // setExpireTime stores a field with an expire time (0 for none), or removes the field if that time
 // has passed. value must not alias the hash.
 func (c *fieldChange) setExpireTime(name, value []byte, expireTime int64) {
-	if expireTime != 0 && c.tx.Passed(expireTime) {
+	if expireTime != 0 && c.tx.HasPassed(expireTime) {
 		c.delete(name)
 		return
 	}
 	c.tx.Spend(changeWork + int64(len(value)))
-	c.hash.Set(collection.Field{Name: name, Value: value, Deadline: expireTime})
+	c.hash.Set(collection.Field{Name: name, Value: value, ExpireTime: expireTime})
 	c.changed = true
 }
 
@@ -257,11 +257,11 @@ func hexpire(tx *store.Tx, op fieldExpireOp) resp.Value {
 		return resp.Err(err)
 	}
 	return changeFields(tx, op.namesOp, "hexpire", resp.Int(noField), func(c *fieldChange, name []byte, f collection.Field) resp.Value {
-		if !op.flags.allow(f.Deadline, expireTime) {
+		if !op.flags.allow(f.ExpireTime, expireTime) {
 			return resp.Int(fieldUnchanged)
 		}
 		c.setExpireTime(name, clone(f.Value), expireTime)
-		if tx.Passed(expireTime) {
+		if tx.HasPassed(expireTime) {
 			return resp.Int(fieldRemoved)
 		}
 		return resp.Int(fieldChanged)

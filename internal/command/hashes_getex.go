@@ -96,7 +96,7 @@ func hgetex(tx *store.Tx, op fieldGetExOp) resp.Value {
 	}
 	return changeFields(tx, op.namesOp, event, resp.Null, func(c *fieldChange, name []byte, f collection.Field) resp.Value {
 		value := clone(f.Value)
-		if op.expiry.given || f.Deadline != 0 {
+		if op.expiry.given || f.ExpireTime != 0 {
 			c.setExpireTime(name, value, expireTime)
 		}
 		return resp.Bulk(value)
@@ -154,7 +154,7 @@ func hsetex(tx *store.Tx, op fieldSetExOp) resp.Value {
 		}
 		if op.keyword {
 			f, _ := c.hash.Get(pair[0])
-			expireTime = f.Deadline
+			expireTime = f.ExpireTime
 		}
 		c.setExpireTime(pair[0], pair[1], expireTime)
 	}

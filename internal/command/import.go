@@ -18,10 +18,10 @@ type Effect struct {
 
 // Progress is the position of an import. See store.Import.
 type Progress struct {
-	Offset   int64
-	DB       int
-	Keys     int64
-	Complete int64
+	Offset        int64
+	DB            int
+	Keys          int64
+	CompleteUntil int64
 }
 
 // Names of internal operations.
@@ -53,7 +53,7 @@ func importSpecs() []*Spec {
 // progress.
 func ImportStep(change uint64, p Progress, effects ...Effect) [][]byte {
 	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
-	args := [][]byte{[]byte(importStepName), strconv.AppendUint(nil, change, 10), number(p.Offset), number(int64(p.DB)), number(p.Keys), number(p.Complete)}
+	args := [][]byte{[]byte(importStepName), strconv.AppendUint(nil, change, 10), number(p.Offset), number(int64(p.DB)), number(p.Keys), number(p.CompleteUntil)}
 	return appendEffects(args, effects)
 }
 
@@ -83,15 +83,15 @@ func importStep(sc *ScriptContext, args [][]byte) resp.Value {
 		}
 		p[i] = n
 	}
-	if !current.Follows() || !isCurrentVersion(args[1], current) {
+	if !current.IsFollowing() || !isCurrentVersion(args[1], current) {
 		return resp.Err(resp.ErrImportMoved)
 	}
 	if err := sc.applyEffects(args[6:]); err != nil {
 		return resp.Err(err)
 	}
 	next := *current
-	next.Change++
-	next.Offset, next.DB, next.Keys, next.Complete = p[0], int(p[1]), p[2], p[3]
+	next.Version++
+	next.Offset, next.DB, next.Keys, next.CompleteUntil = p[0], int(p[1]), p[2], p[3]
 	sc.tx.SetImport(&next)
 	return resp.OK
 }
@@ -105,27 +105,27 @@ func importSet(sc *ScriptContext, args [][]byte) resp.Value {
 	if !isCurrentVersion(args[1], current) {
 		return resp.Err(resp.ErrImportMoved)
 	}
-	fenced := sc.r.Fence().Stands() // the sessions have moved, so the local keys are stale
-	if !current.Follows() && next.Follows() && !fenced && sc.hasData() {
+	fenced := sc.r.Fence().IsActive() // the sessions have moved, so the local keys are stale
+	if !current.IsFollowing() && next.IsFollowing() && !fenced && sc.hasData() {
 		return resp.Err(resp.ErrImportFull)
 	}
 	if err := sc.applyEffects(args[3:]); err != nil {
 		return resp.Err(err)
 	}
 	switch {
-	case fenced && (next.Follows() || next.Reclaims(sc.r.Fence())):
+	case fenced && (next.IsFollowing() || next.Reclaims(sc.r.Fence())):
 		sc.setFence(&store.Fence{})
-	case current.IsStandby() && current.Follows() && (next == nil || next.Phase == store.ImportAborted):
+	case current.IsStandby() && current.IsFollowing() && (next == nil || next.Phase == store.ImportAborted):
 		// The keys become stale from now on. Fence the cluster so that applications that still
 		// write here get errors instead of losing data.
-		sc.setFence(&store.Fence{Where: cmp.Or(strings.Join(current.Sentinel, " "), current.Source), Cluster: current.Cluster, Mark: current.Standby.Mark, At: current.Complete, Ahead: current.Standby.Ahead, Moves: current.Standby.Moves})
+		sc.setFence(&store.Fence{Addrs: cmp.Or(strings.Join(current.Sentinel, " "), current.Source), Cluster: current.Cluster, Mark: current.Standby.Mark, CompleteUntil: current.CompleteUntil, ClockSkew: current.Standby.ClockSkew, Moves: current.Standby.Moves})
 	}
 	switch {
 	case next == nil:
 	case current == nil: // exceed the version of any in-flight step of an earlier import
-		next.Change = sc.r.System().Ops
+		next.Version = sc.r.System().Ops
 	default:
-		next.Change = current.Change + 1
+		next.Version = current.Version + 1
 	}
 	sc.tx.SetImport(next)
 	return resp.OK
@@ -134,13 +134,13 @@ func importSet(sc *ScriptContext, args [][]byte) resp.Value {
 // isCurrentVersion reports whether arg is the version of the current import record.
 func isCurrentVersion(arg []byte, current *store.Import) bool {
 	change, err := strconv.ParseUint(string(arg), 10, 64)
-	return err == nil && (current == nil && change == 0 || current != nil && change == current.Change)
+	return err == nil && (current == nil && change == 0 || current != nil && change == current.Version)
 }
 
 // hasData reports whether the store has any keys or function libraries.
 func (sc *ScriptContext) hasData() bool {
 	for db := range sc.r.Databases() {
-		if sc.r.Use(db); sc.r.Len() > 0 {
+		if sc.r.Select(db); sc.r.Len() > 0 {
 			return true
 		}
 	}
@@ -207,7 +207,7 @@ func (sc *ScriptContext) applyEffect(e *Effect) error {
 	if err := spec.Do.Check(e.Args); err != nil {
 		return err
 	}
-	sc.tx.Next(e.DB)
+	sc.tx.BeginNested(e.DB)
 	sc.inner = Call{Spec: spec, DB: e.DB, Args: e.Args}
 	if reply := sc.inner.run(sc.r, sc.tx, sc.observer); reply.IsError() {
 		return resp.Error(reply.Bytes())

@@ -43,20 +43,20 @@ func dump(r *store.Reader, key []byte) resp.Value {
 	if r.Spend(e.Size() + readWork*int64(v.Len())); r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
-	return resp.Bulk(Payload(v, int(e.Size())))
+	return resp.Bulk(DumpPayload(v, int(e.Size())))
 }
 
 // DumpPayload serializes a value as DUMP does. sizeHint is its approximate size in bytes.
-func Payload(v store.Value, sizeHint int) []byte {
+func DumpPayload(v store.Value, sizeHint int) []byte {
 	var hash collection.Hash
 	if v.Type() == store.TypeHash {
 		hash = collection.HashOf(v.Body(), 0)
 	}
-	w := rdb.NewWriter(dumpKinds[v.Type()], v.Len(), sizeHint, hash.Deadline())
+	w := rdb.NewWriter(dumpKinds[v.Type()], v.Len(), sizeHint, hash.NextExpiry())
 	switch v.Type() {
 	case store.TypeHash:
 		for f := range hash.All() {
-			w.Add(&rdb.Element{Name: f.Name, Value: f.Value, Deadline: f.Deadline})
+			w.Add(&rdb.Element{Name: f.Name, Value: f.Value, Deadline: f.ExpireTime})
 		}
 	case store.TypeList:
 		list := collection.ListOf(v.Body(), 0)
@@ -147,14 +147,14 @@ func restore(tx *store.Tx, op restoreOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	if expireTime != 0 && tx.Passed(expireTime) || v.Type() != store.TypeString && v.Len() == 0 {
+	if expireTime != 0 && tx.HasPassed(expireTime) || v.Type() != store.TypeString && v.Len() == 0 {
 		remove(tx, op.key)
 		return resp.OK
 	}
 	e := tx.Set(op.key, v, expireTime)
 	tx.Notify(store.ClassGeneric, "restore", op.key)
 	if op.idle > 0 {
-		e.SetAccessed(tx.Now() - min(op.idle, tx.Now()/1000)*1000)
+		e.SetAccessTime(tx.Now() - min(op.idle, tx.Now()/1000)*1000)
 	}
 	if op.frequency > 0 {
 		e.SetFrequency(int(op.frequency))
@@ -225,9 +225,9 @@ func loadValue(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v 
 	case rdb.Hash:
 		hash := tx.Hash(nil)
 		unique = hash.Load(mapped(elements, func(e *rdb.Element) collection.Field {
-			return collection.Field{Name: e.Name, Value: e.Value, Deadline: e.Deadline}
+			return collection.Field{Name: e.Name, Value: e.Value, ExpireTime: e.Deadline}
 		}))
-		if !tx.Import().Follows() {
+		if !tx.Import().IsFollowing() {
 			hash.Expire(tx.Now())
 		}
 		return store.CollectionValue(store.TypeHash, hash.Body()), unique

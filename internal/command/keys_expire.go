@@ -37,7 +37,7 @@ func ttlOf(r *store.Reader, key []byte, u timeUnit) resp.Value {
 	if e == nil {
 		return resp.Int(noKey)
 	}
-	n := e.Deadline()
+	n := e.ExpireTime()
 	if n == 0 {
 		return resp.Int(noTTL)
 	}
@@ -57,10 +57,10 @@ func persist(tx *store.Tx, key []byte) resp.Value {
 
 // persistEntry removes the TTL of e, records the event, and reports whether e had a TTL.
 func persistEntry(tx *store.Tx, e *store.Entry, key []byte) bool {
-	if e.Deadline() == 0 {
+	if e.ExpireTime() == 0 {
 		return false
 	}
-	tx.SetDeadline(e, 0)
+	tx.SetExpireTime(e, 0)
 	tx.Notify(store.ClassGeneric, "persist", key)
 	return true
 }
@@ -68,11 +68,11 @@ func persistEntry(tx *store.Tx, e *store.Entry, key []byte) bool {
 // expireEntry sets the expire time of e, or removes e if that time has passed, and records the
 // event.
 func expireEntry(tx *store.Tx, e *store.Entry, key []byte, expireTime int64) {
-	if tx.Passed(expireTime) {
+	if tx.HasPassed(expireTime) {
 		remove(tx, key)
 		return
 	}
-	tx.SetDeadline(e, max(expireTime, 1)) // during an import, even times before 1970 get here
+	tx.SetExpireTime(e, max(expireTime, 1)) // during an import, even times before 1970 get here
 	tx.Notify(store.ClassGeneric, "expire", key)
 }
 
@@ -151,7 +151,7 @@ func expire(tx *store.Tx, op expireOp) resp.Value {
 		return resp.Err(err)
 	}
 	e := tx.Find(op.key)
-	if e == nil || !op.flags.allow(e.Deadline(), expireTime) {
+	if e == nil || !op.flags.allow(e.ExpireTime(), expireTime) {
 		return resp.Zero
 	}
 	expireEntry(tx, e, op.key, expireTime)

@@ -27,7 +27,7 @@ func moveSpecs() []*Spec {
 			Summary:    "Copies the value and TTL of a key to another key.",
 			Syntax:     "source destination [DB destination-db] [REPLACE]",
 			Do:         Writes(parseCopy, copyKey),
-			Clustered: func(args [][]byte) error {
+			ClusterCheck: func(args [][]byte) error {
 				if op, err := parseCopy(args); err == nil && op.db > 0 {
 					return resp.ErrClusterCopy
 				}
@@ -37,8 +37,8 @@ func moveSpecs() []*Spec {
 		{
 			Name: "move", Arity: 3, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.0.0", Complexity: "O(1)",
 			Summary: "Moves a key to another database unless it already exists there.", Syntax: "key db",
-			Do:        Writes(parseMove, move),
-			Clustered: func([][]byte) error { return resp.ErrClusterMove },
+			Do:           Writes(parseMove, move),
+			ClusterCheck: func([][]byte) error { return resp.ErrClusterMove },
 		},
 	}
 }
@@ -137,9 +137,9 @@ func copyKey(tx *store.Tx, op copyOp) resp.Value {
 	if e == nil {
 		return resp.Zero
 	}
-	value, expireTime := e.Value(), e.Deadline()
-	tx.Use(there)
-	defer tx.Use(here)
+	value, expireTime := e.Value(), e.ExpireTime()
+	tx.Select(there)
+	defer tx.Select(here)
 	if !op.replace && tx.Find(op.to) != nil {
 		return resp.Zero
 	}
@@ -170,15 +170,15 @@ func move(tx *store.Tx, op moveOp) resp.Value {
 	if e == nil {
 		return resp.Zero
 	}
-	tx.Use(there)
-	defer tx.Use(here)
+	tx.Select(there)
+	defer tx.Select(here)
 	if tx.Find(op.key) != nil {
 		return resp.Zero
 	}
-	tx.Use(here)
+	tx.Select(here)
 	tx.Move(e, there, op.key)
 	tx.Notify(store.ClassGeneric, "move_from", op.key)
-	tx.Use(there)
+	tx.Select(there)
 	tx.Notify(store.ClassGeneric, "move_to", op.key)
 	return resp.One
 }

@@ -75,7 +75,7 @@ func idleTime(r *store.Reader, e *store.Entry) resp.Value {
 	if byFrequency(r) {
 		return resp.Err(resp.ErrLFU)
 	}
-	return resp.Int(max(r.Now()-e.Accessed(), 0) / 1000)
+	return resp.Int(max(r.Now()-e.AccessTime(), 0) / 1000)
 }
 
 func frequencyOf(r *store.Reader, e *store.Entry) resp.Value {
@@ -87,7 +87,7 @@ func frequencyOf(r *store.Reader, e *store.Entry) resp.Value {
 
 func byFrequency(r *store.Reader) bool {
 	sys := r.System()
-	return sys.Settings.ByFrequency()
+	return sys.Settings.UsesLFU()
 }
 
 // parseMemoryUsage validates and ignores SAMPLES, because the result is always exact.

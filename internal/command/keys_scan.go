@@ -44,7 +44,7 @@ func keysHandler() Handler {
 	parse := func(args [][]byte) ([]byte, error) { return args[1], nil }
 	h := Reads(parse, keys)
 	h.Frozen = func(f *store.Frozen, db int, args [][]byte) resp.Value { return frozenKeys(f, db, args[1]) }
-	h.FrozenFrom = 1000 // smaller databases do not block writes for long
+	h.FrozenMinKeys = 1000 // smaller databases do not block writes for long
 	return alwaysHeavy(h)
 }
 
@@ -67,7 +67,7 @@ func keys(r *store.Reader, pattern []byte) resp.Value {
 	m := matcher{pattern: pattern, left: matchWork, reader: r}
 	for cursor := uint64(0); ; {
 		cursor = r.Scan(cursor, keysPerStep, func(e *store.Entry) {
-			if m.matches(e.Key()) && r.Shows(e.Key()) {
+			if m.matches(e.Key()) && r.CanSeeKey(e.Key()) {
 				r.Spend(nameWork)
 				list = append(list, e.Key())
 			}
@@ -84,7 +84,7 @@ func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	var list []string
 	m := matcher{pattern: pattern, left: matchWork}
 	err := f.Each(db, func(rec store.Record) error {
-		if rec.Live(now) && m.matches(rec.Key) && f.Shows(rec.Key) {
+		if rec.Live(now) && m.matches(rec.Key) && f.CanSeeKey(rec.Key) {
 			list = append(list, rec.Key)
 		}
 		if m.exhausted() {
@@ -233,7 +233,7 @@ func parseCursor(text []byte) (uint64, bool) {
 func scan(r *store.Reader, op scanOp) resp.Value {
 	p := op.page(r)
 	next := r.Scan(op.cursor, op.count, func(e *store.Entry) {
-		if op.ofType(e) && (op.pattern == nil || p.matches(e.Key())) && r.Shows(e.Key()) {
+		if op.ofType(e) && (op.pattern == nil || p.matches(e.Key())) && r.CanSeeKey(e.Key()) {
 			r.Spend(valueWork + int64(len(e.Key())))
 			p.list = append(p.list, resp.BulkString(e.Key()))
 		}
@@ -280,7 +280,7 @@ func randomKey(r *store.Reader, _ none) resp.Value {
 		if e == nil {
 			break
 		}
-		if r.Shows(e.Key()) {
+		if r.CanSeeKey(e.Key()) {
 			return resp.BulkString(e.Key())
 		}
 	}

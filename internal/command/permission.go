@@ -17,17 +17,17 @@ func (c *Call) permit(u *acl.User, hasUsers bool, m *store.Meter) error {
 	if m.Left() < 0 {
 		return resp.ErrWork
 	}
-	return c.Spec.Refusal(c.Spec.denies(u, c.Args, m))
+	return c.Spec.DenialError(c.Spec.denies(u, c.Args, m))
 }
 
 // Permit returns nil if u may call the command with these arguments, which must have a valid arity,
 // and otherwise the error reply. A nil u is a deleted user and has no permissions.
 func (s *Spec) Permit(u *acl.User, args [][]byte) error {
-	return s.Refusal(s.Denies(u, args))
+	return s.DenialError(s.Denies(u, args))
 }
 
 // DenialError converts the result of Denies to an error reply, or nil.
-func (s *Spec) Refusal(d acl.Denial, object []byte) error {
+func (s *Spec) DenialError(d acl.Denial, object []byte) error {
 	switch d {
 	case acl.Permitted:
 		return nil

@@ -14,10 +14,10 @@ type Outcome uint8
 
 // Request outcomes. Every request has an outcome other than Pending by the time Batch.Done fires.
 const (
-	Pending Outcome = iota // in flight
-	Replied                // executed; Reply holds the command's reply
-	Refused                // not executed, and never will be; Reply holds the error
-	InDoubt                // may or may not have been executed; Reply holds resp.ErrInDoubt
+	Pending  Outcome = iota // in flight
+	Replied                 // executed; Reply holds the command's reply
+	Rejected                // not executed, and never will be; Reply holds the error
+	InDoubt                 // may or may not have been executed; Reply holds resp.ErrInDoubt
 	// Waiting means that a blocking request found no data and is now a waiter in the replicated
 	// state, from which this node learns the final result.
 	Waiting
@@ -35,13 +35,13 @@ type Request struct {
 	// must be alone in its batch.
 	Wait store.WaitID
 	// Tracked is set if the client caches what the request's scripts read, and needs invalidations.
-	Cached bool
+	Tracked bool
 
 	Reply   resp.Value // valid once Outcome is set
 	Outcome Outcome
 	// Duration is the execution time on this node, or 0 if it was too short to measure. For a
 	// transaction it excludes the times in Exec.Durations.
-	Ran time.Duration
+	Duration time.Duration
 }
 
 // MayWait reports whether the request may block.
@@ -76,7 +76,7 @@ func (r *Request) Heavy() bool {
 
 // MaxBatchReplyBytes limits the memory held by the replies of a batch. Beyond it, the remaining
 // requests are rejected, and the connection resubmits them after sending the replies.
-const MaxHeld = 16 << 20
+const MaxBatchReplyBytes = 16 << 20
 
 // Batch is a sequence of requests that one connection submits together: the writes of a pipeline
 // and the reads between them. It has one submitter at a time, which may reuse it after Done fires.
@@ -90,7 +90,7 @@ type Batch struct {
 	Origin int64
 	// ToMaster is set if this node is a read-only replica and the batch, which changes users, must
 	// be forwarded to the master.
-	Elsewhere bool
+	ToMaster bool
 
 	left atomic.Int32
 	done chan struct{}
@@ -107,7 +107,7 @@ func (b *Batch) Reset() {
 
 // ChangesShared reports whether any request changes replicated state other than keys, such as
 // users. Scripts cannot.
-func (b *Batch) Shares() bool {
+func (b *Batch) ChangesShared() bool {
 	shares := func(c *Call) bool { return c.Spec.Do.Route == RouteReplicated && c.Spec.Do.Script == nil }
 	return slices.ContainsFunc(b.Requests, func(r Request) bool { return r.Any(shares) })
 }
@@ -117,7 +117,7 @@ func (b *Batch) Start() { b.left.Store(int32(len(b.Requests))) }
 
 // Complete sets the outcome of request i. It must be called exactly once per request, and may be
 // called concurrently for different requests. The last call fires Done.
-func (b *Batch) End(i int, o Outcome, reply resp.Value) {
+func (b *Batch) Complete(i int, o Outcome, reply resp.Value) {
 	b.Requests[i].Reply, b.Requests[i].Outcome = reply, o
 	if b.left.Add(-1) == 0 {
 		b.done <- struct{}{}

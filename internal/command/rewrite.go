@@ -9,7 +9,7 @@ import (
 // RewriteNewer translates a command replicated by Redis 8.4 or Valkey 9 into equivalent commands
 // that Holdfast supports. Other commands are returned unchanged. Conditions are dropped, because
 // the command has already succeeded at the source.
-func Settled(args [][]byte) [][][]byte {
+func RewriteNewer(args [][]byte) [][][]byte {
 	switch strings.ToLower(string(args[0])) {
 	case "delex": // key [condition]
 		if len(args) > 1 {

@@ -25,7 +25,7 @@ func (x *scripting) cacheSpecs() []*Spec {
 			Do: Locally(func(Conn, [][]byte) resp.Value { return resp.Err(resp.ErrScriptDebug) }),
 		},
 		{
-			Name: "exists", Arity: -3, Flags: FlagNoScript | FlagUnmarked, Since: "2.6.0", Complexity: "O(N) in the number of scripts specified",
+			Name: "exists", Arity: -3, Flags: FlagNoScript | FlagNotReadOnly, Since: "2.6.0", Complexity: "O(N) in the number of scripts specified",
 			Tips:    []string{"request_policy:all_shards", "response_policy:agg_logical_and"},
 			Summary: "Checks which of the specified scripts are in the script cache.", Syntax: "sha1 [sha1 ...]", Do: exists,
 		},

@@ -38,7 +38,7 @@ var _ script.Host = (*ScriptContext)(nil)
 
 func newScriptContext(c *Call, r *store.Reader, tx *store.Tx, o Observer) *ScriptContext {
 	sc := &ScriptContext{r: r, tx: tx, outer: c, observer: o, db: c.DB}
-	if c.Clustered {
+	if c.ClusterMode {
 		sc.slot, _ = c.Spec.Slot(c.Args) // the client's node has already rejected cross-slot keys
 	}
 	return sc
@@ -49,7 +49,7 @@ func newScriptContext(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Scrip
 // the script must be rolled back.
 func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 	sc.r.Spend(scriptCallWork)
-	sc.inner = Call{DB: sc.db, Args: args, User: sc.outer.User, Before: sc.argCount}
+	sc.inner = Call{DB: sc.db, Args: args, User: sc.outer.User, PriorArgs: sc.argCount}
 	sc.argCount += int32(len(args))
 	c := &sc.inner
 	if err := sc.resolve(c); err != nil {
@@ -70,9 +70,9 @@ func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 // execute runs a command that has passed all checks.
 func (sc *ScriptContext) execute(c *Call) resp.Value {
 	if sc.tx != nil {
-		sc.tx.Next(sc.db)
+		sc.tx.BeginNested(sc.db)
 	} else {
-		sc.r.Use(sc.db)
+		sc.r.Select(sc.db)
 	}
 	sc.wrote = sc.wrote || c.Spec.IsWrite()
 	reply := c.run(sc.r, sc.tx, sc.observer)
@@ -106,9 +106,9 @@ func (sc *ScriptContext) resolve(c *Call) error {
 		return resp.ErrReadOnly
 	case spec.IsWrite() && sc.outer.User != "" && sc.checkWritable() != nil:
 		return sc.checkWritable()
-	case sc.outer.Short && spec.Has(FlagDenyOOM) && !sc.wrote && !sc.allowOOM:
+	case sc.outer.LowMemory && spec.Has(FlagDenyOOM) && !sc.wrote && !sc.allowOOM:
 		return resp.ErrOOM
-	case sc.outer.Clustered:
+	case sc.outer.ClusterMode:
 		return sc.checkSlot(c)
 	}
 	return nil
@@ -122,7 +122,7 @@ func (s *Spec) Scriptable() bool {
 	return !s.Has(FlagNoScript) && !s.PerNode && (s.Do.Route != RouteLocal || s.Do.InScript != nil)
 }
 
-func (sc *ScriptContext) checkWritable() error { return Barred(sc.r.Import(), sc.r.Fence()) }
+func (sc *ScriptContext) checkWritable() error { return CheckWritable(sc.r.Import(), sc.r.Fence()) }
 
 // checkSlot returns an error if a script may not make the call in cluster mode.
 func (sc *ScriptContext) checkSlot(c *Call) error {
@@ -135,8 +135,8 @@ func (sc *ScriptContext) checkSlot(c *Call) error {
 			return resp.ErrScriptSlots
 		}
 	}
-	if c.Spec.Clustered != nil {
-		return c.Spec.Clustered(c.Args)
+	if c.Spec.ClusterCheck != nil {
+		return c.Spec.ClusterCheck(c.Args)
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (sc *ScriptContext) checkSlot(c *Call) error {
 // permit returns an error if the script's user may not make a call, and reports the denial to o.
 func (sc *ScriptContext) permit(c *Call, o Observer) error {
 	u := sc.r.User(c.User)
-	if c.User == "" || !sc.r.KeepsUsers() {
+	if c.User == "" || !sc.r.HasUsers() {
 		return nil
 	}
 	denial, object := c.Spec.denies(u, c.Args, &sc.r.Meter)
@@ -170,7 +170,7 @@ func (sc *ScriptContext) Permits(args [][]byte) (permitted, known bool) {
 		return false, false
 	}
 	sc.r.Spend(spec.Work(args))
-	return sc.permit(&Call{Spec: spec, Args: args, User: sc.outer.User}, Unobserved{}) == nil, true
+	return sc.permit(&Call{Spec: spec, Args: args, User: sc.outer.User}, NopObserver{}) == nil, true
 }
 
 // applyFlags applies the flags that a script declares, and returns an error if it cannot run here.
@@ -183,7 +183,7 @@ func (sc *ScriptContext) applyFlags(f script.Flags) error {
 	}
 	sc.readOnly, sc.allowOOM = f&script.NoWrites != 0, f&script.AllowOOM != 0
 	switch {
-	case sc.outer.Clustered && f&script.NoCluster != 0:
+	case sc.outer.ClusterMode && f&script.NoCluster != 0:
 		return resp.ErrScriptNoCluster
 	case sc.readOnly:
 		return nil
@@ -191,7 +191,7 @@ func (sc *ScriptContext) applyFlags(f script.Flags) error {
 		return resp.ErrScriptNotRead
 	case sc.tx == nil:
 		return resp.ErrScriptReplica
-	case sc.outer.Short && !sc.allowOOM:
+	case sc.outer.LowMemory && !sc.allowOOM:
 		return resp.ErrScriptOOM
 	}
 	return nil
@@ -214,7 +214,7 @@ func (sc *ScriptContext) MemoryLeft() int64 {
 	case sc.tx == nil:
 		return sc.memory
 	}
-	return sc.memory - sc.tx.Held()
+	return sc.memory - sc.tx.HeldBytes()
 }
 
 // runLimited runs a script within the cluster's limits, and rolls it back if it exceeds one. The

@@ -20,7 +20,7 @@ func TestScriptsHaveThePermissionsOfTheirUser(t *testing.T) {
 	}
 	m.update(func(tx *store.Tx) {
 		tx.Begin(0)
-		if err := tx.Share(store.UserRecord(u)); err != nil {
+		if err := tx.PutShared(store.UserRecord(u)); err != nil {
 			t.Error(err)
 		}
 	})

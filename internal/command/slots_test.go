@@ -60,7 +60,7 @@ func TestClusterModeRejectsCrossShardCalls(t *testing.T) {
 		"sort foo BY nosort": nil, "sort foo BY w_*": resp.ErrClusterSortBy, "sort_ro foo GET #": resp.ErrClusterSortGet,
 	} {
 		args := byteArgs(strings.Fields(call))
-		if err := table.ByName(string(args[0])).Clustered(args); !errors.Is(err, want) {
+		if err := table.ByName(string(args[0])).ClusterCheck(args); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", call, err, want)
 		}
 	}

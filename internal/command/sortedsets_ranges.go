@@ -25,7 +25,7 @@ func rangeReads() []*Spec {
 	}
 	return []*Spec{
 		read("zrange", rangeForm{}, Spec{
-			Since: "1.2.0", TextBounds: true, Summary: "Returns the members of a sorted set in a rank, score or lexicographic range.",
+			Since: "1.2.0", LexBounds: true, Summary: "Returns the members of a sorted set in a rank, score or lexicographic range.",
 			Syntax: "key start stop [BYSCORE | BYLEX] [REV]" + limit + " [WITHSCORES]",
 		}),
 		read("zrevrange", rangeForm{kind: rankRange, reverse: true}, Spec{
@@ -41,16 +41,16 @@ func rangeReads() []*Spec {
 			Summary: "Returns the members of a sorted set in a score range, highest score first.", Syntax: "key max min [WITHSCORES]" + limit,
 		}),
 		read("zrangebylex", rangeForm{kind: lexRange}, Spec{
-			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `BYLEX` argument", TextBounds: true,
+			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `BYLEX` argument", LexBounds: true,
 			Summary: "Returns the members of a sorted set in a lexicographic range. Assumes equal scores.", Syntax: "key min max" + limit,
 		}),
 		read("zrevrangebylex", rangeForm{kind: lexRange, reverse: true}, Spec{
-			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` and `BYLEX` arguments", TextBounds: true,
+			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` and `BYLEX` arguments", LexBounds: true,
 			Summary: "Returns the members of a sorted set in a lexicographic range, in descending order. Assumes equal scores.", Syntax: "key max min" + limit,
 		}),
 		count("zcount", scoreRange, Spec{Since: "2.0.0", Summary: "Counts the members of a sorted set in a score range."}),
 		count("zlexcount", lexRange, Spec{
-			Since: "2.8.9", TextBounds: true, Summary: "Counts the members of a sorted set in a lexicographic range. Assumes equal scores.",
+			Since: "2.8.9", LexBounds: true, Summary: "Counts the members of a sorted set in a lexicographic range. Assumes equal scores.",
 		}),
 	}
 }
@@ -69,12 +69,12 @@ func rangeWrites() []*Spec {
 			Since: "1.2.0", Summary: "Removes the members in a score range. The key is deleted when the sorted set becomes empty.", Syntax: "key min max",
 		}),
 		remove("zremrangebylex", lexRange, Spec{
-			Since: "2.8.9", TextBounds: true,
+			Since: "2.8.9", LexBounds: true,
 			Summary: "Removes the members in a lexicographic range. Assumes equal scores. The key is deleted when the sorted set becomes empty.", Syntax: "key min max",
 		}),
 		{
 			Name: "zrangestore", Arity: -5, Flags: FlagDenyOOM, Keys: twoKeys(KeyOW|KeyUpdate, KeyRO|KeyAccess), Since: "6.2.0",
-			Complexity: "O(log(N)+M) with M members stored", TextBounds: true,
+			Complexity: "O(log(N)+M) with M members stored", LexBounds: true,
 			Summary: "Copies a rank, score or lexicographic range of a sorted set to another key.",
 			Syntax:  "dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]",
 			Do:      Writes(parseZRangeStore, zrangeStore),

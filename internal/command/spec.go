@@ -50,11 +50,11 @@ const (
 	FlagAllowBusy
 	FlagMayReplicate // paused by CLIENT PAUSE WRITE; not shown by COMMAND
 	FlagSubscribed   // allowed on a RESP2 connection in subscribed mode
-	FlagQueueless    // executes immediately inside MULTI (EXEC, DISCARD, WATCH, ...)
+	FlagNoQueue      // executes immediately inside MULTI (EXEC, DISCARD, WATCH, ...)
 	FlagInternal     // internal operation that clients cannot call
-	FlagWriteReply   // a local or read command that Redis flags as write
+	FlagMarkedWrite  // a local or read command that Redis flags as write
 	FlagSystem       // not meant for applications; shown only by COMMAND DOCS
-	FlagUnmarked     // a read command that Redis does not flag as readonly
+	FlagNotReadOnly  // a read command that Redis does not flag as readonly
 )
 
 // KeyFlags describes how a command accesses a key, named as in Redis key specifications.
@@ -124,7 +124,7 @@ type Spec struct {
 	Complexity string
 	Summary    string // original text, not copied from Redis
 	Syntax     string // the arguments after the name, as shown in the documentation
-	TextBounds bool   // range bounds may be strings instead of numbers
+	LexBounds  bool   // range bounds may be strings instead of numbers
 	PerNode    bool   // the reply depends on the node, so scripts cannot call it
 	Newer      bool   // not in redis-server 7.0.15; tested against documented replies
 	Deprecated string // the Redis version that deprecated it, if any
@@ -133,7 +133,7 @@ type Spec struct {
 	Do         Handler // zero for a pure container of subcommands
 	// ClusterCheck, if not nil, returns an error for calls that Redis Cluster clients may not make
 	// even though their keys are in one slot.
-	Clustered func(args [][]byte) error
+	ClusterCheck func(args [][]byte) error
 
 	// Secret, if not nil, reports whether argument i may be a password and must be redacted.
 	Secret func(args [][]byte, i int) bool
@@ -178,8 +178,8 @@ type Handler struct {
 	Read func(r *store.Reader, args [][]byte) resp.Value
 	// Frozen computes the reply from a frozen view, without holding the lock. Potentially slow
 	// reads set it in addition to Read. It is used if the database has at least FrozenMinKeys keys.
-	Frozen     func(f *store.Frozen, db int, args [][]byte) resp.Value
-	FrozenFrom int
+	Frozen        func(f *store.Frozen, db int, args [][]byte) resp.Value
+	FrozenMinKeys int
 	// Apply modifies the state and returns the reply. It is set for RouteWrite and RouteReplicated.
 	Apply func(tx *store.Tx, args [][]byte) resp.Value
 	// Script runs a script whose commands are executed by sc. It is set instead of Read or Apply.

@@ -75,7 +75,7 @@ func add(tx *store.Tx, op addOp) resp.Value {
 	if n, err = checkedAdd(n, op.by); err != nil {
 		return resp.Err(err)
 	}
-	setString(tx, op.key, formatInt(n), store.KeepDeadline, "incrby")
+	setString(tx, op.key, formatInt(n), store.KeepTTL, "incrby")
 	return resp.Int(n)
 }
 
@@ -116,6 +116,6 @@ func addFloat(tx *store.Tx, op addFloatOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	setString(tx, op.key, text, store.KeepDeadline, "incrbyfloat")
+	setString(tx, op.key, text, store.KeepTTL, "incrbyfloat")
 	return resp.Bulk(text)
 }

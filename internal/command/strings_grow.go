@@ -120,7 +120,7 @@ func setRange(tx *store.Tx, op setRangeOp) resp.Value {
 	}
 	value := resized(tx, old, length)
 	copy(value[op.offset:], op.value)
-	setString(tx, op.key, value, store.KeepDeadline, "setrange")
+	setString(tx, op.key, value, store.KeepTTL, "setrange")
 	return resp.Int(length)
 }
 

@@ -204,7 +204,7 @@ func (op *setOp) meets(old *store.Entry) bool {
 // expireTime returns the expire time to pass to store.Tx.Set.
 func (op *setOp) expireTime(now int64) (int64, error) {
 	if op.flags&setKeep != 0 {
-		return store.KeepDeadline, nil
+		return store.KeepTTL, nil
 	}
 	return op.expiry.resolve(now)
 }

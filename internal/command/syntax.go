@@ -41,7 +41,7 @@ var argumentTypes = map[string]string{
 // [a] is optional, and <a | b> and [a | b] are alternatives. A bracket that ends in "..." repeats
 // its contents, and is merged with the preceding arguments if those are the same.
 func (s *Spec) Arguments() ([]Argument, error) {
-	p := syntaxParser{tokens: tokenize(s.Syntax), lexBounds: s.TextBounds}
+	p := syntaxParser{tokens: tokenize(s.Syntax), lexBounds: s.LexBounds}
 	args := p.sequence()
 	if p.bad || len(p.tokens) > 0 {
 		return nil, errUnbalanced

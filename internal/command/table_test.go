@@ -191,8 +191,8 @@ func TestImpliedFlags(t *testing.T) {
 		{command.Spec{Do: local(), Flags: command.FlagAdmin | command.FlagNoScript}, "admin noscript"},
 		{command.Spec{Do: local(), Flags: command.FlagPubSub | command.FlagFast}, "pubsub fast"},
 		{command.Spec{Do: writes(), Flags: command.FlagBlocking | command.FlagDenyOOM}, "write denyoom blocking"},
-		{command.Spec{Do: local(), Flags: command.FlagWriteReply}, "write"},
-		{command.Spec{Do: reads(), Flags: command.FlagWriteReply}, "write"},
+		{command.Spec{Do: local(), Flags: command.FlagMarkedWrite}, "write"},
+		{command.Spec{Do: reads(), Flags: command.FlagMarkedWrite}, "write"},
 		{
 			command.Spec{Do: local(), Flags: command.FlagLoading | command.FlagStale | command.FlagNoAuth | command.FlagAllowBusy | command.FlagNoMulti},
 			"loading stale no_auth no_multi allow_busy",

@@ -98,7 +98,7 @@ func parseSetUser(args [][]byte) (userRules, error) {
 const ruleWork = 500
 
 func setUser(tx *store.Tx, op userRules) resp.Value {
-	if !tx.KeepsUsers() {
+	if !tx.HasUsers() {
 		return resp.Err(resp.ErrLoading)
 	}
 	u := tx.User(op.name)
@@ -120,7 +120,7 @@ func setUser(tx *store.Tx, op userRules) resp.Value {
 
 // putUsers writes user records atomically.
 func putUsers(tx *store.Tx, records ...store.SharedChange) resp.Value {
-	switch err := tx.Share(records...); {
+	switch err := tx.PutShared(records...); {
 	case errors.Is(err, store.ErrSharedFull), errors.Is(err, store.ErrSharedSize):
 		return resp.Err(resp.ErrTooManyUsers)
 	case err != nil:
@@ -140,15 +140,15 @@ func parseDelUser(args [][]byte) (names []string, err error) {
 }
 
 func delUser(tx *store.Tx, names []string) resp.Value {
-	if !tx.KeepsUsers() {
+	if !tx.HasUsers() {
 		return resp.Err(resp.ErrLoading)
 	}
-	tx.Spend(store.LookWork * int64(len(names)))
+	tx.Spend(store.LookupWork * int64(len(names)))
 	var records []store.SharedChange
 	seen := map[string]bool{}
 	for _, name := range names {
 		if !seen[name] && tx.User(name) != nil {
-			records = append(records, store.NoUser(name))
+			records = append(records, store.UserTombstone(name))
 		}
 		seen[name] = true
 	}
@@ -161,9 +161,9 @@ func delUser(tx *store.Tx, names []string) resp.Value {
 // Modes of ShareUsers.
 const (
 	// UsersAddMissing adds only users that have no record, that is, were never set or deleted.
-	UsersMissing = "missing"
+	UsersAddMissing = "missing"
 	// UsersReplace replaces all users. If "default" is not given, it is reset to its initial rules.
-	UsersOnly = "only"
+	UsersReplace = "only"
 )
 
 const shareUsersName = "shareusers"
@@ -195,8 +195,8 @@ type sharedUsers struct {
 }
 
 func parseShareUsers(args [][]byte) (op sharedUsers, err error) {
-	op.only = string(args[1]) == UsersOnly
-	if !op.only && string(args[1]) != UsersMissing {
+	op.only = string(args[1]) == UsersReplace
+	if !op.only && string(args[1]) != UsersAddMissing {
 		return op, resp.ErrSyntax
 	}
 	for rest := args[2:]; len(rest) > 0; {
@@ -235,7 +235,7 @@ func shareUsers(tx *store.Tx, op sharedUsers) resp.Value {
 	}
 	for id, rec := range shared.All() {
 		if op.only && id.Kind == store.SharedUser && !rec.Deleted && !given[id.Name] {
-			records = append(records, store.NoUser(id.Name))
+			records = append(records, store.UserTombstone(id.Name))
 		}
 	}
 	return putUsers(tx, records...)

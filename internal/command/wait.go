@@ -15,7 +15,7 @@ type Wait struct {
 	// Timeout is the maximum time to block, or 0 for no limit. The client's node enforces it.
 	Timeout time.Duration
 	// ForKey returns the same call restricted to one of the keys.
-	Alone func(key []byte) [][]byte
+	ForKey func(key []byte) [][]byte
 }
 
 // Waits is like Writes, for a command that blocks until one of its keys has data. apply pops the

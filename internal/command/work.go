@@ -22,7 +22,7 @@ func (s *Spec) Work(args [][]byte) int64 {
 func (s *Spec) keyWork(args [][]byte) int64 {
 	keys, cost := 0, int64(store.KeyWork)
 	if s.Do.Route == RouteRead || len(s.Keys) > 0 && s.Keys[0].Flags&KeyRM != 0 {
-		cost = store.LookWork
+		cost = store.LookupWork
 	}
 	if len(s.Keys) == 1 && s.Keys[0].Last == 0 && s.Keys[0].KeyNum == 0 {
 		return cost // fast path for single-key commands

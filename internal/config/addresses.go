@@ -118,21 +118,21 @@ func (c *Config) LocalHost() string {
 
 // AdvertisedData returns the data port address that is advertised to clients. It defaults to the
 // host that peers use and the listening port, or the TLS port if there is no plaintext port.
-func (c *Config) AnnouncedData() (host string, port int) {
+func (c *Config) AdvertisedData() (host string, port int) {
 	port, _ = c.advertisedPorts(c.ReplicaAnnouncePort, c.Port, c.TLS.Port)
 	return cmp.Or(c.ReplicaAnnounceIP, c.ownHost()), port
 }
 
 // AdvertisedSentinel returns the Sentinel port address that is advertised to clients. The host
 // defaults to that of AdvertisedData.
-func (c *Config) AnnouncedSentinel() (host string, port int) {
-	data, _ := c.AnnouncedData()
+func (c *Config) AdvertisedSentinel() (host string, port int) {
+	data, _ := c.AdvertisedData()
 	port, _ = c.advertisedPorts(c.SentinelAnnouncePort, c.SentinelPort, c.SentinelTLS.Port)
 	return cmp.Or(c.SentinelAnnounceIP, data), port
 }
 
 // AdvertisedTLS returns the ports that are advertised to TLS clients, or 0 if disabled.
-func (c *Config) AnnouncedTLS() (data, sentinel int) {
+func (c *Config) AdvertisedTLS() (data, sentinel int) {
 	_, data = c.advertisedPorts(c.ReplicaAnnouncePort, c.Port, c.TLS.Port)
 	_, sentinel = c.advertisedPorts(c.SentinelAnnouncePort, c.SentinelPort, c.SentinelTLS.Port)
 	return data, sentinel
@@ -147,7 +147,7 @@ func (c *Config) ClusterPorts() (plain, secure int) {
 }
 
 // AdvertisedCluster returns the ports that are advertised to Redis Cluster clients.
-func (c *Config) AnnouncedCluster() (plain, secure int) {
+func (c *Config) AdvertisedCluster() (plain, secure int) {
 	plain, secure = c.ClusterPorts()
 	if plain != 0 {
 		plain = cmp.Or(c.ClusterAnnouncePort, plain)
@@ -172,7 +172,7 @@ func (c *Config) advertisedPorts(port, plain, secure int) (either, withTLS int) 
 }
 
 // AdvertisedRaft returns the host:port at which peers reach this node.
-func (c *Config) AnnouncedRaft() string {
+func (c *Config) AdvertisedRaft() string {
 	if c.RaftAnnounce != "" {
 		return c.RaftAnnounce
 	}
@@ -212,7 +212,7 @@ func (c *Config) ownHost() string {
 			local = cmp.Or(local, b.Host)
 		}
 	}
-	if local == "" && c.Monitor.Here {
+	if local == "" && c.Monitor.IsLocal {
 		local, _, _ = net.SplitHostPort(c.Monitor.Addr) // already validated
 	}
 	return cmp.Or(local, "127.0.0.1")

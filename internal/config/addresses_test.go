@@ -58,13 +58,13 @@ func TestAdvertisedAddresses(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", c.text, err)
 		}
-		if s := location(got.AnnouncedData()); s != c.data {
+		if s := location(got.AdvertisedData()); s != c.data {
 			t.Errorf("%q: data port advertised as %s, want %s", c.text, s, c.data)
 		}
-		if s := location(got.AnnouncedSentinel()); s != c.sentinel {
+		if s := location(got.AdvertisedSentinel()); s != c.sentinel {
 			t.Errorf("%q: Sentinel port advertised as %s, want %s", c.text, s, c.sentinel)
 		}
-		if s := got.AnnouncedRaft(); s != c.raft {
+		if s := got.AdvertisedRaft(); s != c.raft {
 			t.Errorf("%q: raft port advertised as %s, want %s", c.text, s, c.raft)
 		}
 	}
@@ -85,9 +85,9 @@ func TestAdvertisedPortsWithTLS(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, data := c.AnnouncedData()
-		_, sentinel := c.AnnouncedSentinel()
-		dataTLS, sentinelTLS := c.AnnouncedTLS()
+		_, data := c.AdvertisedData()
+		_, sentinel := c.AdvertisedSentinel()
+		dataTLS, sentinelTLS := c.AdvertisedTLS()
 		if got := fmt.Sprintf("%d %d, with TLS %d %d", data, sentinel, dataTLS, sentinelTLS); got != want {
 			t.Errorf("%q: got %s, want %s", text, got, want)
 		}

@@ -10,7 +10,7 @@ import (
 type Backup struct {
 	To         string        // directory or bucket URL; "" disables backups
 	Every      time.Duration // interval between full snapshots
-	Keep       time.Duration // retention period; 0 means forever
+	Retention  time.Duration // retention period; 0 means forever
 	Recipients string        // space-separated age public keys; "" disables encryption
 }
 
@@ -36,7 +36,7 @@ var backupDirectives = []Directive{
 		Name: "backup-keep", Group: groupBackup, Default: "168h",
 		Short: "Backup retention period.",
 		Long:  "Older files are deleted after each full snapshot. `0s` keeps everything.",
-		kind:  durationKind(func(c *Config) *time.Duration { return &c.Backup.Keep }, 0, maxRetention),
+		kind:  durationKind(func(c *Config) *time.Duration { return &c.Backup.Retention }, 0, maxRetention),
 	},
 	{
 		Name: "backup-recipient", Group: groupBackup, Common: true,

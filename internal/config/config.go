@@ -80,7 +80,7 @@ type Config struct {
 	ReadMode        string        // ReadQuorum, ReadLease or ReadLocal
 	ReplicaMode     string        // ReplicaRedis or ReplicaForward
 	ReplicaPriority int           // failover preference; lower is preferred, 0 means never
-	LogKeep         time.Duration // retention of the log and old snapshots
+	LogRetention    time.Duration // retention of the log and old snapshots
 	HandoverHold    time.Duration // how long the old master serves its clients after a handover
 	LogStore        string        // LogStoreWAL or LogStoreBolt
 	DigestEvery     int           // log entries between digest checks; 0 disables them
@@ -102,8 +102,8 @@ type Config struct {
 	MetricsTLS                 bool
 	EncryptionKeyFile          string // key for encryption at rest, "" for none
 
-	Watching Watching
-	Backup   Backup
+	Monitoring Monitoring
+	Backup     Backup
 
 	// Settings from a Redis and Sentinel deployment.
 	SentinelConfig string // path of a sentinel.conf, "" for none

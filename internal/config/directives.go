@@ -371,7 +371,7 @@ var clusterDirectives = []Directive{
 		Short: "Retention period of the log and old snapshots, for point-in-time recovery.",
 		Long: "`holdfast export` and `holdfast restore` can recover any state in this period, such as the second before a FLUSHALL. " +
 			"Retention is shortened as needed to keep a quarter of the volume free (16 GiB on large volumes) and the retained log under 8 GiB. `0s` disables retention.",
-		kind: durationKind(func(c *Config) *time.Duration { return &c.LogKeep }, 0, maxRetention),
+		kind: durationKind(func(c *Config) *time.Duration { return &c.LogRetention }, 0, maxRetention),
 	},
 	{
 		Name: "digest-every", Group: groupCluster, Default: "50000", Common: true,

@@ -16,9 +16,9 @@ import (
 
 // Unused is a group of Redis directives that were set but have no effect, for the same reason.
 type Unused struct {
-	Reason string
-	NotYet bool // support is planned
-	Names  []string
+	Reason        string
+	Unimplemented bool // support is planned
+	Names         []string
 }
 
 type unused struct {
@@ -32,7 +32,7 @@ func groupByReason(all []unused) (list []Unused) {
 		i := slices.IndexFunc(list, func(l Unused) bool { return l.Reason == u.why.Text })
 		if i < 0 {
 			i = len(list)
-			list = append(list, Unused{Reason: u.why.Text, NotYet: u.why.Fate == redisconf.NotYet})
+			list = append(list, Unused{Reason: u.why.Text, Unimplemented: u.why.Fate == redisconf.NotYet})
 		}
 		if !slices.Contains(list[i].Names, u.name) {
 			list[i].Names = append(list[i].Names, u.name)
@@ -147,7 +147,7 @@ func (c *Config) updateForeign(f *redisconf.Directive, value string) error {
 
 // Unimplemented returns the names of the settings that are accepted but request an unimplemented
 // feature.
-func NotYet(list []Setting) (names []string) {
+func Unimplemented(list []Setting) (names []string) {
 	for _, s := range list {
 		if f, ok := redisconf.Find(s.Name); ok && f.Fate() == redisconf.NotYet && (!f.Holds || s.Value != f.Default) {
 			names = append(names, f.Name)

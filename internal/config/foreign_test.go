@@ -82,8 +82,8 @@ tls-alt-key-file-pass s3cret
 	}
 	s := config.NewSettings(c)
 	for _, row := range rows {
-		if row.Becomes == "" || strings.Contains(get(s, row.Name), "s3cret") {
-			t.Errorf("%s: %q, shown as %q", row.Name, row.Becomes, get(s, row.Name))
+		if row.Status == "" || strings.Contains(get(s, row.Name), "s3cret") {
+			t.Errorf("%s: %q, shown as %q", row.Name, row.Status, get(s, row.Name))
 		}
 	}
 }
@@ -97,7 +97,7 @@ func TestUnusedDirectivesAreListedOnce(t *testing.T) {
 	}
 	got := map[string]bool{}
 	for _, u := range c.Unused {
-		got[strings.Join(u.Names, " ")] = u.NotYet
+		got[strings.Join(u.Names, " ")] = u.Unimplemented
 		if u.Reason == "" {
 			t.Errorf("%v without a reason", u.Names)
 		}
@@ -137,7 +137,7 @@ func TestSetForeignDirectives(t *testing.T) {
 			t.Errorf("%s is shown as %q, want %q", name, got, want)
 		}
 	}
-	missed := config.NotYet([]config.Setting{{Name: "MaxMemory-Clients", Value: "1gb"}, {Name: "hz", Value: "50"}, {Name: "latency-monitor-threshold", Value: "0"}})
+	missed := config.Unimplemented([]config.Setting{{Name: "MaxMemory-Clients", Value: "1gb"}, {Name: "hz", Value: "50"}, {Name: "latency-monitor-threshold", Value: "0"}})
 	if !slices.Equal(missed, []string{"maxmemory-clients"}) {
 		t.Errorf("reported as unimplemented: %v", missed)
 	}

@@ -55,9 +55,9 @@ func Explain(src Sources) (*Config, []Row, error) {
 
 // Row describes how one config file line was handled.
 type Row struct {
-	Place   string // file:line
-	Name    string // directive name, without the value
-	Becomes string // "" if the directive is supported under the same name
+	Location string // file:line
+	Name     string // directive name, without the value
+	Status   string // "" if the directive is supported under the same name
 }
 
 // loader reads the sources into a configuration.
@@ -165,7 +165,7 @@ func (l *loader) putLines(
 		} else if line.Words[0] == "dir" {
 			dir = line.Words[1]
 		}
-		l.rows = append(l.rows, Row{Place: line.Place(), Name: nameOf(line), Becomes: status})
+		l.rows = append(l.rows, Row{Location: line.Place(), Name: nameOf(line), Status: status})
 	}
 	if dir != "" {
 		l.rebase(dir)

@@ -102,8 +102,8 @@ func TestThreeNodeClusterFlags(t *testing.T) {
 	if c.NodeID != "n2" || len(c.Peers) != 3 || c.Peers[2] != (config.Peer{ID: "n3", Addr: "127.0.0.1:16381"}) {
 		t.Errorf("got %q %v", c.NodeID, c.Peers)
 	}
-	if c.AnnouncedRaft() != "127.0.0.1:16380" {
-		t.Errorf("got raft address %q", c.AnnouncedRaft())
+	if c.AdvertisedRaft() != "127.0.0.1:16380" {
+		t.Errorf("got raft address %q", c.AdvertisedRaft())
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 const NoEviction = "noeviction"
 
 // MemoryLimitAuto is the MemoryLimit value that selects the process's cgroup limit.
-const LimitOfMachine = -1
+const MemoryLimitAuto = -1
 
 const groupMemory = "Memory"
 
@@ -67,12 +67,12 @@ func memoryLimitKind(field func(c *Config) *int64) kind {
 	parse := k.parse
 	k.parse = func(arg string) (int64, error) {
 		if arg == auto {
-			return LimitOfMachine, nil
+			return MemoryLimitAuto, nil
 		}
 		return parse(arg)
 	}
 	k.format = func(v int64) string {
-		if v == LimitOfMachine {
+		if v == MemoryLimitAuto {
 			return auto
 		}
 		return strconv.FormatInt(v, 10)

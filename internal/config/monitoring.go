@@ -11,9 +11,9 @@ import (
 )
 
 // Monitoring holds the settings for SLOWLOG, MONITOR and LATENCY.
-type Watching struct {
+type Monitoring struct {
 	SlowerThan   time.Duration // SLOWLOG threshold, inclusive; negative disables it
-	SlowKept     int           // maximum SLOWLOG entries
+	SlowMaxLen   int           // maximum SLOWLOG entries
 	SlowArgs     int           // maximum arguments per entry
 	SlowBytes    int           // maximum bytes per argument
 	Arguments    string        // ArgumentsHidden, ArgumentsKeys or ArgumentsAll
@@ -37,22 +37,22 @@ var monitoringDirectives = []Directive{
 		Short: "Threshold in microseconds for recording a command in SLOWLOG.",
 		Long: "Measured from reading the command to replying, so it includes waiting time; see [the runbook](runbook.md#a-command-was-slow). " +
 			"0 records all commands, and -1 disables SLOWLOG.",
-		kind: timeUnitKind(func(c *Config) *time.Duration { return &c.Watching.SlowerThan }, time.Microsecond, -1),
+		kind: timeUnitKind(func(c *Config) *time.Duration { return &c.Monitoring.SlowerThan }, time.Microsecond, -1),
 	},
 	{
 		Name: "slowlog-max-len", Group: groupMonitoring, Default: "128", Mutable: true,
 		Short: "Maximum number of SLOWLOG entries.",
-		kind:  intKind(func(c *Config) *int { return &c.Watching.SlowKept }, 0, math.MaxInt),
+		kind:  intKind(func(c *Config) *int { return &c.Monitoring.SlowMaxLen }, 0, math.MaxInt),
 	},
 	{
 		Name: "slowlog-entry-max-argc", Group: groupMonitoring, Default: "32", Mutable: true,
 		Short: "Maximum number of arguments per SLOWLOG entry, including the command name.",
-		kind:  intKind(func(c *Config) *int { return &c.Watching.SlowArgs }, minSlowArgs, math.MaxInt32),
+		kind:  intKind(func(c *Config) *int { return &c.Monitoring.SlowArgs }, minSlowArgs, math.MaxInt32),
 	},
 	{
 		Name: "slowlog-entry-max-string-len", Group: groupMonitoring, Default: "128", Mutable: true,
 		Short: "Maximum bytes per argument in a SLOWLOG entry.",
-		kind:  intKind(func(c *Config) *int { return &c.Watching.SlowBytes }, 1, math.MaxInt32),
+		kind:  intKind(func(c *Config) *int { return &c.Monitoring.SlowBytes }, 1, math.MaxInt32),
 	},
 	{
 		Name: "shown-arguments", Group: groupMonitoring, Default: ArgumentsHidden, Mutable: true,
@@ -60,18 +60,18 @@ var monitoringDirectives = []Directive{
 		Long: "Command names, options and counts are always shown; passwords never are. " +
 			"Because session IDs and session data are secrets, `none` shows a key only up to its first colon and a value only as its length. " +
 			"`keys` shows full keys, and `all` also shows values.",
-		kind: enumKind(func(c *Config) *string { return &c.Watching.Arguments }, ArgumentsHidden, ArgumentsKeys, ArgumentsAll),
+		kind: enumKind(func(c *Config) *string { return &c.Monitoring.Arguments }, ArgumentsHidden, ArgumentsKeys, ArgumentsAll),
 	},
 	{
 		Name: "latency-monitor-threshold", Group: groupMonitoring, Default: "0", Mutable: true,
 		Short: "Threshold in milliseconds for recording a LATENCY event.",
 		Long:  "Events cover commands, log writes, snapshots and master changes. 0 disables the latency monitor.",
-		kind:  timeUnitKind(func(c *Config) *time.Duration { return &c.Watching.Threshold }, time.Millisecond, 0),
+		kind:  timeUnitKind(func(c *Config) *time.Duration { return &c.Monitoring.Threshold }, time.Millisecond, 0),
 	},
 	{
 		Name: "latency-tracking", Group: groupMonitoring, Default: "yes", Mutable: true,
 		Short: "Report per-command latency distributions in INFO latencystats and LATENCY HISTOGRAM.",
-		kind:  boolKind(func(c *Config) *bool { return &c.Watching.Distribution }),
+		kind:  boolKind(func(c *Config) *bool { return &c.Monitoring.Distribution }),
 	},
 	{
 		Name: "latency-tracking-info-percentiles", Group: groupMonitoring, Default: "50 99 99.9", Mutable: true,
@@ -104,8 +104,8 @@ func (percentiles) name() string { return "numbers, 0 to 100" }
 func (percentiles) multi() bool  { return true }
 
 func (percentiles) get(c *Config) string {
-	args := make([]string, len(c.Watching.Percentiles))
-	for i, p := range c.Watching.Percentiles {
+	args := make([]string, len(c.Monitoring.Percentiles))
+	for i, p := range c.Monitoring.Percentiles {
 		args[i] = strconv.FormatFloat(p, 'g', -1, 64)
 	}
 	return strings.Join(args, " ")
@@ -123,7 +123,7 @@ func (percentiles) set(c *Config, args []string) error {
 		}
 		list = append(list, p)
 	}
-	c.Watching.Percentiles = list
+	c.Monitoring.Percentiles = list
 	return nil
 }
 

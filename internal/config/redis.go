@@ -9,9 +9,9 @@ import (
 
 // Monitor holds the sentinel.conf settings for this cluster's master.
 type Monitor struct {
-	Addr   string // data port address of the initial master; "" without a sentinel.conf
-	Here   bool   // Addr is a local IP address and one of this node's ports
-	Quorum int    // number of Sentinels that must agree that the master is down
+	Addr    string // data port address of the initial master; "" without a sentinel.conf
+	IsLocal bool   // Addr is a local IP address and one of this node's ports
+	Quorum  int    // number of Sentinels that must agree that the master is down
 	// These are only reported by SENTINEL MASTER; 0 selects its default.
 	DownAfter, FailoverTimeout time.Duration
 	ParallelSyncs              int

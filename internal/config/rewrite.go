@@ -10,7 +10,7 @@ import (
 
 // ClusterState is the replicated state that CONFIG REWRITE saves along with the directives, so that
 // a node that loses its disk can rejoin using only its config file.
-type Kept struct {
+type ClusterState struct {
 	// Users are the data port users, each a name followed by rules with hashed passwords. They
 	// replace the user and requirepass lines. If nil, those lines are left unchanged.
 	Users [][]string
@@ -46,7 +46,7 @@ func (ch *change) directive() string {
 
 // Rewrite updates config file contents with the values changed by CONFIG SET. It preserves all
 // other lines, including comments. A line that a later include could override moves to the end.
-func (s *Settings) Rewrite(text []byte, state Kept) []byte {
+func (s *Settings) Rewrite(text []byte, state ClusterState) []byte {
 	c := s.Config()
 	var edits []edit
 	for _, name := range s.changedNames() {

@@ -10,7 +10,7 @@ import (
 
 // rewriteMarker returns the config file after CONFIG SET with the given name-value pairs and CONFIG
 // REWRITE.
-func rewriteMarker(t *testing.T, text string, state config.Kept, args ...string) string {
+func rewriteMarker(t *testing.T, text string, state config.ClusterState, args ...string) string {
 	t.Helper()
 	c, err := fromFile(text)
 	if err != nil {
@@ -50,7 +50,7 @@ maxclients 7
 masterauth "a \"b\""
 maxmemory-clients 1073741824
 `
-	got := rewriteMarker(t, before, config.Kept{}, "timeout", "9", "replica-priority", "6", "hz", "50",
+	got := rewriteMarker(t, before, config.ClusterState{}, "timeout", "9", "replica-priority", "6", "hz", "50",
 		"client-output-buffer-limit", "normal 1mb 0 0", "masterauth", `a "b"`, "maxmemory-clients", "1gb")
 	if got != after {
 		t.Errorf("got\n%s\nwant\n%s", got, after)
@@ -59,7 +59,7 @@ maxmemory-clients 1073741824
 	if err != nil || c.Timeout.Seconds() != 9 || c.MasterAuth != `a "b"` || c.ReplicaPriority != 6 {
 		t.Errorf("the new file loads as %+v, %v", c, err)
 	}
-	if again := rewriteMarker(t, got, config.Kept{}, "timeout", "9"); again != after {
+	if again := rewriteMarker(t, got, config.ClusterState{}, "timeout", "9"); again != after {
 		t.Errorf("the second rewrite produced\n%s", again)
 	}
 }
@@ -79,7 +79,7 @@ func TestRewriteRoundTrips(t *testing.T) {
 			if set(s, known.Name, value) != nil {
 				continue
 			}
-			text := string(s.Rewrite([]byte(before), config.Kept{}))
+			text := string(s.Rewrite([]byte(before), config.ClusterState{}))
 			c, err = fromFile(text)
 			if err != nil {
 				t.Errorf("%s %q produces an invalid file: %v", known.Name, value, err)
@@ -101,7 +101,7 @@ func TestRewrittenLinesWinOverIncludes(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = "include a.conf\nport 5\n# Written by CONFIG REWRITE\ntimeout 3\n"
-	if got := string(s.Rewrite([]byte("timeout 1\ninclude a.conf\nport 5\n"), config.Kept{})); got != want {
+	if got := string(s.Rewrite([]byte("timeout 1\ninclude a.conf\nport 5\n"), config.ClusterState{})); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
@@ -110,7 +110,7 @@ func TestRewrittenLinesWinOverIncludes(t *testing.T) {
 // added. With an aclfile, users are not written.
 func TestRewriteSavesUsersAndClusterSecret(t *testing.T) {
 	const before = "requirepass s3cret\nuser old on >x\nuser App on >s3cret ~*\nmasterauth m\nhz 10\n"
-	state := config.Kept{
+	state := config.ClusterState{
 		Users:         [][]string{{"default", "on", "#0123", "~*", "&*", "+@all"}, {"App", "off", "-@all", "(~a", "+get)"}},
 		ClusterSecret: "4567",
 	}
@@ -125,7 +125,7 @@ user default on #0123 ~* &* +@all
 		t.Errorf("got\n%s\nwant\n%s", got, after)
 	}
 	const filed = "aclfile /users\nrequirepass s3cret\n"
-	if got := rewriteMarker(t, filed, config.Kept{Users: state.Users}, "hz", "10"); got != filed+"# Written by CONFIG REWRITE\nhz 10\n" {
+	if got := rewriteMarker(t, filed, config.ClusterState{Users: state.Users}, "hz", "10"); got != filed+"# Written by CONFIG REWRITE\nhz 10\n" {
 		t.Errorf("with an aclfile:\n%s", got)
 	}
 }
@@ -137,7 +137,7 @@ func TestRewriteSentinelFile(t *testing.T) {
 	if err := set(s, "sentinel-announce-ip", "10.0.0.2", "sentinel-requirepass", "b", "sentinel-tls-protocols", "TLSv1.3"); err != nil {
 		t.Fatal(err)
 	}
-	if got := string(s.Rewrite([]byte(redis), config.Kept{})); got != redis {
+	if got := string(s.Rewrite([]byte(redis), config.ClusterState{})); got != redis {
 		t.Errorf("the redis.conf became\n%s", got)
 	}
 	const want = "port 2\nsentinel announce-ip 10.0.0.2\nrequirepass b\n# Written by CONFIG REWRITE\ntls-protocols TLSv1.3\n"

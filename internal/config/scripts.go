@@ -36,7 +36,7 @@ var scriptDirectives = []Directive{
 // EffectiveMemoryLimit returns memory-limit in bytes, or 0 if there is none. The value auto selects
 // machine, the process's cgroup limit.
 func (c *Config) EffectiveMemoryLimit(machine int64) int64 {
-	if c.MemoryLimit == LimitOfMachine {
+	if c.MemoryLimit == MemoryLimitAuto {
 		return machine
 	}
 	return c.MemoryLimit

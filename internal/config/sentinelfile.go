@@ -206,7 +206,7 @@ func (l *loader) chooseMaster() {
 	l.c.Monitor = selected[0].Monitor
 	// An invalid address has already been reported.
 	host, _, _ := net.SplitHostPort(l.c.Monitor.Addr)
-	l.c.Monitor.Here = net.ParseIP(host) != nil && slices.Contains(l.ownAddresses(), l.c.Monitor.Addr)
+	l.c.Monitor.IsLocal = net.ParseIP(host) != nil && slices.Contains(l.ownAddresses(), l.c.Monitor.Addr)
 	if !l.explicit["master-name"] {
 		l.c.MasterNames = nil
 		for _, m := range selected {
@@ -243,7 +243,7 @@ func (l *loader) ownAddresses() (list []string) {
 	for _, b := range c.BindAddresses() {
 		hosts = append(hosts, b.Host)
 	}
-	advertised, port := c.AnnouncedData()
+	advertised, port := c.AdvertisedData()
 	hosts = append(hosts, advertised)
 	for _, host := range hosts {
 		for _, p := range []int{port, c.Port, c.TLS.Port} {

@@ -95,7 +95,7 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 		}
 	}
 	s, all := listBackups(t, target)
-	if len(all) != 1 || all[0].States() != 3 {
+	if len(all) != 1 || all[0].Snapshots() != 3 {
 		t.Fatalf("got %+v", all)
 	}
 	for _, then := range states {
@@ -116,13 +116,13 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 	if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: target, At: last.at, Removed: []string{"none"}}, false); err != nil {
 		t.Fatal(err)
 	}
-	again.cfg.Backup.Keep = time.Millisecond
+	again.cfg.Backup.Retention = time.Millisecond
 	again.start()
 	again.waitRole("master")
 	if r, err := again.do("DBSIZE"); err != nil || r.Int() != int64(len(last.keys)) {
 		t.Errorf("the restored node has %v keys, %v, want %d", r, err, len(last.keys))
 	}
-	if _, err := backup.Prune(t.Context(), s, again.node.raft.View().Cluster, again.cfg.Backup.Keep); err != nil {
+	if _, err := backup.Prune(t.Context(), s, again.node.raft.View().Cluster, again.cfg.Backup.Retention); err != nil {
 		t.Error(err)
 	}
 	if _, now := listBackups(t, target); !reflect.DeepEqual(now, all) {
@@ -157,7 +157,7 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := VerifyBackup(t.Context(), &all[0], s, nil, m.logger()); !errors.Is(err, backup.ErrDamaged) {
+	if err := VerifyBackup(t.Context(), &all[0], s, nil, m.logger()); !errors.Is(err, backup.ErrCorrupt) {
 		t.Errorf("corrupt backup: %v", err)
 	}
 	if _, err := m.exportStrings(pitr.Target{Dir: target, At: last.at, Cluster: "other"}); err == nil {

@@ -93,7 +93,7 @@ func TestDivergentNodeStops(t *testing.T) {
 						break
 					}
 				}
-				if err := <-stopped; !errors.Is(err, digestcheck.ErrDamaged) || !strings.Contains(err.Error(), "at log index") {
+				if err := <-stopped; !errors.Is(err, digestcheck.ErrCorrupt) || !strings.Contains(err.Error(), "at log index") {
 					t.Fatalf("%s exited with %v", odd.cfg.NodeID, err)
 				}
 				master := waitMaster(t, rest...)

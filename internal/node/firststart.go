@@ -85,7 +85,7 @@ func raftAnnounce(c *config.Config) string {
 	case c.RaftAnnounce != "":
 		return c.RaftAnnounce
 	case len(c.Join) > 0:
-		return c.AnnouncedRaft()
+		return c.AdvertisedRaft()
 	case len(c.Peers) == 0 && c.ReplicaAnnounceIP != "":
 		return net.JoinHostPort(c.ReplicaAnnounceIP, strconv.Itoa(c.RaftPort))
 	}

@@ -40,7 +40,7 @@ func TestForwardedWritesAreRejectedIndividually(t *testing.T) {
 	<-b.Done()
 	oom := "-" + string(resp.ErrOOM) + "\r\n"
 	for i, want := range []string{":1\r\n", oom, ":1\r\n", "-" + string(resp.ExecAborted(resp.ErrOOM)) + "\r\n", ":0\r\n"} {
-		if r := &b.Requests[i]; string(r.Reply.Append(nil, 2)) != want || (r.Outcome == command.Refused) != (want[0] == '-') {
+		if r := &b.Requests[i]; string(r.Reply.Append(nil, 2)) != want || (r.Outcome == command.Rejected) != (want[0] == '-') {
 			t.Errorf("request %d: outcome %d, %q, want %q", i, r.Outcome, r.Reply.Append(nil, 2), want)
 		}
 	}

@@ -32,7 +32,7 @@ func (h importerHost) NotMaster(op string) error           { return h.n.membersh
 func (h importerHost) ID() string                          { return h.n.clusterID() }
 func (h importerHost) Term() uint64                        { return h.n.raft.View().Term }
 func (h importerHost) Submit(b *command.Batch)             { h.n.proposer.Submit(b) }
-func (h importerHost) Now() int64                          { return h.n.fsm.Instant() }
+func (h importerHost) Now() int64                          { return h.n.fsm.Now() }
 func (h importerHost) View(db int, fn func(*store.Reader)) { h.n.fsm.View(db, fn) }
 func (h importerHost) History() string                     { return h.n.replication.History() }
 

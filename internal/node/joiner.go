@@ -28,7 +28,7 @@ func (j joiner) Contact() respserver.Contact {
 	v, own := j.n.raft.View(), j.n.settings.Config()
 	c := respserver.Contact{ID: v.Self, RunID: j.n.members.Self().RunID, Cluster: v.Cluster}
 	if j.n.raft.Addr() != nil {
-		c.Addr = cmp.Or(j.n.raft.Announced(), own.AnnouncedRaft())
+		c.Addr = cmp.Or(j.n.raft.AdvertisedAddr(), own.AdvertisedRaft())
 	}
 	for _, m := range v.Members {
 		if m.ID != v.Self {
@@ -36,7 +36,7 @@ func (j joiner) Contact() respserver.Contact {
 		}
 	}
 	if v.Cluster == "" {
-		c.Follows = own.ReplicaOf
+		c.ReplicaOf = own.ReplicaOf
 	}
 	return c
 }
@@ -90,7 +90,7 @@ func (j joiner) followAsMember(ctx context.Context, f *join.Finder, rejection er
 	v := j.n.raft.View()
 	if err == nil && place.Cluster == v.Cluster {
 		// If all members have moved, this is the only way for them to find each other.
-		if err := j.n.raft.Announce(ctx, place.Addrs[0]); err != nil {
+		if err := j.n.raft.Advertise(ctx, place.Addrs[0]); err != nil {
 			j.n.log.Warn("cannot reach the REPLICAOF target",
 				"addr", place.Addrs[0], "err", err)
 		}
@@ -119,10 +119,10 @@ func (n *Node) retarget(target string) bool {
 }
 
 // findCluster implements cluster.Config.Find with the current value of replicaof.
-func (n *Node) findCluster(ctx context.Context) (cluster.Place, error) {
+func (n *Node) findCluster(ctx context.Context) (cluster.JoinTarget, error) {
 	c := n.settings.Config()
 	if c.ReplicaOf == "" {
-		return cluster.Place{Bootstrap: true}, nil
+		return cluster.JoinTarget{Bootstrap: true}, nil
 	}
 	return newFinder(c, n.certs.Dialer(c)).Find(ctx)
 }

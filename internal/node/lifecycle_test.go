@@ -133,7 +133,7 @@ func TestLargestEntriesCommitAlongsideTicks(t *testing.T) {
 	m := single(t, "max-entry-bytes", "2mb", "proto-max-bulk-len", "2mb")
 	keys := make([]store.ExpiredKey, 500)
 	for i := range keys {
-		keys[i] = store.ExpiredKey{Key: "gone" + itoa(i), Deadline: 1}
+		keys[i] = store.ExpiredKey{Key: "gone" + itoa(i), ExpireTime: 1}
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup

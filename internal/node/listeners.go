@@ -115,11 +115,11 @@ func (n *Node) listen(cfg *Config) error {
 	handshakes := listen.NewHandshakes(limits.MaxHandshakes())
 	for _, list := range [][]net.Listener{s.dataTLS, s.clusterTLS} {
 		for i, l := range list {
-			list[i] = listen.NewSecure(l, n.certs.Data.Clients, handshakes, n.log)
+			list[i] = listen.NewTLS(l, n.certs.Data.Clients, handshakes, n.log)
 		}
 	}
 	for i, l := range s.sentinelTLS {
-		s.sentinelTLS[i] = listen.NewSecure(quorumListener{l, n.roles.HasQuorum, n.advertiser.CheckClient, nil}, n.certs.Sentinel.Clients, handshakes, n.log)
+		s.sentinelTLS[i] = listen.NewTLS(quorumListener{l, n.roles.HasQuorum, n.advertiser.CheckClient, nil}, n.certs.Sentinel.Clients, handshakes, n.log)
 	}
 	if c.UnixSocket != "" {
 		var err error
@@ -171,7 +171,7 @@ func hostOf(e *Endpoint) string {
 // failedHandshakes returns the number of failed client TLS handshakes.
 func (s *sockets) failedHandshakes() (n int64) {
 	for _, l := range slices.Concat(s.dataTLS, s.sentinelTLS, s.clusterTLS) {
-		n += l.(*listen.Secure).Failed.Load()
+		n += l.(*listen.TLS).Failed.Load()
 	}
 	return n
 }

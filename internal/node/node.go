@@ -74,7 +74,7 @@ type Node struct {
 	proposer    *raftfsm.Proposer
 	raft        *cluster.Node
 	relay       *forward.Relay // routes client commands to the master's Proposer
-	digests     *digestcheck.Auditor
+	digests     *digestcheck.Checker
 	snapshots   *pitr.Snapshots
 	table       *command.Table
 	restored    chan struct{} // wakes precompileScripts
@@ -88,7 +88,7 @@ type Node struct {
 	crashLoop   *crashloop.Handler
 	backupFeed  *pitr.Feed
 	replication registry.Replication
-	upstream    *psyncserver.Upstream // serves PSYNC to Redis replicas and standbys
+	upstream    *psyncserver.Server // serves PSYNC to Redis replicas and standbys
 	certs       certs.Ports
 
 	settingsCheck *registry.SettingsCheck
@@ -101,7 +101,7 @@ type Node struct {
 	channels  *pubsub.Hub             // Pub/Sub on the data port
 	messages  *notify.Feed            // publishes messages from the log to channels
 	tracked   *tracking.Table         // keys tracked for client-side caching
-	waits     *respserver.Waits       // blocked clients
+	waits     *respserver.Waiters     // blocked clients
 	cluster   discovery.ClusterSource // topology for Redis Cluster clients
 	options   *discovery.Options
 	discovery *discovery.Source
@@ -191,7 +191,7 @@ func (n *Node) build(cfg *Config) error {
 	if err := n.listen(cfg); err != nil {
 		return err
 	}
-	if err := n.advertiser.Open(n.version, n.raft.Announced); err != nil {
+	if err := n.advertiser.Open(n.version, n.raft.AdvertisedAddr); err != nil {
 		return err
 	}
 	n.openDiscovery()
@@ -209,7 +209,7 @@ func (n *Node) build(cfg *Config) error {
 	n.settings.OnSubmit(n.submitSettings)
 	n.settings.OnChange(n.tuneServers)
 	n.settings.OnChange(n.certs.Reload)
-	tuneFrequency := func(c *config.Config) { n.state.TuneFrequency(c.LFULogFactor, c.LFUDecayTime) }
+	tuneFrequency := func(c *config.Config) { n.state.SetLFUParams(c.LFULogFactor, c.LFUDecayTime) }
 	n.settings.OnChange(tuneFrequency)
 	tuneFrequency(c)
 	n.settings.OnChange(func(*config.Config) { n.advertiser.Notify() })
@@ -235,7 +235,7 @@ func (n *Node) buildInMemory(c *config.Config) {
 		}
 	})
 	n.tracked = tracking.New(tracking.Limits{})
-	n.waits = respserver.NewWaits(respserver.WaitsConfig{
+	n.waits = respserver.NewWaiters(respserver.WaitersConfig{
 		Process: n.processID, End: n.endWait, Timeouts: &n.scripts.Timeouts,
 	})
 	n.files = limits.ClientFiles()

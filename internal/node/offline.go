@@ -103,7 +103,7 @@ func stoppedOptions(cfg *config.Config, log *slog.Logger) (*datadir.Options, err
 		return nil, err
 	}
 	c := cluster.Config{
-		NodeID: id, Dir: cfg.Dir, Announce: cfg.AnnouncedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
+		NodeID: id, Dir: cfg.Dir, Advertise: cfg.AdvertisedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
 		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
 		// Used only to verify that the snapshot can be restored.

@@ -55,7 +55,7 @@ func (n *Node) serveRequest(ctx context.Context, args []string) (uint64, error) 
 	case err != nil && !coded:
 		return 0, resp.Error("ERR " + err.Error())
 	}
-	return n.fsm.Answered(), err
+	return n.fsm.RepliedIndex(), err
 }
 
 // parseMemberChange parses a membership request. ok is false for any other request.
@@ -92,13 +92,13 @@ func (n *Node) serveSettings(ctx context.Context, args []string) error {
 // that the master can check the current permissions; a node that is still loading rejects it,
 // because its users may be stale.
 func (n *Node) callMaster(ctx context.Context, args ...string) (index uint64, err error) {
-	if by, known := respserver.CallerOf(ctx); known {
+	if by, known := respserver.CallerFromContext(ctx); known {
 		if n.roles.Role().Loading {
 			return 0, resp.ErrLoading
 		}
 		args = slices.Concat([]string{requestOnBehalf, by.User, by.Command}, args)
 	}
-	index, err = n.relay.Order(ctx, n.serveRequest, args)
+	index, err = n.relay.CallMaster(ctx, n.serveRequest, args)
 	switch {
 	case errors.Is(err, forward.ErrRefused):
 		return 0, mastership.ErrNotMaster

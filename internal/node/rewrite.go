@@ -39,7 +39,7 @@ func (c configCommand) Rewrite() error {
 }
 
 // replicatedConfig returns the replicated state that belongs in the configuration file.
-func (n *Node) replicatedConfig(users *acl.Users) (k config.Kept) {
+func (n *Node) replicatedConfig(users *acl.Users) (k config.ClusterState) {
 	if users != nil {
 		for u := range users.All() {
 			k.Users = append(k.Users, strings.Split(u.String(), " ")[1:])

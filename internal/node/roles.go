@@ -45,7 +45,7 @@ func (n *Node) openFailover() {
 	n.controller = failover.NewController(failover.ControllerConfig{
 		Roles: n.roles, Raft: n.raft, Gate: n.proposer, Clients: n.data, Timeouts: timeouts, Log: n.log,
 		SetRoute: n.relay.SetRoute, GateClosed: n.waits.Deposed, Stop: n.stopper.fail,
-		ClusterTime: n.fsm.Instant, AwaitTime: n.wallClocks.Await, SeedUsers: n.users.Seed,
+		ClusterTime: n.fsm.Now, AwaitTime: n.wallClocks.Await, SeedUsers: n.users.Seed,
 	})
 	n.handovers = failover.NewHandovers(failover.HandoverConfig{
 		Roles: n.roles, Raft: n.raft, Proposer: n.proposer, Relay: n.relay, Clients: n.data,
@@ -63,7 +63,7 @@ func (n *Node) openFailover() {
 		n.backups.Refresh()
 	})
 	n.roles.OnTick(func() {
-		if n.state.Waiting() > 0 {
+		if n.state.WaiterCount() > 0 {
 			wake.Notify(n.reapDue)
 		}
 	})
@@ -116,5 +116,5 @@ func (n *Node) closeStaleConns(prev, cur *failover.State) {
 // masterID returns the node to forward commands to, or "" if it is unknown.
 func (n *Node) masterID() string {
 	v := n.raft.View()
-	return n.roles.State().MasterNow(v.Leader, v.Term)
+	return n.roles.State().ForwardTarget(v.Leader, v.Term)
 }

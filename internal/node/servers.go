@@ -78,7 +78,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 		Table:    sentinel,
 		Identity: self,
 		Sentinel: true,
-		Tuning:   sentinelTuning,
+		Runtime:  sentinelTuning,
 		Hub:      n.hub,
 		Shutdown: n.stopper.shutdown,
 		Info:     n.discovery,
@@ -121,17 +121,17 @@ func (n *Node) adminConfig() adminapi.Config {
 }
 
 // dataPortConfig returns the configuration of the data port's server.
-func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self respserver.Identity, tuning respserver.Tuning) respserver.Config {
+func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self respserver.Identity, tuning respserver.RuntimeConfig) respserver.Config {
 	return respserver.Config{
 		Table:       table,
 		Renamed:     cfg.Renamed,
 		Identity:    self,
 		LocalReads:  cfg.ReadMode == config.ReadLocal,
-		Tuning:      tuning,
+		Runtime:     tuning,
 		Submit:      n.relay,
 		Confirm:     n.raft,
-		Fresh:       n.relay,
-		Passed:      n.relay,
+		ReadBarrier: n.relay,
+		Forwarder:   n.relay,
 		Data:        dataSource{n.fsm, n.relay},
 		Roles:       n.roles,
 		Replication: n.replication,
@@ -146,12 +146,12 @@ func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self res
 		Hub:         n.channels,
 		Messages:    n.messages,
 		Tracking:    n.tracked,
-		Delays:      n.latency,
-		Waits:       n.waits,
+		Latency:     n.latency,
+		Waiters:     n.waits,
 		Shutdown:    n.stopper.shutdown,
 		WriteGuard:  n.importer.Barred,
 		Outage:      n.status.Outage,
-		NoMemory:    n.memory.Refusal,
+		CheckMemory: n.memory.Refusal,
 		Level:       n.fsm.Level,
 		Timeouts:    &n.scripts.Timeouts,
 		Throttled:   n.scripts.Throttled,

@@ -45,7 +45,7 @@ func (c configCommand) Set(ctx context.Context, list []config.Setting) error {
 			c.n.log.Warn(warning)
 		}
 	}
-	if names := config.NotYet(list); err == nil && len(names) > 0 {
+	if names := config.Unimplemented(list); err == nil && len(names) > 0 {
 		c.n.log.Warn("CONFIG SET changed directives that have no effect yet", "directives", strings.Join(names, " "))
 	}
 	if coded, ok := errors.AsType[resp.Error](err); ok {
@@ -158,22 +158,22 @@ func (n *Node) putSettings(ctx context.Context, list []config.Setting) error {
 // tuneServers passes the changeable directives to the servers.
 func (n *Node) tuneServers(c *config.Config) {
 	data, sentinel := n.tunings(c)
-	n.data.Tune(data)
-	n.sentinel.Tune(sentinel)
-	n.outage.Tune(sentinel)
+	n.data.Reconfigure(data)
+	n.sentinel.Reconfigure(sentinel)
+	n.outage.Reconfigure(sentinel)
 	n.hub.SetLimits(hubLimits(c))
 	n.channels.SetLimits(channelLimits(c))
 	n.roles.Notify() // replica-mode may have changed
 }
 
 // tunings derives the settings of the data and Sentinel servers from c.
-func (n *Node) tunings(c *config.Config) (data, sentinel respserver.Tuning) {
+func (n *Node) tunings(c *config.Config) (data, sentinel respserver.RuntimeConfig) {
 	data, sentinel = tuning(c), tuning(c)
 	sentinel.Users = n.users.Sentinel(c.SentinelRequirePass)
 	data.MaxClients, sentinel.MaxClients = limits.SplitClients(c.MaxClients, n.files)
 	data.Protected, sentinel.Protected = c.ProtectedMode, c.SentinelProtected
 	sentinel.Requests = sentinelRequests
-	sentinel.Watching = config.Watching{} // the Sentinel port has no commands to show this data
+	sentinel.Diagnostics = config.Monitoring{} // the Sentinel port has no commands to show this data
 	if limit := int64(data.MaxClients); n.clients.Swap(limit) != limit && data.MaxClients < c.MaxClients {
 		n.log.Warn("open file limit is too low for maxclients; reducing the client limit", "maxclients", c.MaxClients,
 			"data_port", data.MaxClients, "sentinel_port", sentinel.MaxClients)
@@ -186,8 +186,8 @@ func (n *Node) tunings(c *config.Config) (data, sentinel respserver.Tuning) {
 var sentinelRequests = resp.Limits{MaxBulk: 16 << 10, MaxArgs: 1 << 10, MaxQuery: 64 << 10}
 
 // tuning returns the settings that both servers share.
-func tuning(c *config.Config) respserver.Tuning {
-	return respserver.Tuning{
+func tuning(c *config.Config) respserver.RuntimeConfig {
+	return respserver.RuntimeConfig{
 		Databases:     c.Databases,
 		MaxEntryBytes: int(c.MaxEntryBytes),
 		MaxClients:    c.MaxClients,
@@ -198,11 +198,11 @@ func tuning(c *config.Config) respserver.Tuning {
 		PubSubOutput:  c.ClientOutputBufferLimit.PubSub,
 		TrackingKeys:  c.TrackingTableMaxKeys,
 		DebugCommand:  c.EnableDebugCommand,
-		AccessLog:     c.ACLLogMaxLen,
+		ACLLogMaxLen:  c.ACLLogMaxLen,
 		AllChannels:   c.ACLPubSubDefault == config.AllChannels,
 
 		ReplicaPriority: c.ReplicaPriority,
-		Watching:        c.Watching,
+		Diagnostics:     c.Monitoring,
 	}
 }
 

@@ -32,17 +32,17 @@ import (
 func (n *Node) openState(cfg *config.Config, listeners []net.Listener, table *command.Table) error {
 	n.crashLoop = crashloop.New(table.ByName, n.log, n.stopper.fail)
 	n.fsm = raftfsm.New(raftfsm.Config{
-		Store:  n.state,
-		Lookup: table.ByName,
-		Clock:  n.clock,
-		Log:    n.log,
-		Sink:   n,
-		Guard:  n.crashLoop,
-		Watch:  []raftfsm.Watcher{respserver.NewChanges(n.tracked), n.messages},
-		Settle: func(s store.Settings) { n.messages.Select(s.NotifyEvents) },
-		Waits:  n.waits,
+		Store:      n.state,
+		Lookup:     table.ByName,
+		Clock:      n.clock,
+		Log:        n.log,
+		Sink:       n,
+		Guard:      n.crashLoop,
+		Watch:      []raftfsm.Watcher{respserver.NewInvalidator(n.tracked), n.messages},
+		OnSettings: func(s store.Settings) { n.messages.Select(s.NotifyEvents) },
+		Waits:      n.waits,
 		Called: func(by int64, c *command.Call, reply resp.Value, work int64) {
-			n.data.CalledByScript(by, c, reply, work)
+			n.data.RecordScriptCall(by, c, reply, work)
 		},
 		Denied:    n.deniedInScript,
 		Fatal:     n.stopper.fail,
@@ -72,7 +72,7 @@ func (n *Node) openState(cfg *config.Config, listeners []net.Listener, table *co
 	n.stopper.save = n.snapshots.Save
 	n.replication = registry.NewReplication(n.raft, n.fsm, n.members)
 	n.roles.Reset(n.clusterID() != "")
-	n.digests = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Bound: n.commitTimeout(), Stop: n.stopper.fail, Log: n.log})
+	n.digests = digestcheck.New(digestcheck.Config{Self: cfg.NodeID, Cluster: n.raft, Timeout: n.commitTimeout(), Stop: n.stopper.fail, Log: n.log})
 	if err := n.raft.Handle(digestcheck.Kind, n.digests.Serve); err != nil {
 		return errors.Join(err, n.raft.Close())
 	}
@@ -103,14 +103,14 @@ func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
 		Throttled: n.scripts.Throttled,
 		Alone:     func() bool { return n.roles.Role().Alone },
 		Health:    func() map[string]store.Health { return n.memberSync.HealthAtElection() },
-		Short:     func() (memory, disk bool) { return n.memory.Refusal() != nil, n.roles.Role().DiskShort },
+		Short:     func() (memory, disk bool) { return n.memory.Refusal() != nil, n.roles.Role().DiskLow },
 		Samples:   func() int { return n.settings.Config().MaxMemorySamples },
 	})
 }
 
 // deniedInScript passes an ACL denial to the data port, which is built after its callers.
 func (n *Node) deniedInScript(origin int64, c *command.Call, why acl.Denial, object []byte) {
-	n.data.DeniedInScript(origin, c, why, object)
+	n.data.RecordScriptDenial(origin, c, why, object)
 }
 
 // clusterID returns the ID assigned to the cluster at bootstrap, or "" before that.
@@ -128,7 +128,7 @@ func (n *Node) bootstrapConfig(cfg *config.Config) cluster.Config {
 		NodeID:            cfg.NodeID,
 		Dir:               cfg.Dir,
 		EncryptionKeyFile: cfg.EncryptionKeyFile,
-		Announce:          raftAnnounce(cfg),
+		Advertise:         raftAnnounce(cfg),
 		Together:          needsPeerToBootstrap(cfg),
 		Join:              cfg.Join,
 		Secret:            cfg.ClusterSecret,
@@ -137,7 +137,7 @@ func (n *Node) bootstrapConfig(cfg *config.Config) cluster.Config {
 		Log:               cluster.LogConfig{Store: cfg.LogStore},
 	}
 	if cfg.ReplicaOf != "" {
-		c.Find = n.findCluster
+		c.Discover = n.findCluster
 	}
 	for _, p := range cfg.Peers {
 		c.Peers = append(c.Peers, cluster.Peer(p))
@@ -151,7 +151,7 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 		return listen.Port(context.Background(), cfg.BindAddresses(), cfg.RaftPort)
 	}
 	c.Lease = cfg.ReadMode == config.ReadLease
-	c.Log.Keep, c.Log.Times = cfg.LogKeep, storedTimes{}
+	c.Log.Retention, c.Log.Times = cfg.LogRetention, storedTimes{}
 	c.Log.MaxEntryBytes = limits.MaxEntryBytes // the cluster may set any lower value
 	c.Log.Check = raftfsm.CheckEntry
 	c.Log.DatasetBytes = n.state.Used // pings to peers block on this call
@@ -163,20 +163,20 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 		n.snapshots.Observe(took, err)
 	})
 	c.Gossip = n.crashLoop
-	c.Renew = func() { n.relay.Renew() }
+	c.Reconnect = func() { n.relay.Renew() }
 	c.Flip = flip(n.state)
 	c.ScriptRunning = n.scripts.Running
 	if cfg.NodesUseTLS() {
 		c.TLS = n.certs.Data
 	}
-	c.Observe.MasterTime, c.Observe.VouchedTime = n.fsm.Observe, n.fsm.Vouched
-	c.Observe.Beat = func() {
+	c.Observe.MasterTime, c.Observe.PeerTime = n.fsm.ObserveMasterTime, n.fsm.ObservePeerTime
+	c.Observe.Tick = func() {
 		n.roles.Beat()
 		n.wallClocks.Beat()
 		wake.Notify(n.tickDue)
 		n.memory.Beat()
 	}
-	c.Observe.Seen = n.advertiser.Notify
+	c.Observe.AddrLearned = n.advertiser.Notify
 	return c
 }
 
@@ -201,15 +201,15 @@ func (s clusterSource) Applied() uint64 { return s.n.fsm.Applied() }
 func (s clusterSource) Info() []byte { return s.n.members.Encode(s.n.settingsCheck.Hashes()) }
 
 // Time returns the current cluster time in ms, and whether it is known.
-func (s clusterSource) Time() (now int64, known bool) { return s.n.fsm.Instant(), s.n.fsm.TimeKnown() }
+func (s clusterSource) Time() (now int64, known bool) { return s.n.fsm.Now(), s.n.fsm.TimeKnown() }
 
-// Crowded reports whether this node is low on memory.
-func (s clusterSource) Crowded() bool { return s.n.state.Crowded() }
+// LowMemory reports whether this node is low on memory.
+func (s clusterSource) LowMemory() bool { return s.n.state.AboveCeiling() }
 
 // storedTimes reads cluster time from entries and snapshots.
 type storedTimes struct{}
 
-var _ cluster.Times = storedTimes{}
+var _ cluster.TimeReader = storedTimes{}
 
 func (storedTimes) Entry(cmd []byte) (int64, error)        { return raftfsm.EntryTime(cmd) }
 func (storedTimes) Snapshot(from io.Reader) (int64, error) { return raftfsm.SnapshotTime(from) }

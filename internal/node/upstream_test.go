@@ -19,7 +19,7 @@ func TestClusterReplicatesFromNode(t *testing.T) {
 	client.MustDo(t, "HSET", "h", "f", "v")
 	client.MustDo(t, "HPEXPIREAT", "h", "4000000000000", "FIELDS", "1", "f")
 	s := psyncclient.Server{Addr: testkit.Loopback(m.cfg.Port), Dial: (&net.Dialer{}).DialContext}
-	link, err := s.Follow(t.Context(), psyncclient.Place{}, 1<<20)
+	link, err := s.Follow(t.Context(), psyncclient.Position{}, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,8 +56,8 @@ func TestClusterReplicatesFromNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer asks.Close()
-	if end, err := asks.End(t.Context()); err != nil || end.History != link.Place().History || end.Offset != link.Place().Offset {
-		t.Errorf("the stream ends at %+v (%v), and the follower is at %+v", end, err, link.Place())
+	if end, err := asks.End(t.Context()); err != nil || end.History != link.Position().History || end.Offset != link.Position().Offset {
+		t.Errorf("the stream ends at %+v (%v), and the follower is at %+v", end, err, link.Position())
 	}
 }
 

@@ -20,7 +20,7 @@ func (n *Node) processID() uint64 { return n.raft.View().Process }
 // endWait asks the master to remove the waiter of one of this node's clients.
 func (n *Node) endWait(ctx context.Context, id store.WaitID) error {
 	args := []string{requestEndWait, strconv.FormatUint(id.Process, 10), strconv.FormatUint(id.Seq, 10)}
-	_, err := n.relay.Order(ctx, n.serveRequest, args)
+	_, err := n.relay.CallMaster(ctx, n.serveRequest, args)
 	return err
 }
 

@@ -12,7 +12,7 @@ import (
 func TestSingleNodeFollowsWallClock(t *testing.T) {
 	testkit.Tries(t, 5, func(t testing.TB) { // the two clocks are not read at the same time
 		m := single(t)
-		off := m.node.fsm.Instant() - clock.System{}.WallMilli()
+		off := m.node.fsm.Now() - clock.System{}.WallMilli()
 		if off < -250 || off > 250 {
 			t.Errorf("cluster time is %d ms from the wall clock", off)
 		}

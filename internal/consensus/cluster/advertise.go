@@ -20,7 +20,7 @@ func (h *host) advertisedAddr() string {
 }
 
 // AdvertisedAddr returns the address at which peers reach this node, or "" if it is not known yet.
-func (n *Node) Announced() string { return n.advertisedAddr() }
+func (n *Node) AdvertisedAddr() string { return n.advertisedAddr() }
 
 // ownPeer returns this node's entry in a Raft configuration, which requires a non-empty address.
 func (h *host) ownPeer() Peer {
@@ -42,8 +42,8 @@ func (n *network) learnAddr(conn net.Conn) {
 	addr := net.JoinHostPort(at.IP.String(), strconv.Itoa(listens.Port))
 	if last := n.host.learnedAddr.Load(); last == nil || *last != addr && !keepAddr(*last, at.IP) {
 		n.host.learnedAddr.Store(&addr)
-		if n.host.cfg.Observe.Seen != nil {
-			n.host.cfg.Observe.Seen()
+		if n.host.cfg.Observe.AddrLearned != nil {
+			n.host.cfg.Observe.AddrLearned()
 		}
 	}
 }

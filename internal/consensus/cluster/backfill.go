@@ -39,7 +39,7 @@ type logBackfill struct {
 // Entry reads a committed entry of any age for a backup, from the local log or a peer's. It returns
 // raft.ErrLogNotFound if no reachable node has the entry. The data must not be modified.
 func (n *Node) Entry(index uint64, into *raft.Log) error {
-	err := n.store.Logs.Past(index, into)
+	err := n.store.Logs.ReadRetained(index, into)
 	if !errors.Is(err, raft.ErrLogNotFound) || index > n.Committed() {
 		return err
 	}
@@ -110,7 +110,7 @@ func (n *Node) serveEntries(c *peerconn.Conn) {
 	list, size := []raft.Log{}, 0
 	for index := binary.BigEndian.Uint64(request); index <= n.Committed() && size < entriesBytes; index++ {
 		var e raft.Log
-		if n.store.Logs.Past(index, &e) != nil {
+		if n.store.Logs.ReadRetained(index, &e) != nil {
 			break
 		}
 		list, size = append(list, e), size+len(e.Data)

@@ -9,7 +9,7 @@ import (
 
 // OpenSnapshot opens the newest snapshot for a backup. Unless reuse is set, it first takes a
 // snapshot if anything has changed since the last one.
-func (n *Node) State(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (n *Node) OpenSnapshot(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if !again {
 		if err := n.Snapshot(ctx); err != nil {
 			return nil, nil, err
@@ -20,12 +20,12 @@ func (n *Node) State(ctx context.Context, again bool) (*raft.SnapshotMeta, io.Re
 
 // OpenSnapshotBefore opens the newest snapshot that precedes index, or else the oldest one,
 // provided that the log continues from it. The metadata is nil if there is none.
-func (n *Node) Past(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (n *Node) OpenSnapshotBefore(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	first, err := n.store.Disk.FirstIndex()
 	if err != nil {
 		return nil, nil, err
 	}
-	return n.store.Snapshots.OpenPast(index, first)
+	return n.store.Snapshots.OpenBefore(index, first)
 }
 
 // Committed returns this node's commit index, or 0 before Raft starts.

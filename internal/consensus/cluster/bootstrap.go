@@ -133,7 +133,7 @@ func (f *bootstrapper) run(ctx context.Context) error {
 		f.lastNotice.CompareAndSwap(nil, &notice{cluster: id.FormerCluster, members: id.Peers})
 	}
 	pause := f.host.cfg.ElectionTimeout / 2
-	if f.host.cfg.Find != nil {
+	if f.host.cfg.Discover != nil {
 		pause = 4 * f.host.cfg.ElectionTimeout // discovery queries client ports
 		if f.store.Identity().HasCluster() {
 			f.host.wg.Go(func() { f.checkDiscovered(ctx) })
@@ -152,7 +152,7 @@ func (f *bootstrapper) run(ctx context.Context) error {
 		if err := f.step(ctx); err != nil {
 			return err
 		}
-		if f.store.Identity().Stage == before.Stage && !clock.Pause(ctx, pause) {
+		if f.store.Identity().Stage == before.Stage && !clock.Sleep(ctx, pause) {
 			return ctx.Err()
 		}
 	}

@@ -211,7 +211,7 @@ func TestSecondProcessWithSameIDStops(t *testing.T) {
 	}
 	c.start(first.id)
 	c.eventually("the first process is ready", func() bool { return first.node.View().Ready })
-	second.cfg.Bind, second.cfg.Announce = "127.0.0.1:0", freeAddr(t)
+	second.cfg.Bind, second.cfg.Advertise = "127.0.0.1:0", freeAddr(t)
 	if err := second.start(); err != nil {
 		t.Fatal(err)
 	}

@@ -107,10 +107,10 @@ func (f *bootstrapper) stepSolo(ctx context.Context) error {
 
 // stepJoin asks the configured or discovered cluster to add this node.
 func (f *bootstrapper) stepJoin(ctx context.Context) error {
-	if f.host.cfg.Find == nil {
+	if f.host.cfg.Discover == nil {
 		return f.join(ctx, f.host.cfg.Join, "")
 	}
-	target, err := f.host.cfg.Find(ctx)
+	target, err := f.host.cfg.Discover(ctx)
 	if target.Bootstrap && !f.promoted {
 		f.since = clock.Mono() // existing members may learn this node's address only now
 	}
@@ -140,7 +140,7 @@ func (f *bootstrapper) stepJoin(ctx context.Context) error {
 // checkDiscovered warns if a member's configuration points to a different cluster. The data
 // directory takes precedence, because the configuration may be left over from Redis.
 func (f *bootstrapper) checkDiscovered(ctx context.Context) {
-	target, err := f.host.cfg.Find(ctx)
+	target, err := f.host.cfg.Discover(ctx)
 	if own := f.store.ClusterID(); err == nil && target.Cluster != "" && datadir.BaseID(target.Cluster) != datadir.BaseID(own) {
 		f.host.log.Warn("replicaof points to a node of a different cluster; this node stays in its own cluster and keeps its data; "+
 			"to move it, run RAFT REMOVE on its master and empty its data directory", "cluster", own, "other", target.Cluster)

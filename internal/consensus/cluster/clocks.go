@@ -13,7 +13,7 @@ type Clocks struct {
 	Voters int // in the latest configuration
 	// Reported holds the clocks reported within the last two election timeouts, including this
 	// node's if it is a voter.
-	Heard []WallClock
+	Reported []WallClock
 }
 
 // WallClock is the wall clock of one voter.
@@ -70,8 +70,8 @@ func (s *probes) recordTime(p *peer, r *report, sent, now time.Duration) {
 		if observe.MasterTime != nil && r.age < s.host.contactWindow() && r.term >= s.net.leader.highestTerm.Load() {
 			observe.MasterTime(r.clusterTime, sent)
 		}
-	case r.timeKnown && observe.VouchedTime != nil && took < maxAge:
-		observe.VouchedTime(r.clusterTime, sent)
+	case r.timeKnown && observe.PeerTime != nil && took < maxAge:
+		observe.PeerTime(r.clusterTime, sent)
 	}
 }
 
@@ -82,12 +82,12 @@ func (n *Node) Clocks() Clocks {
 	now := n.cfg.Clock.Boot()
 	c := Clocks{Voters: len(voters)}
 	if slices.Contains(voters, n.cfg.NodeID) {
-		own := max(-now, min(clock.Wall(n.cfg.Clock), time.Duration(maxWall)*time.Millisecond-now))
-		c.Heard = append(c.Heard, WallClock{n.cfg.NodeID, own})
+		own := max(-now, min(clock.WallMinusBoot(n.cfg.Clock), time.Duration(maxWall)*time.Millisecond-now))
+		c.Reported = append(c.Reported, WallClock{n.cfg.NodeID, own})
 	}
 	for _, p := range n.roster.others() {
 		if wall, ok := p.wallClock(now, n.contactWindow()); ok && slices.Contains(voters, p.id) {
-			c.Heard = append(c.Heard, WallClock{p.id, wall})
+			c.Reported = append(c.Reported, WallClock{p.id, wall})
 		}
 	}
 	return c

@@ -22,7 +22,7 @@ func wallOffsets(m *member) (voters int, ahead map[string]time.Duration) {
 	c := m.node.Clocks()
 	now := time.Duration(clock.System{}.WallMilli())*time.Millisecond - clock.System{}.Boot()
 	ahead = map[string]time.Duration{}
-	for _, w := range c.Heard {
+	for _, w := range c.Reported {
 		ahead[w.ID] = w.Wall - now
 	}
 	return c.Voters, ahead

@@ -218,12 +218,12 @@ func TestNodeIsReachedAtItsNewAddress(t *testing.T) {
 	m := c.others(c.leader())[0]
 	c.kill(m.id)
 	m.cfg.Bind = freeAddr(t)
-	m.cfg.Announce = m.cfg.Bind
+	m.cfg.Advertise = m.cfg.Bind
 	c.start(m.id)
 	c.put("k2", "v")
 	c.awaitValue(m, "k2", "v")
 	c.eventually("the configuration has the new address", func() bool {
-		return c.leader().node.RaftAddress(m.id) == m.cfg.Announce
+		return c.leader().node.RaftAddress(m.id) == m.cfg.Advertise
 	})
 	// The node still replicates while the others restart.
 	for _, o := range c.others(m) {

@@ -105,7 +105,7 @@ func (c *compaction) finish(err error) {
 		c.retryAt = clock.Mono() + snapshotRetry
 		return
 	}
-	c.stats.Made++
+	c.stats.Created++
 }
 
 // checkSpace returns an error if there is not enough space for a snapshot.
@@ -141,7 +141,7 @@ func (c *compaction) reclaim() {
 	if err := c.store.Snapshots.RemoveOld(); err != nil {
 		c.host.log.Warn("cannot remove old snapshot", "err", err)
 	}
-	if c.host.cfg.Log.Keep > 0 && c.store.Logs.Trim() != nil {
+	if c.host.cfg.Log.Retention > 0 && c.store.Logs.Trim() != nil {
 		return // the node is stopping
 	}
 	need := c.host.cfg.Log.DatasetBytes()

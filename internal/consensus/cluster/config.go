@@ -30,19 +30,19 @@ const (
 
 // Config configures a Node. It must not be modified after Open.
 type Config struct {
-	NodeID   string   // up to 64 letters, digits and ._-
-	Dir      string   // data directory; created if missing
-	Peers    []Peer   // static list of initial members, including this node; may be empty
-	Join     []string // Raft addresses of a cluster to join; excludes Peers
-	Bind     string   // listen address; unused without a secret, or if Listen is set
-	Announce string   // advertised address; if empty, taken from Peers or learned from connections
-	Secret   string   // cluster secret; a stored one takes precedence
+	NodeID    string   // up to 64 letters, digits and ._-
+	Dir       string   // data directory; created if missing
+	Peers     []Peer   // static list of initial members, including this node; may be empty
+	Join      []string // Raft addresses of a cluster to join; excludes Peers
+	Bind      string   // listen address; unused without a secret, or if Listen is set
+	Advertise string   // advertised address; if empty, taken from Peers or learned from connections
+	Secret    string   // cluster secret; a stored one takes precedence
 	// Derives the initial secret if Secret is empty; without either, no node can connect.
 	Password string
 
 	// Discover locates the cluster to join, as an alternative to Join. Its error describes what the
 	// node is waiting for. It may be nil.
-	Find func(ctx context.Context) (Place, error)
+	Discover func(ctx context.Context) (JoinTarget, error)
 	// Together makes an empty node without Peers bootstrap only when a second empty node asks to
 	// join, and serve clients only once that node is a voter. See bootstrap_solo.go.
 	Together bool
@@ -72,7 +72,7 @@ type Config struct {
 	// Reconnect replaces the connections opened with Node.Dial. It is called when this node starts
 	// dialing with a new secret, and must return within a second. Connections that use the old
 	// secret are closed once it has returned on all members. It may be nil.
-	Renew func()
+	Reconnect func()
 	// Gossip is exchanged whenever two nodes of the cluster connect. It may be nil.
 	Gossip Gossip
 	// Flip corrupts one value in a database, in builds with the "faults" tag. It may be nil.
@@ -90,7 +90,7 @@ type Gossip interface {
 }
 
 // JoinTarget is the result of Config.Discover.
-type Place struct {
+type JoinTarget struct {
 	Addrs   []string // Raft addresses of the cluster
 	Cluster string   // cluster ID; "" if there is none yet or it is unknown
 	Wait    string   // status to show until the node is added; "" for the default
@@ -107,8 +107,8 @@ type LogConfig struct {
 	TrailingBytes int64  // log retained after a snapshot for slow followers; default 128 MiB
 	// Retention is how long old snapshots and log entries are retained for point-in-time recovery,
 	// as far as free space allows. If it is 0, only what the node needs is retained.
-	Keep  time.Duration
-	Times Times // required for Retention and Node.RecoveryHorizon
+	Retention time.Duration
+	Times     TimeReader // required for Retention and Node.RecoveryHorizon
 	// Check returns an error if this release cannot apply a command. At startup it is called for
 	// every command after the last snapshot, and an error prevents the start. It may be nil.
 	Check func(cmd []byte) error
@@ -136,21 +136,21 @@ type Source interface {
 	// reliable. After a restart it is unreliable until another node has reported the time.
 	Time() (ms int64, known bool)
 	// LowMemory reports whether this node is short of memory.
-	Crowded() bool
+	LowMemory() bool
 }
 
 // Observe holds optional event callbacks. They must be fast and safe for concurrent use.
 type Observe struct {
-	StoreLogs func(time.Duration) // after each log append, including fsync
-	Round     func(time.Duration) // after each successful probe round
-	Snapshot  func(took time.Duration, err error)
-	Beat      func() // after each periodic view update
-	Seen      func() // after this node's address was learned from a connection
+	StoreLogs   func(time.Duration) // after each log append, including fsync
+	Round       func(time.Duration) // after each successful probe round
+	Snapshot    func(took time.Duration, err error)
+	Tick        func() // after each periodic view update
+	AddrLearned func() // after this node's address was learned from a connection
 	// MasterTime receives the cluster time, in milliseconds, reported by the confirmed master, and
 	// the clock.Boot time of the ping.
 	MasterTime func(ms int64, sent time.Duration)
 	// PeerTime is like MasterTime for other nodes whose cluster time is reliable.
-	VouchedTime func(ms int64, sent time.Duration)
+	PeerTime func(ms int64, sent time.Duration)
 }
 
 // MaxInfo is the maximum size of Source.Info in bytes.
@@ -203,7 +203,7 @@ func (c Config) DirOptions() (*datadir.Options, error) {
 func (c *Config) dirOptions() *datadir.Options {
 	return &datadir.Options{
 		Dir: c.Dir, NodeID: c.NodeID, Addr: c.advertisedAddr(),
-		Peers: c.sortedPeers(), Join: len(c.Join) > 0, Discover: c.Find != nil, Together: c.Together,
+		Peers: c.sortedPeers(), Join: len(c.Join) > 0, Discover: c.Discover != nil, Together: c.Together,
 		Secret: c.Secret, Password: c.Password, EncryptionKeyFile: c.EncryptionKeyFile,
 		LogStore: c.Log.Store, Space: c.Space, FSM: c.FSM, CheckEntry: c.Log.Check, Logger: c.Logger,
 	}
@@ -242,8 +242,8 @@ func (c *Config) check() error {
 		return fmt.Errorf("invalid maximum entry size %d: must be 1 to %d bytes", c.Log.MaxEntryBytes, maxEntry)
 	case c.NodeID == peerconn.AnyNode:
 		return fmt.Errorf("node ID %q is reserved", c.NodeID)
-	case c.Announce != "" && !validAddr(c.Announce):
-		return fmt.Errorf("advertised address %q is not host:port", c.Announce)
+	case c.Advertise != "" && !validAddr(c.Advertise):
+		return fmt.Errorf("advertised address %q is not host:port", c.Advertise)
 	case c.joins():
 		return c.checkJoin()
 	case len(c.Peers) == 0:
@@ -295,12 +295,12 @@ func (c *Config) checkPeers() error {
 func (c *Config) listed() bool { return len(c.Peers) > 1 }
 
 // joins reports whether this node is configured to join an existing cluster.
-func (c *Config) joins() bool { return len(c.Join) > 0 || c.Find != nil }
+func (c *Config) joins() bool { return len(c.Join) > 0 || c.Discover != nil }
 
 // advertisedAddr returns the configured address of this node, or "".
 func (c *Config) advertisedAddr() string {
-	if c.Announce != "" {
-		return c.Announce
+	if c.Advertise != "" {
+		return c.Advertise
 	}
 	for _, p := range c.Peers {
 		if p.ID == c.NodeID {

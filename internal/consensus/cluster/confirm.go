@@ -139,7 +139,7 @@ func (c *confirmer) start(r *round) []*link {
 	c.nonce++
 	r.nonce = c.nonce
 	r.start, r.startMono = c.host.cfg.Clock.Boot(), clock.Mono()
-	c.stats.Begun++
+	c.stats.Started++
 	term, ok := c.leader.establishedTerm()
 	if !ok {
 		c.finish(r, ErrNotMaster)

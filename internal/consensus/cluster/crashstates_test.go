@@ -48,7 +48,7 @@ func (o *childTask) config() cluster.Config {
 		EncryptionKeyFile: o.Key,
 	}
 	if len(o.Join) > 0 {
-		cfg.Announce = o.Bind
+		cfg.Advertise = o.Bind
 	}
 	if o.Rounds > 0 {
 		cfg.ElectionTimeout = testElection

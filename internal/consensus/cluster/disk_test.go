@@ -101,7 +101,7 @@ func TestSoleVoterWaitsForItsDisk(t *testing.T) {
 	end := sync.OnceFunc(func() { close(hang) })
 	m := single(t, func(cfg *cluster.Config) {
 		cfg.Clock = jumping{ahead: &ahead}
-		cfg.Observe.Beat = func() { ticks.Add(1) }
+		cfg.Observe.Tick = func() { ticks.Add(1) }
 	}, func(n *cluster.Node) {
 		n.BreakLog(func() error {
 			if hanging.Load() {
@@ -270,7 +270,7 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	for i := range count {
 		c.awaitValue(m, fmt.Sprint("k", i), value)
 	}
-	if s := l.node.Stats(); s.SnapshotIndex == 0 || s.Snapshots.Made == 0 {
+	if s := l.node.Stats(); s.SnapshotIndex == 0 || s.Snapshots.Created == 0 {
 		t.Errorf("stats %+v", s)
 	}
 }
@@ -282,7 +282,7 @@ func TestWorkTriggersSnapshot(t *testing.T) {
 	var work atomic.Uint64
 	c := startCluster(t, func(cfg *cluster.Config) { cfg.Log.Work = work.Load })
 	c.put("k", "v")
-	created := func() uint64 { return c.leader().node.Stats().Snapshots.Made }
+	created := func() uint64 { return c.leader().node.Stats().Snapshots.Created }
 	work.Store(5_000_000_000)
 	c.put("k", "w")
 	if created() != 0 {

@@ -44,7 +44,7 @@ func (f *bootstrapper) checkFormerCluster(ctx context.Context) error {
 			return f.store.Update(func(id *datadir.Identity) { id.FormerVoters = nil })
 		}
 		f.setWaiting("checking whether the former cluster is still running without this node")
-		if !clock.Pause(ctx, f.host.cfg.ElectionTimeout/2) {
+		if !clock.Sleep(ctx, f.host.cfg.ElectionTimeout/2) {
 			return ctx.Err()
 		}
 	}

@@ -28,8 +28,8 @@ func unlistedCluster(t *testing.T, together bool, others ...string) *testCluster
 	first := c.unlisted("n1")
 	first.cfg.Together = together
 	for _, id := range others {
-		c.unlisted(id).cfg.Find = func(context.Context) (cluster.Place, error) {
-			return cluster.Place{Addrs: []string{first.cfg.Bind}}, nil
+		c.unlisted(id).cfg.Discover = func(context.Context) (cluster.JoinTarget, error) {
+			return cluster.JoinTarget{Addrs: []string{first.cfg.Bind}}, nil
 		}
 	}
 	return c
@@ -81,7 +81,7 @@ func TestSingleNodeGrows(t *testing.T) {
 	c.kill("n2")
 	c.kill("n3")
 	for _, id := range []string{"n2", "n3", "n1"} {
-		c.members[id].cfg.Find = nil
+		c.members[id].cfg.Discover = nil
 		c.start(id)
 	}
 	c.awaitVoters("n1", "n2", "n3")
@@ -271,7 +271,7 @@ func TestSecondClusterWithMastersIDStops(t *testing.T) {
 		c.kill(id)
 	}
 	stray := &member{id: "n1", cfg: c.members["n2"].cfg}
-	stray.cfg.NodeID, stray.cfg.Find = "n1", nil
+	stray.cfg.NodeID, stray.cfg.Discover = "n1", nil
 	if err := errors.Join(os.RemoveAll(stray.cfg.Dir), stray.start()); err != nil {
 		t.Fatal(err)
 	}
@@ -339,16 +339,16 @@ func TestNodeWithDataDoesNotJoin(t *testing.T) {
 	c := unlistedCluster(t, false, "n2")
 	c.start("n1")
 	m := c.members["n2"]
-	find := m.cfg.Find
-	m.cfg.Find = nil
+	find := m.cfg.Discover
+	m.cfg.Discover = nil
 	c.start("n2")
 	c.eventually("a write", func() bool { return m.node.Apply([]byte("k=v"), time.Second).Error() == nil })
 	c.kill("n2")
-	m.cfg.Find = find
+	m.cfg.Discover = find
 	if err := m.start(); err == nil || !strings.Contains(err.Error(), "has its own data") {
 		t.Fatalf("start: got %v, want an error", err)
 	}
-	m.cfg.Find = nil
+	m.cfg.Discover = nil
 	c.start("n2")
 	c.awaitValue(m, "k", "v")
 }
@@ -365,7 +365,7 @@ func TestNodeWithoutSecretCannotBeJoined(t *testing.T) {
 		t.Errorf("%v, %v", m.node.Addr(), err)
 	}
 	m.cfg.Dir = testkit.MemoryDir(t)
-	m.cfg.Find = func(context.Context) (cluster.Place, error) { return cluster.Place{}, errors.New("nobody") }
+	m.cfg.Discover = func(context.Context) (cluster.JoinTarget, error) { return cluster.JoinTarget{}, errors.New("nobody") }
 	if _, err := cluster.Open(m.cfg); err == nil || !strings.Contains(err.Error(), "secret") {
 		t.Errorf("joining without a secret: %v", err)
 	}
@@ -378,7 +378,7 @@ func TestUnreachableNodeIsNotAdded(t *testing.T) {
 	c := unlistedCluster(t, false, "n2")
 	c.start("n1")
 	c.eventually("the node leads", func() bool { return c.members["n1"].node.View().IsLeader })
-	c.members["n2"].cfg.Announce = freeAddr(t)
+	c.members["n2"].cfg.Advertise = freeAddr(t)
 	c.start("n2")
 	c.eventually("the node reports why it waits", func() bool { return strings.Contains(c.members["n2"].node.View().Local.Waiting, "check the firewall") })
 	if members := c.members["n1"].node.View().Members; len(members) != 1 {
@@ -396,8 +396,8 @@ func TestMemberStaysInItsCluster(t *testing.T) {
 	c.kill("n2")
 	log := new(logBuffer)
 	m.cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
-	m.cfg.Find = func(context.Context) (cluster.Place, error) {
-		return cluster.Place{Addrs: []string{"127.0.0.1:1"}, Cluster: "another"}, nil
+	m.cfg.Discover = func(context.Context) (cluster.JoinTarget, error) {
+		return cluster.JoinTarget{Addrs: []string{"127.0.0.1:1"}, Cluster: "another"}, nil
 	}
 	c.start("n2")
 	c.awaitVoters("n1", "n2")
@@ -417,7 +417,7 @@ func TestPartitionsDuringBootstrap(t *testing.T) {
 		peers = append(peers, cluster.Peer{ID: id, Addr: c.members[id].cfg.Bind})
 	}
 	for _, m := range c.members {
-		m.cfg.Announce, m.cfg.Dial = m.cfg.Bind, c.wires.dialer(m.id, peers)
+		m.cfg.Advertise, m.cfg.Dial = m.cfg.Bind, c.wires.dialer(m.id, peers)
 	}
 	for _, id := range c.ids {
 		c.start(id)

@@ -100,7 +100,7 @@ func (image) Release() {}
 func (m *machine) Established() uint64 { return m.established.Load() }
 func (m *machine) Applied() uint64     { return m.applied.Load() }
 func (m *machine) Time() (int64, bool) { return int64(m.applied.Load()), true }
-func (m *machine) Crowded() bool       { return m.lowMemory.Load() }
+func (m *machine) LowMemory() bool     { return m.lowMemory.Load() }
 
 // source adds a node's info record.
 type source struct {
@@ -271,7 +271,7 @@ func (m *member) start() error {
 	if err != nil {
 		return err
 	}
-	m.node, m.fsm.notify = node, node.Look
+	m.node, m.fsm.notify = node, node.Notify
 	if m.prepare != nil {
 		m.prepare(node)
 	}
@@ -385,7 +385,7 @@ func (c *testCluster) join(id string, through ...string) *member {
 	c.t.Helper()
 	addr := freeAddr(c.t)
 	cfg := cluster.Config{
-		NodeID: id, Dir: filepath.Join(c.dir, id), Bind: addr, Announce: addr,
+		NodeID: id, Dir: filepath.Join(c.dir, id), Bind: addr, Advertise: addr,
 		Secret: "open sesame", ElectionTimeout: c.election, Logger: testLogger(c.t, id),
 	}
 	for _, at := range through {

@@ -101,7 +101,7 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 // maintain runs until the node stops. It requests promotion for a newly added node, and checks
 // whether a node has been removed.
 func (f *bootstrapper) maintain(ctx context.Context) {
-	for clock.Pause(ctx, f.host.cfg.ElectionTimeout) {
+	for clock.Sleep(ctx, f.host.cfg.ElectionTimeout) {
 		if err := f.maintainOnce(ctx); err != nil {
 			f.host.fail(err)
 			return

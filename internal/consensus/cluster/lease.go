@@ -214,19 +214,19 @@ func (l *lease) releaseLease(p *peer) error {
 
 // Reasons why there is no valid lease.
 const (
-	LeaseUnwanted = "read-mode"        // leases are disabled
+	LeaseDisabled = "read-mode"        // leases are disabled
 	LeaseReplica  = "not-master"       // this node is not the established leader
-	LeaseYielded  = "handover"         // a handover was started in this term
+	LeaseReleased = "handover"         // a handover was started in this term
 	LeaseVoters   = "voters"           // a voter is not known to make the lease promise
-	LeaseSilence  = "acknowledgements" // no quorum has acknowledged a recent append
+	LeaseNoAcks   = "acknowledgements" // no quorum has acknowledged a recent append
 )
 
 // LeaseStats describes the leader lease. Reason is one of the constants above, or "" if the lease
 // is valid. Detail is its human-readable form.
 type LeaseStats struct {
-	Off, Why     string
-	Used, Missed uint64 // confirmations by lease, and fallbacks to a probe round
-	Withheld     uint64 // votes withheld because of the lease promise
+	Reason, Detail string
+	Used, Missed   uint64 // confirmations by lease, and fallbacks to a probe round
+	Withheld       uint64 // votes withheld because of the lease promise
 }
 
 func (l *lease) statistics() LeaseStats {
@@ -236,16 +236,16 @@ func (l *lease) statistics() LeaseStats {
 	q := l.roster.quorum.Load()
 	switch {
 	case l.length == 0:
-		s.Off, s.Why = LeaseUnwanted, "read-mode is not lease"
+		s.Reason, s.Detail = LeaseDisabled, "read-mode is not lease"
 	case !ok:
-		s.Off, s.Why = LeaseReplica, "this node is not the master"
+		s.Reason, s.Detail = LeaseReplica, "this node is not the master"
 	case l.released.Load() >= term:
-		s.Off, s.Why = LeaseYielded, "a handover was started in this term"
+		s.Reason, s.Detail = LeaseReleased, "a handover was started in this term"
 	case l.validAt(now, term, q):
 	default:
-		s.Off, s.Why = LeaseSilence, fmt.Sprintf("no quorum has acknowledged an append within %v", l.length)
+		s.Reason, s.Detail = LeaseNoAcks, fmt.Sprintf("no quorum has acknowledged an append within %v", l.length)
 		if why := l.missingPromise(q); why != "" {
-			s.Off, s.Why = LeaseVoters, why
+			s.Reason, s.Detail = LeaseVoters, why
 		}
 	}
 	return s

@@ -22,7 +22,7 @@ func (c *testCluster) awaitLease() *member {
 	var l *member
 	c.eventually("a lease", func() bool {
 		l = c.leader()
-		return l.node.Stats().Lease.Off == ""
+		return l.node.Stats().Lease.Reason == ""
 	})
 	return l
 }
@@ -40,12 +40,12 @@ func TestLeaseConfirmsWithoutRounds(t *testing.T) {
 			}
 		}
 		after := l.node.Stats()
-		if after.Lease.Used-before.Lease.Used < calls || after.Rounds.Begun-before.Rounds.Begun >= calls/10 {
+		if after.Lease.Used-before.Lease.Used < calls || after.Rounds.Started-before.Rounds.Started >= calls/10 {
 			t.Errorf("the lease is hardly used: %+v", after.Lease) // a stall can expire the lease
 		}
 		c.checkSoleLeader(l)
 		for _, m := range c.others(l) {
-			if off := m.node.Stats().Lease.Off; off != cluster.LeaseReplica {
+			if off := m.node.Stats().Lease.Reason; off != cluster.LeaseReplica {
 				t.Errorf("lease state of follower %s: %q", m.id, off)
 			}
 		}
@@ -56,7 +56,7 @@ func TestNoLeaseUnlessEnabled(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	l := c.leader()
-	if s := l.node.Stats().Lease; s.Off != cluster.LeaseUnwanted || s.Used+s.Missed > 0 {
+	if s := l.node.Stats().Lease; s.Reason != cluster.LeaseDisabled || s.Used+s.Missed > 0 {
 		t.Errorf("got %+v", s)
 	}
 }
@@ -135,10 +135,10 @@ func TestLeaseIsOffWhileElectionTimeoutsDiffer(t *testing.T) {
 	c.eventually("a fallback to probe rounds", func() bool {
 		l := c.leader()
 		s := l.node.Stats().Lease
-		if s.Off == "" {
+		if s.Reason == "" {
 			t.Errorf("%s has a lease", l.id)
 		}
-		return s.Off == cluster.LeaseVoters && s.Why == want[l.id == "n3"] &&
+		return s.Reason == cluster.LeaseVoters && s.Detail == want[l.id == "n3"] &&
 			confirm(l, time.Second) == nil && l.node.Stats().Lease.Missed > 0
 	})
 	other = testElection
@@ -164,10 +164,10 @@ func TestLeaseWithOneNodeDown(t *testing.T) {
 	c.start(rest[1].id)
 	c.eventually("the leader reports the silent voter", func() bool {
 		s := c.leader().node.Stats().Lease
-		if s.Off == "" {
+		if s.Reason == "" {
 			t.Error("lease granted without a response from every voter")
 		}
-		return s.Off == cluster.LeaseVoters && s.Why == rest[0].id+" has not responded yet"
+		return s.Reason == cluster.LeaseVoters && s.Detail == rest[0].id+" has not responded yet"
 	})
 	c.start(rest[0].id)
 	c.awaitLease()
@@ -186,8 +186,8 @@ func TestLeaseExpiresWithoutAcks(t *testing.T) {
 		seen := false
 		c.eventually("the leader steps down", func() bool {
 			s := l.node.Stats().Lease
-			seen = seen || s.Off == cluster.LeaseSilence && strings.Contains(s.Why, (testElection*8/10).String())
-			return s.Off == cluster.LeaseReplica
+			seen = seen || s.Reason == cluster.LeaseNoAcks && strings.Contains(s.Detail, (testElection*8/10).String())
+			return s.Reason == cluster.LeaseReplica
 		})
 		c.wires.heal()
 		if seen {
@@ -218,7 +218,7 @@ func TestHandoverMovesTheLease(t *testing.T) {
 		if confirm(old, time.Second) == nil && old.node.Stats().Term < v.Term {
 			c.test.Error("the old leader is confirmed")
 		}
-		c.eventually("the successor has a lease", func() bool { return next.node.Stats().Lease.Off == "" })
+		c.eventually("the successor has a lease", func() bool { return next.node.Stats().Lease.Reason == "" })
 	})
 }
 
@@ -236,13 +236,13 @@ func TestFailedHandoverLeavesNoLease(t *testing.T) {
 			t.Fatal("the handover succeeded")
 		}
 		c.wires.heal()
-		if s := l.node.Stats().Lease; s.Off != cluster.LeaseYielded {
+		if s := l.node.Stats().Lease; s.Reason != cluster.LeaseReleased {
 			t.Fatalf("after the handover: %+v", s) // or TimeoutNow was never reached
 		}
 		for range 20 {
 			s := l.node.Stats().Lease
 			same := l.node.Stats().Term == term // so the lease state belongs to that term
-			if same && s.Off != cluster.LeaseYielded && s.Off != cluster.LeaseReplica {
+			if same && s.Reason != cluster.LeaseReleased && s.Reason != cluster.LeaseReplica {
 				c.test.Errorf("in the same term: %+v", s)
 				return
 			}
@@ -282,7 +282,7 @@ func TestDelayedTimeoutNowWinsNoElection(t *testing.T) {
 func (c *testCluster) checkLeaseExpired(old, next *member) {
 	c.t.Helper()
 	v := next.node.View()
-	held := old.node.Stats().Lease.Off == ""
+	held := old.node.Stats().Lease.Reason == ""
 	if term := old.node.Stats().Term; held && v.Local.RaftLeader && term < v.Term {
 		c.test.Errorf("%s leads in term %d while the lease of %s is valid in term %d", next.id, v.Term, old.id, term)
 	}
@@ -351,7 +351,7 @@ func TestRestartedNodeHonorsLongerPromise(t *testing.T) {
 func TestSingleNodeHasLease(t *testing.T) {
 	t.Parallel()
 	m := single(t, withLeases)
-	eventually(t, "a lease", func() bool { return m.node.Stats().Lease.Off == "" && confirm(m, time.Second) == nil })
+	eventually(t, "a lease", func() bool { return m.node.Stats().Lease.Reason == "" && confirm(m, time.Second) == nil })
 }
 
 // P2: a restarted voter that knows no leader withholds its vote while a lease may still rest on its
@@ -374,7 +374,7 @@ func TestRestartedVoterKeepsLeasePromise(t *testing.T) {
 		term := l.node.Stats().Term
 		eventually(t, "the lease expires", func() bool {
 			votes := voter.node.RaftStarted() && voter.node.MayVote(term+1, other.id) == nil
-			held := l.node.Stats().Lease.Off == ""
+			held := l.node.Stats().Lease.Reason == ""
 			if votes && held {
 				t.Error("the voter would vote for another node while the lease is valid")
 			}

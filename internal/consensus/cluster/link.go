@@ -87,7 +87,7 @@ func (l *link) run(ctx context.Context) {
 			case <-ctx.Done():
 			case <-t.C:
 			case <-l.redial:
-				clock.Pause(ctx, 5*time.Millisecond) // let the peer finish starting
+				clock.Sleep(ctx, 5*time.Millisecond) // let the peer finish starting
 			}
 			t.Stop()
 			continue

@@ -108,7 +108,7 @@ func TestClusterTimeSources(t *testing.T) {
 	l, c := testLink(t)
 	var master, fromPeers []int64
 	l.probes.host.cfg.Observe.MasterTime = func(ms int64, _ time.Duration) { master = append(master, ms) }
-	l.probes.host.cfg.Observe.VouchedTime = func(ms int64, _ time.Duration) { fromPeers = append(fromPeers, ms) }
+	l.probes.host.cfg.Observe.PeerTime = func(ms int64, _ time.Duration) { fromPeers = append(fromPeers, ms) }
 	for i, r := range []report{
 		{master: true, clusterTime: 1},
 		{master: true, age: time.Second, clusterTime: 2, timeKnown: true},

@@ -87,7 +87,7 @@ func (m *Membership) Replace(ctx context.Context, old, with string) error {
 			}
 			return c.remove(ctx, old)
 		})
-		if !errors.Is(err, errLagging) || !clock.Pause(ctx, m.host.cfg.ElectionTimeout) {
+		if !errors.Is(err, errLagging) || !clock.Sleep(ctx, m.host.cfg.ElectionTimeout) {
 			return err
 		}
 	}

@@ -224,7 +224,7 @@ func TestLiveMemberIsNotReplaced(t *testing.T) {
 	c.eventually("the node is ready", func() bool { return m.node.View().Ready })
 	twin := &member{id: m.id, cfg: m.cfg}
 	twin.cfg.Dir, twin.cfg.Bind = filepath.Join(testkit.MemoryDir(t), "twin"), freeAddr(t)
-	twin.cfg.Announce = twin.cfg.Bind
+	twin.cfg.Advertise = twin.cfg.Bind
 	if err := twin.start(); err != nil {
 		t.Fatal(err)
 	}

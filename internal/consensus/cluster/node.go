@@ -127,7 +127,7 @@ func (n *Node) open() error {
 	}
 	n.notifier = &notifier{host: n.host, net: n.net, roster: n.roster, bootstrap: n.bootstrap, master: func() bool { return n.View().Leader == n.cfg.NodeID }}
 	n.membership.notify, n.probes.dialFailed = n.notifier.notify, n.notifier.dialFailed
-	if !clock.CountsSleep() {
+	if !clock.CountsSuspend() {
 		n.log.Warn("leases are disabled: the kernel or a sandbox denies CLOCK_BOOTTIME, which is needed to account for system suspend")
 	} else if n.cfg.Lease {
 		n.lease.length = leaseLength(n.cfg.ElectionTimeout)
@@ -183,7 +183,7 @@ func (n *Node) logConfig() *raftlog.Config {
 		NeedsOthers:   func() bool { return n.roster.needsOthers() },
 	}
 	if n.cfg.Log.Store == LogStoreBolt {
-		c.AtOnce = boltDeleteBatch
+		c.TrimBatch = boltDeleteBatch
 	}
 	return c
 }
@@ -194,7 +194,7 @@ const boltDeleteBatch = 1 << 15
 
 // firstRetainedFunc returns the callback that limits log truncation, or nil without retention.
 func (n *Node) firstRetainedFunc() func() uint64 {
-	if n.cfg.Log.Keep == 0 {
+	if n.cfg.Log.Retention == 0 {
 		return nil
 	}
 	return func() uint64 { return n.compaction.firstRetained() }
@@ -348,7 +348,7 @@ func (n *Node) Changed() <-chan struct{} { return n.views.changed }
 
 // Notify triggers a view update after a change that the cluster cannot observe, such as the state
 // machine applying an establishing entry.
-func (n *Node) Look() { n.refreshView() }
+func (n *Node) Notify() { n.refreshView() }
 
 // Acked returns the last index that a peer has acknowledged, or 0 unless this node is the leader. A
 // committed entry has been acknowledged by a quorum that includes this node.

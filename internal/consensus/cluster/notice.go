@@ -129,7 +129,7 @@ func (n *Node) Invite(ctx context.Context, addr string) error {
 // Advertise sends this node's address to the member at a Raft address. The member then dials this
 // node, which learns the member's address in turn. A nil error means that the address was
 // delivered.
-func (n *Node) Announce(ctx context.Context, addr string) error {
+func (n *Node) Advertise(ctx context.Context, addr string) error {
 	return n.Invite(ctx, addr) // a member ignores the invitation; the handshake carries the address
 }
 
@@ -207,7 +207,7 @@ func (f *bootstrapper) waitOutRival(ctx context.Context) error {
 			return f.store.Update(func(id *datadir.Identity) { id.Rival = "" })
 		}
 		f.setWaiting("checking whether another cluster still has a member at this node's address")
-		if !clock.Pause(ctx, f.host.cfg.ElectionTimeout/2) {
+		if !clock.Sleep(ctx, f.host.cfg.ElectionTimeout/2) {
 			return ctx.Err()
 		}
 	}

@@ -132,7 +132,7 @@ func (s *probes) report(has uint64) report {
 		applied:  s.host.cfg.Source.Applied(),
 		low:      lowMemory >= datadir.SpaceLow,
 	}
-	r.full, r.lowMemory = lowMemory >= datadir.SpaceFull, s.host.cfg.Source.Crowded()
+	r.full, r.lowMemory = lowMemory >= datadir.SpaceFull, s.host.cfg.Source.LowMemory()
 	r.clusterTime, r.timeKnown = s.host.cfg.Source.Time()
 	r.wall, r.script = s.host.cfg.Clock.WallMilli(), s.host.cfg.ScriptRunning()
 	now := s.host.cfg.Clock.Boot()

@@ -24,7 +24,7 @@ func (c *compaction) canRetainMore() bool {
 
 // TimeReader extracts cluster time, in milliseconds, from stored data. Retention cannot rely on the
 // wall clock, which may jump.
-type Times interface {
+type TimeReader interface {
 	// Entry returns the time of a logged command.
 	Entry(cmd []byte) (int64, error)
 	// Snapshot reads a snapshot's creation time from its header.
@@ -33,7 +33,7 @@ type Times interface {
 
 // RecoveryHorizon returns the earliest cluster time, in milliseconds, available for point-in-time
 // recovery, and whether it is known.
-func (n *Node) Reach() (at int64, known bool) { return n.compaction.horizon() }
+func (n *Node) RecoveryHorizon() (at int64, known bool) { return n.compaction.horizon() }
 
 func (c *compaction) horizon() (at int64, known bool) {
 	const maxLeading = 8 // a new cluster's first command is among this many entries
@@ -87,7 +87,7 @@ func (c *compaction) countRecent(list []*raft.SnapshotMeta) int {
 		}
 		times[len(list)-1-i] = at
 	}
-	return clock.Recent(times, c.host.cfg.Log.Keep.Milliseconds())
+	return clock.CountRecent(times, c.host.cfg.Log.Retention.Milliseconds())
 }
 
 // countRetained returns the number of snapshots in list, newest first, to retain. If space is short
@@ -123,7 +123,7 @@ func (c *compaction) firstRetained() uint64 {
 
 // initRetention configures retention in the stores. It must be called before Raft starts.
 func (c *compaction) initRetention() error {
-	if c.host.cfg.Log.Keep == 0 {
+	if c.host.cfg.Log.Retention == 0 {
 		return nil
 	}
 	c.store.Snapshots.Keep = c.countRetained

@@ -47,7 +47,7 @@ func TestLogRetention(t *testing.T) {
 	m := single(t, func(cfg *cluster.Config) {
 		d.watch(cfg)
 		cfg.Space.Volume = func() (datadir.Volume, error) { return datadir.Volume{Size: 200 * threshold, Free: d.free.Load()}, nil }
-		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
+		cfg.Log.Retention, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
 		cfg.Log.DatasetBytes = dataset.Load
 	})
 	again := func() {
@@ -97,7 +97,7 @@ func TestLogRetention(t *testing.T) {
 		again()
 		oldest := list[len(list)-1].Index
 		for index, want := range map[uint64]uint64{1: oldest, oldest + 1: oldest, math.MaxUint64: list[0].Index} {
-			found, contents, err := m.node.Past(index)
+			found, contents, err := m.node.OpenSnapshotBefore(index)
 			switch {
 			case err != nil || (found == nil) != (complete && index == 1):
 				t.Errorf("snapshot before %d: got %+v, %v", index, found, err)
@@ -138,7 +138,7 @@ func TestLogRetention(t *testing.T) {
 func TestOlderSnapshotsReplaceCorruptOnes(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) {
-		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
+		cfg.Log.Retention, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
 	})
 	ready := func() {
 		t.Helper()
@@ -152,7 +152,7 @@ func TestOlderSnapshotsReplaceCorruptOnes(t *testing.T) {
 		return list // in log order, because all indexes have two digits
 	}
 	ready()
-	if reach, known := m.node.Reach(); reach != 7 || !known {
+	if reach, known := m.node.RecoveryHorizon(); reach != 7 || !known {
 		t.Errorf("recovery horizon = %v, %v", reach, known)
 	}
 	for i := range 3 {
@@ -216,7 +216,7 @@ func (m *member) halt(t *testing.T) {
 func TestOldEntriesAreFetchedFromPeers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, func(cfg *cluster.Config) {
-		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
+		cfg.Log.Retention, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
 	})
 	m := c.members["n3"]
 	c.put("first", "v")
@@ -257,7 +257,7 @@ func TestOldEntriesAreFetchedFromPeers(t *testing.T) {
 func TestNodeStartsWithoutOldSegments(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) {
-		cfg.Log.Keep, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
+		cfg.Log.Retention, cfg.Log.Times, cfg.Log.TrailingBytes = time.Hour, machineTimes{}, 1
 	})
 	ready := func() {
 		t.Helper()

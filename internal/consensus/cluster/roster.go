@@ -68,7 +68,7 @@ func (r *roster) needsOthers() bool { return r.quorum.Load().latest().voters >= 
 
 // diskHangs reports whether a log append is taking so long that another node should lead. A sole
 // voter waits for its disk, as Redis does, because no node could take over.
-func (r *roster) diskHangs() bool { return r.store.Logs.Hangs(stallLimit) && r.needsOthers() }
+func (r *roster) diskHangs() bool { return r.store.Logs.Stalled(stallLimit) && r.needsOthers() }
 
 // bitAllocator assigns the bits of quorum masks round-robin. A bit is reused only after all others,
 // by which time no round refers to its previous owner.

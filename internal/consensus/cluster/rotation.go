@@ -251,8 +251,8 @@ func (s *secretRotation) send(ctx context.Context, id string) error {
 func (s *secretRotation) adopt(set *datadir.SecretSet, fromLeader bool) error {
 	old := s.keyring.Current().Secrets
 	changed, err := s.keyring.Adopt(set, fromLeader)
-	if changed && s.host.cfg.Renew != nil && len(old) > 0 && !bytes.Equal(old[0], set.Secrets[0]) {
-		s.host.cfg.Renew()
+	if changed && s.host.cfg.Reconnect != nil && len(old) > 0 && !bytes.Equal(old[0], set.Secrets[0]) {
+		s.host.cfg.Reconnect()
 	}
 	if changed && !set.Rotating() {
 		s.host.log.Info("cluster secret changed")

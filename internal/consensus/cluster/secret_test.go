@@ -222,7 +222,7 @@ func TestRemovingMemberRetiresOldSecret(t *testing.T) {
 	}
 	c.kill(out.id)
 	out.wipe(t)
-	out.cfg.Secret, out.cfg.Join, out.cfg.Announce, out.cfg.Peers = "third", []string{c.leader().cfg.Bind}, out.cfg.Bind, nil
+	out.cfg.Secret, out.cfg.Join, out.cfg.Advertise, out.cfg.Peers = "third", []string{c.leader().cfg.Bind}, out.cfg.Bind, nil
 	c.start(out.id)
 	c.awaitValue(out, "k", "2")
 }

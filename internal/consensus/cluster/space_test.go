@@ -209,7 +209,7 @@ func TestSnapshotNeedsSpace(t *testing.T) {
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
 	d.free.Store(10 * threshold)
 	eventually(t, "the disk check", func() bool { return m.node.Stats().Disk.Free == 10*threshold })
-	if err := m.node.Snapshot(t.Context()); err == nil || m.node.Stats().Snapshots.Made != 0 {
+	if err := m.node.Snapshot(t.Context()); err == nil || m.node.Stats().Snapshots.Created != 0 {
 		t.Errorf("snapshot without enough space: %v", err)
 	}
 	d.free.Store(11 * threshold)
@@ -257,19 +257,19 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 		t.Fatalf("got %d snapshots, want 2", n)
 	}
 	d.free.Store(2*threshold - 1)
-	eventually(t, "a snapshot", func() bool { s := m.node.Stats(); return s.Snapshots.Made == 3 && s.Log.SinceSnapshot == 0 })
+	eventually(t, "a snapshot", func() bool { s := m.node.Stats(); return s.Snapshots.Created == 3 && s.Log.SinceSnapshot == 0 })
 	eventually(t, "removal of the older snapshots", func() bool { return len(snapshots()) == 1 })
 	d.free.Store(threshold - 1)
 	eventually(t, "the disk check", func() bool { return m.node.View().Pressure.DiskLow })
 	write()
 	eventually(t, "another snapshot", func() bool {
 		s := m.node.Stats()
-		return s.Snapshots.Made > 3 && !s.Snapshots.Running && s.Log.SinceSnapshot < threshold/8
+		return s.Snapshots.Created > 3 && !s.Snapshots.Running && s.Log.SinceSnapshot < threshold/8
 	})
-	created := m.node.Stats().Snapshots.Made
+	created := m.node.Stats().Snapshots.Created
 	d.free.Store(threshold / 2)
 	eventually(t, "the next disk check", func() bool { return m.node.Stats().Disk.Free == threshold/2 })
-	if s := m.node.Stats().Snapshots; s.Made != created {
-		t.Errorf("%d snapshots although the log has not grown", s.Made-created)
+	if s := m.node.Stats().Snapshots; s.Created != created {
+		t.Errorf("%d snapshots although the log has not grown", s.Created-created)
 	}
 }

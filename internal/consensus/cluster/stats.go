@@ -11,20 +11,20 @@ import (
 type Stats struct {
 	Term, LastIndex, CommitIndex, AppliedIndex, SnapshotIndex uint64
 
-	Elections uint64 // won by this node
-	Lost      uint64 // appends lost while heartbeats arrived
-	Log       LogStats
-	Rounds    RoundStats
-	Snapshots SnapshotStats
-	Disk      DiskStats
-	Lease     LeaseStats
+	Elections   uint64 // won by this node
+	LostAppends uint64 // appends lost while heartbeats arrived
+	Log         LogStats
+	Rounds      RoundStats
+	Snapshots   SnapshotStats
+	Disk        DiskStats
+	Lease       LeaseStats
 }
 
 // LogStats describes log appends. An append is slow if it takes more than a quarter of the election
 // timeout.
 type LogStats struct {
 	raftlog.Stats
-	Slowest time.Duration // 99.9th percentile of the last 2,000 appends
+	P999 time.Duration // 99.9th percentile of the last 2,000 appends
 }
 
 // DiskStats describes the disk of the data directory.
@@ -39,16 +39,16 @@ type DiskStats struct {
 
 // RoundStats describes probe rounds.
 type RoundStats struct {
-	Begun, Confirmed, Failed uint64
-	Widened                  uint64        // probed more than a minimal quorum
-	Time                     time.Duration // total duration of the confirmed rounds
+	Started, Confirmed, Failed uint64
+	Widened                    uint64        // probed more than a minimal quorum
+	Time                       time.Duration // total duration of the confirmed rounds
 }
 
 // SnapshotStats describes the snapshots taken by this node.
 type SnapshotStats struct {
-	Made, Failed uint64
-	Running      bool
-	LastErr      error // result of the last snapshot
+	Created, Failed uint64
+	Running         bool
+	LastErr         error // result of the last snapshot
 }
 
 // Stats returns the current statistics.
@@ -57,8 +57,8 @@ func (n *Node) Stats() Stats {
 	if r := n.raftNode(); r != nil {
 		s.Term, s.LastIndex, s.CommitIndex, s.AppliedIndex = r.CurrentTerm(), r.LastIndex(), r.CommitIndex(), r.AppliedIndex()
 	}
-	s.Elections, s.Lost = n.views.elections.Load(), n.delivery.failures.Load()
-	s.Log = LogStats{n.store.Logs.Stats(), n.store.Logs.Slowest()}
+	s.Elections, s.LostAppends = n.views.elections.Load(), n.delivery.failures.Load()
+	s.Log = LogStats{n.store.Logs.Stats(), n.store.Logs.LatencyP999()}
 	free, reserved := n.space.Free()
 	s.Disk = DiskStats{free, n.space.Level() >= datadir.SpaceLow, reserved, n.election.disk.slowSync()}
 	s.Rounds = n.confirm.statistics()

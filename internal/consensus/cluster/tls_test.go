@@ -19,14 +19,14 @@ import (
 )
 
 // nodeCerts returns node certificates signed by ca.
-func nodeCerts(tb testing.TB, ca *authority.Authority) *certs.Keeper {
+func nodeCerts(tb testing.TB, ca *authority.Authority) *certs.Reloader {
 	tb.Helper()
 	dir := tb.TempDir()
 	ca.Write(tb, dir, authority.Want{Names: []string{"127.0.0.1"}})
-	use := certs.Use{Nodes: true, TLS: config.TLS{
+	use := certs.Options{Nodes: true, TLS: config.TLS{
 		CertFile: filepath.Join(dir, authority.CertFile), KeyFile: filepath.Join(dir, authority.KeyFile), CACertFile: filepath.Join(dir, authority.CAFile),
 	}}
-	k, err := certs.New("raft port", func() certs.Use { return use }, clock.System{}, slog.New(slog.DiscardHandler))
+	k, err := certs.New("raft port", func() certs.Options { return use }, clock.System{}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -71,7 +71,7 @@ func (h *successor) betterThan(best *successor) bool {
 }
 
 // CheckSuccessor returns an error if the given node cannot take over leadership.
-func (n *Node) CanSucceed(id string) error {
+func (n *Node) CheckSuccessor(id string) error {
 	m, member := find(n.roster.members(), id)
 	p := n.roster.peer(id)
 	switch {
@@ -106,7 +106,7 @@ func (n *Node) awaitAcked(ctx context.Context, r *raft.Raft, id string, index ui
 		case n.Acked(id) >= index, r.State() != raft.Leader:
 			return nil
 		}
-		if !clock.Pause(ctx, transferPoll) {
+		if !clock.Sleep(ctx, transferPoll) {
 			return fmt.Errorf("%s has not received the whole log: %w", id, ctx.Err())
 		}
 	}
@@ -139,7 +139,7 @@ func (n *Node) Transfer(ctx context.Context, id string) error {
 // AwaitTransferEnd is called after a failed Transfer. It returns nil once Raft has committed an
 // entry, which proves that this node still leads. ErrStuck means that Raft will never accept
 // entries again and the process must be restarted.
-func (n *Node) Settle(ctx context.Context) error {
+func (n *Node) AwaitTransferEnd(ctx context.Context) error {
 	const longest = rpcTimeout + 2*time.Second // Raft's request to the successor times out by then
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
@@ -155,7 +155,7 @@ func (n *Node) Settle(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return ErrStuck
 		}
-		clock.Pause(ctx, 10*transferPoll)
+		clock.Sleep(ctx, 10*transferPoll)
 	}
 }
 

@@ -26,7 +26,7 @@ func TestTransferMovesTheLeadership(t *testing.T) {
 		c.awaitValue(old, "b", "2")
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if err := old.node.Settle(ctx); err == nil {
+		if err := old.node.AwaitTransferEnd(ctx); err == nil {
 			t.Error("the old leader still accepts entries")
 		}
 	})
@@ -70,7 +70,7 @@ func TestFailedTransferKeepsLeader(t *testing.T) {
 		if err := transfer(l, down.id, 200*time.Millisecond); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("to a node that is down: %v", err)
 		}
-		if err := l.node.Settle(t.Context()); err != nil {
+		if err := l.node.AwaitTransferEnd(t.Context()); err != nil {
 			t.Errorf("the leader does not accept entries again: %v", err)
 		}
 		c.put("b", "2")
@@ -106,15 +106,15 @@ func TestSuccessorIsChosen(t *testing.T) {
 		if got := chosen(); got != "" {
 			t.Errorf("%s was chosen although all ranks are 0", got)
 		}
-		c.eventually("a reachable voter is eligible", func() bool { return l.node.CanSucceed(a.id) == nil })
+		c.eventually("a reachable voter is eligible", func() bool { return l.node.CheckSuccessor(a.id) == nil })
 		rank = map[string]int{a.id: 1, b.id: 9}
 		c.kill(a.id)
 		c.put("b", "2")
-		c.eventually("an unreachable voter is excluded", func() bool { return l.node.CanSucceed(a.id) != nil && chosen() == b.id })
+		c.eventually("an unreachable voter is excluded", func() bool { return l.node.CheckSuccessor(a.id) != nil && chosen() == b.id })
 		for id, want := range map[string]string{
 			a.id: "is unreachable", l.id: "is already the master", "stranger": "is not a member",
 		} {
-			if err := l.node.CanSucceed(id); err == nil || !strings.Contains(err.Error(), want) {
+			if err := l.node.CheckSuccessor(id); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: got %v, want %q", id, err, want)
 			}
 		}
@@ -161,7 +161,7 @@ func TestOldLeaderIsReportedWhileSuccessorIsConcealed(t *testing.T) {
 		}
 		start := clock.Mono()
 		next.node.Conceal(true)
-		old.node.KeepNamed()
+		old.node.StayVisible()
 		if err := transfer(old, next.id, 5*time.Second); err != nil {
 			t.Fatal(err)
 		}
@@ -181,7 +181,7 @@ func TestOldLeaderIsReportedWhileSuccessorIsConcealed(t *testing.T) {
 		for _, m := range c.live() {
 			c.eventually(m.id+" reports the new leader", func() bool { return m.node.View().Leader == next.id })
 		}
-		old.node.EndNamed()
+		old.node.EndStayVisible()
 	})
 }
 

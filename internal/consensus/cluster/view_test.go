@@ -18,7 +18,7 @@ func (nopSource) Info() []byte        { return nil }
 func (nopSource) Established() uint64 { return 0 }
 func (nopSource) Applied() uint64     { return 0 }
 func (nopSource) Time() (int64, bool) { return 0, false }
-func (nopSource) Crowded() bool       { return false }
+func (nopSource) LowMemory() bool     { return false }
 
 // idleNode returns one of three nodes, opened but not started, with a fake clock and a 100 ms
 // election timeout.

@@ -28,7 +28,7 @@ func (n *Node) Conceal(on bool) {
 
 // StayVisible makes other nodes continue to report this leader as master after it loses leadership,
 // until EndStayVisible is called or its last confirmation is two election timeouts old.
-func (n *Node) KeepNamed() { n.visibility.visibleTerm.Store(n.View().Term) }
+func (n *Node) StayVisible() { n.visibility.visibleTerm.Store(n.View().Term) }
 
 // EndStayVisible cancels StayVisible.
-func (n *Node) EndNamed() { n.visibility.visibleTerm.Store(0) }
+func (n *Node) EndStayVisible() { n.visibility.visibleTerm.Store(0) }

@@ -49,8 +49,8 @@ func (n *Node) watch(ctx context.Context) {
 				fast.Stop()
 			}
 		}
-		if ticked && n.cfg.Observe.Beat != nil {
-			n.cfg.Observe.Beat()
+		if ticked && n.cfg.Observe.Tick != nil {
+			n.cfg.Observe.Tick()
 		}
 	}
 }

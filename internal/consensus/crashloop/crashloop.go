@@ -71,7 +71,7 @@ func (h *Handler) Open(node *cluster.Node, dir string) (err error) {
 // Run keeps a paused node from blocking the cluster. When ctx is canceled it ends the pause,
 // because Raft cannot shut down while the state machine is blocked.
 func (h *Handler) Run(ctx context.Context) error {
-	for clock.Pause(ctx, time.Second) {
+	for clock.Sleep(ctx, time.Second) {
 		if r, paused := h.Paused(); paused {
 			h.transferLeadership(ctx, r)
 		}

@@ -249,7 +249,7 @@ func (s *Dir) checkFiles() error {
 	if s.identity.Load().Stage != StageFormed {
 		return nil
 	}
-	vote, log, err := raftlog.Found(s.dir.raftPath())
+	vote, log, err := raftlog.DetectFiles(s.dir.raftPath())
 	switch {
 	case err != nil:
 		return fmt.Errorf("read Raft state: %w", err)
@@ -280,7 +280,7 @@ func (s *Dir) checkState() error {
 	voted, candidate := s.Stable.Vote()
 	switch stage := s.identity.Load().Stage; {
 	case candidate != "" && !peerconn.ValidID(candidate):
-		return fmt.Errorf("%w: vote for invalid node ID %q", raftlog.ErrDamaged, candidate)
+		return fmt.Errorf("%w: vote for invalid node ID %q", raftlog.ErrCorrupt, candidate)
 	case stage == StageFormed && s.Stable.Term() == 0:
 		return s.missingError("term and vote")
 	case stage == StageFormed && !logged:
@@ -298,7 +298,7 @@ func (s *Dir) dropLostSegments() bool {
 	if err != nil || len(list) == 0 {
 		return false
 	}
-	lost, err := raftlog.ForgetLost(s.dir.raftPath(), list[0].Index+1)
+	lost, err := raftlog.DropLostSegments(s.dir.raftPath(), list[0].Index+1)
 	if lost > 0 && err == nil {
 		s.log.Warn("old log segments are missing or corrupt; the node can start, but point-in-time recovery to an earlier time is no longer possible", "files", lost)
 	}

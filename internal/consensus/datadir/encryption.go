@@ -72,14 +72,14 @@ func Rekey(opts *Options, oldKeyFile string) (report string, err error) {
 	if lean {
 		log.Warn("not enough disk space to rewrite all files; dropping the history retained for point-in-time recovery")
 	}
-	done, err := raftlog.Rekey(raftlog.Rekeying{
+	done, err := raftlog.Rekey(raftlog.RekeyOptions{
 		Dir: dir.raftPath(), SegmentBytes: segmentSize(volumeOf(dir.raftPath())), Log: loglimit.Raft(log), Lean: lean, Old: old, New: next,
 	})
 	if err == nil && next != nil {
 		err = dir.rewriteSecrets(next, true)
 	}
 	if err == nil {
-		err = durable.SameOwner(dir.raftPath(), filepath.Join(dir.path, lockFile))
+		err = durable.CopyOwner(dir.raftPath(), filepath.Join(dir.path, lockFile))
 	}
 	if err != nil {
 		return "", err

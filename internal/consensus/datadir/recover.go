@@ -56,7 +56,7 @@ func Recover(opts *Options, accept string) (found Recovery, err error) {
 		return Recovery{}, err
 	}
 	defer func() { // root may be recovering another user's directory
-		err = errors.Join(err, durable.SameOwner(opts.Dir, filepath.Join(opts.Dir, lockFile)))
+		err = errors.Join(err, durable.CopyOwner(opts.Dir, filepath.Join(opts.Dir, lockFile)))
 	}()
 	id := s.identity.Load()
 	if id.Stage != StageFormed {

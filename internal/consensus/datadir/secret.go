@@ -107,11 +107,11 @@ func (r *SecretSet) check() error {
 		return err
 	}
 	if len(r.Secrets) < 1 || len(r.Secrets) > 2 || r.Incoming && !r.Rotating() || len(r.Retired) > maxRetired {
-		return raftlog.ErrDamaged
+		return raftlog.ErrCorrupt
 	}
 	for _, s := range r.Secrets {
 		if len(s) == 0 || len(s) > MaxSecretBytes {
-			return raftlog.ErrDamaged
+			return raftlog.ErrCorrupt
 		}
 	}
 	return nil

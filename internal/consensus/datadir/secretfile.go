@@ -57,7 +57,7 @@ func (d *directory) readSecrets(key *seal.Key) (r *SecretSet, sealed bool, err e
 func ParseSecretSet(data []byte) (*SecretSet, error) {
 	r := new(SecretSet)
 	if err := json.Unmarshal(data, r); err != nil {
-		return nil, fmt.Errorf("%w: %w", raftlog.ErrDamaged, err)
+		return nil, fmt.Errorf("%w: %w", raftlog.ErrCorrupt, err)
 	}
 	return r, r.check()
 }
@@ -98,5 +98,5 @@ func (d *directory) rewriteSecrets(master *seal.Key, sealed bool) error {
 	if err := d.writeSecrets(r, key); err != nil {
 		return err
 	}
-	return durable.SameOwner(d.secretPath(), filepath.Join(d.path, lockFile))
+	return durable.CopyOwner(d.secretPath(), filepath.Join(d.path, lockFile))
 }

@@ -102,7 +102,7 @@ func (e *Endpoint) accept(ctx context.Context, socket net.Listener, wg *sync.Wai
 				return
 			}
 			e.cfg.Log.Log("accept", slog.LevelWarn, "cannot accept peer connection", "err", err)
-			if !clock.Pause(ctx, 50*time.Millisecond) {
+			if !clock.Sleep(ctx, 50*time.Millisecond) {
 				return
 			}
 			continue

@@ -56,4 +56,4 @@ func (c *progressConn) Read(b []byte) (int, error) {
 	}
 }
 
-func (c *progressConn) extend() error { return c.SetDeadline(clock.In(c.timeout)) }
+func (c *progressConn) extend() error { return c.SetDeadline(clock.Deadline(c.timeout)) }

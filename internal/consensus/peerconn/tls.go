@@ -12,8 +12,8 @@ import (
 // that certificates can be reloaded. Both configurations must verify the remote certificate. The
 // peer handshake runs inside the TLS session.
 type TLS interface {
-	Accepting() *tls.Config
-	Dialing(host string) *tls.Config // host is the host part of the dialed address
+	PeerServer() *tls.Config
+	PeerClient(host string) *tls.Config // host is the host part of the dialed address
 }
 
 // secureInbound wraps an accepted connection in TLS, if enabled. The TLS handshake happens on the
@@ -22,7 +22,7 @@ func (e *Endpoint) secureInbound(conn net.Conn) net.Conn {
 	if e.cfg.TLS == nil {
 		return conn
 	}
-	return &secureConn{tls.Server(conn, e.cfg.TLS.Accepting()), conn}
+	return &secureConn{tls.Server(conn, e.cfg.TLS.PeerServer()), conn}
 }
 
 // secureOutbound wraps a connection dialed to addr in TLS, if enabled.
@@ -30,7 +30,7 @@ func (e *Endpoint) secureOutbound(conn net.Conn, addr string) net.Conn {
 	if e.cfg.TLS == nil {
 		return conn
 	}
-	return &secureConn{tls.Client(conn, e.cfg.TLS.Dialing(HostOf(addr))), conn}
+	return &secureConn{tls.Client(conn, e.cfg.TLS.PeerClient(HostOf(addr))), conn}
 }
 
 // secureConn is a TLS connection whose Close never blocks, because it skips the close_notify alert.

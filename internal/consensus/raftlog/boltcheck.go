@@ -74,7 +74,7 @@ type boltPages struct {
 	last []byte          // previous key in the current bucket
 }
 
-var errPage = fmt.Errorf("%w: invalid bbolt page", ErrDamaged)
+var errPage = fmt.Errorf("%w: invalid bbolt page", ErrCorrupt)
 
 // checkPages checks both meta pages and the tree of the newer one.
 func checkPages(data []byte) error {
@@ -97,12 +97,12 @@ func readMeta(page []byte) (m boltMeta, err error) {
 	data := page[boltPageHead:]
 	n, err := binary.Decode(data, binary.NativeEndian, &m)
 	if err != nil {
-		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return m, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	sum := fnv.New64a()
 	_, _ = sum.Write(data[:n-8]) // never fails
 	if m.Magic != boltMagic || m.Sum != sum.Sum64() {
-		return m, fmt.Errorf("%w: bbolt meta page checksum mismatch", ErrDamaged)
+		return m, fmt.Errorf("%w: bbolt meta page checksum mismatch", ErrCorrupt)
 	}
 	return m, nil
 }

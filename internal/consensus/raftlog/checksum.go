@@ -22,7 +22,7 @@ const sumSize = 4
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // ErrCorrupt means that stored data failed verification. See "Damaged data" in docs/runbook.md.
-var ErrDamaged = errors.New("corrupt data")
+var ErrCorrupt = errors.New("corrupt data")
 
 // encodeHeader returns the fields, other than the data, that Raft and the state machine depend on.
 func encodeHeader(e *raft.Log) (head [17]byte) {
@@ -41,11 +41,11 @@ func checksum(e *raft.Log) uint32 {
 func Check(e *raft.Log, index uint64) error {
 	switch {
 	case e.Index != index:
-		return fmt.Errorf("%w: found entry %d instead", ErrDamaged, e.Index)
+		return fmt.Errorf("%w: found entry %d instead", ErrCorrupt, e.Index)
 	case string(e.Extensions) == sealedMark:
-		return fmt.Errorf("%w: entry (term %d) is encrypted, but %s is missing", ErrDamaged, e.Term, keyFile)
+		return fmt.Errorf("%w: entry (term %d) is encrypted, but %s is missing", ErrCorrupt, e.Term, keyFile)
 	case len(e.Extensions) != sumSize || binary.BigEndian.Uint32(e.Extensions) != checksum(e):
-		return fmt.Errorf("%w: checksum mismatch in entry (term %d)", ErrDamaged, e.Term)
+		return fmt.Errorf("%w: checksum mismatch in entry (term %d)", ErrCorrupt, e.Term)
 	}
 	return nil
 }
@@ -89,11 +89,11 @@ func (l diskLog) read(index uint64, into *raft.Log) error {
 	var errno syscall.Errno
 	switch {
 	case err == nil && into.Index != index:
-		return fmt.Errorf("%w: found entry %d instead", ErrDamaged, into.Index)
-	case err == nil, isNotFound(err), errors.Is(err, ErrDamaged), errors.As(err, &errno):
+		return fmt.Errorf("%w: found entry %d instead", ErrCorrupt, into.Index)
+	case err == nil, isNotFound(err), errors.Is(err, ErrCorrupt), errors.As(err, &errno):
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrDamaged, err)
+	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
 // signedLog is a store that checksums entries on write and verifies them on read.
@@ -129,7 +129,7 @@ func recoverCorrupt(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %v", ErrDamaged, p)
+			err = fmt.Errorf("%w: %v", ErrCorrupt, p)
 		}
 	}()
 	return f()

@@ -40,7 +40,7 @@ func Clean(dir string) error {
 }
 
 // DetectFiles reports whether the Raft directory has a stable store and a log of any kind.
-func Found(dir string) (vote, log bool, err error) {
+func DetectFiles(dir string) (vote, log bool, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		switch e.Name() {

@@ -47,7 +47,7 @@ func OpenHistory(kind, dir string, master *seal.Key, log hclog.Logger) (*History
 }
 
 func (h *History) open(kind, dir string, master *seal.Key, log hclog.Logger) error {
-	if _, found, err := Found(dir); err != nil || !found {
+	if _, found, err := DetectFiles(dir); err != nil || !found {
 		return errors.Join(err, fmt.Errorf("%s contains no Raft log", dir))
 	}
 	if err := h.link(dir); err != nil {
@@ -135,7 +135,7 @@ func (h *History) openLog(kind, dir string, log hclog.Logger) (Store, error) {
 	if err == nil || otherErr != nil || len(list) == 0 {
 		return disk, err
 	}
-	if lost, otherErr := ForgetLost(h.tmpDir, list[0].Index+1); lost == 0 || otherErr != nil {
+	if lost, otherErr := DropLostSegments(h.tmpDir, list[0].Index+1); lost == 0 || otherErr != nil {
 		return nil, errors.Join(err, otherErr)
 	}
 	return openWAL(to, copyBytes, log)

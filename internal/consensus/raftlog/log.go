@@ -41,7 +41,7 @@ type Config struct {
 	// retention.go. If it is nil, no extra entries are retained.
 	Oldest func() uint64
 	// TrimBatch is the number of entries removed at a time (0 for all). Each batch blocks appends.
-	AtOnce uint64
+	TrimBatch uint64
 
 	// A leader that cannot commit alone replicates entries before they reach its own disk. Without
 	// these callbacks, every append waits for the disk.
@@ -338,7 +338,7 @@ func (l *Log) Outstanding() time.Duration {
 
 // Stalled reports whether the append in progress has exceeded limit plus the time that a slow disk
 // needs for its size.
-func (l *Log) Hangs(limit time.Duration) bool {
+func (l *Log) Stalled(limit time.Duration) bool {
 	const slowDisk = 32 << 20 // bytes per second
 	return l.Outstanding() > limit+time.Duration(l.size.Load())*time.Second/slowDisk
 }
@@ -354,7 +354,7 @@ func (l *Log) Stats() Stats {
 }
 
 // LatencyP999 returns the 99.9th percentile latency of the last 2,000 appends.
-func (l *Log) Slowest() time.Duration {
+func (l *Log) LatencyP999() time.Duration {
 	l.mu.Lock()
 	last := l.mu.recent
 	l.mu.Unlock()

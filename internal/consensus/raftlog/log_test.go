@@ -269,7 +269,7 @@ func TestOutstandingGrowsWhileAppendHangs(t *testing.T) {
 	if got := s.Outstanding(); got != 3*time.Second {
 		t.Errorf("outstanding is %v", got)
 	}
-	if s.Hangs(3*time.Second-1) || !s.Hangs(2400*time.Millisecond) {
+	if s.Stalled(3*time.Second-1) || !s.Stalled(2400*time.Millisecond) {
 		t.Error("a 16 MiB append should be allowed exactly 500 ms extra")
 	}
 	close(block)

@@ -44,7 +44,7 @@ func parseObject(data []byte, latest int, v any) error {
 		Format int `json:"format"`
 	}
 	if err := json.Unmarshal(data, &head); err != nil {
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
+		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if err := CheckFormat(head.Format, latest); err != nil {
 		return err
@@ -53,7 +53,7 @@ func parseObject(data []byte, latest int, v any) error {
 		return err
 	}
 	if err := json.Unmarshal(data, v); err != nil {
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
+		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func CheckFormat(format, latest int) error {
 	case format > latest:
 		return fmt.Errorf("format %d was written by a newer release; this release supports format %d", format, latest)
 	case format < 1:
-		return fmt.Errorf("%w: format %d", ErrDamaged, format)
+		return fmt.Errorf("%w: format %d", ErrCorrupt, format)
 	case format < latest:
 		return fmt.Errorf("format %d was written by a pre-release version of Holdfast and is no longer supported; "+
 			"export the data with that version and load it into a new cluster, or start with an empty directory", format)
@@ -85,7 +85,7 @@ func checkObject(data []byte) error {
 	if at >= 0 && bytes.HasPrefix(data[at+len(sumMember):], fmt.Appendf(nil, "%08x", crc32.Checksum(data[:at], castagnoli))) {
 		return nil
 	}
-	return fmt.Errorf("%w: missing or incorrect checksum", ErrDamaged)
+	return fmt.Errorf("%w: missing or incorrect checksum", ErrCorrupt)
 }
 
 // signMeta adds a checksum to the metadata of the snapshot in dir, if it has none.

@@ -17,7 +17,7 @@ import (
 )
 
 // RekeyOptions describes an encryption change for the Raft directory of a stopped node.
-type Rekeying struct {
+type RekeyOptions struct {
 	Dir          string // the Raft directory
 	SegmentBytes int    // see OpenStore
 	Log          hclog.Logger
@@ -53,7 +53,7 @@ func (r RekeyResult) String() string {
 
 // Rekey encrypts or decrypts the files, or rotates the master key. The change is atomic, but after
 // a crash CompleteRekey must be called before the files are used.
-func Rekey(r Rekeying) (RekeyResult, error) {
+func Rekey(r RekeyOptions) (RekeyResult, error) {
 	w, err := readKey(r.Dir)
 	switch {
 	case err != nil:
@@ -89,7 +89,7 @@ const (
 
 // rewrite copies all data into a new directory and swaps it in. Rewriting in place could leave
 // plaintext in unused parts of the files.
-func (r *Rekeying) rewrite(from, to *seal.Key) error {
+func (r *RekeyOptions) rewrite(from, to *seal.Key) error {
 	fresh := r.Dir + rewrittenSuffix
 	err := errors.Join(os.RemoveAll(fresh), os.Mkdir(fresh, 0o700))
 	if err == nil && to != nil {
@@ -105,7 +105,7 @@ func (r *Rekeying) rewrite(from, to *seal.Key) error {
 		err = r.copySnapshots(fresh, from, to)
 	}
 	if err == nil {
-		err = errors.Join(durable.SameOwner(fresh, r.Dir), durable.SyncTree(fresh), durable.Sync(filepath.Dir(r.Dir)))
+		err = errors.Join(durable.CopyOwner(fresh, r.Dir), durable.SyncTree(fresh), durable.Sync(filepath.Dir(r.Dir)))
 	}
 	if err != nil {
 		return errors.Join(err, os.RemoveAll(fresh))
@@ -161,8 +161,8 @@ func copyStable(fresh, dir string, to, from *seal.Key) (err error) {
 }
 
 // copyLog copies the log, if there is one.
-func (r *Rekeying) copyLog(fresh string, from, to *seal.Key) (err error) {
-	if _, log, err := Found(r.Dir); err != nil || !log {
+func (r *RekeyOptions) copyLog(fresh string, from, to *seal.Key) (err error) {
+	if _, log, err := DetectFiles(r.Dir); err != nil || !log {
 		return err
 	}
 	kind := WAL
@@ -223,7 +223,7 @@ func copyStore(to, from Store, needed uint64) error {
 }
 
 // copySnapshots copies the snapshots, which get new IDs.
-func (r *Rekeying) copySnapshots(fresh string, from, to *seal.Key) error {
+func (r *RekeyOptions) copySnapshots(fresh string, from, to *seal.Key) error {
 	old, err := OpenSnapshots(r.Dir, from, r.Log)
 	if err != nil {
 		return err

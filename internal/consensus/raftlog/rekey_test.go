@@ -128,7 +128,7 @@ func TestRekeyChangesHowFilesAreEncrypted(t *testing.T) {
 	for _, kind := range []string{WAL, Bolt} {
 		t.Run(kind, func(t *testing.T) {
 			dir := filled(t, kind, nil)
-			r := Rekeying{Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger()}
+			r := RekeyOptions{Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger()}
 			for _, step := range []struct {
 				old, next *seal.Key
 				want      RekeyResult
@@ -170,7 +170,7 @@ func TestWrongKeyIsRejected(t *testing.T) {
 				t.Errorf("got %v", err)
 			}
 			if c.is != nil {
-				if _, err := Rekey(Rekeying{Dir: dir, Old: c.given, New: c.given}); err == nil {
+				if _, err := Rekey(RekeyOptions{Dir: dir, Old: c.given, New: c.given}); err == nil {
 					t.Error("the key was changed without the old key")
 				}
 			}
@@ -219,7 +219,7 @@ func TestFailedRekeyChangesNothing(t *testing.T) {
 	states, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", "state.bin"))
 	must(t, os.WriteFile(states[0], []byte("corrupt"), 0o600))
 	before := mustFiles(t, filepath.Dir(dir))
-	if _, err := Rekey(Rekeying{Dir: dir, SegmentBytes: segmentBytes, New: testKey, Log: hclog.NewNullLogger()}); err == nil {
+	if _, err := Rekey(RekeyOptions{Dir: dir, SegmentBytes: segmentBytes, New: testKey, Log: hclog.NewNullLogger()}); err == nil {
 		t.Fatal("a corrupt snapshot was copied")
 	}
 	after := mustFiles(t, filepath.Dir(dir))
@@ -254,11 +254,11 @@ func TestEncryptedEntriesAreAuthenticated(t *testing.T) {
 		changed := e
 		change(&changed)
 		must(t, below.StoreLog(&changed))
-		if err := disk.GetLog(changed.Index, new(raft.Log)); !errors.Is(err, ErrDamaged) {
+		if err := disk.GetLog(changed.Index, new(raft.Log)); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := Check(&e, 2); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), keyFile) {
+	if err := Check(&e, 2); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), keyFile) {
 		t.Errorf("without a key: %v", err)
 	}
 }
@@ -277,7 +277,7 @@ func TestEncryptedSnapshotIsBoundToMetadata(t *testing.T) {
 	must(t, err)
 	_, from, err := snaps.Open(filepath.Base(filepath.Dir(metas[1])))
 	must(t, err)
-	if _, err := io.ReadAll(from); !errors.Is(err, seal.ErrChanged) {
+	if _, err := io.ReadAll(from); !errors.Is(err, seal.ErrAuthentication) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -333,7 +333,7 @@ func BenchmarkAppend(b *testing.B) {
 // A lean rekey copies only the entries that the node itself needs.
 func TestLeanRekeyOmitsRetainedEntries(t *testing.T) {
 	dir := filled(t, WAL, nil)
-	done, err := Rekey(Rekeying{Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger(), Lean: true, New: seal.NewKey()})
+	done, err := Rekey(RekeyOptions{Dir: dir, SegmentBytes: segmentBytes, Log: hclog.NewNullLogger(), Lean: true, New: seal.NewKey()})
 	if err != nil || done != Encrypted {
 		t.Fatal(done, err)
 	}

@@ -41,7 +41,7 @@ func (l *Log) Trim() error {
 	if first == 0 || first > last {
 		return nil
 	}
-	for n := l.cfg.AtOnce; n > 0 && last-first >= n; first += n {
+	for n := l.cfg.TrimBatch; n > 0 && last-first >= n; first += n {
 		if err := l.remove(first, first+n-1); err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ func (l *Log) Trim() error {
 // large, so an operator may have deleted them to free space, which would otherwise prevent opening
 // the log although only point-in-time recovery needs them. dir is the Raft directory, whose log
 // must not be open.
-func ForgetLost(dir string, needed uint64) (lost int, err error) {
+func DropLostSegments(dir string, needed uint64) (lost int, err error) {
 	dir = filepath.Join(dir, walDir)
 	if !exists(dir) {
 		return 0, nil
@@ -92,7 +92,7 @@ func ForgetLost(dir string, needed uint64) (lost int, err error) {
 // ReadRetained reads an entry for a backup, even if it is hidden from Raft. It returns
 // raft.ErrLogNotFound if the entry has been removed. Errors do not stop the node. The caller must
 // not modify the data.
-func (l *Log) Past(index uint64, into *raft.Log) error {
+func (l *Log) ReadRetained(index uint64, into *raft.Log) error {
 	if l.cache.get(index, into) {
 		return Check(into, index)
 	}

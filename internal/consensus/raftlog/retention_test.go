@@ -31,7 +31,7 @@ func TestHiddenEntries(t *testing.T) {
 			s := mustOpen(t, kind, t.TempDir(), &failed)
 			defer s.disk.Close()
 			oldest := uint64(1)
-			s.cfg.Oldest, s.cfg.AtOnce = func() uint64 { return oldest }, 3
+			s.cfg.Oldest, s.cfg.TrimBatch = func() uint64 { return oldest }, 3
 			removals := &deleteRecorder{Store: s.disk}
 			s.disk = removals
 			firsts := func(want, wantHidden uint64) {
@@ -89,10 +89,10 @@ func TestDropLostSegments(t *testing.T) {
 		t.Fatalf("segments: %v, %v", list, err)
 	}
 	must(t, os.Remove(list[1]))
-	if lost, err := ForgetLost(raftDir, 2); lost != 0 || err != nil {
+	if lost, err := DropLostSegments(raftDir, 2); lost != 0 || err != nil {
 		t.Errorf("dropped %d segments that are needed, %v", lost, err)
 	}
-	if lost, err := ForgetLost(raftDir, 40); lost != 2 || err != nil {
+	if lost, err := DropLostSegments(raftDir, 40); lost != 2 || err != nil {
 		t.Errorf("dropped %d segments, %v; want 2", lost, err)
 	}
 	w = mustWAL(t, dir)
@@ -128,7 +128,7 @@ func TestDirectoryNameWithGlobCharacters(t *testing.T) {
 	}
 	path := filepath.Join(dir, snapshotDir, sink.ID(), metaFile)
 	must(t, os.WriteFile(path, bytes.Replace(mustRead(t, path), []byte("1"), []byte("2"), 1), 0o600))
-	if _, err := OpenSnapshots(dir, nil, hclog.NewNullLogger()); !errors.Is(err, ErrDamaged) {
+	if _, err := OpenSnapshots(dir, nil, hclog.NewNullLogger()); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("corrupt metadata: %v", err)
 	}
 }

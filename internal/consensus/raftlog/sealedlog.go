@@ -55,12 +55,12 @@ func (l *sealedLog) GetLog(index uint64, into *raft.Log) error {
 		return err
 	}
 	if string(into.Extensions) != sealedMark {
-		return fmt.Errorf("%w: entry (term %d) is not encrypted", ErrDamaged, into.Term)
+		return fmt.Errorf("%w: entry (term %d) is not encrypted", ErrCorrupt, into.Term)
 	}
 	head := encodeHeader(into)
 	plain, err := l.key.Open(into.Data, head[:])
 	if err != nil {
-		return fmt.Errorf("%w: entry (term %d): %w", ErrDamaged, into.Term, err)
+		return fmt.Errorf("%w: entry (term %d): %w", ErrCorrupt, into.Term, err)
 	}
 	into.Data, into.Extensions = plain, nil
 	Sign([]*raft.Log{into})

@@ -167,7 +167,7 @@ func (s *Snapshots) OpenNewest() (*raft.SnapshotMeta, io.ReadCloser, error) {
 // OpenBefore opens the newest snapshot that precedes index, or else the oldest one, considering
 // only snapshots that a log starting at first can continue from. The metadata is nil if there is
 // none; if first is 1, the log can then be replayed from an empty state.
-func (s *Snapshots) OpenPast(index, first uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (s *Snapshots) OpenBefore(index, first uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	list, err := s.List()
 	if err != nil {
 		return nil, nil, err
@@ -259,7 +259,7 @@ type snapshotSink struct {
 	raft.SnapshotSink
 	store   *Snapshots
 	sealed  *seal.Writer // nil for plaintext
-	steady  durable.Steady
+	steady  durable.Writeback
 	pruned  bool         // Close has already pruned older snapshots
 	release func() error // idempotent
 }

@@ -116,7 +116,7 @@ func TestTruncatedStableFileIsRejected(t *testing.T) {
 	must(t, mustStable(t, dir).Close())
 	for _, size := range []int64{hardStateBytes, crc32.Size, 0} {
 		must(t, os.Truncate(filepath.Join(dir, stableFile), size))
-		if _, err := OpenStable(dir, nil, func(error) {}); !errors.Is(err, ErrDamaged) {
+		if _, err := OpenStable(dir, nil, func(error) {}); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%d bytes: got %v", size, err)
 		}
 	}

@@ -92,7 +92,7 @@ func (f recordFile) load() (hardState, error) {
 		err = errors.New("wrong record size")
 	}
 	if err != nil {
-		return hardState{}, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return hardState{}, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return hardState{
 		term:    binary.BigEndian.Uint64(b),

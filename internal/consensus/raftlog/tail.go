@@ -48,7 +48,7 @@ func (s *segments) checkTail(info types.SegmentInfo) error {
 		return nil
 	}
 	if !isTorn(data, good, good+len(rest)) || hasLaterCommit(data, good) {
-		return fmt.Errorf("%w in %s after byte %d", ErrDamaged, path, good)
+		return fmt.Errorf("%w in %s after byte %d", ErrCorrupt, path, good)
 	}
 	return clearRange(path, int64(good), len(rest))
 }

@@ -113,7 +113,7 @@ func (f *file) put(p []byte, at int64) error {
 		case err == nil && n == len(p):
 			f.declined = 0
 			return nil
-		case err != nil && !errors.Is(err, rawio.ErrNotBegun):
+		case err != nil && !errors.Is(err, rawio.ErrNotStarted):
 			return f.failed("write", err)
 		}
 		f.declined++
@@ -187,7 +187,7 @@ func (f *file) Sync() error {
 
 func (f *file) syncData() error {
 	if f.dir.disk != nil {
-		if err := f.dir.disk.Sync(f.w.Fd()); !errors.Is(err, rawio.ErrNotBegun) {
+		if err := f.dir.disk.Sync(f.w.Fd()); !errors.Is(err, rawio.ErrNotStarted) {
 			return err
 		}
 	}

@@ -32,7 +32,7 @@ func (d *FS) probe() error {
 	if err == nil {
 		d.probeDirect(path, p)
 		d.probeAsync(path, p)
-	} else if durable.Full(err) {
+	} else if durable.IsDiskFull(err) {
 		err = nil
 	}
 	return errors.Join(err, os.RemoveAll(path), syscall.Munmap(p))
@@ -40,7 +40,7 @@ func (d *FS) probe() error {
 
 // noteUnavailable reports whether err means that a feature is unavailable, and records it if so.
 func (d *FS) noteUnavailable(what string, err error) bool {
-	if err == nil || durable.Full(err) || errors.Is(err, rawio.ErrNotBegun) {
+	if err == nil || durable.IsDiskFull(err) || errors.Is(err, rawio.ErrNotStarted) {
 		return false
 	}
 	d.unavailable = append(d.unavailable, what+": "+err.Error())
@@ -82,7 +82,7 @@ func (d *FS) probeAsync(path string, p []byte) {
 	if err == nil && !d.buffered {
 		_, err = disk.Write(f.Fd(), p, 0)
 	}
-	if err == nil || errors.Is(err, rawio.ErrNotBegun) {
+	if err == nil || errors.Is(err, rawio.ErrNotStarted) {
 		err = disk.Sync(f.Fd())
 	}
 	if f != nil {

@@ -32,7 +32,7 @@ const (
 
 // TLS is a listener that returns connections after their TLS handshake has completed. Handshakes
 // run concurrently. It is safe for concurrent use.
-type Secure struct {
+type TLS struct {
 	net.Listener
 	Failed atomic.Int64 // number of failed handshakes
 
@@ -76,7 +76,7 @@ type accepted struct {
 type handshake struct {
 	net.Conn               // a *Wire if the connection has a file descriptor
 	started  time.Duration // clock.Mono
-	listener *Secure
+	listener *TLS
 }
 
 // silent reports whether the client has sent nothing yet.
@@ -86,12 +86,12 @@ func (h *handshake) silent() bool {
 }
 
 // NewTLS wraps l in TLS and takes ownership of it. config is called for each connection.
-func NewSecure(l net.Listener, config func() *tls.Config, pool *Handshakes, log *slog.Logger) *Secure {
-	return &Secure{Listener: l, config: config, pool: pool, log: log, done: make(chan accepted), closed: make(chan struct{})}
+func NewTLS(l net.Listener, config func() *tls.Config, pool *Handshakes, log *slog.Logger) *TLS {
+	return &TLS{Listener: l, config: config, pool: pool, log: log, done: make(chan accepted), closed: make(chan struct{})}
 }
 
 // Accept returns the next connection, a *tls.Conn.
-func (l *Secure) Accept() (net.Conn, error) {
+func (l *TLS) Accept() (net.Conn, error) {
 	l.startOnce.Do(func() { l.loop.Go(l.accept) })
 	select {
 	case a := <-l.done:
@@ -102,7 +102,7 @@ func (l *Secure) Accept() (net.Conn, error) {
 }
 
 // Close closes the listener and aborts pending handshakes. The port is free when it returns.
-func (l *Secure) Close() error {
+func (l *TLS) Close() error {
 	l.closeOnce.Do(func() { close(l.closed) })
 	err := l.Listener.Close() // unblocks accept
 	l.startOnce.Do(func() {}) // prevents accept from starting later
@@ -118,7 +118,7 @@ func (l *Secure) Close() error {
 }
 
 // accept starts a handshake for each incoming connection until the listener is closed.
-func (l *Secure) accept() {
+func (l *TLS) accept() {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
@@ -135,7 +135,7 @@ func (l *Secure) accept() {
 }
 
 // deliver passes a result to Accept. It returns false if the listener was closed first.
-func (l *Secure) deliver(a accepted) bool {
+func (l *TLS) deliver(a accepted) bool {
 	select {
 	case l.done <- a:
 		return true
@@ -145,7 +145,7 @@ func (l *Secure) deliver(a accepted) bool {
 }
 
 // enter waits for a slot in the handshake pool. It returns nil if the listener is closed first.
-func (l *Secure) enter(conn net.Conn) *handshake {
+func (l *TLS) enter(conn net.Conn) *handshake {
 	h := &handshake{Conn: conn, started: clock.Mono(), listener: l}
 	if w, err := newWire(conn); err == nil {
 		h.Conn = w
@@ -210,7 +210,7 @@ func (p *Handshakes) leave(h *handshake) {
 }
 
 // handshake completes the handshake and delivers the connection to Accept.
-func (l *Secure) handshake(h *handshake) {
+func (l *TLS) handshake(h *handshake) {
 	defer l.pool.leave(h)
 	select {
 	case <-l.closed: // Close may have scanned the pool before h was added
@@ -239,7 +239,7 @@ func (l *Secure) handshake(h *handshake) {
 
 // report counts a failed handshake. It logs at most once a minute because any peer can cause
 // failures. Connections that close without sending data are ignored as load balancer health checks.
-func (l *Secure) report(h *handshake, err error) {
+func (l *TLS) report(h *handshake, err error) {
 	if errors.Is(err, io.EOF) && h.silent() {
 		return
 	}

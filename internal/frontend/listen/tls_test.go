@@ -21,7 +21,7 @@ const timeout = 20 * time.Second
 const poolSize = 128
 
 // listenTLS returns a TLS listener that is closed at cleanup, and a matching client configuration.
-func listenTLS(t *testing.T) (*Secure, *tls.Config) {
+func listenTLS(t *testing.T) (*TLS, *tls.Config) {
 	t.Helper()
 	ca := authority.New(t)
 	pair, err := tls.X509KeyPair(ca.Issue(t, authority.Want{Names: []string{"127.0.0.1"}}))
@@ -29,7 +29,7 @@ func listenTLS(t *testing.T) (*Secure, *tls.Config) {
 		t.Fatal(err)
 	}
 	server := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
-	l := NewSecure(open(t), func() *tls.Config { return server }, NewHandshakes(poolSize), slog.New(slog.DiscardHandler))
+	l := NewTLS(open(t), func() *tls.Config { return server }, NewHandshakes(poolSize), slog.New(slog.DiscardHandler))
 	t.Cleanup(func() { _ = l.Close() })
 	return l, ca.Client(t)
 }

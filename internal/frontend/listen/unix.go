@@ -106,7 +106,7 @@ func lockDir(dir string) (unlock func(), err error) {
 		if !errors.Is(err, syscall.EWOULDBLOCK) && !errors.Is(err, syscall.EINTR) || ctx.Err() != nil {
 			return nil, errors.Join(fmt.Errorf("lock %s: %w", dir, err), file.Close())
 		}
-		clock.Pause(ctx, lockPause)
+		clock.Sleep(ctx, lockPause)
 	}
 }
 

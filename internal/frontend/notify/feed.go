@@ -79,7 +79,7 @@ func New(hub *pubsub.Hub, lost func()) *Feed {
 // absent because Holdfast has no streams or modules.
 var letters = map[rune]store.Class{
 	'g': store.ClassGeneric, '$': store.ClassString, 'l': store.ClassList, 's': store.ClassSet, 'h': store.ClassHash,
-	'z': store.ClassSortedSet, 'x': store.ClassExpired, 'e': store.ClassEvicted, 'n': store.ClassNew, 'm': store.ClassMissed,
+	'z': store.ClassSortedSet, 'x': store.ClassExpired, 'e': store.ClassEvicted, 'n': store.ClassNew, 'm': store.ClassKeyMiss,
 	'A': store.ClassGeneric | store.ClassString | store.ClassList | store.ClassSet | store.ClassHash | store.ClassSortedSet | store.ClassExpired | store.ClassEvicted,
 }
 

@@ -71,10 +71,10 @@ func (w *writer) change(c *store.Change) {
 	case store.ChangedKey:
 		w.selectDB(c.DB)
 		w.key([]byte(c.Key), &c.Before, &c.After)
-	case store.ChangedAll:
+	case store.FlushedDB:
 		w.selectDB(c.DB)
 		w.command("FLUSHDB")
-	case store.ChangedPlaces:
+	case store.SwappedDBs:
 		w.command("SWAPDB", number(int64(c.DB)), number(int64(c.Other)))
 	case store.Published:
 		name := "PUBLISH"
@@ -94,7 +94,7 @@ func (w *writer) move(from, to *store.Change) bool {
 		return false
 	}
 	value := &to.After
-	if from.After.Value.Type() != store.TypeNone || !from.Before.Value.Is(value.Value) || from.Before.Deadline != value.Deadline || weight(&value.Value) < treeBytes {
+	if from.After.Value.Type() != store.TypeNone || !from.Before.Value.Identical(value.Value) || from.Before.ExpireTime != value.ExpireTime || weight(&value.Value) < treeBytes {
 		return false
 	}
 	switch {
@@ -152,7 +152,7 @@ func (w *writer) key(key []byte, before, after *store.Content) {
 	case is == store.TypeNone:
 		w.command("DEL", key)
 		return
-	case before.Value.Is(after.Value):
+	case before.Value.Identical(after.Value):
 	case is == store.TypeString:
 		if w.updateString(key, before, after) {
 			return
@@ -169,11 +169,11 @@ func (w *writer) key(key []byte, before, after *store.Content) {
 		before = &old
 	}
 	switch {
-	case before.Deadline == after.Deadline:
-	case after.Deadline == 0:
+	case before.ExpireTime == after.ExpireTime:
+	case after.ExpireTime == 0:
 		w.command("PERSIST", key)
 	default:
-		w.command("PEXPIREAT", key, number(after.Deadline))
+		w.command("PEXPIREAT", key, number(after.ExpireTime))
 	}
 }
 
@@ -197,10 +197,10 @@ func (w *writer) updateString(key []byte, before, after *store.Content) (whole b
 			}
 		}
 	}
-	if after.Deadline == 0 {
+	if after.ExpireTime == 0 {
 		w.command("SET", key, now)
 	} else {
-		w.command("SET", key, now, []byte("PXAT"), number(after.Deadline))
+		w.command("SET", key, now, []byte("PXAT"), number(after.ExpireTime))
 	}
 	return true
 }
@@ -268,9 +268,9 @@ func (w *writer) hash(key []byte, before, after collection.Hash) {
 	collection.HashChanges(&before, &after, func(name []byte) { removed = append(removed, name) }, func(old, f collection.Field) {
 		if old.Name == nil || !bytes.Equal(old.Value, f.Value) {
 			w.add("HSET", key, f.Name, f.Value)
-			old.Deadline = 0
+			old.ExpireTime = 0
 		}
-		if old.Deadline != f.Deadline {
+		if old.ExpireTime != f.ExpireTime {
 			timed = append(timed, f)
 		}
 	})
@@ -284,10 +284,10 @@ func (w *writer) hash(key []byte, before, after collection.Hash) {
 		return
 	}
 	for _, f := range timed {
-		if f.Deadline == 0 {
+		if f.ExpireTime == 0 {
 			w.command("HPERSIST", key, []byte("FIELDS"), []byte("1"), f.Name)
 		} else {
-			w.command("HPEXPIREAT", key, number(f.Deadline), []byte("FIELDS"), []byte("1"), f.Name)
+			w.command("HPEXPIREAT", key, number(f.ExpireTime), []byte("FIELDS"), []byte("1"), f.Name)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (s *testStore) do(args [][]byte) error {
 	}
 	var reply resp.Value
 	s.Update(testTime, 1, func(tx *store.Tx) {
-		reply = (&command.Call{Spec: spec, DB: s.db, Args: args}).Write(tx, command.Unobserved{})
+		reply = (&command.Call{Spec: spec, DB: s.db, Args: args}).Write(tx, command.NopObserver{})
 	})
 	if reply.IsError() {
 		return resp.Error(reply.Bytes())
@@ -79,7 +79,7 @@ func (s *testStore) line(tb testing.TB, line string) {
 
 // follow starts journaling changes, and returns a writer to translate them.
 func (s *testStore) follow() *writer {
-	s.Record(s, func() {}).Release()
+	s.StartJournal(s, func() {}).Release()
 	w := &writer{db: -1, fieldTTLs: true, marker: []byte("marker")}
 	s.View(0, 0, func(r *store.Reader) {
 		sys := r.System()
@@ -124,7 +124,7 @@ func (s *testStore) contents(tb testing.TB) []string {
 	for db := range view.Databases() {
 		err := view.Each(db, func(r store.Record) error {
 			body := r.Value.Body()
-			list = append(list, fmt.Sprintf("%d %q %s %d %x %q", db, r.Key, r.Value.Type(), r.Deadline, body.Hash(1), r.Value.Bytes()))
+			list = append(list, fmt.Sprintf("%d %q %s %d %x %q", db, r.Key, r.Value.Type(), r.ExpireTime, body.Hash(1), r.Value.Bytes()))
 			return nil
 		})
 		if err != nil {
@@ -228,7 +228,7 @@ func TestChangesOfAnAbortedScriptAreNotMerged(t *testing.T) {
 	s.Update(testTime, 1, func(tx *store.Tx) {
 		for _, text := range []string{"", "", " redis.call('incr', 'n') return ('x'):rep(1e9)"} {
 			args := [][]byte{[]byte("EVAL"), []byte("redis.call('incr', 'n')" + text), []byte("0")}
-			(&command.Call{Spec: s.table.ByName("eval"), Args: args}).Write(tx, command.Unobserved{})
+			(&command.Call{Spec: s.table.ByName("eval"), Args: args}).Write(tx, command.NopObserver{})
 		}
 	})
 	if changes := s.changes[0]; len(changes) != 1 || string(changes[0].After.Value.Bytes()) != "2" {

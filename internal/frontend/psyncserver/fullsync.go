@@ -11,7 +11,7 @@ import (
 
 // sendAll sends view as an RDB file delimited by EOF marks. lost reports that field TTLs were
 // omitted because the replica does not support them.
-func (u *Upstream) sendAll(to io.Writer, view *store.Frozen, r *Request) (lost bool, err error) {
+func (u *Server) sendAll(to io.Writer, view *store.Frozen, r *Request) (lost bool, err error) {
 	mark := randomHex()
 	if _, err := fmt.Fprintf(to, "$EOF:%s\r\n", mark); err != nil {
 		return false, err
@@ -33,10 +33,10 @@ const expiryMargin = 10_000
 // firstExpiry returns the earliest expire time of a key or its fields in cluster time, or 0 if
 // none.
 func firstExpiry(rec *store.Record) int64 {
-	end := rec.Deadline
+	end := rec.ExpireTime
 	if rec.Value.Type() == store.TypeHash {
 		hash := collection.HashOf(rec.Value.Body(), 0)
-		if first := hash.Deadline(); first != 0 && (end == 0 || first < end) {
+		if first := hash.NextExpiry(); first != 0 && (end == 0 || first < end) {
 			end = first
 		}
 	}
@@ -44,10 +44,10 @@ func firstExpiry(rec *store.Record) int64 {
 }
 
 // writeFile writes view as an RDB file. seed keys the hashes that identify unchanged keys.
-func (u *Upstream) writeFile(to io.Writer, view *store.Frozen, r *Request, seed string) (lost bool, err error) {
+func (u *Server) writeFile(to io.Writer, view *store.Frozen, r *Request, seed string) (lost bool, err error) {
 	sys := view.System()
 	horizon := max(view.Now(), r.Clock) + expiryMargin
-	f := rdb.NewFile(to, sys.Scripts.Len(store.ScriptLibrary) > 0, r.Lives)
+	f := rdb.NewFile(to, sys.Scripts.Len(store.ScriptLibrary) > 0, r.FieldTTLs)
 	f.Note("redis-ver", u.cfg.Version)
 	f.Note("redis-bits", "64")
 	f.Note("ctime", fmt.Sprint(view.Now()/1000))
@@ -60,10 +60,10 @@ func (u *Upstream) writeFile(to io.Writer, view *store.Frozen, r *Request, seed 
 		}
 		f.Database(db, view.Len(db))
 		var unchanged []uint64
-		epoch := view.Side(db).Epoch
+		epoch := view.DBMeta(db).Epoch
 		err := view.Each(db, func(rec store.Record) error {
 			if end := firstExpiry(&rec); r.Since == 0 || max(epoch, rec.Version) > r.Since || end != 0 && end < horizon {
-				lost = writeKey(f, &rec, r.Lives) || lost
+				lost = writeKey(f, &rec, r.FieldTTLs) || lost
 				return f.Err()
 			}
 			if unchanged = append(unchanged, rdb.ShortName(seed, db, []byte(rec.Key))); len(unchanged) == maxNames {
@@ -93,17 +93,17 @@ func writeKey(f *rdb.File, rec *store.Record, fieldTTLs bool) (lost bool) {
 	first := int64(0)
 	if kind == rdb.Hash {
 		hash = collection.HashOf(body, 0)
-		if first = hash.Deadline(); !fieldTTLs {
+		if first = hash.NextExpiry(); !fieldTTLs {
 			lost, first = first != 0, 0
 		}
 	}
-	f.Key([]byte(rec.Key), rec.Deadline, kind, rec.Value.Len(), first)
+	f.Key([]byte(rec.Key), rec.ExpireTime, kind, rec.Value.Len(), first)
 	switch kind {
 	case rdb.String:
 		f.Add(&rdb.Element{Name: rec.Value.Bytes()})
 	case rdb.Hash:
 		for e := range hash.All() {
-			f.Add(&rdb.Element{Name: e.Name, Value: e.Value, Deadline: e.Deadline})
+			f.Add(&rdb.Element{Name: e.Name, Value: e.Value, Deadline: e.ExpireTime})
 		}
 	case rdb.List:
 		list := collection.ListOf(body, 0)

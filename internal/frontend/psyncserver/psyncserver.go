@@ -31,7 +31,7 @@ type Config struct {
 }
 
 // Server serves the replicas of this node. It is safe for concurrent use.
-type Upstream struct {
+type Server struct {
 	cfg Config
 	run sync.WaitGroup
 
@@ -44,10 +44,10 @@ type Upstream struct {
 }
 
 // New returns a Server with no replicas.
-func New(cfg Config) *Upstream { return &Upstream{cfg: cfg} }
+func New(cfg Config) *Server { return &Server{cfg: cfg} }
 
 // Close stops all streams and waits for their goroutines. Pending Serve calls return.
-func (u *Upstream) Close() {
+func (u *Server) Close() {
 	u.mu.Lock()
 	u.mu.closed = true
 	streams := u.mu.streams
@@ -60,7 +60,7 @@ func (u *Upstream) Close() {
 
 // acquire returns the stream for replicas with or without field TTL support, or nil if the Server
 // is closed. The caller must call release.
-func (u *Upstream) acquire(fieldTTLs bool) *stream {
+func (u *Server) acquire(fieldTTLs bool) *stream {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.mu.closed {
@@ -96,13 +96,13 @@ func (s *stream) release() {
 type Counts struct{ Copies, Resumed, Refused int64 }
 
 // Counts returns the totals since startup.
-func (u *Upstream) Counts() Counts {
+func (u *Server) Counts() Counts {
 	return Counts{u.copies.Load(), u.resumed.Load(), u.refused.Load()}
 }
 
 // Status describes a replication stream and its replicas.
 type Status struct {
-	Lives     bool // the stream carries field TTLs, for standby clusters
+	FieldTTLs bool // the stream carries field TTLs, for standby clusters
 	ID        string
 	Offset    int64  // end of the stream
 	Op        uint64 // Offset covers all changes up to this operation; see Request.Since
@@ -121,7 +121,7 @@ type Follower struct {
 }
 
 // Status returns the current streams. Their offsets cover all changes made before the call.
-func (u *Upstream) Status() (list []Status) {
+func (u *Server) Status() (list []Status) {
 	u.mu.Lock()
 	streams := slices.Clone(u.mu.streams)
 	u.mu.Unlock()
@@ -133,7 +133,7 @@ func (u *Upstream) Status() (list []Status) {
 			continue
 		}
 		s.mu.Lock()
-		st := Status{Lives: s.fieldTTLs, ID: s.id, Offset: offset, Op: op, Backlog: s.mu.backlog.end - s.mu.backlog.start(), Lost: s.lost.Load()}
+		st := Status{FieldTTLs: s.fieldTTLs, ID: s.id, Offset: offset, Op: op, Backlog: s.mu.backlog.end - s.mu.backlog.start(), Lost: s.lost.Load()}
 		for _, f := range s.mu.followers {
 			st.Followers = append(st.Followers, Follower{
 				Addr: f.addr, Port: f.port, Online: f.online.Load(), Offset: f.acked.Load(), Lag: now - time.Duration(f.lastAck.Load()),

@@ -18,7 +18,7 @@ import (
 
 // CapaFieldTTLs is the REPLCONF capa value by which a replica announces support for hash field
 // TTLs.
-const CapaLives = "holdfast-lives"
+const CapaFieldTTLs = "holdfast-lives"
 
 // Request holds the arguments of a replica's PSYNC or SYNC and of its preceding REPLCONF commands.
 type Request struct {
@@ -26,11 +26,11 @@ type Request struct {
 	Port string // listening port, if announced
 	// ID and Offset request a partial sync: the replication ID and the first missing byte. An empty
 	// ID requests a full sync.
-	ID     string
-	Offset int64
-	Plain  bool // SYNC: no +FULLRESYNC line, and only the full sync is acknowledged
-	Marked bool // supports EOF-marked RDB transfer
-	Lives  bool // supports hash field TTLs
+	ID        string
+	Offset    int64
+	Plain     bool // SYNC: no +FULLRESYNC line, and only the full sync is acknowledged
+	Marked    bool // supports EOF-marked RDB transfer
+	FieldTTLs bool // supports hash field TTLs
 	// Since is the last operation that a standby cluster has applied. If a partial sync is
 	// impossible, only keys changed after it are sent. 0 requests all keys.
 	Since uint64
@@ -70,7 +70,7 @@ var errUnloaded = errors.New("this node is installing a snapshot")
 
 // Serve replicates to conn until the connection fails or ctx is canceled. If the error is a
 // resp.Error, it has already been sent to the replica.
-func (u *Upstream) Serve(ctx context.Context, conn Conn, r *Request) error {
+func (u *Server) Serve(ctx context.Context, conn Conn, r *Request) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(ctx, conn.Close)()
@@ -83,7 +83,7 @@ func (u *Upstream) Serve(ctx context.Context, conn Conn, r *Request) error {
 	if r.Once {
 		return u.sendFile(watch, r)
 	}
-	s := u.acquire(r.Lives)
+	s := u.acquire(r.FieldTTLs)
 	if s == nil {
 		return context.Canceled
 	}
@@ -118,7 +118,7 @@ func (u *Upstream) Serve(ctx context.Context, conn Conn, r *Request) error {
 }
 
 // sendFile sends an RDB file without the subsequent stream.
-func (u *Upstream) sendFile(watch *idleConn, r *Request) error {
+func (u *Server) sendFile(watch *idleConn, r *Request) error {
 	view := u.cfg.Store.Freeze()
 	defer view.Release()
 	if view.Unloaded() {
@@ -156,9 +156,9 @@ func (s *stream) leave(f *follower) {
 }
 
 // fullSync sends a frozen view, and attaches f to the stream at the offset of that view.
-func (u *Upstream) fullSync(to *idleConn, s *stream, f *follower, r *Request) error {
+func (u *Server) fullSync(to *idleConn, s *stream, f *follower, r *Request) error {
 	begun := make(chan int64, 1)
-	view := u.cfg.Store.Record(s, func() {
+	view := u.cfg.Store.StartJournal(s, func() {
 		s.add(queued{mark: func(offset int64) {
 			s.writer.db = -1 // a new replica has no database selected
 			f.at = offset
@@ -169,7 +169,7 @@ func (u *Upstream) fullSync(to *idleConn, s *stream, f *follower, r *Request) er
 	defer view.Release()
 	select { // ignore ctx here: f must be attached before leave can detach it
 	case <-s.done:
-		u.cfg.Store.EndRecord(s) // run may already have returned
+		u.cfg.Store.StopJournal(s) // run may already have returned
 		return context.Canceled
 	case offset := <-begun:
 		if view.Unloaded() {

@@ -30,7 +30,7 @@ type testReplica struct {
 	ended chan error // receives the result of Serve
 }
 
-func connect(t *testing.T, u *Upstream, r Request) *testReplica {
+func connect(t *testing.T, u *Server, r Request) *testReplica {
 	t.Helper()
 	here, there := net.Pipe()
 	s := &testReplica{Conn: there, in: bufio.NewReader(there), ended: make(chan error, 1)}
@@ -90,7 +90,7 @@ func (s *testReplica) stream(t *testing.T, want ...string) int {
 	return len(got)
 }
 
-func newServer(t *testing.T, limit config.OutputLimit) (*Upstream, *testStore) {
+func newServer(t *testing.T, limit config.OutputLimit) (*Server, *testStore) {
 	t.Helper()
 	here := newTestStore(t)
 	u := New(Config{
@@ -150,14 +150,14 @@ func TestStandbyReceivesOnlyChangedKeys(t *testing.T) {
 	for _, line := range []string{"SET a 1", "SET b 1", "SET gone 1", "SET timed 1", "SELECT 1", "SET swapped 1", "SELECT 0"} {
 		here.line(t, line)
 	}
-	s := connect(t, u, Request{Lives: true})
+	s := connect(t, u, Request{FieldTTLs: true})
 	s.line(t)
 	s.keys(t)
 	since := u.Status()[0].Op
 	for _, line := range []string{"SET b 2", "DEL gone", "PEXPIREAT timed 4000000000000", "SET new 1", "SWAPDB 1 2"} {
 		here.line(t, line)
 	}
-	s = connect(t, u, Request{Lives: true, Since: since})
+	s = connect(t, u, Request{FieldTTLs: true, Since: since})
 	if got := s.line(t); !strings.HasSuffix(got, " CHANGES") {
 		t.Errorf("got %s", got)
 	}
@@ -167,12 +167,12 @@ func TestStandbyReceivesOnlyChangedKeys(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	// The standby's clock is ahead, so it may have expired the key already.
-	s = connect(t, u, Request{Lives: true, Since: u.Status()[0].Op, Clock: 4_000_000_000_000})
+	s = connect(t, u, Request{FieldTTLs: true, Since: u.Status()[0].Op, Clock: 4_000_000_000_000})
 	s.line(t)
 	if got := s.keys(t); !slices.Contains(got, "timed") {
 		t.Errorf("got %q, want the expiring key too", got)
 	}
-	s = connect(t, u, Request{Lives: true, Since: 1 << 40})
+	s = connect(t, u, Request{FieldTTLs: true, Since: 1 << 40})
 	if got := s.line(t); strings.HasSuffix(got, " CHANGES") {
 		t.Errorf("got %s", got)
 	}

@@ -18,7 +18,7 @@ import (
 // the last replica has left. The state machine only enqueues changes; run translates them into
 // commands.
 type stream struct {
-	server    *Upstream
+	server    *Server
 	fieldTTLs bool   // see Request
 	id        string // 40 hex digits
 	done      chan struct{}
@@ -60,7 +60,7 @@ const (
 	maintainEvery = time.Second
 )
 
-func newStream(up *Upstream, fieldTTLs bool) *stream {
+func newStream(up *Server, fieldTTLs bool) *stream {
 	s := &stream{server: up, fieldTTLs: fieldTTLs, id: randomHex(), done: make(chan struct{}), more: make(chan struct{}, 1)}
 	s.writer = writer{db: -1, fieldTTLs: fieldTTLs, marker: []byte(randomHex())}
 	up.cfg.Store.View(0, 0, func(r *store.Reader) { // the seed cannot change while there are keys
@@ -162,7 +162,7 @@ func (s *stream) run() {
 
 // forget stops journaling and frees the backlog of a closed stream.
 func (s *stream) forget() {
-	s.server.cfg.Store.EndRecord(s)
+	s.server.cfg.Store.StopJournal(s)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.backlog.chunks = nil

@@ -11,7 +11,7 @@ import (
 )
 
 // idle returns a stream for s whose run goroutine is not started.
-func idle(s *testStore) (*Upstream, *stream) {
+func idle(s *testStore) (*Server, *stream) {
 	u := New(Config{Store: s.Store, Log: slog.New(slog.DiscardHandler), Limit: func() config.OutputLimit { return config.OutputLimit{} }})
 	return u, newStream(u, false)
 }
@@ -22,7 +22,7 @@ func TestAppendsToALargeStringDoNotCloseTheStream(t *testing.T) {
 	a := newTestStore(t)
 	a.line(t, "SET str "+strings.Repeat("x", 8<<20))
 	_, s := idle(a)
-	a.Record(s, func() {}).Release()
+	a.StartJournal(s, func() {}).Release()
 	for range 100 {
 		a.line(t, "APPEND str y")
 	}

@@ -25,13 +25,13 @@ import (
 type Config struct {
 	Self    string // this node's ID
 	Cluster *cluster.Node
-	Bound   time.Duration   // timeout for one exchange with a peer
+	Timeout time.Duration   // timeout for one exchange with a peer
 	Stop    func(err error) // stops this node because its state is corrupt
 	Log     *slog.Logger
 }
 
 // Checker computes and compares digests. It is safe for concurrent use.
-type Auditor struct {
+type Checker struct {
 	cfg     Config
 	busy    atomic.Bool // a checkpoint is being processed, or the Checker has stopped
 	pending chan checkpoint
@@ -45,7 +45,7 @@ type Auditor struct {
 	}
 }
 
-var _ adminapi.DigestSource = (*Auditor)(nil)
+var _ adminapi.DigestSource = (*Checker)(nil)
 
 // Stats holds statistics for metrics.
 type Stats struct {
@@ -63,15 +63,15 @@ type checkpoint struct {
 }
 
 // New returns a Checker, which does nothing until Run is called.
-func New(cfg Config) *Auditor {
-	a := &Auditor{cfg: cfg, pending: make(chan checkpoint, 1)}
+func New(cfg Config) *Checker {
+	a := &Checker{cfg: cfg, pending: make(chan checkpoint, 1)}
 	a.mu.others = map[string]recent{}
 	return a
 }
 
 // Take freezes the state at the given log index and queues it for checking. It skips the checkpoint
 // if an earlier one is still being processed. It must not be called concurrently.
-func (a *Auditor) Take(index uint64, freeze func() *store.Frozen) {
+func (a *Checker) Take(index uint64, freeze func() *store.Frozen) {
 	if a.busy.CompareAndSwap(false, true) {
 		a.pending <- checkpoint{index, freeze()} // never blocks, because busy was false
 	}
@@ -85,7 +85,7 @@ const (
 )
 
 // Run processes checkpoints until ctx is done.
-func (a *Auditor) Run(ctx context.Context) error {
+func (a *Checker) Run(ctx context.Context) error {
 	every := time.NewTicker(exchangePeriod)
 	defer every.Stop()
 	defer a.close()
@@ -107,7 +107,7 @@ func (a *Auditor) Run(ctx context.Context) error {
 }
 
 // close stops accepting checkpoints and releases a queued one.
-func (a *Auditor) close() {
+func (a *Checker) close() {
 	if !a.busy.Swap(true) {
 		return
 	}
@@ -119,7 +119,7 @@ func (a *Auditor) close() {
 }
 
 // examine computes and records the digest of a checkpoint.
-func (a *Auditor) examine(ctx context.Context, c checkpoint) {
+func (a *Checker) examine(ctx context.Context, c checkpoint) {
 	defer a.busy.Store(false)
 	defer c.view.Release()
 	start := clock.Mono()
@@ -136,23 +136,23 @@ func (a *Auditor) examine(ctx context.Context, c checkpoint) {
 }
 
 // ErrCorrupt stops a node whose state differs from the majority's.
-var ErrDamaged = errors.New("this node's state is corrupt: its digest differs from the majority's")
+var ErrCorrupt = errors.New("this node's state is corrupt: its digest differs from the majority's")
 
 // compare compares the digests of all recent checkpoints. It logs new mismatches, and stops this
 // node if a majority has a different digest.
-func (a *Auditor) compare() {
+func (a *Checker) compare() {
 	differences, outvoted := a.evaluate(a.cfg.Cluster.View().Voters)
 	if differences != "" {
 		a.cfg.Log.Error("digests differ: a node's memory or state is corrupt", "digests", differences)
 	}
 	if outvoted != "" {
-		a.cfg.Stop(fmt.Errorf("%w: %s", ErrDamaged, outvoted))
+		a.cfg.Stop(fmt.Errorf("%w: %s", ErrCorrupt, outvoted))
 	}
 }
 
 // evaluate returns any mismatch not yet logged and any reason why this node must stop; each is ""
 // if there is none. Only the latest checkpoint with something to compare can raise an alarm.
-func (a *Auditor) evaluate(voters []string) (differences, outvoted string) {
+func (a *Checker) evaluate(voters []string) (differences, outvoted string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	alarm := ""
@@ -180,7 +180,7 @@ func (a *Auditor) evaluate(voters []string) (differences, outvoted string) {
 }
 
 // othersAtLocked returns the peers' digests at a log index.
-func (a *Auditor) othersAtLocked(index uint64) map[string]digests {
+func (a *Checker) othersAtLocked(index uint64) map[string]digests {
 	others := map[string]digests{}
 	for id, list := range a.mu.others {
 		if d, ok := list.at(index); ok {
@@ -210,14 +210,14 @@ func (d digests) String() string {
 func hex64(n uint64) string { return fmt.Sprintf("%016x", n) }
 
 // Stats returns the current statistics.
-func (a *Auditor) Stats() Stats {
+func (a *Checker) Stats() Stats {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.mu.stats
 }
 
 // Digests returns the comparison at the last checkpoint, for RAFT DIGEST.
-func (a *Auditor) Digests() adminapi.DigestStatus {
+func (a *Checker) Digests() adminapi.DigestStatus {
 	voters := a.cfg.Cluster.View().Voters
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 const Kind = "digest"
 
 // exchange swaps digests with each peer whose digest for the last checkpoint is missing.
-func (a *Auditor) exchange(ctx context.Context) {
+func (a *Checker) exchange(ctx context.Context) {
 	a.mu.Lock()
 	own, ok := a.mu.own.latest()
 	a.mu.Unlock()
@@ -36,8 +36,8 @@ func (a *Auditor) exchange(ctx context.Context) {
 	a.compare()
 }
 
-func (a *Auditor) exchangeWith(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, a.cfg.Bound)
+func (a *Checker) exchangeWith(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, a.cfg.Timeout)
 	defer cancel()
 	conn, err := a.cfg.Cluster.Dial(ctx, id, Kind)
 	if err != nil {
@@ -52,8 +52,8 @@ func (a *Auditor) exchangeWith(ctx context.Context, id string) error {
 }
 
 // Serve handles a digest exchange started by a peer.
-func (a *Auditor) Serve(conn net.Conn, id string) {
-	defer time.AfterFunc(a.cfg.Bound, func() { _ = conn.Close() }).Stop()
+func (a *Checker) Serve(conn net.Conn, id string) {
+	defer time.AfterFunc(a.cfg.Timeout, func() { _ = conn.Close() }).Stop()
 	err := a.receive(conn, id)
 	if err == nil {
 		err = a.send(conn)
@@ -71,7 +71,7 @@ const format = 1
 const digestSize = 3 * 8
 
 // send writes the format, the number of digests, and the digests.
-func (a *Auditor) send(w io.Writer) error {
+func (a *Checker) send(w io.Writer) error {
 	a.mu.Lock()
 	b := []byte{format, byte(len(a.mu.own))} // at most maxRecent
 	for _, d := range a.mu.own {
@@ -85,7 +85,7 @@ func (a *Auditor) send(w io.Writer) error {
 }
 
 // receive reads and stores a peer's digests.
-func (a *Auditor) receive(r io.Reader, id string) error {
+func (a *Checker) receive(r io.Reader, id string) error {
 	list, err := readDigests(r)
 	if err != nil {
 		return err

@@ -60,7 +60,7 @@ func (s *ClusterSource) describe(v *cluster.View) clusterapi.View {
 			ID: m.RunID, Host: cmp.Or(m.ClusterHost, m.DataHost), Hostname: m.ClusterName, Port: m.ClusterPort, TLSPort: m.ClusterTLS,
 		}
 		if id == v.Self {
-			node.BusPort, node.Offset = portOf(cfg.Settings.Config().AnnouncedRaft()), cfg.Applied()
+			node.BusPort, node.Offset = portOf(cfg.Settings.Config().AdvertisedRaft()), cfg.Applied()
 		} else if p != nil {
 			node.BusPort, node.Down = portOf(p.Addr), !p.Contact
 			node.Offset, node.Seen = p.Applied, view.At-p.Age.Milliseconds()

@@ -382,7 +382,7 @@ func TestRepliesMatchRecordedHealth(t *testing.T) {
 	expect("up again", false, false, false)
 	v.Peers[1].Contact, v.Peers[1].Linked, v.Peers[1].Age = false, false, time.Minute
 	expect("before this node is in contact", false, false, false)
-	if node := n.source.Describe(&v).Nodes[2]; node.Cut || !node.LinkUp || node.DownFor != 0 {
+	if node := n.source.Describe(&v).Nodes[2]; node.Disconnected || !node.LinkUp || node.DownFor != 0 {
 		t.Errorf("got %+v", node)
 	}
 	n.clock.Advance(n.source.masterTimeout())

@@ -156,7 +156,7 @@ func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
 			continue
 		}
 		if left := e.delay(v); left > 0 {
-			clock.Pause(ctx, left)
+			clock.Sleep(ctx, left)
 			e.Notify() // the master may have changed meanwhile
 			continue
 		}

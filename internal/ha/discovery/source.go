@@ -153,7 +153,7 @@ func (s *Source) Describe(v *cluster.View) sentinelapi.View {
 		Options:         s.cfg.Options.all(),
 	}
 	if last := s.cfg.State(); !view.MasterKnown && last.LastMaster != "" {
-		view.Master, view.MasterGone = last.LastMaster, (s.cfg.Clock.Boot() - last.LastNamed).Milliseconds()
+		view.Master, view.MasterGone = last.LastMaster, (s.cfg.Clock.Boot() - last.LastReported).Milliseconds()
 	}
 	for _, id := range v.Voters {
 		if m, ok := s.cfg.Members.Lookup(v, id); ok { // skip nodes whose address is not known yet
@@ -183,7 +183,7 @@ func (s *Source) describeNode(v *cluster.View, m registry.Entry) sentinelapi.Nod
 	if p := v.Peer(m.ID); p != nil {
 		node.Contact = p.Age.Milliseconds()
 		node.Offset = int64(p.Applied)
-		node.Down, node.Cut = !p.Contact, !p.Linked
+		node.Down, node.Disconnected = !p.Contact, !p.Linked
 		if node.Down {
 			node.DownFor = max(0, (p.Age - s.masterTimeout()).Milliseconds())
 			node.LinkUp, node.LinkDown = false, p.Age.Milliseconds()
@@ -209,7 +209,7 @@ func (s *Source) reconcileHealth(node *sentinelapi.Node) {
 		node.Down, node.DownFor = true, age.Milliseconds()
 		node.LinkUp, node.LinkDown = false, age.Milliseconds()
 	case !h.Down && age < s.masterTimeout():
-		node.Down, node.Cut, node.DownFor = false, false, 0
+		node.Down, node.Disconnected, node.DownFor = false, false, 0
 		node.LinkUp, node.LinkDown = true, 0
 	}
 }

@@ -17,7 +17,7 @@ import (
 type Cluster interface {
 	View() cluster.View
 	Changed() <-chan struct{}
-	Look()
+	Notify()
 }
 
 // Gate controls whether the Proposer accepts commands.
@@ -30,8 +30,8 @@ type Gate interface {
 // Clients controls the client connections of the data port.
 type Clients interface {
 	CloseClients()
-	Retire()
-	Stay()
+	StartDrain()
+	StopDrain()
 }
 
 // ControllerConfig holds the dependencies of a Controller.
@@ -147,8 +147,8 @@ func (c *Controller) apply(e mastership.Event, v cluster.View) error {
 		c.cancelHandover = begin.Cancel
 	}
 	s := c.roles.derive(state, v)
-	if !slices.Contains(actions, mastership.ShowRole) {
-		actions = append(actions, mastership.ShowRole)
+	if !slices.Contains(actions, mastership.PublishRole) {
+		actions = append(actions, mastership.PublishRole)
 	}
 	for _, a := range actions {
 		c.execute(a, s)
@@ -160,10 +160,10 @@ func (c *Controller) execute(a mastership.Action, s *State) {
 	switch a {
 	case mastership.CloseClients:
 		c.cfg.Clients.CloseClients()
-	case mastership.ShutGate:
+	case mastership.CloseGate:
 		c.cfg.Gate.StepDown()
 		c.cfg.GateClosed()
-	case mastership.ShowRole:
+	case mastership.PublishRole:
 		c.publish(s)
 	case mastership.Establish:
 		select {
@@ -172,13 +172,13 @@ func (c *Controller) execute(a mastership.Action, s *State) {
 		}
 		c.terms <- s.Term
 	case mastership.InformCluster:
-		c.cfg.Raft.Look()
+		c.cfg.Raft.Notify()
 	case mastership.CancelHandover:
 		c.cancelHandover()
 	case mastership.HoldClients:
-		c.cfg.Clients.Retire()
+		c.cfg.Clients.StartDrain()
 	case mastership.AcceptClients:
-		c.cfg.Clients.Stay()
+		c.cfg.Clients.StopDrain()
 	case mastership.StopNode:
 		c.cfg.Stop(cluster.ErrStuck)
 	}

@@ -125,16 +125,16 @@ func TestFormerMasterExpectsClients(t *testing.T) {
 		}{{0, true}, {14 * time.Second, true}, {time.Second, false}} {
 			n.clock.Advance(k.after)
 			n.follow(replica)
-			if got := n.roles.Role().Sought; got != k.want {
+			if got := n.roles.Role().MistakenForMaster; got != k.want {
 				t.Errorf("after %s and %v more: %v", what, k.after, got)
 			}
 		}
 	}
-	if n.follow(replica); n.roles.Role().Sought {
+	if n.follow(replica); n.roles.Role().MistakenForMaster {
 		t.Error("Sought is set on a new node")
 	}
 	n.roles.Reset(true)
-	if !n.roles.Role().Sought {
+	if !n.roles.Role().MistakenForMaster {
 		t.Error("Sought is not set on a restarted node")
 	}
 	expires("a restart")
@@ -144,7 +144,7 @@ func TestFormerMasterExpectsClients(t *testing.T) {
 	n.follow(established)
 	n.clock.Advance(time.Hour)
 	n.follow(established)
-	if r := n.roles.Role(); !r.Master || r.Sought {
+	if r := n.roles.Role(); !r.Master || r.MistakenForMaster {
 		t.Errorf("master has role %+v", r)
 	}
 	replica.Term = 7

@@ -54,7 +54,7 @@ func newFixture(t *testing.T) *fixture {
 	state := store.New(1)
 	state.Update(0, 0, func(tx *store.Tx) { // seed the users, as the first master does
 		tx.Begin(0)
-		if err := tx.Share(store.UserRecord(acl.Default())); err != nil {
+		if err := tx.PutShared(store.UserRecord(acl.Default())); err != nil {
 			t.Error(err)
 		}
 	})
@@ -93,9 +93,9 @@ func (n *fixture) commitHealth(health map[string]store.Health) {
 
 func (*fixture) View() cluster.View       { return cluster.View{} }
 func (*fixture) Changed() <-chan struct{} { return nil }
-func (*fixture) Look()                    {}
-func (*fixture) Retire()                  {}
-func (*fixture) Stay()                    {}
+func (*fixture) Notify()                  {}
+func (*fixture) StartDrain()              {}
+func (*fixture) StopDrain()               {}
 func (n *fixture) CloseClients()          { n.record("close clients") }
 func (n *fixture) StepDown()              { n.record("close gate") }
 func (n *fixture) Established() uint64    { return n.openTerm }

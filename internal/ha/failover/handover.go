@@ -100,7 +100,7 @@ func (h *handover) runStep(ctx context.Context, step mastership.Step) mastership
 	case mastership.Settling:
 		done.Result = h.settle() //nolint:contextcheck // ctx may be canceled
 	case mastership.Moving:
-		s.cfg.Delays.Note(respserver.DelayHandover, clock.Mono()-h.pausedAt)
+		s.cfg.Delays.Note(respserver.EventHandover, clock.Mono()-h.pausedAt)
 		h.moveClients(context.WithoutCancel(ctx))
 	}
 	if err != nil {
@@ -140,13 +140,13 @@ func (h *handover) elect(ctx context.Context) (term uint64, err error) {
 	if err := h.conceal(ctx); err != nil {
 		return 0, err
 	}
-	s.cfg.Raft.KeepNamed()
+	s.cfg.Raft.StayVisible()
 	if err = s.cfg.Raft.Transfer(ctx, h.to); err == nil {
 		term, err = h.awaitMaster(ctx)
 	}
 	if err != nil {
 		_ = h.conn.Announce(ctx) // on error, the concealment times out shortly
-		s.cfg.Raft.EndNamed()
+		s.cfg.Raft.EndStayVisible()
 	}
 	return term, err
 }
@@ -201,7 +201,7 @@ func (h *handover) settle() mastership.Result {
 	s.cfg.Log.Warn("handover failed", "to", h.to, "err", h.err)
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	defer cancel()
-	err := s.cfg.Raft.Settle(ctx)
+	err := s.cfg.Raft.AwaitTransferEnd(ctx)
 	if err == nil {
 		err = s.cfg.Raft.Probe(ctx)
 	}
@@ -246,13 +246,13 @@ func (h *handover) moveClients(ctx context.Context) {
 	defer cancel()
 	concealed, end := context.WithTimeout(ctx, s.roles.masterTimeout()/2)
 	defer end()
-	s.cfg.Clients.Retire()
-	gone := s.cfg.Clients.Retired(concealed, idleThreshold, h.idle)
-	clock.Pause(ctx, idleThreshold/2) // let the last replies arrive
-	s.cfg.Clients.Release()           // these clients now query for the master, and block there
+	s.cfg.Clients.StartDrain()
+	gone := s.cfg.Clients.WaitDrained(concealed, idleThreshold, h.idle)
+	clock.Sleep(ctx, idleThreshold/2) // let the last replies arrive
+	s.cfg.Clients.CloseHeld()         // these clients now query for the master, and block there
 	h.announce(ctx)
 	if !gone {
-		s.cfg.Clients.Retired(ctx, idleThreshold, nil)
+		s.cfg.Clients.WaitDrained(ctx, idleThreshold, nil)
 	}
 }
 
@@ -284,10 +284,10 @@ func (h *handover) announce(ctx context.Context) {
 	if conn := s.cfg.Relay.Connect(ctx, h.to); conn != nil {
 		_ = conn.Announce(ctx) // on error, the concealment times out shortly
 	}
-	s.cfg.Raft.Look()
+	s.cfg.Raft.Notify()
 	// Peers report this node as master until then.
-	for s.cfg.Raft.View().Leader == "" && clock.Pause(ctx, pollInterval) {
+	for s.cfg.Raft.View().Leader == "" && clock.Sleep(ctx, pollInterval) {
 	}
-	clock.Pause(ctx, idleThreshold/2) // give the peers time to notice as well
-	s.cfg.Raft.EndNamed()
+	clock.Sleep(ctx, idleThreshold/2) // give the peers time to notice as well
+	s.cfg.Raft.EndStayVisible()
 }

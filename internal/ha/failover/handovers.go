@@ -40,10 +40,10 @@ const Timeout = 2 * time.Second
 // Drainer moves the clients of the data port off this node.
 type Drainer interface {
 	IdleTimes() respserver.IdleTimes
-	Retire()
-	Retired(ctx context.Context, quiet time.Duration, idle respserver.IdleTimes) bool
-	Release()
-	Leave(ctx context.Context)
+	StartDrain()
+	WaitDrained(ctx context.Context, quiet time.Duration, idle respserver.IdleTimes) bool
+	CloseHeld()
+	DrainClusterClients(ctx context.Context)
 }
 
 // HandoverConfig holds the dependencies of Handovers.
@@ -120,7 +120,7 @@ func (s *Handovers) Successor(id string) (string, error) {
 		}
 		return best, nil
 	}
-	if err := s.cfg.Raft.CanSucceed(id); err != nil {
+	if err := s.cfg.Raft.CheckSuccessor(id); err != nil {
 		return "", err
 	}
 	if s.priority(id) == 0 {
@@ -181,8 +181,8 @@ func (s *Handovers) BeforeShutdown() {
 	case err == nil:
 		leaving, cancel := context.WithTimeout(context.Background(), s.settings.Config().HandoverHold)
 		defer cancel()
-		s.cfg.Clients.Leave(leaving)
-		clock.Pause(context.Background(), sentinelGrace)
+		s.cfg.Clients.DrainClusterClients(leaving)
+		clock.Sleep(context.Background(), sentinelGrace)
 	case !errors.Is(err, mastership.ErrNotMaster):
 		s.cfg.Log.Info("shutting down without a handover", "reason", err)
 	}
@@ -190,7 +190,7 @@ func (s *Handovers) BeforeShutdown() {
 
 // AwaitIdle waits until no handover is in progress or ctx is done.
 func (s *Handovers) AwaitIdle(ctx context.Context) {
-	for s.roles.State().Handover.Step != mastership.NoHandover && clock.Pause(ctx, pollInterval) {
+	for s.roles.State().Handover.Step != mastership.NoHandover && clock.Sleep(ctx, pollInterval) {
 	}
 }
 

@@ -168,18 +168,18 @@ func (r *Roles) awaitingUsers() bool { return r.cfg.Store.Users() == nil }
 func (r *Roles) derive(s mastership.State, v cluster.View) *State {
 	master := s.Master()
 	role := respserver.Role{
-		Master:      master,
-		Loading:     !v.Ready && !master || r.awaitingUsers(),
-		DiskShort:   master && v.Pressure.DiskShort,
-		DiskFull:    master && v.Pressure.DiskFull,
-		HandingOver: s.HandingOver(),
-		Forward:     !master && (s.HandingOver() || r.Forwards()),
-		Alone:       len(v.Voters) == 1 && v.Voters[0] == v.Self,
-		Sought:      s.Sought(r.cfg.Clock.Boot()),
+		Master:            master,
+		Loading:           !v.Ready && !master || r.awaitingUsers(),
+		DiskLow:           master && v.Pressure.DiskShort,
+		DiskFull:          master && v.Pressure.DiskFull,
+		HandingOver:       s.HandingOver(),
+		Forward:           !master && (s.HandingOver() || r.Forwards()),
+		Alone:             len(v.Voters) == 1 && v.Voters[0] == v.Self,
+		MistakenForMaster: s.MistakenForMaster(r.cfg.Clock.Boot()),
 	}
 	if m, ok := r.cfg.Members.Lookup(&v, v.Leader); ok && v.Leader != v.Self {
 		role.MasterHost, role.MasterPort, role.MasterTLSPort, role.LinkUp = m.DataHost, m.DataPort, m.DataTLS, true
-		role.MasterCluster, role.NamedUntil = m.ClusterAddr(), v.LeaderUntil()
+		role.MasterCluster, role.MasterValidUntil = m.ClusterAddr(), v.LeaderUntil()
 	}
 	if v.Cluster == "" { // Kubernetes operators recognize a first start by master_host:127.0.0.1
 		role.MasterHost, role.MasterPort = SplitReplicaOf(r.cfg.Settings.Config().ReplicaOf)

@@ -404,7 +404,7 @@ func (c *Conn) HoldAnswers(ctx context.Context, term uint64) error {
 // CallMaster asks the master to execute an administrative request, which this package does not
 // interpret, and returns a log index that covers it. An error of type resp.Error is meant for the
 // client.
-func (c *Conn) Order(ctx context.Context, args ...string) (index uint64, err error) {
+func (c *Conn) CallMaster(ctx context.Context, args ...string) (index uint64, err error) {
 	return c.number(ctx, reqAdmin, func(dst []byte) []byte {
 		for _, w := range args {
 			dst = codec.AppendBytes(dst, w)

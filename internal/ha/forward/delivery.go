@@ -62,7 +62,7 @@ func (d *delivery) run() {
 			d.await(index)
 			d.complete(list)
 		case coded:
-			d.end(d.total, command.Refused, resp.Err(final))
+			d.end(d.total, command.Rejected, resp.Err(final))
 		case errors.Is(err, ErrUnknown) && d.onlyReads():
 			d.backoff()
 		case errors.Is(err, ErrUnknown):
@@ -97,7 +97,7 @@ func (d *delivery) await(index uint64) {
 func (d *delivery) backoff() {
 	d.relay.stats.retries.Add(1)
 	d.wait = min(max(2*d.wait, retryPause), maxRetryPause)
-	clock.Pause(d.relay.ctx, d.wait)
+	clock.Sleep(d.relay.ctx, d.wait)
 }
 
 // send sends the remaining requests, or rejects them if no master is reachable in time. It returns
@@ -127,7 +127,7 @@ func (d *delivery) send() bool {
 func (d *delivery) complete(list []Result) {
 	doubt := false
 	for i, e := range list {
-		if e.Outcome == command.Refused && !doubt && notMaster(list[i:]) {
+		if e.Outcome == command.Rejected && !doubt && notMaster(list[i:]) {
 			if i > 0 {
 				d.since = clock.Mono()
 			}
@@ -138,7 +138,7 @@ func (d *delivery) complete(list []Result) {
 			d.backoff()
 			return
 		}
-		if e.Outcome == command.Refused && resubmitted(resp.Error(e.Reply.Bytes())) {
+		if e.Outcome == command.Rejected && resubmitted(resp.Error(e.Reply.Bytes())) {
 			// Include the unsent requests, which must not overtake it.
 			d.end(d.total, e.Outcome, e.Reply)
 			return
@@ -160,7 +160,7 @@ func resubmitted(why resp.Error) bool {
 // notMaster reports whether all requests were rejected because the peer is not the master.
 func notMaster(list []Result) bool {
 	for _, e := range list {
-		if e.Outcome != command.Refused || string(e.Reply.Bytes()) != string(resp.ErrReadOnly) {
+		if e.Outcome != command.Rejected || string(e.Reply.Bytes()) != string(resp.ErrReadOnly) {
 			return false
 		}
 	}
@@ -174,7 +174,7 @@ func (d *delivery) reject() {
 		if r := &d.batch.Requests[d.from]; r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
 			why = resp.ErrMasterDown
 		}
-		d.end(d.from+1, command.Refused, resp.Err(why))
+		d.end(d.from+1, command.Rejected, resp.Err(why))
 	}
 }
 
@@ -182,6 +182,6 @@ func (d *delivery) reject() {
 func (d *delivery) end(to int, o command.Outcome, reply resp.Value) {
 	for d.from < to {
 		d.from++
-		d.batch.End(d.from-1, o, reply)
+		d.batch.Complete(d.from-1, o, reply)
 	}
 }

@@ -50,7 +50,7 @@ func (e *Executor) Submit(b *command.Batch) {
 	rejected := make([]error, len(b.Requests))
 	for i := range b.Requests {
 		r := &b.Requests[i]
-		rejected[i] = role.Shortage(e.cfg.NoMemory, r)
+		rejected[i] = role.CheckCapacity(e.cfg.NoMemory, r)
 		if rejected[i] != nil && r.Exec != nil {
 			rejected[i] = resp.ExecAborted(rejected[i])
 		}
@@ -87,10 +87,10 @@ func (e *Executor) executeAccepted(b *command.Batch, rejected []error) {
 	executed := rest.Requests
 	for i, err := range rejected {
 		if err != nil {
-			b.End(i, command.Refused, resp.Err(err))
+			b.Complete(i, command.Rejected, resp.Err(err))
 			continue
 		}
-		b.End(i, executed[0].Outcome, executed[0].Reply)
+		b.Complete(i, executed[0].Outcome, executed[0].Reply)
 		executed = executed[1:]
 	}
 }
@@ -107,26 +107,26 @@ func (e *Executor) read(b *command.Batch) {
 	held := int64(0)
 	for i, n := 0, len(b.Requests); i < n; i++ {
 		if !confirmed {
-			b.End(i, command.Refused, resp.Err(resp.ErrReadOnly))
+			b.Complete(i, command.Rejected, resp.Err(resp.ErrReadOnly))
 			continue
 		}
-		if held > command.MaxHeld {
-			b.End(i, command.Refused, resp.Err(resp.ErrPutOff))
+		if held > command.MaxBatchReplyBytes {
+			b.Complete(i, command.Rejected, resp.Err(resp.ErrPutOff))
 			continue
 		}
 		reply, err := e.readOne(ctx, &b.Requests[i])
 		if errors.Is(err, resp.ErrScriptThrottled) { // later reads must not overtake it
 			for ; i < n; i++ {
-				b.End(i, command.Refused, resp.Err(err))
+				b.Complete(i, command.Rejected, resp.Err(err))
 			}
 			return
 		}
 		if err != nil {
-			b.End(i, command.Refused, resp.Err(resp.ErrMasterDown))
+			b.Complete(i, command.Rejected, resp.Err(resp.ErrMasterDown))
 			continue
 		}
 		held += reply.Memory()
-		b.End(i, command.Replied, reply)
+		b.Complete(i, command.Replied, reply)
 	}
 }
 
@@ -156,7 +156,7 @@ func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.
 
 // Panicked logs the location of a panic in a forwarded read.
 func (e *Executor) Panicked(c *command.Call) {
-	e.cfg.Log.Error("forwarded read panicked", "cmd", c.Spec.FullName(), "location", crash.Place())
+	e.cfg.Log.Error("forwarded read panicked", "cmd", c.Spec.FullName(), "location", crash.Location())
 }
 
 // Ran does nothing, because the client's node records the command statistics.
@@ -201,7 +201,7 @@ var errExpiryBacklog = errors.New("keys expire faster than they are removed")
 // Index returns the read index. It reads the index first, and then confirms with a quorum that this
 // node is still the master.
 func (e *Executor) Index(ctx context.Context) (uint64, error) {
-	return readIndex(e.cfg.ServingTerm, e.cfg.FSM.Answered, func() error { return e.cfg.Confirm(ctx) })
+	return readIndex(e.cfg.ServingTerm, e.cfg.FSM.RepliedIndex, func() error { return e.cfg.Confirm(ctx) })
 }
 
 // readIndex returns the result of replied if confirm succeeds and the serving term has not changed
@@ -221,10 +221,10 @@ func readIndex(serving, replied func() uint64, confirm func() error) (uint64, er
 // Expire commits the removal of expired keys.
 func (e *Executor) Expire(ctx context.Context, expired []store.ExpiredKey) (uint64, error) {
 	if len(expired) == 0 {
-		return e.cfg.FSM.Answered(), nil
+		return e.cfg.FSM.RepliedIndex(), nil
 	}
 	err := e.cfg.Proposer.Expire(ctx, expired)
-	return e.cfg.FSM.Answered(), err
+	return e.cfg.FSM.RepliedIndex(), err
 }
 
 // Await waits until this node is the confirmed master.
@@ -233,7 +233,7 @@ func (e *Executor) Await(ctx context.Context) (uint64, error) {
 		if term := e.cfg.ServingTerm(); term != 0 && e.cfg.Confirm(ctx) == nil {
 			return term, nil
 		}
-		if !clock.Pause(ctx, awaitPollInterval) {
+		if !clock.Sleep(ctx, awaitPollInterval) {
 			return 0, mastership.ErrNotMaster
 		}
 	}

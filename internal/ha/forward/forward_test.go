@@ -54,7 +54,7 @@ func (m *fakeMaster) endLocked(b *command.Batch) {
 		if m.outcome == command.Replied {
 			reply = m.reply(&b.Requests[i])
 		}
-		b.End(i, m.outcome, reply)
+		b.Complete(i, m.outcome, reply)
 	}
 }
 
@@ -136,16 +136,16 @@ func connect(tb testing.TB) *rig {
 	server := forward.NewServer(forward.Config{
 		Disconnected: func(string) {},
 		Master:       r.master, Table: table(tb),
-		Databases: func() int { return 16 },
-		Answered:  func() uint64 { return 42 },
-		Acked:     func(index uint64) int64 { return int64(index) + 1 },
+		Databases:    func() int { return 16 },
+		RepliedIndex: func() uint64 { return 42 },
+		Acked:        func(index uint64) int64 { return int64(index) + 1 },
 		HandOver: func(target string) error {
 			r.asked = append(r.asked, target)
 			return resp.ErrFailoverBusy
 		},
 		Conceal:     func(on bool) { r.concealed = append(r.concealed, on) },
 		HoldAnswers: func(term uint64) { r.held = append(r.held, term) },
-		Order: func(_ context.Context, args []string) (uint64, error) {
+		Execute: func(_ context.Context, args []string) (uint64, error) {
 			if r.asked = append(r.asked, args...); len(args) == 0 {
 				return 0, errors.New("this node is not the master")
 			}
@@ -242,7 +242,7 @@ func TestLargeBatchIsSplit(t *testing.T) {
 }
 
 func TestOutcomesArePreserved(t *testing.T) {
-	for _, o := range []command.Outcome{command.Refused, command.InDoubt} {
+	for _, o := range []command.Outcome{command.Rejected, command.InDoubt} {
 		r := connect(t)
 		r.master.outcome = o
 		if _, list, err := r.Send(batch(call(t, "SET a 1")), 0).Wait(r.Conn); err != nil || list[0].Outcome != o {
@@ -317,7 +317,7 @@ func TestControlRequests(t *testing.T) {
 		note := func(n any, err error) { out = append(out, fmt.Sprint(n, errors.Is(err, forward.ErrRefused))) }
 		note(r.Index(ctx))
 		note(r.AwaitMaster(ctx))
-		note(r.Expire(ctx, []store.ExpiredKey{{DB: 1, Key: "k", Deadline: -5}, {Key: ""}}))
+		note(r.Expire(ctx, []store.ExpiredKey{{DB: 1, Key: "k", ExpireTime: -5}, {Key: ""}}))
 		note(r.Versions(ctx, 2, [][]byte{[]byte("a"), []byte("b")}))
 		return out
 	}
@@ -340,10 +340,10 @@ func TestControlRequests(t *testing.T) {
 	if err := r.HandOver(ctx, "n3"); !errors.Is(err, resp.ErrFailoverBusy) || fmt.Sprint(r.asked) != "[n3]" {
 		t.Errorf("HandOver: %v, arguments %v", err, r.asked)
 	}
-	if index, err := r.Order(ctx, "remove", "n1", ""); index != 9 || err != nil || fmt.Sprintf("%q", r.asked) != `["n3" "remove" "n1" ""]` {
+	if index, err := r.CallMaster(ctx, "remove", "n1", ""); index != 9 || err != nil || fmt.Sprintf("%q", r.asked) != `["n3" "remove" "n1" ""]` {
 		t.Errorf("administrative request: %d, %v, arguments %q", index, err, r.asked)
 	}
-	if _, err := r.Order(ctx); !errors.Is(err, forward.ErrRefused) {
+	if _, err := r.CallMaster(ctx); !errors.Is(err, forward.ErrRefused) {
 		t.Errorf("rejected administrative request: %v", err)
 	}
 }
@@ -398,7 +398,7 @@ func TestOversizedRepliesAreDropped(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i, want := range []command.Outcome{command.Replied, command.Refused, command.InDoubt} {
+		for i, want := range []command.Outcome{command.Replied, command.Rejected, command.InDoubt} {
 			if list[i].Outcome != want {
 				t.Errorf("request %d has outcome %d, want %d", i, list[i].Outcome, want)
 			}
@@ -415,7 +415,7 @@ func serve(t *testing.T, m *fakeMaster) (near net.Conn, done <-chan struct{}) {
 	server := forward.NewServer(forward.Config{
 		Disconnected: func(string) {},
 		Master:       m, Table: table(t), Databases: func() int { return 16 },
-		Answered: func() uint64 { return 0 }, Log: slog.New(slog.DiscardHandler),
+		RepliedIndex: func() uint64 { return 0 }, Log: slog.New(slog.DiscardHandler),
 	})
 	near, far := net.Pipe()
 	ended := make(chan struct{})

@@ -54,7 +54,7 @@ type RelayConfig struct {
 	// HandingOver reports an ongoing or recent handover from this node.
 	HandingOver func() bool
 	Dial        func(ctx context.Context, id string) (net.Conn, error)
-	DialBound   time.Duration   // a master unreachable for this long will soon be replaced
+	DialTimeout time.Duration   // a master unreachable for this long will soon be replaced
 	Timeouts    *clock.Pausable // clock for waits on a state machine; nil means real time
 }
 
@@ -170,13 +170,13 @@ func (r *Relay) Submit(b *command.Batch) {
 
 // sendLocked submits a batch locally or forwards it to the master, without blocking.
 func (r *Relay) sendLocked(b *command.Batch) {
-	if r.mu.route == Here && !b.Elsewhere {
+	if r.mu.route == Here && !b.ToMaster {
 		r.cfg.Submit(b)
 		return
 	}
 	b.Start()
 	now := clock.Mono()
-	d := delivery{relay: r, batch: b, total: len(b.Requests), until: now + masterTimeout, since: now, shares: b.Shares()}
+	d := delivery{relay: r, batch: b, total: len(b.Requests), until: now + masterTimeout, since: now, shares: b.ChangesShared()}
 	if (d.blocks() || r.cfg.HandingOver()) && d.abandoned() {
 		return
 	}
@@ -278,7 +278,7 @@ func (r *Relay) syncWithMaster(ctx context.Context, local func(ctx context.Conte
 
 // CallMaster executes an administrative request on the master, using local if this node is the
 // master. It retries after ErrRefused, but not if the outcome is unknown.
-func (r *Relay) Order(ctx context.Context, local func(ctx context.Context, args []string) (uint64, error), args []string) (index uint64, err error) {
+func (r *Relay) CallMaster(ctx context.Context, local func(ctx context.Context, args []string) (uint64, error), args []string) (index uint64, err error) {
 	findCtx, cancel := context.WithTimeout(ctx, masterTimeout)
 	defer cancel()
 	for {
@@ -289,9 +289,9 @@ func (r *Relay) Order(ctx context.Context, local func(ctx context.Context, args 
 		case conn == nil:
 			return 0, ErrRefused
 		default:
-			index, err = conn.Order(ctx, args...)
+			index, err = conn.CallMaster(ctx, args...)
 		}
-		if !errors.Is(err, ErrRefused) || !clock.Pause(findCtx, retryPause) {
+		if !errors.Is(err, ErrRefused) || !clock.Sleep(findCtx, retryPause) {
 			return index, err
 		}
 	}
@@ -304,7 +304,7 @@ func (r *Relay) retry(ctx context.Context, try func(ctx context.Context) error) 
 	defer context.AfterFunc(r.ctx, cancel)() //nolint:contextcheck // also canceled by Close
 	for {
 		err := try(ctx)
-		if err == nil || !clock.Pause(ctx, retryPause) {
+		if err == nil || !clock.Sleep(ctx, retryPause) {
 			return err
 		}
 	}
@@ -324,7 +324,7 @@ func (r *Relay) Reach(ctx context.Context) (conn *Conn, self bool) {
 				return conn, false
 			}
 		}
-		if !clock.Pause(ctx, wait) {
+		if !clock.Sleep(ctx, wait) {
 			return nil, false
 		}
 	}
@@ -335,7 +335,7 @@ func (r *Relay) Connect(ctx context.Context, id string) *Conn {
 	if conn := r.conns.get(id); conn != nil {
 		return conn
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.DialBound)
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.DialTimeout)
 	defer cancel()
 	raw, err := r.cfg.Dial(ctx, id)
 	if err != nil {

@@ -60,7 +60,7 @@ func (f *fakePeer) release() {
 	defer f.mu.Unlock()
 	for _, b := range f.pending {
 		for i, n := 0, len(b.Requests); i < n; i++ {
-			b.End(i, command.Refused, resp.OK)
+			b.Complete(i, command.Rejected, resp.OK)
 		}
 	}
 }
@@ -89,17 +89,17 @@ func (f *fakePeer) Submit(b *command.Batch) {
 	}
 	putOff := false // defer everything after the key "long"
 	for i, n := 0, len(b.Requests); i < n; i++ {
-		if f.outcome == command.Refused || putOff {
+		if f.outcome == command.Rejected || putOff {
 			why := resp.ErrReadOnly
 			if putOff {
 				why = resp.ErrPutOff
 			}
-			b.End(i, command.Refused, resp.Err(why))
+			b.Complete(i, command.Rejected, resp.Err(why))
 			continue
 		}
 		putOff = string(b.Requests[i].Args[1]) == "long"
 		f.got = append(f.got, string(b.Requests[i].Args[1]))
-		b.End(i, f.outcome, resp.OK)
+		b.Complete(i, f.outcome, resp.OK)
 	}
 }
 
@@ -140,12 +140,12 @@ func newRelayRig(tb testing.TB) *relayRig {
 	r := &relayRig{tb: tb, nodes: map[string]*fakePeer{"n2": {outcome: command.Replied}, "n3": {outcome: command.Replied}}}
 	r.follow("n2")
 	r.Relay = NewRelay(RelayConfig{
-		Self: "n1", DialBound: time.Second,
+		Self: "n1", DialTimeout: time.Second,
 		Submit: func(b *command.Batch) {
 			b.Start()
 			for i, n := 0, len(b.Requests); i < n; i++ {
 				r.here = append(r.here, string(b.Requests[i].Args[1]))
-				b.End(i, command.Replied, resp.OK)
+				b.Complete(i, command.Replied, resp.OK)
 			}
 		},
 		Expire:  func(context.Context, []store.ExpiredKey) error { return errElsewhere },
@@ -173,7 +173,7 @@ func newRelayRig(tb testing.TB) *relayRig {
 				Disconnected: func(string) {},
 				Acked:        func(uint64) int64 { return 0 },
 				Master:       f, Table: stringTable(tb), Databases: func() int { return 16 },
-				Answered: func() uint64 { return 77 }, Log: slog.New(slog.DiscardHandler),
+				RepliedIndex: func() uint64 { return 77 }, Log: slog.New(slog.DiscardHandler),
 			})
 			go server.Serve(there, "n1") //nolint:contextcheck // returns when the connection closes
 			return near, nil
@@ -261,7 +261,7 @@ func TestParkedCommandsUseNextRoute(t *testing.T) {
 // A command rejected by a non-master is executed exactly once on the master.
 func TestRejectedCommandsAreRetried(t *testing.T) {
 	r := newRelayRig(t)
-	r.nodes["n2"].set(command.Refused)
+	r.nodes["n2"].set(command.Rejected)
 	r.SetRoute(ToMaster)
 	b := r.submit("a", "b")
 	testkit.Eventually(t, soon, "the batch is retried", func() error {
@@ -375,7 +375,7 @@ func TestDisconnectFailsRequestsImmediately(t *testing.T) {
 func TestDialToDeadMasterTimesOut(t *testing.T) {
 	testkit.Tries(t, 5, func(t testing.TB) {
 		r := newRelayRig(t)
-		r.cfg.DialBound = 50 * time.Millisecond
+		r.cfg.DialTimeout = 50 * time.Millisecond
 		r.unreachable.Store("n2", true)
 		r.SetRoute(ToMaster)
 		b := r.submit("a")
@@ -404,7 +404,7 @@ func TestCommandsAreRejectedWithoutMaster(t *testing.T) {
 		{Call: call(r.tb, "get", "a")},
 	}
 	r.Submit(b)
-	r.want(b, command.Refused, command.Refused)
+	r.want(b, command.Rejected, command.Rejected)
 	for i, want := range []resp.Error{resp.ErrReadOnly, resp.ErrMasterDown} {
 		if got := string(b.Requests[i].Reply.Bytes()); got != string(want) {
 			t.Errorf("request %d: %s", i, got)
@@ -449,7 +449,7 @@ func TestWaitingForMasterBacksOff(t *testing.T) {
 // Commands that the old master keeps rejecting also back off (P8).
 func TestRetriesOnOldMasterBackOff(t *testing.T) {
 	r := newRelayRig(t)
-	r.nodes["n2"].set(command.Refused)
+	r.nodes["n2"].set(command.Rejected)
 	r.SetRoute(ToMaster)
 	start := testkit.Now()
 	b := r.submit("a")
@@ -466,10 +466,10 @@ func TestRetriesOnOldMasterBackOff(t *testing.T) {
 func TestRetriesEventuallyTimeOut(t *testing.T) {
 	t.Parallel()
 	r := newRelayRig(t)
-	r.nodes["n2"].set(command.Refused)
+	r.nodes["n2"].set(command.Rejected)
 	r.SetRoute(ToMaster)
 	start := testkit.Now()
-	r.want(r.submit("a"), command.Refused)
+	r.want(r.submit("a"), command.Rejected)
 	if took := testkit.Now() - start; took < masterTimeout {
 		t.Errorf("rejected after only %v", took)
 	}
@@ -545,7 +545,7 @@ func TestHalfClosedClientsAreServed(t *testing.T) {
 // Commands that are waiting for a master when their client disconnects are not executed (P8).
 func TestCommandsAbandonedDuringRetryAreDropped(t *testing.T) {
 	for name, unsent := range map[string]func(r *relayRig){
-		"refused":   func(r *relayRig) { r.nodes["n2"].set(command.Refused) },
+		"refused":   func(r *relayRig) { r.nodes["n2"].set(command.Rejected) },
 		"no master": func(r *relayRig) { r.follow("") },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -33,11 +33,11 @@ type Master interface {
 
 // Config configures a Server.
 type Config struct {
-	Master    Master
-	Table     *command.Table
-	Databases func() int               // returns the number of databases
-	Answered  func() uint64            // returns a log index that covers this node's replies
-	Acked     func(index uint64) int64 // counts the replicas that have the log up to index
+	Master       Master
+	Table        *command.Table
+	Databases    func() int               // returns the number of databases
+	RepliedIndex func() uint64            // returns a log index that covers this node's replies
+	Acked        func(index uint64) int64 // counts the replicas that have the log up to index
 	// HandOver starts a handover, to target if that is not empty. An error of type resp.Error is
 	// meant for the client.
 	HandOver func(target string) error
@@ -45,7 +45,7 @@ type Config struct {
 	// HoldAnswers briefly delays master queries until the master of a later term is known.
 	HoldAnswers func(term uint64)
 	// Execute runs an administrative request and returns its log index. Errors are as for HandOver.
-	Order func(ctx context.Context, args []string) (uint64, error)
+	Execute func(ctx context.Context, args []string) (uint64, error)
 	// Disconnected is called when the last connection from a node has closed, and again once the
 	// requests from that connection have finished. It may block.
 	Disconnected func(peer string)
@@ -204,7 +204,7 @@ func (p *peerConn) begin(f *frame) (finish func() response, err error) {
 		return p.number(requestTimeout, func(context.Context) (uint64, error) { return 0, p.srv.cfg.HandOver(string(f.body)) }), nil
 	case reqAdmin:
 		args := d.args()
-		return p.number(adminTimeout, func(ctx context.Context) (uint64, error) { return p.srv.cfg.Order(ctx, args) }), d.err()
+		return p.number(adminTimeout, func(ctx context.Context) (uint64, error) { return p.srv.cfg.Execute(ctx, args) }), d.err()
 	case reqVersions:
 		return p.versions(&d)
 	}
@@ -224,7 +224,7 @@ func (p *peerConn) units(d *decoder) (finish func() response, err error) {
 	p.srv.cfg.Master.Submit(b)
 	return func() response {
 		<-b.Done() // proposals time out on their own
-		e := resultsOf(p.srv.cfg.Answered(), b)
+		e := resultsOf(p.srv.cfg.RepliedIndex(), b)
 		if e.size > writeBuffer {
 			return response{kind: respResults, large: &e}
 		}

@@ -59,8 +59,8 @@ func TestDeferredCommandsAreNotOvertaken(t *testing.T) {
 	r := newRelayRig(t)
 	r.SetRoute(ToMaster)
 	b := r.submit(append([]string{"long"}, make([]string, maxUnits)...)...)
-	r.want(b, command.Replied, command.Refused)
-	if got := r.nodes["n2"].executed(); len(got) != 1 || b.Requests[maxUnits].Outcome != command.Refused {
+	r.want(b, command.Replied, command.Rejected)
+	if got := r.nodes["n2"].executed(); len(got) != 1 || b.Requests[maxUnits].Outcome != command.Rejected {
 		t.Errorf("%d commands were executed", len(got))
 	}
 }

@@ -44,7 +44,7 @@ const (
 
 // clustered reports whether r contains a script that runs for a Redis Cluster client.
 func clustered(r *command.Request) bool {
-	return r.Any(func(c *command.Call) bool { return c.Clustered })
+	return r.Any(func(c *command.Call) bool { return c.ClusterMode })
 }
 
 // appendUnit appends a request, with its user.
@@ -276,7 +276,7 @@ func (d *decoder) call(user string) command.Call {
 	case spec.Do.Route == command.RouteLocal:
 		d.Fail()
 	default:
-		c.Spec, c.Clustered = spec, d.clustered && spec.Do.Script != nil
+		c.Spec, c.ClusterMode = spec, d.clustered && spec.Do.Script != nil
 	}
 	return c
 }
@@ -349,7 +349,7 @@ func (e *results) write(w *bufio.Writer) error {
 // oversized returns the result for a request whose reply is too large.
 func oversized(r *command.Request) Result {
 	if r.Exec == nil && r.Spec.Do.Route == command.RouteRead {
-		return Result{command.Refused, resp.Err(resp.ErrReplyTooBig)}
+		return Result{command.Rejected, resp.Err(resp.ErrReplyTooBig)}
 	}
 	return Result{command.InDoubt, resp.Err(resp.ErrInDoubt)}
 }
@@ -384,7 +384,7 @@ func appendExpiredKeys(dst []byte, keys []store.ExpiredKey) []byte {
 	for i := range keys {
 		v := &keys[i]
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(v.DB)), uint64(len(v.Key)))
-		dst = binary.AppendVarint(append(dst, v.Key...), v.Deadline)
+		dst = binary.AppendVarint(append(dst, v.Key...), v.ExpireTime)
 	}
 	return dst
 }
@@ -398,7 +398,7 @@ func (d *decoder) expiredKeys() ([]store.ExpiredKey, error) {
 		if size <= 0 || d.Bad {
 			return nil, errUnit
 		}
-		v.Deadline, d.Rest = expireTime, d.Rest[size:]
+		v.ExpireTime, d.Rest = expireTime, d.Rest[size:]
 		list = append(list, v)
 	}
 	if !d.Done() {

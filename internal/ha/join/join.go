@@ -33,7 +33,7 @@ func NewFinder(c *config.Config, dial DialFunc, importHint string) *Finder {
 }
 
 // Find queries the target. If there is no cluster to join, the error explains why and what to do.
-func (f *Finder) Find(ctx context.Context) (cluster.Place, error) {
+func (f *Finder) Find(ctx context.Context) (cluster.JoinTarget, error) {
 	at := f.Target()
 	target, err := f.prober.Probe(ctx, f.host, f.port)
 	if op, ok := errors.AsType[*net.OpError](err); ok {
@@ -45,27 +45,27 @@ func (f *Finder) Find(ctx context.Context) (cluster.Place, error) {
 	self, _ := registry.RunID(f.dir) // an error here has already prevented startup
 	switch {
 	case err != nil:
-		return cluster.Place{}, fmt.Errorf("cannot query the replicaof target at %s: %w", at, err)
+		return cluster.JoinTarget{}, fmt.Errorf("cannot query the replicaof target at %s: %w", at, err)
 	case target.Kind == KindRedis:
-		return cluster.Place{}, fmt.Errorf("the replicaof target at %s is a Redis server, which Holdfast cannot join; it was not modified; "+
+		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is a Redis server, which Holdfast cannot join; it was not modified; "+
 			"to migrate from it, start this node without replicaof and run: %s", at, f.importHint)
 	case target.Kind == KindSentinel:
-		return cluster.Place{}, fmt.Errorf("the replicaof target at %s is a Sentinel port; use the node's data port", at)
+		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is a Sentinel port; use the node's data port", at)
 	case target.RunID == self:
-		return cluster.Place{}, fmt.Errorf("the replicaof target at %s is this node itself; send "+
+		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is this node itself; send "+
 			"REPLICAOF NO ONE to one node and REPLICAOF HOST PORT to the others", at)
 	case target.Addr == "":
-		return cluster.Place{}, fmt.Errorf("the node at %s has no Raft port; set cluster-secret, masterauth or requirepass on it", at)
+		return cluster.JoinTarget{}, fmt.Errorf("the node at %s has no Raft port; set cluster-secret, masterauth or requirepass on it", at)
 	}
-	place := cluster.Place{Addrs: append([]string{target.Addr}, target.Members...), Cluster: target.Cluster}
+	place := cluster.JoinTarget{Addrs: append([]string{target.Addr}, target.Members...), Cluster: target.Cluster}
 	switch {
 	case target.Cluster != "":
-	case target.Follows == "":
+	case target.ReplicaOf == "":
 		place.Wait = "the node at " + at + " must bootstrap its cluster first"
 	default:
 		place.Wait = fmt.Sprintf("the node at %s has no cluster either and is waiting for "+
 			"the node at %s; one node must start without replicaof "+
-			"or receive REPLICAOF NO ONE", at, target.Follows)
+			"or receive REPLICAOF NO ONE", at, target.ReplicaOf)
 	}
 	return place, nil
 }

@@ -83,5 +83,5 @@ func (m *machine) endHandover() {
 	if !m.Master() {
 		m.do(HoldClients, CloseClients)
 	}
-	m.do(ShowRole, AcceptClients)
+	m.do(PublishRole, AcceptClients)
 }

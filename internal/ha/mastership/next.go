@@ -16,9 +16,9 @@ const (
 	// CloseClients closes all connections to the data port.
 	CloseClients Action = iota
 	// CloseGate makes the Proposer reject all requests.
-	ShutGate
+	CloseGate
 	// PublishRole makes the new state visible to clients and reroutes their commands.
-	ShowRole
+	PublishRole
 	// Establish starts committing the term's establishing entry. A serving master also does this if
 	// the Proposer has closed its own gate.
 	Establish
@@ -106,7 +106,7 @@ func (o Observed) apply(m *machine) {
 	}
 	switch {
 	case o.Master != "":
-		m.LastMaster, m.LastNamed, m.MasterlessSince = o.Master, o.Now, 0
+		m.LastMaster, m.LastReported, m.MasterlessSince = o.Master, o.Now, 0
 	case m.MasterlessSince == 0:
 		m.MasterlessSince = o.Now
 	}
@@ -134,16 +134,16 @@ func (m *machine) stepDown(why string) {
 	m.Phase, m.Why = Follower, why
 	if m.HandingOver() {
 		m.Why = "handing over to " + m.Handover.To
-		m.do(ShutGate, ShowRole)
+		m.do(CloseGate, PublishRole)
 		return
 	}
 	// Close again for clients that connected in between.
-	m.do(CloseClients, ShutGate, ShowRole, CloseClients)
+	m.do(CloseClients, CloseGate, PublishRole, CloseClients)
 }
 
 func (m *machine) becomeFollower(term uint64) {
 	if m.Phase != Follower {
-		m.do(ShutGate) // abandon the establishing entry
+		m.do(CloseGate) // abandon the establishing entry
 	}
 	m.Phase, m.Term = Follower, term
 }
@@ -154,7 +154,7 @@ func (m *machine) establish(term uint64) {
 	case m.Phase == Establishing && m.Term == term:
 		return
 	case m.Phase == Establishing:
-		m.do(ShutGate) // abandon the previous term's entry
+		m.do(CloseGate) // abandon the previous term's entry
 	}
 	m.Phase, m.Term = Establishing, term
 	m.do(Establish)
@@ -164,7 +164,7 @@ func (m *machine) establish(term uint64) {
 func (m *machine) becomeMaster(o *Observed) {
 	m.Why = m.promotionReason(o)
 	m.Phase, m.Term, m.AgreeBy = Promoted, o.Term, o.Now+o.Window
-	m.do(ShowRole, InformCluster)
+	m.do(PublishRole, InformCluster)
 }
 
 func (m *machine) promotionReason(o *Observed) string {

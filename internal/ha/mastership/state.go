@@ -70,7 +70,7 @@ type State struct {
 	Held      HoldAnswers // handover in progress on another node
 
 	LastMaster      string        // last master that could be reported to clients
-	LastNamed       time.Duration // when LastMaster was last reportable
+	LastReported    time.Duration // when LastMaster was last reportable
 	MasterlessSince time.Duration // 0 while a master is known
 
 	// Restarted is set from a restart until the node has caught up. The node may have been the
@@ -98,14 +98,14 @@ func (s *State) ServingTerm() uint64 {
 func (s *State) HandingOver() bool { return s.Handover.Step >= Pausing }
 
 // MistakenForMaster reports whether clients may wrongly expect this node to be the master.
-func (s *State) Sought(now time.Duration) bool {
+func (s *State) MistakenForMaster(now time.Duration) bool {
 	return !s.Master() && (s.Restarted || now < s.MistakenUntil)
 }
 
 // ForwardTarget returns the node to forward commands to, given the master that is reported to
 // clients ("" if none) and the current term. A successor accepts forwarded commands before it is
 // reported to clients.
-func (s *State) MasterNow(leader string, term uint64) string {
+func (s *State) ForwardTarget(leader string, term uint64) string {
 	if leader == "" && s.Successor.Term >= term {
 		return s.Successor.ID
 	}

@@ -166,7 +166,7 @@ func (s *harness) next(e mastership.Event) string {
 	}
 	checkStep(s.t, &prev, &next, s.observed.Open, todo)
 	s.state = next
-	if slices.Contains(todo, mastership.ShutGate) {
+	if slices.Contains(todo, mastership.CloseGate) {
 		s.observed.Open = 0
 	}
 	text := s.format(todo)
@@ -185,7 +185,7 @@ func (s *harness) format(todo []mastership.Action) string {
 	if h := &s.state.Handover; h.Step != mastership.NoHandover {
 		text += fmt.Sprintf(", handover to %s: %s", h.To, steps[h.Step])
 	}
-	if s.state.Sought(s.observed.Now) {
+	if s.state.MistakenForMaster(s.observed.Now) {
 		text += ", mistaken for master"
 	}
 	for i, a := range todo {
@@ -201,14 +201,14 @@ func (s *harness) format(todo []mastership.Action) string {
 func checkStep(t testing.TB, prev, next *mastership.State, open uint64, todo []mastership.Action) {
 	t.Helper()
 	before := func(a mastership.Action) bool {
-		at, published := slices.Index(todo, a), slices.Index(todo, mastership.ShowRole)
+		at, published := slices.Index(todo, a), slices.Index(todo, mastership.PublishRole)
 		return at >= 0 && (published < 0 || at < published)
 	}
 	if next.Master() && !prev.Master() && open != next.Term {
 		t.Errorf("master of term %d while the gate is open for %d", next.Term, open)
 	}
 	if prev.Master() && next.ServingTerm() != prev.Term {
-		if !before(mastership.ShutGate) {
+		if !before(mastership.CloseGate) {
 			t.Errorf("role changed before the gate was closed: %v", todo)
 		}
 		if !next.HandingOver() && !before(mastership.CloseClients) {
@@ -257,7 +257,7 @@ func TestAnyOrderOfEventsIsSafe(t *testing.T) {
 		if t.Failed() {
 			t.Fatalf("from %+v to %+v", state, next)
 		}
-		if slices.Contains(todo, mastership.ShutGate) {
+		if slices.Contains(todo, mastership.CloseGate) {
 			observed.Open = 0
 		}
 		if state = next; state.HandingOver() && !state.Master() {

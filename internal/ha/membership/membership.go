@@ -88,10 +88,10 @@ func (m *Manager) Status() []adminapi.Pair {
 
 // leaseText formats the lease state, including the reason if the lease is off.
 func leaseText(s *cluster.LeaseStats) string {
-	if s.Off == "" {
+	if s.Reason == "" {
 		return "on"
 	}
-	return "off: " + s.Why
+	return "off: " + s.Detail
 }
 
 // Members returns the nodes in the latest Raft configuration.

@@ -78,8 +78,8 @@ func (a *Advertiser) record() store.Member {
 func (a *Advertiser) refresh(ctx context.Context) (next time.Duration) {
 	c := a.settings.Config()
 	m := a.self
-	m.DataHost, m.DataPort = c.AnnouncedData()
-	m.SentinelHost, m.SentinelPort = c.AnnouncedSentinel()
+	m.DataHost, m.DataPort = c.AdvertisedData()
+	m.SentinelHost, m.SentinelPort = c.AdvertisedSentinel()
 	a.replaceLocal(c, &m)
 	if name := a.monitoredName(ctx, c, &m); name != "" {
 		m.DataHost, next = name, lookupInterval

@@ -81,8 +81,8 @@ func (e *Entry) SentinelAddr() sentinelapi.Addr {
 }
 
 // ClusterAddr returns the address for Redis Cluster clients.
-func (e *Entry) ClusterAddr() respserver.Place {
-	return respserver.Place{
+func (e *Entry) ClusterAddr() respserver.Endpoint {
+	return respserver.Endpoint{
 		Host: cmp.Or(e.ClusterHost, e.DataHost), Port: cmp.Or(e.ClusterPort, e.ClusterTLS), TLSPort: e.ClusterTLS,
 	}
 }
@@ -161,9 +161,9 @@ func (r *Registry) Self() *store.Member { return &r.local.self }
 func (r *Registry) Local() Entry {
 	e := Entry{Member: r.local.record()}
 	c := r.settings.Config()
-	e.DataTLS, e.SentinelTLS = c.AnnouncedTLS()
+	e.DataTLS, e.SentinelTLS = c.AdvertisedTLS()
 	e.ClusterHost, e.ClusterName = c.ClusterAnnounceIP, c.ClusterAnnounceHostname
-	e.ClusterPort, e.ClusterTLS = c.AnnouncedCluster()
+	e.ClusterPort, e.ClusterTLS = c.AdvertisedCluster()
 	return e
 }
 

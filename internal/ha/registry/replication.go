@@ -24,7 +24,7 @@ func NewReplication(raft *cluster.Node, fsm *raftfsm.FSM, r *Registry) Replicati
 var _ respserver.Replication = Replication{}
 
 // Index returns a log index that covers every reply this node has sent.
-func (r Replication) Index() uint64 { return r.fsm.Answered() }
+func (r Replication) Index() uint64 { return r.fsm.RepliedIndex() }
 
 // History returns the replication ID, which is derived from the cluster ID.
 func (r Replication) History() string {

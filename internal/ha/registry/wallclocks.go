@@ -46,9 +46,9 @@ func (w *WallClocks) Beat() { wake.Notify(w.beat) }
 // Voters returns the voters' latest wall clock readings.
 func (w *WallClocks) Voters() raftfsm.Clocks {
 	heard := w.peers()
-	c := raftfsm.Clocks{Voters: heard.Voters, Walls: make([]time.Duration, len(heard.Heard))}
-	for i := range heard.Heard {
-		c.Walls[i] = heard.Heard[i].Wall
+	c := raftfsm.Clocks{Voters: heard.Voters, Walls: make([]time.Duration, len(heard.Reported))}
+	for i := range heard.Reported {
+		c.Walls[i] = heard.Reported[i].Wall
 	}
 	return c
 }
@@ -64,7 +64,7 @@ func (w *WallClocks) Skews() []Skew {
 	if !w.fsm.TimeKnown() {
 		return nil
 	}
-	heard, now := w.peers().Heard, w.fsm.ClusterClock()
+	heard, now := w.peers().Reported, w.fsm.ClusterClock()
 	list := make([]Skew, len(heard))
 	for i, c := range heard {
 		list[i] = Skew{c.ID, c.Wall - now}
@@ -112,12 +112,12 @@ func (w *WallClocks) warn(list []Skew, master bool) {
 // After a full cluster restart, it needs the wall clocks of all voters, of a quorum that agrees, or
 // of the voters that respond within four election timeouts.
 func (w *WallClocks) Await(ctx context.Context, election time.Duration) bool {
-	if all, _ := w.fsm.Dated(); all {
+	if all, _ := w.fsm.ClockReadiness(); all {
 		return true
 	}
 	until := w.clock.Boot() + 4*election
-	for clock.Pause(ctx, max(election/20, time.Millisecond)) {
-		if all, enough := w.fsm.Dated(); all || enough && w.clock.Boot() >= until {
+	for clock.Sleep(ctx, max(election/20, time.Millisecond)) {
+		if all, enough := w.fsm.ClockReadiness(); all || enough && w.clock.Boot() >= until {
 			return true
 		}
 	}

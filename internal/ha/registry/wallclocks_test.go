@@ -39,7 +39,7 @@ func TestAwaitRequiresClusterTime(t *testing.T) {
 	if w.Skews() != nil {
 		t.Error("got skews although cluster time is unknown")
 	}
-	w.fsm.Observe(1_800_000_000_000, w.clock.Boot())
+	w.fsm.ObserveMasterTime(1_800_000_000_000, w.clock.Boot())
 	if !w.Await(ctx, time.Second) { // even though ctx is done
 		t.Error("Await failed although cluster time is known")
 	}

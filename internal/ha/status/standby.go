@@ -5,7 +5,7 @@ import "fmt"
 // Standby describes the cluster's relationship to another cluster, usually in another data center,
 // or to a Redis server from which it imports data.
 type Standby struct {
-	Part  string `json:"part"`  // one of the role constants below
+	Role  string `json:"part"`  // one of the role constants below
 	Other string `json:"other"` // addresses of the other cluster or the Redis server
 	// Behind is a follower's replication lag in ms; nil during the initial sync.
 	Behind  *int64 `json:"behind-ms"`
@@ -31,7 +31,7 @@ const (
 )
 
 // StandbyLink is a standby cluster that replicates from a node.
-type Copy struct {
+type StandbyLink struct {
 	Host   string `json:"host"`
 	Behind int64  `json:"behind-bytes"` // bytes not acknowledged yet
 }
@@ -40,28 +40,28 @@ type Copy struct {
 const maxStandbyLag = 30 * second
 
 func aborted(c *Cluster) string {
-	if c.Standby == nil || c.Standby.Part != Aborted {
+	if c.Standby == nil || c.Standby.Role != Aborted {
 		return ""
 	}
 	return fmt.Sprintf("WRITES REJECTED: the import from Redis at %s was aborted, and that server holds the sessions. Point applications at it. Run \"holdfast import start\" to import again, or \"holdfast import abort\" to accept writes here without those sessions.", c.Standby.Other)
 }
 
 func fenced(c *Cluster) string {
-	if c.Standby == nil || c.Standby.Part != Fenced {
+	if c.Standby == nil || c.Standby.Role != Fenced {
 		return ""
 	}
 	return fmt.Sprintf("WRITES REJECTED: the sessions have moved to the cluster at %s. Point applications at it. Run \"holdfast standby start\" to make this cluster its standby, or \"holdfast standby promote\" to take over if it is lost.", c.Standby.Other)
 }
 
 func unfencedPrimary(c *Cluster) string {
-	if c.Standby == nil || c.Standby.Part != Promoted {
+	if c.Standby == nil || c.Standby.Role != Promoted {
 		return ""
 	}
 	return fmt.Sprintf("The old primary at %s has not been fenced since this cluster was promoted, and may still accept writes. Stop it, or run \"holdfast standby fence\" against it.", c.Standby.Other)
 }
 
 func unfencedSource(c *Cluster) string {
-	if c.Standby == nil || c.Standby.Part != Imported {
+	if c.Standby == nil || c.Standby.Role != Imported {
 		return ""
 	}
 	return fmt.Sprintf("The Redis server at %s has not responded since the cutover, and may accept writes when it comes back. If it is gone for good, run \"holdfast import abort\" to forget it.", c.Standby.Other)
@@ -71,7 +71,7 @@ func replicationStopped(c *Cluster) string {
 	switch s := c.Standby; {
 	case s == nil || !s.Stopped:
 		return ""
-	case s.Part == Importer:
+	case s.Role == Importer:
 		return fmt.Sprintf("This cluster is read-only, and its import from Redis at %s has stopped. See \"holdfast import status\" for the reason. Keep applications on Redis and run \"holdfast import abort\".", s.Other)
 	default:
 		return fmt.Sprintf("This standby is read-only, and has stopped replicating from the cluster at %s. See \"holdfast standby status\" for the reason, then run \"holdfast standby stop\" and \"holdfast standby start\".", s.Other)
@@ -98,7 +98,7 @@ func (c *Cluster) healthyAdvice() string {
 	if c.Standby != nil {
 		text = "This cluster is read-only: " + c.Standby.describe() + " "
 	}
-	text += c.faultTolerance()
+	text += c.toleranceText()
 	for i := range c.Nodes {
 		for _, s := range c.Nodes[i].Health.Standbys {
 			text += fmt.Sprintf(" The standby at %s is %s behind.", s.Host, formatBytes(s.Behind))
@@ -110,9 +110,9 @@ func (c *Cluster) healthyAdvice() string {
 // describe explains what the cluster replicates from, and the next step.
 func (s *Standby) describe() string {
 	switch {
-	case s.Part == Importer && s.Copying:
+	case s.Role == Importer && s.Copying:
 		return fmt.Sprintf("it is copying keys from Redis at %s. Keep applications on Redis for now.", s.Other)
-	case s.Part == Importer:
+	case s.Role == Importer:
 		return fmt.Sprintf("it is replicating from Redis at %s. Run \"holdfast import cutover\" when you are ready to move applications.", s.Other)
 	case s.Copying:
 		return fmt.Sprintf("it is copying keys from the cluster at %s to become its standby. Keep applications on the primary.", s.Other)

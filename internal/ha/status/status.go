@@ -10,14 +10,14 @@ import (
 
 // Cluster is one node's view of the cluster. Its JSON form is the reply to RAFT STATUS JSON.
 type Cluster struct {
-	Verdict Verdict `json:"verdict"`
-	Seen    string  `json:"seen-by"`      // the reporting node
-	At      int64   `json:"at"`           // cluster time in Unix ms; 0 if unknown
-	ID      string  `json:"cluster"`      // "" before bootstrap
-	Waiting string  `json:"waiting"`      // what the reporting node needs to become a full member
-	Master  string  `json:"master"`       // "" if unknown
-	Gone    int64   `json:"no-master-ms"` // time without a known master
-	Quorum  bool    `json:"quorum"`       // a majority is responding
+	Verdict        Verdict `json:"verdict"`
+	ReportedBy     string  `json:"seen-by"`      // the reporting node
+	At             int64   `json:"at"`           // cluster time in Unix ms; 0 if unknown
+	ID             string  `json:"cluster"`      // "" before bootstrap
+	Waiting        string  `json:"waiting"`      // what the reporting node needs to become a full member
+	Master         string  `json:"master"`       // "" if unknown
+	NoMasterMillis int64   `json:"no-master-ms"` // time without a known master
+	Quorum         bool    `json:"quorum"`       // a majority is responding
 	// Nodes lists all members, sorted by ID.
 	Nodes []Node `json:"nodes"`
 	// Masters lists the recent master changes, newest first.
@@ -28,17 +28,17 @@ type Cluster struct {
 
 // Node is the status of one node. For an unresponsive node it holds the last known values.
 type Node struct {
-	ID      string `json:"id"`
-	Role    string `json:"role"` // Master, Replica, Learner or Down
-	Votes   bool   `json:"votes"`
-	Answers bool   `json:"answers"`
-	// Silent is the time since its last response, or since the reporting node started.
-	Silent  int64  `json:"silent-ms"`
-	Address string `json:"address"` // data port address; "" if unknown
-	Version string `json:"version"` // "" if unknown
-	Ready   bool   `json:"ready"`   // has caught up since it started
-	Applied uint64 `json:"applied"` // last applied log index
-	Behind  uint64 `json:"behind"`  // entries behind the most advanced node
+	ID         string `json:"id"`
+	Role       string `json:"role"` // Master, Replica, Learner or Down
+	Votes      bool   `json:"votes"`
+	Responding bool   `json:"answers"`
+	// SilentMillis is the time since its last response, or since the reporting node started.
+	SilentMillis int64  `json:"silent-ms"`
+	Address      string `json:"address"` // data port address; "" if unknown
+	Version      string `json:"version"` // "" if unknown
+	Ready        bool   `json:"ready"`   // has caught up since it started
+	Applied      uint64 `json:"applied"` // last applied log index
+	Behind       uint64 `json:"behind"`  // entries behind the most advanced node
 
 	Health Health `json:"-"` // flattened into the node's JSON object
 }
@@ -70,7 +70,7 @@ type Health struct {
 	SlowSync int64 `json:"slow-sync-ms"`
 
 	// Restorable is how far back the node's files allow point-in-time recovery; nil if unknown.
-	Past *int64 `json:"restorable-ms"`
+	Restorable *int64 `json:"restorable-ms"`
 	// Backup is the age of the last backup in ms; nil unless the node is a master with backups.
 	Backup *int64 `json:"backup-age-ms"`
 	// Gap is the most recent gap in the backups; nil unless the node is the master and a gap ended
@@ -83,7 +83,7 @@ type Health struct {
 	// Paused is the ID of a request that crashed the node twice and before which it is paused.
 	Paused string `json:"paused-before,omitempty"`
 
-	Standbys []Copy `json:"standbys"` // standby clusters that replicate from this node
+	Standbys []StandbyLink `json:"standbys"` // standby clusters that replicate from this node
 }
 
 // Gap is a period that no backup covers, in Unix ms.
@@ -153,7 +153,7 @@ func (c *Cluster) voters() (all, up, needed int) {
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; n.Votes {
 			all++
-			if n.Answers {
+			if n.Responding {
 				up++
 			}
 		}

@@ -15,9 +15,9 @@ import (
 // cluster returns a healthy cluster of nodes n1, n2, …, as seen by n1 and with the last node as
 // master, after applying change.
 func cluster(size int, change func(c *status.Cluster)) *status.Cluster {
-	c := &status.Cluster{Seen: "n1", ID: "c", Quorum: true, Master: "n" + string(rune('0'+size))}
+	c := &status.Cluster{ReportedBy: "n1", ID: "c", Quorum: true, Master: "n" + string(rune('0'+size))}
 	for i := range size {
-		n := status.Node{ID: "n" + string(rune('1'+i)), Role: status.Replica, Votes: true, Answers: true, Ready: true}
+		n := status.Node{ID: "n" + string(rune('1'+i)), Role: status.Replica, Votes: true, Responding: true, Ready: true}
 		n.Health.Free, n.Health.Clock = new(int64(20e9)), new(int64(3))
 		c.Nodes = append(c.Nodes, n)
 	}
@@ -29,7 +29,7 @@ func cluster(size int, change func(c *status.Cluster)) *status.Cluster {
 // markDown marks the nodes with the given numbers as unresponsive.
 func markDown(c *status.Cluster, since int64, numbers ...int) {
 	for _, i := range numbers {
-		c.Nodes[i-1].Answers, c.Nodes[i-1].Silent, c.Nodes[i-1].Role = false, since, status.Down
+		c.Nodes[i-1].Responding, c.Nodes[i-1].SilentMillis, c.Nodes[i-1].Role = false, since, status.Down
 	}
 }
 
@@ -47,36 +47,42 @@ func TestAdviceForEachProblem(t *testing.T) {
 		level  status.Level
 		want   string
 	}{
-		{"all responding", 3, func(*status.Cluster) {}, status.Well, "Healthy: n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure."},
-		{"two nodes", 2, func(*status.Cluster) {}, status.Well, "Healthy: n2 is master, 2 of 2 nodes responding. The cluster tolerates no node failure: add a node."},
-		{"one node", 1, func(*status.Cluster) {}, status.Well, "Healthy: n1 is master. A single node tolerates no failures."},
+		{"all responding", 3, func(*status.Cluster) {}, status.Healthy, "Healthy: n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure."},
+		{"two nodes", 2, func(*status.Cluster) {}, status.Healthy, "Healthy: n2 is master, 2 of 2 nodes responding. The cluster tolerates no node failure: add a node."},
+		{"one node", 1, func(*status.Cluster) {}, status.Healthy, "Healthy: n1 is master. A single node tolerates no failures."},
 		{
 			"not bootstrapped", 1, func(c *status.Cluster) { c.ID, c.Master, c.Waiting = "", "", "waiting for n2" },
 			status.NoService, "NO CLUSTER yet. Waiting for n2.",
 		},
 		{
-			"two of three down", 3, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 42_700; markDown(c, 42_900, 2, 3) },
+			"two of three down", 3, func(c *status.Cluster) {
+				c.Quorum, c.Master, c.NoMasterMillis = false, "", 42_700
+				markDown(c, 42_900, 2, 3)
+			},
 			status.NoService, "NO MASTER for 42 s: 1 of 3 nodes responding, 2 required. Start n2 or n3. No acknowledged writes are lost.",
 		},
 		{
-			"one of two just went down", 2, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 400; markDown(c, 700, 2) },
+			"one of two just went down", 2, func(c *status.Cluster) { c.Quorum, c.Master, c.NoMasterMillis = false, "", 400; markDown(c, 700, 2) },
 			status.NoService, "NO MASTER: 1 of 2 nodes responding, 2 required. Start n2. No acknowledged writes are lost.",
 		},
 		{
-			"four of five down", 5, func(c *status.Cluster) { c.Quorum, c.Master, c.Gone = false, "", 300_000; markDown(c, 1, 2, 3, 4, 5) },
+			"four of five down", 5, func(c *status.Cluster) {
+				c.Quorum, c.Master, c.NoMasterMillis = false, "", 300_000
+				markDown(c, 1, 2, 3, 4, 5)
+			},
 			status.NoService, "NO MASTER for 5 min: 1 of 5 nodes responding, 3 required. Start 2 of n2, n3, n4 and n5. No acknowledged writes are lost.",
 		},
 		{
-			"election", 3, func(c *status.Cluster) { c.Master, c.Gone = "", 2000; markDown(c, 2000, 3) },
+			"election", 3, func(c *status.Cluster) { c.Master, c.NoMasterMillis = "", 2000; markDown(c, 2000, 3) },
 			status.NoService, "NO MASTER for 2 s: 2 of 3 nodes responding, enough to elect one. Wait a few seconds. No acknowledged writes are lost.",
 		},
 		{
-			"endless elections", 3, func(c *status.Cluster) { c.Master, c.Gone = "", 90_000 },
+			"endless elections", 3, func(c *status.Cluster) { c.Master, c.NoMasterMillis = "", 90_000 },
 			status.NoService, "NO MASTER for 90 s, despite 3 of 3 nodes responding. Check each node's log for the reason that elections fail. No acknowledged writes are lost.",
 		},
 		{
 			"an election on slow disks", 3, func(c *status.Cluster) {
-				c.Master, c.Gone, c.Nodes[0].Health.SlowSync, c.Nodes[2].Health.SlowSync = "", 6000, 500, 480
+				c.Master, c.NoMasterMillis, c.Nodes[0].Health.SlowSync, c.Nodes[2].Health.SlowSync = "", 6000, 500, 480
 			},
 			status.NoService, "NO MASTER for 6 s. Slow disk: a sync takes 500 ms on n1 and 480 ms on n3. Use a faster disk, ",
 		},
@@ -134,7 +140,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 		},
 		{
 			"expired certificate, no quorum", 3, func(c *status.Cluster) {
-				c.Quorum, c.Master, c.Gone = false, "", 8000
+				c.Quorum, c.Master, c.NoMasterMillis = false, "", 8000
 				markDown(c, 8000, 2, 3)
 				c.Nodes[0].Health.Cert = new(int64(-8))
 			},
@@ -146,65 +152,67 @@ func TestAdviceForEachProblem(t *testing.T) {
 		{"a certificate has expired", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(-5)) }, status.Degraded, "A certificate of n2 has expired. "},
 		{
 			"a standby", 3, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Behind: new(int64(1200))}
+				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Behind: new(int64(1200))}
 			},
-			status.Well, `This cluster is read-only: it is the standby of the cluster at a:1, 1 s behind. To fail over or switch over, run "holdfast standby promote". n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure.`,
+			status.Healthy, `This cluster is read-only: it is the standby of the cluster at a:1, 1 s behind. To fail over or switch over, run "holdfast standby promote". n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure.`,
 		},
 		{
-			"a cluster with a standby", 3, func(c *status.Cluster) { c.Nodes[2].Health.Standbys = []status.Copy{{Host: "10.1.0.1", Behind: 1200}} },
-			status.Well, "Healthy: n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure. The standby at 10.1.0.1 is 1.2 kB behind.",
+			"a cluster with a standby", 3, func(c *status.Cluster) {
+				c.Nodes[2].Health.Standbys = []status.StandbyLink{{Host: "10.1.0.1", Behind: 1200}}
+			},
+			status.Healthy, "Healthy: n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure. The standby at 10.1.0.1 is 1.2 kB behind.",
 		},
 		{
 			"initial sync", 1, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Copying: true}
+				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Copying: true}
 			},
-			status.Well, "This cluster is read-only: it is copying keys from the cluster at a:1 to become its standby. Keep applications on the primary. n1 is master.",
+			status.Healthy, "This cluster is read-only: it is copying keys from the cluster at a:1 to become its standby. Keep applications on the primary. n1 is master.",
 		},
 		{
 			"a standby that has stopped", 1, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Stopped: true, Behind: new(int64(42_000))}
+				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Stopped: true, Behind: new(int64(42_000))}
 			},
 			status.Degraded, "This standby is read-only, and has stopped replicating from the cluster at a:1. ",
 		},
 		{
 			"import starting", 1, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Part: status.Importer, Other: "old:1", Copying: true}
+				c.Standby = &status.Standby{Role: status.Importer, Other: "old:1", Copying: true}
 			},
-			status.Well, "This cluster is read-only: it is copying keys from Redis at old:1. ",
+			status.Healthy, "This cluster is read-only: it is copying keys from Redis at old:1. ",
 		},
 		{
-			"an import", 1, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Importer, Other: "old:1"} },
-			status.Well, `This cluster is read-only: it is replicating from Redis at old:1. Run "holdfast import cutover" when you are ready to move applications. n1 is master.`,
+			"an import", 1, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Importer, Other: "old:1"} },
+			status.Healthy, `This cluster is read-only: it is replicating from Redis at old:1. Run "holdfast import cutover" when you are ready to move applications. n1 is master.`,
 		},
 		{
 			"an import that has stopped", 1, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Part: status.Importer, Other: "old:1", Stopped: true}
+				c.Standby = &status.Standby{Role: status.Importer, Other: "old:1", Stopped: true}
 			},
 			status.Degraded, "This cluster is read-only, and its import from Redis at old:1 has stopped. ",
 		},
 		{
 			"a standby without its source", 3, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Behind: new(int64(42_000))}
+				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Behind: new(int64(42_000))}
 			},
 			status.Degraded, "This standby has been lagging behind the primary at a:1 for 42 s. ",
 		},
 		{
 			"a standby whose clocks are ahead", 3, func(c *status.Cluster) {
-				c.Standby = &status.Standby{Part: status.Follower, Other: "a:1", Behind: new(int64(900)), Ahead: 3_600_000}
+				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Behind: new(int64(900)), Ahead: 3_600_000}
 			},
 			status.Degraded, "This standby's clock is 60 min ahead of the primary at a:1, so sessions would expire early after a promotion. ",
 		},
-		{"promoted without fencing", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Promoted, Other: "a:1"} }, status.Degraded, "The old primary at a:1 has not been fenced since this cluster was promoted, "},
-		{"import from an unreachable source", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Imported, Other: "old:1"} }, status.Degraded, "The Redis server at old:1 has not responded since the cutover, "},
-		{"aborted import", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Aborted, Other: "old:1"} }, status.NoService, "WRITES REJECTED: the import from Redis at old:1 was aborted"},
-		{"fenced", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Part: status.Fenced, Other: "b:1, b:2"} }, status.NoService, "WRITES REJECTED: the sessions have moved to the cluster at b:1, b:2. "},
+		{"promoted without fencing", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Promoted, Other: "a:1"} }, status.Degraded, "The old primary at a:1 has not been fenced since this cluster was promoted, "},
+		{"import from an unreachable source", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Imported, Other: "old:1"} }, status.Degraded, "The Redis server at old:1 has not responded since the cutover, "},
+		{"aborted import", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Aborted, Other: "old:1"} }, status.NoService, "WRITES REJECTED: the import from Redis at old:1 was aborted"},
+		{"fenced", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Fenced, Other: "b:1, b:2"} }, status.NoService, "WRITES REJECTED: the sessions have moved to the cluster at b:1, b:2. "},
 		{"a gap", 3, func(c *status.Cluster) { c.Nodes[2].Health.Gap = &status.Gap{From: 0, To: 7_200_000} }, status.Degraded, "The backups have a gap of 2 h, from 1970-01-01 00:00:00Z to 1970-01-01 02:00:00Z"},
 		{"backups fail", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(720_000)) }, status.Degraded, "The last backup is 12 min old. Check the log of n3"},
-		{"backups work", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(9_000)) }, status.Well, "Healthy"},
-		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(80 * 86400)) }, status.Well, "Healthy"},
+		{"backups work", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(9_000)) }, status.Healthy, "Healthy"},
+		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(80 * 86400)) }, status.Healthy, "Healthy"},
 	} {
 		got := cluster(s.size, s.change).Judge()
-		if (got.Runbook == "") != (s.level == status.Well) || got.Runbook != "" && !strings.Contains(headings, got.Runbook+"\n") {
+		if (got.Runbook == "") != (s.level == status.Healthy) || got.Runbook != "" && !strings.Contains(headings, got.Runbook+"\n") {
 			t.Errorf("%s: the runbook has no section %q", s.name, got.Runbook)
 		}
 		if got.Level != s.level || !strings.HasPrefix(got.Advice, s.want) {
@@ -220,7 +228,7 @@ func TestText(t *testing.T) {
 		markDown(c, 42_000, 1)
 		c.Nodes[0].Health.Free, c.Nodes[0].Health.Clock = nil, nil
 		c.Nodes[1].Address, c.Nodes[1].Version, c.Nodes[1].Health.Cert = "10.0.0.2:6379", "1.2\x1b[31m", new(int64(7_000_000))
-		c.Nodes[1].Health.Past = new(int64(84_000_000))
+		c.Nodes[1].Health.Restorable = new(int64(84_000_000))
 		c.Nodes[2].Health.Backup = new(int64(9_400))
 		c.At = 1_766_500_000_000
 		c.Masters = []status.Change{{Term: 7, Master: "n3", At: 1_766_499_000_000, Why: "n1 did not respond for 260 ms"}}

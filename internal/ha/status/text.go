@@ -24,7 +24,7 @@ func (c *Cluster) Text() string {
 		fmt.Fprintln(table, strings.Join(row[:], "\t"))
 	}
 	_ = table.Flush() // a strings.Builder cannot fail
-	fmt.Fprintf(&b, "\nreported by %s", printable(c.Seen))
+	fmt.Fprintf(&b, "\nreported by %s", printable(c.ReportedBy))
 	if c.At != 0 {
 		fmt.Fprintf(&b, " at %s", formatTime(c.At))
 	}
@@ -65,8 +65,8 @@ const largeSkew = 100 * second
 // row returns the node's table row, with "-" for unknown values.
 func (n *Node) row() Row {
 	cells := Row{n.ID, n.Role, n.Address, n.Version, "now", fmt.Sprint(n.Behind)}
-	if !n.Answers {
-		cells[4] = formatDuration(n.Silent) + " ago"
+	if !n.Responding {
+		cells[4] = formatDuration(n.SilentMillis) + " ago"
 	}
 	if n.Health.Free != nil {
 		cells[6] = formatBytes(*n.Health.Free)
@@ -86,8 +86,8 @@ func (n *Node) row() Row {
 	if n.Health.Backup != nil {
 		cells[9] = formatDuration(*n.Health.Backup) + " ago"
 	}
-	if n.Health.Past != nil {
-		cells[10] = formatDuration(*n.Health.Past) + " ago"
+	if n.Health.Restorable != nil {
+		cells[10] = formatDuration(*n.Health.Restorable) + " ago"
 	}
 	for i := range cells {
 		if cells[i] == "" {

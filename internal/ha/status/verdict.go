@@ -15,7 +15,7 @@ type Level int
 
 // Severity levels.
 const (
-	Well      Level = iota
+	Healthy   Level = iota
 	Degraded        // clients are served, but action is needed
 	NoService       // there is no master, or it rejects writes
 )
@@ -81,11 +81,11 @@ func (c *Cluster) Judge() Verdict {
 			return Verdict{s.level, advice, s.section}
 		}
 	}
-	return Verdict{Level: Well, Advice: c.healthyAdvice()}
+	return Verdict{Level: Healthy, Advice: c.healthyAdvice()}
 }
 
-// faultTolerance describes the master and how many node failures the cluster tolerates.
-func (c *Cluster) faultTolerance() string {
+// toleranceText describes the master and how many node failures the cluster tolerates.
+func (c *Cluster) toleranceText() string {
 	all, up, needed := c.voters()
 	switch spare := up - needed; {
 	case all == 1:
@@ -112,7 +112,7 @@ func noQuorum(c *Cluster) string {
 	if c.Quorum || up >= needed {
 		return ""
 	}
-	down := c.nodeIDs(func(n *Node) bool { return n.Votes && !n.Answers })
+	down := c.nodeIDs(func(n *Node) bool { return n.Votes && !n.Responding })
 	start := joinNames(down, "and")
 	switch missing := needed - up; {
 	case missing == 1:
@@ -120,7 +120,7 @@ func noQuorum(c *Cluster) string {
 	case missing < len(down):
 		start = fmt.Sprintf("%d of %s", missing, joinNames(down, "and"))
 	}
-	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s No acknowledged writes are lost.", forDuration(c.Gone), responding(up, all), needed, c.remedy("Start "+start+"."))
+	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all), needed, c.remedy("Start "+start+"."))
 }
 
 // ifCertExpired limits a check for unresponsive nodes to the case that a certificate has expired,
@@ -156,10 +156,10 @@ func noMaster(c *Cluster) string {
 	switch {
 	case c.Master != "":
 		return ""
-	case c.Gone < longElection:
-		return fmt.Sprintf("NO MASTER%s: %s, enough to elect one. Wait a few seconds. No acknowledged writes are lost.", forDuration(c.Gone), responding(up, all))
+	case c.NoMasterMillis < longElection:
+		return fmt.Sprintf("NO MASTER%s: %s, enough to elect one. Wait a few seconds. No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all))
 	}
-	return fmt.Sprintf("NO MASTER%s, despite %s. Check each node's log for the reason that elections fail. No acknowledged writes are lost.", forDuration(c.Gone), responding(up, all))
+	return fmt.Sprintf("NO MASTER%s, despite %s. Check each node's log for the reason that elections fail. No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all))
 }
 
 func writesStalled(c *Cluster) string {
@@ -265,7 +265,7 @@ func (c *Cluster) pausesMajority() bool {
 
 // votersPast counts the responding voters that have applied a request.
 func (c *Cluster) votersPast(request string) int {
-	return len(c.nodeIDs(func(n *Node) bool { return n.Votes && n.Answers && n.hasApplied(request) }))
+	return len(c.nodeIDs(func(n *Node) bool { return n.Votes && n.Responding && n.hasApplied(request) }))
 }
 
 // hasApplied reports whether the node has applied the entry of a request with ID TERM-INDEX-UNIT.
@@ -286,8 +286,8 @@ func unresponsive(c *Cluster) string {
 	var ids []string
 	var longest int64
 	for i := range c.Nodes {
-		if n := &c.Nodes[i]; !n.Answers {
-			ids, longest = append(ids, n.ID), max(longest, n.Silent)
+		if n := &c.Nodes[i]; !n.Responding {
+			ids, longest = append(ids, n.ID), max(longest, n.SilentMillis)
 		}
 	}
 	if len(ids) == 0 {
@@ -341,7 +341,7 @@ func slowElection(c *Cluster) string {
 	if c.Master != "" || advice == "" {
 		return ""
 	}
-	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes are lost.", forDuration(c.Gone), advice)
+	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes are lost.", forDuration(c.NoMasterMillis), advice)
 }
 
 // majoritySkew reports a majority of clocks that differ from cluster time, which will follow them.

@@ -131,7 +131,7 @@ func (u *Manager) merge(ctx context.Context) bool {
 		return false
 	}
 	args := u.addMissingCommand()
-	if len(args) == len(command.ShareUsers(command.UsersMissing, nil)) {
+	if len(args) == len(command.ShareUsers(command.UsersAddMissing, nil)) {
 		return true
 	}
 	err := u.change(ctx, args)
@@ -153,7 +153,7 @@ func (u *Manager) addMissingCommand() []string {
 			list = append(list, user)
 		}
 	}
-	return command.ShareUsers(command.UsersMissing, list)
+	return command.ShareUsers(command.UsersAddMissing, list)
 }
 
 // configuredUsers iterates over the configured users, skipping an unmodified "default".
@@ -242,7 +242,7 @@ func (u *Manager) Execute(ctx context.Context, cmd []string) error {
 		return nil
 	}
 	err := resp.Error(r.Reply.Bytes())
-	if r.Outcome == command.Refused && err == resp.ErrReadOnly {
+	if r.Outcome == command.Rejected && err == resp.ErrReadOnly {
 		return mastership.ErrNotMaster
 	}
 	return err
@@ -278,7 +278,7 @@ func (u *Manager) Load(ctx context.Context) error {
 	if replicated := u.cfg.Store.Users(); replicated != nil && acl.Join(list...).Find(acl.DefaultName) == nil {
 		configured = configured.With(replicated.Find(acl.DefaultName))
 	}
-	if err := u.change(ctx, command.ShareUsers(command.UsersOnly, slices.Collect(configured.All()))); err != nil {
+	if err := u.change(ctx, command.ShareUsers(command.UsersReplace, slices.Collect(configured.All()))); err != nil {
 		return err
 	}
 	u.Saved(configured)

@@ -179,12 +179,12 @@ func (m streamApplier) scratch(effects []command.Effect, limit int64) (*scratchS
 
 // runInScratch executes one effect. left is what all may still cost. The error is "" if there is none.
 func (m streamApplier) runInScratch(a *scratchStore, e *command.Effect, left *int64) resp.Error {
-	args := command.ImportStep(a.Import().Change, command.Progress{}, *e)
+	args := command.ImportStep(a.Import().Version, command.Progress{}, *e)
 	step := command.Call{Spec: m.cfg.Table.ByName(string(args[0])), Args: args}
 	var reply resp.Value
 	a.Update(m.cfg.Log.Now(), 0, func(tx *store.Tx) {
 		tx.Spend(-*left)
-		reply = step.Write(tx, command.Unobserved{})
+		reply = step.Write(tx, command.NopObserver{})
 		*left = tx.Left() - store.MaxWork
 	})
 	if !reply.IsError() {
@@ -210,7 +210,7 @@ func (a *scratchStore) take(from *store.Store, spec *command.Spec, e *command.Ef
 		taken[name] = true
 		from.View(never, e.DB, func(r *store.Reader) {
 			if e := r.Peek(e.Args[at.Pos]); e != nil {
-				a.keys = append(a.keys, store.Record{DB: r.DB(), Key: e.Key(), Value: e.Value(), Deadline: e.Deadline()})
+				a.keys = append(a.keys, store.Record{DB: r.DB(), Key: e.Key(), Value: e.Value(), ExpireTime: e.ExpireTime()})
 			}
 		})
 	}
@@ -223,8 +223,8 @@ func (a *scratchStore) fill(sys store.System, now *store.Import) {
 		tx.SetImport(now)
 		for i := range a.keys {
 			k := &a.keys[i]
-			tx.Next(k.DB)
-			tx.Set([]byte(k.Key), k.Value, k.Deadline)
+			tx.BeginNested(k.DB)
+			tx.Set([]byte(k.Key), k.Value, k.ExpireTime)
 		}
 		a.before = tx.System().Ops
 	})
@@ -250,7 +250,7 @@ func (a *scratchStore) differences(changed func(r *rdb.Record) error, do func(e 
 			if k.Version <= a.before {
 				return nil
 			}
-			return changed(&rdb.Record{DB: db, Key: []byte(k.Key), Deadline: k.Deadline, Payload: command.Payload(k.Value, 0)})
+			return changed(&rdb.Record{DB: db, Key: []byte(k.Key), Deadline: k.ExpireTime, Payload: command.DumpPayload(k.Value, 0)})
 		})
 		if err != nil {
 			return err

@@ -306,11 +306,11 @@ func TestLibrariesComeTogether(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		before := d.cfg.Store.Import().Change
+		before := d.cfg.Store.Import().Version
 		if err := d.load(t.Context(), &set, 0); err != nil {
 			t.Fatal(err)
 		}
-		if steps := d.cfg.Store.Import().Change - before; steps > uint64(limit) {
+		if steps := d.cfg.Store.Import().Version - before; steps > uint64(limit) {
 			t.Errorf("%d libraries of %d bytes took %d steps", n, size, steps)
 		}
 		if got := len(d.app.MustDo(t, "FUNCTION", "LIST").Elems); got != n {

@@ -24,7 +24,9 @@ import (
 var _ adminapi.Importer = (*Importer)(nil)
 
 // Barred returns an error if an import or a fence blocks client writes.
-func (m *Importer) Barred() error { return command.Barred(m.cfg.Store.Import(), m.cfg.Store.Fence()) }
+func (m *Importer) Barred() error {
+	return command.CheckWritable(m.cfg.Store.Import(), m.cfg.Store.Fence())
+}
 
 // Start inspects the source and starts replicating from it, provided that all its data is supported.
 func (m *Importer) Start(ctx context.Context, from adminapi.ImportSource) (remark string, err error) {
@@ -86,15 +88,15 @@ func (m *Importer) keys() (all int) {
 func (m *Importer) inspect(ctx context.Context, next *store.Import) (remark string, err error) {
 	server := m.server(next.Source)
 	watched, err := m.ask(ctx, server, next)
-	if err == nil && next.Way == store.ImportStream {
+	if err == nil && next.Mode == store.ImportStream {
 		err = m.survey(ctx, server)
 	}
 	if errors.Is(err, psyncclient.ErrRefused) {
-		next.Way = store.ImportScan
+		next.Mode = store.ImportScan
 		remark = "this Redis cannot be followed as by a replica. Its keys are read again and again: see IMPORT STATUS before the cut-over"
 		err = nil
 	}
-	if err == nil && next.Way != store.ImportStream {
+	if err == nil && next.Mode != store.ImportStream {
 		err = m.surveyKeys(ctx, next)
 	}
 	if err != nil {
@@ -122,12 +124,12 @@ func (o otherServers) ask(ctx context.Context, server *psyncclient.Server, next 
 	switch {
 	case about["holdfast_version"] != "" || mode == "sentinel":
 		return false, fmt.Errorf("it is no Redis, but runs in mode %q", mode)
-	case mode == "cluster" && next.Way != store.ImportCluster:
+	case mode == "cluster" && next.Mode != store.ImportCluster:
 		return false, errors.New("it belongs to a Redis Cluster: begin with --from-cluster")
-	case next.Way == store.ImportCluster:
+	case next.Mode == store.ImportCluster:
 		return false, nil
 	}
-	if _, err := c.End(ctx); err != nil || next.Way != store.ImportStream {
+	if _, err := c.End(ctx); err != nil || next.Mode != store.ImportStream {
 		return false, err
 	}
 	if majorVersion(about) < 7 { // they send TTLs instead of deadlines
@@ -143,7 +145,7 @@ func (o otherServers) ask(ctx context.Context, server *psyncclient.Server, next 
 
 // survey reads everything that a Redis has, as a replica does, and returns what cannot be taken.
 func (m *Importer) survey(ctx context.Context, server *psyncclient.Server) error {
-	link, err := server.Follow(ctx, psyncclient.Place{}, m.cfg.Memory.Budget())
+	link, err := server.Follow(ctx, psyncclient.Position{}, m.cfg.Memory.Budget())
 	if err != nil {
 		return err
 	}
@@ -247,7 +249,7 @@ func (m *Importer) refusesLibrary(code []byte) string {
 	}
 	var reply resp.Value
 	store.New(1).Update(1, 1, func(tx *store.Tx) {
-		reply = (&command.Call{Spec: spec, Args: args}).Write(tx, command.Unobserved{})
+		reply = (&command.Call{Spec: spec, Args: args}).Write(tx, command.NopObserver{})
 	})
 	if reply.IsError() {
 		return "library of functions that does not load: " + string(reply.Bytes())
@@ -281,19 +283,19 @@ func (m *Importer) abort(ctx context.Context) (remark string, err error) {
 		return "", errNoImport
 	case now.Phase == store.ImportAborted:
 		return m.forget(ctx, now)
-	case now.Phase == store.ImportTaken && !now.IsStandby():
+	case now.Phase == store.ImportTakenOver && !now.IsStandby():
 		return m.forgetOld(ctx, now)
 	}
 	effects := emptying()
-	keeps := now.IsStandby() && now.Complete != 0
+	keeps := now.IsStandby() && now.CompleteUntil != 0
 	if keeps {
 		effects = m.leftovers()
 	}
 	err = m.replace(ctx, func(now *store.Import) (*store.Import, error) {
 		switch {
-		case !now.Follows():
+		case !now.IsFollowing():
 			return nil, errTaken
-		case !keeps && now.IsStandby() && now.Complete != 0:
+		case !keeps && now.IsStandby() && now.CompleteUntil != 0:
 			return nil, errors.New("all keys are here since a moment: try again, and they are kept")
 		}
 		next := *now
@@ -344,7 +346,7 @@ var phases = map[store.ImportPhase]struct{ name, next string }{
 	store.ImportFollowing: {"following", "The cluster has everything. When applications can be moved, send IMPORT CUTOVER."},
 	store.ImportFenced:    {"cut-over", "The Redis holds up writes. Wait some seconds."},
 	store.ImportStopped:   {"stopped", "IMPORT ABORT ends the import. The Redis has all data and takes the writes."},
-	store.ImportTaken: {"taken over", "The cluster takes the writes. Lead applications here. The Redis must refuse writes, and cannot be reached: " +
+	store.ImportTakenOver: {"taken over", "The cluster takes the writes. Lead applications here. The Redis must refuse writes, and cannot be reached: " +
 		"if it exists no more, IMPORT ABORT has the cluster forget it."},
 	store.ImportDone: {"done", "The cluster takes the writes. Lead applications here, and stop the Redis."},
 	store.ImportAborted: {"aborted", "The Redis has the sessions, so nobody can write here. Begin another import, or send IMPORT ABORT once more: " +
@@ -374,11 +376,11 @@ func (m *Importer) Status(ctx context.Context) []adminapi.Pair {
 		{Name: "keys-copied", Value: number(now.Keys)},
 		{Name: "offset", Value: number(now.Offset)},
 	}
-	if now.Follows() && now.Phase != store.ImportStopped && m.cfg.Cluster.IsMaster() {
+	if now.IsFollowing() && now.Phase != store.ImportStopped && m.cfg.Cluster.IsMaster() {
 		list = append(list, m.progress(ctx, now)...)
 	}
-	if now.Problem != "" {
-		list = append(list, adminapi.Pair{Name: "trouble", Value: now.Problem})
+	if now.StopReason != "" {
+		list = append(list, adminapi.Pair{Name: "trouble", Value: now.StopReason})
 	}
 	if open := openFences(now); len(open) > 0 {
 		var addrs []string

@@ -23,17 +23,17 @@ func (m *Importer) copy(ctx context.Context, link *psyncclient.Link, began int64
 		switch {
 		case now.Phase == store.ImportFenced:
 			return errors.New("all keys are sent again, so the cut-over must end first")
-		case !now.Follows():
+		case !now.IsFollowing():
 			return errImportEnded
 		}
-		if now.Complete != 0 { // otherwise this node remembers another import
-			now.Complete = max(now.Complete, complete)
+		if now.CompleteUntil != 0 { // otherwise this node remembers another import
+			now.CompleteUntil = max(now.CompleteUntil, complete)
 		}
 		if !link.Changes { // from now on the keys are a mixture
 			now.Standby.Mark = ""
 		}
 		now.Phase, now.Keys = store.ImportCopying, 0
-		now.History, now.Offset, now.DB = link.Place().History, link.Place().Offset, 0
+		now.ReplicationID, now.Offset, now.DB = link.Position().History, link.Position().Offset, 0
 		return nil
 	})
 	if err != nil {
@@ -41,7 +41,7 @@ func (m *Importer) copy(ctx context.Context, link *psyncclient.Link, began int64
 	}
 	var before uint64 // the youngest version of an earlier copy
 	m.cfg.Store.View(0, 0, func(r *store.Reader) { before = r.System().Ops })
-	c := copier{ctx: ctx, m: m, offset: link.Place().Offset}
+	c := copier{ctx: ctx, m: m, offset: link.Position().Offset}
 	libraries := librarySet{}
 	limit := m.cfg.Settings.Config().MaxEntryBytes
 	if err := link.Copy(limit, func(r *rdb.Record) error {
@@ -62,7 +62,7 @@ func (m *Importer) copy(ctx context.Context, link *psyncclient.Link, began int64
 	if err := c.deleteStale(before, link); err != nil {
 		return err
 	}
-	return m.setPhase(ctx, store.ImportCopying, store.ImportFollowing, func(now *store.Import) { now.Complete = began })
+	return m.setPhase(ctx, store.ImportCopying, store.ImportFollowing, func(now *store.Import) { now.CompleteUntil = began })
 }
 
 // copier gathers the keys of a copy into steps.

@@ -64,7 +64,7 @@ func (m *Importer) Cutover(ctx context.Context, say adminapi.CutoverOptions) err
 		return errIsStandby
 	case say.AcceptLoss:
 		return m.forceCutover(soon, now)
-	case now != nil && now.Way != store.ImportStream:
+	case now != nil && now.Mode != store.ImportStream:
 		return m.cutoverScanned(ctx, now, say.Stopped)
 	case say.Stopped:
 		return errors.New("the cluster has every change at once: applications need not be stopped")
@@ -135,7 +135,7 @@ func closeAll(old []oldServer) {
 func (m cutover) holdAll(ctx context.Context, now *store.Import) (old []oldServer, err error) {
 	addrs := []string{now.Source}
 	switch {
-	case now.Way == store.ImportCluster:
+	case now.Mode == store.ImportCluster:
 		nodes, err := m.clusterNodes(ctx, now.Source)
 		if err != nil {
 			return nil, err
@@ -158,7 +158,7 @@ func (m cutover) holdAll(ctx context.Context, now *store.Import) (old []oldServe
 			return old, err
 		}
 	}
-	if now.Way != store.ImportCluster {
+	if now.Mode != store.ImportCluster {
 		if _, err := old[0].End(ctx); err != nil { // an operator may have made another one the master
 			return old, fmt.Errorf("the Redis at %s: %w", now.Source, err)
 		}
@@ -178,10 +178,10 @@ func (m cutover) mayCutOver(now *store.Import) error {
 	switch {
 	case now == nil, now.Phase == store.ImportAborted:
 		return errNoImport
-	case now.Phase >= store.ImportTaken:
+	case now.Phase >= store.ImportTakenOver:
 		return errTaken
 	case now.Phase == store.ImportStopped:
-		return fmt.Errorf("the import has stopped: %s", now.Problem)
+		return fmt.Errorf("the import has stopped: %s", now.StopReason)
 	}
 	if trouble := m.trouble.Load(); trouble != nil {
 		wait := ""
@@ -236,17 +236,17 @@ func (m cutover) take(ctx context.Context, old []oldServer) error {
 		if now.Phase != store.ImportFenced {
 			return errImportEnded
 		}
-		now.Phase = store.ImportTaken
+		now.Phase = store.ImportTakenOver
 		return nil
 	})
 }
 
 // awaitAll waits until everything is applied that the Redis has sent until now, and returns the offset after that.
-func (m *Importer) awaitAll(ctx context.Context, c *psyncclient.Client) (end psyncclient.Place, err error) {
+func (m *Importer) awaitAll(ctx context.Context, c *psyncclient.Client) (end psyncclient.Position, err error) {
 	if end, err = c.End(ctx); err != nil {
 		return end, err
 	}
-	if now := m.cfg.Store.Import(); now == nil || now.History != end.History {
+	if now := m.cfg.Store.Import(); now == nil || now.ReplicationID != end.History {
 		return end, errors.New("the Redis at this address is another one than before, or has been restarted")
 	}
 	if err := m.awaitOffset(ctx, end.Offset); err != nil {
@@ -294,7 +294,7 @@ func (m *Importer) release(ctx context.Context, now *store.Import) error {
 		}
 		switch err := m.retire(ctx, f.Addr); {
 		case err == nil:
-		case f.Addr == now.Source || now.Way == store.ImportCluster:
+		case f.Addr == now.Source || now.Mode == store.ImportCluster:
 			return fmt.Errorf("the old Redis at %s: %w", f.Addr, err)
 		default:
 			m.cfg.Logger.Warn("an old replica may still serve reads: stop it", "addr", f.Addr, "err", err)

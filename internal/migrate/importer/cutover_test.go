@@ -23,7 +23,7 @@ func TestSentinelsOfADeadRedisLeadToTheCluster(t *testing.T) {
 	sentinel := testkit.StartSentinel(t, old, name)
 	i := startNode(t, NodeOptions{Sentinel: true})
 	old.Kill9()
-	taken := &store.Import{Phase: store.ImportTaken, Source: old.Addr(), Sentinel: []string{sentinel.Addr()}, Name: name}
+	taken := &store.Import{Phase: store.ImportTakenOver, Source: old.Addr(), Sentinel: []string{sentinel.Addr()}, Name: name}
 	// A former master has died before the Sentinel forgot the old servers.
 	m := i.importer
 	self, _ := m.cfg.Cluster.Self()
@@ -56,7 +56,7 @@ func TestATakeoverInDoubtIsEnded(t *testing.T) {
 	i.here.MustDo(t, "IMPORT", "START", old.Addr())
 	i.wait("following")
 	m := i.importer
-	if err := m.change(t.Context(), func(now *store.Import) error { now.Phase = store.ImportTaken; return nil }); err != nil {
+	if err := m.change(t.Context(), func(now *store.Import) error { now.Phase = store.ImportTakenOver; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.endCutover(t.Context(), errors.New("in doubt")); err != nil {
@@ -71,7 +71,7 @@ func TestARedisThatNeverReturnsIsForgotten(t *testing.T) {
 	t.Parallel()
 	i, gone := newImporting(t), testkit.Loopback(testkit.Ports(t))
 	err := i.importer.replace(t.Context(), func(*store.Import) (*store.Import, error) {
-		return &store.Import{Phase: store.ImportTaken, Source: gone, Fence: []fence{{Addr: gone, Replicas: "0", Lag: "10"}}}, nil
+		return &store.Import{Phase: store.ImportTakenOver, Source: gone, Fence: []fence{{Addr: gone, Replicas: "0", Lag: "10"}}}, nil
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestOldClientsAreClosedOnce(t *testing.T) {
 	i.wait("following")
 	m := i.importer
 	if err := m.change(t.Context(), func(now *store.Import) error {
-		now.Phase, now.Fence = store.ImportTaken, []fence{{Addr: old.Addr(), Replicas: "0", Lag: "10"}}
+		now.Phase, now.Fence = store.ImportTakenOver, []fence{{Addr: old.Addr(), Replicas: "0", Lag: "10"}}
 		return nil
 	}); err != nil {
 		t.Fatal(err)

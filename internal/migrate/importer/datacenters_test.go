@@ -69,7 +69,7 @@ func TestClocksOfDataCentresMayDiffer(t *testing.T) {
 	}
 	second.alter(t, func(now *store.Import) { now.Sentinel = []string{first.addr} })
 	second.told(t)
-	if f := first.cfg.Store.Fence(); !f.Forked || f.At == 0 || f.At > cut {
+	if f := first.cfg.Store.Fence(); !f.Forked || f.CompleteUntil == 0 || f.CompleteUntil > cut {
 		t.Errorf("the connection ended at %d, and the fence of the source is %+v", cut, f)
 	}
 }
@@ -135,7 +135,7 @@ func TestClustersHearOfPromotionsHoursLater(t *testing.T) {
 	if moves := third.cfg.Store.Import().Standby.Moves; moves != 2 {
 		t.Errorf("the sessions have moved %d times, want 2", moves)
 	}
-	third.alter(t, func(now *store.Import) { now.Standby.Unaware = nil }) // it tells the second one, and that tells the first
+	third.alter(t, func(now *store.Import) { now.Standby.Unfenced = nil }) // it tells the second one, and that tells the first
 	third.disconnect()
 	third.told(t)
 	if err := second.Follow(t.Context(), []string{third.addr}, true); err == nil || !strings.Contains(err.Error(), "STANDBY STOP") {
@@ -159,14 +159,14 @@ func TestStandbysTellTheSourceOfALostSource(t *testing.T) {
 	third.leave(t)
 	third.forcePromote(t)
 	third.alter(t, func(now *store.Import) {
-		now.Standby.Unaware = parseUnfenced(strings.ReplaceAll(formatUnfenced(now.Standby.Unaware), strings.Join(unreached, ","), first.addr), 0)
+		now.Standby.Unfenced = parseUnfenced(strings.ReplaceAll(formatUnfenced(now.Standby.Unfenced), strings.Join(unreached, ","), first.addr), 0)
 	}) // it returns
 	testkit.Eventually(t, soon, "the first cluster has heard", func() error {
 		now := third.cfg.Store.Import()
-		return testkit.Check(len(now.Standby.Unaware) == 0, "%+v", now)
+		return testkit.Check(len(now.Standby.Unfenced) == 0, "%+v", now)
 	})
 	first.refuses(t, third.addr)
-	if now := third.cfg.Store.Import(); now.Phase != store.ImportTaken {
+	if now := third.cfg.Store.Import(); now.Phase != store.ImportTakenOver {
 		t.Errorf("it does not tell the second cluster any more: %+v", now)
 	}
 }
@@ -188,16 +188,16 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 		move[0].follow(t, move[1])
 	}
 	second.alter(t, func(now *store.Import) {
-		now.Standby.Unaware = parseUnfenced(strings.ReplaceAll(formatUnfenced(now.Standby.Unaware), strings.Join(unreached, ","), first.addr), 0)
+		now.Standby.Unfenced = parseUnfenced(strings.ReplaceAll(formatUnfenced(now.Standby.Unfenced), strings.Join(unreached, ","), first.addr), 0)
 	}) // it returns
 	second.told(t)
 	first.refuses(t, second.addr)
 
 	// Then the second one is lost, and the first takes over again. The third may hear of it late, and tells what was before.
-	before := unfencedCluster{ID: first.cfg.Cluster.ID(), Nodes: []string{first.addr}, Since: second.cfg.Store.Import().Complete}
-	fence := &store.Fence{Where: second.addr, Cluster: second.cfg.Cluster.ID(), Moves: second.cfg.Store.Import().Standby.Moves}
+	before := unfencedCluster{ID: first.cfg.Cluster.ID(), Nodes: []string{first.addr}, Since: second.cfg.Store.Import().CompleteUntil}
+	fence := &store.Fence{Addrs: second.addr, Cluster: second.cfg.Cluster.ID(), Moves: second.cfg.Store.Import().Standby.Moves}
 	first.lose(t)
-	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.cfg.Store.Fence().At}); err != nil {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.cfg.Store.Fence().CompleteUntil}); err != nil {
 		t.Fatal(err)
 	}
 	if err := third.passOn(t.Context(), before, fence); err != nil {

@@ -77,7 +77,7 @@ func openFences(now *store.Import) []fence {
 	switch {
 	case now == nil:
 		return nil
-	case now.Phase == store.ImportTaken, now.Phase == store.ImportDone:
+	case now.Phase == store.ImportTakenOver, now.Phase == store.ImportDone:
 		return leftFences(now.Fence, now.Cluster)
 	}
 	return now.Fence
@@ -217,7 +217,7 @@ func (m *Importer) unfence(ctx context.Context) error {
 	switch {
 	case now == nil:
 		return errNoImport
-	case now.Phase == store.ImportTaken, now.Phase == store.ImportDone:
+	case now.Phase == store.ImportTakenOver, now.Phase == store.ImportDone:
 		return errTaken
 	}
 	return m.free(ctx, without(now.Fence, func(f fence) bool { return f.Cluster != now.Cluster }))
@@ -306,7 +306,7 @@ func (m *Importer) ReconcileFences(ctx context.Context) error {
 			said = text
 			m.cfg.Logger.Warn("a server may refuse writes after a cut-over that has failed, until it can be reached", "err", err)
 		}
-		clock.Pause(ctx, importRetry)
+		clock.Sleep(ctx, importRetry)
 		wake.Notify(m.fenced)
 	}
 }

@@ -14,10 +14,10 @@ import (
 
 // missing says what a cluster lacks that takes over without asking the Redis.
 func (m *Importer) missing(now *store.Import) string {
-	if now.Complete == 0 {
+	if now.CompleteUntil == 0 {
 		return fmt.Sprintf("the cluster has %d keys of it, and not all", now.Keys)
 	}
-	age := (m.cfg.Log.Now()-max(now.Complete, m.complete.Load()))/1000 + 1
+	age := (m.cfg.Log.Now()-max(now.CompleteUntil, m.complete.Load()))/1000 + 1
 	mixed := ""
 	if now.Phase == store.ImportCopying {
 		mixed = ", and some keys are newer than others, because all were being copied again"
@@ -31,7 +31,7 @@ func (m *Importer) forceCutover(ctx context.Context, now *store.Import) error {
 	switch {
 	case now == nil, now.Phase == store.ImportAborted:
 		return errNoImport
-	case !now.Follows():
+	case !now.IsFollowing():
 		return errTaken
 	}
 	source, err := m.locate(ctx, now)
@@ -49,13 +49,13 @@ func (m *Importer) forceCutover(ctx context.Context, now *store.Import) error {
 	lost := m.missing(now)
 	leftovers := m.leftovers()
 	err = m.change(ctx, func(now *store.Import) error {
-		if !now.Follows() {
+		if !now.IsFollowing() {
 			return errTaken
 		}
 		if !isFenced(now, now.Source) {
 			now.Fence = append(slices.Clip(now.Fence), fence{Addr: now.Source, Replicas: "0", Lag: "10"})
 		}
-		now.Phase = store.ImportTaken
+		now.Phase = store.ImportTakenOver
 		return nil
 	}, leftovers...)
 	if err != nil {

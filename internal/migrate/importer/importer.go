@@ -88,7 +88,7 @@ func New(cfg Config) *Importer {
 func (m *Importer) Refresh() {
 	if m.cfg.Cluster.IsMaster() {
 		now := m.cfg.Store.Import()
-		if now.Follows() || now != nil && now.Phase == store.ImportTaken || m.due(now) {
+		if now.IsFollowing() || now != nil && now.Phase == store.ImportTakenOver || m.due(now) {
 			wake.Notify(m.notify)
 		}
 		if isOpen(now) {
@@ -130,7 +130,7 @@ func (m *Importer) Run(ctx context.Context) error {
 			if now := m.cfg.Store.Import(); now == nil || now.Phase != store.ImportCopying {
 				wait = importRetry
 			}
-			clock.Pause(ctx, wait)
+			clock.Sleep(ctx, wait)
 			wait = min(2*wait, copyRetry)
 			wake.Notify(m.notify)
 		}
@@ -153,7 +153,7 @@ func (m *Importer) work(ctx context.Context) error {
 		return nil
 	case now.Phase == store.ImportDone:
 		return m.inform(ctx, now)
-	case now.Phase == store.ImportTaken:
+	case now.Phase == store.ImportTakenOver:
 		return m.release(ctx, now)
 	}
 	act := m.follow
@@ -165,10 +165,10 @@ func (m *Importer) work(ctx context.Context) error {
 		m.cfg.Logger.Error("the import from "+nameOf(now)+" has stopped", "err", err)
 		defer m.moved.Broadcast() // a cut-over need not wait any more
 		return m.change(ctx, func(now *store.Import) error {
-			if !now.Follows() {
+			if !now.IsFollowing() {
 				return errImportEnded
 			}
-			now.Phase, now.Problem = store.ImportStopped, stop.reason[:min(len(stop.reason), longestProblem)]
+			now.Phase, now.StopReason = store.ImportStopped, stop.reason[:min(len(stop.reason), longestProblem)]
 			return nil
 		})
 	}
@@ -187,12 +187,12 @@ func nameOf(now *store.Import) string {
 func (m *Importer) follow(ctx context.Context) error {
 	began := m.cfg.Log.Now() // before currentImport: a former master may lack what was written after that
 	now, err := m.currentImport(ctx)
-	if err != nil || !now.Follows() {
+	if err != nil || !now.IsFollowing() {
 		return err
 	}
-	from := psyncclient.Place{Mark: now.Standby.Mark, Keys: m.keys(), Clock: began}
+	from := psyncclient.Position{Mark: now.Standby.Mark, Keys: m.keys(), Clock: began}
 	if now.Phase != store.ImportCopying {
-		from.History, from.Offset, from.DB = now.History, now.Offset, now.DB
+		from.History, from.Offset, from.DB = now.ReplicationID, now.Offset, now.DB
 	}
 	var dating sync.WaitGroup
 	defer dating.Wait()
@@ -208,7 +208,7 @@ func (m *Importer) follow(ctx context.Context) error {
 	if link.Full {
 		err = m.copy(ctx, link, began)
 	} else {
-		err = m.resume(ctx, now.Offset, link.Place().History)
+		err = m.resume(ctx, now.Offset, link.Position().History)
 	}
 	if err != nil {
 		return err
@@ -216,15 +216,15 @@ func (m *Importer) follow(ctx context.Context) error {
 	m.cfg.Logger.Info("following "+nameOf(now), "addr", now.Source, "copied", link.Full)
 	dating.Go(func() {
 		err := m.date(ctx, now.Source)
-		for !now.IsStandby() && !errors.Is(err, psyncclient.ErrNoMaster) && clock.Pause(ctx, dateEvery) { // its connection may end alone
+		for !now.IsStandby() && !errors.Is(err, psyncclient.ErrNoMaster) && clock.Sleep(ctx, dateEvery) { // its connection may end alone
 			err = m.date(ctx, now.Source)
 		}
 		end() // another server may be the master there
 	})
-	applied := link.Place().Offset // by this node, as the master that it is now
+	applied := link.Position().Offset // by this node, as the master that it is now
 	for {
-		m.reach(link.Place().Offset)
-		link.Ack(link.Place().Offset)
+		m.reach(link.Position().Offset)
+		link.Ack(link.Position().Offset)
 		steps, err := link.Next()
 		if errors.Is(err, psyncclient.ErrStream) {
 			return streamApplier{m}.copyAgain(ctx, err)
@@ -251,7 +251,7 @@ func (m *Importer) resume(ctx context.Context, offset int64, history string) err
 		if now.Offset != offset || now.Phase == store.ImportCopying {
 			return errors.New("the cluster has more of the stream than it seemed")
 		}
-		now.History = history
+		now.ReplicationID = history
 		return nil
 	})
 }
@@ -259,7 +259,7 @@ func (m *Importer) resume(ctx context.Context, offset int64, history string) err
 // currentImport is the import with the Redis that has the role of the master now.
 func (m *Importer) currentImport(ctx context.Context) (*store.Import, error) {
 	now := m.cfg.Store.Import()
-	if !now.Follows() {
+	if !now.IsFollowing() {
 		return now, nil
 	}
 	source, nodes, err := m.whereabouts(ctx, now)
@@ -316,16 +316,16 @@ func (m *Importer) date(ctx context.Context, source string) error {
 		if !m.cfg.Store.Import().IsStandby() {
 			m.complete.Store(at)
 		} else if err := m.change(ctx, func(now *store.Import) error { // the operator may ask another node, when this one is lost, too
-			if !now.Follows() { // it has taken over meanwhile, and has its own number of moves
+			if !now.IsFollowing() { // it has taken over meanwhile, and has its own number of moves
 				return errImportEnded
 			}
-			now.Complete, now.Standby.Mark, now.Standby.Moves, now.Standby.Ahead = max(now.Complete, at), end.Mark, other.moves, max(0, other.minAhead)
-			now.Standby.Unaware = other.tells
+			now.CompleteUntil, now.Standby.Mark, now.Standby.Moves, now.Standby.ClockSkew = max(now.CompleteUntil, at), end.Mark, other.moves, max(0, other.minAhead)
+			now.Standby.Unfenced = other.tells
 			return nil
 		}); err != nil {
 			return err
 		}
-		if !clock.Pause(ctx, dateEvery) {
+		if !clock.Sleep(ctx, dateEvery) {
 			return ctx.Err()
 		}
 	}
@@ -338,7 +338,7 @@ func (m *Importer) awaitOffset(ctx context.Context, offset int64) error {
 		if m.reached.Load() >= offset {
 			return nil
 		}
-		if now := m.cfg.Store.Import(); !now.Follows() || now.Phase == store.ImportStopped {
+		if now := m.cfg.Store.Import(); !now.IsFollowing() || now.Phase == store.ImportStopped {
 			return errImportEnded
 		}
 		select {
@@ -372,7 +372,7 @@ func (m *Importer) execute(ctx context.Context, steps []importStep) (done int, e
 	m.writing.Lock()
 	defer m.writing.Unlock()
 	now := m.cfg.Store.Import()
-	if !now.Follows() || now.Phase == store.ImportStopped {
+	if !now.IsFollowing() || now.Phase == store.ImportStopped {
 		return 0, errImportEnded
 	}
 	if now.Offset != steps[0].after { // this node was not the master for a moment, and has these steps from before
@@ -380,14 +380,14 @@ func (m *Importer) execute(ctx context.Context, steps []importStep) (done int, e
 	}
 	ops := make([][][]byte, len(steps))
 	for i, s := range steps {
-		p := command.Progress{Offset: s.Offset, DB: s.DB, Keys: cmp.Or(s.keys, now.Keys), Complete: max(m.complete.Load(), now.Complete)}
-		ops[i] = command.ImportStep(now.Change+uint64(i), p, s.Effects...)
+		p := command.Progress{Offset: s.Offset, DB: s.DB, Keys: cmp.Or(s.keys, now.Keys), CompleteUntil: max(m.complete.Load(), now.CompleteUntil)}
+		ops[i] = command.ImportStep(now.Version+uint64(i), p, s.Effects...)
 	}
 	if err = m.submit(ctx, ops...); err == nil {
 		return len(steps), nil
 	}
 	if after := m.cfg.Store.Import(); after != nil { // only another master changes the record meanwhile
-		done = int(min(after.Change-now.Change, uint64(len(steps)-1)))
+		done = int(min(after.Version-now.Version, uint64(len(steps)-1)))
 	}
 	return done, err
 }
@@ -396,7 +396,7 @@ func (m *Importer) execute(ctx context.Context, steps []importStep) (done int, e
 func (m *Importer) awaitMemory(ctx context.Context) error {
 	for m.cfg.Memory.Refusal() != nil {
 		m.report(errors.New("this node is short of memory: see memory-limit"))
-		if !clock.Pause(ctx, importRetry) {
+		if !clock.Sleep(ctx, importRetry) {
 			return ctx.Err()
 		}
 	}
@@ -438,7 +438,7 @@ func (m *Importer) finish(ctx context.Context, now *store.Import) error {
 // over again: then others must hear of that.
 func (m *Importer) noteHeard(ctx context.Context, now *store.Import, note func(next *store.Import)) error {
 	return m.change(ctx, func(next *store.Import) error {
-		if next.Phase != store.ImportTaken || next.Cluster != now.Cluster || next.Standby.Moves != now.Standby.Moves {
+		if next.Phase != store.ImportTakenOver || next.Cluster != now.Cluster || next.Standby.Moves != now.Standby.Moves {
 			return errImportEnded
 		}
 		note(next)
@@ -466,7 +466,7 @@ func (m *Importer) replace(ctx context.Context, fn func(now *store.Import) (*sto
 		}
 		var change uint64
 		if now != nil {
-			change = now.Change
+			change = now.Version
 		}
 		if err = m.submit(ctx, command.ImportSet(change, next, effects...)); !errors.Is(err, resp.ErrImportMoved) {
 			break
@@ -498,7 +498,7 @@ func (m *Importer) submit(ctx context.Context, ops ...[][]byte) error {
 		switch {
 		case err == resp.ErrImportMoved, err == resp.ErrFenceMoved, r.Outcome == command.InDoubt, err == resp.ErrPutOff:
 			return err
-		case r.Outcome == command.Refused && err == resp.ErrReadOnly:
+		case r.Outcome == command.Rejected && err == resp.ErrReadOnly:
 			return errNotMaster
 		}
 		return stopError{string(err)}

@@ -109,7 +109,7 @@ func (o otherServers) replicasAt(ctx context.Context, addr, name string) (list [
 // locate is where the Redis is that has the role of the master. After a failover of the old installation
 // that is another one.
 func (o otherServers) locate(ctx context.Context, now *store.Import) (string, error) {
-	if now.Name == "" && now.Way != store.ImportCluster {
+	if now.Name == "" && now.Mode != store.ImportCluster {
 		return o.upstreamMaster(ctx, now.Source)
 	}
 	for _, addr := range now.Sentinel {
@@ -195,7 +195,7 @@ func (o otherServers) informOne(ctx context.Context, addr string, now *store.Imp
 		if err := o.leadHere(ctx, c, addr, now.Name, self); err != nil {
 			return err
 		}
-		forget = now.Phase == store.ImportTaken
+		forget = now.Phase == store.ImportTakenOver
 	}
 	// It may have heard of this node from another Sentinel, or this node have died before the next line.
 	if !forget {
@@ -276,9 +276,9 @@ func (o otherServers) startSource(ctx context.Context, from adminapi.ImportSourc
 	next := &store.Import{Phase: store.ImportCopying, Source: from.Addr}
 	switch {
 	case from.Cluster:
-		next.Way = store.ImportCluster
+		next.Mode = store.ImportCluster
 	case from.Scan:
-		next.Way = store.ImportScan
+		next.Mode = store.ImportScan
 	}
 	if from.Name == "" {
 		return next, nil
@@ -289,7 +289,7 @@ func (o otherServers) startSource(ctx context.Context, from adminapi.ImportSourc
 	}
 	slices.Sort(all[1:])
 	next.Source, next.Sentinel, next.Name = master, all, from.Name
-	if len(next.Encode()) > store.MaxImportText/2 {
+	if len(next.Encode()) > store.MaxImportBytes/2 {
 		return nil, errors.New("nothing was changed: there are too many Sentinels")
 	}
 	return next, nil

@@ -63,11 +63,11 @@ func (s standby) Promote(ctx context.Context, say adminapi.PromoteOptions) error
 	defer cancel()
 	now := s.cfg.Store.Import()
 	switch fence := s.cfg.Store.Fence(); {
-	case fence.Stands():
+	case fence.IsActive():
 		err = s.reclaim(soon, fence, say)
 	case !now.IsStandby(), now.Phase == store.ImportAborted:
 		err = errNoStandby
-	case !now.Follows():
+	case !now.IsFollowing():
 		err = errPromoted
 	default:
 		if err = s.byPlan(soon, say); errors.Is(err, errSilent) {
@@ -98,7 +98,7 @@ func (s standby) byPlan(ctx context.Context, say adminapi.PromoteOptions) error 
 		request, fences = append(request, "FORKED", "SINCE", other.there(s.cfg.Log.Now())), nil
 	}
 	err = s.change(ctx, func(now *store.Import) error {
-		now.Standby.Unaware = other.tells
+		now.Standby.Unfenced = other.tells
 		return beginCutover(now, slices.Concat(fences, leftFences(now.Fence, now.Cluster)))
 	})
 	var mark string
@@ -141,7 +141,7 @@ func (s standby) awaitSource(ctx context.Context) (*otherCluster, error) {
 		if final, ok := errors.AsType[stopError](err); ok {
 			return nil, final
 		}
-		if !clock.Pause(ctx, importRetry) {
+		if !clock.Sleep(ctx, importRetry) {
 			return nil, err
 		}
 	}
@@ -158,7 +158,7 @@ func (s standby) follows(ctx context.Context, now *store.Import, other *otherClu
 	case mayRefuse(now): // an earlier promotion has failed
 		return cmp.Or(s.unfence(ctx), errBehind)
 	case now.Phase == store.ImportStopped:
-		return stopError{"this cluster has stopped to follow the other one, which answers: " + now.Problem}
+		return stopError{"this cluster has stopped to follow the other one, which answers: " + now.StopReason}
 	case now.Phase != store.ImportFollowing || other.addr != now.Source:
 		return errBehind
 	}
@@ -186,7 +186,7 @@ func (s standby) takeOver(ctx context.Context, c *psyncclient.Client, request []
 		if now.Phase != store.ImportFenced {
 			return errImportEnded
 		}
-		now.Complete = at
+		now.CompleteUntil = at
 		take(now)
 		return nil
 	})
@@ -194,9 +194,9 @@ func (s standby) takeOver(ctx context.Context, c *psyncclient.Client, request []
 
 // take notes in the record of a standby that it takes over.
 func take(now *store.Import) {
-	now.Phase = store.ImportTaken
+	now.Phase = store.ImportTakenOver
 	now.Standby.Moves++
-	earlier := now.Standby.Unaware // these must refuse writes, also if a promotion from there has failed
+	earlier := now.Standby.Unfenced // these must refuse writes, also if a promotion from there has failed
 	now.Fence = without(now.Fence, func(f fence) bool { return isUnfenced(earlier, f.Cluster) })
 }
 
@@ -244,12 +244,12 @@ func (s standby) alone(ctx context.Context, silent error, say adminapi.PromoteOp
 	ctx, cancel := context.WithTimeout(ctx, cutoverTimeout)
 	defer cancel()
 	return s.change(ctx, func(now *store.Import) error {
-		if !now.Follows() {
+		if !now.IsFollowing() {
 			return errPromoted
 		}
 		now.Standby.Forked = true
 		take(now)
-		return cmp.Or(early(now.Standby.Ahead, say), s.consent(silent, now.Complete, say.Since))
+		return cmp.Or(early(now.Standby.ClockSkew, say), s.consent(silent, now.CompleteUntil, say.Since))
 	}, s.leftovers()...)
 }
 
@@ -258,34 +258,34 @@ func (s standby) reclaim(ctx context.Context, f *store.Fence, say adminapi.Promo
 	if f.Cluster == "" {
 		return errStranger
 	}
-	if err := early(f.Ahead, say); err != nil {
+	if err := early(f.ClockSkew, say); err != nil {
 		return err
 	}
 	soon, cancel := context.WithTimeout(ctx, silentFor)
 	defer cancel()
 	for {
-		other, err := s.find(ctx, strings.Fields(f.Where), f.Cluster)
+		other, err := s.find(ctx, strings.Fields(f.Addrs), f.Cluster)
 		if err == nil {
 			_ = other.Close()
 			return errors.New("the cluster that has the sessions answers: make this one its standby first (STANDBY START)")
 		}
-		if err := s.consent(fmt.Errorf("%w: %w", errSilent, err), f.At, say.Since); err != nil {
+		if err := s.consent(fmt.Errorf("%w: %w", errSilent, err), f.CompleteUntil, say.Since); err != nil {
 			return err
 		}
-		if !clock.Pause(soon, importRetry) {
+		if !clock.Sleep(soon, importRetry) {
 			break
 		}
 	}
-	where, _, _ := strings.Cut(f.Where, " ")
+	where, _, _ := strings.Cut(f.Addrs, " ")
 	err := s.replace(context.WithoutCancel(ctx), func(now *store.Import) (*store.Import, error) {
 		earlier := without(unfencedOf(now), func(u unfencedCluster) bool { return u.ID == f.Cluster })
 		return &store.Import{
-			Phase: store.ImportTaken, Way: store.ImportStandby, Source: where, Sentinel: strings.Fields(f.Where), Cluster: f.Cluster, Complete: f.At,
+			Phase: store.ImportTakenOver, Mode: store.ImportStandby, Source: where, Sentinel: strings.Fields(f.Addrs), Cluster: f.Cluster, CompleteUntil: f.CompleteUntil,
 			Fence:   leftFences(openFences(now), f.Cluster),
-			Standby: store.StandbyState{Forked: true, Moves: f.Moves + 1, Unaware: latestUnfenced(earlier)},
+			Standby: store.StandbyState{Forked: true, Moves: f.Moves + 1, Unfenced: latestUnfenced(earlier)},
 		}, nil
 	})
-	if err == nil && s.cfg.Store.Fence().Stands() {
+	if err == nil && s.cfg.Store.Fence().IsActive() {
 		return resp.ErrFenceMoved
 	}
 	return err
@@ -314,7 +314,7 @@ func (s standby) reopen(ctx context.Context, f fence) error {
 // promotion is done.
 func (s standby) tell(ctx context.Context, now *store.Import) error {
 	fence := s.cfg.Store.Fence()
-	if !fence.Stands() || fence.Cluster != "" { // otherwise an operator knows where the sessions are
+	if !fence.IsActive() || fence.Cluster != "" { // otherwise an operator knows where the sessions are
 		err := s.tellEarlier(ctx, now, fence)
 		if len(now.Sentinel) > 0 { // otherwise it has heard
 			source := s.tellSource(ctx, now, fence)
@@ -332,8 +332,8 @@ func (s standby) tell(ctx context.Context, now *store.Import) error {
 }
 
 func (s standby) tellSource(ctx context.Context, now *store.Import, fence *store.Fence) error {
-	if fence.Stands() {
-		return s.passOn(ctx, unfencedCluster{ID: now.Cluster, Nodes: now.Sentinel, Since: now.Complete}, fence)
+	if fence.IsActive() {
+		return s.passOn(ctx, unfencedCluster{ID: now.Cluster, Nodes: now.Sentinel, Since: now.CompleteUntil}, fence)
 	}
 	other, err := s.find(ctx, now.Sentinel, now.Cluster)
 	if err != nil {
@@ -360,7 +360,7 @@ func (s standby) passOn(ctx context.Context, u unfencedCluster, f *store.Fence) 
 	if other.follows != "" || other.where != "" || other.moves >= f.Moves { // it refuses writes, or has the sessions again
 		return nil
 	}
-	_, err = other.Do(ctx, "STANDBY", "FENCE", strings.ReplaceAll(f.Where, " ", ","), "CLUSTER", f.Cluster, "AFTER", other.after(),
+	_, err = other.Do(ctx, "STANDBY", "FENCE", strings.ReplaceAll(f.Addrs, " ", ","), "CLUSTER", f.Cluster, "AFTER", other.after(),
 		"MOVES", strconv.FormatUint(f.Moves, 10), "FORKED", "SINCE", other.there(u.Since))
 	return err
 }
@@ -379,14 +379,14 @@ func (s standby) close(ctx context.Context, other *otherCluster, now *store.Impo
 		return err
 	}
 	switch {
-	case s.cfg.Store.Fence().Stands():
+	case s.cfg.Store.Fence().IsActive():
 		return nil
 	case isUnfenced(other.tells, s.cfg.Cluster.ID()) && other.moves > now.Standby.Moves: // it has taken over since, and perhaps cannot say so
-		return s.Fence(ctx, adminapi.FenceRequest{Addrs: other.nodes, Cluster: other.id, Forked: true, Since: now.Complete})
+		return s.Fence(ctx, adminapi.FenceRequest{Addrs: other.nodes, Cluster: other.id, Forked: true, Since: now.CompleteUntil})
 	case !now.Standby.Forked && other.where != "" && !other.forked:
 		return nil // it has refused writes since the promotion
 	}
-	_, err := other.Do(ctx, append(s.fenceRequest(other), "FORKED", "SINCE", other.there(now.Complete))...)
+	_, err := other.Do(ctx, append(s.fenceRequest(other), "FORKED", "SINCE", other.there(now.CompleteUntil))...)
 	if err == nil {
 		s.cfg.Logger.Info("the other cluster refuses writes, because this one has taken over", "cluster", now.Source)
 	}

@@ -68,7 +68,7 @@ func TestAFailedPromotionLeavesTheFenceOfAnother(t *testing.T) {
 func (d *dataCentre) lose(t *testing.T) {
 	t.Helper()
 	f := *d.cfg.Store.Fence()
-	f.Where = testkit.Loopback(testkit.Ports(t))
+	f.Addrs = testkit.Loopback(testkit.Ports(t))
 	f.Forked = true
 	if err := d.submit(t.Context(), command.FenceSet(f.Number, &f)); err != nil {
 		t.Fatal(err)
@@ -96,14 +96,14 @@ func TestTheLastPromotionStands(t *testing.T) {
 	second.promote(t)
 	second.told(t)
 	second.alter(t, func(now *store.Import) {
-		now.Phase, now.Standby.Forked, now.Sentinel = store.ImportTaken, true, []string{testkit.Loopback(testkit.Ports(t))}
+		now.Phase, now.Standby.Forked, now.Sentinel = store.ImportTakenOver, true, []string{testkit.Loopback(testkit.Ports(t))}
 	})
 	first.lose(t)
-	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.cfg.Store.Fence().At}); err != nil {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.cfg.Store.Fence().CompleteUntil}); err != nil {
 		t.Fatal(err)
 	}
-	before := store.Import{Way: store.ImportStandby, Phase: store.ImportTaken, Standby: store.StandbyState{Moves: 1}} // a cluster that has heard of that need not know this
-	if err := first.tell(t.Context(), &before); !errors.Is(err, errImportEnded) || first.cfg.Store.Import().Phase != store.ImportTaken {
+	before := store.Import{Mode: store.ImportStandby, Phase: store.ImportTakenOver, Standby: store.StandbyState{Moves: 1}} // a cluster that has heard of that need not know this
+	if err := first.tell(t.Context(), &before); !errors.Is(err, errImportEnded) || first.cfg.Store.Import().Phase != store.ImportTakenOver {
 		t.Errorf("everybody seems to have heard of the second promotion: %v", err)
 	}
 	first.app.MustDo(t, "SET", "k", "first")
@@ -127,7 +127,7 @@ func TestFencesKnowWhatIsBehindThem(t *testing.T) {
 	if before.Forked || before.Mark == "" {
 		t.Errorf("after a promotion by plan the fence is %+v", before)
 	}
-	again := func(now *store.Import) { now.Phase = store.ImportTaken }
+	again := func(now *store.Import) { now.Phase = store.ImportTakenOver }
 	second.alter(t, again)
 	second.told(t)
 	if now := *first.cfg.Store.Fence(); now != before {
@@ -137,7 +137,7 @@ func TestFencesKnowWhatIsBehindThem(t *testing.T) {
 	first.app.MustDo(t, "SET", "own", "v")
 	second.alter(t, again)
 	second.told(t)
-	if now := first.cfg.Store.Fence(); !now.Forked || !isAbout(now.At, second.cfg.Store.Import().Complete) {
+	if now := first.cfg.Store.Fence(); !now.Forked || !isAbout(now.CompleteUntil, second.cfg.Store.Import().CompleteUntil) {
 		t.Errorf("the fence of a cluster with writes of its own is %+v", now)
 	}
 	if err := first.Follow(t.Context(), []string{second.addr}, false); !errors.Is(err, resp.ErrStandbyForked) {

@@ -77,7 +77,7 @@ func (o *origin) server(key []byte) int {
 // openOrigin connects to all masters of the source of an import. The caller closes the origin.
 func (o otherServers) openOrigin(ctx context.Context, now *store.Import) (*origin, error) {
 	from := &origin{addrs: []string{now.Source}}
-	if now.Way == store.ImportCluster {
+	if now.Mode == store.ImportCluster {
 		nodes, err := o.clusterNodes(ctx, now.Source)
 		if err != nil {
 			return nil, err
@@ -175,7 +175,7 @@ func (l *lastPass) end(err error) {
 func (m *Importer) scan(ctx context.Context) error {
 	for {
 		now, err := m.currentImport(ctx)
-		if err != nil || !now.Follows() || now.Phase == store.ImportStopped {
+		if err != nil || !now.IsFollowing() || now.Phase == store.ImportStopped {
 			return err
 		}
 		last, began := m.last.Load(), m.cfg.Clock.Boot()
@@ -191,7 +191,7 @@ func (m *Importer) scan(ctx context.Context) error {
 			case last != nil && (last != m.last.Load() || now.Phase != store.ImportFenced):
 				return errImportEnded
 			case last != nil:
-				now.Phase = store.ImportTaken
+				now.Phase = store.ImportTakenOver
 			case now.Phase == store.ImportCopying:
 				now.Phase = store.ImportFollowing
 			}
@@ -204,7 +204,7 @@ func (m *Importer) scan(ctx context.Context) error {
 		if now.Phase == store.ImportCopying {
 			continue // the next pass shows how long one takes that has little to write
 		}
-		if !clock.Pause(ctx, max(took, restBetween)) {
+		if !clock.Sleep(ctx, max(took, restBetween)) {
 			return ctx.Err()
 		}
 	}
@@ -272,7 +272,7 @@ func (s *scanner) pass(ctx context.Context, now *store.Import) error {
 		return err
 	}
 	s.m.complete.Store(began)
-	return s.m.change(ctx, func(now *store.Import) error { now.Keys, now.Complete = c.keys, began; return nil })
+	return s.m.change(ctx, func(now *store.Import) error { now.Keys, now.CompleteUntil = c.keys, began; return nil })
 }
 
 func near(a, b int64) bool { return a == b || a != 0 && b != 0 && max(a-b, b-a) <= sameDeadline }
@@ -292,7 +292,7 @@ func (s *scanner) state(r *rdb.Record) (key uint64, now keyState) {
 // sameLayout returns an error if slots of a Redis Cluster have moved since from was made: keys may have moved
 // past the pass.
 func (o otherServers) sameLayout(ctx context.Context, now *store.Import, from *origin) error {
-	if now.Way != store.ImportCluster {
+	if now.Mode != store.ImportCluster {
 		return nil
 	}
 	nodes, err := o.clusterNodes(ctx, now.Source)
@@ -372,7 +372,7 @@ func (in *keyReader) read(ctx context.Context, keys []resp.Value, fn func(r *rdb
 		asks[len(keys)+i] = []string{"DUMP", string(key.Bytes())}
 	}
 	ttls, sent, read := make([]int64, len(keys)), in.now(), int64(0)
-	return in.Ask(ctx, asks, func(i int, reply resp.Value) error {
+	return in.Pipeline(ctx, asks, func(i int, reply resp.Value) error {
 		switch {
 		case reply.IsError():
 			return resp.Error(reply.Bytes())
@@ -437,7 +437,7 @@ func (s *scanner) removeAt(ctx context.Context, c *psyncclient.Client, db int, k
 		asks[i] = []string{"EXISTS", string(key)}
 	}
 	gone := importStep{}
-	err := c.Ask(ctx, asks, func(i int, reply resp.Value) error {
+	err := c.Pipeline(ctx, asks, func(i int, reply resp.Value) error {
 		if reply.IsError() {
 			return resp.Error(reply.Bytes())
 		}

@@ -14,7 +14,7 @@ var errGap = errors.New("some keys are missing that have not changed: all are co
 // deleteStale removes the keys that the source does not have. The copy has none of them, so their versions are up to
 // before. If one is missing that the copy has left out, nothing is removed.
 func (c *copier) deleteStale(before uint64, link *psyncclient.Link) error {
-	if link.LeftOut() > 0 {
+	if link.Omitted() > 0 {
 		left := 0
 		_ = c.m.older(before, func(db int, key string) error { // fn never fails
 			if link.Unchanged(db, key) {
@@ -22,7 +22,7 @@ func (c *copier) deleteStale(before uint64, link *psyncclient.Link) error {
 			}
 			return nil
 		})
-		if left != link.LeftOut() {
+		if left != link.Omitted() {
 			return cmp.Or(c.m.change(c.ctx, func(now *store.Import) error { now.Standby.Mark = ""; return nil }), errGap)
 		}
 	}

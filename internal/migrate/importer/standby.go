@@ -53,8 +53,8 @@ func (s standby) Follow(ctx context.Context, from []string, discard bool) error 
 	}
 	fence, full := s.cfg.Store.Fence(), s.hasKeys()
 	switch {
-	case !full || discard && fence.Stands():
-	case !fence.Stands():
+	case !full || discard && fence.IsActive():
+	case !fence.IsActive():
 		return resp.ErrStandbyFull
 	case fence.Forked:
 		return resp.ErrStandbyForked
@@ -67,11 +67,11 @@ func (s standby) Follow(ctx context.Context, from []string, discard bool) error 
 	if slices.ContainsFunc(tells, func(u unfencedCluster) bool { return !isUnfenced(other.tells, u.ID) }) {
 		return errors.New(untold(now))
 	}
-	next := &store.Import{Phase: store.ImportCopying, Way: store.ImportStandby, Source: other.addr, Sentinel: other.nodes, Cluster: other.id, Standby: store.StandbyState{Moves: other.moves, Ahead: max(0, other.minAhead), Unaware: other.tells}}
+	next := &store.Import{Phase: store.ImportCopying, Mode: store.ImportStandby, Source: other.addr, Sentinel: other.nodes, Cluster: other.id, Standby: store.StandbyState{Moves: other.moves, ClockSkew: max(0, other.minAhead), Unfenced: other.tells}}
 	switch {
 	case !full:
 	case fence.Cluster == other.id: // it has all that is here, or an operator gives the rest up
-		if next.Complete, next.Standby.Mark = fence.At, fence.Mark; other.lacks(next) { // the operator knows
+		if next.CompleteUntil, next.Standby.Mark = fence.CompleteUntil, fence.Mark; other.lacks(next) { // the operator knows
 			next.Standby.Mark = ""
 		}
 	case !discard:
@@ -98,7 +98,7 @@ func (s standby) source(ctx context.Context, from string) (*otherCluster, error)
 			return other, nil
 		}
 		_ = other.Close()
-		if !errors.Is(err, errUnheard) || !clock.Pause(wait, importRetry) {
+		if !errors.Is(err, errUnheard) || !clock.Sleep(wait, importRetry) {
 			return nil, fmt.Errorf("%s cannot be followed: %w", other.addr, err)
 		}
 	}
@@ -127,7 +127,7 @@ func (s standby) mayFollow(ctx context.Context, other *otherCluster) error {
 	if err := s.current(ctx, other); err != nil {
 		return err
 	}
-	if other.where != "" && !s.cfg.Store.Fence().Stands() { // nobody would take writes
+	if other.where != "" && !s.cfg.Store.Fence().IsActive() { // nobody would take writes
 		return errors.New("its sessions are in this cluster")
 	}
 	return nil
@@ -139,7 +139,7 @@ func (s standby) Stop(ctx context.Context) (remark string, err error) {
 	switch {
 	case !now.IsStandby(), now.Phase == store.ImportDone:
 		return "", errNoStandby
-	case now.Phase != store.ImportTaken:
+	case now.Phase != store.ImportTakenOver:
 		return s.abort(ctx)
 	case !s.cfg.Cluster.IsMaster():
 		return "", s.cfg.Cluster.NotMaster("end the standby")
@@ -153,7 +153,7 @@ func (s standby) Fence(ctx context.Context, o adminapi.FenceRequest) error {
 	switch {
 	case !s.cfg.Cluster.IsMaster():
 		return s.cfg.Cluster.NotMaster("change the fence")
-	case s.cfg.Store.Import().Follows():
+	case s.cfg.Store.Import().IsFollowing():
 		return errors.New("this cluster follows another one, and takes no writes")
 	}
 	number := uint64(0)
@@ -163,10 +163,10 @@ func (s standby) Fence(ctx context.Context, o adminapi.FenceRequest) error {
 	if o.After != nil {
 		number = *o.After
 	}
-	next := &store.Fence{Where: strings.Join(o.Addrs, " "), Cluster: o.Cluster, Mark: o.Mark, Forked: o.Forked, At: o.Since, Moves: o.Moves}
+	next := &store.Fence{Addrs: strings.Join(o.Addrs, " "), Cluster: o.Cluster, Mark: o.Mark, Forked: o.Forked, CompleteUntil: o.Since, Moves: o.Moves}
 	err := s.submit(ctx, command.FenceSet(number, next))
 	if err == nil {
-		s.cfg.Logger.Warn("the fence of this cluster has changed", "sessions at", cmp.Or(next.Where, "this cluster"))
+		s.cfg.Logger.Warn("the fence of this cluster has changed", "sessions at", cmp.Or(next.Addrs, "this cluster"))
 	}
 	return err
 }
@@ -177,7 +177,7 @@ var standbyPhases = map[store.ImportPhase]struct{ name, next string }{
 	store.ImportFollowing: {"following", "If the other cluster is lost, or is to be stopped, send STANDBY PROMOTE."},
 	store.ImportFenced:    {"promotion", "The other cluster refuses writes. Wait some seconds."},
 	store.ImportStopped:   {"stopped", "Send STANDBY STOP, and begin again."},
-	store.ImportTaken:     {"promoted", "This cluster takes the writes. Those that it tells have not heard of that, and may take some as well: send them STANDBY FENCE. If none of them exists any more, send STANDBY STOP here."},
+	store.ImportTakenOver: {"promoted", "This cluster takes the writes. Those that it tells have not heard of that, and may take some as well: send them STANDBY FENCE. If none of them exists any more, send STANDBY STOP here."},
 	store.ImportDone:      {"promoted", "This cluster takes the writes, and the other one refuses them."},
 	store.ImportAborted:   {"ended", "The other cluster may refuse writes until it can be reached. STANDBY STOP once more forgets it."},
 }
@@ -192,13 +192,13 @@ func (s standby) Status() []adminapi.Pair {
 	var list pairList
 	fence, now := s.cfg.Store.Fence(), s.cfg.Store.Import()
 	switch {
-	case fence.Stands():
+	case fence.IsActive():
 		s.fenced(&list, fence)
 		switch {
 		case !now.IsStandby():
 		case now.Phase == store.ImportAborted:
 			list.add("trouble", standbyPhases[now.Phase].next)
-		case now.Phase == store.ImportTaken:
+		case now.Phase == store.ImportTakenOver:
 			list.add("trouble", untold(now))
 		}
 	case now.IsStandby():
@@ -232,7 +232,7 @@ func (l *pairList) add(name, value string) {
 
 func (s standby) fenced(l *pairList, f *store.Fence) {
 	l.add("phase", "fenced")
-	l.add("sessions-at", f.Where)
+	l.add("sessions-at", f.Addrs)
 	if f.Cluster != "" {
 		l.add("sessions-in", f.Cluster)
 	}
@@ -240,9 +240,9 @@ func (s standby) fenced(l *pairList, f *store.Fence) {
 		l.add("own-writes", "This cluster may have writes that the other one lacks.")
 	}
 	l.add("this-cluster", s.here())
-	if f.At != 0 {
-		l.add("complete-until", clock.FormatMilli(f.At))
-		l.add("seconds-behind", strconv.FormatInt(s.secondsBehind(f.At), 10))
+	if f.CompleteUntil != 0 {
+		l.add("complete-until", clock.FormatMilli(f.CompleteUntil))
+		l.add("seconds-behind", strconv.FormatInt(s.secondsBehind(f.CompleteUntil), 10))
 	}
 	l.add("next", "Lead applications there. STANDBY START makes this cluster the standby of that one. If that one is lost, STANDBY PROMOTE has this one take over with the keys that it has.")
 }
@@ -254,24 +254,24 @@ func (s standby) phase(list *pairList, now *store.Import) {
 		phase.name, phase.next = "taking back", "A promotion has failed. The other cluster takes writes again as soon as it can be reached."
 	}
 	list.add("phase", phase.name)
-	if now.Phase == store.ImportTaken {
+	if now.Phase == store.ImportTakenOver {
 		list.add("tells", formatUnfenced(unfencedOf(now)))
 	}
-	if now.Follows() {
+	if now.IsFollowing() {
 		list.add("follows", now.Source)
 		list.add("this-cluster", s.here())
 		list.add("keys-copied", strconv.FormatInt(now.Keys, 10))
 	}
-	if now.Follows() && now.Complete != 0 {
-		list.add("complete-until", clock.FormatMilli(now.Complete))
-		list.add("seconds-behind", strconv.FormatInt(s.secondsBehind(now.Complete), 10))
-		list.add("fence-since", clock.FormatMilli(now.Complete-now.Standby.Ahead)) // by the clock there
+	if now.IsFollowing() && now.CompleteUntil != 0 {
+		list.add("complete-until", clock.FormatMilli(now.CompleteUntil))
+		list.add("seconds-behind", strconv.FormatInt(s.secondsBehind(now.CompleteUntil), 10))
+		list.add("fence-since", clock.FormatMilli(now.CompleteUntil-now.Standby.ClockSkew)) // by the clock there
 	}
-	trouble := now.Problem
+	trouble := now.StopReason
 	if text := s.trouble.Load(); text != nil && s.cfg.Cluster.IsMaster() {
 		trouble = cmp.Or(trouble, *text)
 	}
-	if err := early(now.Standby.Ahead, adminapi.PromoteOptions{}); trouble == "" && now.Follows() && err != nil {
+	if err := early(now.Standby.ClockSkew, adminapi.PromoteOptions{}); trouble == "" && now.IsFollowing() && err != nil {
 		trouble = err.Error()
 	}
 	if trouble != "" {
@@ -288,22 +288,22 @@ func (m *Importer) Role() *status.Standby {
 // partOf is the part of a cluster at an instant, ms of cluster time. There is one whenever clients cannot write.
 func partOf(now *store.Import, fence *store.Fence, at int64) *status.Standby {
 	switch {
-	case fence.Stands():
-		return &status.Standby{Part: status.Fenced, Other: strings.ReplaceAll(fence.Where, " ", ", ")}
-	case now.Follows() && !now.IsStandby():
-		return &status.Standby{Part: status.Importer, Other: now.Source, Copying: now.Phase == store.ImportCopying, Stopped: now.Phase == store.ImportStopped}
-	case now.Follows():
-		s := &status.Standby{Part: status.Follower, Other: now.Source, Copying: now.Complete == 0, Stopped: now.Phase == store.ImportStopped, Ahead: now.Standby.Ahead}
+	case fence.IsActive():
+		return &status.Standby{Role: status.Fenced, Other: strings.ReplaceAll(fence.Addrs, " ", ", ")}
+	case now.IsFollowing() && !now.IsStandby():
+		return &status.Standby{Role: status.Importer, Other: now.Source, Copying: now.Phase == store.ImportCopying, Stopped: now.Phase == store.ImportStopped}
+	case now.IsFollowing():
+		s := &status.Standby{Role: status.Follower, Other: now.Source, Copying: now.CompleteUntil == 0, Stopped: now.Phase == store.ImportStopped, Ahead: now.Standby.ClockSkew}
 		if !s.Copying {
-			s.Behind = new(max(0, at-now.Complete))
+			s.Behind = new(max(0, at-now.CompleteUntil))
 		}
 		return s
-	case now.IsStandby() && now.Phase == store.ImportTaken:
-		return &status.Standby{Part: status.Promoted, Other: unfencedAddrs(now)}
-	case now != nil && now.Phase == store.ImportTaken:
-		return &status.Standby{Part: status.Imported, Other: now.Source}
+	case now.IsStandby() && now.Phase == store.ImportTakenOver:
+		return &status.Standby{Role: status.Promoted, Other: unfencedAddrs(now)}
+	case now != nil && now.Phase == store.ImportTakenOver:
+		return &status.Standby{Role: status.Imported, Other: now.Source}
 	case now != nil && now.Phase == store.ImportAborted && !now.IsStandby():
-		return &status.Standby{Part: status.Aborted, Other: now.Source}
+		return &status.Standby{Role: status.Aborted, Other: now.Source}
 	}
 	return nil
 }

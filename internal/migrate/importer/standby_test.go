@@ -88,7 +88,7 @@ func TestNobodyHearsOfAPromotionThatIsOver(t *testing.T) {
 	first.follow(t, second)
 	first.promote(t)
 	s := second.standby
-	if err := s.change(t.Context(), func(now *store.Import) error { now.Phase = store.ImportTaken; return nil }); err != nil {
+	if err := s.change(t.Context(), func(now *store.Import) error { now.Phase = store.ImportTakenOver; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, soon, "it tells nobody any more", func() error {
@@ -129,13 +129,13 @@ func (d *dataCentre) follow(t *testing.T, other *dataCentre) {
 	}
 	testkit.Eventually(t, soon, "it follows", func() error {
 		now := d.cfg.Store.Import()
-		return testkit.Check(now.Phase == store.ImportFollowing && now.Complete != 0, "%+v", now)
+		return testkit.Check(now.Phase == store.ImportFollowing && now.CompleteUntil != 0, "%+v", now)
 	})
 }
 
 // agrees is what an operator says who gives up what the other cluster has accepted and this one lacks.
 func (d *dataCentre) agrees() adminapi.PromoteOptions {
-	return adminapi.PromoteOptions{Since: d.cfg.Store.Import().Complete}
+	return adminapi.PromoteOptions{Since: d.cfg.Store.Import().CompleteUntil}
 }
 
 // isAbout reports whether an instant of one cluster, ms, is one of another cluster of this machine.
@@ -188,7 +188,7 @@ func TestClustersAreFollowedWhenTheyTellNobody(t *testing.T) {
 	second.promote(t)
 	nodes := second.cfg.Store.Import().Sentinel
 	second.alter(t, func(now *store.Import) {
-		now.Phase, now.Sentinel = store.ImportTaken, []string{testkit.Loopback(testkit.Ports(t))}
+		now.Phase, now.Sentinel = store.ImportTakenOver, []string{testkit.Loopback(testkit.Ports(t))}
 	})
 	soon, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -231,19 +231,19 @@ func TestFencedClustersTakeOverAgain(t *testing.T) {
 	second.follow(t, first)
 	second.promote(t)
 	fence := first.cfg.Store.Fence()
-	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: fence.At}); err == nil || !strings.Contains(err.Error(), "answers") {
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: fence.CompleteUntil}); err == nil || !strings.Contains(err.Error(), "answers") {
 		t.Errorf("it takes over from a cluster that answers: %v", err)
 	}
 	gone := *fence
-	gone.Where = testkit.Loopback(testkit.Ports(t))
+	gone.Addrs = testkit.Loopback(testkit.Ports(t))
 	if err := first.submit(t.Context(), command.FenceSet(fence.Number, &gone)); err != nil {
 		t.Fatal(err)
 	}
 	if err := first.Promote(t.Context(), adminapi.PromoteOptions{}); err == nil || !strings.HasPrefix(err.Error(), "NOSOURCE ") {
 		t.Errorf("it takes over without consent: %v", err)
 	}
-	first.refuses(t, gone.Where)
-	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.cfg.Store.Fence().At}); err != nil {
+	first.refuses(t, gone.Addrs)
+	if err := first.Promote(t.Context(), adminapi.PromoteOptions{Since: first.cfg.Store.Fence().CompleteUntil}); err != nil {
 		t.Fatal(err)
 	}
 	first.app.MustDo(t, "SET", "k", "w")
@@ -253,7 +253,7 @@ func TestFencedClustersTakeOverAgain(t *testing.T) {
 		return testkit.Check(now.Phase == store.ImportDone, "%+v", now)
 	})
 	second.refuses(t, first.addr)
-	if f := second.cfg.Store.Fence(); !f.Forked || !isAbout(f.At, first.cfg.Store.Import().Complete) {
+	if f := second.cfg.Store.Fence(); !f.Forked || !isAbout(f.CompleteUntil, first.cfg.Store.Import().CompleteUntil) {
 		t.Errorf("the other cluster has the fence %+v", f)
 	}
 }
@@ -329,7 +329,7 @@ func TestStandbysCopyWhatHasChanged(t *testing.T) {
 		c.before()
 		nodes := second.cfg.Store.Import().Sentinel
 		second.alter(t, func(now *store.Import) {
-			now.History, now.Sentinel = "that of another node", []string{testkit.Loopback(testkit.Ports(t))}
+			now.ReplicationID, now.Sentinel = "that of another node", []string{testkit.Loopback(testkit.Ports(t))}
 		})
 		second.disconnect()
 		first.app.MustDo(t, "SET", "k1", c.name)
@@ -356,13 +356,13 @@ func TestStatusSaysThatNobodyCanWrite(t *testing.T) {
 	t.Parallel()
 	for phase := store.ImportCopying; phase <= store.ImportAborted; phase++ {
 		for way := store.ImportStream; way <= store.ImportStandby; way++ {
-			for _, fence := range []*store.Fence{nil, {}, {Where: "b:1"}} {
-				now := &store.Import{Phase: phase, Way: way, Source: "a:1", Complete: int64(phase) - 1}
-				c := status.Cluster{ID: "c", Quorum: true, Master: "n1", Nodes: []status.Node{{ID: "n1", Votes: true, Answers: true, Ready: true}}}
+			for _, fence := range []*store.Fence{nil, {}, {Addrs: "b:1"}} {
+				now := &store.Import{Phase: phase, Mode: way, Source: "a:1", CompleteUntil: int64(phase) - 1}
+				c := status.Cluster{ID: "c", Quorum: true, Master: "n1", Nodes: []status.Node{{ID: "n1", Votes: true, Responding: true, Ready: true}}}
 				c.Standby = partOf(now, fence, 1000)
 				said := c.Judge().Advice
 				says := strings.Contains(said, "is read-only") || strings.HasPrefix(said, "WRITES REJECTED")
-				if barred := command.Barred(now, fence) != nil; barred != says {
+				if barred := command.CheckWritable(now, fence) != nil; barred != says {
 					t.Errorf("phase %d, way %d, fence %v: clients cannot write: %v, and it says %q", phase, way, fence, barred, said)
 				}
 			}

@@ -91,7 +91,7 @@ func TestClustersTakeTurns(t *testing.T) {
 	}
 	p.write(t, r)
 	last := p.both[1-p.holder]
-	if !last.cfg.Store.Import().Follows() {
+	if !last.cfg.Store.Import().IsFollowing() {
 		last.follow(t, p.both[p.holder])
 	}
 	testkit.Eventually(t, soon, "the standby has everything", func() error { return p.has(t, last) })

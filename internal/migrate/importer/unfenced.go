@@ -14,7 +14,7 @@ import (
 // unfencedCluster is a cluster from which the sessions have moved while it could not be reached. It takes writes when it
 // returns, until it hears of that from the cluster that has taken over. If that one is lost, too, its standby tells
 // both: it has learned before who has not heard.
-type unfencedCluster = store.UnawareCluster
+type unfencedCluster = store.UnfencedCluster
 
 const (
 	// maxUnfenced is how many clusters are remembered, the latest first.
@@ -60,12 +60,12 @@ func isUnfenced(list []unfencedCluster, id string) bool {
 
 // unfencedOf are the clusters that this one has to tell that it has taken over, none if it has not.
 func unfencedOf(now *store.Import) []unfencedCluster {
-	if !now.IsStandby() || now.Phase != store.ImportTaken {
+	if !now.IsStandby() || now.Phase != store.ImportTakenOver {
 		return nil
 	}
-	list := now.Standby.Unaware
+	list := now.Standby.Unfenced
 	if len(now.Sentinel) > 0 {
-		list = append([]unfencedCluster{{ID: now.Cluster, Nodes: someNodes(now.Sentinel), Since: now.Complete}}, list...)
+		list = append([]unfencedCluster{{ID: now.Cluster, Nodes: someNodes(now.Sentinel), Since: now.CompleteUntil}}, list...)
 	}
 	return list
 }
@@ -76,7 +76,7 @@ func unfencedAddrs(now *store.Import) string {
 	if len(now.Sentinel) > 0 {
 		at = append(at, now.Source)
 	}
-	for _, u := range now.Standby.Unaware {
+	for _, u := range now.Standby.Unfenced {
 		at = append(at, u.Nodes...)
 	}
 	return strings.Join(at, ", ")
@@ -84,15 +84,15 @@ func unfencedAddrs(now *store.Import) string {
 
 // tellEarlier has the clusters refuse writes that the lost source of this one had to tell. fence is that of this cluster.
 func (s standby) tellEarlier(ctx context.Context, now *store.Import, fence *store.Fence) error {
-	if !fence.Stands() {
-		fence = &store.Fence{Where: strings.ReplaceAll(s.here(), ",", " "), Cluster: s.cfg.Cluster.ID(), Moves: now.Standby.Moves}
+	if !fence.IsActive() {
+		fence = &store.Fence{Addrs: strings.ReplaceAll(s.here(), ",", " "), Cluster: s.cfg.Cluster.ID(), Moves: now.Standby.Moves}
 	}
 	var errs []error
-	for _, u := range now.Standby.Unaware {
+	for _, u := range now.Standby.Unfenced {
 		err := s.passOn(ctx, u, fence)
 		if err == nil {
 			err = s.noteHeard(ctx, now, func(next *store.Import) {
-				next.Standby.Unaware = without(next.Standby.Unaware, func(other unfencedCluster) bool { return other.ID == u.ID && other.Since == u.Since })
+				next.Standby.Unfenced = without(next.Standby.Unfenced, func(other unfencedCluster) bool { return other.ID == u.ID && other.Since == u.Since })
 			})
 		}
 		errs = append(errs, err)

@@ -18,7 +18,7 @@ import (
 )
 
 // Position is a position in a Redis replication stream. The zero Position requests a full sync.
-type Place struct {
+type Position struct {
 	History string // replication ID
 	Offset  int64  // replication offset
 	DB      int    // selected database
@@ -46,7 +46,7 @@ type Link struct {
 	known  int // see Position.Keys
 	client *Client
 	in     *resp.Reader
-	at     Place
+	at     Position
 	stream stream
 	acked  atomic.Int64 // -1 during the full sync
 	idle   *time.Timer  // closes an idle connection
@@ -66,7 +66,7 @@ const (
 // Follow starts replicating at from, falling back to a full sync if the server cannot continue
 // there. A command or transaction larger than limit bytes causes ErrStream. The Link acknowledges
 // its offset every second until the caller closes it.
-func (s *Server) Follow(ctx context.Context, from Place, limit int64) (*Link, error) {
+func (s *Server) Follow(ctx context.Context, from Position, limit int64) (*Link, error) {
 	c, err := s.Connect(ctx)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (l *Link) handshake(ctx context.Context) error {
 	switch {
 	case len(fields) > 2 && fields[0] == "FULLRESYNC":
 		l.Full, l.Changes = true, len(fields) == 4 && fields[3] == "CHANGES"
-		l.at = Place{History: fields[1]}
+		l.at = Position{History: fields[1]}
 		l.at.Offset, err = strconv.ParseInt(fields[2], 10, 64)
 		return err
 	case len(fields) > 0 && len(fields) < 3 && fields[0] == "CONTINUE" && l.at.History != "":
@@ -142,7 +142,7 @@ func (l *Link) handshake(ctx context.Context) error {
 }
 
 // Position returns the position of the next command.
-func (l *Link) Place() Place { return l.at }
+func (l *Link) Position() Position { return l.at }
 
 // Copy reads the full sync and calls each for every key and function library, stopping at the first
 // error. limit is the maximum size of a value in bytes.
@@ -204,7 +204,7 @@ func (l *Link) Unchanged(db int, key string) bool {
 }
 
 // Omitted returns the number of keys that the full sync omitted.
-func (l *Link) LeftOut() int { return len(l.unchanged.names) }
+func (l *Link) Omitted() int { return len(l.unchanged.names) }
 
 // Next blocks until more of the stream arrives and returns the resulting steps, which may be none.
 // Their arguments are valid until the next call. It returns ErrStream if reconnecting would not

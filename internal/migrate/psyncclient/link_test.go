@@ -50,7 +50,7 @@ func fakeLink(t *testing.T, send func(to io.Writer)) *Link {
 		send(there)
 	}()
 	s := Server{Dial: func(context.Context, string, string) (net.Conn, error) { return here, nil }}
-	link, err := s.Follow(t.Context(), Place{}, 1<<10)
+	link, err := s.Follow(t.Context(), Position{}, 1<<10)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,8 +74,8 @@ func TestLinkMemoryIsBounded(t *testing.T) {
 		_ = f.End()
 		_, _ = io.WriteString(to, "*2\r\n$3\r\nSET\r\n$2000\r\n")
 	})
-	if err := many.Copy(1<<20, nothing); err != nil || many.LeftOut() != 10 {
-		t.Errorf("recorded %d omitted keys, want 10: %v", many.LeftOut(), err)
+	if err := many.Copy(1<<20, nothing); err != nil || many.Omitted() != 10 {
+		t.Errorf("recorded %d omitted keys, want 10: %v", many.Omitted(), err)
 	}
 	if _, err := many.Next(); !errors.Is(err, ErrStream) {
 		t.Errorf("oversized command: %v", err)

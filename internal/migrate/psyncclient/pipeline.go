@@ -9,7 +9,7 @@ import (
 
 // Pipeline sends commands in one batch and calls each for every reply in order, including error
 // replies. If each returns an error, Pipeline returns it and the client becomes unusable.
-func (c *Client) Ask(ctx context.Context, commands [][]string, each func(i int, reply resp.Value) error) error {
+func (c *Client) Pipeline(ctx context.Context, commands [][]string, each func(i int, reply resp.Value) error) error {
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	var out []byte
 	for _, args := range commands {

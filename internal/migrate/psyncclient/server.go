@@ -135,15 +135,15 @@ func (c *Client) Info(ctx context.Context, section string) (map[string]string, e
 var ErrNoMaster = errors.New("the server is not a master")
 
 // End returns the current end of the server's replication stream.
-func (c *Client) End(ctx context.Context) (Place, error) {
+func (c *Client) End(ctx context.Context) (Position, error) {
 	info, err := c.Info(ctx, "replication")
 	if err != nil {
-		return Place{}, err
+		return Position{}, err
 	}
 	if role := info["role"]; role != "master" {
-		return Place{}, fmt.Errorf("%w: its role is %q", ErrNoMaster, role)
+		return Position{}, fmt.Errorf("%w: its role is %q", ErrNoMaster, role)
 	}
-	end, offset := Place{History: info["master_replid"]}, info["master_repl_offset"]
+	end, offset := Position{History: info["master_replid"]}, info["master_repl_offset"]
 	// Holdfast's master_repl_offset refers to the Raft log instead.
 	if id, ok := info["holdfast_stream_id"]; ok {
 		end.History, offset, end.Mark = id, info["holdfast_stream_offset"], info["holdfast_stream_mark"]

@@ -54,7 +54,7 @@ func (s *stream) process(args [][]byte) ([]command.Effect, error) {
 		return act(s, args)
 	}
 	var effects []command.Effect
-	for _, args := range command.Settled(args) {
+	for _, args := range command.RewriteNewer(args) {
 		if s.multi {
 			args = s.retain(args)
 		}

@@ -28,7 +28,7 @@ func (c changes) add(key []byte) { c.names[maphash.Bytes(c.seed, key)] = struct{
 
 // record adds the keys of a command.
 func (c changes) record(args [][]byte) error {
-	for _, args := range command.Settled(args) {
+	for _, args := range command.RewriteNewer(args) {
 		spec, err := c.table.Lookup(args)
 		switch {
 		case err != nil:

@@ -76,10 +76,10 @@ func (d *Data) Close() error {
 }
 
 // Metadata returns the server's auxiliary fields, such as redis-ver; see rdb.Stream.
-func (d *Data) Notes() map[string]string { return d.metadata }
+func (d *Data) Metadata() map[string]string { return d.metadata }
 
 // Warnings returns messages about the files for the operator.
-func (d *Data) Remarks() []string { return d.warnings }
+func (d *Data) Warnings() []string { return d.warnings }
 
 // Records calls do for each record and returns the first error from reading or from do. It may be
 // called repeatedly.

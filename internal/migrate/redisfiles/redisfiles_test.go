@@ -74,7 +74,7 @@ func readUntil(ctx context.Context, path string) (list []string, warnings int, e
 		}
 	}
 	slices.Sort(list)
-	return list, len(data.Remarks()), nil
+	return list, len(data.Warnings()), nil
 }
 
 // The records reflect the state after all AOF commands.

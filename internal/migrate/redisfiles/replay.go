@@ -270,7 +270,7 @@ func (p *replay) run(args [][]byte) error {
 		p.db = db
 		return nil
 	}
-	for _, args := range command.Settled(args) {
+	for _, args := range command.RewriteNewer(args) {
 		p.apply(withAbsoluteTTL(args))
 	}
 	return nil
@@ -306,7 +306,7 @@ func (p *replay) apply(args [][]byte) {
 		c := command.Call{Spec: spec, DB: p.db, Args: args}
 		p.store.Update(replayTime, 0, func(tx *store.Tx) {
 			tx.Spend(-unlimitedWork)
-			failed = c.Write(tx, command.Unobserved{}).IsError()
+			failed = c.Write(tx, command.NopObserver{}).IsError()
 		})
 	}
 	if failed {
@@ -406,13 +406,13 @@ func (p *replay) failureRecords(do func(r *rdb.Record) error) error {
 }
 
 func (p *replay) record(r *store.Reader, e *store.Entry) rdb.Record {
-	out := rdb.Record{DB: r.DB(), Key: []byte(e.Key()), Deadline: e.Deadline()}
+	out := rdb.Record{DB: r.DB(), Key: []byte(e.Key()), Deadline: e.ExpireTime()}
 	if v := e.Value(); v.Type() == store.TypeString {
 		if reason, lost := strings.CutPrefix(string(v.Bytes()), p.lost); lost {
 			out.Lost = reason
 			return out
 		}
 	}
-	out.Payload = command.Payload(e.Value(), int(e.Size()))
+	out.Payload = command.DumpPayload(e.Value(), int(e.Size()))
 	return out
 }

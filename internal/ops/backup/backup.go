@@ -22,7 +22,7 @@ type Entry struct {
 }
 
 // Snapshot is a complete copy of the replicated state.
-type State struct {
+type Snapshot struct {
 	Index, Term uint64 // of the last included entry; 0 for the empty initial state
 	At          int64  // cluster time in ms
 	Contents    io.ReadCloser
@@ -37,11 +37,11 @@ type Source interface {
 	// Snapshot opens a snapshot that is as recent as possible. The caller must close its contents.
 	// If again is set, the previous snapshot could not be saved and may be reused, since taking a
 	// new one is expensive.
-	State(ctx context.Context, again bool) (*State, error)
+	Snapshot(ctx context.Context, again bool) (*Snapshot, error)
 	// SnapshotBefore opens the last retained snapshot before index, or else the first one after it.
 	// The caller must close its contents. It returns ErrGone if the log continues from none of
 	// them.
-	Past(index uint64) (*State, error)
+	SnapshotBefore(index uint64) (*Snapshot, error)
 }
 
 // Errors returned when reading.
@@ -49,5 +49,5 @@ var (
 	// ErrGone means that an entry is no longer in the log.
 	ErrGone = errors.New("entry is no longer in the log")
 	// ErrCorrupt means that a file differs from what was written.
-	ErrDamaged = errors.New("corrupt backup")
+	ErrCorrupt = errors.New("corrupt backup")
 )

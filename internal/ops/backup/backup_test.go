@@ -51,17 +51,17 @@ func (h *history) Entry(index uint64) (backup.Entry, error) {
 	return backup.Entry{Index: index, Term: h.term, Data: fmt.Appendf(nil, "entry %d", index), At: timeOf(index)}, nil
 }
 
-func (h *history) State(_ context.Context, again bool) (*backup.State, error) {
+func (h *history) Snapshot(_ context.Context, again bool) (*backup.Snapshot, error) {
 	if h.low {
 		return nil, errors.New("the disk is low")
 	}
 	if !again {
 		h.made++
 	}
-	return &backup.State{Index: h.last, Term: h.term, At: timeOf(h.last), Contents: io.NopCloser(strings.NewReader(h.state(h.last)))}, nil
+	return &backup.Snapshot{Index: h.last, Term: h.term, At: timeOf(h.last), Contents: io.NopCloser(strings.NewReader(h.state(h.last)))}, nil
 }
 
-func (h *history) Past(index uint64) (*backup.State, error) {
+func (h *history) SnapshotBefore(index uint64) (*backup.Snapshot, error) {
 	at := slices.IndexFunc(h.kept, func(i uint64) bool { return i+1 >= h.first })
 	if at < 0 {
 		return nil, backup.ErrGone
@@ -70,7 +70,7 @@ func (h *history) Past(index uint64) (*backup.State, error) {
 		at++
 	}
 	i := h.kept[at]
-	return &backup.State{Index: i, Term: h.term, At: timeOf(i), Contents: io.NopCloser(strings.NewReader(h.state(i)))}, nil
+	return &backup.Snapshot{Index: i, Term: h.term, At: timeOf(i), Contents: io.NopCloser(strings.NewReader(h.state(i)))}, nil
 }
 
 func (h *history) state(index uint64) string { return fmt.Sprint(index, strings.Repeat("s", h.large)) }
@@ -89,7 +89,7 @@ func (h *history) check(target backup.Store, keys backup.Keys, at int64) error {
 	if p.At > at || p.At != timeOf(p.Index) {
 		return fmt.Errorf("time %d: got snapshot %d at %d", at, p.Index, p.At)
 	}
-	contents, err := p.State(context.Background())
+	contents, err := p.Open(context.Background())
 	if err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func TestLogIsSavedWithoutSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		all, err := backup.List(t.Context(), target)
-		if err != nil || len(all) != 1 || all[0].States() != step.states || all[0].To != timeOf(h.last) {
+		if err != nil || len(all) != 1 || all[0].Snapshots() != step.states || all[0].To != timeOf(h.last) {
 			t.Errorf("at %d: %+v, %v", step.last, all, err)
 		}
 	}
@@ -267,7 +267,7 @@ func TestPartsAreSavedOnce(t *testing.T) {
 	}
 	dir := testkit.MemoryDir(t)
 	target := &rejectingStore{open(t, dir), "state-"}
-	w, h := writer(target, io.Discard), &history{first: 1, last: 10, term: 1, large: backup.PieceBytes + 1}
+	w, h := writer(target, io.Discard), &history{first: 1, last: 10, term: 1, large: backup.ChunkBytes + 1}
 	w.To = []age.Recipient{key.Recipient()}
 	for range 4 {
 		if _, err := w.Save(t.Context(), h); !errors.Is(err, errStore) {
@@ -306,7 +306,7 @@ func TestLogContinuesAfterSnapshot(t *testing.T) {
 		}
 	}
 	all, err := backup.List(t.Context(), target)
-	if err != nil || len(all) != 1 || all[0].States() != 2 || all[0].To != timeOf(h.last) {
+	if err != nil || len(all) != 1 || all[0].Snapshots() != 2 || all[0].To != timeOf(h.last) {
 		t.Fatalf("%d backups, %v", len(all), err)
 	}
 	for _, at := range []uint64{20, 10 + day, 15 + day, 25 + day} {
@@ -422,7 +422,7 @@ func TestCorruptionIsDetected(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			h := &history{first: 1, last: 10, term: 1, large: backup.PieceBytes + 1}
+			h := &history{first: 1, last: 10, term: 1, large: backup.ChunkBytes + 1}
 			for range 3 {
 				if _, err := w.Save(t.Context(), h); err != nil {
 					t.Fatal(err)
@@ -455,7 +455,7 @@ func TestCorruptionIsDetected(t *testing.T) {
 					if err := os.WriteFile(path, bad, 0o600); err != nil {
 						t.Fatal(err)
 					}
-					if err := h.check(target, keys, at); !errors.Is(err, backup.ErrDamaged) {
+					if err := h.check(target, keys, at); !errors.Is(err, backup.ErrCorrupt) {
 						t.Errorf("%s: %v", path, err)
 					}
 				}
@@ -481,7 +481,7 @@ func TestCorruptionIsDetected(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := h.check(target, backup.Keys{other}, at); err == nil || errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), "decrypt") {
+				if err := h.check(target, backup.Keys{other}, at); err == nil || errors.Is(err, backup.ErrCorrupt) || !strings.Contains(err.Error(), "decrypt") {
 					t.Errorf("with another key: %v", err)
 				}
 			}

@@ -115,7 +115,7 @@ func (b *bucket) read(ctx context.Context, name string) ([]byte, error) {
 	defer o.Close()
 	contents, err := io.ReadAll(io.LimitReader(o, maxFile+1))
 	if err == nil && len(contents) > maxFile {
-		err = fmt.Errorf("%w: %s has more than %d bytes", ErrDamaged, name, maxFile)
+		err = fmt.Errorf("%w: %s has more than %d bytes", ErrCorrupt, name, maxFile)
 	}
 	return contents, err
 }

@@ -75,7 +75,7 @@ func fakeStore(t *testing.T, name string) (url string, down *atomic.Bool) {
 func TestBucketStoresBackups(t *testing.T) {
 	url, down := fakeStore(t, "backups")
 	target := open(t, url+"/holdfast/production")
-	h := &history{first: 1, last: 10, term: 1, large: backup.PieceBytes}
+	h := &history{first: 1, last: 10, term: 1, large: backup.ChunkBytes}
 	for range 8 {
 		if _, err := writer(target, io.Discard).Save(t.Context(), h); err != nil {
 			t.Fatal(err)

@@ -29,7 +29,7 @@ type storedSnapshot struct {
 }
 
 // Snapshots returns the number of complete snapshots in the backup.
-func (b *Backup) States() int { return len(b.snapshots) }
+func (b *Backup) Snapshots() int { return len(b.snapshots) }
 
 // last returns the backup's last log file or, if there is none, its last snapshot.
 func (b *Backup) last() *file {

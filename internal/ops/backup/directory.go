@@ -94,7 +94,7 @@ func (f directory) Read(_ context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 	if info.Size() > maxFile {
-		return nil, fmt.Errorf("%w: %s has %d bytes", ErrDamaged, name, info.Size())
+		return nil, fmt.Errorf("%w: %s has %d bytes", ErrCorrupt, name, info.Size())
 	}
 	return os.ReadFile(f.path(name))
 }

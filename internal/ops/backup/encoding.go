@@ -62,7 +62,7 @@ func pack(f *file, payload []byte, to []age.Recipient) ([]byte, error) {
 // check verifies a file's checksum.
 func check(f *file, contents []byte) error {
 	if sumOf(contents) != f.sum {
-		return fmt.Errorf("%w: checksum mismatch in %s", ErrDamaged, f.name())
+		return fmt.Errorf("%w: checksum mismatch in %s", ErrCorrupt, f.name())
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (keys Keys) unpack(f *file, contents []byte) ([]byte, error) {
 	}
 	head, payload, _ := bytes.Cut(contents, []byte("\n"))
 	if string(head) != f.head() {
-		return nil, fmt.Errorf("%w: the header of %s does not match its name", ErrDamaged, f.name())
+		return nil, fmt.Errorf("%w: the header of %s does not match its name", ErrCorrupt, f.name())
 	}
 	if f.kind == kindManifest {
 		return payload, nil
@@ -96,7 +96,7 @@ func (keys Keys) unpack(f *file, contents []byte) ([]byte, error) {
 		return nil, err
 	}
 	if payload, err = z.DecodeAll(payload, nil); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, f.name(), err)
+		return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, f.name(), err)
 	}
 	return payload, nil
 }
@@ -151,7 +151,7 @@ func entries(f *file, payload []byte, fn func(e *Entry) error) error {
 		}
 	}
 	if !r.Done() {
-		return fmt.Errorf("%w: %s does not contain the expected entries", ErrDamaged, f.name())
+		return fmt.Errorf("%w: %s does not contain the expected entries", ErrCorrupt, f.name())
 	}
 	return nil
 }

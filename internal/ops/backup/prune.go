@@ -113,7 +113,7 @@ func takeInventory(ctx context.Context, s Store, cluster string, keep time.Durat
 	}
 	slices.Sort(times)
 	// since returns the time of the earliest file that is at most age old.
-	since := func(age time.Duration) int64 { return times[len(times)-clock.Recent(times, age.Milliseconds())] }
+	since := func(age time.Duration) int64 { return times[len(times)-clock.CountRecent(times, age.Milliseconds())] }
 	for _, b := range all {
 		b.plan(since(keep), since(leftoverAfter))
 	}

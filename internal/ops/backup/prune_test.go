@@ -80,14 +80,14 @@ func (r *retimed) Entry(index uint64) (backup.Entry, error) {
 	return e, err
 }
 
-func (r *retimed) State(ctx context.Context, again bool) (*backup.State, error) {
-	s, err := r.history.State(ctx, again)
+func (r *retimed) Snapshot(ctx context.Context, again bool) (*backup.Snapshot, error) {
+	s, err := r.history.Snapshot(ctx, again)
 	s.At = r.at(s.Index)
 	return s, err
 }
 
-func (r *retimed) Past(index uint64) (*backup.State, error) {
-	s, err := r.history.Past(index)
+func (r *retimed) SnapshotBefore(index uint64) (*backup.Snapshot, error) {
+	s, err := r.history.SnapshotBefore(index)
 	if err == nil {
 		s.At = r.at(s.Index)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // RestorePoint is a stored snapshot together with the subsequent log.
-type Past struct {
+type RestorePoint struct {
 	Cluster     string
 	Index, Term uint64 // of the snapshot's last entry; 0 for the empty initial state
 	At          int64  // cluster time of the snapshot, in ms
@@ -80,21 +80,21 @@ func (b *Backup) continues(ended *Backup) bool {
 
 // RestorePoints returns the backup's snapshots, oldest first, each with the log up to the end of
 // the backup. keys are used to decrypt them.
-func (b *Backup) Pasts(s Store, keys Keys) []Past {
-	list := make([]Past, len(b.snapshots))
+func (b *Backup) RestorePoints(s Store, keys Keys) []RestorePoint {
+	list := make([]RestorePoint, len(b.snapshots))
 	for i, st := range b.snapshots {
 		log := b.log
 		for len(log) > 0 && log[0].last <= st.last {
 			log = log[1:]
 		}
-		list[i] = Past{Cluster: b.Cluster, Index: st.last, Term: st.term, At: st.at, store: s, keys: keys, state: st, log: log}
+		list[i] = RestorePoint{Cluster: b.Cluster, Index: st.last, Term: st.term, At: st.at, store: s, keys: keys, state: st, log: log}
 	}
 	return list
 }
 
 // Before returns the last restore point at or before time at, or the first one if all are later.
-func (b *Backup) Before(at int64, s Store, keys Keys) *Past {
-	list := b.Pasts(s, keys)
+func (b *Backup) Before(at int64, s Store, keys Keys) *RestorePoint {
+	list := b.RestorePoints(s, keys)
 	for len(list) > 1 && list[len(list)-1].At > at {
 		list = list[:len(list)-1]
 	}
@@ -113,14 +113,14 @@ type manifest struct {
 const format = 2
 
 // Open validates the manifest and returns the snapshot's contents, which the caller must close.
-func (p *Past) State(ctx context.Context) (io.ReadCloser, error) {
+func (p *RestorePoint) Open(ctx context.Context) (io.ReadCloser, error) {
 	for payload, err := range read(ctx, p.store, []file{p.state.file}, p.keys.unpack) {
 		if err != nil {
 			return nil, err
 		}
 		var d manifest
 		if err := json.Unmarshal(payload, &d); err != nil {
-			return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, p.state.name(), err)
+			return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, p.state.name(), err)
 		}
 		if d.Format < format {
 			return nil, fmt.Errorf("the backup was written by a pre-release version of Holdfast (%s) whose format "+
@@ -167,7 +167,7 @@ func (c *partReader) Close() error {
 
 // Each calls fn for each entry after the snapshot, in order, and returns the first error. fn may
 // retain the entry's data.
-func (p *Past) Each(ctx context.Context, fn func(e *Entry) error) error {
+func (p *RestorePoint) Each(ctx context.Context, fn func(e *Entry) error) error {
 	i := 0
 	for payload, err := range read(ctx, p.store, p.log, p.keys.unpack) {
 		if err != nil {

@@ -19,11 +19,11 @@ import (
 
 // ChunkBytes is the uncompressed size of a snapshot part, and the amount of log that justifies
 // writing a file early.
-const PieceBytes = 8 << 20
+const ChunkBytes = 8 << 20
 
 // logBytes is the target size of a log file, unless a single entry is larger. It exceeds ChunkBytes
 // so that large files are not routinely followed by tiny ones.
-const logBytes = PieceBytes + PieceBytes/4
+const logBytes = ChunkBytes + ChunkBytes/4
 
 // Writer keeps one cluster's backups up to date. Set its exported fields before the first call to
 // Save. It is not safe for concurrent use.
@@ -379,13 +379,13 @@ func (w *Writer) saveSnapshot(ctx context.Context, from Source) (whole bool, err
 
 // open opens the snapshot to save. When a new backup must start where another ended, it prefers a
 // retained snapshot from which the log continues, to keep the gap as short as possible.
-func (w *Writer) open(ctx context.Context, from Source) (*State, error) {
+func (w *Writer) open(ctx context.Context, from Source) (*Snapshot, error) {
 	if w.dir != "" || w.clone.split == 0 && w.ended.at == 0 {
-		return from.State(ctx, w.retry.again)
+		return from.Snapshot(ctx, w.retry.again)
 	}
-	s, err := from.Past(max(w.clone.split, w.ended.last+1))
+	s, err := from.SnapshotBefore(max(w.clone.split, w.ended.last+1))
 	if err != nil {
-		return from.State(ctx, w.retry.again)
+		return from.Snapshot(ctx, w.retry.again)
 	}
 	at := file{last: s.Index, term: s.Term, at: s.At}
 	if w.clone.split > 0 || s.Index >= w.ended.last && !at.contradicts(&w.ended) {
@@ -394,7 +394,7 @@ func (w *Writer) open(ctx context.Context, from Source) (*State, error) {
 	if err := s.Contents.Close(); err != nil {
 		return nil, err
 	}
-	return from.State(ctx, w.retry.again)
+	return from.Snapshot(ctx, w.retry.again)
 }
 
 // verify checks that the store lists the complete snapshot, since parts from an earlier attempt may
@@ -417,7 +417,7 @@ func (w *Writer) verify(ctx context.Context, snap *file) error {
 // last attempt saved. It saves the log between parts, so that a large snapshot does not delay it.
 func (w *Writer) saveParts(ctx context.Context, snap *file, contents io.Reader, from Source) error {
 	for chunk := new(bytes.Buffer); ; chunk.Reset() {
-		n, err := io.CopyN(chunk, contents, PieceBytes)
+		n, err := io.CopyN(chunk, contents, ChunkBytes)
 		last := errors.Is(err, io.EOF)
 		if err != nil && !last {
 			return fmt.Errorf("read snapshot for backup: %w", err)

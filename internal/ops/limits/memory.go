@@ -143,7 +143,7 @@ func (m *Memory) Refusal() error {
 	switch {
 	case m.state.Pressure() == store.OutOfMemory:
 		return resp.ErrOOM
-	case m.state.Crowded() || m.peersLow():
+	case m.state.AboveCeiling() || m.peersLow():
 		return resp.ErrMemoryLimit
 	}
 	return nil

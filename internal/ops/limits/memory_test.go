@@ -26,7 +26,7 @@ func TestRestoredDataIsCountedOnce(t *testing.T) {
 		}
 	})
 	runtime.GC()
-	if m.measure(); state.Crowded() {
+	if m.measure(); state.AboveCeiling() {
 		t.Errorf("memory is low with %d of %d bytes in use", state.Used(), limit)
 	}
 }

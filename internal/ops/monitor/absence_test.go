@@ -31,7 +31,7 @@ func TestAbsenceStartsAtLastContact(t *testing.T) {
 	} {
 		v := cluster.View{Leader: at.master, Peers: []cluster.PeerView{{ID: at.master, Age: at.age}}}
 		a.observe(&v, at.now, delays)
-		if _, longest := delays.History(respserver.DelayMaster); longest != at.longest {
+		if _, longest := delays.History(respserver.EventNoMaster); longest != at.longest {
 			t.Errorf("at %v: %v, want %v", at.now, longest, at.longest)
 		}
 	}

@@ -22,15 +22,15 @@ func (m *Monitor) Info() respserver.Info {
 		Store:   current.stats,
 		Expired: int64(stats.Expired),
 		Evicted: int64(stats.Evicted),
-		Memory:  respserver.Memory{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: m.cfg.Memory.Limit()},
+		Memory:  respserver.MemoryLimits{Max: c.MaxMemory, Policy: c.MaxMemoryPolicy, Limit: m.cfg.Memory.Limit()},
 		Raft:    raftLines(&v, m.cfg.FSM, current.digest, m.cfg.Members.Self().Level),
 		TLS:     tlsInfo(m.cfg.Certs),
 	}
 	if m.cfg.SettingsCheck.Overridden() {
-		info.More = append(info.More, respserver.Pair{Name: "settings_differ_from_cluster", Value: "1"})
+		info.Extra = append(info.Extra, respserver.Pair{Name: "settings_differ_from_cluster", Value: "1"})
 	}
 	if names := m.cfg.SettingsCheck.Mismatched(); len(names) > 0 {
-		info.More = append(info.More, respserver.Pair{Name: "settings_differ_between_nodes", Value: strings.Join(names, ",")})
+		info.Extra = append(info.Extra, respserver.Pair{Name: "settings_differ_between_nodes", Value: strings.Join(names, ",")})
 	}
 	return info
 }
@@ -44,7 +44,7 @@ type storeStats struct {
 // storeStats returns the current statistics, or the last known ones while a long script is running.
 func (m *Monitor) storeStats() storeStats {
 	return m.stats.Get(m.cfg.Scripts, func() storeStats {
-		return storeStats{m.cfg.Store.Stats(m.cfg.FSM.Instant()), m.cfg.FSM.Digest()}
+		return storeStats{m.cfg.Store.Stats(m.cfg.FSM.Now()), m.cfg.FSM.Digest()}
 	})
 }
 
@@ -83,7 +83,7 @@ func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) 
 func tlsInfo(p *certs.Ports) (lines []respserver.Pair) {
 	for _, port := range []struct {
 		prefix string
-		keeper *certs.Keeper
+		keeper *certs.Reloader
 	}{{"tls_", p.Data}, {"tls_sentinel_", p.Sentinel}} {
 		if port.keeper == nil {
 			continue

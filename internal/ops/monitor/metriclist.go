@@ -47,7 +47,7 @@ var metrics = []metric{
 	{"holdfast_clock_steps_total", "Times that cluster time was stepped by more than one second to match a majority of wall clocks while this node was master.", counter, func(s *sample) float64 { return float64(s.fsm.Steps) }},
 
 	{"holdfast_standby_behind_seconds", "Replication lag of this standby behind its primary cluster; -1 during the initial sync, and 0 if this cluster is not a standby.", gauge, func(s *sample) float64 { return s.behind() }},
-	{"holdfast_fenced", "1 while this cluster rejects writes because another cluster has taken over.", gauge, func(s *sample) float64 { return boolValue(s.m.cfg.Store.Fence().Stands()) }},
+	{"holdfast_fenced", "1 while this cluster rejects writes because another cluster has taken over.", gauge, func(s *sample) float64 { return boolValue(s.m.cfg.Store.Fence().IsActive()) }},
 
 	{"holdfast_raft_term", "Current Raft term of this node.", gauge, func(s *sample) float64 { return float64(s.raft.Term) }},
 	{"holdfast_election_timeout_seconds", "Configured election-timeout.", gauge, func(s *sample) float64 { return s.m.cfg.Settings.Config().ElectionTimeout.Seconds() }},
@@ -56,32 +56,32 @@ var metrics = []metric{
 	{"holdfast_raft_applied_index", "Highest log index that Raft has passed to the state machine.", gauge, func(s *sample) float64 { return float64(s.raft.AppliedIndex) }},
 	{"holdfast_raft_snapshot_index", "Index of the last entry in this node's newest snapshot.", gauge, func(s *sample) float64 { return float64(s.raft.SnapshotIndex) }},
 	{"holdfast_raft_elections_won_total", "Elections won by this node.", counter, func(s *sample) float64 { return float64(s.raft.Elections) }},
-	{"holdfast_raft_entries_lost_total", "Appends from this master that did not reach a peer although heartbeats did, which indicates that the network drops large packets.", counter, func(s *sample) float64 { return float64(s.raft.Lost) }},
+	{"holdfast_raft_entries_lost_total", "Appends from this master that did not reach a peer although heartbeats did, which indicates that the network drops large packets.", counter, func(s *sample) float64 { return float64(s.raft.LostAppends) }},
 	{"holdfast_log_appends_total", "Appends to this node's log, each with an fsync.", counter, func(s *sample) float64 { return float64(s.raft.Log.Appends) }},
 	{"holdfast_log_entries_total", "Entries appended to this node's log.", counter, func(s *sample) float64 { return float64(s.raft.Log.Entries) }},
 	{"holdfast_log_bytes_total", "Bytes of commands appended to this node's log.", counter, func(s *sample) float64 { return float64(s.raft.Log.Bytes) }},
 	{"holdfast_log_bytes_since_snapshot", "Bytes appended to the log since the last snapshot.", gauge, func(s *sample) float64 { return float64(s.raft.Log.SinceSnapshot) }},
 	{"holdfast_log_append_outstanding_seconds", "Age of the log append in progress, or 0 if there is none.", gauge, func(s *sample) float64 { return s.raft.Log.Outstanding.Seconds() }},
 	{"holdfast_log_slow_appends_total", "Appends to this node's log that took longer than a quarter of the election timeout.", counter, func(s *sample) float64 { return float64(s.raft.Log.Slow) }},
-	{"holdfast_fsync_p999_seconds", "99.9th percentile duration of the last 2,000 log appends, including fsync. Should stay below a quarter of the election timeout.", gauge, func(s *sample) float64 { return s.raft.Log.Slowest.Seconds() }},
+	{"holdfast_fsync_p999_seconds", "99.9th percentile duration of the last 2,000 log appends, including fsync. Should stay below a quarter of the election timeout.", gauge, func(s *sample) float64 { return s.raft.Log.P999.Seconds() }},
 	{"holdfast_disk_free_bytes", "Free bytes on the data directory's volume, excluding the reserve.", gauge, func(s *sample) float64 { return float64(s.raft.Disk.Free) }},
 	{"holdfast_disk_low", "1 while this node is low on disk space.", gauge, func(s *sample) float64 { return boolValue(s.raft.Disk.Low) }},
 	{"holdfast_disk_reserve", "1 while this node holds its disk space reserve; 0 after it had to release it.", gauge, func(s *sample) float64 { return boolValue(s.raft.Disk.Reserve) }},
-	{"holdfast_writes_refused", "1 while this master rejects writes because disk space is low.", gauge, func(s *sample) float64 { return boolValue(s.role.DiskShort) }},
+	{"holdfast_writes_refused", "1 while this master rejects writes because disk space is low.", gauge, func(s *sample) float64 { return boolValue(s.role.DiskLow) }},
 	{"holdfast_memory_limit_bytes", "Memory limit of the process (memory-limit), or 0 if there is none.", gauge, func(s *sample) float64 { return float64(s.m.cfg.Memory.Limit()) }},
-	{"holdfast_memory_short", "1 while this node is close to memory-limit.", gauge, func(s *sample) float64 { return boolValue(s.m.cfg.Store.Crowded()) }},
+	{"holdfast_memory_short", "1 while this node is close to memory-limit.", gauge, func(s *sample) float64 { return boolValue(s.m.cfg.Store.AboveCeiling()) }},
 	{"holdfast_data_refused", "1 while this master rejects writes that add data, because maxmemory is reached or because it or too many peers are low on memory.", gauge, func(s *sample) float64 {
 		return boolValue(s.role.Master && s.m.cfg.Memory.Refusal() != nil)
 	}},
-	{"holdfast_probe_rounds_total", "Probe rounds started to confirm this node as master.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Begun) }},
+	{"holdfast_probe_rounds_total", "Probe rounds started to confirm this node as master.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Started) }},
 	{"holdfast_probe_rounds_confirmed_total", "Probe rounds that confirmed this node as master.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Confirmed) }},
 	{"holdfast_probe_rounds_failed_total", "Probe rounds that failed to confirm this node as master.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Failed) }},
 	{"holdfast_probe_rounds_widened_total", "Probe rounds extended to more peers because the first ones were slow to respond.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Widened) }},
-	{"holdfast_lease", "1 while this master holds a valid lease.", gauge, func(s *sample) float64 { return boolValue(s.raft.Lease.Off == "") }},
+	{"holdfast_lease", "1 while this master holds a valid lease.", gauge, func(s *sample) float64 { return boolValue(s.raft.Lease.Reason == "") }},
 	{"holdfast_lease_confirmations_total", "Leadership confirmations served from the lease, without a probe round.", counter, func(s *sample) float64 { return float64(s.raft.Lease.Used) }},
 	{"holdfast_lease_misses_total", "Leadership confirmations that needed a probe round although read-mode is lease.", counter, func(s *sample) float64 { return float64(s.raft.Lease.Missed) }},
 	{"holdfast_votes_withheld_total", "Votes withheld because this node had recently heard from a leader or had just started.", counter, func(s *sample) float64 { return float64(s.raft.Lease.Withheld) }},
-	{"holdfast_snapshots_total", "Snapshots taken by this node.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Made) }},
+	{"holdfast_snapshots_total", "Snapshots taken by this node.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Created) }},
 	{"holdfast_snapshot_errors_total", "Snapshots that failed on this node.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Failed) }},
 
 	{"holdfast_apply_level", "Apply level of the cluster, according to this node's state.", gauge, func(s *sample) float64 { return float64(s.m.cfg.FSM.Level()) }},
@@ -108,7 +108,7 @@ var metrics = []metric{
 	{"holdfast_proposal_indoubt_total", "Client requests that failed with INDOUBT.", counter, func(s *sample) float64 { return float64(s.proposer.InDoubt) }},
 	{"holdfast_proposal_timeouts_total", "Proposed entries that timed out in Raft.", counter, func(s *sample) float64 { return float64(s.proposer.Timeouts) }},
 	{"holdfast_proposal_queue", "Batches waiting to be proposed.", gauge, func(s *sample) float64 { return float64(s.proposer.Queued) }},
-	{"holdfast_proposals_in_flight", "Proposed entries that are not committed yet.", gauge, func(s *sample) float64 { return float64(s.proposer.Flying) }},
+	{"holdfast_proposals_in_flight", "Proposed entries that are not committed yet.", gauge, func(s *sample) float64 { return float64(s.proposer.InFlight) }},
 	{"holdfast_ticks_total", "Expiry ticks proposed.", counter, func(s *sample) float64 { return float64(s.proposer.Ticks) }},
 	{"holdfast_tls_handshakes_failed_total", "Failed TLS handshakes on the data and Sentinel ports.", counter, func(s *sample) float64 { return float64(s.m.cfg.FailedHandshakes()) }},
 	{"holdfast_sentinel_connected_clients", "Clients connected to the Sentinel port.", gauge, func(s *sample) float64 { return float64(s.sentinel.Connected) }},
@@ -148,7 +148,7 @@ var families = []family{
 	}},
 	{"redis_db_avg_ttl_seconds", "Average TTL estimated from a sample of keys, by database.", []string{"db"}, func(s *sample, send func(float64, ...string)) {
 		for i := range s.store.Databases {
-			send(float64(s.store.Databases[i].AverageLife)/1000, database(i))
+			send(float64(s.store.Databases[i].AverageTTL)/1000, database(i))
 		}
 	}},
 	{"redis_slave_info", "Address of this replica's master; always 1. Absent on the master.", []string{"master_host", "master_port", "read_only"}, func(s *sample, send func(float64, ...string)) {
@@ -202,7 +202,7 @@ var families = []family{
 		}
 	}},
 	{"holdfast_lease_off", "1 for the reason that the lease is currently off; absent while the lease is valid.", []string{"reason"}, func(s *sample, send func(float64, ...string)) {
-		if why := s.raft.Lease.Off; why != "" {
+		if why := s.raft.Lease.Reason; why != "" {
 			send(1, why)
 		}
 	}},

@@ -58,13 +58,13 @@ func (s *sample) skew() float64 {
 	if !s.m.cfg.FSM.TimeKnown() {
 		return 0
 	}
-	return (clock.Wall(s.m.cfg.Clock) - s.m.cfg.FSM.ClusterClock()).Seconds()
+	return (clock.WallMinusBoot(s.m.cfg.Clock) - s.m.cfg.FSM.ClusterClock()).Seconds()
 }
 
 // behind returns the standby's replication lag in seconds.
 func (s *sample) behind() float64 {
 	switch at := s.m.cfg.Importer.Role(); {
-	case at == nil || at.Part != status.Follower:
+	case at == nil || at.Role != status.Follower:
 		return 0
 	case at.Behind == nil:
 		return -1

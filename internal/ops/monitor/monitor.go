@@ -44,7 +44,7 @@ type Config struct {
 	Proposer  *raftfsm.Proposer
 	Raft      *cluster.Node
 	CrashLoop *crashloop.Handler
-	Digests   *digestcheck.Auditor
+	Digests   *digestcheck.Checker
 
 	Roles         *failover.Roles
 	Relay         *forward.Relay
@@ -56,7 +56,7 @@ type Config struct {
 	Replication   registry.Replication
 
 	Importer *importer.Importer
-	Upstream *psyncserver.Upstream
+	Upstream *psyncserver.Server
 	Backups  *pitr.Scheduler
 	Memory   *limits.Memory
 	Scripts  *limits.ScriptMonitor

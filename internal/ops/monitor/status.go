@@ -62,7 +62,7 @@ func (m *Monitor) trackMaster(v *cluster.View) {
 	if v.Leader == "" || len(known) > 0 && known[0].Term >= v.LeaderTerm {
 		return
 	}
-	change := status.Change{Term: v.LeaderTerm, Master: v.Leader, At: m.cfg.FSM.Instant()}
+	change := status.Change{Term: v.LeaderTerm, Master: v.Leader, At: m.cfg.FSM.Now()}
 	if promotion := m.cfg.Members.Promotion(v); promotion != nil && promotion.Term == v.LeaderTerm {
 		change = *promotion
 	}
@@ -157,7 +157,7 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 	defer cancel()
 	var wg sync.WaitGroup
 	for i := range c.Nodes {
-		if peer := &c.Nodes[i]; peer.Answers && peer.ID != v.Self {
+		if peer := &c.Nodes[i]; peer.Responding && peer.ID != v.Self {
 			wg.Go(func() { responses[i] = m.query(ctx, peer.ID) })
 		}
 	}
@@ -185,7 +185,7 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 
 // mergeNode combines the local view of a node with the status that it reported.
 func mergeNode(seen, reported status.Node) status.Node {
-	reported.ID, reported.Role, reported.Votes, reported.Answers, reported.Silent = seen.ID, seen.Role, seen.Votes, seen.Answers, seen.Silent
+	reported.ID, reported.Role, reported.Votes, reported.Responding, reported.SilentMillis = seen.ID, seen.Role, seen.Votes, seen.Responding, seen.SilentMillis
 	reported.Address, reported.Version = seen.Address, seen.Version
 	return reported
 }
@@ -193,12 +193,12 @@ func mergeNode(seen, reported status.Node) status.Node {
 // localView returns the cluster status without querying any peer.
 func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 	self := m.selfStatus()
-	c := &status.Cluster{Seen: v.Self, ID: v.Cluster, Waiting: v.Local.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters}
+	c := &status.Cluster{ReportedBy: v.Self, ID: v.Cluster, Waiting: v.Local.Waiting, Master: v.Leader, Quorum: v.Quorum, Masters: self.Masters}
 	if m.cfg.FSM.TimeKnown() {
-		c.At = m.cfg.FSM.Instant()
+		c.At = m.cfg.FSM.Now()
 	}
 	if since := m.cfg.Roles.State().MasterlessSince; v.Leader == "" && since != 0 {
-		c.Gone = (m.cfg.Clock.Boot() - since).Milliseconds()
+		c.NoMasterMillis = (m.cfg.Clock.Boot() - since).Milliseconds()
 	}
 	c.Standby = m.cfg.Importer.Role()
 	members := v.Members
@@ -206,12 +206,12 @@ func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 		members = []cluster.Member{{ID: v.Self, Voter: true}} // Raft is not running yet
 	}
 	for _, member := range members {
-		node := status.Node{ID: member.ID, Role: status.Replica, Votes: member.Voter, Answers: member.ID == v.Self, Ready: true}
+		node := status.Node{ID: member.ID, Role: status.Replica, Votes: member.Voter, Responding: member.ID == v.Self, Ready: true}
 		if p := v.Peer(member.ID); p != nil {
-			node.Answers, node.Silent, node.Applied, node.Health.Low = p.Contact, p.Age.Milliseconds(), p.Applied, p.DiskLow
+			node.Responding, node.SilentMillis, node.Applied, node.Health.Low = p.Contact, p.Age.Milliseconds(), p.Applied, p.DiskLow
 		}
 		switch {
-		case !node.Answers:
+		case !node.Responding:
 			node.Role = status.Down
 		case member.ID == v.Leader:
 			node.Role = status.Master
@@ -241,12 +241,12 @@ func (m *Monitor) selfStatus() *response {
 		s.Node.Health.Free = &disk.Free
 	}
 	if m.cfg.FSM.TimeKnown() {
-		ahead := (clock.Wall(m.cfg.Clock) - m.cfg.FSM.ClusterClock()).Milliseconds()
+		ahead := (clock.WallMinusBoot(m.cfg.Clock) - m.cfg.FSM.ClusterClock()).Milliseconds()
 		s.Node.Health.Clock = &ahead
 	}
-	if reach, known := m.cfg.Raft.Reach(); known {
+	if reach, known := m.cfg.Raft.RecoveryHorizon(); known {
 		past := max(0, m.cfg.FSM.Time()-reach)
-		s.Node.Health.Past = &past
+		s.Node.Health.Restorable = &past
 	}
 	for _, k := range m.cfg.Certs.All() {
 		for _, e := range k.Expiries() {
@@ -257,7 +257,7 @@ func (m *Monitor) selfStatus() *response {
 	}
 	s.Node.Health.Standbys = m.standbys()
 	if role := m.cfg.Roles.Role(); role.Master {
-		s.Node.Health.Refuses = m.rejection(role.DiskFull, role.DiskShort)
+		s.Node.Health.Refuses = m.rejection(role.DiskFull, role.DiskLow)
 	}
 	if age, known := m.cfg.Backups.Age(); known {
 		ms := age.Milliseconds()
@@ -306,11 +306,11 @@ func (m *Monitor) query(ctx context.Context, id string) *response {
 }
 
 // standbys returns the standby clusters that replicate from this node.
-func (m *Monitor) standbys() (list []status.Copy) {
+func (m *Monitor) standbys() (list []status.StandbyLink) {
 	for _, stream := range m.cfg.Upstream.Status() {
 		for _, f := range stream.Followers {
-			if host, _, err := net.SplitHostPort(f.Addr); err == nil && stream.Lives && f.Online {
-				list = append(list, status.Copy{Host: host, Behind: max(0, stream.Offset-f.Offset)})
+			if host, _, err := net.SplitHostPort(f.Addr); err == nil && stream.FieldTTLs && f.Online {
+				list = append(list, status.StandbyLink{Host: host, Behind: max(0, stream.Offset-f.Offset)})
 			}
 		}
 	}

@@ -42,9 +42,9 @@ type totals struct {
 // store's lock, which a command may hold for a long time.
 func (m *Monitor) Run(ctx context.Context) error {
 	for {
-		commands, took := m.servers.Data.Served()
+		commands, took := m.servers.Data.CommandTotals()
 		m.trend.add(totals{m.cfg.Clock.Boot(), commands, took, m.cfg.FSM.Stats().Commands}, m.storeStats().stats)
-		if !clock.Pause(ctx, trendInterval) {
+		if !clock.Sleep(ctx, trendInterval) {
 			return nil
 		}
 	}

@@ -47,16 +47,16 @@ func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
 			return h.Snapshots().OpenNewest()
 		},
 		before: func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
-			return h.Snapshots().OpenPast(index, h.First())
+			return h.Snapshots().OpenBefore(index, h.First())
 		},
-		redactor: raftfsm.NewBlanker(o.Table.ByName),
+		redactor: raftfsm.NewRedactor(o.Table.ByName),
 	})
 	return err
 }
 
 // backupHistory is a history that reads a snapshot and the subsequent log from a backup.
 type backupHistory struct {
-	point *backup.Past
+	point *backup.RestorePoint
 	ctx   context.Context // cancels reads
 }
 
@@ -139,7 +139,7 @@ func baseIDs(all []backup.Backup) (ids []string) {
 func (b backupHistory) id() string { return b.point.Cluster }
 
 func (b backupHistory) restore(_ *Target, r *raftfsm.Replay) (next uint64, err error) {
-	contents, err := b.point.State(b.ctx)
+	contents, err := b.point.Open(b.ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -163,12 +163,12 @@ func (backupHistory) Close() error { return nil }
 // log, which must produce the next snapshot. Encrypted backups require keys.
 func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, location backup.Store, keys backup.Keys) error {
 	var digest uint64 // result of applying the log up to the next snapshot
-	list := b.Pasts(location, keys)
+	list := b.RestorePoints(location, keys)
 	for i := range list {
-		from, r := backupHistory{&list[i], ctx}, raftfsm.NewReplay(o.Table.ByName, o.Log, raftfsm.Wanted{At: math.MaxInt64})
+		from, r := backupHistory{&list[i], ctx}, raftfsm.NewReplay(o.Table.ByName, o.Log, raftfsm.ReplayOptions{At: math.MaxInt64})
 		next, err := from.restore(nil, r)
 		if err == nil && i > 0 && r.Digest() != digest {
-			err = fmt.Errorf("%w: the snapshot of %s does not match the preceding log", backup.ErrDamaged, clock.FormatMilli(list[i].At))
+			err = fmt.Errorf("%w: the snapshot of %s does not match the preceding log", backup.ErrCorrupt, clock.FormatMilli(list[i].At))
 		}
 		if err == nil {
 			err = from.Each(next, func(e *raft.Log) error {

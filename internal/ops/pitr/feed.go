@@ -19,9 +19,9 @@ type Feed struct {
 
 	mu       sync.Mutex // held while a chunk is read
 	from     *logSource
-	snapshot *backup.State // snapshot being read, or nil
-	offset   int64         // bytes of it read so far
-	idle     *time.Timer   // closes an abandoned snapshot
+	snapshot *backup.Snapshot // snapshot being read, or nil
+	offset   int64            // bytes of it read so far
+	idle     *time.Timer      // closes an abandoned snapshot
 }
 
 var _ adminapi.BackupSource = (*Feed)(nil)
@@ -88,7 +88,7 @@ func (p *Feed) ReadSnapshot(ctx context.Context, offset int64) (chunk adminapi.S
 func (p *Feed) open(ctx context.Context) error {
 	err := p.closeLocked()
 	if err == nil {
-		p.snapshot, err = p.from.State(ctx, false)
+		p.snapshot, err = p.from.Snapshot(ctx, false)
 	}
 	if err != nil {
 		p.snapshot = nil

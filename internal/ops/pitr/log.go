@@ -33,9 +33,9 @@ func (l *Log) source() *logSource {
 			return min(l.Raft.Committed(), max(l.FSM.Applied(), l.Raft.Stats().SnapshotIndex))
 		},
 		entry:    withSkips(l.Raft.Entry, l.Skipped, l.Table),
-		newest:   l.Raft.State,
-		before:   l.Raft.Past,
-		redactor: raftfsm.NewBlanker(l.Table.ByName),
+		newest:   l.Raft.OpenSnapshot,
+		before:   l.Raft.OpenSnapshotBefore,
+		redactor: raftfsm.NewRedactor(l.Table.ByName),
 	}
 }
 
@@ -70,21 +70,23 @@ func (s *logSource) Entry(index uint64) (backup.Entry, error) {
 	}
 	var err error
 	if e.At, err = raftfsm.EntryTime(from.Data); err == nil {
-		e.Data, err = s.redactor.Blank(from.Data)
+		e.Data, err = s.redactor.Redact(from.Data)
 	}
 	return e, err
 }
 
 // Snapshot opens the newest snapshot, or the empty initial state if there is none.
-func (s *logSource) State(ctx context.Context, again bool) (*backup.State, error) {
+func (s *logSource) Snapshot(ctx context.Context, again bool) (*backup.Snapshot, error) {
 	return s.wrap(s.newest(ctx, again))
 }
 
 // SnapshotBefore opens a retained snapshot; see backup.Source.
-func (s *logSource) Past(index uint64) (*backup.State, error) { return s.wrap(s.before(index)) }
+func (s *logSource) SnapshotBefore(index uint64) (*backup.Snapshot, error) {
+	return s.wrap(s.before(index))
+}
 
 // wrap converts an open Raft snapshot to the backup representation.
-func (s *logSource) wrap(m *raft.SnapshotMeta, contents io.ReadCloser, err error) (*backup.State, error) {
+func (s *logSource) wrap(m *raft.SnapshotMeta, contents io.ReadCloser, err error) (*backup.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -96,20 +98,20 @@ func (s *logSource) wrap(m *raft.SnapshotMeta, contents io.ReadCloser, err error
 	if err != nil {
 		return nil, errors.Join(err, contents.Close())
 	}
-	return &backup.State{Index: m.Index, Term: m.Term, At: at, Contents: struct {
+	return &backup.Snapshot{Index: m.Index, Term: m.Term, At: at, Contents: struct {
 		io.Reader
 		io.Closer
 	}{io.MultiReader(&head, contents), contents}}, nil
 }
 
-func (s *logSource) initialState() (*backup.State, error) {
+func (s *logSource) initialState() (*backup.Snapshot, error) {
 	for index := uint64(1); ; index++ {
 		e, err := s.Entry(index)
 		if err != nil {
 			return nil, err
 		}
 		if e.At != 0 {
-			return &backup.State{At: e.At, Contents: io.NopCloser(bytes.NewReader(nil))}, nil
+			return &backup.Snapshot{At: e.At, Contents: io.NopCloser(bytes.NewReader(nil))}, nil
 		}
 	}
 }

@@ -24,7 +24,7 @@ func (s *slowStore) List(context.Context, string, func(string, int64)) error {
 // Pruning runs in the background, so a slow backup target does not delay saving the log.
 func TestPruneDoesNotBlock(t *testing.T) {
 	c := config.Default()
-	c.Backup.Keep = time.Millisecond
+	c.Backup.Retention = time.Millisecond
 	s := NewScheduler(SchedulerConfig{Settings: config.NewSettings(c), Log: slog.New(slog.DiscardHandler)})
 	slow := &slowStore{release: make(chan struct{})}
 	s.prune(t.Context(), &backup.Writer{Store: slow, Cluster: "c"})

@@ -74,7 +74,7 @@ func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64
 	if err != nil {
 		return 0, "", err
 	}
-	var n raftfsm.Restores
+	var n raftfsm.RestoreStats
 	switch {
 	case p.Into == nil:
 		n.Keys, err = r.WriteCommands(to)
@@ -112,13 +112,13 @@ func (o Offline) Restore(ctx context.Context, c *datadir.Options, p Target, with
 		return p.deletionReport(r), err
 	}
 	var keys int64
-	index, term := r.Place()
+	index, term := r.Position()
 	err = datadir.Create(c, &datadir.InitialState{Cluster: h.id(), Index: index, Term: term, Write: func(to io.Writer) (err error) {
 		keys, err = r.WriteSnapshot(to, withSystem)
 		return err
 	}})
 	if _, local := os.Stat(p.Dir); err == nil && local == nil {
-		err = durable.SameOwner(c.Dir, p.Dir)
+		err = durable.CopyOwner(c.Dir, p.Dir)
 	}
 	if err != nil {
 		return "", err
@@ -179,8 +179,8 @@ func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.R
 }
 
 // replayOptions converts p for raftfsm. now is the local time in milliseconds.
-func (p *Target) replayOptions(now int64) raftfsm.Wanted {
-	w := raftfsm.Wanted{At: p.At.UnixMilli(), Key: p.matchesKey, Stays: p.keepsRemoved, StopAt: p.stopAt}
+func (p *Target) replayOptions(now int64) raftfsm.ReplayOptions {
+	w := raftfsm.ReplayOptions{At: p.At.UnixMilli(), Key: p.matchesKey, Stays: p.keepsRemoved, StopAt: p.stopAt}
 	if p.IgnoreLater {
 		w.StopAt = 1
 	}

@@ -92,7 +92,7 @@ func (s *Scheduler) Refresh() {
 	case s.mu.saved == 0:
 		s.mu.saved, s.mu.first, s.mu.failed, s.mu.warned = now, true, false, 0
 		wake.Notify(s.due)
-	case now-s.mu.started >= saveEvery, bytes-s.mu.bytes >= backup.PieceBytes && !s.mu.failed:
+	case now-s.mu.started >= saveEvery, bytes-s.mu.bytes >= backup.ChunkBytes && !s.mu.failed:
 		wake.Notify(s.due)
 	}
 }
@@ -127,7 +127,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 // prune deletes backups older than backup-keep. It runs in the background, because there may be
 // millions of files and the log must be saved in the meantime.
 func (s *Scheduler) prune(ctx context.Context, w *backup.Writer) {
-	keep := s.cfg.Settings.Config().Backup.Keep
+	keep := s.cfg.Settings.Config().Backup.Retention
 	if keep == 0 {
 		return
 	}

@@ -14,7 +14,7 @@ type Body struct {
 	// Len is the number of elements.
 	Len int
 	// HasTTLs is set if any hash field has a TTL.
-	Timed bool
+	HasTTLs bool
 }
 
 // Tree is the contents of a multi-block collection.
@@ -79,7 +79,7 @@ func (t *tree) seal() subtree {
 // body completes the pending changes and returns the result.
 func (t *tree) body() Body {
 	root := t.seal()
-	b := Body{Len: root.n, Timed: root.expiry != 0}
+	b := Body{Len: root.n, HasTTLs: root.expiry != 0}
 	if root.node == nil {
 		b.Block = root.block
 	} else {

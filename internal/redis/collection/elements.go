@@ -69,11 +69,11 @@ func (t *tree) compare(elem []byte, key uint64, name []byte) int {
 
 // appendFieldHeader appends the part of a field that precedes its name.
 func appendFieldHeader(dst []byte, f *Field) []byte {
-	if f.Deadline == 0 {
+	if f.ExpireTime == 0 {
 		return binary.AppendUvarint(dst, uint64(len(f.Name))<<1)
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(f.Name))<<1|1)
-	return binary.BigEndian.AppendUint64(dst, uint64(f.Deadline))
+	return binary.BigEndian.AppendUint64(dst, uint64(f.ExpireTime))
 }
 
 func splitField(elem []byte) (name, value []byte, expireTime int64) {

@@ -8,7 +8,7 @@ type Hash struct{ t tree }
 // Field is a field of a hash.
 type Field struct {
 	Name, Value []byte
-	Deadline    int64 // in ms; 0 for none
+	ExpireTime  int64 // in ms; 0 for none
 }
 
 // HashOf returns a handle to the hash stored in b.
@@ -33,7 +33,7 @@ func (h *Hash) Get(name []byte) (f Field, found bool) {
 func (h *Hash) At(i int) Field { return fieldOf(h.t.at(i)) }
 
 func fieldOf(elem []byte) (f Field) {
-	f.Name, f.Value, f.Deadline = splitField(elem)
+	f.Name, f.Value, f.ExpireTime = splitField(elem)
 	return f
 }
 
@@ -73,7 +73,7 @@ func (h *Hash) Delete(name []byte) bool {
 }
 
 // NextExpiry returns the earliest expire time of any field, or 0 if there is none.
-func (h *Hash) Deadline() int64 {
+func (h *Hash) NextExpiry() int64 {
 	h.t.finish()
 	return h.t.root.expiry
 }

@@ -15,7 +15,7 @@ func TestLoadMatchesIndividualInserts(t *testing.T) {
 		h, s, z := HashOf(Body{}, seed), SetOf(Body{}, seed), SortedSetOf(Body{}, seed)
 		for i := range n {
 			names[i] = fmt.Appendf(nil, "%d%s", i, string(make([]byte, size(rnd))))
-			fields[i] = Field{Name: names[i], Value: make([]byte, size(rnd)), Deadline: max(0, rnd.Int64N(100)-90)}
+			fields[i] = Field{Name: names[i], Value: make([]byte, size(rnd)), ExpireTime: max(0, rnd.Int64N(100)-90)}
 			members[i] = Member{Name: names[i], Score: float64(rnd.IntN(50) - 25)}
 			h.Set(fields[i])
 			s.Add(names[i])
@@ -33,7 +33,7 @@ func TestLoadMatchesIndividualInserts(t *testing.T) {
 		for i, pair := range [][2]Body{{h.Body(), h2.Body()}, {s.Body(), s2.Body()}, {z.Body(), z2.Body()}} {
 			one, other := pair[0], pair[1]
 			check(t, fmt.Sprint("collection ", i), other)
-			if one.Len != other.Len || one.Hash(seed) != other.Hash(seed) || one.Size() != other.Size() || one.Timed != other.Timed {
+			if one.Len != other.Len || one.Hash(seed) != other.Hash(seed) || one.Size() != other.Size() || one.HasTTLs != other.HasTTLs {
 				t.Fatalf("collection %d of %d elements differs", i, n)
 			}
 		}

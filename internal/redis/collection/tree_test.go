@@ -102,7 +102,7 @@ func TestHashMatchesModel(t *testing.T) {
 	same := func(b Body, want map[string]Field) {
 		h, n := HashOf(b, seed), 0
 		for f := range h.All() {
-			if w, ok := want[string(f.Name)]; !ok || !bytes.Equal(w.Value, f.Value) || w.Deadline != f.Deadline {
+			if w, ok := want[string(f.Name)]; !ok || !bytes.Equal(w.Value, f.Value) || w.ExpireTime != f.ExpireTime {
 				t.Fatalf("field %q is %v, want %v", f.Name, f, w)
 			}
 			n++
@@ -132,12 +132,12 @@ func TestHashMatchesModel(t *testing.T) {
 				}
 				f := Field{Name: []byte(name), Value: bytes.Repeat([]byte{byte(step)}, size(rnd))}
 				if rnd.IntN(10) == 0 {
-					f.Deadline = 1 + rnd.Int64N(1000)
+					f.ExpireTime = 1 + rnd.Int64N(1000)
 				}
 				if h.Len() > 0 && rnd.IntN(10) == 0 { // aliases the handle
 					f.Value = h.At(rnd.IntN(h.Len())).Value
 				}
-				model[name] = Field{f.Name, bytes.Clone(f.Value), f.Deadline}
+				model[name] = Field{f.Name, bytes.Clone(f.Value), f.ExpireTime}
 				if h.Set(f) == known {
 					t.Fatalf("Set(%q) is %v", name, known)
 				}
@@ -145,14 +145,14 @@ func TestHashMatchesModel(t *testing.T) {
 			expiry := int64(0)
 			if step%50 == 0 {
 				for _, f := range model {
-					expiry = earlier(expiry, f.Deadline)
+					expiry = earlier(expiry, f.ExpireTime)
 				}
-				if h.Deadline() != expiry {
-					t.Fatalf("NextExpiry %d, want %d", h.Deadline(), expiry)
+				if h.NextExpiry() != expiry {
+					t.Fatalf("NextExpiry %d, want %d", h.NextExpiry(), expiry)
 				}
 				if expiry != 0 {
 					h.Expire(expiry)
-					maps.DeleteFunc(model, func(_ string, f Field) bool { return f.Deadline == expiry })
+					maps.DeleteFunc(model, func(_ string, f Field) bool { return f.ExpireTime == expiry })
 				}
 			}
 			body = h.Body()

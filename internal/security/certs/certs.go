@@ -28,15 +28,15 @@ const (
 )
 
 // Options holds the TLS settings of a port.
-type Use struct {
+type Options struct {
 	config.TLS
 	Nodes bool // the certificates also secure connections between nodes
 }
 
 // Reloader holds the current certificates of one port. It is safe for concurrent use.
-type Keeper struct {
+type Reloader struct {
 	port    string // name of the port in log messages
-	options func() Use
+	options func() Options
 	clock   clock.Clock
 	log     *slog.Logger
 	current atomic.Pointer[set]
@@ -53,8 +53,8 @@ type Keeper struct {
 
 // New loads the certificates that options refers to, and fails if any is unusable. options is
 // called again on every reload. port names the port in log messages.
-func New(port string, options func() Use, c clock.Clock, log *slog.Logger) (*Keeper, error) {
-	k := &Keeper{port: port, options: options, clock: c, log: log}
+func New(port string, options func() Options, c clock.Clock, log *slog.Logger) (*Reloader, error) {
+	k := &Reloader{port: port, options: options, clock: c, log: log}
 	s, err := load(options())
 	if err != nil {
 		return nil, err
@@ -67,22 +67,22 @@ func New(port string, options func() Use, c clock.Clock, log *slog.Logger) (*Kee
 }
 
 // Check returns an error if the settings or the files that they name are unusable.
-func Check(u Use) error {
+func Check(u Options) error {
 	_, err := load(u)
 	return err
 }
 
 // Run polls the files for changes until ctx is canceled.
-func (k *Keeper) Run(ctx context.Context) error {
-	for clock.Pause(ctx, pollInterval) {
-		k.Look()
+func (k *Reloader) Run(ctx context.Context) error {
+	for clock.Sleep(ctx, pollInterval) {
+		k.Reload()
 	}
 	return nil
 }
 
 // Reload switches to the files on disk if they have changed and are valid. Otherwise it keeps the
 // current certificates. Established connections are not affected.
-func (k *Keeper) Look() {
+func (k *Reloader) Reload() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.clock.Boot()
@@ -111,7 +111,7 @@ func (k *Keeper) Look() {
 
 // reportFailure logs a reload error once, and only if it repeats, because the certificate and the
 // key are rarely written at the same time.
-func (k *Keeper) reportFailure(err error) {
+func (k *Reloader) reportFailure(err error) {
 	if k.mu.failed == nil || k.mu.failed.Error() != err.Error() {
 		k.mu.failed, k.mu.logged = err, false
 		return
@@ -123,7 +123,7 @@ func (k *Keeper) reportFailure(err error) {
 }
 
 // warn logs certificates that are about to expire: once a day, and immediately when one expires.
-func (k *Keeper) warn() {
+func (k *Reloader) warn() {
 	now, list := k.clock.Boot(), k.Expiries()
 	expired := slices.ContainsFunc(list, func(e Expiry) bool { return e.Left <= 0 })
 	if k.mu.warned != 0 && now-k.mu.warned < warnPeriod && expired == k.mu.expired {
@@ -153,7 +153,7 @@ type Expiry struct {
 
 // Expiries returns the remaining validity of the server certificate, the client certificate if it
 // differs, and the CA that expires first.
-func (k *Keeper) Expiries() (list []Expiry) {
+func (k *Reloader) Expiries() (list []Expiry) {
 	s, wall := k.current.Load(), time.UnixMilli(k.clock.WallMilli())
 	add := func(kind, file string, c *x509.Certificate) {
 		list = append(list, Expiry{kind, file, c.SerialNumber.Text(16), c.NotAfter.Sub(wall)})
@@ -169,8 +169,8 @@ func (k *Keeper) Expiries() (list []Expiry) {
 }
 
 // Clients returns the TLS configuration for new client connections.
-func (k *Keeper) Clients() *tls.Config { return k.current.Load().clients }
+func (k *Reloader) Clients() *tls.Config { return k.current.Load().clients }
 
 // Monitors is like Clients, but a client certificate is optional because load balancer probes have
 // none.
-func (k *Keeper) Monitors() *tls.Config { return k.current.Load().monitors }
+func (k *Reloader) Monitors() *tls.Config { return k.current.Load().monitors }

@@ -18,22 +18,22 @@ import (
 )
 
 // optionsFor returns the settings for the certificates in dir.
-func optionsFor(dir string) Use {
-	return Use{TLS: config.TLS{
+func optionsFor(dir string) Options {
+	return Options{TLS: config.TLS{
 		CertFile: filepath.Join(dir, authority.CertFile), KeyFile: filepath.Join(dir, authority.KeyFile),
 		CACertFile: filepath.Join(dir, authority.CAFile), AuthClients: config.AuthYes,
 	}, Nodes: true}
 }
 
 // newReloader returns a Reloader with fresh certificates signed by ca.
-func newReloader(t *testing.T, ca *authority.Authority, w authority.Want) (k *Keeper, dir string, log *strings.Builder) {
+func newReloader(t *testing.T, ca *authority.Authority, w authority.Want) (k *Reloader, dir string, log *strings.Builder) {
 	t.Helper()
 	dir, log = t.TempDir(), new(strings.Builder)
 	ca.Write(t, dir, w)
 	fake := &clock.Fake{}
 	fake.SetWall(time.Now().UnixMilli())
 	fake.Advance(time.Hour)
-	k, err := New("data port", func() Use { return optionsFor(dir) }, fake, slog.New(slog.NewTextHandler(log, nil)))
+	k, err := New("data port", func() Options { return optionsFor(dir) }, fake, slog.New(slog.NewTextHandler(log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,20 +82,20 @@ func TestChangedFilesAreReloadedWhenTheyMatch(t *testing.T) {
 	ca := authority.New(t)
 	k, dir, log := newReloader(t, ca, authority.Want{})
 	before := k.current.Load().server.Leaf
-	k.Look()
+	k.Reload()
 	if k.current.Load().server.Leaf != before {
 		t.Error("unchanged files were reloaded")
 	}
 	cert, key := ca.Issue(t, authority.Want{Names: []string{"127.0.0.1"}})
 	write(t, filepath.Join(dir, authority.CertFile), cert)
 	for range 4 {
-		k.Look()
+		k.Reload()
 	}
 	if k.current.Load().server.Leaf != before || strings.Count(log.String(), "cannot load") != 1 {
 		t.Errorf("a certificate without its key: %s", log)
 	}
 	write(t, filepath.Join(dir, authority.KeyFile), key)
-	k.Look()
+	k.Reload()
 	if k.current.Load().server.Leaf.Equal(before) {
 		t.Errorf("the new certificate is not used: %s", log)
 	}
@@ -117,16 +117,16 @@ func TestInvalidSettingsNameTheDirective(t *testing.T) {
 	if err := Check(good); err != nil {
 		t.Fatal(err)
 	}
-	for want, spoil := range map[string]func(u *Use){
-		"tls-cert-file and tls-key-file are required": func(u *Use) { u.CertFile = "" },
-		"tls-key-file: ": func(u *Use) { u.KeyFile = dir + "/none" },
-		"tls-client-cert-file and tls-client-key-file are required":                               func(u *Use) { u.ClientKeyFile = u.KeyFile },
-		"tls-ca-cert-file or tls-ca-cert-dir is required for TLS between nodes":                   func(u *Use) { u.CACertFile = "" },
-		"tls-ca-cert-file or tls-ca-cert-dir is required, unless tls-auth-clients is no":          func(u *Use) { u.CACertFile, u.Nodes = "", false },
-		"tls-ca-cert-dir: " + dir + "/empty contains no certificate":                              func(u *Use) { u.CACertDir = dir + "/empty" },
-		"tls-ca-cert-file: " + filepath.Join(dir, authority.KeyFile) + " contains no certificate": func(u *Use) { u.CACertFile = u.KeyFile },
-		"tls-ciphers: ":   func(u *Use) { u.Ciphers = "RC4-SHA" },
-		"tls-protocols: ": func(u *Use) { u.Protocols = "SSLv3" },
+	for want, spoil := range map[string]func(u *Options){
+		"tls-cert-file and tls-key-file are required": func(u *Options) { u.CertFile = "" },
+		"tls-key-file: ": func(u *Options) { u.KeyFile = dir + "/none" },
+		"tls-client-cert-file and tls-client-key-file are required":                               func(u *Options) { u.ClientKeyFile = u.KeyFile },
+		"tls-ca-cert-file or tls-ca-cert-dir is required for TLS between nodes":                   func(u *Options) { u.CACertFile = "" },
+		"tls-ca-cert-file or tls-ca-cert-dir is required, unless tls-auth-clients is no":          func(u *Options) { u.CACertFile, u.Nodes = "", false },
+		"tls-ca-cert-dir: " + dir + "/empty contains no certificate":                              func(u *Options) { u.CACertDir = dir + "/empty" },
+		"tls-ca-cert-file: " + filepath.Join(dir, authority.KeyFile) + " contains no certificate": func(u *Options) { u.CACertFile = u.KeyFile },
+		"tls-ciphers: ":   func(u *Options) { u.Ciphers = "RC4-SHA" },
+		"tls-protocols: ": func(u *Options) { u.Protocols = "SSLv3" },
 	} {
 		_ = os.Mkdir(dir+"/empty", 0o700)
 		u := good
@@ -148,7 +148,7 @@ func TestClientsAreAskedForCertificates(t *testing.T) {
 	ca, other := authority.New(t), authority.New(t)
 	k, dir, _ := newReloader(t, ca, authority.Want{Names: []string{"127.0.0.1"}})
 	u := optionsFor(dir)
-	k.options = func() Use { return u }
+	k.options = func() Options { return u }
 	own, none := ca.Client(t), ca.Client(t)
 	none.Certificates = nil
 	foreign := ca.Client(t)
@@ -161,7 +161,7 @@ func TestClientsAreAskedForCertificates(t *testing.T) {
 		config.AuthYes: {true, false, false}, config.AuthOptional: {true, true, false}, config.AuthNo: {true, true, true},
 	} {
 		u.AuthClients = auth
-		k.Look()
+		k.Reload()
 		for i, client := range []*tls.Config{own, none, foreign} {
 			if a, b := handshake(t, client, k.Clients()); (a == nil && b == nil) != accepts[i] {
 				t.Errorf("tls-auth-clients %s, client %d: %v, %v", auth, i, a, b)
@@ -176,27 +176,27 @@ func TestPeersMustPresentAValidCertificate(t *testing.T) {
 	ca := authority.New(t)
 	a, _, _ := newReloader(t, ca, authority.Want{Names: []string{"127.0.0.1", "a.example"}})
 	b, _, _ := newReloader(t, ca, authority.Want{})
-	mustConnect(t, a.Dialing("127.0.0.1"), b.Accepting())
-	mustConnect(t, a.Dialing("b.example"), b.Accepting()) // b's certificate has no host names
-	mustConnect(t, b.Dialing("127.0.0.1"), a.Accepting())
-	mustConnect(t, b.Dialing("a.example"), a.Accepting())
-	mustNotConnect(t, "another address", b.Dialing("127.0.0.2"), a.Accepting())
-	mustNotConnect(t, "another name", b.Dialing("b.example"), a.Accepting())
+	mustConnect(t, a.PeerClient("127.0.0.1"), b.PeerServer())
+	mustConnect(t, a.PeerClient("b.example"), b.PeerServer()) // b's certificate has no host names
+	mustConnect(t, b.PeerClient("127.0.0.1"), a.PeerServer())
+	mustConnect(t, b.PeerClient("a.example"), a.PeerServer())
+	mustNotConnect(t, "another address", b.PeerClient("127.0.0.2"), a.PeerServer())
+	mustNotConnect(t, "another name", b.PeerClient("b.example"), a.PeerServer())
 
 	foreign, _, _ := newReloader(t, authority.New(t), authority.Want{})
-	mustNotConnect(t, "a dialer of another cluster", foreign.Dialing("a.example"), a.Accepting())
-	mustNotConnect(t, "an acceptor of another cluster", a.Dialing("a.example"), foreign.Accepting())
+	mustNotConnect(t, "a dialer of another cluster", foreign.PeerClient("a.example"), a.PeerServer())
+	mustNotConnect(t, "an acceptor of another cluster", a.PeerClient("a.example"), foreign.PeerServer())
 
 	client, _, _ := newReloader(t, ca, authority.Want{Purposes: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
-	mustNotConnect(t, "a client's certificate as a server", a.Dialing("a.example"), client.Accepting())
+	mustNotConnect(t, "a client's certificate as a server", a.PeerClient("a.example"), client.PeerServer())
 	server, _, _ := newReloader(t, ca, authority.Want{Purposes: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
-	mustConnect(t, server.Dialing("a.example"), a.Accepting())
+	mustConnect(t, server.PeerClient("a.example"), a.PeerServer())
 	other, _, _ := newReloader(t, ca, authority.Want{Purposes: []x509.ExtKeyUsage{x509.ExtKeyUsageEmailProtection}})
-	mustNotConnect(t, "a certificate for another purpose", other.Dialing("a.example"), a.Accepting())
+	mustNotConnect(t, "a certificate for another purpose", other.PeerClient("a.example"), a.PeerServer())
 
-	anonymous := a.Dialing("b.example")
+	anonymous := a.PeerClient("b.example")
 	anonymous.GetClientCertificate = nil
-	mustNotConnect(t, "no certificate", anonymous, b.Accepting())
+	mustNotConnect(t, "no certificate", anonymous, b.PeerServer())
 }
 
 // A new CA is rolled out one node at a time. Nodes with old and new certificates can connect in
@@ -206,21 +206,21 @@ func TestOldAndNewAuthoritiesOverlap(t *testing.T) {
 	first, dir, _ := newReloader(t, old, authority.Want{})
 	second, _, _ := newReloader(t, old, authority.Want{})
 	next.Write(t, dir, authority.Want{})
-	first.Look()
+	first.Reload()
 	if !first.current.Load().server.Leaf.NotAfter.After(time.Now()) || first.current.Load().authorities[0].Equal(old.Cert) {
 		t.Fatal("the new certificates are not used")
 	}
-	mustConnect(t, first.Dialing("a"), second.Accepting())
-	mustConnect(t, second.Dialing("a"), first.Accepting())
+	mustConnect(t, first.PeerClient("a"), second.PeerServer())
+	mustConnect(t, second.PeerClient("a"), first.PeerServer())
 	fresh, _, _ := newReloader(t, next, authority.Want{}) // started after the rollout
-	mustConnect(t, first.Dialing("a"), fresh.Accepting())
-	mustConnect(t, fresh.Dialing("a"), first.Accepting())
+	mustConnect(t, first.PeerClient("a"), fresh.PeerServer())
+	mustConnect(t, fresh.PeerClient("a"), first.PeerServer())
 
 	first.clock.(*clock.Fake).Advance(overlap + time.Minute)
-	first.Look()
-	mustNotConnect(t, "an old certificate", second.Dialing("a"), first.Accepting())
-	mustNotConnect(t, "an old certificate", first.Dialing("a"), second.Accepting())
-	mustConnect(t, first.Dialing("a"), fresh.Accepting())
+	first.Reload()
+	mustNotConnect(t, "an old certificate", second.PeerClient("a"), first.PeerServer())
+	mustNotConnect(t, "an old certificate", first.PeerClient("a"), second.PeerServer())
+	mustConnect(t, first.PeerClient("a"), fresh.PeerServer())
 }
 
 // Expiries reports the remaining validity, and a warning is logged daily before expiry.
@@ -230,20 +230,20 @@ func TestExpiringCertificatesAreReported(t *testing.T) {
 	if len(list) != 2 || list[0].Kind != "server" || list[1].Kind != "ca" || int(list[0].Left.Hours())/24 != 10 {
 		t.Errorf("got %v", list)
 	}
-	k.Look()
+	k.Reload()
 	if strings.Count(log.String(), "expires soon") != 1 || !strings.Contains(log.String(), "days=10") {
 		t.Errorf("unexpected log: %s", log)
 	}
 	k.clock.(*clock.Fake).Advance(warnPeriod + time.Minute)
-	k.Look()
+	k.Reload()
 	if strings.Count(log.String(), "expires soon") != 2 {
 		t.Errorf("unexpected log a day later: %s", log)
 	}
 	k.clock.(*clock.Fake).Advance(9 * 24 * time.Hour) // two hours are left
-	k.Look()
+	k.Reload()
 	k.clock.(*clock.Fake).Advance(3 * time.Hour)
-	k.Look()
-	k.Look()
+	k.Reload()
+	k.Reload()
 	if strings.Count(log.String(), "certificate has expired") != 1 {
 		t.Errorf("unexpected log after expiry: %s", log)
 	}

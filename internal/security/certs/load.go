@@ -22,7 +22,7 @@ const maxFile, maxAuthorities = 4 << 20, 4096
 
 // set is an immutable snapshot of a port's certificate files.
 type set struct {
-	from           Use
+	from           Options
 	sum            [sha256.Size]byte // hash of all file contents
 	server, client pair
 	authorities    []*x509.Certificate
@@ -48,7 +48,7 @@ func (s *set) withoutPrevious() *set {
 }
 
 // load reads and validates the files that u names.
-func load(u Use) (*set, error) {
+func load(u Options) (*set, error) {
 	t := &u.TLS
 	s := &set{from: u, pool: x509.NewCertPool()}
 	sum := sha256.New()

@@ -29,7 +29,7 @@ func (s *set) sets() []*set {
 // PeerServer returns the TLS configuration for incoming peer connections. A peer may present a
 // server-only certificate: that is all a Redis replica needs with "tls-auth-clients no", and many
 // CAs issue nothing else.
-func (k *Keeper) Accepting() *tls.Config {
+func (k *Reloader) PeerServer() *tls.Config {
 	s := k.current.Load()
 	c := &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true,
@@ -55,7 +55,7 @@ func (k *Keeper) Accepting() *tls.Config {
 }
 
 // PeerClient returns the TLS configuration for a connection to the peer at host.
-func (k *Keeper) Dialing(host string) *tls.Config {
+func (k *Reloader) PeerClient(host string) *tls.Config {
 	s := k.current.Load()
 	c := &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -83,8 +83,8 @@ func (k *Keeper) Dialing(host string) *tls.Config {
 }
 
 // Replica returns the TLS configuration for connecting to the data port at host as a Redis replica.
-func (k *Keeper) Replica(host string) *tls.Config {
-	c := k.Dialing(host)
+func (k *Reloader) Replica(host string) *tls.Config {
+	c := k.PeerClient(host)
 	c.MinVersion, c.NextProtos = tls.VersionTLS12, nil
 	return c
 }

@@ -17,13 +17,13 @@ import (
 
 // Ports holds the certificates of a node's ports.
 type Ports struct {
-	Data     *Keeper // for the data, metrics and Raft ports; nil if none of them uses TLS
-	Sentinel *Keeper // nil without sentinel-tls-port
+	Data     *Reloader // for the data, metrics and Raft ports; nil if none of them uses TLS
+	Sentinel *Reloader // nil without sentinel-tls-port
 }
 
-func dataOptions(c *config.Config) Use { return Use{TLS: c.TLS, Nodes: c.NodesUseTLS()} }
+func dataOptions(c *config.Config) Options { return Options{TLS: c.TLS, Nodes: c.NodesUseTLS()} }
 
-func sentinelOptions(c *config.Config) Use { return Use{TLS: c.SentinelPortTLS()} }
+func sentinelOptions(c *config.Config) Options { return Options{TLS: c.SentinelPortTLS()} }
 
 // needsData reports whether any port uses the data port's certificates.
 func needsData(c *config.Config) bool {
@@ -33,13 +33,13 @@ func needsData(c *config.Config) bool {
 // OpenPorts loads the certificates of all ports that use TLS.
 func OpenPorts(s *config.Settings, c clock.Clock, log *slog.Logger) (p Ports, err error) {
 	if needsData(s.Config()) {
-		p.Data, err = New("data port", func() Use { return dataOptions(s.Config()) }, c, log)
+		p.Data, err = New("data port", func() Options { return dataOptions(s.Config()) }, c, log)
 		if err != nil {
 			return p, fmt.Errorf("TLS: %w", err)
 		}
 	}
 	if s.Config().SentinelTLS.Port != 0 {
-		p.Sentinel, err = New("Sentinel port", func() Use { return sentinelOptions(s.Config()) }, c, log)
+		p.Sentinel, err = New("Sentinel port", func() Options { return sentinelOptions(s.Config()) }, c, log)
 		if err != nil {
 			return p, fmt.Errorf("TLS on the Sentinel port: %w", err)
 		}
@@ -48,16 +48,16 @@ func OpenPorts(s *config.Settings, c clock.Clock, log *slog.Logger) (p Ports, er
 }
 
 // All returns the certificates that are in use, by port name.
-func (p *Ports) All() map[string]*Keeper {
-	all := map[string]*Keeper{"data": p.Data, "sentinel": p.Sentinel}
-	maps.DeleteFunc(all, func(_ string, k *Keeper) bool { return k == nil })
+func (p *Ports) All() map[string]*Reloader {
+	all := map[string]*Reloader{"data": p.Data, "sentinel": p.Sentinel}
+	maps.DeleteFunc(all, func(_ string, k *Reloader) bool { return k == nil })
 	return all
 }
 
 // Reload loads the certificate files again if they or the directives have changed.
 func (p *Ports) Reload(*config.Config) {
 	for _, k := range p.All() {
-		k.Look()
+		k.Reload()
 	}
 }
 

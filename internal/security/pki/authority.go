@@ -61,7 +61,7 @@ func OpenAuthority(dir string, now time.Time) (*Authority, error) {
 	cert, err := readCert(a.path(AuthorityFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if existing, err := a.Present(); err != nil || len(existing) > 0 {
+		if existing, err := a.Existing(); err != nil || len(existing) > 0 {
 			return nil, errors.Join(err, fmt.Errorf("%s contains certificates, but their CA is missing from %s; restore it", dir, a.path("")))
 		}
 		if err := os.MkdirAll(a.path(""), ownerOnly); err != nil {
@@ -87,7 +87,7 @@ func OpenAuthority(dir string, now time.Time) (*Authority, error) {
 }
 
 // Created reports whether the CA was just created.
-func (a *Authority) Made() bool { return a.created }
+func (a *Authority) Created() bool { return a.created }
 
 // KeyPath returns the path of the private key.
 func (a *Authority) KeyPath() string { return a.path(authorityKey) }
@@ -183,12 +183,12 @@ func (a *Authority) trusted() [][]byte {
 }
 
 // sign returns a certificate, followed by the cross-certificate if there is a previous CA.
-func (a *Authority) sign(o Order, key crypto.PublicKey) (until time.Time, chain [][]byte, err error) {
+func (a *Authority) sign(o Request, key crypto.PublicKey) (until time.Time, chain [][]byte, err error) {
 	cert, err := a.template(o.Name)
 	if err != nil {
 		return until, nil, err
 	}
-	if cert.NotAfter = a.now.Add(o.Life); a.Until().Before(cert.NotAfter) {
+	if cert.NotAfter = a.now.Add(o.Validity); a.Until().Before(cert.NotAfter) {
 		cert.NotAfter = a.Until()
 	}
 	if !cert.NotAfter.After(a.now) {

@@ -31,26 +31,26 @@ const (
 // Issued describes an issued certificate.
 type Issued struct {
 	Name      string   // node or client name
-	Folder    string   // directory that holds the files
+	Dir       string   // directory that holds the files
 	Node      bool     // the certificate is valid for a server
 	Addresses []string // for a node, the IP addresses and host names that clients may use
 	Until     time.Time
 }
 
 // Request describes a certificate to issue.
-type Order struct {
+type Request struct {
 	Name string // node or client name; also names the directory
 	Node bool
 	// Addresses are the node's IP addresses and host names. If empty, those of the existing
 	// certificate are kept, or Name is used for the first certificate.
 	Addresses []string
-	Life      time.Duration
+	Validity  time.Duration
 	NewKey    bool // replace an existing private key
 }
 
 // Issue writes a node or client certificate to its directory. An existing private key is reused
 // unless NewKey is set.
-func (a *Authority) Issue(o Order) (Issued, error) {
+func (a *Authority) Issue(o Request) (Issued, error) {
 	if err := checkName(o.Name); err != nil {
 		return Issued{}, err
 	}
@@ -86,7 +86,7 @@ func (a *Authority) Issue(o Order) (Issued, error) {
 		writeCerts(filepath.Join(subdir, AuthorityFile), a.trusted()...),
 		writeCerts(filepath.Join(subdir, CertFile), chain...),
 	)
-	return Issued{Name: o.Name, Folder: subdir, Node: o.Node, Addresses: o.Addresses, Until: until}, err
+	return Issued{Name: o.Name, Dir: subdir, Node: o.Node, Addresses: o.Addresses, Until: until}, err
 }
 
 // Empty reports whether a directory has no files, or does not exist.
@@ -97,12 +97,12 @@ func Empty(dir string) bool {
 
 // Existing returns a renewal request for each node and client that has a certificate, sorted by
 // name.
-func (a *Authority) Present() ([]Order, error) {
+func (a *Authority) Existing() ([]Request, error) {
 	entries, err := os.ReadDir(a.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	var list []Order
+	var list []Request
 	for _, e := range entries {
 		if !e.IsDir() || checkName(e.Name()) != nil {
 			continue
@@ -114,7 +114,7 @@ func (a *Authority) Present() ([]Order, error) {
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, Order{Name: e.Name(), Node: isNode(cert), Addresses: addressesOf(cert)})
+		list = append(list, Request{Name: e.Name(), Node: isNode(cert), Addresses: addressesOf(cert)})
 	}
 	return list, nil
 }

@@ -26,9 +26,9 @@ func open(t *testing.T, dir string, now time.Time) *pki.Authority {
 }
 
 // issue issues a certificate that is valid for a year.
-func issue(t *testing.T, a *pki.Authority, o pki.Order) pki.Issued {
+func issue(t *testing.T, a *pki.Authority, o pki.Request) pki.Issued {
 	t.Helper()
-	o.Life = year
+	o.Validity = year
 	issued, err := a.Issue(o)
 	if err != nil {
 		t.Fatal(err)
@@ -60,26 +60,26 @@ func read(t *testing.T, path ...string) []byte {
 func TestOpenSSLAcceptsTheCertificates(t *testing.T) {
 	now := time.Now()
 	a := open(t, t.TempDir(), now)
-	node := issue(t, a, pki.Order{Name: "n1", Node: true, Addresses: []string{"10.0.0.1", "fd00::1", "n1.example", "*.sessions.example"}})
-	client := issue(t, a, pki.Order{Name: "app"})
-	foreign := issue(t, open(t, t.TempDir(), now), pki.Order{Name: "n1", Node: true})
+	node := issue(t, a, pki.Request{Name: "n1", Node: true, Addresses: []string{"10.0.0.1", "fd00::1", "n1.example", "*.sessions.example"}})
+	client := issue(t, a, pki.Request{Name: "app"})
+	foreign := issue(t, open(t, t.TempDir(), now), pki.Request{Name: "n1", Node: true})
 	for _, k := range []struct {
 		presented string
 		more      []string
 		fine      bool
 	}{
-		{node.Folder, []string{"-purpose", "sslserver", "-verify_ip", "10.0.0.1"}, true},
-		{node.Folder, []string{"-purpose", "sslserver", "-verify_ip", "fd00::1"}, true},
-		{node.Folder, []string{"-purpose", "sslserver", "-verify_hostname", "n1.example"}, true},
-		{node.Folder, []string{"-purpose", "sslserver", "-verify_hostname", "a.sessions.example"}, true},
-		{node.Folder, []string{"-purpose", "sslserver", "-verify_hostname", "localhost"}, true},
-		{node.Folder, []string{"-purpose", "sslclient"}, true},
-		{node.Folder, []string{"-purpose", "sslserver", "-verify_ip", "10.0.0.2"}, false},
-		{client.Folder, []string{"-purpose", "sslclient"}, true},
-		{client.Folder, []string{"-purpose", "sslserver"}, false},
-		{foreign.Folder, nil, false},
+		{node.Dir, []string{"-purpose", "sslserver", "-verify_ip", "10.0.0.1"}, true},
+		{node.Dir, []string{"-purpose", "sslserver", "-verify_ip", "fd00::1"}, true},
+		{node.Dir, []string{"-purpose", "sslserver", "-verify_hostname", "n1.example"}, true},
+		{node.Dir, []string{"-purpose", "sslserver", "-verify_hostname", "a.sessions.example"}, true},
+		{node.Dir, []string{"-purpose", "sslserver", "-verify_hostname", "localhost"}, true},
+		{node.Dir, []string{"-purpose", "sslclient"}, true},
+		{node.Dir, []string{"-purpose", "sslserver", "-verify_ip", "10.0.0.2"}, false},
+		{client.Dir, []string{"-purpose", "sslclient"}, true},
+		{client.Dir, []string{"-purpose", "sslserver"}, false},
+		{foreign.Dir, nil, false},
 	} {
-		if err := verify(client.Folder, k.presented, k.more...); (err == nil) != k.fine {
+		if err := verify(client.Dir, k.presented, k.more...); (err == nil) != k.fine {
 			t.Errorf("%s %v: %v", k.presented, k.more, err)
 		}
 	}
@@ -88,14 +88,14 @@ func TestOpenSSLAcceptsTheCertificates(t *testing.T) {
 // Renewal extends the validity and keeps the CA, the addresses and, unless NewKey is set, the key.
 func TestRenewalKeepsKeysAndAddresses(t *testing.T) {
 	dir, now := t.TempDir(), time.Now().Add(-year/2)
-	first := issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true, Addresses: []string{"10.0.0.1", "n1.example"}})
-	authority, key := read(t, dir, "authority", "ca.crt"), read(t, first.Folder, pki.KeyFile)
+	first := issue(t, open(t, dir, now), pki.Request{Name: "n1", Node: true, Addresses: []string{"10.0.0.1", "n1.example"}})
+	authority, key := read(t, dir, "authority", "ca.crt"), read(t, first.Dir, pki.KeyFile)
 
 	later := open(t, dir, now.Add(year/2))
-	if later.Made() {
+	if later.Created() {
 		t.Error("a second CA was created")
 	}
-	orders, err := later.Present()
+	orders, err := later.Existing()
 	if err != nil || len(orders) != 1 {
 		t.Fatalf("got %v, %v", orders, err)
 	}
@@ -103,15 +103,15 @@ func TestRenewalKeepsKeysAndAddresses(t *testing.T) {
 	if !second.Until.After(first.Until) || strings.Join(second.Addresses, " ") != "10.0.0.1 n1.example" || !second.Node {
 		t.Errorf("got %+v after %+v", second, first)
 	}
-	if !bytes.Equal(authority, read(t, dir, "authority", "ca.crt")) || !bytes.Equal(key, read(t, first.Folder, pki.KeyFile)) {
+	if !bytes.Equal(authority, read(t, dir, "authority", "ca.crt")) || !bytes.Equal(key, read(t, first.Dir, pki.KeyFile)) {
 		t.Error("the authority or the private key has changed")
 	}
 	orders[0].NewKey = true
 	issue(t, later, orders[0])
-	if bytes.Equal(key, read(t, first.Folder, pki.KeyFile)) {
+	if bytes.Equal(key, read(t, first.Dir, pki.KeyFile)) {
 		t.Error("the private key was not replaced")
 	}
-	if err := verify(first.Folder, first.Folder); err != nil {
+	if err := verify(first.Dir, first.Dir); err != nil {
 		t.Error(err)
 	}
 }
@@ -119,7 +119,7 @@ func TestRenewalKeepsKeysAndAddresses(t *testing.T) {
 // Only the owner can read private keys.
 func TestPrivateKeysArePrivate(t *testing.T) {
 	dir := t.TempDir()
-	issue(t, open(t, dir, time.Now()), pki.Order{Name: "app"})
+	issue(t, open(t, dir, time.Now()), pki.Request{Name: "app"})
 	for _, path := range []string{"authority/ca.key", "app/tls.key"} {
 		if info, err := os.Stat(filepath.Join(dir, path)); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: %v, %v", path, info, err)
@@ -131,7 +131,7 @@ func TestPrivateKeysArePrivate(t *testing.T) {
 // removed.
 func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
-	subdir := issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true}).Folder
+	subdir := issue(t, open(t, dir, now), pki.Request{Name: "n1", Node: true}).Dir
 	old := filepath.Join(t.TempDir(), "old")
 	if err := os.CopyFS(old, os.DirFS(subdir)); err != nil {
 		t.Fatal(err)
@@ -140,7 +140,7 @@ func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 	if err := a.Replace(); err != nil {
 		t.Fatal(err)
 	}
-	issue(t, a, pki.Order{Name: "n1", Node: true})
+	issue(t, a, pki.Request{Name: "n1", Node: true})
 	for _, pair := range [][2]string{{old, subdir}, {subdir, old}, {subdir, subdir}} {
 		if err := verify(pair[0], pair[1], "-purpose", "sslserver"); err != nil {
 			t.Errorf("%s shown to %s: %v", pair[1], pair[0], err)
@@ -155,7 +155,7 @@ func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true})
+	issue(t, open(t, dir, now), pki.Request{Name: "n1", Node: true})
 	if err := verify(subdir, subdir); err != nil {
 		t.Error(err)
 	}
@@ -168,7 +168,7 @@ func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 func TestInterruptedReplacementRecovers(t *testing.T) {
 	now := time.Now()
 	whole := t.TempDir()
-	issue(t, open(t, whole, now), pki.Order{Name: "n1", Node: true})
+	issue(t, open(t, whole, now), pki.Request{Name: "n1", Node: true})
 	before := filepath.Join(t.TempDir(), "before")
 	if err := os.CopyFS(before, os.DirFS(whole)); err != nil {
 		t.Fatal(err)
@@ -188,8 +188,8 @@ func TestInterruptedReplacementRecovers(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		issued := issue(t, open(t, dir, now), pki.Order{Name: "n1", Node: true})
-		if err := errors.Join(verify(issued.Folder, issued.Folder), verify(filepath.Join(before, "n1"), issued.Folder)); err != nil {
+		issued := issue(t, open(t, dir, now), pki.Request{Name: "n1", Node: true})
+		if err := errors.Join(verify(issued.Dir, issued.Dir), verify(filepath.Join(before, "n1"), issued.Dir)); err != nil {
 			t.Errorf("after %v: %v", steps[:n], err)
 		}
 	}
@@ -198,7 +198,7 @@ func TestInterruptedReplacementRecovers(t *testing.T) {
 // If the CA's files are missing, OpenAuthority fails instead of creating a new CA.
 func TestMissingCAIsAnError(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
-	issue(t, open(t, dir, now), pki.Order{Name: "app"})
+	issue(t, open(t, dir, now), pki.Request{Name: "app"})
 	for _, name := range []string{"ca.key", "ca.crt"} {
 		if err := os.Remove(filepath.Join(dir, "authority", name)); err != nil {
 			t.Fatal(err)
@@ -213,10 +213,10 @@ func TestMissingCAIsAnError(t *testing.T) {
 func TestCertificatesExpireWithTheirCA(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	end := open(t, dir, now).Until()
-	if got := issue(t, open(t, dir, end.Add(-time.Hour)), pki.Order{Name: "app"}); got.Until.After(end) {
+	if got := issue(t, open(t, dir, end.Add(-time.Hour)), pki.Request{Name: "app"}); got.Until.After(end) {
 		t.Errorf("a certificate is valid until %v, its authority until %v", got.Until, end)
 	}
-	if _, err := open(t, dir, end.Add(time.Hour)).Issue(pki.Order{Name: "app", Life: year}); err == nil {
+	if _, err := open(t, dir, end.Add(time.Hour)).Issue(pki.Request{Name: "app", Validity: year}); err == nil {
 		t.Error("an expired CA issued a certificate")
 	}
 }
@@ -226,8 +226,8 @@ func TestCertificatesExpireWithTheirCA(t *testing.T) {
 func TestInvalidNamesAreRejected(t *testing.T) {
 	dir := t.TempDir()
 	a := open(t, dir, time.Now())
-	issue(t, a, pki.Order{Name: "app"})
-	for _, o := range []pki.Order{
+	issue(t, a, pki.Request{Name: "app"})
+	for _, o := range []pki.Request{
 		{Name: ""},
 		{Name: "../n1"},
 		{Name: ".."},
@@ -242,7 +242,7 @@ func TestInvalidNamesAreRejected(t *testing.T) {
 		{Name: "n1", Node: true, Addresses: []string{"10.0.0.1:6379"}},
 		{Name: "app", Node: true},
 	} {
-		o.Life = year
+		o.Validity = year
 		if _, err := a.Issue(o); err == nil {
 			t.Errorf("%+v was accepted", o)
 		}

@@ -25,7 +25,7 @@ const KeySize = chacha20poly1305.KeySize
 const Overhead = chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead
 
 // ErrAuthentication means that the data was modified, or was encrypted with another key or context.
-var ErrChanged = errors.New("decryption failed: wrong key or corrupt data")
+var ErrAuthentication = errors.New("decryption failed: wrong key or corrupt data")
 
 // Key is an encryption key. It is safe for concurrent use, and package fmt never prints it.
 type Key struct {
@@ -73,12 +73,12 @@ func (k *Key) Seal(dst, plain, context []byte) []byte {
 // Open decrypts a record in place; the result aliases record.
 func (k *Key) Open(record, context []byte) ([]byte, error) {
 	if len(record) < Overhead {
-		return nil, ErrChanged
+		return nil, ErrAuthentication
 	}
 	nonce, text := record[:chacha20poly1305.NonceSizeX], record[chacha20poly1305.NonceSizeX:]
 	plain, err := k.aead.Open(text[:0], nonce, text, context)
 	if err != nil {
-		return nil, ErrChanged
+		return nil, ErrAuthentication
 	}
 	return plain, nil
 }
@@ -90,7 +90,7 @@ func (k *Key) Wrap(other *Key, context []byte) []byte { return k.Seal(nil, other
 func (k *Key) Unwrap(wrapped, context []byte) (*Key, error) {
 	raw, err := k.Open(slices.Clone(wrapped), context)
 	if err == nil && len(raw) != KeySize {
-		err = ErrChanged
+		err = ErrAuthentication
 	}
 	if err != nil {
 		return nil, err

@@ -40,7 +40,7 @@ func TestRecordOpensOnlyAsItWasSealed(t *testing.T) {
 				return key.Open(r, context)
 			},
 		} {
-			if got, err := open(bytes.Clone(record)); !errors.Is(err, ErrChanged) {
+			if got, err := open(bytes.Clone(record)); !errors.Is(err, ErrAuthentication) {
 				t.Errorf("%s: %d bytes, %v", name, len(got), err)
 			}
 		}
@@ -63,10 +63,10 @@ func TestWrappedKeyIsTheSame(t *testing.T) {
 			t.Errorf("got %q, %v", got, err)
 		}
 	}
-	if _, err := NewKey().Unwrap(wrapped, []byte("keys")); !errors.Is(err, ErrChanged) {
+	if _, err := NewKey().Unwrap(wrapped, []byte("keys")); !errors.Is(err, ErrAuthentication) {
 		t.Error(err)
 	}
-	if _, err := master.Unwrap(master.Seal(nil, []byte("short"), nil), nil); !errors.Is(err, ErrChanged) {
+	if _, err := master.Unwrap(master.Seal(nil, []byte("short"), nil), nil); !errors.Is(err, ErrAuthentication) {
 		t.Error(err)
 	}
 }
@@ -175,11 +175,11 @@ func TestStreamsCannotBeRearranged(t *testing.T) {
 		"plain text":          {plain, 0},
 	} {
 		got, err := io.ReadAll(key.Reader(bytes.NewReader(c.stream), []byte("a")))
-		if !errors.Is(err, ErrChanged) || len(got) != c.good*chunkSize {
+		if !errors.Is(err, ErrAuthentication) || len(got) != c.good*chunkSize {
 			t.Errorf("%s: got %d bytes, %v", name, len(got), err)
 		}
 	}
-	if _, err := io.ReadAll(key.Reader(bytes.NewReader(one), []byte("b"))); !errors.Is(err, ErrChanged) {
+	if _, err := io.ReadAll(key.Reader(bytes.NewReader(one), []byte("b"))); !errors.Is(err, ErrAuthentication) {
 		t.Errorf("in another context: %v", err)
 	}
 }

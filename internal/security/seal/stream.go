@@ -162,7 +162,7 @@ func (s *Reader) chunk() ([]byte, error) {
 	}
 	plain, err := s.key.aead.Open(s.buf[:0], s.nonce[:], s.buf[:n], s.context)
 	if err != nil {
-		return nil, fmt.Errorf("chunk %d: %w", s.number-1, ErrChanged)
+		return nil, fmt.Errorf("chunk %d: %w", s.number-1, ErrAuthentication)
 	}
 	return plain, nil
 }
@@ -173,11 +173,11 @@ func (s *Reader) head() error {
 	_, err := io.ReadFull(s.from, head[:])
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return fmt.Errorf("stream header is truncated: %w", ErrChanged)
+		return fmt.Errorf("stream header is truncated: %w", ErrAuthentication)
 	case err != nil:
 		return err
 	case !bytes.HasPrefix(head[:], []byte(magic)):
-		return fmt.Errorf("stream is not encrypted: %w", ErrChanged)
+		return fmt.Errorf("stream is not encrypted: %w", ErrAuthentication)
 	}
 	copy(s.nonce[:], head[len(magic):])
 	return nil

@@ -46,14 +46,14 @@ func exact() time.Duration {
 
 // CountsSuspend reports whether Exact includes time spent suspended. If not, time-based promises
 // such as leases are unsafe.
-func CountsSleep() bool {
+func CountsSuspend() bool {
 	_, ok := bootTime()
 	return ok
 }
 
 // WallMinusBoot returns the offset of c's wall clock from its Boot clock. It retries if the
 // goroutine is preempted between the readings.
-func Wall(c Clock) time.Duration {
+func WallMinusBoot(c Clock) time.Duration {
 	const tries = 5
 	var wall time.Duration
 	fastest := time.Duration(math.MaxInt64)

@@ -19,4 +19,4 @@ func cheap() (wall, mono time.Duration) {
 func Since(t time.Time) time.Duration { return time.Since(t) }
 
 // Deadline returns the time d from now, for use as a connection deadline.
-func In(d time.Duration) time.Time { return time.Now().Add(d) }
+func Deadline(d time.Duration) time.Time { return time.Now().Add(d) }

@@ -7,7 +7,7 @@ const stepShare = 4
 // are in recording order and in the same unit as age. To keep clock jumps from aging everything
 // out, it ignores backward steps and the largest forward step, and caps every other step at a
 // quarter of age.
-func Recent(timestamps []int64, age int64) int {
+func CountRecent(timestamps []int64, age int64) int {
 	var passed, longest int64
 	for i := len(timestamps) - 2; i >= 0; i-- {
 		step := min(max(0, timestamps[i+1]-timestamps[i]), age/stepShare+1)

@@ -23,7 +23,7 @@ func TestCountRecentToleratesClockJumps(t *testing.T) {
 		{[]int64{0, 10, 20, 9000, 9010, 70_000, 70_010}, 40, 5},
 		{[]int64{0, 9000, 9010, 70_000, 800_000, 800_010}, 40, 5},
 	} {
-		if got := clock.Recent(c.timestamps, c.age); got != c.want {
+		if got := clock.CountRecent(c.timestamps, c.age); got != c.want {
 			t.Errorf("%v within %d: got %d, want %d", c.timestamps, c.age, got, c.want)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // Sleep waits for d. It returns false if ctx is done first.
-func Pause(ctx context.Context, d time.Duration) bool {
+func Sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

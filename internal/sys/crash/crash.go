@@ -9,7 +9,7 @@ import (
 
 // Location returns the function, file and line that panicked. Call it from the deferred function
 // that recovers. The panic value is omitted because it may contain user data.
-func Place() string {
+func Location() string {
 	var pcs [32]uintptr
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(1, pcs[:])])
 	for panicking, more := false, true; more; {

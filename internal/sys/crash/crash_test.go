@@ -22,7 +22,7 @@ func TestLocationOfPanic(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() != nil {
-					location = crash.Place()
+					location = crash.Location()
 				}
 			}()
 			fn()
@@ -32,7 +32,7 @@ func TestLocationOfPanic(t *testing.T) {
 			t.Errorf("%s: %q", name, location)
 		}
 	}
-	if location := crash.Place(); location != "unknown" {
+	if location := crash.Location(); location != "unknown" {
 		t.Errorf("without a panic: %q", location)
 	}
 }

@@ -32,7 +32,7 @@ func RewriteFile(path string, data []byte) error {
 		return err
 	}
 	return replace(path, data, func(tmp string) error {
-		return errors.Join(SameOwner(tmp, path), os.Chmod(tmp, info.Mode().Perm()))
+		return errors.Join(CopyOwner(tmp, path), os.Chmod(tmp, info.Mode().Perm()))
 	})
 }
 
@@ -59,7 +59,7 @@ func write(path string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	writeback := Steady{Path: path}
+	writeback := Writeback{Path: path}
 	for chunk := range slices.Chunk(data, writebackBytes) {
 		if _, err = f.Write(chunk); err != nil {
 			break
@@ -75,7 +75,7 @@ const writebackBytes = 2 << 20
 // Writeback flushes a large file incrementally while it is being written. Otherwise the kernel
 // writes everything on the final fsync and stalls other syncs: a 400 MB snapshot once blocked the
 // Raft log for 0.6 s on all nodes simultaneously.
-type Steady struct {
+type Writeback struct {
 	Path string
 
 	// file is opened lazily as a separate descriptor. The kernel reports a write error once per
@@ -86,7 +86,7 @@ type Steady struct {
 
 // Wrote records that n more bytes were written, and may wait for earlier writeback to complete.
 // Write errors surface when the file is synced.
-func (s *Steady) Wrote(n int) {
+func (s *Writeback) Wrote(n int) {
 	if s.pending += n; s.pending < writebackBytes {
 		return
 	}
@@ -98,7 +98,7 @@ func (s *Steady) Wrote(n int) {
 }
 
 // Close releases the descriptor, if one was opened.
-func (s *Steady) Close() error {
+func (s *Writeback) Close() error {
 	if s.file == nil {
 		return nil
 	}
@@ -189,7 +189,7 @@ func Restrict(path string) (changed bool, err error) {
 
 // CopyOwner recursively changes the owner of path to that of the file like, if the process runs as
 // root. CLI commands often run as a different user than the node whose files they write.
-func SameOwner(path, like string) error {
+func CopyOwner(path, like string) error {
 	info, err := os.Stat(like)
 	if err != nil || os.Geteuid() != 0 {
 		return err
@@ -248,4 +248,6 @@ func Reserve(path string, size int64) error {
 }
 
 // IsDiskFull reports whether err means that the disk is out of space, inodes or quota.
-func Full(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+func IsDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}

@@ -23,7 +23,7 @@ func Allocate(f *os.File, size int64) error {
 	for n := 0; n < tries && errors.Is(err, syscall.EINTR); n++ {
 		err = syscall.Fallocate(int(f.Fd()), 0, 0, size)
 	}
-	if err == nil || Full(err) || errors.Is(err, syscall.EFBIG) || errors.Is(err, syscall.EIO) {
+	if err == nil || IsDiskFull(err) || errors.Is(err, syscall.EFBIG) || errors.Is(err, syscall.EIO) {
 		return os.NewSyscallError("fallocate", err)
 	}
 	return fmt.Errorf("%w: %w", errors.ErrUnsupported, os.NewSyscallError("fallocate", err))

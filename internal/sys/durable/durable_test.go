@@ -192,7 +192,7 @@ func TestCopyOwner(t *testing.T) {
 	}
 	root, like := t.TempDir(), filepath.Join(t.TempDir(), "like")
 	file := filepath.Join(root, "f")
-	if err := errors.Join(os.WriteFile(file, nil, 0o600), os.WriteFile(like, nil, 0o600), os.Lchown(like, 1234, 4321), durable.SameOwner(root, like)); err != nil {
+	if err := errors.Join(os.WriteFile(file, nil, 0o600), os.WriteFile(like, nil, 0o600), os.Lchown(like, 1234, 4321), durable.CopyOwner(root, like)); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{root, file} {

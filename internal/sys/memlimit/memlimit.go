@@ -52,7 +52,7 @@ func NewMeter() *Meter {
 }
 
 // Usage is a measurement of memory usage.
-type Need struct {
+type Usage struct {
 	// Live is the heap size after the last garbage collection, in bytes.
 	Live int64
 	// Other is non-heap memory such as stacks, in bytes.
@@ -62,7 +62,7 @@ type Need struct {
 }
 
 // Read returns the current usage. It takes a few microseconds.
-func (m *Meter) Read() Need {
+func (m *Meter) Read() Usage {
 	metrics.Read(m.samples)
 	value := func(i int) int64 {
 		if m.samples[i].Value.Kind() != metrics.KindUint64 {
@@ -71,5 +71,5 @@ func (m *Meter) Read() Need {
 		return int64(m.samples[i].Value.Uint64())
 	}
 	other := value(total) - value(objects) - value(unused) - value(free) - value(released)
-	return Need{Live: value(live), Other: other, Cycle: uint64(value(cycles))}
+	return Usage{Live: value(live), Other: other, Cycle: uint64(value(cycles))}
 }

@@ -142,7 +142,7 @@ func (d *Disk) Write(fd uintptr, p []byte, at int64) (int, error) {
 		buf: uint64(uintptr(unsafe.Pointer(&p[0]))), length: uint64(len(p)), offset: at, //nolint:gosec // the kernel reads len(p) bytes there
 	})
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EOPNOTSUPP) { // RWF_NOWAIT
-		err = ErrNotBegun
+		err = ErrNotStarted
 	}
 	return n, err
 }
@@ -161,12 +161,12 @@ func (d *Disk) execute(data []byte, op operation) (int, error) {
 		return 0, d.failed
 	}
 	if d.queue == 0 {
-		return 0, ErrNotBegun
+		return 0, ErrNotStarted
 	}
 	op.notify, op.resultFD = notifyEventFD, d.fd
 	d.op, d.data = op, data // keeps both alive at a fixed address
 	if n, errno := d.submit(1); errno != 0 || n != 1 {
-		return 0, ErrNotBegun
+		return 0, ErrNotStarted
 	}
 	if d.failed = d.awaitCompletion(); d.failed != nil {
 		return 0, d.failed

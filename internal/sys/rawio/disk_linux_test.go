@@ -76,7 +76,7 @@ func TestDiskConcurrentWrites(t *testing.T) {
 			for r := range rounds {
 				at := int64(r*writers+i) * block
 				n, err := d.Write(f.Fd(), p, at)
-				if errors.Is(err, ErrNotBegun) {
+				if errors.Is(err, ErrNotStarted) {
 					n, err = f.WriteAt(p, at)
 				}
 				if n != block || err != nil {
@@ -114,10 +114,10 @@ func TestDiskRejectedOperations(t *testing.T) {
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := d.Write(fd, p, 0); n != 0 || !errors.Is(err, ErrNotBegun) {
+	if n, err := d.Write(fd, p, 0); n != 0 || !errors.Is(err, ErrNotStarted) {
 		t.Errorf("wrote %d bytes to a closed file: %v", n, err)
 	}
-	if err := d.Sync(fd); !errors.Is(err, ErrNotBegun) {
+	if err := d.Sync(fd); !errors.Is(err, ErrNotStarted) {
 		t.Errorf("synced a closed file: %v", err)
 	}
 	got, err := os.ReadFile(f.Name())
@@ -157,10 +157,10 @@ func TestClosedDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := newDisk(t)
-	if n, err := d.Write(f.Fd(), aligned(t, 'x'), 0); n != 0 || !errors.Is(err, ErrNotBegun) {
+	if n, err := d.Write(f.Fd(), aligned(t, 'x'), 0); n != 0 || !errors.Is(err, ErrNotStarted) {
 		t.Errorf("wrote %d bytes: %v", n, err)
 	}
-	if err := d.Sync(f.Fd()); !errors.Is(err, ErrNotBegun) {
+	if err := d.Sync(f.Fd()); !errors.Is(err, ErrNotStarted) {
 		t.Errorf("synced: %v", err)
 	}
 	if err := d.Close(); !errors.Is(err, os.ErrClosed) {
@@ -180,7 +180,7 @@ func TestDiskReturnsErrors(t *testing.T) {
 	}
 	defer full.Close()
 	n, err := d.Write(full.Fd(), aligned(t, 'x'), 0)
-	if n != 0 || !errors.Is(err, unix.ENOSPC) && !errors.Is(err, ErrNotBegun) {
+	if n != 0 || !errors.Is(err, unix.ENOSPC) && !errors.Is(err, ErrNotStarted) {
 		t.Errorf("wrote %d bytes to a full device: %v", n, err)
 	}
 	if _, err := full.WriteAt([]byte("x"), 0); !errors.Is(err, unix.ENOSPC) && !errors.Is(err, io.ErrShortWrite) {

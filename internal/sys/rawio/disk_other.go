@@ -14,7 +14,7 @@ func NewDisk() (*Disk, error) { return nil, errors.ErrUnsupported }
 func (*Disk) Close() error { return nil }
 
 // Write always returns ErrNotStarted.
-func (*Disk) Write(uintptr, []byte, int64) (int, error) { return 0, ErrNotBegun }
+func (*Disk) Write(uintptr, []byte, int64) (int, error) { return 0, ErrNotStarted }
 
 // Sync always returns ErrNotStarted.
-func (*Disk) Sync(uintptr) error { return ErrNotBegun }
+func (*Disk) Sync(uintptr) error { return ErrNotStarted }

@@ -12,4 +12,4 @@ import "errors"
 
 // ErrNotStarted means that the kernel did not start a disk operation, for example because it would
 // have blocked. The caller must redo the whole operation with ordinary system calls.
-var ErrNotBegun = errors.New("asynchronous I/O not started")
+var ErrNotStarted = errors.New("asynchronous I/O not started")
