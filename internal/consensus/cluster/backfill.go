@@ -99,7 +99,6 @@ func (e *logBackfill) fetch(ctx context.Context, p *peer, index uint64) (list []
 	return list, nil
 }
 
-// serveEntries responds to fetch with committed entries.
 func (n *Node) serveEntries(c *peerconn.Conn) {
 	defer closeConn(c)
 	defer time.AfterFunc(entriesTimeout, func() { closeConn(c) }).Stop()

@@ -9,8 +9,8 @@ import (
 
 // OpenSnapshot opens the newest snapshot for a backup. Unless reuse is set, it first takes a
 // snapshot if anything has changed since the last one.
-func (n *Node) OpenSnapshot(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	if !again {
+func (n *Node) OpenSnapshot(ctx context.Context, reuse bool) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	if !reuse {
 		if err := n.Snapshot(ctx); err != nil {
 			return nil, nil, err
 		}

@@ -105,7 +105,6 @@ func (f *bootstrapper) stepSolo(ctx context.Context) error {
 	return nil
 }
 
-// stepJoin asks the configured or discovered cluster to add this node.
 func (f *bootstrapper) stepJoin(ctx context.Context) error {
 	if f.host.cfg.Discover == nil {
 		return f.join(ctx, f.host.cfg.Join, "")

@@ -56,7 +56,6 @@ func (p *peer) recordClock(s clockSample, maxAge time.Duration) {
 	}
 }
 
-// recordTime processes the wall clock and cluster time in a report that was requested at sent.
 func (s *probes) recordTime(p *peer, r *report, sent, now time.Duration) {
 	took, maxAge := now-sent, s.host.cfg.ElectionTimeout
 	if r.wall != 0 && took < maxAge {

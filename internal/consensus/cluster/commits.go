@@ -35,7 +35,6 @@ func newCommitNotifier() *commitNotifier {
 	return c
 }
 
-// advanced records that the leader has committed an entry.
 func (c *commitNotifier) advanced() {
 	now := clock.Mono()
 	c.isolated.Store(now-time.Duration(c.last.Swap(int64(now))) > entryWait)
@@ -97,7 +96,6 @@ func (t *transport) sendCommit(p *peer) {
 	}
 }
 
-// appendSucceeded records that p has accepted an append.
 func (t *transport) appendSucceeded(p *peer, args *raft.AppendEntriesRequest) {
 	r := t.leader.raftNode()
 	if r == nil || r.CurrentTerm() != args.Term {

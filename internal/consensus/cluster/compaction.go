@@ -108,7 +108,6 @@ func (c *compaction) finish(err error) {
 	c.stats.Created++
 }
 
-// checkSpace returns an error if there is not enough space for a snapshot.
 func (c *compaction) checkSpace() error {
 	if need := c.host.cfg.Log.DatasetBytes(); !c.space.Fits(need) {
 		return fmt.Errorf("%w: it may need %d bytes", errNoSpace, need)
@@ -116,7 +115,6 @@ func (c *compaction) checkSpace() error {
 	return nil
 }
 
-// maybeSnapshot starts a snapshot in the background if one is needed.
 func (c *compaction) maybeSnapshot(r *raft.Raft) {
 	if c.needed(r) && c.tryStart(clock.Mono()) {
 		c.snapshotUnless(r, c.checkSpace())

@@ -294,7 +294,6 @@ func (c *Config) checkPeers() error {
 // listed reports whether the initial members are configured statically.
 func (c *Config) listed() bool { return len(c.Peers) > 1 }
 
-// joins reports whether this node is configured to join an existing cluster.
 func (c *Config) joins() bool { return len(c.Join) > 0 || c.Discover != nil }
 
 // advertisedAddr returns the configured address of this node, or "".

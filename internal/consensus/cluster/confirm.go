@@ -205,7 +205,6 @@ func (c *confirmer) send(nonce uint64, to []*link) {
 	}
 }
 
-// handleResponse processes a term response received on l.
 func (c *confirmer) handleResponse(l *link, nonce, term uint64) {
 	c.mu.Lock()
 	r := c.current
@@ -315,7 +314,6 @@ func (c *confirmer) connected(l *link) {
 	c.send(nonce, []*link{l})
 }
 
-// abandon fails all rounds because this node has lost leadership.
 func (c *confirmer) abandon() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -352,7 +350,6 @@ func (c *confirmer) statistics() RoundStats {
 	return c.stats
 }
 
-// close fails all rounds and stops the timer.
 func (c *confirmer) close() {
 	c.timer.Stop()
 	c.abandon()

@@ -92,7 +92,6 @@ func (s *stepDownBackoff) allow(now time.Duration) bool {
 	return true
 }
 
-// abstains reports whether this node currently refrains from campaigning.
 func (d *delivery) abstains(now time.Duration) bool {
 	return now < time.Duration(d.abstainUntil.Load())
 }

@@ -53,7 +53,6 @@ func (r *slowRun) latency(minCount int, now time.Duration) time.Duration {
 // threshold is the longest sync that is not slow.
 func (d *diskLatency) threshold() time.Duration { return d.host.cfg.ElectionTimeout / 4 }
 
-// voteSynced records a write of the term or vote.
 func (d *diskLatency) voteSynced(took time.Duration) {
 	d.mu.Lock()
 	d.mu.votes.add(took, d.threshold(), clock.Mono())
@@ -64,7 +63,6 @@ func (d *diskLatency) voteSynced(took time.Duration) {
 	}
 }
 
-// appended records an append to the log.
 func (d *diskLatency) appended(took time.Duration) {
 	d.mu.Lock()
 	d.mu.appends.add(took, d.threshold(), clock.Mono())

@@ -50,7 +50,6 @@ func (e *electionTimer) extend() {
 	e.leader.reconfigure(func(c *raft.ReloadableConfig) { c.HeartbeatTimeout = base })
 }
 
-// campaigning records that this node requests votes in term.
 func (e *electionTimer) campaigning(term uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -24,7 +24,6 @@ const faultFile = "faults.json"
 
 const faultPoll = 20 * time.Millisecond
 
-// faultPlan is the content of faultFile.
 type faultPlan struct {
 	WallOffset int64 `json:"wall_offset_ms"` // added to the wall clock
 	BootOffset int64 `json:"boot_offset_ms"` // added to CLOCK_BOOTTIME
@@ -166,7 +165,6 @@ func (h *hooks) partitioned(peer string) error {
 	return nil
 }
 
-// free returns the free disk space, or its override.
 func (h *hooks) free(bytes int64) int64 {
 	if plan := h.plan.Load(); plan != nil && plan.Free != nil {
 		return *plan.Free

@@ -166,8 +166,8 @@ func TestWipedInitialMasterWaitsForQuorum(t *testing.T) {
 		t.Fatalf("alone: %+v", v)
 	}
 	c.start("n2")
-	c.eventually("it knows that it was wiped", func() bool {
-		return strings.Contains(first.node.View().Local.Waiting, "the node detects that it was wiped")
+	c.eventually("the node detects that it was wiped", func() bool {
+		return strings.Contains(first.node.View().Local.Waiting, "has a member at this node's address")
 	})
 	pause(5 * testElection)
 	if first.node.RaftStarted() {
@@ -322,8 +322,8 @@ func TestWipedInitialMasterWaitsWhileUnreachable(t *testing.T) {
 	cut.Store(true)
 	first := c.wipe("n1", "n4")
 	c.start("n4")
-	c.eventually("it knows that it was wiped", func() bool {
-		return strings.Contains(first.node.View().Local.Waiting, "the node detects that it was wiped")
+	c.eventually("the node detects that it was wiped", func() bool {
+		return strings.Contains(first.node.View().Local.Waiting, "has a member at this node's address")
 	})
 	pause(5 * testElection)
 	if id := first.node.View().Cluster; id != "" && id != old {

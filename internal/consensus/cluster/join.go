@@ -56,7 +56,6 @@ func (f *bootstrapper) join(ctx context.Context, addrs []string, wait string) er
 	return nil
 }
 
-// handleJoinResponse acts on the leader's response to a join request.
 func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder) error {
 	switch response {
 	case respRejoin:

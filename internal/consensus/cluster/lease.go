@@ -69,7 +69,6 @@ func leaseLength(election time.Duration) time.Duration {
 	return election.Truncate(time.Millisecond) * leaseNumerator / leaseDenominator
 }
 
-// recordAck records that p acknowledged an append of term.
 func (l *lease) recordAck(p *peer, term uint64, sent timestamp) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -146,7 +146,6 @@ func (p *leasePromise) recordRelease(term uint64) {
 	p.mu.released = max(p.mu.released, term)
 }
 
-// handleRelease handles a leader's message that it has released its lease.
 func (p *leasePromise) handleRelease(from *peerconn.Hello, request []byte) []byte {
 	f := peerconn.NewDecoder(request)
 	term := f.Uint64()

@@ -63,7 +63,7 @@ func (l *link) ping(now time.Duration) {
 	l.send(binary.BigEndian.AppendUint64(frame, last.hash))
 }
 
-// completePing records a response and returns when the ping with this nonce was sent.
+// completePing records a response and returns the send time of the ping with this nonce.
 func (l *link) completePing(nonce uint64) (time.Duration, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

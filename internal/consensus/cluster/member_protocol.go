@@ -69,7 +69,6 @@ func parseJoinResponse(f *peerconn.Decoder) (joinResponse, error) {
 	return e, nil
 }
 
-// memberTimeout limits a membership request.
 const memberTimeout = 15 * time.Second
 
 // request sends a membership request to the node at addr, which must have the given ID unless that

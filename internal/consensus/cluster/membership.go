@@ -21,7 +21,6 @@ import (
 // being added or removed.
 const maxMembers = 16
 
-// changeTimeout is how long a membership change waits for an entry to commit.
 const changeTimeout = 10 * time.Second
 
 var errChanging = errors.New("another membership change is in progress")

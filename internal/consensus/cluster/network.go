@@ -172,7 +172,6 @@ func (n *network) connect(ctx context.Context, addr, id, kind string) (*peerconn
 	return c, nil
 }
 
-// dial opens an authenticated connection to a peer.
 func (n *network) dial(ctx context.Context, p *peer, kind string) (*peerconn.Conn, error) {
 	if err := n.host.hooks.partitioned(p.id); err != nil {
 		return nil, err

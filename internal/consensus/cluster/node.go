@@ -53,7 +53,6 @@ type Node struct {
 	lifecycle lifecycle
 }
 
-// lifecycle tracks the progress of Run and Close.
 type lifecycle struct {
 	mu      sync.Mutex
 	running chan struct{} // closed when Run has returned; nil before Run
@@ -83,7 +82,6 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// openStore opens the data directory.
 func (n *Node) openStore() (err error) {
 	n.promise = &leasePromise{host: n.host, leader: n.leadership}
 	n.election = &electionTimer{host: n.host, leader: n.leadership, disk: &diskLatency{host: n.host}}
@@ -238,7 +236,6 @@ func (n *Node) start() {
 	})
 }
 
-// shutdown stops Raft, the connections and all goroutines.
 func (n *Node) shutdown() error {
 	stopRaft := func() error {
 		r := n.raftNode()
@@ -299,7 +296,6 @@ func (n *Node) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	return r.Apply(cmd, timeout)
 }
 
-// failedFuture is a future that has already failed.
 type failedFuture struct{ err error }
 
 var _ raft.ApplyFuture = failedFuture{}

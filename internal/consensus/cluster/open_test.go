@@ -232,7 +232,7 @@ func TestOpenRejectsMissingRaftState(t *testing.T) {
 		want   string
 	}{
 		"no vote":                     {false, "raft/stable.db", remove, "its term and vote in"},
-		"another vote":                {false, "raft/stable.db", replace, "replaced vote"},
+		"replaced vote":               {false, "raft/stable.db", replace, "its term and vote in"},
 		"no log":                      {false, "raft/wal", remove, "its log in"},
 		"replaced log":                {false, "raft/wal", replace, "its log in"},
 		"no vote, with a snapshot":    {true, "raft/stable.db", remove, "its term and vote in"},

@@ -239,7 +239,6 @@ func (p *peer) lastSuccess(term uint64) time.Duration {
 	return p.mu.success.sent
 }
 
-// recordDelivery records whether entries that this node sent as leader of term arrived.
 func (p *peer) recordDelivery(arrived bool, term uint64, now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -28,7 +28,6 @@ func raftConfig(h *host) *raft.Config {
 	return c
 }
 
-// startRaft starts Raft and makes it reachable for peers.
 func (n *Node) startRaft() error {
 	restored, err := n.store.CompleteInstall()
 	if err != nil {

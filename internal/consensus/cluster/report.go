@@ -95,7 +95,6 @@ func (r *report) append(b []byte) []byte {
 	return append(b, r.info...)
 }
 
-// readReport decodes a report written by append.
 func readReport(rd *bufio.Reader) (report, error) {
 	var buf [reportLen + 2]byte
 	if _, err := io.ReadFull(rd, buf[:]); err != nil {

@@ -229,7 +229,6 @@ func (r *roster) refresh(node *raft.Raft) {
 	}
 }
 
-// adoptSnapshot adopts the latest snapshot's configuration if it is newer than the known ones.
 func (r *roster) adoptSnapshot() {
 	list, err := r.store.Snapshots.List()
 	if err != nil || len(list) == 0 {

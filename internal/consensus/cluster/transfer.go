@@ -21,7 +21,6 @@ var (
 	ErrStuck = errors.New("raft has rejected all entries since a failed leadership transfer")
 )
 
-// transferPoll is how often a handover checks its progress.
 const transferPoll = time.Millisecond
 
 // Successor returns the reachable voter that should lead next, or "", and whether it has all

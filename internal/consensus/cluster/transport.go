@@ -465,5 +465,4 @@ func retryStale(send func() error) error {
 	}
 }
 
-// staleRetryTime limits the retries of retryStale.
 const staleRetryTime = 50 * time.Millisecond

@@ -232,7 +232,7 @@ func (s *views) peers(v *View, now time.Duration) []PeerView {
 	return list
 }
 
-// quorumUntil returns when this node loses contact with a quorum if no more pings are answered.
+// quorumUntil returns the time at which quorum contact expires if no more pings are answered.
 func (s *views) quorumUntil() time.Duration {
 	q := s.roster.quorum.Load()
 	if s.roster.awaitsSecond() {

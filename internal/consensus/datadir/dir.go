@@ -266,7 +266,6 @@ func (s *Dir) missingError(what string) error {
 		identityFile, what, s.dir.raftPath())
 }
 
-// checkState verifies that the identity is consistent with the Raft state.
 func (s *Dir) checkState() error {
 	last, err := s.Logs.LastIndex()
 	if err != nil {

@@ -167,7 +167,6 @@ func (r *Recovery) setMembers(c raft.Configuration) {
 	}
 }
 
-// incarnation describes the recovered cluster recorded in the identity.
 func (s *Dir) incarnation() Recovery {
 	id := s.identity.Load()
 	return Recovery{Cluster: id.ClusterID, Index: id.JoinIndex, Term: id.RecoveryTerm, Members: []Peer{{id.NodeID, id.Peers[0].Addr}}}

@@ -16,7 +16,6 @@ import (
 // secretFile holds the secret set. It is encrypted if encryption at rest is enabled.
 const secretFile = "secret.json"
 
-// sealedSecrets is the content of an encrypted secretFile.
 type sealedSecrets struct {
 	Format int    `json:"format"`
 	Sealed []byte `json:"sealed"`

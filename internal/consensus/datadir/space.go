@@ -252,7 +252,6 @@ func (s *Space) Fits(bytes int64) bool {
 	return s.cfg.Threshold == 0 || s.unknown.Load() || s.available.Load()-bytes >= s.cfg.Threshold/2
 }
 
-// reserveExists reports whether the reserve file is fully allocated.
 func (s *Space) reserveExists() bool {
 	const sector = 512 // unit of Stat_t.Blocks
 	var st unix.Stat_t
@@ -261,7 +260,6 @@ func (s *Space) reserveExists() bool {
 
 func (s *Space) reservePath() string { return filepath.Join(s.dir, reserveFile) }
 
-// reserveRetry is the interval between attempts to create the reserve.
 const reserveRetry = time.Minute
 
 func (s *Space) createReserve() {

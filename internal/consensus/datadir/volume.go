@@ -53,7 +53,6 @@ func segmentSize(v Volume, err error) int {
 	return int(min(max(v.Size/segmentShare, minSegment), segmentBytes))
 }
 
-// limitSpace lowers the threshold and the reserve to fit this volume.
 func (v *Volume) limitSpace(s *SpaceConfig) {
 	if v.Size == 0 {
 		return

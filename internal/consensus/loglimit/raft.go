@@ -65,7 +65,6 @@ func (s *logSink) Accept(name string, level hclog.Level, msg string, args ...any
 	s.log.Log(ctx, to, name+": "+msg, args...)
 }
 
-// isClosedConn reports whether a log argument is an error from a locally closed connection.
 func isClosedConn(arg any) bool {
 	err, ok := arg.(error)
 	return ok && errors.Is(err, net.ErrClosed)

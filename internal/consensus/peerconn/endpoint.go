@@ -118,7 +118,6 @@ func (e *Endpoint) accept(ctx context.Context, socket net.Listener, wg *sync.Wai
 	}
 }
 
-// serveConn authenticates an inbound connection and passes it to its handler.
 func (e *Endpoint) serveConn(raw net.Conn) {
 	node, conn := e.cfg.Node, e.secureInbound(&trackedConn{raw, &e.listener})
 	remote, err := acceptHandshake(conn, node.Keys(), node.Hello(), e.admit)
@@ -151,7 +150,6 @@ func (e *Endpoint) acceptsKey(key []byte) bool {
 	return slices.ContainsFunc(e.cfg.Node.Keys(), func(k []byte) bool { return bytes.Equal(k, key) })
 }
 
-// logFailure logs why an inbound handshake failed.
 func (e *Endpoint) logFailure(conn net.Conn, remote *Hello, err error) {
 	host := remoteHost(conn)
 	if e.logTLSFailure("inbound", host, err) {

@@ -25,7 +25,6 @@ func (e *Endpoint) secureInbound(conn net.Conn) net.Conn {
 	return &secureConn{tls.Server(conn, e.cfg.TLS.PeerServer()), conn}
 }
 
-// secureOutbound wraps a connection dialed to addr in TLS, if enabled.
 func (e *Endpoint) secureOutbound(conn net.Conn, addr string) net.Conn {
 	if e.cfg.TLS == nil {
 		return conn
