@@ -161,7 +161,7 @@ func TestIncludes(t *testing.T) {
 	wantError(t, err, "/data/more/b.conf:2: unknown directive 'nosuch'")
 	texts["/data/more/b.conf"] = "include /data/more/b.conf"
 	_, err = config.Load(files(texts))
-	wantError(t, err, "at most 16 files may include each other")
+	wantError(t, err, "nested more than 16 levels deep")
 	texts["/data/more/b.conf"] = "include gone.conf"
 	_, err = config.Load(files(texts))
 	wantError(t, err, "/data/more/b.conf:1: include: open /data/gone.conf")

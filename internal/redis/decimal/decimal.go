@@ -1,18 +1,18 @@
-// Package decimal reads whole numbers as Redis reads them in arguments and values.
+// Package decimal parses integers as Redis does in arguments and values.
 package decimal
 
 import "math"
 
-// Parse reads a decimal number of 64 bits in its one shortest form: digits, with a minus
-// in front of a negative number. A plus, leading zeros, spaces and "-0" are refused.
+// Parse parses a 64-bit decimal integer in canonical form: digits with an optional leading minus
+// sign. It rejects a plus sign, leading zeros, spaces and "-0".
 func Parse[T string | []byte](text T) (n int64, ok bool) {
 	digits := text
 	negative := len(text) > 0 && text[0] == '-'
 	if negative {
 		digits = text[1:]
 	}
-	const most = 19 // digits of the largest number; a uint64 holds every number of that length
-	if len(digits) == 0 || len(digits) > most || digits[0] == '0' && len(text) > 1 {
+	const maxDigits = 19 // digits in MaxInt64; any number of this length fits in a uint64
+	if len(digits) == 0 || len(digits) > maxDigits || digits[0] == '0' && len(text) > 1 {
 		return 0, false
 	}
 	var u uint64

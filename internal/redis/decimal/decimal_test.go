@@ -8,17 +8,17 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 )
 
-// A number is read if it is exactly what strconv would write.
-func TestParseReadsTheShortestFormOnly(t *testing.T) {
-	texts := []string{
+// Parse accepts exactly the strings that strconv.FormatInt produces.
+func TestParseAcceptsOnlyCanonicalForm(t *testing.T) {
+	inputs := []string{
 		"", "-", "0", "-0", "00", "01", "-01", "+1", " 1", "1 ", "1_0", "0x1", "1.0", "-1", "1a", "--1",
 		"9223372036854775807", "9223372036854775808", "-9223372036854775808", "-9223372036854775809",
 		"9999999999999999999", "18446744073709551617", "99999999999999999999",
 	}
 	for range 1000 {
-		texts = append(texts, strconv.FormatInt(int64(rand.Uint64()>>rand.UintN(64)), 10))
+		inputs = append(inputs, strconv.FormatInt(int64(rand.Uint64()>>rand.UintN(64)), 10))
 	}
-	for _, text := range texts {
+	for _, text := range inputs {
 		want, err := strconv.ParseInt(text, 10, 64)
 		exact := err == nil && strconv.FormatInt(want, 10) == text
 		if !exact {

@@ -1,6 +1,6 @@
-// Package geohash encodes positions on the earth as numbers whose neighbours lie near each other,
-// measures distances, and finds the numbers that an area can contain. Its results are those of
-// Redis, and have the same bits on every processor.
+// Package geohash encodes geographic positions as integers that preserve locality, measures
+// distances, and computes the code ranges that cover an area. Its results match those of Redis and
+// are bit-identical on all architectures.
 package geohash
 
 import (
@@ -12,17 +12,16 @@ import (
 // Point is a position in degrees.
 type Point struct{ Lon, Lat float64 }
 
-// Limits of positions that can be encoded. The latitudes are those of the Mercator projection
-// (EPSG:3857).
+// Limits on encodable positions. The latitude limit is that of the Mercator projection (EPSG:3857).
 const (
 	maxLon = 180.0
 	maxLat = 85.05112878
 )
 
-// The codes consist of one bit for the longitude and one for the latitude in turn.
+// A code interleaves the bits of the longitude and the latitude.
 const (
-	steps  = 26             // bits for each of the two
-	radius = 6372797.560856 // of the earth, metres
+	steps  = 26             // bits per coordinate
+	radius = 6372797.560856 // earth radius in meters
 )
 
 // Valid reports whether the position can be encoded.
@@ -36,8 +35,8 @@ func Encode(p Point) uint64 {
 	return interleave(c.x, c.y)
 }
 
-// Decode returns the middle of the cell of a code. Numbers that are no codes have some position,
-// too.
+// Decode returns the center of the cell identified by code. Invalid codes also decode to some
+// position.
 func Decode(code uint64) Point {
 	x, y := split(code)
 	west, east := edges(x, steps, maxLon)
@@ -45,9 +44,9 @@ func Decode(code uint64) Point {
 	return Point{Lon: clamp((west+east)/2, maxLon), Lat: clamp((south+north)/2, maxLat)}
 }
 
-func clamp(angle, most float64) float64 { return min(max(angle, -most), most) }
+func clamp(angle, limit float64) float64 { return min(max(angle, -limit), limit) }
 
-// Text returns the usual geohash of a position, as on geohash.org, in 11 characters.
+// Text returns the standard 11-character geohash of p, as used by geohash.org.
 func Text(p Point) []byte {
 	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
 	c := cellOf(p, steps, 90)
@@ -56,17 +55,16 @@ func Text(p Point) []byte {
 	for shift := 2*steps - 5; shift >= 0; shift -= 5 {
 		text = append(text, alphabet[code>>shift&31])
 	}
-	return append(text, alphabet[0]) // 52 bits are not enough for the last one
+	return append(text, alphabet[0]) // 52 bits cover only 10 characters
 }
 
-// cell is a cell of a grid with 2^step columns and rows. It counts them from the west and the
-// south.
+// cell is a cell in a grid of 2^step columns and rows, numbered from the southwest corner.
 type cell struct {
 	x, y uint32
 	step int
 }
 
-// cellOf is the cell that has a position, in a grid between the latitudes -lat and lat.
+// cellOf returns the cell that contains p, in a grid spanning the latitudes -lat to lat.
 func cellOf(p Point, step int, lat float64) cell {
 	size := float64(uint64(1) << step)
 	return cell{
@@ -76,22 +74,22 @@ func cellOf(p Point, step int, lat float64) cell {
 	}
 }
 
-// edges are the angles between which a column or a row lies, if the grid is between -most and most.
-func edges(i uint32, step int, most float64) (low, high float64) {
+// edges returns the bounding angles of column or row i in a grid spanning -limit to limit.
+func edges(i uint32, step int, limit float64) (low, high float64) {
 	size := float64(uint64(1) << step)
-	// The conversions round the products: otherwise some processors would add without rounding.
-	low = float64(float64(i)/size*(2*most)) - most
-	high = float64(float64(i+1)/size*(2*most)) - most
+	// The explicit conversions prevent fused multiply-add, which would change the rounding.
+	low = float64(float64(i)/size*(2*limit)) - limit
+	high = float64(float64(i+1)/size*(2*limit)) - limit
 	return low, high
 }
 
-// interleave puts the bits of x and y in turn, that of x first.
+// interleave interleaves the bits of x and y, with x in the more significant position.
 func interleave(x, y uint32) uint64 { return spread(x)<<1 | spread(y) }
 
-// split is the opposite of interleave.
+// split is the inverse of interleave.
 func split(code uint64) (x, y uint32) { return gather(code >> 1), gather(code) }
 
-// spread puts a zero before each bit of n.
+// spread inserts a zero bit above each bit of n.
 func spread(n uint32) uint64 {
 	w := uint64(n)
 	w = (w | w<<16) & 0x0000ffff0000ffff
@@ -101,7 +99,7 @@ func spread(n uint32) uint64 {
 	return (w | w<<1) & 0x5555555555555555
 }
 
-// gather takes every second bit of w, beginning with the lowest.
+// gather extracts the even-numbered bits of w.
 func gather(w uint64) uint32 {
 	w &= 0x5555555555555555
 	w = (w | w>>1) & 0x3333333333333333
@@ -111,8 +109,8 @@ func gather(w uint64) uint32 {
 	return uint32(w | w>>16)
 }
 
-// Distance is the length of the shortest way between two positions on the surface, in metres, by
-// the haversine formula.
+// Distance returns the great-circle distance between a and b in meters, using the haversine
+// formula.
 func Distance(a, b Point) float64 {
 	latA, latB := radians(a.Lat), radians(b.Lat)
 	u := detmath.Sin((latB - latA) / 2)

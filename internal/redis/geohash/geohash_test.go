@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// points are the same positions on every run.
+// points returns a deterministic sequence of n random positions.
 func points(n int) []Point {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	list := make([]Point, n)
@@ -18,25 +18,25 @@ func points(n int) []Point {
 	return list
 }
 
-// A code gives back the position, up to the size of a cell.
-func TestCodesArePositions(t *testing.T) {
+// Decoding a code returns the original position, to within the size of a cell.
+func TestEncodeDecodeRoundTrip(t *testing.T) {
 	for _, p := range append(points(10_000), Point{}, Point{maxLon, maxLat}, Point{-maxLon, -maxLat}) {
 		if d := Distance(p, Decode(Encode(p))); d > 0.5 {
-			t.Fatalf("%v comes back %v m away", p, d)
+			t.Fatalf("%v is off by %v m after a round trip", p, d)
 		}
 	}
-	// The example of redis.io/commands/geohash.
+	// The example from redis.io/commands/geohash.
 	palermo := Point{13.361389, 38.115556}
 	if text := string(Text(Decode(Encode(palermo)))); text != "sqc8b49rny0" {
 		t.Errorf("the geohash of Palermo is %s", text)
 	}
 	if d := Distance(Decode(Encode(palermo)), Decode(Encode(Point{15.087269, 37.502669}))); math.Round(d*1e4) != 1662741516 {
-		t.Errorf("Catania is %v m away", d)
+		t.Errorf("the distance from Palermo to Catania is %v m", d)
 	}
 }
 
-// The results have the same bits on every processor. The sum was made on amd64.
-func TestBitsAreTheSameEverywhere(t *testing.T) {
+// Results are bit-identical on all architectures. The expected checksum was computed on amd64.
+func TestResultsAreBitIdentical(t *testing.T) {
 	sum := fnv.New64a()
 	add := func(n uint64) { _ = binary.Write(sum, binary.LittleEndian, n) }
 	list := points(10_000)
@@ -53,12 +53,12 @@ func TestBitsAreTheSameEverywhere(t *testing.T) {
 		}
 	}
 	if got := sum.Sum64(); got != 0xd1960b08ed2d3405 {
-		t.Errorf("the results have the sum %#x", got)
+		t.Errorf("unexpected checksum %#x", got)
 	}
 }
 
-// Every position in an area has a code in one of its ranges.
-func TestRangesHaveTheArea(t *testing.T) {
+// The code of every position in an area falls within one of the area's ranges.
+func TestRangesCoverArea(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 6))
 	for _, center := range points(2_000) {
 		center.Lat *= 0.8
@@ -77,7 +77,7 @@ func TestRangesHaveTheArea(t *testing.T) {
 				found = found || r.From <= code && code < r.To
 			}
 			if !found {
-				t.Fatalf("%v of %+v is in no range of %v", p, a, a.Ranges())
+				t.Fatalf("%v is inside %+v but outside its ranges %v", p, a, a.Ranges())
 			}
 		}
 	}

@@ -1,11 +1,11 @@
 // Package glob matches byte strings against the glob patterns of the Redis commands KEYS, SCAN and
 // PSUBSCRIBE (redis.io/commands/keys).
 //
-// In a pattern * stands for any bytes, ? for one byte, [abc], [a-z] and [^a] for one byte of a
-// class, and \x for x itself. Any other byte stands for itself. Special cases are as in Redis: a
-// class without its closing bracket ends with the pattern, ranges may be written backwards, a
-// backslash at the end of the pattern stands for itself, and only the empty pattern matches the
-// empty string, not *. Bytes above 127 are compared as unsigned.
+// In a pattern, * matches any sequence of bytes, ? matches one byte, [abc], [a-z] and [^a] match
+// one byte of a class, and \x matches x. Any other byte matches itself. Edge cases follow Redis: an
+// unterminated class extends to the end of the pattern, ranges may be reversed, a trailing
+// backslash is literal, and the empty string is matched only by the empty pattern, not by *. Bytes
+// are compared as unsigned.
 package glob
 
 import "math"
@@ -13,35 +13,34 @@ import "math"
 // Text is the type of patterns and subjects.
 type Text interface{ ~string | ~[]byte }
 
-// Match reports whether the whole of s matches pattern. It allocates nothing, and its work is at
-// most len(pattern) × len(s). Use MatchWithin for arguments of clients if others must wait.
+// Match reports whether all of s matches pattern. It does not allocate and runs in O(len(pattern) ×
+// len(s)) time. Use MatchWithin for client input if matching blocks other clients.
 func Match[P, S Text](pattern P, s S) bool {
 	work := Work(math.MaxInt)
 	return match(pattern, s, identity, &work)
 }
 
-// Work is the remaining bound on matching, about the number of bytes of patterns and subjects to be
-// examined. When it reaches 0 nothing matches any more.
+// Work is a matching budget, roughly the number of pattern and subject bytes that may still be
+// examined. Once it is exhausted, nothing matches.
 type Work int
 
-// MatchWithin is Match within the bound of work, from which it subtracts what it has used.
+// MatchWithin is like Match but charges its cost to work and fails if the budget runs out.
 func MatchWithin[P, S Text](work *Work, pattern P, s S) bool {
 	return match(pattern, s, identity, work)
 }
 
-// MatchFoldWithin is MatchWithin with ASCII letters compared without regard to case.
+// MatchFoldWithin is like MatchWithin but ignores ASCII case.
 func MatchFoldWithin[P, S Text](work *Work, pattern P, s S) bool {
 	return match(pattern, s, lower, work)
 }
 
-// match needs to go back to the last * only: any bytes that an earlier one could match in addition,
-// the last one can match as well.
+// match backtracks only to the most recent *, which can absorb any bytes that an earlier * could.
 func match[P, S Text](pattern P, s S, fold func(byte) byte, work *Work) bool {
 	if len(s) == 0 {
 		return len(pattern) == 0
 	}
 	at, i := 0, 0 // positions in pattern and s
-	// After a *: the position behind it in the pattern, and where in s the rest was tried last.
+	// Backtracking state: the pattern position after the last *, and the position in s last tried.
 	retryAt, retry := 0, 0
 	for i < len(s) && *work > 0 {
 		if at < len(pattern) && pattern[at] == '*' {
@@ -54,7 +53,7 @@ func match[P, S Text](pattern P, s S, fold func(byte) byte, work *Work) bool {
 			retryAt, retry = at, i
 			continue
 		}
-		next, ok := one(pattern, at, s[i], fold)
+		next, ok := matchElement(pattern, at, s[i], fold)
 		*work -= Work(1 + next - at)
 		if ok {
 			at, i = next, i+1
@@ -81,9 +80,9 @@ func skipStars[P Text](pattern P, at int) int {
 	return at
 }
 
-// one matches c with the element of pattern that begins at at, and returns where the next element
-// begins.
-func one[P Text](pattern P, at int, c byte, fold func(byte) byte) (next int, ok bool) {
+// matchElement matches c against the pattern element at index at and returns the index of the next
+// element.
+func matchElement[P Text](pattern P, at int, c byte, fold func(byte) byte) (next int, ok bool) {
 	if at == len(pattern) {
 		return at, false
 	}
@@ -91,7 +90,7 @@ func one[P Text](pattern P, at int, c byte, fold func(byte) byte) (next int, ok 
 	case '?':
 		return at + 1, true
 	case '[':
-		return class(pattern, at+1, c, fold)
+		return matchClass(pattern, at+1, c, fold)
 	case '\\':
 		if at+1 < len(pattern) {
 			at++
@@ -100,8 +99,8 @@ func one[P Text](pattern P, at int, c byte, fold func(byte) byte) (next int, ok 
 	return at + 1, fold(pattern[at]) == fold(c)
 }
 
-// class matches c with the class that begins at at, behind the bracket.
-func class[P Text](pattern P, at int, c byte, fold func(byte) byte) (next int, ok bool) {
+// matchClass matches c against the character class at index at, just past the opening bracket.
+func matchClass[P Text](pattern P, at int, c byte, fold func(byte) byte) (next int, ok bool) {
 	negated := at < len(pattern) && pattern[at] == '^'
 	if negated {
 		at++

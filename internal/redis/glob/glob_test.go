@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/glob"
 )
 
-// The results are those of redis-server 7.0.15 (KEYS with the subject as the only key, PSUBSCRIBE
-// for the pattern *).
-func TestMatchAnswersAsRedis(t *testing.T) {
+// The expected results come from redis-server 7.0.15 (KEYS with the subject as the only key, and
+// PSUBSCRIBE for the pattern *).
+func TestMatchAgreesWithRedis(t *testing.T) {
 	tests := []struct {
 		pattern, s string
 		want       bool
@@ -81,7 +81,7 @@ func TestMatchAnswersAsRedis(t *testing.T) {
 			t.Errorf("Match(%q, %q) = %t, want %t", tt.pattern, tt.s, got, tt.want)
 		}
 		if got := glob.Match([]byte(tt.pattern), []byte(tt.s)); got != tt.want {
-			t.Errorf("Match of bytes (%q, %q) = %t, want %t", tt.pattern, tt.s, got, tt.want)
+			t.Errorf("Match[[]byte](%q, %q) = %t, want %t", tt.pattern, tt.s, got, tt.want)
 		}
 	}
 }
@@ -107,8 +107,7 @@ func TestMatchFoldIgnoresCase(t *testing.T) {
 	}
 }
 
-// A pattern that takes exponential time with backtracking over every star ends at once. Otherwise
-// the test would not return.
+// With naive backtracking this pattern takes exponential time, and the test would time out.
 func TestMatchWorkIsBounded(t *testing.T) {
 	pattern := strings.Repeat("a*", 2000) + "b"
 	if glob.Match(pattern, strings.Repeat("a", 20_000)) {
@@ -116,7 +115,7 @@ func TestMatchWorkIsBounded(t *testing.T) {
 	}
 }
 
-// Matching allocates nothing: KEYS and PUBLISH do it for every key and pattern.
+// Matching must not allocate, because KEYS and PUBLISH run it for every key and pattern.
 func TestMatchDoesNotAllocate(t *testing.T) {
 	pattern, s := []byte("sess:[a-f]*:?"), "sess:deadbeef:1"
 	if n := testing.AllocsPerRun(100, func() {
@@ -128,14 +127,13 @@ func TestMatchDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// element is one part of a pattern in the model below: a star, or the set of
-// bytes it accepts.
+// element is a pattern element in the reference model: a star or a set of accepted bytes.
 type element struct {
 	star bool
 	set  [256]bool
 }
 
-// elements parses a pattern by the rules of the package comment.
+// elements parses a pattern as specified in the package comment.
 func elements(p string) []element {
 	var list []element
 	for p != "" {
@@ -185,8 +183,7 @@ func (e *element) readClass(p string) (rest string) {
 	return strings.TrimPrefix(p, "]")
 }
 
-// modelMatch keeps the set of possible positions in the pattern for each byte of s. It is slow but
-// simple.
+// modelMatch is a slow but simple reference matcher that tracks all possible pattern positions.
 func modelMatch(pattern, s string) bool {
 	if s == "" {
 		return pattern == ""
@@ -228,10 +225,10 @@ func FuzzMatchAgreesWithModel(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, pattern, s string) {
 		if len(pattern)*len(s) > 1<<16 {
-			t.Skip("the model is slow")
+			t.Skip("input too large for the model")
 		}
 		if got, want := glob.Match(pattern, s), modelMatch(pattern, s); got != want {
-			t.Errorf("Match(%q, %q) = %t, the model says %t", pattern, s, got, want)
+			t.Errorf("Match(%q, %q) = %t, want %t", pattern, s, got, want)
 		}
 	})
 }
@@ -242,12 +239,12 @@ func BenchmarkMatch(b *testing.B) {
 	}
 }
 
-// With enough work MatchWithin agrees with Match. When the work is used up nothing matches.
-func TestWorkBoundsMatching(t *testing.T) {
+// MatchWithin agrees with Match if the budget suffices, and fails otherwise.
+func TestBudgetLimitsMatching(t *testing.T) {
 	long := strings.Repeat("a", 1000)
 	for _, test := range []struct {
 		pattern, s string
-		least      glob.Work // that it takes
+		minCost    glob.Work // lower bound on the cost
 	}{
 		{"*" + long[:500] + "b", long, 200_000},
 		{"*[" + strings.Repeat("b", 500) + "]", long, 500_000},
@@ -255,21 +252,21 @@ func TestWorkBoundsMatching(t *testing.T) {
 		{"**************b", "b", 15},
 		{"[" + long, "a", 1000},
 	} {
-		enough := 4 * test.least
+		enough := 4 * test.minCost
 		if got, want := glob.MatchWithin(&enough, test.pattern, test.s), glob.Match(test.pattern, test.s); got != want || enough <= 0 {
-			t.Errorf("%.20s: %v with enough work, want %v; %d is left", test.pattern, got, want, enough)
+			t.Errorf("%.20s: got %v with a sufficient budget, want %v; %d left", test.pattern, got, want, enough)
 		}
-		if used := 4*test.least - enough; used < test.least {
-			t.Errorf("%.20s: took %d, want %d at least", test.pattern, used, test.least)
+		if used := 4*test.minCost - enough; used < test.minCost {
+			t.Errorf("%.20s: cost %d, want at least %d", test.pattern, used, test.minCost)
 		}
-		little := test.least - 1
+		little := test.minCost - 1
 		if glob.MatchFoldWithin(&little, test.pattern, test.s) || little > 0 {
-			t.Errorf("%.20s: matched with too little work, %d is left", test.pattern, little)
+			t.Errorf("%.20s: an insufficient budget did not stop matching; %d left", test.pattern, little)
 		}
 	}
 }
 
-// Stars that remain after the subject has ended count as work.
+// Stars that remain after the end of the subject are charged to the budget.
 func TestTrailingStarsAreCharged(t *testing.T) {
 	const stars = 1000
 	work := glob.Work(2 * stars)

@@ -1,15 +1,15 @@
-// Package hyperloglog estimates how many different elements were added to a sketch, which does not
-// keep them. The bytes of a sketch are those of Redis, to the bit, so that both can read each
-// other's (redis.io/docs/data-types/probabilistic/hyperloglogs).
+// Package hyperloglog estimates the number of distinct elements added to a sketch without storing
+// them. Sketches are byte-for-byte compatible with those of Redis
+// (redis.io/docs/data-types/probabilistic/hyperloglogs).
 //
-// A sketch has 16,384 registers. The hash of an element chooses one of them and has a rank: how
-// many zeros it ends with, and one more. A register keeps the largest rank. The bytes are:
+// A sketch has 16,384 registers. An element's hash selects a register and yields a rank, the number
+// of trailing zeros plus one. Each register stores the highest rank seen. The layout is:
 //
-//	"HYLL", form (1 byte), 3 bytes of 0, estimate (8 bytes, the last one is above 127 if the
-//	estimate is out of date), registers
+//	"HYLL", encoding (1 byte), 3 zero bytes, cached estimate (8 bytes; the high bit of
+//	the last byte marks it as stale), registers
 //
-// In the dense form each register takes 6 bits. In the sparse form runs of equal registers take one
-// or two bytes: see run.
+// The dense encoding uses 6 bits per register. The sparse encoding stores runs of equal registers
+// in one or two bytes; see run.
 package hyperloglog
 
 import (
@@ -20,67 +20,67 @@ import (
 )
 
 const (
-	indexBits = 14
-	count     = 1 << indexBits // of the registers
-	headSize  = 16
-	denseSize = headSize + count*registerBits/8
-	sparseMax = 3000 // a larger sparse sketch becomes dense, as by Redis's default
-	// longest is the size of the longest sketch that any maker of sketches can write.
-	longest = headSize + 2*count
+	indexBits  = 14
+	count      = 1 << indexBits // number of registers
+	headerSize = 16
+	denseSize  = headerSize + count*registerBits/8
+	sparseMax  = 3000 // size above which a sparse sketch becomes dense; Redis's default
+	// maxSize is the size of the largest possible valid sketch.
+	maxSize = headerSize + 2*count
 )
 
-// Places in the head.
+// Header offsets and flags.
 const (
-	formAt     = 4
+	encodingAt = 4
 	estimateAt = 8
 	staleAt    = 15
 	stale      = 0x80
 )
 
-// The forms.
+// Encodings.
 const (
 	dense  = 0
 	sparse = 1
 )
 
-// ErrCorrupt says that the registers of a sketch are malformed.
-var ErrCorrupt = errors.New("hyperloglog: the registers are malformed")
+// ErrCorrupt indicates that a sketch's registers are malformed.
+var ErrCorrupt = errors.New("hyperloglog: malformed registers")
 
-// Sketch is what is known about the elements. It is not safe for concurrent use.
+// Sketch is a HyperLogLog sketch. It is not safe for concurrent use.
 type Sketch struct {
-	data []byte
-	own  bool // data may be changed
+	data  []byte
+	owned bool // data is a private copy and may be modified
 }
 
-// New returns a sketch without elements.
+// New returns an empty sketch.
 func New() *Sketch {
-	s := &Sketch{data: make([]byte, headSize, headSize+8), own: true}
+	s := &Sketch{data: make([]byte, headerSize, headerSize+8), owned: true}
 	copy(s.data, "HYLL")
-	s.data[formAt], s.data[staleAt] = sparse, stale
+	s.data[encodingAt], s.data[staleAt] = sparse, stale
 	s.data = appendRun(s.data, 0, count)
 	return s
 }
 
-// Parse returns the sketch that value is, and false if it is none. It does not look at the
-// registers of the sparse form. The sketch aliases value and never changes it.
+// Parse returns the sketch encoded in value, or false if value is not a sketch. It does not
+// validate sparse registers. The sketch aliases value but never modifies it.
 func Parse(value []byte) (*Sketch, bool) {
-	if len(value) < headSize || string(value[:formAt]) != "HYLL" || value[formAt] > sparse {
+	if len(value) < headerSize || string(value[:encodingAt]) != "HYLL" || value[encodingAt] > sparse {
 		return nil, false
 	}
-	if value[formAt] == dense && len(value) != denseSize || len(value) > longest {
+	if value[encodingAt] == dense && len(value) != denseSize || len(value) > maxSize {
 		return nil, false
 	}
 	return &Sketch{data: value}, true
 }
 
-// Bytes is the sketch as a value. It is valid until the next change.
+// Bytes returns the encoded sketch, which is valid until the next modification.
 func (s *Sketch) Bytes() []byte { return s.data }
 
-// Dense reports whether the sketch has the dense form, in which a change costs a few nanoseconds.
-// In the sparse form it costs up to some microseconds.
-func (s *Sketch) Dense() bool { return s.data[formAt] == dense }
+// Dense reports whether the sketch uses the dense encoding. An update costs a few nanoseconds in
+// the dense encoding and up to several microseconds in the sparse one.
+func (s *Sketch) Dense() bool { return s.data[encodingAt] == dense }
 
-// Add adds an element. It reports whether that changed a register.
+// Add adds an element and reports whether a register changed.
 func (s *Sketch) Add(element []byte) (changed bool, err error) {
 	h := hash(element)
 	rank := bits.TrailingZeros64(h>>indexBits|1<<(64-indexBits)) + 1
@@ -91,14 +91,14 @@ func (s *Sketch) Add(element []byte) (changed bool, err error) {
 	return changed, err
 }
 
-// Merge adds all elements of a union, to which the sketch itself must have been added.
+// Merge merges u into the sketch. The sketch itself must already have been added to u.
 func (s *Sketch) Merge(u *Union) error {
 	if u.dense {
 		if err := s.toDense(); err != nil {
 			return err
 		}
 	}
-	s.writable()
+	s.makeWritable()
 	at := start
 	for i, rank := range u.ranks {
 		if rank == 0 {
@@ -113,7 +113,7 @@ func (s *Sketch) Merge(u *Union) error {
 	return nil
 }
 
-// Estimate is about the number of different elements.
+// Estimate returns the approximate number of distinct elements.
 func (s *Sketch) Estimate() (uint64, error) {
 	if s.data[staleAt]&stale == 0 {
 		return binary.LittleEndian.Uint64(s.data[estimateAt:]), nil
@@ -125,9 +125,9 @@ func (s *Sketch) Estimate() (uint64, error) {
 	return u.Estimate(), nil
 }
 
-// raise gives a register a rank if that is larger than its own. For the sparse form, from is where
-// the search for the register begins, and next where it may begin for a later register.
-func (s *Sketch) raise(index int, rank uint8, from place) (next place, changed bool, err error) {
+// raise sets a register to rank unless it already holds at least that rank. In the sparse encoding,
+// the search starts at from, and next is where a search for a later register can resume.
+func (s *Sketch) raise(index int, rank uint8, from position) (next position, changed bool, err error) {
 	if !s.Dense() {
 		if rank <= maxRunRank {
 			return s.raiseSparse(index, rank, from)
@@ -136,22 +136,22 @@ func (s *Sketch) raise(index int, rank uint8, from place) (next place, changed b
 			return from, false, err
 		}
 	}
-	if registerAt(s.data[headSize:], index) >= rank {
+	if registerAt(s.data[headerSize:], index) >= rank {
 		return from, false, nil
 	}
-	s.writable()
-	setRegister(s.data[headSize:], index, rank)
+	s.makeWritable()
+	setRegister(s.data[headerSize:], index, rank)
 	return from, true, nil
 }
 
-// writable sees to it that the data can be changed.
-func (s *Sketch) writable() {
-	if !s.own {
-		s.data, s.own = slices.Clone(s.data), true
+// makeWritable copies the data if the sketch does not own it.
+func (s *Sketch) makeWritable() {
+	if !s.owned {
+		s.data, s.owned = slices.Clone(s.data), true
 	}
 }
 
-// hash is MurmurHash64A by Austin Appleby, with the seed of Redis.
+// hash is Austin Appleby's MurmurHash64A with the seed that Redis uses.
 func hash(b []byte) uint64 {
 	const (
 		seed  = 0xadc83b19

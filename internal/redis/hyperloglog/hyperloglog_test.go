@@ -12,15 +12,15 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// twins are a sketch and a key of the real server to which the same happens.
-type twins struct {
+// mirror applies the same operations to a sketch and to a key on a real Redis server.
+type mirror struct {
 	t      *testing.T
 	redis  *testkit.Client
 	key    string
 	sketch *hyperloglog.Sketch
 }
 
-func (w *twins) add(elements []string) {
+func (w *mirror) add(elements []string) {
 	w.t.Helper()
 	changed := false
 	for _, e := range elements {
@@ -35,9 +35,9 @@ func (w *twins) add(elements []string) {
 	}
 }
 
-// compare compares the bytes and the estimates. The server notes an estimate in the bytes, so it is
-// asked for that of a copy.
-func (w *twins) compare() {
+// compare compares the bytes and the estimates. PFCOUNT caches its estimate in the value, so it is
+// run on a copy.
+func (w *mirror) compare() {
 	w.t.Helper()
 	want := w.redis.MustDo(w.t, "GET", w.key).Text
 	if got := w.sketch.Bytes(); string(got) != string(want) {
@@ -45,30 +45,30 @@ func (w *twins) compare() {
 	}
 	w.redis.MustDo(w.t, "COPY", w.key, "copy", "REPLACE")
 	count := uint64(w.redis.MustDo(w.t, "PFCOUNT", "copy").Int())
-	noted, ok := hyperloglog.Parse(w.redis.MustDo(w.t, "GET", "copy").Text)
+	cached, ok := hyperloglog.Parse(w.redis.MustDo(w.t, "GET", "copy").Text)
 	if !ok {
-		w.t.Fatalf("%s is no sketch to us", w.key)
+		w.t.Fatalf("Parse rejected the value of %s", w.key)
 	}
-	for _, s := range []*hyperloglog.Sketch{w.sketch, noted} {
+	for _, s := range []*hyperloglog.Sketch{w.sketch, cached} {
 		if got, err := s.Estimate(); err != nil || got != count {
 			w.t.Fatalf("%s: estimate %d, %v, want %d", w.key, got, err, count)
 		}
 	}
 }
 
-// Whatever is added and merged, in either form, the bytes and the estimates are those of Redis.
-func TestSketchesAreThoseOfRedisToTheBit(t *testing.T) {
+// Bytes and estimates match those of Redis after random adds and merges, in both encodings.
+func TestSketchesMatchRedis(t *testing.T) {
 	if _, err := exec.LookPath("redis-server"); err != nil {
-		t.Skip("redis-server is not installed: nothing to compare with")
+		t.Skip("redis-server is not installed")
 	}
 	client := testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	for round := range 12 {
-		var all []*twins
+		var all []*mirror
 		for i := range 3 {
-			w := &twins{t, client, fmt.Sprint("k", i), hyperloglog.New()}
+			w := &mirror{t, client, fmt.Sprint("k", i), hyperloglog.New()}
 			client.MustDo(t, "PFADD", w.key)
 			all = append(all, w)
 			for n := rnd.IntN(1 << (round + 4)); n > 0; {
@@ -99,16 +99,16 @@ func TestSketchesAreThoseOfRedisToTheBit(t *testing.T) {
 	}
 }
 
-// Clients can store a sketch that stands for more elements than a number holds. Then all processors
-// give the answer of Redis: a script may keep it.
-func TestHugeEstimatesAreTheSameEverywhere(t *testing.T) {
+// Clients can store a sketch whose estimate overflows 64 bits. Every architecture must then return
+// the same result as Redis, because a script may store it.
+func TestOverflowingEstimateIsDeterministic(t *testing.T) {
 	for name, registers := range map[string][]byte{
 		"infinite":       bytes.Repeat([]byte{0xff}, 12288),
 		"beyond 64 bits": append(bytes.Repeat([]byte{0xff}, 12287), 50<<2|3),
 	} {
 		s, ok := hyperloglog.Parse(append([]byte("HYLL\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x80"), registers...))
 		if !ok {
-			t.Fatal("it is no sketch")
+			t.Fatal("Parse rejected the sketch")
 		}
 		if got, err := s.Estimate(); err != nil || got != 1<<63 {
 			t.Errorf("%s: estimate %d, %v, want %d", name, got, err, uint64(1<<63))
@@ -116,7 +116,7 @@ func TestHugeEstimatesAreTheSameEverywhere(t *testing.T) {
 	}
 }
 
-// Bytes of clients that are no sketch, or a malformed one, harm nobody.
+// Arbitrary input never causes a panic and is never modified.
 func FuzzAnyBytes(f *testing.F) {
 	s := hyperloglog.New()
 	for i := range 100 {
@@ -146,7 +146,7 @@ func FuzzAnyBytes(f *testing.F) {
 			}
 		}
 		if string(value) != before {
-			t.Fatal("the bytes that were read have changed")
+			t.Fatal("the input was modified")
 		}
 	})
 }

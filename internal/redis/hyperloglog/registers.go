@@ -7,24 +7,24 @@ const (
 	maxRank      = 64 - indexBits + 1
 )
 
-// Union is what is known about the elements of several sketches together. The zero value has none.
+// Union is the union of several sketches. The zero value is empty.
 type Union struct {
-	ranks [count]uint8 // of the registers
-	dense bool         // one of the sketches has the dense form
+	ranks [count]uint8 // highest rank per register
+	dense bool         // at least one sketch is dense
 }
 
-// Add adds the elements of a sketch.
+// Add merges a sketch into the union.
 func (u *Union) Add(s *Sketch) error {
 	r := &u.ranks
 	if s.Dense() {
 		for i := range r {
-			r[i] = max(r[i], registerAt(s.data[headSize:], i))
+			r[i] = max(r[i], registerAt(s.data[headerSize:], i))
 		}
 		u.dense = true
 		return nil
 	}
 	i := 0
-	for at := headSize; at < len(s.data); {
+	for at := headerSize; at < len(s.data); {
 		run, err := s.runAt(at)
 		if err != nil || i+run.length > count {
 			return ErrCorrupt
@@ -43,7 +43,7 @@ func (u *Union) Add(s *Sketch) error {
 	return nil
 }
 
-// registerAt reads a register of the dense form.
+// registerAt returns register i of a dense sketch.
 func registerAt(b []byte, i int) uint8 {
 	at, shift := i*registerBits/8, i*registerBits%8
 	v := uint(b[at]) >> shift
@@ -53,7 +53,7 @@ func registerAt(b []byte, i int) uint8 {
 	return uint8(v & (1<<registerBits - 1))
 }
 
-// setRegister sets a register of the dense form.
+// setRegister sets register i of a dense sketch.
 func setRegister(b []byte, i int, rank uint8) {
 	at, shift := i*registerBits/8, i*registerBits%8
 	mask, v := uint(1<<registerBits-1)<<shift, uint(rank)<<shift
@@ -63,12 +63,12 @@ func setRegister(b []byte, i int, rank uint8) {
 	}
 }
 
-// Estimate is about the number of different elements: algorithm 6 of Otmar Ertl, "New cardinality
-// estimation algorithms for HyperLogLog sketches" (2017). Its result has the same bits on every
-// machine: conversions keep the compiler from fusing operations.
+// Estimate returns the approximate number of distinct elements, using algorithm 6 of Otmar Ertl,
+// "New cardinality estimation algorithms for HyperLogLog sketches" (2017). The explicit conversions
+// prevent fused operations, so the result is bit-identical on all architectures.
 func (u *Union) Estimate() uint64 {
 	const alpha = 0.721347520444481703680 // 1 / (2 ln 2)
-	var ranks [1 << registerBits]int      // how many registers have each rank
+	var ranks [1 << registerBits]int      // number of registers per rank
 	for _, rank := range u.ranks {
 		ranks[rank]++
 	}
@@ -78,8 +78,8 @@ func (u *Union) Estimate() uint64 {
 	}
 	z += float64(count * sigma(float64(ranks[0])/count))
 	n := math.Round(alpha * count * count / z)
-	if n >= 1<<64 { // nobody added that many, and processors convert it differently
-		return 1 << 63 // as Redis
+	if n >= 1<<64 { // only for crafted sketches; the conversion would be architecture-dependent
+		return 1 << 63 // matches Redis
 	}
 	return uint64(n)
 }

@@ -2,30 +2,30 @@ package hyperloglog
 
 import "slices"
 
-// A run is several registers of one rank, in the sparse form:
+// A run is a sequence of registers with the same rank in the sparse encoding:
 //
 //	00nnnnnn            n+1 registers of rank 0
 //	01nnnnnn nnnnnnnn   n+1 registers of rank 0
 //	1rrrrrnn            n+1 registers of rank r+1
 type run struct {
 	rank   uint8
-	length int // registers
-	size   int // bytes
+	length int // in registers
+	size   int // in bytes
 }
 
 const (
-	maxShortRun = 64 // registers of rank 0 in one byte
-	maxRankRun  = 4  // registers of a higher rank
+	maxShortRun = 64 // longest one-byte run of rank 0
+	maxRankRun  = 4  // longest run of a nonzero rank
 	maxRunRank  = 32
 )
 
-// place is a run within a sketch.
-type place struct{ at, register int }
+// position identifies a run by its byte offset and its first register.
+type position struct{ at, register int }
 
-// start is the first run.
-var start = place{at: headSize}
+// start is the position of the first run.
+var start = position{at: headerSize}
 
-// runAt reads the run at a place, which may be the end.
+// runAt decodes the run at a byte offset. It returns ErrCorrupt at the end of the data.
 func (s *Sketch) runAt(at int) (r run, err error) {
 	if at >= len(s.data) {
 		return run{}, ErrCorrupt
@@ -42,7 +42,7 @@ func (s *Sketch) runAt(at int) (r run, err error) {
 	return run{length: int(b&63)<<8 + int(s.data[at+1]) + 1, size: 2}, nil
 }
 
-// appendRun appends a run, or nothing if it has no registers.
+// appendRun appends a run unless it is empty.
 func appendRun(dst []byte, rank uint8, length int) []byte {
 	n := length - 1
 	switch {
@@ -56,36 +56,36 @@ func appendRun(dst []byte, rank uint8, length int) []byte {
 	return append(dst, 0x40|byte(n>>8), byte(n))
 }
 
-// raiseSparse is raise in the sparse form. It cuts the run of the register and then joins equal
-// runs exactly as Redis does, which does not always find the shortest form.
-func (s *Sketch) raiseSparse(index int, rank uint8, from place) (next place, changed bool, err error) {
+// raiseSparse implements raise for the sparse encoding. It splits the register's run and merges
+// equal runs exactly as Redis does, which does not always yield the shortest encoding.
+func (s *Sketch) raiseSparse(index int, rank uint8, from position) (next position, changed bool, err error) {
 	at, before := from, from
 	next = from
 	r, err := s.runAt(at.at)
 	for ; err == nil && index >= at.register+r.length; r, err = s.runAt(at.at) {
-		next, before, at = before, at, place{at.at + r.size, at.register + r.length}
+		next, before, at = before, at, position{at.at + r.size, at.register + r.length}
 	}
 	if err != nil || r.rank >= rank {
 		return next, false, err
 	}
-	var room [5]byte
-	cut := appendRun(room[:0], r.rank, index-at.register)
-	cut = appendRun(cut, rank, 1)
-	cut = appendRun(cut, r.rank, at.register+r.length-1-index)
-	if len(cut) > r.size && len(s.data)+len(cut)-r.size > sparseMax {
+	var buf [5]byte
+	split := appendRun(buf[:0], r.rank, index-at.register)
+	split = appendRun(split, rank, 1)
+	split = appendRun(split, r.rank, at.register+r.length-1-index)
+	if len(split) > r.size && len(s.data)+len(split)-r.size > sparseMax {
 		if err := s.toDense(); err != nil {
 			return next, false, err
 		}
 		return s.raise(index, rank, next)
 	}
-	s.writable()
-	s.data = slices.Replace(s.data, at.at, at.at+r.size, cut...)
-	s.join(before.at)
+	s.makeWritable()
+	s.data = slices.Replace(s.data, at.at, at.at+r.size, split...)
+	s.mergeRuns(before.at)
 	return next, true, nil
 }
 
-// join joins neighbours of equal rank among the five runs from a place on.
-func (s *Sketch) join(at int) {
+// mergeRuns merges adjacent runs of equal rank among the five runs starting at a byte offset.
+func (s *Sketch) mergeRuns(at int) {
 	for range 5 {
 		r, err := s.runAt(at)
 		if err != nil {
@@ -101,7 +101,7 @@ func (s *Sketch) join(at int) {
 	}
 }
 
-// toDense gives the sketch the dense form. The estimate stays.
+// toDense converts the sketch to the dense encoding, preserving the cached estimate.
 func (s *Sketch) toDense() error {
 	if s.Dense() {
 		return nil
@@ -111,11 +111,11 @@ func (s *Sketch) toDense() error {
 		return err
 	}
 	data := make([]byte, denseSize)
-	copy(data, s.data[:headSize])
-	data[formAt] = dense
+	copy(data, s.data[:headerSize])
+	data[encodingAt] = dense
 	for i, rank := range u.ranks {
-		setRegister(data[headSize:], i, rank)
+		setRegister(data[headerSize:], i, rank)
 	}
-	s.data, s.own = data, true
+	s.data, s.owned = data, true
 	return nil
 }

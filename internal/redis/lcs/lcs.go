@@ -1,24 +1,24 @@
 // Package lcs finds the longest common subsequence of two strings.
 //
-// Let L(i,j) be its length for the first i bytes of a and the first j of b. In a row i it grows
-// with j by 0 or 1, so a bit for each j is enough. A row is computed from the one before with
-// operations on whole words (Hyyrö, Bit-parallel LCS-length computation revisited, 2004).
+// Let L(i,j) be the LCS length of the first i bytes of a and the first j bytes of b. Within row i,
+// L grows by 0 or 1 at each j, so one bit per column is enough. Each row is computed from the
+// previous one with word-wide operations (Hyyrö, Bit-parallel LCS-length computation revisited,
+// 2004).
 package lcs
 
 import "math/bits"
 
-// wordBits is the number of bits in a word.
 const wordBits = 64
 
-// Words is the number of words that the table of two strings of these lengths has. Common keeps
-// them all; Length computes them without keeping them.
+// Words returns the size, in 64-bit words, of the table for strings of lengths a and b. Common
+// stores the whole table; Length computes it but retains only one row.
 func Words(a, b int) int { return a * ((b + wordBits - 1) / wordBits) }
 
-// row is a row of the table: bit j is 0 if L(i,j+1) is above L(i,j).
+// row is a table row: bit j is 0 if L(i,j+1) > L(i,j).
 type row []uint64
 
-// next makes the next row of r. m has the places in b of the next byte of a.
-func (r row) next(m row) {
+// advance turns r into the next row. m marks the positions in b that match the next byte of a.
+func (r row) advance(m row) {
 	carry := uint64(0)
 	for w := range m {
 		sum, over := bits.Add64(r[w], r[w]&m[w], carry)
@@ -26,11 +26,11 @@ func (r row) next(m row) {
 	}
 }
 
-// grows reports whether L(i,j+1) is above L(i,j).
+// grows reports whether L(i,j+1) > L(i,j).
 func (r row) grows(j int) bool { return r[j/wordBits]>>(j%wordBits)&1 == 0 }
 
-// start is row 0 for b, and for each byte that is in both strings its places in b.
-func start(a, b []byte) (r row, places [256]row) {
+// start returns row 0 and, for each byte that occurs in both strings, a mask of its positions in b.
+func start(a, b []byte) (r row, masks [256]row) {
 	var inA [256]bool
 	for _, c := range a {
 		inA[c] = true
@@ -44,19 +44,19 @@ func start(a, b []byte) (r row, places [256]row) {
 		if !inA[c] {
 			continue
 		}
-		if places[c] == nil {
-			places[c] = make(row, words)
+		if masks[c] == nil {
+			masks[c] = make(row, words)
 		}
-		places[c][j/wordBits] |= 1 << (j % wordBits)
+		masks[c][j/wordBits] |= 1 << (j % wordBits)
 	}
-	return r, places
+	return r, masks
 }
 
-// Length is the length of the longest common subsequence.
+// Length returns the length of the longest common subsequence.
 func Length(a, b []byte) (n int) {
-	r, places := start(a, b)
+	r, masks := start(a, b)
 	for _, c := range a {
-		r.next(places[c])
+		r.advance(masks[c])
 	}
 	for _, w := range r {
 		n += bits.OnesCount64(^w)
@@ -64,22 +64,22 @@ func Length(a, b []byte) (n int) {
 	return n
 }
 
-// Run is a part of the subsequence that is in one piece in both strings: Len bytes from A in a, and
-// from B in b.
+// Run is a part of the subsequence that is contiguous in both strings: Len bytes at offset A in a
+// and at offset B in b.
 type Run struct{ A, B, Len int }
 
-// Common returns a longest common subsequence, its last run first. If there are several, it is the
-// one that Redis finds: it goes back from the ends and, where the bytes differ, leaves out that of
-// b unless this makes the rest shorter.
+// Common returns the runs of a longest common subsequence, last run first. It breaks ties as Redis
+// does: it backtracks from the ends and, where the bytes differ, skips the byte of b unless that
+// would shorten the result.
 func Common(a, b []byte) []Run {
-	r, places := start(a, b)
+	r, masks := start(a, b)
 	table := make([]uint64, 0, Words(len(a), len(b)))
 	for _, c := range a {
-		r.next(places[c])
+		r.advance(masks[c])
 		table = append(table, r...)
 	}
 	var runs []Run
-	joined := false // the last run ends where the next match can be
+	joined := false // the next match would extend the last run
 	for i, j := len(a), len(b); i > 0 && j > 0; {
 		switch {
 		case a[i-1] == b[j-1]:

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// table is the table of all lengths, as textbooks make it.
+// table returns the textbook dynamic programming table of LCS lengths.
 func table(a, b []byte) [][]int {
 	l := make([][]int, len(a)+1)
 	l[0] = make([]int, len(b)+1)
@@ -21,8 +21,8 @@ func table(a, b []byte) [][]int {
 	return l
 }
 
-// Property: the runs are those that one finds in the whole table, and have its length together.
-func TestRunsAreThoseOfTheWholeTable(t *testing.T) {
+// Common and Length agree with the textbook algorithm.
+func TestAgreesWithTextbookAlgorithm(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	text := func() []byte {

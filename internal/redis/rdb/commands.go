@@ -2,13 +2,14 @@ package rdb
 
 import "strconv"
 
-// Limits of one command that Commands makes, so that none holds up others.
+// Limits on a single command produced by Commands, so that it does not block other clients for
+// long.
 const (
 	maxElements = 10_000
 	maxBytes    = 1 << 20
 )
 
-// Kind is the type of the value, 0 if there is none or it is lost.
+// Kind returns the type of the value, or 0 if the record has no payload.
 func (r *Record) Kind() Kind {
 	if r.Payload == nil {
 		return 0
@@ -16,56 +17,58 @@ func (r *Record) Kind() Kind {
 	return kinds[r.Payload[0]]
 }
 
-// Commands calls do with the commands that give the key its value, or that load the library. The value
-// must not be lost. Mostly that is one RESTORE with REPLACE. A large collection takes more commands,
-// which add to it; if one of them fails, all must be carried out again.
+// Commands calls do with the commands that recreate the key or load the library. It must not be
+// called for an unsupported value. A single RESTORE with REPLACE is usually enough. A large
+// collection needs further commands that add to it; if one of them fails, all must be executed
+// again.
 //
-// most is the size of the largest element that the server takes. The error is ErrTooLarge if there is a
-// larger one, ErrFormat if the value is damaged, or what do returns. The arguments are do's from then on.
-func (r *Record) Commands(most int64, do func(args [][]byte) error) error {
+// maxSize is the size of the largest element that the server accepts. Commands returns ErrTooLarge
+// for a larger element, ErrFormat for a corrupt value, or the error from do. do may retain its
+// arguments.
+func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 	if r.Library != nil {
 		return do([][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), r.Library})
 	}
-	in, err := NewReader(r.Payload, most)
+	in, err := NewReader(r.Payload, maxSize)
 	if err != nil {
 		return err
 	}
 	c := commands{record: r, kind: in.Kind(), do: do}
 	for e := range in.Elements() {
-		if int64(len(e.Name)) > most || int64(len(e.Value)) > most {
+		if int64(len(e.Name)) > maxSize || int64(len(e.Value)) > maxSize {
 			return ErrTooLarge
 		}
 		if err := c.add(e); err != nil {
 			return err
 		}
-		in.room = most // for each element; they are not kept
+		in.budget = maxSize // the budget is per element, because elements are not retained
 	}
 	if in.Err() != nil {
 		return in.Err()
 	}
-	return c.end()
+	return c.finish()
 }
 
-// restore is the command that gives the key the value of a payload.
+// restore returns the RESTORE command that sets the key to payload.
 func (r *Record) restore(payload []byte) [][]byte {
-	args := [][]byte{[]byte("RESTORE"), r.Key, number(r.Deadline), payload, []byte("REPLACE"), []byte("ABSTTL")}
+	args := [][]byte{[]byte("RESTORE"), r.Key, formatInt(r.Deadline), payload, []byte("REPLACE"), []byte("ABSTTL")}
 	switch {
 	case r.Idle > 0:
-		args = append(args, []byte("IDLETIME"), number(r.Idle))
+		args = append(args, []byte("IDLETIME"), formatInt(r.Idle))
 	case r.Uses > 0:
-		args = append(args, []byte("FREQ"), number(r.Uses))
+		args = append(args, []byte("FREQ"), formatInt(r.Uses))
 	}
 	return args
 }
 
-// commands makes commands of elements.
+// commands batches the elements of a value into commands.
 type commands struct {
 	record   *Record
 	kind     Kind
 	do       func(args [][]byte) error
-	elements []Element // that are in no command yet
-	size     int       // of these, in bytes
-	begun    bool      // the key has its first elements
+	elements []Element // pending, not yet part of a command
+	size     int       // of the pending elements, in bytes
+	started  bool      // the initial RESTORE has been emitted
 }
 
 func (c *commands) add(e *Element) error {
@@ -80,9 +83,9 @@ func (c *commands) add(e *Element) error {
 	return nil
 }
 
-// end makes the last commands.
-func (c *commands) end() error {
-	if !c.begun {
+// finish emits the remaining commands.
+func (c *commands) finish() error {
+	if !c.started {
 		return c.do(c.record.restore(c.record.Payload))
 	}
 	if err := c.flush(); err != nil {
@@ -91,20 +94,20 @@ func (c *commands) end() error {
 	if c.record.Deadline == 0 {
 		return nil
 	}
-	// The key may have expired since the first command; the others have then made it again.
-	return c.do([][]byte{[]byte("PEXPIREAT"), c.record.Key, number(c.record.Deadline)})
+	// The key may have expired after the RESTORE and been recreated by a later command.
+	return c.do([][]byte{[]byte("PEXPIREAT"), c.record.Key, formatInt(c.record.Deadline)})
 }
 
-// flush gives the key the elements so far.
+// flush emits the commands for the pending elements.
 func (c *commands) flush() error {
 	elements := c.elements
 	c.elements, c.size = nil, 0
-	if !c.begun {
-		c.begun = true
-		return c.do(c.record.restore(written(c.kind, elements)))
+	if !c.started {
+		c.started = true
+		return c.do(c.record.restore(encodePayload(c.kind, elements)))
 	}
 	args := make([][]byte, 0, 2+2*len(elements))
-	args = append(args, adding[c.kind], c.record.Key)
+	args = append(args, addCommands[c.kind], c.record.Key)
 	for i := range elements {
 		switch e := &elements[i]; c.kind {
 		case Hash:
@@ -120,7 +123,7 @@ func (c *commands) flush() error {
 	}
 	for i := range elements {
 		if e := &elements[i]; e.Deadline != 0 {
-			if err := c.do([][]byte{[]byte("HPEXPIREAT"), c.record.Key, number(e.Deadline), []byte("FIELDS"), []byte("1"), e.Name}); err != nil {
+			if err := c.do([][]byte{[]byte("HPEXPIREAT"), c.record.Key, formatInt(e.Deadline), []byte("FIELDS"), []byte("1"), e.Name}); err != nil {
 				return err
 			}
 		}
@@ -128,5 +131,5 @@ func (c *commands) flush() error {
 	return nil
 }
 
-// adding are the commands that add elements.
-var adding = [...][]byte{List: []byte("RPUSH"), Set: []byte("SADD"), SortedSet: []byte("ZADD"), Hash: []byte("HSET")}
+// addCommands maps each collection type to the command that adds elements to it.
+var addCommands = [...][]byte{List: []byte("RPUSH"), Set: []byte("SADD"), SortedSet: []byte("ZADD"), Hash: []byte("HSET")}

@@ -1,13 +1,13 @@
 package rdb
 
-// cursor takes bytes from b. After an attempt to take more than there are, bad is true and
-// everything else is 0 or empty.
+// cursor consumes bytes from b. Reading past the end sets bad, after which all reads return zero
+// values.
 type cursor struct {
 	b   []byte
 	bad bool
 }
 
-// take returns the next n bytes.
+// take consumes and returns the next n bytes.
 func (c *cursor) take(n uint64) []byte {
 	if c.bad || n > uint64(len(c.b)) {
 		c.bad, c.b = true, nil
@@ -25,7 +25,7 @@ func (c *cursor) byte() byte {
 	return 0
 }
 
-// uint reads a little-endian number of up to 8 bytes.
+// uint reads a little-endian integer of up to 8 bytes.
 func (c *cursor) uint(size uint64) uint64 {
 	var n uint64
 	for i, b := range c.take(size) {
@@ -36,18 +36,19 @@ func (c *cursor) uint(size uint64) uint64 {
 
 func (c *cursor) uint64() uint64 { return c.uint(8) }
 
-// length reads a number as Writer.length writes it.
+// length reads a length as encoded by Writer.length.
 func (c *cursor) length() uint64 {
-	n, form := c.lengthOrForm()
-	if form >= 0 {
+	n, encoding := c.lengthOrEncoding()
+	if encoding >= 0 {
 		c.bad = true
 		return 0
 	}
 	return n
 }
 
-// lengthOrForm is length, or the form of a string that has none. form is below 0 for a length.
-func (c *cursor) lengthOrForm() (n uint64, form int) {
+// lengthOrEncoding reads either a length or the ID of a special string encoding. For a length,
+// encoding is negative.
+func (c *cursor) lengthOrEncoding() (n uint64, encoding int) {
 	first := c.byte()
 	switch first >> 6 {
 	case 0:
@@ -68,7 +69,7 @@ func (c *cursor) lengthOrForm() (n uint64, form int) {
 	return bigEndian(c.take(size)), -1
 }
 
-// lengthSize is how many bytes a length takes that begins with this one.
+// lengthSize returns the size of an encoded length, given its first byte.
 func lengthSize(first byte) int {
 	switch {
 	case first>>6 == 1:

@@ -1,9 +1,9 @@
-// Package rdb reads RDB files, and writes and reads single values as Redis's DUMP and RESTORE have
-// them: a type, the contents as in an RDB file, the version of the format, and a checksum. It knows
-// all types but streams. It does the same for libraries of functions.
+// Package rdb reads and writes RDB files and the payloads of DUMP and RESTORE. A payload consists
+// of a type code, the value in RDB encoding, the format version and a checksum. The package
+// supports function libraries and all value types except streams.
 //
-// It writes version 9 in plain encodings, which Redis 5 and later read; only a hash whose fields
-// have deadlines needs version 12 and so Redis 7.4. It reads what every Redis from 2.6 on writes.
+// It writes version 9 with plain encodings, which Redis 5 and later can read. Only a hash with
+// field TTLs needs version 12, and therefore Redis 7.4. It reads the output of Redis 2.6 and later.
 package rdb
 
 import (
@@ -15,7 +15,7 @@ import (
 // Kind is the type of a value.
 type Kind uint8
 
-// The types.
+// Value types.
 const (
 	String Kind = iota + 1
 	List
@@ -24,80 +24,82 @@ const (
 	Hash
 )
 
-// Element is an element of a value, or a whole string.
+// Element is an element of a collection, or an entire string value.
 type Element struct {
-	Name     []byte  // the string, an item, a member, or the name of a field
-	Value    []byte  // of a field
-	Score    float64 // of a member of a sorted set; not NaN
-	Deadline int64   // of a field, ms; 0 for none
+	Name     []byte  // string value, list item, set member or hash field name
+	Value    []byte  // hash field value
+	Score    float64 // sorted set score; never NaN
+	Deadline int64   // hash field expire time in Unix ms; 0 for none
 }
 
-// Errors of reading.
+// Decoding errors.
 var (
-	// ErrFooter is a payload of a newer version or with a wrong checksum.
+	// ErrFooter indicates a payload with an unsupported version or a checksum mismatch.
 	ErrFooter = errors.New("rdb: payload version or checksum are wrong")
-	// ErrFormat is a value that cannot be read.
+	// ErrFormat indicates a malformed value.
 	ErrFormat = errors.New("rdb: bad data format")
-	// ErrTooLarge is a value that takes more memory than allowed.
-	ErrTooLarge = errors.New("rdb: the value is too large")
+	// ErrTooLarge indicates a value that exceeds the memory limit.
+	ErrTooLarge = errors.New("rdb: value is too large")
 )
 
-// Versions of the format.
+// RDB format versions.
 const (
-	plainVersion = 9
-	timedVersion = 12 // has fields with deadlines
-	// newestRead is the version of Redis 8.8. RESTORE takes another one only from a new apply level on.
-	newestRead = 14
-	// newestOfValkey is the version of Valkey 9.
-	newestOfValkey = 80
+	plainVersion    = 9
+	fieldTTLVersion = 12 // adds hash field TTLs
+	// maxVersion is the version written by Redis 8.8. Raising it changes what RESTORE accepts, and
+	// so requires a new apply level.
+	maxVersion = 14
+	// valkeyVersion is the version written by Valkey 9.
+	valkeyVersion = 80
 )
 
-// footer is the length of the version and the checksum.
-const footer = 2 + 8
+// footerSize is the combined size of the version and the checksum.
+const footerSize = 2 + 8
 
-// jones is the polynomial of Redis's CRC-64, reflected.
+// jones is the table for Redis's CRC-64 (the Jones polynomial, reflected).
 var jones = crc64.MakeTable(0x95ac9329ac4bc9b5)
 
-// checksum is a CRC-64 that begins with 0 and is not inverted, unlike those of hash/crc64.
+// checksum returns Redis's CRC-64 of b. Unlike hash/crc64, it inverts neither the initial value nor
+// the result.
 func checksum(b []byte) uint64 { return ^crc64.Update(^uint64(0), jones, b) }
 
-// Check checks the end of a payload.
+// Check verifies the version and checksum in a payload's footer.
 func Check(payload []byte) error { return check(payload, 1) }
 
-// check is Check for a payload of at least so many bytes before the end.
-func check(payload []byte, least int) error {
-	body := len(payload) - footer
-	if body < least || binary.LittleEndian.Uint16(payload[body:]) > newestRead ||
+// check is like Check but requires at least minBody bytes before the footer.
+func check(payload []byte, minBody int) error {
+	body := len(payload) - footerSize
+	if body < minBody || binary.LittleEndian.Uint16(payload[body:]) > maxVersion ||
 		binary.LittleEndian.Uint64(payload[body+2:]) != checksum(payload[:body+2]) {
 		return ErrFooter
 	}
 	return nil
 }
 
-// Codes of types. Those from codeListZip to codeSetPack, and codeTimedPack, have their elements
-// packed in one string, or in some.
+// RDB type codes. The types from codeListZip to codeSetPack, and codeHashTTLPack, pack their
+// elements into one or more strings.
 const (
 	codeString       = 0
 	codeList         = 1
 	codeSet          = 2
-	codeScoreTexts   = 3 // a sorted set with its scores as texts
+	codeScoreStrings = 3 // sorted set with scores as strings
 	codeHash         = 4
-	codeScores       = 5 // a sorted set
-	codeZipMap       = 9 // a hash of Redis 2.4
+	codeScores       = 5 // sorted set with binary scores
+	codeZipMap       = 9 // hash, as written by Redis 2.4
 	codeListZip      = 10
 	codeIntSet       = 11
 	codeScoresZip    = 12
 	codeHashZip      = 13
-	codeQuickList    = 14 // a list of ziplists
+	codeQuickList    = 14 // list of ziplists
 	codeHashPack     = 16
 	codeScoresPack   = 17
-	codeQuickList2   = 18 // a list of listpacks and plain items
+	codeQuickList2   = 18 // list of listpacks and plain items
 	codeSetPack      = 20
-	codeTimedHash    = 24
-	codeTimedPack    = 25
-	plainNode        = 1 // of a codeQuickList2
+	codeHashTTL      = 24
+	codeHashTTLPack  = 25
+	plainNode        = 1 // node type within codeQuickList2
 	packedNode       = 2
-	scoreNaN         = 253 // instead of the length of a score's text
+	scoreNaN         = 253 // special values of a score's length byte
 	scoreInfinity    = 254
 	scoreNegInfinity = 255
 )

@@ -7,105 +7,107 @@ import (
 	"io"
 )
 
-// File writes an RDB file, or the same as a Redis sends it after PSYNC. Its memory is bounded by the
-// largest element. After an error it writes nothing more; End returns the error.
+// File writes an RDB file, which is also the format of a full sync after PSYNC. Memory use is
+// bounded by the largest element. After a write error it discards all output, and Finish returns
+// the error.
 type File struct {
-	to  io.Writer
-	w   Writer // what was not written yet
+	out io.Writer
+	w   Writer // buffered output
 	sum uint64
 	err error
 }
 
 const (
-	librariesVersion = 10 // of files, from Redis 7.0 on
-	writeAt          = 64 << 10
+	librariesVersion = 10 // RDB version of Redis 7.0
+	flushSize        = 64 << 10
 )
 
-// NewFile begins a file. libraries and lives say that it will have libraries of functions, and hashes
-// whose fields have deadlines. Redis 5 reads a file without either; they need Redis 7.0 and 7.4.
-func NewFile(to io.Writer, libraries, lives bool) *File {
+// NewFile starts an RDB file. libraries and fieldTTLs declare whether it will contain function
+// libraries (Redis 7.0 or later) and hash field TTLs (Redis 7.4 or later). Redis 5 can read a file
+// with neither.
+func NewFile(to io.Writer, libraries, fieldTTLs bool) *File {
 	version := plainVersion
 	switch {
-	case lives:
-		version = timedVersion
+	case fieldTTLs:
+		version = fieldTTLVersion
 	case libraries:
 		version = librariesVersion
 	}
-	return &File{to: to, w: Writer{b: fmt.Appendf(nil, "REDIS%04d", version)}, sum: ^uint64(0)}
+	return &File{out: to, w: Writer{b: fmt.Appendf(nil, "REDIS%04d", version)}, sum: ^uint64(0)}
 }
 
-// Note writes a name and a value that say something about the file.
+// Aux writes an auxiliary field, a name-value pair of file metadata.
 func (f *File) Note(name, value string) {
-	f.w.b = append(f.w.b, codeNote)
-	f.w.text([]byte(name))
-	f.w.text([]byte(value))
+	f.w.b = append(f.w.b, codeAux)
+	f.w.writeString([]byte(name))
+	f.w.writeString([]byte(value))
 }
 
-// Library writes the code of a library of functions.
+// Library writes the source code of a function library.
 func (f *File) Library(code string) {
 	f.w.b = append(f.w.b, codeLibrary)
-	f.text([]byte(code))
+	f.writeString([]byte(code))
 }
 
-// Database begins a database with a number of keys.
+// Database starts a database with the given number of keys.
 func (f *File) Database(db, keys int) {
 	f.w.b = append(f.w.b, codeDatabase)
 	f.w.length(uint64(db))
 	f.w.b = append(f.w.b, codeSizes)
 	f.w.length(uint64(keys))
-	f.w.length(0) // with deadlines: a hint only
+	f.w.length(0) // number of keys with a TTL; only a sizing hint
 }
 
-// Key begins a key with n elements, which are then added. deadline is that of the key, 0 for none.
-// first is the earliest one of a field, 0 if none has one.
-func (f *File) Key(key []byte, deadline int64, kind Kind, n int, first int64) {
-	if deadline != 0 {
-		f.w.b = binary.LittleEndian.AppendUint64(append(f.w.b, codeDeadline), uint64(deadline))
+// Key starts a key whose n elements follow through Add. expireTime is the key's expire time and
+// minExpire the earliest expire time of its fields; 0 means none.
+func (f *File) Key(key []byte, expireTime int64, kind Kind, n int, minExpire int64) {
+	if expireTime != 0 {
+		f.w.b = binary.LittleEndian.AppendUint64(append(f.w.b, codeExpireTime), uint64(expireTime))
 	}
-	f.w.kind, f.w.first = kind, first
-	if first != 0 {
-		f.w.b = append(f.w.b, codeTimedHash)
-		f.text(key)
-		f.w.b = binary.LittleEndian.AppendUint64(f.w.b, uint64(first))
+	f.w.kind, f.w.minExpire = kind, minExpire
+	if minExpire != 0 {
+		f.w.b = append(f.w.b, codeHashTTL)
+		f.writeString(key)
+		f.w.b = binary.LittleEndian.AppendUint64(f.w.b, uint64(minExpire))
 	} else {
 		f.w.b = append(f.w.b, codeOf[kind])
-		f.text(key)
+		f.writeString(key)
 	}
 	if kind != String {
 		f.w.length(uint64(n))
 	}
 }
 
-// Add adds an element to the key.
+// Add adds an element to the current key.
 func (f *File) Add(e *Element) {
 	if f.err != nil {
 		return
 	}
-	if len(e.Name)+len(e.Value) < writeAt {
+	if len(e.Name)+len(e.Value) < flushSize {
 		f.w.Add(e)
-		f.flush(writeAt)
+		f.flush(flushSize)
 		return
 	}
-	f.w.life(e)
-	f.text(e.Name)
-	f.w.rest(e, f.text)
+	f.w.writeTTL(e)
+	f.writeString(e.Name)
+	f.w.writeValue(e, f.writeString)
 }
 
-// text writes a text that may be long.
-func (f *File) text(b []byte) {
+// writeString writes a string, bypassing the buffer if the string is long.
+func (f *File) writeString(b []byte) {
 	f.w.length(uint64(len(b)))
-	if len(b) < writeAt {
+	if len(b) < flushSize {
 		f.w.b = append(f.w.b, b...)
-		f.flush(writeAt)
+		f.flush(flushSize)
 		return
 	}
 	f.flush(0)
 	f.write(b)
 }
 
-// flush writes what is waiting, if that is long enough.
-func (f *File) flush(from int) {
-	if len(f.w.b) >= from {
+// flush writes out the buffer if it holds at least threshold bytes.
+func (f *File) flush(threshold int) {
+	if len(f.w.b) >= threshold {
 		f.write(f.w.b)
 		f.w.b = f.w.b[:0]
 	}
@@ -114,16 +116,16 @@ func (f *File) flush(from int) {
 func (f *File) write(b []byte) {
 	f.sum = crc64.Update(f.sum, jones, b)
 	if f.err == nil {
-		_, f.err = f.to.Write(b)
+		_, f.err = f.out.Write(b)
 	}
 }
 
-// Err is the first error of writing.
+// Err returns the first write error.
 func (f *File) Err() error { return f.err }
 
-// End ends the file.
+// Finish writes the EOF marker and the checksum, and returns the first write error.
 func (f *File) End() error {
-	f.w.b = append(f.w.b, codeEnd)
+	f.w.b = append(f.w.b, codeEOF)
 	f.flush(0)
 	f.write(binary.LittleEndian.AppendUint64(nil, ^f.sum))
 	return f.err

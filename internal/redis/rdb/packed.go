@@ -2,14 +2,14 @@ package rdb
 
 import "iter"
 
-// zipList are the texts of a ziplist:
+// zipList iterates over the entries of a ziplist:
 //
-//	size 4, place of the last entry 4, number of entries 2, entries, 255
+//	total size (4 bytes), tail offset (4), entry count (2), entries, 0xff
 //
-// An entry is the length of the one before it, its own form or length, and its bytes.
+// Each entry consists of the previous entry's length, an encoding or length, and the data.
 func (r *Reader) zipList(packed []byte) iter.Seq[[]byte] {
 	return r.packed(packed, 4+4+2, 8, func(c *cursor) []byte {
-		if c.byte() == 254 { // the length of the entry before takes 4 bytes
+		if c.byte() == 254 { // the previous entry's length follows in 4 bytes
 			c.take(4)
 		}
 		switch first := c.byte(); {
@@ -30,28 +30,28 @@ func (r *Reader) zipList(packed []byte) iter.Seq[[]byte] {
 		case first == 0xfe:
 			return c.int(1)
 		case first > 0xf0 && first < 0xfe:
-			return number(int64(first&0x0f) - 1)
+			return formatInt(int64(first&0x0f) - 1)
 		}
 		c.bad = true
 		return nil
 	})
 }
 
-// listPack are the texts of a listpack:
+// listPack iterates over the entries of a listpack:
 //
-//	size 4, number of entries 2, entries, 255
+//	total size (4 bytes), entry count (2), entries, 0xff
 //
-// An entry is its form or length, its bytes, and the length of both.
+// Each entry consists of an encoding or length, the data, and the combined length of the two.
 func (r *Reader) listPack(packed []byte) iter.Seq[[]byte] {
 	return r.packed(packed, 4+2, 4, func(c *cursor) []byte {
 		before := len(c.b)
-		text := c.packedText()
+		text := c.listPackEntry()
 		c.take(backLength(before - len(c.b)))
 		return text
 	})
 }
 
-// backLength is the size of the length behind an entry of n bytes: 7 bits in each byte.
+// backLength returns the size of the length that trails an n-byte entry, at 7 bits per byte.
 func backLength(n int) uint64 {
 	size := uint64(1)
 	for n >= 1<<7 {
@@ -61,16 +61,16 @@ func backLength(n int) uint64 {
 	return size
 }
 
-// packedText reads the text of an entry of a listpack.
-func (c *cursor) packedText() []byte {
+// listPackEntry reads a listpack entry, excluding its trailing length.
+func (c *cursor) listPackEntry() []byte {
 	switch first := c.byte(); {
 	case first < 0x80:
-		return number(int64(first))
+		return formatInt(int64(first))
 	case first < 0xc0:
 		return c.take(uint64(first & 0x3f))
 	case first < 0xe0:
 		n := int64(first&0x1f)<<8 | int64(c.byte())
-		return number(n << 51 >> 51) // a number of 13 bits with its sign
+		return formatInt(n << 51 >> 51) // sign-extend from 13 bits
 	case first < 0xf0:
 		return c.take(uint64(first&0x0f)<<8 | uint64(c.byte()))
 	case first == 0xf0:
@@ -88,10 +88,10 @@ func (c *cursor) packedText() []byte {
 	return nil
 }
 
-// int reads a number with its sign and returns it as a text.
+// int reads a signed integer and returns it in decimal.
 func (c *cursor) int(size uint64) []byte {
 	unused := 64 - 8*size
-	return number(int64(c.uint(size)<<unused) >> unused)
+	return formatInt(int64(c.uint(size)<<unused) >> unused)
 }
 
 func bigEndian(b []byte) (n uint64) {
@@ -101,16 +101,16 @@ func bigEndian(b []byte) (n uint64) {
 	return n
 }
 
-// zipMap are the texts of a zipmap:
+// zipMap iterates over the fields and values of a zipmap:
 //
-//	number of fields 1, names and values in turn, 255
+//	field count (1 byte), alternating fields and values, 0xff
 //
-// Each has its length before it, and a value also the number of unused bytes behind it.
+// Each string is prefixed with its length. A value's prefix also counts the padding bytes after it.
 func (r *Reader) zipMap(packed []byte) iter.Seq[[]byte] {
 	const end, long = 255, 254
 	return func(yield func([]byte) bool) {
 		c := cursor{b: packed}
-		c.byte() // the number, which is not kept above 253
+		c.byte() // skip the count, which is not valid above 253
 		for isValue := false; ; isValue = !isValue {
 			n := uint64(c.byte())
 			if n == end && !isValue && len(c.b) == 0 {
@@ -136,11 +136,11 @@ func (r *Reader) zipMap(packed []byte) iter.Seq[[]byte] {
 	}
 }
 
-// packed are the texts of a ziplist or a listpack. The number of entries stands at countAt, the
-// entries begin at head.
+// packed iterates over the entries of a ziplist or listpack. The entry count is at offset countAt,
+// and the first entry at offset head.
 func (r *Reader) packed(b []byte, head, countAt int, next func(c *cursor) []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		const many = 0xffff // this or more entries
+		const unknownCount = 0xffff // the count has saturated
 		c := cursor{b: b}
 		if size := c.uint(4); size != uint64(len(b)) || len(b) <= head || b[len(b)-1] != 0xff {
 			r.in.bad = true
@@ -151,7 +151,7 @@ func (r *Reader) packed(b []byte, head, countAt int, next func(c *cursor) []byte
 		n := 0
 		for ; len(c.b) > 0; n++ {
 			text := next(&c)
-			if c.bad || n == count && count != many {
+			if c.bad || n == count && count != unknownCount {
 				r.in.bad = true
 				return
 			}
@@ -159,15 +159,15 @@ func (r *Reader) packed(b []byte, head, countAt int, next func(c *cursor) []byte
 				return
 			}
 		}
-		if n != count && count != many {
+		if n != count && count != unknownCount {
 			r.in.bad = true
 		}
 	}
 }
 
-// intSet reads a set of numbers: their size 4, how many 4, the numbers.
+// intSet reads an intset: the integer size (4 bytes), the count (4 bytes), and the integers.
 func (r *Reader) intSet(yield func(e *Element) bool) {
-	c := cursor{b: r.text()}
+	c := cursor{b: r.readString()}
 	size, n := c.uint(4), c.uint(4)
 	if size != 2 && size != 4 && size != 8 || n*size != uint64(len(c.b)) {
 		r.in.bad = true
@@ -179,21 +179,21 @@ func (r *Reader) intSet(yield func(e *Element) bool) {
 	}
 }
 
-// unpack returns the size bytes that were compressed by LZF. A byte below 32 is followed by one
-// byte more than it says; any other begins a copy of what was unpacked before:
+// decompress expands LZF data to size bytes. A control byte n below 32 is followed by n+1 literal
+// bytes. Any other control byte starts a back reference:
 //
 //	length-2 in 3 bits (7: add the next byte), distance-1 in 5 bits and the next byte
-func (r *Reader) unpack(packed []byte, size uint64) []byte {
-	const most = 264 // bytes that 3 of the packed ones can stand for
-	if size == 0 || size > most*uint64(len(packed)) {
+func (r *Reader) decompress(packed []byte, size uint64) []byte {
+	const maxExpansion = 264 // longest output of a 3-byte back reference
+	if size == 0 || size > maxExpansion*uint64(len(packed)) {
 		r.in.bad = true
 		return nil
 	}
-	if int64(size) > r.room {
+	if int64(size) > r.budget {
 		r.err = ErrTooLarge
 		return nil
 	}
-	r.room -= int64(size)
+	r.budget -= int64(size)
 	out := make([]byte, 0, size)
 	c := cursor{b: packed}
 	for len(c.b) > 0 {
@@ -211,7 +211,7 @@ func (r *Reader) unpack(packed []byte, size uint64) []byte {
 			c.bad = true
 			break
 		}
-		for n > 0 { // the copy may go on into what it has made
+		for n > 0 { // a back reference may overlap its own output
 			part := out[from:min(from+n, len(out))]
 			out = append(out, part...)
 			n -= len(part)

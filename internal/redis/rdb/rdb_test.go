@@ -17,7 +17,7 @@ import (
 
 var kinds = map[string]rdb.Kind{"string": rdb.String, "list": rdb.List, "set": rdb.Set, "zset": rdb.SortedSet, "hash": rdb.Hash}
 
-// payload is one of testdata/payloads.txt.
+// payload is an entry of testdata/payloads.txt.
 type payload struct {
 	from     string
 	kind     rdb.Kind
@@ -34,17 +34,17 @@ func payloads(tb testing.TB) (all []payload) {
 	for i, part := range strings.Split(strings.TrimSpace(string(text)), "\n\n") {
 		lines := strings.Split(part, "\n")
 		if i == 0 {
-			continue // the introduction
+			continue // file header
 		}
 		kind, rest, _ := strings.Cut(lines[1], " ")
-		p := payload{from: lines[0], kind: kinds[kind], bytes: []byte(words(tb, rest)[0]), elements: words(tb, lines[2])}
+		p := payload{from: lines[0], kind: kinds[kind], bytes: []byte(unquoteAll(tb, rest)[0]), elements: unquoteAll(tb, lines[2])}
 		all = append(all, p)
 	}
 	return all
 }
 
-// words are the quoted words of a line.
-func words(tb testing.TB, line string) (list []string) {
+// unquoteAll returns the quoted strings in line.
+func unquoteAll(tb testing.TB, line string) (list []string) {
 	tb.Helper()
 	for line = strings.TrimSpace(line); line != ""; line = strings.TrimSpace(line) {
 		quoted, err := strconv.QuotedPrefix(line)
@@ -57,8 +57,8 @@ func words(tb testing.TB, line string) (list []string) {
 	return list
 }
 
-// show are the elements in the notation of payloads.txt.
-func show(kind rdb.Kind, r *rdb.Reader) (list []string) {
+// formatElements returns the elements in the notation of payloads.txt.
+func formatElements(kind rdb.Kind, r *rdb.Reader) (list []string) {
 	for e := range r.Elements() {
 		text := string(e.Name)
 		switch kind {
@@ -83,44 +83,44 @@ func same(a, b *rdb.Element) bool {
 	return bytes.Equal(a.Name, b.Name) && bytes.Equal(a.Value, b.Value) && a.Score == b.Score && a.Deadline == b.Deadline
 }
 
-const room = 1 << 20
+const sizeLimit = 1 << 20
 
-// What Redis 6 to 8 write is read, in each of their encodings.
-func TestPayloadsOfRedisAreRead(t *testing.T) {
+// Payloads from Redis 6 to 8 are decoded in every encoding.
+func TestReadsRedisPayloads(t *testing.T) {
 	for _, p := range payloads(t) {
 		if err := rdb.Check(p.bytes); err != nil {
 			t.Errorf("%s: %v", p.from, err)
 			continue
 		}
-		r, err := rdb.NewReader(p.bytes, room)
+		r, err := rdb.NewReader(p.bytes, sizeLimit)
 		if err != nil || r.Kind() != p.kind {
 			t.Errorf("%s: kind %v, %v", p.from, r.Kind(), err)
 			continue
 		}
 		want := strings.ReplaceAll(strings.ReplaceAll(strings.Join(p.elements, "|"), "~inf", "~+Inf"), "~-inf", "~-Inf")
-		if got := strings.Join(show(p.kind, r), "|"); got != want || r.Err() != nil {
+		if got := strings.Join(formatElements(p.kind, r), "|"); got != want || r.Err() != nil {
 			t.Errorf("%s: %v\n got %q\nwant %q", p.from, r.Err(), got, want)
 		}
 	}
 }
 
-// A payload that was changed in any byte, or cut short, is refused.
-func TestDamagedPayloadsAreRefused(t *testing.T) {
+// A payload that is truncated or has any byte modified is rejected.
+func TestCorruptPayloadsAreRejected(t *testing.T) {
 	p := payloads(t)[0].bytes
 	for i := range p {
-		damaged := bytes.Clone(p)
-		damaged[i] ^= 0x10
-		if err := rdb.Check(damaged); !errors.Is(err, rdb.ErrFooter) {
+		corrupt := bytes.Clone(p)
+		corrupt[i] ^= 0x10
+		if err := rdb.Check(corrupt); !errors.Is(err, rdb.ErrFooter) {
 			t.Errorf("byte %d changed: %v", i, err)
 		}
 		if err := rdb.Check(p[:i]); !errors.Is(err, rdb.ErrFooter) {
-			t.Errorf("the first %d bytes: %v", i, err)
+			t.Errorf("truncated to %d bytes: %v", i, err)
 		}
 	}
 }
 
-// What is written is read back, whatever the elements are.
-func TestPayloadsReadBack(t *testing.T) {
+// Arbitrary elements survive a round trip.
+func TestPayloadRoundTrip(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
@@ -175,15 +175,16 @@ func TestPayloadsReadBack(t *testing.T) {
 				i++
 			}
 			if i != n || r.Err() != nil {
-				t.Fatalf("%d elements, %v, want %d", i, r.Err(), n)
+				t.Fatalf("got %d elements, %v, want %d", i, r.Err(), n)
 			}
 		}
 	}
 }
 
-// A few bytes that stand for many are refused before the memory is taken.
-func TestSmallPayloadsStaySmall(t *testing.T) {
-	// A string of 1 GiB from 12 bytes, then one that is possible and above the room.
+// A decompression bomb is rejected before any memory is allocated for it.
+func TestDecompressionIsBounded(t *testing.T) {
+	// A 12-byte payload that claims to expand to 1 GiB, and a plausible one that exceeds the
+	// budget.
 	for want, body := range map[error]string{
 		rdb.ErrFormat:   "\x00\xc3\x04\x80\x40\x00\x00\x00\x00aaaa",
 		rdb.ErrTooLarge: "\x00\xc3\x09\x42\x00\x01aa\xe0\xf6\x00\x01aa\x20\x00",
@@ -194,7 +195,7 @@ func TestSmallPayloadsStaySmall(t *testing.T) {
 			t.Fatal(err)
 		}
 		for e := range r.Elements() {
-			t.Errorf("an element of %d bytes", len(e.Name))
+			t.Errorf("unexpected element of %d bytes", len(e.Name))
 		}
 		if !errors.Is(r.Err(), want) {
 			t.Errorf("%q: %v, want %v", body, r.Err(), want)
@@ -202,8 +203,8 @@ func TestSmallPayloadsStaySmall(t *testing.T) {
 	}
 }
 
-// FuzzReader: no payload makes the reader panic or unpack more than it may, and what it accepts is
-// written and read back to the same.
+// FuzzReader checks that the reader never panics or exceeds its budget, and that accepted values
+// survive a round trip.
 func FuzzReader(f *testing.F) {
 	for _, p := range payloads(f) {
 		f.Add(p.bytes[:len(p.bytes)-10])
@@ -212,7 +213,7 @@ func FuzzReader(f *testing.F) {
 		if len(body) == 0 {
 			return
 		}
-		r, err := rdb.NewReader(append(bytes.Clone(body), make([]byte, 10)...), room)
+		r, err := rdb.NewReader(append(bytes.Clone(body), make([]byte, 10)...), sizeLimit)
 		if err != nil {
 			return
 		}
@@ -226,8 +227,8 @@ func FuzzReader(f *testing.F) {
 				first = e.Deadline
 			}
 		}
-		if size > room+20*len(body) {
-			t.Fatalf("%d bytes became %d", len(body), size)
+		if size > sizeLimit+20*len(body) {
+			t.Fatalf("%d bytes expanded to %d", len(body), size)
 		}
 		if r.Err() != nil {
 			return
@@ -243,12 +244,12 @@ func FuzzReader(f *testing.F) {
 		i := 0
 		for e := range again.Elements() {
 			if !same(e, &elements[i]) {
-				t.Fatalf("element %d is %v, was %v", i, *e, elements[i])
+				t.Fatalf("element %d is %v, want %v", i, *e, elements[i])
 			}
 			i++
 		}
 		if i != len(elements) || again.Err() != nil {
-			t.Fatalf("%d elements of %d: %v", i, len(elements), again.Err())
+			t.Fatalf("read %d of %d elements: %v", i, len(elements), again.Err())
 		}
 	})
 }

@@ -6,29 +6,30 @@ import (
 	"strconv"
 )
 
-// Reader reads a payload. Its memory is bounded whatever the payload says.
+// Reader decodes a payload. Its memory use is bounded even for malicious input.
 type Reader struct {
-	in    cursor
-	code  byte
-	kind  Kind
-	room  int64 // bytes that may still be unpacked
-	err   error
-	first int64 // the earliest deadline of a field
+	in        cursor
+	code      byte
+	kind      Kind
+	budget    int64 // bytes that may still be decompressed
+	err       error
+	minExpire int64 // earliest expire time of any field
 }
 
-// kinds are the types by their codes.
+// kinds maps type codes to value types.
 var kinds = map[byte]Kind{
 	codeString: String,
 	codeList:   List, codeListZip: List, codeQuickList: List, codeQuickList2: List,
 	codeSet: Set, codeIntSet: Set, codeSetPack: Set,
-	codeScoreTexts: SortedSet, codeScores: SortedSet, codeScoresZip: SortedSet, codeScoresPack: SortedSet,
-	codeHash: Hash, codeHashZip: Hash, codeHashPack: Hash, codeTimedHash: Hash, codeTimedPack: Hash,
+	codeScoreStrings: SortedSet, codeScores: SortedSet, codeScoresZip: SortedSet, codeScoresPack: SortedSet,
+	codeHash: Hash, codeHashZip: Hash, codeHashPack: Hash, codeHashTTL: Hash, codeHashTTLPack: Hash,
 }
 
-// NewReader begins to read a payload that Check has accepted. The texts of the elements alias it,
-// or are the caller's. room bounds the bytes of the others, which are compressed in the payload.
-func NewReader(payload []byte, room int64) (*Reader, error) {
-	r := &Reader{in: cursor{b: payload[1 : len(payload)-footer]}, code: payload[0], room: room}
+// NewReader returns a Reader for a payload that has passed Check. Uncompressed elements may alias
+// the payload; all others belong to the caller. budget limits the total number of decompressed
+// bytes.
+func NewReader(payload []byte, budget int64) (*Reader, error) {
+	r := &Reader{in: cursor{b: payload[1 : len(payload)-footerSize]}, code: payload[0], budget: budget}
 	r.kind = kinds[r.code]
 	if r.kind == 0 {
 		return nil, ErrFormat
@@ -36,18 +37,17 @@ func NewReader(payload []byte, room int64) (*Reader, error) {
 	return r, nil
 }
 
-// Kind is the type of the value.
+// Kind returns the type of the value.
 func (r *Reader) Kind() Kind { return r.kind }
 
-// Room is how many bytes may still be unpacked.
-func (r *Reader) Room() int64 { return r.room }
+// Budget returns the number of bytes that may still be decompressed.
+func (r *Reader) Room() int64 { return r.budget }
 
-// Err is why there are no more elements: nil at the end of the value, otherwise ErrFormat or
-// ErrTooLarge.
+// Err returns the error that stopped iteration, ErrFormat or ErrTooLarge, or nil if there was none.
 func (r *Reader) Err() error { return r.err }
 
-// Elements are the elements as far as they can be read; see Err. Names may repeat. The pointer is
-// valid until the next element.
+// Elements iterates over the elements, stopping at the first error (see Err). Names may repeat.
+// Each pointer is valid only until the next iteration.
 func (r *Reader) Elements() iter.Seq[*Element] {
 	return func(yield func(*Element) bool) {
 		n := 0
@@ -63,59 +63,59 @@ func (r *Reader) Elements() iter.Seq[*Element] {
 	}
 }
 
-// read calls yield with the elements until it returns false.
+// read calls yield for each element until yield returns false.
 func (r *Reader) read(yield func(e *Element) bool) {
 	switch r.code {
 	case codeString:
-		if text := r.text(); !r.failed() {
+		if text := r.readString(); !r.failed() {
 			yield(&Element{Name: text})
 		}
-	case codeList, codeSet, codeScores, codeScoreTexts, codeHash, codeValkeyHash:
-		r.plain(yield)
-	case codeTimedHash:
-		r.first = int64(r.in.uint64())
-		if r.first <= 0 {
+	case codeList, codeSet, codeScores, codeScoreStrings, codeHash, codeValkeyHash:
+		r.readPlain(yield)
+	case codeHashTTL:
+		r.minExpire = int64(r.in.uint64())
+		if r.minExpire <= 0 {
 			r.in.bad = true
 		}
-		r.plain(yield)
+		r.readPlain(yield)
 	case codeIntSet:
 		r.intSet(yield)
 	case codeQuickList, codeQuickList2:
 		for range r.count() {
-			if !r.node(yield) {
+			if !r.readNode(yield) {
 				return
 			}
 		}
-	case codeTimedPack:
-		r.in.uint64() // the earliest deadline
-		r.group(r.texts(), yield)
+	case codeHashTTLPack:
+		r.in.uint64() // skip the earliest expire time
+		r.group(r.packedEntries(), yield)
 	default:
-		r.group(r.texts(), yield)
+		r.group(r.packedEntries(), yield)
 	}
 }
 
-// plain reads elements that are not packed.
-func (r *Reader) plain(yield func(e *Element) bool) {
+// readPlain reads elements that are not packed.
+func (r *Reader) readPlain(yield func(e *Element) bool) {
 	var e Element
 	for range r.count() {
 		e = Element{}
-		if r.code == codeTimedHash {
-			if life := r.in.length(); life > 0 {
-				e.Deadline = r.first + int64(life) - 1
-				r.in.bad = r.in.bad || life > math.MaxInt64 || e.Deadline < r.first
+		if r.code == codeHashTTL {
+			if ttl := r.in.length(); ttl > 0 {
+				e.Deadline = r.minExpire + int64(ttl) - 1
+				r.in.bad = r.in.bad || ttl > math.MaxInt64 || e.Deadline < r.minExpire
 			}
 		}
-		e.Name = r.text()
+		e.Name = r.readString()
 		switch r.code {
-		case codeHash, codeTimedHash:
-			e.Value = r.text()
+		case codeHash, codeHashTTL:
+			e.Value = r.readString()
 		case codeValkeyHash:
-			e.Value = r.text()
+			e.Value = r.readString()
 			e.Deadline = max(0, int64(r.in.uint64())) // -1 for none
 		case codeScores:
 			e.Score = r.score(math.Float64frombits(r.in.uint64()))
-		case codeScoreTexts:
-			e.Score = r.scoreText()
+		case codeScoreStrings:
+			e.Score = r.readScoreString()
 		}
 		if r.failed() || !yield(&e) {
 			return
@@ -123,8 +123,8 @@ func (r *Reader) plain(yield func(e *Element) bool) {
 	}
 }
 
-// scoreText reads a score that is a text.
-func (r *Reader) scoreText() float64 {
+// readScoreString reads a score that is encoded as a string.
+func (r *Reader) readScoreString() float64 {
 	switch n := r.in.byte(); n {
 	case scoreNaN:
 		r.in.bad = true
@@ -153,24 +153,24 @@ func (r *Reader) score(f float64) float64 {
 	return f
 }
 
-// node reads a node of a list and reports whether to go on.
-func (r *Reader) node(yield func(e *Element) bool) bool {
+// readNode reads a quicklist node and reports whether iteration should continue.
+func (r *Reader) readNode(yield func(e *Element) bool) bool {
 	if r.code == codeQuickList2 {
 		switch r.in.length() {
 		case plainNode:
-			item := r.text()
+			item := r.readString()
 			return !r.failed() && yield(&Element{Name: item})
 		case packedNode:
 		default:
 			r.in.bad = true
 		}
 	}
-	return r.group(r.texts(), yield)
+	return r.group(r.packedEntries(), yield)
 }
 
-// texts are the texts that are packed in the next one.
-func (r *Reader) texts() iter.Seq[[]byte] {
-	packed := r.text()
+// packedEntries reads the next string and iterates over the entries packed in it.
+func (r *Reader) packedEntries() iter.Seq[[]byte] {
+	packed := r.readString()
 	switch r.code {
 	case codeListZip, codeQuickList, codeScoresZip, codeHashZip:
 		return r.zipList(packed)
@@ -180,11 +180,11 @@ func (r *Reader) texts() iter.Seq[[]byte] {
 	return r.listPack(packed)
 }
 
-// group makes elements of texts and reports whether to go on.
-func (r *Reader) group(texts iter.Seq[[]byte], yield func(e *Element) bool) bool {
+// group combines consecutive entries into elements and reports whether iteration should continue.
+func (r *Reader) group(entries iter.Seq[[]byte], yield func(e *Element) bool) bool {
 	width := 1
 	switch {
-	case r.code == codeTimedPack:
+	case r.code == codeHashTTLPack:
 		width = 3
 	case r.kind == Hash || r.kind == SortedSet:
 		width = 2
@@ -192,7 +192,7 @@ func (r *Reader) group(texts iter.Seq[[]byte], yield func(e *Element) bool) bool
 	var parts [3][]byte
 	var e Element
 	n := 0
-	for text := range texts {
+	for text := range entries {
 		parts[n] = text
 		n++
 		if n < width {
@@ -208,9 +208,9 @@ func (r *Reader) group(texts iter.Seq[[]byte], yield func(e *Element) bool) bool
 		case String, List, Set:
 		}
 		if width == 3 {
-			deadline, err := strconv.ParseInt(string(parts[2]), 10, 64)
-			e.Deadline = deadline
-			r.in.bad = r.in.bad || err != nil || deadline < 0
+			expireTime, err := strconv.ParseInt(string(parts[2]), 10, 64)
+			e.Deadline = expireTime
+			r.in.bad = r.in.bad || err != nil || expireTime < 0
 		}
 		if r.failed() || !yield(&e) {
 			return false
@@ -229,7 +229,8 @@ func (r *Reader) failed() bool {
 	return r.err != nil
 }
 
-// count reads a number of elements or nodes, each of which takes a byte or more.
+// count reads an element or node count. Each item occupies at least one byte, so the count cannot
+// exceed the remaining input.
 func (r *Reader) count() int {
 	n := r.in.length()
 	if n > uint64(len(r.in.b)) {
@@ -239,33 +240,32 @@ func (r *Reader) count() int {
 	return int(n)
 }
 
-// Forms of a string that is not its length and its bytes.
+// Special string encodings, used instead of a length prefix.
 const (
-	int8Text  = 0
-	int16Text = 1
-	int32Text = 2
-	lzfText   = 3
+	encodingInt8  = 0
+	encodingInt16 = 1
+	encodingInt32 = 2
+	encodingLZF   = 3
 )
 
-// text reads a string.
-func (r *Reader) text() []byte {
-	n, form := r.in.lengthOrForm()
-	if form < 0 {
+func (r *Reader) readString() []byte {
+	n, encoding := r.in.lengthOrEncoding()
+	if encoding < 0 {
 		return r.in.take(n)
 	}
-	switch form {
-	case int8Text:
-		return number(int64(int8(r.in.byte())))
-	case int16Text:
-		return number(int64(int16(r.in.uint(2))))
-	case int32Text:
-		return number(int64(int32(r.in.uint(4))))
-	case lzfText:
+	switch encoding {
+	case encodingInt8:
+		return formatInt(int64(int8(r.in.byte())))
+	case encodingInt16:
+		return formatInt(int64(int16(r.in.uint(2))))
+	case encodingInt32:
+		return formatInt(int64(int32(r.in.uint(4))))
+	case encodingLZF:
 		packed, size := r.in.length(), r.in.length()
-		return r.unpack(r.in.take(packed), size)
+		return r.decompress(r.in.take(packed), size)
 	}
 	r.in.bad = true
 	return nil
 }
 
-func number(n int64) []byte { return strconv.AppendInt(make([]byte, 0, 20), n, 10) }
+func formatInt(n int64) []byte { return strconv.AppendInt(make([]byte, 0, 20), n, 10) }

@@ -9,26 +9,27 @@ import (
 	"strings"
 )
 
-// source takes bytes from in and adds them to a checksum. After an error everything is 0 or empty.
+// source reads from in and checksums the bytes read. After an error, all reads return zero values.
 type source struct {
-	in   *bufio.Reader
-	sum  uint64 // inverted
-	err  error
-	kept []byte // see keep
-	room int64  // how many bytes may still be kept; below 0 none are
+	in       *bufio.Reader
+	sum      uint64 // inverted
+	err      error
+	captured []byte // see capture
+	budget   int64  // bytes that may still be captured; negative when not capturing
 }
 
-// keep returns the bytes that pass takes, valid until the next call. fits is false if these are more
-// than room.
-func (s *source) keep(room int64, pass func()) (kept []byte, fits bool) {
-	s.kept, s.room = s.kept[:0], room
-	pass()
-	fits = s.room >= 0
-	s.room = -1
-	return s.kept, fits
+// capture calls consume and returns the bytes that it read, which are valid until the next call.
+// fits is false if they exceed budget.
+func (s *source) capture(budget int64, consume func()) (captured []byte, fits bool) {
+	s.captured, s.budget = s.captured[:0], budget
+	consume()
+	fits = s.budget >= 0
+	s.budget = -1
+	return s.captured, fits
 }
 
-// next returns the next n bytes, valid until the next call. n is at most the size of in's buffer.
+// next returns the next n bytes, which are valid until the next call. n must not exceed the
+// reader's buffer size.
 func (s *source) next(n int) []byte {
 	if s.err != nil {
 		return nil
@@ -42,16 +43,16 @@ func (s *source) next(n int) []byte {
 		return nil
 	}
 	s.sum = crc64.Update(s.sum, jones, b)
-	if s.room >= 0 {
-		if s.room -= int64(n); s.room >= 0 {
-			s.kept = append(s.kept, b...)
+	if s.budget >= 0 {
+		if s.budget -= int64(n); s.budget >= 0 {
+			s.captured = append(s.captured, b...)
 		}
 	}
-	_, _ = s.in.Discard(n) // they are there
+	_, _ = s.in.Discard(n) // cannot fail after Peek
 	return b
 }
 
-// skip passes over n bytes.
+// skip discards n bytes.
 func (s *source) skip(n uint64) {
 	for n > 0 && s.err == nil {
 		part := min(n, uint64(s.in.Size()))
@@ -67,74 +68,73 @@ func (s *source) byte() byte {
 	return 0
 }
 
-// uint reads a little-endian number of up to 8 bytes.
+// uint reads a little-endian integer of up to 8 bytes.
 func (s *source) uint(size int) uint64 {
 	c := cursor{b: s.next(size)}
 	return c.uint(uint64(size))
 }
 
 func (s *source) length() uint64 {
-	n, form := s.lengthOrForm()
-	if form >= 0 {
-		s.refuse()
+	n, encoding := s.lengthOrEncoding()
+	if encoding >= 0 {
+		s.fail()
 		return 0
 	}
 	return n
 }
 
-// lengthOrForm is as cursor has it.
-func (s *source) lengthOrForm() (n uint64, form int) {
+// lengthOrEncoding is like cursor.lengthOrEncoding.
+func (s *source) lengthOrEncoding() (n uint64, encoding int) {
 	first, err := s.in.Peek(1)
 	size := 1
 	if err == nil {
 		size = lengthSize(first[0])
 	}
 	c := cursor{b: s.next(size)}
-	n, form = c.lengthOrForm()
+	n, encoding = c.lengthOrEncoding()
 	if c.bad {
-		s.refuse()
+		s.fail()
 	}
-	return n, form
+	return n, encoding
 }
 
-func (s *source) refuse() {
+func (s *source) fail() {
 	if s.err == nil {
 		s.err = ErrFormat
 	}
 }
 
-// text passes over a string.
-func (s *source) text() {
-	n, form := s.lengthOrForm()
-	switch form {
-	case int8Text, int16Text, int32Text:
-		s.skip(1 << form)
-	case lzfText:
+func (s *source) skipString() {
+	n, encoding := s.lengthOrEncoding()
+	switch encoding {
+	case encodingInt8, encodingInt16, encodingInt32:
+		s.skip(1 << encoding)
+	case encodingLZF:
 		n = s.length()
 		s.length()
 		s.skip(n)
 	default:
-		if form > 0 {
-			s.refuse()
+		if encoding > 0 {
+			s.fail()
 		}
 		s.skip(n)
 	}
 }
 
-// pass passes over the parts of a layout:
+// skipLayout skips the items described by layout:
 //
-//	s  a string
-//	l  a length
-//	8  8 bytes
-//	t  the text of a score
-//	a  an array
-//	m  what a module has written
-//	(  a number, and as many times what is between the brackets
-func (s *source) pass(layout string) {
+//	s      a string
+//	l      a length
+//	8      8 bytes
+//	t      a score encoded as a string
+//	a      an array
+//	m      module data
+//	(...)  a count, followed by that many repetitions of the enclosed layout
+func (s *source) skipLayout(layout string) {
 	for i := 0; i < len(layout) && s.err == nil; i++ {
 		switch layout[i] {
 		case 's':
-			s.text()
+			s.skipString()
 		case 'l':
 			s.length()
 		case '8':
@@ -144,21 +144,21 @@ func (s *source) pass(layout string) {
 				s.skip(uint64(n))
 			}
 		case 'a':
-			s.array()
+			s.skipArray()
 		case 'm':
-			s.module()
+			s.skipModule()
 		case '(':
-			size := closing(layout[i:])
+			size := closingParen(layout[i:])
 			for n := s.length(); n > 0 && s.err == nil; n-- {
-				s.pass(layout[i+1 : i+size])
+				s.skipLayout(layout[i+1 : i+size])
 			}
 			i += size
 		}
 	}
 }
 
-// closing is the place of the bracket that closes the first one.
-func closing(layout string) int {
+// closingParen returns the index of the parenthesis that matches the first one in layout.
+func closingParen(layout string) int {
 	open := 0
 	return strings.IndexFunc(layout, func(c rune) bool {
 		switch c {
@@ -171,9 +171,9 @@ func closing(layout string) int {
 	})
 }
 
-// array passes over an array: the number of its elements, perhaps the place of the next one, and the elements.
-// Each has its place, a code, and a number or a string.
-func (s *source) array() {
+// skipArray skips an array: the element count, an optional insert index, and the elements. Each
+// element consists of an index, a type code, and a number or string.
+func (s *source) skipArray() {
 	n := s.length()
 	if s.length() != 0 {
 		s.length()
@@ -184,29 +184,29 @@ func (s *source) array() {
 		case 1, 2:
 			s.skip(8)
 		case 3:
-			s.text()
+			s.skipString()
 		default:
-			s.refuse()
+			s.fail()
 		}
 	}
 }
 
-// module passes over what a module has written: codes of types, each with a value, and a 0.
-func (s *source) module() {
+// skipModule skips module data: a sequence of opcode-value pairs terminated by 0.
+func (s *source) skipModule() {
 	for s.err == nil {
 		switch s.length() {
 		case 0:
 			return
-		case 1, 2: // numbers
+		case 1, 2: // integers
 			s.length()
 		case 3:
 			s.skip(4)
 		case 4:
 			s.skip(8)
 		case 5:
-			s.text()
+			s.skipString()
 		default:
-			s.refuse()
+			s.fail()
 		}
 	}
 }

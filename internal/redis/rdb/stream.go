@@ -11,59 +11,59 @@ import (
 	"strings"
 )
 
-// ErrChecksum is a file that has been changed since it was written.
-var ErrChecksum = errors.New("rdb: the checksum of the file is wrong")
+// ErrChecksum indicates that an RDB file does not match its checksum.
+var ErrChecksum = errors.New("rdb: file checksum mismatch")
 
-// Record is one thing that a Stream has: a key with its value, or a library of functions.
+// Record is an item read from a Stream: a key with its value, or a function library.
 type Record struct {
 	DB       int
 	Key      []byte
-	Deadline int64 // ms since 1970; 0 for none
-	Idle     int64 // seconds since the last access, if the server kept that
-	Uses     int64 // how often the key is used, as OBJECT FREQ shows it, if the server kept that
+	Deadline int64 // Unix ms; 0 for none
+	Idle     int64 // seconds since the last access, if the server tracked it
+	Uses     int64 // access frequency as reported by OBJECT FREQ, if the server tracked it
 
-	// Payload is the value as DUMP returns it. It is nil if the value cannot be taken; Lost then says
-	// why, such as "stream".
+	// Payload is the value in DUMP format. If the value cannot be imported, Payload is nil and
+	// Unsupported describes the value, for example "stream".
 	Payload []byte
 	Lost    string
 
-	Library   []byte   // the code of a library; everything else is then empty
-	Unchanged []uint64 // short names of keys that are left out; everything else is then empty
+	Library   []byte   // source of a function library; if set, all other fields are empty
+	Unchanged []uint64 // fingerprints of omitted keys; if set, all other fields are empty
 }
 
-// Stream reads an RDB file of Redis 2.6 to 8.8 or Valkey 7 to 9, or the same as a Redis sends it
-// after PSYNC. Its memory is bounded whatever the file says. A Stream must not be used concurrently.
+// Stream reads an RDB file or full sync from Redis 2.6 to 8.8 or Valkey 7 to 9. Its memory use is
+// bounded even for malicious input. A Stream is not safe for concurrent use.
 type Stream struct {
 	in      source
-	version int // 0 before the header
+	version int // 0 until the header has been read
 	db      int
-	most    int64
-	notes   map[string]string
-	err     error // of the last Next
+	maxSize int64
+	aux     map[string]string
+	err     error // from the last call to Next
 }
 
-// NewStream returns a Stream that reads from in. It reads no byte behind the end of the RDB: after
-// Next has returned io.EOF, the caller goes on reading from in. Values of more than most bytes, as
-// they are in the file, cannot be taken.
-func NewStream(in *bufio.Reader, most int64) *Stream {
-	return &Stream{in: source{in: in, sum: ^uint64(0), room: -1}, most: most, notes: map[string]string{}}
+// NewStream returns a Stream that reads from in. It never consumes bytes past the end of the RDB
+// data, so the caller can continue reading from in after Next returns io.EOF. Values whose encoded
+// size exceeds maxSize are reported as unsupported.
+func NewStream(in *bufio.Reader, maxSize int64) *Stream {
+	return &Stream{in: source{in: in, sum: ^uint64(0), budget: -1}, maxSize: maxSize, aux: map[string]string{}}
 }
 
-// Codes of what is between the keys.
+// Opcodes that appear between keys.
 const (
-	codeSlotInfo    = 244
-	codeModuleNote  = 247
-	codeIdle        = 248
-	codeUses        = 249
-	codeNote        = 250
-	codeSizes       = 251 // of the tables of a database
-	codeDeadline    = 252
-	codeDeadlineSec = 253
-	codeDatabase    = 254
-	codeEnd         = 255
+	codeSlotInfo      = 244
+	codeModuleAux     = 247
+	codeIdle          = 248
+	codeFreq          = 249
+	codeAux           = 250
+	codeSizes         = 251 // hash table sizes of a database
+	codeExpireTime    = 252
+	codeExpireTimeSec = 253
+	codeDatabase      = 254
+	codeEOF           = 255
 )
 
-// Codes of values that Holdfast does not have.
+// Type codes that Holdfast does not support.
 const (
 	codeModule  = 7
 	codeStream  = 15
@@ -74,41 +74,42 @@ const (
 	codeArray   = 28
 )
 
-// codeValkeyHash is a hash of Valkey 9 whose fields have deadlines.
+// codeValkeyHash is Valkey 9's type code for a hash with field TTLs.
 const codeValkeyHash = 22
 
-// layouts say which parts the records of each code have; see source.pass.
+// layouts describes the record structure for each code; see source.skipLayout.
 var layouts = map[byte]string{
 	codeString: "s",
-	codeList:   "(s)", codeSet: "(s)", codeHash: "(ss)", codeScores: "(s8)", codeScoreTexts: "(st)",
+	codeList:   "(s)", codeSet: "(s)", codeHash: "(ss)", codeScores: "(s8)", codeScoreStrings: "(st)",
 	codeZipMap: "s", codeListZip: "s", codeIntSet: "s", codeScoresZip: "s", codeHashZip: "s",
-	codeHashPack: "s", codeScoresPack: "s", codeSetPack: "s", codeTimedPack: "8s",
-	codeQuickList: "(s)", codeQuickList2: "(ls)", codeTimedHash: "8(lss)", codeValkeyHash: "(ss8)",
-	// A stream has its entries, three or eight numbers, and groups. A group has a name, numbers, its
-	// pending entries, and consumers with theirs.
+	codeHashPack: "s", codeScoresPack: "s", codeSetPack: "s", codeHashTTLPack: "8s",
+	codeQuickList: "(s)", codeQuickList2: "(ls)", codeHashTTL: "8(lss)", codeValkeyHash: "(ss8)",
+	// A stream consists of its entries, three or eight numbers, and its consumer groups. A group
+	// has a name, some numbers, its pending entries, and its consumers with their own pending
+	// entries.
 	codeStream:  "(ss)lll(sll(888l)(s8(88)))",
 	codeStream2: "(ss)llllllll(slll(888l)(s8(88)))",
 	codeStream3: "(ss)llllllll(slll(888l)(s88(88)))",
-	codeStream4: "(ss)llllllll(slll(888l)(s88(88)))ll(s(sll))ll",     // and the producers that it knows
-	codeStream5: "(ss)llllllll(slll(888l)(s88(88))(88))ll(s(sll))ll", // and entries that were given back
+	codeStream4: "(ss)llllllll(slll(888l)(s88(88)))ll(s(sll))ll",     // adds producers
+	codeStream5: "(ss)llllllll(slll(888l)(s88(88))(88))ll(s(sll))ll", // adds released entries
 	codeArray:   "a",
 	codeModule:  "m",
 
-	codeSlotInfo: "lll", codeModuleNote: "lllm", codeSizes: "ll",
+	codeSlotInfo: "lll", codeModuleAux: "lllm", codeSizes: "ll",
 }
 
-// Notes are what the server has written about itself and the file, such as redis-ver and ctime. They
-// are complete after the first Next. The map belongs to the Stream.
-func (s *Stream) Notes() map[string]string { return s.notes }
+// Aux returns the file's auxiliary fields, such as redis-ver and ctime. They are complete after the
+// first call to Next. The Stream owns the map.
+func (s *Stream) Notes() map[string]string { return s.aux }
 
-// Next returns the next record, whose slices belong to the caller. The error is io.EOF behind the last
-// one, when the checksum is right. After any other error nothing more can be read.
+// Next returns the next record, whose slices belong to the caller. After the last record it returns
+// io.EOF if the checksum matches. All errors are permanent.
 func (s *Stream) Next() (Record, error) {
 	if s.err != nil {
 		return Record{}, s.err
 	}
 	var r Record
-	if s.err = s.header(); s.err == nil {
+	if s.err = s.readHeader(); s.err == nil {
 		r, s.err = s.next()
 	}
 	if s.err != nil {
@@ -117,8 +118,8 @@ func (s *Stream) Next() (Record, error) {
 	return r, nil
 }
 
-// header reads the name of the format and its version, if that has not been done.
-func (s *Stream) header() error {
+// readHeader reads the magic string and version, unless they have already been read.
+func (s *Stream) readHeader() error {
 	const oldest = 6
 	if s.version != 0 {
 		return nil
@@ -132,9 +133,9 @@ func (s *Stream) header() error {
 	version, err := strconv.Atoi(digits)
 	switch {
 	case err != nil || !isRedis && !isValkey:
-		return fmt.Errorf("%w: this is no RDB file", ErrFormat)
-	case isRedis && (version < oldest || version > newestRead), isValkey && version != newestOfValkey:
-		return fmt.Errorf("%w: version %d cannot be read", ErrFormat, version)
+		return fmt.Errorf("%w: not an RDB file", ErrFormat)
+	case isRedis && (version < oldest || version > maxVersion), isValkey && version != valkeyVersion:
+		return fmt.Errorf("%w: unsupported version %d", ErrFormat, version)
 	}
 	s.version = version
 	return nil
@@ -144,35 +145,35 @@ func (s *Stream) next() (Record, error) {
 	r := Record{}
 	for {
 		switch code := s.in.byte(); code {
-		case codeEnd:
-			return r, s.end()
+		case codeEOF:
+			return r, s.verifyChecksum()
 		case codeDatabase:
 			db := s.in.length()
 			if db > math.MaxInt32 {
 				return r, ErrFormat
 			}
 			s.db = int(db)
-		case codeDeadline:
+		case codeExpireTime:
 			r.Deadline = max(1, int64(s.in.uint(8)))
-		case codeDeadlineSec:
+		case codeExpireTimeSec:
 			r.Deadline = max(1, int64(int32(s.in.uint(4)))*1000)
 		case codeIdle:
 			r.Idle = int64(min(s.in.length(), math.MaxInt32))
-		case codeUses:
+		case codeFreq:
 			r.Uses = int64(s.in.byte())
-		case codeNote:
-			if r.Unchanged = s.note(); r.Unchanged != nil {
+		case codeAux:
+			if r.Unchanged = s.readAux(); r.Unchanged != nil {
 				return r, s.in.err
 			}
-		case codeSlotInfo, codeModuleNote, codeSizes:
-			s.in.pass(layouts[code])
+		case codeSlotInfo, codeModuleAux, codeSizes:
+			s.in.skipLayout(layouts[code])
 		case codeLibrary:
 			var err error
-			r.Library, err = s.text()
+			r.Library, err = s.readString()
 			return r, err
 		default:
 			if s.in.err == nil {
-				return s.value(code, r)
+				return s.readKeyValue(code, r)
 			}
 		}
 		if s.in.err != nil {
@@ -181,62 +182,62 @@ func (s *Stream) next() (Record, error) {
 	}
 }
 
-// value reads a key and its value.
-func (s *Stream) value(code byte, r Record) (Record, error) {
+// readKeyValue reads a key and its value.
+func (s *Stream) readKeyValue(code byte, r Record) (Record, error) {
 	layout, known := layouts[code]
 	if !known {
 		return r, fmt.Errorf("%w: unknown type %d", ErrFormat, code)
 	}
 	var err error
-	if r.Key, err = s.text(); err != nil {
+	if r.Key, err = s.readString(); err != nil {
 		return r, err
 	}
 	r.DB = s.db
 	if code == codeModule {
 		r.Lost = "value of the module type " + moduleName(s.in.length())
 	} else {
-		r.Lost = lost[code]
+		r.Lost = unsupportedTypes[code]
 	}
 	if r.Lost != "" {
-		s.in.pass(layout)
+		s.in.skipLayout(layout)
 		return r, s.in.err
 	}
-	value, fits := s.in.keep(s.most, func() { s.in.pass(layout) })
+	value, fits := s.in.capture(s.maxSize, func() { s.in.skipLayout(layout) })
 	if !fits {
-		r.Lost = fmt.Sprintf(lostLarge, s.most)
+		r.Lost = fmt.Sprintf(tooLargeFormat, s.maxSize)
 		return r, s.in.err
 	}
 	if s.in.err != nil {
 		return r, s.in.err
 	}
-	r.Payload, err = payloadOf(code, value, s.most)
+	r.Payload, err = newPayload(code, value, s.maxSize)
 	return r, err
 }
 
-// lostLarge says that a value cannot be taken because of its size.
-const lostLarge = "value of more than %d bytes"
+// tooLargeFormat describes a value that is unsupported because of its size.
+const tooLargeFormat = "value of more than %d bytes"
 
-// lost are the types that Holdfast does not have.
-var lost = map[byte]string{
+// unsupportedTypes names the types that Holdfast does not support.
+var unsupportedTypes = map[byte]string{
 	codeModule: "value of a module", codeArray: "array",
 	codeStream: "stream", codeStream2: "stream", codeStream3: "stream", codeStream4: "stream", codeStream5: "stream",
 }
 
-// payloadOf is a value as RESTORE knows it. Its bytes are copied.
-func payloadOf(code byte, value []byte, most int64) ([]byte, error) {
+// newPayload copies an RDB-encoded value into a payload that RESTORE accepts.
+func newPayload(code byte, value []byte, maxSize int64) ([]byte, error) {
 	if code == codeZipMap || code == codeValkeyHash {
-		return rewritten(code, value, most)
+		return reencodeHash(code, value, maxSize)
 	}
-	w := Writer{b: make([]byte, 0, 1+len(value)+footer), version: timedVersion}
+	w := Writer{b: make([]byte, 0, 1+len(value)+footerSize), version: fieldTTLVersion}
 	w.b = append(append(w.b, code), value...)
 	return w.Payload(), nil
 }
 
-// rewritten is the payload of a hash that RESTORE does not know in this form.
-func rewritten(code byte, value []byte, room int64) ([]byte, error) {
+// reencodeHash returns the payload for a hash whose encoding RESTORE does not accept.
+func reencodeHash(code byte, value []byte, budget int64) ([]byte, error) {
 	n, first := 0, int64(0)
 	read := func(do func(e *Element)) error {
-		in := &Reader{in: cursor{b: value}, code: code, kind: Hash, room: room}
+		in := &Reader{in: cursor{b: value}, code: code, kind: Hash, budget: budget}
 		for e := range in.Elements() {
 			do(e)
 		}
@@ -246,13 +247,14 @@ func rewritten(code byte, value []byte, room int64) ([]byte, error) {
 		return nil, err
 	}
 	w := NewWriter(Hash, n, 0, first)
-	if err := read(w.Add); err != nil { // they are not kept: each takes more memory than in the file
+	// Decode twice, because buffering the elements would use more memory than the input.
+	if err := read(w.Add); err != nil {
 		return nil, err
 	}
 	return w.Payload(), nil
 }
 
-// earlier is the first of two deadlines. 0 is none.
+// earlier returns the earlier of two expire times, where 0 means none.
 func earlier(a, b int64) int64 {
 	if a == 0 || b != 0 && b < a {
 		return b
@@ -260,8 +262,8 @@ func earlier(a, b int64) int64 {
 	return a
 }
 
-// written is the payload of a value with these elements.
-func written(kind Kind, elements []Element) []byte {
+// encodePayload returns the payload of a value with the given elements.
+func encodePayload(kind Kind, elements []Element) []byte {
 	first := int64(0)
 	for i := range elements {
 		first = earlier(first, elements[i].Deadline)
@@ -273,48 +275,50 @@ func written(kind Kind, elements []Element) []byte {
 	return w.Payload()
 }
 
-// text reads a string that is no value. It may be packed: a few bytes then stand for many.
-func (s *Stream) text() ([]byte, error) {
-	const longest = 64 << 20 // no command can have more
-	most := min(s.most, longest)
-	packed, fits := s.in.keep(most, s.in.text)
+// readString reads a possibly compressed string that is not a value, such as a key name.
+func (s *Stream) readString() ([]byte, error) {
+	const maxLen = 64 << 20 // no command can be larger
+	maxSize := min(s.maxSize, maxLen)
+	packed, fits := s.in.capture(maxSize, s.in.skipString)
 	if s.in.err != nil {
 		return nil, s.in.err
 	}
 	if !fits {
 		return nil, ErrTooLarge
 	}
-	r := Reader{in: cursor{b: packed}, room: most}
-	text := r.text()
+	r := Reader{in: cursor{b: packed}, budget: maxSize}
+	text := r.readString()
 	if r.failed() {
 		return nil, r.err
 	}
 	return bytes.Clone(text), nil
 }
 
-// note reads what the server says about itself. Only a few short notes are kept. Short names are returned.
-func (s *Stream) note() (unchanged []uint64) {
-	const many, long = 64, 256
-	var words [2][]byte
-	for i := range words {
-		text, err := s.text()
+// readAux reads an auxiliary field. It returns the key fingerprints in an unchangedAux field, and
+// stores a limited number of other fields, truncated.
+func (s *Stream) readAux() (unchanged []uint64) {
+	const maxFields, maxLen = 64, 256
+	var pair [2][]byte
+	for i := range pair {
+		text, err := s.readString()
 		if err != nil && s.in.err == nil && !errors.Is(err, ErrTooLarge) {
 			s.in.err = err
 		}
-		words[i] = text
+		pair[i] = text
 	}
-	if string(words[0]) == unchangedNote {
-		return unchangedIn(words[1])
+	if string(pair[0]) == unchangedAux {
+		return parseFingerprints(pair[1])
 	}
-	if len(s.notes) < many {
-		short := func(b []byte) string { return string(b[:min(len(b), long)]) }
-		s.notes[short(words[0])] = short(words[1])
+	if len(s.aux) < maxFields {
+		short := func(b []byte) string { return string(b[:min(len(b), maxLen)]) }
+		s.aux[short(pair[0])] = short(pair[1])
 	}
 	return nil
 }
 
-// end compares the checksum, which is 0 if the server makes none, and returns io.EOF.
-func (s *Stream) end() error {
+// verifyChecksum reads the checksum and returns io.EOF if it matches. A checksum of 0 means that
+// the server has checksums disabled.
+func (s *Stream) verifyChecksum() error {
 	sum := ^s.in.sum
 	want := s.in.uint(8)
 	switch {
@@ -326,7 +330,7 @@ func (s *Stream) end() error {
 	return io.EOF
 }
 
-// moduleName is the name of a module's type: 9 letters of 6 bits, above 10 bits for its version.
+// moduleName decodes a module type ID: nine 6-bit characters followed by a 10-bit version.
 func moduleName(id uint64) string {
 	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	name := make([]byte, 9)

@@ -16,18 +16,18 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 )
 
-// sealed is the content of a file with its end and its checksum.
-func sealed(content string) []byte {
+// withTrailer appends the EOF marker and the checksum to content.
+func withTrailer(content string) []byte {
 	b := append([]byte(content), 255)
 	sum := ^crc64.Update(^uint64(0), crc64.MakeTable(0x95ac9329ac4bc9b5), b)
 	return binary.LittleEndian.AppendUint64(b, sum)
 }
 
 func stream(b []byte) *rdb.Stream {
-	return rdb.NewStream(bufio.NewReaderSize(bytes.NewReader(b), 16), room)
+	return rdb.NewStream(bufio.NewReaderSize(bytes.NewReader(b), 16), sizeLimit)
 }
 
-// records are what a stream has, and the error at its end.
+// records returns all records in s and the error that stopped reading.
 func records(s *rdb.Stream) (list []rdb.Record, err error) {
 	for {
 		r, err := s.Next()
@@ -38,7 +38,7 @@ func records(s *rdb.Stream) (list []rdb.Record, err error) {
 	}
 }
 
-// file is one with the payloads of many servers, and with all that can be between them.
+// file returns an RDB file with all test payloads, interspersed with metadata opcodes.
 func file(tb testing.TB) []byte {
 	tb.Helper()
 	var b strings.Builder
@@ -46,23 +46,23 @@ func file(tb testing.TB) []byte {
 	for i, p := range payloads(tb) {
 		fmt.Fprintf(&b, "\xfe%c\xfc%s%c\x04k%03d%s", i%16, []byte{byte(i), 1, 0, 0, 0, 0, 0, 0}, p.bytes[0], i, p.bytes[1:len(p.bytes)-10])
 	}
-	return sealed(b.String())
+	return withTrailer(b.String())
 }
 
-// A file is read to its end, and nothing behind it.
-func TestStreamsAreReadToTheirEnd(t *testing.T) {
-	const behind = "*1\r\n$4\r\nPING\r\n"
-	in := bufio.NewReader(io.MultiReader(bytes.NewReader(file(t)), strings.NewReader(behind)))
-	s := rdb.NewStream(in, room)
+// A Stream reads the whole file and consumes nothing after it.
+func TestStreamStopsAtEndOfFile(t *testing.T) {
+	const trailing = "*1\r\n$4\r\nPING\r\n"
+	in := bufio.NewReader(io.MultiReader(bytes.NewReader(file(t)), strings.NewReader(trailing)))
+	s := rdb.NewStream(in, sizeLimit)
 	list, err := records(s)
 	if !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
-	if rest, _ := io.ReadAll(in); string(rest) != behind {
-		t.Errorf("%q is left, want %q", rest, behind)
+	if rest, _ := io.ReadAll(in); string(rest) != trailing {
+		t.Errorf("remaining input is %q, want %q", rest, trailing)
 	}
 	if notes := s.Notes(); notes["redis-ver"] != "7.0.1" || notes["x"] != "5" {
-		t.Errorf("notes are %v", notes)
+		t.Errorf("aux fields are %v", notes)
 	}
 	want := payloads(t)
 	if len(list) != len(want) {
@@ -70,7 +70,7 @@ func TestStreamsAreReadToTheirEnd(t *testing.T) {
 	}
 	for i, r := range list {
 		if string(r.Key) != fmt.Sprintf("k%03d", i) || r.DB != i%16 || r.Deadline != int64(256+i) || r.Lost != "" {
-			t.Errorf("record %d is %q in %d until %d, lost %q", i, r.Key, r.DB, r.Deadline, r.Lost)
+			t.Errorf("record %d has key %q, db %d, expire time %d, unsupported %q", i, r.Key, r.DB, r.Deadline, r.Lost)
 		}
 		if err := rdb.Check(r.Payload); err != nil {
 			t.Fatal(err)
@@ -81,9 +81,9 @@ func TestStreamsAreReadToTheirEnd(t *testing.T) {
 	}
 }
 
-// Deadlines in seconds, marks of use, libraries and old hashes are read; streams and values of modules
-// are named.
-func TestRecordsOfEachKindAreRead(t *testing.T) {
+// Expire times in seconds, LRU and LFU data, libraries and zipmaps are decoded. Module values and
+// oversized values are reported as unsupported.
+func TestReadsEveryRecordKind(t *testing.T) {
 	for name, c := range map[string]struct {
 		bytes string
 		want  rdb.Record
@@ -96,20 +96,20 @@ func TestRecordsOfEachKindAreRead(t *testing.T) {
 		"zipmap":      {"\x09\x01k\x0e\x02\x01f\x01\x02v\x00\x00\x02gg\x00\x00\xff", rdb.Record{Key: []byte("k")}},
 		"number":      {"\x00\xc0\x05\x01v", rdb.Record{Key: []byte("5")}},
 		"empty key":   {"\x00\x00\x01v", rdb.Record{Key: []byte{}}},
-		"large value": {"\x00\x01k\x80\x00\x10\x00\x01" + strings.Repeat("v", room+1), rdb.Record{Key: []byte("k"), Lost: "value of more than 1048576 bytes"}},
+		"large value": {"\x00\x01k\x80\x00\x10\x00\x01" + strings.Repeat("v", sizeLimit+1), rdb.Record{Key: []byte("k"), Lost: "value of more than 1048576 bytes"}},
 		"module": {
 			"\x07\x01k\x81\x24\x5e\x09\x3e\x2f\xe4\x50\x03\x01\x05\x02\x05\x05\x01a\x04abcdefgh\x03abcd\x00",
 			rdb.Record{Key: []byte("k"), Lost: "value of the module type JF4JPi_kU"},
 		},
 	} {
-		list, err := records(stream(sealed("REDIS0009" + c.bytes)))
+		list, err := records(stream(withTrailer("REDIS0009" + c.bytes)))
 		if !errors.Is(err, io.EOF) || len(list) != 1 {
 			t.Errorf("%s: %d records, %v", name, len(list), err)
 			continue
 		}
 		got := list[0]
 		if got.Payload == nil == (c.want.Lost == "" && c.want.Library == nil) {
-			t.Errorf("%s: the payload is %q", name, got.Payload)
+			t.Errorf("%s: unexpected payload %q", name, got.Payload)
 		}
 		got.Payload = nil
 		if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", c.want) {
@@ -118,24 +118,24 @@ func TestRecordsOfEachKindAreRead(t *testing.T) {
 	}
 }
 
-// A file that was changed in any byte, or cut short, is refused.
-func TestDamagedStreamsAreRefused(t *testing.T) {
+// A file that is truncated or has any byte modified is rejected.
+func TestCorruptStreamsAreRejected(t *testing.T) {
 	whole := file(t)
 	for i := range whole {
 		if _, err := records(stream(whole[:i])); errors.Is(err, io.EOF) {
-			t.Fatalf("the first %d bytes: %v", i, err)
+			t.Fatalf("truncated to %d bytes: %v", i, err)
 		}
-		damaged := bytes.Clone(whole)
-		damaged[i] ^= 0x10
-		if _, err := records(stream(damaged)); errors.Is(err, io.EOF) {
+		corrupt := bytes.Clone(whole)
+		corrupt[i] ^= 0x10
+		if _, err := records(stream(corrupt)); errors.Is(err, io.EOF) {
 			t.Fatalf("byte %d changed: %v", i, err)
 		}
 	}
 }
 
-// written are the keys in testdata/*.rdb, in the notation of payloads.txt. Their names say which server has
-// written them. Fields have deadlines from Redis 7.4 on.
-func written() map[string]string {
+// fixtureKeys returns the contents of testdata/*.rdb in the notation of payloads.txt. Each file is
+// named after the server that wrote it. Field TTLs are present from Redis 7.4 on.
+func fixtureKeys() map[string]string {
 	many := map[string][]string{}
 	add := func(key, format string, args ...any) { many[key] = append(many[key], fmt.Sprintf(format, args...)) }
 	for i := 1; i <= 200; i++ {
@@ -162,7 +162,7 @@ func written() map[string]string {
 	return all
 }
 
-func TestFilesOfServersAreRead(t *testing.T) {
+func TestReadsFilesFromRealServers(t *testing.T) {
 	for _, server := range []string{"redis-6.2", "redis-7.0", "redis-7.4", "redis-8.6", "valkey-9.1"} {
 		b, err := os.ReadFile("testdata/" + server + ".rdb")
 		if err != nil {
@@ -172,18 +172,18 @@ func TestFilesOfServersAreRead(t *testing.T) {
 		if !errors.Is(err, io.EOF) {
 			t.Errorf("%s: %v", server, err)
 		}
-		want := written()
+		want := fixtureKeys()
 		for _, r := range list {
 			if r.Library != nil {
 				continue
 			}
 			got := r.Lost
 			if r.Payload != nil {
-				in, err := rdb.NewReader(r.Payload, room)
+				in, err := rdb.NewReader(r.Payload, sizeLimit)
 				if err != nil {
 					t.Fatal(err)
 				}
-				got = strings.Join(show(in.Kind(), in), "|")
+				got = strings.Join(formatElements(in.Kind(), in), "|")
 			}
 			key := string(r.Key)
 			expected := want[key]
@@ -193,8 +193,8 @@ func TestFilesOfServersAreRead(t *testing.T) {
 			if got != expected {
 				t.Errorf("%s: %s is %q, want %q", server, key, got, expected)
 			}
-			if until := map[string]int64{"later": 4102444800123}[key]; r.Deadline != until || r.DB != map[string]int{"other": 3}[key] {
-				t.Errorf("%s: %s is in %d until %d", server, key, r.DB, r.Deadline)
+			if expireTime := map[string]int64{"later": 4102444800123}[key]; r.Deadline != expireTime || r.DB != map[string]int{"other": 3}[key] {
+				t.Errorf("%s: %s has db %d, expire time %d", server, key, r.DB, r.Deadline)
 			}
 			delete(want, key)
 		}
@@ -204,8 +204,9 @@ func TestFilesOfServersAreRead(t *testing.T) {
 	}
 }
 
-// What Redis 8.6 and 8.8 have added is passed over: producers of streams, entries that were given back, arrays.
-func TestNewTypesArePassedOver(t *testing.T) {
+// Data added in Redis 8.6 and 8.8 is skipped: stream producers, released stream entries, and
+// arrays.
+func TestNewTypesAreSkipped(t *testing.T) {
 	for name, want := range map[string][]string{"redis-8.6-stream": {"stream"}, "redis-8.8-new": {"array", "array", "stream"}} {
 		b, err := os.ReadFile("testdata/" + name + ".rdb")
 		if err != nil {
@@ -222,8 +223,8 @@ func TestNewTypesArePassedOver(t *testing.T) {
 	}
 }
 
-// A large collection becomes several commands that none is large of, and all elements are in them.
-func TestLargeCollectionsAreDivided(t *testing.T) {
+// A large collection is split into several bounded commands that together contain every element.
+func TestLargeCollectionsAreSplit(t *testing.T) {
 	const n = 25_000
 	w := rdb.NewWriter(rdb.List, n, 0, 0)
 	for i := range n {
@@ -232,7 +233,7 @@ func TestLargeCollectionsAreDivided(t *testing.T) {
 	r := rdb.Record{Key: []byte("k"), Deadline: 77, Payload: w.Payload()}
 	var names []string
 	var items int
-	err := r.Commands(room, func(args [][]byte) error {
+	err := r.Commands(sizeLimit, func(args [][]byte) error {
 		names = append(names, string(args[0]))
 		if string(args[0]) == "RPUSH" {
 			for _, item := range args[2:] {
@@ -249,8 +250,8 @@ func TestLargeCollectionsAreDivided(t *testing.T) {
 	}
 }
 
-// FuzzStream: no file makes a Stream panic or keep more than it may, and the commands of each record
-// can be made or are refused.
+// FuzzStream checks that a Stream never panics or exceeds its size limit, and that Commands handles
+// every record.
 func FuzzStream(f *testing.F) {
 	whole := file(f)
 	f.Add(whole)
@@ -264,15 +265,15 @@ func FuzzStream(f *testing.F) {
 			if err != nil {
 				return
 			}
-			if len(r.Payload) > room+11 || len(r.Key) > room || len(r.Library) > room {
-				t.Fatalf("a record has %d and %d bytes", len(r.Key), len(r.Payload))
+			if len(r.Payload) > sizeLimit+11 || len(r.Key) > sizeLimit || len(r.Library) > sizeLimit {
+				t.Fatalf("record too large: key %d bytes, payload %d bytes", len(r.Key), len(r.Payload))
 			}
 			if r.Lost != "" {
 				continue
 			}
-			_ = r.Commands(room, func(args [][]byte) error {
+			_ = r.Commands(sizeLimit, func(args [][]byte) error {
 				if len(args) < 4 {
-					t.Fatalf("command %q", args)
+					t.Fatalf("too few arguments: %q", args)
 				}
 				return nil
 			})

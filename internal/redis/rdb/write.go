@@ -5,21 +5,21 @@ import (
 	"math"
 )
 
-// Writer writes a payload. The zero Writer must not be used.
+// Writer encodes a payload. The zero value is not usable.
 type Writer struct {
-	b       []byte
-	kind    Kind
-	version uint16
-	first   int64 // the earliest deadline of a field, 0 if none has one
+	b         []byte
+	kind      Kind
+	version   uint16
+	minExpire int64 // earliest expire time of any field; 0 for none
 }
 
-// NewWriter begins the payload of a value of n elements. room is about its size in bytes. deadline
-// is the earliest one of a field, 0 if none has one.
-func NewWriter(kind Kind, n, room int, deadline int64) *Writer {
-	w := &Writer{b: make([]byte, 0, room), kind: kind, version: plainVersion, first: deadline}
-	if deadline != 0 {
-		w.version = timedVersion
-		w.b = binary.LittleEndian.AppendUint64(append(w.b, codeTimedHash), uint64(deadline))
+// NewWriter starts the payload for a value with n elements. sizeHint is its approximate size in
+// bytes. minExpire is the earliest expire time of any field, or 0 for none.
+func NewWriter(kind Kind, n, sizeHint int, minExpire int64) *Writer {
+	w := &Writer{b: make([]byte, 0, sizeHint), kind: kind, version: plainVersion, minExpire: minExpire}
+	if minExpire != 0 {
+		w.version = fieldTTLVersion
+		w.b = binary.LittleEndian.AppendUint64(append(w.b, codeHashTTL), uint64(minExpire))
 	} else {
 		w.b = append(w.b, codeOf[kind])
 	}
@@ -30,30 +30,30 @@ func NewWriter(kind Kind, n, room int, deadline int64) *Writer {
 	return w
 }
 
-// codeOf are the codes of the types without fields that have deadlines.
+// codeOf maps value types to the codes used when there are no field TTLs.
 var codeOf = [...]byte{String: codeString, List: codeList, Set: codeSet, SortedSet: codeScores, Hash: codeHash}
 
 // Add adds an element.
 func (w *Writer) Add(e *Element) {
-	w.life(e)
-	w.text(e.Name)
-	w.rest(e, w.text)
+	w.writeTTL(e)
+	w.writeString(e.Name)
+	w.writeValue(e, w.writeString)
 }
 
-// life writes the deadline of a field, if some have one.
-func (w *Writer) life(e *Element) {
-	if w.first == 0 {
+// writeTTL writes a field's expire time relative to the earliest one, if the hash has field TTLs.
+func (w *Writer) writeTTL(e *Element) {
+	if w.minExpire == 0 {
 		return
 	}
-	life := uint64(0)
+	ttl := uint64(0)
 	if e.Deadline != 0 {
-		life = uint64(e.Deadline-w.first) + 1
+		ttl = uint64(e.Deadline-w.minExpire) + 1
 	}
-	w.length(life)
+	w.length(ttl)
 }
 
-// rest writes what comes behind the name of an element.
-func (w *Writer) rest(e *Element, text func(b []byte)) {
+// writeValue writes the value or score that follows an element's name.
+func (w *Writer) writeValue(e *Element, text func(b []byte)) {
 	switch w.kind {
 	case Hash:
 		text(e.Value)
@@ -63,18 +63,18 @@ func (w *Writer) rest(e *Element, text func(b []byte)) {
 	}
 }
 
-// Payload ends the payload and returns it. The writer must not be used any more.
+// Payload appends the footer and returns the payload. The Writer must not be used afterward.
 func (w *Writer) Payload() []byte {
 	w.b = binary.LittleEndian.AppendUint16(w.b, w.version)
 	return binary.LittleEndian.AppendUint64(w.b, checksum(w.b))
 }
 
-func (w *Writer) text(b []byte) {
+func (w *Writer) writeString(b []byte) {
 	w.length(uint64(len(b)))
 	w.b = append(w.b, b...)
 }
 
-// length writes a number in the form of 1, 2, 5 or 9 bytes.
+// length writes n in RDB length encoding, using 1, 2, 5 or 9 bytes.
 func (w *Writer) length(n uint64) {
 	switch {
 	case n < 1<<6:

@@ -6,54 +6,55 @@ import (
 	"strings"
 )
 
-// Fate is what becomes of a directive here.
+// Support describes how Holdfast handles a directive.
 type Fate int
 
-// The fates.
+// Support levels.
 const (
-	Served      Fate = iota // Holdfast has the directive, too
-	Exceeded                // accepted: Holdfast does more than it asks for
-	Meaningless             // accepted: there is nothing here that it could change
-	NotYet                  // accepted, but what it asks for is not built yet
+	Served      Fate = iota // implemented by Holdfast
+	Exceeded                // accepted; Holdfast already provides a stronger guarantee
+	Meaningless             // accepted; does not apply to Holdfast
+	NotYet                  // accepted; the feature is not implemented yet
 )
 
-// Reason is why a directive has no effect of its own. Directives with one reason share it.
+// Reason explains why a directive has no effect. Several directives may share a Reason.
 type Reason struct {
 	Fate Fate
-	Text string // a sentence without its full stop
+	Text string // a sentence without the final period
 }
 
-// Syntax is which values a directive takes: one of the constants, or words separated by "|".
+// Syntax describes the values that a directive accepts: one of the constants below, or a list of
+// keywords separated by "|".
 type Syntax string
 
-// The values of Syntax that are no list of words.
+// Predefined syntaxes.
 const (
 	YesNo  Syntax = "yes|no"
-	Number Syntax = "number" // whole, at least 0
+	Number Syntax = "number" // non-negative integer
 	Signed Syntax = "signed number"
 	Size   Syntax = "memory"
 	Text   Syntax = "text"
-	Words  Syntax = "words" // any number of them
+	Words  Syntax = "words" // any number of arguments
 )
 
-// Directive is one directive of Redis or Valkey.
+// Directive describes a Redis or Valkey configuration directive.
 type Directive struct {
 	Name  string
-	Alias string // the other name that CONFIG GET shows, "" for none
-	// Default is what CONFIG GET shows if no file sets the directive. It is that of Redis 7.2, or of the
-	// version that has the directive; but if Holds is set, it is the value that a node acts by, whatever
-	// a file says.
+	Alias string // alternative name that CONFIG GET also reports, if any
+	// Default is the value that CONFIG GET reports if no file sets the directive. It is the default
+	// of Redis 7.2, or of a version that has the directive. If Pinned is set, Default is instead
+	// the value that describes the node's actual behavior, regardless of the configuration.
 	Default string
 	Holds   bool
 
-	Takes     Syntax // Takes and Default are not set for directives that Holdfast has, too
-	Fixed     bool   // CONFIG SET of Redis does not change it
-	Protected bool   // it does so only with enable-protected-configs
-	Hidden    bool   // CONFIG GET shows it only by its whole name
+	Takes     Syntax // Syntax and Default are unset for directives that Holdfast implements
+	Fixed     bool   // Redis does not allow changing it with CONFIG SET
+	Protected bool   // CONFIG SET requires enable-protected-configs
+	Hidden    bool   // CONFIG GET reports it only when requested by its exact name
 	Why       *Reason
 }
 
-// Find returns the directive with this name or alias, in any case.
+// Find returns the directive with the given name or alias, ignoring case.
 func Find(name string) (*Directive, bool) {
 	for d := range All() {
 		if strings.EqualFold(d.Name, name) || d.Alias != "" && strings.EqualFold(d.Alias, name) {
@@ -63,7 +64,7 @@ func Find(name string) (*Directive, bool) {
 	return nil, false
 }
 
-// All returns every directive, those with one reason together. They must not be changed.
+// All iterates over all directives, grouped by reason. The caller must not modify them.
 func All() iter.Seq[*Directive] {
 	return func(yield func(*Directive) bool) {
 		for i := range directives {
@@ -74,7 +75,7 @@ func All() iter.Seq[*Directive] {
 	}
 }
 
-// Fate is what becomes of the directive.
+// Support returns how Holdfast handles the directive.
 func (d *Directive) Fate() Fate {
 	if d.Why == nil {
 		return Served
@@ -82,61 +83,61 @@ func (d *Directive) Fate() Fate {
 	return d.Why.Fate
 }
 
-// Sub is one of the settings that begin with "sentinel" in a sentinel.conf.
+// SentinelDirective describes a "sentinel <name> ..." line in sentinel.conf.
 type Sub struct {
 	Name   string
-	Args   int  // how many values it has at least
-	Master bool // the first one is the name of a master
+	Args   int  // minimum number of arguments
+	Master bool // the first argument is a master name
 	Why    *Reason
 }
 
-// FindSub returns the setting with this name, in any case.
+// FindSentinel returns the Sentinel directive with the given name, ignoring case.
 func FindSub(name string) (*Sub, bool) {
-	i := slices.IndexFunc(subs, func(s Sub) bool { return strings.EqualFold(s.Name, name) })
+	i := slices.IndexFunc(sentinelDirectives, func(s Sub) bool { return strings.EqualFold(s.Name, name) })
 	if i < 0 {
 		return nil, false
 	}
-	return &subs[i], true
+	return &sentinelDirectives[i], true
 }
 
-var subs = []Sub{
+var sentinelDirectives = []Sub{
 	{Name: "monitor", Args: 4, Master: true},
 	{Name: "announce-ip", Args: 1},
 	{Name: "announce-port", Args: 1},
 	{Name: "resolve-hostnames", Args: 1},
 	{Name: "announce-hostnames", Args: 1},
 
-	{Name: "down-after-milliseconds", Args: 2, Master: true, Why: reported},
-	{Name: "failover-timeout", Args: 2, Master: true, Why: reported},
-	{Name: "parallel-syncs", Args: 2, Master: true, Why: reported},
+	{Name: "down-after-milliseconds", Args: 2, Master: true, Why: reportedOnly},
+	{Name: "failover-timeout", Args: 2, Master: true, Why: reportedOnly},
+	{Name: "parallel-syncs", Args: 2, Master: true, Why: reportedOnly},
 
 	{Name: "auth-pass", Args: 2, Master: true, Why: noLogin},
 	{Name: "auth-user", Args: 2, Master: true, Why: noLogin},
 	{Name: "sentinel-user", Args: 1, Why: noLogin},
 	{Name: "sentinel-pass", Args: 1, Why: noLogin},
 
-	{Name: "myid", Args: 1, Why: itsNotes},
-	{Name: "current-epoch", Args: 1, Why: itsNotes},
-	{Name: "config-epoch", Args: 2, Master: true, Why: itsNotes},
-	{Name: "leader-epoch", Args: 2, Master: true, Why: itsNotes},
-	{Name: "known-replica", Args: 3, Master: true, Why: itsNotes},
-	{Name: "known-slave", Args: 3, Master: true, Why: itsNotes},
-	{Name: "known-sentinel", Args: 3, Master: true, Why: itsNotes},
+	{Name: "myid", Args: 1, Why: sentinelState},
+	{Name: "current-epoch", Args: 1, Why: sentinelState},
+	{Name: "config-epoch", Args: 2, Master: true, Why: sentinelState},
+	{Name: "leader-epoch", Args: 2, Master: true, Why: sentinelState},
+	{Name: "known-replica", Args: 3, Master: true, Why: sentinelState},
+	{Name: "known-slave", Args: 3, Master: true, Why: sentinelState},
+	{Name: "known-sentinel", Args: 3, Master: true, Why: sentinelState},
 
 	{Name: "deny-scripts-reconfig", Args: 1, Why: noScripts},
-	{Name: "notification-script", Args: 2, Master: true, Why: noPrograms},
-	{Name: "client-reconfig-script", Args: 2, Master: true, Why: noPrograms},
-	{Name: "rename-command", Args: 3, Master: true, Why: inside},
-	{Name: "master-reboot-down-after-period", Args: 2, Master: true, Why: inside},
-	{Name: "primary-reboot-down-after-period", Args: 2, Master: true, Why: inside},
+	{Name: "notification-script", Args: 2, Master: true, Why: noHooks},
+	{Name: "client-reconfig-script", Args: 2, Master: true, Why: noHooks},
+	{Name: "rename-command", Args: 3, Master: true, Why: raftMonitoring},
+	{Name: "master-reboot-down-after-period", Args: 2, Master: true, Why: raftMonitoring},
+	{Name: "primary-reboot-down-after-period", Args: 2, Master: true, Why: raftMonitoring},
 }
 
-// Reasons of settings of a sentinel.conf.
+// Reasons why Sentinel directives have no effect.
 var (
-	reported   = &Reason{Exceeded, "SENTINEL MASTER reports them; election-timeout decides when a new master is elected"}
-	noLogin    = &Reason{Meaningless, "the nodes know each other by cluster-secret, and need no user of their own"}
-	itsNotes   = &Reason{Meaningless, "they are Sentinel's notes of other machines; the cluster keeps its own"}
-	noScripts  = &Reason{Exceeded, "SENTINEL SET never changes scripts"}
-	noPrograms = &Reason{NotYet, "the node starts no programs; subscribe to the events of the Sentinel port instead"}
-	inside     = &Reason{Meaningless, "the nodes watch each other through Raft, without commands"}
+	reportedOnly   = &Reason{Exceeded, "SENTINEL MASTER reports these values, but election-timeout controls when a new master is elected"}
+	noLogin        = &Reason{Meaningless, "nodes authenticate each other with cluster-secret and need no user account"}
+	sentinelState  = &Reason{Meaningless, "this is state saved by Sentinel; the cluster maintains its own"}
+	noScripts      = &Reason{Exceeded, "SENTINEL SET never changes scripts"}
+	noHooks        = &Reason{NotYet, "Holdfast does not run external scripts; subscribe to events on the Sentinel port instead"}
+	raftMonitoring = &Reason{Meaningless, "nodes monitor each other through Raft rather than with Redis commands"}
 )

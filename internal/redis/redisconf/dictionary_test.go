@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// Each directive has one entry, and a reason and a syntax unless Holdfast has it, too.
+// Each directive is listed once, and has a reason and a syntax unless Holdfast implements it.
 func TestDictionaryIsComplete(t *testing.T) {
 	seen := map[string]bool{}
 	for d := range redisconf.All() {
@@ -18,16 +18,16 @@ func TestDictionaryIsComplete(t *testing.T) {
 			seen[name] = true
 		}
 		if served := d.Fate() == redisconf.Served; served != (d.Takes == "") {
-			t.Errorf("%s: its syntax is %q", d.Name, d.Takes)
+			t.Errorf("%s: unexpected syntax %q", d.Name, d.Takes)
 		}
 		if d.Fate() == redisconf.Served && (d.Default != "" || d.Holds) {
-			t.Errorf("%s: package config has its default", d.Name)
+			t.Errorf("%s: the default belongs in package config", d.Name)
 		}
 		if found, ok := redisconf.Find(strings.ToUpper(d.Name)); !ok || found != d {
-			t.Errorf("%s is not found", d.Name)
+			t.Errorf("%s not found", d.Name)
 		}
 	}
-	for _, s := range redisconf.Subs() {
+	for _, s := range redisconf.SentinelDirectives() {
 		if found, ok := redisconf.FindSub(strings.ToUpper(s.Name)); !ok || found.Name != s.Name || s.Args == 0 {
 			t.Errorf("sentinel %s: got %+v", s.Name, found)
 		}

@@ -1,5 +1,5 @@
-// Package redisconf knows the configuration files of Redis, Valkey and Sentinel: their grammar, and
-// every directive of Redis 6 to 8 and Valkey 7 to 9 with what becomes of it here. Names, defaults
-// and grammar are those of redis.io/docs/management/config and of CONFIG GET. The package opens no
-// file by itself, and does not know how a node uses a value.
+// Package redisconf parses Redis, Valkey and Sentinel configuration files, and lists every
+// directive of Redis 6 to 8 and Valkey 7 to 9 along with how Holdfast handles it. Names, defaults
+// and grammar follow redis.io/docs/management/config and CONFIG GET. The package performs no I/O
+// itself and does not interpret values.
 package redisconf

@@ -1,4 +1,4 @@
 package redisconf
 
-// Subs returns all settings of a sentinel.conf.
-func Subs() []Sub { return subs }
+// SentinelDirectives returns all sentinel.conf directives.
+func SentinelDirectives() []Sub { return sentinelDirectives }

@@ -7,51 +7,53 @@ import (
 	"strings"
 )
 
-// Line is one setting of a file: a name and its values.
+// Line is a directive and its arguments, as read from a configuration file.
 type Line struct {
 	File   string
-	Number int      // from 1
-	Words  []string // the name first, in lower case
-	Err    error    // why the line cannot be read; then it may lack words
+	Number int      // 1-based
+	Words  []string // the lower-case directive name, followed by its arguments
+	Err    error    // parse or include error; if set, Args may be incomplete
 }
 
-// Place is where the line stands, for messages.
+// Location returns "file:line" for use in messages.
 func (l Line) Place() string { return fmt.Sprintf("%s:%d", l.File, l.Number) }
 
-// Files reads files. Tests give their own functions.
+// Files provides the file system access needed to read configuration files.
 type Files struct {
 	Read func(path string) ([]byte, error)
-	// Glob is like filepath.Glob, in alphabetical order. With nil an include has no wildcards.
+	// Glob is like filepath.Glob and returns sorted paths. If it is nil, include does not expand
+	// wildcards.
 	Glob func(pattern string) ([]string, error)
 }
 
-// Limits of a file and of those that it includes.
+// Limits on a configuration file and its includes.
 const (
-	maxDepth = 16       // files that include each other
-	maxFiles = 512      // all together, one that is included twice counted twice
-	maxBytes = 16 << 20 // all together
+	maxDepth = 16       // include nesting depth
+	maxFiles = 512      // total files read; a file included twice counts twice
+	maxBytes = 16 << 20 // total size of all files
 )
 
-// Errors about include.
+// Include errors.
 var (
-	errDepth   = fmt.Errorf("include: at most %d files may include each other", maxDepth)
-	errFiles   = fmt.Errorf("include: at most %d files", maxFiles)
-	errBytes   = fmt.Errorf("the files have more than %d bytes", maxBytes)
-	errInclude = errors.New("include: a path is needed")
+	errDepth   = fmt.Errorf("include: nested more than %d levels deep", maxDepth)
+	errFiles   = fmt.Errorf("include: more than %d files", maxFiles)
+	errBytes   = fmt.Errorf("config files exceed %d bytes in total", maxBytes)
+	errInclude = errors.New("include: expected exactly one path")
 )
 
-// Lines returns the settings of a file in their order, with those of included files at the place of
-// the include. The error is about the file itself. No error contains a value.
+// Lines returns the directives of a file in order, with includes expanded in place. The returned
+// error concerns the file itself; other errors are in Line.Err. Errors never contain directive
+// values.
 func (f Files) Lines(path string) ([]Line, error) {
 	r := reader{files: f}
-	if err := r.file(path, 1); err != nil {
+	if err := r.readFile(path, 1); err != nil {
 		return nil, err
 	}
 	return r.lines, nil
 }
 
-// Include returns the settings of the files that an include outside any file names. The pattern may
-// contain wildcards, and is relative to dir unless that is empty.
+// Include returns the directives for an include that appears outside any file. The pattern may
+// contain wildcards, and is relative to dir unless dir is empty.
 func (f Files) Include(pattern, dir string) ([]Line, error) {
 	r := reader{files: f, dir: dir}
 	if err := r.include([]string{pattern}, 0); err != nil {
@@ -60,17 +62,17 @@ func (f Files) Include(pattern, dir string) ([]Line, error) {
 	return r.lines, nil
 }
 
-// reader collects lines.
+// reader accumulates the lines of a file and its includes.
 type reader struct {
 	files Files
 	lines []Line
-	count int    // files so far
-	bytes int    // of all files
-	dir   string // relative paths begin here: Redis goes to dir when it reads the directive
+	count int    // files read so far
+	bytes int    // bytes read so far
+	dir   string // base for relative paths; Redis changes directory as soon as it reads "dir"
 }
 
-// file reads a file and those that it includes.
-func (r *reader) file(path string, depth int) error {
+// readFile reads a file and its includes.
+func (r *reader) readFile(path string, depth int) error {
 	if r.count++; r.count > maxFiles {
 		return errFiles
 	}
@@ -85,9 +87,9 @@ func (r *reader) file(path string, depth int) error {
 	for line := range strings.Lines(string(text)) {
 		number++
 		if number == 1 {
-			line = strings.TrimPrefix(line, "\ufeff") // some editors begin a file with it
+			line = strings.TrimPrefix(line, "\ufeff") // some editors write a byte order mark
 		}
-		if line = strings.Trim(line, blanks); line == "" || line[0] == '#' {
+		if line = strings.Trim(line, whitespace); line == "" || line[0] == '#' {
 			continue
 		}
 		at := Line{File: path, Number: number}
@@ -103,26 +105,26 @@ func (r *reader) file(path string, depth int) error {
 	return nil
 }
 
-// add keeps a line. An include without an error has done its work.
+// add records a line. Successful includes are dropped because they have already been expanded.
 func (r *reader) add(line Line) {
 	if line.Err == nil && line.Words[0] == "include" {
 		return
 	}
 	if line.Err == nil && line.Words[0] == "dir" && len(line.Words) == 2 {
-		r.dir = below(r.dir, line.Words[1])
+		r.dir = resolvePath(r.dir, line.Words[1])
 	}
 	r.lines = append(r.lines, line)
 }
 
-// include reads the files that a line names.
-func (r *reader) include(words []string, depth int) error {
+// include reads the files matched by an include directive.
+func (r *reader) include(args []string, depth int) error {
 	switch {
-	case len(words) != 1 || words[0] == "":
+	case len(args) != 1 || args[0] == "":
 		return errInclude
 	case depth == maxDepth:
 		return errDepth
 	}
-	pattern := below(r.dir, words[0])
+	pattern := resolvePath(r.dir, args[0])
 	paths := []string{pattern}
 	if r.files.Glob != nil && strings.ContainsAny(pattern, "*?[") {
 		var err error
@@ -131,15 +133,15 @@ func (r *reader) include(words []string, depth int) error {
 		}
 	}
 	for _, path := range paths {
-		if err := r.file(path, depth+1); err != nil {
+		if err := r.readFile(path, depth+1); err != nil {
 			return fmt.Errorf("include: %w", err)
 		}
 	}
 	return nil
 }
 
-// below is a path that may be relative to a directory.
-func below(dir, path string) string {
+// resolvePath joins a relative path to dir.
+func resolvePath(dir, path string) string {
 	if dir == "" || filepath.IsAbs(path) {
 		return path
 	}

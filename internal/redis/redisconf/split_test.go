@@ -9,31 +9,30 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// Any words come back from the line that Join makes, and a line that can be split keeps its words
-// when it is written again.
-func FuzzWords(f *testing.F) {
+// Arguments survive a round trip through Join and Split, as does any line that Split accepts.
+func FuzzSplitJoin(f *testing.F) {
 	for _, seed := range []string{"", "a b", `a "b c" 'd\'e'`, `"\x41\n"`, "#x", `#\`, `a"`, "\\", `save ""`, "\ufeffport 1\r", "user x on >p\xff"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		words := strings.Split(text, "|")
-		if got, err := redisconf.Split(redisconf.Join(words...)); err != nil || !slices.Equal(got, words) {
-			t.Fatalf("%q came back as %q, %v from %s", words, got, err, redisconf.Join(words...))
+		args := strings.Split(text, "|")
+		if got, err := redisconf.Split(redisconf.Join(args...)); err != nil || !slices.Equal(got, args) {
+			t.Fatalf("%q round-tripped to %q, %v from %s", args, got, err, redisconf.Join(args...))
 		}
-		words, err := redisconf.Split(text)
+		args, err := redisconf.Split(text)
 		if err != nil {
 			if !errors.Is(err, redisconf.ErrQuotes) {
 				t.Fatal(err)
 			}
 			return
 		}
-		if again, err := redisconf.Split(redisconf.Join(words...)); err != nil || !slices.Equal(again, words) {
-			t.Fatalf("%q became %q, %v", words, again, err)
+		if again, err := redisconf.Split(redisconf.Join(args...)); err != nil || !slices.Equal(again, args) {
+			t.Fatalf("%q round-tripped to %q, %v", args, again, err)
 		}
 	})
 }
 
-// No file makes the reader panic, and each line has a place and a name or an error.
+// The reader never panics, and every line has a location and either a name or an error.
 func FuzzLines(f *testing.F) {
 	f.Add("port 1\ninclude self\ndir /x\ninclude *\n\"")
 	f.Add("\ufeffSENTINEL monitor a b 1 2\r\n")
