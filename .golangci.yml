@@ -48,7 +48,7 @@ linters:
       analyze-types: true
       forbid:
         - pattern: ^time\.(Now|Since|Until)$
-          msg: take a clock.Clock, or the instant as an argument
+          msg: accept a clock.Clock or the current time as an argument
         - pattern: ^time\.Sleep$
           msg: wait for an event or a condition with a deadline
         - pattern: ^fmt\.Print(f|ln)?$

@@ -1,10 +1,10 @@
 # syntax=docker/dockerfile:1
 
-# The image holds one static binary. It runs as uid 65532 and keeps everything in
-# /data. Build it with "make docker", or, from an already built bin/holdfast and
-# without any base image, with "make docker-packed".
+# The image contains a single static binary. It runs as uid 65532 and stores its data in /data.
+# Build it from source with "make docker", or from a prebuilt bin/holdfast, which needs no base
+# image, with "make docker-packed".
 
-# BASE has Go of the version in go.mod, or a newer one.
+# BASE must provide the Go version in go.mod or newer.
 ARG BASE=golang:1.26
 
 FROM ${BASE} AS build
@@ -15,7 +15,7 @@ COPY . .
 ARG VERSION=dev
 RUN CGO_ENABLED=0 go build -trimpath -ldflags "-X main.version=${VERSION}" -o /out/holdfast ./cmd/holdfast
 
-# Everything but the binary.
+# Everything except the binary.
 FROM scratch AS frame
 COPY --chown=65532:65532 deploy/image/ /
 ENV HOLDFAST_DIR=/data

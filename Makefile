@@ -4,8 +4,8 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-# As for a release: so what "vet" has compiled is in the programs that tests start. Only the race detector
-# needs cgo.
+# Match the release build, so that the binaries started by tests reuse the build cache from "vet".
+# Only the race detector needs cgo.
 export CGO_ENABLED := 0
 
 GO ?= go
@@ -13,10 +13,10 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 BUILD := $(GO) build -trimpath -ldflags "-X main.version=$(VERSION)"
 TOOL := $(GO) tool -modfile=tools/go.mod
 
-# Packages without real processes; integration has targets of its own.
+# Unit test packages; integration tests have separate targets.
 UNIT = $$($(GO) list ./... | grep -v '/integration')
-# In these packages one goroutine does most of the work. The race detector finds nothing there, and
-# takes ten times as long. Where others work, too, only the long tests are left out (testkit.NoRace).
+# These packages are mostly single-threaded, so the race detector finds nothing and is ten times
+# slower. Packages with some concurrency skip only their long tests (testkit.NoRace).
 SERIAL = collection|command|resp|script|tracking
 PLAIN = $$($(GO) list ./... | grep -E '(holdfast|redis|internal)/($(SERIAL)|lua|raftfsm|store)$$')
 RACED = $$($(GO) list ./... | grep -vE '/integration|(redis|internal)/($(SERIAL))$$')
@@ -46,73 +46,73 @@ BENCHCOUNT ?= 6
 
 ##@ Run
 
-help: ## this list
+help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} \
 		/^##@ / {printf "\n%s\n", substr($$0, 5)} \
 		/^[a-z-]+:.*## / {printf "  %-15s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
 
-build: ## bin/holdfast, the static release binary
+build: ## build the static release binary, bin/holdfast
 	$(BUILD) -o bin/holdfast ./cmd/holdfast
 
-build-faults: ## bin/holdfast-faults, with hooks for fault tests
+build-faults: ## build bin/holdfast-faults, with fault injection hooks
 	$(BUILD) -tags faults -o bin/holdfast-faults ./cmd/holdfast
 
-up: build ## three nodes on this machine (OFFSET= moves their ports)
+up: build ## start a local three-node cluster (OFFSET= shifts the ports)
 	@OFFSET=$(OFFSET) deploy/local.sh up
 
-down: ## stop the three nodes; their data stays in run/
+down: ## stop the local cluster, keeping its data in run/
 	@deploy/local.sh down
 
-status: ## show the state of the three nodes
+status: ## show the status of the local cluster
 	@deploy/local.sh status
 
-docker: ## the container image, built from source (BUILDER= for another program than docker)
+docker: ## build the container image from source (BUILDER= replaces "docker build")
 	$(BUILDER) --target release --build-arg VERSION=$(VERSION) -t holdfast:$(VERSION) .
 
-docker-packed: build ## the container image from bin/holdfast, without any base image
+docker-packed: build ## build the container image from bin/holdfast, without a base image
 	$(BUILDER) --target packed -t holdfast:$(VERSION) .
 
-packages: build ## deb, rpm and apk packages and their checksums, in bin/
+packages: build ## build deb, rpm and apk packages and their checksums, in bin/
 	@rm -f bin/*.deb bin/*.rpm bin/*.apk
 	deploy/packages/build.sh bin/holdfast $(VERSION) bin
 	cd bin && sha256sum *.deb *.rpm *.apk > SHA256SUMS
 
 ##@ Test
 
-test: deps ## everything; installs what the tests need
+test: deps ## install test dependencies and run all tests
 	$(GO) vet ./...
 	$(GO) vet -tags faults,level2 ./...
-	CGO_ENABLED=1 $(GO) test -race -pgo=off -short -p 4 -timeout 20m $(RACED) # more packages than processors: many wait for elections
+	CGO_ENABLED=1 $(GO) test -race -pgo=off -short -p 4 -timeout 20m $(RACED) # more packages than CPUs, because many tests wait for elections
 	$(GO) test -short $(PLAIN)
-	$(GO) test -short -run 'NewAddress|AnyStep|BigEntries' ./internal/consensus/cluster # skipped above: raft has a race there, processes are started, or much is copied
-	$(GO) test -tags level2 -run Level ./raftfsm # raising the apply level needs a second one
-	$(GO) test -count=1 -run Redis ./internal/redis/lua ./internal/redis/acl # random scripts and rules, beside redis-server
-	$(MAKE) --no-print-directory fuzz FUZZTIME=1000x GUIDED= # a count: the fuzzer sometimes fails when a time ends
+	$(GO) test -short -run 'NewAddress|AnyStep|BigEntries' ./internal/consensus/cluster # skipped under -race: they hit a race in raft, start processes, or copy a lot of data
+	$(GO) test -tags level2 -run Level ./raftfsm # raising the apply level needs a second level
+	$(GO) test -count=1 -run Redis ./internal/redis/lua ./internal/redis/acl # compare random scripts and rules against redis-server
+	$(MAKE) --no-print-directory fuzz FUZZTIME=1000x GUIDED= # use a count, because the fuzzer can fail spuriously at a time limit
 	$(WITH_BINARY) $(INTEGRATION) -timeout 40m ./integration/...
 
-test-full: deps ## everything in its long form, for two hours alone on a machine (FULLFUZZ= inputs for each fuzz target, 30000x)
+test-full: deps ## run all tests in long mode; takes two hours on an idle machine (FULLFUZZ= inputs per fuzz target, 30000x)
 	$(WITH_BINARY) HOLDFAST_FULL=1 $(GO) test -count=1 -p 1 -parallel 8 -timeout 4h -v ./integration/...
-	$(GO) test -timeout 60m $(UNIT) # with what the race detector skips: it measures, or starts processes
+	$(GO) test -timeout 60m $(UNIT) # includes tests skipped under -race, which take measurements or start processes
 	$(MAKE) --no-print-directory fuzz FUZZTIME=$(FULLFUZZ)
 	CGO_ENABLED=1 $(GO) test -race -pgo=off -timeout 60m $(RACED)
 
-deps: ## install what the tests need (Debian packages, Node modules)
+deps: ## install test dependencies (Debian packages, Node modules)
 	@deploy/test-deps.sh
 
-check: fmt-check vet lint arch unit docs-check tidy-check ## what a commit must pass, in two minutes
+check: fmt-check vet lint arch unit docs-check tidy-check ## run the checks required for a commit (two minutes)
 
-unit: ## tests without real processes, short forms
+unit: ## run the unit tests in short mode
 	$(GO) test -short $(UNIT)
 
-race: ## the same under the race detector, without packages in which it finds nothing
+race: ## run the unit tests with the race detector, except single-threaded packages
 	CGO_ENABLED=1 $(GO) test -race -pgo=off -short -timeout 20m $(RACED)
 
-cover: ## statement coverage of the unit tests, in cover.html
+cover: ## write unit test coverage to cover.html
 	$(GO) test -short -coverprofile=cover.out -coverpkg=./... $(UNIT)
 	$(GO) tool cover -func=cover.out | tail -1
 	$(GO) tool cover -html=cover.out -o cover.html
 
-fuzz: ## every fuzz target for FUZZTIME= (10s). GUIDED= compiles nothing anew, and finds less
+fuzz: ## run each fuzz target for FUZZTIME= (10s); an empty GUIDED= skips the instrumented build but finds less
 	@tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; kept=$$($(GO) env GOCACHE)/fuzz; \
 	for dir in $$(grep -rl --include='*_test.go' --exclude-dir=node_modules '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
 		$(GO) test -c $(GUIDED) -o "$$tmp/test" $$dir; \
@@ -123,35 +123,35 @@ fuzz: ## every fuzz target for FUZZTIME= (10s). GUIDED= compiles nothing anew, a
 		done; \
 	done
 
-integration: deps ## tests with real processes; AREA=failover runs one package of integration/
+integration: deps ## run the integration tests; AREA=failover selects one package
 	$(WITH_BINARY) $(INTEGRATION) -timeout 30m -v $(addprefix ./integration/,$(AREA))
 
-chaos: deps ## the long form of the failover tests, repeated until DURATION= (10m) has passed
+chaos: deps ## repeat the long failover tests for DURATION= (10m)
 	@$(WITH_BINARY) end=$$(( $$(date +%s) + $$(deploy/seconds.sh $(DURATION)) )); \
 	while [ $$(date +%s) -lt $$end ]; do \
 		HOLDFAST_FULL=1 $(INTEGRATION) -timeout 2h -v ./integration/failover; \
 	done
 
-##@ Measure
+##@ Performance
 
-bench: ## Go benchmarks, then Holdfast beside Redis
+bench: ## run the Go benchmarks, then compare Holdfast with Redis
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(UNIT)
 	$(GO) run ./integration/bench
 
-bench-compare: ## Go benchmarks of REF= (HEAD) against the working tree
+bench-compare: ## compare the Go benchmarks of REF= (HEAD) with the working tree
 	@dir=$$(mktemp -d); trap 'git worktree remove --force "$$dir/ref"; rm -rf "$$dir"' EXIT; \
 	git worktree add --detach --quiet "$$dir/ref" $(REF); \
 	(cd "$$dir/ref" && $(GO) test -run '^$$' -bench '$(BENCH)' -benchmem -count $(BENCHCOUNT) $(UNIT)) > "$$dir/old.txt"; \
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem -count $(BENCHCOUNT) $(UNIT) > "$$dir/new.txt"; \
 	$(TOOL) benchstat "$$dir/old.txt" "$$dir/new.txt"
 
-profile: ## record cmd/holdfast/default.pgo, by which the compiler optimizes, under the load of "make bench"
+profile: ## record cmd/holdfast/default.pgo for profile-guided optimization, using the "make bench" workload
 	@dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; \
 	$(GO) build -trimpath -tags profile -o "$$dir/holdfast" ./cmd/holdfast; \
 	PROFILES=$$dir $(GO) run ./integration/bench -binary "$$dir/holdfast" -systems holdfast -rounds 1 -keys 20000 -duration 5s; \
 	$(GO) tool pprof -proto -output cmd/holdfast/default.pgo "$$dir"/*.pprof
 
-##@ Keep in order
+##@ Maintenance
 
 fmt: ## format the code
 	$(TOOL) golangci-lint fmt ./...
@@ -159,17 +159,17 @@ fmt: ## format the code
 fmt-check: ## fail if the code is not formatted
 	@out=$$($(TOOL) golangci-lint fmt --diff ./...); if [ -n "$$out" ]; then echo "$$out"; echo 'run "make fmt"'; exit 1; fi
 
-vet: ## go vet, with and without fault hooks
+vet: ## run go vet, with and without fault hooks
 	$(GO) vet ./...
 	$(GO) vet -tags faults,level2 ./...
 
-lint: ## golangci-lint, pinned in tools/go.mod
+lint: ## run golangci-lint, pinned in tools/go.mod
 	$(TOOL) golangci-lint run ./...
 
-arch: ## the import graph and the rules of the deterministic core
+arch: ## check the import graph and the determinism rules
 	$(GO) test ./internal/archtest
 
-docs: ## write the generated documents again
+docs: ## regenerate the generated documents
 	@for dir in $(DOCUMENTED); do (set -x; $(GO) test -count=1 -run 'Document(Is|$$)' "$$dir" -rewrite); done
 
 docs-check: ## fail if a generated document is stale
@@ -178,13 +178,13 @@ docs-check: ## fail if a generated document is stale
 tidy-check: ## fail if go.mod is not tidy
 	$(GO) mod tidy -diff
 
-vuln: ## known vulnerabilities in what we use (asks vuln.go.dev)
+vuln: ## check dependencies for known vulnerabilities (queries vuln.go.dev)
 	$(TOOL) govulncheck ./...
 
-hooks: ## install checks that run before each commit
+hooks: ## install the pre-commit hook
 	git config core.hooksPath .githooks
 
-clean: ## remove what was built; data in run/ stays
+clean: ## remove build artifacts, keeping the data in run/
 	rm -rf bin cover.out cover.html
 
 .PHONY: help build build-faults up down status docker docker-packed packages test test-full deps check unit race cover fuzz \

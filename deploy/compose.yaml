@@ -1,13 +1,13 @@
-# Three nodes on one machine, each with its own volume. In production use three machines:
-# if this one fails, all nodes do.
+# A three-node cluster on one host, with a volume per node. Use three hosts in production,
+# because a single host is a single point of failure.
 #
 #   export HOLDFAST_CLUSTER_SECRET=$(openssl rand -hex 24)
-#   export HOLDFAST_REQUIREPASS=...        # of the data port
+#   export HOLDFAST_REQUIREPASS=...        # password for the data port
 #   docker compose -f deploy/compose.yaml up -d
 #
-# Applications in the network "holdfast" use the Sentinel addresses n1:26379, n2:26379 and
-# n3:26379 with the master name "mymaster". The nodes have fixed addresses, because some
-# clients refuse a master whose address is not the one that the Sentinel port gave them.
+# Applications on the "holdfast" network use the Sentinel addresses n1:26379, n2:26379 and
+# n3:26379 with the master name "mymaster". The nodes have static IP addresses, because some
+# clients reject a master whose address differs from the one that Sentinel reported.
 name: holdfast
 
 x-node: &node
@@ -22,8 +22,8 @@ x-node: &node
 
 x-environment: &environment
   HOLDFAST_PEERS: n1=172.30.63.11:16379,n2=172.30.63.12:16379,n3=172.30.63.13:16379
-  HOLDFAST_CLUSTER_SECRET: ${HOLDFAST_CLUSTER_SECRET:?make one with "openssl rand -hex 24"}
-  HOLDFAST_REQUIREPASS: ${HOLDFAST_REQUIREPASS:?choose the password of the data port}
+  HOLDFAST_CLUSTER_SECRET: ${HOLDFAST_CLUSTER_SECRET:?generate one with "openssl rand -hex 24"}
+  HOLDFAST_REQUIREPASS: ${HOLDFAST_REQUIREPASS:?set a password for the data port}
   HOLDFAST_SENTINEL_REQUIREPASS: ${HOLDFAST_SENTINEL_REQUIREPASS:-}
 
 services:

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Starts and stops three nodes on this machine. Their data, logs, process ids and common secret are in
-# run/. OFFSET is added to all ports.
+# Starts and stops a local three-node cluster. Data, logs, PID files and the cluster secret are
+# stored in run/. OFFSET is added to all ports.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -8,11 +8,11 @@ run=$PWD/run
 bin=$PWD/bin/holdfast
 wait_seconds=30
 
-# port N BASE prints the port of node N; node 1 has BASE.
+# port N BASE prints the port of node N; node 1 uses BASE.
 port() { echo $(($2 + $1 - 1 + $(offset))); }
 offset() { if [ -f "$run/offset" ]; then cat "$run/offset"; else echo "${OFFSET:-0}"; fi; }
 
-# pid N prints the process id of node N if it runs.
+# pid N prints the PID of node N if it is running.
 pid() {
 	local id
 	id=$(cat "$run/n$1.pid" 2>/dev/null) || return 1
@@ -20,11 +20,11 @@ pid() {
 	echo "$id"
 }
 
-# taken PORT succeeds if something listens on the port.
-taken() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+# in_use PORT succeeds if a process is listening on the port.
+in_use() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-# page PORT PATH succeeds if the page answers 200.
-page() {
+# http_ok PORT PATH succeeds if a GET request returns status 200.
+http_ok() {
 	local status
 	exec 3<>"/dev/tcp/127.0.0.1/$1" || return 1
 	printf 'GET %s HTTP/1.0\r\n\r\n' "$2" >&3
@@ -37,8 +37,8 @@ start() {
 	local n=$1 peers=
 	pid "$n" >/dev/null && return
 	for base in 6379 26379 16379 9121; do
-		if taken "$(port "$n" "$base")"; then
-			echo "Port $(port "$n" "$base") is in use. Stop what listens there, or move all ports: make up OFFSET=1000" >&2
+		if in_use "$(port "$n" "$base")"; then
+			echo "Port $(port "$n" "$base") is in use. Stop the process that uses it, or shift all ports: make up OFFSET=1000" >&2
 			exit 1
 		fi
 	done
@@ -50,7 +50,7 @@ start() {
 		--peers "${peers%,}" </dev/null >>"$run/n$n.log" 2>&1 &
 	local id=$!
 	echo "$id" >"$run/n$n.pid"
-	until pid "$n" >/dev/null; do # the process is still the shell, setsid or nohup
+	until pid "$n" >/dev/null; do # wait for setsid and nohup to exec the binary
 		kill -0 "$id" 2>/dev/null || break
 		sleep 0.01
 	done
@@ -58,9 +58,9 @@ start() {
 
 ready() {
 	local n=$1 end=$((SECONDS + wait_seconds))
-	until page "$(port "$n" 9121)" /readyz; do
+	until http_ok "$(port "$n" 9121)" /readyz; do
 		if ! pid "$n" >/dev/null; then
-			echo "Node n$n ended. The end of run/n$n.log:" >&2
+			echo "Node n$n exited. Last lines of run/n$n.log:" >&2
 			tail -5 "$run/n$n.log" >&2
 			exit 1
 		fi
@@ -82,11 +82,11 @@ up() {
 	fi
 	for n in 1 2 3; do start "$n"; done
 	for n in 1 2 3; do ready "$n"; done
-	for _ in {1..50}; do if [ -n "$(master)" ]; then break; fi; sleep 0.1; done # on a busy machine there may be another election
+	for _ in {1..50}; do if [ -n "$(master)" ]; then break; fi; sleep 0.1; done # a busy machine may trigger another election
 	status
 	cat <<-TEXT
 
-	Three nodes are running. Data, logs and process ids are in run/; "make down" stops them.
+	Three nodes are running. Data, logs and PID files are in run/; "make down" stops them.
 
 	  redis-cli -p $(port 1 26379) SENTINEL GET-MASTER-ADDR-BY-NAME mymaster
 	  redis-cli -p $(master_port) SET greeting hello
@@ -95,15 +95,15 @@ up() {
 	  new Redis({ name: 'mymaster', sentinels: [
 	    { host: '127.0.0.1', port: $(port 1 26379) }, { host: '127.0.0.1', port: $(port 2 26379) }, { host: '127.0.0.1', port: $(port 3 26379) } ] })
 
-	Kill the master and watch another take over:  kill -9 \$(cat run/$(master_id).pid); make status
+	Kill the master and watch the failover:  kill -9 \$(cat run/$(master_id).pid); make status
 	TEXT
 }
 
-# master prints the number of the master, or nothing.
+# master prints the master's node number, if there is a master.
 master() {
 	local n
 	for n in 1 2 3; do
-		if pid "$n" >/dev/null && page "$(port "$n" 9121)" /leader; then
+		if pid "$n" >/dev/null && http_ok "$(port "$n" 9121)" /leader; then
 			echo "$n"
 			return
 		fi
@@ -118,7 +118,7 @@ status() {
 	for n in 1 2 3; do
 		if ! pid "$n" >/dev/null; then
 			echo "n$n  not running"
-		elif ! page "$(port "$n" 9121)" /readyz; then
+		elif ! http_ok "$(port "$n" 9121)" /readyz; then
 			echo "n$n  not ready    port $(port "$n" 6379)  process $(pid "$n")"
 		elif [ "$n" = "$m" ]; then
 			echo "n$n  master       port $(port "$n" 6379)  Sentinel $(port "$n" 26379)  metrics $(port "$n" 9121)  process $(pid "$n")"
@@ -136,7 +136,7 @@ down() {
 	for n in 1 2 3; do
 		while id=$(pid "$n"); do
 			if [ $SECONDS -ge $end ]; then
-				echo "Node n$n does not end; killing it."
+				echo "Node n$n did not exit; killing it."
 				kill -9 "$id"
 			fi
 			sleep 0.1

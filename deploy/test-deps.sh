@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Installs missing programs for the tests: the real Redis to compare with, strace, tools for networks
-# and disks, client libraries, Go modules.
+# Installs missing test dependencies: Redis (the reference for comparisons), strace, network and
+# disk tools, client libraries, and Go modules.
 set -euo pipefail
-PATH=$PATH:/usr/sbin:/sbin # where Debian has ip, nft and mkfs for root only
+PATH=$PATH:/usr/sbin:/sbin # ip, nft and mkfs are only on root's PATH in Debian
 cd "$(dirname "$0")/.."
-known=7.0 # the version of Redis with which the tests compare
+known=7.0 # the Redis version that the tests compare against
 
 lacks() { ! command -v "$1" >/dev/null; }
 
-# look sets need to the missing Debian packages. It fails if there are none.
-look() {
+# find_missing sets need to the missing Debian packages and succeeds if there are any.
+find_missing() {
 	need=()
 	lacks redis-server && need+=(redis-server)
 	lacks redis-cli && need+=(redis-tools)
@@ -17,10 +17,10 @@ look() {
 	lacks openssl && need+=(openssl)
 	lacks strace && need+=(strace)
 	lacks gcc && need+=(gcc libc6-dev) # for the race detector
-	lacks ip && need+=(iproute2)       # for tests with their own network
+	lacks ip && need+=(iproute2)       # for tests that use network namespaces
 	lacks nft && need+=(nftables)
 	lacks mkfs.ext4 && need+=(e2fsprogs)
-	lacks buildah && need+=(buildah)   # builds container images without an engine
+	lacks buildah && need+=(buildah)   # builds container images without a daemon
 	lacks haproxy && need+=(haproxy)
 	lacks promtool && need+=(prometheus)
 	lacks node && need+=(nodejs)
@@ -46,8 +46,8 @@ look() {
 	[ ${#need[@]} -gt 0 ]
 }
 
-# retry runs a command until it succeeds, at most five times: networks and mirrors may fail, and a new
-# machine may still be installing updates.
+# retry runs a command up to five times until it succeeds, because networks and mirrors are
+# unreliable and a new machine may still be installing updates.
 retry() {
 	local n
 	for n in 1 2 3 4; do
@@ -58,7 +58,7 @@ retry() {
 	"$@" </dev/null
 }
 
-# apt runs apt-get without questions. It keeps changed settings and waits for other package managers.
+# apt runs apt-get non-interactively, keeping modified config files and waiting for the dpkg lock.
 apt() {
 	local sudo=()
 	[ "$(id -u)" -eq 0 ] || sudo=(sudo)
@@ -66,23 +66,23 @@ apt() {
 		-o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold "$@"
 }
 
-if look; then
+if find_missing; then
 	if lacks apt-get; then
-		echo "The tests need: ${need[*]} (Debian's names). Install them and try again." >&2
+		echo "The tests need: ${need[*]} (Debian package names). Install them and try again." >&2
 		exit 1
 	fi
 	echo "installing ${need[*]}"
-	retry apt update || echo "The lists of packages may be old." >&2
-	retry apt install -y --no-install-recommends "${need[@]}" || true # look reports missing packages
-	if look; then
-		echo "The tests still need: ${need[*]} (Debian's names). They could not be installed." >&2
+	retry apt update || echo "The package lists may be out of date." >&2
+	retry apt install -y --no-install-recommends "${need[@]}" || true # find_missing reports missing packages
+	if find_missing; then
+		echo "The tests still need: ${need[*]} (Debian package names). They could not be installed." >&2
 		exit 1
 	fi
 fi
 
 version=$(redis-server --version)
 if [[ $version != *" v=$known."* ]]; then
-	echo "The tests compare with Redis $known. Some replies of this version will differ: $version" >&2
+	echo "The tests expect Redis $known. Some replies will differ with the installed version: $version" >&2
 fi
 
 for lock in integration/*/*/package-lock.json; do
@@ -92,6 +92,6 @@ for lock in integration/*/*/package-lock.json; do
 	(cd "$dir" && retry npm ci --prefer-offline --fetch-retries=5 --no-audit --no-fund)
 done
 
-retry go mod download # also what only the list of modules names: a test builds the image offline
-retry go tool -modfile=tools/packages.mod nfpm --version >/dev/null # builds it
-retry go -C integration/sessions/go list -deps ./... >/dev/null # downloads what the programs are built from
+retry go mod download # all modules, because a test builds the image offline
+retry go tool -modfile=tools/packages.mod nfpm --version >/dev/null # builds nfpm
+retry go -C integration/sessions/go list -deps ./... >/dev/null # downloads the test applications' dependencies

@@ -1,29 +1,30 @@
-# Alarms for the metrics that agent.json collects. Each names its section of docs/runbook.md.
+# Alarms for the metrics that agent.json collects. Descriptions name the relevant section of
+# docs/runbook.md in parentheses.
 #
 #   aws cloudformation deploy --stack-name holdfast-alarms --template-file alarms.yaml \
 #     --parameter-overrides Topic=arn:aws:sns:…
 AWSTemplateFormatVersion: "2010-09-09"
-Description: Alarms for a cluster of Holdfast
+Description: Alarms for a Holdfast cluster
 
 Parameters:
   Topic:
     Type: String
-    Description: The ARN of the SNS topic that gets the alarms
+    Description: ARN of the SNS topic to notify
   Cluster:
     Type: String
     Default: holdfast
-    Description: The name of the job in prometheus.yaml
+    Description: Job name in prometheus.yaml
   Processors:
     Type: Number
     Default: 2
-    Description: Processors of the smallest node
+    Description: Number of CPUs on the smallest node
 
-# The agent sends what a counter has grown by since the last scrape, which was 30 s ago.
+# The agent reports counters as the increase since the previous scrape, 30 s earlier.
 Resources:
   NoMaster:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: Nobody can read or write (No master)
+      AlarmDescription: Reads and writes are unavailable (No master)
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -39,7 +40,7 @@ Resources:
   NoSpareNode:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: If one more node fails, nobody can read or write (A node is down)
+      AlarmDescription: One more node failure will cause a loss of quorum (A node is down)
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:
@@ -64,7 +65,7 @@ Resources:
   WritesRefused:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: Too little disk space is left (The disk fills)
+      AlarmDescription: Writes are rejected because disk space is low (The disk fills)
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -80,7 +81,7 @@ Resources:
   DataRefused:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: Clients get OOM (Memory is short)
+      AlarmDescription: Writes are rejected with OOM (Memory is short)
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -96,7 +97,7 @@ Resources:
   DiskLow:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: A node has too little disk space (The disk fills)
+      AlarmDescription: A node is low on disk space (The disk fills)
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -112,7 +113,7 @@ Resources:
   DigestsDiffer:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: The nodes have different data (Digests differ)
+      AlarmDescription: Data has diverged between nodes (Digests differ)
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Namespace: Holdfast
@@ -128,7 +129,7 @@ Resources:
   Memory:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: A node uses 80 % of its machine's memory (Memory is short)
+      AlarmDescription: A node uses more than 80% of system memory (Memory is short)
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:
@@ -153,7 +154,7 @@ Resources:
   Processor:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: A node uses 80 % of its processors
+      AlarmDescription: A node's CPU usage is above 80%
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:
@@ -178,7 +179,7 @@ Resources:
   Connections:
     Type: AWS::CloudWatch::Alarm
     Properties:
-      AlarmDescription: A node will soon refuse connections (Clients cannot connect)
+      AlarmDescription: A node is close to maxclients (Clients cannot connect)
       AlarmActions: [!Ref Topic]
       OKActions: [!Ref Topic]
       Metrics:

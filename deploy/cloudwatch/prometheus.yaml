@@ -1,5 +1,5 @@
-# What the CloudWatch agent scrapes. Install it on each node with this file and agent.json, both in
-# /opt/aws/amazon-cloudwatch-agent/etc/. All nodes of a cluster have the same job name.
+# Scrape configuration for the CloudWatch agent. Install the agent on each node, with this file and
+# agent.json in /opt/aws/amazon-cloudwatch-agent/etc/. Use one job name for all nodes of a cluster.
 global:
   scrape_interval: 30s
 scrape_configs:

@@ -1,7 +1,7 @@
-# The same as holdfast.yaml, with settings, for Helm. Make the secret first, as that file says.
+# A configurable Helm chart for holdfast.yaml. Create the secret first, as described in that file.
 #
 #   helm install holdfast deploy/kubernetes --set image=registry.example/holdfast:1.0
 apiVersion: v2
 name: holdfast
-description: Store for the sessions of web applications
+description: Session store for web applications
 version: 1.0.0

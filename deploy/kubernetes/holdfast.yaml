@@ -1,4 +1,4 @@
-# Three nodes of Holdfast, each with a volume of its own, on three machines of a Kubernetes cluster.
+# A three-node Holdfast cluster, spread over three Kubernetes hosts, with a volume per pod.
 #
 #   kubectl create secret generic holdfast \
 #     --from-literal=HOLDFAST_CLUSTER_SECRET=$(openssl rand -hex 24) \
@@ -6,7 +6,7 @@
 #   kubectl apply -f deploy/kubernetes/holdfast.yaml
 #
 # Applications use the Sentinel address holdfast-sentinel:26379 with the master name "mymaster".
-# "make docker" builds the image. Put it into a registry, and write its name below.
+# Build the image with "make docker", push it to a registry, and set its name below.
 
 apiVersion: v1
 kind: Service
@@ -14,8 +14,8 @@ metadata:
   name: holdfast
   labels: {app: holdfast}
 spec:
-  # The nodes find each other by the names that this service gives them. They need them before they
-  # are ready: none is until a majority has met.
+  # The nodes find each other through this service's DNS names. The names must resolve before the
+  # pods are ready, because readiness requires a quorum.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: holdfast}
@@ -25,7 +25,7 @@ spec:
     - {name: raft, port: 16379}
     - {name: metrics, port: 9121}
 ---
-# Any node that is ready tells clients who the master is.
+# Any ready node can report the master's address to clients.
 apiVersion: v1
 kind: Service
 metadata:
@@ -36,7 +36,7 @@ spec:
   ports:
     - {name: sentinel, port: 26379}
 ---
-# Machines are emptied one at a time.
+# Allow only one pod to be drained at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -54,8 +54,8 @@ metadata:
 spec:
   serviceName: holdfast
   replicas: 3
-  # All nodes start at once. One after the other would never begin: the first one is not ready
-  # without the second.
+  # Start all pods in parallel. An ordered start would deadlock, because the first pod cannot
+  # become ready without the second.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: holdfast}
@@ -63,7 +63,7 @@ spec:
     metadata:
       labels: {app: holdfast}
     spec:
-      terminationGracePeriodSeconds: 30 # a master hands over first, which takes a moment
+      terminationGracePeriodSeconds: 30 # leaves time for the master to hand over
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -72,7 +72,7 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      # Each node on a machine of its own. Remove this to try it on a single machine.
+      # Run each pod on a different host. Remove this to test on a single host.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -85,7 +85,7 @@ spec:
           args:
             - --node-id=$(POD_NAME)
             - --peers=holdfast-0=holdfast-0.holdfast:16379,holdfast-1=holdfast-1.holdfast:16379,holdfast-2=holdfast-2.holdfast:16379
-            # Clients get the address of the pod, which is another one after each start.
+            # Advertise the pod's IP address, which changes on every restart.
             - --replica-announce-ip=$(POD_IP)
             - --sentinel-announce-ip=$(POD_IP)
           env:
@@ -100,7 +100,7 @@ spec:
             - {name: sentinel, containerPort: 26379}
             - {name: raft, containerPort: 16379}
             - {name: metrics, containerPort: 9121}
-          livenessProbe: # the process runs; a missing majority is no reason for a restart
+          livenessProbe: # checks only the process; losing quorum must not cause a restart
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 4
@@ -109,7 +109,7 @@ spec:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 4
-          resources: # the node stays below the limit: it refuses data when it comes near it
+          resources: # the node rejects new data as it approaches the memory limit
             requests: {cpu: "1", memory: 2Gi}
             limits: {memory: 2Gi}
           securityContext:

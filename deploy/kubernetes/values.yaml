@@ -1,9 +1,9 @@
-# What replaces the same settings of holdfast.yaml. Empty values replace nothing.
+# Overrides for holdfast.yaml. Empty values keep the defaults.
 image: ""
-# Further directives, for example [--maxmemory=1gb]
+# Additional directives, for example [--maxmemory=1gb]
 args: []
-# Of each node, for example {limits: {memory: 4Gi}, requests: {cpu: 2, memory: 4Gi}}
+# Resources per pod, for example {limits: {memory: 4Gi}, requests: {cpu: 2, memory: 4Gi}}
 resources: {}
-# Of the volume of each node
+# Size and storage class of each pod's volume
 storage: ""
 storageClass: ""

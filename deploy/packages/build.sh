@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Makes packages of a binary of Holdfast. KIND is deb, rpm or apk; without it all are made.
+# Packages a Holdfast binary. KIND is deb, rpm or apk; the default is all three.
 #
-#   deploy/packages/build.sh BINARY VERSION FOLDER [KIND …]
+#   deploy/packages/build.sh BINARY VERSION DIR [KIND …]
 set -euo pipefail
-binary=$(realpath "$1") folder=$(realpath "$3") kinds=("${@:4}")
+binary=$(realpath "$1") dir=$(realpath "$3") kinds=("${@:4}")
 [ $# -gt 3 ] || kinds=(deb rpm apk)
 cd "$(dirname "$0")/../.."
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 
-# A version begins with a number. A build without a tag has the name of its commit.
+# Package versions must start with a number, but untagged builds are named after their commit.
 VERSION=${2#v}
 [[ $VERSION =~ ^[0-9]+\.[0-9]+ ]] || VERSION=0.0.0+$VERSION
 ARCH=$(go env GOARCH)
@@ -23,7 +23,7 @@ done
 	cat <<-'PAGE'
 		.TH HOLDFAST 8
 		.SH NAME
-		holdfast \- store for the sessions of web applications
+		holdfast \- session store for web applications
 		.SH DESCRIPTION
 		.nf
 	PAGE
@@ -33,10 +33,10 @@ done
 		.SH FILES
 		/etc/holdfast/holdfast.conf, /etc/holdfast/secrets, /var/lib/holdfast
 		.SH SEE ALSO
-		The documents in /usr/share/doc/holdfast
+		Documentation in /usr/share/doc/holdfast
 	PAGE
 } | gzip -9n >"$stage/holdfast.8.gz"
 
 for kind in "${kinds[@]}"; do
-	go tool -modfile=tools/packages.mod nfpm package --config deploy/packages/nfpm.yaml --packager "$kind" --target "$folder"
+	go tool -modfile=tools/packages.mod nfpm package --config deploy/packages/nfpm.yaml --packager "$kind" --target "$dir"
 done

@@ -1,4 +1,4 @@
-# What the packages contain. build.sh sets the variables.
+# Package contents. build.sh sets the variables.
 name: holdfast
 arch: ${ARCH}
 version: ${VERSION}
@@ -6,9 +6,9 @@ section: database
 priority: optional
 maintainer: The Holdfast authors <holdfast@localhost>
 description: |
-  Store for the sessions of web applications.
-  Replaces three Redis servers and three Sentinels with three copies of one program.
-  After the installation edit /etc/holdfast/holdfast.conf and start the service.
+  Session store for web applications.
+  Replaces three Redis servers and three Sentinels with three instances of one binary.
+  After installing, edit /etc/holdfast/holdfast.conf and start the service.
 license: BSD-3-Clause
 
 contents:

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Starts nothing: a new node needs its settings first, and nodes are upgraded one after the other.
+# Does not start the service: new nodes must be configured first, and upgrades go one node at a time.
 set -e
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the user of the service.
+# Creates the service user.
 set -e
 id holdfast >/dev/null 2>&1 && exit
 if command -v useradd >/dev/null; then

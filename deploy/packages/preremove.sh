@@ -1,5 +1,5 @@
 #!/bin/sh
-# Stops the service when the package is removed, but not for an upgrade. The data stay.
+# Stops the service on removal, but not on upgrade. The data is kept.
 set -e
 case "${1:-remove}" in
 remove | 0)

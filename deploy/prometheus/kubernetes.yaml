@@ -1,4 +1,4 @@
-# The part of Prometheus's configuration for the nodes of ../kubernetes, in all namespaces.
+# Prometheus configuration snippet for pods deployed from ../kubernetes, in any namespace.
 rule_files: [rules.yaml]
 
 scrape_configs:
@@ -8,6 +8,6 @@ scrape_configs:
         selectors: [{role: pod, label: app=holdfast}]
     relabel_configs:
       - {source_labels: [__meta_kubernetes_pod_container_port_name], regex: metrics, action: keep}
-      # Each namespace is a cluster, and so a job of its own.
+      # Each namespace holds one cluster, so it gets its own job name.
       - {source_labels: [__meta_kubernetes_namespace], target_label: job, replacement: holdfast-$1}
       - {source_labels: [__meta_kubernetes_pod_name], target_label: instance}

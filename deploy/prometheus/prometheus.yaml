@@ -1,5 +1,5 @@
-# The part of Prometheus's configuration for one cluster. For another one add a job whose name also
-# begins with "holdfast".
+# Prometheus configuration snippet for one cluster. For each additional cluster, add a job whose
+# name also starts with "holdfast".
 rule_files: [rules.yaml]
 
 scrape_configs:

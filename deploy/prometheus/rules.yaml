@@ -1,13 +1,13 @@
-# Alerts for Holdfast. The label "runbook" of each names its section of docs/runbook.md.
+# Holdfast alerts. Each "runbook" annotation links to a section of docs/runbook.md.
 #
-# Each cluster is one job of Prometheus, and its name begins with "holdfast": see prometheus.yaml.
-# The metrics of a dead node are gone, so rules ask the nodes that answer.
+# Each cluster is one Prometheus job whose name starts with "holdfast"; see prometheus.yaml.
+# A dead node exports no metrics, so the rules rely on those of the remaining nodes.
 #
-# To try a change: promtool test rules deploy/prometheus/rules_test.yaml
+# To test a change: promtool test rules deploy/prometheus/rules_test.yaml
 groups:
   - name: holdfast
     rules:
-      # Clients are refused, or will be after the next failure.
+      # Availability
       - alert: HoldfastNoMaster
         expr: |
           count by (job) (up{job=~"holdfast.*"}) unless max by (job) (holdfast_leader == 1)
@@ -15,7 +15,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: No node is master, or none answers. Nobody can read or write.
+          summary: The cluster has no reachable master. Reads and writes are unavailable.
           runbook: docs/runbook.md#no-master
       - alert: HoldfastNoSpareNode
         expr: |
@@ -24,27 +24,27 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: If one more node fails, nobody can read or write.
+          summary: One more node failure will cause a loss of quorum.
           runbook: docs/runbook.md#a-node-is-down
       - alert: HoldfastNodeDown
         expr: max by (job, peer) (holdfast_peer_contact) == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.peer }} answers no other node."
+          summary: "{{ $labels.peer }} is unreachable from all other nodes."
           runbook: docs/runbook.md#a-node-is-down
       - alert: HoldfastNodeNotScraped
         expr: max by (job) (holdfast_voters_reached) > count by (job) (redis_up)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A node serves, but Prometheus does not get its metrics. Check its targets.
+          summary: A running node is not being scraped. Check the Prometheus targets.
           runbook: docs/runbook.md#a-node-is-down
       - alert: HoldfastMasterChanges
         expr: max by (job) (changes(holdfast_raft_term[1h])) > 4
         labels: {severity: warning}
         annotations:
-          summary: The master has changed {{ $value }} times within an hour.
+          summary: The master has changed {{ $value }} times in the last hour.
           runbook: docs/runbook.md#the-master-changes-without-a-reason
 
       - alert: HoldfastStandbyBehind
@@ -52,7 +52,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The standby lacks writes of more than a minute. They would be lost with the first cluster.
+          summary: The standby is more than a minute behind. Those writes will be lost if the primary cluster fails.
           runbook: docs/runbook.md#the-other-data-centre
 
       # Disks
@@ -60,27 +60,27 @@ groups:
         expr: holdfast_writes_refused == 1
         labels: {severity: critical}
         annotations:
-          summary: Clients get MISCONF for writes, because too little disk space is left.
+          summary: Writes are rejected with MISCONF because disk space is low.
           runbook: docs/runbook.md#the-disk-fills
       - alert: HoldfastDiskLow
         expr: holdfast_disk_low == 1 or holdfast_disk_reserve == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has too little disk space."
+          summary: "{{ $labels.instance }} is low on disk space."
           runbook: docs/runbook.md#the-disk-fills
       - alert: HoldfastDiskFills
         expr: predict_linear(holdfast_disk_free_bytes[6h], 24 * 3600) < 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: The disk of {{ $labels.instance }} will be full within a day.
+          summary: The disk on {{ $labels.instance }} will be full within a day.
           runbook: docs/runbook.md#the-disk-fills
       - alert: HoldfastSnapshotsFail
         expr: increase(holdfast_snapshot_errors_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot make snapshots, so its log grows."
+          summary: "{{ $labels.instance }} is failing to take snapshots, so its log keeps growing."
           runbook: docs/runbook.md#the-disk-fills
       - alert: HoldfastBackupLate
         expr: holdfast_backup_age_seconds > 600
@@ -92,20 +92,20 @@ groups:
         expr: holdfast_backup_gap_seconds > 0
         labels: {severity: warning}
         annotations:
-          summary: "The backups lack {{ $value | humanizeDuration }}: no second of that can be restored."
+          summary: "The backups have a gap of {{ $value | humanizeDuration }}. Point-in-time recovery is not possible within it."
           runbook: docs/runbook.md#no-backup-can-be-saved
       - alert: HoldfastSlowDisk
         expr: holdfast_fsync_p999_seconds > holdfast_election_timeout_seconds / 4
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The disk of {{ $labels.instance }} is so slow that the master may change.
+          summary: The disk on {{ $labels.instance }} is slow enough to cause a failover.
           runbook: docs/runbook.md#the-master-changes-without-a-reason
       - alert: HoldfastDiskHangs
         expr: holdfast_log_append_outstanding_seconds > 1
         labels: {severity: critical}
         annotations:
-          summary: The disk of {{ $labels.instance }} does not answer.
+          summary: The disk on {{ $labels.instance }} is not responding.
           runbook: docs/runbook.md#the-master-changes-without-a-reason
 
       # Memory and clients
@@ -113,7 +113,7 @@ groups:
         expr: holdfast_data_refused == 1
         labels: {severity: critical}
         annotations:
-          summary: Clients get OOM for commands that add data.
+          summary: Commands that add data are rejected with OOM.
           runbook: docs/runbook.md#memory-is-short
       - alert: HoldfastMemoryShort
         expr: |
@@ -122,13 +122,13 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} comes near a limit of its memory."
+          summary: "{{ $labels.instance }} is approaching a memory limit."
           runbook: docs/runbook.md#memory-is-short
       - alert: HoldfastEvictions
         expr: max by (job) (increase(redis_evicted_keys_total[5m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: Keys are removed because memory is short. Users may be logged out.
+          summary: Keys are being evicted because memory is low. Users may be logged out.
           runbook: docs/runbook.md#memory-is-short
       - alert: HoldfastSessionsVanished
         expr: |
@@ -137,14 +137,14 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: More than half of the keys have gone within a quarter of an hour.
+          summary: More than half of the keys have disappeared in the last 15 minutes.
           runbook: docs/runbook.md#keys-have-vanished
       - alert: HoldfastManyClients
         expr: redis_connected_clients / redis_max_clients > 0.8
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} will soon refuse connections."
+          summary: "{{ $labels.instance }} is close to maxclients and will soon reject connections."
           runbook: docs/runbook.md#clients-cannot-connect
       - alert: HoldfastScriptAborted
         expr: increase(holdfast_script_time_aborts_total[10m]) > 0 or increase(holdfast_script_memory_aborts_total[10m]) > 0
@@ -153,44 +153,44 @@ groups:
           summary: A script exceeded its limit on {{ $labels.instance }} and was rolled back.
           runbook: docs/runbook.md#script-aborted
 
-      # Damage, and what leads to it
+      # Data integrity, clocks and certificates
       - alert: HoldfastDigestsDiffer
         expr: max by (job) (holdfast_digest_differs) == 1
         labels: {severity: critical}
         annotations:
-          summary: The nodes have different data. Memory or the state of one is damaged.
+          summary: Data has diverged between nodes. One node has faulty memory or corrupt state.
           runbook: docs/runbook.md#digests-differ
       - alert: HoldfastDefect
         expr: holdfast_apply_panics_total > 0 or holdfast_client_panics_total > 0
         labels: {severity: warning}
         annotations:
-          summary: A command has met a defect on {{ $labels.instance }}. Report it with the log.
+          summary: A command panicked on {{ $labels.instance }}. Report this bug and attach the log.
           runbook: docs/runbook.md#a-command-has-met-a-defect
       - alert: HoldfastClockWrong
         expr: abs(holdfast_clock_skew_seconds) > 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The clock of {{ $labels.instance }} is off by {{ $value }} s.
+          summary: The clock on {{ $labels.instance }} is off by {{ $value }} s.
           runbook: docs/runbook.md#a-clock-is-wrong
       - alert: HoldfastClocksDisagree
         expr: max by (job) (holdfast_clock_agreement) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: No majority of the clocks agrees.
+          summary: There is no majority of nodes whose clocks agree.
           runbook: docs/runbook.md#a-clock-is-wrong
       - alert: HoldfastClusterTimeJumped
         expr: max by (job) (increase(holdfast_clock_steps_total[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: Most clocks differed from cluster time by more than a second. It follows them.
+          summary: Cluster time was stepped because it differed from most node clocks by more than a second.
           runbook: docs/runbook.md#a-clock-is-wrong
       - alert: HoldfastCertificateEnds
         expr: holdfast_certificate_expiry_seconds < 14 * 24 * 3600
         labels: {severity: warning}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
+          summary: "A certificate on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook: docs/runbook.md#a-certificate-ends
 
       # Network and settings
@@ -198,7 +198,7 @@ groups:
         expr: increase(holdfast_raft_entries_lost_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: The network between the nodes loses large packets.
+          summary: The network between the nodes is dropping large packets.
           runbook: docs/runbook.md#the-network-loses-large-packets
       - alert: HoldfastReplicaBehind
         expr: |
@@ -207,26 +207,26 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.peer }} does not keep up with the master."
+          summary: "{{ $labels.peer }} is falling behind the master."
           runbook: docs/runbook.md#a-replica-is-behind
       - alert: HoldfastNoLease
         expr: holdfast_lease_off{reason!~"read-mode|not-master"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Reads are slower than they could be. The reason is \"{{ $labels.reason }}\"."
+          summary: "Lease reads are disabled, so reads are slower. The reason is \"{{ $labels.reason }}\"."
           runbook: docs/runbook.md#the-lease-is-off
       - alert: HoldfastSettingsDiffer
         expr: holdfast_settings_differ == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The nodes have different settings. Clients may fail when the master changes.
+          summary: The nodes have different settings. Clients may fail after a failover.
           runbook: docs/runbook.md#settings-differ
       - alert: HoldfastVersionsDiffer
         expr: count by (job) (count by (job, holdfast_version) (redis_instance_info)) > 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: The nodes run different releases for more than an hour.
+          summary: The nodes have been running different versions for more than an hour.
           runbook: docs/runbook.md#upgrade

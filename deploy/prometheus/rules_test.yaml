@@ -1,12 +1,12 @@
-# Tests of rules.yaml. Run them with "promtool test rules rules_test.yaml".
+# Tests for rules.yaml. Run them with "promtool test rules rules_test.yaml".
 rule_files: [rules.yaml]
 evaluation_interval: 1m
 
 tests:
-  - name: On an ordinary day no alert fires.
+  - name: No alert fires during normal operation.
     interval: 1m
     input_series:
-      # A node is restarted, and the master changes for that.
+      # A node restart causes a failover.
       - {series: 'up{job="holdfast", instance="a"}', values: '1x60 0 1x60'}
       - {series: 'up{job="holdfast", instance="b"}', values: '1x121'}
       - {series: 'up{job="holdfast", instance="c"}', values: '1x121'}
@@ -19,17 +19,17 @@ tests:
       - {series: 'holdfast_raft_term{job="holdfast", instance="b"}', values: '7x60 8x61'}
       - {series: 'holdfast_voters{job="holdfast", instance="b"}', values: '3x121'}
       - {series: 'holdfast_voters_reached{job="holdfast", instance="b"}', values: '3x59 2 3x61'}
-      # c is cut off from a, and b reaches both.
+      # c is partitioned from a, but b reaches both.
       - {series: 'holdfast_peer_contact{job="holdfast", instance="a", peer="c"}', values: '0x121'}
       - {series: 'holdfast_peer_contact{job="holdfast", instance="b", peer="c"}', values: '1x121'}
       - {series: 'holdfast_peer_contact{job="holdfast", instance="b", peer="a"}', values: '1x59 0 1x61'}
-      # The log grows, and is cut after each snapshot.
+      # The log grows and is truncated after each snapshot.
       - {series: 'holdfast_disk_free_bytes{job="holdfast", instance="b"}', values: '9e9-5e7x10 9e9-5e7x10 9e9-5e7x10 9e9-5e7x10 9e9-5e7x10 9e9-5e7x10 9e9-5e7x10 9e9-5e7x10 9e9-5e7x10 9e9-5e7x10 9e9-5e7x10'}
       - {series: 'holdfast_disk_low{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'holdfast_disk_reserve{job="holdfast", instance="b"}', values: '1x121'}
       - {series: 'holdfast_writes_refused{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'holdfast_snapshot_errors_total{job="holdfast", instance="b"}', values: '1x121'}
-      # Saving a large state takes minutes.
+      # Backing up a large dataset takes minutes.
       - {series: 'holdfast_backup_age_seconds{job="holdfast", instance="a"}', values: '9x59 stale'}
       - {series: 'holdfast_backup_age_seconds{job="holdfast", instance="b"}', values: '_x61 0+60x5 9x54'}
       - {series: 'holdfast_fsync_p999_seconds{job="holdfast", instance="b"}', values: '0.02x121'}
@@ -40,7 +40,7 @@ tests:
       - {series: 'redis_memory_used_dataset_bytes{job="holdfast", instance="b"}', values: '5e8x121'}
       - {series: 'redis_memory_max_bytes{job="holdfast", instance="b"}', values: '0x121'}
       - {series: 'redis_evicted_keys_total{job="holdfast", instance="b"}', values: '0x121'}
-      # A third of the sessions ends within minutes, and a node that starts has none yet.
+      # A third of the sessions expire within minutes, and a starting node has none yet.
       - {series: 'redis_db_keys{job="holdfast", instance="b", db="db0"}', values: '9000x60 6000x60'}
       - {series: 'redis_db_keys{job="holdfast", instance="a", db="db0"}', values: '9000x60 0 6000x59'}
       - {series: 'redis_connected_clients{job="holdfast", instance="b"}', values: '7000x121'}
@@ -64,7 +64,7 @@ tests:
       - {series: 'redis_instance_info{job="holdfast", instance="a", holdfast_version="1.2"}', values: '_x30 1x90'}
       - {series: 'redis_instance_info{job="holdfast", instance="b", holdfast_version="1.1"}', values: '1x60 stale'}
       - {series: 'redis_instance_info{job="holdfast", instance="b", holdfast_version="1.2"}', values: '_x60 1x60'}
-      # The cluster that this one follows has an election.
+      # The primary cluster of this standby holds an election.
       - {series: 'holdfast_standby_behind_seconds{job="holdfast", instance="b"}', values: '-1x10 1x50 70 1x60'}
     alert_rule_test:
       - {eval_time: 62m, alertname: HoldfastNoMaster, exp_alerts: []}
@@ -141,7 +141,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
-              summary: "No node is master, or none answers. Nobody can read or write."
+              summary: "The cluster has no reachable master. Reads and writes are unavailable."
               runbook: docs/runbook.md#no-master
 
   - name: All nodes are dead.
@@ -155,7 +155,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
-              summary: "No node is master, or none answers. Nobody can read or write."
+              summary: "The cluster has no reachable master. Reads and writes are unavailable."
               runbook: docs/runbook.md#no-master
 
   - name: Prometheus has no targets.
@@ -166,7 +166,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: "No node is master, or none answers. Nobody can read or write."
+              summary: "The cluster has no reachable master. Reads and writes are unavailable."
               runbook: docs/runbook.md#no-master
 
   - name: One of three nodes is dead.
@@ -180,10 +180,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
-              summary: "If one more node fails, nobody can read or write."
+              summary: "One more node failure will cause a loss of quorum."
               runbook: docs/runbook.md#a-node-is-down
 
-  - name: The nodes that answer do not reach n3.
+  - name: The remaining nodes cannot reach n3.
     interval: 1m
     input_series:
       - {series: 'holdfast_peer_contact{job="holdfast", instance="a", peer="n3"}', values: '0x9'}
@@ -194,10 +194,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, peer: n3}
             exp_annotations:
-              summary: "n3 answers no other node."
+              summary: "n3 is unreachable from all other nodes."
               runbook: docs/runbook.md#a-node-is-down
 
-  - name: A node is missing among the targets.
+  - name: A node is missing from the scrape targets.
     interval: 1m
     input_series:
       - {series: 'holdfast_voters_reached{job="holdfast", instance="b"}', values: '3x9'}
@@ -209,10 +209,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "A node serves, but Prometheus does not get its metrics. Check its targets."
+              summary: "A running node is not being scraped. Check the Prometheus targets."
               runbook: docs/runbook.md#a-node-is-down
 
-  - name: There are elections again and again.
+  - name: Elections happen repeatedly.
     interval: 1m
     input_series:
       - {series: 'holdfast_raft_term{job="holdfast", instance="b"}', values: '1 2 2 3 3 4 4 5 5 6'}
@@ -222,10 +222,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "The master has changed 5 times within an hour."
+              summary: "The master has changed 5 times in the last hour."
               runbook: docs/runbook.md#the-master-changes-without-a-reason
 
-  - name: A standby has lost the cluster that it follows.
+  - name: A standby has lost contact with the primary cluster.
     interval: 1m
     input_series:
       - {series: 'holdfast_standby_behind_seconds{job="holdfast", instance="a"}', values: '1 1+60x5'}
@@ -236,10 +236,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "The standby lacks writes of more than a minute. They would be lost with the first cluster."
+              summary: "The standby is more than a minute behind. Those writes will be lost if the primary cluster fails."
               runbook: docs/runbook.md#the-other-data-centre
 
-  - name: The master refuses writes.
+  - name: The master rejects writes.
     interval: 1m
     input_series:
       - {series: 'holdfast_writes_refused{job="holdfast", instance="b"}', values: '0 1'}
@@ -249,10 +249,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
-              summary: "Clients get MISCONF for writes, because too little disk space is left."
+              summary: "Writes are rejected with MISCONF because disk space is low."
               runbook: docs/runbook.md#the-disk-fills
 
-  - name: A disk is low.
+  - name: Disk space is low.
     interval: 1m
     input_series:
       - {series: 'holdfast_disk_low{job="holdfast", instance="b"}', values: '1x9'}
@@ -263,10 +263,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
-              summary: "b has too little disk space."
+              summary: "b is low on disk space."
               runbook: docs/runbook.md#the-disk-fills
 
-  - name: A node has given up its reserve.
+  - name: A node has released its disk reserve.
     interval: 1m
     input_series:
       - {series: 'holdfast_disk_low{job="holdfast", instance="b"}', values: '0x9'}
@@ -277,10 +277,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
-              summary: "b has too little disk space."
+              summary: "b is low on disk space."
               runbook: docs/runbook.md#the-disk-fills
 
-  - name: Something writes 1 GB an hour.
+  - name: Disk usage grows by 1 GB per hour.
     interval: 1m
     input_series:
       - {series: 'holdfast_disk_free_bytes{job="holdfast", instance="b"}', values: '2e10-16666666x200'}
@@ -290,7 +290,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "The disk of b will be full within a day."
+              summary: "The disk on b will be full within a day."
               runbook: docs/runbook.md#the-disk-fills
 
   - name: A snapshot fails.
@@ -303,10 +303,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "b cannot make snapshots, so its log grows."
+              summary: "b is failing to take snapshots, so its log keeps growing."
               runbook: docs/runbook.md#the-disk-fills
 
-  - name: The store for backups is down.
+  - name: The backup target is down.
     interval: 1m
     input_series:
       - {series: 'holdfast_backup_age_seconds{job="holdfast", instance="b"}', values: '0+60x20'}
@@ -319,7 +319,7 @@ tests:
               summary: "The last backup is 12m 0s old."
               runbook: docs/runbook.md#no-backup-can-be-saved
 
-  - name: The store for backups was down for longer than the log is kept.
+  - name: The backup target was down for longer than the log retention period.
     interval: 1m
     input_series:
       - {series: 'holdfast_backup_gap_seconds{job="holdfast", instance="b"}', values: '0x5 7200x5'}
@@ -330,10 +330,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "The backups lack 2h 0m 0s: no second of that can be restored."
+              summary: "The backups have a gap of 2h 0m 0s. Point-in-time recovery is not possible within it."
               runbook: docs/runbook.md#no-backup-can-be-saved
 
-  - name: Syncs take a third of the election timeout.
+  - name: An fsync takes a third of the election timeout.
     interval: 1m
     input_series:
       - {series: 'holdfast_fsync_p999_seconds{job="holdfast", instance="b"}', values: '0.08x9'}
@@ -344,10 +344,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "The disk of b is so slow that the master may change."
+              summary: "The disk on b is slow enough to cause a failover."
               runbook: docs/runbook.md#the-master-changes-without-a-reason
 
-  - name: An append has been under way for two seconds.
+  - name: An append has been in flight for two seconds.
     interval: 1m
     input_series:
       - {series: 'holdfast_log_append_outstanding_seconds{job="holdfast", instance="b"}', values: '2'}
@@ -357,10 +357,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
-              summary: "The disk of b does not answer."
+              summary: "The disk on b is not responding."
               runbook: docs/runbook.md#the-master-changes-without-a-reason
 
-  - name: The master refuses data.
+  - name: The master rejects new data.
     interval: 1m
     input_series:
       - {series: 'holdfast_data_refused{job="holdfast", instance="b"}', values: '1'}
@@ -370,10 +370,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
-              summary: "Clients get OOM for commands that add data."
+              summary: "Commands that add data are rejected with OOM."
               runbook: docs/runbook.md#memory-is-short
 
-  - name: A process comes near its limit.
+  - name: A process approaches its memory limit.
     interval: 1m
     input_series:
       - {series: 'holdfast_memory_short{job="holdfast", instance="b"}', values: '1x9'}
@@ -383,10 +383,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "b comes near a limit of its memory."
+              summary: "b is approaching a memory limit."
               runbook: docs/runbook.md#memory-is-short
 
-  - name: The data come near maxmemory.
+  - name: The dataset approaches maxmemory.
     interval: 1m
     input_series:
       - {series: 'redis_memory_used_dataset_bytes{job="holdfast", instance="b"}', values: '95x9'}
@@ -397,7 +397,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "b comes near a limit of its memory."
+              summary: "b is approaching a memory limit."
               runbook: docs/runbook.md#memory-is-short
 
   - name: A key is evicted.
@@ -410,10 +410,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "Keys are removed because memory is short. Users may be logged out."
+              summary: "Keys are being evicted because memory is low. Users may be logged out."
               runbook: docs/runbook.md#memory-is-short
 
-  - name: Somebody sends FLUSHALL.
+  - name: A client sends FLUSHALL.
     interval: 1m
     input_series:
       - {series: 'redis_db_keys{job="holdfast", instance="a", db="db0"}', values: '9000x9 20x5'}
@@ -424,7 +424,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
-              summary: "More than half of the keys have gone within a quarter of an hour."
+              summary: "More than half of the keys have disappeared in the last 15 minutes."
               runbook: docs/runbook.md#keys-have-vanished
 
   - name: Nearly all connections are in use.
@@ -438,10 +438,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "b will soon refuse connections."
+              summary: "b is close to maxclients and will soon reject connections."
               runbook: docs/runbook.md#clients-cannot-connect
 
-  - name: A node has another digest.
+  - name: A node has a different digest.
     interval: 1m
     input_series:
       - {series: 'holdfast_digest_differs{job="holdfast", instance="b"}', values: '1'}
@@ -452,7 +452,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
-              summary: "The nodes have different data. Memory or the state of one is damaged."
+              summary: "Data has diverged between nodes. One node has faulty memory or corrupt state."
               runbook: docs/runbook.md#digests-differ
 
   - name: Scripts exceed the time limit on one node and the memory limit on another.
@@ -484,7 +484,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "A command has met a defect on b. Report it with the log."
+              summary: "A command panicked on b. Report this bug and attach the log."
               runbook: docs/runbook.md#a-command-has-met-a-defect
 
   - name: A clock is slow by two seconds.
@@ -497,7 +497,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "The clock of b is off by 2 s."
+              summary: "The clock on b is off by 2 s."
               runbook: docs/runbook.md#a-clock-is-wrong
 
   - name: All clocks differ.
@@ -511,10 +511,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "No majority of the clocks agrees."
+              summary: "There is no majority of nodes whose clocks agree."
               runbook: docs/runbook.md#a-clock-is-wrong
 
-  - name: Cluster time has followed the clocks.
+  - name: Cluster time was stepped to match the clocks.
     interval: 1m
     input_series:
       - {series: 'holdfast_clock_steps_total{job="holdfast", instance="b"}', values: '0x5 1x4'}
@@ -524,10 +524,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "Most clocks differed from cluster time by more than a second. It follows them."
+              summary: "Cluster time was stepped because it differed from most node clocks by more than a second."
               runbook: docs/runbook.md#a-clock-is-wrong
 
-  - name: A certificate ends in a day.
+  - name: A certificate expires in a day.
     interval: 1m
     input_series:
       - {series: 'holdfast_certificate_expiry_seconds{job="holdfast", instance="b", port="data", certificate="server"}', values: '86400'}
@@ -537,7 +537,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b, port: data, certificate: server}
             exp_annotations:
-              summary: "A certificate of b ends in 1d 0h 0m 0s."
+              summary: "A certificate on b expires in 1d 0h 0m 0s."
               runbook: docs/runbook.md#a-certificate-ends
 
   - name: Entries do not reach a node.
@@ -550,10 +550,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "The network between the nodes loses large packets."
+              summary: "The network between the nodes is dropping large packets."
               runbook: docs/runbook.md#the-network-loses-large-packets
 
-  - name: A replica gets slower than the master.
+  - name: A replica falls behind the master.
     interval: 1m
     input_series:
       - {series: 'holdfast_peer_lag_entries{job="holdfast", instance="b", peer="n3"}', values: '20000+1000x15'}
@@ -564,10 +564,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b, peer: n3}
             exp_annotations:
-              summary: "n3 does not keep up with the master."
+              summary: "n3 is falling behind the master."
               runbook: docs/runbook.md#a-replica-is-behind
 
-  - name: A voter has another election timeout.
+  - name: A voter has a different election timeout.
     interval: 1m
     input_series:
       - {series: 'holdfast_lease_off{job="holdfast", instance="b", reason="voters"}', values: '1x9'}
@@ -577,10 +577,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b, reason: voters}
             exp_annotations:
-              summary: "Reads are slower than they could be. The reason is \"voters\"."
+              summary: "Lease reads are disabled, so reads are slower. The reason is \"voters\"."
               runbook: docs/runbook.md#the-lease-is-off
 
-  - name: A node has another password.
+  - name: A node has a different password.
     interval: 1m
     input_series:
       - {series: 'holdfast_settings_differ{job="holdfast", instance="b"}', values: '1x9'}
@@ -590,10 +590,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
-              summary: "The nodes have different settings. Clients may fail when the master changes."
+              summary: "The nodes have different settings. Clients may fail after a failover."
               runbook: docs/runbook.md#settings-differ
 
-  - name: A node was forgotten by an upgrade.
+  - name: A node was missed during an upgrade.
     interval: 1m
     input_series:
       - {series: 'redis_instance_info{job="holdfast", instance="a", holdfast_version="1.1"}', values: '1x90'}
@@ -604,7 +604,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "The nodes run different releases for more than an hour."
+              summary: "The nodes have been running different versions for more than an hour."
               runbook: docs/runbook.md#upgrade
 
   - name: A script exceeds its memory limit once.

@@ -1,4 +1,4 @@
-{{- /* The objects of holdfast.yaml with the values. */}}
+{{- /* Renders the objects in holdfast.yaml with the chart values applied. */}}
 {{- range splitList "\n---\n" (.Files.Get "holdfast.yaml") }}
 {{- $object := fromYaml . }}
 {{- if eq $object.kind "StatefulSet" }}
