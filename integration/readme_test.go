@@ -165,13 +165,13 @@ func TestREADMESetupServesAnotherHost(t *testing.T) {
 // P8: the setup in deploy/compose.yaml serves applications on another host.
 func TestComposeSetupServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
-	testSetup(t, composeSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
+	testSetup(t, composeSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"driver.sh"}}})
 }
 
 // P8: the setup in deploy/kubernetes serves applications on another host.
 func TestKubernetesSetupServesAnotherHost(t *testing.T) {
 	harness.Parallel(t)
-	testSetup(t, kubernetesSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"story.sh"}}})
+	testSetup(t, kubernetesSetup, []clientlib.Library{{Name: "redis-cli", Dir: "redis-cli", Args: []string{"driver.sh"}}})
 }
 
 func testSetup(t *testing.T, documented func(t testing.TB) setup, libraries []clientlib.Library) {

@@ -21,7 +21,7 @@ var clusterLibraries = []clientlib.Library{
 	// rueidis does not send READONLY to its seed addresses, so those nodes redirect reads to the
 	// master.
 	{Name: "rueidis, cluster", Version: "1.0.79", Dir: "go/rueidis", Args: []string{"cluster"}, ReadsNearest: true},
-	{Name: "ioredis Cluster", Version: "5.11.1", Dir: "node", Args: []string{"cluster-story.js", "ioredis"}},
+	{Name: "ioredis Cluster", Version: "5.11.1", Dir: "node", Args: []string{"cluster-driver.js", "ioredis"}},
 	{Name: "node-redis createCluster", Version: "6.3.1", Dir: "node-redis6", Args: []string{"cluster.js"}},
 	{
 		Name: "redis-py RedisCluster", Version: "4.3.4", Dir: "python", Args: []string{"redis_py_cluster.py"},

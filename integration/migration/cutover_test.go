@@ -18,7 +18,7 @@ import (
 // migratingClients lists the clients that migrate from Redis to the cluster. The short form uses
 // only the first.
 var migratingClients = []clientlib.Library{
-	{Name: "ioredis 5", Dir: "node", Args: []string{"ioredis-story.js", "ioredis"}},
+	{Name: "ioredis 5", Dir: "node", Args: []string{"ioredis-driver.js", "ioredis"}},
 	{Name: "redis-py", Dir: "python", Args: []string{"redis_py.py"}},
 	{Name: "go-redis FailoverClient", Dir: "go/goredis", Args: []string{"failover"}},
 }

@@ -1,5 +1,5 @@
 'use strict';
 
-// The writers' job with node-redis 5.
+// Writer workload for node-redis 5.
 
 require('../node/node-redis')(require('redis'));

@@ -1,20 +1,19 @@
 'use strict';
 
-// The client program for the cluster mode of node-redis 6. The addresses in the environment are those
-// of cluster-client-port.
+// Test driver for node-redis 6 in cluster mode. It expects cluster-client-port addresses.
 
 const { createCluster } = require('redis');
-const { run, settings } = require('../node/story');
+const { run, settings } = require('../node/driver');
 
 async function connect(useReplicas) {
   const client = createCluster({
     rootNodes: settings.sentinels.map((socket) => ({ socket })),
     defaults: { password: settings.password },
     useReplicas,
-    // By default it looks for the next master when it has tried the dead one for 5 s.
+    // By default, the client retries a dead master for 5 s before it refreshes the topology.
     topologyRefreshOnReconnectionAttemptStrategy: 250,
   });
-  client.on('error', () => {}); // it reconnects by itself; commands report their own failures
+  client.on('error', () => {}); // reconnection is automatic; commands report errors
   await client.connect();
   return client;
 }

@@ -1,8 +1,7 @@
 'use strict';
 
-// A web application with login sessions in Holdfast, as any Express application
-// keeps them in Redis: express-session, connect-redis, ioredis in Sentinel mode.
-// Nothing in it knows of Holdfast.
+// A standard Express application that stores login sessions in Holdfast using express-session,
+// connect-redis and ioredis in Sentinel mode. It contains no Holdfast-specific code.
 //
 //   node integration/clients/node/app.js --port 3000
 //   curl -c jar -b jar -X POST 'http://127.0.0.1:3000/login?user=ada'
@@ -18,7 +17,7 @@ const lifetimeSeconds = 1800;
 
 function createClient(options) {
   const redis = new Redis({ sentinels: addresses(options.sentinels), name: options.name, ...security() });
-  redis.on('error', () => {}); // ioredis reconnects by itself; requests report their own failures
+  redis.on('error', () => {}); // reconnection is automatic; requests report errors
   return redis;
 }
 
@@ -43,12 +42,12 @@ function createApp(redis) {
 
   app.use((req, res, next) => (req.session.user ? next() : res.status(401).json({ error: 'logged out' })));
 
-  // Reads the session and lets it live longer.
+  // Reads the session and extends its TTL.
   app.get('/', (req, res) => {
     res.json({ user: req.session.user, visits: req.session.visits });
   });
 
-  // Changes the session; a success says that the change is stored.
+  // Modifies the session. A successful response means that the change was stored.
   app.post('/visit', (req, res, next) => {
     req.session.visits += 1;
     req.session.save((err) => (err ? next(err) : res.json({ user: req.session.user, visits: req.session.visits })));

@@ -1,6 +1,6 @@
 'use strict';
 
-// The writers' job with ioredis. --version 5 or 6.
+// Writer workload for ioredis. Use --version to select version 5 or 6.
 
 const { parse, addresses, report, sentinels } = require('./options');
 const { run } = require('./writers');
@@ -10,7 +10,7 @@ const library = require(options.version === 6 ? 'ioredis6' : 'ioredis');
 const Redis = library.Redis || library.default || library;
 
 const redis = new Redis({ sentinels: addresses(options.sentinels), name: options.name });
-redis.on('error', () => {}); // it reconnects by itself; commands report their own failures
+redis.on('error', () => {}); // reconnection is automatic; commands report errors
 
 run({
   prefix: options.prefix,

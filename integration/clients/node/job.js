@@ -1,25 +1,25 @@
 'use strict';
 
-// Logs users in to the application of app.js, keeps requesting pages for each of
-// them over HTTP with cookies, and watches what they see. One line of JSON per
-// second, and one at the end (after --seconds, or at SIGTERM or SIGINT):
+// Logs users in to the application in app.js, repeatedly requests pages with each user's cookie,
+// and checks the responses. It prints one JSON line per second and a final one on exit (after
+// --seconds, or on SIGTERM or SIGINT):
 //
 //   node integration/clients/node/job.js --seconds 60
 //
-// Kill the master meanwhile: nobody is logged out, and the pages fail for well
-// under two seconds.
-//   loggedOut  pages that did not know their user any more
-//   wrongUser  pages that belonged to somebody else
-//   lostVisits acknowledged changes of a session that later pages did not show
-//   outages    times of more than 100 ms without any page that went well, in ms
+// If the master is killed during the run, no user should be logged out, and requests should fail
+// for well under two seconds. The output includes:
+//   loggedOut  requests whose session was lost
+//   wrongUser  responses that belonged to a different user
+//   lostVisits acknowledged session changes missing from later responses
+//   outages    durations in ms of gaps over 100 ms without a successful request
 
 const http = require('node:http');
 const { createApp, createClient } = require('./app');
 const { parse, report, sentinels } = require('./options');
 
-const noticeable = 100; // ms without a good page that count as an outage
+const outageThreshold = 100; // ms without a successful request
 
-class Watch {
+class Stats {
   constructor() {
     this.pages = 0;
     this.failed = 0;
@@ -32,10 +32,10 @@ class Watch {
     this.lastGood = performance.now();
   }
 
-  // Ends the time without a good page, if there was one.
+  // Records an outage if the last successful request was too long ago.
   mark() {
     const now = performance.now();
-    if (now - this.lastGood > noticeable) this.outages.push(Math.round(now - this.lastGood));
+    if (now - this.lastGood > outageThreshold) this.outages.push(Math.round(now - this.lastGood));
     this.lastGood = now;
     return now;
   }
@@ -60,8 +60,8 @@ class Watch {
 const pause = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
 
 class User {
-  constructor(name, base, agent, watch) {
-    Object.assign(this, { name, base, agent, watch, cookie: '', visits: 0, turn: 0 });
+  constructor(name, base, agent, stats) {
+    Object.assign(this, { name, base, agent, stats, cookie: '', visits: 0, turn: 0 });
   }
 
   request(method, path) {
@@ -82,7 +82,7 @@ class User {
     });
   }
 
-  // The master may be lost during a login, too: its user tries again for a while.
+  // Retries for a few seconds, because the master can also fail during login.
   async logIn() {
     for (let tries = 0; ; tries += 1) {
       const { status } = await this.request('POST', `/login?user=${this.name}`);
@@ -92,37 +92,37 @@ class User {
     }
   }
 
-  // Every third page changes the session.
+  // Every third request modifies the session.
   async visit() {
     this.turn += 1;
     const changing = this.turn % 3 === 0;
     const started = performance.now();
     const { status, page } = await this.request(changing ? 'POST' : 'GET', changing ? '/visit' : '/');
     if (status === 401) {
-      this.watch.loggedOut += 1;
+      this.stats.loggedOut += 1;
     } else if (status !== 200) {
-      this.watch.bad(page.error);
+      this.stats.bad(page.error);
     } else {
-      this.watch.good(started);
+      this.stats.good(started);
       this.check(page, changing);
     }
   }
 
   check(page, changing) {
-    if (page.user !== this.name) this.watch.wrongUser += 1;
-    if (page.visits < this.visits + (changing ? 1 : 0)) this.watch.lostVisits += 1;
+    if (page.user !== this.name) this.stats.wrongUser += 1;
+    if (page.visits < this.visits + (changing ? 1 : 0)) this.stats.lostVisits += 1;
     this.visits = Math.max(this.visits, page.visits);
   }
 }
 
-// Reports whether a user is still logged in. It repeats the request, because an election may make it fail.
+// Reports whether a user is still logged in. It retries because requests can fail during elections.
 async function stillLoggedIn(user) {
   for (let tries = 0; tries < 5; tries += 1) {
     if (tries > 0) await pause(500);
-    const status = await user.request('GET', '/').then((answer) => answer.status, () => 0);
+    const status = await user.request('GET', '/').then((response) => response.status, () => 0);
     if (status === 200) return true;
     if (status === 401) {
-      user.watch.loggedOut += 1;
+      user.stats.loggedOut += 1;
       return false;
     }
   }
@@ -131,7 +131,7 @@ async function stillLoggedIn(user) {
 
 async function keepVisiting(user, every, running) {
   while (running()) {
-    await user.visit().catch((err) => user.watch.bad(err.message));
+    await user.visit().catch((err) => user.stats.bad(err.message));
     await pause(every * (0.5 + Math.random()));
   }
 }
@@ -144,8 +144,8 @@ async function main() {
   const base = `http://127.0.0.1:${server.address().port}`;
   const agent = new http.Agent({ keepAlive: true, maxSockets: options.users });
 
-  const watch = new Watch();
-  const users = Array.from({ length: options.users }, (_, i) => new User(`user${i}`, base, agent, watch));
+  const stats = new Stats();
+  const users = Array.from({ length: options.users }, (_, i) => new User(`user${i}`, base, agent, stats));
   for (const user of users) await user.logIn();
   report('loggedIn', { users: users.length });
 
@@ -154,17 +154,17 @@ async function main() {
   const ended = new Promise((resolve) => { end = resolve; });
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, end);
   if (options.seconds > 0) setTimeout(end, options.seconds * 1000);
-  const ticker = setInterval(() => report('second', watch.totals()), 1000);
-  watch.lastGood = performance.now();
+  const ticker = setInterval(() => report('second', stats.totals()), 1000);
+  stats.lastGood = performance.now();
   const loops = users.map((user) => keepVisiting(user, options.every, () => running));
   await ended;
 
   running = false;
   clearInterval(ticker);
-  watch.mark();
+  stats.mark();
   await Promise.all(loops);
   const stillIn = await Promise.all(users.map(stillLoggedIn));
-  report('done', { ...watch.totals(), users: users.length, stillLoggedIn: stillIn.filter(Boolean).length });
+  report('done', { ...stats.totals(), users: users.length, stillLoggedIn: stillIn.filter(Boolean).length });
   agent.destroy();
   server.close();
   redis.disconnect();

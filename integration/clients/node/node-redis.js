@@ -1,6 +1,6 @@
 'use strict';
 
-// The writers' job with node-redis's createSentinel of any version.
+// Writer workload for createSentinel, shared by all node-redis versions.
 
 const { parse, addresses, report, sentinels } = require('./options');
 const { run } = require('./writers');
@@ -8,7 +8,7 @@ const { run } = require('./writers');
 async function main({ createSentinel }) {
   const options = parse(process.argv.slice(2), { prefix: 'node-redis', workers: 4, sentinels, name: 'mymaster' });
   const client = createSentinel({ name: options.name, sentinelRootNodes: addresses(options.sentinels) });
-  client.on('error', () => {}); // it reconnects by itself; commands report their own failures
+  client.on('error', () => {}); // reconnection is automatic; commands report errors
   await client.connect();
   await run({
     prefix: options.prefix,

@@ -2,20 +2,20 @@
 
 const fs = require('node:fs');
 
-// Reads "--name value" pairs; names that are not in defaults are refused.
+// Parses "--name value" pairs, rejecting names that are not in defaults.
 function parse(argv, defaults) {
   const options = { ...defaults };
   for (let i = 0; i < argv.length; i += 2) {
     const name = argv[i].replace(/^--/, '');
     if (!(name in defaults) || argv[i + 1] === undefined) {
-      throw new Error(`unknown or incomplete option ${argv[i]}; known are ${Object.keys(defaults).map((n) => `--${n}`).join(' ')}`);
+      throw new Error(`unknown or incomplete option ${argv[i]}; valid options: ${Object.keys(defaults).map((n) => `--${n}`).join(' ')}`);
     }
     options[name] = typeof defaults[name] === 'number' ? Number(argv[i + 1]) : argv[i + 1];
   }
   return options;
 }
 
-// Turns "host:port,host:port" into the list that client libraries take.
+// Parses "host:port,host:port" into the address list that client libraries accept.
 function addresses(text) {
   return text.split(',').map((address) => {
     const colon = address.lastIndexOf(':');
@@ -28,8 +28,8 @@ function report(event, fields = {}) {
   process.stdout.write(`${JSON.stringify({ event, ...fields })}\n`);
 }
 
-// Returns the users, passwords and TLS settings of the environment, as ioredis takes them. The
-// variables are those of story.js.
+// Returns ioredis options for the credentials and TLS settings in the environment. The variables
+// are the same as for the test drivers.
 function security() {
   const { REDIS_USER, REDIS_PASSWORD, SENTINEL_USER, SENTINEL_PASSWORD, TLS_CA, TLS_CERT, TLS_KEY } = process.env;
   const options = {
@@ -41,7 +41,7 @@ function security() {
   if (!TLS_CA) return options;
   const tls = { ca: fs.readFileSync(TLS_CA) };
   if (TLS_CERT) Object.assign(tls, { cert: fs.readFileSync(TLS_CERT), key: fs.readFileSync(TLS_KEY) });
-  // The nodes' connections use tls only with enableTLSForSentinelMode.
+  // Data connections use TLS only if enableTLSForSentinelMode is set.
   return { ...options, tls, sentinelTLS: tls, enableTLSForSentinelMode: true };
 }
 

@@ -1,9 +1,8 @@
 'use strict';
 
-// The job that every client library does in the integration tests: some workers
-// write one new key after the other, wait for each answer, and read every tenth
-// one back. At SIGTERM it reports, per worker, how many keys it tried to write and
-// which of them were not acknowledged; all others must be found afterwards.
+// Writer workload shared by the client libraries in the integration tests. Each worker writes new
+// keys sequentially, waits for each reply, and reads back every tenth key. On SIGTERM it reports
+// how many keys each worker attempted and which were not acknowledged; all others must exist.
 
 const { report } = require('./options');
 
@@ -11,7 +10,7 @@ const pauseMs = 4;
 
 const pause = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
 
-// set(key, value) and get(key) are the library's, each a promise.
+// set(key, value) and get(key) wrap the client library and return promises.
 async function run({ prefix, workers, set, get, close }) {
   let running = true;
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => { running = false; });

@@ -1,17 +1,16 @@
 <?php
 
-// The client program for phpredis. RedisSentinel only asks; following the master is the
-// application's own work, and this is how it goes: keep a connection until it fails
-// or is refused as a replica's, then ask the Sentinels again.
+// Test driver for phpredis. RedisSentinel only queries Sentinels, so the application must handle
+// failover: it uses a connection until it fails or returns READONLY, then queries them again.
 
 declare(strict_types=1);
 
-require __DIR__ . '/story.php';
+require __DIR__ . '/driver.php';
 
-/** Connections to the master and to replicas of the day. */
+/** Holds connections to the current master and to a replica. */
 final class Nodes
 {
-    private const TIMEOUT = 0.5; // seconds, to connect to anything and to ask a Sentinel
+    private const TIMEOUT = 0.5; // connect and Sentinel query timeout in seconds
 
     private ?Redis $master = null;
     private ?Redis $replica = null;
@@ -26,7 +25,7 @@ final class Nodes
             $this->master ??= $this->connect(fn (object $s) => $s->getMasterAddrByName($this->settings['master']));
             return $command($this->master);
         } catch (RedisException $error) {
-            $this->master = null; // it has gone, or it is no master any more (READONLY)
+            $this->master = null; // the master is down or was demoted (READONLY)
             throw $error;
         }
     }
@@ -52,20 +51,20 @@ final class Nodes
         return [$one['ip'], $one['port']];
     }
 
-    /** Connects to the address that the first Sentinel with an answer gives. */
-    private function connect(callable $ask): Redis
+    /** Connects to the address returned by the first Sentinel that reports one. */
+    private function connect(callable $query): Redis
     {
         foreach ($this->settings['sentinels'] as [$host, $port]) {
             try {
-                $address = $ask($this->sentinel($host, (int) $port));
+                $address = $query($this->sentinel($host, (int) $port));
                 if ($address) {
                     return $this->dial($address[0], (int) $address[1], login($this->settings['user'], $this->settings['password']));
                 }
             } catch (RedisException) {
-                // the next one
+                // Try the next Sentinel.
             }
         }
-        throw new RedisException('no Sentinel knows a node to connect to');
+        throw new RedisException('no Sentinel returned a node address');
     }
 
     private function sentinel(string $host, int $port): RedisSentinel|SecureSentinel
@@ -74,7 +73,7 @@ final class Nodes
         if ($this->settings['tls'] !== []) {
             return new SecureSentinel($this->dial($host, $port, $login));
         }
-        $given = $login === [] ? [] : [$login]; // it would send an empty one
+        $given = $login === [] ? [] : [$login]; // otherwise phpredis sends an empty AUTH
         return new RedisSentinel($host, $port, self::TIMEOUT, null, 0, self::TIMEOUT, ...$given);
     }
 
@@ -93,13 +92,13 @@ final class Nodes
     }
 }
 
-/** What AUTH takes: nothing, a password, or a user and a password. */
+/** Returns the AUTH arguments: none, a password, or a user and a password. */
 function login(?string $user, ?string $password): array
 {
     return array_values(array_filter([$user, $password]));
 }
 
-/** What RedisSentinel does. That class knows no authority and no certificates before phpredis 6. */
+/** Replaces RedisSentinel, which supports no CA or client certificates before phpredis 6. */
 final class SecureSentinel
 {
     public function __construct(private Redis $redis)
@@ -121,7 +120,7 @@ final class SecureSentinel
 $settings = settings();
 $nodes = new Nodes($settings);
 
-// phpredis answers false where the server answered an error, but for those it throws.
+// phpredis throws for some error replies and returns false for the others.
 function checked(Redis $redis, mixed $reply): mixed
 {
     if ($reply === false) {

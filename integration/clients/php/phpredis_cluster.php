@@ -1,18 +1,18 @@
 <?php
 
-// The client program for the cluster mode of phpredis. The addresses are those of cluster-client-port.
+// Test driver for phpredis in cluster mode. It expects cluster-client-port addresses.
 
 declare(strict_types=1);
 
-require __DIR__ . '/story.php';
+require __DIR__ . '/driver.php';
 
 /**
- * A RedisCluster that is made anew after an error, as each request of a web application makes one:
- * once the only master has died, phpredis does not ask the replicas where the next one is.
+ * Wraps a RedisCluster and recreates it after an error, as a web application does per request.
+ * When the only master dies, phpredis does not query the replicas for the new topology.
  */
 final class Nodes
 {
-    private const TIMEOUT = 1.0; // seconds, to connect and to read
+    private const TIMEOUT = 1.0; // connect and read timeout in seconds
 
     private ?RedisCluster $cluster = null;
 
@@ -25,7 +25,7 @@ final class Nodes
         try {
             $this->cluster ??= $this->connect();
             $reply = $command($this->cluster);
-            if ($reply === false) { // the server has answered an error, but for those that are thrown
+            if ($reply === false) { // an error reply that phpredis does not throw
                 throw new RedisClusterException($this->cluster->getLastError() ?? 'no reply');
             }
             return $reply;

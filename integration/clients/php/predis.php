@@ -1,22 +1,22 @@
 <?php
 
-// The client program for predis.
+// Test driver for Predis.
 
 declare(strict_types=1);
 
-require __DIR__ . '/story.php';
+require __DIR__ . '/driver.php';
 require 'Predis/autoload.php';
 
 /**
- * A client that has all Sentinels to ask. Predis crosses a Sentinel off its list when it
- * does not answer, and none is left in the end: then a new client must be made. In
- * PHP each request usually makes one anyway.
+ * Returns a client with the full Sentinel list. Predis permanently drops unresponsive Sentinels
+ * from its list, so the client must eventually be recreated. PHP applications usually create one
+ * per request anyway.
  */
 function connect(array $settings): Predis\Client
 {
     $factory = new Predis\Connection\Factory();
     $sentinels = array_map(
-        // Predis 1.1 takes a Sentinel's password only in a connection that is ready made.
+        // Predis 1.1 accepts a Sentinel password only on a preconstructed connection.
         fn (array $a) => $factory->create([
             'host' => $a[0], 'port' => (int) $a[1], 'timeout' => 0.5, 'password' => $settings['sentinelPassword'],
         ]),
@@ -27,12 +27,12 @@ function connect(array $settings): Predis\Client
         'service' => $settings['master'],
         'parameters' => ['password' => $settings['password']],
     ]);
-    $client->getConnection()->setRetryLimit(3); // by default 20 times,
-    $client->getConnection()->setRetryWait(100); // a second apart
+    $client->getConnection()->setRetryLimit(3); // default: 20
+    $client->getConnection()->setRetryWait(100); // ms; default: 1000
     return $client;
 }
 
-/** Runs the command, and makes a new client if it fails. */
+/** Runs the command. After a failure, the next call creates a new client. */
 function with(?Predis\Client &$client, array $settings, string $command): mixed
 {
     try {

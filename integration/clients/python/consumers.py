@@ -1,4 +1,4 @@
-"""Consumers of queues with redis-py: they wait for elements, and report at the end which they got."""
+"""Queue consumers using redis-py. They block on BLPOP and report the popped elements on exit."""
 
 import argparse
 import json

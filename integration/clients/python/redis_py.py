@@ -1,20 +1,20 @@
-"""The story with redis-py: Sentinel, master_for and slave_for."""
+"""Test driver for redis-py, using Sentinel with master_for and slave_for."""
 
 from redis.sentinel import Sentinel
 
-import story
+import driver
 
 sentinel = Sentinel(
-    story.SENTINELS,
-    sentinel_kwargs={**story.security("SENTINEL"), "socket_timeout": 0.5},
-    **story.security("REDIS"),
-    socket_timeout=1,  # without one it waits for a node that has hung for as long as that hangs
+    driver.SENTINELS,
+    sentinel_kwargs={**driver.security("SENTINEL"), "socket_timeout": 0.5},
+    **driver.security("REDIS"),
+    socket_timeout=1,  # otherwise a hung node blocks the client indefinitely
 )
-master = sentinel.master_for(story.MASTER_NAME)
-replica = sentinel.slave_for(story.MASTER_NAME)
+master = sentinel.master_for(driver.MASTER_NAME)
+replica = sentinel.slave_for(driver.MASTER_NAME)
 
-story.run(
-    increment=lambda: master.incr(story.KEY),
-    read=lambda: master.get(story.KEY),
-    read_replica=lambda: replica.get(story.KEY),
+driver.run(
+    increment=lambda: master.incr(driver.KEY),
+    read=lambda: master.get(driver.KEY),
+    read_replica=lambda: replica.get(driver.KEY),
 )

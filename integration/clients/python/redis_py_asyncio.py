@@ -1,35 +1,35 @@
-"""The story with redis-py's asyncio client, on a loop of its own in a second thread:
-the story itself waits for orders and would block it."""
+"""Test driver for redis-py's asyncio client. The event loop runs in a separate thread,
+because the driver blocks on standard input."""
 
 import asyncio
 import threading
 
 from redis.asyncio.sentinel import Sentinel
 
-import story
+import driver
 
 
 class Client:
-    """The three commands of the story as coroutines."""
+    """The driver's three operations as coroutines."""
 
     def __init__(self):
         sentinel = Sentinel(
-            story.SENTINELS,
-            sentinel_kwargs={**story.security("SENTINEL"), "socket_timeout": 0.5},
-            **story.security("REDIS"),
+            driver.SENTINELS,
+            sentinel_kwargs={**driver.security("SENTINEL"), "socket_timeout": 0.5},
+            **driver.security("REDIS"),
             socket_timeout=1,
         )
-        self.master = sentinel.master_for(story.MASTER_NAME)
-        self.replica = sentinel.slave_for(story.MASTER_NAME)
+        self.master = sentinel.master_for(driver.MASTER_NAME)
+        self.replica = sentinel.slave_for(driver.MASTER_NAME)
 
     async def increment(self):
-        return await self.master.incr(story.KEY)
+        return await self.master.incr(driver.KEY)
 
     async def read(self):
-        return await self.master.get(story.KEY)
+        return await self.master.get(driver.KEY)
 
     async def read_replica(self):
-        return await self.replica.get(story.KEY)
+        return await self.replica.get(driver.KEY)
 
 
 async def make():
@@ -45,7 +45,7 @@ def wait(coroutine):
 
 
 client = wait(make())
-story.run(
+driver.run(
     increment=lambda: wait(client.increment()),
     read=lambda: wait(client.read()),
     read_replica=lambda: wait(client.read_replica()),

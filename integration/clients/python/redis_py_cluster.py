@@ -1,13 +1,13 @@
-"""The story with redis-py's RedisCluster. The addresses are those of cluster-client-port."""
+"""Test driver for redis-py's RedisCluster. It expects cluster-client-port addresses."""
 
 from redis.cluster import ClusterNode, RedisCluster
 
-import story
+import driver
 
 
 class Nodes:
-    """A client that is made anew after an error: once a node has died, version 4.3.4 cannot look
-    for the next master ("cannot pickle '_thread.lock' object")."""
+    """Recreates the client after an error, because redis-py 4.3.4 cannot discover the new master
+    after a node dies ("cannot pickle '_thread.lock' object")."""
 
     def __init__(self, read_from_replicas):
         self.read_from_replicas = read_from_replicas
@@ -16,10 +16,10 @@ class Nodes:
     def run(self, command):
         if self.cluster is None:
             self.cluster = RedisCluster(
-                startup_nodes=[ClusterNode(host, port) for host, port in story.SENTINELS],
+                startup_nodes=[ClusterNode(host, port) for host, port in driver.SENTINELS],
                 read_from_replicas=self.read_from_replicas,
-                **story.security("REDIS"),
-                socket_timeout=1,  # without one it waits for a node that has hung for as long as that hangs
+                **driver.security("REDIS"),
+                socket_timeout=1,  # otherwise a hung node blocks the client indefinitely
             )
         try:
             return command(self.cluster)
@@ -30,8 +30,8 @@ class Nodes:
 
 master, replicas = Nodes(False), Nodes(True)
 
-story.run(
-    increment=lambda: master.run(lambda cluster: cluster.incr(story.KEY)),
-    read=lambda: master.run(lambda cluster: cluster.get(story.KEY)),
-    read_replica=lambda: replicas.run(lambda cluster: cluster.get(story.KEY)),
+driver.run(
+    increment=lambda: master.run(lambda cluster: cluster.incr(driver.KEY)),
+    read=lambda: master.run(lambda cluster: cluster.get(driver.KEY)),
+    read_replica=lambda: replicas.run(lambda cluster: cluster.get(driver.KEY)),
 )

@@ -1,6 +1,6 @@
-"""Subscribes to a channel with redis-py and reports its messages, up to the last one.
+"""Subscribes to a channel with redis-py and reports the messages received before an end marker.
 
-Arguments: host, port, channel, and the text of the last message.
+Arguments: host, port, channel, and the end marker message.
 """
 
 import json

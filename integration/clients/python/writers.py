@@ -1,4 +1,4 @@
-"""The writers' job with redis-py: see ../node/writers.js for what it reports."""
+"""Writer workload for redis-py. See ../node/writers.js for the output format."""
 
 import argparse
 import json
@@ -10,7 +10,7 @@ import time
 from redis.exceptions import RedisError
 from redis.sentinel import Sentinel
 
-PAUSE = 0.004  # seconds between two writes of a worker
+PAUSE = 0.004  # seconds between a worker's writes
 
 
 def report(event, **fields):
@@ -18,7 +18,7 @@ def report(event, **fields):
 
 
 class Job:
-    """What all workers count together."""
+    """State and counters shared by all workers."""
 
     def __init__(self, master):
         self.master = master

@@ -1,20 +1,20 @@
 # frozen_string_literal: true
 
-# The client program for redis-rb.
+# Test driver for redis-rb.
 
 require "io/wait"
 require "redis"
-require_relative "story"
+require_relative "driver"
 
-sentinels = Story::SENTINELS.map { |host, port| { host: host, port: port, password: Story::SENTINEL_PASSWORD } }
+sentinels = Driver::SENTINELS.map { |host, port| { host: host, port: port, password: Driver::SENTINEL_PASSWORD } }
 connect = lambda do |role|
-  Redis.new(name: Story::MASTER_NAME, url: "redis://#{Story::MASTER_NAME}", sentinels: sentinels, role: role, password: Story::PASSWORD)
+  Redis.new(name: Driver::MASTER_NAME, url: "redis://#{Driver::MASTER_NAME}", sentinels: sentinels, role: role, password: Driver::PASSWORD)
 end
 master = connect.call(:master)
 replica = connect.call(:slave)
 
-Story.run(
-  increment: -> { master.incr(Story::KEY) },
-  read: -> { master.get(Story::KEY) },
-  read_replica: -> { replica.get(Story::KEY) }
+Driver.run(
+  increment: -> { master.incr(Driver::KEY) },
+  read: -> { master.get(Driver::KEY) },
+  read_replica: -> { replica.get(Driver::KEY) }
 )

@@ -22,7 +22,7 @@ import (
 )
 
 // Client is a running program from integration/clients that follows the protocol described in
-// package integration/clients/go/story. It is not safe for concurrent use.
+// package integration/clients/go/driver. It is not safe for concurrent use.
 type Client struct {
 	Library
 

@@ -1,9 +1,9 @@
-// Goredis is the client program for go-redis. Its argument says how to create the client:
+// Goredis is the test driver for go-redis. Its argument selects the client type:
 //
-//	failover   NewFailoverClient: everything goes to the master
+//	failover   NewFailoverClient: all commands go to the master
 //	latency    NewFailoverClusterClient: reads go to the nearest node
-//	random     NewFailoverClusterClient: reads go to any node
-//	cluster    NewClusterClient, with the addresses of cluster-client-port
+//	random     NewFailoverClusterClient: reads go to a random node
+//	cluster    NewClusterClient, using the cluster-client-port addresses
 package main
 
 import (
@@ -13,14 +13,14 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast/holdfast/integration/clients/go/story"
+	"github.com/holdfast/holdfast/integration/clients/go/driver"
 )
 
 func main() {
-	os.Exit(story.Run(client))
+	os.Exit(driver.Run(client))
 }
 
-func client(s story.Settings) (story.Client, error) {
+func client(s driver.Settings) (driver.Client, error) {
 	o := options(s)
 	switch os.Args[1] {
 	case "latency":
@@ -32,26 +32,26 @@ func client(s story.Settings) (story.Client, error) {
 	case "cluster":
 		return cluster(s), nil
 	}
-	// Reads from replicas need another client.
+	// Replica reads need a separate client.
 	ro := options(s)
 	ro.ReplicaOnly = true
 	master, replicas := redis.NewFailoverClient(o), redis.NewFailoverClient(ro)
-	return story.Client{
+	return driver.Client{
 		Increment:   func(ctx context.Context) (int64, error) { return master.Incr(ctx, s.Key).Result() },
 		Read:        func(ctx context.Context) (int64, error) { return master.Get(ctx, s.Key).Int64() },
 		ReadReplica: func(ctx context.Context) (int64, error) { return replicas.Get(ctx, s.Key).Int64() },
 	}, nil
 }
 
-// routed uses a client that sends writes to the master and reads to any node. A read that must see
-// the last write has to use the master explicitly.
-func routed(all *redis.ClusterClient, key string) story.Client {
-	return story.Client{
+// routed adapts a client that sends writes to the master and reads to any node. A read that must
+// observe the latest write has to target the master explicitly.
+func routed(all *redis.ClusterClient, key string) driver.Client {
+	return driver.Client{
 		Increment: func(ctx context.Context) (int64, error) {
 			n, err := all.Incr(ctx, key).Result()
 			if err != nil {
-				// The client subscribes to one Sentinel only, and looks for the master by itself
-				// once a minute. So if that Sentinel dies with the master, it needs this call.
+				// The client subscribes to only one Sentinel and otherwise refreshes the topology
+				// once a minute, so force a refresh in case that Sentinel died with the master.
 				all.ReloadState(ctx)
 			}
 			return n, err
@@ -67,26 +67,26 @@ func routed(all *redis.ClusterClient, key string) story.Client {
 	}
 }
 
-// cluster uses the cluster mode. Reads from replicas need another client.
-func cluster(s story.Settings) story.Client {
+// cluster creates a Redis Cluster client, plus a second one for replica reads.
+func cluster(s driver.Settings) driver.Client {
 	connect := func(replicas bool) *redis.ClusterClient {
 		return redis.NewClusterClient(&redis.ClusterOptions{
 			Addrs: s.Sentinels, Username: s.Data.User, Password: s.Data.Password, TLSConfig: s.TLS, ReadOnly: replicas,
-			// As long as a dead master is in its state, the client asks only that one. By default it
-			// looks for changes once a minute.
+			// The client keeps sending commands to a dead master until it reloads the cluster
+			// state, which by default happens once a minute.
 			ClusterStateReloadInterval: time.Second,
 			DialerRetries:              1,
 		})
 	}
 	master, replicas := connect(false), connect(true)
-	return story.Client{
+	return driver.Client{
 		Increment:   func(ctx context.Context) (int64, error) { return master.Incr(ctx, s.Key).Result() },
 		Read:        func(ctx context.Context) (int64, error) { return master.Get(ctx, s.Key).Int64() },
 		ReadReplica: func(ctx context.Context) (int64, error) { return replicas.Get(ctx, s.Key).Int64() },
 	}
 }
 
-func options(s story.Settings) *redis.FailoverOptions {
+func options(s driver.Settings) *redis.FailoverOptions {
 	return &redis.FailoverOptions{
 		MasterName:       s.MasterName,
 		SentinelAddrs:    s.Sentinels,
@@ -94,10 +94,10 @@ func options(s story.Settings) *redis.FailoverOptions {
 		SentinelPassword: s.Sentinel.Password,
 		Username:         s.Data.User,
 		Password:         s.Data.Password,
-		TLSConfig:        s.TLS, // for both ports
-		// By default a failed dial is repeated five times, 100 ms apart, and a Sentinel is asked
-		// four times. So a Sentinel that dies together with the master costs 2.5 s. With a single
-		// dial it costs half a second. Commands are repeated in any case.
+		TLSConfig:        s.TLS, // used for both data and Sentinel ports
+		// By default, a failed dial is retried five times at 100 ms intervals and each Sentinel is
+		// queried four times, so a Sentinel that dies with the master adds 2.5 s. A single dial
+		// cuts that to 0.5 s. Commands are still retried.
 		DialerRetries: 1,
 	}
 }

@@ -1,5 +1,5 @@
-// Rueidis is the client program for rueidis, with its client-side cache as by default. With the
-// argument "cluster" the addresses are those of cluster-client-port.
+// Rueidis is the test driver for rueidis, with client-side caching enabled (the default). With the
+// argument "cluster", it uses Redis Cluster mode and expects cluster-client-port addresses.
 package main
 
 import (
@@ -9,32 +9,32 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"github.com/holdfast/holdfast/integration/clients/go/story"
+	"github.com/holdfast/holdfast/integration/clients/go/driver"
 )
 
-func main() { os.Exit(story.Run(newClient)) }
+func main() { os.Exit(driver.Run(newClient)) }
 
-func newClient(s story.Settings) (story.Client, error) {
+func newClient(s driver.Settings) (driver.Client, error) {
 	master, err := rueidis.NewClient(options(s))
 	if err != nil {
-		return story.Client{}, err
+		return driver.Client{}, err
 	}
-	// Reads from replicas need another client.
+	// Replica reads need a separate client.
 	only := options(s)
-	if clusters() {
+	if clusterMode() {
 		only.SendToReplicas = func(rueidis.Completed) bool { return true }
 	} else {
 		only.ReplicaOnly = true
 	}
 	replicas, err := rueidis.NewClient(only)
 	if err != nil {
-		return story.Client{}, err
+		return driver.Client{}, err
 	}
-	return story.Client{
+	return driver.Client{
 		Increment: func(ctx context.Context) (int64, error) {
 			return master.Do(ctx, master.B().Incr().Key(s.Key).Build()).AsInt64()
 		},
-		// A cached read: the server sends a message when the counter has changed.
+		// This read is cached; the server sends an invalidation when the counter changes.
 		Read: func(ctx context.Context) (int64, error) {
 			return master.DoCache(ctx, master.B().Get().Key(s.Key).Cache(), time.Hour).AsInt64()
 		},
@@ -44,11 +44,11 @@ func newClient(s story.Settings) (story.Client, error) {
 	}, nil
 }
 
-// clusters reports whether the client uses Redis Cluster.
-func clusters() bool { return len(os.Args) > 1 && os.Args[1] == "cluster" }
+// clusterMode reports whether to use Redis Cluster mode.
+func clusterMode() bool { return len(os.Args) > 1 && os.Args[1] == "cluster" }
 
-func options(s story.Settings) rueidis.ClientOption {
-	if clusters() {
+func options(s driver.Settings) rueidis.ClientOption {
+	if clusterMode() {
 		return rueidis.ClientOption{InitAddress: s.Sentinels, Username: s.Data.User, Password: s.Data.Password, TLSConfig: s.TLS}
 	}
 	return rueidis.ClientOption{
@@ -61,8 +61,8 @@ func options(s story.Settings) rueidis.ClientOption {
 			Username:  s.Sentinel.User,
 			Password:  s.Sentinel.Password,
 			TLSConfig: s.TLS,
-			// The client subscribes to one Sentinel only. Regular questions find changes of the
-			// master that it has missed while that connection was down.
+			// The client subscribes to only one Sentinel. Periodic refreshes detect failovers that
+			// it missed while that connection was down.
 			TopologyRefreshInterval: time.Second,
 		},
 	}

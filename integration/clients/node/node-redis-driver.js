@@ -1,8 +1,8 @@
 'use strict';
 
-// The client program for node-redis's createSentinel of any version.
+// Test driver for createSentinel, shared by all node-redis versions.
 
-const { run, settings } = require('./story');
+const { run, settings } = require('./driver');
 
 module.exports = async ({ createSentinel }) => {
   const client = createSentinel({
@@ -10,13 +10,13 @@ module.exports = async ({ createSentinel }) => {
     sentinelRootNodes: settings.sentinels,
     sentinelClientOptions: { password: settings.sentinelPassword },
     nodeClientOptions: { password: settings.password },
-    replicaPoolSize: 1, // 0, the default, asks no replicas
+    replicaPoolSize: 1, // the default of 0 disables replica reads
   });
-  client.on('error', () => {}); // it reconnects by itself; commands report their own failures
+  client.on('error', () => {}); // reconnection is automatic; commands report errors
   await client.connect();
   run({
     increment: (key) => client.incr(key),
-    // Without replicas a read goes to the master; a leased master client always does.
+    // client.get may read from a replica, so lease a master client.
     read: (key) => client.use((master) => master.get(key)),
     readReplica: (key) => client.get(key),
   });

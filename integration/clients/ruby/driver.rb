@@ -1,9 +1,8 @@
 # frozen_string_literal: true
 
-# What the client programs of every language do, so that the tests can
-# compare their libraries: see ../go/story/story.go for orders and events.
-module Story
-  BEAT = 0.1 # seconds between two increments
+# Shared workload of the Ruby test drivers. See ../go/driver/driver.go for the protocol.
+module Driver
+  INTERVAL = 0.1 # seconds between increments
   REPLICA_READS = 20
 
   KEY = ENV.fetch("COUNTER_KEY")
@@ -14,20 +13,20 @@ module Story
 
   module_function
 
-  # Runs the program; the three are lambdas without arguments.
+  # Runs the workload. Each argument is a lambda without parameters.
   def run(increment:, read:, read_replica:)
     $stdout.sync = true
     increment.call
     puts "ready #{read.call}"
-    following = now
+    next_at = now
     loop do
-      if $stdin.wait_readable([following - now, 0].max)
-        order = $stdin.gets.to_s.strip
-        break if ["", "quit"].include?(order)
+      if $stdin.wait_readable([next_at - now, 0].max)
+        request = $stdin.gets.to_s.strip
+        break if ["", "quit"].include?(request)
 
-        obey(order, read, read_replica)
+        handle(request, read, read_replica)
       else
-        following = now + BEAT
+        next_at = now + INTERVAL
         report("ack", "fail", increment)
       end
     end
@@ -42,14 +41,14 @@ module Story
     puts "#{failed} #{e.class} #{e.message.tr("\n", " ")}"
   end
 
-  def obey(order, read, read_replica)
-    return report(order, "#{order} fail", read) if order == "read"
+  def handle(request, read, read_replica)
+    return report(request, "#{request} fail", read) if request == "read"
 
     (REPLICA_READS - 1).times do
       read_replica.call
     rescue StandardError
-      nil # the last one is reported
+      nil # only the final read is reported
     end
-    report(order, "#{order} fail", read_replica)
+    report(request, "#{request} fail", read_replica)
   end
 end

@@ -1,11 +1,10 @@
 'use strict';
 
-// What the client programs of every language do, so that the tests can
-// compare their libraries: see ../go/story/story.go for orders and events.
+// Shared workload of the Node.js test drivers. See ../go/driver/driver.go for the protocol.
 
 const readline = require('node:readline');
 
-const beatMs = Number(process.env.BEAT_MS || 100);
+const intervalMs = Number(process.env.BEAT_MS || 100);
 const replicaReads = 20;
 
 const settings = {
@@ -19,63 +18,63 @@ const settings = {
   key: process.env.COUNTER_KEY,
 };
 
-const say = (...words) => process.stdout.write(`${words.join(' ')}\n`);
+const emit = (...fields) => process.stdout.write(`${fields.join(' ')}\n`);
 
-// increment(key), read(key) and readReplica(key) are the library's, each a promise;
-// without readReplica the library asks no replicas.
-async function play({ increment, read, readReplica }) {
+// increment(key), read(key) and readReplica(key) wrap the client library and return promises.
+// readReplica is omitted if the library cannot read from replicas.
+async function runWorkload({ increment, read, readReplica }) {
   const { key } = settings;
 
   async function report(event, failed, action) {
     try {
-      say(event, await action(key));
+      emit(event, await action(key));
     } catch (err) {
-      say(failed, String(err && err.message).replaceAll('\n', ' '));
+      emit(failed, String(err && err.message).replaceAll('\n', ' '));
     }
   }
 
-  async function obey(order) {
-    if (order === 'read') return report('read', 'read fail', read);
-    if (!readReplica) return say('replica none');
+  async function handle(request) {
+    if (request === 'read') return report('read', 'read fail', read);
+    if (!readReplica) return emit('replica none');
     for (let i = 1; i < replicaReads; i += 1) await readReplica(key).catch(() => {});
     return report('replica', 'replica fail', readReplica);
   }
 
   await increment(key);
-  say('ready', await read(key));
-  const orders = [];
+  emit('ready', await read(key));
+  const requests = [];
   let ended = false;
   let wake = () => {};
   const input = readline.createInterface({ input: process.stdin });
-  input.on('line', (line) => { orders.push(line.trim()); wake(); });
+  input.on('line', (line) => { requests.push(line.trim()); wake(); });
   input.on('close', () => { ended = true; wake(); });
 
-  // Until the next beat, or until an order comes.
+  // Sleeps until the next increment is scheduled or a request arrives.
   const pause = (ms) => new Promise((resolve) => {
     const timer = setTimeout(resolve, ms);
     wake = () => { clearTimeout(timer); resolve(); };
-    if (orders.length > 0 || ended) wake();
+    if (requests.length > 0 || ended) wake();
   });
 
   let next = performance.now();
   while (true) {
     await pause(Math.max(0, next - performance.now()));
-    const order = orders.shift();
-    if (order === 'quit' || (ended && order === undefined)) break;
-    if (order !== undefined) {
-      await obey(order);
+    const request = requests.shift();
+    if (request === 'quit' || (ended && request === undefined)) break;
+    if (request !== undefined) {
+      await handle(request);
     } else if (performance.now() >= next) {
-      next = performance.now() + beatMs;
+      next = performance.now() + intervalMs;
       await report('ack', 'fail', increment);
     }
   }
-  say('done');
+  emit('done');
   process.exit(0);
 }
 
-// run does all that, and ends the process if the beginning fails.
+// Runs the workload and exits with status 1 if startup fails.
 function run(client) {
-  play(client).catch((err) => {
+  runWorkload(client).catch((err) => {
     process.stderr.write(`${err.stack}\n`);
     process.exit(1);
   });

@@ -1,10 +1,10 @@
 'use strict';
 
-// The client program for ioredis or its sibling iovalkey. The first argument is the package:
-// ioredis (5), ioredis6 or iovalkey; a second, "detect", turns failoverDetector on.
+// Test driver for ioredis and its fork iovalkey. The first argument is the package name: ioredis
+// (version 5), ioredis6 or iovalkey. A second argument of "detect" enables failoverDetector.
 
 const { security } = require('./options');
-const { run, settings } = require('./story');
+const { run, settings } = require('./driver');
 
 const [name, detect] = process.argv.slice(2);
 const library = require(name);
@@ -16,13 +16,13 @@ function connect(role) {
     name: settings.masterName,
     role,
     ...security(),
-    // With it a +switch-master from any Sentinel makes the client look for the master
-    // again; without it the end of its connection does.
+    // If enabled, +switch-master from any Sentinel triggers master discovery. Otherwise only a
+    // closed connection does.
     failoverDetector: detect === 'detect',
   });
-  redis.on('error', () => {}); // it reconnects by itself; commands report their own failures
-  // With failoverDetector it gives up for good when it gets +switch-master while it is
-  // looking for the master already, as after a crash.
+  redis.on('error', () => {}); // reconnection is automatic; commands report errors
+  // With failoverDetector, ioredis stops reconnecting if +switch-master arrives while discovery
+  // is already in progress, as happens after a crash.
   redis.on('end', () => redis.connect().catch(() => {}));
   return redis;
 }

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 
-# What the client programs of every language do, so that the tests can
-# compare their libraries, with redis-cli, as scripts use it: one call for each
-# command. See ../go/story/story.go for orders and events.
+# Test driver for redis-cli, invoked once per command as in a shell script.
+# See ../go/driver/driver.go for the protocol.
 set -u
 
 IFS=, read -ra sentinels <<<"$SENTINELS"
@@ -12,7 +11,7 @@ tls=()
 [ -z "${TLS_CA:-}" ] || tls=(--tls --cacert "$TLS_CA")
 [ -z "${TLS_CERT:-}" ] || tls+=(--cert "$TLS_CERT" --key "$TLS_KEY")
 
-# Passwords go through the environment: arguments can be seen by every user.
+# Pass passwords in the environment, because arguments are visible to all users.
 cli() { # password user host port command...
 	local user=()
 	[ -z "$2" ] || user=(--user "$2")
@@ -25,27 +24,27 @@ node() { # host port command...
 	cli "$REDIS_PASSWORD" "$REDIS_USER" "$@" 2>&1
 }
 
-# Asks one Sentinel after the other until one answers.
-ask() { # command...
+# Queries the Sentinels in turn until one responds.
+query() { # command...
 	local s
 	for s in "${sentinels[@]}"; do
-		mapfile -t answer < <(sentinel "$s" "$@")
-		[ "${#answer[@]}" -ge 2 ] && return 0
+		mapfile -t response < <(sentinel "$s" "$@")
+		[ "${#response[@]}" -ge 2 ] && return 0
 	done
 	return 1
 }
 
 find_master() {
 	[ "${#address[@]}" -eq 2 ] && return 0
-	ask GET-MASTER-ADDR-BY-NAME "$MASTER_NAME" || { echo "no Sentinel knows the master"; return 1; }
-	address=("${answer[@]}")
+	query GET-MASTER-ADDR-BY-NAME "$MASTER_NAME" || { echo "no Sentinel returned a master address"; return 1; }
+	address=("${response[@]}")
 }
 
-# One command to the master; whatever is no number is an error, and the next command
-# looks for the master again.
+# Sends one command to the master. A non-numeric reply is an error and makes the next command
+# rediscover the master.
 master() { # event failed command
 	local reply
-	find_master >/dev/null || { echo "$2 no Sentinel knows the master"; return; }
+	find_master >/dev/null || { echo "$2 no Sentinel returned a master address"; return; }
 	reply=$(node "${address[@]}" "$3" "$COUNTER_KEY")
 	if [[ $reply =~ ^[0-9]+$ ]]; then
 		echo "$1 $reply"
@@ -55,15 +54,15 @@ master() { # event failed command
 	fi
 }
 
-# One read from the first replica: the second and third fields are its address.
+# Reads from the first replica, whose address is in the second and third fields of the reply.
 replica() {
 	local i reply=none
-	ask REPLICAS "$MASTER_NAME" || { echo "replica fail no Sentinel knows replicas"; return; }
-	for i in {1..20}; do reply=$(node "${answer[3]}" "${answer[5]}" GET "$COUNTER_KEY"); done
+	query REPLICAS "$MASTER_NAME" || { echo "replica fail no Sentinel returned a replica"; return; }
+	for i in {1..20}; do reply=$(node "${response[3]}" "${response[5]}" GET "$COUNTER_KEY"); done
 	echo "replica $reply"
 }
 
-# The beginning, which ends the program if it fails.
+# Runs a startup command and exits if it fails.
 begin() { # event command
 	local line
 	line=$(master "$1" fail "$2")
@@ -73,18 +72,18 @@ begin() { # event command
 
 begin first INCR
 begin ready GET
-part="" # of an order, if the time ended in the middle of it
+part="" # partial request left by a read timeout
 while true; do
-	if read -r -t 0.1 order; then
-		order=$part$order part=""
-		case $order in
+	if read -r -t 0.1 request; then
+		request=$part$request part=""
+		case $request in
 		read) master read "read fail" GET ;;
 		replica) replica ;;
 		quit) break ;;
 		esac
 	else
-		[ $? -gt 128 ] || break # the end of standard input, not of the pause
-		part+=$order
+		[ $? -gt 128 ] || break # EOF rather than a timeout
+		part+=$request
 		master ack fail INCR
 	fi
 done

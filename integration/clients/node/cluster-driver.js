@@ -1,10 +1,10 @@
 'use strict';
 
-// The client program for the cluster mode of ioredis. The argument is the package: ioredis (5) or
-// ioredis6. The addresses in the environment are those of cluster-client-port.
+// Test driver for ioredis in cluster mode. The argument is the package name: ioredis (version 5)
+// or ioredis6. It expects cluster-client-port addresses.
 
 const { security } = require('./options');
-const { run, settings } = require('./story');
+const { run, settings } = require('./driver');
 
 const library = require(process.argv[2]);
 const { Cluster } = library;
@@ -12,7 +12,7 @@ const { Cluster } = library;
 function connect(scaleReads) {
   const { username, password, tls } = security();
   const cluster = new Cluster(settings.sentinels, { scaleReads, redisOptions: { username, password, tls } });
-  cluster.on('error', () => {}); // it reconnects by itself; commands report their own failures
+  cluster.on('error', () => {}); // reconnection is automatic; commands report errors
   return cluster;
 }
 

@@ -1,14 +1,13 @@
 <?php
 
-// What the client programs of every language do, so that the tests can
-// compare their libraries: see ../go/story/story.go for orders and events.
+// Shared workload of the PHP test drivers. See ../go/driver/driver.go for the protocol.
 
 declare(strict_types=1);
 
-const BEAT = 0.1; // seconds between two increments
+const INTERVAL = 0.1; // seconds between increments
 const REPLICA_READS = 20;
 
-/** What is needed to connect, from the environment. */
+/** Returns the connection settings from the environment. */
 function settings(): array
 {
     return [
@@ -23,7 +22,7 @@ function settings(): array
     ];
 }
 
-/** The options of PHP's streams for TLS; none without TLS. */
+/** Returns the TLS stream context options, which are empty if TLS is disabled. */
 function tls(): array
 {
     return array_filter(
@@ -31,56 +30,56 @@ function tls(): array
     );
 }
 
-function say(string ...$words): void
+function emit(string ...$fields): void
 {
-    fwrite(STDOUT, implode(' ', $words) . "\n");
+    fwrite(STDOUT, implode(' ', $fields) . "\n");
 }
 
 function report(string $event, string $failed, callable $action): void
 {
     try {
-        say($event, (string) (int) $action());
+        emit($event, (string) (int) $action());
     } catch (Throwable $error) {
-        say($failed, $error::class, str_replace("\n", ' ', $error->getMessage()));
+        emit($failed, $error::class, str_replace("\n", ' ', $error->getMessage()));
     }
 }
 
-function obey(string $order, callable $read, callable $readReplica): void
+function handle(string $request, callable $read, callable $readReplica): void
 {
-    if ($order === 'read') {
-        report($order, "$order fail", $read);
+    if ($request === 'read') {
+        report($request, "$request fail", $read);
         return;
     }
     for ($i = 1; $i < REPLICA_READS; $i++) {
         try {
             $readReplica();
         } catch (Throwable) {
-            // the last one is reported
+            // Only the final read is reported.
         }
     }
-    report($order, "$order fail", $readReplica);
+    report($request, "$request fail", $readReplica);
 }
 
-/** Runs the program; the three functions take no arguments. */
+/** Runs the workload. The callbacks take no arguments. */
 function run(callable $increment, callable $read, callable $readReplica): void
 {
     $increment();
-    say('ready', (string) (int) $read());
+    emit('ready', (string) (int) $read());
     $next = microtime(true);
     while (true) {
         $readable = [STDIN];
         $none = null;
         $pause = max(0, (int) (($next - microtime(true)) * 1e6));
         if (stream_select($readable, $none, $none, 0, $pause) > 0) {
-            $order = trim((string) fgets(STDIN));
-            if ($order === '' || $order === 'quit') {
+            $request = trim((string) fgets(STDIN));
+            if ($request === '' || $request === 'quit') {
                 break;
             }
-            obey($order, $read, $readReplica);
+            handle($request, $read, $readReplica);
         } else {
-            $next = microtime(true) + BEAT;
+            $next = microtime(true) + INTERVAL;
             report('ack', 'fail', $increment);
         }
     }
-    say('done');
+    emit('done');
 }

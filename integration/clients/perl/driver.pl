@@ -1,7 +1,6 @@
 #!/usr/bin/perl
 
-# What the client programs of every language do, so that the tests can
-# compare their libraries, with Redis.pm: see ../go/story/story.go for orders and events.
+# Test driver for Redis.pm. See ../go/driver/driver.go for the protocol.
 
 use strict;
 use warnings;
@@ -11,13 +10,13 @@ use IO::Select;
 use Redis;
 use Time::HiRes qw(time);
 
-use constant BEAT => 0.1;    # seconds between two increments
+use constant INTERVAL => 0.1;    # seconds between increments
 
 my $key = $ENV{COUNTER_KEY};
 my $redis;
 
-# The connection. One that has failed is not used again: Redis.pm gives up reconnecting
-# for good when a connection ends while it sends the password.
+# Returns the connection, creating it if necessary. Failed connections are discarded, because
+# Redis.pm stops reconnecting if a connection closes during authentication.
 sub redis {
     $redis ||= Redis->new(
         sentinels              => [split /,/, $ENV{SENTINELS}],
@@ -25,35 +24,35 @@ sub redis {
         sentinels_password     => $ENV{SENTINEL_PASSWORD} || undef,
         sentinels_read_timeout => 0.5,
         password               => $ENV{REDIS_PASSWORD},
-        # For so many seconds it tries to connect again, with a pause of so many
-        # microseconds; without it a connection that has ended is an error at once.
+        # Reconnect for up to 2 s at 100 ms intervals. By default, a closed connection is an
+        # immediate error.
         reconnect => 2,
         every     => 100_000,
     );
     return $redis;
 }
 
-sub say_line { print "@_\n"; }
+sub emit { print "@_\n"; }
 
-# Runs one function and reports the result.
+# Runs one command and reports the result.
 sub report {
     my ($event, $failed, $command) = @_;
     my $reply = eval { redis()->$command($key) };
     if (defined $reply) {
-        say_line($event, $reply);
+        emit($event, $reply);
         return;
     }
     undef $redis;
     my $error = $@ || 'no reply';
     $error =~ s/\n/ /g;
-    say_line($failed, $error);
+    emit($failed, $error);
 }
 
 STDOUT->autoflush(1);
 redis()->incr($key);
-say_line('ready', redis()->get($key));
+emit('ready', redis()->get($key));
 
-# What is read here is read byte by byte: a buffer would hide lines from select.
+# Use sysread, because buffered I/O would hide pending lines from select.
 my $input = IO::Select->new(\*STDIN);
 my $rest  = '';
 my $next  = time;
@@ -62,15 +61,15 @@ while (1) {
     if ($input->can_read($pause > 0 ? $pause : 0)) {
         sysread(STDIN, $rest, 1024, length $rest) or last;
         while ($rest =~ s/^(.*)\n//) {
-            my $order = $1;
-            if ($order eq 'quit') { say_line('done'); exit 0; }
-            if ($order eq 'read') { report('read', 'read fail', 'get'); }
-            else                  { say_line('replica', 'none'); }    # Redis.pm knows no replicas
+            my $request = $1;
+            if ($request eq 'quit') { emit('done'); exit 0; }
+            if ($request eq 'read') { report('read', 'read fail', 'get'); }
+            else                  { emit('replica', 'none'); }    # Redis.pm cannot read from replicas
         }
     }
     else {
-        $next = time + BEAT;
+        $next = time + INTERVAL;
         report('ack', 'fail', 'incr');
     }
 }
-say_line('done');
+emit('done');

@@ -1,0 +1,5 @@
+'use strict';
+
+// Test driver for node-redis 5.
+
+require('../node/node-redis-driver')(require('redis'));

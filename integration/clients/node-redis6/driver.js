@@ -1,0 +1,5 @@
+'use strict';
+
+// Test driver for node-redis 6.
+
+require('../node/node-redis-driver')(require('redis'));
