@@ -11,59 +11,60 @@ import (
 	"testing"
 )
 
-// built are the binaries that this test process has built.
+// built caches the binaries built by this test process.
 var built struct {
 	sync.Mutex
-	dir      string              // removed by Main
-	programs map[string]*program // by name: tags, folder or commit
+	dir      string                 // removed by Main
+	programs map[string]*lazyBinary // keyed by build tags, directory or commit
 }
 
-// building is locked during each build: two at a time would compile the same packages twice.
+// building serializes builds, because concurrent builds would compile the same packages twice.
 var building sync.Mutex
 
-// program is a binary that is built by the first test that needs it. The others wait.
-type program struct {
+// lazyBinary is a binary that the first test to need it builds while other tests wait.
+type lazyBinary struct {
 	sync.Mutex
-	path string // empty until it is built
+	path string // empty until built
 }
 
-// Main runs the tests of a package that uses Binary, and then removes the binaries. Call it from
-// TestMain and exit with its result.
+// Main runs the tests and then removes the binaries they built. A package that uses Binary must
+// call Main from TestMain and exit with the result.
 func Main(m *testing.M) int {
-	becomeForbidden()
+	execWithFilter()
 	code := m.Run()
 	built.Lock()
 	defer built.Unlock()
-	if built.dir != "" && os.Getenv(sandboxBuilt) == "" {
+	if built.dir != "" && os.Getenv(sandboxBinDirEnv) == "" {
 		_ = os.RemoveAll(built.dir)
 	}
 	return code
 }
 
-// Binary returns the path of holdfast, built once per test process and set of build tags. Without
-// tags, HOLDFAST_BIN may name an existing binary.
+// Binary returns the path of the holdfast binary, which is built once per test process and set of
+// build tags. If there are no tags, HOLDFAST_BIN can name a prebuilt binary.
 func Binary(tb testing.TB, tags ...string) string {
 	tb.Helper()
 	if ready := os.Getenv("HOLDFAST_BIN"); ready != "" && len(tags) == 0 {
 		return ready
 	}
 	key := strings.Join(tags, ",")
-	return once(tb, key, func() source { return source{Root(), "cmd/holdfast", key} })
+	return buildOnce(tb, key, func() source { return source{Root(), "cmd/holdfast", key} })
 }
 
-// Program returns the path of another program of this repository, built once per test process.
-func Program(tb testing.TB, folder string) string {
+// Program builds the main package in dir, relative to the repository root, and returns the binary's
+// path. The package is built once per test process.
+func Program(tb testing.TB, dir string) string {
 	tb.Helper()
-	return once(tb, strings.ReplaceAll(folder, "/", "-"), func() source { return source{Root(), folder, ""} })
+	return buildOnce(tb, strings.ReplaceAll(dir, "/", "-"), func() source { return source{Root(), dir, ""} })
 }
 
 // BinaryAt returns the path of holdfast as of a commit of this repository, built once per test
 // process. It skips the test if the commit is missing, as in a shallow clone.
 func BinaryAt(tb testing.TB, commit string) string {
 	tb.Helper()
-	return once(tb, commit, func() source {
+	return buildOnce(tb, commit, func() source {
 		if err := run(Root(), "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
-			tb.Skipf("no commit %s here to build an earlier release from: %v", commit, err)
+			tb.Skipf("cannot build earlier release: commit %s not found: %v", commit, err)
 		}
 		tree := filepath.Join(tb.TempDir(), "tree")
 		archive := tree + ".tar"
@@ -80,16 +81,16 @@ func BinaryAt(tb testing.TB, commit string) string {
 	})
 }
 
-// once returns the path of the program with this name. The first call builds it.
-func once(tb testing.TB, name string, from func() source) string {
+// buildOnce returns the path of the named binary, building it on the first call.
+func buildOnce(tb testing.TB, name string, from func() source) string {
 	tb.Helper()
 	built.Lock()
 	if built.programs == nil {
-		built.programs = map[string]*program{}
+		built.programs = map[string]*lazyBinary{}
 	}
 	p := built.programs[name]
 	if p == nil {
-		p = &program{}
+		p = &lazyBinary{}
 		built.programs[name] = p
 	}
 	built.Unlock()
@@ -102,9 +103,9 @@ func once(tb testing.TB, name string, from func() source) string {
 	return p.path
 }
 
-// run runs a program in dir to its end.
+// run executes a command in dir and waits for it to exit.
 func run(dir string, args ...string) error {
-	cmd := exec.CommandContext(context.Background(), args[0], args[1:]...) //nolint:gosec // the words are ours
+	cmd := exec.CommandContext(context.Background(), args[0], args[1:]...) //nolint:gosec // arguments come from tests
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", strings.Join(args, " "), err, out)
@@ -112,11 +113,11 @@ func run(dir string, args ...string) error {
 	return nil
 }
 
-// source is a program to build: a folder below a root, and build tags.
-type source struct{ root, folder, tags string }
+// source identifies a main package by its directory relative to root, along with its build tags.
+type source struct{ root, dir, tags string }
 
-// build compiles a program with CGO_ENABLED=0, like a release. It takes the binary of another sandbox of
-// the same test process if there is one.
+// build compiles s with CGO_ENABLED=0, like a release build. It reuses the binary if another
+// sandbox of the same test process has already built it.
 func build(tb testing.TB, s source, name string) string {
 	tb.Helper()
 	path := filepath.Join(builtDir(tb), "holdfast-"+strings.ReplaceAll(name, ",", "-"))
@@ -126,11 +127,12 @@ func build(tb testing.TB, s source, name string) string {
 	building.Lock()
 	defer building.Unlock()
 	unfinished := fmt.Sprintf("%s.%d", path, os.Getpid())
-	cmd := exec.CommandContext(context.Background(), "go", "build", "-tags", s.tags, "-o", unfinished, ".") //nolint:gosec // tags are the test's
-	cmd.Dir = filepath.Join(s.root, s.folder)                                                               // the folder may be in a module of its own
+	cmd := exec.CommandContext(context.Background(), "go", "build", "-tags", s.tags, "-o", unfinished, ".") //nolint:gosec // tags come from tests
+	// The directory may belong to a separate module.
+	cmd.Dir = filepath.Join(s.root, s.dir)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		tb.Fatalf("go build %s: %v\n%s", s.folder, err, out)
+		tb.Fatalf("go build %s: %v\n%s", s.dir, err, out)
 	}
 	if err := os.Rename(unfinished, path); err != nil {
 		tb.Fatal(err)
@@ -138,13 +140,13 @@ func build(tb testing.TB, s source, name string) string {
 	return path
 }
 
-// builtDir is where binaries are built.
+// builtDir returns the output directory for binaries, creating it if necessary.
 func builtDir(tb testing.TB) string {
 	tb.Helper()
 	built.Lock()
 	defer built.Unlock()
 	if built.dir == "" {
-		built.dir = os.Getenv(sandboxBuilt)
+		built.dir = os.Getenv(sandboxBinDirEnv)
 	}
 	if built.dir == "" {
 		dir, err := os.MkdirTemp("", "holdfast-bin-") //nolint:usetesting // must outlive the first test
@@ -156,7 +158,7 @@ func builtDir(tb testing.TB) string {
 	return built.dir
 }
 
-// Root is the root directory of this repository, in which this process runs.
+// Root returns the module root directory that encloses the working directory.
 func Root() string {
 	dir, err := os.Getwd()
 	for err == nil {

@@ -9,44 +9,46 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Capture records what the hosts of a Network send to each other through TCP. It leaves out what
-// they send to the test, and what the test sends to them.
+// Capture records TCP traffic between the hosts of a Network. Traffic to and from the test process
+// is excluded.
 type Capture struct {
 	socket  *os.File
-	between map[netip.Addr]bool // the hosts
-	ended   chan struct{}
-	streams map[string][]byte // by sender and receiver; read it when ended is closed
+	hosts   map[netip.Addr]bool // host addresses
+	done    chan struct{}
+	streams map[string][]byte // keyed by source and destination; valid once done is closed
 }
 
-// Capture begins to record.
+// Capture starts recording traffic.
 func (n *Network) Capture() *Capture {
 	n.tb.Helper()
 	const (
-		buffer    = 64 << 20            // of the kernel
-		allFrames = unix.ETH_P_ALL << 8 // in the byte order of the network
+		buffer    = 64 << 20            // kernel receive buffer size
+		allFrames = unix.ETH_P_ALL << 8 // network byte order
 	)
 	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, allFrames)
 	if err == nil {
-		err = unix.SetsockoptInt(socket, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1) // each frame once
+		// Capture each frame only once.
+		err = unix.SetsockoptInt(socket, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1)
 	}
 	if err != nil {
 		n.tb.Fatalf("capture: %v", err)
 	}
-	_ = unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, buffer) // the real root only
+	// Requires real root privileges.
+	_ = unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, buffer)
 	c := &Capture{
-		socket:  os.NewFile(uintptr(socket), "capture"),
-		between: map[netip.Addr]bool{}, ended: make(chan struct{}), streams: map[string][]byte{},
+		socket: os.NewFile(uintptr(socket), "capture"),
+		hosts:  map[netip.Addr]bool{}, done: make(chan struct{}), streams: map[string][]byte{},
 	}
 	for _, h := range n.hosts {
-		c.between[netip.MustParseAddr(h.addr)] = true
+		c.hosts[netip.MustParseAddr(h.addr)] = true
 	}
 	go c.run()
 	return c
 }
 
 func (c *Capture) run() {
-	defer close(c.ended)
-	frame := make([]byte, 1<<17) // longer than any
+	defer close(c.done)
+	frame := make([]byte, 1<<17) // larger than any frame
 	for {
 		n, err := c.socket.Read(frame)
 		if err != nil {
@@ -56,33 +58,34 @@ func (c *Capture) run() {
 	}
 }
 
-// add appends the contents of a packet to its stream.
+// add appends the TCP payload of frame to its stream.
 func (c *Capture) add(frame []byte) {
 	const ethernet, ipv4, tcp, minIP, minTCP = 14, 4, 6, 20, 20
 	if len(frame) < ethernet+minIP || binary.BigEndian.Uint16(frame[12:]) != unix.ETH_P_IP {
 		return
 	}
 	ip := frame[ethernet:]
-	ip = ip[:min(len(ip), int(binary.BigEndian.Uint16(ip[2:])))] // a short frame is padded
+	// Strip the padding of short frames.
+	ip = ip[:min(len(ip), int(binary.BigEndian.Uint16(ip[2:])))]
 	head := int(ip[0]&15) * ipv4
 	if len(ip) < head+minTCP || ip[9] != tcp {
 		return
 	}
 	from, to := netip.AddrFrom4([4]byte(ip[12:16])), netip.AddrFrom4([4]byte(ip[16:20]))
-	if !c.between[from] || !c.between[to] {
+	if !c.hosts[from] || !c.hosts[to] {
 		return
 	}
 	segment := ip[head:]
 	name := fmt.Sprintf("%v:%d to %v:%d", from, binary.BigEndian.Uint16(segment), to, binary.BigEndian.Uint16(segment[2:]))
-	if start := int(segment[12]>>4) * 4; start <= len(segment) { //nolint:mnd // words of 4 bytes
+	if start := int(segment[12]>>4) * 4; start <= len(segment) { //nolint:mnd // data offset is in 32-bit words
 		c.streams[name] = append(c.streams[name], segment[start:]...)
 	}
 }
 
-// End ends the recording. It returns the bytes of each direction of each connection, in the order
-// in which they were sent, by a name for people.
+// Stop stops recording and returns the payload of each direction of each connection in transmission
+// order, keyed by a human-readable name.
 func (c *Capture) End() map[string][]byte {
 	_ = c.socket.Close()
-	<-c.ended
+	<-c.done
 	return c.streams
 }

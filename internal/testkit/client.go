@@ -16,18 +16,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dialTimeout is the longest time for opening a connection while a client looks for the master.
+// dialTimeout caps the connect time, so that an unreachable node does not stall master discovery.
 const dialTimeout = time.Second
 
-// Reply is one reply as it was received, in either protocol version.
+// Reply is a RESP2 or RESP3 reply as received from the server.
 type Reply struct {
-	Type  byte    // the first byte of the reply: + - : $ * % ~ > _ , # = (
+	Type  byte    // RESP type byte: + - : $ * % ~ > _ , # = (
 	Null  bool    // $-1, *-1 or _
-	Text  []byte  // of a reply that has no elements
-	Elems []Reply // of an array, set or push; of a map key, value, key, value …
+	Text  []byte  // payload of a non-aggregate reply
+	Elems []Reply // aggregate elements; keys and values alternate in a map
 }
 
-// Err returns the reply as an error if it is one.
+// Err returns a ReplyError if r is an error reply, and nil otherwise.
 func (r Reply) Err() error {
 	if r.Type == '-' {
 		return ReplyError(r.Text)
@@ -35,19 +35,20 @@ func (r Reply) Err() error {
 	return nil
 }
 
-// ReplyError is an error reply of the server.
+// ReplyError is an error reply from the server.
 type ReplyError string
 
-// Error returns the text without the leading dash.
+// Error returns the message without the leading dash.
 func (e ReplyError) Error() string { return string(e) }
 
-// Int returns the reply's text as a number, 0 if it is none.
+// Int returns the reply as an integer, or 0 if it is not one.
 func (r Reply) Int() int64 {
 	n, _ := strconv.ParseInt(string(r.Text), 10, 64)
 	return n
 }
 
-// String returns the reply as one line with its types, for messages and for comparing two servers.
+// String formats the reply on one line, including type bytes. It is used in messages and to compare
+// servers.
 func (r Reply) String() string {
 	switch r.Type {
 	case '*', '%', '~', '>':
@@ -70,7 +71,7 @@ func (r Reply) String() string {
 	return string(r.Type) + string(r.Text)
 }
 
-// Strings returns the texts of the elements of an array.
+// Strings returns the elements of an array reply as strings.
 func (r Reply) Strings() []string {
 	out := make([]string, len(r.Elems))
 	for i, e := range r.Elems {
@@ -79,7 +80,7 @@ func (r Reply) Strings() []string {
 	return out
 }
 
-// Map returns a map, or a flat array of pairs, by key.
+// Map converts a map reply, or a flat array of key-value pairs, to a Go map.
 func (r Reply) Map() map[string]Reply {
 	out := make(map[string]Reply, len(r.Elems)/2)
 	for i := 0; i+1 < len(r.Elems); i += 2 {
@@ -88,17 +89,17 @@ func (r Reply) Map() map[string]Reply {
 	return out
 }
 
-// Client is a raw connection to one server. It repeats nothing and knows no commands. It is for one
-// goroutine at a time, except that Close may be called from any.
+// Client is a raw RESP connection to one server. It neither retries nor interprets commands. It is
+// not safe for concurrent use, except for Close.
 type Client struct {
 	conn    net.Conn
 	in      *bufio.Reader
-	raw     *bytes.Buffer // every byte read, if recording
-	timeout time.Duration // of each read and write
+	raw     *bytes.Buffer // all bytes read; nil unless recording
+	timeout time.Duration // per read and write
 }
 
-// Dial connects to addr, which is a path if it begins with a slash. Each later read and write may
-// take timeout.
+// Dial connects to addr, which is a Unix socket path if it starts with a slash. The timeout applies
+// to each subsequent read and write.
 func Dial(addr string, timeout time.Duration) (*Client, error) {
 	return dial(addr, min(timeout, dialTimeout), timeout)
 }
@@ -116,15 +117,15 @@ func dial(addr string, dialTimeout, timeout time.Duration) (*Client, error) {
 	return NewClient(conn, timeout), nil
 }
 
-// NewClient returns a client that owns the connection.
+// NewClient returns a client that takes ownership of conn.
 func NewClient(conn net.Conn, timeout time.Duration) *Client {
 	return &Client{conn: conn, in: bufio.NewReaderSize(conn, 64<<10), timeout: timeout}
 }
 
-// MustDial is Dial that fails the test on an error. The client is closed when the test ends.
+// MustDial is like Dial but fails the test on error. The client is closed during test cleanup.
 func MustDial(tb testing.TB, addr string) *Client {
 	tb.Helper()
-	c, err := dial(addr, 10*time.Second, 30*time.Second) // a lost SYN is sent again after a second
+	c, err := dial(addr, 10*time.Second, 30*time.Second) // allow for SYN retransmission after 1 s
 	if err != nil {
 		tb.Fatalf("connect: %v", err)
 	}
@@ -135,21 +136,21 @@ func MustDial(tb testing.TB, addr string) *Client {
 // Close closes the connection.
 func (c *Client) Close() error { return c.conn.Close() }
 
-// Addr returns the local address, as CLIENT LIST shows it.
+// Addr returns the local address, as shown by CLIENT LIST.
 func (c *Client) Addr() string { return c.conn.LocalAddr().String() }
 
-// Record begins to keep the exact bytes of all replies; see Recorded.
+// Record starts recording the raw bytes of all replies; see Recorded.
 func (c *Client) Record() { c.raw = new(bytes.Buffer) }
 
-// Recorded returns the bytes read since the last call.
+// Recorded returns the bytes recorded since the previous call.
 func (c *Client) Recorded() []byte {
 	out := bytes.Clone(c.raw.Bytes())
 	c.raw.Reset()
 	return out
 }
 
-// Do sends one command and reads its reply. An error reply is returned as
-// ReplyError together with the reply.
+// Do sends a command and reads its reply. For an error reply, it returns both the reply and a
+// ReplyError.
 func (c *Client) Do(args ...string) (Reply, error) {
 	if err := c.Send(args...); err != nil {
 		return Reply{}, err
@@ -161,18 +162,18 @@ func (c *Client) Do(args ...string) (Reply, error) {
 	return r, r.Err()
 }
 
-// MustDo is Do that fails the test on an error.
+// MustDo is like Do but fails the test on error.
 func (c *Client) MustDo(tb testing.TB, args ...string) Reply {
 	tb.Helper()
 	r, err := c.Do(args...)
 	if err != nil {
-		tb.Fatalf("%s: %v", brief(args), err)
+		tb.Fatalf("%s: %v", abbreviate(args), err)
 	}
 	return r
 }
 
-// brief returns the beginning of a command.
-func brief(args []string) string {
+// abbreviate formats a command for messages, truncating it if it is long.
+func abbreviate(args []string) string {
 	text := strings.Join(args, " ")
 	if len(text) > 80 {
 		text = text[:80] + "…"
@@ -180,7 +181,7 @@ func brief(args []string) string {
 	return text
 }
 
-// Pipeline sends all commands at once and reads as many replies.
+// Pipeline sends all commands in a single write and reads one reply for each.
 func (c *Client) Pipeline(commands ...[]string) ([]Reply, error) {
 	var out []byte
 	for _, args := range commands {
@@ -200,10 +201,10 @@ func (c *Client) Pipeline(commands ...[]string) ([]Reply, error) {
 	return replies, nil
 }
 
-// Send sends one command and reads nothing.
+// Send sends a command without reading the reply.
 func (c *Client) Send(args ...string) error { return c.SendBytes(AppendCommand(nil, args...)) }
 
-// SendBytes sends bytes as they are.
+// SendBytes writes b to the connection unmodified.
 func (c *Client) SendBytes(b []byte) error {
 	if err := c.conn.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
 		return err
@@ -212,7 +213,7 @@ func (c *Client) SendBytes(b []byte) error {
 	return err
 }
 
-// AppendCommand appends a command in the form of an array of bulk strings.
+// AppendCommand appends a command to b, encoded as an array of bulk strings.
 func AppendCommand(b []byte, args ...string) []byte {
 	b = append(b, '*')
 	b = strconv.AppendInt(b, int64(len(args)), 10)
@@ -227,10 +228,10 @@ func AppendCommand(b []byte, args ...string) []byte {
 	return b
 }
 
-// Read reads one reply, waiting for it at most the client's timeout.
+// Read reads one reply using the client's timeout.
 func (c *Client) Read() (Reply, error) { return c.ReadWithin(c.timeout) }
 
-// ReadWithin reads one reply, waiting for it at most limit.
+// ReadWithin reads one reply using limit as the timeout.
 func (c *Client) ReadWithin(limit time.Duration) (Reply, error) {
 	if err := c.conn.SetReadDeadline(time.Now().Add(limit)); err != nil {
 		return Reply{}, err
@@ -238,19 +239,18 @@ func (c *Client) ReadWithin(limit time.Duration) (Reply, error) {
 	return c.read()
 }
 
-// Readable waits until there is something to read, or the stream has ended, and reports whether
-// that happened within limit.
+// Readable reports whether data or EOF arrives within limit.
 func (c *Client) Readable(limit time.Duration) bool {
 	if c.conn.SetReadDeadline(time.Now().Add(limit)) != nil {
-		return true // reading says why
+		return true // the next read will report the error
 	}
 	_, err := c.in.Peek(1)
 	var timeout net.Error
 	return !errors.As(err, &timeout) || !timeout.Timeout()
 }
 
-// Closed waits until the server has closed the connection, and returns an error if it has not
-// within limit. It drops all bytes that arrive before.
+// WaitClosed waits for the server to close the connection, discarding any data received. It returns
+// an error if the connection is still open after limit.
 func (c *Client) Closed(limit time.Duration) error {
 	if err := c.conn.SetReadDeadline(time.Now().Add(limit)); err != nil {
 		return err
@@ -263,8 +263,8 @@ func (c *Client) Closed(limit time.Duration) error {
 	return nil
 }
 
-// Ended reports, without waiting, whether the server has closed the connection and the client has
-// read everything that was sent before.
+// PeerClosed reports whether the server has closed the connection and no unread data remains. It
+// does not block.
 func (c *Client) Ended() bool {
 	tcp, ok := c.conn.(*net.TCPConn)
 	if !ok || c.in.Buffered() > 0 {
@@ -274,16 +274,16 @@ func (c *Client) Ended() bool {
 	if err != nil {
 		return true
 	}
-	ended := false
-	var room [1]byte
+	closed := false
+	var buf [1]byte
 	err = raw.Control(func(fd uintptr) {
-		n, _, err := unix.Recvfrom(int(fd), room[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
-		ended = n == 0 && err == nil || err != nil && err != unix.EAGAIN && err != unix.EINTR
+		n, _, err := unix.Recvfrom(int(fd), buf[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
+		closed = n == 0 && err == nil || err != nil && err != unix.EAGAIN && err != unix.EINTR
 	})
-	return ended || err != nil
+	return closed || err != nil
 }
 
-// CloseWrite sends the end of the stream. The client can still read.
+// CloseWrite shuts down the writing side of the connection.
 func (c *Client) CloseWrite() error {
 	tcp, ok := c.conn.(*net.TCPConn)
 	if !ok {
@@ -312,7 +312,7 @@ func (c *Client) read() (Reply, error) {
 	}
 	n, err := strconv.Atoi(string(rest))
 	if err != nil {
-		return r, fmt.Errorf("length in reply: %w", err)
+		return r, fmt.Errorf("invalid length in reply: %w", err)
 	}
 	if n < 0 {
 		r.Null = true
@@ -326,7 +326,7 @@ func (c *Client) read() (Reply, error) {
 	case '*', '~', '>':
 		r.Elems, err = c.elems(n)
 	default:
-		err = fmt.Errorf("unknown type of reply %q", line)
+		err = fmt.Errorf("unknown reply type %q", line)
 	}
 	return r, err
 }
@@ -348,9 +348,9 @@ func (c *Client) line() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.keep(line)
+	c.record(line)
 	if !bytes.HasSuffix(line, []byte("\r\n")) {
-		return nil, fmt.Errorf("line without CR in reply: %q", line)
+		return nil, fmt.Errorf("reply line not terminated by CRLF: %q", line)
 	}
 	return line[:len(line)-2], nil
 }
@@ -360,14 +360,14 @@ func (c *Client) bytes(n int) ([]byte, error) {
 	if _, err := io.ReadFull(c.in, b); err != nil {
 		return nil, err
 	}
-	c.keep(b)
+	c.record(b)
 	if b[n] != '\r' || b[n+1] != '\n' {
-		return nil, errors.New("bulk string without CR LF at its end")
+		return nil, errors.New("bulk string not terminated by CRLF")
 	}
 	return b[:n:n], nil
 }
 
-func (c *Client) keep(b []byte) {
+func (c *Client) record(b []byte) {
 	if c.raw != nil {
 		c.raw.Write(b)
 	}

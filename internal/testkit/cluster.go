@@ -13,52 +13,53 @@ import (
 	"time"
 )
 
-// MasterName is the name under which the nodes show their cluster to Sentinel clients.
+// MasterName is the master name that nodes advertise to Sentinel clients.
 const MasterName = "mymaster"
 
-// formLimit is the longest time that a cluster may need for its first election on a busy machine.
-const formLimit = 30 * time.Second
+// bootstrapTimeout is how long the first election may take on a busy machine.
+const bootstrapTimeout = 30 * time.Second
 
-// maxNodes is how many nodes fit into a block of ports, including one of NewNode.
+// maxNodes is the number of nodes that fit in a port block, including one created by NewNode.
 const maxNodes = 4
 
-// ClusterOptions say how a cluster differs from the default one of three nodes.
+// ClusterOptions configures a Cluster. The zero value describes three nodes on 127.0.0.1.
 type ClusterOptions struct {
-	Size int      // number of nodes, 3 if 0; 1 is a cluster of one without peers
-	Tags []string // build tags of the binary
-	Path string   // an executable to use instead
-	Args []string // more flags for every node
-	Host string   // address on loopback on which all ports listen, 127.0.0.1 if empty
-	// Network runs each node on the host with its index, instead of on Host.
+	Size int      // number of nodes (default 3); a single node has no peers
+	Tags []string // build tags for the binary
+	Path string   // prebuilt binary to use instead of building one
+	Args []string // extra flags for every node
+	Host string   // loopback address to listen on (default 127.0.0.1)
+	// Network, if set, runs node i on host i of the network and overrides Host.
 	Network *Network
-	// Names are host names that peers and clients use instead of addresses. With them, nodes listen
-	// on all addresses of their hosts.
+	// Names are host names that peers and clients use instead of IP addresses. If set, nodes listen
+	// on all interfaces.
 	Names []string
-	// Grown nodes have no list of each other. The first one begins, and the others join it by
-	// replicaof. They choose their ids themselves; Node.ID is a name for messages then.
+	// JoinByReplicaof starts nodes without a peer list: the first node bootstraps the cluster and
+	// the others join it with replicaof. Nodes then generate their IDs, so Node.ID only labels
+	// messages.
 	Grown bool
-	// NodeArgs gives more flags for the node with this index, if not nil.
+	// NodeArgs, if not nil, returns extra flags for node i.
 	NodeArgs func(i int) []string
 }
 
-// Cluster is a set of holdfast processes, on loopback or on a Network. Its methods are for the
-// test's goroutine unless they say otherwise.
+// Cluster is a set of holdfast processes on loopback or on a Network. Unless documented otherwise,
+// its methods must be called from the test goroutine.
 type Cluster struct {
 	Nodes []*Node
 
 	tb     testing.TB
 	secret string
-	first  int // the first port of its block
+	first  int // first port of the cluster's port block
 	opts   ClusterOptions
 }
 
-// Node is one process of a cluster. Its ports and directory stay the same over restarts.
+// Node is one process of a cluster. Its ports and data directory are preserved across restarts.
 type Node struct {
 	*Process
 	ID                                        string
 	DataDir                                   string
 	host                                      string
-	machine                                   *Host // nil for this machine
+	machine                                   *Host // nil for the local machine
 	Port, SentinelPort, RaftPort, MetricsPort int
 }
 
@@ -68,17 +69,18 @@ func (n *Node) Addr() string { return hostPort(n.host, n.Port) }
 // SentinelAddr returns the address of the Sentinel port.
 func (n *Node) SentinelAddr() string { return hostPort(n.host, n.SentinelPort) }
 
-// MetricsURL returns the URL of the metrics port, without a slash at the end.
+// MetricsURL returns the base URL of the metrics port, without a trailing slash.
 func (n *Node) MetricsURL() string { return "http://" + hostPort(n.host, n.MetricsPort) }
 
-// StartCluster starts a cluster and waits until it is whole. The cluster ends with the test.
+// StartCluster starts a cluster and waits until it is healthy. The nodes are killed during test
+// cleanup.
 func StartCluster(tb testing.TB, opts ClusterOptions) *Cluster {
 	tb.Helper()
 	c := NewCluster(tb, opts)
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	c.WaitWhole(formLimit)
+	c.WaitWhole(bootstrapTimeout)
 	return c
 }
 
@@ -93,24 +95,24 @@ func NewCluster(tb testing.TB, opts ClusterOptions) *Cluster {
 	}
 	c := &Cluster{tb: tb, secret: "integration-" + strconv.Itoa(os.Getpid()), first: Ports(tb), opts: opts}
 	for i := range opts.Size {
-		var own []string
+		var flags []string
 		if opts.NodeArgs != nil {
-			own = opts.NodeArgs(i)
+			flags = opts.NodeArgs(i)
 		}
-		c.Nodes = append(c.Nodes, c.newNode(i, own))
+		c.Nodes = append(c.Nodes, c.newNode(i, flags))
 	}
 	return c
 }
 
-// NewNode prepares a process that knows the cluster's peers but is not one of its nodes. It has its
-// own id, ports and directory. The flags override the cluster's.
+// NewNode prepares a node that has the cluster's peer list but is not a member. It has a separate
+// ID, ports and data directory. The flags override the cluster's flags.
 func (c *Cluster) NewNode(flags ...string) *Node {
 	c.tb.Helper()
 	return c.newNode(maxNodes-1, flags)
 }
 
-// NewJoiner prepares a process with the given id that joins the cluster through the given nodes. It
-// has its own directory and ports, and is not among the cluster's Nodes.
+// NewJoiner prepares a node with the given ID that joins the cluster through the given nodes. It
+// has a separate data directory and ports, and is not added to c.Nodes.
 func (c *Cluster) NewJoiner(id string, through ...*Node) *Node {
 	c.tb.Helper()
 	first := Ports(c.tb)
@@ -123,35 +125,36 @@ func (c *Cluster) NewJoiner(id string, through ...*Node) *Node {
 	return n
 }
 
-func (c *Cluster) newNode(i int, own []string) *Node {
+func (c *Cluster) newNode(i int, flags []string) *Node {
 	n := &Node{
 		ID: fmt.Sprintf("n%d", i+1), host: c.host(i),
 		Port: c.first + i, SentinelPort: c.first + maxNodes + i,
 		RaftPort: c.first + 2*maxNodes + i, MetricsPort: c.first + 3*maxNodes + i,
 	}
-	own = append(slices.Clone(c.opts.Args), own...)
+	flags = append(slices.Clone(c.opts.Args), flags...)
 	if c.opts.Size > 1 {
-		own = append([]string{"--cluster-secret", c.secret}, own...)
+		flags = append([]string{"--cluster-secret", c.secret}, flags...)
 	}
 	switch {
 	case c.opts.Size == 1, c.opts.Grown && i == 0:
 	case c.opts.Grown:
-		own = append([]string{"--replicaof", c.host(0) + " " + strconv.Itoa(c.first)}, own...)
+		flags = append([]string{"--replicaof", c.host(0) + " " + strconv.Itoa(c.first)}, flags...)
 	default:
-		own = append([]string{"--peers", c.peers()}, own...)
+		flags = append([]string{"--peers", c.peers()}, flags...)
 	}
 	if c.opts.Names != nil {
-		own = append([]string{"--bind", "0.0.0.0"}, own...)
+		flags = append([]string{"--bind", "0.0.0.0"}, flags...)
 	}
 	if c.opts.Network != nil {
 		n.machine = c.opts.Network.Host(i)
-		own = append([]string{"--protected-mode", "no"}, own...) // nobody else is on that network
+		// The network is private to the test.
+		flags = append([]string{"--protected-mode", "no"}, flags...)
 	}
-	c.prepare(n, own...)
+	c.prepare(n, flags...)
 	return n
 }
 
-// host returns the host name or address of the node with an index.
+// host returns the host name or IP address of node i.
 func (c *Cluster) host(i int) string {
 	switch {
 	case i < len(c.opts.Names):
@@ -163,8 +166,8 @@ func (c *Cluster) host(i int) string {
 	}
 }
 
-// prepare creates the directory and the process of a node.
-func (c *Cluster) prepare(n *Node, own ...string) {
+// prepare sets up a node's data directory and process.
+func (c *Cluster) prepare(n *Node, flags ...string) {
 	dir := c.tb.TempDir()
 	n.DataDir = filepath.Join(dir, "data")
 	args := []string{
@@ -180,7 +183,7 @@ func (c *Cluster) prepare(n *Node, own ...string) {
 		path = Binary(c.tb, c.opts.Tags...)
 	}
 	n.Process = NewProcess(c.tb, Command{
-		Name: n.ID, Path: path, Args: append(args, own...), Dir: dir, Host: n.machine,
+		Name: n.ID, Path: path, Args: append(args, flags...), Dir: dir, Host: n.machine,
 	})
 }
 
@@ -192,13 +195,13 @@ func (c *Cluster) peers() string {
 	return strings.Join(list, ",")
 }
 
-// Move gives the host of a node on a Network a new address.
+// Move assigns a new IP address to the host of node i. The cluster must run on a Network.
 func (c *Cluster) Move(i int) {
 	c.opts.Network.Move(i)
 	c.Nodes[i].host = c.host(i)
 }
 
-// Secret is the cluster's secret.
+// Secret returns the cluster secret.
 func (c *Cluster) Secret() string { return c.secret }
 
 func hostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
@@ -212,7 +215,7 @@ func (c *Cluster) Sentinels() []string {
 	return list
 }
 
-var errNoMaster = errors.New("no node says it is master")
+var errNoMaster = errors.New("no node reports the master role")
 
 // FindMaster returns the index of the node whose ROLE is master. It may be called from any
 // goroutine.
@@ -225,7 +228,7 @@ func (c *Cluster) FindMaster() (int, error) {
 	return -1, errNoMaster
 }
 
-// Role asks the node at addr for its role: "master", "slave", "sentinel".
+// Role returns the role reported by the node at addr: "master", "slave" or "sentinel".
 func Role(addr string) (string, error) {
 	c, err := Dial(addr, 500*time.Millisecond)
 	if err != nil {
@@ -237,7 +240,7 @@ func Role(addr string) (string, error) {
 		return "", err
 	}
 	if len(r.Elems) == 0 {
-		return "", fmt.Errorf("ROLE answers %v", r)
+		return "", fmt.Errorf("unexpected ROLE reply %v", r)
 	}
 	return string(r.Elems[0].Text), nil
 }
@@ -246,7 +249,7 @@ func Role(addr string) (string, error) {
 func (c *Cluster) WaitMaster(limit time.Duration) int {
 	c.tb.Helper()
 	master := -1
-	Eventually(c.tb, limit, "a master", func() error {
+	Eventually(c.tb, limit, "master elected", func() error {
 		var err error
 		master, err = c.FindMaster()
 		return err
@@ -254,18 +257,18 @@ func (c *Cluster) WaitMaster(limit time.Duration) int {
 	return master
 }
 
-// WaitWhole waits until there is a master, all other nodes are replicas that have caught up with
-// it, and every Sentinel port shows all nodes as healthy. It returns the master's index.
+// WaitHealthy waits until there is a master, all other nodes are caught-up replicas, and every
+// Sentinel port reports all nodes as healthy. It returns the master's index.
 func (c *Cluster) WaitWhole(limit time.Duration) int {
 	c.tb.Helper()
 	master := -1
-	Eventually(c.tb, limit, "the whole cluster", func() error {
+	Eventually(c.tb, limit, "cluster healthy", func() error {
 		var err error
 		if master, err = c.FindMaster(); err != nil {
 			return err
 		}
 		for i := range c.Nodes {
-			if err := c.healthy(i, master); err != nil {
+			if err := c.checkHealthy(i, master); err != nil {
 				return fmt.Errorf("%s: %w", c.Nodes[i].ID, err)
 			}
 		}
@@ -274,9 +277,9 @@ func (c *Cluster) WaitWhole(limit time.Duration) int {
 	return master
 }
 
-// healthy returns an error if a node does not yet meet the conditions of WaitWhole.
-func (c *Cluster) healthy(i, master int) error {
-	info, err := infoOf(c.Nodes[i].Addr())
+// checkHealthy returns an error unless node i meets the conditions of WaitHealthy.
+func (c *Cluster) checkHealthy(i, master int) error {
+	info, err := fetchInfo(c.Nodes[i].Addr())
 	if err != nil {
 		return err
 	}
@@ -287,16 +290,16 @@ func (c *Cluster) healthy(i, master int) error {
 	}
 	for field, value := range want {
 		if info[field] != value {
-			return fmt.Errorf("INFO says %s:%s, want %s", field, info[field], value)
+			return fmt.Errorf("INFO reports %s:%s, want %s", field, info[field], value)
 		}
 	}
-	return c.shows(c.Nodes[i].SentinelAddr(), map[string]string{
+	return c.checkSentinel(c.Nodes[i].SentinelAddr(), map[string]string{
 		"port": strconv.Itoa(c.Nodes[master].Port), "flags": "master", "num-slaves": replicas, "num-other-sentinels": replicas,
 	})
 }
 
-// shows returns an error if a Sentinel port does not show the master as wanted.
-func (c *Cluster) shows(sentinel string, want map[string]string) error {
+// checkSentinel returns an error unless SENTINEL MASTER reports the wanted field values.
+func (c *Cluster) checkSentinel(sentinel string, want map[string]string) error {
 	client, err := Dial(sentinel, time.Second)
 	if err != nil {
 		return err
@@ -308,14 +311,14 @@ func (c *Cluster) shows(sentinel string, want map[string]string) error {
 	}
 	for field, value := range want {
 		if got := string(r.Map()[field].Text); got != value {
-			return fmt.Errorf("its Sentinel port shows %s %s, want %s", field, got, value)
+			return fmt.Errorf("SENTINEL MASTER reports %s %s, want %s", field, got, value)
 		}
 	}
 	return nil
 }
 
-// infoOf returns the INFO fields of the node at addr.
-func infoOf(addr string) (map[string]string, error) {
+// fetchInfo returns the INFO fields of the node at addr.
+func fetchInfo(addr string) (map[string]string, error) {
 	c, err := Dial(addr, time.Second)
 	if err != nil {
 		return nil, err
@@ -328,7 +331,7 @@ func infoOf(addr string) (map[string]string, error) {
 	return ParseInfo(string(r.Text)), nil
 }
 
-// ParseInfo returns the fields of a text of INFO by name.
+// ParseInfo parses INFO output into a map of fields.
 func ParseInfo(text string) map[string]string {
 	fields := map[string]string{}
 	for line := range strings.Lines(text) {
@@ -339,7 +342,7 @@ func ParseInfo(text string) map[string]string {
 	return fields
 }
 
-// Alive returns the indexes of the nodes whose processes run.
+// Alive returns the indexes of the running nodes.
 func (c *Cluster) Alive() []int {
 	var list []int
 	for i, n := range c.Nodes {

@@ -2,14 +2,14 @@ package testkit
 
 import "strings"
 
-// Strings are the keys and values of the SET commands in a file of commands, such as an export. None of
-// them may have a line break.
+// ParseSetCommands returns the keys and values of the SET commands in a RESP command stream, such
+// as an export. Keys and values must not contain line breaks.
 func Strings(commands []byte) map[string]string {
 	keys := map[string]string{}
-	words := strings.Split(string(commands), "\r\n") // each word has its length before it
-	for i, word := range words {
-		if word == "SET" {
-			keys[words[i+2]] = words[i+4]
+	lines := strings.Split(string(commands), "\r\n") // a length line precedes each argument
+	for i, line := range lines {
+		if line == "SET" {
+			keys[lines[i+2]] = lines[i+4]
 		}
 	}
 	return keys

@@ -8,15 +8,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Cost is what a piece of code has used.
+// Cost is the measured resource usage of a piece of code.
 type Cost struct {
-	// Bytes is what the process has allocated, including garbage. Small objects are counted in
-	// batches, so it can be off by some tens of kilobytes.
+	// Bytes is the memory allocated by the process, including garbage. The runtime counts small
+	// objects in batches, so the value can be off by tens of kilobytes.
 	Bytes int64
-	CPU   time.Duration // of the calling thread
+	CPU   time.Duration // CPU time of the calling thread
 }
 
-// Measure calls fn and returns its cost. Other goroutines must not allocate much meanwhile.
+// Measure calls fn and returns its cost. Allocations by other goroutines are included, so they must
+// be negligible.
 func Measure(fn func()) Cost {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -34,37 +35,38 @@ func Measure(fn func()) Cost {
 }
 
 // Tolerances of the cost audit. Growing a slice allocates about five times its final size, and CPU
-// time depends on cache misses that no charge can know.
+// time depends on cache misses, which work accounting cannot predict.
 const (
 	bytesPerWork = 6
 	bytesSlack   = 48 << 10
-	cpuPerWork   = 10 // times the CPU time that the reference takes for the same work
+	cpuPerWork   = 10 // multiple of the reference's CPU time for the same work
 	cpuSlack     = 50_000
 )
 
-// Auditor compares what code has used with the work that it was charged.
+// Auditor compares measured resource usage with the work charged for it.
 type Auditor struct {
-	// Reference is the CPU time in nanoseconds that a reference operation takes per unit of work in
-	// the same run. If it is 0, CPU time is not checked.
+	// Reference is the CPU time per unit of work, in nanoseconds, of a reference operation in the
+	// same test run. Zero disables the CPU check.
 	Reference float64
 }
 
 // Check calls run, which returns a cost and the work charged for it, and reports whether the work
-// covers the cost. Because measurements are only ever too high, run is repeated a few times if not.
-func (a Auditor) Check(run func() (Cost, int64)) (least Cost, work int64, covered bool) {
+// covers the cost. Noise can only inflate measurements, so Check retries a few times and uses the
+// minimum.
+func (a Auditor) Check(run func() (Cost, int64)) (best Cost, work int64, covered bool) {
 	const attempts = 5
 	for i := range attempts {
 		var cost Cost
 		if cost, work = run(); i == 0 {
-			least = cost
+			best = cost
 		}
-		least = Cost{Bytes: min(least.Bytes, cost.Bytes), CPU: min(least.CPU, cost.CPU)}
-		fast := a.Reference == 0 || float64(least.CPU) <= a.Reference*float64(cpuPerWork*work+cpuSlack)
-		if fast && least.Bytes <= bytesPerWork*work+bytesSlack {
-			return least, work, true
+		best = Cost{Bytes: min(best.Bytes, cost.Bytes), CPU: min(best.CPU, cost.CPU)}
+		fast := a.Reference == 0 || float64(best.CPU) <= a.Reference*float64(cpuPerWork*work+cpuSlack)
+		if fast && best.Bytes <= bytesPerWork*work+bytesSlack {
+			return best, work, true
 		}
 	}
-	return least, work, false
+	return best, work, false
 }
 
 // NewAuditor returns an Auditor that checks CPU time if checkCPU is set, relative to the best of

@@ -1,6 +1,7 @@
-// Package testkit helps tests with real processes. It builds and starts clusters of holdfast,
-// starts redis-server and redis-sentinel to compare with, and has a raw client.
+// Package testkit supports tests that use real processes. It builds holdfast, starts clusters,
+// starts redis-server and redis-sentinel as reference implementations, and provides a raw RESP
+// client.
 //
-// All processes end with the test that has started them. Helpers take a testing.TB and fail the
-// test, unless they return an error.
+// Every process is killed when the test that started it finishes. Helpers that do not return an
+// error report failures through their testing.TB.
 package testkit

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// CheckDocument fails the test unless the named file in docs is equal to want. With rewrite it
-// writes the file instead.
+// CheckDocument fails the test unless the named file in docs/ equals want. If rewrite is set, it
+// overwrites the file with want instead.
 func CheckDocument(tb testing.TB, name, want string, rewrite bool) {
 	tb.Helper()
 	path := filepath.Join(Root(), "docs", name)
@@ -17,7 +17,7 @@ func CheckDocument(tb testing.TB, name, want string, rewrite bool) {
 		}
 		return
 	}
-	got, err := os.ReadFile(path) //nolint:gosec // the test names it
+	got, err := os.ReadFile(path) //nolint:gosec // path comes from the test
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -9,17 +9,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Disk is a small file system that is mounted in a Sandbox.
+// Disk is a small file system mounted in a Sandbox.
 type Disk struct {
 	tb   testing.TB
 	dir  string
-	fill string // a file that occupies space
-	Kind string // type of the file system
+	fill string // path of the filler file
+	Kind string // file system type
 }
 
-// Mount creates a file system of the given size and mounts it at dir until the test ends. It
-// creates dir if necessary. The file system is ext4 in a file if the machine allows that, and else
-// a tmpfs.
+// Mount creates a file system of the given size and mounts it at dir for the duration of the test,
+// creating dir if necessary. It uses a loop-mounted ext4 image if possible and falls back to tmpfs.
 func Mount(tb testing.TB, dir string, bytes int64) *Disk {
 	tb.Helper()
 	needSandbox(tb)
@@ -28,10 +27,10 @@ func Mount(tb testing.TB, dir string, bytes int64) *Disk {
 		tb.Fatal(err)
 	}
 	if err := d.mountImage(filepath.Join(tb.TempDir(), "image"), bytes); err != nil {
-		tb.Logf("a tmpfs instead of ext4: %v", err)
+		tb.Logf("ext4 unavailable, using tmpfs: %v", err)
 		d.Kind = "tmpfs"
-		if err := unix.Mount("disk", dir, "tmpfs", 0, "size="+number(bytes)); err != nil {
-			tb.Fatalf("mount a tmpfs: %v", err)
+		if err := unix.Mount("disk", dir, "tmpfs", 0, "size="+itoa(bytes)); err != nil {
+			tb.Fatalf("mount tmpfs: %v", err)
 		}
 	}
 	tb.Cleanup(func() {
@@ -42,8 +41,8 @@ func Mount(tb testing.TB, dir string, bytes int64) *Disk {
 	return d
 }
 
-// mountImage mounts an ext4 in a sparse file. The loop device ends with the mount, and the mount
-// with the last process of the sandbox.
+// mountImage mounts an ext4 image backed by a sparse file. The loop device is released on unmount,
+// which happens at the latest when the sandbox's last process exits.
 func (d *Disk) mountImage(image string, bytes int64) error {
 	if os.Geteuid() != 0 {
 		return os.ErrPermission
@@ -54,7 +53,7 @@ func (d *Disk) mountImage(image string, bytes int64) error {
 	if err := os.Truncate(image, bytes); err != nil {
 		return err
 	}
-	// Without space reserved for root and with a small journal the node can use nearly all of it.
+	// Reserve no blocks for root and use a small journal, so that nearly all space is usable.
 	if err := run("", "mkfs.ext4", "-q", "-m", "0", "-J", "size=4", image); err != nil {
 		return err
 	}
@@ -74,15 +73,15 @@ func (d *Disk) Free() int64 {
 	return int64(st.Bavail) * st.Bsize
 }
 
-// Leave occupies or frees space until the given number of bytes is free.
+// SetFree grows or shrinks the filler file to leave the given number of bytes free.
 func (d *Disk) Leave(bytes int64) {
 	d.tb.Helper()
-	if err := d.leave(bytes); err != nil {
-		d.tb.Fatalf("leave %d bytes: %v", bytes, err)
+	if err := d.setFree(bytes); err != nil {
+		d.tb.Fatalf("set free space to %d bytes: %v", bytes, err)
 	}
 }
 
-func (d *Disk) leave(bytes int64) (err error) {
+func (d *Disk) setFree(bytes int64) (err error) {
 	const owner = 0o600
 	f, err := os.OpenFile(d.fill, os.O_CREATE|os.O_RDWR, owner)
 	if err != nil {
@@ -100,12 +99,12 @@ func (d *Disk) leave(bytes int64) (err error) {
 	return unix.Fallocate(int(f.Fd()), 0, info.Size(), size-info.Size())
 }
 
-// Fill occupies all space except for the last few blocks.
+// Fill uses up all but the last few blocks.
 func (d *Disk) Fill() {
 	d.tb.Helper()
 	const smallest = 1 << 10
 	for step := max(d.Free(), smallest); step >= smallest; {
-		err := d.leave(d.Free() - step)
+		err := d.setFree(d.Free() - step)
 		switch {
 		case errors.Is(err, unix.ENOSPC):
 			step /= 2

@@ -12,44 +12,43 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Outside is the index of the test itself in a Path.
+// Outside is the index that denotes the test process in a Path.
 const Outside = -1
 
-// Network is a switch that connects hosts and the test itself. Each host is a network namespace
-// with its own address. Packets between any two of them can be dropped silently, as on a real
-// network. A Network exists in a Sandbox and ends with it.
+// Network is a virtual switch that connects hosts and the test process. Each host is a network
+// namespace with a distinct address. Packets between any two endpoints can be dropped silently, as
+// on a real network. A Network requires a Sandbox and is destroyed with it.
 type Network struct {
 	tb     testing.TB
 	hosts  []*Host
-	prefix string // of all addresses, with the dot at its end
+	prefix string // common address prefix, including the trailing dot
 
-	mu    sync.Mutex // held during changes
-	moves int        // addresses used by Move
+	mu    sync.Mutex // serializes changes
+	moves int        // number of addresses allocated by Move
 }
 
 // Host is one machine on a Network.
 type Host struct {
 	addr string
-	link string // its network interface at the switch
-	ns   int    // its network namespace, a file descriptor
-	home int    // the test's network namespace
+	link string // interface name on the switch side
+	ns   int    // file descriptor of the host's network namespace
+	home int    // file descriptor of the test's network namespace
 }
 
-// Path is one direction between two hosts, by index, on which packets are dropped. Outside is the
-// test.
+// Path is a one-way link on which packets are dropped. From and To are host indexes or Outside.
 type Path struct {
 	From, To int
-	Loss     int // percentage of dropped packets, all if 0
-	Above    int // drops only packets with more bytes than this
+	Loss     int // percentage of packets to drop; 0 drops all
+	Above    int // drop only packets larger than this many bytes
 }
 
 const (
 	netPrefix = "10.83.0."
 	netMask   = "/24"
-	// The last parts of addresses.
-	firstHost = 11    // of the first host
-	firstMove = 101   // of the first one by Move
-	testOwn   = "254" // of the test
+	// Last octets of the addresses.
+	firstHost = 11    // first host
+	firstMove = 101   // first address allocated by Move
+	testOctet = "254" // test process
 	hostEnd   = "eth0"
 )
 
@@ -58,13 +57,13 @@ func NewNetwork(tb testing.TB, hosts int) *Network {
 	tb.Helper()
 	addrs := make([]string, hosts)
 	for i := range addrs {
-		addrs[i] = netPrefix + number(firstHost+i)
+		addrs[i] = netPrefix + itoa(firstHost+i)
 	}
 	return NewNetworkOf(tb, addrs...)
 }
 
-// NewNetworkOf creates a network of hosts with these IPv4 addresses, which must differ in their
-// last part only.
+// NewNetworkOf creates a network of hosts with the given IPv4 addresses, which must differ only in
+// the last octet.
 func NewNetworkOf(tb testing.TB, addrs ...string) *Network {
 	tb.Helper()
 	needSandbox(tb)
@@ -73,13 +72,13 @@ func NewNetworkOf(tb testing.TB, addrs ...string) *Network {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tool(tb, "ip", "link", "add", "switch", "type", "bridge")
-	tool(tb, "ip", "addr", "add", n.addr(Outside)+netMask, "dev", "switch")
-	tool(tb, "ip", "link", "set", "switch", "up")
+	runTool(tb, "ip", "link", "add", "switch", "type", "bridge")
+	runTool(tb, "ip", "addr", "add", n.addr(Outside)+netMask, "dev", "switch")
+	runTool(tb, "ip", "link", "set", "switch", "up")
 	for i, addr := range addrs {
-		h := &Host{addr: addr, link: "port" + number(i), home: home}
+		h := &Host{addr: addr, link: "port" + itoa(i), home: home}
 		if h.ns, err = newNamespace(home); err != nil {
-			tb.Fatalf("a network namespace: %v", err)
+			tb.Fatalf("create network namespace: %v", err)
 		}
 		n.hosts = append(n.hosts, h)
 		n.plug(h)
@@ -87,7 +86,7 @@ func NewNetworkOf(tb testing.TB, addrs ...string) *Network {
 	return n
 }
 
-// newNamespace creates a network namespace that exists as long as its descriptor.
+// newNamespace creates a network namespace that lives as long as the returned descriptor is open.
 func newNamespace(home int) (ns int, err error) {
 	runtime.LockOSThread()
 	if err := unshareNetwork(); err != nil {
@@ -95,8 +94,8 @@ func newNamespace(home int) (ns int, err error) {
 		return -1, err
 	}
 	ns, err = unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if back := enterNetwork(home); back != nil {
-		return -1, back // the thread stays locked: it is of no more use
+	if restoreErr := enterNetwork(home); restoreErr != nil {
+		return -1, restoreErr // leave the thread locked so that it is not reused
 	}
 	runtime.UnlockOSThread()
 	return ns, err
@@ -106,10 +105,10 @@ func newNamespace(home int) (ns int, err error) {
 func (n *Network) plug(h *Host) {
 	n.tb.Helper()
 	far := h.link + "far"
-	tool(n.tb, "ip", "link", "add", h.link, "type", "veth", "peer", "name", far)
-	tool(n.tb, "ip", "link", "set", far, "netns", fmt.Sprintf("/proc/%d/fd/%d", unix.Getpid(), h.ns))
-	tool(n.tb, "ip", "link", "set", h.link, "master", "switch", "up")
-	h.tools(n.tb,
+	runTool(n.tb, "ip", "link", "add", h.link, "type", "veth", "peer", "name", far)
+	runTool(n.tb, "ip", "link", "set", far, "netns", fmt.Sprintf("/proc/%d/fd/%d", unix.Getpid(), h.ns))
+	runTool(n.tb, "ip", "link", "set", h.link, "master", "switch", "up")
+	h.runTools(n.tb,
 		[]string{"ip", "link", "set", "lo", "up"},
 		[]string{"ip", "link", "set", far, "name", hostEnd},
 		[]string{"ip", "addr", "add", h.addr + netMask, "dev", hostEnd},
@@ -117,8 +116,8 @@ func (n *Network) plug(h *Host) {
 	)
 }
 
-// tools runs programs inside the host.
-func (h *Host) tools(tb testing.TB, commands ...[]string) {
+// runTools runs commands in the host's network namespace.
+func (h *Host) runTools(tb testing.TB, commands ...[]string) {
 	tb.Helper()
 	for _, c := range commands {
 		if err := h.Do(func() error { return run("", c...) }); err != nil {
@@ -127,15 +126,15 @@ func (h *Host) tools(tb testing.TB, commands ...[]string) {
 	}
 }
 
-// Host returns the host with an index.
+// Host returns the host with index i.
 func (n *Network) Host(i int) *Host { return n.hosts[i] }
 
 // Addr returns the host's address.
 func (h *Host) Addr() string { return h.addr }
 
-// Do calls f on a thread that is inside the host. Processes that f starts, and connections that it
-// opens by address, are the host's. Other goroutines and lookups of names are not inside the host.
-// Do may be called from any goroutine.
+// Do calls f on a thread in the host's network namespace. Processes that f starts and connections
+// that it opens by IP address belong to the host; other goroutines and DNS lookups do not. Do may
+// be called from any goroutine.
 func (h *Host) Do(f func() error) error {
 	runtime.LockOSThread()
 	if err := enterNetwork(h.ns); err != nil {
@@ -143,29 +142,29 @@ func (h *Host) Do(f func() error) error {
 		return err
 	}
 	err := f()
-	if back := enterNetwork(h.home); back != nil {
-		return back // the thread stays locked: it is of no more use
+	if restoreErr := enterNetwork(h.home); restoreErr != nil {
+		return restoreErr // leave the thread locked so that it is not reused
 	}
 	runtime.UnlockOSThread()
 	return err
 }
 
-// Move gives a host a new address. Connections over the old one hang.
+// Move assigns a new address to host i. Connections that use the old address hang.
 func (n *Network) Move(i int) {
 	n.tb.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h := n.hosts[i]
-	h.addr = n.prefix + number(firstMove+n.moves)
+	h.addr = n.prefix + itoa(firstMove+n.moves)
 	n.moves++
-	h.tools(n.tb,
+	h.runTools(n.tb,
 		[]string{"ip", "addr", "flush", "dev", hostEnd},
 		[]string{"ip", "addr", "add", h.addr + netMask, "dev", hostEnd},
 	)
 }
 
-// Set drops packets on these paths only; without paths it drops none. It takes effect at once and
-// may be called from any goroutine. After an error nothing has changed.
+// Set replaces the set of paths on which packets are dropped; with no paths, it heals the network.
+// The change is immediate and atomic. Set may be called from any goroutine.
 func (n *Network) Set(paths ...Path) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -193,7 +192,7 @@ func (n *Network) Set(paths ...Path) error {
 	return nil
 }
 
-// MustSet is Set that fails the test on an error.
+// MustSet is like Set but fails the test on error.
 func (n *Network) MustSet(paths ...Path) {
 	n.tb.Helper()
 	if err := n.Set(paths...); err != nil {
@@ -203,7 +202,7 @@ func (n *Network) MustSet(paths ...Path) {
 
 func (n *Network) addr(i int) string {
 	if i == Outside {
-		return n.prefix + testOwn
+		return n.prefix + testOctet
 	}
 	return n.hosts[i].addr
 }
@@ -214,10 +213,11 @@ func OneWay(from, to int) []Path { return []Path{{From: from, To: to}} }
 // BothWays returns both paths between two hosts.
 func BothWays(a, b int) []Path { return []Path{{From: a, To: b}, {From: b, To: a}} }
 
-// Alone returns the paths between a host and all others, without the test.
+// Isolate returns the paths in both directions between host i and all other hosts. The test process
+// can still reach the host.
 func (n *Network) Alone(i int) []Path { return append(n.Deaf(i), n.Mute(i)...) }
 
-// Deaf returns the paths from all other hosts to a host.
+// Inbound returns the paths from all other hosts to host i.
 func (n *Network) Deaf(i int) []Path {
 	var paths []Path
 	for j := range n.hosts {
@@ -228,7 +228,7 @@ func (n *Network) Deaf(i int) []Path {
 	return paths
 }
 
-// Mute returns the paths from a host to all others.
+// Outbound returns the paths from host i to all other hosts.
 func (n *Network) Mute(i int) []Path {
 	paths := n.Deaf(i)
 	for k, p := range paths {
@@ -237,7 +237,7 @@ func (n *Network) Mute(i int) []Path {
 	return paths
 }
 
-// Lossy returns all paths between hosts, with a percentage of packets to drop.
+// Lossy returns all paths between hosts, each with the given packet loss percentage.
 func (n *Network) Lossy(percent int) []Path {
 	var paths []Path
 	for i := range n.hosts {

@@ -2,11 +2,11 @@ package testkit
 
 import "testing"
 
-// NoRace skips a test under the race detector, which would take seconds to find nothing, because one
-// goroutine does the work. "make test" tests such packages without the race detector, too.
+// SkipIfRace skips a single-goroutine test under the race detector, which would slow it down
+// without finding anything. "make test" also runs such packages without the race detector.
 func NoRace(tb testing.TB) {
 	tb.Helper()
 	if UnderRace {
-		tb.Skip("one goroutine does the work; make test runs it without the race detector")
+		tb.Skip("single-goroutine test; make test runs it without the race detector")
 	}
 }

@@ -9,16 +9,16 @@ import (
 	"testing"
 )
 
-// Blocks of ports are below the range that the kernel uses for outgoing connections. So no
-// connection can take the port of a node that is down.
+// Port blocks lie below the kernel's ephemeral port range, so an outgoing connection cannot occupy
+// the port of a stopped node.
 const (
 	firstPort = 20000
 	lastPort  = 32000
 	blockSize = 16
 )
 
-// Ports reserves a block of 16 consecutive TCP ports on loopback until the test ends, and returns
-// the first. No other process that uses this function gets them, so packages can be tested in
+// Ports reserves a block of 16 consecutive loopback TCP ports for the duration of the test and
+// returns the first. Reservations are exclusive across processes, so packages can be tested in
 // parallel.
 func Ports(tb testing.TB) int {
 	tb.Helper()
@@ -39,9 +39,9 @@ func Ports(tb testing.TB) int {
 	return 0
 }
 
-// reserve locks the block that begins at first and checks that nobody listens on it. The lock is a
-// unix socket with a name in the abstract namespace, which ends with release or with this process.
-// Like ports, such names belong to a network and to no user.
+// reserve locks the port block starting at first and checks that its ports are free. The lock is an
+// abstract Unix socket, held until release is called or the process exits. Like ports, abstract
+// socket names are scoped to the network namespace rather than to a user.
 func reserve(first int) (release func(), err error) {
 	var cfg net.ListenConfig
 	lock, err := cfg.Listen(context.Background(), "unix", fmt.Sprintf("@holdfast-ports-%d", first))

@@ -15,42 +15,41 @@ import (
 	"time"
 )
 
-// logTail is how much of a process's output a failed test shows, in bytes.
+// logTail is the number of bytes of process output that a failed test prints.
 const logTail = 8 << 10
 
-// Process is one process of a test. Its output goes to a file. It can be started again after it has
-// ended. Its methods are for the test's goroutine, but Signal, Kill9, Stop, Cont and Pid may be
-// called from any.
+// Process is a restartable child process whose output is written to a log file. Its methods must be
+// called from the test goroutine, except for Signal, Kill9, Stop, Cont and Pid.
 type Process struct {
 	tb   testing.TB
 	name string
 	path string
 	args []string
 	env  []string
-	host *Host  // where it runs, nil for this machine
-	root string // its root directory, empty for the test's own
-	log  string // path of the output file
+	host *Host  // nil for the local machine
+	root string // chroot directory, if any
+	log  string // log file path
 
-	hostname string // empty for this machine's
+	hostname string // overrides the host name if not empty
 
 	cmd  *exec.Cmd
-	done chan struct{} // closed when cmd has ended
-	err  error         // of Wait; read it after done
+	done chan struct{} // closed when cmd exits
+	err  error         // result of cmd.Wait; valid once done is closed
 }
 
 // Command describes a process to start.
 type Command struct {
-	Name string   // for messages
+	Name string   // label for messages
 	Path string   // the executable, looked up in PATH if it has no slash
-	Args []string // without the name of the executable
-	Env  []string // added to this process's environment
-	Host *Host    // where it runs, nil for this machine
-	Root string   // its root directory, empty for the test's; another one needs a Sandbox
-	Dir  string   // the existing directory of its log file
+	Args []string // excluding the executable name
+	Env  []string // added to the current environment
+	Host *Host    // host to run on; nil for the local machine
+	Root string   // optional chroot directory; requires a Sandbox
+	Dir  string   // existing directory for the log file
 }
 
-// NewProcess prepares a process without starting it. The end of the test kills it, and logs the end
-// of its output if the test has failed.
+// NewProcess prepares a process without starting it. Test cleanup kills the process and, if the
+// test failed, logs the tail of its output.
 func NewProcess(tb testing.TB, c Command) *Process {
 	tb.Helper()
 	p := &Process{
@@ -60,22 +59,22 @@ func NewProcess(tb testing.TB, c Command) *Process {
 	tb.Cleanup(func() {
 		p.Kill9()
 		if tb.Failed() {
-			tb.Logf("end of the output of %s (%s):\n%s", p.name, strings.Join(p.args, " "), p.Tail(logTail))
+			tb.Logf("log tail of %s (%s):\n%s", p.name, strings.Join(p.args, " "), p.Tail(logTail))
 		}
 	})
 	return p
 }
 
-// Use sets the executable for later starts.
+// SetPath sets the executable for subsequent starts.
 func (p *Process) Use(path string) { p.path = path }
 
-// SetHostname makes the next starts run under their own host name. It needs a Sandbox.
+// SetHostname sets the host name for subsequent starts. It requires a Sandbox.
 func (p *Process) SetHostname(name string) { p.hostname = name }
 
-// Setenv sets an environment variable from the next start on.
+// Setenv sets an environment variable for subsequent starts.
 func (p *Process) Setenv(name, value string) { p.env = append(slices.Clip(p.env), name+"="+value) }
 
-// Start starts the process; its output is appended to its log.
+// Start starts the process, appending its output to the log file.
 func (p *Process) Start() {
 	p.tb.Helper()
 	if err := p.TryStart(); err != nil {
@@ -83,7 +82,7 @@ func (p *Process) Start() {
 	}
 }
 
-// TryStart is Start for callers outside the test's goroutine.
+// TryStart is like Start but returns an error, so it can be called outside the test goroutine.
 func (p *Process) TryStart() error {
 	out, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -119,7 +118,7 @@ func (p *Process) TryStart() error {
 	return nil
 }
 
-// Running reports whether the process was started and has not ended.
+// Running reports whether the process has started and not yet exited.
 func (p *Process) Running() bool {
 	if p.cmd == nil {
 		return false
@@ -132,13 +131,13 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Pid returns the process id of the last start.
+// Pid returns the process ID from the most recent start.
 func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
-// Name returns the name for messages.
+// Name returns the label used in messages.
 func (p *Process) Name() string { return p.name }
 
-// LogFile returns the path of the file with the output.
+// LogFile returns the path of the log file.
 func (p *Process) LogFile() string { return p.log }
 
 // Signal sends a signal and does not wait for its effect.
@@ -148,7 +147,7 @@ func (p *Process) Signal(sig syscall.Signal) {
 	}
 }
 
-// Kill9 kills the process with SIGKILL and waits for its end.
+// Kill9 sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill9() {
 	if !p.Running() {
 		return
@@ -157,27 +156,27 @@ func (p *Process) Kill9() {
 	<-p.done
 }
 
-// Stop suspends the process with SIGSTOP, and returns when all threads are suspended.
+// Stop sends SIGSTOP and waits until all threads are suspended.
 func (p *Process) Stop() {
 	p.tb.Helper()
 	p.Signal(syscall.SIGSTOP)
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	if err := Poll(ctx, p.suspended); err != nil {
+	if err := Poll(ctx, p.checkSuspended); err != nil {
 		p.tb.Errorf("%s is not suspended: %v", p.name, err)
 	}
 }
 
-// suspended returns an error while a thread still runs.
-func (p *Process) suspended() error {
+// checkSuspended returns an error if any thread is still running.
+func (p *Process) checkSuspended() error {
 	stats, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.Pid()))
 	if err != nil {
 		return err
 	}
 	for _, path := range stats {
-		stat, err := os.ReadFile(path) //nolint:gosec // below /proc
+		stat, err := os.ReadFile(path) //nolint:gosec // path is under /proc
 		if err != nil {
-			continue // the thread has ended
+			continue // the thread has exited
 		}
 		if _, rest, ok := strings.Cut(string(stat), ") "); ok && !strings.ContainsRune("TtZX", rune(rest[0])) {
 			return fmt.Errorf("a thread is in state %c", rest[0])
@@ -189,7 +188,7 @@ func (p *Process) suspended() error {
 // Cont resumes a suspended process.
 func (p *Process) Cont() { p.Signal(syscall.SIGCONT) }
 
-// Term sends SIGTERM and returns the exit code. It fails the test if the process does not end
+// Term sends SIGTERM and returns the exit code. It fails the test if the process does not exit
 // within limit.
 func (p *Process) Term(limit time.Duration) int {
 	p.tb.Helper()
@@ -197,8 +196,8 @@ func (p *Process) Term(limit time.Duration) int {
 	return p.WaitExit(limit)
 }
 
-// WaitExit waits for the end of the process and returns its exit code, -1 if a signal has killed
-// it.
+// WaitExit waits for the process to exit and returns its exit code, or -1 if it was killed by a
+// signal.
 func (p *Process) WaitExit(limit time.Duration) int {
 	p.tb.Helper()
 	timer := time.NewTimer(limit)
@@ -207,12 +206,12 @@ func (p *Process) WaitExit(limit time.Duration) int {
 	case <-p.done:
 		return p.cmd.ProcessState.ExitCode()
 	case <-timer.C:
-		p.tb.Fatalf("%s still runs after %v", p.name, limit)
+		p.tb.Fatalf("%s still running after %v", p.name, limit)
 		return -1
 	}
 }
 
-// Tail returns the end of the output, at most n bytes.
+// Tail returns up to the last n bytes of output.
 func (p *Process) Tail(n int64) string {
 	file, err := os.Open(p.log)
 	if err != nil {
@@ -226,12 +225,12 @@ func (p *Process) Tail(n int64) string {
 	return string(text)
 }
 
-// LogContains reports whether the output has a line that contains all of the words, in any case.
-// Output of earlier starts counts as well.
-func (p *Process) LogContains(words ...string) bool { return p.LogLines(words...) > 0 }
+// LogContains reports whether any log line contains all the given substrings, ignoring case. Output
+// from earlier starts is included.
+func (p *Process) LogContains(substrings ...string) bool { return p.LogLines(substrings...) > 0 }
 
-// LogLines returns the number of such lines.
-func (p *Process) LogLines(words ...string) int {
+// LogLines returns the number of log lines that contain all the given substrings, ignoring case.
+func (p *Process) LogLines(substrings ...string) int {
 	text, err := os.ReadFile(p.log)
 	if err != nil {
 		return 0
@@ -240,15 +239,15 @@ func (p *Process) LogLines(words ...string) int {
 	for line := range bytes.Lines(text) {
 		line = bytes.ToLower(line)
 		lacks := func(w string) bool { return !bytes.Contains(line, []byte(strings.ToLower(w))) }
-		if !slices.ContainsFunc(words, lacks) {
+		if !slices.ContainsFunc(substrings, lacks) {
 			count++
 		}
 	}
 	return count
 }
 
-// withoutDirectives removes the settings of the tests: their names begin with HOLDFAST_, so a node
-// would read them as directives.
+// withoutDirectives removes the HOLDFAST_* variables that configure tests, because a node would
+// parse them as directives.
 func withoutDirectives(environ []string) []string {
 	return slices.DeleteFunc(environ, func(v string) bool { return strings.HasPrefix(v, "HOLDFAST_") })
 }

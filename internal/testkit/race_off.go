@@ -2,5 +2,5 @@
 
 package testkit
 
-// UnderRace says that the race detector watches. It makes a program several times slower.
+// RaceEnabled reports whether the race detector is enabled, which slows code down severalfold.
 const UnderRace = false

@@ -10,29 +10,29 @@ import (
 	"time"
 )
 
-// startLimit is the longest time until a process must answer PING.
-const startLimit = 20 * time.Second
+// startTimeout is how long a server may take to start responding to PING.
+const startTimeout = 20 * time.Second
 
-// Redis is a running redis-server or redis-sentinel with which tests compare holdfast.
+// Redis is a running redis-server or redis-sentinel that tests use as a reference.
 type Redis struct {
 	*Process
 	Port int
 }
 
-// Addr returns its address.
+// Addr returns the server's address.
 func (r *Redis) Addr() string { return Loopback(r.Port) }
 
-// OracleVersion is the version of redis-server with which the tests compare.
+// OracleVersion is the redis-server version that tests compare against.
 const OracleVersion = "7.0.15"
 
-// StartRedis starts a redis-server without persistence and waits until it answers. The directives,
+// StartRedis starts a redis-server without persistence and waits until it responds. The directives,
 // such as "--appendonly", "yes", override the defaults.
 func StartRedis(tb testing.TB, directives ...string) *Redis {
 	tb.Helper()
 	return StartProgram(tb, "redis-server", directives...)
 }
 
-// StartProgram is StartRedis for another program, such as that of another version.
+// StartRedisBinary is like StartRedis but runs the given binary, such as a different Redis version.
 func StartProgram(tb testing.TB, program string, directives ...string) *Redis {
 	tb.Helper()
 	port, dir := Ports(tb), tb.TempDir()
@@ -50,7 +50,7 @@ func StartReplica(tb testing.TB, master *Redis, directives ...string) *Redis {
 	args := append([]string{"--replicaof", "127.0.0.1 " + strconv.Itoa(master.Port)}, directives...)
 	r := StartRedis(tb, args...)
 	c := MustDial(tb, r.Addr())
-	Eventually(tb, startLimit, "replication link", func() error {
+	Eventually(tb, startTimeout, "replication link", func() error {
 		role, err := c.Do("ROLE")
 		if err != nil {
 			return err
@@ -60,8 +60,8 @@ func StartReplica(tb testing.TB, master *Redis, directives ...string) *Redis {
 	return r
 }
 
-// StartSentinel starts a redis-sentinel that watches master under the given name
-// with quorum 1.
+// StartSentinel starts a redis-sentinel that monitors master under the given name with a quorum of
+// 1.
 func StartSentinel(tb testing.TB, master *Redis, name string) *Redis {
 	tb.Helper()
 	port, dir := Ports(tb), tb.TempDir()
@@ -77,18 +77,18 @@ func startRedis(tb testing.TB, program string, port int, dir string, args []stri
 	tb.Helper()
 	path, err := exec.LookPath(program)
 	if err != nil {
-		tb.Fatalf("%s is needed to compare with: install the Debian package of the same name: %v", program, err)
+		tb.Fatalf("%s is required as a reference; install the Debian package of the same name: %v", program, err)
 	}
 	r := &Redis{
 		Process: NewProcess(tb, Command{Name: fmt.Sprintf("%s-%d", filepath.Base(program), port), Path: path, Args: args, Dir: dir}),
 		Port:    port,
 	}
 	r.Start()
-	Eventually(tb, startLimit, program+" answers", func() error { return ping(r.Addr()) })
+	Eventually(tb, startTimeout, program+" responds to PING", func() error { return ping(r.Addr()) })
 	return r
 }
 
-// ping returns an error unless the server answers PING.
+// ping returns an error unless the server responds to PING.
 func ping(addr string) error {
 	c, err := Dial(addr, time.Second)
 	if err != nil {

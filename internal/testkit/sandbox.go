@@ -11,42 +11,42 @@ import (
 	"time"
 )
 
-// Environment of a test process inside a sandbox.
+// Environment variables set for a sandboxed test process.
 const (
-	sandboxMark  = "HOLDFAST_TEST_SANDBOX" // set to any value
-	sandboxBuilt = "HOLDFAST_TEST_BUILT"   // the directory of existing binaries
+	sandboxEnv       = "HOLDFAST_TEST_SANDBOX" // any non-empty value
+	sandboxBinDirEnv = "HOLDFAST_TEST_BUILT"   // directory of binaries already built
 )
 
-// sandboxSpare is the time that the outer process keeps for reporting the result of the inner one.
-const sandboxSpare = 5 * time.Second
+// sandboxMargin is the time reserved for the outer process to report the inner process's result.
+const sandboxMargin = 5 * time.Second
 
-// Sandbox reports whether the test runs in a process with its own network and mounts, where it may
-// use NewNetwork and Mount. If not, Sandbox runs the test again in such a process, reports the
-// result, and returns false: then the caller must return.
+// Sandbox reports whether the test is running in private network and mount namespaces, where it may
+// use NewNetwork and Mount. If not, Sandbox reruns the test in a child process with such
+// namespaces, reports the result and returns false, in which case the caller must return:
 //
 //	if !testkit.Sandbox(t) {
 //		return
 //	}
 //
-// The sandbox ends with the processes inside, and those end with this process. If the machine
-// allows no namespaces, Sandbox skips the test, or fails it if HOLDFAST_FULL is set. Call it first,
-// and not in a subtest.
+// The sandboxed processes die with this process, and the namespaces with them. If namespaces are
+// unavailable, Sandbox skips the test, or fails it if HOLDFAST_FULL is set. It must be the first
+// call in a top-level test.
 func Sandbox(t *testing.T) bool {
 	t.Helper()
 	if runtime.GOOS != "linux" {
 		t.Skip("needs Linux namespaces")
 	}
-	if os.Getenv(sandboxMark) != "" {
-		tool(t, "ip", "link", "set", "lo", "up")
+	if os.Getenv(sandboxEnv) != "" {
+		runTool(t, "ip", "link", "set", "lo", "up")
 		return true
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	limit := "0"
 	if end, ok := t.Deadline(); ok {
-		limit = (time.Until(end) - sandboxSpare).String()
+		limit = (time.Until(end) - sandboxMargin).String()
 	}
-	if err := namespaces(exec.CommandContext(ctx, "true")).Run(); err != nil {
+	if err := withNamespaces(exec.CommandContext(ctx, "true")).Run(); err != nil {
 		t.Logf("cannot create namespaces (a container needs CAP_SYS_ADMIN and CAP_NET_ADMIN): %v", err)
 		if os.Getenv("HOLDFAST_FULL") != "" {
 			t.FailNow()
@@ -57,27 +57,27 @@ func Sandbox(t *testing.T) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	//nolint:gosec // this very program
-	cmd := namespaces(exec.CommandContext(ctx, self, "-test.run", "^"+t.Name()+"$", "-test.count", "1", "-test.v", "-test.timeout", limit))
-	cmd.Env = append(os.Environ(), sandboxMark+"=1", sandboxBuilt+"="+builtDir(t), "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
+	//nolint:gosec // re-executes the test binary
+	cmd := withNamespaces(exec.CommandContext(ctx, self, "-test.run", "^"+t.Name()+"$", "-test.count", "1", "-test.v", "-test.timeout", limit))
+	cmd.Env = append(os.Environ(), sandboxEnv+"=1", sandboxBinDirEnv+"="+builtDir(t), "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
 	out, err := cmd.CombinedOutput()
 	t.Logf("inside:\n%s", out)
 	if err != nil {
-		t.Errorf("the test inside its sandbox: %v", err)
+		t.Errorf("sandboxed test failed: %v", err)
 	}
 	return false
 }
 
-// needSandbox fails a test that would change the real machine.
+// needSandbox fails the test outside a Sandbox, where it would modify the real machine.
 func needSandbox(tb testing.TB) {
 	tb.Helper()
-	if os.Getenv(sandboxMark) == "" {
-		tb.Fatal("only inside a Sandbox")
+	if os.Getenv(sandboxEnv) == "" {
+		tb.Fatal("must be called inside a Sandbox")
 	}
 }
 
-// tool runs a system program and fails the test if the program fails.
-func tool(tb testing.TB, args ...string) {
+// runTool runs a system command and fails the test on error.
+func runTool(tb testing.TB, args ...string) {
 	tb.Helper()
 	if err := run("", args...); err != nil {
 		if errors.Is(err, exec.ErrNotFound) {
@@ -87,5 +87,5 @@ func tool(tb testing.TB, args ...string) {
 	}
 }
 
-// number is n in decimal.
-func number[T ~int | ~int64](n T) string { return strconv.FormatInt(int64(n), 10) }
+// itoa formats n in decimal.
+func itoa[T ~int | ~int64](n T) string { return strconv.FormatInt(int64(n), 10) }

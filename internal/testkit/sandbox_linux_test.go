@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// listenOn returns a UDP socket inside a host.
+// listenOn opens a UDP socket on h.
 func listenOn(t *testing.T, h *testkit.Host) net.PacketConn {
 	t.Helper()
 	var conn net.PacketConn
@@ -34,29 +34,29 @@ func listenOn(t *testing.T, h *testkit.Host) net.PacketConn {
 	return conn
 }
 
-// arrive sends n datagrams from one socket to another, and returns how many arrive soon.
-func arrive(t *testing.T, from, to net.PacketConn, n int) int {
+// countDelivered sends n datagrams between two sockets and returns how many arrive promptly.
+func countDelivered(t *testing.T, from, to net.PacketConn, n int) int {
 	t.Helper()
 	for range n {
 		if _, err := from.WriteTo([]byte("x"), to.LocalAddr()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, room := 0, make([]byte, 10)
+	got, buf := 0, make([]byte, 10)
 	for {
 		if err := to.SetReadDeadline(time.Now().Add(40 * time.Millisecond)); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := to.ReadFrom(room); err != nil {
+		if _, _, err := to.ReadFrom(buf); err != nil {
 			return got
 		}
 		got++
 	}
 }
 
-// A network drops packets on the given paths only, loses the given percentage, and reaches a host
-// at its new address.
-func TestNetworkIsCutAsAsked(t *testing.T) {
+// A network drops packets only on the given paths, honors the loss percentage, and routes to a
+// moved host's new address.
+func TestNetworkPartitions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -70,29 +70,29 @@ func TestNetworkIsCutAsAsked(t *testing.T) {
 		var got []string
 		for i, from := range socks {
 			for j, to := range socks {
-				if i != j && arrive(t, from, to, 1) == 1 {
+				if i != j && countDelivered(t, from, to, 1) == 1 {
 					got = append(got, fmt.Sprint(i, j))
 				}
 			}
 		}
 		if strings.Join(got, ",") != strings.Join(want, ",") {
-			t.Errorf("%s: what passes is %q, want %q", what, got, want)
+			t.Errorf("%s: open paths are %q, want %q", what, got, want)
 		}
 	}
-	check("whole", "0 1", "0 2", "1 0", "1 2", "2 0", "2 1")
+	check("fully connected", "0 1", "0 2", "1 0", "1 2", "2 0", "2 1")
 	n.MustSet(testkit.OneWay(0, 1)...)
 	check("one way", "0 2", "1 0", "1 2", "2 0", "2 1")
 	n.MustSet(n.Alone(2)...)
-	check("alone", "0 1", "1 0")
+	check("isolated", "0 1", "1 0")
 	n.MustSet(n.Deaf(2)...)
-	check("deaf", "0 1", "1 0", "2 0", "2 1")
+	check("inbound blocked", "0 1", "1 0", "2 0", "2 1")
 	n.MustSet(n.Mute(2)...)
-	check("mute", "0 1", "0 2", "1 0", "1 2")
+	check("outbound blocked", "0 1", "0 2", "1 0", "1 2")
 	n.MustSet(testkit.BothWays(0, 2)...)
 	check("bridged by 1", "0 1", "1 0", "1 2", "2 1")
 	n.MustSet(n.Lossy(50)...)
-	if got := arrive(t, socks[0], socks[1], 200); got < 60 || got > 140 { // more than 5 sigma
-		t.Errorf("with a loss of 50 %% %d of 200 arrive", got)
+	if got := countDelivered(t, socks[0], socks[1], 200); got < 60 || got > 140 { // more than 5 sigma
+		t.Errorf("%d of 200 packets arrived at 50%% loss", got)
 	}
 	n.MustSet()
 	outside, err := (&net.ListenConfig{}).ListenPacket(t.Context(), "udp4", "10.83.0.254:7000")
@@ -100,25 +100,25 @@ func TestNetworkIsCutAsAsked(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = outside.Close() })
-	if arrive(t, outside, socks[0], 1) != 1 || arrive(t, socks[0], outside, 1) != 1 {
-		t.Error("the test and a host do not reach each other")
+	if countDelivered(t, outside, socks[0], 1) != 1 || countDelivered(t, socks[0], outside, 1) != 1 {
+		t.Error("no connectivity between the test process and host 0")
 	}
 	n.MustSet(testkit.OneWay(testkit.Outside, 0)...)
-	if arrive(t, outside, socks[0], 1) != 0 || arrive(t, socks[0], outside, 1) != 1 {
-		t.Error("the way from the test to a host is not cut, or both ways are")
+	if countDelivered(t, outside, socks[0], 1) != 0 || countDelivered(t, socks[0], outside, 1) != 1 {
+		t.Error("want only the path from the test process to host 0 blocked")
 	}
 	n.MustSet()
 	old := n.Host(1).Addr()
 	n.Move(1)
 	moved := listenOn(t, n.Host(1))
-	if n.Host(1).Addr() == old || arrive(t, socks[0], moved, 1) != 1 || arrive(t, socks[0], socks[1], 1) != 0 {
-		t.Error("a host that moved is not where it should be")
+	if n.Host(1).Addr() == old || countDelivered(t, socks[0], moved, 1) != 1 || countDelivered(t, socks[0], socks[1], 1) != 0 {
+		t.Error("want the moved host reachable only at its new address")
 	}
 }
 
-// A mounted disk has the given size, can be filled to the last block, and can have free space
-// again.
-func TestDiskIsFilledToTheLastBlock(t *testing.T) {
+// A mounted disk has the requested size, can be filled completely, and is writable again after
+// space is freed.
+func TestDiskCanBeFilledAndFreed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("mounts file systems")
 	}
@@ -134,27 +134,27 @@ func TestDiskIsFilledToTheLastBlock(t *testing.T) {
 	write := func() error { return os.WriteFile(filepath.Join(dir, "f"), bytes.Repeat([]byte("x"), some/2), 0o600) }
 	d.Leave(some)
 	if free := d.Free(); free < some-1<<20 || free > some+1<<20 {
-		t.Errorf("%d bytes are left, not %d", free, some)
+		t.Errorf("got %d free bytes, want about %d", free, some)
 	}
 	if err := write(); err != nil {
-		t.Errorf("half of what is left: %v", err)
+		t.Errorf("write half of the free space: %v", err)
 	}
 	d.Fill()
 	if err := os.WriteFile(filepath.Join(dir, "g"), make([]byte, 64<<10), 0o600); err == nil {
-		t.Errorf("a full disk (%s) takes another file; %d bytes free", d.Kind, d.Free())
+		t.Errorf("write to full disk (%s) succeeded; %d bytes free", d.Kind, d.Free())
 	}
 	d.Leave(some)
 	if err := write(); err != nil {
-		t.Errorf("with space again: %v", err)
+		t.Errorf("write after freeing space: %v", err)
 	}
 }
 
-// This is not a test: TestSandboxEndsWithItsTest kills it. It writes the ids of the processes in
-// its sandbox into a file and waits.
+// TestSandboxSleeper is a helper process that TestSandboxDiesWithTest kills. It writes the PIDs of
+// its sandboxed processes to a file and then blocks.
 func TestSandboxSleeper(t *testing.T) {
 	path := os.Getenv("HOLDFAST_TEST_SLEEPER")
 	if path == "" {
-		t.Skip("for another test")
+		t.Skip("helper process for TestSandboxDiesWithTest")
 	}
 	if !testkit.Sandbox(t) {
 		return
@@ -168,12 +168,12 @@ func TestSandboxSleeper(t *testing.T) {
 	p.WaitExit(10 * time.Minute)
 }
 
-// A killed test leaves no process of its sandbox, and so neither a network nor a mount.
-func TestSandboxEndsWithItsTest(t *testing.T) {
+// Killing a test also kills its sandboxed processes, so no network or mount is leaked.
+func TestSandboxDiesWithTest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	if !testkit.Sandbox(t) { // for its check that namespaces can be made at all
+	if !testkit.Sandbox(t) { // skips the test if namespaces are unavailable
 		return
 	}
 	path := filepath.Join(t.TempDir(), "pids")
@@ -184,7 +184,7 @@ func TestSandboxEndsWithItsTest(t *testing.T) {
 		t.Fatal(err)
 	}
 	var inner, child int
-	testkit.Eventually(t, 20*time.Second, "the processes inside", func() error {
+	testkit.Eventually(t, 20*time.Second, "sandboxed processes started", func() error {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return err
@@ -197,14 +197,14 @@ func TestSandboxEndsWithItsTest(t *testing.T) {
 	}
 	_ = cmd.Wait()
 	for _, pid := range []int{inner, child} {
-		testkit.Eventually(t, 20*time.Second, "the end of a process inside", func() error {
-			return testkit.Check(gone(pid), "%d runs", pid)
+		testkit.Eventually(t, 20*time.Second, "sandboxed process exited", func() error {
+			return testkit.Check(hasExited(pid), "process %d is still running", pid)
 		})
 	}
 }
 
-// gone reports whether a process has ended, even if its parent has not waited for it.
-func gone(pid int) bool {
+// hasExited reports whether a process has exited. Zombies count as exited.
+func hasExited(pid int) bool {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return unix.Kill(pid, 0) == unix.ESRCH

@@ -12,21 +12,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Refusal is a system call that the kernel refuses.
+// SyscallFilter describes a system call to block with seccomp.
 type Refusal struct {
-	Call  int           // unix.SYS_…
-	Errno syscall.Errno // its error
-	// Arg and Bits refuse only calls that have all these bits set in this argument, counted from 0.
-	// Without bits every call is refused.
+	Call  int           // unix.SYS_* number
+	Errno syscall.Errno // error that the call returns
+	// Arg and Bits restrict the filter to calls whose argument Arg (zero-based) has all Bits set.
+	// If Bits is 0, every call is blocked.
 	Arg  int
 	Bits uint32
 }
 
-// refusalMark is set in the environment of a test process that must become another program.
-const refusalMark = "HOLDFAST_TEST_REFUSE"
+// filterEnv is the environment variable that makes a test process install a filter and exec another
+// binary.
+const filterEnv = "HOLDFAST_TEST_SECCOMP"
 
-// Forbidding returns the path of a program that runs the one at path with the same arguments, but
-// with a filter that refuses one system call, as the profile of a container does.
+// WithSyscallFilter returns the path of a wrapper script that runs the binary at path with one
+// system call blocked, as a container's seccomp profile would. Arguments are passed through.
 func Forbidding(tb testing.TB, path string, r Refusal) string {
 	tb.Helper()
 	self, err := os.Executable()
@@ -34,10 +35,10 @@ func Forbidding(tb testing.TB, path string, r Refusal) string {
 		tb.Fatal(err)
 	}
 	const runnable = 0o700
-	script := filepath.Join(tb.TempDir(), "refused")
+	script := filepath.Join(tb.TempDir(), "filtered")
 	text := fmt.Sprintf("#!/bin/sh\n%s='%d %d %d %d' exec '%s' '%s' \"$@\"\n",
-		refusalMark, r.Call, r.Errno, r.Arg, r.Bits, self, path)
-	syscall.ForkLock.RLock() // a process that another test starts now could keep the file open: then it cannot run
+		filterEnv, r.Call, r.Errno, r.Arg, r.Bits, self, path)
+	syscall.ForkLock.RLock() // a concurrent fork could keep the file open, making exec fail
 	err = os.WriteFile(script, []byte(text), runnable)
 	syscall.ForkLock.RUnlock()
 	if err != nil {
@@ -46,36 +47,37 @@ func Forbidding(tb testing.TB, path string, r Refusal) string {
 	return script
 }
 
-// becomeForbidden runs the program of Forbidding, if Forbidding has started this process.
-func becomeForbidden() {
-	text, ok := os.LookupEnv(refusalMark)
+// execWithFilter installs the filter and execs the target binary if this process was started by a
+// WithSyscallFilter wrapper. Otherwise it does nothing.
+func execWithFilter() {
+	text, ok := os.LookupEnv(filterEnv)
 	if !ok {
 		return
 	}
 	var r Refusal
 	_, err := fmt.Sscan(text, &r.Call, &r.Errno, &r.Arg, &r.Bits)
 	if err == nil {
-		runtime.LockOSThread() // the filter applies to this thread, which becomes the program
+		runtime.LockOSThread() // the filter is per thread, so exec from the same thread
 		err = r.install()
 	}
 	if err == nil {
 		err = syscall.Exec(os.Args[1], os.Args[1:], withoutDirectives(os.Environ())) //nolint:gosec // set by the test
 	}
-	fmt.Fprintln(os.Stderr, "refuse a system call:", err)
+	fmt.Fprintln(os.Stderr, "exec with seccomp filter:", err)
 	os.Exit(1)
 }
 
-// install makes the kernel refuse the call to this thread and its children.
+// install applies the filter to the calling thread and its children.
 func (r Refusal) install() error {
 	const (
-		load   = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
-		equal  = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
-		and    = unix.BPF_ALU | unix.BPF_AND | unix.BPF_K
-		answer = unix.BPF_RET | unix.BPF_K
+		load  = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
+		equal = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
+		and   = unix.BPF_ALU | unix.BPF_AND | unix.BPF_K
+		reply = unix.BPF_RET | unix.BPF_K
 
 		// Offsets in struct seccomp_data:
-		number   = 0  // of the call's number
-		firstArg = 16 // of the arguments, little endian on the machines that we test on
+		number   = 0  // system call number
+		firstArg = 16 // arguments; assumes a little-endian machine
 		argBytes = 8
 	)
 	filter := []unix.SockFilter{
@@ -84,8 +86,8 @@ func (r Refusal) install() error {
 		{Code: load, K: firstArg + argBytes*uint32(r.Arg)},
 		{Code: and, K: r.Bits},
 		{Code: equal, K: r.Bits, Jf: 1},
-		{Code: answer, K: unix.SECCOMP_RET_ERRNO | uint32(r.Errno)},
-		{Code: answer, K: unix.SECCOMP_RET_ALLOW},
+		{Code: reply, K: unix.SECCOMP_RET_ERRNO | uint32(r.Errno)},
+		{Code: reply, K: unix.SECCOMP_RET_ALLOW},
 	}
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {

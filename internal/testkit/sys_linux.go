@@ -15,8 +15,9 @@ func KillWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
-// namespaces makes cmd run in new network and mount namespaces, and die with the test process.
-func namespaces(cmd *exec.Cmd) *exec.Cmd {
+// withNamespaces configures cmd to run in new network and mount namespaces and to die with the test
+// process.
+func withNamespaces(cmd *exec.Cmd) *exec.Cmd {
 	KillWithParent(cmd)
 	attr := cmd.SysProcAttr
 	attr.Unshareflags = syscall.CLONE_NEWNET | syscall.CLONE_NEWNS
@@ -46,18 +47,18 @@ func tmpfsFree(dir string) int64 {
 	return int64(st.Bavail) * st.Bsize
 }
 
-// CPUSeconds returns the processor time that a process has used, user and system. It returns an
-// error if the process has ended.
+// CPUSeconds returns the user and system CPU time consumed by a process. It returns an error if the
+// process has exited.
 func CPUSeconds(pid int) (float64, error) {
-	const scheduler = 2 // as clock_getcpuclockid(3) makes it
+	const scheduler = 2 // clock ID encoding of clock_getcpuclockid(3)
 	var used unix.Timespec
 	if err := unix.ClockGettime(int32(^pid<<3|scheduler), &used); err != nil {
-		return 0, fmt.Errorf("processor time of process %d: %w", pid, err)
+		return 0, fmt.Errorf("CPU time of process %d: %w", pid, err)
 	}
 	return time.Duration(used.Nano()).Seconds(), nil
 }
 
-// ResidentBytes returns the present resident memory of a process.
+// ResidentBytes returns the current resident set size of a process.
 func ResidentBytes(pid int) (int64, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
 	if err != nil {

@@ -18,11 +18,11 @@ func CPUSeconds(int) (float64, error) { return 0, errors.ErrUnsupported }
 func ResidentBytes(int) (int64, error) { return 0, errors.ErrUnsupported }
 
 func tmpfsFree(string) int64 { return 0 }
-func becomeForbidden()       {}
+func execWithFilter()        {}
 
 // The functions below are never called, because Sandbox skips the test on this system.
 
-func namespaces(cmd *exec.Cmd) *exec.Cmd { return cmd }
-func unshareHostname(*exec.Cmd)          {}
-func unshareNetwork() error              { return errors.ErrUnsupported }
-func enterNetwork(int) error             { return errors.ErrUnsupported }
+func withNamespaces(cmd *exec.Cmd) *exec.Cmd { return cmd }
+func unshareHostname(*exec.Cmd)              {}
+func unshareNetwork() error                  { return errors.ErrUnsupported }
+func enterNetwork(int) error                 { return errors.ErrUnsupported }

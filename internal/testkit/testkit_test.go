@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// serve sends every connection the answers in turn, one after each read, and then closes it. It
-// returns the address.
-func serve(t *testing.T, answers ...string) string {
+// serve starts a fake server and returns its address. On each connection, the server sends the next
+// reply after each read and closes the connection after the last one.
+func serve(t *testing.T, replies ...string) string {
 	t.Helper()
 	var cfg net.ListenConfig
 	l, err := cfg.Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -34,9 +34,9 @@ func serve(t *testing.T, answers ...string) string {
 				return
 			}
 			buf := make([]byte, 1024)
-			for _, answer := range answers {
+			for _, reply := range replies {
 				_, _ = conn.Read(buf)
-				_, _ = conn.Write([]byte(answer))
+				_, _ = conn.Write([]byte(reply))
 			}
 			_ = conn.Close()
 		}
@@ -69,12 +69,12 @@ func TestClientReadsEveryType(t *testing.T) {
 		t.Errorf("recorded %q, want %q", got, wire)
 	}
 	if _, err := c.Read(); err == nil {
-		t.Error("a closed connection gave a reply")
+		t.Error("Read succeeded on a closed connection")
 	}
 }
 
-// Malformed replies are errors, and cause neither panics nor endless waits.
-func TestClientRefusesGarbage(t *testing.T) {
+// Malformed replies cause errors rather than panics or hangs.
+func TestClientRejectsMalformedReplies(t *testing.T) {
 	for _, wire := range []string{"\r\n", "$x\r\n", "$3\r\nabcXX", "?1\r\n", "+no end", "+bare\n", "*2\r\n:1\r\n"} {
 		c := testkit.MustDial(t, serve(t, wire))
 		if r, err := c.Do("PING"); err == nil {
@@ -83,28 +83,28 @@ func TestClientRefusesGarbage(t *testing.T) {
 	}
 }
 
-// Do returns an error reply as a ReplyError, unlike an error of the connection.
+// Do distinguishes error replies from connection errors by returning a ReplyError.
 func TestDoReturnsErrorReplies(t *testing.T) {
 	c := testkit.MustDial(t, serve(t, "-READONLY You can't\r\n"))
 	_, err := c.Do("SET", "a", "b")
-	var answer testkit.ReplyError
-	if !errors.As(err, &answer) {
+	var reply testkit.ReplyError
+	if !errors.As(err, &reply) {
 		t.Fatalf("got %v, want a ReplyError", err)
 	}
-	if got := testkit.OutcomeOf(answer); got != testkit.Refused {
-		t.Errorf("READONLY is outcome %v, want Refused", got)
+	if got := testkit.OutcomeOf(reply); got != testkit.Refused {
+		t.Errorf("OutcomeOf(READONLY) = %v, want Rejected", got)
 	}
 	if got := testkit.OutcomeOf("INDOUBT leadership lost"); got != testkit.Unknown {
-		t.Errorf("INDOUBT is outcome %v, want Unknown", got)
+		t.Errorf("OutcomeOf(INDOUBT) = %v, want Unknown", got)
 	}
 	if got := testkit.OutcomeOf("WRONGTYPE x"); got != testkit.Done {
-		t.Errorf("WRONGTYPE is outcome %v, want Done", got)
+		t.Errorf("OutcomeOf(WRONGTYPE) = %v, want Done", got)
 	}
 }
 
-// A follower skips dead Sentinels. If the connection breaks after a command was sent, the outcome
-// is unknown.
-func TestFollowerAsksTheNextSentinel(t *testing.T) {
+// The client skips dead Sentinels. If the connection breaks after a command was sent, the outcome
+// is Unknown.
+func TestSentinelClientSkipsDeadSentinels(t *testing.T) {
 	data := serve(t, "*1\r\n$6\r\nmaster\r\n", "+OK\r\n")
 	host, port, err := net.SplitHostPort(data)
 	if err != nil {
@@ -114,7 +114,7 @@ func TestFollowerAsksTheNextSentinel(t *testing.T) {
 	dead := testkit.Loopback(testkit.Ports(t))
 	f := testkit.NewFollower([]string{dead, sentinel}, 20*time.Second)
 	t.Cleanup(f.Close)
-	testkit.Eventually(t, 20*time.Second, "the master is found", f.Connect)
+	testkit.Eventually(t, 20*time.Second, "master discovered", f.Connect)
 	if r, outcome, err := f.Do("SET", "a", "b"); err != nil || outcome != testkit.Done || r.String() != "+OK" {
 		t.Fatalf("first command: %v %v %v", r, outcome, err)
 	}
@@ -126,16 +126,16 @@ func TestFollowerAsksTheNextSentinel(t *testing.T) {
 	}
 }
 
-// If no Sentinel names a master, no command is sent, so its outcome is Refused.
-func TestFollowerWithoutMasterIsRefused(t *testing.T) {
+// If no Sentinel reports a master, the command is not sent and its outcome is Rejected.
+func TestSentinelClientRejectsWithoutMaster(t *testing.T) {
 	f := testkit.NewFollower([]string{serve(t, "*-1\r\n"), testkit.Loopback(testkit.Ports(t))}, 20*time.Second)
 	if _, outcome, err := f.Do("INCR", "a"); err == nil || outcome != testkit.Refused {
-		t.Errorf("outcome %v, error %v, want Refused and an error", outcome, err)
+		t.Errorf("outcome %v, error %v, want Rejected and an error", outcome, err)
 	}
 }
 
-// A follower sends no command to a node that is not master, even if a Sentinel names it.
-func TestFollowerAsksForTheRole(t *testing.T) {
+// The client sends no command to a replica, even if a Sentinel reports it as the master.
+func TestSentinelClientVerifiesRole(t *testing.T) {
 	host, port, err := net.SplitHostPort(serve(t, "*1\r\n$5\r\nslave\r\n", "+OK\r\n"))
 	if err != nil {
 		t.Fatal(err)
@@ -143,12 +143,11 @@ func TestFollowerAsksForTheRole(t *testing.T) {
 	f := testkit.NewFollower([]string{serve(t, string(testkit.AppendCommand(nil, host, port)))}, 20*time.Second)
 	t.Cleanup(f.Close)
 	if _, outcome, err := f.Do("SET", "a", "b"); err == nil || outcome != testkit.Refused {
-		t.Errorf("outcome %v, error %v, want Refused and an error", outcome, err)
+		t.Errorf("outcome %v, error %v, want Rejected and an error", outcome, err)
 	}
 }
 
-// Blocks of ports do not overlap.
-func TestPortsAreReserved(t *testing.T) {
+func TestPortBlocksDoNotOverlap(t *testing.T) {
 	var firsts []int
 	for range 20 {
 		firsts = append(firsts, testkit.Ports(t))
@@ -161,15 +160,15 @@ func TestPortsAreReserved(t *testing.T) {
 	}
 }
 
-// A process can be suspended, resumed, killed and started again, and its output is kept.
-func TestProcessLife(t *testing.T) {
+// A process can be suspended, resumed, killed and restarted, and its output is retained.
+func TestProcessLifecycle(t *testing.T) {
 	p := testkit.NewProcess(t, testkit.Command{
 		Name: "sleeper", Path: "/bin/sh", Args: []string{"-c", "echo Started $WORD; exec sleep 60"},
 		Env: []string{"WORD=here"}, Dir: t.TempDir(),
 	})
 	for starts := 1; starts <= 2; starts++ {
 		p.Start()
-		testkit.Eventually(t, 20*time.Second, "another line", func() error {
+		testkit.Eventually(t, 20*time.Second, "startup line logged", func() error {
 			got := strings.Count(p.Tail(1000), "Started")
 			return testkit.Check(got == starts && p.LogLines("started", "here") == starts && p.LogContains("here"), "log is %q", p.Tail(100))
 		})
@@ -183,7 +182,7 @@ func TestProcessLife(t *testing.T) {
 		if cpu, err := testkit.CPUSeconds(p.Pid()); err != nil || cpu < 0 {
 			t.Errorf("CPUSeconds: %v, %v", cpu, err)
 		}
-		testkit.Eventually(t, 20*time.Second, "some memory is resident", func() error {
+		testkit.Eventually(t, 20*time.Second, "nonzero RSS", func() error {
 			rss, err := testkit.ResidentBytes(p.Pid())
 			return errors.Join(err, testkit.Check(rss > 0, "%d bytes", rss))
 		})
@@ -198,7 +197,7 @@ func TestProcessLife(t *testing.T) {
 	}
 }
 
-// Poll ends with its context and returns the last error.
+// Poll returns the last error once its context is done.
 func TestPollReportsTheLastError(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
@@ -208,11 +207,10 @@ func TestPollReportsTheLastError(t *testing.T) {
 		t.Errorf("Poll tried %d times and returned %v", n, err)
 	}
 	if err := testkit.Poll(ctx, func() error { return nil }); err != nil {
-		t.Errorf("a condition that holds: %v", err)
+		t.Errorf("Poll with a true condition: %v", err)
 	}
 }
 
-// ParseInfo returns the fields of a text of INFO.
 func TestParseInfo(t *testing.T) {
 	got := testkit.ParseInfo("# Server\r\nredis_version:7.2.4\r\n\r\n# Keyspace\r\ndb0:keys=1,expires=0\r\n")
 	if got["redis_version"] != "7.2.4" || got["db0"] != "keys=1,expires=0" || len(got) != 2 {
@@ -220,10 +218,10 @@ func TestParseInfo(t *testing.T) {
 	}
 }
 
-// The real Redis starts, replicates, and has the version with which the tests compare.
+// The reference Redis server starts, replicates, and has the expected version.
 func TestRedisOracle(t *testing.T) {
 	if _, err := exec.LookPath("redis-server"); err != nil || testing.Short() {
-		t.Skip("needs redis-server, and seconds")
+		t.Skip("slow test that requires redis-server")
 	}
 	master := testkit.StartRedis(t)
 	replica := testkit.StartReplica(t, master)
@@ -238,11 +236,11 @@ func TestRedisOracle(t *testing.T) {
 	})
 	info := testkit.ParseInfo(string(c.MustDo(t, "INFO", "server").Text))
 	if info["redis_version"] != testkit.OracleVersion {
-		t.Errorf("redis-server is %s, the tests know %s", info["redis_version"], testkit.OracleVersion)
+		t.Errorf("redis-server version is %s, want %s", info["redis_version"], testkit.OracleVersion)
 	}
 	sentinel := testkit.StartSentinel(t, master, testkit.MasterName)
 	if addr, err := testkit.AskSentinel(sentinel.Addr()); err != nil || addr != master.Addr() {
-		t.Errorf("Sentinel names %s, %v, want %s", addr, err, master.Addr())
+		t.Errorf("Sentinel returned %s, %v, want %s", addr, err, master.Addr())
 	}
 	if role, err := testkit.Role(replica.Addr()); err != nil || role != "slave" {
 		t.Errorf("replica's role is %s, %v", role, err)
@@ -252,38 +250,38 @@ func TestRedisOracle(t *testing.T) {
 	}
 }
 
-// report is a testing.TB that records whether the test has failed.
-type report struct {
+// fakeTB is a testing.TB that records whether the test failed.
+type fakeTB struct {
 	testing.TB
 	failed bool
 }
 
-func (r *report) Helper()               {}
-func (r *report) Errorf(string, ...any) { r.failed = true }
-func (r *report) Fatalf(string, ...any) { r.failed = true }
-func (r *report) Failed() bool          { return r.failed }
-func (r *report) Logf(string, ...any)   {}
+func (r *fakeTB) Helper()               {}
+func (r *fakeTB) Errorf(string, ...any) { r.failed = true }
+func (r *fakeTB) Fatalf(string, ...any) { r.failed = true }
+func (r *fakeTB) Failed() bool          { return r.failed }
+func (r *fakeTB) Logf(string, ...any)   {}
 
-// Tries repeats a function until it passes, up to the limit. It runs all cleanups of an attempt
-// before the next one. After a failure of the test itself there is no other attempt.
-func TestTries(t *testing.T) {
+// Retry repeats a function until it passes or reaches the limit, running each attempt's cleanups
+// before the next attempt. A failure reported on the parent test stops the retries.
+func TestRetry(t *testing.T) {
 	for name, c := range map[string]struct {
-		passes, attempts int // the attempt that passes; the expected number
-		lasting          bool
+		passes, attempts int // first passing attempt; expected number of attempts
+		permanent        bool
 		failed           bool
 	}{
-		"passes at once":    {passes: 1, attempts: 1},
+		"passes first":      {passes: 1, attempts: 1},
 		"passes later":      {passes: 3, attempts: 3},
 		"never passes":      {passes: 9, attempts: 3, failed: true},
-		"a lasting failure": {passes: 9, attempts: 1, lasting: true, failed: true},
+		"permanent failure": {passes: 9, attempts: 1, permanent: true, failed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &report{TB: t}
+			r := &fakeTB{TB: t}
 			attempts, open := 0, 0
 			testkit.Tries(r, 3, func(t testing.TB) {
 				attempts++
 				if open != 0 {
-					r.TB.Errorf("%d things were left", open)
+					r.TB.Errorf("%d cleanups did not run", open)
 				}
 				open += 2
 				t.Cleanup(func() { open-- })
@@ -293,7 +291,7 @@ func TestTries(t *testing.T) {
 						t.FailNow()
 					}
 				})
-				if c.lasting {
+				if c.permanent {
 					r.Errorf("lost")
 				}
 				if attempts == c.passes {
@@ -303,39 +301,39 @@ func TestTries(t *testing.T) {
 				t.Fatalf("then %d", attempts)
 			})
 			if attempts != c.attempts || r.failed != c.failed || open != 0 {
-				t.Errorf("%d attempts, failed: %v, %d things left; want %+v", attempts, r.failed, open, c)
+				t.Errorf("%d attempts, failed: %v, %d cleanups not run; want %+v", attempts, r.failed, open, c)
 			}
 		})
 	}
 }
 
-// CheckDocument finds a difference of one byte.
-func TestStaleDocumentsAreFound(t *testing.T) {
+// CheckDocument detects a one-byte difference.
+func TestCheckDocumentDetectsStaleFile(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(testkit.Root(), "docs", "metrics.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for want, stale := range map[string]bool{string(text): false, string(text) + "\n": true, "": true} {
-		r := &report{TB: t}
+		r := &fakeTB{TB: t}
 		testkit.CheckDocument(r, "metrics.md", want, false)
 		if r.failed != stale {
-			t.Errorf("a text of %d bytes: stale is %v, want %v", len(want), r.failed, stale)
+			t.Errorf("%d-byte document: stale = %v, want %v", len(want), r.failed, stale)
 		}
 	}
 }
 
-// Ended reports that the server has closed the connection, but only after all replies were read.
-func TestClientKnowsTheEnd(t *testing.T) {
+// PeerClosed reports a closed connection only after all replies have been read.
+func TestClientDetectsPeerClose(t *testing.T) {
 	c := testkit.MustDial(t, serve(t, "+OK\r\n"))
 	if c.Ended() {
-		t.Fatal("an open connection is taken for closed")
+		t.Fatal("open connection reported as closed")
 	}
 	if err := c.Send("PING"); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, 20*time.Second, "the reply", func() error {
+	testkit.Eventually(t, 20*time.Second, "reply received", func() error {
 		_, err := c.ReadWithin(time.Second)
 		return err
 	})
-	testkit.Eventually(t, 20*time.Second, "the end", func() error { return testkit.Check(c.Ended(), "not seen") })
+	testkit.Eventually(t, 20*time.Second, "connection closed", func() error { return testkit.Check(c.Ended(), "still open") })
 }

@@ -9,14 +9,13 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// pollEvery is the time between two checks of a condition.
-const pollEvery = 10 * time.Millisecond
+const pollInterval = 10 * time.Millisecond
 
-// Poll calls cond every 10 ms until it returns nil, and then returns nil. When ctx ends it calls
-// cond once more, because the machine may have been suspended, and returns the result. Each call of
-// cond should end in a bounded time.
+// Poll calls cond every 10 ms until it returns nil. When ctx is done, Poll calls cond one last
+// time, in case the machine was suspended, and returns the result. cond must not block
+// indefinitely.
 func Poll(ctx context.Context, cond func() error) error {
-	ticker := time.NewTicker(pollEvery)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
 		if cond() == nil {
@@ -30,18 +29,18 @@ func Poll(ctx context.Context, cond func() error) error {
 	}
 }
 
-// Eventually polls cond and fails the test if cond returns an error until limit has passed. what
-// names the condition in the message.
+// Eventually polls cond and fails the test unless it returns nil within limit. The failure message
+// describes the condition as what.
 func Eventually(tb testing.TB, limit time.Duration, what string, cond func() error) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	if err := Poll(ctx, cond); err != nil {
-		tb.Fatalf("%s: not within %v: %v", what, limit, err)
+		tb.Fatalf("%s: timed out after %v: %v", what, limit, err)
 	}
 }
 
-// Pause waits for d or for the end of ctx. To wait for a condition use Eventually.
+// Pause sleeps for d or until ctx is done. Use Eventually to wait for a condition.
 func Pause(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -51,7 +50,7 @@ func Pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// Now returns a monotonic instant.
+// Now returns a monotonic timestamp.
 func Now() time.Duration { return clock.System{}.Boot() }
 
 // Within runs f and fails the test if it takes longer than limit.
@@ -64,8 +63,8 @@ func Within(tb testing.TB, limit time.Duration, what string, f func()) {
 	}
 }
 
-// Check returns nil if ok holds, and else an error with the format. It is for conditions of
-// Eventually.
+// Check returns nil if ok is true, and a formatted error otherwise. It is meant for conditions
+// passed to Eventually.
 func Check(ok bool, format string, args ...any) error {
 	if ok {
 		return nil

@@ -1,4 +1,4 @@
-// Package authority makes certificates for tests.
+// Package authority provides a certificate authority for tests.
 package authority
 
 import (
@@ -20,19 +20,19 @@ import (
 // Authority signs certificates.
 type Authority struct {
 	Cert *x509.Certificate
-	Text []byte // Cert in PEM
+	Text []byte // Cert, PEM-encoded
 	key  *ecdsa.PrivateKey
 }
 
-// Want describes a certificate. The zero value is one for servers and clients, without any name,
-// that is valid for a year.
+// CertSpec describes a certificate. The zero value is a server and client certificate with no
+// subject alternative names that is valid for one year.
 type Want struct {
-	Names    []string // and IP addresses
+	Names    []string // DNS names and IP addresses
 	Purposes []x509.ExtKeyUsage
 	Life     time.Duration
 }
 
-// New makes an authority.
+// New creates a self-signed certificate authority.
 func New(tb testing.TB) *Authority {
 	tb.Helper()
 	a := &Authority{key: newKey(tb)}
@@ -43,10 +43,10 @@ func New(tb testing.TB) *Authority {
 	return a
 }
 
-// Issue makes a certificate and its private key, both in PEM.
+// Issue returns a new certificate and its private key, both PEM-encoded.
 func (a *Authority) Issue(tb testing.TB, w Want) (cert, key []byte) {
 	tb.Helper()
-	own := newKey(tb)
+	private := newKey(tb)
 	t := template(tb, "test", w.Life)
 	t.KeyUsage = x509.KeyUsageDigitalSignature
 	t.ExtKeyUsage = w.Purposes
@@ -60,21 +60,22 @@ func (a *Authority) Issue(tb testing.TB, w Want) (cert, key []byte) {
 			t.DNSNames = append(t.DNSNames, name)
 		}
 	}
-	der, err := x509.MarshalPKCS8PrivateKey(own)
+	der, err := x509.MarshalPKCS8PrivateKey(private)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return encode("CERTIFICATE", sign(tb, t, a.Cert, &own.PublicKey, a.key).Raw), encode("PRIVATE KEY", der)
+	return encode("CERTIFICATE", sign(tb, t, a.Cert, &private.PublicKey, a.key).Raw), encode("PRIVATE KEY", der)
 }
 
-// The files that Write writes.
+// Names of the files created by Write.
 const (
 	CertFile = "node.crt"
 	KeyFile  = "node.key"
 	CAFile   = "ca.crt"
 )
 
-// Write puts a new certificate, its key and that of the authority into a directory.
+// Write issues a certificate and writes it to dir, along with its private key and the CA
+// certificate.
 func (a *Authority) Write(tb testing.TB, dir string, w Want) {
 	tb.Helper()
 	cert, key := a.Issue(tb, w)
@@ -85,14 +86,15 @@ func (a *Authority) Write(tb testing.TB, dir string, w Want) {
 	}
 }
 
-// Directives are those that name the files in a directory, as pairs of name and value.
+// Directives returns the TLS directives for the files in dir as alternating names and values.
 func Directives(dir string) []string {
 	return []string{
 		"tls-cert-file", filepath.Join(dir, CertFile), "tls-key-file", filepath.Join(dir, KeyFile), "tls-ca-cert-file", filepath.Join(dir, CAFile),
 	}
 }
 
-// Client is a configuration for clients that trust the authority, with a certificate of it.
+// Client returns a client TLS configuration that trusts the authority and presents a certificate
+// issued by it.
 func (a *Authority) Client(tb testing.TB) *tls.Config {
 	tb.Helper()
 	c := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1", MinVersion: tls.VersionTLS12}
@@ -114,19 +116,19 @@ func newKey(tb testing.TB) *ecdsa.PrivateKey {
 	return key
 }
 
-func template(tb testing.TB, name string, life time.Duration) *x509.Certificate {
+func template(tb testing.TB, name string, validity time.Duration) *x509.Certificate {
 	tb.Helper()
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
 	if err != nil {
 		tb.Fatal(err)
 	}
 	now := time.Now()
-	if life == 0 {
-		life = 365 * 24 * time.Hour
+	if validity == 0 {
+		validity = 365 * 24 * time.Hour
 	}
 	return &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: name + " " + serial.Text(16)},
-		NotBefore: now.Add(-24 * time.Hour), NotAfter: now.Add(life), BasicConstraintsValid: true,
+		NotBefore: now.Add(-24 * time.Hour), NotAfter: now.Add(validity), BasicConstraintsValid: true,
 	}
 }
 

@@ -1,4 +1,4 @@
-// Package decode reads replies as clients do.
+// Package decode parses RESP replies the way a client does.
 package decode
 
 import (
@@ -11,15 +11,15 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// maxDepth is how deep aggregates may be nested. Commands use a few levels only.
+// maxDepth limits the nesting of aggregates. Real replies use only a few levels.
 const maxDepth = 32
 
-// Reply reads the reply at the beginning of b, in either protocol version, and returns how many
-// bytes it took. The error is io.ErrUnexpectedEOF if b is only the beginning of a reply, and
-// resp.ErrMalformed if it is none. The memory that it takes is bounded by a multiple of len(b).
+// Reply decodes the RESP2 or RESP3 reply at the start of b and returns the number of bytes
+// consumed. It returns io.ErrUnexpectedEOF if the reply is incomplete and resp.ErrMalformed if it
+// is invalid. Memory use is linear in len(b).
 //
-// Types that RESP2 lacks come back as they were sent: a map as an array, a double as a bulk string.
-// RESP3's null comes back as Null.
+// Values are returned as they appear on the wire, so in RESP2 a map is an array and a double is a
+// bulk string. The RESP3 null decodes as Null.
 func Reply(b []byte) (v resp.Value, n int, err error) {
 	d := decoder{b: b}
 	v, err = d.value(0)
@@ -63,7 +63,7 @@ func (d *decoder) value(depth int) (resp.Value, error) {
 	return resp.None, resp.ErrMalformed
 }
 
-// line returns the rest of the line after its type byte. It must not contain CR or LF.
+// line returns the rest of the line after the type byte. An embedded CR or LF is an error.
 func (d *decoder) line() ([]byte, error) {
 	rest := d.b[d.at+1:]
 	lf := bytes.IndexByte(rest, '\n')
@@ -77,7 +77,7 @@ func (d *decoder) line() ([]byte, error) {
 	return rest[: lf-1 : lf-1], nil
 }
 
-// scalar3 decodes a null, a boolean or a double of RESP3.
+// scalar3 decodes a RESP3 null, boolean or double.
 func scalar3(mark byte, line []byte) (resp.Value, error) {
 	text := string(line)
 	switch {
@@ -138,7 +138,7 @@ func (d *decoder) aggregate(mark byte, n int64, depth int) (resp.Value, error) {
 	case '>':
 		build = resp.Push
 	}
-	const shortest = 3 // bytes of an element
+	const shortest = 3 // minimum encoded size of an element
 	list := make([]resp.Value, 0, min(int(n), (len(d.b)-d.at)/shortest))
 	for range n {
 		e, err := d.value(depth + 1)

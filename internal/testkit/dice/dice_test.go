@@ -8,15 +8,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A seed always gives the same commands.
 func TestSeedsAreReproducible(t *testing.T) {
 	if a, b := New(7).Commands(1000), New(7).Commands(1000); Text(a) != Text(b) || Text(a) == Text(New(8).Commands(1000)) {
-		t.Error("the commands do not follow from the seed")
+		t.Error("commands are not determined by the seed")
 	}
 }
 
-// What is left of a failing sequence are the commands that matter.
-func TestShrinkLeavesWhatIsNeeded(t *testing.T) {
+// Shrink reduces a failing sequence to the commands that cause the failure.
+func TestShrinkFindsMinimalSequence(t *testing.T) {
 	var commands [][]string
 	for i := range 1000 {
 		commands = append(commands, []string{fmt.Sprint(i)})
@@ -34,9 +33,8 @@ func TestShrinkLeavesWhatIsNeeded(t *testing.T) {
 	}
 }
 
-// Replies that differ are found, and those that differ in order only are tolerated where there is
-// none.
-func TestAgreeFindsDifferences(t *testing.T) {
+// Different replies are detected, and element order is ignored only for unordered commands.
+func TestEquivalentDetectsDifferences(t *testing.T) {
 	bulk := func(s string) testkit.Reply { return testkit.Reply{Type: '$', Text: []byte(s)} }
 	list := func(words ...string) testkit.Reply {
 		r := testkit.Reply{Type: '*'}
@@ -62,7 +60,7 @@ func TestAgreeFindsDifferences(t *testing.T) {
 		{[]string{"LINDEX", "k", "0"}, failed, null, false},
 	} {
 		if Agree(c.args, c.ours, c.redis) != c.agree {
-			t.Errorf("%q: %s and %s agree: %v", c.args, c.ours, c.redis, !c.agree)
+			t.Errorf("%q: equivalence of %s and %s = %v", c.args, c.ours, c.redis, !c.agree)
 		}
 	}
 }

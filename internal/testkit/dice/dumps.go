@@ -1,20 +1,20 @@
 package dice
 
-// dumped are values as DUMP of Redis returns them: a string, a hash, and a damaged one.
-var dumped = []string{
+// dumpPayloads are Redis DUMP payloads: a string, a hash and a corrupt payload.
+var dumpPayloads = []string{
 	"\x00\x05hello\t\x00\xb3\x80\x8e\xba1\xb2C\xbb",
 	"\x10\f\f\x00\x00\x00\x02\x00\x81a\x02\x01\x01\xff\n\x00\x84\xa6\x93\xe8\xaa\x17\xe4\xdb",
 	"\x00\x05hello\t\x00\xb3\x80\x8e\xba1\xb2C\xbc",
 }
 
-// dumpMakers draw RESTORE. The replies of DUMP differ from Redis's: the tests of package command
-// compare what they mean.
-var dumpMakers = []maker{
+// dumpGenerators generate RESTORE commands. DUMP is omitted because its payloads differ from those
+// of Redis; the tests in package command compare the decoded values.
+var dumpGenerators = []generator{
 	func(d Dice) []string {
-		return with([]string{"RESTORE", d.key(), d.of("0", "0", "0", "-1", "100000", "x"), d.of(dumped...)},
-			d.some(2, "REPLACE", "REPLACE", "IDLETIME", "FREQ", "FOO")...)
+		return with([]string{"RESTORE", d.key(), d.pick("0", "0", "0", "-1", "100000", "x"), d.pick(dumpPayloads...)},
+			d.options(2, "REPLACE", "REPLACE", "IDLETIME", "FREQ", "FOO")...)
 	},
 	func(d Dice) []string {
-		return with([]string{"RESTORE", d.key(), d.future(), d.of(dumped...), "ABSTTL"}, d.some(1, "REPLACE")...)
+		return with([]string{"RESTORE", d.key(), d.futureTimestamp(), d.pick(dumpPayloads...), "ABSTTL"}, d.options(1, "REPLACE")...)
 	},
 }

@@ -2,29 +2,29 @@ package dice
 
 import "strings"
 
-// field draws names of fields.
-func (d Dice) field() string { return d.of("f", "g", "h", "", "007", "x y\r\n\x00z") }
+// field returns a random field name.
+func (d Dice) field() string { return d.pick("f", "g", "h", "", "007", "x y\r\n\x00z") }
 
-var hashMakers = []maker{
+var hashGenerators = []generator{
 	func(d Dice) []string {
-		return with([]string{d.of("HSET", "HMSET"), d.keyOf("h"), d.field(), d.value()}, d.some(2, d.field(), d.value())...)
+		return with([]string{d.pick("HSET", "HMSET"), d.keyOf("h"), d.field(), d.value()}, d.options(2, d.field(), d.value())...)
 	},
 	func(d Dice) []string { return []string{"HSETNX", d.keyOf("h"), d.field(), d.value()} },
 	func(d Dice) []string {
-		return with([]string{d.of("HDEL", "HMGET"), d.keyOf("h")}, d.times(3, d.field)...)
+		return with([]string{d.pick("HDEL", "HMGET"), d.keyOf("h")}, d.times(3, d.field)...)
 	},
-	func(d Dice) []string { return []string{d.of("HGET", "HEXISTS", "HSTRLEN"), d.keyOf("h"), d.field()} },
+	func(d Dice) []string { return []string{d.pick("HGET", "HEXISTS", "HSTRLEN"), d.keyOf("h"), d.field()} },
 	func(d Dice) []string {
-		return []string{d.of("HLEN", "HGETALL", "HKEYS", "HVALS", "HGETALL"), d.keyOf("h")}
+		return []string{d.pick("HLEN", "HGETALL", "HKEYS", "HVALS", "HGETALL"), d.keyOf("h")}
 	},
 	func(d Dice) []string { return []string{"HINCRBY", d.keyOf("h"), d.field(), d.number()} },
 	func(d Dice) []string { return []string{"HINCRBYFLOAT", d.keyOf("h"), d.field(), d.value()} },
 	func(d Dice) []string {
-		options := d.of("", "MATCH f*", "COUNT 1", "match ? count 100", "COUNT 100 MATCH *")
+		options := d.pick("", "MATCH f*", "COUNT 1", "match ? count 100", "COUNT 100 MATCH *")
 		return with([]string{"HSCAN", d.keyOf("h"), "0"}, strings.Fields(options)...)
 	},
 	func(d Dice) []string {
-		options := d.of("0", "100", "100 withvalues", "0 WITHVALUES", "x", "100 x", "1 WITHVALUES x")
+		options := d.pick("0", "100", "100 withvalues", "0 WITHVALUES", "x", "100 x", "1 WITHVALUES x")
 		return with([]string{"HRANDFIELD", d.keyOf("h")}, strings.Fields(options)...)
 	},
 }

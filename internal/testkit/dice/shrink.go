@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Commands draws n commands.
+// Commands returns n random commands.
 func (d Dice) Commands(n int) [][]string {
 	out := make([][]string, n)
 	for i := range out {
@@ -15,8 +15,8 @@ func (d Dice) Commands(n int) [][]string {
 	return out
 }
 
-// Shrink leaves out commands for as long as the rest still fails, and returns a sequence of which
-// every command is needed.
+// Shrink removes commands while the sequence still fails. It returns a sequence from which no
+// single command can be removed.
 func Shrink(commands [][]string, fails func(commands [][]string) bool) [][]string {
 	for size := (len(commands) + 1) / 2; size > 0; {
 		before := len(commands)
@@ -35,7 +35,7 @@ func Shrink(commands [][]string, fails func(commands [][]string) bool) [][]strin
 	return commands
 }
 
-// Text shows commands, one a line.
+// Format formats commands one per line.
 func Text(commands [][]string) string {
 	var b strings.Builder
 	for _, args := range commands {

@@ -1,5 +1,5 @@
-// Package extreme generates calls with extreme arguments from the syntax of a command, for the cost
-// audit. It knows no particular command, so a new command is covered as soon as it has a syntax.
+// Package extreme generates calls with extreme arguments for the cost audit. It works only from
+// command syntax, so a new command is covered as soon as it declares its syntax.
 package extreme
 
 import (
@@ -10,22 +10,23 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// several is enough repetitions for the batch path of a command, but so few that their charge does
-// not hide other costs.
+// several is a repetition count large enough to reach a command's batch path, but small enough that
+// the work charged for it does not mask other costs.
 const several = 20
 
 // Generator generates calls. All fields except Values must be set.
 type Generator struct {
-	Huge int // the length of a huge argument in bytes
-	Many int // how often a repeatable argument is repeated
-	// Values has the ordinary values of arguments that need special ones, by argument name. The
-	// first is the default, and each of the others is tried in turn.
+	Huge int // size of a huge argument in bytes
+	Many int // repetition count for repeatable arguments
+	// Values maps argument names to valid values, for arguments that need specific ones. The first
+	// value is the default; the others are tried in turn.
 	Values map[string][]string
 }
 
-// Calls returns calls of the command: an ordinary one for each form of its syntax, calls that
-// repeat each repeatable part, and calls with each extreme value for each argument. key is the
-// value of all key arguments. Many of the calls are invalid, which must be cheap too.
+// Calls returns calls to the command: an ordinary call for each form of its syntax, calls that
+// repeat each repeatable part, and a call for each extreme value of each argument. All key
+// arguments are set to key. Many calls are invalid on purpose, because rejecting a call must also
+// be cheap.
 func (g *Generator) Calls(spec *command.Spec, key string) (calls [][]string) {
 	args, _ := spec.Arguments() // Join has validated the syntax
 	name := strings.Split(spec.FullName(), "|")
@@ -45,7 +46,7 @@ func (g *Generator) Calls(spec *command.Spec, key string) (calls [][]string) {
 				calls = append(calls, slices.Concat(name, b.call()))
 			}
 		}
-		for i, w := range plain.words {
+		for i, w := range plain.tokens {
 			if w.arg == nil || varied[w.arg] {
 				continue
 			}
@@ -88,20 +89,20 @@ func forms(args []command.Argument) []form {
 	return list
 }
 
-// word is one argument of a call.
-type word struct {
+// token is one argument of a call.
+type token struct {
 	text string
 	arg  *command.Argument // nil for a keyword
 }
 
-// builder builds the words of one form.
+// builder builds the tokens for one form.
 type builder struct {
 	*Generator
 	form         form
 	key          string
 	repeat       *command.Argument // the argument to repeat, or nil
-	round, times int               // of the repetition
-	words        []word
+	round, times int               // current and total repetitions
+	tokens       []token
 	repeatable   []*command.Argument
 }
 
@@ -129,7 +130,7 @@ func (b *builder) add(a *command.Argument) {
 
 func (b *builder) addOnce(a *command.Argument, withToken bool) {
 	if a.Token != "" && withToken {
-		b.words = append(b.words, word{text: a.Token})
+		b.tokens = append(b.tokens, token{text: a.Token})
 	}
 	switch a.Type {
 	case "pure-token":
@@ -144,7 +145,7 @@ func (b *builder) addOnce(a *command.Argument, withToken bool) {
 		}
 		b.add(&a.Args[chosen])
 	default:
-		b.words = append(b.words, word{text: b.ordinary(a), arg: a})
+		b.tokens = append(b.tokens, token{text: b.ordinary(a), arg: a})
 	}
 }
 
@@ -165,17 +166,16 @@ func (b *builder) ordinary(a *command.Argument) string {
 	return "1"
 }
 
-// call returns the texts of the words. An argument that counts the following ones gets their
-// number.
+// call returns the tokens as strings, with numkeys and numfields set to the actual counts.
 func (b *builder) call() []string {
-	call := make([]string, len(b.words))
-	for i, w := range b.words {
+	call := make([]string, len(b.tokens))
+	for i, w := range b.tokens {
 		call[i] = w.text
 		if w.arg == nil || w.arg.Name != "numkeys" && w.arg.Name != "numfields" {
 			continue
 		}
 		n := 0
-		for _, next := range b.words[i+1:] {
+		for _, next := range b.tokens[i+1:] {
 			if next.arg != nil && "num"+next.arg.Name+"s" == w.arg.Name {
 				n++
 			}
@@ -185,7 +185,7 @@ func (b *builder) call() []string {
 	return call
 }
 
-// HugeText is the huge value that Calls uses for strings and keys.
+// HugeString returns the huge value that Calls uses for strings and keys.
 func (g *Generator) HugeText() string { return strings.Repeat("h", g.Huge) }
 
 // extremes returns the values to try in place of an argument's default.

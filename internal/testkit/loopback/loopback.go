@@ -1,5 +1,6 @@
-// Package loopback is a raft of one node without a disk, for tests. It applies entries to a state
-// machine in order. On demand it loses its leadership, and refuses, holds or forgets entries.
+// Package loopback provides an in-memory, single-node fake of Raft for tests. It applies entries to
+// a state machine in order and can inject faults: losing leadership, and failing, delaying or
+// dropping entries.
 package loopback
 
 import (
@@ -14,8 +15,8 @@ type FSM interface {
 	Apply(l *raft.Log) any
 }
 
-// Loop is a raft that has Apply only. It starts as leader of term 1. It is safe for concurrent use,
-// and must be closed.
+// Loop is a fake Raft node that implements only Apply. It starts as the leader in term 1. It is
+// safe for concurrent use and must be closed.
 type Loop struct {
 	fsm  FSM
 	wake chan struct{}
@@ -25,20 +26,20 @@ type Loop struct {
 
 	mu struct {
 		sync.Mutex
-		term    uint64
-		index   uint64
-		leader  bool
-		held    bool
-		keep    bool
-		delay   time.Duration
-		waiting []*Future // accepted, not yet applied
-		lost    []*Future // see Forget
-		faults  []fault   // for the next entries, one each
-		log     []*raft.Log
+		term      uint64
+		index     uint64
+		leader    bool
+		held      bool
+		recording bool
+		delay     time.Duration
+		pending   []*Future // accepted, not yet applied
+		lost      []*Future // see Drop
+		faults    []fault   // one for each upcoming entry
+		log       []*raft.Log
 	}
 }
 
-// fault happens to one entry instead of its application.
+// fault is an injected failure that prevents one entry from being applied.
 type fault struct {
 	err error // the future's error; nil if it never resolves
 }
@@ -54,19 +55,20 @@ type Future struct {
 
 var _ raft.ApplyFuture = (*Future)(nil)
 
-// Error waits for the end of the entry, for ever if it was forgotten.
+// Error blocks until the entry is resolved. For a dropped entry, it blocks until the Loop is
+// closed.
 func (f *Future) Error() error {
 	<-f.done
 	return f.err
 }
 
-// Response returns the result of the state machine.
+// Response returns the state machine's result.
 func (f *Future) Response() any { return f.response }
 
-// Index returns the index of the entry, 0 if it has none.
+// Index returns the entry's index, or 0 if none was assigned.
 func (f *Future) Index() uint64 { return f.log.Index }
 
-func (f *Future) end(err error) {
+func (f *Future) resolve(err error) {
 	f.err = err
 	close(f.done)
 }
@@ -79,17 +81,16 @@ func New(fsm FSM) *Loop {
 	return l
 }
 
-// Close stops the Loop. All entries that were not applied end with ErrRaftShutdown, even the
-// forgotten ones.
+// Close stops the Loop. All unapplied entries, including dropped ones, fail with ErrRaftShutdown.
 func (l *Loop) Close() {
 	close(l.stop)
 	<-l.done
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, f := range append(l.mu.waiting, l.mu.lost...) {
-		f.end(raft.ErrRaftShutdown)
+	for _, f := range append(l.mu.pending, l.mu.lost...) {
+		f.resolve(raft.ErrRaftShutdown)
 	}
-	l.mu.waiting, l.mu.lost, l.mu.leader = nil, nil, false
+	l.mu.pending, l.mu.lost, l.mu.leader = nil, nil, false
 }
 
 // Apply appends an entry, as raft.Raft.Apply does. It ignores the timeout.
@@ -101,19 +102,19 @@ func (l *Loop) Apply(cmd []byte, _ time.Duration) raft.ApplyFuture {
 		fault := l.mu.faults[0]
 		l.mu.faults = l.mu.faults[1:]
 		if fault.err != nil {
-			f.end(fault.err)
+			f.resolve(fault.err)
 		} else {
 			l.mu.lost = append(l.mu.lost, f)
 		}
 		return f
 	}
 	if !l.mu.leader {
-		f.end(raft.ErrNotLeader)
+		f.resolve(raft.ErrNotLeader)
 		return f
 	}
 	l.mu.index++
 	f.log.Index, f.log.Term = l.mu.index, l.mu.term
-	l.mu.waiting = append(l.mu.waiting, f)
+	l.mu.pending = append(l.mu.pending, f)
 	l.notify()
 	return f
 }
@@ -126,7 +127,7 @@ func (l *Loop) notify() {
 	}
 }
 
-// run applies the waiting entries, one at a time.
+// run applies pending entries one at a time.
 func (l *Loop) run() {
 	defer close(l.done)
 	for {
@@ -150,12 +151,12 @@ func (l *Loop) run() {
 			}
 		}
 		f.response = l.fsm.Apply(f.log)
-		f.end(nil)
+		f.resolve(nil)
 	}
 }
 
-// Do runs fn on the state machine's goroutine when no entry waits, as raft calls Snapshot and
-// Restore.
+// Do runs fn on the state machine's goroutine between entries, the way Raft calls Snapshot and
+// Restore. It waits until no entry is ready to be applied.
 func (l *Loop) Do(fn func()) {
 	done := make(chan struct{})
 	l.jobs <- func() {
@@ -165,64 +166,64 @@ func (l *Loop) Do(fn func()) {
 	<-done
 }
 
-// next takes the first waiting entry, unless they are held.
+// next dequeues the first pending entry. It returns nil if there is none or Hold is in effect.
 func (l *Loop) next() (*Future, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.held || len(l.mu.waiting) == 0 {
+	if l.mu.held || len(l.mu.pending) == 0 {
 		return nil, 0
 	}
-	f := l.mu.waiting[0]
-	l.mu.waiting = l.mu.waiting[1:]
-	if l.mu.keep {
+	f := l.mu.pending[0]
+	l.mu.pending = l.mu.pending[1:]
+	if l.mu.recording {
 		l.mu.log = append(l.mu.log, f.log)
 	}
 	return f, l.mu.delay
 }
 
-// Keep makes the Loop keep the entries that it applies from now on, for Log.
+// Record starts recording applied entries; see Log.
 func (l *Loop) Keep() {
 	l.mu.Lock()
-	l.mu.keep = true
+	l.mu.recording = true
 	l.mu.Unlock()
 }
 
-// Log returns the entries kept so far.
+// Log returns the entries recorded so far.
 func (l *Loop) Log() []*raft.Log {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return append([]*raft.Log(nil), l.mu.log...)
 }
 
-// Term is the present term.
+// Term returns the current term.
 func (l *Loop) Term() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.term
 }
 
-// Waiting is the number of accepted entries not yet applied.
+// Pending returns the number of entries accepted but not yet applied.
 func (l *Loop) Waiting() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.mu.waiting)
+	return len(l.mu.pending)
 }
 
-// SetDelay is the time from accepting an entry to applying it.
+// SetDelay sets the delay between accepting an entry and applying it.
 func (l *Loop) SetDelay(d time.Duration) {
 	l.mu.Lock()
 	l.mu.delay = d
 	l.mu.Unlock()
 }
 
-// Hold keeps accepted entries from being applied until Release.
+// Hold stops applying entries until Release is called.
 func (l *Loop) Hold() {
 	l.mu.Lock()
 	l.mu.held = true
 	l.mu.Unlock()
 }
 
-// Release ends Hold.
+// Release resumes applying entries after Hold.
 func (l *Loop) Release() {
 	l.mu.Lock()
 	l.mu.held = false
@@ -230,38 +231,38 @@ func (l *Loop) Release() {
 	l.notify()
 }
 
-// Fail makes the next entry end with err instead of being applied.
+// Fail makes the next entry fail with err instead of being applied.
 func (l *Loop) Fail(err error) {
 	l.mu.Lock()
 	l.mu.faults = append(l.mu.faults, fault{err})
 	l.mu.Unlock()
 }
 
-// Forget makes the next entry neither applied nor resolved before Close.
+// Drop discards the next entry. Its future remains unresolved until Close.
 func (l *Loop) Forget() {
 	l.mu.Lock()
 	l.mu.faults = append(l.mu.faults, fault{nil})
 	l.mu.Unlock()
 }
 
-// Lose ends the leadership. Waiting entries end with ErrLeadershipLost. If committed, they are
-// applied nevertheless, as if the next leader had committed them.
+// LoseLeadership makes the Loop step down. Pending entries fail with ErrLeadershipLost. If
+// committed is true, they are still applied, as if the next leader had committed them.
 func (l *Loop) Lose(committed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.leader = false
-	lost := l.mu.waiting
-	l.mu.waiting = nil
+	lost := l.mu.pending
+	l.mu.pending = nil
 	for _, f := range lost {
-		f.end(raft.ErrLeadershipLost)
+		f.resolve(raft.ErrLeadershipLost)
 		if committed {
-			l.mu.waiting = append(l.mu.waiting, &Future{log: f.log, since: f.since, done: make(chan struct{})})
+			l.mu.pending = append(l.mu.pending, &Future{log: f.log, since: f.since, done: make(chan struct{})})
 		}
 	}
 	l.notify()
 }
 
-// Elect makes the Loop leader of a new term, which it returns.
+// Elect makes the Loop the leader in a new term and returns that term.
 func (l *Loop) Elect() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

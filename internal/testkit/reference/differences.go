@@ -1,54 +1,54 @@
 package reference
 
-// Data are the differences of the data port from redis-server 7.0.15. docs/compatibility.md shows
-// them.
+// Data lists how the data port differs from redis-server 7.0.15. The list is published in
+// docs/compatibility.md.
 var Data = Differences{
-	"acl":     {"subcommands": inOrder},
-	"client":  {"subcommands": "those newer than 7.0 are there; " + inOrder},
-	"cluster": {"subcommands": "those that change a Redis Cluster are missing; " + inOrder},
-	"command": {"subcommands": inOrder},
-	"config":  {"subcommands": inOrder},
-	"latency": {"subcommands": inOrder},
-	"memory":  {"subcommands": "the others are about Redis's allocator"},
-	"object":  {"subcommands": inOrder},
-	"pubsub":  {"subcommands": inOrder},
-	"slowlog": {"subcommands": inOrder},
+	"acl":     {"subcommands": sortedByName},
+	"client":  {"subcommands": "includes subcommands added after Redis 7.0; " + sortedByName},
+	"cluster": {"subcommands": "omits subcommands that reconfigure a Redis Cluster; " + sortedByName},
+	"command": {"subcommands": sortedByName},
+	"config":  {"subcommands": sortedByName},
+	"latency": {"subcommands": sortedByName},
+	"memory":  {"subcommands": "omits subcommands specific to the Redis allocator"},
+	"object":  {"subcommands": sortedByName},
+	"pubsub":  {"subcommands": sortedByName},
+	"slowlog": {"subcommands": sortedByName},
 
-	"function": {"subcommands": inOrder},
-	"script":   {"subcommands": inOrder},
+	"function": {"subcommands": sortedByName},
+	"script":   {"subcommands": sortedByName},
 
-	"replicaof": {"flags": "it can be sent while a node waits for its cluster"},
-	"slaveof":   {"flags": "it can be sent while a node waits for its cluster"},
+	"replicaof": {"flags": "allowed while a node is waiting for its cluster"},
+	"slaveof":   {"flags": "allowed while a node is waiting for its cluster"},
 
 	"zrank":    {"arity": "Redis 7.2 added WITHSCORE", "arguments": "Redis 7.2 added WITHSCORE"},
 	"zrevrank": {"arity": "Redis 7.2 added WITHSCORE", "arguments": "Redis 7.2 added WITHSCORE"},
 
 	"bitfield":                {"arguments": "the value is documented as a string, as in other commands"},
-	"bitfield_ro":             {"arguments": "Redis says that the word GET is repeated, too"},
-	"client|kill":             {"arguments": "the filters are documented as one"},
+	"bitfield_ro":             {"arguments": "Redis also marks the GET token as repeatable"},
+	"client|kill":             {"arguments": "the filters are documented as a single argument"},
 	"command|getkeys":         {"arguments": "Redis documents no arguments"},
 	"command|getkeysandflags": {"arguments": "Redis documents no arguments"},
 	"debug":                   {"arguments": "Redis documents no arguments"},
-	"hincrbyfloat":            {"arguments": "the increment is called a number, which says its type"},
-	"hscan":                   {"arguments": "NOVALUES is newer"},
-	"incrbyfloat":             {"arguments": "the increment is called a number, which says its type"},
+	"hincrbyfloat":            {"arguments": "the increment is named \"number\" to indicate its type"},
+	"hscan":                   {"arguments": "NOVALUES was added after Redis 7.0"},
+	"incrbyfloat":             {"arguments": "the increment is named \"number\" to indicate its type"},
 	"setbit":                  {"arguments": "the value is documented as a string, as in other commands"},
 }
 
-// Sentinel are those of the Sentinel port from redis-sentinel 7.0.15.
+// Sentinel lists how the Sentinel port differs from redis-sentinel 7.0.15.
 var Sentinel = Differences{
-	"acl":      {"subcommands": inOrder},
-	"client":   {"subcommands": "those newer than 7.0 are there; " + inOrder},
-	"command":  {"subcommands": inOrder},
-	"sentinel": {"subcommands": inOrder},
+	"acl":      {"subcommands": sortedByName},
+	"client":   {"subcommands": "includes subcommands added after Redis 7.0; " + sortedByName},
+	"command":  {"subcommands": sortedByName},
+	"sentinel": {"subcommands": sortedByName},
 
-	"client|kill":               {"arguments": "the filters are documented as one"},
+	"client|kill":               {"arguments": "the filters are documented as a single argument"},
 	"command|getkeys":           {"arguments": "Redis documents no arguments"},
 	"command|getkeysandflags":   {"arguments": "Redis documents no arguments"},
 	"sentinel|config":           {"arguments": "GET is documented first"},
-	"sentinel|debug":            {"arguments": "they can be left out"},
-	"sentinel|info-cache":       {"arguments": "they are names of masters"},
-	"sentinel|simulate-failure": {"arguments": "Redis documents choices without words"},
+	"sentinel|debug":            {"arguments": "the arguments are optional"},
+	"sentinel|info-cache":       {"arguments": "the arguments are master names"},
+	"sentinel|simulate-failure": {"arguments": "Redis documents the choices without tokens"},
 }
 
-const inOrder = "listed in the order of names"
+const sortedByName = "sorted by name"

@@ -1,5 +1,5 @@
-// Package reference compares how a server describes its commands, in COMMAND INFO and COMMAND DOCS,
-// with how the real server describes them. It is for tests only.
+// Package reference compares Holdfast's COMMAND INFO and COMMAND DOCS replies with those of a real
+// Redis server. It is for tests only.
 package reference
 
 import (
@@ -12,71 +12,71 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// Differences say why parts of a description differ: by command and part.
+// Differences maps a command name and a metadata field to the reason that the field differs.
 type Differences map[string]map[string]string
 
-// Ask sends a command to a server and returns its reply.
+// DoFunc sends a command to a server and returns its reply.
 type Ask func(args ...string) testkit.Reply
 
-// info are the parts of a command's description in the reply of COMMAND INFO.
-var info = []string{
+// infoFields names the elements of a COMMAND INFO entry, in order.
+var infoFields = []string{
 	"name", "arity", "flags", "first key", "last key", "step", "categories", "tips", "key specifications", "subcommands",
 }
 
-// docs are those of COMMAND DOCS that are no texts of Redis's own.
-var docs = []string{"since", "group", "doc_flags", "deprecated_since", "replaced_by", "arguments"}
+// docsFields lists the COMMAND DOCS fields to compare. Free-text fields are excluded.
+var docsFields = []string{"since", "group", "doc_flags", "deprecated_since", "replaced_by", "arguments"}
 
-// Compare compares the descriptions of all commands of a table, except those that are newer than
-// the real server.
+// Compare compares the metadata of every command in table, except commands that are newer than the
+// reference server.
 func Compare(t *testing.T, table *command.Table, ours, redis Ask, differences Differences) {
 	t.Helper()
 	for s := range table.Each() {
 		name := s.FullName()
 		got, want := describe(t, ours, name), describe(t, redis, name)
 		if s.Newer != (want == nil) {
-			t.Errorf("%s: it is newer than redis-server %s: %t, but that knows it: %t", name, testkit.OracleVersion, s.Newer, want != nil)
+			t.Errorf("%s: newer than redis-server %s = %t, but known to that server = %t", name, testkit.OracleVersion, s.Newer, want != nil)
 		}
 		if want == nil {
 			continue
 		}
-		for _, part := range slices.Concat(info, docs) {
+		for _, part := range slices.Concat(infoFields, docsFields) {
 			switch why := differences[name][part]; {
 			case why == "" && got[part] != want[part]:
 				t.Errorf("%s: %s\n got %s\nwant %s", name, part, got[part], want[part])
 			case why != "" && got[part] == want[part]:
-				t.Errorf("%s: %s is said to differ because %s, but does not", name, part, why)
+				t.Errorf("%s: %s matches Redis but is listed as a difference (%s)", name, part, why)
 			}
 		}
 		if got["summary"] == want["summary"] || got["summary"] == "" {
-			t.Errorf("%s: the summary is not in our own words", name)
+			t.Errorf("%s: summary is empty or copied from Redis", name)
 		}
 	}
 }
 
-// describe is what a server says of a command, by part; nil if it does not know it.
-func describe(t *testing.T, ask Ask, name string) map[string]string {
+// describe returns a server's metadata for a command by field, or nil if the command is unknown.
+func describe(t *testing.T, do Ask, name string) map[string]string {
 	t.Helper()
-	about := ask("COMMAND", "INFO", name).Elems[0]
-	if about.Null {
+	info := do("COMMAND", "INFO", name).Elems[0]
+	if info.Null {
 		return nil
 	}
-	if len(about.Elems) != len(info) {
-		t.Fatalf("%s: COMMAND INFO has %d parts", name, len(about.Elems))
+	if len(info.Elems) != len(infoFields) {
+		t.Fatalf("%s: COMMAND INFO has %d elements", name, len(info.Elems))
 	}
 	parts := map[string]string{}
-	for i, part := range info {
-		parts[part] = script.Render(withoutNotes(about.Elems[i]))
+	for i, part := range infoFields {
+		parts[part] = script.Render(withoutNotes(info.Elems[i]))
 	}
-	documented := ask("COMMAND", "DOCS", name).Elems[1].Map()
-	for _, part := range append(docs, "summary") {
+	documented := do("COMMAND", "DOCS", name).Elems[1].Map()
+	for _, part := range append(docsFields, "summary") {
 		parts[part] = script.Render(documented[part])
 	}
 	parts["arguments"] = outline(documented["arguments"])
 	return parts
 }
 
-// withoutNotes leaves the notes of key specifications out: they are texts, and what they say is in
-// the flags.
+// withoutNotes removes the free-text notes from key specifications. The flags carry the same
+// information.
 func withoutNotes(r testkit.Reply) testkit.Reply {
 	elems := slices.Clone(r.Elems)
 	if i := slices.IndexFunc(elems, func(e testkit.Reply) bool { return string(e.Text) == "notes" }); i >= 0 {
@@ -89,14 +89,14 @@ func withoutNotes(r testkit.Reply) testkit.Reply {
 	return r
 }
 
-// outline shows a list of arguments as one types them: without the versions that introduced parts
-// of them, and without names of choices, of groups and of words that are typed as they are. The
-// word before a group is that before its first argument.
+// outline renders an argument list as it is typed. It omits "since" versions and the names of
+// oneof, block and pure-token arguments, and attaches a block's token to its first argument.
 func outline(args testkit.Reply, before ...string) string {
 	parts := make([]string, len(args.Elems))
 	for i, a := range args.Elems {
 		m := a.Map()
-		if inner := m["arguments"].Elems; len(inner) == 1 && string(m["type"].Text) == "block" { // a group of one
+		// Flatten single-argument blocks.
+		if inner := m["arguments"].Elems; len(inner) == 1 && string(m["type"].Text) == "block" {
 			group := m
 			m = inner[0].Map()
 			m["flags"] = testkit.Reply{Type: '*', Elems: slices.Concat(group["flags"].Elems, m["flags"].Elems)}

@@ -6,19 +6,19 @@ import (
 	"strings"
 )
 
-var maskText = regexp.MustCompile(`<any>|<int>|<int -?\d+\.\.-?\d+>|<float>`)
+var wildcardPattern = regexp.MustCompile(`<any>|<int>|<int -?\d+\.\.-?\d+>|<float>`)
 
-// matches reports whether a reply is the expected one, which may contain wildcards.
+// matches reports whether got matches want, which may contain wildcards.
 func matches(want, got string) bool {
 	if want == got {
 		return true
 	}
-	masks := maskText.FindAllStringIndex(want, -1)
+	masks := wildcardPattern.FindAllStringIndex(want, -1)
 	if masks == nil {
 		return false
 	}
 	var pattern strings.Builder
-	var ranges []string // of each group, empty for no range
+	var ranges []string // one per capture group; empty if unbounded
 	pattern.WriteString(`(?s)^`)
 	at := 0
 	for _, m := range masks {
@@ -49,7 +49,8 @@ func matches(want, got string) bool {
 	return true
 }
 
-// within reports whether number is in a range low..high. An empty range contains all numbers.
+// within reports whether number lies in bounds, given as "low..high". Empty bounds match any
+// number.
 func within(bounds, number string) bool {
 	low, high, ok := strings.Cut(bounds, "..")
 	if !ok {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// kind is the kind of a step.
+// kind identifies the type of a step.
 type kind uint8
 
 const (
@@ -22,7 +22,7 @@ const (
 	pass
 )
 
-// Paths returns the scripts in the directories. Each directory must have at least one.
+// Paths returns the paths of the scripts in dirs. It fails the test if a directory has none.
 func Paths(tb testing.TB, dirs ...string) []string {
 	tb.Helper()
 	var all []string
@@ -38,9 +38,9 @@ func Paths(tb testing.TB, dirs ...string) []string {
 
 // Script is a parsed script. It is immutable and may be run many times.
 type Script struct {
-	Name   string // the file's name without directory and extension
-	Socket bool   // it needs real connections
-	Proto  int    // the only version of the protocol it is for, 0 for any
+	Name   string // file name without directory and extension
+	Socket bool   // requires real connections
+	Proto  int    // required protocol version, or 0 for any
 	lines  []string
 	steps  []step
 }
@@ -48,22 +48,22 @@ type Script struct {
 // step is a command, or another action, with its expectations.
 type step struct {
 	kind kind
-	line int    // counted from 1
-	conn string // which connection
+	line int    // 1-based
+	conn string // connection name
 	args []string
 	wait time.Duration
 
-	want       [2]string // the replies in RESP2 and RESP3; empty for none
-	wantFrom   int       // the reply's lines are lines[wantFrom:wantTo]
+	want       [2]string // expected RESP2 and RESP3 replies; empty for no reply
+	wantFrom   int       // the reply occupies lines[wantFrom:wantTo]
 	wantTo     int
-	events     string // as the script has them
-	eventsLine int    // the index of their line, -1 if events are not checked
+	events     string // expected events in script notation
+	eventsLine int    // index of the events line, or -1 if events are not checked
 
-	about
+	directives
 }
 
-// about has the directives before a command.
-type about struct {
+// directives holds the directives that precede a command.
+type directives struct {
 	sorted  bool
 	silent  bool
 	since   string
@@ -84,7 +84,7 @@ func Parse(path string) (*Script, error) {
 	return s, nil
 }
 
-// ParseText reads the text of a script.
+// ParseText parses a script from a string.
 func ParseText(name, text string) (*Script, error) {
 	p := parser{script: &Script{Name: name, lines: strings.Split(strings.TrimSuffix(text, "\n"), "\n")}}
 	for i, line := range p.script.lines {
@@ -92,7 +92,7 @@ func ParseText(name, text string) (*Script, error) {
 			return nil, fmt.Errorf("%d: %w", i+1, err)
 		}
 	}
-	if p.next != (about{}) {
+	if p.next != (directives{}) {
 		return nil, fmt.Errorf("%d: no command follows the last @ line", len(p.script.lines))
 	}
 	return p.script, nil
@@ -109,13 +109,13 @@ func (s *Script) Commands() [][]string {
 	return all
 }
 
-// Difference is a command that is answered otherwise than by Redis, on purpose.
+// Difference is a command whose reply intentionally differs from the Redis reply.
 type Difference struct {
 	Command []string
 	Why     string
 }
 
-// Differences returns what the script says of differences, in order.
+// Differences returns the commands marked @differs, in order.
 func (s *Script) Differences() []Difference {
 	var all []Difference
 	for i := range s.steps {
@@ -126,16 +126,16 @@ func (s *Script) Differences() []Difference {
 	return all
 }
 
-// parser is the state while a script is parsed.
+// parser holds the state for parsing a script.
 type parser struct {
 	script *Script
-	next   about // of the next command
-	blank  bool  // the last line was a comment: no reply may follow
+	next   directives // applies to the next command
+	blank  bool       // the previous line was a comment, so no reply may follow
 }
 
 var stepLine = regexp.MustCompile(`^([a-z][a-z0-9]*)?(>|<$| closed$| close$)(.*)$`)
 
-// line reads one line.
+// line parses one line.
 func (p *parser) line(i int, line string) error {
 	if line == "" || strings.HasPrefix(line, "#") && !isBool(line) {
 		p.blank = true
@@ -150,7 +150,7 @@ func (p *parser) line(i int, line string) error {
 	return p.expectation(i, line)
 }
 
-// isBool reports whether a line is a boolean reply, and not a comment.
+// isBool reports whether line is a boolean reply rather than a comment.
 func isBool(line string) bool { return line == "#t" || line == "#f" }
 
 func (p *parser) directive(i int, text string) error {
@@ -183,12 +183,12 @@ func (p *parser) step(i int, conn, mark, rest string) error {
 	if conn == "" {
 		conn = "c1"
 	}
-	s := step{conn: conn, about: p.next}
+	s := step{conn: conn, directives: p.next}
 	switch mark {
 	case ">":
 		args, err := Words(rest)
 		if err != nil || len(args) == 0 {
-			return fmt.Errorf("command cannot be read: %w", err)
+			return fmt.Errorf("invalid command: %w", err)
 		}
 		s.kind, s.args = command, args
 	case "<":
@@ -198,7 +198,7 @@ func (p *parser) step(i int, conn, mark, rest string) error {
 	case "closed":
 		s.kind = serverCloses
 	}
-	p.next = about{}
+	p.next = directives{}
 	p.add(s, i)
 	return nil
 }
@@ -209,10 +209,10 @@ func (p *parser) add(s step, i int) {
 	p.blank = false
 }
 
-// expectation parses a reply or events of the last step.
+// expectation parses the expected reply or events of the most recent step.
 func (p *parser) expectation(i int, line string) error {
-	if len(p.script.steps) == 0 || p.blank || p.next != (about{}) {
-		return fmt.Errorf("no command stands before %q", line)
+	if len(p.script.steps) == 0 || p.blank || p.next != (directives{}) {
+		return fmt.Errorf("no command precedes %q", line)
 	}
 	s := &p.script.steps[len(p.script.steps)-1]
 	if rest, ok := strings.CutPrefix(line, "!"); ok {
@@ -220,7 +220,7 @@ func (p *parser) expectation(i int, line string) error {
 		return nil
 	}
 	if s.kind != command && s.kind != receive || s.eventsLine >= 0 {
-		return fmt.Errorf("a reply cannot stand here: %q", line)
+		return fmt.Errorf("unexpected reply %q", line)
 	}
 	first, last := 0, 1
 	switch {
@@ -231,7 +231,7 @@ func (p *parser) expectation(i int, line string) error {
 	}
 	for v := first; v <= last; v++ {
 		if s.want[v] != "" {
-			return fmt.Errorf("there is a reply already before %q", line)
+			return fmt.Errorf("duplicate reply %q", line)
 		}
 		s.want[v] = line
 	}
@@ -239,7 +239,7 @@ func (p *parser) expectation(i int, line string) error {
 	return nil
 }
 
-// Words splits a command of a script into its arguments.
+// SplitArgs splits a script's command line into arguments.
 func Words(text string) ([]string, error) {
 	var args []string
 	for text = strings.TrimSpace(text); text != ""; text = strings.TrimSpace(text) {

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Render returns a reply in the notation of scripts.
+// Render formats a reply in script notation.
 func Render(r testkit.Reply) string {
 	if r.Null {
 		if r.Type == '*' {
@@ -51,8 +51,8 @@ func renderAll(elems []testkit.Reply) string {
 	return strings.Join(parts, " ")
 }
 
-// Sorted returns r without the order of what a server may send in any order: bulk strings of an
-// array, arrays of an array, and pairs of a map.
+// Sorted returns r with potentially unordered contents sorted: arrays of bulk strings, arrays of
+// arrays, and map entries.
 func Sorted(r testkit.Reply) testkit.Reply {
 	r.Elems = slices.Clone(r.Elems)
 	for i := range r.Elems {
@@ -74,12 +74,12 @@ func Sorted(r testkit.Reply) testkit.Reply {
 	return r
 }
 
-// FromValue returns a reply as a client reads it in the given version of the protocol.
+// FromValue converts v to the reply that a client would read in the given protocol version.
 func FromValue(v resp.Value, proto int) (testkit.Reply, error) {
 	return Decode(v.Append(nil, proto))
 }
 
-// Decode reads the only reply in b. An empty b is no reply.
+// Decode decodes b, which must contain exactly one reply. An empty b yields the zero Reply.
 func Decode(b []byte) (testkit.Reply, error) {
 	if len(b) == 0 {
 		return testkit.Reply{}, nil
@@ -94,7 +94,7 @@ func Decode(b []byte) (testkit.Reply, error) {
 func decode(b []byte) (r testkit.Reply, rest []byte, err error) {
 	line, rest, ok := bytes.Cut(b, []byte("\r\n"))
 	if !ok || len(line) == 0 {
-		return r, nil, errors.New("no line in the reply")
+		return r, nil, errors.New("reply has an empty or unterminated line")
 	}
 	r.Type = line[0]
 	switch r.Type {
@@ -107,7 +107,7 @@ func decode(b []byte) (r testkit.Reply, rest []byte, err error) {
 	}
 	n, err := strconv.Atoi(string(line[1:]))
 	if err != nil || n < -1 {
-		return r, nil, fmt.Errorf("length in reply: %q", line)
+		return r, nil, fmt.Errorf("invalid length in reply: %q", line)
 	}
 	if n < 0 {
 		r.Null = true
@@ -120,7 +120,7 @@ func decode(b []byte) (r testkit.Reply, rest []byte, err error) {
 func decodeBody(r testkit.Reply, n int, rest []byte) (testkit.Reply, []byte, error) {
 	if r.Type == '$' || r.Type == '=' {
 		if len(rest) < n+2 || string(rest[n:n+2]) != "\r\n" {
-			return r, nil, errors.New("string shorter or longer than announced")
+			return r, nil, errors.New("bulk string does not match its declared length")
 		}
 		r.Text = rest[:n:n]
 		return r, rest[n+2:], nil

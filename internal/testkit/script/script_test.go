@@ -14,17 +14,17 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// canned is a session with prepared replies, messages and events.
+// canned is a fake session with canned replies, messages and events.
 type canned struct {
 	replies map[string]resp.Value
 	proto   int
 	events  []string
-	asked   []string
+	calls   []string
 }
 
 func (c *canned) Do(conn string, args []string) (testkit.Reply, error) {
 	line := strings.Join(args, " ")
-	c.asked = append(c.asked, conn+">"+line)
+	c.calls = append(c.calls, conn+">"+line)
 	v, ok := c.replies[line]
 	if !ok {
 		return testkit.Reply{}, io.EOF
@@ -33,7 +33,7 @@ func (c *canned) Do(conn string, args []string) (testkit.Reply, error) {
 }
 
 func (c *canned) Send(conn string, args []string) error {
-	c.asked = append(c.asked, conn+">"+strings.Join(args, " "))
+	c.calls = append(c.calls, conn+">"+strings.Join(args, " "))
 	return nil
 }
 
@@ -42,17 +42,17 @@ func (c *canned) Receive(conn string) (testkit.Reply, error) {
 }
 
 func (c *canned) Close(conn string) error {
-	c.asked = append(c.asked, conn+" close")
+	c.calls = append(c.calls, conn+" close")
 	return nil
 }
 
 func (c *canned) Closed(conn string) error {
-	c.asked = append(c.asked, conn+" closed")
+	c.calls = append(c.calls, conn+" closed")
 	return nil
 }
 
 func (c *canned) Pass(d time.Duration) error {
-	c.asked = append(c.asked, "pass "+d.String())
+	c.calls = append(c.calls, "pass "+d.String())
 	return nil
 }
 
@@ -74,7 +74,7 @@ func newCanned(proto int) *canned {
 	}}
 }
 
-const story = `# a comment
+const sample = `# a comment
 > SET k v
 +OK
 ! set(k) expire(k)
@@ -101,9 +101,8 @@ b closed
 c1 close
 `
 
-// Run runs every kind of line.
-func TestRunPlaysEveryKindOfLine(t *testing.T) {
-	s, err := ParseText("story", story)
+func TestRunExecutesEveryKindOfLine(t *testing.T) {
+	s, err := ParseText("sample", sample)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,18 +112,18 @@ func TestRunPlaysEveryKindOfLine(t *testing.T) {
 		want := []string{
 			"c1>SET k v", "pass 60ms", "b>KEYS *", "c1>TTL k", "c1>CONFIG", "c1>SILENCE", "c1>NEW", "c1>ECHO a b\x00", "b closed", "c1 close",
 		}
-		if !slices.Equal(c.asked, want) {
-			t.Errorf("the session was asked %q", c.asked)
+		if !slices.Equal(c.calls, want) {
+			t.Errorf("session received %q", c.calls)
 		}
 	}
 	oracle := newCanned(2)
 	s.Run(t, oracle, Options{Proto: 2, Oracle: true})
-	if slices.Contains(oracle.asked, "c1>NEW") {
-		t.Error("the oracle was asked for what it does not have")
+	if slices.Contains(oracle.calls, "c1>NEW") {
+		t.Error("a command marked @since was sent to the oracle")
 	}
 }
 
-// failures counts the failures of a script.
+// failures is a testing.TB that counts failures.
 type failures struct {
 	testing.TB
 	errors, fatal int
@@ -134,8 +133,8 @@ func (f *failures) Helper()               {}
 func (f *failures) Errorf(string, ...any) { f.errors++ }
 func (f *failures) Fatalf(string, ...any) { f.fatal++; panic(f) }
 
-// Every unexpected reply or event is a failure, and so is an error of the session.
-func TestRunFailsOnWhateverIsNotWanted(t *testing.T) {
+// Every unexpected reply, unexpected event or session error fails the test.
+func TestRunReportsMismatches(t *testing.T) {
 	for text, want := range map[string]int{
 		"> SET k v\n+OK":                             0,
 		"> SET k v\n+KO":                             1,
@@ -165,8 +164,8 @@ func TestRunFailsOnWhateverIsNotWanted(t *testing.T) {
 	}
 }
 
-// A misplaced line is refused with its number.
-func TestParseRefusesWhatMeansNothing(t *testing.T) {
+// An invalid or misplaced line is rejected with its line number.
+func TestParseRejectsInvalidLines(t *testing.T) {
 	for text, line := range map[string]string{
 		"+OK":               "1:",
 		"> A\n\n+OK":        "3:",
@@ -186,13 +185,13 @@ func TestParseRefusesWhatMeansNothing(t *testing.T) {
 		"c1 close\n+OK":     "2:",
 	} {
 		if _, err := ParseText("t", text); err == nil || !strings.HasPrefix(err.Error(), line) {
-			t.Errorf("%q: got error %v, want one in line %s", text, err, line)
+			t.Errorf("%q: got error %v, want one on line %s", text, err, line)
 		}
 	}
 }
 
-// Words are separated by spaces. Words in quotes may contain any bytes.
-func TestWordsAreCutAtSpaces(t *testing.T) {
+// Arguments are separated by spaces. Quoted arguments may contain arbitrary bytes.
+func TestArgumentSplitting(t *testing.T) {
 	s, err := ParseText("t", `> SET "a b"   plain "" "\x00\r\n" "x"*3 "ab"*2 é`)
 	if err != nil {
 		t.Fatal(err)
@@ -203,7 +202,7 @@ func TestWordsAreCutAtSpaces(t *testing.T) {
 	}
 }
 
-// Parse returns the directives for the whole script.
+// ParseText applies script-level directives.
 func TestFileDirectives(t *testing.T) {
 	s, err := ParseText("t", "# about connections\n@socket\n@proto 3\n> A\n+OK")
 	if err != nil || !s.Socket || s.Proto != 3 || s.Name != "t" {
@@ -211,7 +210,6 @@ func TestFileDirectives(t *testing.T) {
 	}
 }
 
-// Every kind of reply has one rendering.
 func TestEveryReplyHasARendering(t *testing.T) {
 	all := resp.Array(resp.OK, resp.Err(resp.ErrSyntax), resp.Int(-5), resp.BulkString("a\r\n\"b"), resp.Null, resp.NullArray,
 		resp.Map(resp.Simple("k"), resp.Zero), resp.Set(resp.One), resp.Push(resp.One), resp.Double(1.5), resp.Bool(true), resp.Verbatim("t"), resp.Empty)
@@ -225,11 +223,11 @@ func TestEveryReplyHasARendering(t *testing.T) {
 		}
 	}
 	if got := Render(testkit.Reply{}); got != "" {
-		t.Errorf("no reply renders as %q", got)
+		t.Errorf("zero Reply renders as %q", got)
 	}
 }
 
-// Bytes that are not exactly one reply are an error, and cause no panic.
+// Decode does not panic on arbitrary input.
 func FuzzDecode(f *testing.F) {
 	for _, text := range []string{"+OK\r\n", "+OK\r\n+OK\r\n", "$3\r\nab\r\n", "$-2\r\n", "*2\r\n:1\r\n", "%1\r\n+a\r\n", "*999999999\r\n", "?\r\n", "_\r\n", "=5\r\ntxt:a\r\n", "=1\r\nx\r\n"} {
 		f.Add([]byte(text))
@@ -241,8 +239,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// Wildcards match what they should, also several in a line.
-func TestMasks(t *testing.T) {
+// Wildcards match correctly, including several on one line.
+func TestWildcards(t *testing.T) {
 	for _, c := range []struct {
 		want, got string
 		match     bool
@@ -268,13 +266,13 @@ func TestMasks(t *testing.T) {
 	}
 }
 
-// Update writes new replies and events. It keeps matching ones, comments, and steps with @since or
-// @differs.
-func TestUpdateRewritesOnlyWhatIsNotRight(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "story.txt")
-	stale := strings.NewReplacer("+OK\n!", "+OLD\n!", "2 [\"a\" \"1\"]\n3 map{\"a\": \"1\"}\n", "", "! set(k) expire(k)", "! old(k)").Replace(story)
-	if stale == story {
-		t.Fatal("nothing is stale")
+// Update rewrites stale replies and events. It preserves matching ones, comments, and steps marked
+// @since or @differs.
+func TestUpdateRewritesOnlyStaleExpectations(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "sample.txt")
+	stale := strings.NewReplacer("+OK\n!", "+OLD\n!", "2 [\"a\" \"1\"]\n3 map{\"a\": \"1\"}\n", "", "! set(k) expire(k)", "! old(k)").Replace(sample)
+	if stale == sample {
+		t.Fatal("test setup did not modify the script")
 	}
 	if err := os.WriteFile(path, []byte(stale), 0o600); err != nil {
 		t.Fatal(err)
@@ -287,12 +285,12 @@ func TestUpdateRewritesOnlyWhatIsNotRight(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if string(got) != story {
-		t.Errorf("got\n%s\nwant\n%s", got, story)
+	if string(got) != sample {
+		t.Errorf("got\n%s\nwant\n%s", got, sample)
 	}
 }
 
-// A session with the real server supports every kind of step.
+// A session with a real Redis server supports every kind of step.
 func TestSocketSessionAgainstRedis(t *testing.T) {
 	server := testkit.StartRedis(t, "--notify-keyspace-events", "KEA", "--enable-debug-command", "yes")
 	s, err := ParseText("socket", `> SET k v PX 30

@@ -12,16 +12,16 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// timeout bounds every wait of a Socket.
+// timeout applies to every read and write of a Socket.
 const timeout = time.Minute
 
-// Socket is a Session with a server on a TCP port. It sends FLUSHALL first. It is for one
-// goroutine, and must be closed with End.
+// Socket is a Session that talks to a server over TCP, starting with FLUSHALL. It is not safe for
+// concurrent use and must be closed with CloseAll.
 type Socket struct {
 	addr  string
 	proto int
 	conns map[string]*testkit.Client
-	ids   map[string]string // client ids by connection, for <id …>
+	ids   map[string]string // client IDs by connection name, for <id …>
 }
 
 var (
@@ -32,7 +32,7 @@ var (
 	_ Passer   = (*Socket)(nil)
 )
 
-// Dial opens a session with the server at addr in the given version of the protocol.
+// Dial opens a session with the server at addr using the given protocol version.
 func Dial(addr string, proto int) (*Socket, error) {
 	s := &Socket{addr: addr, proto: proto, conns: map[string]*testkit.Client{}, ids: map[string]string{}}
 	if _, err := s.Do("c1", []string{"FLUSHALL"}); err != nil {
@@ -42,14 +42,14 @@ func Dial(addr string, proto int) (*Socket, error) {
 	return s, nil
 }
 
-// End closes all connections.
+// CloseAll closes all connections.
 func (s *Socket) End() {
 	for _, c := range s.conns {
 		_ = c.Close()
 	}
 }
 
-// conn returns the named connection. It opens it if necessary.
+// conn returns the named connection, opening it if necessary.
 func (s *Socket) conn(name string) (*testkit.Client, error) {
 	if c := s.conns[name]; c != nil {
 		return c, nil
@@ -67,7 +67,7 @@ func (s *Socket) conn(name string) (*testkit.Client, error) {
 	return c, nil
 }
 
-// Do sends a command and reads its reply. CLIENT REPLY OFF and CLIENT REPLY SKIP
+// Do sends a command and reads its reply, except for CLIENT REPLY OFF and CLIENT REPLY SKIP, which
 // have none.
 func (s *Socket) Do(conn string, args []string) (testkit.Reply, error) {
 	if err := s.Send(conn, args); err != nil {
@@ -80,20 +80,20 @@ func (s *Socket) Do(conn string, args []string) (testkit.Reply, error) {
 	return s.conns[conn].Read()
 }
 
-// Send sends a command and reads nothing.
+// Send sends a command without reading a reply.
 func (s *Socket) Send(conn string, args []string) error {
 	c, err := s.conn(conn)
 	if err != nil {
 		return err
 	}
-	if args, err = s.named(args); err != nil {
+	if args, err = s.expandIDs(args); err != nil {
 		return err
 	}
 	return c.Send(args...)
 }
 
-// named replaces <id name> by the client id of that connection.
-func (s *Socket) named(args []string) ([]string, error) {
+// expandIDs replaces each <id name> argument with the client ID of the named connection.
+func (s *Socket) expandIDs(args []string) ([]string, error) {
 	args = slices.Clone(args)
 	for i, a := range args {
 		name, ok := strings.CutPrefix(a, "<id ")
@@ -113,7 +113,7 @@ func (s *Socket) named(args []string) ([]string, error) {
 	return args, nil
 }
 
-// Receive reads the next message of a connection.
+// Receive reads the next message on a connection.
 func (s *Socket) Receive(conn string) (testkit.Reply, error) {
 	c, err := s.conn(conn)
 	if err != nil {
@@ -122,7 +122,7 @@ func (s *Socket) Receive(conn string) (testkit.Reply, error) {
 	return c.Read()
 }
 
-// Close closes a connection. Afterwards its name means a new one.
+// Close closes a connection. Reusing the name opens a new connection.
 func (s *Socket) Close(conn string) error {
 	c, err := s.conn(conn)
 	if err != nil {
@@ -137,7 +137,7 @@ func (s *Socket) Close(conn string) error {
 func (s *Socket) Closed(conn string) error {
 	c := s.conns[conn]
 	if c == nil {
-		return fmt.Errorf("there is no connection %s", conn)
+		return fmt.Errorf("unknown connection %s", conn)
 	}
 	delete(s.conns, conn)
 	delete(s.ids, conn)
@@ -149,16 +149,16 @@ func (s *Socket) Closed(conn string) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("connection is open and got %s", Render(r))
+	return fmt.Errorf("connection still open: received %s", Render(r))
 }
 
-// Pass makes the server sleep. DEBUG SLEEP must be allowed.
+// Pass advances time by making the server sleep. DEBUG SLEEP must be enabled.
 func (s *Socket) Pass(d time.Duration) error {
 	_, err := s.Do("(time)", []string{"DEBUG", "SLEEP", strconv.FormatFloat(d.Seconds(), 'f', 3, 64)})
 	return err
 }
 
-// Watched is a Socket that also receives the keyspace events of the server.
+// Watched is a Socket that also subscribes to the server's keyspace events.
 type Watched struct {
 	*Socket
 	sub *testkit.Client
@@ -166,8 +166,8 @@ type Watched struct {
 
 var _ Eventer = (*Watched)(nil)
 
-// DialWatched is Watch for a redis-server. It disables active expiry, so that all events follow
-// from commands.
+// DialWatched is like Watch but for a real redis-server. It disables active expiration so that only
+// commands trigger events.
 func DialWatched(addr string, proto int) (*Watched, error) {
 	w, err := Watch(addr, proto)
 	if err != nil {
@@ -180,7 +180,8 @@ func DialWatched(addr string, proto int) (*Watched, error) {
 	return w, nil
 }
 
-// Watch is Dial for a server that publishes all keyspace events (notify-keyspace-events KEA).
+// Watch is like Dial but also subscribes to keyspace events. The server must be configured with
+// notify-keyspace-events KEA.
 func Watch(addr string, proto int) (*Watched, error) {
 	s, err := Dial(addr, proto)
 	if err != nil {
@@ -196,7 +197,8 @@ func Watch(addr string, proto int) (*Watched, error) {
 	return &Watched{Socket: s, sub: sub}, err
 }
 
-// Events returns the events so far: those before the reply to a PING.
+// Events returns the events published since the previous call, using a PING reply as the end
+// marker.
 func (w *Watched) Events() ([]string, error) {
 	if err := w.sub.Send("PING"); err != nil {
 		return nil, err

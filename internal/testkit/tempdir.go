@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// MemoryDir returns a temporary directory in memory if the machine has one with enough space, and
-// tb.TempDir otherwise. A disk that stalls for longer than a short election timeout would cause
-// elections in tests that do not expect them.
+// MemoryDir returns a temporary directory on a tmpfs if one has enough free space, and tb.TempDir
+// otherwise. This prevents disk stalls longer than a short election timeout from causing unexpected
+// elections.
 func MemoryDir(tb testing.TB) string {
 	tb.Helper()
-	const memory, room = "/dev/shm", 1 << 30
-	if tmpfsFree(memory) < room {
+	const memory, minFree = "/dev/shm", 1 << 30
+	if tmpfsFree(memory) < minFree {
 		return tb.TempDir()
 	}
 	dir, err := os.MkdirTemp(memory, "holdfast-") //nolint:usetesting // tb.TempDir is not in memory
@@ -22,8 +22,8 @@ func MemoryDir(tb testing.TB) string {
 	return dir
 }
 
-// DiskDir returns a temporary directory on a disk. tb.TempDir may be in memory, where files count as
-// memory of a control group.
+// DiskDir returns a temporary directory on disk. tb.TempDir may be on a tmpfs, where files count
+// toward a cgroup's memory limit.
 func DiskDir(tb testing.TB) string {
 	tb.Helper()
 	dir, err := os.MkdirTemp("/var/tmp", "holdfast-") //nolint:usetesting // tb.TempDir may be in memory

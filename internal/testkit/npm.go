@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// InstallNode installs the packages of a Node.js program into its directory, unless they are up to
-// date.
+// InstallNode installs the dependencies of the Node.js project in dir, unless they are up to date.
 func InstallNode(tb testing.TB, dir string) {
 	tb.Helper()
 	if upToDate(dir) {
@@ -21,7 +20,7 @@ func InstallNode(tb testing.TB, dir string) {
 	}
 }
 
-// upToDate reports whether npm has installed packages after the last change of the lock file.
+// upToDate reports whether npm installed the dependencies after the lock file last changed.
 func upToDate(dir string) bool {
 	want, err := os.Stat(filepath.Join(dir, "package-lock.json"))
 	if err != nil {

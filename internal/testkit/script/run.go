@@ -12,16 +12,16 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Session executes the steps of a script, usually on a server. A new one has no data. It opens a
-// connection at its first use.
+// Session executes script steps, usually against a server. A new session starts with an empty
+// dataset and opens each connection on first use.
 type Session interface {
 	// Do sends a command on a connection and reads its reply. The error is io.EOF if the connection
 	// is closed.
 	Do(conn string, args []string) (testkit.Reply, error)
 }
 
-// Sender is a Session that can send a command that must get no reply. If there is one, the next
-// command fails.
+// Sender is a Session that can send a command without expecting a reply. An unexpected reply makes
+// the next command fail.
 type Sender interface {
 	Send(conn string, args []string) error
 }
@@ -31,34 +31,32 @@ type Receiver interface {
 	Receive(conn string) (testkit.Reply, error)
 }
 
-// Closer is a Session whose connections can end.
+// Closer is a Session whose connections can be closed.
 type Closer interface {
-	Close(conn string) error  // the client closes it
-	Closed(conn string) error // nil if the server has closed it or does so soon
+	Close(conn string) error  // closes the client side
+	Closed(conn string) error // waits for the server to close the connection
 }
 
-// Passer is a Session that can let time pass.
+// TimePasser is a Session that can advance time.
 type Passer interface {
 	Pass(d time.Duration) error
 }
 
-// Eventer is a Session that returns the keyspace events of the last command in order, as
-// event(key).
+// EventSource is a Session that reports the keyspace events of the last command, in order and
+// formatted as event(key).
 type Eventer interface {
 	Events() ([]string, error)
 }
 
-// errCannot says that a session lacks what a step needs.
-var errCannot = errors.New("this session cannot do that")
+var errUnsupported = errors.New("step not supported by this session")
 
-// Options say how to run a script.
+// Options configures a script run.
 type Options struct {
-	Proto  int  // 2 or 3: the replies to expect
+	Proto  int  // protocol version of the expected replies: 2 or 3
 	Oracle bool // the session is the real redis-server: skip steps with @since or @differs
 }
 
-// Run runs the script and reports every reply that is not the expected one. It stops after an error
-// of the session.
+// Run runs the script and reports every unexpected reply. A session error is fatal.
 func (s *Script) Run(tb testing.TB, session Session, opt Options) {
 	tb.Helper()
 	for i := range s.steps {
@@ -66,14 +64,14 @@ func (s *Script) Run(tb testing.TB, session Session, opt Options) {
 		if opt.Oracle && st.skipped() {
 			continue
 		}
-		reply, err := st.play(session)
+		reply, err := st.execute(session)
 		if err != nil {
 			tb.Fatalf("%s:%d: %s: %v", s.Name, st.line, s.lines[st.line-1], err)
 		}
 		if want, got := st.want[opt.Proto-2], st.render(reply); !matches(want, got) {
 			tb.Errorf("%s:%d: %s\n got %s\nwant %s", s.Name, st.line, s.lines[st.line-1], got, want)
 		}
-		events, err := st.happened(session)
+		events, err := st.actualEvents(session)
 		if err != nil {
 			tb.Fatalf("%s:%d: events: %v", s.Name, st.line, err)
 		}
@@ -83,11 +81,11 @@ func (s *Script) Run(tb testing.TB, session Session, opt Options) {
 	}
 }
 
-// skipped reports whether the real redis-server lacks the command or answers differently.
+// skipped reports whether the reference server lacks the command or replies differently.
 func (st *step) skipped() bool { return st.since != "" || st.differs != "" }
 
-// play executes the step.
-func (st *step) play(session Session) (testkit.Reply, error) {
+// execute executes the step.
+func (st *step) execute(session Session) (testkit.Reply, error) {
 	switch st.kind {
 	case command:
 		if !st.silent {
@@ -111,10 +109,10 @@ func (st *step) play(session Session) (testkit.Reply, error) {
 			return testkit.Reply{}, p.Pass(st.wait)
 		}
 	}
-	return testkit.Reply{}, errCannot
+	return testkit.Reply{}, errUnsupported
 }
 
-// render returns a reply to this step in the notation of scripts.
+// render formats a reply to this step in script notation.
 func (st *step) render(r testkit.Reply) string {
 	if st.sorted {
 		r = Sorted(r)
@@ -122,9 +120,9 @@ func (st *step) render(r testkit.Reply) string {
 	return Render(r)
 }
 
-// happened returns the events since the last step. If the session does not know them it returns the
-// expected ones.
-func (st *step) happened(session Session) (string, error) {
+// actualEvents returns the events since the previous step. If the session cannot report events, it
+// returns the expected ones.
+func (st *step) actualEvents(session Session) (string, error) {
 	e, ok := session.(Eventer)
 	if !ok {
 		return st.events, nil
@@ -133,9 +131,8 @@ func (st *step) happened(session Session) (string, error) {
 	return strings.Join(events, " "), err
 }
 
-// Update runs a script file with a new session for each version of the protocol, and writes the
-// replies and events into the file unless they match. It does not change steps with @since or
-// @differs.
+// Update runs a script file in a new session for each protocol version and rewrites the replies and
+// events that do not match. Steps marked @since or @differs are left unchanged.
 func Update(path string, open func(proto int) (Session, error)) error {
 	s, err := Parse(path)
 	if err != nil {
@@ -155,34 +152,34 @@ func Update(path string, open func(proto int) (Session, error)) error {
 			return err
 		}
 	}
-	if s.Proto != 0 { // the script is not for the other version
+	if s.Proto != 0 { // single-protocol script: reuse the replies for the other version
 		got[3-s.Proto] = got[s.Proto-2]
 	}
-	return os.WriteFile(path, []byte(s.rewritten(got, events)), 0o644) //nolint:gosec // a test file of the repository
+	return os.WriteFile(path, []byte(s.rewrite(got, events)), 0o644) //nolint:gosec // checked-in test data
 }
 
 // record runs the script and returns the replies and events of each step.
 func (s *Script) record(session Session) (replies, events []string, err error) {
 	for i := range s.steps {
 		st := &s.steps[i]
-		reply, happened := st.want[0], st.events
+		reply, actual := st.want[0], st.events
 		if !st.skipped() {
-			r, err := st.play(session)
+			r, err := st.execute(session)
 			if err != nil && !errors.Is(err, io.EOF) {
 				return nil, nil, fmt.Errorf("%s:%d: %w", s.Name, st.line, err)
 			}
 			reply = st.render(r)
-			if happened, err = st.happened(session); err != nil {
+			if actual, err = st.actualEvents(session); err != nil {
 				return nil, nil, fmt.Errorf("%s:%d: events: %w", s.Name, st.line, err)
 			}
 		}
-		replies, events = append(replies, reply), append(events, happened)
+		replies, events = append(replies, reply), append(events, actual)
 	}
 	return replies, events, nil
 }
 
-// rewritten returns the text of the script with the given replies and events.
-func (s *Script) rewritten(got [2][]string, events []string) string {
+// rewrite returns the script source updated with the given replies and events.
+func (s *Script) rewrite(got [2][]string, events []string) string {
 	var out []string
 	at := 0
 	for i := range s.steps {

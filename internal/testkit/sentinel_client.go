@@ -8,31 +8,31 @@ import (
 	"time"
 )
 
-// Outcome is what a client knows about a command after it has ended.
+// Outcome describes whether a command was executed, as far as the client can tell.
 type Outcome int
 
-// The outcomes.
+// Possible outcomes of a command.
 const (
-	Done    Outcome = iota // executed, or refused because of the command itself
+	Done    Outcome = iota // executed, or failed with an ordinary command error
 	Refused                // definitely not executed
-	Unknown                // may have been executed, or may still be
+	Unknown                // may have been executed, or may be executed later
 )
 
-// askLimit is the timeout of each question to a Sentinel port.
-const askLimit = 200 * time.Millisecond
+// sentinelTimeout is the timeout for each Sentinel query.
+const sentinelTimeout = 200 * time.Millisecond
 
-// Follower is a client that finds the master through the Sentinel ports, as client libraries do. It
-// reports the Outcome of each command and repeats none. It is for one goroutine at a time.
+// SentinelClient discovers the master through the Sentinel ports, as client libraries do. It
+// reports the Outcome of each command and never retries. It is not safe for concurrent use.
 type Follower struct {
 	sentinels []string
-	timeout   time.Duration // of a command
-	next      int           // the Sentinel to ask first
+	timeout   time.Duration // per command
+	next      int           // index of the Sentinel to query first
 	conn      *Client       // nil when not connected
-	addr      string        // of conn
+	addr      string        // remote address of conn
 }
 
-// NewFollower returns a follower for the cluster with the given Sentinel ports. Each command may
-// take timeout.
+// NewSentinelClient returns a client for the cluster with the given Sentinel addresses. The timeout
+// applies to each command.
 func NewFollower(sentinels []string, timeout time.Duration) *Follower {
 	return &Follower{sentinels: sentinels, timeout: timeout}
 }
@@ -45,9 +45,9 @@ func (f *Follower) Close() {
 	}
 }
 
-// Connected reports whether there is a connection that the server has not closed. It drops a closed
-// one, as libraries do that watch idle connections: the outcome of a command on it would be
-// unknown.
+// Connected reports whether the client has an open connection. Like libraries that monitor idle
+// connections, it discards a connection that the server has closed, because a command sent on it
+// would have an unknown outcome.
 func (f *Follower) Connected() bool {
 	if f.conn != nil && f.conn.Ended() {
 		f.Close()
@@ -58,13 +58,13 @@ func (f *Follower) Connected() bool {
 // Addr returns the address to which the last command was sent.
 func (f *Follower) Addr() string { return f.addr }
 
-// Connect finds the master, connects to it and checks its ROLE. It does nothing if there is a
-// connection.
+// Connect discovers the master, connects to it and verifies its ROLE. It does nothing if the client
+// is already connected.
 func (f *Follower) Connect() error {
 	if f.conn != nil {
 		return nil
 	}
-	addr, err := f.find()
+	addr, err := f.discover()
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (f *Follower) Connect() error {
 	}
 	role, err := conn.Do("ROLE")
 	if err == nil && (len(role.Elems) == 0 || string(role.Elems[0].Text) != "master") {
-		err = fmt.Errorf("%s is no master but answers ROLE with %v", addr, role)
+		err = fmt.Errorf("%s is not a master: ROLE returned %v", addr, role)
 	}
 	if err != nil {
 		_ = conn.Close()
@@ -84,8 +84,8 @@ func (f *Follower) Connect() error {
 	return nil
 }
 
-// find asks the Sentinels in turn, beginning with the one that answered last.
-func (f *Follower) find() (string, error) {
+// discover queries the Sentinels in turn, starting with the one that last responded.
+func (f *Follower) discover() (string, error) {
 	var last error
 	for range f.sentinels {
 		addr, err := AskSentinel(f.sentinels[f.next])
@@ -95,12 +95,12 @@ func (f *Follower) find() (string, error) {
 		last = err
 		f.next = (f.next + 1) % len(f.sentinels)
 	}
-	return "", fmt.Errorf("no Sentinel port names a master: %w", last)
+	return "", fmt.Errorf("no Sentinel returned a master address: %w", last)
 }
 
-// AskSentinel asks a Sentinel port for the address of the master.
+// QuerySentinel returns the master address reported by a Sentinel port.
 func AskSentinel(sentinel string) (string, error) {
-	c, err := Dial(sentinel, askLimit)
+	c, err := Dial(sentinel, sentinelTimeout)
 	if err != nil {
 		return "", err
 	}
@@ -110,14 +110,14 @@ func AskSentinel(sentinel string) (string, error) {
 		return "", err
 	}
 	if len(r.Elems) != 2 {
-		return "", fmt.Errorf("no address but %v", r)
+		return "", fmt.Errorf("got %v, want a master address", r)
 	}
 	return net.JoinHostPort(string(r.Elems[0].Text), string(r.Elems[1].Text)), nil
 }
 
-// Do sends one command to the master. It connects first if necessary. It returns an error reply as
-// an error. After a refusal such as READONLY it closes the connection, so that the next call looks
-// for the master again.
+// Do sends a command to the master, connecting first if necessary. Error replies are returned as
+// errors. After a rejection such as READONLY, Do closes the connection so that the next call
+// rediscovers the master.
 func (f *Follower) Do(args ...string) (Reply, Outcome, error) {
 	if err := f.Connect(); err != nil {
 		return Reply{}, Refused, err
@@ -126,20 +126,20 @@ func (f *Follower) Do(args ...string) (Reply, Outcome, error) {
 	if err == nil {
 		return r, Done, nil
 	}
-	var answer ReplyError
-	if !errors.As(err, &answer) {
+	var reply ReplyError
+	if !errors.As(err, &reply) {
 		f.Close()
 		return r, Unknown, err
 	}
-	outcome := OutcomeOf(answer)
+	outcome := OutcomeOf(reply)
 	if outcome != Done {
 		f.Close()
 	}
 	return r, outcome, err
 }
 
-// OutcomeOf returns the outcome of an error reply. Errors such as READONLY refuse a command because
-// of the node's state.
+// OutcomeOf classifies an error reply. Errors caused by the node's state, such as READONLY, mean
+// that the command was rejected.
 func OutcomeOf(err ReplyError) Outcome {
 	code, _, _ := strings.Cut(string(err), " ")
 	switch code {

@@ -9,15 +9,14 @@ import (
 	"testing"
 )
 
-// Tries runs a test function up to most times until it passes, and fails the test if it never does.
-// It is for conditions that a busy machine can break without any defect, such as a bound on time or
-// a master that stays master. A defect breaks them each time. Failures that no machine can excuse
-// (a lost write, an old value, two masters) must be reported to the test itself: then there is no
-// other attempt.
+// Retry calls run until it passes, at most maxAttempts times, and fails the test if it never does.
+// It is meant for conditions that machine load can violate intermittently but a bug would violate
+// every time, such as a time limit or stable leadership. Safety violations (a lost write, a stale
+// read, two masters) must be reported on the parent test, which stops further attempts.
 //
-// Each attempt has its own testing.TB. What run leaves to Cleanup is cleaned up before the next
-// attempt. The test's log has the errors.
-func Tries(t testing.TB, most int, run func(t testing.TB)) {
+// Each attempt gets a separate testing.TB, whose cleanups run before the next attempt. Errors from
+// failed attempts are logged.
+func Tries(t testing.TB, maxAttempts int, run func(t testing.TB)) {
 	t.Helper()
 	for n := 1; ; n++ {
 		try := &attempt{TB: t}
@@ -25,15 +24,15 @@ func Tries(t testing.TB, most int, run func(t testing.TB)) {
 		switch {
 		case !try.Failed() || t.Failed():
 			return
-		case n == most:
-			t.Fatalf("failed %d times, the last time: %s", most, try.errors())
+		case n == maxAttempts:
+			t.Fatalf("all %d attempts failed, last error: %s", maxAttempts, try.errors())
 			return
 		}
-		t.Logf("try %d of %d: %s", n, most, try.errors())
+		t.Logf("attempt %d of %d: %s", n, maxAttempts, try.errors())
 	}
 }
 
-// attempt is the testing.TB of one attempt. Like that of a test it is safe for concurrent use.
+// attempt is the testing.TB for one attempt. Like testing.T, it is safe for concurrent use.
 type attempt struct {
 	testing.TB
 
@@ -45,7 +44,7 @@ type attempt struct {
 	}
 }
 
-// run runs f and then the cleanups, each in a goroutine that FailNow may end.
+// run calls f and then the cleanups, each in a separate goroutine that FailNow can terminate.
 func (t *attempt) run(f func(t testing.TB)) {
 	t.await(func() { f(t) })
 	for {
@@ -62,14 +61,14 @@ func (t *attempt) run(f func(t testing.TB)) {
 	}
 }
 
-// await runs f in another goroutine and waits for its end.
+// await runs f in a new goroutine and waits for it to finish.
 func (t *attempt) await(f func()) {
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		f()
 	}()
-	<-ended
+	<-done
 }
 
 func (t *attempt) fail(text string) {
@@ -100,9 +99,9 @@ func (t *attempt) Failed() bool {
 	return t.mu.failed
 }
 
-func (t *attempt) Fail()                           { t.fail("") }
-func (t *attempt) Error(args ...any)               { t.fail(fmt.Sprintln(args...)) }
-func (t *attempt) Errorf(form string, args ...any) { t.fail(fmt.Sprintf(form, args...)) }
+func (t *attempt) Fail()                             { t.fail("") }
+func (t *attempt) Error(args ...any)                 { t.fail(fmt.Sprintln(args...)) }
+func (t *attempt) Errorf(format string, args ...any) { t.fail(fmt.Sprintf(format, args...)) }
 
 func (t *attempt) FailNow() {
 	t.Fail()
@@ -114,7 +113,7 @@ func (t *attempt) Fatal(args ...any) {
 	runtime.Goexit()
 }
 
-func (t *attempt) Fatalf(form string, args ...any) {
-	t.Errorf(form, args...)
+func (t *attempt) Fatalf(format string, args ...any) {
+	t.Errorf(format, args...)
 	runtime.Goexit()
 }
