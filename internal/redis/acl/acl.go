@@ -1,9 +1,11 @@
-// Package acl holds users and what they may do, with the rules and the texts of Redis's ACL
-// (redis.io/docs/management/security/acl). Users never change: a rule makes another user. The
-// package is part of the deterministic core, and does not know connections, the state or the log.
+// Package acl implements users and their permissions, with the rule syntax and error texts of Redis
+// ACLs (redis.io/docs/management/security/acl). Users are immutable: applying a rule returns a new
+// user. The package is part of the deterministic core and is independent of connections, the store
+// and the log.
 //
-// A user has a root selector, to which the rules outside parentheses belong, and further selectors.
-// A call is permitted if one selector permits all of it: the command, the keys and the channels.
+// A user has a root selector, which holds the rules outside parentheses, and any number of
+// additional selectors. A call is permitted if a single selector permits its command, keys and
+// channels.
 package acl
 
 import (
@@ -12,57 +14,57 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/glob"
 )
 
-// DefaultName is the user of connections that have not logged in.
+// DefaultName is the user name of connections that have not authenticated.
 const DefaultName = "default"
 
-// Use is what a command does with a key.
+// Access is a bit set that describes how a command accesses a key.
 type Use uint8
 
-// The uses, as bits.
+// Key access modes.
 const (
 	Read Use = 1 << iota
 	Write
 )
 
-// Key is a key of a call.
+// Key is a key accessed by a call.
 type Key struct {
 	Name []byte
-	Use  Use // 0 for a command that looks at neither the value nor changes it, such as EXISTS
+	Use  Use // 0 if the command neither reads nor writes the value, like EXISTS
 }
 
-// Call is what a user wants to do.
+// Call is a command invocation to be checked.
 type Call struct {
 	Command  Command
-	Args     [][]byte // the whole command, for rules about a first argument
+	Args     [][]byte // the full command, for first-argument rules
 	Keys     []Key
-	AllKeys  Use // what it may do with keys that its arguments do not name
+	AllKeys  Use // access to keys that are not named in the arguments
 	Channels [][]byte
-	Patterns bool // Channels are patterns, which must be permitted literally
-	// Work is set by Check to the steps that matching the patterns has taken.
+	Patterns bool // Channels holds patterns, which must match a rule literally
+	// Work is set by Check to the number of steps spent on pattern matching.
 	Work int64
 }
 
-// Denial says what of a call is not permitted.
+// Denial identifies the part of a call that is not permitted.
 type Denial uint8
 
-// The denials.
+// Results of a permission check.
 const (
 	Permitted Denial = iota
 	DeniedCommand
 	DeniedKey
-	DeniedAllKeys // a call that may use any key
+	DeniedAllKeys // the call may access arbitrary keys
 	DeniedChannel
 )
 
 // Unrestricted reports whether every call is permitted.
 func (u *User) Unrestricted() bool { return u.free.full() }
 
-// Permits reports whether every call of this command is permitted, whatever its keys, channels and
-// arguments. It costs a nanosecond: ask it first, and find the keys of a call only if it is false.
+// Permits reports whether the command is permitted regardless of its keys, channels and arguments.
+// It is very cheap, so call it first and extract the keys only if it returns false.
 func (u *User) Permits(c Command) bool { return u.free.has(c) }
 
-// Check returns what of a call is not permitted, and the place of the key or channel in its list. If
-// no selector permits the call, it is the denial of the one that came furthest, as in Redis.
+// Check returns the part of a call that is not permitted, and the index of the offending key or
+// channel. If no selector permits the call, it reports the one that got furthest, as Redis does.
 func (u *User) Check(c *Call) (d Denial, at int) {
 	if u.free.has(c.Command) {
 		return Permitted, 0
@@ -82,7 +84,7 @@ func (u *User) Check(c *Call) (d Denial, at int) {
 	return d, at
 }
 
-// Covers reports whether one of the patterns of u is for all keys that begin with prefix.
+// Covers reports whether one of u's patterns matches every key with the given prefix.
 func (u *User) Covers(prefix string) bool {
 	for i := range u.selectors {
 		if s := &u.selectors[i]; s.allKeys || slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.covers(prefix) }) {
@@ -92,8 +94,8 @@ func (u *User) Covers(prefix string) bool {
 	return false
 }
 
-// Sees reports whether u may learn the name of a key: one of the patterns is for that key. steps is
-// the work of matching them.
+// CanSeeKey reports whether u may learn the name of a key, which is the case if any of u's patterns
+// matches it. steps is the work spent on matching.
 func (u *User) Sees(key string) (sees bool, steps int64) {
 	for i := range u.selectors {
 		if u.selectors[i].allKeys {
@@ -107,7 +109,7 @@ func (u *User) Sees(key string) (sees bool, steps int64) {
 	return sees, int64(checkWork - work)
 }
 
-// Hears reports whether u may be subscribed to a channel, or to a pattern of channels.
+// CanSubscribe reports whether u may subscribe to a channel or channel pattern.
 func (u *User) Hears(channel string, pattern bool) bool {
 	work := glob.Work(checkWork)
 	for i := range u.selectors {

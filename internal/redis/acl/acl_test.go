@@ -19,11 +19,10 @@ func user(tb testing.TB, rules ...string) *acl.User {
 	return u
 }
 
-// The hash of "pw".
+// pw is the hash of the password "pw".
 const pw = "30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4"
 
-// ACL LIST shows the rules in Redis's order, and those that came later in place of what they make
-// void.
+// ACL LIST prints rules in Redis's order and omits rules that later ones override.
 func TestRulesAreShownAsRedisShowsThem(t *testing.T) {
 	for rules, want := range map[string]string{
 		"":                          "off resetchannels -@all",
@@ -43,9 +42,10 @@ func TestRulesAreShownAsRedisShowsThem(t *testing.T) {
 		">pw nopass":                "off nopass resetchannels -@all",
 		"nopass >pw >pw":            "off #" + pw + " resetchannels -@all",
 		">pw <pw":                   "off resetchannels -@all",
-		"+get|a\u00a0+@all":         "off resetchannels -@all +get|a\u00a0+@all", // only blanks of ASCII separate rules
-		"(~a\u00a0~b +get)":         "off resetchannels -@all (~a\u00a0~b resetchannels -@all +get)",
-		"skip-sanitize-payload":     "off skip-sanitize-payload resetchannels -@all",
+		// Only ASCII whitespace separates rules.
+		"+get|a\u00a0+@all":                               "off resetchannels -@all +get|a\u00a0+@all",
+		"(~a\u00a0~b +get)":                               "off resetchannels -@all (~a\u00a0~b resetchannels -@all +get)",
+		"skip-sanitize-payload":                           "off skip-sanitize-payload resetchannels -@all",
 		"+json.get +ft.search +@json +script|load +psync": "off resetchannels -@all +json.get +ft.search +@json +script|load +psync",
 	} {
 		u := user(t, strings.Split(rules, " ")...)
@@ -53,12 +53,12 @@ func TestRulesAreShownAsRedisShowsThem(t *testing.T) {
 			t.Errorf("%s:\n got %s\nwant %s", rules, got, want)
 		}
 		if again := user(t, u.Rules()...); again.String() != u.String() {
-			t.Errorf("%s: the shown rules make %s", rules, again)
+			t.Errorf("%s: reapplying the listed rules yields %s", rules, again)
 		}
 	}
 }
 
-// Users are the same if they may log in alike and do the same, however their rules are written.
+// Users are equal if they have the same credentials and permissions, however the rules are written.
 func TestUsersAreComparedByWhatTheyMayDo(t *testing.T) {
 	const rules = "on >pw >other ~a %R~b &c &d -@all +get +set +select|0 +select|1 (~x +del)"
 	for other, same := range map[string]bool{
@@ -73,12 +73,12 @@ func TestUsersAreComparedByWhatTheyMayDo(t *testing.T) {
 	} {
 		a, b := user(t, strings.Fields(rules)...), user(t, strings.Fields(other)...)
 		if a.SameAs(b) != same || b.SameAs(a) != same {
-			t.Errorf("%s is the same user: %v, want %v", other, !same, same)
+			t.Errorf("SameAs(%s) = %v, want %v", other, !same, same)
 		}
 	}
 }
 
-// A wrong rule gets Redis's text, without the password that it may have.
+// An invalid rule returns Redis's error text, with any password redacted.
 func TestWrongRulesAreRefusedInRedisWords(t *testing.T) {
 	for rules, want := range map[string]string{
 		"nonsense":      "'nonsense': Syntax error",
@@ -104,7 +104,7 @@ func TestWrongRulesAreRefusedInRedisWords(t *testing.T) {
 		}
 	}
 	if _, err := acl.New("u").With("on", "(~a", "+get"); err == nil || err.Error() != "Unmatched parenthesis in acl selector starting at '(~a'." {
-		t.Errorf("an open selector: %v", err)
+		t.Errorf("unclosed selector: %v", err)
 	}
 }
 
@@ -114,7 +114,7 @@ func call(command string, keys ...acl.Key) *acl.Call {
 
 func key(name string, use acl.Use) acl.Key { return acl.Key{Name: []byte(name), Use: use} }
 
-// One selector must permit all of a call. Otherwise the denial names what came closest.
+// A single selector must permit the whole call. Otherwise the closest match determines the denial.
 func TestACallIsPermittedByOneSelector(t *testing.T) {
 	const rw = acl.Read | acl.Write
 	onAll := func(c *acl.Call, use acl.Use) *acl.Call {
@@ -152,7 +152,7 @@ func TestACallIsPermittedByOneSelector(t *testing.T) {
 	}
 }
 
-// A pattern to subscribe to could match more than the user's own: it must be the same.
+// A subscription pattern could match more than the user's pattern, so the two must be identical.
 func TestPatternsOfChannelsArePermittedLiterally(t *testing.T) {
 	u := user(t, "+psubscribe", "&news.*")
 	for pattern, want := range map[string]acl.Denial{"news.*": acl.Permitted, "news.a": acl.DeniedChannel, "*": acl.DeniedChannel} {
@@ -163,28 +163,28 @@ func TestPatternsOfChannelsArePermittedLiterally(t *testing.T) {
 	}
 }
 
-// Permits is true only if nothing about a call matters: the keys need not be found then.
+// Permits returns true only if the keys and channels of a call cannot affect the result.
 func TestPermitsIgnoresWhatIsRestricted(t *testing.T) {
 	u := user(t, "+@all", "-@dangerous", "~*", "&*")
 	if u.Unrestricted() || !u.Permits(acl.Lookup("get")) || u.Permits(acl.Lookup("flushall")) {
-		t.Error("all keys and channels: the command alone decides")
+		t.Error("with all keys and channels allowed, only the command should matter")
 	}
 	if user(t, "+@all", "~a*", "&*").Permits(acl.Lookup("get")) || user(t, "+@all", "~*").Permits(acl.Lookup("get")) {
-		t.Error("keys or channels are restricted")
+		t.Error("Permits = true although keys or channels are restricted")
 	}
 	if d := acl.Default(); !d.Unrestricted() || !d.Permits(0) || user(t, "+@all", "-get", "~*", "&*").Permits(acl.Lookup("get")) {
-		t.Error("default may do everything")
+		t.Error("want the default user unrestricted and -get denied")
 	}
 }
 
-// Passwords are kept as hashes, and a user without one lets nobody in.
+// Passwords are stored as hashes, and a user without a password rejects every login.
 func TestPasswordsAreHashes(t *testing.T) {
 	u := user(t, acl.Hashed(">pw"), ">other")
 	if !u.Accepts(pw) || !u.Accepts(acl.Hash("other")) || u.Accepts(acl.Hash(pw)) || u.Accepts("") {
-		t.Error("two passwords")
+		t.Error("want exactly the two configured passwords accepted")
 	}
 	if acl.New("u").Accepts("") || !acl.Default().Accepts(acl.Hash("any")) {
-		t.Error("none, and nopass")
+		t.Error("want a new user to reject, and a nopass user to accept, any password")
 	}
 	if got := acl.Hashed("<pw"); got != "!"+pw {
 		t.Error(got)
@@ -194,7 +194,7 @@ func TestPasswordsAreHashes(t *testing.T) {
 	}
 }
 
-// A user does not change when another one is made of it.
+// With does not modify its receiver.
 func TestUsersNeverChange(t *testing.T) {
 	u := user(t, "~a", "%R~b", "&c", "+get", "+select|0", ">pw", "(+set)")
 	before := u.String()
@@ -208,7 +208,6 @@ func TestUsersNeverChange(t *testing.T) {
 	}
 }
 
-// What one user may have is bounded.
 func TestUsersAreBounded(t *testing.T) {
 	many := func(format string, n int) []string {
 		rules := make([]string, n)
@@ -227,7 +226,7 @@ func TestUsersAreBounded(t *testing.T) {
 	}
 }
 
-// A set keeps its users by name, and does not change.
+// A user set is sorted by name and immutable.
 func TestASetOfUsersNeverChanges(t *testing.T) {
 	names := func(s *acl.Users) string {
 		var list []string
@@ -247,12 +246,12 @@ func TestASetOfUsersNeverChanges(t *testing.T) {
 	}
 	for _, name := range []string{"", "a b", "a\x00", strings.Repeat("x", 256)} {
 		if a.Admits(acl.New(name)) == nil {
-			t.Errorf("%q is a name", name)
+			t.Errorf("invalid name %q was accepted", name)
 		}
 	}
 }
 
-// What is saved is loaded, and a wrong file names its wrong lines and no password.
+// An ACL file round-trips. Errors name the invalid lines and contain no passwords.
 func TestFilesOfUsersAreReadAsTheyAreWritten(t *testing.T) {
 	all := acl.Join(acl.Default(), user(t, "on", ">pw", "~a", "+get", "(~b +set)"))
 	text := acl.FormatFile(all)
@@ -260,7 +259,8 @@ func TestFilesOfUsersAreReadAsTheyAreWritten(t *testing.T) {
 	if err != nil || acl.FormatFile(acl.Join(users...)) != text {
 		t.Errorf("%v: %s", err, users)
 	}
-	users, err = acl.ParseFile("f", "user u on nopass ~a &* alldbs +@all (~b resetchannels alldbs -@all +get)", false) // of Valkey
+	// Valkey syntax.
+	users, err = acl.ParseFile("f", "user u on nopass ~a &* alldbs +@all (~b resetchannels alldbs -@all +get)", false)
 	if err != nil || !strings.HasSuffix(users[0].String(), " ~a &* +@all (~b resetchannels -@all +get)") {
 		t.Errorf("%v: %s", err, users)
 	}
@@ -283,12 +283,13 @@ func TestFilesOfUsersAreReadAsTheyAreWritten(t *testing.T) {
 	}
 }
 
-// With acl-pubsub-default allchannels what is made anew may use all channels until it says otherwise.
+// With acl-pubsub-default allchannels, new users and selectors start with access to all channels.
 func TestNewUsersMayUseAllChannels(t *testing.T) {
 	for rules, want := range map[string]string{
-		"on ~a +get":                            "on ~a &* -@all +get",
-		"on resetchannels &a":                   "on resetchannels &a -@all",
-		"&a reset":                              "", // Redis refuses a channel behind all channels
+		"on ~a +get":          "on ~a &* -@all +get",
+		"on resetchannels &a": "on resetchannels &a -@all",
+		// Redis rejects a channel pattern after allchannels.
+		"&a reset":                              "",
 		"resetchannels reset (+get)":            "off sanitize-payload &* -@all (&* -@all +get)",
 		"resetchannels (resetchannels &b +get)": "off resetchannels -@all (resetchannels &b -@all +get)",
 	} {
@@ -305,28 +306,28 @@ func TestNewUsersMayUseAllChannels(t *testing.T) {
 	}
 }
 
-// Every command has a number and its categories; a container's rule is about its subcommands, too.
+// Every command has an ID and categories. A rule for a container also applies to its subcommands.
 func TestCommandsAreKnownByName(t *testing.T) {
 	if got := acl.Lookup("client|kill").Categories(); !slices.Equal(got, []string{"admin", "slow", "dangerous", "connection"}) {
 		t.Error(got)
 	}
 	if acl.Lookup("nope") != 0 || acl.Lookup("GET") != 0 || acl.Lookup("get").Name() != "get" {
-		t.Error("names are in lower case")
+		t.Error("want Lookup to find only known lowercase names")
 	}
 	if user(t, "+client", "-client|kill", "~*", "&*").Permits(acl.Lookup("client|kill")) || !user(t, "+client", "~*", "&*").Permits(acl.Lookup("client|id")) {
-		t.Error("a rule about a container")
+		t.Error("want a container rule to apply to its subcommands")
 	}
 }
 
-// Users as the documents of other programs describe them can be made, although their rules name
-// commands that Holdfast does not serve.
+// The ACL rules recommended by other applications are accepted, even though they name commands that
+// Holdfast does not implement.
 func TestUsersOfOtherProgramsAreAccepted(t *testing.T) {
 	for program, rules := range map[string]string{
-		"a replica of Redis": "+psync +replconf +ping",
-		"Redis Sentinel":     "allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info +client|setname +client|kill +script|kill",
+		"Redis replica":  "+psync +replconf +ping",
+		"Redis Sentinel": "allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info +client|setname +client|kill +script|kill",
 		"redis_exporter": "-@all +@connection +memory -readonly +strlen +config|get +xinfo +pfcount -quit +zcard +type +xlen -readwrite -command +client " +
 			"-wait +scard +llen +hlen +arcount +get +eval +slowlog +cluster|info +cluster|slots +cluster|nodes -hello -echo +info +latency +scan -reset -auth -asking",
-		"redis_exporter at a Sentinel": "-@all +@connection -command +client -hello +info -auth +sentinel|masters +sentinel|replicas +sentinel|slaves " +
+		"redis_exporter for Sentinel": "-@all +@connection -command +client -hello +info -auth +sentinel|masters +sentinel|replicas +sentinel|slaves " +
 			"+sentinel|sentinels +sentinel|ckquorum",
 	} {
 		u := user(t, strings.Fields(rules)...)
@@ -336,7 +337,7 @@ func TestUsersOfOtherProgramsAreAccepted(t *testing.T) {
 	}
 }
 
-// FuzzRules: whatever the rules, what is accepted can be shown and read again, and is the same user.
+// FuzzRules checks that any accepted rule set can be printed and parsed back into the same user.
 func FuzzRules(f *testing.F) {
 	for _, s := range []string{"on >pw ~a %R~b &c +get -@all +select|0", "(~a +get) clearselectors", "( ~a", "%RW~* ~x", "reset +@all -client|id", "+config|get|x %R"} {
 		f.Add(s)
@@ -348,7 +349,7 @@ func FuzzRules(f *testing.F) {
 		}
 		again, err := acl.New("u").With(u.Rules()...)
 		if err != nil || again.String() != u.String() {
-			t.Fatalf("%q is shown as %q, which is %v, %v", text, u, again, err)
+			t.Fatalf("%q is printed as %q, which parses to %v, %v", text, u, again, err)
 		}
 		read, err := acl.ParseFile("f", u.String(), false)
 		if err != nil || len(read) != 1 || read[0].String() != u.String() {
@@ -357,7 +358,7 @@ func FuzzRules(f *testing.F) {
 		for _, name := range []string{"get", "select", "client|id", ""} {
 			c := call(name, key("a", acl.Read), key("", acl.Write))
 			if got, want := fmt.Sprint(again.Check(c)), fmt.Sprint(u.Check(c)); got != want {
-				t.Fatalf("%q: %s is %s, then %s", u, name, want, got)
+				t.Fatalf("%q: %s returns %s, but %s after a round trip", u, name, want, got)
 			}
 		}
 	})
@@ -378,7 +379,7 @@ func BenchmarkCheck(b *testing.B) {
 	}
 }
 
-// P7. All patterns of a user share one bound per check, beyond which access is denied.
+// All of a user's patterns share one work budget per check. Access is denied once it is exhausted.
 func TestPatternsShareABound(t *testing.T) {
 	var rules []string
 	for i := range 100 {

@@ -6,17 +6,17 @@ import (
 	"strings"
 )
 
-// Command identifies a command or a subcommand that some release of Redis has. 0 is none: only users
-// that may run all commands may run a command without a number.
+// Command identifies a command or subcommand of any Redis release. 0 means unknown, and only users
+// with access to all commands may run an unknown command.
 type Command uint16
 
-// Lookup returns the command with this name, "get" or "client|list", in lower case.
+// Lookup returns the command with the given lowercase name, such as "get" or "client|list".
 func Lookup(name string) Command { return catalogue.byName[name] }
 
-// Name is the name as Lookup takes it.
+// Name returns the command's name in the form that Lookup accepts.
 func (c Command) Name() string { return catalogue.list[c].name }
 
-// Categories are the names of the command's categories, in the order of ACL CAT.
+// Categories returns the command's categories in ACL CAT order.
 func (c Command) Categories() []string {
 	var names []string
 	for i, name := range categoryNames {
@@ -27,40 +27,39 @@ func (c Command) Categories() []string {
 	return names
 }
 
-// In reports whether the command is of a category, whose name may be in any case.
+// In reports whether the command belongs to a category. The name is case-insensitive.
 func (c Command) In(category string) bool {
 	i := categoryIndex(category)
 	return i >= 0 && catalogue.list[c].categories&(1<<i) != 0
 }
 
-// Categories are the names of the categories that ACL CAT lists.
+// Categories returns the categories that ACL CAT lists.
 func Categories() []string { return slices.Clone(categoryNames[:listed]) }
 
-// listed is how many categories Redis 7.2 has.
+// numListed is the number of categories in Redis 7.2.
 const listed = 21
 
-// categoryNames are the categories of Redis 7.2 in the order of ACL CAT, and those that came with
-// Redis 8.
+// categoryNames lists the Redis 7.2 categories in ACL CAT order, then those added in Redis 8.
 var categoryNames = [...]string{
 	"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo",
 	"stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
 	"search", "json", "timeseries", "bloom", "cuckoo", "cms", "topk", "tdigest", "array",
 }
 
-// noAuth marks the commands that everybody may run, in the list of commands.
+// noAuth is the tag in commands.txt for commands that every user may run.
 const noAuth = "noauth"
 
-// commandList has a line for each command of Redis 6 to 8, of Valkey 7 to 9, of their Sentinels and
-// of Holdfast: its name and its categories.
+// commandList has one line, with name and categories, for each command of Redis 6 to 8, Valkey 7 to
+// 9, their Sentinels and Holdfast.
 //
 //go:embed commands.txt
 var commandList string
 
-// maxCommands is how many commands a commandSet has room for.
+// maxCommands is the capacity of a commandSet.
 const maxCommands = 1024
 
-// commandSet is a set of commands. The one with the number 0, which no rule names, stands for
-// commands that are not in the list: +@all includes them.
+// commandSet is a bit set of commands. Bit 0, which no rule can name, stands for all unknown
+// commands and is set by +@all.
 type commandSet [maxCommands / 64]uint64
 
 func (s *commandSet) has(c Command) bool {
@@ -69,7 +68,7 @@ func (s *commandSet) has(c Command) bool {
 
 func (s *commandSet) add(c Command) { s[c/64] |= 1 << (c % 64) }
 
-// full reports whether s has every command, those that are not in the list included.
+// full reports whether s contains all commands, including unknown ones.
 func (s *commandSet) full() bool {
 	for _, word := range s {
 		if ^word != 0 {
@@ -79,7 +78,7 @@ func (s *commandSet) full() bool {
 	return true
 }
 
-// set adds the commands of other, or removes them.
+// set adds the commands in other to s if on is true, and removes them otherwise.
 func (s *commandSet) set(other *commandSet, on bool) {
 	for i := range s {
 		if on {
@@ -96,20 +95,20 @@ func (s *commandSet) fill() {
 	}
 }
 
-// known is what the list says about a command.
+// commandInfo describes a command in the catalog.
 type known struct {
 	name       string
-	categories uint32     // bits, by place in categoryNames
-	parent     Command    // of a subcommand
-	container  bool       // it has subcommands
-	reach      commandSet // what a rule about it changes: itself and its subcommands
+	categories uint32     // bit set, indexed like categoryNames
+	parent     Command    // container of a subcommand
+	container  bool       // has subcommands
+	reach      commandSet // the command and its subcommands, which a rule for it affects
 }
 
 type commands struct {
-	list       []known // by number; the first one is none
+	list       []known // indexed by Command; entry 0 is unused
 	byName     map[string]Command
-	categories [len(categoryNames)]commandSet // what a rule about the category changes
-	open       commandSet                     // commands that everybody may run
+	categories [len(categoryNames)]commandSet // commands in each category
+	open       commandSet                     // commands that every user may run
 }
 
 var catalogue = readCommands(commandList)
@@ -134,8 +133,8 @@ func readCommands(text string) *commands {
 	return c
 }
 
-// connect finds the subcommands of each command, and the commands of each category. A category with
-// a container has all of its subcommands, as in Redis.
+// link computes the subcommands of each command and the commands of each category. As in Redis, a
+// category that includes a container includes all of its subcommands.
 func (c *commands) connect() {
 	for i := 1; i < len(c.list); i++ {
 		k := &c.list[i]
@@ -155,7 +154,7 @@ func (c *commands) connect() {
 	}
 }
 
-// categoryIndex is the place of a category in categoryNames, or -1.
+// categoryIndex returns the index of a category in categoryNames, or -1.
 func categoryIndex(name string) int {
 	for i, known := range categoryNames {
 		if strings.EqualFold(name, known) {

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// dice draws rules, wrong ones among them, and calls that meet them.
+// generator produces random rules, some of them invalid, and calls that exercise them.
 type dice struct{ *rand.Rand }
 
 func (d dice) of(words ...string) string { return words[d.IntN(len(words))] }
@@ -40,7 +40,7 @@ func (d dice) commandRule() string {
 	return d.of("+", "+", "-") + d.of("@"+d.category(), d.commandName(), d.commandName())
 }
 
-// selectorRule draws a rule that a selector may have.
+// selectorRule returns a random rule that is allowed in a selector.
 func (d dice) selectorRule() string {
 	switch d.IntN(10) {
 	case 0, 1, 2:
@@ -69,7 +69,7 @@ func (d dice) rule() string {
 	return d.selectorRule()
 }
 
-// rules draws a set of rules. Most have few kinds, so that they are not all refused.
+// rules returns a random rule set. Sets are short so that enough of them are valid.
 func (d dice) rules() []string {
 	rules := make([]string, 1+d.IntN(7))
 	for i := range rules {
@@ -78,11 +78,11 @@ func (d dice) rules() []string {
 	return rules
 }
 
-// tried is a call in the words of ACL DRYRUN and as the package takes it.
+// dryRun is a call, both as ACL DRYRUN arguments and as an acl.Call.
 type tried struct {
 	args     []string
 	call     acl.Call
-	keys     []string // of both kinds, to name what is denied
+	keys     []string // names to report in a denial
 	channels []string
 }
 
@@ -134,7 +134,7 @@ func (d dice) try() tried {
 	return t
 }
 
-// verdict is what DRYRUN of redis-server 7.0 answers.
+// verdict returns the reply that ACL DRYRUN would give in redis-server 7.0.
 func (t *tried) verdict(u *acl.User) string {
 	switch d, at := u.Check(&t.call); d {
 	case acl.Permitted, acl.DeniedAllKeys: // no call here reads all keys
@@ -148,7 +148,7 @@ func (t *tried) verdict(u *acl.User) string {
 	return "OK"
 }
 
-// withoutPasswords leaves the password out of an error: Holdfast does not repeat it.
+// withoutPasswords redacts the password in a Redis error, as Holdfast does.
 func withoutPasswords(text string) string {
 	const before = "Error in ACL SETUSER modifier '"
 	rule, ok := strings.CutPrefix(text, before)
@@ -159,8 +159,8 @@ func withoutPasswords(text string) string {
 	return before + rule[:1] + "(redacted)" + rule[end:]
 }
 
-// described is what GETUSER says, without what both write differently: Redis 7.0 finds its own words
-// for a set of commands.
+// describeRedisUser formats an ACL GETUSER reply. It omits the command rules because Redis 7.0
+// rewrites them in its own way.
 func described(r testkit.Reply) string {
 	m := r.Map()
 	parts := []string{fmt.Sprint(m["flags"].Strings(), m["passwords"].Strings(), string(m["keys"].Text), "/", string(m["channels"].Text))}
@@ -175,17 +175,19 @@ func describedHere(u *acl.User) string {
 	for _, s := range u.Selectors()[1:] {
 		parts = append(parts, s.Keys+" / "+s.Channels)
 	}
-	return strings.ReplaceAll(strings.Join(parts, "; "), "%RW~*", "~*") // Redis could not read its own text again
+	// Redis prints ~* here but cannot parse it back.
+	return strings.ReplaceAll(strings.Join(parts, "; "), "%RW~*", "~*")
 }
 
-// knownToDiffer: redis-server 7.0 accepts %~ and a key pattern without ~, and cannot show them.
+// knownToDiffer reports whether the rules contain %~. redis-server 7.0 accepts that and key
+// patterns without ~, but cannot print them.
 func knownToDiffer(rules []string) bool {
 	return slices.ContainsFunc(rules, func(r string) bool { return strings.Contains(r, "%~") })
 }
 
-// TestRandomRulesMeanWhatTheyMeanToRedis gives random rules to a real server and to the package. Both
-// refuse the same in the same words, describe the user alike, and permit the same calls. A second
-// user of the server has the rules that the package shows: it must have the same commands.
+// TestRandomRulesMatchRedis applies random rules to a real server and to this package. Both must
+// return the same errors, describe the user identically and permit the same calls. A second user on
+// the server is created from the rules that this package prints, and must have the same commands.
 func TestRandomRulesMeanWhatTheyMeanToRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts redis-server")
@@ -223,14 +225,14 @@ func TestRandomRulesMeanWhatTheyMeanToRedis(t *testing.T) {
 			continue
 		}
 		if replies[1].Err() != nil || replies[3].Err() != nil {
-			t.Fatalf("%s: redis-server answers %s, and to %q %s", where, replies[1], u.Rules(), replies[3])
+			t.Fatalf("%s: redis-server replied %s; for %q it replied %s", where, replies[1], u.Rules(), replies[3])
 		}
 		if got, want := describedHere(u), described(replies[2]); got != want {
 			t.Fatalf("%s:\n got %s\nwant %s", where, got, want)
 		}
 		list := replies[4].Strings()
 		if a, b := strings.TrimPrefix(list[1], "user u "), strings.TrimPrefix(list[2], "user v "); a != b {
-			t.Fatalf("%s: shown as %s\nwhich is %s\n    not %s", where, u, b, a)
+			t.Fatalf("%s: printed as %s\n got %s\nwant %s", where, u, b, a)
 		}
 		for i := range tries {
 			if got, want := tries[i].verdict(u), string(replies[5+i].Text); got != want {
@@ -239,6 +241,6 @@ func TestRandomRulesMeanWhatTheyMeanToRedis(t *testing.T) {
 		}
 	}
 	if accepted < sets/10 {
-		t.Errorf("only %d of %d sets of rules were right", accepted, sets)
+		t.Errorf("only %d of %d rule sets were valid", accepted, sets)
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// ParseFile reads a file of users: lines as ACL LIST shows them, and empty ones. path is for the
-// errors, which name every wrong line, as ACL LOAD does, and contain no password. allChannels is
-// acl-pubsub-default.
+// ParseFile parses an ACL file, which consists of lines in ACL LIST format and blank lines. Like
+// ACL LOAD, it reports every invalid line, prefixed with path. Errors never contain passwords.
+// allChannels is the acl-pubsub-default setting.
 func ParseFile(path, text string, allChannels bool) ([]*User, error) {
 	var users []*User
 	var faults strings.Builder
@@ -39,14 +39,14 @@ func ParseFile(path, text string, allChannels bool) ([]*User, error) {
 	return users, nil
 }
 
-// What Valkey has beyond Redis: rules that limit the databases of a user, and named sets of rules.
+// Errors for Valkey extensions: database permissions and roles.
 var (
 	errDatabases = errors.New("rules about databases are not built yet; only alldbs is possible")
 	errRoles     = errors.New("roles are not built yet; give their rules to each user")
 )
 
-// ParseLine reads the words of one line: "user", a name, and rules. An error contains no password.
-// The rule alldbs, with which Valkey writes its users, is true of every user here.
+// ParseLine parses the fields of one line: "user", a name, and rules. Errors never contain
+// passwords. Valkey's alldbs rule is ignored because every user has access to all databases.
 func ParseLine(words []string, allChannels bool) (*User, error) {
 	if words[0] == "role" {
 		return nil, errRoles
@@ -79,7 +79,7 @@ func ParseLine(words []string, allChannels bool) (*User, error) {
 	return u, err
 }
 
-// FormatFile is a file of these users, for ParseFile.
+// FormatFile formats users as an ACL file that ParseFile can read.
 func FormatFile(users *Users) string {
 	var b strings.Builder
 	for u := range users.All() {

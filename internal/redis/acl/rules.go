@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// What can be wrong with a rule, in the words of Redis.
+// Rule errors. The texts match Redis exactly.
 var (
 	errUnknown = errors.New("Unknown command or category name in ACL")                                     //nolint:staticcheck // Redis's wording
 	errSyntax  = errors.New("Syntax error")                                                                //nolint:staticcheck // Redis's wording
@@ -20,13 +20,13 @@ var (
 	errFirstArg   = errors.New("Allowing first-arg of a subcommand is not supported")                                               //nolint:staticcheck // Redis's wording
 )
 
-// RuleError says which rule is wrong and why. Its text has no password.
+// RuleError describes an invalid rule. Its text never contains a password.
 type RuleError struct {
-	Rule string // passwords are left out
-	Err  error  // the reason in Redis's words
+	Rule string // with any password redacted
+	Err  error  // the reason, in Redis's wording
 }
 
-// Error is what ACL SETUSER answers.
+// Error returns the text of the ACL SETUSER error reply.
 func (e *RuleError) Error() string {
 	return fmt.Sprintf("Error in ACL SETUSER modifier '%s': %s", e.Rule, e.Err)
 }
@@ -41,7 +41,7 @@ func ruleError(rule string, err error) error {
 	return &RuleError{rule, err}
 }
 
-// join puts the rules of a selector together that were given as several arguments.
+// joinSelectors merges each selector that spans several arguments into one rule.
 func join(rules []string) ([]string, error) {
 	if !slices.ContainsFunc(rules, opens) {
 		return rules, nil
@@ -73,8 +73,8 @@ func MentionsChannels(rules []string) bool {
 	})
 }
 
-// AllChannels are the rules of a user under acl-pubsub-default allchannels: what they make anew may use
-// all channels until they say otherwise.
+// AllChannels rewrites rules for acl-pubsub-default allchannels, so that reset users and new
+// selectors start with access to all channels.
 func AllChannels(rules []string) []string {
 	var all []string
 	for _, r := range rules {
@@ -92,7 +92,7 @@ func AllChannels(rules []string) []string {
 
 func opens(rule string) bool { return strings.HasPrefix(rule, "(") && !strings.HasSuffix(rule, ")") }
 
-// apply carries out a rule that is about the user, or about the root selector.
+// apply applies a rule to the user or to its root selector.
 func (u *User) apply(rule string) error {
 	switch {
 	case rule == "":
@@ -122,7 +122,7 @@ func (u *User) apply(rule string) error {
 	return nil
 }
 
-// changePassword carries out #hash and !hash.
+// changePassword applies a #hash or !hash rule.
 func (u *User) changePassword(rule string) error {
 	hash := rule[1:]
 	if !isHash(hash) {
@@ -150,7 +150,7 @@ func (u *User) addSelector(rules string) error {
 	var s selector
 	for rule := range strings.FieldsFuncSeq(rules, isSpace) {
 		if strings.HasSuffix(rule, ")") {
-			return errSyntax // in a file of users the selector would end here
+			return errSyntax // in an ACL file, this would close the selector
 		}
 		if err := s.apply(rule); err != nil {
 			return err
@@ -160,7 +160,7 @@ func (u *User) addSelector(rules string) error {
 	return nil
 }
 
-// apply carries out a rule about commands, keys or channels.
+// apply applies a command, key or channel rule.
 func (s *selector) apply(rule string) error {
 	switch {
 	case equalRule(rule, "allkeys", "~*"):
@@ -187,7 +187,7 @@ func (s *selector) apply(rule string) error {
 	return nil
 }
 
-// addKeys carries out ~pattern, %R~pattern, %W~pattern and %RW~pattern.
+// addKeys applies a ~pattern, %R~pattern, %W~pattern or %RW~pattern rule.
 func (s *selector) addKeys(rule string) error {
 	if s.allKeys {
 		return errAllKeys
@@ -228,7 +228,7 @@ func (s *selector) addChannels(pattern string) error {
 	return nil
 }
 
-// change carries out a rule about a category, a command, a subcommand or a first argument.
+// change applies a rule for a category, command, subcommand or first argument.
 func (s *selector) change(name string, on bool) error {
 	name = strings.ToLower(name)
 	if category, ok := strings.CutPrefix(name, "@"); ok {
@@ -250,7 +250,7 @@ func (s *selector) change(name string, on bool) error {
 	return s.addFirstArg(Lookup(name[:at]), name[at+1:])
 }
 
-// addFirstArg permits a command that has no subcommands with this first argument only.
+// addFirstArg permits c with the given first argument. c must not have subcommands.
 func (s *selector) addFirstArg(c Command, arg string) error {
 	switch {
 	case c == 0:

@@ -8,17 +8,17 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/glob"
 )
 
-// selector is a set of commands with the keys and the channels that they may use. It is changed only
-// while its user is being made.
+// selector is a set of commands and the keys and channels that they may access. It is modified only
+// while its user is being built.
 type selector struct {
 	commands  commandSet
-	firstArgs map[Command][]string // of commands outside the set: the first arguments that are permitted
-	rules     []string             // about commands since the last +@all or -@all, such as "+get"
+	firstArgs map[Command][]string // permitted first arguments of commands not in the set
+	rules     []string             // command rules since the last +@all or -@all, such as "+get"
 
-	keys    []keyPattern // none if allKeys
+	keys    []keyPattern // empty if allKeys
 	allKeys bool
 
-	channels    []string // patterns, none if allChannels
+	channels    []string // patterns; empty if allChannels
 	allChannels bool
 }
 
@@ -27,7 +27,7 @@ type keyPattern struct {
 	use     Use // never 0
 }
 
-// clone returns a selector that can be changed.
+// clone returns a copy that is safe to modify.
 func (s *selector) clone() selector {
 	c := *s
 	c.firstArgs = maps.Clone(s.firstArgs)
@@ -35,13 +35,13 @@ func (s *selector) clone() selector {
 	return c
 }
 
-// sameAs reports whether both selectors permit the same.
+// sameAs reports whether s and o grant the same permissions.
 func (s *selector) sameAs(o *selector) bool {
 	return s.commands == o.commands && maps.EqualFunc(s.firstArgs, o.firstArgs, sameWords) &&
 		sameWords(s.keyRules(), o.keyRules()) && sameWords(s.channelRules(), o.channelRules())
 }
 
-// sameWords reports whether two lists have the same words in any order.
+// equalUnordered reports whether a and b contain the same strings in any order.
 func sameWords(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
@@ -89,13 +89,14 @@ func (s *selector) permitsKey(work *glob.Work, k *Key) bool {
 	return false
 }
 
-// permitsAllKeys reports whether a pattern is for every key. As in Redis that is only *.
+// permitsAllKeys reports whether a pattern grants the access for every key. As in Redis, only *
+// qualifies.
 func (s *selector) permitsAllKeys(use Use) bool {
 	return slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.pattern == "*" && k.use&use == use })
 }
 
-// permitsChannel: a pattern could match more than the user may read, so it must be the same as one of
-// the user's.
+// permitsChannel reports whether s permits a channel or pattern. A pattern must equal one of the
+// selector's patterns, because it could otherwise match channels that the user may not read.
 func (s *selector) permitsChannel(work *glob.Work, name []byte, pattern bool) bool {
 	for _, p := range s.channels {
 		if pattern && p == string(name) || !pattern && matches(work, p, name) {
@@ -105,8 +106,8 @@ func (s *selector) permitsChannel(work *glob.Work, name []byte, pattern bool) bo
 	return false
 }
 
-// The work of matching a name with a pattern is bounded by the length of the name, so that no name
-// can hold up others. Only patterns with repeated parts after a * could need more.
+// The work of matching a name against a pattern is limited in proportion to the name's length, so
+// that no name can stall other clients. Only patterns with repeated parts after a * can need more.
 const (
 	workMin     = 4096
 	workPerByte = 32
@@ -114,11 +115,11 @@ const (
 	workPerPattern = 20
 )
 
-// checkWork bounds the matching of all patterns of a user in one permission check, to about 0.2 s.
-// Checks also run while the log is applied. Once it is spent, access is denied.
+// checkWork limits the pattern matching in one permission check to about 0.2 s, because checks also
+// run while the log is applied. Access is denied once the budget is spent.
 const checkWork = 1 << 26
 
-// matches matches one pattern, and subtracts the work from the total of its check.
+// matches reports whether name matches pattern, and subtracts the work from total.
 func matches[T glob.Text](total *glob.Work, pattern string, name T) bool {
 	granted := min(*total, glob.Work(workMin+workPerByte*len(name)))
 	left := granted
@@ -127,7 +128,7 @@ func matches[T glob.Text](total *glob.Work, pattern string, name T) bool {
 	return matched
 }
 
-// Selector is a selector in words: as ACL GETUSER shows it.
+// Selector is the text form of a selector, as returned by ACL GETUSER.
 type Selector struct {
 	Commands string // "-@all +get"
 	Keys     string // "~a* %R~b*"
@@ -158,14 +159,14 @@ func (s *selector) keyRules() []string {
 	for i, k := range s.keys {
 		rules[i] = k.rule()
 		if rules[i] == "~*" && len(s.keys) > 1 {
-			rules[i] = "%RW~*" // ~* would permit no other pattern behind it
+			rules[i] = "%RW~*" // no other pattern may follow ~*
 		}
 	}
 	return rules
 }
 
-// covers reports whether the pattern matches every key that begins with prefix. Only a plain text with a
-// * behind it is known to.
+// covers reports whether the pattern matches every key with the given prefix. It recognizes only
+// patterns that consist of a literal followed by *.
 func (k *keyPattern) covers(prefix string) bool {
 	start, ok := strings.CutSuffix(k.pattern, "*")
 	return ok && !strings.ContainsAny(start, `*?[\`) && strings.HasPrefix(prefix, start)
@@ -192,7 +193,7 @@ func (s *selector) channelRules() []string {
 	return rules
 }
 
-// text are the rules that make this selector of an empty one, in the order of ACL LIST.
+// allRules returns the rules that rebuild s from an empty selector, in ACL LIST order.
 func (s *selector) text() []string {
 	rules := s.keyRules()
 	if !s.allChannels {
@@ -202,7 +203,7 @@ func (s *selector) text() []string {
 	return append(rules, s.commandRules()...)
 }
 
-// weight is how many entries the selector has, for the limits of a user.
+// numEntries returns the number of entries that count toward maxEntries.
 func (s *selector) weight() int {
 	n := len(s.keys) + len(s.channels) + len(s.rules)
 	for _, args := range s.firstArgs {
@@ -211,15 +212,15 @@ func (s *selector) weight() int {
 	return n
 }
 
-// setCommands allows or forbids commands, after which none of them is limited to first arguments.
+// setCommands allows or denies commands and clears their first-argument rules.
 func (s *selector) setCommands(which *commandSet, rule string, on bool) {
 	s.commands.set(which, on)
 	maps.DeleteFunc(s.firstArgs, func(c Command, _ []string) bool { return which.has(c) })
 	s.note(rule, on)
 }
 
-// note keeps the rule, and drops those that it makes void: the same one, and those about
-// subcommands or first arguments of the command.
+// recordRule appends a command rule and drops the rules that it overrides: those for the same name,
+// and those for the command's subcommands or first arguments.
 func (s *selector) note(rule string, on bool) {
 	below := rule + "|"
 	s.rules = slices.DeleteFunc(s.rules, func(old string) bool {
@@ -239,7 +240,7 @@ func (s *selector) setAllCommands(on bool) {
 	}
 }
 
-// free are the commands that the selector permits with any keys and channels.
+// unrestricted returns the commands that s permits with any keys and channels.
 func (s *selector) free() *commandSet {
 	if !s.allKeys || !s.allChannels {
 		return &commandSet{}
@@ -247,12 +248,13 @@ func (s *selector) free() *commandSet {
 	return &s.commands
 }
 
-// isSpace reports whether r separates rules. Other blanks of Unicode do not: they can be in a pattern.
+// isSpace reports whether r separates rules. Non-ASCII whitespace does not, and may appear in
+// patterns.
 func isSpace(r rune) bool { return strings.ContainsRune(" \t\n\v\f\r\x00", r) }
 
 func hasSpace(s string) bool { return strings.ContainsFunc(s, isSpace) }
 
-// equalRule compares a rule with a keyword in any case.
+// equalRule reports whether rule equals one of the keywords, ignoring case.
 func equalRule(rule string, words ...string) bool {
 	return slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(rule, w) })
 }

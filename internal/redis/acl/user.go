@@ -9,37 +9,36 @@ import (
 	"strings"
 )
 
-// The two rules about RESTORE, which Holdfast keeps and shows.
+// Rules for RESTORE payload checks, which Holdfast stores and reports.
 const (
 	sanitizePayload     = "sanitize-payload"
 	skipSanitizePayload = "skip-sanitize-payload"
 )
 
-// hashSize is the length of a SHA-256 in hex, as Redis shows passwords.
+// hashSize is the length of a hex-encoded SHA-256 hash, the form in which Redis lists passwords.
 const hashSize = 2 * sha256.Size
 
-// User is a name with passwords and permissions. It is safe for concurrent use.
+// User is a named set of passwords and permissions. It is safe for concurrent use.
 type User struct {
 	name      string
 	on        bool
-	nopass    bool     // any password is right; there are no hashes then
-	hashes    []string // of the passwords
-	sanitize  string   // which rule about RESTORE was given last; "" for none
+	nopass    bool     // any password is accepted; hashes is empty
+	hashes    []string // password hashes
+	sanitize  string   // most recent payload sanitization rule, or ""
 	selectors []selector
-	free      commandSet // permitted with any keys and channels; see settle
+	free      commandSet // commands permitted with any keys and channels; see finalize
 	size      int        // length of the rules in bytes
-	born      uint64     // see Born
+	born      uint64     // see CreatedAt
 }
 
-// New is a user as ACL SETUSER creates it: off, without a password, and with no permission.
+// New returns a user as ACL SETUSER creates it: disabled, with no passwords or permissions.
 func New(name string) *User {
 	u := &User{name: name, selectors: []selector{{}}}
 	u.settle()
 	return u
 }
 
-// Default is the user "default" as it is until somebody changes it: on, without a password, and
-// with all permissions.
+// Default returns the initial "default" user: enabled, with nopass and all permissions.
 func Default() *User {
 	u := &User{name: DefaultName, on: true, nopass: true, selectors: []selector{{allKeys: true, allChannels: true}}}
 	u.selectors[0].setAllCommands(true)
@@ -47,29 +46,29 @@ func Default() *User {
 	return u
 }
 
-// Name is the name of the user.
+// Name returns the user's name.
 func (u *User) Name() string { return u.name }
 
-// On reports whether somebody may log in as this user.
+// Enabled reports whether clients may authenticate as this user.
 func (u *User) On() bool { return u.on }
 
-// Born is the operation of the cluster that has created the user, 0 if there is none. A user who was
-// deleted and created again is another one, whatever the name.
+// CreatedAt returns the number of the cluster operation that created the user, or 0. It
+// distinguishes a user from a deleted one with the same name.
 func (u *User) Born() uint64 { return u.born }
 
-// BornIn is the same user, created by another operation.
+// WithCreatedAt returns a copy of u with CreatedAt set to operation.
 func (u *User) BornIn(operation uint64) *User {
 	next := *u
 	next.born = operation
 	return &next
 }
 
-// NoPass reports whether any password is right.
+// NoPass reports whether any password is accepted.
 func (u *User) NoPass() bool { return u.nopass }
 
-// With is the user after some rules, in the order given. If one is wrong the error has the text that
-// Redis answers, without any password and without "ERR". Rules of a selector may be several
-// arguments.
+// With returns a copy of u with the rules applied in order. A selector may span several arguments.
+// For an invalid rule it returns Redis's error text, without the "ERR" prefix and with any password
+// redacted.
 func (u *User) With(rules ...string) (*User, error) {
 	rules, err := join(rules)
 	if err != nil {
@@ -96,12 +95,12 @@ func (u *User) With(rules ...string) (*User, error) {
 	return &next, nil
 }
 
-// Limits of a user. They keep the state and the work for a command small.
+// Per-user limits, which bound the replicated state and the cost of a permission check.
 const (
 	maxPasswords = 256
 	maxSelectors = 64
 	maxEntries   = 4096    // rules and patterns
-	maxSize      = 1 << 18 // bytes of the rules
+	maxSize      = 1 << 18 // total length of the rules in bytes
 )
 
 var (
@@ -111,7 +110,7 @@ var (
 	errSize      = errors.New("the rules of a user cannot be longer than 256 KiB")
 )
 
-// bounded returns an error if the user exceeds a limit.
+// checkLimits returns an error if the user exceeds a limit.
 func (u *User) bounded() error {
 	entries := 0
 	for i := range u.selectors {
@@ -128,7 +127,7 @@ func (u *User) bounded() error {
 	return nil
 }
 
-// settle computes what follows from the rules.
+// finalize computes the fields that are derived from the rules.
 func (u *User) settle() {
 	u.free = catalogue.open
 	for i := range u.selectors {
@@ -137,8 +136,8 @@ func (u *User) settle() {
 	u.size = len(u.String())
 }
 
-// Rules make this user of New(u.Name()). They are those that ACL LIST shows, and contain no password,
-// only hashes.
+// Rules returns the rules that rebuild u from New(u.Name()), as printed by ACL LIST. Passwords
+// appear only as hashes.
 func (u *User) Rules() []string {
 	rules := u.Flags()
 	for _, h := range u.hashes {
@@ -154,10 +153,10 @@ func (u *User) Rules() []string {
 	return rules
 }
 
-// String is the user's line in ACL LIST and in files of users.
+// String returns the user's line in ACL LIST and in ACL files.
 func (u *User) String() string { return "user " + u.name + " " + strings.Join(u.Rules(), " ") }
 
-// Flags are the flags that ACL GETUSER shows.
+// Flags returns the flags that ACL GETUSER reports.
 func (u *User) Flags() []string {
 	flags := []string{"off"}
 	if u.on {
@@ -172,10 +171,10 @@ func (u *User) Flags() []string {
 	return flags
 }
 
-// Hashes are the SHA-256 of the passwords in hex. The slice belongs to the user.
+// Hashes returns the hex-encoded SHA-256 password hashes. The caller must not modify the slice.
 func (u *User) Hashes() []string { return u.hashes }
 
-// Selectors are the root selector and the others, in words.
+// Selectors returns the text form of all selectors, starting with the root selector.
 func (u *User) Selectors() []Selector {
 	list := make([]Selector, len(u.selectors))
 	for i := range u.selectors {
@@ -184,15 +183,15 @@ func (u *User) Selectors() []Selector {
 	return list
 }
 
-// SameAs reports whether u and o have the same passwords and permissions, in whatever order their
-// rules are: Redis writes them in any order.
+// SameAs reports whether u and o have the same passwords and permissions. It ignores rule order,
+// because Redis lists rules in arbitrary order.
 func (u *User) SameAs(o *User) bool {
 	return u.on == o.on && u.nopass == o.nopass && sameWords(u.hashes, o.hashes) &&
 		slices.EqualFunc(u.selectors, o.selectors, func(a, b selector) bool { return a.sameAs(&b) })
 }
 
-// Accepts reports whether the password with this hash is right. That takes as long for a wrong one.
-// Whether the user is on does not matter.
+// Accepts reports, in constant time, whether hash matches one of the user's passwords. It does not
+// check whether the user is enabled.
 func (u *User) Accepts(hash string) bool {
 	right := 0
 	for _, h := range u.hashes {
@@ -201,14 +200,14 @@ func (u *User) Accepts(hash string) bool {
 	return u.nopass || right == 1
 }
 
-// Hash is a password as users keep it.
+// Hash returns the stored form of a password.
 func Hash(password string) string {
 	sum := sha256.Sum256([]byte(password))
 	return hex.EncodeToString(sum[:])
 }
 
-// Hashed is a rule without the password that it may contain: >password becomes #hash, and <password
-// !hash. Other rules are returned as they are.
+// HashRule replaces a plaintext password in a rule with its hash: >password becomes #hash, and
+// <password becomes !hash. Other rules are returned unchanged.
 func Hashed(rule string) string {
 	switch {
 	case strings.HasPrefix(rule, ">"):

@@ -7,13 +7,13 @@ import (
 	"slices"
 )
 
-// MaxName is the longest name of a user, in bytes.
+// MaxName is the maximum length of a user name, in bytes.
 const MaxName = 255
 
-// Limits of a set of users, for those who add to it; see Users.Admits.
+// Limits on a user set, enforced by Users.CheckAdd.
 const (
 	maxUsers     = 10_000
-	maxUsersSize = 16 << 20 // bytes of the rules
+	maxUsersSize = 16 << 20 // total length of the rules in bytes
 )
 
 var (
@@ -23,7 +23,7 @@ var (
 	errUsersSize = errors.New("the rules of all users together cannot be longer than 16 MiB")
 )
 
-// CheckName returns an error if no user can have this name.
+// CheckName returns an error if name is not a valid user name.
 func CheckName(name string) error {
 	switch {
 	case hasSpace(name):
@@ -34,17 +34,17 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Users is a set of users. It never changes, and is safe for concurrent use. Its zero value and nil
-// are the empty set.
+// Users is an immutable set of users, safe for concurrent use. The zero value and nil are both the
+// empty set.
 type Users struct {
 	byName map[string]*User
 	sorted []*User // by name
-	size   int     // bytes of the rules
+	size   int     // total length of the rules in bytes
 
 	interim bool // see Interim
 }
 
-// Join is the set of these users. Of several with one name it has the last.
+// NewUsers returns a set of the given users. If names repeat, the last user wins.
 func Join(users ...*User) *Users {
 	s := &Users{byName: make(map[string]*User, len(users))}
 	for _, u := range users {
@@ -59,19 +59,19 @@ func Join(users ...*User) *Users {
 	return s
 }
 
-// Interim is the same set, as it is in force until the right one is known.
+// Interim returns a copy of s that is marked as provisional, for use until the real set is known.
 func (s *Users) Interim() *Users {
 	next := *s
 	next.interim = true
 	return &next
 }
 
-// IsInterim reports whether Interim has made the set.
+// IsInterim reports whether the set was returned by Interim.
 func (s *Users) IsInterim() bool { return s.interim }
 
 func byName(a, b *User) int { return cmp.Compare(a.name, b.name) }
 
-// Find is the user with this name, or nil. It allocates nothing.
+// Find returns the user with the given name, or nil. It does not allocate.
 func (s *Users) Find(name string) *User {
 	if s == nil {
 		return nil
@@ -79,7 +79,7 @@ func (s *Users) Find(name string) *User {
 	return s.byName[name]
 }
 
-// Len is the number of users.
+// Len returns the number of users.
 func (s *Users) Len() int {
 	if s == nil {
 		return 0
@@ -87,7 +87,7 @@ func (s *Users) Len() int {
 	return len(s.sorted)
 }
 
-// Admits returns an error if the set would exceed a limit with u.
+// CheckAdd returns an error if u has an invalid name or adding it would exceed a limit.
 func (s *Users) Admits(u *User) error {
 	if err := CheckName(u.name); err != nil {
 		return err
@@ -108,7 +108,7 @@ func (s *Users) Admits(u *User) error {
 	return nil
 }
 
-// With is the set with u in place of the user of that name.
+// With returns a copy of s with u added, replacing any user of the same name.
 func (s *Users) With(u *User) *Users {
 	if s == nil {
 		return Join(u)
@@ -116,7 +116,7 @@ func (s *Users) With(u *User) *Users {
 	return Join(append(slices.Clip(s.sorted), u)...)
 }
 
-// All are the users in the order of their names.
+// All iterates over the users in name order.
 func (s *Users) All() iter.Seq[*User] {
 	if s == nil {
 		return func(func(*User) bool) {}

@@ -1,5 +1,5 @@
-// Package latency remembers what took long: single events, such as a slow write to the disk, and how
-// the times of many calls are spread. It does not know what it measures.
+// Package latency records latency spikes, such as slow disk writes, and latency histograms. It is
+// independent of what is being measured.
 package latency
 
 import (
@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-// Kept is how many samples of an event are remembered, as in Redis.
+// MaxSamples is the number of samples retained per event, as in Redis.
 const Kept = 160
 
-// Sample is the longest delay of one second.
+// Sample is the highest latency observed within one second.
 type Sample struct {
-	Second int64 // since the epoch
+	Second int64 // Unix time
 	Took   time.Duration
 }
 
-// Events remembers delays by the name of what was late. It is safe for concurrent use.
+// Events records latency spikes by event name. It is safe for concurrent use.
 type Events struct {
-	second    func() int64 // since the epoch
-	threshold atomic.Int64 // ns; 0 records nothing
+	second    func() int64 // returns the Unix time
+	threshold atomic.Int64 // in nanoseconds; 0 disables recording
 
 	mu struct {
 		sync.Mutex
@@ -31,28 +31,28 @@ type Events struct {
 	}
 }
 
-// series are the delays of one event.
+// series is the history of one event.
 type series struct {
-	samples []Sample // at most Kept, the oldest first
+	samples []Sample // at most MaxSamples, oldest first
 	worst   time.Duration
 }
 
-// NewEvents returns an empty record, which takes the time from second. It records nothing before
-// SetThreshold.
+// NewEvents returns an empty Events that reads the Unix time from second. Recording is disabled
+// until SetThreshold is called.
 func NewEvents(second func() int64) *Events {
 	e := &Events{second: second}
 	e.mu.series = map[string]*series{}
 	return e
 }
 
-// SetThreshold has delays recorded that are at least this long, and none if it is 0.
+// SetThreshold sets the minimum latency to record. 0 disables recording.
 func (e *Events) SetThreshold(d time.Duration) { e.threshold.Store(int64(d)) }
 
-// Threshold is what SetThreshold was given.
+// Threshold returns the current threshold.
 func (e *Events) Threshold() time.Duration { return time.Duration(e.threshold.Load()) }
 
-// Note records a delay if it is long enough. Otherwise it costs one atomic load. Names must be few:
-// each is remembered until Reset.
+// Record adds a sample if took reaches the threshold, and otherwise costs one atomic load. The set
+// of names must be small, because each is retained until Reset.
 func (e *Events) Note(name string, took time.Duration) {
 	least := e.Threshold()
 	if least == 0 || took < least {
@@ -77,8 +77,8 @@ func (e *Events) Note(name string, took time.Duration) {
 	s.samples = append(s.samples, Sample{second, took})
 }
 
-// History are the samples of one event, the oldest first, and the longest delay since the last Reset.
-// There are none if the event has not been recorded. The caller owns the result.
+// History returns a copy of an event's samples, oldest first, and its highest latency since the
+// last Reset. It returns no samples for an unknown event.
 func (e *Events) History(name string) (samples []Sample, worst time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -89,15 +89,15 @@ func (e *Events) History(name string) (samples []Sample, worst time.Duration) {
 	return slices.Clone(s.samples), s.worst
 }
 
-// Names are the events that were recorded, sorted.
+// Names returns the sorted names of the recorded events.
 func (e *Events) Names() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Sorted(maps.Keys(e.mu.series))
 }
 
-// Reset forgets the events with these names, in any case, or all if none is named. It returns how many
-// there were.
+// Reset deletes the named events, ignoring case, or all events if no name is given. It returns the
+// number of events deleted.
 func (e *Events) Reset(names ...string) (n int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 
 const ms = time.Millisecond
 
-// record returns an empty record with a clock that the test moves.
+// newEvents returns an empty Events and a pointer to its fake clock.
 func record() (e *latency.Events, second *int64) {
 	second = new(int64)
 	*second = 1000
@@ -18,10 +18,10 @@ func record() (e *latency.Events, second *int64) {
 	return e, second
 }
 
-// A delay is recorded from the threshold on. Of the delays of one second the longest stays.
+// Latencies at or above the threshold are recorded, and the highest within each second is retained.
 func TestEventsKeepTheLongestOfASecond(t *testing.T) {
 	e, second := record()
-	e.Note("a", time.Hour) // nothing is recorded yet
+	e.Note("a", time.Hour) // recording is still disabled
 	e.SetThreshold(10 * ms)
 	for _, d := range []time.Duration{9 * ms, 10 * ms, 30 * ms, 20 * ms} {
 		e.Note("a", d)
@@ -31,17 +31,17 @@ func TestEventsKeepTheLongestOfASecond(t *testing.T) {
 	e.Note("b", 50*ms)
 	samples, worst := e.History("a")
 	if want := []latency.Sample{{Second: 1000, Took: 30 * ms}, {Second: 1001, Took: 15 * ms}}; !slices.Equal(samples, want) || worst != 30*ms {
-		t.Errorf("got %v, the longest %v", samples, worst)
+		t.Errorf("got %v, max %v", samples, worst)
 	}
 	if got := e.Names(); !slices.Equal(got, []string{"a", "b"}) {
-		t.Errorf("the events are %v", got)
+		t.Errorf("got events %v", got)
 	}
 	if e.Reset("A", "c") != 1 || e.Reset() != 1 || len(e.Names()) != 0 {
-		t.Error("Reset does not forget what it is told")
+		t.Error("Reset did not delete the expected events")
 	}
 }
 
-// The record has a bound: the oldest samples go first, and the longest delay is still known.
+// The oldest samples are dropped first, but the all-time maximum is retained.
 func TestEventsAreBounded(t *testing.T) {
 	e, second := record()
 	e.SetThreshold(ms)
@@ -52,11 +52,11 @@ func TestEventsAreBounded(t *testing.T) {
 	}
 	samples, worst := e.History("a")
 	if len(samples) != latency.Kept || samples[0].Second != 1001 || worst != time.Second {
-		t.Errorf("%d samples from %d on, the longest %v", len(samples), samples[0].Second, worst)
+		t.Errorf("%d samples starting at %d, max %v", len(samples), samples[0].Second, worst)
 	}
 }
 
-// The graph is that of the example in the documentation of LATENCY GRAPH (redis.io).
+// The expected graph is the example from the LATENCY GRAPH documentation on redis.io.
 func TestGraphIsDrawnAsByRedis(t *testing.T) {
 	e, second := record()
 	e.SetThreshold(ms)
@@ -83,6 +83,6 @@ sss
 		t.Errorf("got\n%s", got)
 	}
 	if got := e.Graph("other"); got != "" {
-		t.Errorf("an event without samples has the graph %q", got)
+		t.Errorf("got graph %q for an event without samples", got)
 	}
 }

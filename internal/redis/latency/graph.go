@@ -9,11 +9,11 @@ import (
 const (
 	graphWidth = 80
 	graphRows  = 4
-	levels     = "_o#" // the heights within a row
+	levels     = "_o#" // bar heights within a row
 )
 
-// Graph draws the samples of an event as a line of text columns, each with its age below. It is empty if
-// there are none.
+// Graph renders an event's samples as an ASCII bar chart, with the age of each sample below its
+// bar. It returns "" if there are no samples.
 func (e *Events) Graph(name string) string {
 	samples, worst := e.History(name)
 	if len(samples) == 0 {
@@ -36,7 +36,7 @@ func (e *Events) Graph(name string) string {
 	return text.String()
 }
 
-// draw writes one line of columns.
+// draw writes a chart of up to graphWidth samples.
 func draw(text *strings.Builder, samples []Sample, now int64, low, high time.Duration) {
 	const steps = graphRows * len(levels)
 	heights, ages, longest := make([]int, len(samples)), make([]string, len(samples)), 0
@@ -76,7 +76,7 @@ func writeRow(text *strings.Builder, width int, letter func(i int) byte) {
 	text.WriteByte('\n')
 }
 
-// age is a number of seconds in the largest unit that fits.
+// age formats seconds in the largest unit that fits.
 func age(seconds int64) string {
 	const minute, hour, day = 60, 60 * 60, 24 * 60 * 60
 	switch {

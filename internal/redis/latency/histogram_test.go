@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/latency"
 )
 
-// spreadOf counts the durations with two histograms.
+// distributionOf splits the durations between two histograms and merges them.
 func spreadOf(all []time.Duration) (s latency.Distribution) {
 	var parts [2]latency.Histogram
 	for i, d := range all {
@@ -21,7 +21,7 @@ func spreadOf(all []time.Duration) (s latency.Distribution) {
 	return s
 }
 
-// A percentile is at most a sixteenth above the right duration, whatever was counted.
+// For any input, a percentile overestimates the exact value by at most 1/16.
 func TestPercentilesAreNearlyRight(t *testing.T) {
 	for range 200 {
 		all := make([]time.Duration, 1+rand.IntN(1000))
@@ -39,11 +39,11 @@ func TestPercentilesAreNearlyRight(t *testing.T) {
 		}
 	}
 	if got := new(latency.Distribution).Percentile(50); got != 0 {
-		t.Errorf("without a duration the median is %v", got)
+		t.Errorf("median of an empty distribution is %v, want 0", got)
 	}
 }
 
-// Steps count exactly what is below each power of two, and end with the last duration.
+// Steps counts exactly the durations below each power of two, and stops after the longest duration.
 func TestStepsAddUp(t *testing.T) {
 	all := []time.Duration{-5, 0, 1023, 1024, 5000, 5001, 1 << 20, 1<<20 - 1, time.Hour}
 	s := spreadOf(all)
@@ -53,16 +53,16 @@ func TestStepsAddUp(t *testing.T) {
 	}
 }
 
-// Only what took long is measured, with what was too short before it.
+// A lap is measured only after enough work, and includes the shorter commands before it.
 func TestLapsMeasureWhatIsMuchWork(t *testing.T) {
 	var l latency.Laps
 	began := l.Begin()
 	if took := l.End(100); took != 0 {
-		t.Errorf("a little work was measured: %v", took)
+		t.Errorf("got %v for work below the threshold, want 0", took)
 	}
 	took := l.End(1 << 20)
 	if next := l.Begin(); took <= 0 || took > next-began {
-		t.Errorf("%v within %v", took, next-began)
+		t.Errorf("got %v, want a positive duration of at most %v", took, next-began)
 	}
 }
 

@@ -6,24 +6,24 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// lapWork is after how much work the clock is read, in the unit of package store: about 60 µs.
+// lapWork is the amount of work between clock reads, in store work units (about 60 µs).
 const lapWork = 64 << 10
 
-// Laps measures how long commands run that follow each other. Most of them are over before a clock is read,
-// so it reads the clock only when enough work was done. It belongs to one goroutine.
+// Laps times consecutive commands. Most commands finish faster than a clock read, so it reads the
+// clock only after enough work has accumulated. It is not safe for concurrent use.
 type Laps struct {
 	since time.Duration
-	work  int64 // since then
+	work  int64 // work done in the current lap
 }
 
-// Begin begins the first lap and returns its instant by clock.Mono.
+// Begin starts a lap and returns its start time, as reported by clock.Mono.
 func (l *Laps) Begin() time.Duration {
 	l.since, l.work = clock.Mono(), 0
 	return l.since
 }
 
-// End is called after a command that has done so much work. It returns how long the command has run, or 0
-// if that was too short. What was too short before it is included.
+// End records the work of a finished command. It returns the time since the lap started, which
+// includes any shorter commands before this one, or 0 if too little work has accumulated.
 func (l *Laps) End(work int64) time.Duration {
 	l.work += work
 	if l.work < lapWork {

@@ -1,13 +1,13 @@
 package pubsub
 
-// Cost is the present memory of all subscribers, in bytes.
+// Cost returns the memory used by all subscribers, in bytes.
 func (h *Hub) Cost() int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.total
 }
 
-// Pending is the size of the queue.
+// Pending returns the size of the queue.
 func (s *Subscriber) Pending() (messages int, bytes int64) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()

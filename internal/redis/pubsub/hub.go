@@ -1,6 +1,6 @@
-// Package pubsub delivers messages to the subscribers of channels and patterns within one node.
-// It knows neither connections nor the protocol: a subscriber is a bounded queue, which the
-// connection empties.
+// Package pubsub delivers messages to channel and pattern subscribers within one node. It is
+// independent of connections and the protocol: a subscriber is a bounded queue that its connection
+// drains.
 package pubsub
 
 import (
@@ -14,43 +14,44 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/glob"
 )
 
-// Kind is what a subscription is to.
+// Kind is the type of a subscription.
 type Kind uint8
 
-// The kinds.
+// Subscription kinds.
 const (
 	ToChannel Kind = iota
-	ToPattern      // all channels whose names match
-	ToShard        // a shard channel: no pattern matches it, and a channel may have the same name
-	Kinds          // how many there are
+	ToPattern      // all channels that match a pattern
+	ToShard        // a shard channel; these have their own namespace and match no pattern
+	Kinds          // number of kinds
 )
 
-// Message is one message as one subscription receives it. All receivers share the payload, so it
-// must not be changed.
+// Message is a message as delivered to one subscription. All receivers share the payload, so it
+// must not be modified.
 type Message struct {
 	Kind    Kind
-	Pattern string // that matched, of ToPattern
+	Pattern string // the matching pattern, for ToPattern
 	Channel string
 	Payload []byte
 }
 
-// cost is the memory that the message takes in a queue, in bytes.
+// cost returns the memory that the message uses in a queue, in bytes.
 func (m *Message) cost() int64 {
 	const overhead = 64 // the Message itself
 	return overhead + int64(len(m.Pattern)+len(m.Channel)+len(m.Payload))
 }
 
-// Limits bound the memory of subscribers. For one subscriber they apply to its queue and to its
-// subscriptions, each apart. 0 means no limit.
+// Limits restricts the memory of subscribers. The per-subscriber limits apply separately to the
+// queue and to the subscriptions. 0 means no limit.
 type Limits struct {
-	Bytes    int64 // names and payloads, and a constant for each message or subscription
+	Bytes    int64 // names and payloads, plus a fixed overhead per message or subscription
 	Messages int
-	// Total bounds the bytes of all subscribers together. Beyond it, a subscriber that needs
-	// more and has more than Share is closed.
+	// Total limits the bytes of all subscribers combined. Once it is reached, any subscriber that
+	// grows beyond Reserve is closed.
 	Total int64
 }
 
-// Share is what each subscriber may always have, in bytes, queue and subscriptions together.
+// Reserve is the memory that each subscriber may always use for its queue and subscriptions
+// combined, in bytes.
 const Share = 16 << 10
 
 func (l Limits) exceeded(bytes int64, messages int) bool {
@@ -60,30 +61,30 @@ func (l Limits) exceeded(bytes int64, messages int) bool {
 // Hub holds all subscriptions. It is safe for concurrent use, and all subscribers see messages in
 // the same order.
 type Hub struct {
-	active atomic.Bool // there are subscriptions
+	active atomic.Bool // whether any subscription exists
 
-	mu     sync.Mutex // guards the fields below, and the subscribers' fields that say so
+	mu     sync.Mutex // guards the fields below and the marked Subscriber fields
 	limits Limits
 	topics [Kinds]map[string]*topic
 	total  int64 // memory of all subscribers, in bytes
 
 	patterns patternIndex
-	messages uint64 // how many were matched against patterns
-	budget   bucket // for the patterns of all subscribers together
+	messages uint64 // number of messages matched against patterns
+	budget   bucket // pattern matching budget shared by all subscribers
 }
 
-// topic is something that has subscribers.
+// topic is a channel or pattern that has subscribers.
 type topic struct {
 	name    string
 	members map[*Subscriber]struct{}
-	place   *list.Element // of a pattern, in its group of the index
-	order   uint64        // of a pattern, in the order of delivery
+	place   *list.Element // patterns only: element in the patternIndex group
+	order   uint64        // patterns only: delivery order
 }
 
-// nameOverhead is about the memory of a subscription beside its name, in bytes.
+// nameOverhead estimates the memory of a subscription, excluding its name, in bytes.
 const nameOverhead = 300
 
-// cost is the memory that a subscription to a topic of that name takes, in bytes.
+// cost returns the memory used by a subscription to name, in bytes.
 func cost(name string) int64 { return nameOverhead + int64(len(name)) }
 
 // NewHub returns a hub without subscribers.
@@ -96,30 +97,30 @@ func NewHub(limits Limits) *Hub {
 	return h
 }
 
-// Active reports whether there are subscriptions. It is one atomic load.
+// Active reports whether any subscription exists. It costs one atomic load.
 func (h *Hub) Active() bool { return h.active.Load() }
 
-// SetLimits changes the bounds of the queues, from the next message on.
+// SetLimits changes the limits, effective from the next message.
 func (h *Hub) SetLimits(limits Limits) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.limits = limits
 }
 
-// Publish sends payload to every matching subscription and returns their number; a subscriber
-// counts once for the channel and once for each pattern that matches. Publish never waits for a
-// subscriber. It closes a subscriber whose queue would exceed the limits, or whose patterns take
-// too long to match. The caller must not change payload afterwards.
+// Publish sends payload to every matching subscription and returns how many there were. A
+// subscriber counts once for the channel and once for each matching pattern. Publish never blocks
+// on a subscriber; it closes any whose queue would exceed the limits or whose patterns take too
+// long to match. The caller must not modify payload afterward.
 func (h *Hub) Publish(channel string, payload []byte) (receivers int) {
 	return h.publish(ToChannel, channel, payload, everybody)
 }
 
-// PublishShard is the same for a shard channel.
+// PublishShard is like Publish for a shard channel.
 func (h *Hub) PublishShard(channel string, payload []byte) (receivers int) {
 	return h.publish(ToShard, channel, payload, everybody)
 }
 
-// PublishTo is Publish for subscribers of one audience.
+// PublishTo is like Publish but delivers only to one audience.
 func (h *Hub) PublishTo(a Audience, channel string, payload []byte) (receivers int) {
 	return h.publish(ToChannel, channel, payload, func(of Audience) bool { return of == a })
 }
@@ -157,13 +158,13 @@ func (h *Hub) publish(to Kind, channel string, payload []byte, among func(a Audi
 	return receivers
 }
 
-// crowdedLocked reports whether a subscriber that needs more bytes would exceed Limits.Total.
+// overTotalLocked reports whether growing s by more bytes would exceed Limits.Total and Reserve.
 func (h *Hub) crowdedLocked(s *Subscriber, more int64) bool {
 	return h.limits.Total > 0 && h.total+more > h.limits.Total && s.bytes+s.names+more > Share
 }
 
-// Interrupt closes all subscribers without calling their functions, because they have missed
-// messages. The caller must end their connections.
+// Interrupt closes all subscribers, without calling their overflow callbacks, because they have
+// missed messages. The caller must close their connections.
 func (h *Hub) Interrupt() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -176,7 +177,7 @@ func (h *Hub) Interrupt() {
 	}
 }
 
-// Names returns what has subscribers of a kind, sorted.
+// Names returns the sorted channels or patterns of kind k that have subscribers.
 func (h *Hub) Names(k Kind) []string {
 	h.mu.Lock()
 	names := slices.Collect(maps.Keys(h.topics[k]))
@@ -185,18 +186,18 @@ func (h *Hub) Names(k Kind) []string {
 	return names
 }
 
-// listWork bounds one call of Matching.
+// listWork is the work limit for one call of Matching.
 const listWork = 1 << 24
 
-// Matching returns those of the names that match a pattern, in the same slice. The result is not
-// complete if that would take too long.
+// Matching filters names in place to those that match pattern. complete is false if the work limit
+// was reached.
 func Matching(names []string, pattern string) (matching []string, complete bool) {
 	work := glob.Work(listWork)
 	matching = slices.DeleteFunc(names, func(name string) bool { return !glob.MatchWithin(&work, pattern, name) })
 	return matching, work > 0
 }
 
-// Members is the number of subscriptions of a kind to a name.
+// NumSubscribers returns the number of subscriptions of kind k to name.
 func (h *Hub) Members(k Kind, name string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -206,15 +207,14 @@ func (h *Hub) Members(k Kind, name string) int {
 	return 0
 }
 
-// Len is the number of different names that have subscribers of a kind.
+// Len returns the number of distinct channels or patterns of kind k that have subscribers.
 func (h *Hub) Len(k Kind) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.topics[k])
 }
 
-// joinLocked makes s a member of the topic of that name, and returns the topic. It creates it if
-// there is none.
+// joinLocked adds s to the named topic, creating it if necessary, and returns the topic.
 func (h *Hub) joinLocked(s *Subscriber, k Kind, name string) *topic {
 	t := h.topics[k][name]
 	if t == nil {
@@ -229,7 +229,7 @@ func (h *Hub) joinLocked(s *Subscriber, k Kind, name string) *topic {
 	return t
 }
 
-// leaveLocked removes s from a topic, and the topic if it has no other members.
+// leaveLocked removes s from a topic, and deletes the topic if it becomes empty.
 func (h *Hub) leaveLocked(s *Subscriber, k Kind, name string) {
 	t := h.topics[k][name]
 	delete(t.members, s)

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// show returns the messages as pattern|channel|payload.
+// show formats messages as pattern|channel|payload.
 func show(messages []pubsub.Message) []string {
 	var texts []string
 	for _, m := range messages {
@@ -34,7 +34,7 @@ func check[T any](t testing.TB, what string, got, want T) {
 	}
 }
 
-// Repeating a subscription, or ending one that there is not, changes nothing.
+// Subscribing twice, or unsubscribing without a subscription, has no effect.
 func TestSubscriptionsAreCounted(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	s := hub.Subscriber(pubsub.Plain, nil)
@@ -65,7 +65,7 @@ func TestSubscriptionsAreCounted(t *testing.T) {
 	check(t, "active at the end", hub.Active(), false)
 }
 
-// A shard channel is another one than the channel with its name, and no pattern matches it.
+// A shard channel is distinct from the regular channel of the same name, and matches no pattern.
 func TestShardChannelsAreApart(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	s := hub.Subscriber(pubsub.Plain, nil)
@@ -78,11 +78,11 @@ func TestShardChannelsAreApart(t *testing.T) {
 	check(t, "messages", show(s.Take(nil)), []string{"c|s", "c|m", "c|c|m"})
 }
 
-// Interrupt closes those who have subscriptions, without calling their functions. Others can
-// subscribe afterwards.
+// Interrupt closes subscribers that have subscriptions, without calling their overflow callbacks.
+// Other subscribers can still subscribe afterward.
 func TestInterruptClosesSubscribers(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
-	one := hub.Subscriber(pubsub.Plain, func() { t.Error("it was not too slow") })
+	one := hub.Subscriber(pubsub.Plain, func() { t.Error("unexpected overflow callback") })
 	for _, name := range []string{"a", "b"} {
 		one.Join(pubsub.ToChannel, name)
 		one.Join(pubsub.ToPattern, name)
@@ -90,16 +90,16 @@ func TestInterruptClosesSubscribers(t *testing.T) {
 	other := hub.Subscriber(pubsub.Plain, nil)
 	hub.Publish("a", nil)
 	hub.Interrupt()
-	check(t, "what the closed one still gets", len(one.Take(nil)), 0)
+	check(t, "messages for the closed subscriber", len(one.Take(nil)), 0)
 	one.Join(pubsub.ToChannel, "a")
 	other.Join(pubsub.ToChannel, "a")
 	check(t, "receivers", hub.Publish("a", nil), 1)
-	for range one.Ready() { // ends only because Ready is closed
+	for range one.Ready() { // terminates only if Ready is closed
 	}
 }
 
-// A message reaches each matching subscription: first that to the channel, then those to patterns
-// in the order of their first subscription.
+// A message reaches every matching subscription: the channel first, then the patterns in the order
+// in which they were first subscribed to.
 func TestPublishReachesChannelsAndPatterns(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	one, two := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)
@@ -110,17 +110,17 @@ func TestPublishReachesChannelsAndPatterns(t *testing.T) {
 	two.Join(pubsub.ToChannel, "old")
 
 	check(t, "receivers", hub.Publish("news", []byte("hi")), 4)
-	check(t, "receivers of nothing", hub.Publish("x", []byte("hi")), 0)
+	check(t, "receivers of an unused channel", hub.Publish("x", []byte("hi")), 0)
 	check(t, "first", show(one.Take(nil)), []string{"news|hi", "n*|news|hi", "*s|news|hi"})
 	check(t, "second", show(two.Take(nil)), []string{"n*|news|hi"})
-	check(t, "taken again", len(two.Take(nil)), 0)
+	check(t, "second Take", len(two.Take(nil)), 0)
 
 	two.Leave(pubsub.ToPattern, "n*")
 	one.Close()
 	check(t, "receivers after leaving", hub.Publish("news", nil), 0)
 }
 
-// The hub lists channels and patterns with subscribers only.
+// The hub lists only channels and patterns that have subscribers.
 func TestHubDescribesSubscriptions(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	one, two := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)
@@ -135,9 +135,9 @@ func TestHubDescribesSubscriptions(t *testing.T) {
 	check(t, "matching", matching, []string{"older"})
 	check(t, "complete", complete, true)
 	_, complete = pubsub.Matching(slices.Repeat([]string{strings.Repeat("a", 1<<14)}, 2000), "*b")
-	check(t, "a pattern that is too hard", complete, false)
+	check(t, "complete with an expensive pattern", complete, false)
 	check(t, "subscribers", hub.Members(pubsub.ToChannel, "news"), 2)
-	check(t, "of none", hub.Members(pubsub.ToChannel, "*"), 0)
+	check(t, "subscribers of an unused channel", hub.Members(pubsub.ToChannel, "*"), 0)
 	check(t, "patterns", hub.Len(pubsub.ToPattern), 2)
 	two.Close()
 	check(t, "after one left", hub.Names(pubsub.ToChannel), []string{"news"})
@@ -147,7 +147,8 @@ func TestHubDescribesSubscriptions(t *testing.T) {
 	check(t, "patterns at the end", hub.Len(pubsub.ToPattern), 0)
 }
 
-// A subscriber that takes no messages is closed at the limit, notified once, and delays nobody.
+// A subscriber that never drains its queue is closed at the limit and notified once, without
+// delaying other subscribers.
 func TestOverflowClosesOnlyTheSlowOne(t *testing.T) {
 	for _, limits := range []pubsub.Limits{{Messages: 10}, {Bytes: 10 * (64 + 1 + 100)}} {
 		hub := pubsub.NewHub(limits)
@@ -162,17 +163,17 @@ func TestOverflowClosesOnlyTheSlowOne(t *testing.T) {
 			got += len(quick.Take(nil))
 		}
 		check(t, "notifications", notified, 1)
-		check(t, "quick one got", got, 20)
-		check(t, "left to the slow one", len(slow.Take(nil)), 0)
+		check(t, "messages for the fast subscriber", got, 20)
+		check(t, "messages for the slow subscriber", len(slow.Take(nil)), 0)
 		slow.Join(pubsub.ToChannel, "d")
-		check(t, "its subscriptions", slow.Len(pubsub.ToChannel)+slow.Len(pubsub.ToPattern), 0)
+		check(t, "subscriptions of the slow subscriber", slow.Len(pubsub.ToChannel)+slow.Len(pubsub.ToPattern), 0)
 		check(t, "subscribers left", hub.Members(pubsub.ToChannel, "c"), 1)
-		for range slow.Ready() { // ends only because Ready is closed
+		for range slow.Ready() { // terminates only if Ready is closed
 		}
 	}
 }
 
-// P7. A subscriber is closed if the names of its subscriptions exceed the limit.
+// A subscriber is closed if its subscription names exceed the limit.
 func TestNamesOfSubscriptionsAreBounded(t *testing.T) {
 	for name, kind := range map[string]pubsub.Kind{"channels": pubsub.ToChannel, "patterns": pubsub.ToPattern, "shard channels": pubsub.ToShard} {
 		hub := pubsub.NewHub(pubsub.Limits{Bytes: 1 << 20})
@@ -180,11 +181,11 @@ func TestNamesOfSubscriptionsAreBounded(t *testing.T) {
 		s, other := hub.Subscriber(pubsub.Plain, func() { closed++ }), hub.Subscriber(pubsub.Plain, nil)
 		other.Join(kind, "other")
 		long := strings.Repeat("x", 1000)
-		for i := range 5000 { // coming and going costs nothing
+		for i := range 5000 { // unsubscribing releases the memory
 			s.Join(kind, long+fmt.Sprint(i))
 			s.Leave(kind, long+fmt.Sprint(i))
 		}
-		check(t, name+" that were left", closed, 0)
+		check(t, name+" closed by unsubscribed names", closed, 0)
 		n := 0
 		for ; n < 5000 && closed == 0; n++ {
 			s.Join(kind, long+fmt.Sprint(n))
@@ -193,12 +194,12 @@ func TestNamesOfSubscriptionsAreBounded(t *testing.T) {
 		if n < 500 || n > 1048 {
 			t.Errorf("closed after %d %s", n, name)
 		}
-		check(t, name+" of the closed one", s.Len(kind), 0)
-		check(t, name+" of the other", other.Len(kind), 1)
+		check(t, name+" of the closed subscriber", s.Len(kind), 0)
+		check(t, name+" of the other subscriber", other.Len(kind), 1)
 	}
 }
 
-// P7. A pattern that takes very long to match delays nobody: its subscribers are closed.
+// A very expensive pattern does not block publishers, because its subscribers are closed.
 func TestHardPatternsKeepNobodyWaiting(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	closed := 0
@@ -213,12 +214,12 @@ func TestHardPatternsKeepNobodyWaiting(t *testing.T) {
 	check(t, "patterns left", hub.Len(pubsub.ToPattern), 1)
 }
 
-// P7. The work for all patterns of one subscriber is bounded as well, so many patterns of medium
-// difficulty delay nobody either.
+// The total matching work per subscriber is also limited, so many moderately expensive patterns do
+// not block publishers either.
 func TestManyHardPatternsKeepNobodyWaiting(t *testing.T) {
 	always, most := t, 200*time.Millisecond
 	if testkit.UnderRace {
-		most = 500 * time.Millisecond // a third of what the patterns take together
+		most = 500 * time.Millisecond // a third of the time needed to match all patterns
 	}
 	testkit.Tries(t, 8, func(t testing.TB) {
 		if took := publishAmongHardPatterns(always); took > most {
@@ -227,7 +228,7 @@ func TestManyHardPatternsKeepNobodyWaiting(t *testing.T) {
 	})
 }
 
-// publishAmongHardPatterns returns how long a Publish takes with very many hard patterns.
+// publishAmongExpensivePatterns times one Publish on a hub with many expensive patterns.
 func publishAmongHardPatterns(t testing.TB) time.Duration {
 	t.Helper()
 	hub := pubsub.NewHub(pubsub.Limits{})
@@ -237,7 +238,7 @@ func publishAmongHardPatterns(t testing.TB) time.Duration {
 		bad.Join(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 4000), i))
 	}
 	shares.Join(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 4000), 9999))
-	for i := range 10_000 { // any number of usual ones is no harm
+	for i := range 10_000 { // ordinary patterns are harmless in any number
 		good.Join(pubsub.ToPattern, fmt.Sprint("*user:", i, ":*"))
 	}
 	good.Join(pubsub.ToPattern, "*")
@@ -248,12 +249,12 @@ func publishAmongHardPatterns(t testing.TB) time.Duration {
 	check(t, "closed", closed, 1)
 	check(t, "messages", show(good.Take(nil)), []string{"*|+switch-master|x"})
 	check(t, "patterns left", hub.Len(pubsub.ToPattern), 10_002)
-	check(t, "receivers of another", hub.Publish("user:77:x", nil), 2)
+	check(t, "receivers of a second message", hub.Publish("user:77:x", nil), 2)
 	return took
 }
 
-// P7. The time for ending a subscription does not depend on the number of patterns, so a client
-// with very many of them does not delay the others when it leaves.
+// Unsubscribing takes constant time, so a client with many patterns does not delay others when it
+// disconnects.
 func TestLeavingManyPatternsIsQuick(t *testing.T) {
 	always, patterns := t, 300_000
 	if testing.Short() || testkit.UnderRace {
@@ -272,7 +273,7 @@ func TestLeavingManyPatternsIsQuick(t *testing.T) {
 	})
 }
 
-// SetLimits applies from the next message on.
+// SetLimits takes effect from the next message.
 func TestSetLimitsAppliesToOpenSubscribers(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	closed := false
@@ -284,10 +285,9 @@ func TestSetLimitsAppliesToOpenSubscribers(t *testing.T) {
 	check(t, "closed without limits", closed, false)
 	hub.SetLimits(pubsub.Limits{Messages: 5})
 	hub.Publish("c", nil)
-	check(t, "closed with them", closed, true)
+	check(t, "closed with limits", closed, true)
 }
 
-// Pending is the size of the queue.
 func TestPendingFollowsTheQueue(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	s := hub.Subscriber(pubsub.Plain, nil)
@@ -301,7 +301,7 @@ func TestPendingFollowsTheQueue(t *testing.T) {
 	check(t, "after taking", []int64{int64(messages), bytes}, []int64{0, 0})
 }
 
-// Close may be called again and by several goroutines, also while publishing.
+// Close may be called repeatedly and concurrently, even during a Publish.
 func TestCloseIsIdempotent(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{Messages: 1})
 	s := hub.Subscriber(pubsub.Plain, nil)
@@ -317,7 +317,7 @@ func TestCloseIsIdempotent(t *testing.T) {
 	check(t, "subscribers", hub.Members(pubsub.ToChannel, "c"), 0)
 }
 
-// With several publishers no message is lost, and those of each publisher arrive in order. All
+// With concurrent publishers, no message is lost and each publisher's messages arrive in order. All
 // subscribers see the same order.
 func TestDeliveryIsOrdered(t *testing.T) {
 	const publishers, each = 4, 500
@@ -359,7 +359,7 @@ func TestDeliveryIsOrdered(t *testing.T) {
 	}
 }
 
-// model is a simple hub that searches lists of subscriptions.
+// model is a naive hub that scans lists of subscriptions.
 type model struct {
 	channels, patterns [][2]string // subscriber, name
 }
@@ -398,9 +398,8 @@ func toggle(list *[][2]string, subscriber, name string, on bool) {
 	}
 }
 
-// Random subscriptions and messages have the same effect as on the model. Messages of patterns are
-// compared as sets, because in the model a pattern loses its place in the order when its first
-// subscriber leaves.
+// Random subscriptions and messages have the same effect on the hub and the model. Pattern messages
+// are compared as sets, because the model reorders a pattern when its first subscriber leaves.
 func TestHubAgreesWithModel(t *testing.T) {
 	rnd := rand.New(rand.NewSource(1))
 	names := []string{"a", "ab", "b", "a*", "*", "?b", "[ab]"}
@@ -460,8 +459,8 @@ func BenchmarkPublish(b *testing.B) {
 	}
 }
 
-// P7. All subscribers together take at most the total and one Share each. Beyond it, only those
-// with more than their Share are closed.
+// Total memory never exceeds Limits.Total plus one Reserve per subscriber. Only subscribers that
+// exceed their Reserve are closed.
 func TestSubscribersShareATotal(t *testing.T) {
 	const total = 1 << 20
 	hub := pubsub.NewHub(pubsub.Limits{Total: total})
@@ -483,11 +482,11 @@ func TestSubscribersShareATotal(t *testing.T) {
 	}
 	for i := range 10 {
 		if !closed[i] {
-			t.Errorf("%d was not closed", i)
+			t.Errorf("subscriber %d was not closed", i)
 		}
 	}
 	for range 5 {
-		check(t, "the modest", hub.Publish("few", make([]byte, 1000)), 90)
+		check(t, "receivers within their reserve", hub.Publish("few", make([]byte, 1000)), 90)
 	}
 	check(t, "closed", len(closed), 10)
 
@@ -497,7 +496,7 @@ func TestSubscribersShareATotal(t *testing.T) {
 	for i := 0; greedy == 0 && i < 1000; i++ {
 		s.Join(pubsub.ToChannel, fmt.Sprint("channel", i))
 	}
-	check(t, "one with many names", greedy, 1)
+	check(t, "overflows of the subscriber with many channels", greedy, 1)
 	for _, s := range all {
 		s.Take(nil)
 		s.Close()
@@ -505,8 +504,8 @@ func TestSubscribersShareATotal(t *testing.T) {
 	check(t, "left", hub.Cost(), int64(0))
 }
 
-// What is published for clients with TLS reaches them alone, by channel and by pattern, and the rest
-// reaches everybody.
+// PublishTo reaches only the channel and pattern subscribers of one audience, while Publish reaches
+// all of them.
 func TestMessagesForOneAudience(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	plain, secure := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Secure, nil)
@@ -516,7 +515,7 @@ func TestMessagesForOneAudience(t *testing.T) {
 		s.Join(pubsub.ToPattern, "*")
 	}
 	if n := hub.PublishTo(pubsub.Secure, "c", []byte("s")) + hub.PublishTo(pubsub.Plain, "c", []byte("p")) + hub.Publish("c", []byte("a")); n != 8 {
-		t.Errorf("%d were reached, want 8", n)
+		t.Errorf("got %d receivers, want 8", n)
 	}
 	for s, want := range map[*pubsub.Subscriber]string{plain: "ppaa", secure: "ssaa"} {
 		got := ""

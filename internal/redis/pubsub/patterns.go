@@ -11,17 +11,17 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Every publisher waits while patterns are matched, so all of that work is charged to a subscriber
-// of the pattern, and a subscriber that cannot pay is closed. See docs/adr/0058-pattern-budget.md.
-// The unit is glob.Work, about 3 ns.
+// Pattern matching blocks every publisher, so all matching work is charged to a subscriber of the
+// pattern, and a subscriber that exhausts its budget is closed. The unit is glob.Work, about 3 ns.
+// See docs/adr/0058-pattern-budget.md.
 const (
 	// visitWork is charged for each pattern that is examined, in addition to its length, and for
 	// each delivery through a pattern.
 	visitWork = 32
 
-	// For each message a subscriber may spend baseWork, plus basePerByte for each byte of the
-	// channel name, whatever others subscribe to or publish. That covers four ordinary patterns:
-	// one costs 2 per byte for most names, and up to 8 for a name that is made to almost match.
+	// For each message, a subscriber may always spend baseWork plus basePerByte for each byte of
+	// the channel name, regardless of other clients. That covers four ordinary patterns, each of
+	// which costs 2 per byte for most names and up to 8 for a name crafted to almost match.
 	baseWork    = 512
 	basePerByte = 32
 
@@ -31,12 +31,12 @@ const (
 	refillPeriod = 32 * time.Nanosecond
 	messageWork  = 4096
 
-	// The same work is taken from the hub's bucket, which is hubScale times the size and rate. So
-	// one subscriber cannot empty it, and many connections cannot multiply the delay.
+	// The same work is also taken from the hub's bucket, which has hubScale times the size and
+	// rate, so one subscriber cannot empty it and many connections cannot multiply the delay.
 	hubScale = 4
 )
 
-// maxIndexed is how many bytes of a pattern's literal prefix the index uses.
+// maxIndexed is the maximum length of an indexed literal prefix.
 const maxIndexed = 128
 
 // patternIndex groups patterns by their literal prefix, so that a pattern costs nothing for
@@ -47,7 +47,7 @@ type patternIndex struct {
 	added   uint64
 }
 
-// literalPrefix returns the bytes with which every name that matches a pattern starts.
+// literalPrefix returns the prefix shared by all names that match pattern.
 func literalPrefix(pattern string) string {
 	pattern = pattern[:min(len(pattern), maxIndexed)]
 	if end := strings.IndexAny(pattern, `*?[\`); end >= 0 {
@@ -128,8 +128,8 @@ func (m *matcher) available(s *Subscriber) glob.Work {
 	return s.base + max(0, min(s.budget.tokens, m.hub.budget.tokens))
 }
 
-// charge runs do, which subtracts what it spends from its argument, at the expense of s. It reports
-// whether s could pay for that and for the fixed cost.
+// charge calls do with the budget of s, from which do subtracts the work it spends. It reports
+// whether the budget covered both that work and the fixed cost.
 func (m *matcher) charge(s *Subscriber, fixed glob.Work, do func(left *glob.Work)) bool {
 	if s.Exhausted() {
 		return false
@@ -151,7 +151,8 @@ func (m *matcher) charge(s *Subscriber, fixed glob.Work, do func(left *glob.Work
 	return left > 0
 }
 
-// matches matches one pattern at the expense of the first of its subscribers that can pay.
+// matches reports whether t matches the channel, charging the first subscriber that has enough
+// budget.
 func (m *matcher) matches(t *topic) (matched bool) {
 	match := func(left *glob.Work) { matched = glob.MatchWithin(left, t.name, m.channel) }
 	for s := range t.members {

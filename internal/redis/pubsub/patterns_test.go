@@ -10,11 +10,12 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
-// The tests run under synctest, where matching takes no time and so earns no budget.
+// These tests run under synctest, where matching takes no time and so does not refill the budget.
 
 const sessionEvent = "__keyspace@0__:spring:session:expires:0123456789abcdef0123456789abcdef"
 
-// subscribe returns a subscriber with n patterns, made of format and the numbers from first on.
+// subscribe returns a subscriber with n patterns, built from format and consecutive numbers
+// starting at first.
 func subscribe(hub *pubsub.Hub, format string, first, n int) *pubsub.Subscriber {
 	s := hub.Subscriber(pubsub.Plain, nil)
 	for i := range n {
@@ -23,8 +24,8 @@ func subscribe(hub *pubsub.Hub, format string, first, n int) *pubsub.Subscriber 
 	return s
 }
 
-// P7. A subscriber whose patterns are expensive in any way is closed early in a burst of messages.
-// Other subscribers, even one with many patterns, receive every message.
+// A subscriber with any kind of expensive patterns is closed early in a burst of messages. Other
+// subscribers receive every message, even if they have many patterns.
 func TestExpensivePatternsCostOnlyTheirSubscriber(t *testing.T) {
 	for name, tc := range map[string]struct {
 		format   string
@@ -47,14 +48,14 @@ func TestExpensivePatternsCostOnlyTheirSubscriber(t *testing.T) {
 				}
 				check(t, "expensive subscriber closed", bad.Exhausted(), true)
 				check(t, "patterns left", hub.Len(pubsub.ToPattern), 16)
-				check(t, "messages of the other", len(good.Take(nil)), burst)
+				check(t, "messages for the other subscriber", len(good.Take(nil)), burst)
 			})
 		})
 	}
 }
 
-// P7. Connections do not multiply the budget, and a subscriber with an ordinary pattern is
-// unaffected when others exhaust it.
+// Opening more connections does not multiply the budget, and a subscriber with an ordinary pattern
+// is unaffected when others exhaust it.
 func TestSubscribersShareAMatchingBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hub := pubsub.NewHub(pubsub.Limits{})
@@ -91,7 +92,7 @@ func TestOrdinaryPatternsAreNeverClosed(t *testing.T) {
 	})
 }
 
-// P7. No channel name gets a subscriber with a few ordinary patterns closed, or makes it miss a
+// No channel name can cause a subscriber with a few ordinary patterns to be closed or to miss a
 // message, even while the shared budget is empty.
 func TestPublishersCannotCloseOrdinarySubscribers(t *testing.T) {
 	for _, filler := range []string{"x", ":create", "_", "7"} {

@@ -9,41 +9,42 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// keptQueue is the largest queue, in messages, whose memory is kept for reuse.
+// maxReusedQueue is the capacity, in messages, of the largest queue that is reused.
 const keptQueue = 1024
 
-// Subscriber is one receiver of messages with its subscriptions and its queue. It
-// is safe for concurrent use; Take is meant for one goroutine.
+// Subscriber holds a client's subscriptions and message queue. It is safe for concurrent use, but
+// only one goroutine should call Take.
 type Subscriber struct {
 	hub      *Hub
 	audience Audience
 	overflow func()
-	ready    chan struct{} // holds a token while messages may wait; closed with the subscriber
+	ready    chan struct{} // signaled when messages may be queued; closed with the subscriber
 
 	exhausted atomic.Bool // see Exhausted
 
 	// Guarded by the hub's lock.
-	topics [Kinds]map[string]struct{} // a map is nil before the first subscription of its kind
-	names  int64                      // memory of these
+	topics [Kinds]map[string]struct{} // each map is allocated on first use
+	names  int64                      // memory used by topics, in bytes
 	queue  []Message
 	bytes  int64
 	closed bool
-	budget bucket    // for matching its patterns
-	base   glob.Work // what is left of its base allowance for the current message
+	budget bucket    // pattern matching budget
+	base   glob.Work // remaining base allowance for the current message
 }
 
-// Audience is a part of the subscribers. Clients that use TLS are told other ports than the rest.
+// Audience is a class of subscribers. TLS clients are sent different port numbers than plaintext
+// clients.
 type Audience uint8
 
-// The audiences.
+// Audiences.
 const (
 	Plain  Audience = iota // without TLS
 	Secure                 // with TLS
 )
 
-// Subscriber returns a receiver of an audience, without subscriptions. If it exceeds the limits the
-// hub closes it and calls overflow once, unless that is nil. overflow must not block: a publisher may
-// call it. The caller must close the subscriber.
+// NewSubscriber returns a subscriber with no subscriptions. If it exceeds the limits, the hub
+// closes it and calls overflow once. overflow may be nil, and must not block because a publisher
+// may call it. The caller must close the subscriber.
 func (h *Hub) Subscriber(a Audience, overflow func()) *Subscriber {
 	return &Subscriber{
 		hub: h, audience: a, overflow: overflow, ready: make(chan struct{}, 1), budget: newBucket(1),
@@ -53,7 +54,7 @@ func (h *Hub) Subscriber(a Audience, overflow func()) *Subscriber {
 // Exhausted reports whether the hub closed s because its patterns took too long to match.
 func (s *Subscriber) Exhausted() bool { return s.exhausted.Load() }
 
-// Join adds a subscription, unless there is one. A subscriber that is closed gets none.
+// Subscribe adds a subscription. It does nothing if the subscription exists or s is closed.
 func (s *Subscriber) Join(k Kind, name string) {
 	s.hub.mu.Lock()
 	overflown := false
@@ -73,7 +74,7 @@ func (s *Subscriber) Join(k Kind, name string) {
 	}
 }
 
-// Leave ends a subscription, if there is one.
+// Unsubscribe removes a subscription, if it exists.
 func (s *Subscriber) Leave(k Kind, name string) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
@@ -85,34 +86,33 @@ func (s *Subscriber) Leave(k Kind, name string) {
 	}
 }
 
-// overflown reports that s was closed because of the limits.
+// notifyOverflow calls the overflow callback, if any.
 func (s *Subscriber) overflown() {
 	if s.overflow != nil {
 		s.overflow()
 	}
 }
 
-// Names returns what s is subscribed to, sorted.
+// Names returns the sorted channels or patterns of kind k that s is subscribed to.
 func (s *Subscriber) Names(k Kind) []string {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
 	return slices.Sorted(maps.Keys(s.topics[k]))
 }
 
-// Len is the number of subscriptions of a kind.
+// Len returns the number of subscriptions of kind k.
 func (s *Subscriber) Len(k Kind) int {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
 	return len(s.topics[k])
 }
 
-// Ready returns a channel that receives when messages may be waiting: call Take then. It is
+// Ready returns a channel that is signaled when Take may have messages to return. The channel is
 // closed with the subscriber.
 func (s *Subscriber) Ready() <-chan struct{} { return s.ready }
 
-// Take returns all messages in the queue, in the order of publication, and empties it. The caller
-// owns the result until it passes it as spare to another Take, which reuses its memory. spare may
-// be nil.
+// Take removes and returns all queued messages, in publication order. The caller owns the result
+// until it passes it back as spare, whose memory Take reuses. spare may be nil.
 func (s *Subscriber) Take(spare []Message) []Message {
 	clear(spare)
 	if cap(spare) > keptQueue {
@@ -126,14 +126,14 @@ func (s *Subscriber) Take(spare []Message) []Message {
 	return waiting
 }
 
-// Close ends all subscriptions and drops the queue. It may be called again.
+// Close removes all subscriptions and discards the queue. It is idempotent.
 func (s *Subscriber) Close() {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
 	s.closeLocked()
 }
 
-// closeLocked reports whether the subscriber was open.
+// closeLocked closes s and reports whether it was open.
 func (s *Subscriber) closeLocked() bool {
 	if s.closed {
 		return false
@@ -150,7 +150,7 @@ func (s *Subscriber) closeLocked() bool {
 	return true
 }
 
-// enqueueLocked queues m for an open subscriber. It returns false if the queue has no room.
+// enqueueLocked queues m for an open subscriber. It returns false if the queue is full.
 func (s *Subscriber) enqueueLocked(m Message) bool {
 	bytes := s.bytes + m.cost()
 	if s.hub.limits.exceeded(bytes, len(s.queue)+1) || s.hub.crowdedLocked(s, m.cost()) {

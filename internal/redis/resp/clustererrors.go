@@ -2,7 +2,7 @@ package resp
 
 import "strconv"
 
-// Errors that only clients of Redis Cluster get, word for word.
+// Redis Cluster errors. The texts match Redis exactly.
 const (
 	ErrCrossSlot       = Error("CROSSSLOT Keys in request don't hash to the same slot")
 	ErrClusterDown     = Error("CLUSTERDOWN The cluster is down")
@@ -18,9 +18,9 @@ const (
 	unknownClusterNode = "ERR Unknown node "
 )
 
-// UnknownNode refuses the id of a node that is not in the cluster.
+// UnknownNode returns the error for a node ID that is not in the cluster.
 func UnknownNode(id []byte) Error { return Error(unknownClusterNode + shown(id, shownLen)) }
 
-// Moved sends a client of Redis Cluster to the master. addr is host:port, without brackets even for
-// an IPv6 address.
+// Moved returns the error that redirects a Redis Cluster client to the master. addr is host:port,
+// without brackets even for an IPv6 address.
 func Moved(slot int, addr string) Error { return Error("MOVED " + strconv.Itoa(slot) + " " + addr) }

@@ -6,11 +6,11 @@ import (
 	"strconv"
 )
 
-// exactInts is the bound below which a double without a fraction is written as an integer.
+// maxExactInt is the magnitude below which an integral double is formatted as an integer.
 const exactInts = 1 << 62
 
-// AppendDouble appends f as Redis 7.2 does: with the fewest digits that read back as f, and with an
-// exponent only if there were many zeros otherwise. (Redis 7.0 writes 17 digits.)
+// AppendDouble appends f in the format of Redis 7.2: the fewest digits that round-trip, with an
+// exponent only to avoid long runs of zeros. (Redis 7.0 writes 17 digits.)
 func AppendDouble(dst []byte, f float64) []byte {
 	switch {
 	case math.IsInf(f, 1):
@@ -26,9 +26,9 @@ func AppendDouble(dst []byte, f float64) []byte {
 	}
 	var space [32]byte
 	mantissa, exponent, _ := bytes.Cut(strconv.AppendFloat(space[:0], math.Abs(f), 'e', -1, 64), []byte{'e'})
-	power, _ := strconv.Atoi(string(exponent)) // of the first digit; strconv has written it
-	digits := max(1, len(mantissa)-1)          // without the point
-	last := power - digits + 1                 // power of the last digit
+	power, _ := strconv.Atoi(string(exponent)) // exponent of the first digit; always parses
+	digits := max(1, len(mantissa)-1)          // excluding the decimal point
+	last := power - digits + 1                 // exponent of the last digit
 	if (last >= 0 && last < 8) || (last < 0 && (last > -7 || (-4 < power && power < 4))) {
 		return strconv.AppendFloat(dst, f, 'f', -1, 64)
 	}

@@ -9,15 +9,15 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 )
 
-// Error is an error that clients see. Its first word is the code that client libraries compare.
-// All texts are in this package.
+// Error is an error reply. Its first word is the error code that client libraries match on. All
+// error texts are defined in this package.
 type Error string
 
 // Error returns the text without the leading dash.
 func (e Error) Error() string { return string(e) }
 
-// Err returns err as a reply. An error that is not of type Error gets the code ERR. Line breaks
-// become spaces.
+// Err converts err to a reply. Errors of a type other than Error get the code ERR, and line breaks
+// are replaced with spaces.
 func Err(err error) Value {
 	text := err.Error()
 	if _, ok := err.(Error); !ok { //nolint:errorlint // only an Error itself carries its own code
@@ -29,7 +29,7 @@ func Err(err error) Value {
 	return Value{kind: KindError, str: []byte(text)}
 }
 
-// Errors of Redis, word for word.
+// Command errors. The texts match Redis exactly.
 const (
 	ErrSyntax       = Error("ERR syntax error")
 	ErrNotInteger   = Error("ERR value is not an integer or out of range")
@@ -128,8 +128,8 @@ const (
 	ErrLCSReply     = Error("ERR If you want both the length and indexes, please just use IDX.")
 )
 
-// ParseInt reads a number of a client as Redis does, in its one shortest form. The error is
-// ErrNotInteger.
+// ParseInt parses an integer argument. Like Redis, it accepts only the canonical decimal form, and
+// returns ErrNotInteger otherwise.
 func ParseInt(arg []byte) (int64, error) {
 	n, ok := decimal.Parse(arg)
 	if !ok {
@@ -138,16 +138,17 @@ func ParseInt(arg []byte) (int64, error) {
 	return n, nil
 }
 
-// shownLen is how many bytes of a name or an argument an error repeats.
+// maxEchoLen is the maximum number of bytes of client input quoted in an error.
 const shownLen = 128
 
-// Arity refuses the number of arguments. name is the canonical name ("client|list").
+// Arity returns the error for a wrong number of arguments. name is the canonical command name, such
+// as "client|list".
 func Arity(name string) Error {
 	return Error("ERR wrong number of arguments for '" + name + "' command")
 }
 
-// UnknownCommand refuses a command that does not exist. args begin with its name. Applications log
-// such errors, so that of long arguments only the beginnings are shown.
+// UnknownCommand returns the error for an unknown command, whose name is args[0]. Long arguments
+// are redacted because applications log these errors.
 func UnknownCommand(args [][]byte) Error {
 	var b strings.Builder
 	for _, arg := range args[1:] {
@@ -160,14 +161,14 @@ func UnknownCommand(args [][]byte) Error {
 }
 
 const (
-	beginsWhole  = 8  // bytes of a name that is too short for a token
-	beginsPrefix = 32 // bytes of a name in which a separator is searched
-	beginsWith   = 4  // bytes of a name without one
+	beginsWhole  = 8  // names up to this length are too short to hold a token
+	beginsPrefix = 32 // number of leading bytes searched for a separator
+	beginsWith   = 4  // number of bytes retained if there is no separator
 )
 
-// Beginning is the part of a key, a channel, a user name or an argument that may be shown to others
-// than the client: session tokens are in the tails of keys. "session:4f1c…" becomes "session:*". The
-// result may alias name.
+// Redact shortens a key, channel, user name or argument so that it is safe to log or show to other
+// clients. Keys often end in a session token, so "session:4f1c…" becomes "session:*". The result
+// may alias name.
 func Beginning(name []byte) []byte {
 	if len(name) <= beginsWhole {
 		return name
@@ -179,8 +180,8 @@ func Beginning(name []byte) []byte {
 	return append(slices.Clip(name[:end]), '*')
 }
 
-// OptionName is a word in the place of an option or a subcommand as errors repeat it: whole if it can
-// be the name of one, otherwise its beginning. The result may alias word.
+// RedactOption returns arg unchanged if it looks like the name of an option or subcommand, and
+// redacts it otherwise. The result may alias arg.
 func OptionName(word []byte) []byte {
 	for _, b := range word {
 		if letter := b|0x20 >= 'a' && b|0x20 <= 'z'; !letter && b != '-' && b != '_' {
@@ -190,56 +191,57 @@ func OptionName(word []byte) []byte {
 	return word
 }
 
-// UnknownSubcommand refuses a subcommand that the container command does not have. container is in
-// lower case.
+// UnknownSubcommand returns the error for an unknown subcommand. container is the lowercase name of
+// the parent command.
 func UnknownSubcommand(container string, sub []byte) Error {
 	return Error("ERR unknown subcommand " + quoted(OptionName(sub)) + ". Try " + strings.ToUpper(container) + " HELP.")
 }
 
-// ExpireTime refuses the expire time of the named command.
+// InvalidExpireTime returns the error for an invalid expire time in the named command.
 func ExpireTime(name string) Error {
 	return Error("ERR invalid expire time in '" + name + "' command")
 }
 
-// NoInputKey refuses a call of the named command with a number of keys below 1.
+// NoInputKey returns the error for a key count below 1 in the named command.
 func NoInputKey(name string) Error {
 	return Error("ERR at least 1 input key is needed for '" + name + "' command")
 }
 
-// BitKeys refuses a call of BITOP with the named operation and one key.
+// BitOpTooFewKeys returns the error for a BITOP operation that needs at least two source keys.
 func BitKeys(operation string) Error {
 	return Error("ERR BITOP " + operation + " must be called with at least two source keys.")
 }
 
-// BadPoint refuses a position that cannot be encoded.
+// InvalidCoordinates returns the error for a position that cannot be encoded as a geohash.
 func BadPoint(lon, lat float64) Error {
 	return Error(fmt.Sprintf("ERR invalid longitude,latitude pair %f,%f", lon, lat))
 }
 
-// NoCenter refuses a search without a centre. name is the command as the client wrote it.
+// NoCenter returns the error for a geo search without a center. name is the command name as the
+// client sent it.
 func NoCenter(name []byte) Error {
 	return Error("ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for " + string(name))
 }
 
-// NoArea refuses a search without a form and a size: see NoCenter.
+// NoArea returns the error for a geo search without a radius or box. name is as for NoCenter.
 func NoArea(name []byte) Error {
 	return Error("ERR exactly one of BYRADIUS and BYBOX can be specified for " + string(name))
 }
 
-// UnsupportedOption refuses an option of the EXPIRE family.
+// UnsupportedOption returns the error for an unknown option of the EXPIRE family.
 func UnsupportedOption(option []byte) Error {
 	return Error("ERR Unsupported option " + shown(OptionName(option), shownLen))
 }
 
-// UnknownArgument refuses an option of the commands about fields with deadlines.
+// UnknownArgument returns the error for an unknown option of the hash field expiration commands.
 func UnknownArgument(option []byte) Error {
 	return Error("ERR unknown argument: " + shown(OptionName(option), shownLen))
 }
 
-// Quoting is an error that repeats words of the client, in quotes. They take the places of its %.
+// QuotedTemplate is an error text in which each % stands for a quoted client argument.
 type Quoting string
 
-// Of is the error with the beginnings of the words.
+// With returns the error with each % replaced by the next argument, truncated and quoted.
 func (q Quoting) Of(words ...[]byte) Error {
 	parts := strings.Split(string(q), "%")
 	for i, w := range words {
@@ -248,10 +250,10 @@ func (q Quoting) Of(words ...[]byte) Error {
 	return Error(strings.Join(parts, ""))
 }
 
-// quoted returns the beginning of b in quotes.
+// quoted truncates b and wraps it in single quotes.
 func quoted(b []byte) string { return "'" + shown(b, shownLen) + "'" }
 
-// shown returns the beginning of b, at most limit bytes, up to the first zero byte.
+// truncate returns at most limit bytes of b, stopping at the first NUL byte.
 func shown(b []byte, limit int) string {
 	b = b[:min(len(b), limit)]
 	if end := bytes.IndexByte(b, 0); end >= 0 {
@@ -260,45 +262,46 @@ func shown(b []byte, limit int) string {
 	return string(b)
 }
 
-// Errors of our own.
+// Errors specific to Holdfast.
 const (
-	// ErrInDoubt says that leadership was lost while the command was being replicated. No client
-	// library retries this code, which could execute the command twice.
+	// ErrInDoubt means that leadership was lost while the command was being replicated. Client
+	// libraries do not retry on this code, since a retry could execute the command twice.
 	ErrInDoubt = Error("INDOUBT leadership was lost on the way; the command may or may not have been executed")
-	// ErrLate says that a command was not committed in time. Leadership was not lost.
+	// ErrCommitTimeout means that a command was not committed in time, although the node is still
+	// the leader.
 	ErrLate = Error("INDOUBT no majority has confirmed the command in time; it may or may not have been executed")
-	// ErrInternal answers a command that panicked. All its changes were undone.
+	// ErrInternal is the reply to a command that panicked. Its changes have been rolled back.
 	ErrInternal = Error("ERR internal error")
-	// ErrSkipped is the result of a request that an operator has skipped with RAFT SKIP.
+	// ErrSkipped is the reply to a request that an operator skipped with RAFT SKIP.
 	ErrSkipped = Error("ERR the request crashed the server and was skipped")
-	// ErrEntryTooBig refuses a command whose log entry would exceed max-entry-bytes.
+	// ErrEntryTooBig rejects a command whose log entry would exceed max-entry-bytes.
 	ErrEntryTooBig = Error("ERR command exceeds max-entry-bytes")
-	// ErrDisk refuses a write because this node, or too many of the others, have little disk
-	// space. It has the code of Redis's disk errors.
+	// ErrDisk rejects a write because this node, or too many of its peers, are low on disk space.
+	// It uses the same code as Redis's disk errors.
 	ErrDisk = Error("MISCONF Too little disk space is left for the log. Commands that may modify the data set are refused until there is more. See the log of the nodes.")
-	// ErrMemoryLimit refuses data because the process of this node, or those of too many others, come
-	// near their limits of memory. It has the code of ErrOOM.
+	// ErrMemoryLimit rejects a command that adds data because this node, or too many of its peers,
+	// are close to the process memory limit. It uses the same code as ErrOOM.
 	ErrMemoryLimit = Error("OOM command not allowed when used memory > 'memory-limit'.")
-	// ErrConfigPatterns refuses a CONFIG GET whose patterns would take too long to match.
+	// ErrConfigPatterns rejects a CONFIG GET whose patterns would take too long to match.
 	ErrConfigPatterns = Error("ERR CONFIG GET accepts at most 1024 patterns totaling 16 KiB")
-	// ErrPattern refuses a pattern whose matching would block other clients.
+	// ErrPattern rejects a pattern that is so expensive to match that it would block other clients.
 	ErrPattern = Error("ERR the pattern takes too long to match names of this length")
-	// ErrWork refuses a command that would block other clients, alone or together with the
-	// earlier ones in its transaction.
+	// ErrWork rejects a command that would block other clients, either alone or together with the
+	// earlier commands in its transaction.
 	ErrWork = Error("ERR this is too much work for one command or transaction")
-	// ErrWaiters refuses to have a client wait.
+	// ErrTooManyBlocked rejects a blocking command because too many clients are already blocked.
 	ErrWaiters = Error("ERR too many clients are waiting for elements")
-	// ErrLCSLong refuses two strings for which LCS would need much memory.
+	// ErrLCSLong rejects strings for which LCS would need too much memory.
 	ErrLCSLong = Error("ERR these strings are too long for LCS")
-	// ErrRequestTooBig refuses a command that is too long to be forwarded to the master.
+	// ErrRequestTooBig rejects a command that is too large to forward to the master.
 	ErrRequestTooBig = Error("ERR the command is too long to be passed on; ask the master itself")
-	// ErrReplyTooBig refuses a read whose reply is too long to be forwarded from the master to the
-	// client's node.
+	// ErrReplyTooBig rejects a forwarded read whose reply is too large to send back to the client's
+	// node.
 	ErrReplyTooBig = Error("ERR the reply is too long to be passed on; ask the master itself")
-	// ErrPutOff refuses commands of a pipeline because the replies to the scripts before them take much
-	// memory. The client's node submits them again when these replies are on their way.
+	// ErrDeferred rejects pipelined commands because the replies to earlier scripts hold too much
+	// memory. The client's node resubmits the commands once those replies are being sent.
 	ErrPutOff = Error("ERR the replies to the commands before this one take too much memory")
-	// ErrMasterDown refuses a read because this node cannot reach a majority, so the value might be
-	// old. A Redis replica that has lost its master refuses reads with the same code.
+	// ErrMasterDown rejects a read that might be stale because this node cannot reach a quorum. A
+	// Redis replica that has lost its master uses the same code.
 	ErrMasterDown = Error("MASTERDOWN No majority of the nodes has confirmed this read. It was not answered and can be repeated.")
 )

@@ -2,7 +2,7 @@ package resp
 
 import "strings"
 
-// Errors of Redis about scripts and functions.
+// Script and function errors from Redis.
 const (
 	ErrNoScript        = Error("NOSCRIPT No matching script. Please use EVAL.")
 	ErrNotBusy         = Error("NOTBUSY No scripts in execution right now.")
@@ -39,8 +39,7 @@ const (
 	ErrLibraryPattern  = Error("ERR library name argument was not given")
 )
 
-// Errors about the first lines of scripts and libraries, and about the names of functions. They repeat a
-// word.
+// Errors about shebang lines, libraries and functions that include a client argument.
 const (
 	ScriptEngine      = Naming("ERR Unexpected engine in script shebang: %")
 	ScriptFlag        = Naming("ERR Unexpected flag in script shebang: %")
@@ -54,15 +53,15 @@ const (
 	FunctionListWords = Naming("ERR Unknown argument %")
 )
 
-// Naming is an error that repeats a word of the client. It takes the place of its %.
+// Template is an error text in which % stands for a client argument.
 type Naming string
 
-// Of is the error with the beginning of the word.
+// With returns the error with % replaced by arg, redacted and truncated.
 func (n Naming) Of(word string) Error {
 	return Error(strings.Replace(string(n), "%", shown(OptionName([]byte(word)), shownLen), 1))
 }
 
-// Errors of our own about scripts.
+// Script errors specific to Holdfast.
 const (
 	// ErrScriptWork is the reply to a script that was aborted because it took too long.
 	ErrScriptWork = Error("ERR Script exceeded script-time-limit and was rolled back")
@@ -71,11 +70,11 @@ const (
 	ErrScriptCommandWork = Error("ERR Script exceeded the work limit of a single command and was rolled back")
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
-	// ErrScriptThrottled refuses a script that was aborted recently, with the rest of its batch.
-	// The client's node retries them, so a client sees this only if its connection is closing.
+	// ErrScriptThrottled rejects a recently aborted script and the rest of its batch. The client's
+	// node retries them, so a client sees this error only if its connection is closing.
 	ErrScriptThrottled = Error("TRYAGAIN Not executed: waiting for a recently aborted script")
-	// ErrScriptDebug refuses SCRIPT DEBUG.
+	// ErrScriptDebug is the reply to SCRIPT DEBUG.
 	ErrScriptDebug = Error("ERR Scripts cannot be debugged here: every node runs them. Use a redis-server for that.")
-	// ErrScriptRoom refuses libraries of functions.
+	// ErrFunctionsFull rejects a library that would exceed the storage limit for functions.
 	ErrScriptRoom = Error("ERR There is no room for more functions. Delete some with FUNCTION DELETE.")
 )

@@ -2,9 +2,9 @@ package resp
 
 import "strconv"
 
-// Errors of Redis Sentinel, word for word.
+// Sentinel errors. The texts match Redis Sentinel exactly.
 const (
-	// ErrNoSuchMaster refuses a master name that is not this cluster's.
+	// ErrNoSuchMaster rejects a master name that does not belong to this cluster.
 	ErrNoSuchMaster     = Error("ERR No such master with that name")
 	ErrHelloOnly        = Error("ERR Only HELLO messages are accepted by Sentinel instances.")
 	ErrUnknownFailure   = Error("ERR Unknown failure simulation specified")
@@ -18,21 +18,22 @@ const (
 	ErrMonitorDuplicate = Error("ERR Duplicate master name.")
 )
 
-// Errors of our own on the Sentinel port.
+// Sentinel port errors specific to Holdfast.
 const (
-	// ErrFixedMaster refuses SENTINEL MONITOR and REMOVE.
+	// ErrFixedMaster is the reply to SENTINEL MONITOR and SENTINEL REMOVE.
 	ErrFixedMaster = Error("ERR a node watches its own cluster only; the directive master-name holds the names of its master")
-	// ErrFixedTimes refuses SENTINEL DEBUG with arguments.
+	// ErrFixedTimeouts is the reply to SENTINEL DEBUG with arguments.
 	ErrFixedTimes = Error("ERR the times of the cluster cannot be changed here; they follow from the directive election-timeout")
-	// ErrNodeCredentials refuses the account that Sentinels would use for each other.
+	// ErrNodeCredentials rejects the credentials that Sentinels use to authenticate to each other.
 	ErrNodeCredentials = Error("ERR sentinel-user and sentinel-pass are not used here: nodes prove cluster-secret to each other")
-	// ErrNoSimulation refuses SENTINEL SIMULATE-FAILURE.
+	// ErrNoSimulation is the reply to SENTINEL SIMULATE-FAILURE.
 	ErrNoSimulation = Error("ERR failures are not simulated: no node is crashed on request")
-	// ErrUntrusted refuses a change that affects other clients.
+	// ErrUntrusted rejects a change that affects other clients if it comes from a remote client and
+	// no password is set.
 	ErrUntrusted = Error("NOPERM this port has no password, so only clients on the same machine may do this; set sentinel-requirepass")
 )
 
-// Errors of SENTINEL CONFIG SET, SET and DEBUG, word for word.
+// Errors of SENTINEL CONFIG SET, SET and DEBUG. The texts match Redis Sentinel exactly.
 const (
 	SentinelConfigUnknown = Quoting("ERR Invalid argument % to SENTINEL CONFIG SET")
 	SentinelConfigTwice   = Quoting("ERR Duplicate argument % to SENTINEL CONFIG SET")
@@ -44,8 +45,8 @@ const (
 	SentinelDebugValue    = Quoting("ERR Invalid argument % for SENTINEL DEBUG %")
 )
 
-// NoQuorum answers SENTINEL CKQUORUM when there are not enough usable nodes for the quorum or for
-// the majority.
+// NoQuorum returns the SENTINEL CKQUORUM error for too few usable nodes. quorum and majority report
+// which of the two thresholds were reached.
 func NoQuorum(usable int, quorum, majority bool) Error {
 	text := "NOQUORUM " + strconv.Itoa(usable) + " usable Sentinels. "
 	if !quorum {
@@ -60,7 +61,7 @@ func NoQuorum(usable int, quorum, majority bool) Error {
 	return Error(text)
 }
 
-// Errors of SENTINEL FAILOVER, word for word.
+// SENTINEL FAILOVER errors. The texts match Redis Sentinel exactly.
 const (
 	ErrInProgress    = Error("INPROG Failover already in progress")
 	ErrNoGoodReplica = Error("NOGOODSLAVE No suitable replica to promote")

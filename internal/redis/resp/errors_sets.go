@@ -2,7 +2,7 @@ package resp
 
 import "strings"
 
-// Errors of Redis about sets, HyperLogLogs and SORT.
+// Set, HyperLogLog and SORT errors from Redis.
 const (
 	ErrManyKeys  = Error("ERR Number of keys can't be greater than number of args")
 	ErrNoSketch  = Error("WRONGTYPE Key is not a valid HyperLogLog string value.")
@@ -10,7 +10,7 @@ const (
 	ErrWeights   = Error("ERR One or more scores can't be converted into double")
 )
 
-// OptionDenied refuses an option by which a command could read every key.
+// OptionDenied returns the ACL error for an option that would let a command read arbitrary keys.
 func OptionDenied(option []byte, command string) Error {
 	return Error("ERR " + strings.ToUpper(string(option)) + " option of " + strings.ToUpper(command) + " denied due to insufficient ACL permissions.")
 }

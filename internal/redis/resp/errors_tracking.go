@@ -1,6 +1,6 @@
 package resp
 
-// Errors of CLIENT TRACKING and CLIENT CACHING, word for word.
+// CLIENT TRACKING and CLIENT CACHING errors. The texts match Redis exactly.
 const (
 	ErrCachingYes    = Error("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
 	ErrCachingNo     = Error("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
@@ -9,19 +9,19 @@ const (
 	ErrPrefixAlone   = Error("ERR PREFIX option requires BCAST mode to be enabled")
 	ErrBroadcastOpt  = Error("ERR OPTIN and OPTOUT are not compatible with BCAST")
 	ErrOptBoth       = Error("ERR You can't specify both OPTIN mode and OPTOUT mode")
-	// Redis allows another mode only after CLIENT TRACKING OFF.
+	// Redis allows a mode change only after CLIENT TRACKING OFF.
 	ErrSwitchBroadcast = Error("ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.")
 	ErrSwitchOpt       = Error("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
 )
 
-// Errors of our own. They bound the cost of finding the prefixes of a key.
+// Errors specific to Holdfast. These limits bound the cost of matching a key against prefixes.
 const (
 	ErrPrefixTooLong   = Error("ERR a prefix has at most 512 bytes")
 	ErrTooManyPrefixes = Error("ERR too many prefixes")
 )
 
-// PrefixOverlap refuses a prefix that overlaps with other; which is "an existing" or "another
-// provided".
+// PrefixOverlap returns the error for a prefix that overlaps with other. which is "an existing" or
+// "another provided".
 func PrefixOverlap(prefix, which, other string) Error {
 	return Error("ERR Prefix " + quoted([]byte(prefix)) + " overlaps with " + which + " prefix " + quoted([]byte(other)) + ". Prefixes for a single client must not overlap.")
 }

@@ -1,22 +1,23 @@
 package resp
 
-// Errors about what users may do, word for word.
+// Permission errors. The texts match Redis exactly.
 const (
 	ErrKeyDenied     = Error("NOPERM this user has no permissions to access one of the keys used as arguments")
 	ErrChannelDenied = Error("NOPERM this user has no permissions to access one of the channels used as arguments")
 )
 
-// CommandDenied refuses a command that the user may not call. name is the canonical name.
+// CommandDenied returns the error for a command that the user may not run. name is the canonical
+// command name.
 func CommandDenied(name string) Error {
 	return Error("NOPERM this user has no permissions to run the '" + name + "' command")
 }
 
-// Errors of our own about users.
+// ACL errors specific to Holdfast.
 const (
-	// ErrTooManyUsers refuses another user, or more rules.
+	// ErrTooManyUsers rejects a change that would exceed the limit on users or rules.
 	ErrTooManyUsers = Error("ERR there are too many users, or too many rules")
-	// ErrLevel refuses a command that the releases of some nodes do not know.
+	// ErrLevel rejects a command that some nodes are too old to apply.
 	ErrLevel = Error("ERR this needs a newer release on all nodes of the cluster")
-	// ErrPlainPassword refuses a rule that has not been hashed before it was passed on.
+	// ErrPlainPassword rejects a forwarded rule that contains a plaintext password.
 	ErrPlainPassword = Error("ERR a password must be hashed before it is passed on")
 )

@@ -1,10 +1,12 @@
 package resp
 
-// splitWords splits an inline command into words and calls word with the place of each in line.
-// Words in quotes may contain spaces. Between double quotes \n, \r, \t, \b, \a and \xhh stand for
-// bytes, and a backslash before any other byte stands for that byte. Between single quotes only \'
-// is special. splitWords decodes the words in place. It returns false if a quote is not closed, or
-// is followed by anything but a space.
+// splitInline splits an inline command into arguments, decodes them in place, and calls emit with
+// the offset and size of each. It returns false if a quote is unclosed or a closing quote is
+// followed by anything but a space.
+//
+// Quoted arguments may contain spaces. In double quotes, \n, \r, \t, \b, \a and \xhh are escape
+// sequences, and a backslash before any other byte yields that byte. In single quotes, only \' is
+// special.
 func splitWords(line []byte, word func(at, size int)) (ok bool) {
 	for in := 0; ; {
 		for in < len(line) && isSpace(line[in]) {
@@ -22,14 +24,14 @@ func splitWords(line []byte, word func(at, size int)) (ok bool) {
 	}
 }
 
-// wordReader decodes one word in place; out never overtakes in.
+// argDecoder decodes one argument in place. out never exceeds in.
 type wordReader struct {
 	line    []byte
 	in, out int
 }
 
-// read decodes until the word ends. A quote may begin anywhere in a word, and its end is the end of
-// the word.
+// read decodes to the end of the argument. A quote may open anywhere in an argument, but the
+// closing quote must end it.
 func (w *wordReader) read() (ok bool) {
 	for w.in < len(w.line) {
 		c := w.line[w.in]
@@ -67,15 +69,15 @@ func (w *wordReader) quoted(quote byte) (closed bool) {
 	return false
 }
 
-// put writes c for the next n bytes of input.
+// put writes c and consumes n bytes of input.
 func (w *wordReader) put(c byte, n int) {
 	w.line[w.out] = c
 	w.out++
 	w.in += n
 }
 
-// unescape returns the byte that the escape at the beginning of b stands for, and the length of the
-// escape. b has a backslash and at least one more byte.
+// unescape decodes the escape sequence at the start of b and returns its value and length. b must
+// hold a backslash and at least one more byte.
 func unescape(b []byte) (c byte, n int) {
 	switch b[1] {
 	case 'n':

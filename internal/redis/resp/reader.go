@@ -9,20 +9,20 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 )
 
-// Command is one command as a client sent it.
+// Command is a command received from a client.
 type Command struct {
-	Args [][]byte // never empty; they alias the reader's buffer
-	Size int      // bytes received for it
+	Args [][]byte // never empty; aliases the reader's buffer
+	Size int      // size on the wire, in bytes
 }
 
-// Limits bound what a client may send; all numbers are positive. The reader compares them with the
-// announced sizes before it allocates memory.
+// Limits restricts what a client may send. All values must be positive. The reader checks declared
+// sizes against the limits before it allocates memory.
 type Limits struct {
-	// MaxBulk is the longest argument, in bytes (proto-max-bulk-len).
+	// MaxBulk is the maximum size of an argument, in bytes (proto-max-bulk-len).
 	MaxBulk int
-	// MaxArgs is the largest number of arguments of a command, including its name.
+	// MaxArgs is the maximum number of arguments, including the command name.
 	MaxArgs int
-	// MaxQuery is the largest size of a whole command, in bytes (client-query-buffer-limit).
+	// MaxQuery is the maximum size of a command, in bytes (client-query-buffer-limit).
 	MaxQuery int
 	// Unauthenticated lowers the limits to 10 arguments of at most 16 KiB, as Redis does before
 	// AUTH. ReadPipeline then returns one command at a time, because an AUTH changes the limits
@@ -30,18 +30,18 @@ type Limits struct {
 	Unauthenticated bool
 }
 
-// DefaultLimits are those of Redis: arguments of 512 MiB, 1,048,576 of them,
-// 1 GiB in all.
+// DefaultLimits returns Redis's limits: 512 MiB per argument, and 1,048,576 arguments and 1 GiB per
+// command.
 func DefaultLimits() Limits {
 	return Limits{MaxBulk: redisBulk, MaxArgs: 1 << 20, MaxQuery: 1 << 30}
 }
 
-// ErrQueryLimit says that a command is larger than Limits.MaxQuery. As in Redis, the connection is
-// closed without a reply.
+// ErrQueryLimit means that a command exceeds Limits.MaxQuery. As in Redis, the connection is closed
+// without a reply.
 var ErrQueryLimit = errors.New("resp: command exceeds client-query-buffer-limit")
 
-// Protocol errors of Redis, word for word. After such a reply the connection is closed, because the
-// beginning of the next command is unknown.
+// Protocol errors. The texts match Redis exactly. The connection is closed after the reply because
+// the start of the next command is unknown.
 const (
 	ErrProtoMultibulk     = Error("ERR Protocol error: invalid multibulk length")
 	ErrProtoBulk          = Error("ERR Protocol error: invalid bulk length")
@@ -54,56 +54,56 @@ const (
 )
 
 const (
-	maxPipeline = 1024     // commands that one ReadPipeline returns at most
-	maxLine     = 64 << 10 // bytes of an inline command or a header line
+	maxPipeline = 1024     // maximum number of commands returned by ReadPipeline
+	maxLine     = 64 << 10 // maximum length of an inline command or header line
 
-	unauthArgs = 10       // arguments of a command before AUTH
-	unauthBulk = 16 << 10 // bytes of an argument before AUTH
+	unauthArgs = 10       // maximum number of arguments before AUTH
+	unauthBulk = 16 << 10 // maximum argument size before AUTH
 
 	redisArgs = math.MaxInt32 // Redis's default limits for authenticated clients
 	redisBulk = 512 << 20
 
-	minBuffer  = 1 << 10  // for a connection that is idle or sends little
-	keptBuffer = 64 << 10 // the largest buffer that is kept; larger ones serve one command
-	smallFills = 16       // reads in a row below a quarter of the buffer before it is halved
-	emptyReads = 100      // reads in a row that may return neither bytes nor an error
+	minBuffer  = 1 << 10  // buffer size of an idle or low-traffic connection
+	keptBuffer = 64 << 10 // larger buffers are released after one command
+	smallFills = 16       // consecutive reads under a quarter of the buffer that halve it
+	emptyReads = 100      // maximum consecutive reads that return no data and no error
 )
 
-// span is an argument of the present command, relative to the command's beginning because the
-// buffer may still move. MaxQuery keeps both numbers far below the limit of their type.
+// span locates an argument of the current command. The offset is relative to the start of the
+// command because the buffer may move. MaxQuery ensures that both fields fit in a uint32.
 type span struct{ at, size uint32 }
 
-// Reader reads commands from a connection: arrays of bulk strings, and inline commands. It examines
-// each byte once, however the stream is divided. Its memory grows with what has arrived, not with
-// what a header announces. A Reader is not safe for concurrent use.
+// Reader reads commands from a connection, both arrays of bulk strings and inline commands. It
+// examines each byte once, no matter how the stream is fragmented. Its memory use depends on the
+// data received, not on the sizes declared in headers. A Reader is not safe for concurrent use.
 type Reader struct {
 	src    io.Reader
 	limits Limits
 
-	buf        []byte // buf[start:end] was read and not yet returned
+	buf        []byte // buf[start:end] has been read but not yet returned
 	start, end int
-	next       int // where parsing continues; the current command begins at start
-	scanned    int // buf[next:scanned] has no end of a line
-	left       int // missing arguments of the current command, 0 between commands
-	bulk       int // size of the argument at next, -1 before its header
+	next       int // parse position; the current command starts at start
+	scanned    int // buf[next:scanned] contains no line terminator
+	left       int // arguments remaining in the current command; 0 between commands
+	bulk       int // size of the argument at next; -1 until its header is parsed
 	spans      []span
 
-	args [][]byte  // the arguments of all cmds
-	cmds []Command // what the last ReadPipeline returned
+	args [][]byte  // backing array for the arguments of cmds
+	cmds []Command // result of the last ReadPipeline
 
 	size, small int   // the buffer that recent reads need; how many in a row used little of it
-	failed      error // the protocol error that ended the stream
-	pending     error // an error that src returned together with bytes
+	failed      error // protocol error that ended the stream
+	pending     error // error that src returned along with data
 }
 
-// NewReader returns a reader of src.
+// NewReader returns a Reader that reads from src.
 func NewReader(src io.Reader, limits Limits) *Reader {
 	r := &Reader{src: src, bulk: -1, size: minBuffer}
 	r.SetLimits(limits)
 	return r
 }
 
-// SetLimits changes the limits for later commands, and for the missing arguments of the current
+// SetLimits sets the limits for subsequent commands and for the remaining arguments of the current
 // one.
 func (r *Reader) SetLimits(limits Limits) {
 	limits.MaxQuery = min(limits.MaxQuery, 1<<31-1)
@@ -114,36 +114,36 @@ func (r *Reader) SetLimits(limits Limits) {
 	r.limits = limits
 }
 
-// Buffered is the number of bytes that were read and not yet returned.
+// Buffered returns the number of bytes read but not yet returned.
 func (r *Reader) Buffered() int { return r.end - r.start }
 
-// Memory is the memory of the reader's buffers, in bytes.
+// Memory returns the size of the reader's buffers, in bytes.
 func (r *Reader) Memory() int {
 	const spanSize, argSize = 8, 24
 	return len(r.buf) + spanSize*cap(r.spans) + argSize*cap(r.args)
 }
 
-// Usage is how the buffer of a Reader is used, in bytes.
+// Usage describes the contents of a Reader's buffer, in bytes.
 type Usage struct {
-	Query int // bytes read, including the commands that are being executed
-	Args  int // bytes of a command that is not complete
+	Query int // data read, including commands being executed
+	Args  int // parsed part of an incomplete command
 	Free  int
 }
 
-// Usage returns how the buffer is used.
+// Usage returns the current buffer usage.
 func (r *Reader) Usage() Usage {
 	args := r.next - r.start
 	return Usage{Query: r.end - args, Args: args, Free: len(r.buf) - r.end}
 }
 
-// ReadPipeline waits for at least one whole command and returns all that have arrived, at most
-// 1024. The next call may overwrite the commands and their arguments. Until then the caller may
-// change the bytes of an argument, but not extend it.
+// ReadPipeline blocks until at least one complete command has arrived and returns all buffered
+// commands, up to 1024. The commands and their arguments are valid until the next call. The caller
+// may modify an argument in place but must not extend it.
 //
-// ReadPipeline returns the commands before an error first. An error of type Error means that the
-// client has violated the protocol: send it as the reply and close the connection. ErrQueryLimit
-// ends the stream, too. Later calls return the same error. Any other error is the source's, and a
-// later call reads again.
+// Commands that precede an error are returned first. An error of type Error is a protocol
+// violation: the caller should send it as the reply and close the connection. Such errors and
+// ErrQueryLimit are permanent, and later calls return them again. Any other error comes from the
+// source, and the next call retries the read.
 func (r *Reader) ReadPipeline() ([]Command, error) {
 	r.cmds, r.args = r.cmds[:0], r.args[:0]
 	for {
@@ -160,8 +160,7 @@ func (r *Reader) ReadPipeline() ([]Command, error) {
 	}
 }
 
-// parse takes commands from the buffer until there are enough, or until the rest is not a whole
-// command.
+// parse parses buffered commands until the pipeline is full or no complete command remains.
 func (r *Reader) parse() {
 	enough := maxPipeline
 	if r.limits.Unauthenticated {
@@ -180,8 +179,8 @@ func (r *Reader) parse() {
 	}
 }
 
-// multibulk reads the first line of a command and its arguments. whole is false if bytes are
-// missing.
+// multibulk parses the array header and arguments of a command. whole is false if more data is
+// needed.
 func (r *Reader) multibulk() (whole bool, err error) {
 	line, err := r.header(ErrProtoMultibulkLine)
 	if line == nil {
@@ -200,7 +199,7 @@ func (r *Reader) multibulk() (whole bool, err error) {
 	return r.arguments()
 }
 
-// arguments reads the arguments of the current command as far as they have arrived.
+// arguments parses as many arguments of the current command as have arrived.
 func (r *Reader) arguments() (whole bool, err error) {
 	for r.left > 0 {
 		if r.bulk < 0 {
@@ -220,7 +219,7 @@ func (r *Reader) arguments() (whole bool, err error) {
 	return true, nil
 }
 
-// bulkHeader reads the line before an argument.
+// bulkHeader parses the length line that precedes an argument.
 func (r *Reader) bulkHeader() (whole bool, err error) {
 	line, err := r.header(ErrProtoBulkLine)
 	if line == nil {
@@ -241,9 +240,9 @@ func (r *Reader) bulkHeader() (whole bool, err error) {
 	return true, nil
 }
 
-// refuse returns the error for a header that announces n, which is invalid or above the limit; n is
-// 0 if the header has no number. Before AUTH, Redis has another error for numbers up to most, its
-// limit for authenticated clients.
+// lengthError returns the error for a header whose length n is invalid or over the limit. n is 0 if
+// the header is not a number. Before AUTH, Redis uses a different error for lengths up to
+// authLimit, its limit for authenticated clients.
 func (r *Reader) refuse(n, most int64, invalid, unauthenticated Error) Error {
 	if r.limits.Unauthenticated && n > 0 && n <= most {
 		return unauthenticated
@@ -251,7 +250,7 @@ func (r *Reader) refuse(n, most int64, invalid, unauthenticated Error) Error {
 	return invalid
 }
 
-// errProtoMark refuses a byte other than $ at the beginning of an argument.
+// errProtoType returns the error for an argument that does not start with $.
 func errProtoMark(got byte) Error {
 	if got == '\r' || got == '\n' {
 		got = ' '
@@ -259,7 +258,7 @@ func errProtoMark(got byte) Error {
 	return Error("ERR Protocol error: expected '$', got '" + string([]byte{got}) + "'")
 }
 
-// header returns the line at next without CR and LF, or nil if its end has not arrived. Like Redis,
+// header returns the line at next without its CRLF, or nil if the line is incomplete. Like Redis,
 // it accepts any byte after the CR.
 func (r *Reader) header(tooBig Error) ([]byte, error) {
 	cr, err := r.find('\r', tooBig)
@@ -269,8 +268,8 @@ func (r *Reader) header(tooBig Error) ([]byte, error) {
 	return r.buf[r.next:cr:cr], nil
 }
 
-// find returns the position of the first c from next on, or -1 if it has not arrived. The result
-// does not depend on how the stream was divided.
+// find returns the index of the first c at or after next, or -1 if there is none yet. The result
+// does not depend on how the stream was fragmented.
 func (r *Reader) find(c byte, tooBig Error) (int, error) {
 	bound := min(r.end, r.next+maxLine+1)
 	i := bytes.IndexByte(r.buf[r.scanned:bound], c)
@@ -285,7 +284,7 @@ func (r *Reader) find(c byte, tooBig Error) (int, error) {
 	return -1, nil
 }
 
-// inline reads an inline command: a line of words.
+// inline parses an inline command, which is a line of space-separated arguments.
 func (r *Reader) inline() (whole bool, err error) {
 	lf, err := r.find('\n', ErrProtoInlineLine)
 	if lf < 0 {
@@ -312,7 +311,7 @@ func (r *Reader) advance(n int) {
 	r.scanned = r.next
 }
 
-// complete makes a command of the spans.
+// complete builds a command from the spans and appends it to cmds.
 func (r *Reader) complete() {
 	first := len(r.args)
 	for _, s := range r.spans {
@@ -325,7 +324,7 @@ func (r *Reader) complete() {
 	r.start = r.next
 }
 
-// fill reads once from the source. The caller must not use earlier commands any more.
+// fill reads once from the source. It invalidates previously returned commands.
 func (r *Reader) fill() error {
 	if err := r.pending; err != nil {
 		r.pending = nil
@@ -348,9 +347,9 @@ func (r *Reader) fill() error {
 	return io.ErrNoProgress
 }
 
-// adapt adjusts the size of the buffer after a read of n bytes into free ones, so that it fits a
-// whole pipeline and is no larger. It ignores large arguments, which say nothing about the next
-// command.
+// adapt updates the target buffer size after a read of n bytes into a space of free bytes, so that
+// the buffer just fits a whole pipeline. It ignores large arguments because they do not predict the
+// size of the next command.
 func (r *Reader) adapt(n, free int) {
 	switch {
 	case n == free && len(r.buf) <= keptBuffer && r.bulk < keptBuffer/2:
@@ -364,9 +363,9 @@ func (r *Reader) adapt(n, free int) {
 	}
 }
 
-// makeRoom moves the beginning of an unfinished command to the front of the buffer, or to a larger
-// buffer. It moves only bytes of the last read, or the buffer grows by at least half. So the work
-// stays proportional to the bytes read.
+// compact moves an incomplete command to the front of the buffer, resizing the buffer if needed. It
+// either moves only bytes from the last read or grows the buffer by at least half, so the total
+// cost is linear in the bytes read.
 func (r *Reader) makeRoom() {
 	used, size := r.end-r.start, len(r.buf)
 	switch {
@@ -389,8 +388,8 @@ func (r *Reader) makeRoom() {
 	r.start, r.end = 0, used
 }
 
-// grown returns the size of the next buffer for a command that has filled this one. That is twice
-// the size, or what the current argument needs if that is known and not much more.
+// nextSize returns the new buffer size for a command that has filled the buffer: twice the current
+// size, or the size that the current argument needs if that is known and close to double.
 func (r *Reader) grown() int {
 	size := 2 * len(r.buf)
 	need := r.next - r.start + r.bulk + 2
@@ -405,13 +404,13 @@ func (r *Reader) grown() int {
 	return size
 }
 
-// release frees the buffer, everything that refers to it, and lists much longer than the next
-// buffer needs.
+// release drops the buffer, all references into it, and any slices that are oversized for the next
+// buffer.
 func (r *Reader) release() {
 	r.buf = nil
 	clear(r.args[:cap(r.args)])
 	clear(r.cmds[:cap(r.cmds)])
-	few := max(r.size/16, 64) // enough for commands of usual size in a buffer of this size
+	few := max(r.size/16, 64) // enough for a buffer of typical commands
 	if cap(r.args) > few {
 		r.args = nil
 	}

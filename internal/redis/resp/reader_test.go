@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// chunks is a source that returns data in pieces of the given sizes, in turn; 0 means all of the
-// rest.
+// chunks is a source that returns data in chunks, cycling through sizes. A size of 0 means all
+// remaining data.
 type chunks struct {
 	data  []byte
 	sizes []int
@@ -37,8 +37,7 @@ func (c *chunks) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// readAll reads commands until the first error. It returns each one as its size and its quoted
-// arguments.
+// readAll reads commands until the first error and formats each as its size and quoted arguments.
 func readAll(r *resp.Reader) (commands []string, err error) {
 	for {
 		cmds, err := r.ReadPipeline()
@@ -51,7 +50,7 @@ func readAll(r *resp.Reader) (commands []string, err error) {
 	}
 }
 
-// wire returns a command as an array of bulk strings.
+// wire encodes a command as an array of bulk strings.
 func wire(args ...string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "*%d\r\n", len(args))
@@ -61,13 +60,13 @@ func wire(args ...string) string {
 	return b.String()
 }
 
-// small are limits that tests can reach.
+// small returns limits that are low enough to reach in tests.
 func small() resp.Limits {
 	return resp.Limits{MaxBulk: 1 << 20, MaxArgs: 1000, MaxQuery: 2 << 20}
 }
 
-// The commands in a stream, and the error at its end, are those of redis-server 7.0.15. They do not
-// depend on how the stream is divided.
+// The parsed commands and the final error match redis-server 7.0.15, no matter how the stream is
+// fragmented.
 func TestReaderReadsAsRedis(t *testing.T) {
 	eof := io.EOF
 	long := strings.Repeat("a", 64<<10+1)
@@ -80,13 +79,13 @@ func TestReaderReadsAsRedis(t *testing.T) {
 		{"binary", wire("\x00\r\n\xff"), []string{`14 ["\x00\r\n\xff"]`}, eof},
 		{"pipeline", wire("A") + wire("B", "c"), []string{`11 ["A"]`, `18 ["B" "c"]`}, eof},
 		{"nothing", "*0\r\n*-1\r\n\r\n  \r\n\n*-9223372036854775808\r\n" + wire("A"), []string{`11 ["A"]`}, eof},
-		{"cut", wire("A") + "*1\r\n$4\r\nPIN", []string{`11 ["A"]`}, eof},
+		{"truncated", wire("A") + "*1\r\n$4\r\nPIN", []string{`11 ["A"]`}, eof},
 		{"any byte for LF", "*1\rX$1\rXAyy" + wire("B"), []string{`11 ["A"]`, `11 ["B"]`}, eof},
 
 		{"inline", "PING\r\nSET k  v\n", []string{`6 ["PING"]`, `9 ["SET" "k" "v"]`}, eof},
 		{"spaces", "\t\vecho\va\fb \r\r\n", []string{`14 ["echo\va\fb"]`}, eof},
 		{"double quotes", `e "\x41\n\r\t\b\a\q\"'" ""` + "\r\n", []string{`28 ["e" "A\n\r\t\b\aq\"'" ""]`}, eof},
-		{"half an escape", `e "\x4g\x"` + "\n", []string{`11 ["e" "x4gx"]`}, eof},
+		{"incomplete escape", `e "\x4g\x"` + "\n", []string{`11 ["e" "x4gx"]`}, eof},
 		{"hex in both cases", `"\xaB\xFf"` + "\n", []string{`11 ["\xab\xff"]`}, eof},
 		{"single quotes", `e 'a\'b\n"' ''` + "\n", []string{`15 ["e" "a'b\\n\"" ""]`}, eof},
 		{"quotes within a word", `e a"b c" x\n` + "\n", []string{`13 ["e" "ab c" "x\\n"]`}, eof},
@@ -97,35 +96,35 @@ func TestReaderReadsAsRedis(t *testing.T) {
 		{"longest inline", long[1:] + "\n", []string{`65537 ["` + long[1:] + `"]`}, eof},
 		{"too long inline", long + "\n", nil, resp.ErrProtoInlineLine},
 
-		{"count is a word", "*a\r\n", nil, resp.ErrProtoMultibulk},
+		{"count is not a number", "*a\r\n", nil, resp.ErrProtoMultibulk},
 		{"count is missing", "*\r\n", nil, resp.ErrProtoMultibulk},
 		{"count has a sign", "*+1\r\n", nil, resp.ErrProtoMultibulk},
-		{"count has a zero in front", "*01\r\n", nil, resp.ErrProtoMultibulk},
+		{"count has a leading zero", "*01\r\n", nil, resp.ErrProtoMultibulk},
 		{"count is minus zero", "*-0\r\n", nil, resp.ErrProtoMultibulk},
 		{"count over the limit", "*1001\r\n", nil, resp.ErrProtoMultibulk},
 		{"count over 64 bits", "*18446744073709551617\r\n", nil, resp.ErrProtoMultibulk},
-		{"count line without end", "*" + long, nil, resp.ErrProtoMultibulkLine},
+		{"unterminated count line", "*" + long, nil, resp.ErrProtoMultibulkLine},
 		{"size is negative", "*1\r\n$-1\r\n", nil, resp.ErrProtoBulk},
-		{"size is a word", "*1\r\n$x\r\n", nil, resp.ErrProtoBulk},
-		{"size has a zero in front", "*1\r\n$04\r\n", nil, resp.ErrProtoBulk},
+		{"size is not a number", "*1\r\n$x\r\n", nil, resp.ErrProtoBulk},
+		{"size has a leading zero", "*1\r\n$04\r\n", nil, resp.ErrProtoBulk},
 		{"size over the limit", "*1\r\n$1048577\r\n", nil, resp.ErrProtoBulk},
-		{"size is the largest number", "*1\r\n$9223372036854775807\r\n", nil, resp.ErrProtoBulk},
-		{"size line without end", "*1\r\n$" + long, nil, resp.ErrProtoBulkLine},
+		{"size is MaxInt64", "*1\r\n$9223372036854775807\r\n", nil, resp.ErrProtoBulk},
+		{"unterminated size line", "*1\r\n$" + long, nil, resp.ErrProtoBulkLine},
 		{"no dollar", wire("A") + "*1\r\nfoo\r\n", []string{`11 ["A"]`}, resp.Error("ERR Protocol error: expected '$', got 'f'")},
-		{"empty line for a dollar", "*1\r\n\r\n", nil, resp.Error("ERR Protocol error: expected '$', got ' '")},
+		{"empty line instead of a dollar", "*1\r\n\r\n", nil, resp.Error("ERR Protocol error: expected '$', got ' '")},
 		{"whole command over the limit", "*3\r\n$1048576\r\n" + strings.Repeat("x", 1<<20) + "\r\n$1048556\r\n", nil, resp.ErrQueryLimit},
 	}
 	for _, tt := range tests {
 		for _, sizes := range [][]int{{0}, {1}, {2, 3, 5}, {4096, 1}} {
 			got, err := readAll(resp.NewReader(&chunks{data: []byte(tt.stream), sizes: sizes}, small()))
 			if !slices.Equal(got, tt.want) || !errors.Is(err, tt.err) {
-				t.Errorf("%s, cut at %v: %.200q, %v, want %.200q, %v", tt.name, sizes, got, err, tt.want, tt.err)
+				t.Errorf("%s, chunk sizes %v: %.200q, %v, want %.200q, %v", tt.name, sizes, got, err, tt.want, tt.err)
 			}
 		}
 	}
 }
 
-// Before AUTH a command has at most 10 arguments of 16 KiB. An AUTH changes the limits for the next
+// Before AUTH, a command is limited to 10 arguments of 16 KiB. AUTH lifts the limits for the next
 // command in the pipeline.
 func TestReaderLimitsStrangers(t *testing.T) {
 	stranger := small()
@@ -139,10 +138,10 @@ func TestReaderLimitsStrangers(t *testing.T) {
 		{"one too many", "*11\r\n", resp.ErrProtoAuthMultibulk},
 		{"as big as allowed", wire(strings.Repeat("x", 16<<10)), io.EOF},
 		{"too big", big, resp.ErrProtoAuthBulk},
-		{"too many for anybody", "*2147483647\r\n", resp.ErrProtoAuthMultibulk},
-		{"too big for anybody", "*1\r\n$536870912\r\n", resp.ErrProtoAuthBulk},
-		{"a number beyond those of arguments", "*2147483648\r\n", resp.ErrProtoMultibulk},
-		{"a size beyond those of arguments", "*1\r\n$536870913\r\n", resp.ErrProtoBulk},
+		{"count at the authenticated limit", "*2147483647\r\n", resp.ErrProtoAuthMultibulk},
+		{"size at the authenticated limit", "*1\r\n$536870912\r\n", resp.ErrProtoAuthBulk},
+		{"count over the authenticated limit", "*2147483648\r\n", resp.ErrProtoMultibulk},
+		{"size over the authenticated limit", "*1\r\n$536870913\r\n", resp.ErrProtoBulk},
 		{"no size", "*1\r\n$x\r\n", resp.ErrProtoBulk},
 		{"a negative size", "*1\r\n$-1\r\n", resp.ErrProtoBulk},
 	}
@@ -154,7 +153,7 @@ func TestReaderLimitsStrangers(t *testing.T) {
 
 	r := resp.NewReader(strings.NewReader(wire("AUTH", "secret")+big+wire("PING")), stranger)
 	if cmds, err := r.ReadPipeline(); err != nil || len(cmds) != 1 {
-		t.Fatalf("%d commands, %v, want AUTH alone", len(cmds), err)
+		t.Fatalf("%d commands, %v, want only AUTH", len(cmds), err)
 	}
 	r.SetLimits(small())
 	if rest, err := readAll(r); len(rest) != 2 || !errors.Is(err, io.EOF) {
@@ -175,7 +174,7 @@ func TestReaderReturnsBoundedPipelines(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(cmds) > 1024 {
-			t.Fatalf("%d commands at once", len(cmds))
+			t.Fatalf("%d commands in one pipeline, want at most 1024", len(cmds))
 		}
 		if before >= len(wire("PING")) && src.reads > reads {
 			t.Fatalf("read again with %d bytes buffered", before)
@@ -187,7 +186,7 @@ func TestReaderReturnsBoundedPipelines(t *testing.T) {
 	}
 }
 
-// An announced argument takes no memory until it arrives.
+// A declared argument size allocates no memory until the data arrives.
 func TestReaderTrustsNoHeader(t *testing.T) {
 	for _, stream := range []string{
 		"*1048576\r\n$536870912\r\nabc",
@@ -200,12 +199,12 @@ func TestReaderTrustsNoHeader(t *testing.T) {
 			}
 		})
 		if cost > 200<<10 {
-			t.Errorf("%.40q took %d bytes of memory", stream, cost)
+			t.Errorf("%.40q allocated %d bytes", stream, cost)
 		}
 	}
 }
 
-// allocated returns how many bytes run allocates.
+// allocated returns the number of bytes that run allocates.
 func allocated(run func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -214,8 +213,8 @@ func allocated(run func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// The work is linear even if a command arrives byte by byte, and the allocated memory is a small
-// multiple of its size. (With quadratic work the test would not end.)
+// Parsing takes linear time even if a command arrives byte by byte, and allocates a small multiple
+// of the command's size. Quadratic behavior would make the test time out.
 func TestReaderWorkIsLinear(t *testing.T) {
 	args := slices.Repeat([]string{"x"}, 200_000)
 	value := strings.Repeat("v", 16<<20)
@@ -224,7 +223,7 @@ func TestReaderWorkIsLinear(t *testing.T) {
 		chunk        int
 	}{
 		{"many arguments, one byte at a time", wire(args...), 1},
-		{"arguments of some size", wire(slices.Repeat([]string{value[:1000]}, 4000)...), 1400},
+		{"medium-sized arguments", wire(slices.Repeat([]string{value[:1000]}, 4000)...), 1400},
 		{"a big value, a packet at a time", wire("SET", "k", value), 1400},
 	}
 	limits := resp.DefaultLimits()
@@ -255,7 +254,7 @@ func TestReaderShrinks(t *testing.T) {
 			t.Fatalf("%s: %d commands, %v", tt.name, len(cmds), err)
 		}
 		before := heap()
-		runtime.KeepAlive(r) // from here on nothing refers to it
+		runtime.KeepAlive(r) // r is unreachable after this line
 		if freed := int64(before) - int64(heap()); freed > 96<<10 {
 			t.Errorf("%s: an idle reader holds %d bytes", tt.name, freed)
 		}
@@ -263,7 +262,7 @@ func TestReaderShrinks(t *testing.T) {
 	}
 }
 
-// heap is the memory in use, in bytes.
+// heap returns the live heap size in bytes.
 func heap() uint64 {
 	runtime.GC()
 	runtime.GC()
@@ -286,8 +285,8 @@ func TestReaderArgumentsCannotGrowIntoEachOther(t *testing.T) {
 	}
 }
 
-// The reader returns an error of the source once, after the commands that arrived with it. Then it
-// continues.
+// The reader returns a source error once, after the commands that arrived with it, and then resumes
+// reading.
 func TestReaderGoesOnAfterSourceError(t *testing.T) {
 	const half = "*1\r\n$3"
 	src := &steps{
@@ -306,7 +305,7 @@ func TestReaderGoesOnAfterSourceError(t *testing.T) {
 	}
 }
 
-// steps is a source that returns bytes and errors as listed, then EOF.
+// steps is a source that returns the listed data and errors, then EOF.
 type steps []struct {
 	data string
 	err  error
@@ -376,8 +375,8 @@ func TestReaderDoesNotAllocatePerCommand(t *testing.T) {
 	}
 }
 
-// Any bytes in any pieces give the same commands and the same error as in one piece, and never a
-// panic.
+// For any input and any chunking, the reader returns the same commands and error as for a single
+// chunk, and never panics.
 func FuzzReaderIgnoresChunking(f *testing.F) {
 	f.Add([]byte(wire("SET", "k", "v")+"PING\r\n"), []byte{1, 2, 3}, false)
 	f.Add([]byte("*2\r\n$1\r\na\r\n$100\r\nb\r\n*0\r\n"), []byte{5}, false)
@@ -396,7 +395,7 @@ func FuzzReaderIgnoresChunking(f *testing.F) {
 		want, wantErr := readAll(resp.NewReader(bytes.NewReader(stream), limits))
 		got, gotErr := readAll(resp.NewReader(&chunks{data: bytes.Clone(stream), sizes: sizes}, limits))
 		if !slices.Equal(got, want) || gotErr.Error() != wantErr.Error() {
-			t.Errorf("%q cut at %v: %q, %v, want %q, %v", stream, sizes, got, gotErr, want, wantErr)
+			t.Errorf("%q in chunks of %v: %q, %v, want %q, %v", stream, sizes, got, gotErr, want, wantErr)
 		}
 	})
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 )
 
-// ReadReply reads one reply of a server in RESP2, as the kinds KindSimple, KindError, KindInt,
-// KindBulk, KindNull, KindNullArray and KindArray. The error is ErrMalformed, or that of r. most
-// bounds what the reply takes, in bytes.
+// ReadReply reads one RESP2 reply, of kind KindSimple, KindError, KindInt, KindBulk, KindNull,
+// KindNullArray or KindArray. limit is the maximum memory for the reply, in bytes. The error is
+// ErrMalformed or a read error from r.
 func ReadReply(r *bufio.Reader, most int) (Value, error) {
 	p := replyReader{src: r, left: most}
 	return p.value(0)
 }
 
-// AppendRequest appends a command as clients send it.
+// AppendRequest appends a command, encoded as an array of bulk strings.
 func AppendRequest(dst []byte, args ...string) []byte {
 	dst = redcon.AppendArray(dst, len(args))
 	for _, arg := range args {
@@ -26,15 +26,15 @@ func AppendRequest(dst []byte, args ...string) []byte {
 	return dst
 }
 
-// AppendBulk appends a bulk string, such as a word of a command.
+// AppendBulk appends b as a bulk string.
 func AppendBulk[T ~[]byte | ~string](dst []byte, b T) []byte {
 	return redcon.AppendBulk(dst, []byte(b)) // the compiler elides the copy of a string
 }
 
-// replyReader reads one reply of a limited size.
+// replyReader reads one reply within a size limit.
 type replyReader struct {
 	src  *bufio.Reader
-	left int // bytes that it may still take
+	left int // remaining budget in bytes
 }
 
 func (p *replyReader) value(depth int) (Value, error) {
@@ -76,11 +76,11 @@ func (p *replyReader) value(depth int) (Value, error) {
 	return None, ErrMalformed
 }
 
-// line reads a line, which has at least one byte. The text is the caller's.
+// line reads a nonempty line and returns its type byte and a copy of the rest.
 func (p *replyReader) line() (kind byte, text []byte, err error) {
 	line, err := p.src.ReadSlice('\n')
 	switch {
-	case err == bufio.ErrBufferFull: //nolint:errorlint // ReadSlice returns it as it is
+	case err == bufio.ErrBufferFull: //nolint:errorlint // ReadSlice does not wrap it
 		return 0, nil, ErrMalformed
 	case err != nil:
 		return 0, nil, err

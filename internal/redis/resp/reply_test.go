@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// ReadReply reads what Value.Append has written.
+// ReadReply parses the output of Value.Append.
 func TestReadReplyReadsWhatServersSend(t *testing.T) {
 	want := resp.Array(
 		resp.OK, resp.Err(resp.ErrNoAuth), resp.Int(-7), resp.BulkString("a\r\nb"), resp.BulkString(""), resp.Null, resp.NullArray,
@@ -24,11 +24,12 @@ func TestReadReplyReadsWhatServersSend(t *testing.T) {
 		t.Errorf("got %v, %v", got, err)
 	}
 	if next, err := resp.ReadReply(src, 1000); err != nil || string(next.Bytes()) != "next" {
-		t.Errorf("then %v, %v", next, err)
+		t.Errorf("second reply: got %v, %v", next, err)
 	}
 }
 
-// A server that is none, or means harm, takes no more memory than the limit, and gets ErrMalformed.
+// Replies from a non-Redis or malicious server fail with ErrMalformed without exceeding the memory
+// limit.
 func TestReadReplyRefusesGarbage(t *testing.T) {
 	for _, text := range []string{
 		"HTTP/1.1 400 Bad Request\r\n", "\r\n", "+\n", "$5\r\nabcdefg\r\n", "$-2\r\n", "*-2\r\n", ":x\r\n", "$1000\r\n", "*1000\r\n",
@@ -46,7 +47,7 @@ func TestReadReplyRefusesGarbage(t *testing.T) {
 	}
 }
 
-// Requests are what the reader of commands reads.
+// Reader parses the output of AppendRequest.
 func TestAppendRequestIsACommand(t *testing.T) {
 	b := resp.AppendRequest(nil, "SET", "k", "a\r\nb", "")
 	cmds, err := resp.NewReader(bytes.NewReader(b), resp.DefaultLimits()).ReadPipeline()
@@ -55,7 +56,7 @@ func TestAppendRequestIsACommand(t *testing.T) {
 	}
 }
 
-// No bytes make ReadReply panic or take much more memory than they are.
+// ReadReply never panics, and never returns a reply much larger than its input.
 func FuzzReadReply(f *testing.F) {
 	f.Add([]byte("*2\r\n$1\r\na\r\n:1\r\n"))
 	f.Add([]byte("-ERR x\r\n"))

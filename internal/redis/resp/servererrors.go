@@ -2,7 +2,7 @@ package resp
 
 import "strings"
 
-// Errors of connection and server commands, word for word.
+// Connection and server command errors. The texts match Redis exactly.
 const (
 	ErrClientName     = Error("ERR Client names cannot contain spaces, newlines or special characters.")
 	ErrNoPassword     = Error("ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")
@@ -40,24 +40,24 @@ const (
 	ErrNoACLFile      = Error("ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store users in the Redis configuration.")
 )
 
-// Further errors of our own.
+// Server errors specific to Holdfast.
 const (
-	// ErrLongLabel refuses the name of a client or of its library.
+	// ErrClientAttrTooLong rejects an overlong client name, library name or library version.
 	ErrLongLabel = Error("ERR a client can say no more than 1024 bytes about itself")
-	// ErrTooManyWatched bounds the memory that WATCH takes.
+	// ErrTooManyWatched enforces the memory limit of WATCH.
 	ErrTooManyWatched = Error("ERR too many watched keys")
-	// ErrFixedUsers refuses ACL SETUSER and DELUSER on the Sentinel port.
+	// ErrFixedUsers is the reply to ACL SETUSER and ACL DELUSER on the Sentinel port.
 	ErrFixedUsers = Error("ERR the users of this port are in the configuration: change sentinel-acl-user and sentinel-requirepass")
-	// ErrSaveFailed answers SAVE. The log has the reason.
+	// ErrSaveFailed is the reply to a failed SAVE. The cause is logged.
 	ErrSaveFailed = Error("ERR the snapshot failed, see the log of the node")
-	// ErrNoMasterLink answers a replica of Redis, which then tries again.
+	// ErrNoMasterLink tells a Redis replica to retry its sync later.
 	ErrNoMasterLink = Error("NOMASTERLINK Can't SYNC while not connected with my master")
-	// ErrProtected is the only reply to a client on another machine in protected mode.
+	// ErrProtected is the only reply that a remote client receives in protected mode.
 	ErrProtected = Error("DENIED Holdfast runs in protected mode: it has no password, so only connections from the same machine are " +
 		"served. Set requirepass, or set protected-mode to no if the network is trusted.")
 )
 
-// Errors of the same commands about a word of the client.
+// Connection and server command errors that quote a client argument.
 const (
 	HelloOption        = Quoting("ERR Syntax error in HELLO option %")
 	UnrecognizedOption = Quoting("ERR Unrecognized option %")
@@ -69,34 +69,36 @@ const (
 	NoLatencySamples   = Quoting("ERR No samples available for event %")
 )
 
-// UnknownReplconf refuses an option of REPLCONF.
+// UnknownReplconf returns the error for an unknown REPLCONF option.
 func UnknownReplconf(option []byte) Error {
 	return Error("ERR Unrecognized REPLCONF option: " + shown(OptionName(option), shownLen))
 }
 
-// ExecAborted answers an EXEC that was refused; why is the reason.
+// ExecAborted returns the error for an EXEC that was rejected for the given reason.
 func ExecAborted(why error) Error {
 	return Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(why.Error(), "ERR "))
 }
 
-// Subscribed refuses a command on a RESP2 connection with subscriptions. name is the canonical
-// name.
+// Subscribed returns the error for a command that is not allowed on a RESP2 connection with
+// subscriptions. name is the canonical command name.
 func Subscribed(name string) Error {
 	return Error("ERR Can't execute '" + name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 }
 
-// SpecialCharacters refuses a text that would break the format of CLIENT LIST; what names it.
+// SpecialCharacters returns the error for a value that would break the format of CLIENT LIST. what
+// names the attribute.
 func SpecialCharacters(what string) Error {
 	return Error("ERR " + what + " cannot contain spaces, newlines or special characters.")
 }
 
-// SubcommandArity refuses a subcommand or its number of arguments. container is in lower case.
+// SubcommandArity returns the error for an unknown subcommand or a wrong number of arguments.
+// container is the lowercase name of the parent command.
 func SubcommandArity(container string, sub []byte) Error {
 	return Error("ERR unknown subcommand or wrong number of arguments for " + quoted(OptionName(sub)) + ". Try " +
 		strings.ToUpper(container) + " HELP.")
 }
 
-// Errors of FAILOVER, word for word.
+// FAILOVER errors. The texts match Redis exactly.
 const (
 	ErrNoFailover      = Error("ERR No failover in progress.")
 	ErrFailoverBusy    = Error("ERR FAILOVER already in progress.")

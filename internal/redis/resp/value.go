@@ -1,5 +1,6 @@
-// Package resp holds reply values, their RESP2 and RESP3 encodings, the bounded reader of commands,
-// and all error texts that clients see. It knows no command and no connection.
+// Package resp provides reply values, their RESP2 and RESP3 encodings, a command reader with
+// bounded memory use, and all error texts that clients see. It is independent of commands and
+// connections.
 package resp
 
 import (
@@ -14,9 +15,9 @@ import (
 // Kind is the type of a reply.
 type Kind uint8
 
-// The kinds of reply. RESP2 lacks some of them and gets the nearest type that it has.
+// Reply kinds. In RESP2, the RESP3-only kinds are encoded as the closest available type.
 const (
-	KindNone      Kind = iota // no reply: the command has replied already, or never will
+	KindNone      Kind = iota // no reply: the command has already replied, or never will
 	KindSimple                // +text
 	KindError                 // -CODE text
 	KindInt                   // :n
@@ -36,21 +37,21 @@ const (
 	KindFormatted             // =len fmt:, in RESP2 a bulk string without the format
 )
 
-// Value is one reply. It is immutable, cheap to copy, and safe for concurrent use. A bulk string
-// aliases the bytes that it was made of, so these must not be changed.
+// Value is a reply. It is immutable, cheap to copy, and safe for concurrent use. A bulk string
+// aliases the bytes it was created from, so they must not be modified.
 type Value struct {
 	kind Kind
-	// num is the number of KindInt, KindBool (0 or 1) and KindDouble (its bits). For other kinds it
-	// is Memory minus the length of str.
+	// num holds the value of KindInt, KindBool (0 or 1) and KindDouble (as IEEE 754 bits). For
+	// other kinds it is Memory minus len(str).
 	num  int64
 	str  []byte    // KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted
 	many *elements // KindArray, KindSet, KindPush, KindMap
 }
 
-// elements are those of an aggregate reply. In a map and in pairs, keys and values alternate.
+// elements holds the elements of an aggregate reply. In maps and pairs, keys and values alternate.
 type elements struct {
 	list []Value
-	// made makes the elements if there is no list; there are n of them.
+	// lazy, if not nil, generates the n elements in place of list.
 	made iter.Seq[Value]
 	n    int
 }
@@ -64,15 +65,14 @@ func aggregate(kind Kind, list []Value) Value {
 }
 
 const (
-	// valueBytes is the size of a Value in a list.
+	// valueBytes is the size of a Value in a slice.
 	valueBytes = 48
-	// unknownMemory is the Memory of a reply that may hold any amount.
+	// unknownMemory is the Memory of a reply whose size is unknown.
 	unknownMemory = 1 << 32
 )
 
-// Memory returns an upper bound of the bytes that stay allocated because of the reply. It takes
-// constant time. Bytes that the reply shares with the store or with other replies are included
-// unless AtMost has excluded them.
+// Memory returns, in constant time, an upper bound on the bytes that the reply keeps alive. This
+// includes bytes shared with the store or other replies, unless AtMost has excluded them.
 func (v Value) Memory() int64 {
 	switch v.kind {
 	case KindInt, KindBool, KindDouble:
@@ -82,8 +82,9 @@ func (v Value) Memory() int64 {
 	}
 }
 
-// Size returns the bytes of all strings in the reply, plus overhead for the reply and each nested one.
-// Shared elements count each time that they occur. It stops counting once the size exceeds limit.
+// Size returns the total length of all strings in the reply, plus overhead for the reply and for
+// each nested element. Shared elements are counted each time they occur. Counting stops once the
+// size exceeds limit.
 func (v Value) Size(overhead, limit int64) int64 {
 	size := overhead + int64(len(v.str))
 	if v.Len() == 0 {
@@ -97,8 +98,8 @@ func (v Value) Size(overhead, limit int64) int64 {
 	return size
 }
 
-// AtMost returns the same reply with a Memory of at most n bytes. It is for callers that know how
-// much was allocated to build the reply.
+// AtMost returns v with its Memory capped at n bytes. It is for callers that know how much they
+// allocated to build the reply.
 func (v Value) AtMost(n int64) Value {
 	if v.Memory() > n {
 		v.num = max(n, 0) - int64(len(v.str))
@@ -106,15 +107,15 @@ func (v Value) AtMost(n int64) Value {
 	return v
 }
 
-// Made is an array, a map, a set or pairs whose elements are made when the reply is encoded, and
-// again each time. So a long reply takes no memory before it is sent, and needs no lock if each
-// reads what never changes. each yields exactly n elements. In a map and in pairs, keys and values
-// alternate. The Memory of the result is unknown, and therefore large.
+// Lazy returns an array, map, set or pairs reply whose elements are generated each time it is
+// encoded. A long reply therefore uses no memory until it is sent, and needs no lock if seq reads
+// only immutable data. seq must yield exactly n elements, alternating keys and values for maps and
+// pairs. The result's Memory is unknown and is reported as very large.
 func Made(kind Kind, n int, each iter.Seq[Value]) Value {
 	return Value{kind: kind, num: unknownMemory, many: &elements{made: each, n: n}}
 }
 
-// Replies that never change.
+// Constant replies.
 var (
 	None      = Value{kind: KindNone}
 	OK        = Simple("OK")
@@ -127,13 +128,13 @@ var (
 	Empty     = Array()
 )
 
-// Simple is a simple string. text must not contain CR or LF.
+// Simple returns a simple string. text must not contain CR or LF.
 func Simple(text string) Value { return Value{kind: KindSimple, str: []byte(text)} }
 
-// Int is an integer reply.
+// Int returns an integer reply.
 func Int(n int64) Value { return Value{kind: KindInt, num: n} }
 
-// Flag is an integer reply of 1 or 0.
+// Flag returns the integer reply 1 if b is true, and 0 otherwise.
 func Flag(b bool) Value {
 	if b {
 		return One
@@ -141,7 +142,7 @@ func Flag(b bool) Value {
 	return Zero
 }
 
-// Bulk is a bulk string that aliases b, or Null if b is nil.
+// Bulk returns a bulk string that aliases b, or Null if b is nil.
 func Bulk(b []byte) Value {
 	if b == nil {
 		return Null
@@ -149,31 +150,31 @@ func Bulk(b []byte) Value {
 	return Value{kind: KindBulk, str: b}
 }
 
-// BulkString is a bulk string.
+// BulkString returns s as a bulk string.
 func BulkString(s string) Value { return Value{kind: KindBulk, str: []byte(s)} }
 
-// BulkInt is a number as a bulk string, as Sentinel and CONFIG GET send numbers.
+// BulkInt returns n as a bulk string, which is how Sentinel and CONFIG GET send numbers.
 func BulkInt(n int64) Value { return Value{kind: KindBulk, str: strconv.AppendInt(nil, n, 10)} }
 
-// Array is an array that owns values.
+// Array returns an array reply. It takes ownership of values.
 func Array(values ...Value) Value { return aggregate(KindArray, values) }
 
-// Map is a map that owns values: key, value, key, value … in the order to send.
+// Map returns a map reply of alternating keys and values, in order. It takes ownership of pairs.
 func Map(pairs ...Value) Value { return aggregate(KindMap, pairs) }
 
-// Set is a set that owns values.
+// Set returns a set reply. It takes ownership of values.
 func Set(values ...Value) Value { return aggregate(KindSet, values) }
 
-// Push is an out-of-band message that owns values.
+// Push returns an out-of-band message. It takes ownership of values.
 func Push(values ...Value) Value { return aggregate(KindPush, values) }
 
-// Double is a floating-point reply.
+// Double returns a floating-point reply.
 func Double(f float64) Value { return Value{kind: KindDouble, num: int64(math.Float64bits(f))} }
 
-// Decimal is a floating-point reply that is sent as it is written in text, which it aliases.
+// Decimal returns a floating-point reply that is already formatted. It aliases text.
 func Decimal(text []byte) Value { return Value{kind: KindDecimal, str: text} }
 
-// Bool is a boolean reply.
+// Bool returns a boolean reply.
 func Bool(b bool) Value {
 	v := Value{kind: KindBool}
 	if b {
@@ -182,18 +183,18 @@ func Bool(b bool) Value {
 	return v
 }
 
-// Verbatim is a text that RESP3 clients may show as it is.
+// Verbatim returns a plain-text string that RESP3 clients may display without escaping.
 func Verbatim(text string) Value { return Value{kind: KindVerbatim, str: []byte(text)} }
 
-// BigNumber is a number of any length. digits must not contain CR or LF.
+// BigNumber returns an arbitrary-precision integer. digits must not contain CR or LF.
 func BigNumber(digits string) Value { return Value{kind: KindBigNumber, str: []byte(digits)} }
 
-// Formatted is Verbatim for a text in another format. Of the format's name three bytes are sent.
+// Formatted is like Verbatim but takes a format name, which is padded or truncated to three bytes.
 func Formatted(format, text string) Value {
 	return Value{kind: KindFormatted, str: []byte((format + "   ")[:formatBytes-1] + ":" + text)}
 }
 
-// formatBytes is the length of a format's name with its colon.
+// formatBytes is the length of a format name, including the colon.
 const formatBytes = 4
 
 // Kind returns the type of the reply.
@@ -202,7 +203,7 @@ func (v Value) Kind() Kind { return v.kind }
 // IsError reports whether the reply is an error.
 func (v Value) IsError() bool { return v.kind == KindError }
 
-// Int64 returns the number of an integer or boolean reply, and 0 for other kinds.
+// Int64 returns the value of an integer or boolean reply, and 0 for other kinds.
 func (v Value) Int64() int64 {
 	if v.kind != KindInt && v.kind != KindBool {
 		return 0
@@ -210,13 +211,13 @@ func (v Value) Int64() int64 {
 	return v.num
 }
 
-// Float64 returns the number of a double reply.
+// Float64 returns the value of a double reply.
 func (v Value) Float64() float64 { return math.Float64frombits(uint64(v.num)) }
 
-// Bytes returns the bytes of a string or error reply. They alias the value.
+// Bytes returns the contents of a string or error reply. The result aliases v.
 func (v Value) Bytes() []byte { return v.str }
 
-// Len is the number of elements of an aggregate reply.
+// Len returns the number of elements in an aggregate reply.
 func (v Value) Len() int {
 	if v.many == nil {
 		return 0
@@ -224,7 +225,7 @@ func (v Value) Len() int {
 	return v.many.n
 }
 
-// All are the elements of an aggregate reply: see Elems. Use it if the reply may be long.
+// All iterates over the elements of an aggregate reply. Prefer it to Elems for long replies.
 func (v Value) All() iter.Seq[Value] {
 	if v.many != nil && v.many.made != nil {
 		return v.many.made
@@ -232,8 +233,8 @@ func (v Value) All() iter.Seq[Value] {
 	return slices.Values(v.Elems())
 }
 
-// Elems returns the elements of an aggregate reply. In a map and in pairs, keys and values
-// alternate. They alias the value, unless it was Made.
+// Elems returns the elements of an aggregate reply. In maps and pairs, keys and values alternate.
+// The result aliases v unless v was created by Lazy.
 func (v Value) Elems() []Value {
 	switch {
 	case v.many == nil:
@@ -324,7 +325,7 @@ func (v Value) append3(dst []byte) []byte {
 	}
 }
 
-// AppendHead appends what stands before the elements of an aggregate.
+// AppendHeader appends the header of an aggregate reply.
 func (v Value) AppendHead(dst []byte, proto int) []byte {
 	if proto < 3 {
 		return redcon.AppendArray(dst, v.many.n)
@@ -344,7 +345,8 @@ func (v Value) AppendHead(dst []byte, proto int) []byte {
 	return append(strconv.AppendInt(append(dst, mark), int64(n), 10), '\r', '\n')
 }
 
-// AppendMark appends what stands before element i of an aggregate: each of KindPairs is an array.
+// AppendElemPrefix appends any prefix that element i of an aggregate needs. In RESP3, each pair of
+// a KindPairs reply is a nested array.
 func (v Value) AppendMark(dst []byte, i, proto int) []byte {
 	if v.kind == KindPairs && proto >= 3 && i%2 == 0 {
 		dst = append(dst, "*2\r\n"...)

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/decode"
 )
 
-// Each kind has one form in each protocol version (redis.io/docs/reference/protocol-spec).
+// The expected encodings are from redis.io/docs/reference/protocol-spec.
 func TestAppendEncodesBothProtocols(t *testing.T) {
 	tests := []struct {
 		name         string
@@ -51,7 +51,7 @@ func TestAppendEncodesBothProtocols(t *testing.T) {
 	}
 }
 
-// An error without a code gets ERR, and no error text has line breaks.
+// Err adds the code ERR if there is none, and removes line breaks.
 func TestErrHasCodeAndOneLine(t *testing.T) {
 	tests := []struct {
 		err  error
@@ -69,7 +69,7 @@ func TestErrHasCodeAndOneLine(t *testing.T) {
 	}
 }
 
-// P7: applications log errors. Those that repeat arguments show no tail of a key, and no value.
+// Applications log errors, so errors that quote arguments must not reveal key suffixes or values.
 func TestErrorsShowNoTails(t *testing.T) {
 	const token = "4f1c9a7e5d2b"
 	words := [][]byte{[]byte("GTE"), []byte("session:" + token), []byte(token), []byte("EX"), []byte("short:12")}
@@ -86,14 +86,14 @@ func TestErrorsShowNoTails(t *testing.T) {
 		}
 	}
 	if got := resp.UnknownSubcommand("client", []byte("MAINT_NOTIFICATIONS")); !strings.Contains(got.Error(), "'MAINT_NOTIFICATIONS'") {
-		t.Errorf("the name of a subcommand is cut off: %s", got)
+		t.Errorf("subcommand name was truncated: %s", got)
 	}
 	if string(words[1]) != "session:"+token {
-		t.Errorf("the argument became %s", words[1])
+		t.Errorf("argument was modified to %s", words[1])
 	}
 }
 
-// Doubles look as in Redis 7.2.
+// Doubles are formatted as in Redis 7.2.
 func TestDoublesLookAsInRedis(t *testing.T) {
 	tests := []struct {
 		f    float64
@@ -131,12 +131,12 @@ func TestDoublesLookAsInRedis(t *testing.T) {
 	}
 	for _, tt := range tests {
 		if got := string(resp.Double(tt.f).Append(nil, 3)); got != ","+tt.want+"\r\n" {
-			t.Errorf("%g is written %q, want %s", tt.f, got, tt.want)
+			t.Errorf("%g is formatted as %q, want %s", tt.f, got, tt.want)
 		}
 	}
 }
 
-// Every double reads back as the same one.
+// Every double survives an encode and decode round trip.
 func FuzzDoubleReadsBack(f *testing.F) {
 	for _, seed := range []float64{0, -1.5, 1e300, 5e-324, 1 << 62, math.Inf(-1)} {
 		f.Add(seed)
@@ -148,12 +148,12 @@ func FuzzDoubleReadsBack(f *testing.F) {
 			t.Fatalf("%q: %d bytes, %v", text, n, err)
 		}
 		if got := v.Float64(); got != want && !(math.IsNaN(got) && math.IsNaN(want)) {
-			t.Errorf("%q reads back as %g, want %g", text, got, want)
+			t.Errorf("%q decodes to %g, want %g", text, got, want)
 		}
 	})
 }
 
-// Malformed replies and incomplete ones give different errors.
+// Malformed and incomplete replies return different errors.
 func TestDecodeRefuses(t *testing.T) {
 	tests := []struct {
 		text string
@@ -190,8 +190,8 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-// A decoded reply that is encoded again decodes to the same one. The decoder never panics, and
-// reads no more bytes than it reports.
+// A decoded reply survives another encode and decode round trip. The decoder never panics and reads
+// no more bytes than it reports.
 func FuzzDecodeRoundTrip(f *testing.F) {
 	for _, seed := range []string{
 		"+OK\r\n", "-ERR x\r\n", ":-1\r\n", "$-1\r\n", "$3\r\na\r\n\r\n", "*-1\r\n", "_\r\n", "#t\r\n", ",1.5\r\n", ",nan\r\n",
@@ -205,7 +205,7 @@ func FuzzDecodeRoundTrip(f *testing.F) {
 			return
 		}
 		if _, again, err := decode.Reply(text[:n:n]); err != nil || again != n {
-			t.Fatalf("%q needs more than the %d bytes it took: %d, %v", text, n, again, err)
+			t.Fatalf("%q needs more than the %d bytes it consumed: %d, %v", text, n, again, err)
 		}
 		for _, proto := range []int{2, 3} {
 			first := v.Append(nil, proto)

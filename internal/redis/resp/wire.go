@@ -7,8 +7,8 @@ import (
 	"math/bits"
 )
 
-// Nodes forward replies to each other in the wire form. Unlike RESP2 it preserves the kind, so that
-// the client's node can encode the reply in the client's protocol version:
+// Nodes forward replies to each other in the wire format below. Unlike RESP2 it preserves the kind,
+// so the client's node can encode the reply in the client's protocol version:
 //
 //	kind                         None Null NullArray
 //	kind zigzag-varint           Int Bool
@@ -16,14 +16,14 @@ import (
 //	kind length bytes            Simple Error Bulk Verbatim Decimal BigNumber Formatted
 //	kind count elements          Array Map Set Pairs Push
 
-// AppendWire appends the wire form.
+// AppendWire appends v in the wire format.
 func (v Value) AppendWire(dst []byte) []byte {
 	dst = append(dst, byte(v.kind))
 	switch v.kind {
 	case KindInt, KindBool:
 		return binary.AppendVarint(dst, v.num)
 	case KindDouble:
-		return binary.BigEndian.AppendUint64(dst, uint64(v.num)) // its bits
+		return binary.BigEndian.AppendUint64(dst, uint64(v.num)) // IEEE 754 bits
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
 		return append(binary.AppendUvarint(dst, uint64(len(v.str))), v.str...)
 	case KindArray, KindMap, KindSet, KindPairs, KindPush:
@@ -31,12 +31,12 @@ func (v Value) AppendWire(dst []byte) []byte {
 		for e := range v.All() {
 			dst = e.AppendWire(dst)
 		}
-	default: // the kind is all
+	default: // no payload
 	}
 	return dst
 }
 
-// WireSize is the size of the wire form in bytes.
+// WireSize returns the size of v in the wire format, in bytes.
 func (v Value) WireSize() int {
 	switch v.kind {
 	case KindInt, KindBool:
@@ -58,15 +58,15 @@ func (v Value) WireSize() int {
 
 func uvarintSize(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
 
-// ErrMalformed says that the bytes are not a reply.
+// ErrMalformed means that the input is not a valid reply.
 var ErrMalformed = errors.New("resp: malformed reply")
 
-// MaxDepth is how deep aggregates may be nested in the wire form. Commands use a few levels only, but
-// scripts may return more.
+// MaxDepth is the maximum nesting depth of aggregates in the wire format. Commands use only a few
+// levels, but scripts may return more.
 const MaxDepth = 128
 
-// ParseWire reads the wire form at the beginning of b and returns how many bytes it took. Strings
-// of the value alias b. The error is ErrMalformed. Its memory is bounded by a multiple of len(b).
+// ParseWire decodes the value at the start of b and returns the number of bytes consumed, or
+// ErrMalformed. Strings in the result alias b. Memory use is at most a constant multiple of len(b).
 func ParseWire(b []byte) (v Value, n int, err error) {
 	w := wireReader{b: b}
 	v = w.value(0)
@@ -76,7 +76,7 @@ func ParseWire(b []byte) (v Value, n int, err error) {
 	return v, len(b) - len(w.b), nil
 }
 
-// wireReader takes values from b. After an error bad stays true.
+// wireReader decodes values from b. Once set, bad stays true.
 type wireReader struct {
 	b   []byte
 	bad bool
@@ -104,7 +104,7 @@ func (w *wireReader) value(depth int) Value {
 		if len(w.b) < 8 {
 			return w.fail()
 		}
-		v.num = int64(binary.BigEndian.Uint64(w.b)) // its bits
+		v.num = int64(binary.BigEndian.Uint64(w.b)) // IEEE 754 bits
 		w.b = w.b[8:]
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
 		v.str = w.text()
@@ -129,7 +129,8 @@ func (w *wireReader) varint() int64 {
 	return n
 }
 
-// count reads a length. Each unit takes at least one byte, so it cannot exceed what is left.
+// count reads a length or element count. Each item needs at least one byte, so the count cannot
+// exceed the remaining input.
 func (w *wireReader) count() int {
 	n, size := binary.Uvarint(w.b)
 	if size <= 0 || n > math.MaxInt32 || n > uint64(len(w.b)-size) {
@@ -160,6 +161,6 @@ func (w *wireReader) elements(depth int) []Value {
 	return list
 }
 
-// keptElements is the largest list that is allocated before its elements were read: a value in
-// memory is many times as large as the smallest one in the wire form.
+// maxPrealloc caps the capacity allocated before the elements are read, because a Value is many
+// times larger than its smallest encoding.
 const keptElements = 1024

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// wireValues are values of every kind.
+// wireValues returns values of every kind.
 func wireValues() []resp.Value {
 	return []resp.Value{
 		resp.None, resp.Null, resp.NullArray, resp.OK, resp.Empty,
@@ -27,8 +27,7 @@ func wireValues() []resp.Value {
 	}
 }
 
-// A forwarded value looks the same to clients of both protocol versions, and its size is known
-// beforehand.
+// A forwarded value encodes identically in both protocol versions, and WireSize predicts its size.
 func TestWireKeepsEveryKindApart(t *testing.T) {
 	for _, v := range wireValues() {
 		wire := v.AppendWire([]byte("before"))[len("before"):]
@@ -47,7 +46,6 @@ func TestWireKeepsEveryKindApart(t *testing.T) {
 	}
 }
 
-// Incomplete and invalid values are refused.
 func TestWireRefusesWhatIsNoValue(t *testing.T) {
 	for _, v := range wireValues() {
 		wire := v.AppendWire(nil)
@@ -59,13 +57,13 @@ func TestWireRefusesWhatIsNoValue(t *testing.T) {
 	}
 	deep := bytes.Repeat([]byte{byte(resp.KindArray), 1}, 1000)
 	for name, b := range map[string][]byte{
-		"deep nesting":   append(deep, byte(resp.KindNull)),
-		"unknown kind":   {200},
-		"odd map":        {byte(resp.KindMap), 1, byte(resp.KindNull)},
-		"odd pairs":      {byte(resp.KindPairs), 1, byte(resp.KindNull)},
-		"strange truth":  {byte(resp.KindBool), 8},
-		"huge count":     {byte(resp.KindArray), 0xff, 0xff, 0xff, 0xff, 0x7f},
-		"endless number": bytes.Repeat([]byte{byte(resp.KindInt) | 0x80}, 20),
+		"deep nesting":        append(deep, byte(resp.KindNull)),
+		"unknown kind":        {200},
+		"odd map":             {byte(resp.KindMap), 1, byte(resp.KindNull)},
+		"odd pairs":           {byte(resp.KindPairs), 1, byte(resp.KindNull)},
+		"invalid bool":        {byte(resp.KindBool), 8},
+		"huge count":          {byte(resp.KindArray), 0xff, 0xff, 0xff, 0xff, 0x7f},
+		"unterminated varint": bytes.Repeat([]byte{byte(resp.KindInt) | 0x80}, 20),
 	} {
 		if _, _, err := resp.ParseWire(b); !errors.Is(err, resp.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
@@ -73,8 +71,7 @@ func TestWireRefusesWhatIsNoValue(t *testing.T) {
 	}
 }
 
-// No bytes make the parser panic, and a parsed value is equal after it was written and parsed
-// again.
+// ParseWire never panics, and a parsed value survives another round trip.
 func FuzzParseWire(f *testing.F) {
 	for _, v := range wireValues() {
 		f.Add(v.AppendWire(nil))
@@ -90,7 +87,7 @@ func FuzzParseWire(f *testing.F) {
 		wire := v.AppendWire(nil)
 		again, _, err := resp.ParseWire(wire)
 		if err != nil || !bytes.Equal(again.AppendWire(nil), wire) || v.WireSize() != len(wire) {
-			t.Fatalf("%q is not understood twice the same way: %v", b, err)
+			t.Fatalf("%q does not round-trip: %v", b, err)
 		}
 	})
 }

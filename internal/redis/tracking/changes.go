@@ -6,18 +6,17 @@ import (
 	"strings"
 )
 
-// Change is one changed key. The database does not matter: as in Redis, clients get the names of
-// keys only.
+// Change identifies a modified key. It has no database number because, as in Redis, invalidation
+// messages contain only key names.
 type Change struct {
 	Key string
-	// Origin is the connection that changed the key; 0 if it is none of this table's, or if the
-	// key has expired.
+	// Origin is the connection that modified the key, or 0 if the key expired or the connection is
+	// not on this server.
 	Origin int64
 }
 
-// Changed sends a message to each reader of the keys, and to the connections that have their
-// prefixes broadcast. Call it after the changes were made, in their order, from one goroutine at
-// a time.
+// Changed sends invalidations to the readers of the keys and to broadcast clients with a matching
+// prefix. Call it after the changes are applied, in order, from one goroutine at a time.
 func (t *Table) Changed(changes []Change) {
 	var over overflows
 	t.mu.Lock()
@@ -31,8 +30,8 @@ func (t *Table) Changed(changes []Change) {
 	over.notify()
 }
 
-// Stale sends connection id a message that the keys may have changed. It invalidates a reply that
-// was made before the connection tracked.
+// Stale sends connection id an invalidation for the keys. It is for replies that were computed
+// before the connection enabled tracking.
 func (t *Table) Stale(id int64, keys []string) {
 	var over overflows
 	t.mu.Lock()
@@ -45,7 +44,7 @@ func (t *Table) Stale(id int64, keys []string) {
 	over.notify()
 }
 
-// Flushed sends every tracking connection a message that any key may have changed.
+// Flushed invalidates all keys for every tracking connection.
 func (t *Table) Flushed() {
 	var over overflows
 	t.mu.Lock()
@@ -57,9 +56,9 @@ func (t *Table) Flushed() {
 	over.notify()
 }
 
-// invalidateLocked removes a key from the table and sends a message to its readers. A connection
-// with NoLoop that changed the key itself gets none and stays a reader: its cache holds what it
-// wrote, which the next change makes stale.
+// invalidateLocked removes a key from the table and notifies its readers. A NoLoop connection that
+// made the change is not notified and remains a reader, because it caches the value it wrote and
+// needs to hear about the next change.
 func (t *Table) invalidateLocked(key string, origin int64, over *overflows) {
 	r := t.mu.keys[key]
 	if r == nil {
@@ -86,13 +85,13 @@ func (t *Table) invalidateLocked(key string, origin int64, over *overflows) {
 	}
 }
 
-// broadcastLocked sends one message per prefix with the names of the changed keys, sorted and
-// without repetition. The state machine waits meanwhile, and there may be very many keys and
-// connections: so they share one list, except those with NoLoop that have changed keys themselves.
+// broadcastLocked sends one message per prefix, with the changed keys sorted and deduplicated. It
+// blocks the state machine and may involve many keys and connections, so the connections share one
+// key slice, except for NoLoop connections that made some of the changes.
 func (t *Table) broadcastLocked(changes []Change, over *overflows) {
 	changes = settled(changes)
 	keys, origins := make([]string, len(changes)), map[int64]bool{}
-	type group struct{ from, to int } // of keys
+	type group struct{ from, to int } // range in keys
 	groups := map[string]group{}
 	for i, ch := range changes {
 		keys[i], origins[ch.Origin] = ch.Key, true
@@ -119,8 +118,8 @@ func (t *Table) broadcastLocked(changes []Change, over *overflows) {
 	}
 }
 
-// settled are the changes in the order of their keys, one for each. Origin is 0 if several
-// connections have changed the key.
+// coalesce returns one change per key, sorted by key. Origin is 0 if several connections changed
+// the key.
 func settled(changes []Change) []Change {
 	list := slices.Clone(changes)
 	slices.SortFunc(list, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
@@ -137,7 +136,7 @@ func settled(changes []Change) []Change {
 	return kept
 }
 
-// others are the keys that connection id has not changed alone.
+// changedByOthers returns the keys whose origin is not connection id.
 func others(changes []Change, id int64) (keys []string) {
 	for i := range changes {
 		if changes[i].Origin != id {
@@ -147,8 +146,8 @@ func others(changes []Change, id int64) (keys []string) {
 	return keys
 }
 
-// sendLocked queues a message for c, or for the connection that c redirects its messages to. If
-// that one is gone, c gets a message about it.
+// sendLocked queues a message for c or its redirect target. If the target is gone, c is notified
+// that the redirection is broken.
 func (t *Table) sendLocked(c *tracked, m Message, over *overflows) {
 	to := c.id
 	if c.options.Redirect != 0 {

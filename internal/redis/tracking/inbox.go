@@ -4,20 +4,20 @@ import "github.com/holdfast/holdfast/internal/sys/wake"
 
 // Message is an invalidation message for one connection.
 type Message struct {
-	// Keys have changed. Connections share the slice, so it must not be changed.
+	// Keys lists the invalidated keys. Connections share the slice, so it must not be modified.
 	Keys []string
-	// All says that any key may have changed.
+	// All invalidates every key.
 	All bool
-	// Lost, if not 0, is the connection that this one redirected its messages to. That
-	// connection is gone, and a message was lost.
+	// Lost, if not 0, is the ID of a redirect target that has disconnected, causing a message to be
+	// lost.
 	Lost int64
-	// Redirected says that the message is about reads of another connection.
+	// Redirected is set if the message concerns another connection's reads.
 	Redirected bool
 
-	bytes int64 // memory of Keys
+	bytes int64 // memory used by Keys
 }
 
-// about is the message that keys have changed.
+// newMessage returns an invalidation message for keys.
 func about(keys []string) Message {
 	const perKey = 16
 	m := Message{Keys: keys}
@@ -27,22 +27,22 @@ func about(keys []string) Message {
 	return m
 }
 
-// cost is about the memory of the message in a queue, in bytes.
+// cost estimates the memory that the message uses in a queue, in bytes.
 func (m *Message) cost() int64 {
 	const overhead = 64
 	return overhead + m.bytes
 }
 
-// keptQueue is the largest queue, in messages, whose memory is kept for reuse.
+// maxReusedQueue is the capacity, in messages, of the largest queue that is reused.
 const keptQueue = 1024
 
-// Inbox is the queue of messages of one connection. It is safe for concurrent use;
-// Take is meant for one goroutine at a time.
+// Inbox is a connection's queue of invalidation messages. It is safe for concurrent use, but only
+// one goroutine at a time should call Take.
 type Inbox struct {
 	table    *Table
 	id       int64
 	overflow func()
-	ready    chan struct{} // holds a token while messages may wait; closed with the inbox
+	ready    chan struct{} // signaled when messages may be queued; closed with the inbox
 
 	// Guarded by the table's lock.
 	queue  []Message
@@ -50,9 +50,9 @@ type Inbox struct {
 	closed bool
 }
 
-// Open returns the inbox of connection id. It creates one if there is none; opened reports
-// whether it did. If the queue exceeds the limits the table closes the inbox and calls overflow
-// once. overflow must not block: whatever has changed a key may call it.
+// Open returns the inbox of connection id, creating it if necessary; opened reports whether it was
+// created. If the queue exceeds the limits, the table closes the inbox and calls overflow once.
+// overflow must not block, because any goroutine that changes a key may call it.
 func (t *Table) Open(id int64, overflow func()) (in *Inbox, opened bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -64,7 +64,7 @@ func (t *Table) Open(id int64, overflow func()) (in *Inbox, opened bool) {
 	return in, true
 }
 
-// Forget ends tracking by connection id and closes its inbox. It may be called again.
+// Remove disables tracking for connection id and closes its inbox. It is idempotent.
 func (t *Table) Forget(id int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,12 +74,12 @@ func (t *Table) Forget(id int64) {
 	}
 }
 
-// Ready returns a channel that receives when messages may be waiting: call Take then. It is
+// Ready returns a channel that is signaled when Take may have messages to return. The channel is
 // closed with the inbox.
 func (in *Inbox) Ready() <-chan struct{} { return in.ready }
 
-// Take returns all messages in the queue, in order, and empties it. The caller owns the result
-// until it passes it as spare to another Take, which reuses its memory. spare may be nil.
+// Take removes and returns all queued messages, in order. The caller owns the result until it
+// passes it back as spare, whose memory Take reuses. spare may be nil.
 func (in *Inbox) Take(spare []Message) []Message {
 	clear(spare)
 	if cap(spare) > keptQueue {
@@ -93,8 +93,8 @@ func (in *Inbox) Take(spare []Message) []Message {
 	return waiting
 }
 
-// enqueueLocked queues m, and returns false if the queue has no room. Two messages in a row that
-// any key may have changed are queued as one.
+// enqueueLocked queues m, or returns false if the queue is full. Consecutive invalidate-all
+// messages are merged.
 func (in *Inbox) enqueueLocked(m Message) bool {
 	if n := len(in.queue); n > 0 && m.All && in.queue[n-1].All && in.queue[n-1].Redirected == m.Redirected {
 		return true
@@ -121,10 +121,10 @@ func (in *Inbox) closeLocked() {
 	close(in.ready)
 }
 
-// overflows are inboxes that were closed because of the limits.
+// overflows collects the inboxes that were closed for exceeding the limits.
 type overflows []*Inbox
 
-// add closes an inbox. The caller holds the lock of its table.
+// add closes an inbox and records it. The caller must hold the table's lock.
 func (o *overflows) add(in *Inbox) {
 	in.closeLocked()
 	*o = append(*o, in)

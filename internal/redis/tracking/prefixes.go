@@ -2,12 +2,12 @@ package tracking
 
 import "slices"
 
-// prefixes finds the connections that have a prefix of a key broadcast. The cost of a search grows
-// with the number of different lengths of prefixes, not with the number of prefixes.
+// prefixes indexes broadcast connections by prefix. The cost of a lookup depends on the number of
+// distinct prefix lengths, not on the number of prefixes.
 type prefixes struct {
 	members map[string]map[int64]*tracked
-	lengths []int       // the different lengths, ascending
-	uses    map[int]int // the number of prefixes by length
+	lengths []int       // distinct prefix lengths, ascending
+	uses    map[int]int // number of prefixes of each length
 }
 
 func (p *prefixes) init() {
@@ -45,7 +45,7 @@ func (p *prefixes) leave(prefix string, c *tracked) {
 	}
 }
 
-// of calls fn for each prefix that key begins with.
+// match calls fn for each registered prefix of key.
 func (p *prefixes) of(key string, fn func(prefix string)) {
 	for _, n := range p.lengths {
 		if n > len(key) {

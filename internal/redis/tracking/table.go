@@ -1,15 +1,15 @@
-// Package tracking is the server's part of client-side caching
+// Package tracking implements the server side of client-side caching
 // (redis.io/docs/latest/develop/reference/client-side-caching). It records which connections have
-// read which keys, and queues a message for them when such a key changes. It knows neither
-// commands nor the protocol.
+// read which keys, and queues an invalidation message when such a key changes. It is independent of
+// commands and the protocol.
 //
-// No client keeps a stale value if the caller follows three rules:
-//   - It calls Read before it reads the keys.
-//   - It sends the messages of Take after the replies to all earlier reads.
-//   - It calls Changed after each change.
+// No client retains a stale value as long as the caller:
+//   - calls Read before reading the keys,
+//   - sends the messages from Take after the replies to all earlier reads, and
+//   - calls Changed after each change.
 //
-// If a reply does not contain a change, the key was in the table before that change. So the client
-// gets a message, and gets it after the reply.
+// If a reply does not reflect a change, the key was in the table before that change, so the client
+// receives an invalidation after the reply.
 package tracking
 
 import (
@@ -18,41 +18,41 @@ import (
 	"sync/atomic"
 )
 
-// Limits bound the table and the queues. 0 means no limit, but TableBytes always applies.
+// Limits restricts the size of the table and the queues. 0 means no limit, but MaxTableBytes always
+// applies.
 type Limits struct {
-	Keys       int   // in the table
-	QueueBytes int64 // in the queue of one connection
-	// TotalBytes bounds all queues and prefixes together. Beyond it, a connection that needs more
-	// and has more than Share is closed.
+	Keys       int   // keys in the table
+	QueueBytes int64 // size of each connection's queue
+	// TotalBytes limits all queues and prefixes combined. Once it is reached, any connection that
+	// grows beyond Reserve is closed.
 	TotalBytes int64
 }
 
-// Share is what each connection may always have in its queue and its prefixes, in bytes.
+// Reserve is the memory that each connection may always use for its queue and prefixes, in bytes.
 const Share = 16 << 10
 
-// TableBytes bounds the memory of the table. A bound on the number of keys would not be enough:
-// names may be long, and many connections may have read the same key. The overheads are estimates
-// in bytes.
+// MaxTableBytes limits the memory of the table. Limiting the number of keys is not enough, because
+// names may be long and a key may have many readers. The overheads are estimates in bytes.
 const (
 	TableBytes    = 256 << 20
 	keyOverhead   = 100
 	itemOverhead  = 24
-	trimBatch     = 1024 // keys dropped while the lock is held once
-	manyReaders   = 8    // a key with more readers keeps them in a map
+	trimBatch     = 1024 // keys evicted per lock acquisition
+	manyReaders   = 8    // keys with more readers store them in a map
 	messagesBound = 1 << 20
-	prefixBytes   = 200 // memory of a prefix beside its name
+	prefixBytes   = 200 // memory of a prefix, excluding its name
 )
 
-// Table holds what all connections of one server track. It is safe for concurrent use.
+// Table holds the tracking state of all connections of a server. It is safe for concurrent use.
 type Table struct {
-	watching atomic.Int64 // connections that track
+	watching atomic.Int64 // number of tracking connections
 
 	mu struct {
-		sync.Mutex // guards the fields below, and those of inboxes and tracked connections
+		sync.Mutex // guards the fields below, and those of Inbox and tracked
 		limits     Limits
 		keys       map[string]*readers
-		items      int   // readers of all keys
-		bytes      int64 // memory of keys
+		items      int   // total readers across all keys
+		bytes      int64 // memory used by keys
 		clients    map[int64]*tracked
 		inboxes    map[int64]*Inbox
 		prefixes   prefixes
@@ -60,35 +60,35 @@ type Table struct {
 	}
 }
 
-// readers are the connections that have read a key: a few in a list, many in a map.
+// readers is the set of connections that have read a key: a slice while small, then a map.
 type readers struct {
 	few  []int64
 	many map[int64]struct{}
 }
 
-// tracked is a connection that tracks.
+// tracked is a connection that has tracking enabled.
 type tracked struct {
 	id      int64
 	options Options
-	broken  bool  // messages could not be redirected
-	bytes   int64 // memory of its prefixes
+	broken  bool  // the redirect target is gone
+	bytes   int64 // memory used by its prefixes
 }
 
-// Options say how a connection tracks.
+// Options holds a connection's CLIENT TRACKING options.
 type Options struct {
-	// Redirect is the connection that gets the messages instead of this one, 0 for none.
+	// Redirect is the connection that receives the messages instead, or 0.
 	Redirect int64
-	// Broadcast sends messages about all keys that begin with one of Prefixes, whether the
-	// connection has read them or not.
+	// Broadcast enables invalidations for all keys that start with one of Prefixes, whether or not
+	// the connection has read them.
 	Broadcast bool
-	// NoLoop sends no messages about keys that the connection changed itself.
+	// NoLoop suppresses invalidations for the connection's own writes.
 	NoLoop bool
-	// Prefixes are sorted and do not overlap; nil means all keys. Track adds them to those of
-	// earlier calls.
+	// Prefixes must be sorted and must not overlap; nil means all keys. Track adds them to the
+	// prefixes from earlier calls.
 	Prefixes []string
 }
 
-// New returns a table that tracks nothing.
+// New returns an empty table.
 func New(limits Limits) *Table {
 	t := new(Table)
 	t.mu.limits = limits
@@ -99,8 +99,7 @@ func New(limits Limits) *Table {
 	return t
 }
 
-// SetLimits changes the bounds. Before it returns it drops the keys that exceed them, as if they
-// had changed.
+// SetLimits changes the limits. Before returning, it evicts excess keys and notifies their readers.
 func (t *Table) SetLimits(limits Limits) {
 	t.mu.Lock()
 	t.mu.limits = limits
@@ -114,12 +113,12 @@ func (t *Table) SetLimits(limits Limits) {
 	}
 }
 
-// Watching reports whether any connection tracks. While none does, Changed need not be called. It
-// costs one atomic load.
+// Active reports whether any connection has tracking enabled. If not, the caller may skip Changed.
+// It costs one atomic load.
 func (t *Table) Watching() bool { return t.watching.Load() > 0 }
 
-// Track makes connection id track, or changes how it tracks. The connection must have opened its
-// inbox. Track closes that inbox if the prefixes exceed Limits.TotalBytes.
+// Track enables tracking for connection id or updates its options. The connection's inbox must be
+// open. Track closes the inbox if the prefixes exceed Limits.TotalBytes.
 func (t *Table) Track(id int64, o Options) {
 	var over overflows
 	t.mu.Lock()
@@ -158,7 +157,8 @@ func (t *Table) trackLocked(id int64, o Options, over *overflows) {
 	}
 }
 
-// crowdedLocked reports whether a connection that needs more bytes would exceed Limits.TotalBytes.
+// overTotalLocked reports whether growing in by more bytes would exceed Limits.TotalBytes and
+// Reserve.
 func (t *Table) crowdedLocked(in *Inbox, more int64) bool {
 	own, most := in.bytes+more, t.mu.limits.TotalBytes
 	if c := t.mu.clients[in.id]; c != nil {
@@ -167,8 +167,8 @@ func (t *Table) crowdedLocked(in *Inbox, more int64) bool {
 	return most > 0 && t.mu.total+more > most && own > Share
 }
 
-// Untrack ends what Track began. The keys that the connection has read stay in the table until
-// they change, or until no connection tracks.
+// Untrack disables tracking for connection id. The keys it has read stay in the table until they
+// change or the last connection disables tracking.
 func (t *Table) Untrack(id int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -186,7 +186,7 @@ func (t *Table) untrackLocked(id int64) {
 	t.mu.total -= c.bytes
 	delete(t.mu.clients, id)
 	t.watching.Add(-1)
-	if len(t.mu.clients) == 0 { // Changed need not be called from now on
+	if len(t.mu.clients) == 0 { // callers may now skip Changed
 		t.clearLocked()
 	}
 }
@@ -196,8 +196,8 @@ func (t *Table) clearLocked() {
 	t.mu.items, t.mu.bytes = 0, 0
 }
 
-// Tracking returns how connection id tracks. broken reports that its messages could not be
-// redirected; ok is false if it does not track.
+// Tracking returns the options of connection id. broken reports whether a redirected message was
+// lost, and ok whether tracking is enabled.
 func (t *Table) Tracking(id int64) (o Options, broken, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -237,15 +237,15 @@ func (t *Table) readLocked(id int64, key []byte) {
 	}
 }
 
-// Stats are figures of a table.
+// Stats holds table statistics.
 type Stats struct {
-	Clients  int // connections that track
-	Keys     int // in the table
-	Items    int // readers of all keys
-	Prefixes int // that are broadcast
+	Clients  int // tracking connections
+	Keys     int // keys in the table
+	Items    int // total readers across all keys
+	Prefixes int // broadcast prefixes
 }
 
-// Stats returns the present figures.
+// Stats returns the current statistics.
 func (t *Table) Stats() Stats {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -254,8 +254,8 @@ func (t *Table) Stats() Stats {
 	}
 }
 
-// trimLocked drops at most n random keys while the table is too large, and reports whether it
-// still is. Their readers get a message as if the keys had changed.
+// trimLocked evicts up to n random keys while the table is over its limits, and reports whether it
+// still is. Readers of evicted keys receive an invalidation.
 func (t *Table) trimLocked(n int, over *overflows) (more bool) {
 	for ; t.tooMuchLocked(); n-- {
 		if n <= 0 {
@@ -274,7 +274,7 @@ func (t *Table) tooMuchLocked() bool {
 	return l.Keys > 0 && len(t.mu.keys) > l.Keys || t.mu.bytes > TableBytes
 }
 
-// add makes id a reader and reports whether it was none before.
+// add inserts id and reports whether it was absent.
 func (r *readers) add(id int64) bool {
 	switch {
 	case r.has(id):
@@ -303,7 +303,7 @@ func (r *readers) has(id int64) bool {
 
 func (r *readers) len() int { return len(r.few) + len(r.many) }
 
-// each calls fn for every reader until it returns false.
+// each calls fn for every reader until fn returns false.
 func (r *readers) each(fn func(id int64) bool) {
 	for _, id := range r.few {
 		if !fn(id) {

@@ -11,12 +11,12 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/tracking"
 )
 
-// bench is a table with the inboxes of some connections.
+// fixture is a table together with the inboxes of its connections.
 type bench struct {
 	*tracking.Table
 	t      *testing.T
 	boxes  map[int64]*tracking.Inbox
-	closed map[int64]int // how often overflow was called
+	closed map[int64]int // number of overflow calls per connection
 }
 
 func newBench(t *testing.T, limits tracking.Limits) *bench {
@@ -24,13 +24,12 @@ func newBench(t *testing.T, limits tracking.Limits) *bench {
 	return &bench{Table: tracking.New(limits), t: t, boxes: map[int64]*tracking.Inbox{}, closed: map[int64]int{}}
 }
 
-// open opens inboxes for connections.
 func (b *bench) open(ids ...int64) {
 	b.t.Helper()
 	for _, id := range ids {
 		in, opened := b.Open(id, func() { b.closed[id]++ })
 		if !opened {
-			b.t.Fatalf("connection %d has an inbox already", id)
+			b.t.Fatalf("connection %d already has an inbox", id)
 		}
 		b.boxes[id] = in
 	}
@@ -62,8 +61,8 @@ func (b *bench) change(origin int64, keys ...string) {
 	b.Changed(changes)
 }
 
-// received returns the messages for connection id since the last call: keys joined by +, * for all
-// keys, !id for a lost redirection, with a > before redirected ones.
+// received formats the messages for connection id since the last call: keys joined by +, * for all
+// keys, and !id for a broken redirection. Redirected messages are prefixed with >.
 func (b *bench) received(id int64) string {
 	var words []string
 	for _, m := range b.boxes[id].Take(nil) {
@@ -96,7 +95,7 @@ func (b *bench) wantStats(want tracking.Stats) {
 	}
 }
 
-// Each reader of a key gets one message about its next change, and nobody else does.
+// Only the readers of a key are notified, and only of its next change.
 func TestReadersGetOneMessage(t *testing.T) {
 	b := newBench(t, tracking.Limits{})
 	b.track(1, tracking.Options{})
@@ -104,7 +103,7 @@ func TestReadersGetOneMessage(t *testing.T) {
 	b.track(3, tracking.Options{})
 	b.read(1, "a", "b", "a")
 	b.read(2, "a")
-	b.read(9, "a") // tracks nothing
+	b.read(9, "a") // tracking is not enabled
 	b.wantStats(tracking.Stats{Clients: 3, Keys: 2, Items: 3})
 	b.change(0, "a", "c", "a")
 	b.want(1, "a")
@@ -115,7 +114,6 @@ func TestReadersGetOneMessage(t *testing.T) {
 	b.wantStats(tracking.Stats{Clients: 3})
 }
 
-// The readers of a key may be many.
 func TestManyReadersOfAKey(t *testing.T) {
 	const many = 100
 	b := newBench(t, tracking.Limits{})
@@ -132,8 +130,8 @@ func TestManyReadersOfAKey(t *testing.T) {
 	b.wantStats(tracking.Stats{Clients: many})
 }
 
-// With NoLoop a connection gets no message about its own change, but gets one about the next change
-// by another connection: its cache has what it wrote.
+// A NoLoop connection is not notified of its own change. It caches the value it wrote, so it is
+// notified of the next change by another connection.
 func TestNoLoopLeavesOutOwnChangesOnly(t *testing.T) {
 	b := newBench(t, tracking.Limits{})
 	b.track(1, tracking.Options{NoLoop: true})
@@ -149,8 +147,8 @@ func TestNoLoopLeavesOutOwnChangesOnly(t *testing.T) {
 	b.wantStats(tracking.Stats{Clients: 2})
 }
 
-// P7: a command can change 250,000 keys, and writes wait until all connections have the message. So those that
-// get the same names share one list. Only who has changed keys itself gets another one.
+// A command can change 250,000 keys, and writes wait until all messages are queued, so connections
+// that receive the same keys share one slice. Only a connection that made changes gets its own.
 func TestConnectionsShareTheNamesOfManyKeys(t *testing.T) {
 	b := newBench(t, tracking.Limits{})
 	for id := range int64(3) {
@@ -159,15 +157,15 @@ func TestConnectionsShareTheNamesOfManyKeys(t *testing.T) {
 	b.Changed([]tracking.Change{{Key: "c"}, {Key: "b", Origin: 3}, {Key: "a", Origin: 9}, {Key: "c", Origin: 3}})
 	first, second := b.boxes[1].Take(nil)[0].Keys, b.boxes[2].Take(nil)[0].Keys
 	if len(first) != 3 || &first[0] != &second[0] {
-		t.Errorf("%v and %v are two lists, or not of 3 keys", first, second)
+		t.Errorf("got %v and %v, want one shared slice of 3 keys", first, second)
 	}
 	if got := b.received(3); got != "a+c" {
-		t.Errorf("who has changed b gets %q, want a+c", got)
+		t.Errorf("the connection that changed b got %q, want a+c", got)
 	}
 }
 
-// With Broadcast a connection gets one message for each prefix with all changed keys, whether it
-// has read them or not. NoLoop leaves out its own changes.
+// A broadcast connection receives one message per prefix with all changed keys, whether or not it
+// has read them. NoLoop omits its own changes.
 func TestPrefixesAreBroadcast(t *testing.T) {
 	b := newBench(t, tracking.Limits{})
 	b.track(1, tracking.Options{Broadcast: true, Prefixes: []string{"a:", "b:"}})
@@ -193,8 +191,7 @@ func TestPrefixesAreBroadcast(t *testing.T) {
 	b.want(1, "")
 }
 
-// For any keys and prefixes, the search by lengths finds the same prefixes as a comparison with
-// all.
+// The lookup by prefix length finds the same prefixes as a linear scan.
 func TestPrefixesAgreeWithComparingAll(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	word := func() string {
@@ -229,14 +226,14 @@ func TestPrefixesAgreeWithComparingAll(t *testing.T) {
 				}
 			}
 			if want := strings.TrimSuffix(strings.Repeat(key+" ", n), " "); b.received(id) != want {
-				t.Fatalf("connection %d with %v, key %q: no message %d times", id, slices.Collect(maps.Keys(model[id])), key, n)
+				t.Fatalf("connection %d with %v, key %q: want %d messages", id, slices.Collect(maps.Keys(model[id])), key, n)
 			}
 		}
 	}
 }
 
-// Messages go to the connection to which they are redirected. When that is gone, the tracking
-// connection gets a message about it, and another one after it has called Track again.
+// Messages go to the redirect target. If the target is gone, the tracking connection is notified,
+// and calling Track again clears the broken state.
 func TestRedirection(t *testing.T) {
 	b := newBench(t, tracking.Limits{})
 	b.open(2)
@@ -252,11 +249,11 @@ func TestRedirection(t *testing.T) {
 	b.change(0, "b")
 	b.want(1, "!2")
 	if _, broken, ok := b.Tracking(1); !broken || !ok {
-		t.Error("not broken")
+		t.Error("redirection is not marked as broken")
 	}
 	if _, open := <-b.boxes[2].Ready(); open {
 		if _, open = <-b.boxes[2].Ready(); open {
-			t.Error("a forgotten inbox is open")
+			t.Error("inbox of a removed connection is still open")
 		}
 	}
 	b.track(1, tracking.Options{})
@@ -265,8 +262,8 @@ func TestRedirection(t *testing.T) {
 	}
 }
 
-// After a flush every connection gets one message, and the table is empty. A second flush adds no
-// message while the first one is in the queue.
+// A flush sends every connection one message and empties the table. A second flush adds no message
+// while the first is still queued.
 func TestFlushNotifiesEverybody(t *testing.T) {
 	b := newBench(t, tracking.Limits{})
 	b.open(4)
@@ -284,7 +281,7 @@ func TestFlushNotifiesEverybody(t *testing.T) {
 	b.want(1, "*")
 }
 
-// The number of keys stays within the limit. Readers of a dropped key get a message.
+// The number of keys stays within the limit, and readers of an evicted key are notified.
 func TestTooManyKeysAreDropped(t *testing.T) {
 	const most = 50
 	b := newBench(t, tracking.Limits{Keys: most})
@@ -316,8 +313,7 @@ func TestTooManyKeysAreDropped(t *testing.T) {
 	}
 }
 
-// The memory of the table is bounded without a limit on keys, even with long names and many
-// readers.
+// The table's memory is bounded even with no key limit, long names and many readers.
 func TestTheTableIsBoundedInBytes(t *testing.T) {
 	b := newBench(t, tracking.Limits{})
 	b.track(1, tracking.Options{})
@@ -330,7 +326,7 @@ func TestTheTableIsBoundedInBytes(t *testing.T) {
 	}
 }
 
-// The inbox of a connection that does not take its messages is closed once, and gets no more.
+// An inbox that is never drained is closed once and receives no further messages.
 func TestSlowConnectionsAreCutOff(t *testing.T) {
 	b := newBench(t, tracking.Limits{QueueBytes: 1000})
 	b.track(1, tracking.Options{Broadcast: true})
@@ -340,7 +336,7 @@ func TestSlowConnectionsAreCutOff(t *testing.T) {
 		b.received(2)
 	}
 	if b.closed[1] != 1 || b.closed[2] != 0 {
-		t.Errorf("cut off %v", b.closed)
+		t.Errorf("overflow calls: %v", b.closed)
 	}
 	b.want(1, "")
 	b.Forget(1)
@@ -348,8 +344,8 @@ func TestSlowConnectionsAreCutOff(t *testing.T) {
 	b.wantStats(tracking.Stats{Clients: 1, Prefixes: 1})
 }
 
-// P7: the memory of all queues and prefixes together is bounded. Beyond the bound only inboxes with
-// more than their Share are closed.
+// The combined memory of all queues and prefixes is limited. At the limit, only inboxes that exceed
+// their Reserve are closed.
 func TestAllQueuesTogetherAreBounded(t *testing.T) {
 	const many, total = 50, 200 << 10
 	b := newBench(t, tracking.Limits{QueueBytes: 64 << 10, TotalBytes: total})
@@ -369,11 +365,11 @@ func TestAllQueuesTogetherAreBounded(t *testing.T) {
 		}
 	}
 	if most := total + many*tracking.Share; kept > most {
-		t.Errorf("%d bytes wait, want at most %d", kept, most)
+		t.Errorf("%d bytes queued, want at most %d", kept, most)
 	}
 	b.want(many+1, "k")
 	if b.closed[many+1] != 0 || len(b.closed) == 0 {
-		t.Errorf("cut off %v", b.closed)
+		t.Errorf("overflow calls: %v", b.closed)
 	}
 	for id := int64(1); id <= many; id++ {
 		b.Forget(id)
@@ -387,22 +383,22 @@ func TestAllQueuesTogetherAreBounded(t *testing.T) {
 		b.track(id, tracking.Options{Broadcast: true, Prefixes: prefixes})
 	}
 	if b.closed[100] != 0 || b.closed[104] != 1 {
-		t.Errorf("cut off because of prefixes: %v", b.closed)
+		t.Errorf("overflow calls caused by prefixes: %v", b.closed)
 	}
 	for id := int64(100); id < 105; id++ {
 		b.Forget(id)
 	}
 	b.track(200, tracking.Options{Broadcast: true, Prefixes: prefixes})
 	if b.closed[200] != 0 {
-		t.Error("the memory of dropped keys is still counted")
+		t.Error("memory of removed connections is still counted")
 	}
 }
 
-// When no connection tracks any more, the table is empty and Watching is false.
+// Once the last connection disables tracking, the table is empty and inactive.
 func TestTheLastOneLeavesNothingBehind(t *testing.T) {
 	b := newBench(t, tracking.Limits{})
 	if b.Watching() {
-		t.Error("somebody watches an empty table")
+		t.Error("empty table is active")
 	}
 	b.track(1, tracking.Options{})
 	b.track(1, tracking.Options{NoLoop: true})
@@ -410,19 +406,19 @@ func TestTheLastOneLeavesNothingBehind(t *testing.T) {
 	b.read(1, "k")
 	b.Untrack(1)
 	if !b.Watching() {
-		t.Error("nobody watches though one tracks")
+		t.Error("table is inactive although a connection is tracking")
 	}
 	b.Forget(2)
 	if b.Watching() {
-		t.Error("somebody watches")
+		t.Error("table is still active")
 	}
 	b.wantStats(tracking.Stats{})
 	if _, _, ok := b.Tracking(1); ok {
-		t.Error("connection 1 tracks")
+		t.Error("connection 1 is still tracking")
 	}
 }
 
-// Stale sends a message to one connection only, whether the key is in the table or not.
+// Stale notifies only the given connection, whether or not the key is in the table.
 func TestStaleNotifiesOne(t *testing.T) {
 	b := newBench(t, tracking.Limits{})
 	b.track(1, tracking.Options{})
@@ -433,7 +429,7 @@ func TestStaleNotifiesOne(t *testing.T) {
 	b.want(2, "")
 }
 
-// After any mixture of reads and changes, a cache that obeys the messages has no stale value.
+// After any sequence of reads and changes, a cache that honors invalidations holds no stale value.
 func TestCachesAgreeWithTheTruth(t *testing.T) {
 	for seed := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
@@ -468,7 +464,7 @@ func TestCachesAgreeWithTheTruth(t *testing.T) {
 				forget(b, id, cache)
 				for k, v := range cache {
 					if v != truth[k] {
-						t.Fatalf("seed %d, step %d: connection %d keeps an old %s", seed, step, id, k)
+						t.Fatalf("seed %d, step %d: connection %d has a stale value for %s", seed, step, id, k)
 					}
 				}
 			}
