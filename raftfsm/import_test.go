@@ -204,7 +204,7 @@ func TestImportCannotCreateUsers(t *testing.T) {
 	r := newImportRig(t)
 	r.submit(r.request("", bytes.Fields([]byte(strings.Join(command.ShareUsers(command.UsersAddMissing, nil), " ")))))
 	got := outcomes(r.submit(r.step(1, "acl setuser eve on nopass +@all ~*")))
-	if !strings.Contains(got[0], "no counterpart") || r.store.Users().Find("eve") != nil {
+	if !strings.Contains(got[0], "which is not supported") || r.store.Users().Find("eve") != nil {
 		t.Errorf("got %q", got)
 	}
 }
@@ -214,7 +214,7 @@ func TestImportCannotCreateUsers(t *testing.T) {
 func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 	r := newImportRig(t)
 	got := outcomes(r.submit(r.step(1, "set k v", "next")))
-	if !strings.Contains(got[0], "next, which has no counterpart") || r.value("k") != null {
+	if !strings.Contains(got[0], "next, which is not supported") || r.value("k") != null {
 		t.Errorf("got %q, and k is %s", got, r.value("k"))
 	}
 }

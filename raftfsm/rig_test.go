@@ -254,8 +254,8 @@ func wantOutcomes(tb testing.TB, b *command.Batch, want ...string) {
 
 const (
 	rejected = "rejected -READONLY You can't write against a read only replica.\r\n"
-	doubt    = "doubt -INDOUBT leadership was lost on the way; the command may or may not have been executed\r\n"
-	late     = "doubt -INDOUBT no majority has confirmed the command in time; it may or may not have been executed\r\n"
+	doubt    = "doubt -INDOUBT leadership was lost during replication; the command may or may not have been executed\r\n"
+	late     = "doubt -INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed\r\n"
 	ok       = "+OK\r\n"
 	null     = "$-1\r\n"
 )

@@ -274,7 +274,7 @@ func TestSaves(t *testing.T) {
 	r.node.mu.Lock()
 	r.node.mu.saveErr = errors.New("disk full")
 	r.node.mu.Unlock()
-	eventually(t, "SAVE fails", func() bool { return p.do("SAVE") == "!ERR the snapshot failed, see the log of the node" })
+	eventually(t, "SAVE fails", func() bool { return p.do("SAVE") == "!ERR snapshot failed; check the node's log for details" })
 }
 
 // TIME returns cluster time, DEBUG must be enabled, and Redis Cluster commands are rejected.

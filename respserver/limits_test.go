@@ -364,7 +364,7 @@ func TestRequestLimits(t *testing.T) {
 // P7: Client and library names are stored per connection, so their length is limited.
 func TestClientLabelLengthIsLimited(t *testing.T) {
 	p := start(t).dial(t)
-	const tooLong = "!ERR a client can say no more than 1024 bytes about itself"
+	const tooLong = "!ERR client name or library attribute exceeds 1024 bytes"
 	limit := strings.Repeat("x", 1024)
 	for _, command := range []string{"CLIENT SETNAME ", "CLIENT SETINFO LIB-NAME ", "CLIENT SETINFO LIB-VER "} {
 		p.want(command+limit, "OK")

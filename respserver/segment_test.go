@@ -17,9 +17,9 @@ import (
 
 const (
 	readOnly       = "!READONLY You can't write against a read only replica."
-	inDoubtTimeout = "!INDOUBT no majority has confirmed the command in time; it may or may not have been executed"
-	inDoubt        = "!INDOUBT leadership was lost on the way; the command may or may not have been executed"
-	masterDown     = "!MASTERDOWN No majority of the nodes has confirmed this read. It was not answered and can be repeated."
+	inDoubtTimeout = "!INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed"
+	inDoubt        = "!INDOUBT leadership was lost during replication; the command may or may not have been executed"
+	masterDown     = "!MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry."
 	loading        = "!LOADING Redis is loading the dataset in memory"
 )
 
@@ -122,7 +122,7 @@ func TestReplicaReadsLocallyAndRejectsWrites(t *testing.T) {
 // A master that is low on disk space rejects writes before they reach the log, including an EXEC of
 // writes queued earlier. It keeps serving reads, and accepts writes again once there is space.
 func TestWritesAreRejectedWithoutDiskSpace(t *testing.T) {
-	const misconf = "!MISCONF Too little disk space is left for the log. Commands that may modify the data set are refused until there is more. See the log of the nodes."
+	const misconf = "!MISCONF Not enough disk space for the Raft log. Commands that may modify the data set are disabled until space is freed. Check the node logs for details."
 	r := start(t)
 	p, q := r.dial(t), r.dial(t)
 	p.want("SET a 1", "OK")

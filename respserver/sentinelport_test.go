@@ -161,7 +161,7 @@ func TestACLShowsTheOnlyUser(t *testing.T) {
 		t.Fatalf("ACL LIST: %s", list)
 	}
 	p.want("ACL GETUSER default", "[flags [on] passwords ["+found[1]+"] commands +@all keys ~* channels &* selectors []]")
-	p.want("ACL SETUSER default on", "!ERR the users of this port are in the configuration: change sentinel-acl-user and sentinel-requirepass")
+	p.want("ACL SETUSER default on", "!ERR Sentinel port users are defined in the configuration; change sentinel-acl-user or sentinel-requirepass instead")
 	p.want("ACL DELUSER someone", ":0")
 	for line, digits := range map[string]int{"ACL GENPASS": 64, "ACL GENPASS 5": 2, "ACL GENPASS 4096": 1024, "ACL GENPASS 9": 3} {
 		if got := p.do(line); len(got) != digits || got == p.do(line) && digits > 8 {

@@ -79,7 +79,7 @@ func text(v resp.Value) string {
 // Invalid arguments produce the same errors, in the same order, as in redis-sentinel 7.0.15 (or 7.2
 // where that accepts more). Unsupported changes are rejected only after validation.
 func TestArgumentErrorsMatchSentinel(t *testing.T) {
-	const fixed = "-ERR a node watches its own cluster only; the directive master-name holds the names of its master"
+	const fixed = "-ERR a node monitors only its own cluster; use the master-name directive to set the master names"
 	const config = "-ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET <param> <value> [<param> <value> ...] are supported."
 	const denied = "-ERR Reconfiguration of scripts path is denied for security reasons. Check the deny-scripts-reconfig configuration directive in your Sentinel configuration"
 	for line, want := range map[string]string{
@@ -114,13 +114,13 @@ func TestArgumentErrorsMatchSentinel(t *testing.T) {
 		"CONFIG SET announce-port 1 announce-ip":     "-ERR Missing argument 'announce-ip' value",
 		"CONFIG SET resolve-hostnames maybe":         "-ERR Invalid value 'maybe' to SENTINEL CONFIG SET 'resolve-hostnames'",
 		"CONFIG SET loglevel loud":                   "-ERR Invalid value 'loud' to SENTINEL CONFIG SET 'loglevel'",
-		"CONFIG SET sentinel-pass x":                 "-ERR sentinel-user and sentinel-pass are not used here: nodes prove cluster-secret to each other",
+		"CONFIG SET sentinel-pass x":                 "-ERR sentinel-user and sentinel-pass are not supported; nodes authenticate to each other with cluster-secret",
 		"DEBUG foo":                                  "-ERR Unknown option or number of arguments for SENTINEL DEBUG 'foo'",
 		"DEBUG ping-period":                          "-ERR Unknown option or number of arguments for SENTINEL DEBUG 'ping-period'",
 		"DEBUG ping-period -1":                       "-ERR Invalid argument '-1' for SENTINEL DEBUG 'ping-period'",
-		"DEBUG PING-PERIOD 900":                      "-ERR the times of the cluster cannot be changed here; they follow from the directive election-timeout",
+		"DEBUG PING-PERIOD 900":                      "-ERR timeouts cannot be changed with this command; they are derived from the election-timeout directive",
 		"SIMULATE-FAILURE foo":                       "-ERR Unknown failure simulation specified",
-		"SIMULATE-FAILURE crash-after-election":      "-ERR failures are not simulated: no node is crashed on request",
+		"SIMULATE-FAILURE crash-after-election":      "-ERR failure simulation is not supported",
 		"SIMULATE-FAILURE HELP":                      "['crash-after-election' 'crash-after-promotion']",
 		"IS-MASTER-DOWN-BY-ADDR 127.0.0.1 x 0 *":     "-ERR value is not an integer or out of range",
 		"IS-MASTER-DOWN-BY-ADDR 127.0.0.1 1 x *":     "-ERR value is not an integer or out of range",

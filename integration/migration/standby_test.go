@@ -93,7 +93,7 @@ func TestStandbyTakesOver(t *testing.T) {
 
 	mustRunStandby(t, other, "start", "--from", first.Nodes[0].Addr())
 	waitStandbyPhase(t, other, "following")
-	if _, err := harness.DialMaster(t, second).Do("SET", "k", "v"); err == nil || !strings.Contains(err.Error(), "is the standby of the one at") {
+	if _, err := harness.DialMaster(t, second).Do("SET", "k", "v"); err == nil || !strings.Contains(err.Error(), "is a standby of the cluster at") {
 		t.Errorf("write to the standby: %v", err)
 	}
 	waitStatus(t, first.Nodes[0], "The standby at 127.0.0.1 is ")
@@ -113,7 +113,7 @@ func TestStandbyTakesOver(t *testing.T) {
 		out, err = runStandby(t, other, "promote", "--accept-loss", "0")
 		return testkit.Check(err == nil, "%s", out)
 	})
-	if _, err := harness.DialMaster(t, first).Do("INCR", "counter"); err == nil || !strings.Contains(err.Error(), "the sessions are now in the cluster at "+other.Addr()) {
+	if _, err := harness.DialMaster(t, first).Do("INCR", "counter"); err == nil || !strings.Contains(err.Error(), "this cluster is fenced; writes have moved to the cluster at "+other.Addr()) {
 		t.Errorf("write to the old primary: %v", err)
 	}
 	if got := harness.DialMaster(t, second).MustDo(t, "MGET", "kept", "gone").String(); got != `*[$"v" $null]` {

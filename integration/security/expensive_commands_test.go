@@ -38,7 +38,7 @@ func TestExpensiveCommandsDoNotStallClients(t *testing.T) {
 		if len(all) != 302 {
 			t.Fatalf("EXEC = %.80s", exec)
 		}
-		if len(all[1].Elems) < 50_000 || !strings.Contains(all[300].String(), "too much work") || all[301].String() != "+OK" {
+		if len(all[1].Elems) < 50_000 || !strings.Contains(all[300].String(), "exceeds the work limit") || all[301].String() != "+OK" {
 			t.Fatalf("last replies of EXEC = %.60s and %.60s", all[300], all[301])
 		}
 

@@ -220,7 +220,7 @@ func TestUsersAreBounded(t *testing.T) {
 		"patterns": many("~%d", 5000), "passwords": many(">%d", 300), "selectors": many("(~%d)", 70), "first arguments": many("+select|%d", 5000),
 		"bytes": {"~" + strings.Repeat("x", 300_000)},
 	} {
-		if _, err := acl.New("u").With(rules...); err == nil || !strings.HasPrefix(err.Error(), "a user cannot") && !strings.HasPrefix(err.Error(), "the rules") {
+		if _, err := acl.New("u").With(rules...); err == nil || !strings.HasPrefix(err.Error(), "a user cannot") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -265,9 +265,9 @@ func TestFilesOfUsersAreReadAsTheyAreWritten(t *testing.T) {
 		t.Errorf("%v: %s", err, users)
 	}
 	for line, want := range map[string]string{
-		"user u on nopass ~a db=1 +@all": "rules about databases are not built yet",
-		"user u on nopass role=reader":   "roles are not built yet",
-		"role reader ~a +@read":          "roles are not built yet",
+		"user u on nopass ~a db=1 +@all": "database permissions are not supported",
+		"user u on nopass role=reader":   "roles are not supported",
+		"role reader ~a +@read":          "roles are not supported",
 	} {
 		if _, err = acl.ParseFile("f", line, false); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", line, err)

@@ -41,8 +41,8 @@ func ParseFile(path, text string, allChannels bool) ([]*User, error) {
 
 // Errors for Valkey extensions: database permissions and roles.
 var (
-	errDatabases = errors.New("rules about databases are not built yet; only alldbs is possible")
-	errRoles     = errors.New("roles are not built yet; give their rules to each user")
+	errDatabases = errors.New("database permissions are not supported; only alldbs is allowed")
+	errRoles     = errors.New("roles are not supported; add the role's rules to each user instead")
 )
 
 // ParseLine parses the fields of one line: "user", a name, and rules. Errors never contain

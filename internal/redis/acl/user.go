@@ -107,7 +107,7 @@ var (
 	errPasswords = errors.New("a user cannot have more than 256 passwords")
 	errSelectors = errors.New("a user cannot have more than 64 selectors")
 	errEntries   = errors.New("a user cannot have more than 4096 rules and patterns")
-	errSize      = errors.New("the rules of a user cannot be longer than 256 KiB")
+	errSize      = errors.New("a user cannot have more than 256 KiB of rules")
 )
 
 // checkLimits returns an error if the user exceeds a limit.

@@ -18,9 +18,9 @@ const (
 
 var (
 	errNameSpace = errors.New("Usernames can't contain spaces or null characters") //nolint:staticcheck // Redis's wording
-	errName      = errors.New("the name of a user must have 1 to 255 bytes")
-	errUsers     = errors.New("there cannot be more than 10000 users")
-	errUsersSize = errors.New("the rules of all users together cannot be longer than 16 MiB")
+	errName      = errors.New("user names must be 1 to 255 bytes long")
+	errUsers     = errors.New("cannot have more than 10000 users")
+	errUsersSize = errors.New("the total size of all ACL rules cannot exceed 16 MiB")
 )
 
 // CheckName returns an error if name is not a valid user name.

@@ -266,10 +266,10 @@ func shown(b []byte, limit int) string {
 const (
 	// ErrInDoubt means that leadership was lost while the command was being replicated. Client
 	// libraries do not retry on this code, since a retry could execute the command twice.
-	ErrInDoubt = Error("INDOUBT leadership was lost on the way; the command may or may not have been executed")
+	ErrInDoubt = Error("INDOUBT leadership was lost during replication; the command may or may not have been executed")
 	// ErrCommitTimeout means that a command was not committed in time, although the node is still
 	// the leader.
-	ErrLate = Error("INDOUBT no majority has confirmed the command in time; it may or may not have been executed")
+	ErrLate = Error("INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed")
 	// ErrInternal is the reply to a command that panicked. Its changes have been rolled back.
 	ErrInternal = Error("ERR internal error")
 	// ErrSkipped is the reply to a request that an operator skipped with RAFT SKIP.
@@ -278,30 +278,30 @@ const (
 	ErrEntryTooBig = Error("ERR command exceeds max-entry-bytes")
 	// ErrDisk rejects a write because this node, or too many of its peers, are low on disk space.
 	// It uses the same code as Redis's disk errors.
-	ErrDisk = Error("MISCONF Too little disk space is left for the log. Commands that may modify the data set are refused until there is more. See the log of the nodes.")
+	ErrDisk = Error("MISCONF Not enough disk space for the Raft log. Commands that may modify the data set are disabled until space is freed. Check the node logs for details.")
 	// ErrMemoryLimit rejects a command that adds data because this node, or too many of its peers,
 	// are close to the process memory limit. It uses the same code as ErrOOM.
 	ErrMemoryLimit = Error("OOM command not allowed when used memory > 'memory-limit'.")
 	// ErrConfigPatterns rejects a CONFIG GET whose patterns would take too long to match.
 	ErrConfigPatterns = Error("ERR CONFIG GET accepts at most 1024 patterns totaling 16 KiB")
 	// ErrPattern rejects a pattern that is so expensive to match that it would block other clients.
-	ErrPattern = Error("ERR the pattern takes too long to match names of this length")
+	ErrPattern = Error("ERR pattern is too expensive to match against names of this length")
 	// ErrWork rejects a command that would block other clients, either alone or together with the
 	// earlier commands in its transaction.
-	ErrWork = Error("ERR this is too much work for one command or transaction")
+	ErrWork = Error("ERR command or transaction exceeds the work limit")
 	// ErrTooManyBlocked rejects a blocking command because too many clients are already blocked.
-	ErrWaiters = Error("ERR too many clients are waiting for elements")
+	ErrWaiters = Error("ERR too many blocked clients")
 	// ErrLCSLong rejects strings for which LCS would need too much memory.
-	ErrLCSLong = Error("ERR these strings are too long for LCS")
+	ErrLCSLong = Error("ERR strings are too long for LCS")
 	// ErrRequestTooBig rejects a command that is too large to forward to the master.
-	ErrRequestTooBig = Error("ERR the command is too long to be passed on; ask the master itself")
+	ErrRequestTooBig = Error("ERR command is too large to forward; send it directly to the master")
 	// ErrReplyTooBig rejects a forwarded read whose reply is too large to send back to the client's
 	// node.
-	ErrReplyTooBig = Error("ERR the reply is too long to be passed on; ask the master itself")
+	ErrReplyTooBig = Error("ERR reply is too large to forward; send the command directly to the master")
 	// ErrDeferred rejects pipelined commands because the replies to earlier scripts hold too much
 	// memory. The client's node resubmits the commands once those replies are being sent.
-	ErrPutOff = Error("ERR the replies to the commands before this one take too much memory")
+	ErrPutOff = Error("ERR replies to earlier commands in the pipeline use too much memory")
 	// ErrMasterDown rejects a read that might be stale because this node cannot reach a quorum. A
 	// Redis replica that has lost its master uses the same code.
-	ErrMasterDown = Error("MASTERDOWN No majority of the nodes has confirmed this read. It was not answered and can be repeated.")
+	ErrMasterDown = Error("MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry.")
 )

@@ -8,36 +8,36 @@ const readOnly = "READONLY You can't write against a read only replica: "
 
 // Errors of an import from a Redis server.
 const (
-	ErrFollows = Error(readOnly + "this cluster follows a Redis server, " +
-		"which takes the writes until the cut-over of the import.")
-	ErrAborted     = Error(readOnly + "the import from a Redis server was aborted, and that has the sessions. See IMPORT STATUS.")
-	ErrImportMoved = Error("ERR The import has gone on without this step")
-	ErrImportFull  = Error("ERR The cluster has keys or functions. An import replaces all of them, so it begins only without any: " +
-		"see FLUSHALL and FUNCTION FLUSH")
+	ErrFollows = Error(readOnly + "this cluster is importing from a Redis server, " +
+		"which accepts writes until cutover.")
+	ErrAborted     = Error(readOnly + "the import was aborted and the source Redis server still holds the data. See IMPORT STATUS.")
+	ErrImportMoved = Error("ERR The import state has changed since this step was submitted")
+	ErrImportFull  = Error("ERR The cluster has keys or functions, which an import would replace. " +
+		"Remove them first with FLUSHALL and FUNCTION FLUSH")
 	// ImportUnknown reports an unsupported command in the source's replication stream.
-	ImportUnknown = Naming("ERR The Redis has carried out %, which has no counterpart here")
+	ImportUnknown = Naming("ERR The source Redis server executed %, which is not supported")
 )
 
 // Errors of standby clusters.
 const (
-	ErrStandbyFull = Error("ERR The cluster has keys, and a standby replaces all of them. If nobody needs them, use FLUSHALL")
-	ErrAddresses   = Error("ERR The addresses must be HOST:PORT, with commas between them")
+	ErrStandbyFull = Error("ERR The cluster is not empty, and becoming a standby would replace all its keys. If they are not needed, run FLUSHALL first")
+	ErrAddresses   = Error("ERR Addresses must be a comma-separated list of HOST:PORT")
 	// ErrStandbyDiverged means that the other cluster was promoted while this one was unreachable.
-	ErrStandbyForked = Error("ERR The other cluster has taken over on its own, and may lack writes that only this one has. " +
-		"holdfast export writes them to a file. To give them up, begin with --discard (STANDBY START … DISCARD)")
+	ErrStandbyForked = Error("ERR The other cluster was promoted while this one was unreachable and may be missing writes. " +
+		"Save them with holdfast export, or drop them with --discard (STANDBY START … DISCARD)")
 )
 
 // ErrFenceChanged rejects a fence update that was based on an earlier fence.
-const ErrFenceMoved = Error("ERR The fence has changed meanwhile")
+const ErrFenceMoved = Error("ERR The fence was modified concurrently")
 
 // StandbyOf returns the error for a write to a standby cluster. addr is the address of the primary
 // cluster's master.
 func StandbyOf(where string) Error {
-	return Error(readOnly + "this cluster is the standby of the one at " + where + ", which takes the writes.")
+	return Error(readOnly + "this cluster is a standby of the cluster at " + where + ", which accepts writes.")
 }
 
 // Fenced returns the error for a write to a fenced cluster. addrs lists the addresses of the
 // cluster that took over, separated by spaces.
 func Fenced(where string) Error {
-	return Error(readOnly + "the sessions are now in the cluster at " + strings.ReplaceAll(where, " ", ", ") + ".")
+	return Error(readOnly + "this cluster is fenced; writes have moved to the cluster at " + strings.ReplaceAll(where, " ", ", ") + ".")
 }

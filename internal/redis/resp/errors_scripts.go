@@ -74,7 +74,7 @@ const (
 	// node retries them, so a client sees this error only if its connection is closing.
 	ErrScriptThrottled = Error("TRYAGAIN Not executed: waiting for a recently aborted script")
 	// ErrScriptDebug is the reply to SCRIPT DEBUG.
-	ErrScriptDebug = Error("ERR Scripts cannot be debugged here: every node runs them. Use a redis-server for that.")
+	ErrScriptDebug = Error("ERR SCRIPT DEBUG is not supported because scripts run on every node. Use redis-server to debug scripts.")
 	// ErrFunctionsFull rejects a library that would exceed the storage limit for functions.
-	ErrScriptRoom = Error("ERR There is no room for more functions. Delete some with FUNCTION DELETE.")
+	ErrScriptRoom = Error("ERR Function storage limit reached. Remove unused libraries with FUNCTION DELETE.")
 )

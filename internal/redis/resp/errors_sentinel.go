@@ -21,16 +21,16 @@ const (
 // Sentinel port errors specific to Holdfast.
 const (
 	// ErrFixedMaster is the reply to SENTINEL MONITOR and SENTINEL REMOVE.
-	ErrFixedMaster = Error("ERR a node watches its own cluster only; the directive master-name holds the names of its master")
+	ErrFixedMaster = Error("ERR a node monitors only its own cluster; use the master-name directive to set the master names")
 	// ErrFixedTimeouts is the reply to SENTINEL DEBUG with arguments.
-	ErrFixedTimes = Error("ERR the times of the cluster cannot be changed here; they follow from the directive election-timeout")
+	ErrFixedTimes = Error("ERR timeouts cannot be changed with this command; they are derived from the election-timeout directive")
 	// ErrNodeCredentials rejects the credentials that Sentinels use to authenticate to each other.
-	ErrNodeCredentials = Error("ERR sentinel-user and sentinel-pass are not used here: nodes prove cluster-secret to each other")
+	ErrNodeCredentials = Error("ERR sentinel-user and sentinel-pass are not supported; nodes authenticate to each other with cluster-secret")
 	// ErrNoSimulation is the reply to SENTINEL SIMULATE-FAILURE.
-	ErrNoSimulation = Error("ERR failures are not simulated: no node is crashed on request")
+	ErrNoSimulation = Error("ERR failure simulation is not supported")
 	// ErrUntrusted rejects a change that affects other clients if it comes from a remote client and
 	// no password is set.
-	ErrUntrusted = Error("NOPERM this port has no password, so only clients on the same machine may do this; set sentinel-requirepass")
+	ErrUntrusted = Error("NOPERM this command is restricted to local clients because the Sentinel port has no password; set sentinel-requirepass")
 )
 
 // Errors of SENTINEL CONFIG SET, SET and DEBUG. The texts match Redis Sentinel exactly.

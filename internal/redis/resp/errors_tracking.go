@@ -16,7 +16,7 @@ const (
 
 // Errors specific to Holdfast. These limits bound the cost of matching a key against prefixes.
 const (
-	ErrPrefixTooLong   = Error("ERR a prefix has at most 512 bytes")
+	ErrPrefixTooLong   = Error("ERR prefix exceeds the maximum length of 512 bytes")
 	ErrTooManyPrefixes = Error("ERR too many prefixes")
 )
 

@@ -15,9 +15,9 @@ func CommandDenied(name string) Error {
 // ACL errors specific to Holdfast.
 const (
 	// ErrTooManyUsers rejects a change that would exceed the limit on users or rules.
-	ErrTooManyUsers = Error("ERR there are too many users, or too many rules")
+	ErrTooManyUsers = Error("ERR too many ACL users or rules")
 	// ErrLevel rejects a command that some nodes are too old to apply.
-	ErrLevel = Error("ERR this needs a newer release on all nodes of the cluster")
+	ErrLevel = Error("ERR this command requires a newer release on all nodes of the cluster")
 	// ErrPlainPassword rejects a forwarded rule that contains a plaintext password.
-	ErrPlainPassword = Error("ERR a password must be hashed before it is passed on")
+	ErrPlainPassword = Error("ERR passwords must be hashed before they are forwarded")
 )

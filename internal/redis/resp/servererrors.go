@@ -43,18 +43,18 @@ const (
 // Server errors specific to Holdfast.
 const (
 	// ErrClientAttrTooLong rejects an overlong client name, library name or library version.
-	ErrLongLabel = Error("ERR a client can say no more than 1024 bytes about itself")
+	ErrLongLabel = Error("ERR client name or library attribute exceeds 1024 bytes")
 	// ErrTooManyWatched enforces the memory limit of WATCH.
 	ErrTooManyWatched = Error("ERR too many watched keys")
 	// ErrFixedUsers is the reply to ACL SETUSER and ACL DELUSER on the Sentinel port.
-	ErrFixedUsers = Error("ERR the users of this port are in the configuration: change sentinel-acl-user and sentinel-requirepass")
+	ErrFixedUsers = Error("ERR Sentinel port users are defined in the configuration; change sentinel-acl-user or sentinel-requirepass instead")
 	// ErrSaveFailed is the reply to a failed SAVE. The cause is logged.
-	ErrSaveFailed = Error("ERR the snapshot failed, see the log of the node")
+	ErrSaveFailed = Error("ERR snapshot failed; check the node's log for details")
 	// ErrNoMasterLink tells a Redis replica to retry its sync later.
 	ErrNoMasterLink = Error("NOMASTERLINK Can't SYNC while not connected with my master")
 	// ErrProtected is the only reply that a remote client receives in protected mode.
-	ErrProtected = Error("DENIED Holdfast runs in protected mode: it has no password, so only connections from the same machine are " +
-		"served. Set requirepass, or set protected-mode to no if the network is trusted.")
+	ErrProtected = Error("DENIED Holdfast is running in protected mode because no password is set, so only local connections are " +
+		"accepted. Set requirepass, or set protected-mode to no if the network is trusted.")
 )
 
 // Connection and server command errors that quote a client argument.

@@ -49,7 +49,7 @@ const (
 )
 
 // DiskFullPrefix is the prefix of the error that rejects writes when disk space is low.
-const DiskFullPrefix = "MISCONF Too little disk space"
+const DiskFullPrefix = "MISCONF Not enough disk space"
 
 // WaitWritesRejected waits until the master rejects writes for lack of disk space but still serves
 // reads.
