@@ -91,14 +91,20 @@ type Reader struct {
 	args [][]byte  // backing array for the arguments of cmds
 	cmds []Command // result of the last ReadPipeline
 
-	size, small int   // the buffer that recent reads need; how many in a row used little of it
-	failed      error // protocol error that ended the stream
-	pending     error // error that src returned along with data
+	sizing  sizing
+	failed  error // protocol error that ended the stream
+	pending error // error that src returned along with data
+}
+
+// sizing adapts a Reader's buffer size to recent traffic.
+type sizing struct {
+	target     int // buffer size that recent reads need
+	smallReads int // consecutive reads that used less than a quarter of target
 }
 
 // NewReader returns a Reader that reads from src.
 func NewReader(src io.Reader, limits Limits) *Reader {
-	r := &Reader{src: src, bulk: -1, size: minBuffer}
+	r := &Reader{src: src, bulk: -1, sizing: sizing{target: minBuffer}}
 	r.SetLimits(limits)
 	return r
 }
@@ -351,14 +357,15 @@ func (r *Reader) fill() error {
 // the buffer just fits a whole pipeline. It ignores large arguments because they do not predict the
 // size of the next command.
 func (r *Reader) adapt(n, free int) {
+	s := &r.sizing
 	switch {
 	case n == free && len(r.buf) <= keptBuffer && r.bulk < keptBuffer/2:
-		r.size, r.small = max(r.size, min(4*len(r.buf), keptBuffer)), 0
-	case n >= r.size/4 || r.size == minBuffer:
-		r.small = 0
+		s.target, s.smallReads = max(s.target, min(4*len(r.buf), keptBuffer)), 0
+	case n >= s.target/4 || s.target == minBuffer:
+		s.smallReads = 0
 	default:
-		if r.small++; r.small == smallFills {
-			r.size, r.small = r.size/2, 0
+		if s.smallReads++; s.smallReads == smallFills {
+			s.target, s.smallReads = s.target/2, 0
 		}
 	}
 }
@@ -369,8 +376,8 @@ func (r *Reader) adapt(n, free int) {
 func (r *Reader) makeRoom() {
 	used, size := r.end-r.start, len(r.buf)
 	switch {
-	case size != r.size && used <= r.size/2:
-		size = r.size
+	case size != r.sizing.target && used <= r.sizing.target/2:
+		size = r.sizing.target
 	case used == size:
 		size = r.grown()
 	}
@@ -410,7 +417,7 @@ func (r *Reader) release() {
 	r.buf = nil
 	clear(r.args[:cap(r.args)])
 	clear(r.cmds[:cap(r.cmds)])
-	few := max(r.size/16, 64) // enough for a buffer of typical commands
+	few := max(r.sizing.target/16, 64) // enough for a buffer of typical commands
 	if cap(r.args) > few {
 		r.args = nil
 	}
