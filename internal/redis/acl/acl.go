@@ -57,28 +57,28 @@ const (
 )
 
 // Unrestricted reports whether every call is permitted.
-func (u *User) Unrestricted() bool { return u.free.full() }
+func (u *User) Unrestricted() bool { return u.unrestricted.full() }
 
 // Permits reports whether the command is permitted regardless of its keys, channels and arguments.
 // It is very cheap, so call it first and extract the keys only if it returns false.
-func (u *User) Permits(c Command) bool { return u.free.has(c) }
+func (u *User) Permits(c Command) bool { return u.unrestricted.has(c) }
 
 // Check returns the part of a call that is not permitted, and the index of the offending key or
 // channel. If no selector permits the call, it reports the one that got furthest, as Redis does.
 func (u *User) Check(c *Call) (d Denial, at int) {
-	if u.free.has(c.Command) {
+	if u.unrestricted.has(c.Command) {
 		return Permitted, 0
 	}
 	d = DeniedCommand
 	work := glob.Work(checkWork)
 	for i := range u.selectors {
-		got, place := u.selectors[i].check(&work, c)
+		got, index := u.selectors[i].check(&work, c)
 		c.Work = int64(checkWork - work)
 		if got == Permitted {
 			return Permitted, 0
 		}
-		if got > d || got == d && place > at {
-			d, at = got, place
+		if got > d || got == d && index > at {
+			d, at = got, index
 		}
 	}
 	return d, at
@@ -96,17 +96,17 @@ func (u *User) Covers(prefix string) bool {
 
 // CanSeeKey reports whether u may learn the name of a key, which is the case if any of u's patterns
 // matches it. steps is the work spent on matching.
-func (u *User) Sees(key string) (sees bool, steps int64) {
+func (u *User) Sees(key string) (ok bool, steps int64) {
 	for i := range u.selectors {
 		if u.selectors[i].allKeys {
 			return true, 0
 		}
 	}
 	work := glob.Work(checkWork)
-	for i := 0; i < len(u.selectors) && !sees; i++ {
-		sees = slices.ContainsFunc(u.selectors[i].keys, func(k keyPattern) bool { return matches(&work, k.pattern, key) })
+	for i := 0; i < len(u.selectors) && !ok; i++ {
+		ok = slices.ContainsFunc(u.selectors[i].keys, func(k keyPattern) bool { return matches(&work, k.pattern, key) })
 	}
-	return sees, int64(checkWork - work)
+	return ok, int64(checkWork - work)
 }
 
 // CanSubscribe reports whether u may subscribe to a channel or channel pattern.

@@ -23,7 +23,7 @@ func user(tb testing.TB, rules ...string) *acl.User {
 const pw = "30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4"
 
 // ACL LIST prints rules in Redis's order and omits rules that later ones override.
-func TestRulesAreShownAsRedisShowsThem(t *testing.T) {
+func TestRuleListingMatchesRedis(t *testing.T) {
 	for rules, want := range map[string]string{
 		"":                          "off resetchannels -@all",
 		"on nopass ~* &* +@all":     "on nopass ~* &* +@all",
@@ -59,7 +59,7 @@ func TestRulesAreShownAsRedisShowsThem(t *testing.T) {
 }
 
 // Users are equal if they have the same credentials and permissions, however the rules are written.
-func TestUsersAreComparedByWhatTheyMayDo(t *testing.T) {
+func TestSameAsComparesPermissions(t *testing.T) {
 	const rules = "on >pw >other ~a %R~b &c &d -@all +get +set +select|0 +select|1 (~x +del)"
 	for other, same := range map[string]bool{
 		"on #" + pw + " >other %R~b ~a &d &c +select|1 +set +select|0 +get (+del ~x) sanitize-payload": true,
@@ -79,7 +79,7 @@ func TestUsersAreComparedByWhatTheyMayDo(t *testing.T) {
 }
 
 // An invalid rule returns Redis's error text, with any password redacted.
-func TestWrongRulesAreRefusedInRedisWords(t *testing.T) {
+func TestInvalidRulesReturnRedisErrors(t *testing.T) {
 	for rules, want := range map[string]string{
 		"nonsense":      "'nonsense': Syntax error",
 		"+nonsense":     "'+nonsense': Unknown command or category name in ACL",
@@ -115,7 +115,7 @@ func call(command string, keys ...acl.Key) *acl.Call {
 func key(name string, use acl.Use) acl.Key { return acl.Key{Name: []byte(name), Use: use} }
 
 // A single selector must permit the whole call. Otherwise the closest match determines the denial.
-func TestACallIsPermittedByOneSelector(t *testing.T) {
+func TestOneSelectorMustPermitWholeCall(t *testing.T) {
 	const rw = acl.Read | acl.Write
 	onAll := func(c *acl.Call, use acl.Use) *acl.Call {
 		c.AllKeys = use
@@ -153,7 +153,7 @@ func TestACallIsPermittedByOneSelector(t *testing.T) {
 }
 
 // A subscription pattern could match more than the user's pattern, so the two must be identical.
-func TestPatternsOfChannelsArePermittedLiterally(t *testing.T) {
+func TestChannelPatternsMustMatchLiterally(t *testing.T) {
 	u := user(t, "+psubscribe", "&news.*")
 	for pattern, want := range map[string]acl.Denial{"news.*": acl.Permitted, "news.a": acl.DeniedChannel, "*": acl.DeniedChannel} {
 		c := &acl.Call{Command: acl.Lookup("psubscribe"), Channels: [][]byte{[]byte(pattern)}, Patterns: true}
@@ -164,7 +164,7 @@ func TestPatternsOfChannelsArePermittedLiterally(t *testing.T) {
 }
 
 // Permits returns true only if the keys and channels of a call cannot affect the result.
-func TestPermitsIgnoresWhatIsRestricted(t *testing.T) {
+func TestPermitsRequiresAllKeysAndChannels(t *testing.T) {
 	u := user(t, "+@all", "-@dangerous", "~*", "&*")
 	if u.Unrestricted() || !u.Permits(acl.Lookup("get")) || u.Permits(acl.Lookup("flushall")) {
 		t.Error("with all keys and channels allowed, only the command should matter")
@@ -178,7 +178,7 @@ func TestPermitsIgnoresWhatIsRestricted(t *testing.T) {
 }
 
 // Passwords are stored as hashes, and a user without a password rejects every login.
-func TestPasswordsAreHashes(t *testing.T) {
+func TestPasswordsAreStoredHashed(t *testing.T) {
 	u := user(t, acl.Hashed(">pw"), ">other")
 	if !u.Accepts(pw) || !u.Accepts(acl.Hash("other")) || u.Accepts(acl.Hash(pw)) || u.Accepts("") {
 		t.Error("want exactly the two configured passwords accepted")
@@ -195,7 +195,7 @@ func TestPasswordsAreHashes(t *testing.T) {
 }
 
 // With does not modify its receiver.
-func TestUsersNeverChange(t *testing.T) {
+func TestUserIsImmutable(t *testing.T) {
 	u := user(t, "~a", "%R~b", "&c", "+get", "+select|0", ">pw", "(+set)")
 	before := u.String()
 	for _, r := range []string{"%W~b", "~d", "&e", "-get", "+select|1", "+select", "<pw", ">x", "(+get)", "clearselectors", "reset"} {
@@ -208,7 +208,7 @@ func TestUsersNeverChange(t *testing.T) {
 	}
 }
 
-func TestUsersAreBounded(t *testing.T) {
+func TestUserLimitsAreEnforced(t *testing.T) {
 	many := func(format string, n int) []string {
 		rules := make([]string, n)
 		for i := range rules {
@@ -227,7 +227,7 @@ func TestUsersAreBounded(t *testing.T) {
 }
 
 // A user set is sorted by name and immutable.
-func TestASetOfUsersNeverChanges(t *testing.T) {
+func TestUserSetIsImmutable(t *testing.T) {
 	names := func(s *acl.Users) string {
 		var list []string
 		for u := range s.All() {
@@ -252,7 +252,7 @@ func TestASetOfUsersNeverChanges(t *testing.T) {
 }
 
 // An ACL file round-trips. Errors name the invalid lines and contain no passwords.
-func TestFilesOfUsersAreReadAsTheyAreWritten(t *testing.T) {
+func TestACLFileRoundTrip(t *testing.T) {
 	all := acl.Join(acl.Default(), user(t, "on", ">pw", "~a", "+get", "(~b +set)"))
 	text := acl.FormatFile(all)
 	users, err := acl.ParseFile("f", "\n"+strings.ReplaceAll(text, "\n", " \r\n\n"), false)
@@ -307,7 +307,7 @@ func TestNewUsersMayUseAllChannels(t *testing.T) {
 }
 
 // Every command has an ID and categories. A rule for a container also applies to its subcommands.
-func TestCommandsAreKnownByName(t *testing.T) {
+func TestCommandLookup(t *testing.T) {
 	if got := acl.Lookup("client|kill").Categories(); !slices.Equal(got, []string{"admin", "slow", "dangerous", "connection"}) {
 		t.Error(got)
 	}
@@ -321,7 +321,7 @@ func TestCommandsAreKnownByName(t *testing.T) {
 
 // The ACL rules recommended by other applications are accepted, even though they name commands that
 // Holdfast does not implement.
-func TestUsersOfOtherProgramsAreAccepted(t *testing.T) {
+func TestThirdPartyRulesAreAccepted(t *testing.T) {
 	for program, rules := range map[string]string{
 		"Redis replica":  "+psync +replconf +ping",
 		"Redis Sentinel": "allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info +client|setname +client|kill +script|kill",
@@ -380,7 +380,7 @@ func BenchmarkCheck(b *testing.B) {
 }
 
 // All of a user's patterns share one work budget per check. Access is denied once it is exhausted.
-func TestPatternsShareABound(t *testing.T) {
+func TestPatternsShareWorkBudget(t *testing.T) {
 	var rules []string
 	for i := range 100 {
 		rules = append(rules, "~*:"+strconv.Itoa(i))

@@ -11,16 +11,16 @@ import (
 type Command uint16
 
 // Lookup returns the command with the given lowercase name, such as "get" or "client|list".
-func Lookup(name string) Command { return catalogue.byName[name] }
+func Lookup(name string) Command { return catalog.byName[name] }
 
 // Name returns the command's name in the form that Lookup accepts.
-func (c Command) Name() string { return catalogue.list[c].name }
+func (c Command) Name() string { return catalog.list[c].name }
 
 // Categories returns the command's categories in ACL CAT order.
 func (c Command) Categories() []string {
 	var names []string
 	for i, name := range categoryNames {
-		if catalogue.list[c].categories&(1<<i) != 0 {
+		if catalog.list[c].categories&(1<<i) != 0 {
 			names = append(names, name)
 		}
 	}
@@ -30,14 +30,14 @@ func (c Command) Categories() []string {
 // In reports whether the command belongs to a category. The name is case-insensitive.
 func (c Command) In(category string) bool {
 	i := categoryIndex(category)
-	return i >= 0 && catalogue.list[c].categories&(1<<i) != 0
+	return i >= 0 && catalog.list[c].categories&(1<<i) != 0
 }
 
 // Categories returns the categories that ACL CAT lists.
-func Categories() []string { return slices.Clone(categoryNames[:listed]) }
+func Categories() []string { return slices.Clone(categoryNames[:numListed]) }
 
 // numListed is the number of categories in Redis 7.2.
-const listed = 21
+const numListed = 21
 
 // categoryNames lists the Redis 7.2 categories in ACL CAT order, then those added in Redis 8.
 var categoryNames = [...]string{
@@ -96,31 +96,31 @@ func (s *commandSet) fill() {
 }
 
 // commandInfo describes a command in the catalog.
-type known struct {
+type commandInfo struct {
 	name       string
 	categories uint32     // bit set, indexed like categoryNames
 	parent     Command    // container of a subcommand
 	container  bool       // has subcommands
-	reach      commandSet // the command and its subcommands, which a rule for it affects
+	affected   commandSet // the command and its subcommands, which a rule for it affects
 }
 
 type commands struct {
-	list       []known // indexed by Command; entry 0 is unused
+	list       []commandInfo // indexed by Command; entry 0 is unused
 	byName     map[string]Command
 	categories [len(categoryNames)]commandSet // commands in each category
 	open       commandSet                     // commands that every user may run
 }
 
-var catalogue = readCommands(commandList)
+var catalog = readCommands(commandList)
 
 func readCommands(text string) *commands {
-	c := &commands{list: []known{{}}, byName: map[string]Command{}}
+	c := &commands{list: []commandInfo{{}}, byName: map[string]Command{}}
 	for line := range strings.Lines(text) {
-		words := strings.Fields(line)
+		fields := strings.Fields(line)
 		number := Command(len(c.list))
-		c.byName[words[0]] = number
-		k := known{name: words[0]}
-		for _, word := range words[1:] {
+		c.byName[fields[0]] = number
+		k := commandInfo{name: fields[0]}
+		for _, word := range fields[1:] {
 			if word == noAuth {
 				c.open.add(number)
 				continue
@@ -129,26 +129,26 @@ func readCommands(text string) *commands {
 		}
 		c.list = append(c.list, k)
 	}
-	c.connect()
+	c.link()
 	return c
 }
 
 // link computes the subcommands of each command and the commands of each category. As in Redis, a
 // category that includes a container includes all of its subcommands.
-func (c *commands) connect() {
+func (c *commands) link() {
 	for i := 1; i < len(c.list); i++ {
 		k := &c.list[i]
-		k.reach.add(Command(i))
+		k.affected.add(Command(i))
 		if container, _, ok := strings.Cut(k.name, "|"); ok {
 			k.parent = c.byName[container]
 			c.list[k.parent].container = true
-			c.list[k.parent].reach.add(Command(i))
+			c.list[k.parent].affected.add(Command(i))
 		}
 	}
 	for i := range c.list {
 		for j := range c.categories {
 			if c.list[i].categories&(1<<j) != 0 {
-				c.categories[j].set(&c.list[i].reach, true)
+				c.categories[j].set(&c.list[i].affected, true)
 			}
 		}
 	}

@@ -12,53 +12,55 @@ import (
 )
 
 // generator produces random rules, some of them invalid, and calls that exercise them.
-type dice struct{ *rand.Rand }
+type generator struct{ *rand.Rand }
 
-func (d dice) of(words ...string) string { return words[d.IntN(len(words))] }
+func (d generator) pick(words ...string) string { return words[d.IntN(len(words))] }
 
-func (d dice) pattern() string {
-	return d.of("*", "a*", "*b", "a", "?", "[ab]*", "session:*", "", "[^a]", `\*`, "a*b*", "ab", "c d")
+func (d generator) pattern() string {
+	return d.pick("*", "a*", "*b", "a", "?", "[ab]*", "session:*", "", "[^a]", `\*`, "a*b*", "ab", "c d")
 }
 
-func (d dice) name() string { return d.of("a", "b", "ab", "session:1", "", "*", "xa", "acb", "zzz") }
-
-func (d dice) category() string {
-	return d.of("all", "read", "write", "dangerous", "keyspace", "string", "slow", "fast", "connection", "admin", "pubsub", "nope", "ALL", "Read")
+func (d generator) name() string {
+	return d.pick("a", "b", "ab", "session:1", "", "*", "xa", "acb", "zzz")
 }
 
-func (d dice) commandName() string {
-	return d.of("get", "set", "del", "exists", "copy", "mget", "publish", "subscribe", "psubscribe", "client", "client|id", "client|kill", "config",
+func (d generator) category() string {
+	return d.pick("all", "read", "write", "dangerous", "keyspace", "string", "slow", "fast", "connection", "admin", "pubsub", "nope", "ALL", "Read")
+}
+
+func (d generator) commandName() string {
+	return d.pick("get", "set", "del", "exists", "copy", "mget", "publish", "subscribe", "psubscribe", "client", "client|id", "client|kill", "config",
 		"config|get", "config|set", "select", "select|0", "ping", "acl|whoami", "psync", "xinfo|stream", "script|load", "nope", "client|nope",
 		"config|get|x", "get|", "GET", "select|1", "lpush", "rename", "eval", "acl", "auth", "")
 }
 
-func (d dice) keyRule() string {
-	return d.of("~", "%R~", "%W~", "%RW~", "%wr~", "~", "~", "%X~", "%RR~") + d.pattern()
+func (d generator) keyRule() string {
+	return d.pick("~", "%R~", "%W~", "%RW~", "%wr~", "~", "~", "%X~", "%RR~") + d.pattern()
 }
 
-func (d dice) commandRule() string {
-	return d.of("+", "+", "-") + d.of("@"+d.category(), d.commandName(), d.commandName())
+func (d generator) commandRule() string {
+	return d.pick("+", "+", "-") + d.pick("@"+d.category(), d.commandName(), d.commandName())
 }
 
 // selectorRule returns a random rule that is allowed in a selector.
-func (d dice) selectorRule() string {
+func (d generator) selectorRule() string {
 	switch d.IntN(10) {
 	case 0, 1, 2:
 		return d.keyRule()
 	case 3:
 		return "&" + d.pattern()
 	case 4:
-		return d.of("allkeys", "resetkeys", "allchannels", "resetchannels", "allcommands", "nocommands", "AllKeys")
+		return d.pick("allkeys", "resetkeys", "allchannels", "resetchannels", "allcommands", "nocommands", "AllKeys")
 	}
 	return d.commandRule()
 }
 
-func (d dice) rule() string {
+func (d generator) rule() string {
 	switch d.IntN(12) {
 	case 0:
-		return d.of("on", "off", "nopass", "resetpass", "reset", "clearselectors", "sanitize-payload", "skip-sanitize-payload", "ON", "nonsense", "")
+		return d.pick("on", "off", "nopass", "resetpass", "reset", "clearselectors", "sanitize-payload", "skip-sanitize-payload", "ON", "nonsense", "")
 	case 1:
-		return d.of(">", ">", "<", "#", "!") + d.of("one", "two", pw, strings.ToUpper(pw), "")
+		return d.pick(">", ">", "<", "#", "!") + d.pick("one", "two", pw, strings.ToUpper(pw), "")
 	case 2:
 		rules := make([]string, d.IntN(4))
 		for i := range rules {
@@ -70,7 +72,7 @@ func (d dice) rule() string {
 }
 
 // rules returns a random rule set. Sets are short so that enough of them are valid.
-func (d dice) rules() []string {
+func (d generator) rules() []string {
 	rules := make([]string, 1+d.IntN(7))
 	for i := range rules {
 		rules[i] = d.rule()
@@ -79,15 +81,15 @@ func (d dice) rules() []string {
 }
 
 // dryRun is a call, both as ACL DRYRUN arguments and as an acl.Call.
-type tried struct {
+type dryRun struct {
 	args     []string
 	call     acl.Call
 	keys     []string // names to report in a denial
 	channels []string
 }
 
-func tryKeys(args []string, uses ...acl.Use) tried {
-	t := tried{args: args, call: acl.Call{Command: acl.Lookup(args[0])}}
+func tryKeys(args []string, uses ...acl.Use) dryRun {
+	t := dryRun{args: args, call: acl.Call{Command: acl.Lookup(args[0])}}
 	for i, use := range uses {
 		t.keys = append(t.keys, args[i+1])
 		t.call.Keys = append(t.call.Keys, acl.Key{Name: []byte(args[i+1]), Use: use})
@@ -95,18 +97,18 @@ func tryKeys(args []string, uses ...acl.Use) tried {
 	return t
 }
 
-func tryChannels(args []string, n int) tried {
-	t := tried{args: args, call: acl.Call{Command: acl.Lookup(args[0]), Patterns: args[0] == "psubscribe"}, channels: args[1 : n+1]}
+func tryChannels(args []string, n int) dryRun {
+	t := dryRun{args: args, call: acl.Call{Command: acl.Lookup(args[0]), Patterns: args[0] == "psubscribe"}, channels: args[1 : n+1]}
 	for _, c := range t.channels {
 		t.call.Channels = append(t.call.Channels, []byte(c))
 	}
 	return t
 }
 
-func (d dice) try() tried {
+func (d generator) try() dryRun {
 	const rw = acl.Read | acl.Write
 	a, b := d.name(), d.name()
-	all := []tried{
+	all := []dryRun{
 		tryKeys([]string{"get", a}, acl.Read),
 		tryKeys([]string{"set", a, "v"}, acl.Write),
 		tryKeys([]string{"set", a, "v", "get"}, rw),
@@ -117,14 +119,14 @@ func (d dice) try() tried {
 		tryKeys([]string{"mget", a, b}, acl.Read, acl.Read),
 		tryKeys([]string{"rename", a, b}, rw, acl.Write),
 		tryKeys([]string{"lpush", a, b}, acl.Write),
-		tryKeys([]string{"select", d.of("0", "1", "2")}),
+		tryKeys([]string{"select", d.pick("0", "1", "2")}),
 		tryKeys([]string{"ping"}), tryKeys([]string{"auth", "x"}),
 		tryChannels([]string{"publish", a, "m"}, 1),
 		tryChannels([]string{"subscribe", a, b}, 2),
 		tryChannels([]string{"psubscribe", d.pattern(), d.pattern()}, 2),
 	}
-	container := func(name, sub string, more ...string) tried {
-		return tried{args: append([]string{name, sub}, more...), call: acl.Call{Command: acl.Lookup(name + "|" + sub)}}
+	container := func(name, sub string, more ...string) dryRun {
+		return dryRun{args: append([]string{name, sub}, more...), call: acl.Call{Command: acl.Lookup(name + "|" + sub)}}
 	}
 	all = append(all, container("client", "id"), container("client", "kill", "x"), container("config", "get", "x"), container("acl", "whoami"), container("script", "load", "x"))
 	t := all[d.IntN(len(all))]
@@ -135,7 +137,7 @@ func (d dice) try() tried {
 }
 
 // verdict returns the reply that ACL DRYRUN would give in redis-server 7.0.
-func (t *tried) verdict(u *acl.User) string {
+func (t *dryRun) verdict(u *acl.User) string {
 	switch d, at := u.Check(&t.call); d {
 	case acl.Permitted, acl.DeniedAllKeys: // no call here reads all keys
 	case acl.DeniedCommand:
@@ -161,7 +163,7 @@ func withoutPasswords(text string) string {
 
 // describeRedisUser formats an ACL GETUSER reply. It omits the command rules because Redis 7.0
 // rewrites them in its own way.
-func described(r testkit.Reply) string {
+func describeRedisUser(r testkit.Reply) string {
 	m := r.Map()
 	parts := []string{fmt.Sprint(m["flags"].Strings(), m["passwords"].Strings(), string(m["keys"].Text), "/", string(m["channels"].Text))}
 	for _, s := range m["selectors"].Elems {
@@ -170,7 +172,7 @@ func described(r testkit.Reply) string {
 	return strings.Join(parts, "; ")
 }
 
-func describedHere(u *acl.User) string {
+func describeUser(u *acl.User) string {
 	parts := []string{fmt.Sprint(u.Flags(), u.Hashes(), u.Selectors()[0].Keys, "/", u.Selectors()[0].Channels)}
 	for _, s := range u.Selectors()[1:] {
 		parts = append(parts, s.Keys+" / "+s.Channels)
@@ -188,14 +190,14 @@ func knownToDiffer(rules []string) bool {
 // TestRandomRulesMatchRedis applies random rules to a real server and to this package. Both must
 // return the same errors, describe the user identically and permit the same calls. A second user on
 // the server is created from the rules that this package prints, and must have the same commands.
-func TestRandomRulesMeanWhatTheyMeanToRedis(t *testing.T) {
+func TestRandomRulesMatchRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts redis-server")
 	}
 	const sets, calls = 10_000, 6
 	client := testkit.MustDial(t, testkit.StartRedis(t, "--logfile", "redis.log").Addr())
 	seed := rand.Uint64()
-	d := dice{rand.New(rand.NewPCG(seed, 1))}
+	d := generator{rand.New(rand.NewPCG(seed, 1))}
 	accepted := 0
 	for range sets {
 		rules := d.rules()
@@ -204,7 +206,7 @@ func TestRandomRulesMeanWhatTheyMeanToRedis(t *testing.T) {
 		}
 		u, err := acl.New("u").With(rules...)
 		commands := [][]string{{"ACL", "DELUSER", "u", "v"}, append([]string{"ACL", "SETUSER", "u"}, rules...)}
-		tries := make([]tried, 0, calls)
+		tries := make([]dryRun, 0, calls)
 		if err == nil {
 			accepted++
 			commands = append(commands, []string{"ACL", "GETUSER", "u"}, append([]string{"ACL", "SETUSER", "v"}, u.Rules()...), []string{"ACL", "LIST"})
@@ -227,7 +229,7 @@ func TestRandomRulesMeanWhatTheyMeanToRedis(t *testing.T) {
 		if replies[1].Err() != nil || replies[3].Err() != nil {
 			t.Fatalf("%s: redis-server replied %s; for %q it replied %s", where, replies[1], u.Rules(), replies[3])
 		}
-		if got, want := describedHere(u), described(replies[2]); got != want {
+		if got, want := describeUser(u), describeRedisUser(replies[2]); got != want {
 			t.Fatalf("%s:\n got %s\nwant %s", where, got, want)
 		}
 		list := replies[4].Strings()

@@ -11,7 +11,7 @@ import (
 // allChannels is the acl-pubsub-default setting.
 func ParseFile(path, text string, allChannels bool) ([]*User, error) {
 	var users []*User
-	var faults strings.Builder
+	var problems strings.Builder
 	seen := map[string]bool{}
 	number := 0
 	for line := range strings.Lines(text) {
@@ -23,9 +23,9 @@ func ParseFile(path, text string, allChannels bool) ([]*User, error) {
 		u, err := ParseLine(words, allChannels)
 		switch {
 		case err != nil:
-			fmt.Fprintf(&faults, "%s:%d: %s. ", path, number, strings.TrimSuffix(err.Error(), "."))
+			fmt.Fprintf(&problems, "%s:%d: %s. ", path, number, strings.TrimSuffix(err.Error(), "."))
 		case seen[u.name]:
-			fmt.Fprintf(&faults, "WARNING: Duplicate user '%s' found on line %d. ", u.name, number)
+			fmt.Fprintf(&problems, "WARNING: Duplicate user '%s' found on line %d. ", u.name, number)
 		case len(users) == maxUsers:
 			return nil, errUsers
 		default:
@@ -33,8 +33,8 @@ func ParseFile(path, text string, allChannels bool) ([]*User, error) {
 			users = append(users, u)
 		}
 	}
-	if faults.Len() > 0 {
-		return nil, errors.New(faults.String() + "WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
+	if problems.Len() > 0 {
+		return nil, errors.New(problems.String() + "WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
 	}
 	return users, nil
 }
@@ -47,18 +47,18 @@ var (
 
 // ParseLine parses the fields of one line: "user", a name, and rules. Errors never contain
 // passwords. Valkey's alldbs rule is ignored because every user has access to all databases.
-func ParseLine(words []string, allChannels bool) (*User, error) {
-	if words[0] == "role" {
+func ParseLine(fields []string, allChannels bool) (*User, error) {
+	if fields[0] == "role" {
 		return nil, errRoles
 	}
-	if words[0] != "user" || len(words) < 2 {
+	if fields[0] != "user" || len(fields) < 2 {
 		return nil, errors.New("should start with user keyword followed by the username")
 	}
-	if err := CheckName(words[1]); err != nil {
+	if err := CheckName(fields[1]); err != nil {
 		return nil, err
 	}
-	rules := make([]string, 0, len(words)-2)
-	for _, w := range words[2:] {
+	rules := make([]string, 0, len(fields)-2)
+	for _, w := range fields[2:] {
 		w = strings.Trim(w, "\t\r\n")
 		switch name := strings.ToLower(w); {
 		case name == "resetdbs" || strings.HasPrefix(name, "db="):
@@ -72,9 +72,9 @@ func ParseLine(words []string, allChannels bool) (*User, error) {
 	if allChannels {
 		rules = append([]string{"allchannels"}, AllChannels(rules)...)
 	}
-	u, err := New(words[1]).With(rules...)
-	if wrong, ok := errors.AsType[*RuleError](err); ok && !errors.Is(err, errUnknown) {
-		return nil, wrong.Err // the rule may be a password
+	u, err := New(fields[1]).With(rules...)
+	if ruleErr, ok := errors.AsType[*RuleError](err); ok && !errors.Is(err, errUnknown) {
+		return nil, ruleErr.Err // the rule may be a password
 	}
 	return u, err
 }

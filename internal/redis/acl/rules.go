@@ -42,15 +42,15 @@ func ruleError(rule string, err error) error {
 }
 
 // joinSelectors merges each selector that spans several arguments into one rule.
-func join(rules []string) ([]string, error) {
-	if !slices.ContainsFunc(rules, opens) {
+func joinSelectors(rules []string) ([]string, error) {
+	if !slices.ContainsFunc(rules, opensSelector) {
 		return rules, nil
 	}
 	var joined []string
 	open := -1
 	for i, r := range rules {
 		switch {
-		case open < 0 && opens(r):
+		case open < 0 && opensSelector(r):
 			open = i
 		case open < 0:
 			joined = append(joined, r)
@@ -90,7 +90,9 @@ func AllChannels(rules []string) []string {
 	return all
 }
 
-func opens(rule string) bool { return strings.HasPrefix(rule, "(") && !strings.HasSuffix(rule, ")") }
+func opensSelector(rule string) bool {
+	return strings.HasPrefix(rule, "(") && !strings.HasSuffix(rule, ")")
+}
 
 // apply applies a rule to the user or to its root selector.
 func (u *User) apply(rule string) error {
@@ -236,11 +238,11 @@ func (s *selector) change(name string, on bool) error {
 		if i < 0 {
 			return errUnknown
 		}
-		s.setCommands(&catalogue.categories[i], name, on)
+		s.setCommands(&catalog.categories[i], name, on)
 		return nil
 	}
 	if c := Lookup(name); c != 0 {
-		s.setCommands(&catalogue.list[c].reach, name, on)
+		s.setCommands(&catalog.list[c].affected, name, on)
 		return nil
 	}
 	at := strings.LastIndexByte(name, '|')
@@ -255,11 +257,11 @@ func (s *selector) addFirstArg(c Command, arg string) error {
 	switch {
 	case c == 0:
 		return errUnknown
-	case catalogue.list[c].parent != 0:
+	case catalog.list[c].parent != 0:
 		return errFirstArg
 	case arg == "" || hasSpace(arg):
 		return errSyntax
-	case catalogue.list[c].container:
+	case catalog.list[c].container:
 		return errUnknown
 	}
 	if s.firstArgs == nil {
@@ -268,6 +270,6 @@ func (s *selector) addFirstArg(c Command, arg string) error {
 	if !slices.Contains(s.firstArgs[c], arg) {
 		s.firstArgs[c] = append(slices.Clip(s.firstArgs[c]), arg)
 	}
-	s.note(c.Name()+"|"+arg, true)
+	s.recordRule(c.Name()+"|"+arg, true)
 	return nil
 }

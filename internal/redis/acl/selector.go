@@ -37,12 +37,12 @@ func (s *selector) clone() selector {
 
 // sameAs reports whether s and o grant the same permissions.
 func (s *selector) sameAs(o *selector) bool {
-	return s.commands == o.commands && maps.EqualFunc(s.firstArgs, o.firstArgs, sameWords) &&
-		sameWords(s.keyRules(), o.keyRules()) && sameWords(s.channelRules(), o.channelRules())
+	return s.commands == o.commands && maps.EqualFunc(s.firstArgs, o.firstArgs, equalUnordered) &&
+		equalUnordered(s.keyRules(), o.keyRules()) && equalUnordered(s.channelRules(), o.channelRules())
 }
 
 // equalUnordered reports whether a and b contain the same strings in any order.
-func sameWords(a, b []string) bool {
+func equalUnordered(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
@@ -194,7 +194,7 @@ func (s *selector) channelRules() []string {
 }
 
 // allRules returns the rules that rebuild s from an empty selector, in ACL LIST order.
-func (s *selector) text() []string {
+func (s *selector) allRules() []string {
 	rules := s.keyRules()
 	if !s.allChannels {
 		rules = append(rules, "resetchannels")
@@ -204,7 +204,7 @@ func (s *selector) text() []string {
 }
 
 // numEntries returns the number of entries that count toward maxEntries.
-func (s *selector) weight() int {
+func (s *selector) numEntries() int {
 	n := len(s.keys) + len(s.channels) + len(s.rules)
 	for _, args := range s.firstArgs {
 		n += len(args)
@@ -216,12 +216,12 @@ func (s *selector) weight() int {
 func (s *selector) setCommands(which *commandSet, rule string, on bool) {
 	s.commands.set(which, on)
 	maps.DeleteFunc(s.firstArgs, func(c Command, _ []string) bool { return which.has(c) })
-	s.note(rule, on)
+	s.recordRule(rule, on)
 }
 
 // recordRule appends a command rule and drops the rules that it overrides: those for the same name,
 // and those for the command's subcommands or first arguments.
-func (s *selector) note(rule string, on bool) {
+func (s *selector) recordRule(rule string, on bool) {
 	below := rule + "|"
 	s.rules = slices.DeleteFunc(s.rules, func(old string) bool {
 		return old[1:] == rule || strings.HasPrefix(old[1:], below)
@@ -241,7 +241,7 @@ func (s *selector) setAllCommands(on bool) {
 }
 
 // unrestricted returns the commands that s permits with any keys and channels.
-func (s *selector) free() *commandSet {
+func (s *selector) unrestricted() *commandSet {
 	if !s.allKeys || !s.allChannels {
 		return &commandSet{}
 	}
@@ -255,6 +255,6 @@ func isSpace(r rune) bool { return strings.ContainsRune(" \t\n\v\f\r\x00", r) }
 func hasSpace(s string) bool { return strings.ContainsFunc(s, isSpace) }
 
 // equalRule reports whether rule equals one of the keywords, ignoring case.
-func equalRule(rule string, words ...string) bool {
-	return slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(rule, w) })
+func equalRule(rule string, keywords ...string) bool {
+	return slices.ContainsFunc(keywords, func(w string) bool { return strings.EqualFold(rule, w) })
 }

@@ -20,21 +20,21 @@ const hashSize = 2 * sha256.Size
 
 // User is a named set of passwords and permissions. It is safe for concurrent use.
 type User struct {
-	name      string
-	on        bool
-	nopass    bool     // any password is accepted; hashes is empty
-	hashes    []string // password hashes
-	sanitize  string   // most recent payload sanitization rule, or ""
-	selectors []selector
-	free      commandSet // commands permitted with any keys and channels; see finalize
-	size      int        // length of the rules in bytes
-	born      uint64     // see CreatedAt
+	name         string
+	on           bool
+	nopass       bool     // any password is accepted; hashes is empty
+	hashes       []string // password hashes
+	sanitize     string   // most recent payload sanitization rule, or ""
+	selectors    []selector
+	unrestricted commandSet // commands permitted with any keys and channels; see finalize
+	size         int        // length of the rules in bytes
+	createdAt    uint64     // see CreatedAt
 }
 
 // New returns a user as ACL SETUSER creates it: disabled, with no passwords or permissions.
 func New(name string) *User {
 	u := &User{name: name, selectors: []selector{{}}}
-	u.settle()
+	u.finalize()
 	return u
 }
 
@@ -42,7 +42,7 @@ func New(name string) *User {
 func Default() *User {
 	u := &User{name: DefaultName, on: true, nopass: true, selectors: []selector{{allKeys: true, allChannels: true}}}
 	u.selectors[0].setAllCommands(true)
-	u.settle()
+	u.finalize()
 	return u
 }
 
@@ -54,12 +54,12 @@ func (u *User) On() bool { return u.on }
 
 // CreatedAt returns the number of the cluster operation that created the user, or 0. It
 // distinguishes a user from a deleted one with the same name.
-func (u *User) Born() uint64 { return u.born }
+func (u *User) Born() uint64 { return u.createdAt }
 
 // WithCreatedAt returns a copy of u with CreatedAt set to operation.
 func (u *User) BornIn(operation uint64) *User {
 	next := *u
-	next.born = operation
+	next.createdAt = operation
 	return &next
 }
 
@@ -70,7 +70,7 @@ func (u *User) NoPass() bool { return u.nopass }
 // For an invalid rule it returns Redis's error text, without the "ERR" prefix and with any password
 // redacted.
 func (u *User) With(rules ...string) (*User, error) {
-	rules, err := join(rules)
+	rules, err := joinSelectors(rules)
 	if err != nil {
 		return nil, err
 	}
@@ -84,11 +84,11 @@ func (u *User) With(rules ...string) (*User, error) {
 		if err := next.apply(r); err != nil {
 			return nil, ruleError(r, err)
 		}
-		if err := next.bounded(); err != nil {
+		if err := next.checkLimits(); err != nil {
 			return nil, err
 		}
 	}
-	next.settle()
+	next.finalize()
 	if next.size > maxSize {
 		return nil, errSize
 	}
@@ -111,10 +111,10 @@ var (
 )
 
 // checkLimits returns an error if the user exceeds a limit.
-func (u *User) bounded() error {
+func (u *User) checkLimits() error {
 	entries := 0
 	for i := range u.selectors {
-		entries += u.selectors[i].weight()
+		entries += u.selectors[i].numEntries()
 	}
 	switch {
 	case len(u.hashes) > maxPasswords:
@@ -128,10 +128,10 @@ func (u *User) bounded() error {
 }
 
 // finalize computes the fields that are derived from the rules.
-func (u *User) settle() {
-	u.free = catalogue.open
+func (u *User) finalize() {
+	u.unrestricted = catalog.open
 	for i := range u.selectors {
-		u.free.set(u.selectors[i].free(), true)
+		u.unrestricted.set(u.selectors[i].unrestricted(), true)
 	}
 	u.size = len(u.String())
 }
@@ -144,7 +144,7 @@ func (u *User) Rules() []string {
 		rules = append(rules, "#"+h)
 	}
 	for i := range u.selectors {
-		text := u.selectors[i].text()
+		text := u.selectors[i].allRules()
 		if i > 0 {
 			text = []string{"(" + strings.Join(text, " ") + ")"}
 		}
@@ -186,18 +186,18 @@ func (u *User) Selectors() []Selector {
 // SameAs reports whether u and o have the same passwords and permissions. It ignores rule order,
 // because Redis lists rules in arbitrary order.
 func (u *User) SameAs(o *User) bool {
-	return u.on == o.on && u.nopass == o.nopass && sameWords(u.hashes, o.hashes) &&
+	return u.on == o.on && u.nopass == o.nopass && equalUnordered(u.hashes, o.hashes) &&
 		slices.EqualFunc(u.selectors, o.selectors, func(a, b selector) bool { return a.sameAs(&b) })
 }
 
 // Accepts reports, in constant time, whether hash matches one of the user's passwords. It does not
 // check whether the user is enabled.
 func (u *User) Accepts(hash string) bool {
-	right := 0
+	match := 0
 	for _, h := range u.hashes {
-		right |= subtle.ConstantTimeCompare([]byte(hash), []byte(h))
+		match |= subtle.ConstantTimeCompare([]byte(hash), []byte(h))
 	}
-	return u.nopass || right == 1
+	return u.nopass || match == 1
 }
 
 // Hash returns the stored form of a password.

@@ -54,8 +54,8 @@ func (e *Events) Threshold() time.Duration { return time.Duration(e.threshold.Lo
 // Record adds a sample if took reaches the threshold, and otherwise costs one atomic load. The set
 // of names must be small, because each is retained until Reset.
 func (e *Events) Note(name string, took time.Duration) {
-	least := e.Threshold()
-	if least == 0 || took < least {
+	threshold := e.Threshold()
+	if threshold == 0 || took < threshold {
 		return
 	}
 	second := e.second()

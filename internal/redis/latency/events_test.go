@@ -11,7 +11,7 @@ import (
 const ms = time.Millisecond
 
 // newEvents returns an empty Events and a pointer to its fake clock.
-func record() (e *latency.Events, second *int64) {
+func newEvents() (e *latency.Events, second *int64) {
 	second = new(int64)
 	*second = 1000
 	e = latency.NewEvents(func() int64 { return *second })
@@ -19,8 +19,8 @@ func record() (e *latency.Events, second *int64) {
 }
 
 // Latencies at or above the threshold are recorded, and the highest within each second is retained.
-func TestEventsKeepTheLongestOfASecond(t *testing.T) {
-	e, second := record()
+func TestEventsRetainMaxPerSecond(t *testing.T) {
+	e, second := newEvents()
 	e.Note("a", time.Hour) // recording is still disabled
 	e.SetThreshold(10 * ms)
 	for _, d := range []time.Duration{9 * ms, 10 * ms, 30 * ms, 20 * ms} {
@@ -43,7 +43,7 @@ func TestEventsKeepTheLongestOfASecond(t *testing.T) {
 
 // The oldest samples are dropped first, but the all-time maximum is retained.
 func TestEventsAreBounded(t *testing.T) {
-	e, second := record()
+	e, second := newEvents()
 	e.SetThreshold(ms)
 	e.Note("a", time.Second)
 	for range latency.Kept {
@@ -57,8 +57,8 @@ func TestEventsAreBounded(t *testing.T) {
 }
 
 // The expected graph is the example from the LATENCY GRAPH documentation on redis.io.
-func TestGraphIsDrawnAsByRedis(t *testing.T) {
-	e, second := record()
+func TestGraphMatchesRedis(t *testing.T) {
+	e, second := newEvents()
 	e.SetThreshold(ms)
 	for _, s := range []struct {
 		ago  int64

@@ -9,21 +9,21 @@ import (
 // A bucket holds durations that share their five most significant bits, so the error is at most 6%.
 // Durations below 32 ns are exact, and the last bucket holds everything from 69 s up.
 const (
-	fraction = 4 // bits after the leading one
-	halfway  = 1 << fraction
-	longest  = 1 << 36 // ns
-	buckets  = (36-fraction)*halfway + halfway + 1
+	fraction    = 4 // bits after the leading one
+	halfway     = 1 << fraction
+	maxDuration = 1 << 36 // ns
+	buckets     = (36-fraction)*halfway + halfway + 1
 )
 
 // bucketOf returns the bucket index for d.
 func bucketOf(d time.Duration) int {
-	n := uint64(min(max(d, 0), longest))
+	n := uint64(min(max(d, 0), maxDuration))
 	shift := max(bits.Len64(n)-fraction-1, 0)
 	return shift<<fraction + int(n>>shift)
 }
 
 // upperBound returns the longest duration in a bucket.
-func end(bucket int) time.Duration {
+func upperBound(bucket int) time.Duration {
 	shift := max(bucket>>fraction-1, 0)
 	return time.Duration((bucket-shift<<fraction+1)<<shift - 1)
 }
@@ -54,7 +54,7 @@ func (s *Distribution) Percentile(percent float64) time.Duration {
 	wanted := max(int64(percent/100*float64(s.Total)+0.5), 1)
 	for i, n := range s.counts {
 		if wanted -= n; wanted <= 0 {
-			return end(i)
+			return upperBound(i)
 		}
 	}
 	return 0 // no samples
@@ -70,12 +70,12 @@ type Step struct {
 // that add no samples.
 func (s *Distribution) Steps() (steps []Step) {
 	next, sum, last := 0, int64(0), int64(0)
-	for most := time.Duration(1024); last < s.Total; most *= 2 {
-		for ; next < buckets && end(next) < most; next++ {
+	for limit := time.Duration(1024); last < s.Total; limit *= 2 {
+		for ; next < buckets && upperBound(next) < limit; next++ {
 			sum += s.counts[next]
 		}
 		if sum > last {
-			steps = append(steps, Step{most, sum})
+			steps = append(steps, Step{limit, sum})
 			last = sum
 		}
 	}

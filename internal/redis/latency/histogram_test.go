@@ -11,7 +11,7 @@ import (
 )
 
 // distributionOf splits the durations between two histograms and merges them.
-func spreadOf(all []time.Duration) (s latency.Distribution) {
+func distributionOf(all []time.Duration) (s latency.Distribution) {
 	var parts [2]latency.Histogram
 	for i, d := range all {
 		parts[i%2].Add(d, 1)
@@ -22,13 +22,13 @@ func spreadOf(all []time.Duration) (s latency.Distribution) {
 }
 
 // For any input, a percentile overestimates the exact value by at most 1/16.
-func TestPercentilesAreNearlyRight(t *testing.T) {
+func TestPercentileErrorIsBounded(t *testing.T) {
 	for range 200 {
 		all := make([]time.Duration, 1+rand.IntN(1000))
 		for i := range all {
 			all[i] = time.Duration(math.Exp(rand.Float64() * math.Log(60e9))) // 1 ns to a minute
 		}
-		s := spreadOf(all)
+		s := distributionOf(all)
 		slices.Sort(all)
 		for _, percent := range []float64{0, 1, 50, 99, 99.9, 100} {
 			rank := max(int(percent/100*float64(len(all))+0.5), 1)
@@ -44,9 +44,9 @@ func TestPercentilesAreNearlyRight(t *testing.T) {
 }
 
 // Steps counts exactly the durations below each power of two, and stops after the longest duration.
-func TestStepsAddUp(t *testing.T) {
+func TestStepsAreCumulative(t *testing.T) {
 	all := []time.Duration{-5, 0, 1023, 1024, 5000, 5001, 1 << 20, 1<<20 - 1, time.Hour}
-	s := spreadOf(all)
+	s := distributionOf(all)
 	want := []latency.Step{{1024, 3}, {2048, 4}, {8192, 6}, {1 << 20, 7}, {1 << 21, 8}, {1 << 37, 9}}
 	if got := s.Steps(); !slices.Equal(got, want) || s.Total != int64(len(all)) {
 		t.Errorf("got %v, want %v", got, want)
@@ -54,7 +54,7 @@ func TestStepsAddUp(t *testing.T) {
 }
 
 // A lap is measured only after enough work, and includes the shorter commands before it.
-func TestLapsMeasureWhatIsMuchWork(t *testing.T) {
+func TestLapsMeasureOnlyAfterEnoughWork(t *testing.T) {
 	var l latency.Laps
 	began := l.Begin()
 	if took := l.End(100); took != 0 {

@@ -77,7 +77,7 @@ type Hub struct {
 type topic struct {
 	name    string
 	members map[*Subscriber]struct{}
-	place   *list.Element // patterns only: element in the patternIndex group
+	elem    *list.Element // patterns only: element in the patternIndex group
 	order   uint64        // patterns only: delivery order
 }
 
@@ -112,12 +112,12 @@ func (h *Hub) SetLimits(limits Limits) {
 // on a subscriber; it closes any whose queue would exceed the limits or whose patterns take too
 // long to match. The caller must not modify payload afterward.
 func (h *Hub) Publish(channel string, payload []byte) (receivers int) {
-	return h.publish(ToChannel, channel, payload, everybody)
+	return h.publish(ToChannel, channel, payload, allAudiences)
 }
 
 // PublishShard is like Publish for a shard channel.
 func (h *Hub) PublishShard(channel string, payload []byte) (receivers int) {
-	return h.publish(ToShard, channel, payload, everybody)
+	return h.publish(ToShard, channel, payload, allAudiences)
 }
 
 // PublishTo is like Publish but delivers only to one audience.
@@ -125,18 +125,18 @@ func (h *Hub) PublishTo(a Audience, channel string, payload []byte) (receivers i
 	return h.publish(ToChannel, channel, payload, func(of Audience) bool { return of == a })
 }
 
-func everybody(Audience) bool { return true }
+func allAudiences(Audience) bool { return true }
 
-func (h *Hub) publish(to Kind, channel string, payload []byte, among func(a Audience) bool) (receivers int) {
-	var overflown []*Subscriber
+func (h *Hub) publish(to Kind, channel string, payload []byte, include func(a Audience) bool) (receivers int) {
+	var overflowed []*Subscriber
 	h.mu.Lock()
 	deliver := func(s *Subscriber, m Message) {
-		if !among(s.audience) {
+		if !include(s.audience) {
 			return
 		}
 		receivers++
 		if !s.enqueueLocked(m) {
-			overflown = append(overflown, s)
+			overflowed = append(overflowed, s)
 		}
 	}
 	if t := h.topics[to][channel]; t != nil {
@@ -148,18 +148,18 @@ func (h *Hub) publish(to Kind, channel string, payload []byte, among func(a Audi
 		exhausted := h.matchLocked(channel, func(s *Subscriber, pattern string) {
 			deliver(s, Message{Kind: ToPattern, Pattern: pattern, Channel: channel, Payload: payload})
 		})
-		overflown = append(overflown, exhausted...)
+		overflowed = append(overflowed, exhausted...)
 	}
-	overflown = slices.DeleteFunc(overflown, func(s *Subscriber) bool { return !s.closeLocked() })
+	overflowed = slices.DeleteFunc(overflowed, func(s *Subscriber) bool { return !s.closeLocked() })
 	h.mu.Unlock()
-	for _, s := range overflown {
-		s.overflown()
+	for _, s := range overflowed {
+		s.notifyOverflow()
 	}
 	return receivers
 }
 
 // overTotalLocked reports whether growing s by more bytes would exceed Limits.Total and Reserve.
-func (h *Hub) crowdedLocked(s *Subscriber, more int64) bool {
+func (h *Hub) overTotalLocked(s *Subscriber, more int64) bool {
 	return h.limits.Total > 0 && h.total+more > h.limits.Total && s.bytes+s.names+more > Share
 }
 
@@ -237,7 +237,7 @@ func (h *Hub) leaveLocked(s *Subscriber, k Kind, name string) {
 		return
 	}
 	delete(h.topics[k], name)
-	if t.place != nil {
+	if t.elem != nil {
 		h.patterns.remove(t)
 	}
 	h.active.Store(slices.ContainsFunc(h.topics[:], func(left map[string]*topic) bool { return len(left) > 0 }))

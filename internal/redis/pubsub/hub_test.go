@@ -66,7 +66,7 @@ func TestSubscriptionsAreCounted(t *testing.T) {
 }
 
 // A shard channel is distinct from the regular channel of the same name, and matches no pattern.
-func TestShardChannelsAreApart(t *testing.T) {
+func TestShardChannelsAreSeparate(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	s := hub.Subscriber(pubsub.Plain, nil)
 	defer s.Close()
@@ -149,18 +149,18 @@ func TestHubDescribesSubscriptions(t *testing.T) {
 
 // A subscriber that never drains its queue is closed at the limit and notified once, without
 // delaying other subscribers.
-func TestOverflowClosesOnlyTheSlowOne(t *testing.T) {
+func TestOverflowClosesOnlySlowSubscriber(t *testing.T) {
 	for _, limits := range []pubsub.Limits{{Messages: 10}, {Bytes: 10 * (64 + 1 + 100)}} {
 		hub := pubsub.NewHub(limits)
 		notified := 0
-		slow, quick := hub.Subscriber(pubsub.Plain, func() { notified++ }), hub.Subscriber(pubsub.Plain, nil)
+		slow, fast := hub.Subscriber(pubsub.Plain, func() { notified++ }), hub.Subscriber(pubsub.Plain, nil)
 		slow.Join(pubsub.ToChannel, "c")
 		slow.Join(pubsub.ToPattern, "*") // reaches the limit twice with the same message
-		quick.Join(pubsub.ToChannel, "c")
+		fast.Join(pubsub.ToChannel, "c")
 		got := 0
 		for range 20 {
 			hub.Publish("c", make([]byte, 100))
-			got += len(quick.Take(nil))
+			got += len(fast.Take(nil))
 		}
 		check(t, "notifications", notified, 1)
 		check(t, "messages for the fast subscriber", got, 20)
@@ -174,7 +174,7 @@ func TestOverflowClosesOnlyTheSlowOne(t *testing.T) {
 }
 
 // A subscriber is closed if its subscription names exceed the limit.
-func TestNamesOfSubscriptionsAreBounded(t *testing.T) {
+func TestSubscriptionNamesAreBounded(t *testing.T) {
 	for name, kind := range map[string]pubsub.Kind{"channels": pubsub.ToChannel, "patterns": pubsub.ToPattern, "shard channels": pubsub.ToShard} {
 		hub := pubsub.NewHub(pubsub.Limits{Bytes: 1 << 20})
 		closed := 0
@@ -200,7 +200,7 @@ func TestNamesOfSubscriptionsAreBounded(t *testing.T) {
 }
 
 // A very expensive pattern does not block publishers, because its subscribers are closed.
-func TestHardPatternsKeepNobodyWaiting(t *testing.T) {
+func TestExpensivePatternsDoNotBlockPublish(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	closed := 0
 	bad, good := hub.Subscriber(pubsub.Plain, func() { closed++ }), hub.Subscriber(pubsub.Plain, nil)
@@ -216,20 +216,20 @@ func TestHardPatternsKeepNobodyWaiting(t *testing.T) {
 
 // The total matching work per subscriber is also limited, so many moderately expensive patterns do
 // not block publishers either.
-func TestManyHardPatternsKeepNobodyWaiting(t *testing.T) {
-	always, most := t, 200*time.Millisecond
+func TestManyExpensivePatternsDoNotBlockPublish(t *testing.T) {
+	outer, limit := t, 200*time.Millisecond
 	if testkit.UnderRace {
-		most = 500 * time.Millisecond // a third of the time needed to match all patterns
+		limit = 500 * time.Millisecond // a third of the time needed to match all patterns
 	}
 	testkit.Tries(t, 8, func(t testing.TB) {
-		if took := publishAmongHardPatterns(always); took > most {
+		if took := publishAmongExpensivePatterns(outer); took > limit {
 			t.Errorf("publishing took %v", took)
 		}
 	})
 }
 
 // publishAmongExpensivePatterns times one Publish on a hub with many expensive patterns.
-func publishAmongHardPatterns(t testing.TB) time.Duration {
+func publishAmongExpensivePatterns(t testing.TB) time.Duration {
 	t.Helper()
 	hub := pubsub.NewHub(pubsub.Limits{})
 	closed := 0
@@ -255,8 +255,8 @@ func publishAmongHardPatterns(t testing.TB) time.Duration {
 
 // Unsubscribing takes constant time, so a client with many patterns does not delay others when it
 // disconnects.
-func TestLeavingManyPatternsIsQuick(t *testing.T) {
-	always, patterns := t, 300_000
+func TestUnsubscribingManyPatternsIsFast(t *testing.T) {
+	outer, patterns := t, 300_000
 	if testing.Short() || testkit.UnderRace {
 		patterns = 100_000
 	}
@@ -268,8 +268,8 @@ func TestLeavingManyPatternsIsQuick(t *testing.T) {
 			goes.Join(pubsub.ToPattern, fmt.Sprint("g", i))
 		}
 		testkit.Within(t, 5*time.Second, "closing", goes.Close)
-		check(always, "patterns left", hub.Len(pubsub.ToPattern), patterns)
-		check(always, "receivers", hub.Publish("s7", nil), 1)
+		check(outer, "patterns left", hub.Len(pubsub.ToPattern), patterns)
+		check(outer, "receivers", hub.Publish("s7", nil), 1)
 	})
 }
 
@@ -288,7 +288,7 @@ func TestSetLimitsAppliesToOpenSubscribers(t *testing.T) {
 	check(t, "closed with limits", closed, true)
 }
 
-func TestPendingFollowsTheQueue(t *testing.T) {
+func TestPendingReportsQueueSize(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	s := hub.Subscriber(pubsub.Plain, nil)
 	s.Join(pubsub.ToChannel, "ch")
@@ -461,7 +461,7 @@ func BenchmarkPublish(b *testing.B) {
 
 // Total memory never exceeds Limits.Total plus one Reserve per subscriber. Only subscribers that
 // exceed their Reserve are closed.
-func TestSubscribersShareATotal(t *testing.T) {
+func TestSubscribersShareTotalLimit(t *testing.T) {
 	const total = 1 << 20
 	hub := pubsub.NewHub(pubsub.Limits{Total: total})
 	closed := map[int]bool{}
@@ -476,8 +476,8 @@ func TestSubscribersShareATotal(t *testing.T) {
 	}
 	for range 1000 {
 		hub.Publish("many", make([]byte, 1000))
-		if got, most := hub.Cost(), int64(total+100*pubsub.Share); got > most {
-			t.Fatalf("%d bytes, more than %d", got, most)
+		if got, limit := hub.Cost(), int64(total+100*pubsub.Share); got > limit {
+			t.Fatalf("%d bytes, more than %d", got, limit)
 		}
 	}
 	for i := range 10 {
@@ -506,7 +506,7 @@ func TestSubscribersShareATotal(t *testing.T) {
 
 // PublishTo reaches only the channel and pattern subscribers of one audience, while Publish reaches
 // all of them.
-func TestMessagesForOneAudience(t *testing.T) {
+func TestPublishToReachesOneAudience(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	plain, secure := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Secure, nil)
 	for _, s := range []*pubsub.Subscriber{plain, secure} {

@@ -65,13 +65,13 @@ func (x *patternIndex) add(t *topic) {
 	}
 	x.added++
 	x.lengths[len(prefix)]++
-	t.place, t.order = group.PushBack(t), x.added
+	t.elem, t.order = group.PushBack(t), x.added
 }
 
 func (x *patternIndex) remove(t *topic) {
 	prefix := literalPrefix(t.name)
 	group := x.groups[prefix]
-	group.Remove(t.place)
+	group.Remove(t.elem)
 	x.lengths[len(prefix)]--
 	if group.Len() == 0 {
 		delete(x.groups, prefix)

@@ -10,7 +10,7 @@ import (
 )
 
 // maxReusedQueue is the capacity, in messages, of the largest queue that is reused.
-const keptQueue = 1024
+const maxReusedQueue = 1024
 
 // Subscriber holds a client's subscriptions and message queue. It is safe for concurrent use, but
 // only one goroutine should call Take.
@@ -57,20 +57,20 @@ func (s *Subscriber) Exhausted() bool { return s.exhausted.Load() }
 // Subscribe adds a subscription. It does nothing if the subscription exists or s is closed.
 func (s *Subscriber) Join(k Kind, name string) {
 	s.hub.mu.Lock()
-	overflown := false
+	overflowed := false
 	if _, ok := s.topics[k][name]; !ok && !s.closed {
 		if s.topics[k] == nil {
 			s.topics[k] = map[string]struct{}{}
 		}
 		s.topics[k][s.hub.joinLocked(s, k, name).name] = struct{}{}
-		crowded := s.hub.crowdedLocked(s, cost(name))
+		overTotal := s.hub.overTotalLocked(s, cost(name))
 		s.names += cost(name)
 		s.hub.total += cost(name)
-		overflown = (crowded || s.hub.limits.exceeded(s.names, 0)) && s.closeLocked()
+		overflowed = (overTotal || s.hub.limits.exceeded(s.names, 0)) && s.closeLocked()
 	}
 	s.hub.mu.Unlock()
-	if overflown {
-		s.overflown()
+	if overflowed {
+		s.notifyOverflow()
 	}
 }
 
@@ -87,7 +87,7 @@ func (s *Subscriber) Leave(k Kind, name string) {
 }
 
 // notifyOverflow calls the overflow callback, if any.
-func (s *Subscriber) overflown() {
+func (s *Subscriber) notifyOverflow() {
 	if s.overflow != nil {
 		s.overflow()
 	}
@@ -115,7 +115,7 @@ func (s *Subscriber) Ready() <-chan struct{} { return s.ready }
 // until it passes it back as spare, whose memory Take reuses. spare may be nil.
 func (s *Subscriber) Take(spare []Message) []Message {
 	clear(spare)
-	if cap(spare) > keptQueue {
+	if cap(spare) > maxReusedQueue {
 		spare = nil
 	}
 	s.hub.mu.Lock()
@@ -153,7 +153,7 @@ func (s *Subscriber) closeLocked() bool {
 // enqueueLocked queues m for an open subscriber. It returns false if the queue is full.
 func (s *Subscriber) enqueueLocked(m Message) bool {
 	bytes := s.bytes + m.cost()
-	if s.hub.limits.exceeded(bytes, len(s.queue)+1) || s.hub.crowdedLocked(s, m.cost()) {
+	if s.hub.limits.exceeded(bytes, len(s.queue)+1) || s.hub.overTotalLocked(s, m.cost()) {
 		return false
 	}
 	s.queue, s.bytes = append(s.queue, m), bytes

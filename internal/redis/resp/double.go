@@ -7,7 +7,7 @@ import (
 )
 
 // maxExactInt is the magnitude below which an integral double is formatted as an integer.
-const exactInts = 1 << 62
+const maxExactInt = 1 << 62
 
 // AppendDouble appends f in the format of Redis 7.2: the fewest digits that round-trip, with an
 // exponent only to avoid long runs of zeros. (Redis 7.0 writes 17 digits.)
@@ -21,11 +21,11 @@ func AppendDouble(dst []byte, f float64) []byte {
 		return append(dst, "nan"...)
 	case f == 0 && math.Signbit(f):
 		return append(dst, "-0"...)
-	case math.Abs(f) < exactInts && f == math.Trunc(f):
+	case math.Abs(f) < maxExactInt && f == math.Trunc(f):
 		return strconv.AppendInt(dst, int64(f), 10)
 	}
-	var space [32]byte
-	mantissa, exponent, _ := bytes.Cut(strconv.AppendFloat(space[:0], math.Abs(f), 'e', -1, 64), []byte{'e'})
+	var scratch [32]byte
+	mantissa, exponent, _ := bytes.Cut(strconv.AppendFloat(scratch[:0], math.Abs(f), 'e', -1, 64), []byte{'e'})
 	power, _ := strconv.Atoi(string(exponent)) // exponent of the first digit; always parses
 	digits := max(1, len(mantissa)-1)          // excluding the decimal point
 	last := power - digits + 1                 // exponent of the last digit

@@ -139,7 +139,7 @@ func ParseInt(arg []byte) (int64, error) {
 }
 
 // maxEchoLen is the maximum number of bytes of client input quoted in an error.
-const shownLen = 128
+const maxEchoLen = 128
 
 // Arity returns the error for a wrong number of arguments. name is the canonical command name, such
 // as "client|list".
@@ -152,43 +152,43 @@ func Arity(name string) Error {
 func UnknownCommand(args [][]byte) Error {
 	var b strings.Builder
 	for _, arg := range args[1:] {
-		if b.Len() >= shownLen {
+		if b.Len() >= maxEchoLen {
 			break
 		}
-		b.WriteString("'" + shown(Beginning(arg), shownLen-b.Len()) + "' ")
+		b.WriteString("'" + truncate(Beginning(arg), maxEchoLen-b.Len()) + "' ")
 	}
 	return Error("ERR unknown command " + quoted(args[0]) + ", with args beginning with: " + b.String())
 }
 
 const (
-	beginsWhole  = 8  // names up to this length are too short to hold a token
-	beginsPrefix = 32 // number of leading bytes searched for a separator
-	beginsWith   = 4  // number of bytes retained if there is no separator
+	redactMinLen    = 8  // names up to this length are too short to hold a token
+	redactSearchLen = 32 // number of leading bytes searched for a separator
+	redactKeepLen   = 4  // number of bytes retained if there is no separator
 )
 
 // Redact shortens a key, channel, user name or argument so that it is safe to log or show to other
 // clients. Keys often end in a session token, so "session:4f1c…" becomes "session:*". The result
 // may alias name.
 func Beginning(name []byte) []byte {
-	if len(name) <= beginsWhole {
+	if len(name) <= redactMinLen {
 		return name
 	}
-	end := bytes.IndexByte(name[:min(len(name), beginsPrefix)], ':') + 1
+	end := bytes.IndexByte(name[:min(len(name), redactSearchLen)], ':') + 1
 	if end == 0 {
-		end = beginsWith
+		end = redactKeepLen
 	}
 	return append(slices.Clip(name[:end]), '*')
 }
 
 // RedactOption returns arg unchanged if it looks like the name of an option or subcommand, and
 // redacts it otherwise. The result may alias arg.
-func OptionName(word []byte) []byte {
-	for _, b := range word {
+func OptionName(arg []byte) []byte {
+	for _, b := range arg {
 		if letter := b|0x20 >= 'a' && b|0x20 <= 'z'; !letter && b != '-' && b != '_' {
-			return Beginning(word)
+			return Beginning(arg)
 		}
 	}
-	return word
+	return arg
 }
 
 // UnknownSubcommand returns the error for an unknown subcommand. container is the lowercase name of
@@ -230,31 +230,31 @@ func NoArea(name []byte) Error {
 
 // UnsupportedOption returns the error for an unknown option of the EXPIRE family.
 func UnsupportedOption(option []byte) Error {
-	return Error("ERR Unsupported option " + shown(OptionName(option), shownLen))
+	return Error("ERR Unsupported option " + truncate(OptionName(option), maxEchoLen))
 }
 
 // UnknownArgument returns the error for an unknown option of the hash field expiration commands.
 func UnknownArgument(option []byte) Error {
-	return Error("ERR unknown argument: " + shown(OptionName(option), shownLen))
+	return Error("ERR unknown argument: " + truncate(OptionName(option), maxEchoLen))
 }
 
 // QuotedTemplate is an error text in which each % stands for a quoted client argument.
 type Quoting string
 
 // With returns the error with each % replaced by the next argument, truncated and quoted.
-func (q Quoting) Of(words ...[]byte) Error {
+func (q Quoting) Of(args ...[]byte) Error {
 	parts := strings.Split(string(q), "%")
-	for i, w := range words {
+	for i, w := range args {
 		parts[i] += quoted(w)
 	}
 	return Error(strings.Join(parts, ""))
 }
 
 // quoted truncates b and wraps it in single quotes.
-func quoted(b []byte) string { return "'" + shown(b, shownLen) + "'" }
+func quoted(b []byte) string { return "'" + truncate(b, maxEchoLen) + "'" }
 
 // truncate returns at most limit bytes of b, stopping at the first NUL byte.
-func shown(b []byte, limit int) string {
+func truncate(b []byte, limit int) string {
 	b = b[:min(len(b), limit)]
 	if end := bytes.IndexByte(b, 0); end >= 0 {
 		b = b[:end]

@@ -32,12 +32,12 @@ const ErrFenceMoved = Error("ERR The fence was modified concurrently")
 
 // StandbyOf returns the error for a write to a standby cluster. addr is the address of the primary
 // cluster's master.
-func StandbyOf(where string) Error {
-	return Error(readOnly + "this cluster is a standby of the cluster at " + where + ", which accepts writes.")
+func StandbyOf(addr string) Error {
+	return Error(readOnly + "this cluster is a standby of the cluster at " + addr + ", which accepts writes.")
 }
 
 // Fenced returns the error for a write to a fenced cluster. addrs lists the addresses of the
 // cluster that took over, separated by spaces.
-func Fenced(where string) Error {
-	return Error(readOnly + "this cluster is fenced; writes have moved to the cluster at " + strings.ReplaceAll(where, " ", ", ") + ".")
+func Fenced(addrs string) Error {
+	return Error(readOnly + "this cluster is fenced; writes have moved to the cluster at " + strings.ReplaceAll(addrs, " ", ", ") + ".")
 }

@@ -57,8 +57,8 @@ const (
 type Naming string
 
 // With returns the error with % replaced by arg, redacted and truncated.
-func (n Naming) Of(word string) Error {
-	return Error(strings.Replace(string(n), "%", shown(OptionName([]byte(word)), shownLen), 1))
+func (n Naming) Of(arg string) Error {
+	return Error(strings.Replace(string(n), "%", truncate(OptionName([]byte(arg)), maxEchoLen), 1))
 }
 
 // Script errors specific to Holdfast.

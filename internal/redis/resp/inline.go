@@ -7,7 +7,7 @@ package resp
 // Quoted arguments may contain spaces. In double quotes, \n, \r, \t, \b, \a and \xhh are escape
 // sequences, and a backslash before any other byte yields that byte. In single quotes, only \' is
 // special.
-func splitWords(line []byte, word func(at, size int)) (ok bool) {
+func splitInline(line []byte, emit func(at, size int)) (ok bool) {
 	for in := 0; ; {
 		for in < len(line) && isSpace(line[in]) {
 			in++
@@ -15,24 +15,24 @@ func splitWords(line []byte, word func(at, size int)) (ok bool) {
 		if in == len(line) {
 			return true
 		}
-		w := wordReader{line: line, in: in, out: in}
+		w := argDecoder{line: line, in: in, out: in}
 		if !w.read() {
 			return false
 		}
-		word(in, w.out-in)
+		emit(in, w.out-in)
 		in = w.in
 	}
 }
 
 // argDecoder decodes one argument in place. out never exceeds in.
-type wordReader struct {
+type argDecoder struct {
 	line    []byte
 	in, out int
 }
 
 // read decodes to the end of the argument. A quote may open anywhere in an argument, but the
 // closing quote must end it.
-func (w *wordReader) read() (ok bool) {
+func (w *argDecoder) read() (ok bool) {
 	for w.in < len(w.line) {
 		c := w.line[w.in]
 		switch c {
@@ -48,7 +48,7 @@ func (w *wordReader) read() (ok bool) {
 }
 
 // quoted decodes up to the closing quote and skips it.
-func (w *wordReader) quoted(quote byte) (closed bool) {
+func (w *argDecoder) quoted(quote byte) (closed bool) {
 	for w.in < len(w.line) {
 		rest := w.line[w.in:]
 		switch {
@@ -70,7 +70,7 @@ func (w *wordReader) quoted(quote byte) (closed bool) {
 }
 
 // put writes c and consumes n bytes of input.
-func (w *wordReader) put(c byte, n int) {
+func (w *argDecoder) put(c byte, n int) {
 	w.line[w.out] = c
 	w.out++
 	w.in += n

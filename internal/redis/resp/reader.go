@@ -63,10 +63,10 @@ const (
 	redisArgs = math.MaxInt32 // Redis's default limits for authenticated clients
 	redisBulk = 512 << 20
 
-	minBuffer  = 1 << 10  // buffer size of an idle or low-traffic connection
-	keptBuffer = 64 << 10 // larger buffers are released after one command
-	smallFills = 16       // consecutive reads under a quarter of the buffer that halve it
-	emptyReads = 100      // maximum consecutive reads that return no data and no error
+	minBuffer        = 1 << 10  // buffer size of an idle or low-traffic connection
+	maxReusedBuffer  = 64 << 10 // larger buffers are released after one command
+	shrinkAfterReads = 16       // consecutive reads under a quarter of the buffer that halve it
+	maxEmptyReads    = 100      // maximum consecutive reads that return no data and no error
 )
 
 // span locates an argument of the current command. The offset is relative to the start of the
@@ -168,12 +168,12 @@ func (r *Reader) ReadPipeline() ([]Command, error) {
 
 // parse parses buffered commands until the pipeline is full or no complete command remains.
 func (r *Reader) parse() {
-	enough := maxPipeline
+	limit := maxPipeline
 	if r.limits.Unauthenticated {
-		enough = 1
+		limit = 1
 	}
 	whole := true
-	for whole && len(r.cmds) < enough && r.next < r.end && r.failed == nil {
+	for whole && len(r.cmds) < limit && r.next < r.end && r.failed == nil {
 		switch {
 		case r.left > 0:
 			whole, r.failed = r.arguments()
@@ -194,7 +194,7 @@ func (r *Reader) multibulk() (whole bool, err error) {
 	}
 	n, ok := decimal.Parse(line[1:])
 	if !ok || n > int64(r.limits.MaxArgs) {
-		return false, r.refuse(n, redisArgs, ErrProtoMultibulk, ErrProtoAuthMultibulk)
+		return false, r.lengthError(n, redisArgs, ErrProtoMultibulk, ErrProtoAuthMultibulk)
 	}
 	r.advance(len(line) + 2)
 	if n <= 0 {
@@ -232,11 +232,11 @@ func (r *Reader) bulkHeader() (whole bool, err error) {
 		return false, err
 	}
 	if mark := r.buf[r.next]; mark != '$' {
-		return false, errProtoMark(mark)
+		return false, errProtoType(mark)
 	}
 	n, ok := decimal.Parse(line[1:])
 	if !ok || n < 0 || n > int64(r.limits.MaxBulk) {
-		return false, r.refuse(n, redisBulk, ErrProtoBulk, ErrProtoAuthBulk)
+		return false, r.lengthError(n, redisBulk, ErrProtoBulk, ErrProtoAuthBulk)
 	}
 	r.advance(len(line) + 2)
 	if r.next-r.start+int(n)+2 > r.limits.MaxQuery {
@@ -249,15 +249,15 @@ func (r *Reader) bulkHeader() (whole bool, err error) {
 // lengthError returns the error for a header whose length n is invalid or over the limit. n is 0 if
 // the header is not a number. Before AUTH, Redis uses a different error for lengths up to
 // authLimit, its limit for authenticated clients.
-func (r *Reader) refuse(n, most int64, invalid, unauthenticated Error) Error {
-	if r.limits.Unauthenticated && n > 0 && n <= most {
+func (r *Reader) lengthError(n, authLimit int64, invalid, unauthenticated Error) Error {
+	if r.limits.Unauthenticated && n > 0 && n <= authLimit {
 		return unauthenticated
 	}
 	return invalid
 }
 
 // errProtoType returns the error for an argument that does not start with $.
-func errProtoMark(got byte) Error {
+func errProtoType(got byte) Error {
 	if got == '\r' || got == '\n' {
 		got = ' '
 	}
@@ -277,13 +277,13 @@ func (r *Reader) header(tooBig Error) ([]byte, error) {
 // find returns the index of the first c at or after next, or -1 if there is none yet. The result
 // does not depend on how the stream was fragmented.
 func (r *Reader) find(c byte, tooBig Error) (int, error) {
-	bound := min(r.end, r.next+maxLine+1)
-	i := bytes.IndexByte(r.buf[r.scanned:bound], c)
+	limit := min(r.end, r.next+maxLine+1)
+	i := bytes.IndexByte(r.buf[r.scanned:limit], c)
 	if i >= 0 {
 		r.scanned += i
 		return r.scanned, nil
 	}
-	r.scanned = bound
+	r.scanned = limit
 	if r.end-r.next > maxLine {
 		return -1, tooBig
 	}
@@ -297,7 +297,7 @@ func (r *Reader) inline() (whole bool, err error) {
 		return false, err
 	}
 	line := bytes.TrimSuffix(r.buf[r.next:lf], []byte{'\r'})
-	ok := splitWords(line, func(at, size int) {
+	ok := splitInline(line, func(at, size int) {
 		r.spans = append(r.spans, span{at: uint32(at), size: uint32(size)})
 	})
 	if !ok {
@@ -336,9 +336,9 @@ func (r *Reader) fill() error {
 		r.pending = nil
 		return err
 	}
-	r.makeRoom()
+	r.compact()
 	free := r.buf[r.end:]
-	for range emptyReads {
+	for range maxEmptyReads {
 		n, err := r.src.Read(free)
 		if n > 0 {
 			r.end += n
@@ -359,12 +359,12 @@ func (r *Reader) fill() error {
 func (r *Reader) adapt(n, free int) {
 	s := &r.sizing
 	switch {
-	case n == free && len(r.buf) <= keptBuffer && r.bulk < keptBuffer/2:
-		s.target, s.smallReads = max(s.target, min(4*len(r.buf), keptBuffer)), 0
+	case n == free && len(r.buf) <= maxReusedBuffer && r.bulk < maxReusedBuffer/2:
+		s.target, s.smallReads = max(s.target, min(4*len(r.buf), maxReusedBuffer)), 0
 	case n >= s.target/4 || s.target == minBuffer:
 		s.smallReads = 0
 	default:
-		if s.smallReads++; s.smallReads == smallFills {
+		if s.smallReads++; s.smallReads == shrinkAfterReads {
 			s.target, s.smallReads = s.target/2, 0
 		}
 	}
@@ -373,13 +373,13 @@ func (r *Reader) adapt(n, free int) {
 // compact moves an incomplete command to the front of the buffer, resizing the buffer if needed. It
 // either moves only bytes from the last read or grows the buffer by at least half, so the total
 // cost is linear in the bytes read.
-func (r *Reader) makeRoom() {
+func (r *Reader) compact() {
 	used, size := r.end-r.start, len(r.buf)
 	switch {
 	case size != r.sizing.target && used <= r.sizing.target/2:
 		size = r.sizing.target
 	case used == size:
-		size = r.grown()
+		size = r.nextSize()
 	}
 	if r.start == 0 && size == len(r.buf) {
 		return
@@ -397,14 +397,14 @@ func (r *Reader) makeRoom() {
 
 // nextSize returns the new buffer size for a command that has filled the buffer: twice the current
 // size, or the size that the current argument needs if that is known and close to double.
-func (r *Reader) grown() int {
+func (r *Reader) nextSize() int {
 	size := 2 * len(r.buf)
 	need := r.next - r.start + r.bulk + 2
 	switch {
 	case r.bulk < 0:
 		return size
 	case need > size:
-		return max(size, min(need, keptBuffer))
+		return max(size, min(need, maxReusedBuffer))
 	case need > size*3/4:
 		return need
 	}
@@ -417,14 +417,14 @@ func (r *Reader) release() {
 	r.buf = nil
 	clear(r.args[:cap(r.args)])
 	clear(r.cmds[:cap(r.cmds)])
-	few := max(r.sizing.target/16, 64) // enough for a buffer of typical commands
-	if cap(r.args) > few {
+	maxCap := max(r.sizing.target/16, 64) // enough for a buffer of typical commands
+	if cap(r.args) > maxCap {
 		r.args = nil
 	}
-	if cap(r.cmds) > few {
+	if cap(r.cmds) > maxCap {
 		r.cmds = nil
 	}
-	if cap(r.spans) > few && len(r.spans) == 0 {
+	if cap(r.spans) > maxCap && len(r.spans) == 0 {
 		r.spans = nil
 	}
 }

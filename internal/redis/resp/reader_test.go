@@ -67,7 +67,7 @@ func small() resp.Limits {
 
 // The parsed commands and the final error match redis-server 7.0.15, no matter how the stream is
 // fragmented.
-func TestReaderReadsAsRedis(t *testing.T) {
+func TestReaderMatchesRedis(t *testing.T) {
 	eof := io.EOF
 	long := strings.Repeat("a", 64<<10+1)
 	tests := []struct {
@@ -126,9 +126,9 @@ func TestReaderReadsAsRedis(t *testing.T) {
 
 // Before AUTH, a command is limited to 10 arguments of 16 KiB. AUTH lifts the limits for the next
 // command in the pipeline.
-func TestReaderLimitsStrangers(t *testing.T) {
-	stranger := small()
-	stranger.Unauthenticated = true
+func TestReaderLimitsUnauthenticatedClients(t *testing.T) {
+	unauthenticated := small()
+	unauthenticated.Unauthenticated = true
 	big := wire("SET", "k", strings.Repeat("x", 16<<10+1))
 	tests := []struct {
 		name, stream string
@@ -146,12 +146,12 @@ func TestReaderLimitsStrangers(t *testing.T) {
 		{"a negative size", "*1\r\n$-1\r\n", resp.ErrProtoBulk},
 	}
 	for _, tt := range tests {
-		if _, err := readAll(resp.NewReader(strings.NewReader(tt.stream), stranger)); !errors.Is(err, tt.want) {
+		if _, err := readAll(resp.NewReader(strings.NewReader(tt.stream), unauthenticated)); !errors.Is(err, tt.want) {
 			t.Errorf("%s: %v, want %v", tt.name, err, tt.want)
 		}
 	}
 
-	r := resp.NewReader(strings.NewReader(wire("AUTH", "secret")+big+wire("PING")), stranger)
+	r := resp.NewReader(strings.NewReader(wire("AUTH", "secret")+big+wire("PING")), unauthenticated)
 	if cmds, err := r.ReadPipeline(); err != nil || len(cmds) != 1 {
 		t.Fatalf("%d commands, %v, want only AUTH", len(cmds), err)
 	}
@@ -187,7 +187,7 @@ func TestReaderReturnsBoundedPipelines(t *testing.T) {
 }
 
 // A declared argument size allocates no memory until the data arrives.
-func TestReaderTrustsNoHeader(t *testing.T) {
+func TestReaderDoesNotPreallocateDeclaredSizes(t *testing.T) {
 	for _, stream := range []string{
 		"*1048576\r\n$536870912\r\nabc",
 		"*2\r\n$3\r\nSET\r\n$536870912\r\n" + strings.Repeat("v", 5000),
@@ -287,7 +287,7 @@ func TestReaderArgumentsCannotGrowIntoEachOther(t *testing.T) {
 
 // The reader returns a source error once, after the commands that arrived with it, and then resumes
 // reading.
-func TestReaderGoesOnAfterSourceError(t *testing.T) {
+func TestReaderResumesAfterSourceError(t *testing.T) {
 	const half = "*1\r\n$3"
 	src := &steps{
 		{wire("A") + half, iotest.ErrTimeout},
@@ -321,7 +321,7 @@ func (s *steps) Read(p []byte) (int, error) {
 }
 
 // After a protocol error every later call returns the same error.
-func TestReaderStaysFailed(t *testing.T) {
+func TestReaderProtocolErrorIsPermanent(t *testing.T) {
 	r := resp.NewReader(strings.NewReader("*x\r\n"+wire("PING")), small())
 	for range 3 {
 		if cmds, err := r.ReadPipeline(); err != resp.ErrProtoMultibulk { //nolint:errorlint // the value itself is the reply

@@ -12,8 +12,8 @@ import (
 // ReadReply reads one RESP2 reply, of kind KindSimple, KindError, KindInt, KindBulk, KindNull,
 // KindNullArray or KindArray. limit is the maximum memory for the reply, in bytes. The error is
 // ErrMalformed or a read error from r.
-func ReadReply(r *bufio.Reader, most int) (Value, error) {
-	p := replyReader{src: r, left: most}
+func ReadReply(r *bufio.Reader, limit int) (Value, error) {
+	p := replyReader{src: r, left: limit}
 	return p.value(0)
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // ReadReply parses the output of Value.Append.
-func TestReadReplyReadsWhatServersSend(t *testing.T) {
+func TestReadReplyRoundTrip(t *testing.T) {
 	want := resp.Array(
 		resp.OK, resp.Err(resp.ErrNoAuth), resp.Int(-7), resp.BulkString("a\r\nb"), resp.BulkString(""), resp.Null, resp.NullArray,
 		resp.Array(resp.BulkString("x"), resp.Array(resp.One)),
@@ -30,7 +30,7 @@ func TestReadReplyReadsWhatServersSend(t *testing.T) {
 
 // Replies from a non-Redis or malicious server fail with ErrMalformed without exceeding the memory
 // limit.
-func TestReadReplyRefusesGarbage(t *testing.T) {
+func TestReadReplyRejectsGarbage(t *testing.T) {
 	for _, text := range []string{
 		"HTTP/1.1 400 Bad Request\r\n", "\r\n", "+\n", "$5\r\nabcdefg\r\n", "$-2\r\n", "*-2\r\n", ":x\r\n", "$1000\r\n", "*1000\r\n",
 		"+" + strings.Repeat("x", 200) + "\r\n", strings.Repeat("x", 5000), strings.Repeat("*1\r\n", 40) + ":1\r\n", "*3\r\n:1\r\n:1\r\n:1\r\n", "$99999999999999999999\r\n",
@@ -48,7 +48,7 @@ func TestReadReplyRefusesGarbage(t *testing.T) {
 }
 
 // Reader parses the output of AppendRequest.
-func TestAppendRequestIsACommand(t *testing.T) {
+func TestAppendRequestRoundTrip(t *testing.T) {
 	b := resp.AppendRequest(nil, "SET", "k", "a\r\nb", "")
 	cmds, err := resp.NewReader(bytes.NewReader(b), resp.DefaultLimits()).ReadPipeline()
 	if err != nil || len(cmds) != 1 || string(bytes.Join(cmds[0].Args, []byte{'|'})) != "SET|k|a\r\nb|" {

@@ -43,16 +43,16 @@ type Value struct {
 	kind Kind
 	// num holds the value of KindInt, KindBool (0 or 1) and KindDouble (as IEEE 754 bits). For
 	// other kinds it is Memory minus len(str).
-	num  int64
-	str  []byte    // KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted
-	many *elements // KindArray, KindSet, KindPush, KindMap
+	num   int64
+	str   []byte    // KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted
+	elems *elements // KindArray, KindSet, KindPush, KindMap
 }
 
 // elements holds the elements of an aggregate reply. In maps and pairs, keys and values alternate.
 type elements struct {
 	list []Value
 	// lazy, if not nil, generates the n elements in place of list.
-	made iter.Seq[Value]
+	lazy iter.Seq[Value]
 	n    int
 }
 
@@ -61,7 +61,7 @@ func aggregate(kind Kind, list []Value) Value {
 	for i := range list {
 		memory += list[i].Memory()
 	}
-	return Value{kind: kind, num: min(memory, unknownMemory), many: &elements{list: list, n: len(list)}}
+	return Value{kind: kind, num: min(memory, unknownMemory), elems: &elements{list: list, n: len(list)}}
 }
 
 const (
@@ -111,8 +111,8 @@ func (v Value) AtMost(n int64) Value {
 // encoded. A long reply therefore uses no memory until it is sent, and needs no lock if seq reads
 // only immutable data. seq must yield exactly n elements, alternating keys and values for maps and
 // pairs. The result's Memory is unknown and is reported as very large.
-func Made(kind Kind, n int, each iter.Seq[Value]) Value {
-	return Value{kind: kind, num: unknownMemory, many: &elements{made: each, n: n}}
+func Made(kind Kind, n int, seq iter.Seq[Value]) Value {
+	return Value{kind: kind, num: unknownMemory, elems: &elements{lazy: seq, n: n}}
 }
 
 // Constant replies.
@@ -219,16 +219,16 @@ func (v Value) Bytes() []byte { return v.str }
 
 // Len returns the number of elements in an aggregate reply.
 func (v Value) Len() int {
-	if v.many == nil {
+	if v.elems == nil {
 		return 0
 	}
-	return v.many.n
+	return v.elems.n
 }
 
 // All iterates over the elements of an aggregate reply. Prefer it to Elems for long replies.
 func (v Value) All() iter.Seq[Value] {
-	if v.many != nil && v.many.made != nil {
-		return v.many.made
+	if v.elems != nil && v.elems.lazy != nil {
+		return v.elems.lazy
 	}
 	return slices.Values(v.Elems())
 }
@@ -237,12 +237,12 @@ func (v Value) All() iter.Seq[Value] {
 // The result aliases v unless v was created by Lazy.
 func (v Value) Elems() []Value {
 	switch {
-	case v.many == nil:
+	case v.elems == nil:
 		return nil
-	case v.many.made != nil:
-		return slices.Collect(v.many.made)
+	case v.elems.lazy != nil:
+		return slices.Collect(v.elems.lazy)
 	}
-	return v.many.list
+	return v.elems.list
 }
 
 // Append appends v to dst in the given protocol version, 2 or 3, and returns the extended slice.
@@ -328,9 +328,9 @@ func (v Value) append3(dst []byte) []byte {
 // AppendHeader appends the header of an aggregate reply.
 func (v Value) AppendHead(dst []byte, proto int) []byte {
 	if proto < 3 {
-		return redcon.AppendArray(dst, v.many.n)
+		return redcon.AppendArray(dst, v.elems.n)
 	}
-	mark, n := byte('*'), v.many.n
+	mark, n := byte('*'), v.elems.n
 	switch v.kind {
 	case KindMap:
 		mark, n = '%', n/2
@@ -355,14 +355,14 @@ func (v Value) AppendMark(dst []byte, i, proto int) []byte {
 }
 
 func (v Value) appendElems(dst []byte, proto int) []byte {
-	if v.many.made == nil {
-		for i, e := range v.many.list {
+	if v.elems.lazy == nil {
+		for i, e := range v.elems.list {
 			dst = e.Append(v.AppendMark(dst, i, proto), proto)
 		}
 		return dst
 	}
 	i := 0
-	for e := range v.many.made {
+	for e := range v.elems.lazy {
 		dst = e.Append(v.AppendMark(dst, i, proto), proto)
 		i++
 	}

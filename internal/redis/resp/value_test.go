@@ -70,7 +70,7 @@ func TestErrHasCodeAndOneLine(t *testing.T) {
 }
 
 // Applications log errors, so errors that quote arguments must not reveal key suffixes or values.
-func TestErrorsShowNoTails(t *testing.T) {
+func TestErrorsRedactArguments(t *testing.T) {
 	const token = "4f1c9a7e5d2b"
 	words := [][]byte{[]byte("GTE"), []byte("session:" + token), []byte(token), []byte("EX"), []byte("short:12")}
 	if got := resp.UnknownCommand(words); got != "ERR unknown command 'GTE', with args beginning with: 'session:*' '4f1c*' 'EX' 'short:12' " {
@@ -94,7 +94,7 @@ func TestErrorsShowNoTails(t *testing.T) {
 }
 
 // Doubles are formatted as in Redis 7.2.
-func TestDoublesLookAsInRedis(t *testing.T) {
+func TestDoubleFormatMatchesRedis(t *testing.T) {
 	tests := []struct {
 		f    float64
 		want string
@@ -137,7 +137,7 @@ func TestDoublesLookAsInRedis(t *testing.T) {
 }
 
 // Every double survives an encode and decode round trip.
-func FuzzDoubleReadsBack(f *testing.F) {
+func FuzzDoubleRoundTrip(f *testing.F) {
 	for _, seed := range []float64{0, -1.5, 1e300, 5e-324, 1 << 62, math.Inf(-1)} {
 		f.Add(seed)
 	}
@@ -154,7 +154,7 @@ func FuzzDoubleReadsBack(f *testing.F) {
 }
 
 // Malformed and incomplete replies return different errors.
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRejectsInvalidInput(t *testing.T) {
 	tests := []struct {
 		text string
 		want error

@@ -113,7 +113,7 @@ func (w *wireReader) value(depth int) Value {
 	default:
 		return w.fail()
 	}
-	if w.bad || (v.kind == KindMap || v.kind == KindPairs) && v.many.n%2 != 0 || v.kind == KindFormatted && len(v.str) < formatBytes {
+	if w.bad || (v.kind == KindMap || v.kind == KindPairs) && v.elems.n%2 != 0 || v.kind == KindFormatted && len(v.str) < formatBytes {
 		return w.fail()
 	}
 	return v
@@ -150,7 +150,7 @@ func (w *wireReader) text() []byte {
 
 func (w *wireReader) elements(depth int) []Value {
 	n := w.count()
-	list := make([]Value, 0, min(n, keptElements))
+	list := make([]Value, 0, min(n, maxPrealloc))
 	for range n {
 		e := w.value(depth + 1)
 		if w.bad {
@@ -163,4 +163,4 @@ func (w *wireReader) elements(depth int) []Value {
 
 // maxPrealloc caps the capacity allocated before the elements are read, because a Value is many
 // times larger than its smallest encoding.
-const keptElements = 1024
+const maxPrealloc = 1024

@@ -28,7 +28,7 @@ func wireValues() []resp.Value {
 }
 
 // A forwarded value encodes identically in both protocol versions, and WireSize predicts its size.
-func TestWireKeepsEveryKindApart(t *testing.T) {
+func TestWirePreservesKinds(t *testing.T) {
 	for _, v := range wireValues() {
 		wire := v.AppendWire([]byte("before"))[len("before"):]
 		got, n, err := resp.ParseWire(append(bytes.Clone(wire), "behind"...))
@@ -46,7 +46,7 @@ func TestWireKeepsEveryKindApart(t *testing.T) {
 	}
 }
 
-func TestWireRefusesWhatIsNoValue(t *testing.T) {
+func TestWireRejectsTruncatedAndInvalidInput(t *testing.T) {
 	for _, v := range wireValues() {
 		wire := v.AppendWire(nil)
 		for cut := range min(len(wire), 200) {

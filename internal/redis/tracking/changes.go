@@ -37,7 +37,7 @@ func (t *Table) Stale(id int64, keys []string) {
 	t.mu.Lock()
 	if c := t.mu.clients[id]; c != nil {
 		for i := range keys {
-			t.sendLocked(c, about(keys[i:i+1]), &over)
+			t.sendLocked(c, newMessage(keys[i:i+1]), &over)
 		}
 	}
 	t.mu.Unlock()
@@ -65,7 +65,7 @@ func (t *Table) invalidateLocked(key string, origin int64, over *overflows) {
 		return
 	}
 	keep := false
-	m := about([]string{key})
+	m := newMessage([]string{key})
 	r.each(func(id int64) bool {
 		c := t.mu.clients[id]
 		switch {
@@ -89,15 +89,15 @@ func (t *Table) invalidateLocked(key string, origin int64, over *overflows) {
 // blocks the state machine and may involve many keys and connections, so the connections share one
 // key slice, except for NoLoop connections that made some of the changes.
 func (t *Table) broadcastLocked(changes []Change, over *overflows) {
-	changes = settled(changes)
+	changes = coalesce(changes)
 	keys, origins := make([]string, len(changes)), map[int64]bool{}
 	type group struct{ from, to int } // range in keys
 	groups := map[string]group{}
 	for i, ch := range changes {
 		keys[i], origins[ch.Origin] = ch.Key, true
-		t.mu.prefixes.of(ch.Key, func(prefix string) {
-			g, begun := groups[prefix]
-			if !begun {
+		t.mu.prefixes.match(ch.Key, func(prefix string) {
+			g, seen := groups[prefix]
+			if !seen {
 				g.from = i
 			}
 			groups[prefix] = group{g.from, i + 1}
@@ -105,11 +105,11 @@ func (t *Table) broadcastLocked(changes []Change, over *overflows) {
 	}
 	for _, prefix := range slices.Sorted(maps.Keys(groups)) {
 		g := groups[prefix]
-		all := about(keys[g.from:g.to])
+		all := newMessage(keys[g.from:g.to])
 		for id, c := range t.mu.prefixes.members[prefix] {
 			m := all
 			if c.options.NoLoop && origins[id] {
-				m = about(others(changes[g.from:g.to], id))
+				m = newMessage(changedByOthers(changes[g.from:g.to], id))
 			}
 			if len(m.Keys) > 0 {
 				t.sendLocked(c, m, over)
@@ -120,7 +120,7 @@ func (t *Table) broadcastLocked(changes []Change, over *overflows) {
 
 // coalesce returns one change per key, sorted by key. Origin is 0 if several connections changed
 // the key.
-func settled(changes []Change) []Change {
+func coalesce(changes []Change) []Change {
 	list := slices.Clone(changes)
 	slices.SortFunc(list, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
 	kept := list[:0]
@@ -137,7 +137,7 @@ func settled(changes []Change) []Change {
 }
 
 // changedByOthers returns the keys whose origin is not connection id.
-func others(changes []Change, id int64) (keys []string) {
+func changedByOthers(changes []Change, id int64) (keys []string) {
 	for i := range changes {
 		if changes[i].Origin != id {
 			keys = append(keys, changes[i].Key)

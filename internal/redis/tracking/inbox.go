@@ -18,7 +18,7 @@ type Message struct {
 }
 
 // newMessage returns an invalidation message for keys.
-func about(keys []string) Message {
+func newMessage(keys []string) Message {
 	const perKey = 16
 	m := Message{Keys: keys}
 	for _, k := range keys {
@@ -34,7 +34,7 @@ func (m *Message) cost() int64 {
 }
 
 // maxReusedQueue is the capacity, in messages, of the largest queue that is reused.
-const keptQueue = 1024
+const maxReusedQueue = 1024
 
 // Inbox is a connection's queue of invalidation messages. It is safe for concurrent use, but only
 // one goroutine at a time should call Take.
@@ -82,7 +82,7 @@ func (in *Inbox) Ready() <-chan struct{} { return in.ready }
 // passes it back as spare, whose memory Take reuses. spare may be nil.
 func (in *Inbox) Take(spare []Message) []Message {
 	clear(spare)
-	if cap(spare) > keptQueue {
+	if cap(spare) > maxReusedQueue {
 		spare = nil
 	}
 	in.table.mu.Lock()
@@ -99,8 +99,8 @@ func (in *Inbox) enqueueLocked(m Message) bool {
 	if n := len(in.queue); n > 0 && m.All && in.queue[n-1].All && in.queue[n-1].Redirected == m.Redirected {
 		return true
 	}
-	cost, most := m.cost(), in.table.mu.limits.QueueBytes
-	if most > 0 && in.bytes+cost > most || len(in.queue) >= messagesBound || in.table.crowdedLocked(in, cost) {
+	cost, limit := m.cost(), in.table.mu.limits.QueueBytes
+	if limit > 0 && in.bytes+cost > limit || len(in.queue) >= maxQueuedMessages || in.table.overTotalLocked(in, cost) {
 		return false
 	}
 	in.bytes += cost

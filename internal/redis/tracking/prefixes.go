@@ -46,7 +46,7 @@ func (p *prefixes) leave(prefix string, c *tracked) {
 }
 
 // match calls fn for each registered prefix of key.
-func (p *prefixes) of(key string, fn func(prefix string)) {
+func (p *prefixes) match(key string, fn func(prefix string)) {
 	for _, n := range p.lengths {
 		if n > len(key) {
 			return

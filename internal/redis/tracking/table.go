@@ -34,18 +34,18 @@ const Share = 16 << 10
 // MaxTableBytes limits the memory of the table. Limiting the number of keys is not enough, because
 // names may be long and a key may have many readers. The overheads are estimates in bytes.
 const (
-	TableBytes    = 256 << 20
-	keyOverhead   = 100
-	itemOverhead  = 24
-	trimBatch     = 1024 // keys evicted per lock acquisition
-	manyReaders   = 8    // keys with more readers store them in a map
-	messagesBound = 1 << 20
-	prefixBytes   = 200 // memory of a prefix, excluding its name
+	TableBytes        = 256 << 20
+	keyOverhead       = 100
+	itemOverhead      = 24
+	trimBatch         = 1024 // keys evicted per lock acquisition
+	manyReaders       = 8    // keys with more readers store them in a map
+	maxQueuedMessages = 1 << 20
+	prefixBytes       = 200 // memory of a prefix, excluding its name
 )
 
 // Table holds the tracking state of all connections of a server. It is safe for concurrent use.
 type Table struct {
-	watching atomic.Int64 // number of tracking connections
+	active atomic.Int64 // number of tracking connections
 
 	mu struct {
 		sync.Mutex // guards the fields below, and those of Inbox and tracked
@@ -113,9 +113,9 @@ func (t *Table) SetLimits(limits Limits) {
 	}
 }
 
-// Active reports whether any connection has tracking enabled. If not, the caller may skip Changed.
+// Watching reports whether any connection has tracking enabled. If not, the caller may skip Changed.
 // It costs one atomic load.
-func (t *Table) Watching() bool { return t.watching.Load() > 0 }
+func (t *Table) Watching() bool { return t.active.Load() > 0 }
 
 // Track enables tracking for connection id or updates its options. The connection's inbox must be
 // open. Track closes the inbox if the prefixes exceed Limits.TotalBytes.
@@ -132,7 +132,7 @@ func (t *Table) trackLocked(id int64, o Options, over *overflows) {
 	if c == nil {
 		c = &tracked{id: id}
 		t.mu.clients[id] = c
-		t.watching.Add(1)
+		t.active.Add(1)
 	}
 	old := c.options.Prefixes
 	c.options, c.broken = o, false
@@ -152,19 +152,19 @@ func (t *Table) trackLocked(id int64, o Options, over *overflows) {
 		}
 	}
 	slices.Sort(c.options.Prefixes)
-	if in := t.mu.inboxes[id]; in != nil && t.crowdedLocked(in, 0) {
+	if in := t.mu.inboxes[id]; in != nil && t.overTotalLocked(in, 0) {
 		over.add(in)
 	}
 }
 
 // overTotalLocked reports whether growing in by more bytes would exceed Limits.TotalBytes and
 // Reserve.
-func (t *Table) crowdedLocked(in *Inbox, more int64) bool {
-	own, most := in.bytes+more, t.mu.limits.TotalBytes
+func (t *Table) overTotalLocked(in *Inbox, more int64) bool {
+	own, limit := in.bytes+more, t.mu.limits.TotalBytes
 	if c := t.mu.clients[in.id]; c != nil {
 		own += c.bytes
 	}
-	return most > 0 && t.mu.total+more > most && own > Share
+	return limit > 0 && t.mu.total+more > limit && own > Share
 }
 
 // Untrack disables tracking for connection id. The keys it has read stay in the table until they
@@ -185,7 +185,7 @@ func (t *Table) untrackLocked(id int64) {
 	}
 	t.mu.total -= c.bytes
 	delete(t.mu.clients, id)
-	t.watching.Add(-1)
+	t.active.Add(-1)
 	if len(t.mu.clients) == 0 { // callers may now skip Changed
 		t.clearLocked()
 	}
@@ -257,7 +257,7 @@ func (t *Table) Stats() Stats {
 // trimLocked evicts up to n random keys while the table is over its limits, and reports whether it
 // still is. Readers of evicted keys receive an invalidation.
 func (t *Table) trimLocked(n int, over *overflows) (more bool) {
-	for ; t.tooMuchLocked(); n-- {
+	for ; t.overLimitLocked(); n-- {
 		if n <= 0 {
 			return true
 		}
@@ -269,7 +269,7 @@ func (t *Table) trimLocked(n int, over *overflows) (more bool) {
 	return false
 }
 
-func (t *Table) tooMuchLocked() bool {
+func (t *Table) overLimitLocked() bool {
 	l := t.mu.limits
 	return l.Keys > 0 && len(t.mu.keys) > l.Keys || t.mu.bytes > TableBytes
 }

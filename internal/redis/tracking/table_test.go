@@ -12,19 +12,19 @@ import (
 )
 
 // fixture is a table together with the inboxes of its connections.
-type bench struct {
+type fixture struct {
 	*tracking.Table
 	t      *testing.T
 	boxes  map[int64]*tracking.Inbox
 	closed map[int64]int // number of overflow calls per connection
 }
 
-func newBench(t *testing.T, limits tracking.Limits) *bench {
+func newFixture(t *testing.T, limits tracking.Limits) *fixture {
 	t.Helper()
-	return &bench{Table: tracking.New(limits), t: t, boxes: map[int64]*tracking.Inbox{}, closed: map[int64]int{}}
+	return &fixture{Table: tracking.New(limits), t: t, boxes: map[int64]*tracking.Inbox{}, closed: map[int64]int{}}
 }
 
-func (b *bench) open(ids ...int64) {
+func (b *fixture) open(ids ...int64) {
 	b.t.Helper()
 	for _, id := range ids {
 		in, opened := b.Open(id, func() { b.closed[id]++ })
@@ -35,7 +35,7 @@ func (b *bench) open(ids ...int64) {
 	}
 }
 
-func (b *bench) track(id int64, o tracking.Options) {
+func (b *fixture) track(id int64, o tracking.Options) {
 	b.t.Helper()
 	if b.boxes[id] == nil {
 		b.open(id)
@@ -43,7 +43,7 @@ func (b *bench) track(id int64, o tracking.Options) {
 	b.Track(id, o)
 }
 
-func (b *bench) read(id int64, keys ...string) { b.Read(id, byteKeys(keys)) }
+func (b *fixture) read(id int64, keys ...string) { b.Read(id, byteKeys(keys)) }
 
 func byteKeys(keys []string) [][]byte {
 	out := make([][]byte, len(keys))
@@ -53,7 +53,7 @@ func byteKeys(keys []string) [][]byte {
 	return out
 }
 
-func (b *bench) change(origin int64, keys ...string) {
+func (b *fixture) change(origin int64, keys ...string) {
 	changes := make([]tracking.Change, len(keys))
 	for i, k := range keys {
 		changes[i] = tracking.Change{Key: k, Origin: origin}
@@ -63,7 +63,7 @@ func (b *bench) change(origin int64, keys ...string) {
 
 // received formats the messages for connection id since the last call: keys joined by +, * for all
 // keys, and !id for a broken redirection. Redirected messages are prefixed with >.
-func (b *bench) received(id int64) string {
+func (b *fixture) received(id int64) string {
 	var words []string
 	for _, m := range b.boxes[id].Take(nil) {
 		word := strings.Join(m.Keys, "+")
@@ -81,14 +81,14 @@ func (b *bench) received(id int64) string {
 	return strings.Join(words, " ")
 }
 
-func (b *bench) want(id int64, want string) {
+func (b *fixture) want(id int64, want string) {
 	b.t.Helper()
 	if got := b.received(id); got != want {
 		b.t.Errorf("connection %d got %q, want %q", id, got, want)
 	}
 }
 
-func (b *bench) wantStats(want tracking.Stats) {
+func (b *fixture) wantStats(want tracking.Stats) {
 	b.t.Helper()
 	if got := b.Stats(); got != want {
 		b.t.Errorf("stats %+v, want %+v", got, want)
@@ -97,7 +97,7 @@ func (b *bench) wantStats(want tracking.Stats) {
 
 // Only the readers of a key are notified, and only of its next change.
 func TestReadersGetOneMessage(t *testing.T) {
-	b := newBench(t, tracking.Limits{})
+	b := newFixture(t, tracking.Limits{})
 	b.track(1, tracking.Options{})
 	b.track(2, tracking.Options{})
 	b.track(3, tracking.Options{})
@@ -114,9 +114,9 @@ func TestReadersGetOneMessage(t *testing.T) {
 	b.wantStats(tracking.Stats{Clients: 3})
 }
 
-func TestManyReadersOfAKey(t *testing.T) {
+func TestKeyWithManyReaders(t *testing.T) {
 	const many = 100
-	b := newBench(t, tracking.Limits{})
+	b := newFixture(t, tracking.Limits{})
 	for id := int64(1); id <= many; id++ {
 		b.track(id, tracking.Options{})
 		b.read(id, "k")
@@ -132,8 +132,8 @@ func TestManyReadersOfAKey(t *testing.T) {
 
 // A NoLoop connection is not notified of its own change. It caches the value it wrote, so it is
 // notified of the next change by another connection.
-func TestNoLoopLeavesOutOwnChangesOnly(t *testing.T) {
-	b := newBench(t, tracking.Limits{})
+func TestNoLoopSkipsOnlyOwnChanges(t *testing.T) {
+	b := newFixture(t, tracking.Limits{})
 	b.track(1, tracking.Options{NoLoop: true})
 	b.track(2, tracking.Options{NoLoop: true})
 	b.read(1, "k")
@@ -149,8 +149,8 @@ func TestNoLoopLeavesOutOwnChangesOnly(t *testing.T) {
 
 // A command can change 250,000 keys, and writes wait until all messages are queued, so connections
 // that receive the same keys share one slice. Only a connection that made changes gets its own.
-func TestConnectionsShareTheNamesOfManyKeys(t *testing.T) {
-	b := newBench(t, tracking.Limits{})
+func TestBroadcastSharesKeySlice(t *testing.T) {
+	b := newFixture(t, tracking.Limits{})
 	for id := range int64(3) {
 		b.track(id+1, tracking.Options{Broadcast: true, NoLoop: true})
 	}
@@ -167,7 +167,7 @@ func TestConnectionsShareTheNamesOfManyKeys(t *testing.T) {
 // A broadcast connection receives one message per prefix with all changed keys, whether or not it
 // has read them. NoLoop omits its own changes.
 func TestPrefixesAreBroadcast(t *testing.T) {
-	b := newBench(t, tracking.Limits{})
+	b := newFixture(t, tracking.Limits{})
 	b.track(1, tracking.Options{Broadcast: true, Prefixes: []string{"a:", "b:"}})
 	b.track(2, tracking.Options{Broadcast: true, NoLoop: true})
 	b.wantStats(tracking.Stats{Clients: 2, Prefixes: 3})
@@ -192,7 +192,7 @@ func TestPrefixesAreBroadcast(t *testing.T) {
 }
 
 // The lookup by prefix length finds the same prefixes as a linear scan.
-func TestPrefixesAgreeWithComparingAll(t *testing.T) {
+func TestPrefixLookupMatchesLinearScan(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	word := func() string {
 		w := make([]byte, rnd.IntN(5))
@@ -201,7 +201,7 @@ func TestPrefixesAgreeWithComparingAll(t *testing.T) {
 		}
 		return string(w)
 	}
-	b := newBench(t, tracking.Limits{})
+	b := newFixture(t, tracking.Limits{})
 	model := map[int64]map[string]bool{}
 	for range 2000 {
 		id := int64(1 + rnd.IntN(6))
@@ -235,7 +235,7 @@ func TestPrefixesAgreeWithComparingAll(t *testing.T) {
 // Messages go to the redirect target. If the target is gone, the tracking connection is notified,
 // and calling Track again clears the broken state.
 func TestRedirection(t *testing.T) {
-	b := newBench(t, tracking.Limits{})
+	b := newFixture(t, tracking.Limits{})
 	b.open(2)
 	b.track(1, tracking.Options{Redirect: 2})
 	b.read(1, "a", "b")
@@ -264,8 +264,8 @@ func TestRedirection(t *testing.T) {
 
 // A flush sends every connection one message and empties the table. A second flush adds no message
 // while the first is still queued.
-func TestFlushNotifiesEverybody(t *testing.T) {
-	b := newBench(t, tracking.Limits{})
+func TestFlushNotifiesAllConnections(t *testing.T) {
+	b := newFixture(t, tracking.Limits{})
 	b.open(4)
 	b.track(1, tracking.Options{})
 	b.track(2, tracking.Options{Broadcast: true})
@@ -282,12 +282,12 @@ func TestFlushNotifiesEverybody(t *testing.T) {
 }
 
 // The number of keys stays within the limit, and readers of an evicted key are notified.
-func TestTooManyKeysAreDropped(t *testing.T) {
-	const most = 50
-	b := newBench(t, tracking.Limits{Keys: most})
+func TestExcessKeysAreEvicted(t *testing.T) {
+	const limit = 50
+	b := newFixture(t, tracking.Limits{Keys: limit})
 	b.track(1, tracking.Options{})
 	valid := map[string]bool{}
-	settle := func() {
+	drain := func() {
 		for k := range strings.FieldsSeq(b.received(1)) {
 			delete(valid, k)
 		}
@@ -296,26 +296,26 @@ func TestTooManyKeysAreDropped(t *testing.T) {
 		k := fmt.Sprintf("k%d", i)
 		b.read(1, k)
 		valid[k] = true
-		settle()
-		if n := b.Stats().Keys; n > most || n != len(valid) {
+		drain()
+		if n := b.Stats().Keys; n > limit || n != len(valid) {
 			t.Fatalf("%d keys in the table, %d valid", n, len(valid))
 		}
 	}
 	b.SetLimits(tracking.Limits{Keys: 10})
-	settle()
+	drain()
 	if n := b.Stats().Keys; n != 10 || len(valid) != 10 {
 		t.Fatalf("%d keys in the table, %d valid, want 10", n, len(valid))
 	}
 	b.change(0, slices.Collect(maps.Keys(valid))...)
-	settle()
+	drain()
 	if len(valid) != 0 {
 		t.Errorf("%d keys were neither in the table nor in a message", len(valid))
 	}
 }
 
 // The table's memory is bounded even with no key limit, long names and many readers.
-func TestTheTableIsBoundedInBytes(t *testing.T) {
-	b := newBench(t, tracking.Limits{})
+func TestTableMemoryIsBounded(t *testing.T) {
+	b := newFixture(t, tracking.Limits{})
 	b.track(1, tracking.Options{})
 	long := strings.Repeat("x", 16<<20)
 	for i := range 2 * tracking.TableBytes / len(long) {
@@ -327,8 +327,8 @@ func TestTheTableIsBoundedInBytes(t *testing.T) {
 }
 
 // An inbox that is never drained is closed once and receives no further messages.
-func TestSlowConnectionsAreCutOff(t *testing.T) {
-	b := newBench(t, tracking.Limits{QueueBytes: 1000})
+func TestSlowConnectionsAreClosed(t *testing.T) {
+	b := newFixture(t, tracking.Limits{QueueBytes: 1000})
 	b.track(1, tracking.Options{Broadcast: true})
 	b.track(2, tracking.Options{Broadcast: true})
 	for i := range 100 {
@@ -346,9 +346,9 @@ func TestSlowConnectionsAreCutOff(t *testing.T) {
 
 // The combined memory of all queues and prefixes is limited. At the limit, only inboxes that exceed
 // their Reserve are closed.
-func TestAllQueuesTogetherAreBounded(t *testing.T) {
+func TestTotalQueueMemoryIsBounded(t *testing.T) {
 	const many, total = 50, 200 << 10
-	b := newBench(t, tracking.Limits{QueueBytes: 64 << 10, TotalBytes: total})
+	b := newFixture(t, tracking.Limits{QueueBytes: 64 << 10, TotalBytes: total})
 	for id := int64(1); id <= many; id++ {
 		b.track(id, tracking.Options{Broadcast: true})
 	}
@@ -364,8 +364,8 @@ func TestAllQueuesTogetherAreBounded(t *testing.T) {
 			kept += 64 + 16 + len(m.Keys[0])
 		}
 	}
-	if most := total + many*tracking.Share; kept > most {
-		t.Errorf("%d bytes queued, want at most %d", kept, most)
+	if limit := total + many*tracking.Share; kept > limit {
+		t.Errorf("%d bytes queued, want at most %d", kept, limit)
 	}
 	b.want(many+1, "k")
 	if b.closed[many+1] != 0 || len(b.closed) == 0 {
@@ -395,8 +395,8 @@ func TestAllQueuesTogetherAreBounded(t *testing.T) {
 }
 
 // Once the last connection disables tracking, the table is empty and inactive.
-func TestTheLastOneLeavesNothingBehind(t *testing.T) {
-	b := newBench(t, tracking.Limits{})
+func TestTableIsClearedAfterLastUntrack(t *testing.T) {
+	b := newFixture(t, tracking.Limits{})
 	if b.Watching() {
 		t.Error("empty table is active")
 	}
@@ -419,8 +419,8 @@ func TestTheLastOneLeavesNothingBehind(t *testing.T) {
 }
 
 // Stale notifies only the given connection, whether or not the key is in the table.
-func TestStaleNotifiesOne(t *testing.T) {
-	b := newBench(t, tracking.Limits{})
+func TestStaleNotifiesOneConnection(t *testing.T) {
+	b := newFixture(t, tracking.Limits{})
 	b.track(1, tracking.Options{})
 	b.track(2, tracking.Options{})
 	b.Stale(1, []string{"a", "b"})
@@ -430,10 +430,10 @@ func TestStaleNotifiesOne(t *testing.T) {
 }
 
 // After any sequence of reads and changes, a cache that honors invalidations holds no stale value.
-func TestCachesAgreeWithTheTruth(t *testing.T) {
+func TestCachesAreNeverStale(t *testing.T) {
 	for seed := range uint64(20) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
-		b := newBench(t, tracking.Limits{Keys: 6})
+		b := newFixture(t, tracking.Limits{Keys: 6})
 		truth := map[string]int{}
 		caches := map[int64]map[string]int{}
 		for id := int64(1); id <= 4; id++ {
@@ -461,7 +461,7 @@ func TestCachesAgreeWithTheTruth(t *testing.T) {
 				caches[id][key] = truth[key]
 			}
 			for id, cache := range caches {
-				forget(b, id, cache)
+				applyInvalidations(b, id, cache)
 				for k, v := range cache {
 					if v != truth[k] {
 						t.Fatalf("seed %d, step %d: connection %d has a stale value for %s", seed, step, id, k)
@@ -472,7 +472,7 @@ func TestCachesAgreeWithTheTruth(t *testing.T) {
 	}
 }
 
-func forget(b *bench, id int64, cache map[string]int) {
+func applyInvalidations(b *fixture, id int64, cache map[string]int) {
 	for _, m := range b.boxes[id].Take(nil) {
 		if m.All {
 			clear(cache)

@@ -19,7 +19,7 @@ const (
 )
 
 // UnknownNode returns the error for a node ID that is not in the cluster.
-func UnknownNode(id []byte) Error { return Error(unknownClusterNode + shown(id, shownLen)) }
+func UnknownNode(id []byte) Error { return Error(unknownClusterNode + truncate(id, maxEchoLen)) }
 
 // Moved returns the error that redirects a Redis Cluster client to the master. addr is host:port,
 // without brackets even for an IPv6 address.

@@ -71,12 +71,12 @@ const (
 
 // UnknownReplconf returns the error for an unknown REPLCONF option.
 func UnknownReplconf(option []byte) Error {
-	return Error("ERR Unrecognized REPLCONF option: " + shown(OptionName(option), shownLen))
+	return Error("ERR Unrecognized REPLCONF option: " + truncate(OptionName(option), maxEchoLen))
 }
 
 // ExecAborted returns the error for an EXEC that was rejected for the given reason.
-func ExecAborted(why error) Error {
-	return Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(why.Error(), "ERR "))
+func ExecAborted(reason error) Error {
+	return Error("EXECABORT Transaction discarded because of: " + strings.TrimPrefix(reason.Error(), "ERR "))
 }
 
 // Subscribed returns the error for a command that is not allowed on a RESP2 connection with
