@@ -203,7 +203,7 @@ func TestImportIsRejectedOrAborted(t *testing.T) {
 		t.Fatal(out)
 	}
 	waitImportPhase(t, node, "following")
-	if _, err := holdfast.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "follows a Redis") {
+	if _, err := holdfast.Do("SET", "k", "other"); err == nil || !strings.Contains(err.Error(), "is importing from a Redis") {
 		t.Errorf("write during the import: %v", err)
 	}
 	if out, err := runImport(t, "abort", node); err != nil || !strings.Contains(out, "the Redis has the sessions") {

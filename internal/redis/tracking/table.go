@@ -113,8 +113,8 @@ func (t *Table) SetLimits(limits Limits) {
 	}
 }
 
-// Watching reports whether any connection has tracking enabled. If not, the caller may skip Changed.
-// It costs one atomic load.
+// Watching reports whether any connection has tracking enabled. If not, the caller may skip
+// Changed. It costs one atomic load.
 func (t *Table) Watching() bool { return t.active.Load() > 0 }
 
 // Track enables tracking for connection id or updates its options. The connection's inbox must be
