@@ -16,11 +16,11 @@ func ParseFile(path, text string, allChannels bool) ([]*User, error) {
 	number := 0
 	for line := range strings.Lines(text) {
 		number++
-		words := strings.Split(strings.Trim(line, " \t\r\n"), " ")
-		if len(words) == 1 && words[0] == "" {
+		fields := strings.Split(strings.Trim(line, " \t\r\n"), " ")
+		if len(fields) == 1 && fields[0] == "" {
 			continue
 		}
-		u, err := ParseLine(words, allChannels)
+		u, err := ParseLine(fields, allChannels)
 		switch {
 		case err != nil:
 			fmt.Fprintf(&problems, "%s:%d: %s. ", path, number, strings.TrimSuffix(err.Error(), "."))

@@ -72,13 +72,13 @@ func TestErrHasCodeAndOneLine(t *testing.T) {
 // Applications log errors, so errors that quote arguments must not reveal key suffixes or values.
 func TestErrorsRedactArguments(t *testing.T) {
 	const token = "4f1c9a7e5d2b"
-	words := [][]byte{[]byte("GTE"), []byte("session:" + token), []byte(token), []byte("EX"), []byte("short:12")}
-	if got := resp.UnknownCommand(words); got != "ERR unknown command 'GTE', with args beginning with: 'session:*' '4f1c*' 'EX' 'short:12' " {
+	args := [][]byte{[]byte("GTE"), []byte("session:" + token), []byte(token), []byte("EX"), []byte("short:12")}
+	if got := resp.UnknownCommand(args); got != "ERR unknown command 'GTE', with args beginning with: 'session:*' '4f1c*' 'EX' 'short:12' " {
 		t.Errorf("got %s", got)
 	}
-	for _, word := range words[1:3] {
+	for _, arg := range args[1:3] {
 		for _, err := range []error{
-			resp.UnsupportedOption(word), resp.UnknownSubcommand("object", word), resp.SubcommandArity("object", word), resp.UnknownReplconf(word),
+			resp.UnsupportedOption(arg), resp.UnknownSubcommand("object", arg), resp.SubcommandArity("object", arg), resp.UnknownReplconf(arg),
 		} {
 			if strings.Contains(err.Error(), token) {
 				t.Errorf("got %s", err)
@@ -88,8 +88,8 @@ func TestErrorsRedactArguments(t *testing.T) {
 	if got := resp.UnknownSubcommand("client", []byte("MAINT_NOTIFICATIONS")); !strings.Contains(got.Error(), "'MAINT_NOTIFICATIONS'") {
 		t.Errorf("subcommand name was truncated: %s", got)
 	}
-	if string(words[1]) != "session:"+token {
-		t.Errorf("argument was modified to %s", words[1])
+	if string(args[1]) != "session:"+token {
+		t.Errorf("argument was modified to %s", args[1])
 	}
 }
 
