@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// The parser counts whole replies however the stream is cut.
+// The parser counts complete replies regardless of how the stream is split into reads.
 func TestParserCountsAcrossCuts(t *testing.T) {
 	stream := "+OK\r\n:1\r\n$3\r\nabc\r\n$0\r\n\r\n$5\r\n\r\n$1\n\r\n+PONG\r\n*3\r\n$1\r\na\r\n:1\r\n$0\r\n\r\n+OK\r\n"
 	for size := 1; size <= len(stream); size++ {
@@ -25,17 +25,17 @@ func TestParserCountsAcrossCuts(t *testing.T) {
 		for rest := stream; rest != ""; {
 			n := min(size, len(rest))
 			if err := p.feed([]byte(rest[:n])); err != nil {
-				t.Fatalf("cut every %d: %v", size, err)
+				t.Fatalf("chunk size %d: %v", size, err)
 			}
 			rest = rest[n:]
 		}
 		if p.complete != 8 {
-			t.Errorf("cut every %d: %d replies, want 8", size, p.complete)
+			t.Errorf("chunk size %d: got %d replies, want 8", size, p.complete)
 		}
 	}
 }
 
-// A reply that is no success ends the measurement.
+// Error replies and malformed or unexpected replies fail the measurement.
 func TestParserRefusesFailures(t *testing.T) {
 	for _, stream := range []string{"-READONLY no\r\n", "$-1\r\n", "\r\n", "$x\r\n", "*0\r\n", "*1\r\n*1\r\n", strings.Repeat("+", 2*maxLine)} {
 		var p parser
@@ -45,7 +45,7 @@ func TestParserRefusesFailures(t *testing.T) {
 	}
 }
 
-// Mistakes in the command line are refused. The defaults measure everything.
+// Invalid flags are rejected, and the defaults select all default systems and commands.
 func TestOptions(t *testing.T) {
 	for _, args := range []string{"-pipelines 0", "-pipelines x", "-commands DEL", "-systems redis", "-rounds 0", "-connections -1", "-duration 0s"} {
 		if _, err := parseOptions(strings.Fields(args), io.Discard); err == nil {
@@ -58,8 +58,8 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// A load keeps one pipeline in flight per connection, counts commands without
-// their WAITs, and sends what the operation says.
+// A load keeps one pipeline in flight per connection, sends the configured commands, and does not
+// count WAITs as commands.
 func TestLoadCountsCommands(t *testing.T) {
 	for _, host := range []string{"127.0.0.1", "::1"} {
 		t.Run(host, func(t *testing.T) { loadCounts(t, echoOK(t, host)) })
@@ -81,7 +81,7 @@ func loadCounts(t *testing.T, addr string) {
 		t.Fatal(err)
 	}
 	if l.done == 0 || l.done%4 != 0 {
-		t.Errorf("%d commands counted, want a multiple of 4 above 0", l.done)
+		t.Errorf("counted %d commands, want a positive multiple of 4", l.done)
 	}
 	if got := l.hist.TotalCount(); got != l.done {
 		t.Errorf("%d latencies for %d commands", got, l.done)
@@ -91,7 +91,6 @@ func loadCounts(t *testing.T, addr string) {
 	}
 }
 
-// A server that hangs up fails the load.
 func TestLoadReportsClosedConnections(t *testing.T) {
 	var cfg net.ListenConfig
 	listener, err := cfg.Listen(t.Context(), "tcp4", "127.0.0.1:0")
@@ -114,11 +113,11 @@ func TestLoadReportsClosedConnections(t *testing.T) {
 	}
 	t.Cleanup(l.close)
 	if err := errors.Join(l.begin(), l.run(time.Second, true)); err == nil {
-		t.Error("the load went on")
+		t.Error("load succeeded although the server closed the connection")
 	}
 }
 
-// echoOK is a server on host that answers +OK to every bulk command it counts.
+// echoOK starts a server on host that replies +OK to every command, and returns its address.
 func echoOK(t *testing.T, host string) string {
 	t.Helper()
 	var cfg net.ListenConfig
@@ -151,7 +150,7 @@ func answer(conn net.Conn) {
 	}
 }
 
-// The table shows the median of the rounds and how many times faster Holdfast is.
+// The report shows the median round and Holdfast's throughput relative to each system.
 func TestReportShowsMedianAndRatio(t *testing.T) {
 	var all []result
 	set := cell{"SET", 50, 1}
@@ -166,13 +165,13 @@ func TestReportShowsMedianAndRatio(t *testing.T) {
 	}
 	for _, want := range []string{"| redis-always | 200 | 1.00 | 0.00 | 0.00 | × 1.50 |", "| holdfast | 300 | 0.00 | 0.00 | 1.25 | – |"} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("no row %q in\n%s", want, out.String())
+			t.Errorf("missing row %q in\n%s", want, out.String())
 		}
 	}
 }
 
-// The interval of the median has the ranks that tables of the sign test give, and few values
-// give no more than their range.
+// The confidence interval of the median matches published sign test tables. For small samples it is
+// the full range.
 func TestMedianInterval(t *testing.T) {
 	for _, c := range []struct {
 		n                 int
@@ -185,12 +184,12 @@ func TestMedianInterval(t *testing.T) {
 			values = append(values, float64(c.n-i))
 		}
 		if middle, low, high := medianInterval(values); middle != c.middle || low != c.low || high != c.high {
-			t.Errorf("of 1 to %d the median is %v, between %v and %v; want %v, %v, %v", c.n, middle, low, high, c.middle, c.low, c.high)
+			t.Errorf("medianInterval(1..%d) = %v, %v, %v; want %v, %v, %v", c.n, middle, low, high, c.middle, c.low, c.high)
 		}
 	}
 }
 
-// A comparison pairs the rounds of both programs: a slow machine slows both runs of a pair.
+// Ratios are computed per pair of runs, which cancels out variations in machine speed.
 func TestPairsAreCompared(t *testing.T) {
 	var all []result
 	loads := cells([]string{"SET", "GET"}, []int{50}, []int{1})
@@ -205,12 +204,11 @@ func TestPairsAreCompared(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := "| SET | 1 | × 0.750 | 0.750 to 0.750 | × 2.000 | 2.000 to 2.000 |"; !strings.Contains(out.String(), want) {
-		t.Errorf("no row %q in\n%s", want, out.String())
+		t.Errorf("missing row %q in\n%s", want, out.String())
 	}
 }
 
-// A helper's failure ends the guarded function with an error, and everything it
-// started is undone, last first.
+// guard turns a helper's Fatal into an error, and close runs the cleanups in reverse order.
 func TestHostGuardsAndCleansUp(t *testing.T) {
 	h := newHost(io.Discard)
 	var undone []int
@@ -229,7 +227,7 @@ func TestHostGuardsAndCleansUp(t *testing.T) {
 	}
 }
 
-// The default load of sessions is the documented one. Mistakes in the command line are refused.
+// The session load defaults match the documentation, and invalid flags are rejected.
 func TestSessionOptions(t *testing.T) {
 	progress, err := os.Create(filepath.Join(t.TempDir(), "progress"))
 	if err != nil {
@@ -245,7 +243,7 @@ func TestSessionOptions(t *testing.T) {
 		t.Errorf("defaults are %+v", opts)
 	}
 	if o.Live {
-		t.Error("a file is taken for a terminal")
+		t.Error("regular file was detected as a terminal")
 	}
 	for _, args := range []string{"-rate 0", "-handover reboot", "-ttl 1500ms", "-sessions 3", "now"} {
 		if err := carryOut(append([]string{"sessions"}, strings.Fields(args)...), io.Discard, progress); err == nil {
@@ -254,8 +252,7 @@ func TestSessionOptions(t *testing.T) {
 	}
 }
 
-// What one node sends to another arrives after the delay, whole and in order, and so does the
-// end of the connection.
+// The proxy delivers data intact and in order after the delay, and propagates connection close.
 func TestDistanceDelaysWhatNodesSend(t *testing.T) {
 	const roundTrip = 20 * time.Millisecond
 	_, port, err := net.SplitHostPort(echoOK(t, "127.0.0.1"))
@@ -290,19 +287,18 @@ func TestDistanceDelaysWhatNodesSend(t *testing.T) {
 			t.Fatalf("reply %d is %q, %v", i, line, err)
 		}
 		if took := testkit.Now() - began; took < roundTrip {
-			t.Fatalf("reply %d came after %v", i, took)
+			t.Fatalf("reply %d arrived too early, after %v", i, took)
 		}
 	}
 	if err := c.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
 	if rest, err := io.ReadAll(in); err != nil || len(rest) > 0 {
-		t.Errorf("after the end came %q, %v", rest, err)
+		t.Errorf("read after close = %q, %v; want EOF", rest, err)
 	}
 }
 
-// The comparison of read modes shows the gain of each pair of rounds, and refuses mistakes in
-// the command line.
+// The leases subcommand rejects invalid flags and reports the speedup over paired rounds.
 func TestLeasesAreCompared(t *testing.T) {
 	opts, err := parseLeases(strings.Fields("-rounds 3"), io.Discard)
 	if err != nil || len(opts.cells) != 6 || opts.rounds != 3 {
@@ -326,7 +322,7 @@ func TestLeasesAreCompared(t *testing.T) {
 	}
 }
 
-// Values take no more memory than they should, after each was written twice.
+// Each value type stays within its memory budget after being written twice.
 func TestMemoryOfValues(t *testing.T) {
 	most := []int64{750, 1000, 1000, 110} // bytes
 	for i, k := range keptValues() {
@@ -337,7 +333,7 @@ func TestMemoryOfValues(t *testing.T) {
 		}
 		t.Logf("%s: %d bytes, MEMORY USAGE %d", k.name, each, said)
 		if each > most[i] || said < each*85/100 || said > each*115/100 {
-			t.Errorf("%s: %d bytes, want %d at most; MEMORY USAGE says %d", k.name, each, most[i], said)
+			t.Errorf("%s: uses %d bytes, want at most %d; MEMORY USAGE reports %d", k.name, each, most[i], said)
 		}
 	}
 }

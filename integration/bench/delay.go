@@ -15,32 +15,32 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// distance puts time between the nodes of a cluster: they connect to each other through it,
-// and it delivers what they send after a delay. (Kernels may lack netem, which does the same.)
-// One thread does all of it, to leave the processors to the nodes. It waits in ppoll, because
-// timers of Go round short delays up to a millisecond.
+// delayProxy is a TCP proxy that adds latency between the nodes of a cluster. It stands in for
+// netem, which some kernels lack. It runs on a single thread to leave the CPUs to the nodes, and
+// waits in ppoll because Go timers round short delays up to a millisecond.
 type distance struct {
-	delay   time.Duration // in each direction
-	ports   []int         // where nodes reach the node with that index
-	targets []string      // and where that node listens
+	delay   time.Duration // one-way
+	ports   []int         // proxy port of each node
+	targets []string      // Raft address of each node
 	stopped atomic.Bool
 
-	polls []unix.PollFd // listeners by node, then one end of a connection each
-	other []int         // by index in polls: the other end
-	queue []parcel      // by due time, as the delay is always the same
+	polls []unix.PollFd // one listener per node, followed by the connected sockets
+	other []int         // maps each index in polls to the socket it forwards to
+	queue []parcel      // sorted by due time, because the delay is constant
 }
 
-// parcel is on its way to the end with index to.
+// packet is delayed data for the socket polls[to].
 type parcel struct {
 	to   int
-	data []byte // nil if the sender has closed its end
+	data []byte // nil if the sender closed the connection
 	due  time.Duration
 }
 
-// idle is how often a distance looks whether it was stopped.
+// stopCheckInterval is how often an idle proxy checks whether it has been stopped.
 const idle = 100 * time.Millisecond
 
-// newDistance listens for size nodes. roundTrip is the delay of both directions together.
+// newDelayProxy opens a listener for each of size nodes. roundTrip is the total delay added in both
+// directions.
 func newDistance(h *host, size int, roundTrip time.Duration) *distance {
 	d := &distance{delay: roundTrip / 2, other: make([]int, size)}
 	for port := testkit.Ports(h); len(d.ports) < size; port++ {
@@ -64,7 +64,7 @@ func listen(port int) (int, error) {
 	return fd, unix.Listen(fd, 64)
 }
 
-// peers are the nodes as the directive of that name has them.
+// peers returns the proxy addresses in the format of the peers directive.
 func (d *distance) peers() string {
 	list := make([]string, len(d.ports))
 	for i, port := range d.ports {
@@ -73,7 +73,7 @@ func (d *distance) peers() string {
 	return strings.Join(list, ",")
 }
 
-// open carries what nodes send until the host closes.
+// open starts forwarding traffic to nodes. The proxy stops when h is closed.
 func (d *distance) open(h *host, nodes []*testkit.Node) {
 	for _, n := range nodes {
 		d.targets = append(d.targets, testkit.Loopback(n.RaftPort))
@@ -90,7 +90,7 @@ func (d *distance) open(h *host, nodes []*testkit.Node) {
 }
 
 func (d *distance) run() {
-	runtime.LockOSThread() // it ends with this goroutine
+	runtime.LockOSThread() // the thread exits with this goroutine
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
 	buf := make([]byte, readBytes)
 	for !d.stopped.Load() {
@@ -113,7 +113,7 @@ func (d *distance) run() {
 	}
 }
 
-// accept connects a node that has connected to the node with index i.
+// accept accepts a connection on listener i and connects it to node i.
 func (d *distance) accept(i int) {
 	near, _, err := unix.Accept4(int(d.polls[i].Fd), unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK)
 	if err != nil {
@@ -130,7 +130,7 @@ func (d *distance) accept(i int) {
 	d.other = append(d.other, first+1, first)
 }
 
-// take reads what a node has sent.
+// receive reads from a socket and queues the data for delivery.
 func (d *distance) take(from int, buf []byte) {
 	n, err := unix.Read(int(d.polls[from].Fd), buf)
 	if err == unix.EAGAIN || err == unix.EINTR {
@@ -145,7 +145,7 @@ func (d *distance) take(from int, buf []byte) {
 	d.queue = append(d.queue, p)
 }
 
-// deliver sends what is due, and returns the time until more is.
+// deliver writes the packets that are due and returns how long to wait before the next call.
 func (d *distance) deliver() time.Duration {
 	for len(d.queue) > 0 {
 		p := &d.queue[0]
@@ -154,7 +154,7 @@ func (d *distance) deliver() time.Duration {
 		}
 		n, err := unix.Write(int(d.polls[p.to].Fd), p.data)
 		if err == unix.EAGAIN {
-			return time.Millisecond // the node is slow to read
+			return time.Millisecond // the socket's send buffer is full
 		}
 		p.data = p.data[max(n, 0):]
 		if err != nil || n == 0 {
@@ -167,7 +167,7 @@ func (d *distance) deliver() time.Duration {
 	return idle
 }
 
-// close closes an end. Its index stays taken.
+// close closes socket i. Its index is not reused.
 func (d *distance) close(i int) {
 	if fd := d.polls[i].Fd; fd >= 0 {
 		_ = unix.Close(int(fd))

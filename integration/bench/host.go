@@ -11,48 +11,48 @@ import (
 	"testing"
 )
 
-// host takes the place of a test for testkit's helpers, which start processes and register
-// cleanups. It is for one goroutine.
+// host implements enough of testing.TB to use the testkit helpers outside a test. It is not safe
+// for concurrent use.
 type host struct {
-	testing.TB // nil: only the methods below are ever called
+	testing.TB // nil; the helpers only call the methods defined below
 
 	out      io.Writer
 	cleanups []func()
 	failed   bool
 }
 
-// errFatal carries a helper's failure out of guard.
+// errFatal marks the panic with which Fatal unwinds to guard.
 var errFatal = errors.New("failed")
 
 func newHost(out io.Writer) *host { return &host{out: out} }
 
-// Helper does nothing: there are no line numbers to report.
+// Helper is a no-op.
 func (h *host) Helper() {}
 
 // Failed reports whether a helper has failed.
 func (h *host) Failed() bool { return h.failed }
 
-// Cleanup keeps f for close.
+// Cleanup registers f to be called by close.
 func (h *host) Cleanup(f func()) { h.cleanups = append(h.cleanups, f) }
 
-// Logf writes a line.
+// Logf writes a line to h.out.
 func (h *host) Logf(format string, args ...any) { fmt.Fprintf(h.out, format+"\n", args...) }
 
-// Fatal ends the function that runs under guard.
+// Fatal aborts the function running under guard.
 func (h *host) Fatal(args ...any) { h.fail(fmt.Sprint(args...)) }
 
-// Fatalf ends the function that runs under guard.
+// Fatalf is like Fatal with a format string.
 func (h *host) Fatalf(format string, args ...any) { h.fail(fmt.Sprintf(format, args...)) }
 
-// Skipf is Fatalf, because a measurement must not be skipped.
+// Skipf calls Fatalf, because a measurement must not be skipped.
 func (h *host) Skipf(format string, args ...any) { h.Fatalf(format, args...) }
 
 func (h *host) fail(text string) {
 	h.failed = true
-	panic(fmt.Errorf("%w: %s", errFatal, text)) //nolint:forbidigo // caught by guard: helpers do not return after Fatal
+	panic(fmt.Errorf("%w: %s", errFatal, text)) //nolint:forbidigo // recovered by guard; Fatal must not return
 }
 
-// TempDir is a new directory, removed by close.
+// TempDir creates a temporary directory, which close removes.
 func (h *host) TempDir() string {
 	dir, err := os.MkdirTemp("", "holdfast-bench-")
 	if err != nil {
@@ -62,24 +62,24 @@ func (h *host) TempDir() string {
 	return dir
 }
 
-// guard runs f and returns its error, or that of a helper's Fatal.
+// guard calls f and returns its error. If f calls Fatal, guard returns that failure as an error.
 func (h *host) guard(f func() error) (err error) {
 	defer func() {
 		switch v := recover().(type) {
 		case nil:
 		case error:
 			if !errors.Is(v, errFatal) {
-				panic(v) //nolint:forbidigo // not ours
+				panic(v) //nolint:forbidigo // not raised by Fatal
 			}
 			err = v
 		default:
-			panic(v) //nolint:forbidigo // not ours
+			panic(v) //nolint:forbidigo // not raised by Fatal
 		}
 	}()
 	return f()
 }
 
-// close runs the cleanups, last first.
+// close runs the cleanups in reverse order of registration.
 func (h *host) close() {
 	for len(h.cleanups) > 0 {
 		last := len(h.cleanups) - 1
@@ -89,12 +89,12 @@ func (h *host) close() {
 	}
 }
 
-// startProfile begins a profile of this process if path is not empty.
+// startProfile starts writing a CPU profile of this process to path, unless path is empty.
 func startProfile(path string) (stop func(), err error) {
 	if path == "" {
 		return func() {}, nil
 	}
-	file, err := os.Create(path) //nolint:gosec // the user's own path
+	file, err := os.Create(path) //nolint:gosec // the path comes from a flag
 	if err != nil {
 		return nil, err
 	}

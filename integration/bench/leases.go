@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// leaseDelays are the round trips between the nodes for which reads are compared.
+// leaseDelays returns the inter-node round-trip times at which the read modes are compared.
 func leaseDelays() []time.Duration {
 	return []time.Duration{0, 500 * time.Microsecond, 2 * time.Millisecond}
 }
 
-// parseLeases reads the command line after the word leases.
+// parseLeases parses the flags of the leases subcommand.
 func parseLeases(args []string, usage io.Writer) (options, error) {
 	o := options{
 		cells: cells([]string{"GET"}, []int{1, 8, 50}, []int{1, 16}), systems: []string{holdfast, leased},
@@ -23,25 +23,25 @@ func parseLeases(args []string, usage io.Writer) (options, error) {
 	}
 	flags := flag.NewFlagSet("bench leases", flag.ContinueOnError)
 	flags.SetOutput(usage)
-	flags.DurationVar(&o.duration, "duration", time.Second, "length of each measurement")
-	flags.IntVar(&o.rounds, "rounds", 5, "how often both read modes are measured in turn; the median is shown")
+	flags.DurationVar(&o.duration, "duration", time.Second, "duration of each measurement")
+	flags.IntVar(&o.rounds, "rounds", 5, "number of measurements per read mode; the median is reported")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	if flags.NArg() > 0 || o.rounds < 1 || o.duration <= 0 {
-		return o, fmt.Errorf("-rounds and -duration must be above 0, and nothing else is known")
+		return o, fmt.Errorf("-rounds and -duration must be positive, and no arguments are allowed")
 	}
 	return o, nil
 }
 
-// runLeases compares reads in read-mode quorum with those in read-mode lease.
+// runLeases compares read performance in read-mode quorum and read-mode lease.
 func runLeases(opts options, out, progress io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Median of %d rounds of %v, and the range of the gain; values of %d bytes.\n\n", opts.rounds, opts.duration, opts.size)
-	b.WriteString("| round trip | connections | pipeline | GET/s, quorum | GET/s, lease | lease gains | range | p50 ms, quorum | p50 ms, lease |\n")
+	fmt.Fprintf(&b, "Median of %d rounds of %v, with the range of the speedup; %d-byte values.\n\n", opts.rounds, opts.duration, opts.size)
+	b.WriteString("| round trip | connections | pipeline | GET/s, quorum | GET/s, lease | speedup | range | p50 ms, quorum | p50 ms, lease |\n")
 	b.WriteString("|---:|---:|---:|---:|---:|---:|---|---:|---:|\n")
 	for _, opts.delay = range leaseDelays() {
-		fmt.Fprintf(progress, "round trip between the nodes: %v\n", opts.delay)
+		fmt.Fprintf(progress, "inter-node round trip: %v\n", opts.delay)
 		all, err := measureRounds(opts, progress)
 		if err != nil {
 			return err
@@ -52,7 +52,7 @@ func runLeases(opts options, out, progress io.Writer) error {
 	return err
 }
 
-// writeGains adds a row for each cell.
+// writeSpeedups writes one table row per cell.
 func writeGains(b *strings.Builder, opts options, all []result) {
 	between := "loopback"
 	if opts.delay > 0 {

@@ -19,43 +19,42 @@ import (
 )
 
 const (
-	// requestBytes is about how many bytes of requests are built in advance and then sent
-	// again and again. They contain every key.
+	// requestBytes is the approximate total size of the prebuilt requests, which are sent
+	// repeatedly and cover the key range.
 	requestBytes = 64 << 20
-	// stall is how long the server may send no reply before the measurement fails.
+	// stallTimeout is how long the server may go without replying before the measurement fails.
 	stall = 10 * time.Second
-	// readBytes is what one read of a connection takes at most.
+	// readBytes is the size of the read buffer.
 	readBytes = 256 << 10
 )
 
-// load is one measurement. Each connection keeps one pipeline in flight. A single thread serves
-// all of them, because the generator shares the processors with the servers. It reads the clock
-// once for all connections that are ready at the same time. Latency counts from the sending of a
-// pipeline to its last reply.
+// load is a load generator that keeps one pipeline in flight per connection. Because it shares the
+// CPUs with the servers, it drives all connections from a single thread and reads the clock only
+// once per epoll wakeup. Latency is measured from sending a pipeline to receiving its last reply.
 type load struct {
 	epoll    int
 	conns    []*conn
-	batches  [][]byte // the pipelines, sent in turn
-	replies  int      // to one batch
-	commands int      // in one batch, WAITs not counted
+	batches  [][]byte // encoded pipelines, sent round-robin
+	replies  int      // per batch
+	commands int      // per batch, excluding WAITs
 	buf      []byte
-	hist     *hdrhistogram.Histogram // µs
-	done     int64                   // commands answered while recording
+	hist     *hdrhistogram.Histogram // latency in µs
+	done     int64                   // commands completed while recording
 	record   bool
 }
 
-// conn is one connection of a load.
+// conn is a client connection of the load generator.
 type conn struct {
 	fd      int
 	tls     *tls.Conn     // nil without TLS
-	next    int           // batch to send next
-	out     []byte        // what is left to send of the current one
+	next    int           // index of the next batch to send
+	out     []byte        // unsent remainder of the current batch
 	parser  parser        // counts replies
 	sent    time.Duration // when the current batch was sent
-	waiting bool          // for room to send, registered for EPOLLOUT
+	waiting bool          // registered for EPOLLOUT because the send buffer is full
 }
 
-// newLoad connects, with TLS if with is not nil, and builds the requests.
+// newLoad builds the requests and connects to addr, using TLS if tlsConfig is not nil.
 func newLoad(addr string, with *tls.Config, o op, c cell, opts options) (*load, error) {
 	l := &load{
 		batches: buildBatches(o, c.pipeline, opts), replies: c.pipeline, commands: c.pipeline,
@@ -88,9 +87,10 @@ func newLoad(addr string, with *tls.Config, o op, c cell, opts options) (*load, 
 	return l, nil
 }
 
-// buildBatches makes pipelines with random keys. The seed is fixed, so every system gets the same.
+// buildBatches encodes pipelines with random keys. The seed is fixed so that every system receives
+// the same requests.
 func buildBatches(o op, pipeline int, opts options) [][]byte {
-	random := rand.New(rand.NewPCG(1, uint64(pipeline))) //nolint:gosec // repeatable on purpose
+	random := rand.New(rand.NewPCG(1, uint64(pipeline))) //nolint:gosec // must be reproducible
 	value := strings.Repeat("v", opts.size)
 	one := len(o.build(nil, keyName(opts.keys), value))
 	count := max(requestBytes/(one*pipeline), 64)
@@ -114,7 +114,7 @@ func buildBatches(o op, pipeline int, opts options) [][]byte {
 
 func keyName(i int) string { return "key:" + strconv.Itoa(1_000_000+i) }
 
-// connect makes a non-blocking connection, over IPv4 or IPv6.
+// connect dials addr over IPv4 or IPv6 and puts the socket in non-blocking mode.
 func connect(addr string, with *tls.Config) (*conn, error) {
 	tcp, err := net.ResolveTCPAddr("tcp", addr)
 	if err != nil {
@@ -143,8 +143,8 @@ func connect(addr string, with *tls.Config) (*conn, error) {
 	return c, nil
 }
 
-// sockaddr is an address as the kernel takes it, with its family. The servers are on this machine,
-// so addresses have no zones.
+// sockaddr converts tcp to an address family and socket address. IPv6 zones are ignored because the
+// servers are local.
 func sockaddr(tcp *net.TCPAddr) (family int, to unix.Sockaddr) {
 	if ip := tcp.IP.To4(); ip != nil {
 		return unix.AF_INET, &unix.SockaddrInet4{Port: tcp.Port, Addr: [4]byte(ip)}
@@ -159,7 +159,7 @@ func (l *load) close() {
 	_ = unix.Close(l.epoll)
 }
 
-// begin sends the first batch of every connection.
+// begin sends the first batch on every connection.
 func (l *load) begin() error {
 	now := testkit.Now()
 	for i := range l.conns {
@@ -170,7 +170,7 @@ func (l *load) begin() error {
 	return nil
 }
 
-// run keeps up the load for d. It counts replies if record is set.
+// run generates load for d. Replies are counted only if record is set.
 func (l *load) run(d time.Duration, record bool) error {
 	l.record = record
 	events := make([]unix.EpollEvent, len(l.conns))
@@ -195,7 +195,7 @@ func (l *load) run(d time.Duration, record bool) error {
 	return nil
 }
 
-// serve reads from a connection or writes to it, as far as it is ready.
+// serve handles the epoll events of connection i.
 func (l *load) serve(i int, events uint32, now time.Duration) error {
 	c := l.conns[i]
 	if events&unix.EPOLLOUT != 0 {
@@ -206,7 +206,8 @@ func (l *load) serve(i int, events uint32, now time.Duration) error {
 	if events&^unix.EPOLLOUT == 0 {
 		return nil
 	}
-	for more := true; more; more = c.tls != nil && c.parser.complete < l.replies { // the kernel does not know what TLS holds
+	// Epoll does not report data buffered inside TLS.
+	for more := true; more; more = c.tls != nil && c.parser.complete < l.replies {
 		n, err := c.read(l.buf)
 		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EINTR) {
 			break
@@ -241,7 +242,8 @@ func (l *load) sendNext(i int, now time.Duration) error {
 	return l.flush(i)
 }
 
-// flush sends what the socket takes. If that is not all, serve sends the rest.
+// flush writes as much pending data as the socket accepts. serve sends the rest when the socket
+// becomes writable.
 func (l *load) flush(i int) error {
 	c := l.conns[i]
 	for len(c.out) > 0 {
@@ -257,7 +259,7 @@ func (l *load) flush(i int) error {
 	return l.watch(i, false)
 }
 
-// watch registers interest in room to send, or ends it.
+// watch enables or disables EPOLLOUT notifications for connection i.
 func (l *load) watch(i int, out bool) error {
 	c := l.conns[i]
 	if c.waiting == out {

@@ -1,38 +1,36 @@
 //go:build linux
 
-// Command bench compares Holdfast with Redis on this machine: redis-server as one
-// master with two replicas at several degrees of durability, and Holdfast as
-// three nodes, one after the other, under the same load from the same generator.
-// It prints a table in Markdown with ratios, latencies and the processor time of
-// all server processes; docs/performance.md says how to read it.
+// Command bench compares Holdfast with Redis on the local machine. It runs the same load against
+// each system in turn: a redis-server master with two replicas, at several durability settings, and
+// a three-node Holdfast cluster. It prints a Markdown table of throughput, latency and server CPU
+// time, which docs/performance.md explains.
 //
 //	go run ./integration/bench -rounds 9
 //
-// It also compares the program with that of an earlier commit, in pairs of runs:
+// The -against flag compares the current code with an earlier commit, using paired runs:
 //
 //	go run ./integration/bench -against HEAD~10 -rounds 20
 //
-// With the word leases first it compares reads in read-mode quorum with those in read-mode
-// lease, for several times between the nodes:
+// The leases subcommand compares read-mode quorum with read-mode lease at several inter-node
+// latencies:
 //
 //	go run ./integration/bench leases
 //
-// With the word memory first it compares what hashes, sets and sorted sets take in memory:
+// The memory subcommand compares the memory usage of strings, hashes, sets and sorted sets:
 //
 //	go run ./integration/bench memory
 //	go run ./integration/bench memory -sessions 1000000
 //
-// With the word publish first it measures how many messages a second reach the subscribers of a
-// channel:
+// The publish subcommand measures Pub/Sub throughput on a single channel:
 //
 //	go run ./integration/bench publish
 //
-// With the word scripts first it compares giving back locks by a script with removing their keys:
+// The scripts subcommand compares releasing locks through a Lua script with a plain DEL:
 //
 //	go run ./integration/bench scripts
 //
-// With the word sessions first it puts the load of a session store on three nodes of
-// Holdfast, with faults in the middle, and reports whether anything acknowledged was lost:
+// The sessions subcommand runs a session store workload against a three-node cluster, injects
+// faults, and reports whether any acknowledged write was lost:
 //
 //	go run ./integration/bench sessions -duration 10m
 package main
@@ -48,24 +46,24 @@ import (
 	"time"
 )
 
-// options are the command line's.
+// options holds the benchmark settings.
 type options struct {
-	duration time.Duration // of each measurement
-	warmup   time.Duration // before each
-	rounds   int           // how often all systems are measured in turn
-	cells    []cell        // what is measured
-	size     int           // of a value, bytes
+	duration time.Duration // per measurement
+	warmup   time.Duration // unmeasured load before each measurement
+	rounds   int           // number of measurements per system
+	cells    []cell        // workloads to measure
+	size     int           // value size in bytes
 	keys     int
 	systems  []string
-	host     string        // loopback address the load goes to
-	args     []string      // more flags for the nodes of Holdfast
-	master   []string      // more flags for the master of Redis
-	delay    time.Duration // a round trip between the nodes of Holdfast takes as much longer
-	against  string        // the commit to compare with, if any
-	path     string        // of the executable of Holdfast, if it is not this program's
+	host     string        // loopback address to send the load to
+	args     []string      // extra flags for the Holdfast nodes
+	master   []string      // extra flags for the Redis master
+	delay    time.Duration // round-trip latency added between Holdfast nodes
+	against  string        // baseline commit, if any
+	path     string        // Holdfast binary; empty to build the current code
 	profile  string
 
-	subscribers int // of the channel that PUBLISH uses
+	subscribers int // number of subscribers in the PUBLISH benchmark
 }
 
 func main() {
@@ -75,7 +73,7 @@ func main() {
 	}
 }
 
-// carryOut does what the command line says.
+// execute runs the subcommand selected by args.
 func carryOut(args []string, out io.Writer, progress *os.File) error {
 	switch {
 	case len(args) > 0 && args[0] == "sessions":
@@ -116,20 +114,20 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(usage)
-	flags.DurationVar(&o.duration, "duration", 3*time.Second, "length of each measurement")
-	flags.DurationVar(&o.warmup, "warmup", time.Second, "load before each measurement")
-	flags.IntVar(&o.rounds, "rounds", 5, "how often every system is measured; the median is shown")
-	connections := flags.Int("connections", 50, "client connections")
-	flags.IntVar(&o.size, "size", 512, "bytes in a value")
-	flags.IntVar(&o.keys, "keys", 100_000, "different keys")
-	flags.StringVar(&o.host, "host", "127.0.0.1", "loopback address the load goes to; ::1 for IPv6")
-	commands := flags.String("commands", "", "what to measure, comma separated; by default "+strings.Join(opNames(), ",")+", with -against SET,GET")
-	pipelines := flags.String("pipelines", "1,16", "commands in flight per connection, comma separated")
-	systems := flags.String("systems", strings.Join(systemNames(), ","), "what to measure, comma separated; also "+strings.Join(knownSystems()[len(systemNames()):], ", "))
-	extra := flags.String("args", "", "more flags for the nodes of Holdfast, separated by blanks")
-	flags.StringVar(&o.against, "against", "", "compare with Holdfast as it was at this commit, and with nothing else")
-	flags.StringVar(&o.path, "binary", "", "executable of Holdfast to measure; by default it is built")
-	flags.StringVar(&o.profile, "cpuprofile", "", "write a profile of the load generator itself to this file")
+	flags.DurationVar(&o.duration, "duration", 3*time.Second, "duration of each measurement")
+	flags.DurationVar(&o.warmup, "warmup", time.Second, "duration of the warm-up before each measurement")
+	flags.IntVar(&o.rounds, "rounds", 5, "number of measurements per system; the median is reported")
+	connections := flags.Int("connections", 50, "number of client connections")
+	flags.IntVar(&o.size, "size", 512, "value size in bytes")
+	flags.IntVar(&o.keys, "keys", 100_000, "number of distinct keys")
+	flags.StringVar(&o.host, "host", "127.0.0.1", "loopback address to send the load to; use ::1 for IPv6")
+	commands := flags.String("commands", "", "comma-separated commands to measure (default "+strings.Join(opNames(), ",")+", or SET,GET with -against)")
+	pipelines := flags.String("pipelines", "1,16", "comma-separated pipeline depths")
+	systems := flags.String("systems", strings.Join(systemNames(), ","), "comma-separated systems to measure; also available: "+strings.Join(knownSystems()[len(systemNames()):], ", "))
+	extra := flags.String("args", "", "space-separated extra flags for the Holdfast nodes")
+	flags.StringVar(&o.against, "against", "", "compare with Holdfast built at this commit instead of with -systems")
+	flags.StringVar(&o.path, "binary", "", "Holdfast binary to measure (default: build the current code)")
+	flags.StringVar(&o.profile, "cpuprofile", "", "write a CPU profile of the load generator to this file")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -137,7 +135,7 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	for p := range strings.SplitSeq(*pipelines, ",") {
 		n, err := strconv.Atoi(p)
 		if err != nil || n < 1 {
-			return o, fmt.Errorf("-pipelines: %q is no positive number", p)
+			return o, fmt.Errorf("-pipelines: %q is not a positive integer", p)
 		}
 		depths = append(depths, n)
 	}
@@ -149,7 +147,7 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	o.systems = strings.Split(*systems, ",")
 	for _, name := range o.systems {
 		if !slices.Contains(knownSystems(), name) {
-			return o, fmt.Errorf("-systems: no %q, only %s", name, strings.Join(knownSystems(), ", "))
+			return o, fmt.Errorf("-systems: unknown system %q (valid: %s)", name, strings.Join(knownSystems(), ", "))
 		}
 	}
 	if o.against != "" {
@@ -157,12 +155,13 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	}
 	o.args = strings.Fields(*extra)
 	if *connections < 1 || o.size < 1 || o.keys < 1 || o.rounds < 1 || o.duration <= 0 {
-		return o, fmt.Errorf("-connections, -size, -keys, -rounds and -duration must be above 0")
+		return o, fmt.Errorf("-connections, -size, -keys, -rounds and -duration must be positive")
 	}
 	return o, nil
 }
 
-// parseOps reads the names of commands. Every earlier release has SET and GET.
+// parseOps parses the -commands flag. When comparing with an earlier commit, the default is SET and
+// GET, which every release supports.
 func parseOps(list string, earlier bool) ([]string, error) {
 	switch {
 	case list == "" && earlier:
@@ -173,13 +172,13 @@ func parseOps(list string, earlier bool) ([]string, error) {
 	names := strings.Split(list, ",")
 	for _, name := range names {
 		if !slices.Contains(opNames(), name) {
-			return nil, fmt.Errorf("-commands: no %q, only %s", name, strings.Join(opNames(), ", "))
+			return nil, fmt.Errorf("-commands: unknown command %q (valid: %s)", name, strings.Join(opNames(), ", "))
 		}
 	}
 	return names, nil
 }
 
-// run measures all systems round by round and prints the table to out.
+// run measures all systems and writes the report to out.
 func run(opts options, out, progress io.Writer) error {
 	stop, err := startProfile(opts.profile)
 	if err != nil {
@@ -200,7 +199,7 @@ func run(opts options, out, progress io.Writer) error {
 	return writePairs(out, opts, all)
 }
 
-// measureRounds measures all systems in turn, round by round.
+// measureRounds measures each system once per round.
 func measureRounds(opts options, progress io.Writer) ([]result, error) {
 	var all []result
 	order := slices.Clone(opts.systems)
@@ -214,16 +213,17 @@ func measureRounds(opts options, progress io.Writer) ([]result, error) {
 			}
 			all = append(all, results...)
 		}
-		slices.Reverse(order) // none is always the first
+		slices.Reverse(order) // alternate the order to avoid bias
 	}
 	return all, nil
 }
 
-// insist measures once more if that has failed: a busy machine can cost a cluster its master.
+// retryOnce calls measure and retries once on failure, because a cluster can lose its master on a
+// busy machine.
 func insist(progress io.Writer, what string, measure func() ([]result, error)) ([]result, error) {
 	results, err := measure()
 	if err != nil {
-		fmt.Fprintf(progress, "%s, once more: %v\n", what, err)
+		fmt.Fprintf(progress, "%s failed, retrying: %v\n", what, err)
 		results, err = measure()
 	}
 	if err != nil {
@@ -232,7 +232,7 @@ func insist(progress io.Writer, what string, measure func() ([]result, error)) (
 	return results, nil
 }
 
-// measureSystem starts a system, fills it, and measures every cell it takes part in.
+// measureSystem starts a system, populates it, and measures every cell that it supports.
 func measureSystem(name string, opts options, progress io.Writer) ([]result, error) {
 	host := newHost(progress)
 	defer host.close()

@@ -13,23 +13,24 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// result is one measurement.
+// result holds the statistics of one measurement.
 type result struct {
 	system string
 	cell
-	perSecond float64       // commands
-	p50, p99  time.Duration // from the sending of a pipeline to its last reply
-	cpu       float64       // seconds of all server processes per 100,000 commands
+	perSecond float64       // commands per second
+	p50, p99  time.Duration // latency from sending a pipeline to its last reply
+	cpu       float64       // CPU seconds per 100,000 commands, summed over all server processes
 }
 
-// fill writes every key once, so that each read finds its key.
+// fill writes every key once so that reads never miss.
 func fill(sys system, opts options) error {
 	client, err := testkit.Dial(sys.addr, 30*time.Second)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	if slices.ContainsFunc(opts.cells, func(c cell) bool { return c.op == "EVALSHA" }) { // earlier releases know no scripts
+	// Older releases do not support scripts.
+	if slices.ContainsFunc(opts.cells, func(c cell) bool { return c.op == "EVALSHA" }) {
 		if _, err := client.Do("SCRIPT", "LOAD", release); err != nil {
 			return err
 		}
@@ -58,7 +59,7 @@ func fill(sys system, opts options) error {
 	return nil
 }
 
-// hashCommand writes a session as a hash.
+// hashCommand returns an HSET command that stores a session as a hash.
 func hashCommand(key, value string) []string {
 	cmd := []string{"HSET", "hash:" + key}
 	for f := range hashFields {
@@ -67,7 +68,7 @@ func hashCommand(key, value string) []string {
 	return cmd
 }
 
-// measure puts one kind of load on a system.
+// measure runs one workload against sys.
 func measure(sys system, o op, c cell, opts options) (result, error) {
 	l, err := sys.load(o, c, opts)
 	if err != nil {
@@ -94,8 +95,8 @@ func (sys system) load(o op, c cell, opts options) (*load, error) {
 	return l, nil
 }
 
-// sample measures a system under its load, after the warm-up. Between two samples the connections
-// wait: each has one answered pipeline.
+// sample warms up sys and takes one measurement. Between samples the connections are idle, each
+// with the replies to one pipeline left unread.
 func (l *load) sample(sys system, c cell, opts options) (result, error) {
 	if err := l.run(opts.warmup, false); err != nil {
 		return result{}, err
@@ -116,7 +117,7 @@ func (l *load) sample(sys system, c cell, opts options) (result, error) {
 		return result{}, err
 	}
 	if l.done == 0 {
-		return result{}, fmt.Errorf("no command was answered")
+		return result{}, fmt.Errorf("no commands completed")
 	}
 	const unit = 100_000
 	return result{
@@ -128,7 +129,7 @@ func (l *load) sample(sys system, c cell, opts options) (result, error) {
 	}, nil
 }
 
-// processorTime is the time used so far by the given processes together, in seconds.
+// cpuSeconds returns the total CPU time used so far by the given processes.
 func processorTime(pids []int) (float64, error) {
 	var sum float64
 	for _, pid := range pids {

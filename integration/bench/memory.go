@@ -17,17 +17,17 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// kept is a kind of value whose memory is measured.
+// valueShape describes a kind of value whose memory usage is measured.
 type kept struct {
 	name string
-	keys int // how many there are
-	per  int // elements of a value if the memory of one is shown, otherwise 1
-	// write gives the commands that write value i. The second round gives every part of it other
-	// contents of the same length.
+	keys int // number of keys to create
+	per  int // elements per value if usage is reported per element, otherwise 1
+	// write returns the commands that write value i. The second round replaces all contents with
+	// different data of the same length.
 	write func(i, round int) [][]string
 }
 
-// keptValues are what session stores keep.
+// valueShapes returns values that are typical of session stores.
 func keptValues() []kept {
 	return []kept{
 		{name: "string of 512 B", keys: 50_000, per: 1, write: func(i, round int) [][]string {
@@ -48,7 +48,7 @@ func keptValues() []kept {
 			}
 			return [][]string{add, remove}[:1+round]
 		}},
-		{name: "sorted set of 10,000 members of 32 B, a member", keys: 10, per: 10_000, write: func(i, round int) [][]string {
+		{name: "sorted set of 10,000 members of 32 B, per member", keys: 10, per: 10_000, write: func(i, round int) [][]string {
 			var commands [][]string
 			for member := range 10_000 {
 				commands = append(commands, []string{"ZADD", sessionKey(i), strconv.Itoa(1_700_000_000_000 + 7919*member*(1+round)%10_007), fmt.Sprintf("%032x", member)})
@@ -60,13 +60,14 @@ func keptValues() []kept {
 
 func sessionKey(i int) string { return fmt.Sprintf("session:%032x", i) }
 
-// runMemory prints what values take in redis-server and in Holdfast after each was written twice.
+// runMemory prints the memory usage of each value shape in redis-server and Holdfast, after writing
+// every value twice.
 func runMemory(args []string, out, progress io.Writer) error {
 	flags := flag.NewFlagSet("bench memory", flag.ContinueOnError)
 	flags.SetOutput(progress)
-	sessions := flags.Int("sessions", 0, "measure the processes with so many sessions instead, for example 1000000")
-	rounds := flags.Int("rounds", 8, "how often the processor time of a write is measured then")
-	against := flags.String("against", "", "measure the program of this commit then, too")
+	sessions := flags.Int("sessions", 0, "measure process memory with this many sessions (for example 1000000) instead of memory per value")
+	rounds := flags.Int("rounds", 8, "with -sessions, number of rounds for measuring CPU time per write")
+	against := flags.String("against", "", "with -sessions, also measure Holdfast built at this commit")
 	if err := flags.Parse(args); err != nil || flags.NArg() > 0 {
 		return errors.Join(err, errors.New("bench memory takes no arguments"))
 	}
@@ -90,7 +91,7 @@ func runMemory(args []string, out, progress io.Writer) error {
 	return err
 }
 
-// each calls fn with all commands that write the values.
+// each calls fn for every command of both write rounds.
 func (k *kept) each(fn func(cmd []string) error) error {
 	for round := range 2 {
 		for i := range k.keys {
@@ -104,7 +105,7 @@ func (k *kept) each(fn func(cmd []string) error) error {
 	return nil
 }
 
-// memoryOfRedis is what a value takes in redis-server, by its own count.
+// memoryOfRedis returns the bytes per value in redis-server, according to used_memory.
 func memoryOfRedis(k kept, progress io.Writer) (each int64, err error) {
 	h := newHost(progress)
 	defer h.close()
@@ -151,8 +152,8 @@ func usedMemory(client *testkit.Client) (int64, error) {
 	return strconv.ParseInt(number, 10, 64)
 }
 
-// memoryOfStore is what a value takes in the store of a node, by what the heap has grown, and by
-// MEMORY USAGE. It is measured without a node, whose log and connections take memory, too.
+// memoryOfStore returns the bytes per value in Holdfast, both as heap growth and as reported by
+// MEMORY USAGE. It uses a bare store to exclude the memory of a node's log and connections.
 func memoryOfStore(k kept) (each, said int64, err error) {
 	table, err := command.Join(command.DataSpecs())
 	if err != nil {
@@ -183,10 +184,10 @@ func memoryOfStore(k kept) (each, said int64, err error) {
 	return each, said, err
 }
 
-// liveHeap is the memory that is still in use after a collection.
+// liveHeap returns the heap size in bytes after garbage collection.
 func liveHeap() int64 {
 	runtime.GC()
-	runtime.GC() // pools are emptied by the second
+	runtime.GC() // the second cycle empties sync.Pools
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)

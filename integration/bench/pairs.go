@@ -10,12 +10,13 @@ import (
 	"strings"
 )
 
-// oneStart is how many rounds are measured before both programs start anew: one start may be luckier than
-// another, and earlier programs could lose their master when the log was cut.
+// roundsPerStart is the number of rounds after which both clusters are restarted. Performance
+// varies from one start to the next, and older versions could lose their master during log
+// compaction.
 const oneStart = 25
 
-// measurePairs measures this program and the earlier one. Both run all the time, and the load goes to
-// one and the other in turn, so what else happens on the machine meets both.
+// measurePairs measures the current build against the baseline. Both clusters stay up and the load
+// alternates between them, so background noise affects both equally.
 func measurePairs(opts options, progress io.Writer) ([]result, error) {
 	var all []result
 	rounds := opts.rounds
@@ -34,7 +35,7 @@ func measurePairs(opts options, progress io.Writer) ([]result, error) {
 	return all, nil
 }
 
-// measurePair starts both programs and measures one kind of load.
+// measurePair starts both clusters and measures one workload.
 func measurePair(c cell, opts options, progress io.Writer) (results []result, err error) {
 	host := newHost(progress)
 	defer host.close()
@@ -51,7 +52,7 @@ func measurePair(c cell, opts options, progress io.Writer) (results []result, er
 	return results, err
 }
 
-// measureInTurn puts one kind of load on each of the systems, as often as there are rounds.
+// measureInTurn runs one workload against each system once per round.
 func measureInTurn(systems []system, c cell, opts options) ([]result, error) {
 	type loaded struct {
 		system
@@ -61,7 +62,7 @@ func measureInTurn(systems []system, c cell, opts options) ([]result, error) {
 	for _, sys := range systems {
 		o, served := sys.op(c)
 		if !served {
-			return nil, fmt.Errorf("%s does not serve %s", sys.name, c.op)
+			return nil, fmt.Errorf("%s does not support %s", sys.name, c.op)
 		}
 		l, err := sys.load(o, c, opts)
 		if err != nil {
@@ -79,17 +80,17 @@ func measureInTurn(systems []system, c cell, opts options) ([]result, error) {
 			}
 			all = append(all, r)
 		}
-		slices.Reverse(order) // none is always the first
+		slices.Reverse(order) // alternate the order to avoid bias
 	}
 	return all, nil
 }
 
-// writePairs compares this program with the earlier commit. For each kind of load it prints the
-// ratios of processor time and of throughput. A ratio is the median over all rounds, in which both
-// programs serve one after the other, with its 95 % confidence interval.
+// writePairs prints the ratios of CPU time and throughput between the current build and the
+// baseline, for each workload. Each ratio is the median over all paired runs and comes with its 95%
+// confidence interval.
 func writePairs(out io.Writer, opts options, all []result) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\nThis program compared with that of %s, %d pairs of runs in turn:\n\n", opts.against, opts.rounds)
+	fmt.Fprintf(&b, "\nCurrent build compared with %s, %d paired runs:\n\n", opts.against, opts.rounds)
 	b.WriteString("| command | pipeline | CPU per command | 95 % interval | commands/s | 95 % interval |\n|---|---:|---:|---|---:|---|\n")
 	for _, c := range opts.cells {
 		now, before := rounds(all, holdfast, c), rounds(all, earlier, c)
@@ -107,7 +108,7 @@ func writePairs(out io.Writer, opts options, all []result) error {
 	return err
 }
 
-// ratios are those of a figure in each pair.
+// ratios returns the ratio of metric for each pair of results.
 func ratios(now, before []result, figure func(result) float64) []float64 {
 	list := make([]float64, len(now))
 	for i := range now {
@@ -116,10 +117,10 @@ func ratios(now, before []result, figure func(result) float64) []float64 {
 	return list
 }
 
-// medianInterval is the median of at least one value, and its 95 % confidence interval. The ends of
-// the interval are order statistics: how many values are below the true median has a binomial
-// distribution, whatever the distribution of the values. Fewer than six values are not enough for
-// 95 %, and the interval is their whole range.
+// medianInterval returns the median of values, which must not be empty, and its 95% confidence
+// interval. The bounds are order statistics: the number of values below the true median is
+// binomially distributed, whatever the distribution of the values. Fewer than six values cannot
+// reach 95% confidence, so the interval is then their full range.
 func medianInterval(values []float64) (middle, low, high float64) {
 	sorted := slices.Sorted(slices.Values(values))
 	n := len(sorted)

@@ -8,19 +8,19 @@ import (
 	"strconv"
 )
 
-// maxLine bounds the first line of a reply: an error's text, a length.
+// maxLine limits the first line of a reply, such as an error message or a length prefix.
 const maxLine = 4096
 
-// parser counts the replies in a stream without keeping them. It knows only the types of replies
-// that the measured commands have. An error reply fails the measurement.
+// parser counts the replies in a RESP stream without storing them. It supports only the reply types
+// of the measured commands. An error reply fails the measurement.
 type parser struct {
-	complete int    // replies seen whole
-	line     []byte // the beginning of a line whose end has not come
-	skip     int    // bytes of a bulk string still to come, its CR LF included
-	elements int    // of an array that are still to come
+	complete int    // number of complete replies
+	line     []byte // partial line carried over from the previous read
+	skip     int    // bytes remaining in the current bulk string, including CRLF
+	elements int    // elements remaining in the current array
 }
 
-// feed takes the next bytes.
+// feed parses the next chunk of the stream.
 func (p *parser) feed(b []byte) error {
 	for len(b) > 0 {
 		if p.skip > 0 {
@@ -36,7 +36,7 @@ func (p *parser) feed(b []byte) error {
 		if end < 0 {
 			p.line = append(p.line, b...)
 			if len(p.line) > maxLine {
-				return fmt.Errorf("endless line in a reply")
+				return fmt.Errorf("reply line too long")
 			}
 			return nil
 		}
@@ -53,7 +53,7 @@ func (p *parser) feed(b []byte) error {
 	return nil
 }
 
-// end ends a string or a number: a reply, or an element of one.
+// end records the end of a string or integer, which is either a whole reply or an array element.
 func (p *parser) end() {
 	if p.elements > 0 {
 		p.elements--
@@ -63,33 +63,33 @@ func (p *parser) end() {
 	}
 }
 
-// head takes the first line of a reply.
+// head parses the first line of a reply or array element.
 func (p *parser) head(line []byte) error {
 	if len(line) == 0 {
-		return fmt.Errorf("empty line in a reply")
+		return fmt.Errorf("empty line in reply")
 	}
 	switch line[0] {
 	case '+', ':':
 		p.end()
 		return nil
-	case '*': // none of the measured commands answers arrays within arrays
+	case '*': // none of the measured commands returns nested arrays
 		n, err := strconv.Atoi(string(line[1:]))
 		if err != nil || n < 1 || p.elements > 0 {
-			return fmt.Errorf("the server answered %q", line)
+			return fmt.Errorf("unexpected reply %q", line)
 		}
 		p.elements = n
 		return nil
 	case '$':
 		n, err := strconv.Atoi(string(line[1:]))
 		if err != nil {
-			return fmt.Errorf("length in a reply: %w", err)
+			return fmt.Errorf("invalid bulk length in reply: %w", err)
 		}
 		if n < 0 {
-			return fmt.Errorf("a key that was written is missing")
+			return fmt.Errorf("null reply for a key that was written")
 		}
 		p.skip = n + 2
 		return nil
 	default:
-		return fmt.Errorf("the server answered %q", line)
+		return fmt.Errorf("unexpected reply %q", line)
 	}
 }

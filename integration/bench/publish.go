@@ -12,14 +12,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// channel is where PUBLISH sends messages, and where the subscribers listen.
+// channel is the Pub/Sub channel used by the benchmark.
 const channel = "news"
 
 func buildPublish(b []byte, _, value string) []byte {
 	return testkit.AppendCommand(b, "PUBLISH", channel, value)
 }
 
-// parsePublish reads the command line after the word publish.
+// parsePublish parses the flags of the publish subcommand.
 func parsePublish(args []string, usage io.Writer) (options, error) {
 	o := options{
 		cells: cells([]string{"PUBLISH"}, []int{50}, []int{1, 16}), systems: []string{everysec, holdfast},
@@ -27,27 +27,27 @@ func parsePublish(args []string, usage io.Writer) (options, error) {
 	}
 	flags := flag.NewFlagSet("bench publish", flag.ContinueOnError)
 	flags.SetOutput(usage)
-	flags.DurationVar(&o.duration, "duration", time.Second, "length of each measurement")
-	flags.IntVar(&o.rounds, "rounds", 5, "how often both systems are measured in turn; the median is shown")
-	flags.IntVar(&o.size, "size", 100, "bytes in a message")
-	flags.IntVar(&o.subscribers, "subscribers", 4, "connections on the master that get every message")
+	flags.DurationVar(&o.duration, "duration", time.Second, "duration of each measurement")
+	flags.IntVar(&o.rounds, "rounds", 5, "number of measurements per system; the median is reported")
+	flags.IntVar(&o.size, "size", 100, "message size in bytes")
+	flags.IntVar(&o.subscribers, "subscribers", 4, "number of subscribers connected to the master")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	if flags.NArg() > 0 || o.rounds < 1 || o.duration <= 0 || o.size < 1 || o.subscribers < 0 {
-		return o, fmt.Errorf("-rounds, -duration and -size must be above 0, and nothing else is known")
+		return o, fmt.Errorf("-rounds, -duration and -size must be positive, and no arguments are allowed")
 	}
 	return o, nil
 }
 
-// hear subscribes a connection, which reads until the host closes it.
+// subscribe starts a subscriber that runs until h is closed.
 func hear(h *host, addr string) {
 	c := testkit.MustDial(h, addr)
 	c.MustDo(h, "SUBSCRIBE", channel)
-	go func() { _ = c.Closed(time.Hour) }() // it drops all that arrives
+	go func() { _ = c.Closed(time.Hour) }() // discards all messages
 }
 
-// runPublish compares PUBLISH of Redis with that of Holdfast.
+// runPublish compares PUBLISH performance in Redis and Holdfast.
 func runPublish(opts options, out, progress io.Writer) error {
 	all, err := measureRounds(opts, progress)
 	if err != nil {

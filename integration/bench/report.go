@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// cell is one kind of load.
+// cell is one workload in the benchmark matrix.
 type cell struct {
 	op                    string
 	connections, pipeline int
 }
 
-// cells are all combinations.
+// cells returns every combination of command, connection count and pipeline depth.
 func cells(ops []string, connections, pipelines []int) []cell {
 	var list []cell
 	for _, op := range ops {
@@ -30,7 +30,7 @@ func cells(ops []string, connections, pipelines []int) []cell {
 	return list
 }
 
-// writeReport prints the median of the rounds as Markdown.
+// writeReport prints the median results as a Markdown table.
 func writeReport(out io.Writer, opts options, all []result) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d connections, values of %d bytes, %d keys, %v per measurement, median of %d; %s/%s, %d processors, %s.\n\n",
@@ -38,7 +38,7 @@ func writeReport(out io.Writer, opts options, all []result) error {
 	for _, name := range opts.systems {
 		fmt.Fprintf(&b, "- `%s`: %s\n", name, describe(name))
 	}
-	b.WriteString("\n| command | pipeline | system | commands/s | p50 ms | p99 ms | CPU s per 100,000 | Holdfast is |\n")
+	b.WriteString("\n| command | pipeline | system | commands/s | p50 ms | p99 ms | CPU s per 100,000 | Holdfast speedup |\n")
 	b.WriteString("|---|---:|---|---:|---:|---:|---:|---:|\n")
 	for _, c := range opts.cells {
 		ours, measured := median(all, holdfast, c)
@@ -59,7 +59,7 @@ func writeReport(out io.Writer, opts options, all []result) error {
 	return err
 }
 
-// rounds are a system's measurements of one kind, in order.
+// rounds returns a system's results for cell c, in measurement order.
 func rounds(all []result, system string, c cell) []result {
 	var own []result
 	for _, r := range all {
@@ -70,7 +70,7 @@ func rounds(all []result, system string, c cell) []result {
 	return own
 }
 
-// median is the measurement with the median throughput of a system's rounds.
+// median returns the result with the median throughput among a system's rounds for cell c.
 func median(all []result, system string, c cell) (result, bool) {
 	own := rounds(all, system, c)
 	if len(own) == 0 {

@@ -14,19 +14,21 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// resident is a server that holds sessions, each written twice.
+// resident is a server process whose resident memory is measured after every session has been
+// written twice.
 type resident struct {
 	name   string
 	addr   string
 	pid    int
-	memory int64   // of the process, bytes
-	micros float64 // of processor time for a further write, on average
+	memory int64   // resident set size in bytes
+	micros float64 // mean CPU time per subsequent write, in µs
 }
 
-// runResident prints the memory of redis-server and of a cluster of one with as many sessions, and
-// the processor time that a write takes then, with an earlier commit also of its program. In each
-// round all servers are measured in turn. The time is an average, because a round has few garbage
-// collections and one snapshot, or none.
+// runResident loads the given number of sessions into redis-server and a single-node Holdfast
+// cluster, and prints their resident memory and CPU time per write. If against is set, it also
+// measures Holdfast built at that commit. Each round measures all servers in turn. CPU time is
+// reported as a mean because a round contains only a few garbage collections and at most one
+// snapshot.
 func runResident(sessions, rounds int, against string, out, progress io.Writer) error {
 	h := newHost(progress)
 	defer h.close()
@@ -49,7 +51,7 @@ func runResident(sessions, rounds int, against string, out, progress io.Writer) 
 				}
 			}
 		}
-		fmt.Fprintf(out, "| %d sessions of 512 B | memory, MB | to redis-server | a write, µs |\n|---|---:|---:|---:|\n", sessions)
+		fmt.Fprintf(out, "| %d sessions of 512 B | memory, MB | relative to redis-server | CPU per write, µs |\n|---|---:|---:|---:|\n", sessions)
 		for _, s := range servers {
 			fmt.Fprintf(out, "| %s | %d | %.2f | %.1f |\n", s.name, s.memory>>20, float64(s.memory)/float64(servers[0].memory), s.micros)
 		}
@@ -57,14 +59,15 @@ func runResident(sessions, rounds int, against string, out, progress io.Writer) 
 	})
 }
 
-// lone is a new cluster of one that runs the program at path, or this one if there is none.
+// startSingleNode starts a single-node cluster with the binary at path, or with the current build
+// if path is empty.
 func lone(h *host, name, path string) *resident {
 	c := testkit.StartCluster(h, testkit.ClusterOptions{Size: 1, Path: path, Args: []string{"--dir", testkit.MemoryDir(h)}})
 	c.WaitMaster(time.Minute)
 	return &resident{name: name, addr: c.Nodes[0].Addr(), pid: c.Nodes[0].Pid()}
 }
 
-// write writes every session once, and returns the processor time that one took, µs.
+// write writes every session once and returns the server's CPU time per write in µs.
 func (r *resident) write(sessions, round int) (micros float64, err error) {
 	before, err := testkit.CPUSeconds(r.pid)
 	if err != nil {

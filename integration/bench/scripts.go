@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// release is the script with which libraries for locks give a lock back.
+// release is the script that lock libraries use to release a lock.
 const release = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`
 
-// releases are the two ways to remove the key of a lock that are compared.
+// releaseOps returns the two ways of releasing a lock that are compared.
 func releases() []op {
 	sum := sha1.Sum([]byte(release)) //nolint:gosec // see the import
 	name := hex.EncodeToString(sum[:])
@@ -29,25 +29,25 @@ func releases() []op {
 	}
 }
 
-// parseScripts reads the command line after the word scripts.
+// parseScripts parses the flags of the scripts subcommand.
 func parseScripts(args []string, usage io.Writer) (options, error) {
 	o := options{systems: []string{everysec, holdfast}, size: 20, host: "127.0.0.1", warmup: 300 * time.Millisecond}
 	flags := flag.NewFlagSet("bench scripts", flag.ContinueOnError)
 	flags.SetOutput(usage)
-	flags.DurationVar(&o.duration, "duration", time.Second, "length of each measurement")
-	flags.IntVar(&o.rounds, "rounds", 5, "how often both systems are measured in turn; the median is shown")
-	flags.IntVar(&o.keys, "locks", 200_000, "how many are held at the beginning; most should still be there at the end")
+	flags.DurationVar(&o.duration, "duration", time.Second, "duration of each measurement")
+	flags.IntVar(&o.rounds, "rounds", 5, "number of measurements per system; the median is reported")
+	flags.IntVar(&o.keys, "locks", 200_000, "number of locks held initially; should be large enough that most remain at the end")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	if flags.NArg() > 0 || o.rounds < 1 || o.duration <= 0 || o.keys < 1 {
-		return o, fmt.Errorf("-rounds, -duration and -locks must be above 0, and nothing else is known")
+		return o, fmt.Errorf("-rounds, -duration and -locks must be positive, and no arguments are allowed")
 	}
 	return o, nil
 }
 
-// runScripts compares giving back locks by a script with removing their keys by DEL. Each measurement
-// has a system of its own, because it uses up the locks.
+// runScripts compares releasing locks through a script with a plain DEL. Each measurement starts a
+// fresh system because it consumes the locks.
 func runScripts(opts options, out, progress io.Writer) error {
 	var all []result
 	for range opts.rounds {
@@ -62,7 +62,7 @@ func runScripts(opts options, out, progress io.Writer) error {
 		}
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "Median of %d rounds of %v; 50 connections give back locks, one after the other.\n\n", opts.rounds, opts.duration)
+	fmt.Fprintf(&b, "Median of %d rounds of %v; 50 connections release locks without pipelining.\n\n", opts.rounds, opts.duration)
 	b.WriteString("| system | DEL/s | EVALSHA/s | ratio | CPU s per 100,000 DEL | EVALSHA |\n|---|---:|---:|---:|---:|---:|\n")
 	for _, name := range opts.systems {
 		var r [2]result

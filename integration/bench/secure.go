@@ -15,14 +15,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
-// secured is a system's port with TLS. Its other port stays open.
+// tlsEndpoint is a system's TLS port. The plaintext port stays open.
 type secured struct {
 	addr string
-	tls  *tls.Config // of the load
+	tls  *tls.Config // client configuration
 }
 
-// newCertificates returns the directives of a server with TLS but tls-port, and the configuration of
-// its clients.
+// newCertificates generates certificates. It returns the server's TLS flags, except for tls-port,
+// and the matching client configuration.
 func newCertificates(tb testing.TB) (directives []string, client *tls.Config) {
 	tb.Helper()
 	ca, dir := authority.New(tb), tb.TempDir()
@@ -34,10 +34,10 @@ func newCertificates(tb testing.TB) (directives []string, client *tls.Config) {
 	return directives, ca.Client(tb)
 }
 
-// wire is the socket below TLS. A read that would have to wait fails with os.ErrDeadlineExceeded,
-// after which TLS can go on.
+// rawConn is the socket underlying a TLS connection. A read that would block returns
+// os.ErrDeadlineExceeded, which crypto/tls treats as recoverable.
 type wire struct {
-	net.Conn // nil: TLS needs the two methods below only
+	net.Conn // nil; crypto/tls only calls Read and Write
 	fd       int
 }
 
@@ -54,14 +54,14 @@ func (w wire) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Write waits until the socket has taken all of p: requests are short.
+// Write blocks until all of p is written, which is acceptable because requests are short.
 func (w wire) Write(p []byte) (n int, err error) {
 	for n < len(p) {
 		m, err := unix.Write(w.fd, p[n:])
 		switch {
 		case errors.Is(err, unix.EAGAIN):
 			poll := []unix.PollFd{{Fd: int32(w.fd), Events: unix.POLLOUT}}
-			_, _ = unix.Poll(poll, -1) // the next write shows an error
+			_, _ = unix.Poll(poll, -1) // the next write reports any error
 		case err != nil && !errors.Is(err, unix.EINTR):
 			return n, err
 		}
@@ -70,13 +70,13 @@ func (w wire) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// secure begins TLS on a connection that still waits for the server.
+// handshake performs the TLS handshake. The socket must still be in blocking mode.
 func (c *conn) secure(cfg *tls.Config) error {
 	c.tls = tls.Client(wire{fd: c.fd}, cfg)
-	return c.tls.Handshake() //nolint:noctx // the server is on this machine
+	return c.tls.Handshake() //nolint:noctx // the server is local
 }
 
-// read returns what has arrived, or unix.EAGAIN.
+// read reads the available data, or returns unix.EAGAIN if there is none.
 func (c *conn) read(p []byte) (int, error) {
 	if c.tls == nil {
 		return unix.Read(c.fd, p)
@@ -91,7 +91,7 @@ func (c *conn) read(p []byte) (int, error) {
 	return n, err
 }
 
-// write writes what the socket takes.
+// write writes as much of p as the socket accepts.
 func (c *conn) write(p []byte) (int, error) {
 	if c.tls == nil {
 		return unix.Write(c.fd, p)

@@ -17,15 +17,15 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// answeredShare is the part of all commands that must be answered. Writes that are under way when
-// the master is killed are not.
+// minAnswered is the fraction of commands that must receive a reply. Writes that are in flight when
+// the master is killed receive none.
 const answeredShare = 0.999
 
-// sessionOptions are the command line's after the word sessions.
+// sessionOptions holds the settings of the sessions subcommand.
 type sessionOptions struct {
 	load   sessions.Options
 	limits sessions.Limits
-	args   []string // more flags for the nodes
+	args   []string // extra flags for the nodes
 }
 
 func parseSessions(args []string, progress *os.File) (sessionOptions, error) {
@@ -35,21 +35,21 @@ func parseSessions(args []string, progress *os.File) (sessionOptions, error) {
 	}
 	flags := flag.NewFlagSet("bench sessions", flag.ContinueOnError)
 	flags.SetOutput(progress)
-	flags.DurationVar(&o.load.Duration, "duration", 10*time.Minute, "length of the load")
-	flags.IntVar(&o.load.Sessions, "sessions", 50_000, "live sessions")
-	flags.IntVar(&o.load.Connections, "connections", 200, "client connections")
-	flags.IntVar(&o.load.Rate, "rate", 5000, "commands per second of all connections together")
-	flags.DurationVar(&o.load.TTL, "ttl", 30*time.Minute, "life of a session since its last write or touch")
-	flags.BoolVar(&o.load.Kill, "kill", true, "kill -9 the master after 40 % of the load")
-	handover := flags.String("handover", string(sessions.HandoverTransfer), "what happens to the master after 60 % of the load: "+handoverNames())
-	flags.Uint64Var(&o.load.Seed, "seed", 1, "of everything random")
-	flags.DurationVar(&o.limits.P99, "p99", 10*time.Millisecond, "limit for p99 of reads and of writes, outside the second of a kill; 0 for none")
-	extra := flags.String("args", "", "more flags for the nodes, separated by blanks")
+	flags.DurationVar(&o.load.Duration, "duration", 10*time.Minute, "duration of the load")
+	flags.IntVar(&o.load.Sessions, "sessions", 50_000, "number of live sessions")
+	flags.IntVar(&o.load.Connections, "connections", 200, "number of client connections")
+	flags.IntVar(&o.load.Rate, "rate", 5000, "commands per second across all connections")
+	flags.DurationVar(&o.load.TTL, "ttl", 30*time.Minute, "session TTL, renewed by each SET or EXPIRE")
+	flags.BoolVar(&o.load.Kill, "kill", true, "kill -9 the master 40% into the run")
+	handover := flags.String("handover", string(sessions.HandoverTransfer), "how to replace the master 60% into the run: "+handoverNames())
+	flags.Uint64Var(&o.load.Seed, "seed", 1, "random seed")
+	flags.DurationVar(&o.limits.P99, "p99", 10*time.Millisecond, "p99 latency limit for reads and writes, excluding the second after a kill; 0 disables the check")
+	extra := flags.String("args", "", "space-separated extra flags for the nodes")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	if flags.NArg() > 0 {
-		return o, fmt.Errorf("unexpected %q", flags.Arg(0))
+		return o, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	}
 	o.load.Handover = sessions.Handover(*handover)
 	o.args = strings.Fields(*extra)
@@ -64,14 +64,14 @@ func handoverNames() string {
 	return strings.Join(names, ", ")
 }
 
-// isTerminal reports whether lines that overwrite one another can be seen there.
+// isTerminal reports whether file is a terminal, on which progress lines can be overwritten.
 func isTerminal(file *os.File) bool {
 	info, err := file.Stat()
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// runSessions starts three nodes, puts the load on them, and prints the report.
-// The error says which limits were exceeded.
+// runSessions runs the session workload against a new three-node cluster and prints the report. It
+// returns an error that lists the failed checks, if any.
 func runSessions(opts sessionOptions, out io.Writer) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()

@@ -12,29 +12,29 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// The systems, in the order in which they are measured and shown.
+// System names, in the order in which they are measured and reported.
 const (
 	everysec  = "redis-everysec"
 	always    = "redis-always"
 	wait      = "redis-always-wait"
 	waitBatch = "redis-always-wait-batch"
 	holdfast  = "holdfast"
-	leased    = "holdfast-lease" // only on request, like the next two
+	leased    = "holdfast-lease" // this and the next two run only if listed in -systems
 	redisTLS  = "redis-tls"
 	oursTLS   = "holdfast-tls"
-	earlier   = "holdfast-before" // with -against only
+	earlier   = "holdfast-before" // only with -against
 )
 
 // replicas is the number of nodes besides the master.
 const replicas = 2
 
-// systemNames are the systems that are measured by default.
+// systemNames returns the systems that are measured by default.
 func systemNames() []string { return []string{everysec, always, wait, waitBatch, holdfast} }
 
-// knownSystems are all that can be chosen by name.
+// knownSystems returns all systems that -systems accepts.
 func knownSystems() []string { return append(systemNames(), leased, redisTLS, oursTLS) }
 
-// describe says in one line what a system's name means.
+// describe returns a one-line description of the named system.
 func describe(name string) string {
 	switch name {
 	case everysec:
@@ -42,42 +42,43 @@ func describe(name string) string {
 	case always:
 		return "1 master + 2 replicas, appendfsync always"
 	case wait:
-		return "the same, each write followed by `WAIT 1 0`"
+		return "like redis-always, each write followed by `WAIT 1 0`"
 	case waitBatch:
-		return "the same, one `WAIT 1 0` at the end of each pipeline"
+		return "like redis-always, one `WAIT 1 0` at the end of each pipeline"
 	case leased:
 		return "3 nodes, `read-mode lease`"
 	case redisTLS:
-		return "as redis-everysec, with TLS for clients"
+		return "like redis-everysec, with TLS for clients"
 	case oursTLS:
 		return "3 nodes, with TLS for clients"
 	case earlier:
-		return "3 nodes, default settings, of the earlier commit"
+		return "3 nodes, default settings, built at the earlier commit"
 	default:
 		return "3 nodes, default settings"
 	}
 }
 
-// system is a running one.
+// system is a running system under test.
 type system struct {
 	name string
-	addr string // where the load goes
-	pids []int  // of all its server processes
+	addr string // address of the master
+	pids []int  // all server processes
 	ops  []op
 
-	secured *secured // where the load goes instead, if it uses TLS
+	secured *secured // if not nil, the load is sent here instead of to addr
 }
 
-// op is a command under load.
+// op describes a command to benchmark.
 type op struct {
-	name        string
-	build       func(b []byte, key, value string) []byte // appends one command
-	perCommand  func(b []byte) []byte                    // appended after each command, if not nil
-	perBatch    func(b []byte) []byte                    // appended after each pipeline, if not nil
-	minPipeline int                                      // left out below it
+	name       string
+	build      func(b []byte, key, value string) []byte // appends one command
+	perCommand func(b []byte) []byte                    // appended after each command, if not nil
+	perBatch   func(b []byte) []byte                    // appended after each pipeline, if not nil
+	// Smallest pipeline depth at which the op is measured.
+	minPipeline int
 }
 
-// op is the command of a cell, if the system takes part in that.
+// op returns the command for cell c and reports whether the system supports that cell.
 func (sys *system) op(c cell) (o op, served bool) {
 	i := slices.IndexFunc(sys.ops, func(o op) bool { return o.name == c.op && o.minPipeline <= c.pipeline })
 	if i < 0 {
@@ -86,9 +87,9 @@ func (sys *system) op(c cell) (o op, served bool) {
 	return sys.ops[i], true
 }
 
-// writeOps and readOps are the commands that are measured. A session is a string, or a hash of
-// hashFields fields that are as long together. One sorted set has all sessions by their ends, and
-// each user has a set of sessions.
+// writeOps returns the write commands to measure. A session is either a string or a hash of
+// hashFields fields with the same total size. One sorted set indexes all sessions by expire time,
+// and each user has a set of sessions.
 func writeOps() []op {
 	return []op{
 		{name: "SET", build: buildSet},
@@ -96,7 +97,7 @@ func writeOps() []op {
 			return testkit.AppendCommand(b, "HSET", "hash:"+key, "field0", value[:len(value)/hashFields])
 		}},
 		{name: "ZADD", build: func(b []byte, key, _ string) []byte {
-			return testkit.AppendCommand(b, "ZADD", "ends", strconv.Itoa(1_700_000_000_000+rand.IntN(1_800_000)), key) //nolint:gosec // no secret
+			return testkit.AppendCommand(b, "ZADD", "ends", strconv.Itoa(1_700_000_000_000+rand.IntN(1_800_000)), key) //nolint:gosec // not security-sensitive
 		}},
 		{name: "SADD", build: func(b []byte, key, _ string) []byte {
 			return testkit.AppendCommand(b, "SADD", "user:"+key[:len(key)-1], key)
@@ -111,10 +112,10 @@ func readOps() []op {
 	}
 }
 
-// hashFields is the number of fields of a session in a hash.
+// hashFields is the number of fields in a session hash.
 const hashFields = 6
 
-// opNames are the commands in the order of the table.
+// opNames returns the command names in report order.
 func opNames() []string { return []string{"SET", "GET", "HSET", "HGETALL", "ZADD", "SADD"} }
 
 func buildSet(b []byte, key, value string) []byte {
@@ -125,11 +126,11 @@ func buildGet(b []byte, key, _ string) []byte { return testkit.AppendCommand(b, 
 
 func appendWait(b []byte) []byte { return testkit.AppendCommand(b, "WAIT", "1", "0") }
 
-// start starts the system with that name; it ends with the host.
+// start starts the named system, which runs until h is closed.
 func start(h *host, name string, opts options) system {
 	writes := writeOps()
 	all := append(writeOps(), readOps()...)
-	more := append(releases(), op{name: "PUBLISH", build: buildPublish}) // in reports of their own
+	more := append(releases(), op{name: "PUBLISH", build: buildPublish}) // used only by subcommands
 	switch name {
 	case holdfast:
 		return startHoldfast(h, opts, name, append(all, more...))
@@ -158,7 +159,7 @@ func start(h *host, name string, opts options) system {
 	}
 }
 
-// startSecured starts a system whose master has a second port, with TLS.
+// startTLS starts a system whose master also listens on a TLS port.
 func startSecured(h *host, opts options, name string, ops []op) system {
 	directives, client := newCertificates(h)
 	first := testkit.Ports(h)
@@ -190,8 +191,8 @@ func startHoldfast(h *host, opts options, name string, ops []op) system {
 	return sys
 }
 
-// startNodes starts three nodes, and returns the index of the master, too. own gives more flags for
-// each node, if it is not nil.
+// startNodes starts a three-node cluster and returns it with the index of the master. If nodeArgs
+// is not nil, it supplies extra flags for each node.
 func startNodes(h *host, opts options, name string, ops []op, own func(i int) []string) (sys system, master int) {
 	var between *distance
 	if opts.delay > 0 {

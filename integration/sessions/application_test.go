@@ -18,61 +18,66 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// application is a running program of this directory. Those with sessions have the same pages, which
-// answer with the user and the number of visits in the session:
+// application is a running test application from this directory. All session applications serve the
+// same pages, which return the session's user and visit count:
 //
-//	POST /login?user=NAME   begins a session
-//	GET  /                  reads it
-//	POST /visit             counts a visit
-//	POST /logout            ends it
-//	POST /everywhere        ends all sessions of the user, if the library has Everywhere
+//	POST /login?user=NAME   creates a session
+//	GET  /                  reads the session
+//	POST /visit             increments the visit count
+//	POST /logout            deletes the session
+//	POST /everywhere        deletes all of the user's sessions, if Library.Everywhere is set
 //
 // The status is 401 without a session, and 500 if the session could not be read or stored.
 //
-// The other programs do the same for all requests:
+// The other applications handle all paths alike:
 //
-//   - Those with a lock try to take it. If they get it, they request the page WORK and release the
-//     lock. Otherwise the status is 409.
-//   - Those with a limit count the visits of each ?user=ADDRESS. The status is 429 above LIMIT.
-//   - Those with a queue put ?job=NUMBER into it. Their workers request WORK?job=NUMBER.
+//   - Lock applications try to acquire a lock. On success they request the URL in WORK and release
+//     the lock; otherwise they return 409.
+//   - Rate limiters count the visits per ?user=ADDRESS and return 429 above LIMIT.
+//   - Queue applications enqueue ?job=NUMBER. Their workers request WORK?job=NUMBER.
 //
-// The environment has PORT, on which the program listens; LIFETIME, the seconds after which an
-// unused session, a lock or the visits of a user end; DB, the number of the program's own database;
-// SENTINELS and MASTER_NAME for libraries that know Sentinel; REDIS_ADDR for others; CLUSTER, the
-// nodes' addresses for clients of Redis Cluster.
+// Applications are configured through environment variables:
+//
+//	PORT                    port to listen on
+//	LIFETIME                TTL in seconds of an idle session, a lock or a visit counter
+//	DB                      database number
+//	SENTINELS, MASTER_NAME  for libraries that support Sentinel
+//	REDIS_ADDR              for libraries that do not
+//	CLUSTER                 node addresses for Redis Cluster clients
 type application struct {
 	sessions.Library
-	test     testing.TB // for failures that no busy machine can cause
+	test     testing.TB // for failures that a busy machine cannot explain
 	process  *testkit.Process
 	url      string
 	database int
 	browsers []*browser
 }
 
-// browser is logged in to an application as one user. It is for one goroutine at a time, except for
-// the methods that say otherwise.
+// browser simulates one user of an application. Its methods are not safe for concurrent use unless
+// documented otherwise.
 type browser struct {
 	app    *application
 	user   string
-	client http.Client // has the cookies
-	visits int         // as counted by the application's last answer
+	client http.Client // holds the cookies
+	visits int         // visit count in the most recent response
 
-	mu      sync.Mutex
-	answers map[int]time.Duration // guarded by mu: when the last answer with a status arrived
-	failure string                // guarded by mu: why the last failed visit has failed
+	mu sync.Mutex
+	// Guarded by mu: time of the most recent response with each status.
+	answers map[int]time.Duration
+	failure string // guarded by mu: error of the most recent failed visit
 }
 
-// page is the body of an answer.
+// page is a response body.
 type page struct {
 	User   string
 	Visits int
 }
 
-// answerLimit is longer than any library waits. A request that the browser gives up could still
-// change the session later.
+// responseTimeout exceeds the timeout of every library, because a request that the browser
+// abandoned could still modify the session later.
 const answerLimit = 90 * time.Second
 
-// command returns the command line that runs the library's program.
+// command returns the command line that runs the library's test application.
 func command(t testing.TB, l sessions.Library, port int) (path string, args []string) {
 	t.Helper()
 	dir, err := filepath.Abs(".")
@@ -85,7 +90,8 @@ func command(t testing.TB, l sessions.Library, port int) (path string, args []st
 		testkit.InstallNode(t, filepath.Dir(file))
 		return "node", append([]string{file}, l.Args...)
 	case ".py":
-		return "/usr/bin/python3", append([]string{file}, l.Args...) // the one with Debian's libraries
+		// The interpreter that sees Debian's packages.
+		return "/usr/bin/python3", append([]string{file}, l.Args...)
 	case ".php":
 		return "php", []string{"-q", "-d", "opcache.enable_cli=1", "-S", testkit.Loopback(port), file}
 	case ".rb":
@@ -94,7 +100,7 @@ func command(t testing.TB, l sessions.Library, port int) (path string, args []st
 	return testkit.Program(t, filepath.Join("integration/sessions", l.Program)), l.Args
 }
 
-// start starts the program and waits until it answers.
+// start starts the application and waits until it responds.
 func (a *application) start(t testing.TB, port int, environment ...string) {
 	t.Helper()
 	path, args := command(t, a.Library, port)
@@ -108,16 +114,16 @@ func (a *application) start(t testing.TB, port int, environment ...string) {
 	})
 	a.process.Start()
 	stranger := a.browser("10.0.0.9")
-	testkit.Eventually(t, time.Minute, a.title()+" answers", func() error {
+	testkit.Eventually(t, time.Minute, a.title()+" responds", func() error {
 		if !a.process.Running() {
-			t.Fatalf("%s has ended: %s", a.title(), a.process.Tail(2000))
+			t.Fatalf("%s exited: %s", a.title(), a.process.Tail(2000))
 		}
 		_, _, err := stranger.get(http.MethodGet, "/?job=0&user="+stranger.user)
 		return err
 	})
 }
 
-// title names the application in messages.
+// title returns the application's name for use in messages.
 func (a *application) title() string { return a.Name + " " + a.Version }
 
 // browser returns a browser that is not logged in.
@@ -128,13 +134,13 @@ func (a *application) browser(user string) *browser {
 	}
 }
 
-// get requests a page. An answer that says that the application has failed is an error.
+// get requests a page. It returns an error for a 5xx status.
 func (b *browser) get(method, path string) (status int, p page, err error) {
 	req, err := http.NewRequest(method, b.app.url+path, nil)
 	if err != nil {
 		return 0, p, err
 	}
-	req.Header.Set("Accept", "application/json") // also for errors
+	req.Header.Set("Accept", "application/json") // request JSON error pages as well
 	resp, err := b.client.Do(req)
 	if err != nil {
 		return 0, p, err
@@ -150,7 +156,7 @@ func (b *browser) get(method, path string) (status int, p page, err error) {
 	return resp.StatusCode, p, err
 }
 
-// post is get that notes when it got which answer.
+// post sends a POST request and records the time and status of the response.
 func (b *browser) post(path string) (status int, p page, err error) {
 	status, p, err = b.get(http.MethodPost, path)
 	b.mu.Lock()
@@ -163,8 +169,8 @@ func (b *browser) post(path string) (status int, p page, err error) {
 	return status, p, err
 }
 
-// must requests a page, and again while the application fails because there is no master. It stops
-// the test unless the answer has the wanted status.
+// must requests a page, retrying while the application fails for lack of a master. It fails the
+// test unless the response has status want.
 func (b *browser) must(t testing.TB, method, path string, want int) page {
 	t.Helper()
 	var p page
@@ -180,37 +186,37 @@ func (b *browser) must(t testing.TB, method, path string, want int) page {
 	return p
 }
 
-// visit counts a visit. It returns an error if the session has gone or is wrong. A page that fails
-// is no error: what matters is how long that lasts.
+// visit increments the visit count and returns an error if the session is missing or incorrect. A
+// failed request is not an error, because only the duration of an outage is checked.
 func (b *browser) visit() error {
 	status, p, err := b.post("/visit")
 	switch {
 	case err != nil:
 		return nil //nolint:nilerr // see above
 	case status == http.StatusUnauthorized:
-		return fmt.Errorf("%s: %s is logged out", b.app.title(), b.user)
+		return fmt.Errorf("%s: %s was logged out", b.app.title(), b.user)
 	}
 	return b.check(p, b.visits+1)
 }
 
-// check returns an error if the session is somebody else's, or has lost a visit. It may have more
-// than the acknowledged ones: of a visit that has failed it is not known whether it was stored.
+// check returns an error if the session belongs to another user or has lost a visit. The count may
+// exceed minVisits because a failed visit may still have been stored.
 func (b *browser) check(p page, least int) error {
 	b.visits = max(b.visits, p.Visits)
 	return testkit.Check(p.User == b.user && p.Visits >= least,
 		"%s: the session of %s has user %q and %d visits, want at least %d", b.app.title(), b.user, p.User, p.Visits, least)
 }
 
-// answered returns an error unless post got an answer with the status after the instant. It is safe
-// for concurrent use.
+// checkResponse returns an error unless post received a response with the status after the given
+// time. It is safe for concurrent use.
 func (b *browser) answered(status int, after time.Duration) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return testkit.Check(b.answers[status] > after, "%s: no status %d for %s: %s", b.app.title(), status, b.user, b.failure)
 }
 
-// logIn begins the sessions of a number of users: with two browsers each, if the application can end
-// them together.
+// logIn logs in the given number of users. If the application supports logging out everywhere, each
+// user has two browsers.
 func (a *application) logIn(t testing.TB, users int) {
 	t.Helper()
 	for n := range users {
@@ -226,16 +232,16 @@ func (a *application) logIn(t testing.TB, users int) {
 	}
 }
 
-// report fails the test for good if a session was lost or changed.
+// report fails the test without retry if err is not nil.
 func (a *application) report(err error) {
 	if err != nil {
 		a.test.Error(err)
 	}
 }
 
-// browse makes all browsers visit the application in turn until the context ends.
+// browse visits the application with each browser in turn until ctx is done.
 func (a *application) browse(ctx context.Context, visit func(b *browser) error) {
-	const pause = 20 * time.Millisecond // leaves time for the other applications
+	const pause = 20 * time.Millisecond // leaves CPU time for the other applications
 	for {
 		for _, b := range a.browsers {
 			a.report(visit(b))
@@ -247,8 +253,8 @@ func (a *application) browse(ctx context.Context, visit func(b *browser) error) 
 	}
 }
 
-// logOut ends the sessions of every other user, checks that all others go on, and returns their
-// number.
+// logOut logs out every second user, checks that the other sessions are intact, and returns how
+// many remain.
 func (a *application) logOut(t testing.TB) (left int) {
 	t.Helper()
 	ended := map[string]bool{}
@@ -275,9 +281,9 @@ func (a *application) logOut(t testing.TB) (left int) {
 	return left
 }
 
-// expire checks that every session in the applications' database ends after its lifetime. It lets
-// the time pass by moving the deadlines, which the libraries have set. There are at least as many
-// sessions as given.
+// expire checks that the applications' database holds at least minSessions sessions and that the
+// libraries set the expected TTL on each. It then shortens the TTLs and checks that all users are
+// logged out.
 func expire(t testing.TB, c *testkit.Client, least int, applications ...*application) {
 	t.Helper()
 	c.MustDo(t, "SELECT", strconv.Itoa(applications[0].database))
@@ -285,15 +291,15 @@ func expire(t testing.TB, c *testkit.Client, least int, applications ...*applica
 	for _, key := range c.MustDo(t, "KEYS", "*").Strings() {
 		left := time.Duration(c.MustDo(t, "PTTL", key).Int()) * time.Millisecond
 		if left < 0 {
-			continue // an index of sessions
+			continue // a session index has no TTL
 		}
 		keys = append(keys, key)
-		if (left - lifetime).Abs() > lifetime/6 { // some libraries add a little
-			t.Errorf("%s: a session ends in %v, want about %v", applications[0].title(), left, lifetime)
+		if (left - lifetime).Abs() > lifetime/6 { // some libraries add a margin
+			t.Errorf("%s: session TTL is %v, want about %v", applications[0].title(), left, lifetime)
 		}
 	}
 	if len(keys) < least {
-		t.Fatalf("%s: %d keys have a deadline, want one for each of %d sessions", applications[0].title(), len(keys), least)
+		t.Fatalf("%s: %d keys have a TTL, want one for each of %d sessions", applications[0].title(), len(keys), least)
 	}
 	lapse(t, c, keys)
 	for _, a := range applications {
@@ -303,20 +309,20 @@ func expire(t testing.TB, c *testkit.Client, least int, applications ...*applica
 	}
 }
 
-// lapse lets the time of keys run out.
+// expireKeys sets a 1 ms TTL on keys and waits for them to expire.
 func lapse(t testing.TB, c *testkit.Client, keys []string) {
 	t.Helper()
 	for _, key := range keys {
 		c.MustDo(t, "PEXPIRE", key, "1")
 	}
-	testkit.Eventually(t, servedLimit, "the last key ends", func() error {
+	testkit.Eventually(t, servedLimit, "the last key expires", func() error {
 		left := c.MustDo(t, "PTTL", keys[len(keys)-1]).Int()
 		return testkit.Check(left < 0, "%d ms left", left)
 	})
 }
 
-// A browser notices a session that is lost, has another user, or has forgotten a visit. A page that
-// fails may have counted.
+// The browser detects a session that is missing, belongs to another user, or has lost a visit. A
+// failed request may still have been counted.
 func TestBrowserNoticesWrongSessions(t *testing.T) {
 	answers := []struct {
 		status int
@@ -339,7 +345,7 @@ func TestBrowserNoticesWrongSessions(t *testing.T) {
 	b := (&application{url: server.URL}).browser("ada")
 	for next = range answers {
 		if err := b.visit(); (err == nil) != answers[next].fine {
-			t.Errorf("answer %d: %v", next, err)
+			t.Errorf("response %d: %v", next, err)
 		}
 	}
 }

@@ -13,14 +13,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// backlogServer is a master that is found through Sentinels.
+// backlogServer is a master and the Sentinels that monitor it.
 type backlogServer struct {
 	addr      string
 	sentinels []string
 }
 
-// onBacklogServers runs a test against one node with default settings. The full form uses three
-// nodes, and also runs the test against Redis, which shows that the test itself is right.
+// onBacklogServers runs test against a single node with default settings. With HOLDFAST_FULL set it
+// uses three nodes, and also runs against Redis to validate the test itself.
 func onBacklogServers(t *testing.T, test func(t *testing.T, s backlogServer)) {
 	t.Helper()
 	if testing.Short() {
@@ -45,8 +45,8 @@ func onBacklogServers(t *testing.T, test func(t *testing.T, s backlogServer)) {
 	})
 }
 
-// output runs a program against the server and returns its standard output. It may be called from
-// any goroutine.
+// output runs a program against the server and returns its standard output. It is safe for
+// concurrent use.
 func (s backlogServer) output(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -72,8 +72,8 @@ func (s backlogServer) want(t *testing.T, want int, args ...string) {
 	}
 }
 
-// Laravel's workers drain a queue with 10,000 due jobs, which one script moves all at once, and
-// run each job exactly once.
+// Laravel's workers run each of 10,000 due jobs exactly once. A single script call moves all of
+// them to the ready queue.
 func TestLaravelDrainsDueJobs(t *testing.T) {
 	const jobs, program = 10_000, "php/laravel_queue.php"
 	onBacklogServers(t, func(t *testing.T, s backlogServer) {
@@ -99,7 +99,7 @@ func TestLaravelDrainsDueJobs(t *testing.T) {
 	})
 }
 
-// Bull's clean removes 5,000 jobs with one script.
+// Bull's clean removes 5,000 jobs in a single script call.
 func TestBullCleansABacklog(t *testing.T) {
 	const jobs = "5000"
 	onBacklogServers(t, func(t *testing.T, s backlogServer) {

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// P1, P8: 200 users log in to web applications whose clients know Redis Cluster only. The master is
-// killed while they visit pages. Nobody is logged out.
+// P1, P8: 200 users log in to web applications that use Redis Cluster clients. The master is killed
+// while they browse, and no user is logged out.
 func TestClusterClientsKeepUsersLoggedIn(t *testing.T) {
 	run(t, chosen(t, sessions.Clusters), together, func(always, t testing.TB, libraries []sessions.Library) {
 		ports := testkit.Ports(t)

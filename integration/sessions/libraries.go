@@ -1,27 +1,29 @@
-// Package sessions lists the libraries with which web applications keep their sessions in Redis, and
-// what stands beside them: locks, limits and queues. Its tests run each of them in an application,
-// on a cluster that loses its master.
+// Package sessions lists the Redis-backed session, lock, rate limiter and job queue libraries that
+// Holdfast is tested with. Its tests run each library in a small web application while the cluster
+// fails over.
 //
-// The applications are in one directory for each language. Those in go/ are a module of their own,
-// so that Holdfast does not depend on their libraries.
+// The applications are grouped by language. Those in go/ form a separate module, so that Holdfast
+// does not depend on their libraries.
 package sessions
 
-// Library is a library as one application uses it.
+// Library describes a library and the application that exercises it.
 type Library struct {
 	Name    string
 	Version string
-	Program string   // its application: a file with a script, or the directory of a Go program
-	Args    []string // of the program
-	Popular bool     // one of the most used: it runs in every test, others in the long form
-	// Direct libraries do not know Sentinel. They are given a node with replica-mode forward.
+	Program string   // script file or Go package directory of the application
+	Args    []string // application arguments
+	Popular bool     // always tested; other libraries are tested only with HOLDFAST_FULL
+	// Direct is set for libraries without Sentinel support. They connect to a node that runs with
+	// replica-mode forward.
 	Direct bool
-	// Everywhere says that the application finds all sessions of a user, to end them together.
+	// Everywhere is set if the application can log a user out of all sessions.
 	Everywhere bool
-	// Forgets says that a queue loses a job that was on its way to a worker when the connection ended.
+	// LosesJobs is set for queues that lose a job if the connection breaks while a worker is
+	// fetching it.
 	Forgets bool
 }
 
-// Libraries keep sessions. All lists are in the order of docs/compatibility.md.
+// Libraries lists the session libraries. All lists are in the order of docs/compatibility.md.
 var Libraries = []Library{
 	{Name: "connect-redis over ioredis", Version: "7.1.1", Program: "node/express.js", Args: []string{"connect-redis7", "ioredis"}},
 	{Name: "connect-redis over node-redis", Version: "7.1.1", Program: "node/express.js", Args: []string{"connect-redis7", "redis"}},
@@ -53,7 +55,7 @@ var Libraries = []Library{
 	{Name: "Rails sessions in RedisCacheStore", Version: "6.1", Program: "ruby/rails_cache.rb", Popular: true},
 }
 
-// Clusters keep sessions through clients that know Redis Cluster only.
+// Clusters lists the session libraries that are tested with Redis Cluster clients.
 var Clusters = []Library{
 	{Name: "connect-redis over ioredis", Version: "8.1.0", Program: "node/express.js", Args: []string{"connect-redis8", "ioredis-cluster"}, Popular: true},
 	{Name: "gofiber/storage/redis over go-redis", Version: "3.4.3", Program: "go/fiber", Popular: true},
@@ -61,7 +63,7 @@ var Clusters = []Library{
 	{Name: "phpredis session handler", Version: "5.3.7", Program: "php/phpredis.php", Popular: true},
 }
 
-// Locks let one of several servers at a time do something.
+// Locks lists the distributed lock libraries.
 var Locks = []Library{
 	{Name: "redlock", Version: "4.2.0", Program: "node/locks.js", Args: []string{"redlock4"}, Popular: true},
 	{Name: "redlock", Version: "5.0.0-beta.2", Program: "node/locks.js", Args: []string{"redlock5"}, Popular: true},
@@ -73,7 +75,7 @@ var Locks = []Library{
 	{Name: "dogpile.cache", Version: "1.1.8", Program: "python/locks.py", Args: []string{"dogpile"}},
 }
 
-// Limits count how often users do something.
+// Limits lists the rate limiter libraries.
 var Limits = []Library{
 	{Name: "rate-limiter-flexible", Version: "11.4.0", Program: "node/limits.js", Args: []string{"rate-limiter-flexible"}, Popular: true},
 	{Name: "rate-limit-redis", Version: "6.0.1", Program: "node/limits.js", Args: []string{"rate-limit-redis"}, Popular: true},
@@ -84,7 +86,7 @@ var Limits = []Library{
 	{Name: "rack-attack", Version: "6.6.1", Program: "ruby/rack_attack.rb", Popular: true},
 }
 
-// Queues run jobs later.
+// Queues lists the job queue libraries.
 var Queues = []Library{
 	{Name: "Bull", Version: "4.16.5", Program: "node/bull.js", Popular: true},
 	{Name: "Sidekiq", Version: "6.4.1", Program: "ruby/sidekiq.rb", Popular: true, Forgets: true},

@@ -11,13 +11,12 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// limit is how often a user may visit an application.
+// limit is the number of visits allowed per user.
 const limit = 40
 
-// P1, P5: servers limit how often each user may visit them, with different libraries. One user
-// visits them without pause while the master is killed, another one before and afterwards. Nobody
-// passes the limit, and nobody is refused before. Both are served again when the time of their
-// visits has run out.
+// P1, P5: rate limiters stay exact across a failover. One user sends requests continuously while
+// the master is killed, and another only before and after. Neither exceeds the limit or is rejected
+// early, and requests are accepted again once the counters expire.
 func TestLimitsAreNotPassed(t *testing.T) {
 	run(t, chosen(t, sessions.Limits), together, func(always, t testing.TB, libraries []sessions.Library) {
 		s := newStage(t, nil)
@@ -56,16 +55,17 @@ func TestLimitsAreNotPassed(t *testing.T) {
 	})
 }
 
-// visitLimited visits an application that may refuse. It returns an error if that passes the limit.
+// visitLimited visits a rate-limited application. It returns an error if more than limit visits
+// have been accepted.
 func (b *browser) visitLimited() error {
 	status, _, err := b.post("/?user=" + b.user)
 	if err == nil && status == http.StatusOK {
 		b.visits++
 	}
-	return testkit.Check(b.visits <= limit, "%s: %s has visited it %d times", b.app.title(), b.user, b.visits)
+	return testkit.Check(b.visits <= limit, "%s: %s was allowed %d visits, exceeding the limit", b.app.title(), b.user, b.visits)
 }
 
-// visitUntil visits an application until it has served a number of visits.
+// visitUntil visits an application until the given total number of visits has been accepted.
 func (b *browser) visitUntil(t testing.TB, visits int) {
 	t.Helper()
 	for ; b.visits < visits; b.visits++ {
@@ -73,7 +73,6 @@ func (b *browser) visitUntil(t testing.TB, visits int) {
 	}
 }
 
-// A browser notices that it is served above the limit.
 func TestBrowserNoticesPassedLimits(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "{}")
@@ -86,6 +85,6 @@ func TestBrowserNoticesPassedLimits(t *testing.T) {
 		}
 	}
 	if b.visitLimited() == nil {
-		t.Error("a visit above the limit is accepted")
+		t.Error("visit above the limit was not detected")
 	}
 }

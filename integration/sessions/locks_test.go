@@ -15,19 +15,19 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// lockLife is how long a lock lasts that is not released. A test takes less.
+// lockTTL is the TTL of a lock. It exceeds the duration of a test.
 const lockLife = 2 * time.Minute
 
-// contest is a lock for which the visitors of two servers of an application compete.
+// contest is a lock that the visitors of two application servers compete for.
 type contest struct {
 	sessions.Library
 	servers []*application
 	test    testing.TB
-	gate    sync.RWMutex // locked while a visitor who has the lock must keep it
+	gate    sync.RWMutex // write-locked to keep the current holder in its critical section
 	holders atomic.Int32
 }
 
-// ServeHTTP is the work of a visitor who has the lock.
+// ServeHTTP is the critical section, which the lock holder requests.
 func (c *contest) ServeHTTP(http.ResponseWriter, *http.Request) {
 	if err := c.enter(); err != nil {
 		c.test.Error(err)
@@ -37,15 +37,15 @@ func (c *contest) ServeHTTP(http.ResponseWriter, *http.Request) {
 	c.holders.Add(-1)
 }
 
-// enter returns an error if another visitor has the lock.
+// enter records a lock holder and returns an error if there already is one.
 func (c *contest) enter() error {
 	n := c.holders.Add(1)
-	return testkit.Check(n == 1, "%s %s: %d visitors have the lock", c.Name, c.Version, n)
+	return testkit.Check(n == 1, "%s %s: %d visitors hold the lock", c.Name, c.Version, n)
 }
 
-// P1, P5: web applications on two servers each, with different libraries, take a lock for every
-// visitor. The master is killed while somebody has it. Nobody else gets it until that visitor has
-// released it, and then the others take turns again.
+// P1, P5: locks stay exclusive across a failover. Each library runs on two servers that acquire a
+// lock for every request. The master is killed while the lock is held. No other visitor acquires
+// the lock until the holder releases it, after which they take turns again.
 func TestLocksAreHeldOnce(t *testing.T) {
 	run(t, chosen(t, sessions.Locks), 8, func(always, t testing.TB, libraries []sessions.Library) {
 		s := newStage(t, nil)
@@ -68,13 +68,13 @@ func TestLocksAreHeldOnce(t *testing.T) {
 			}
 		})
 		defer open()
-		eachContest(t, contests, "somebody has each lock", func(c *contest) error {
-			return testkit.Check(c.holders.Load() > 0, "nobody has the lock")
+		eachContest(t, contests, "every lock is held", func(c *contest) error {
+			return testkit.Check(c.holders.Load() > 0, "lock is not held")
 		})
 		s.killMaster(t)
 		s.WaitMaster(formLimit)
 		elected := testkit.Now()
-		eachContest(t, contests, "others are refused", func(c *contest) error { return c.refused(elected) })
+		eachContest(t, contests, "other visitors are rejected", func(c *contest) error { return c.refused(elected) })
 		open()
 		served(t, all)
 	})
@@ -109,7 +109,8 @@ func eachContest(t testing.TB, contests []*contest, what string, cond func(c *co
 	})
 }
 
-// refused returns an error unless a visitor did not get the lock after the instant.
+// checkRejected returns an error unless some visitor failed to acquire the lock after the given
+// time.
 func (c *contest) refused(after time.Duration) error {
 	var missing []error
 	for _, a := range c.servers {
@@ -122,20 +123,19 @@ func (c *contest) refused(after time.Duration) error {
 	return errors.Join(missing...)
 }
 
-// visitOnce visits an application whose answer is in its status. It is never an error: the stage
-// knows what must not happen.
+// visitOnce visits an application and records the response status. It always returns nil because
+// the contest detects violations.
 func (b *browser) visitOnce() error {
 	_, _, _ = b.post("/")
 	return nil
 }
 
-// A contest notices a second visitor who has the lock.
 func TestContestNoticesTwoHolders(t *testing.T) {
 	var c contest
 	if err := c.enter(); err != nil {
 		t.Error(err)
 	}
 	if c.enter() == nil {
-		t.Error("two visitors may have the lock")
+		t.Error("second lock holder was not detected")
 	}
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// workers is how many jobs an application runs at the same time. With so many jobs the connections
-// to the master can end at a moment when nobody knows who has them.
+// workers is the number of jobs that an application runs concurrently, and therefore the most jobs
+// that can be in doubt when the connections to the master break.
 const workers = 4
 
-// queue remembers which jobs an application has queued, and how often each has run.
+// queue tracks the jobs that an application has enqueued and how often each has run.
 type queue struct {
 	*application
 
@@ -25,9 +25,9 @@ type queue struct {
 	runs   map[string]int // guarded by mu
 }
 
-// P1, P5: web applications leave jobs to workers, through queues of different libraries. The master
-// is killed while jobs are queued and run. Each job runs, and it runs once, except for those that
-// were on their way to or from a worker: libraries that say so lose them, others may repeat them.
+// P1, P5: the master is killed while applications enqueue and run jobs. Each job runs exactly once,
+// except for jobs being fetched or acknowledged by a worker during the kill: libraries marked
+// LosesJobs may lose those, and others may repeat them.
 func TestQueuesRunEachJob(t *testing.T) {
 	run(t, chosen(t, sessions.Queues), together, func(always, t testing.TB, libraries []sessions.Library) {
 		s := newStage(t, nil)
@@ -60,7 +60,7 @@ func TestQueuesRunEachJob(t *testing.T) {
 	})
 }
 
-// add queues a new job.
+// add enqueues a new job.
 func (q *queue) add(b *browser) error {
 	b.visits++
 	job := strconv.Itoa(b.visits)
@@ -72,14 +72,15 @@ func (q *queue) add(b *browser) error {
 	return nil
 }
 
-// ServeHTTP is the work of a job.
+// ServeHTTP records one run of a job.
 func (q *queue) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.runs[r.FormValue("job")]++
 }
 
-// done returns an error unless all queued jobs have run.
+// checkAllRan returns an error unless all enqueued jobs have run, allowing for those that the
+// library may lose.
 func (q *queue) done() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -93,10 +94,10 @@ func (q *queue) done() error {
 	if q.Forgets {
 		lost = workers
 	}
-	return testkit.Check(len(missing) <= lost, "%s: of %d jobs %v have not run", q.title(), len(q.queued), missing)
+	return testkit.Check(len(missing) <= lost, "%s: %d jobs were enqueued, but %v have not run", q.title(), len(q.queued), missing)
 }
 
-// repeated returns an error if more jobs have run again than can have been on their way.
+// checkRepeats returns an error if more jobs were repeated than can have been in flight.
 func (q *queue) repeated() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -104,14 +105,13 @@ func (q *queue) repeated() error {
 	for _, n := range q.runs {
 		again += n - 1
 	}
-	return testkit.Check(again <= workers, "%s: %d jobs have run again", q.title(), again)
+	return testkit.Check(again <= workers, "%s: %d jobs were repeated", q.title(), again)
 }
 
-// A queue notices jobs that have not run, and too many that have run again.
 func TestQueueNoticesWrongRuns(t *testing.T) {
 	q := &queue{application: &application{}, queued: []string{"1", "2"}, runs: map[string]int{"1": 1}}
 	if q.done() == nil {
-		t.Error("a job that has not run is accepted")
+		t.Error("missing job was not detected")
 	}
 	q.runs["2"] = 1 + workers
 	if err := errors.Join(q.done(), q.repeated()); err != nil {
@@ -119,6 +119,6 @@ func TestQueueNoticesWrongRuns(t *testing.T) {
 	}
 	q.runs["1"]++
 	if q.repeated() == nil {
-		t.Errorf("%v: more repeated jobs than workers are accepted", q.runs)
+		t.Errorf("%v: excess repeats were not detected", q.runs)
 	}
 }

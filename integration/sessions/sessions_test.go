@@ -10,30 +10,31 @@ import (
 )
 
 const (
-	users    = 20               // of each application
-	lifetime = 30 * time.Minute // of an unused session
-	// together is how many applications share a cluster. Each has a database of its own.
+	users    = 20               // per application
+	lifetime = 30 * time.Minute // TTL of an idle session
+	// appsPerCluster is the number of applications that share a cluster, each with its own
+	// database.
 	together = 12
 )
 
-// P1, P8: users log in to web applications, each with another session library. The master is killed
-// while they visit pages. Nobody is logged out, and no acknowledged change of a session is lost.
-// Then every other user logs out, and only those are gone. Sessions end after their lifetime.
+// P1, P8: users log in to one web application per session library, and the master is killed while
+// they browse. No user is logged out and no acknowledged session change is lost. Every second user
+// then logs out, which deletes only those sessions, and the remaining sessions expire.
 func TestSessionLibrariesKeepUsersLoggedIn(t *testing.T) {
 	all := chosen(t, sessions.Libraries)
 	run(t, slices.DeleteFunc(all, func(l sessions.Library) bool { return l.Everywhere }), together, play)
 }
 
-// P1, P8: the same with Spring Session, Laravel and Django on one cluster. Their users are logged
-// in with two browsers each. "Log out everywhere" in one of them ends both sessions, also of users
-// who logged in before the master was killed.
+// P1, P8: the same scenario with Spring Session, Laravel and Django, and two browsers per user.
+// "Log out everywhere" in one browser deletes both sessions, even though they were created before
+// the failover.
 func TestUsersLogOutEverywhere(t *testing.T) {
 	all := chosen(t, sessions.Libraries)
 	run(t, slices.DeleteFunc(all, func(l sessions.Library) bool { return !l.Everywhere }), together, play)
 }
 
-// play runs applications on a cluster. It reports lost sessions and changes to always, and to t
-// everything that a busy machine can cause.
+// sessionScenario runs the applications through a failover. It reports lost sessions and changes to
+// strict, and failures that a busy machine can cause to t.
 func play(always, t testing.TB, libraries []sessions.Library) {
 	t.Helper()
 	s := newStage(t, nil)
@@ -50,7 +51,7 @@ func play(always, t testing.TB, libraries []sessions.Library) {
 	}
 }
 
-// throughKill lets all users visit their applications while the master is killed and comes back.
+// browseThroughFailover kills and restarts the master while all users browse their applications.
 func (s *stage) throughKill(t testing.TB, applications []*application) {
 	t.Helper()
 	stop := browse(t, applications, (*browser).visit)
@@ -59,7 +60,7 @@ func (s *stage) throughKill(t testing.TB, applications []*application) {
 	killed := testkit.Now()
 	master := s.killMaster(t)
 	served(t, applications)
-	t.Logf("%d applications have served all users %v after the kill", len(applications), (testkit.Now() - killed).Round(time.Millisecond))
+	t.Logf("%d applications served all users %v after the kill", len(applications), (testkit.Now() - killed).Round(time.Millisecond))
 	master.Start()
 	s.WaitWhole(formLimit)
 }

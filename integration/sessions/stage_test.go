@@ -18,20 +18,19 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// only selects libraries.
-var only = flag.String("libraries", "", "regular expression: run only libraries whose name and version match")
+var only = flag.String("libraries", "", "test only libraries whose name and version match this regular expression")
 
 const (
-	// servedLimit is how long an application may fail to serve pages after a fault. It is long, to
-	// distinguish slow libraries from those that never recover.
+	// recoveryTimeout is how long an application may fail to serve pages after a fault. It is
+	// generous in order to distinguish slow libraries from those that never recover.
 	servedLimit = time.Minute
 	formLimit   = 30 * time.Second
 )
 
 func TestMain(m *testing.M) { os.Exit(testkit.Main(m)) }
 
-// chosen returns the libraries that this run tests: in the short form only the most used. It skips
-// the test if there are none.
+// selectLibraries returns the libraries to test, which by default are the popular ones. It skips
+// the test with -short.
 func chosen(t *testing.T, libraries []sessions.Library) []sessions.Library {
 	t.Helper()
 	if testing.Short() {
@@ -44,8 +43,8 @@ func chosen(t *testing.T, libraries []sessions.Library) []sessions.Library {
 	})
 }
 
-// run plays with a number of libraries at a time. What play reports to always ends the test; what it
-// reports to t may be caused by a busy machine.
+// run calls scenario for each group of up to groupSize libraries. Failures reported to strict are
+// final. Those reported to t may be caused by a busy machine and are retried.
 func run(t *testing.T, libraries []sessions.Library, together int, play func(always, t testing.TB, libraries []sessions.Library)) {
 	t.Helper()
 	for group := range slices.Chunk(libraries, together) {
@@ -53,16 +52,16 @@ func run(t *testing.T, libraries []sessions.Library, together int, play func(alw
 	}
 }
 
-// stage is a cluster on which applications run.
+// fixture is a cluster on which applications run.
 type stage struct {
 	*testkit.Cluster
 
-	direct      int // the node for libraries that do not know Sentinel; it is never killed
-	port        int // of the next application
+	direct      int // index of the node for libraries without Sentinel support; never killed
+	port        int // port for the next application
 	environment []string
 }
 
-// newStage starts a cluster. own returns more flags for the node with an index; it may be nil.
+// newFixture starts a cluster. If nodeArgs is not nil, it supplies extra flags for each node.
 func newStage(t testing.TB, own func(i int) []string) *stage {
 	t.Helper()
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}, NodeArgs: own})
@@ -73,7 +72,7 @@ func newStage(t testing.TB, own func(i int) []string) *stage {
 	}}
 }
 
-// start starts an application with more environment.
+// start starts an application with additional environment variables.
 func (s *stage) start(t testing.TB, a *application, environment ...string) {
 	t.Helper()
 	a.start(t, s.port, append(environment, s.environment...)...)
@@ -85,13 +84,13 @@ func (s *stage) killMaster(t testing.TB) *testkit.Node {
 	t.Helper()
 	master := s.WaitMaster(formLimit)
 	if master == s.direct {
-		t.Fatal("the master has moved to the node that must stay")
+		t.Fatal("the node reserved for direct connections became master")
 	}
 	s.Nodes[master].Kill9()
 	return s.Nodes[master]
 }
 
-// browse lets the users of all applications visit them, until stop is called.
+// browse visits all applications in the background until stop is called.
 func browse(t testing.TB, applications []*application, visit func(b *browser) error) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -105,14 +104,13 @@ func browse(t testing.TB, applications []*application, visit func(b *browser) er
 	}
 }
 
-// served waits until every application has served a page to each of its browsers from now on.
+// waitServed waits until every browser receives a new successful response.
 func served(t testing.TB, applications []*application) {
 	t.Helper()
 	answered(t, applications, http.StatusOK)
 }
 
-// answered waits until every application has answered each of its browsers with a status from now
-// on.
+// waitStatus waits until every browser receives a new response with the given status.
 func answered(t testing.TB, applications []*application, status int) {
 	t.Helper()
 	now := testkit.Now()

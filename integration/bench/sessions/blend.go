@@ -2,26 +2,25 @@ package sessions
 
 import "math/rand/v2"
 
-// kind separates the commands that are measured apart.
+// kind distinguishes reads from writes, which are measured separately.
 type kind int
 
 const (
 	read kind = iota
 	write
-	kinds // how many there are
+	kinds // number of kinds
 )
 
-// share is how much of the load one sort of command makes up.
+// share is one command type and its weight in the workload.
 type share struct {
 	name   string
 	weight int
 	build  func(b *books, random *rand.Rand) command
 }
 
-// blend is the usual mixture of applications that keep sessions: most touch a
-// session's deadline at each request, some write it anew each time, and proxies
-// mostly read. Of 900 commands 500 are GET, 280 EXPIRE, 100 SET, 15 DEL, and 5
-// look at many sessions.
+// commandMix returns the command mix of typical session stores: most applications renew the TTL on
+// each request, some rewrite the session each time, and proxies mostly read. Out of 900 commands,
+// 500 are GET, 280 EXPIRE, 100 SET, 15 DEL, and 5 SCAN or MGET.
 func blend() []share {
 	return []share{
 		{"GET", 1000, (*books).get},
@@ -33,7 +32,7 @@ func blend() []share {
 	}
 }
 
-// choose draws one sort of command by its weight.
+// choose picks a command type at random according to the weights.
 func choose(shares []share, random *rand.Rand) share {
 	sum := 0
 	for _, s := range shares {

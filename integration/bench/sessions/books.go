@@ -10,70 +10,69 @@ import (
 )
 
 const (
-	// slack is how far a deadline may be from where the books put it. The promise
-	// is 250 ms; this distinguishes a lost EXPIRE from a busy machine.
+	// slack is the tolerated difference between the actual and the expected expire time. Holdfast
+	// guarantees 250 ms; the larger margin distinguishes a lost EXPIRE from a busy machine.
 	slack = time.Second
-	// manySessions is how many an MGET asks for.
+	// mgetKeys is the number of sessions that one MGET reads.
 	manySessions = 10
-	// scanCount is the COUNT of a SCAN.
+	// scanCount is the COUNT argument of SCAN.
 	scanCount = "100"
 )
 
-// span is when a command was sent, and when its outcome was known.
+// span is the interval from sending a command to learning its outcome.
 type span struct{ sent, done time.Duration }
 
-// command is one command and what its reply means. Exactly one of the functions
-// is called, at most once.
+// command is a command with callbacks for its outcome. At most one callback is called, once.
 type command struct {
 	kind     kind
 	args     []string
-	answered func(r testkit.Reply, at span) // with a reply that is no error
-	doubtful func()                         // nobody can know whether it was executed; writes only
+	answered func(r testkit.Reply, at span) // called with a non-error reply
+	doubtful func()                         // called if the outcome is unknown; writes only
 }
 
-// session is what its only writer knows of it.
+// session is the expected state of a session, as tracked by its only writer.
 type session struct {
 	id       int
-	version  int           // the last acknowledged one
-	earliest time.Duration // its deadline is not before this instant of testkit.Now …
-	latest   time.Duration // … and not after this one
+	version  int           // last acknowledged version
+	earliest time.Duration // lower bound of the expire time, on the testkit.Now clock
+	latest   time.Duration // upper bound of the expire time
 }
 
-// mayBeGone reports whether the session's deadline may have come when a reply did.
+// mayBeGone reports whether the session may have expired by the time the reply arrived.
 func (s session) mayBeGone(at span) bool { return at.done >= s.earliest-slack }
 
-// mustBeGone reports whether the deadline had passed before the command was sent.
+// mustBeGone reports whether the session must have expired before the command was sent.
 func (s session) mustBeGone(at span) bool { return at.sent > s.latest+slack }
 
-// doubt is a session with a write of unknown outcome. Its writer leaves it alone
-// from then on: that write may be executed later than any other.
+// doubt is a session with a write of unknown outcome. Its writer stops using it, because that write
+// could still be executed after any later one.
 type doubt struct {
 	session
-	newer  bool // it may have the next version
-	absent bool // it may be absent
+	newer  bool // the key may hold the next version
+	absent bool // the key may not exist
 }
 
-// books are what one writer knows of its sessions. They are for one goroutine.
+// model tracks the expected state of one writer's sessions. It is not safe for concurrent use.
 type books struct {
 	values *values
 	ttl    time.Duration
-	quota  int // how many sessions should be live
+	quota  int // target number of live sessions
 
 	nextID, idStep int
 	live           []session
-	ended          []int // ids of sessions that were removed, or seen to have ended
+	ended          []int // IDs of sessions that were deleted or found to have expired
 	doubts         []doubt
-	cursor         string // of the scan under way
+	cursor         string // cursor of the SCAN in progress
 
-	checked  int // replies that were compared with the books
-	found    int // that disagreed
+	checked  int // number of replies checked against the model
+	found    int // number of mismatches
 	findings []string
 }
 
-// maxFindings is how many disagreements are described for each writer.
+// maxFindings limits the mismatch descriptions recorded per writer.
 const maxFindings = 5
 
-// openBooks divides the sessions among the connections.
+// newModels returns one model per connection and divides the sessions among them.
 func openBooks(o Options) []*books {
 	v := newValues(o.Seed)
 	all := make([]*books, o.Connections)
@@ -87,10 +86,10 @@ func openBooks(o Options) []*books {
 	return all
 }
 
-// vacant is how many sessions are missing from the quota.
+// vacant returns the number of sessions needed to reach the quota.
 func (b *books) vacant() int { return b.quota - len(b.live) }
 
-// finding notes a disagreement.
+// mismatch records a reply that contradicts the model.
 func (b *books) finding(format string, args ...any) {
 	b.found++
 	if len(b.findings) < maxFindings {
@@ -98,36 +97,36 @@ func (b *books) finding(format string, args ...any) {
 	}
 }
 
-// remove takes a session out of the live ones. The last takes its place.
+// remove removes live session i by moving the last session into its position.
 func (b *books) remove(i int) {
 	last := len(b.live) - 1
 	b.live[i] = b.live[last]
 	b.live = b.live[:last]
 }
 
-// end notes that a session has ended and must not be seen again.
+// end records that live session i was deleted or expired and must not reappear.
 func (b *books) end(i int) {
 	b.ended = append(b.ended, b.live[i].id)
 	b.remove(i)
 }
 
-// inDoubt takes a session out of use.
+// markInDoubt retires live session i after a write of unknown outcome.
 func (b *books) inDoubt(i int, d doubt) {
 	d.session = b.live[i]
 	b.doubts = append(b.doubts, d)
 	b.remove(i)
 }
 
-// seconds is the TTL as an argument.
+// seconds returns the TTL as a command argument.
 func (b *books) seconds() string { return strconv.Itoa(int(b.ttl / time.Second)) }
 
-// touched moves the deadline: it was set at some instant of the span.
+// touched returns s with its expire time bounds updated for a TTL set at some point during at.
 func (b *books) touched(s session, at span) session {
 	s.earliest, s.latest = at.sent+b.ttl, at.done+b.ttl
 	return s
 }
 
-// login makes a new session.
+// login returns a command that creates a session.
 func (b *books) login() command {
 	s := session{id: b.nextID, version: 1}
 	b.nextID += b.idStep
@@ -145,7 +144,8 @@ func (b *books) login() command {
 	}
 }
 
-// set logs a session in if one is missing, and writes one anew otherwise.
+// set returns a login if the model is below its quota, and otherwise a SET that overwrites a random
+// session.
 func (b *books) set(random *rand.Rand) command {
 	if b.vacant() > 0 {
 		return b.login()
@@ -166,11 +166,11 @@ func (b *books) set(random *rand.Rand) command {
 
 func (b *books) stored(r testkit.Reply, s session) {
 	if string(r.Text) != "OK" {
-		b.finding("SET of session %d was answered with %v", s.id, r)
+		b.finding("SET of session %d returned %v", s.id, r)
 	}
 }
 
-// get reads a session.
+// get returns a GET of a random session.
 func (b *books) get(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
@@ -183,7 +183,7 @@ func (b *books) get(random *rand.Rand) command {
 	}
 }
 
-// mget reads neighbouring sessions.
+// mget returns an MGET of a random range of sessions.
 func (b *books) mget(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
@@ -196,17 +196,18 @@ func (b *books) mget(random *rand.Rand) command {
 	}
 	return command{kind: read, args: args, answered: func(r testkit.Reply, at span) {
 		if len(r.Elems) != n {
-			b.finding("MGET of %d sessions was answered with %d values", n, len(r.Elems))
+			b.finding("MGET of %d sessions returned %d values", n, len(r.Elems))
 			return
 		}
-		// Backwards, because a session that ended is replaced by a later one.
+		// Iterate backward, because removing an expired session moves the last one into its
+		// position.
 		for i := n - 1; i >= 0; i-- {
 			b.seen(first+i, r.Elems[i], at)
 		}
 	}}
 }
 
-// seen judges what a read showed of a live session.
+// observe checks the result of reading live session i, and retires the session if its key is gone.
 func (b *books) seen(i int, r testkit.Reply, at span) {
 	b.checked++
 	b.judge(b.live[i], r, at)
@@ -215,19 +216,19 @@ func (b *books) seen(i int, r testkit.Reply, at span) {
 	}
 }
 
-// judge compares a session with what its key held.
+// checkValue compares the value read from the server with the expected state of s.
 func (b *books) judge(s session, r testkit.Reply, at span) {
 	switch {
 	case r.Null && !s.mayBeGone(at):
-		b.finding("session %d is lost: version %d was acknowledged and it lives for %v more", s.id, s.version, s.earliest-at.done)
+		b.finding("session %d is lost: version %d was acknowledged and had %v left to live", s.id, s.version, s.earliest-at.done)
 	case !r.Null && s.mustBeGone(at):
-		b.finding("session %d is readable %v after its end", s.id, at.sent-s.latest)
+		b.finding("session %d is readable %v after expiring", s.id, at.sent-s.latest)
 	case !r.Null && !b.values.is(r.Text, s.id, s.version):
 		b.finding("version %d of session %d was acknowledged, but its key holds %s", s.version, s.id, b.values.describe(r.Text))
 	}
 }
 
-// expire moves a session's deadline.
+// expire returns an EXPIRE that renews the TTL of a random session.
 func (b *books) expire(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
@@ -247,7 +248,7 @@ func (b *books) expire(random *rand.Rand) command {
 	}
 }
 
-// del ends a session, as a logout does.
+// del returns a DEL of a random session, simulating a logout.
 func (b *books) del(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
@@ -264,28 +265,28 @@ func (b *books) del(random *rand.Rand) command {
 	}
 }
 
-// existed judges the reply of a command that counts the keys it found.
+// existed checks the integer reply to an EXPIRE or DEL and reports whether the key existed.
 func (b *books) existed(i int, r testkit.Reply, at span) bool {
 	s := b.live[i]
 	b.checked++
 	n := r.Int()
 	switch {
 	case n == 0 && !s.mayBeGone(at):
-		b.finding("session %d is lost: a write did not find it, and it lives for %v more", s.id, s.earliest-at.done)
+		b.finding("session %d is lost: a write did not find it with %v left to live", s.id, s.earliest-at.done)
 	case n != 0 && s.mustBeGone(at):
-		b.finding("session %d was found by a write %v after its end", s.id, at.sent-s.latest)
+		b.finding("session %d was found by a write %v after expiring", s.id, at.sent-s.latest)
 	}
 	return n != 0
 }
 
-// scan takes the next step through all keys of the server.
+// scan returns the next SCAN of an iteration over the keyspace.
 func (b *books) scan(*rand.Rand) command {
 	return command{
 		kind: read,
 		args: []string{"SCAN", b.cursor, "COUNT", scanCount},
 		answered: func(r testkit.Reply, _ span) {
 			if len(r.Elems) != 2 {
-				b.finding("SCAN was answered with %d elements", len(r.Elems))
+				b.finding("SCAN returned %d elements", len(r.Elems))
 				return
 			}
 			b.cursor = string(r.Elems[0].Text)

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// newBooks has n live sessions, logged in at instant 0 with a life of a minute.
+// newTestModel returns a model with n live sessions, created at time 0 with a TTL of one minute.
 func newBooks(n int) *books {
 	b := openBooks(Options{Sessions: n, Connections: 1, TTL: time.Minute, Seed: 1})[0]
 	for b.vacant() > 0 {
@@ -26,24 +26,25 @@ func bulk(text string) testkit.Reply { return testkit.Reply{Type: '$', Text: []b
 
 func missing() testkit.Reply { return testkit.Reply{Type: '$', Null: true} }
 
-// at is a span of a millisecond.
+// at returns a one-millisecond span that starts at sent.
 func at(sent time.Duration) span { return span{sent, sent + time.Millisecond} }
 
-// wantFound compares the findings with what they must say, one word of each.
+// wantFound checks that there is one finding for each of substrings, and that it contains that
+// substring.
 func wantFound(t *testing.T, b *books, words ...string) {
 	t.Helper()
 	if b.found != len(words) {
-		t.Fatalf("found %d: %v; want %d", b.found, b.findings, len(words))
+		t.Fatalf("got %d findings: %v; want %d", b.found, b.findings, len(words))
 	}
 	for i, w := range words {
 		if !strings.Contains(b.findings[i], w) {
-			t.Errorf("finding %q does not say %q", b.findings[i], w)
+			t.Errorf("finding %q does not contain %q", b.findings[i], w)
 		}
 	}
 }
 
-// What a read shows is judged exactly: the acknowledged version until the
-// deadline, nothing after it, and either in the second around it.
+// A read must return the acknowledged version before the expire time and null after it. Within a
+// second of the expire time, either is accepted.
 func TestBooksJudgeReads(t *testing.T) {
 	v := newValues(1)
 	for _, k := range []struct {
@@ -52,14 +53,14 @@ func TestBooksJudgeReads(t *testing.T) {
 		at    time.Duration
 		found []string
 	}{
-		{"the right version", bulk(v.value(0, 1)), 0, nil},
-		{"nothing", missing(), 58 * time.Second, []string{"lost"}},
-		{"nothing near the deadline", missing(), 59*time.Second + 500*time.Millisecond, nil},
-		{"the version near the deadline", bulk(v.value(0, 1)), 60*time.Second + 500*time.Millisecond, nil},
-		{"the version after the deadline", bulk(v.value(0, 1)), 62 * time.Second, []string{"after its end"}},
-		{"a version nobody wrote", bulk(v.value(0, 2)), 0, []string{"version 2 of session 0"}},
+		{"acknowledged version", bulk(v.value(0, 1)), 0, nil},
+		{"null", missing(), 58 * time.Second, []string{"lost"}},
+		{"null near expire time", missing(), 59*time.Second + 500*time.Millisecond, nil},
+		{"value near expire time", bulk(v.value(0, 1)), 60*time.Second + 500*time.Millisecond, nil},
+		{"value after expire time", bulk(v.value(0, 1)), 62 * time.Second, []string{"after expiring"}},
+		{"unwritten version", bulk(v.value(0, 2)), 0, []string{"version 2 of session 0"}},
 		{"another session", bulk(v.value(5, 1)), 0, []string{"version 1 of session 5"}},
-		{"rubbish", bulk("x"), 0, []string{"nobody wrote"}},
+		{"garbage", bulk("x"), 0, []string{"unrecognized"}},
 	} {
 		b := newBooks(1)
 		b.get(random()).answered(k.reply, at(k.at))
@@ -70,7 +71,7 @@ func TestBooksJudgeReads(t *testing.T) {
 	}
 }
 
-// An old version after a newer one was acknowledged is a lost write.
+// Reading an old version after a newer one was acknowledged is reported as a lost write.
 func TestBooksFindLostWrites(t *testing.T) {
 	b := newBooks(1)
 	b.set(random()).answered(status("OK"), at(time.Second))
@@ -78,7 +79,7 @@ func TestBooksFindLostWrites(t *testing.T) {
 	wantFound(t, b, "version 2 of session 0 was acknowledged, but its key holds version 1")
 }
 
-// A reply to EXPIRE and DEL shows whether the session was there.
+// The replies to EXPIRE and DEL reveal whether the session existed.
 func TestBooksJudgeWrites(t *testing.T) {
 	b := newBooks(2)
 	b.expire(random()).answered(number(1), at(30*time.Second))
@@ -90,7 +91,7 @@ func TestBooksJudgeWrites(t *testing.T) {
 		}
 	}
 	if moved != 1 {
-		t.Errorf("%d deadlines were moved: %+v", moved, b.live)
+		t.Errorf("%d TTLs were renewed, want 1: %+v", moved, b.live)
 	}
 	b.expire(random()).answered(number(0), at(31*time.Second))
 	wantFound(t, b, "lost")
@@ -101,7 +102,7 @@ func TestBooksJudgeWrites(t *testing.T) {
 	}
 }
 
-// Sessions that end make room for new ones with other keys.
+// Deleted sessions are replaced by new ones with different keys.
 func TestLoginsFillTheQuota(t *testing.T) {
 	b := newBooks(3)
 	b.del(random()).answered(number(1), at(time.Second))
@@ -113,32 +114,32 @@ func TestLoginsFillTheQuota(t *testing.T) {
 	}
 	for _, s := range b.live {
 		if s.id == gone {
-			t.Errorf("session %d was used again", gone)
+			t.Errorf("session ID %d was reused", gone)
 		}
 	}
 }
 
-// MGET judges each of its sessions, also when several ended.
+// Every value in an MGET reply is checked, even if several of the sessions are gone.
 func TestMGETJudgesEach(t *testing.T) {
 	b := newBooks(4)
 	cmd := b.mget(random())
 	reply := testkit.Reply{Type: '*', Elems: []testkit.Reply{missing(), bulk(b.values.value(1, 1)), missing(), bulk("x")}}
 	cmd.answered(reply, at(time.Second))
-	wantFound(t, b, "nobody wrote", "session 2 is lost", "session 0 is lost")
+	wantFound(t, b, "unrecognized", "session 2 is lost", "session 0 is lost")
 	if len(b.live) != 2 || len(b.ended) != 2 {
 		t.Errorf("live %+v, ended %v", b.live, b.ended)
 	}
 }
 
-// A session with a write of unknown outcome is left alone, and may show either
-// outcome at the end, but nothing else.
+// A session with a write of unknown outcome is retired. The final check accepts either outcome of
+// that write, but nothing else.
 func TestBooksAllowEitherOutcome(t *testing.T) {
 	v := newValues(1)
 	for _, k := range []struct {
 		name   string
 		doubt  func(b *books) command
-		absent string // what the books say to an absent key
-		newer  string // and to the next version
+		absent string // expected finding if the key is absent
+		newer  string // expected finding if the key holds the next version
 	}{
 		{"SET", func(b *books) command { return b.set(random()) }, "lost", ""},
 		{"EXPIRE", func(b *books) command { return b.expire(random()) }, "lost", "version 2"},
@@ -163,10 +164,10 @@ func TestBooksAllowEitherOutcome(t *testing.T) {
 	}
 }
 
-// A login of unknown outcome leaves a key with its first version, or none.
+// After a login of unknown outcome, the key is either absent or holds the first version.
 func TestLoginsMayBeInDoubt(t *testing.T) {
 	v := newValues(1)
-	for want, reply := range map[string]testkit.Reply{"": missing(), " ": bulk(v.value(0, 1)), "nobody wrote": bulk("x")} {
+	for want, reply := range map[string]testkit.Reply{"": missing(), " ": bulk(v.value(0, 1)), "unrecognized": bulk("x")} {
 		b := openBooks(Options{Sessions: 1, Connections: 1, TTL: time.Minute, Seed: 1})[0]
 		b.login().doubtful()
 		b.checks()[0].answered(reply, at(time.Second))
@@ -178,8 +179,7 @@ func TestLoginsMayBeInDoubt(t *testing.T) {
 	}
 }
 
-// The final check finds lost sessions, deadlines that were moved back or lost, and
-// ended sessions that are back.
+// The final check detects lost sessions, wrong or missing TTLs, and deleted sessions that reappear.
 func TestFinalChecks(t *testing.T) {
 	for _, k := range []struct {
 		name  string
@@ -187,11 +187,11 @@ func TestFinalChecks(t *testing.T) {
 		pttl  int64
 		found []string
 	}{
-		{"all is well", testkit.Reply{}, 50_000, nil},
-		{"lost", missing(), -2, []string{"lost", "no key"}},
-		{"an EXPIRE was lost", testkit.Reply{}, 48_000, []string{"earlier than was acknowledged"}},
-		{"too long", testkit.Reply{}, 52_000, []string{"later than was asked for"}},
-		{"endless", testkit.Reply{}, -1, []string{"lost its deadline"}},
+		{"consistent", testkit.Reply{}, 50_000, nil},
+		{"lost", missing(), -2, []string{"lost", "key does not exist"}},
+		{"lost EXPIRE", testkit.Reply{}, 48_000, []string{"earlier than acknowledged"}},
+		{"TTL too long", testkit.Reply{}, 52_000, []string{"later than requested"}},
+		{"no TTL", testkit.Reply{}, -1, []string{"lost its TTL"}},
 	} {
 		b := newBooks(1)
 		if k.value.Type == 0 {
@@ -209,10 +209,10 @@ func TestFinalChecks(t *testing.T) {
 	checks := b.checks()
 	back := testkit.Reply{Type: '*', Elems: []testkit.Reply{missing(), bulk(b.values.value(b.ended[1], 1))}}
 	checks[len(checks)-1].answered(back, at(2*time.Second))
-	wantFound(t, b, "is back")
+	wantFound(t, b, "reappeared")
 }
 
-// Connections share out all sessions, and no two use the same one.
+// Every session belongs to exactly one connection.
 func TestBooksDoNotOverlap(t *testing.T) {
 	all := openBooks(Options{Sessions: 10, Connections: 3, TTL: time.Second})
 	sum, seen := 0, map[string]bool{}
@@ -227,6 +227,6 @@ func TestBooksDoNotOverlap(t *testing.T) {
 		}
 	}
 	if sum != 10 {
-		t.Errorf("%d sessions in all books, want 10", sum)
+		t.Errorf("quotas add up to %d, want 10", sum)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// checks are the reads that compare all of the books with the server. They are
-// for after the load, with no write under way.
+// checks returns the reads that verify the entire model against the server. They must run after the
+// load, when no write is in flight.
 func (b *books) checks() []command {
 	var list []command
 	for _, s := range b.live {
@@ -28,7 +28,7 @@ func (b *books) checkLive(s session) command {
 	return b.check([]string{"GET", b.values.key(s.id)}, func(r testkit.Reply, at span) { b.judge(s, r, at) })
 }
 
-// checkDeadline finds an EXPIRE that was acknowledged and lost.
+// checkTTL detects a lost EXPIRE.
 func (b *books) checkDeadline(s session) command {
 	return b.check([]string{"PTTL", b.values.key(s.id)}, func(r testkit.Reply, at span) {
 		const missing, endless = -2, -1
@@ -36,14 +36,14 @@ func (b *books) checkDeadline(s session) command {
 		switch {
 		case r.Int() == missing:
 			if !s.mayBeGone(at) {
-				b.finding("session %d is lost: it has no key", s.id)
+				b.finding("session %d is lost: key does not exist", s.id)
 			}
 		case r.Int() == endless:
-			b.finding("session %d has lost its deadline", s.id)
+			b.finding("session %d has lost its TTL", s.id)
 		case at.done+left < s.earliest-slack:
-			b.finding("session %d ends %v earlier than was acknowledged", s.id, s.earliest-at.done-left)
+			b.finding("session %d expires %v earlier than acknowledged", s.id, s.earliest-at.done-left)
 		case at.sent+left > s.latest+slack:
-			b.finding("session %d ends %v later than was asked for", s.id, at.sent+left-s.latest)
+			b.finding("session %d expires %v later than requested", s.id, at.sent+left-s.latest)
 		}
 	})
 }
@@ -58,7 +58,7 @@ func (b *books) checkDoubt(d doubt) command {
 		case d.version > 0 && b.values.is(r.Text, d.id, d.version):
 		case d.newer && b.values.is(r.Text, d.id, d.version+1):
 		default:
-			b.finding("session %d has version %d or a write of unknown outcome, but its key holds %s", d.id, d.version, b.values.describe(r.Text))
+			b.finding("session %d should have version %d or the result of its in-doubt write, but its key holds %s", d.id, d.version, b.values.describe(r.Text))
 		}
 	})
 }
@@ -70,18 +70,18 @@ func (b *books) checkEnded(ids []int) command {
 	}
 	return b.check(args, func(r testkit.Reply, _ span) {
 		if len(r.Elems) != len(ids) {
-			b.finding("MGET of %d keys was answered with %d values", len(ids), len(r.Elems))
+			b.finding("MGET of %d keys returned %d values", len(ids), len(r.Elems))
 			return
 		}
 		for i, e := range r.Elems {
 			if !e.Null {
-				b.finding("session %d has ended and is back: %s", ids[i], b.values.describe(e.Text))
+				b.finding("session %d reappeared after being deleted or expiring: %s", ids[i], b.values.describe(e.Text))
 			}
 		}
 	})
 }
 
-// check is a read that counts as one comparison.
+// check returns a read command that passes its reply to verify and counts as one checked reply.
 func (b *books) check(args []string, judge func(r testkit.Reply, at span)) command {
 	return command{kind: read, args: args, answered: func(r testkit.Reply, at span) {
 		b.checked++

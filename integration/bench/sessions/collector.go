@@ -9,63 +9,64 @@ import (
 )
 
 const (
-	// longest is the longest latency that is distinguished from longer ones.
+	// maxLatency is the upper limit of the histograms.
 	longest = 2 * time.Minute
-	// digits is how exact the histograms are: one in a thousand.
+	// digits is the histogram precision in significant digits.
 	digits = 3
-	// killSecond is how long after a kill latencies are kept apart.
+	// killWindow is the period after a kill whose latencies are reported separately.
 	killSecond = time.Second
 )
 
-// sort says what an event means for the measurements.
+// eventType determines how an event affects the measurements.
 type sort int
 
 const (
-	started  sort = iota // a node is back: nothing
-	handover             // the longest time without an answer is measured from it on
-	killed               // and what was due or under way in the second after it is kept apart
+	started  sort = iota // a node was restarted; no effect
+	handover             // starts measuring the longest gap between replies
+	killed               // like handover, and also starts a kill window
 )
 
-// event is something that was done to the cluster.
+// event is an injected fault or a node restart.
 type event struct {
 	name string
 	sort sort
-	at   time.Duration        // of testkit.Now
-	gap  [kinds]time.Duration // the longest time without an answer until the next handover or kill
+	at   time.Duration        // on the testkit.Now clock
+	gap  [kinds]time.Duration // longest time without a reply before the next handover or kill
 }
 
-// second is what happened to the commands that were due in one second of the load.
+// second holds the statistics of the commands scheduled in one second of the run.
 type second struct {
 	answered [kinds]int
 	worst    [kinds]time.Duration
-	repeated int // attempts that were refused, or reads without an answer
-	unknown  int // writes
+	repeated int // retries after a rejection or an unanswered read
+	unknown  int // writes in doubt
 	failed   int
 }
 
-// collector gathers what the workers measure. Every latency is from the instant
-// at which the command was due. Its methods may be called from any goroutine.
+// collector aggregates the workers' measurements. Latency is measured from the time at which a
+// command was scheduled to be sent. A collector is safe for concurrent use.
 type collector struct {
-	begun time.Duration // of testkit.Now; not changed
+	begun time.Duration // start of the run on the testkit.Now clock; immutable
 	rate  int
-	total int // commands in the load
+	total int // number of scheduled commands
 
 	mu struct {
 		sync.Mutex
 
-		outside  [kinds]*hdrhistogram.Histogram // µs; outside the seconds of kills, while the disk did not hang
-		within   [kinds]*hdrhistogram.Histogram // in the seconds of kills
-		hung     [kinds]*hdrhistogram.Histogram // the others
-		recent   [kinds]*hdrhistogram.Histogram // since the last progress line, by completion
-		lateness *hdrhistogram.Histogram        // of this program: from due to sent, where nothing else was under way
-		disk     *hdrhistogram.Histogram        // writes of this program
-		writing  time.Duration                  // since when such a write is under way, of testkit.Now; 0 if none is
-		hangs    []hang                         // of the disk
-		last     [kinds]time.Duration           // when the last answer came
+		// Latency in µs, outside kill windows and disk stalls.
+		outside  [kinds]*hdrhistogram.Histogram
+		within   [kinds]*hdrhistogram.Histogram // latency in kill windows
+		hung     [kinds]*hdrhistogram.Histogram // latency during disk stalls, outside kill windows
+		recent   [kinds]*hdrhistogram.Histogram // commands completed since the last progress line
+		lateness *hdrhistogram.Histogram        // how late idle workers woke up to send a command
+		disk     *hdrhistogram.Histogram        // latency of the disk probe
+		writing  time.Duration                  // start time of the disk probe in flight, or 0
+		hangs    []hang
+		last     [kinds]time.Duration // time of the most recent reply
 		seconds  []second
 		events   []event
-		excused  int            // writes in doubt that were under way at a kill or due in the second after
-		errors   map[string]int // error replies that no fault explains
+		excused  int            // in-doubt writes that overlap a kill window
+		errors   map[string]int // counts of unexpected errors, by message
 	}
 }
 
@@ -82,13 +83,13 @@ func newCollector(begun time.Duration, o Options) *collector {
 	return c
 }
 
-// record puts a latency into a histogram; one that is too long counts as the longest.
+// record adds d to h, clamped to the histogram's range.
 func record(h *hdrhistogram.Histogram, d time.Duration) {
-	// It fails for values outside its range only.
+	// RecordValue fails only for out-of-range values.
 	_ = h.RecordValue(min(max(d, 0), longest).Microseconds())
 }
 
-// begin notes an event before it happens.
+// begin records an event. Call it just before the event is triggered.
 func (c *collector) begin(name string, what sort, now time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,14 +99,14 @@ func (c *collector) begin(name string, what sort, now time.Duration) {
 	c.mu.events = append(c.mu.events, event{name: name, sort: what, at: now})
 }
 
-// closeGapLocked counts the time since the last answers.
+// closeGapLocked calls gapLocked for both reads and writes.
 func (c *collector) closeGapLocked(now time.Duration) {
 	for k := range kinds {
 		c.gapLocked(k, now)
 	}
 }
 
-// gapLocked counts the time since the last answer to the last handover or kill.
+// gapLocked attributes the time since the last reply of kind k to the most recent handover or kill.
 func (c *collector) gapLocked(k kind, now time.Duration) {
 	for i := len(c.mu.events) - 1; i >= 0; i-- {
 		if e := &c.mu.events[i]; e.sort != started {
@@ -115,23 +116,24 @@ func (c *collector) gapLocked(k kind, now time.Duration) {
 	}
 }
 
-// end notes that the load is over.
+// end records the end of the run.
 func (c *collector) end(now time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// Nothing is due any more: only what is missing makes a gap.
+	// Nothing more is scheduled, so the time since the last reply is a gap only if commands are
+	// outstanding.
 	if c.countLocked().finished() < c.total {
 		c.closeGapLocked(now)
 	}
 }
 
-// secondLocked is the second in which a command was due.
+// secondLocked returns the statistics for the second that contains due.
 func (c *collector) secondLocked(due time.Duration) *second {
 	i := int((due - c.begun) / time.Second)
 	return &c.mu.seconds[min(max(i, 0), len(c.mu.seconds)-1)]
 }
 
-// answered counts a command that was due and answered at these instants.
+// answered records a successful command that was scheduled for due and completed at done.
 func (c *collector) answered(k kind, due, done time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -152,8 +154,8 @@ func (c *collector) answered(k kind, due, done time.Duration) {
 	c.mu.last[k] = max(c.mu.last[k], done)
 }
 
-// atKillLocked reports whether a command was under way at a kill, or due in the
-// second after it.
+// atKillLocked reports whether a command was in flight during a kill or scheduled in the following
+// kill window.
 func (c *collector) atKillLocked(due, done time.Duration) bool {
 	for _, e := range c.mu.events {
 		if e.sort == killed && due < e.at+killSecond && done >= e.at {
@@ -163,21 +165,21 @@ func (c *collector) atKillLocked(due, done time.Duration) bool {
 	return false
 }
 
-// woke counts how late this program was although nothing kept it from sending.
+// recordWakeup records how late an idle worker woke up.
 func (c *collector) woke(late time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	record(c.mu.lateness, late)
 }
 
-// repeated counts an attempt that is going to be repeated.
+// recordRetry records a failed attempt that will be retried.
 func (c *collector) repeated(due time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.secondLocked(due).repeated++
 }
 
-// unknown counts a write of unknown outcome; that much was known at done.
+// unknown records a write that was found to be in doubt at time done.
 func (c *collector) unknown(due, done time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,13 +189,13 @@ func (c *collector) unknown(due, done time.Duration) {
 	}
 }
 
-// errGivenUp is how a command ends that was repeated for too long.
-var errGivenUp = fmt.Errorf("given up after %v", giveUpAfter)
+// errGaveUp is recorded for a command that exceeded its retry timeout.
+var errGivenUp = fmt.Errorf("abandoned after %v", giveUpAfter)
 
-// givenUp counts a command that was repeated for too long.
+// giveUp records a command that exceeded its retry timeout.
 func (c *collector) givenUp(due time.Duration) { c.failed(due, errGivenUp) }
 
-// failed counts a command that ended with an error.
+// failed records a command that failed with err.
 func (c *collector) failed(due time.Duration, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,13 +203,13 @@ func (c *collector) failed(due time.Duration, err error) {
 	c.mu.errors[err.Error()]++
 }
 
-// counts are sums over all seconds.
+// counts holds totals over the whole run.
 type counts struct {
 	answered                  [kinds]int
 	repeated, unknown, failed int
 }
 
-// finished is how many commands ended one way or another.
+// finished returns the number of commands that succeeded, failed or are in doubt.
 func (n counts) finished() int {
 	sum := n.unknown + n.failed
 	for _, a := range n.answered {

@@ -8,9 +8,9 @@ import (
 
 const ms = time.Millisecond
 
-// What was under way at a kill, or due in the second after it, is kept apart, and
-// nothing else is: neither what was answered before it, nor what was due later and
-// suffers still.
+// Only commands that are in flight during a kill or scheduled in the following second count toward
+// the kill window. Commands that completed earlier or were scheduled later do not, even if they are
+// slow.
 func TestSecondOfTheKillIsKeptApart(t *testing.T) {
 	for _, k := range []struct {
 		due, done time.Duration
@@ -28,19 +28,19 @@ func TestSecondOfTheKillIsKeptApart(t *testing.T) {
 		c.answered(read, k.due, k.done)
 		c.unknown(k.due, k.done)
 		if got := c.mu.within[read].TotalCount() == 1; got != k.within || (c.mu.excused == 1) != k.within {
-			t.Errorf("due %v, done %v: kept apart %v, excused %d", k.due, k.done, got, c.mu.excused)
+			t.Errorf("due %v, done %v: in kill window %v, excused %d", k.due, k.done, got, c.mu.excused)
 		}
 	}
 	c := newCollector(0, Options{Duration: 10 * time.Second, Rate: 1})
 	c.begin("handover", handover, 1000*ms)
 	c.answered(read, 1500*ms, 1600*ms)
 	if c.mu.within[read].TotalCount() != 0 {
-		t.Error("a handover excuses latencies")
+		t.Error("handover started a kill window")
 	}
 }
 
-// The time without an answer is that after a fault, of reads and writes apart,
-// until the next fault; a node that is back does not end it.
+// Reply gaps are measured separately for reads and writes, from one fault to the next. A node
+// restart does not end the period.
 func TestGapsAfterFaults(t *testing.T) {
 	c := newCollector(0, Options{Duration: 10 * time.Second, Rate: 1})
 	c.answered(write, 900*ms, 950*ms)
@@ -53,20 +53,20 @@ func TestGapsAfterFaults(t *testing.T) {
 	c.answered(write, 5000*ms, 5100*ms)
 	c.end(6000 * ms)
 	kill, hand := c.mu.events[0], c.mu.events[2]
-	// From 1,801 on nothing came until 5,000: that belongs to the kill too.
+	// The silence from 1,801 ms to 5,000 ms is also attributed to the kill.
 	if kill.gap[write] != 3199*ms || kill.gap[read] != 3700*ms {
-		t.Errorf("gaps of the kill: %v", kill.gap)
+		t.Errorf("gaps after kill: %v", kill.gap)
 	}
 	if hand.gap[write] != 900*ms || hand.gap[read] != 1000*ms {
-		t.Errorf("gaps of the handover: %v", hand.gap)
+		t.Errorf("gaps after handover: %v", hand.gap)
 	}
 	if c.mu.events[1].gap != [kinds]time.Duration{} {
-		t.Error("a start has a gap")
+		t.Error("gap was attributed to a restart")
 	}
 }
 
-// The report shows latencies, faults, and the seconds around them, and its
-// judgement follows the limits.
+// The report shows latencies, faults and the seconds around each fault, and Failures applies the
+// limits.
 func TestReportShowsAndJudges(t *testing.T) {
 	o := Options{Sessions: 2, Connections: 1, Rate: 1, Duration: 20 * time.Second, TTL: time.Minute, Kill: true, Handover: HandoverNone, Seed: 7}
 	c := newCollector(0, o)
@@ -87,42 +87,44 @@ func TestReportShowsAndJudges(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"2 sessions of 1m0s, 1 connections, 1 commands/s for 20s; kill: true, handover: none, seed 7",
-		"| reads | 9 | 8.00 | 18.0", "| writes in the second of a kill | 1 | 800.", "| 10.00 s | kill of n1 |",
+		"2 sessions with TTL 1m0s, 1 connections, 1 commands/s for 20s; kill: true, handover: none, seed 7",
+		"| reads | 9 | 8.00 | 18.0", "| writes within a second of a kill | 1 | 800.", "| 10.00 s | kill of n1 |",
 		"| 9 | 0 | 0.00 | 1 | 9.00 | 0 | 0 | 0 |\n| 10 | 0 | 0.00 | 1 | 800.00 | 1 | 0 | 0 |\n| 11 |",
-		"Of 20 commands 20 were answered, 1 attempts repeated; 0 writes are in doubt (0 because of a kill), 0 commands failed, 0 were never sent.",
-		"Books: 2 live sessions, 0 ended, 0 in doubt",
+		"20 commands: 20 answered, 1 retries, 0 writes in doubt (0 due to a kill), 0 failed, 0 never sent.",
+		"Verification: 2 live sessions, 0 deleted or expired, 0 in doubt",
 	} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("no %q in\n%s", want, out.String())
+			t.Errorf("missing %q in\n%s", want, out.String())
 		}
 	}
 	if strings.Contains(out.String(), "| 13 |") {
-		t.Errorf("seconds far from a fault are shown:\n%s", out.String())
+		t.Errorf("report shows seconds that are not near a fault:\n%s", out.String())
 	}
 	if list := r.Failures(Limits{P99: 100 * ms, Answered: 1}); len(list) > 0 {
 		t.Error(list)
 	}
 	if list := r.Failures(Limits{P99: 10 * ms, Answered: 1}); len(list) != 2 {
-		t.Errorf("p99 of 18 and 19 ms was judged as %v", list)
+		t.Errorf("failures for p99 of 18 ms and 19 ms = %v, want 2 failures", list)
 	}
 }
 
-// A command that is given up fails the run, but a busy machine may be why.
+// An abandoned command fails the run, but is not a correctness violation because a busy machine can
+// cause it.
 func TestGivenUpIsNotWrong(t *testing.T) {
 	o := Options{Rate: 1, Duration: time.Second}
 	col := newCollector(0, o)
 	col.givenUp(0)
 	r := newReport(o, col, nil)
 	if list := r.Wrong(); len(list) > 0 {
-		t.Errorf("wrong at any speed: %v", list)
+		t.Errorf("unexpected violations: %v", list)
 	}
 	if list := r.Failures(Limits{}); len(list) != 1 {
-		t.Errorf("failures are %v", list)
+		t.Errorf("failures = %v, want 1 failure", list)
 	}
 }
 
-// What was under way while the disk hung is counted apart, during the hang and after it.
+// Commands that overlap a disk stall are counted separately, whether they complete during or after
+// it.
 func TestHangsOfTheDiskAreKeptApart(t *testing.T) {
 	c := newCollector(0, Options{Rate: 1, Duration: time.Second})
 	c.diskBegins(100 * ms)
@@ -135,6 +137,6 @@ func TestHangsOfTheDiskAreKeptApart(t *testing.T) {
 	c.diskEnds(179 * ms)
 	c.answered(write, 171*ms, 180*ms)
 	if hung, outside := c.mu.hung[write].TotalCount(), c.mu.outside[write].TotalCount(); hung != 2 || outside != 3 {
-		t.Errorf("%d commands at a hang and %d others, want 2 and 3", hung, outside)
+		t.Errorf("%d commands during a disk stall and %d outside, want 2 and 3", hung, outside)
 	}
 }

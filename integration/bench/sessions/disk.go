@@ -9,19 +9,19 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// The nodes share a disk, which other machines may use as well. It can hang for everybody. To know when, this program
-// writes to it, too.
+// The nodes share a disk, possibly with other machines, and it can stall for all of them. The load
+// generator detects stalls by probing the disk with its own writes.
 const (
-	// diskEvery is the time between two writes.
+	// diskProbeInterval is the time between probe writes.
 	diskEvery = 20 * time.Millisecond
-	// diskHangs is how long a write takes if the disk hangs.
+	// diskStallThreshold is the write latency at which the disk counts as stalled.
 	diskHangs = 10 * time.Millisecond
 )
 
-// hang is a time in which the disk took no write, of testkit.Now.
+// diskStall is an interval on the testkit.Now clock during which a probe write was blocked.
 type hang struct{ from, to time.Duration }
 
-// watchDisk writes 4 KiB to a directory again and again until ctx ends.
+// watchDisk periodically writes and syncs 4 KiB to a file in dir until ctx is done.
 func watchDisk(ctx context.Context, dir string, col *collector) error {
 	f, err := os.CreateTemp(dir, "disk")
 	if err != nil {
@@ -62,7 +62,7 @@ func (c *collector) diskEnds(now time.Duration) {
 	c.mu.writing = 0
 }
 
-// atHangLocked reports whether the disk hung while a command was under way.
+// atStallLocked reports whether the disk stalled while a command was in flight.
 func (c *collector) atHangLocked(due, done time.Duration) bool {
 	if c.mu.writing != 0 && done-c.mu.writing >= diskHangs {
 		return true

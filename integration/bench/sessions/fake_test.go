@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// fake is a server that is its own Sentinel: a map of strings, and whatever a test
-// has it do instead.
+// fake is an in-memory string server that also acts as its own Sentinel. Tests can override its
+// replies.
 type fake struct {
 	host, port string
 
@@ -20,8 +20,8 @@ type fake struct {
 		sync.Mutex
 
 		keys map[string]string
-		// instead answers in place of the map if it returns true. An empty answer
-		// closes the connection.
+		// override, if it returns true, supplies the reply to a data command. An empty reply closes
+		// the connection.
 		instead func(args []string) (string, bool)
 	}
 }
@@ -53,7 +53,7 @@ func (f *fake) find() (string, error) { return f.addr(), nil }
 
 func (f *fake) addr() string { return net.JoinHostPort(f.host, f.port) }
 
-// answerWith has the server answer otherwise.
+// setOverride installs a reply override, or removes it if override is nil.
 func (f *fake) answerWith(instead func(args []string) (string, bool)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -98,7 +98,7 @@ func (f *fake) answer(args []string) string {
 	return f.data(args)
 }
 
-// data answers with the lock held.
+// data executes a data command. The caller must hold f.mu.
 func (f *fake) data(args []string) string {
 	bulk := func(key string) string {
 		if value, ok := f.mu.keys[key]; ok {

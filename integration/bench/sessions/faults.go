@@ -12,18 +12,19 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Handover is what happens to the master at 60 % of the load.
+// Handover selects how the master is replaced 60% into the run.
 type Handover string
 
-// The ways of a handover.
+// Handover modes.
 const (
-	HandoverNone     Handover = "none"     // nothing
-	HandoverKill     Handover = "kill"     // no handover but a second kill -9
-	HandoverTerm     Handover = "term"     // SIGTERM; the node is started again
-	HandoverTransfer Handover = "transfer" // RAFT TRANSFER, refused if the server does not know it
+	HandoverNone Handover = "none" // keep the master
+	HandoverKill Handover = "kill" // a second kill -9 instead of a handover
+	HandoverTerm Handover = "term" // SIGTERM, then restart the node
+	// RAFT TRANSFER; an error if the server does not support it.
+	HandoverTransfer Handover = "transfer"
 )
 
-// Handovers are all of them.
+// Handovers returns all handover modes.
 func Handovers() []Handover {
 	return []Handover{HandoverNone, HandoverKill, HandoverTerm, HandoverTransfer}
 }
@@ -32,35 +33,34 @@ func (h Handover) check() error {
 	if slices.Contains(Handovers(), h) {
 		return nil
 	}
-	return fmt.Errorf("no handover %q, only %v", h, Handovers())
+	return fmt.Errorf("unknown handover mode %q (valid: %v)", h, Handovers())
 }
 
 const (
-	// killAt and handoverAt say when the faults come, in parts of the load.
+	// killAt and handoverAt are the fault times, as fractions of the run.
 	killAt     = 0.4
 	handoverAt = 0.6
-	// downFor is how long a node that was killed stays down: at most this, and a
-	// tenth of the load.
+	// maxDowntime is how long a killed node stays down, unless a tenth of the run is shorter.
 	downFor = 10 * time.Second
-	// exitLimit is how long a node may take to end after SIGTERM.
+	// exitTimeout is how long a node may take to exit after SIGTERM.
 	exitLimit = 20 * time.Second
-	// askLimit bounds a question to a node.
+	// queryTimeout is the timeout for a single query to a node.
 	askLimit = 2 * time.Second
-	// transferLimit bounds RAFT TRANSFER, and how long it is repeated when it is refused.
+	// transferTimeout limits both a single RAFT TRANSFER and the time spent retrying it.
 	transferLimit = 10 * time.Second
-	// askTimes is how often a question is asked that gets no answer.
+	// queryAttempts is the number of attempts for a query that receives no reply.
 	askTimes = 5
 )
 
-// faults does to the cluster what was asked for.
+// faults injects the configured faults into the cluster.
 type faults struct {
 	cluster *testkit.Cluster
 	col     *collector
 	opts    Options
 }
 
-// runFaults does everything at its time and returns when it is done. When ctx ends
-// it begins nothing new.
+// runFaults injects each fault at its scheduled time and returns after the last one. It starts no
+// new fault once ctx is done.
 func runFaults(ctx context.Context, c *testkit.Cluster, col *collector, o Options) error {
 	f := &faults{cluster: c, col: col, opts: o}
 	if o.Kill {
@@ -78,7 +78,7 @@ func runFaults(ctx context.Context, c *testkit.Cluster, col *collector, o Option
 		return err
 	}
 	if err := f.waitWhole(ctx); err != nil {
-		return fmt.Errorf("no handover: the cluster was not whole in time: %w", err)
+		return fmt.Errorf("handover: cluster did not recover in time: %w", err)
 	}
 	var err error
 	switch o.Handover {
@@ -95,14 +95,15 @@ func runFaults(ctx context.Context, c *testkit.Cluster, col *collector, o Option
 	return nil
 }
 
-// waitUntil waits for a part of the load to have passed. It errors if ctx ended first.
+// waitUntil waits until the given fraction of the run has elapsed. It returns an error if ctx is
+// done first.
 func (f *faults) waitUntil(ctx context.Context, part float64) error {
 	at := f.col.begun + time.Duration(part*float64(f.opts.Duration))
 	testkit.Pause(ctx, at-testkit.Now())
 	return ctx.Err()
 }
 
-// master is the node that calls itself master, waited for until the end of the load.
+// master returns the node that reports itself as master, waiting at most until the end of the run.
 func (f *faults) master(ctx context.Context) (*testkit.Node, error) {
 	ctx, cancel := f.untilEnd(ctx)
 	defer cancel()
@@ -117,12 +118,12 @@ func (f *faults) master(ctx context.Context) (*testkit.Node, error) {
 	return node, err
 }
 
-// untilEnd is ctx until the end of the load.
+// untilEnd derives a context that expires at the end of the run.
 func (f *faults) untilEnd(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, f.col.begun+f.opts.Duration-testkit.Now())
 }
 
-// waitWhole waits until the master has all others connected.
+// waitForReplicas waits until all replicas are connected to the master.
 func (f *faults) waitWhole(ctx context.Context) error {
 	ctx, cancel := f.untilEnd(ctx)
 	defer cancel()
@@ -141,7 +142,7 @@ func (f *faults) waitWhole(ctx context.Context) error {
 	})
 }
 
-// kill kills the master and starts it again later.
+// kill kills the master and restarts it after a delay.
 func (f *faults) kill(ctx context.Context) error {
 	node, err := f.master(ctx)
 	if err != nil {
@@ -154,28 +155,28 @@ func (f *faults) kill(ctx context.Context) error {
 }
 
 func (f *faults) restart(node *testkit.Node) error {
-	f.col.begin(node.ID+" is started again", started, testkit.Now())
+	f.col.begin(node.ID+" restarted", started, testkit.Now())
 	return node.TryStart()
 }
 
-// terminate asks the master to end and starts it again.
+// terminate stops the master with SIGTERM and restarts it.
 func (f *faults) terminate(ctx context.Context) error {
 	node, err := f.master(ctx)
 	if err != nil {
 		return err
 	}
-	f.col.begin("SIGTERM of the master, "+node.ID, handover, testkit.Now())
+	f.col.begin("SIGTERM to the master, "+node.ID, handover, testkit.Now())
 	node.Signal(syscall.SIGTERM)
 	ctx, cancel := context.WithTimeout(ctx, exitLimit)
 	defer cancel()
-	err = testkit.Poll(ctx, func() error { return testkit.Check(!node.Running(), "%s still runs", node.ID) })
+	err = testkit.Poll(ctx, func() error { return testkit.Check(!node.Running(), "%s is still running", node.ID) })
 	if err != nil {
 		return err
 	}
 	return f.restart(node)
 }
 
-// transfer has the master hand over to whom it likes.
+// transfer requests a handover and lets the master choose its successor.
 func (f *faults) transfer(ctx context.Context) error {
 	node, err := f.master(ctx)
 	if err != nil {
@@ -194,7 +195,7 @@ func (f *faults) transfer(ctx context.Context) error {
 	})
 }
 
-// knowsTransfer reports whether a server has a planned handover.
+// checkTransferSupport returns an error unless the server at addr supports RAFT TRANSFER.
 func knowsTransfer(addr string) error {
 	var r testkit.Reply
 	var err error
@@ -210,10 +211,10 @@ func knowsTransfer(addr string) error {
 	if len(r.Elems) == 1 && len(r.Elems[0].Elems) > 0 && strings.EqualFold(string(r.Elems[0].Elems[0].Text), "raft|transfer") {
 		return nil
 	}
-	return errors.New("this server has no RAFT TRANSFER; choose another handover")
+	return errors.New("server does not support RAFT TRANSFER; choose another handover mode")
 }
 
-// ask sends one command on a connection of its own.
+// query sends one command over a new connection.
 func ask(addr string, limit time.Duration, args ...string) (testkit.Reply, error) {
 	client, err := testkit.Dial(addr, limit)
 	if err != nil {

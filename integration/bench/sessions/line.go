@@ -10,19 +10,19 @@ import (
 )
 
 const (
-	// batchSize is how many commands are pipelined while filling and verifying: about
-	// a hundred kilobytes.
+	// batchSize is the pipeline depth for populating and verifying. A batch is about 100 KB.
 	batchSize = 100
-	// batchLimit bounds the wait for the replies of a batch.
+	// batchTimeout is the timeout for the replies to one batch.
 	batchLimit = 20 * time.Second
-	// maxLost is how many of its connections a line may lose with writes under way.
+	// maxLost is how many times a batchClient may lose its connection with writes in flight.
 	maxLost = 20
 )
 
-// line is a connection to the master while no fault is under way. Should it be lost, by an
-// election that nobody has asked for, another one is made. It is for one goroutine.
+// batchClient pipelines commands to the master before and after the load, when no faults are
+// injected. It reconnects if an unplanned election breaks the connection. It is not safe for
+// concurrent use.
 type line struct {
-	find func() (string, error) // the master's address
+	find func() (string, error) // returns the master's address
 	conn *testkit.Client        // nil when not connected
 	lost int
 }
@@ -34,9 +34,9 @@ func (l *line) close() {
 	}
 }
 
-// send sends commands as one pipeline and has every reply judged. What was not executed,
-// and reads without an answer, are sent again; other writes without one are in doubt. No
-// other error is expected.
+// send pipelines batch and passes each reply to its command's callback. Rejected commands and
+// unanswered reads are retried, and unanswered writes are marked in doubt. Any other error is
+// returned.
 func (l *line) send(ctx context.Context, batch []command) error {
 	ctx, cancel := context.WithTimeout(ctx, masterLimit)
 	defer cancel()
@@ -55,10 +55,10 @@ func (l *line) send(ctx context.Context, batch []command) error {
 	return err
 }
 
-// final is an error after which nothing is sent again.
+// permanentError is an error that must not be retried.
 type final struct{ error }
 
-// try sends commands once. It returns those that must be sent again, and why.
+// try sends batch once. It returns the commands to retry and the error that caused the retry.
 func (l *line) try(batch []command) (left []command, err error) {
 	if err := l.connect(); err != nil {
 		return batch, err
@@ -105,7 +105,7 @@ func (l *line) try(batch []command) (left []command, err error) {
 	return left, err
 }
 
-// connect finds the master if there is no connection.
+// connect connects to the master unless already connected.
 func (l *line) connect() error {
 	if l.conn != nil {
 		return nil

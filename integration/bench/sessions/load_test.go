@@ -9,8 +9,8 @@ import (
 
 func random() *rand.Rand { return rand.New(rand.NewPCG(1, 2)) }
 
-// All connections together are due exactly rate x duration times, each at most
-// once in each of its slots and in order, whatever the numbers are.
+// The schedules of all connections add up to exactly rate × duration commands, with at most one
+// command per slot and in order.
 func TestScheduleKeepsTheRate(t *testing.T) {
 	for _, o := range []Options{
 		{Connections: 200, Rate: 5000, Duration: 10 * time.Second},
@@ -43,8 +43,8 @@ func TestScheduleKeepsTheRate(t *testing.T) {
 	}
 }
 
-// The sorts of commands come up in the proportions of the blend: of 900 commands
-// 500 are GET, 280 EXPIRE, 100 SET, 15 DEL, and 5 look at many sessions.
+// Commands are chosen in the documented proportions: out of 900, 500 are GET, 280 EXPIRE, 100 SET,
+// 15 DEL, and 5 SCAN or MGET.
 func TestBlendProportions(t *testing.T) {
 	const draws = 900_000
 	got := map[string]int{}
@@ -61,8 +61,7 @@ func TestBlendProportions(t *testing.T) {
 	}
 }
 
-// Values have the sizes of real session data: so many of a hundred in each band,
-// about 1,150 bytes in the mean.
+// Value sizes follow the distribution in bands, with a mean of about 1,150 bytes.
 func TestValueSizes(t *testing.T) {
 	const n = 100_000
 	v := newValues(1)
@@ -85,29 +84,29 @@ func TestValueSizes(t *testing.T) {
 		}
 	}
 	if mean := sum / n; mean < 1000 || mean > 1300 {
-		t.Errorf("the mean value has %d bytes", mean)
+		t.Errorf("mean value size = %d bytes, want 1000 to 1300", mean)
 	}
 }
 
-// A value is recognised, and nothing else is taken for it.
+// A value matches only its own session, version and seed, and corruption is detected.
 func TestValuesAreRecognised(t *testing.T) {
 	v := newValues(1)
 	good := []byte(v.value(12, 3))
 	if !v.is(good, 12, 3) {
-		t.Fatal("a value is not recognised")
+		t.Fatal("value does not match itself")
 	}
 	for _, at := range []int{0, 9, len(good) / 2, len(good) - 1} {
 		bad := append([]byte(nil), good...)
 		bad[at] ^= 1
 		if v.is(bad, 12, 3) {
-			t.Errorf("a value with byte %d changed is taken for the right one", at)
+			t.Errorf("value still matches with byte %d changed", at)
 		}
 	}
 	if v.is(good, 12, 4) || v.is(good, 13, 3) || v.is(good[:len(good)-1], 12, 3) || v.is(nil, 12, 3) || newValues(2).is(good, 12, 3) {
-		t.Error("another version, session, length or seed is taken for the right one")
+		t.Error("value matches despite a different version, session, length or seed")
 	}
 	for text, want := range map[string]string{
-		string(good): "version 3 of session 12", string(good[:60]): "a damaged version 3 of session 12", "foo": "3 bytes that nobody wrote",
+		string(good): "version 3 of session 12", string(good[:60]): "a corrupt version 3 of session 12", "foo": "3 unrecognized bytes",
 	} {
 		if got := v.describe([]byte(text)); got != want {
 			t.Errorf("described as %q, want %q", got, want)
@@ -115,7 +114,7 @@ func TestValuesAreRecognised(t *testing.T) {
 	}
 }
 
-// Keys are all different and as long as those of the libraries.
+// Keys are unique and as long as those of real session libraries.
 func TestKeysAreDistinct(t *testing.T) {
 	v := newValues(1)
 	seen := map[string]bool{}
@@ -128,7 +127,7 @@ func TestKeysAreDistinct(t *testing.T) {
 	}
 }
 
-// Mistakes in the options are refused.
+// Invalid options are rejected.
 func TestOptions(t *testing.T) {
 	good := Options{Sessions: 10, Connections: 5, Rate: 1, Duration: time.Second, TTL: time.Second, Handover: HandoverKill}
 	if err := good.Check(); err != nil {
@@ -136,10 +135,10 @@ func TestOptions(t *testing.T) {
 	}
 	for name, spoil := range map[string]func(o *Options){
 		"fewer sessions than connections": func(o *Options) { o.Sessions = 4 },
-		"no rate":                         func(o *Options) { o.Rate = 0 },
-		"a life of half a second":         func(o *Options) { o.TTL = time.Second / 2 },
-		"a life of a second and a half":   func(o *Options) { o.TTL = 3 * time.Second / 2 },
-		"no such handover":                func(o *Options) { o.Handover = "reboot" },
+		"zero rate":                       func(o *Options) { o.Rate = 0 },
+		"TTL of 0.5s":                     func(o *Options) { o.TTL = time.Second / 2 },
+		"TTL of 1.5s":                     func(o *Options) { o.TTL = 3 * time.Second / 2 },
+		"unknown handover mode":           func(o *Options) { o.Handover = "reboot" },
 	} {
 		o := good
 		spoil(&o)

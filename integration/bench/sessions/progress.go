@@ -10,16 +10,16 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// progress prints a line every second.
+// progress prints a status line every second.
 type progress struct {
 	out    io.Writer
 	live   bool
-	events int // shown so far
+	events int // number of events already printed
 	before counts
-	length int // of the line that stands on the terminal
+	length int // length of the line currently on the terminal
 }
 
-// showProgress prints until ctx ends.
+// showProgress prints progress until ctx is done.
 func showProgress(ctx context.Context, col *collector, o Options) {
 	p := &progress{out: o.Progress, live: o.Live}
 	ticker := time.NewTicker(time.Second)
@@ -38,8 +38,8 @@ func showProgress(ctx context.Context, col *collector, o Options) {
 	}
 }
 
-// show prints what happened since the last time: events on lines of their own,
-// and one line that on a terminal takes the place of the last.
+// show prints each event since the previous call on its own line, followed by a status line. On a
+// terminal, the status line overwrites the previous one.
 func (p *progress) show(col *collector, now time.Duration) {
 	col.mu.Lock()
 	events := col.mu.events[p.events:]
@@ -68,7 +68,8 @@ func (p *progress) show(col *collector, now time.Duration) {
 	_, _ = io.WriteString(p.out, b.String())
 }
 
-// line appends a line: over the one that stands there, or followed by a new one.
+// line appends text to b. On a terminal it overwrites the current line; otherwise it ends with a
+// newline.
 func (p *progress) line(b *strings.Builder, text string) {
 	if !p.live {
 		b.WriteString(text + "\n")

@@ -12,17 +12,19 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Limits are what a run is judged by, beside its books.
+// Limits are the performance thresholds that a run must meet in addition to being correct.
 type Limits struct {
-	P99      time.Duration // of reads and of writes, outside the seconds of kills, while the disk does not hang; 0 judges none
-	Answered float64       // the share of all commands that must have been answered, or be in doubt because of a kill
+	// Read and write latency, excluding kill windows and disk stalls; 0 disables the check.
+	P99 time.Duration
+	// Minimum fraction of commands that are answered, or in doubt because of a kill.
+	Answered float64
 }
 
-// Report is what a run has shown. It is not changed after Run.
+// Report holds the results of a run. It is immutable once Run returns.
 type Report struct {
 	opts     Options
 	begun    time.Duration
-	total    int // commands that were due
+	total    int // number of scheduled commands
 	outside  [kinds]*hdrhistogram.Histogram
 	within   [kinds]*hdrhistogram.Histogram
 	hung     [kinds]*hdrhistogram.Histogram
@@ -31,12 +33,12 @@ type Report struct {
 	seconds  []second
 	events   []event
 	errors   map[string]int
-	excused  int // of the writes in doubt, those of kills
+	excused  int // in-doubt writes caused by a kill
 	sums     counts
 	books    tally
 }
 
-// tally sums up all books.
+// tally holds totals over all models.
 type tally struct {
 	live, ended, doubts int
 	checked, found      int
@@ -61,27 +63,27 @@ func newReport(o Options, c *collector, all []*books) *Report {
 	return r
 }
 
-// shownFindings is how many disagreements with the books are shown.
+// maxShownFindings limits the mismatches listed in a report.
 const shownFindings = 10
 
-// Wrong is what the cluster did wrong however busy the machine was: everything that
-// disagrees with the books, and error replies that no fault explains.
+// Violations returns the correctness failures, which a busy machine cannot explain: replies that
+// contradict the model, and unexpected error replies.
 func (r *Report) Wrong() []string {
 	var list []string
 	if n := r.books.found; n > 0 {
-		list = append(list, fmt.Sprintf("%d replies disagree with what was acknowledged", n))
+		list = append(list, fmt.Sprintf("%d replies contradict acknowledged writes", n))
 		list = append(list, r.books.findings[:min(len(r.books.findings), shownFindings)]...)
 	}
 	for _, text := range slices.Sorted(maps.Keys(r.errors)) {
 		if text != errGivenUp.Error() {
-			list = append(list, fmt.Sprintf("%d commands ended with %q", r.errors[text], text))
+			list = append(list, fmt.Sprintf("%d commands failed with %q", r.errors[text], text))
 		}
 	}
 	return list
 }
 
-// Failures are what the cluster did wrong, commands that were given up, and limits that
-// were not kept.
+// Failures returns the correctness violations, the abandoned commands, and the limits in l that
+// were exceeded.
 func (r *Report) Failures(l Limits) []string {
 	list := r.Wrong()
 	if n := r.errors[errGivenUp.Error()]; n > 0 {
@@ -93,14 +95,14 @@ func (r *Report) Failures(l Limits) []string {
 	for k, name := range kindNames {
 		got := time.Duration(r.outside[k].ValueAtQuantile(99)) * time.Microsecond
 		if l.P99 > 0 && got >= l.P99 {
-			list = append(list, fmt.Sprintf("p99 of %s outside the seconds of kills and hangs of the disk is %v, want less than %v (p99 of this program's own lateness is %s ms)",
+			list = append(list, fmt.Sprintf("p99 latency of %s outside kill windows and disk stalls is %v, want less than %v (p99 load generator lag is %s ms)",
 				name, got, l.P99, quantile(r.lateness, 99)))
 		}
 	}
 	return list
 }
 
-// answered is how many commands were.
+// answered returns the number of successful commands.
 func (r *Report) answered() int { return r.sums.answered[read] + r.sums.answered[write] }
 
 var kindNames = [kinds]string{read: "reads", write: "writes"}
@@ -108,21 +110,21 @@ var kindNames = [kinds]string{read: "reads", write: "writes"}
 // Write prints the report as Markdown.
 func (r *Report) Write(out io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d sessions of %v, %d connections, %d commands/s for %v; kill: %v, handover: %s, seed %d; %s/%s, %d processors, %s.\n\n",
+	fmt.Fprintf(&b, "%d sessions with TTL %v, %d connections, %d commands/s for %v; kill: %v, handover: %s, seed %d; %s/%s, %d processors, %s.\n\n",
 		r.opts.Sessions, r.opts.TTL, r.opts.Connections, r.opts.Rate, r.opts.Duration, r.opts.Kill, r.opts.Handover, r.opts.Seed,
 		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version())
 	r.writeLatencies(&b)
 	r.writeEvents(&b)
-	fmt.Fprintf(&b, "\nOf %d commands %d were answered, %d attempts repeated; %d writes are in doubt (%d because of a kill), %d commands failed, %d were never sent.\n",
+	fmt.Fprintf(&b, "\n%d commands: %d answered, %d retries, %d writes in doubt (%d due to a kill), %d failed, %d never sent.\n",
 		r.total, r.answered(), r.sums.repeated, r.sums.unknown, r.excused, r.sums.failed, r.total-r.sums.finished())
-	fmt.Fprintf(&b, "Books: %d live sessions, %d ended, %d in doubt; %d replies compared, %d disagree.\n",
+	fmt.Fprintf(&b, "Verification: %d live sessions, %d deleted or expired, %d in doubt; %d replies checked, %d mismatches.\n",
 		r.books.live, r.books.ended, r.books.doubts, r.books.checked, r.books.found)
 	_, err := io.WriteString(out, b.String())
 	return err
 }
 
 func (r *Report) writeLatencies(b *strings.Builder) {
-	b.WriteString("| ms from due to answered | commands | p50 | p99 | p99.9 | worst |\n|---|---:|---:|---:|---:|---:|\n")
+	b.WriteString("| latency, ms | commands | p50 | p99 | p99.9 | max |\n|---|---:|---:|---:|---:|---:|\n")
 	row := func(name string, h *hdrhistogram.Histogram) {
 		if n := h.TotalCount(); n > 0 {
 			fmt.Fprintf(b, "| %s | %d | %s | %s | %s | %s |\n", name, n, quantile(h, 50), quantile(h, 99), quantile(h, 99.9), quantile(h, 100))
@@ -132,27 +134,27 @@ func (r *Report) writeLatencies(b *strings.Builder) {
 		row(name, r.outside[k])
 	}
 	for k, name := range kindNames {
-		row(name+" in the second of a kill", r.within[k])
+		row(name+" within a second of a kill", r.within[k])
 	}
 	for k, name := range kindNames {
-		row(fmt.Sprintf("%s while the disk hung for %d ms or more", name, diskHangs.Milliseconds()), r.hung[k])
+		row(fmt.Sprintf("%s during disk stalls of %d ms or more", name, diskHangs.Milliseconds()), r.hung[k])
 	}
-	row("the program's own lateness", r.lateness)
-	row("the program's own writes to the disk", r.disk)
+	row("load generator lag", r.lateness)
+	row("disk probe writes", r.disk)
 }
 
-// Around an event the seconds from one before to so many after it are shown.
+// The per-second table covers this many seconds before and after each event.
 const (
 	secondsBefore = 1
 	secondsAfter  = 2
 )
 
-// writeEvents shows what was done to the cluster and the seconds around it.
+// writeEvents prints the events and the per-second statistics around them.
 func (r *Report) writeEvents(b *strings.Builder) {
 	if len(r.events) == 0 {
 		return
 	}
-	b.WriteString("\n| at | | longest without an answer, reads | writes |\n|---:|---|---:|---:|\n")
+	b.WriteString("\n| time | event | longest read gap | longest write gap |\n|---:|---|---:|---:|\n")
 	shown := map[int]bool{}
 	for _, e := range r.events {
 		gaps := "– | –"
@@ -165,7 +167,7 @@ func (r *Report) writeEvents(b *strings.Builder) {
 			shown[i] = true
 		}
 	}
-	b.WriteString("\n| commands due in second | reads | worst ms | writes | worst ms | attempts repeated | in doubt | failed |\n")
+	b.WriteString("\n| second | reads | max ms | writes | max ms | retries | in doubt | failed |\n")
 	b.WriteString("|---:|---:|---:|---:|---:|---:|---:|---:|\n")
 	for i, s := range r.seconds {
 		if shown[i] {
@@ -175,7 +177,7 @@ func (r *Report) writeEvents(b *strings.Builder) {
 	}
 }
 
-// quantile shows a quantile of a histogram of microseconds in milliseconds.
+// quantile formats percentile q of a microsecond histogram in milliseconds.
 func quantile(h *hdrhistogram.Histogram, q float64) string {
 	return millis(time.Duration(h.ValueAtQuantile(q)) * time.Microsecond)
 }

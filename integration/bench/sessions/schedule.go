@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-// schedule says when the commands of one connection are due. It depends on
-// nothing that happens: a server that stalls delays no later command's due time,
-// so the wait of all that pile up is measured (no coordinated omission).
+// schedule generates the send times of one connection's commands. The times do not depend on the
+// server's replies, so commands that queue up behind a stall have their wait counted as latency.
+// This avoids coordinated omission.
 //
-// The time is cut into slots of one command each; a command is due at a random
-// place of its slot. So the rate is exact, and the connections together send as
-// unevenly as independent users do.
+// Time is divided into slots of one command each, and each command is scheduled at a random offset
+// within its slot. The rate is therefore exact, while the combined traffic is as irregular as that
+// of independent users.
 type schedule struct {
 	slot   time.Duration
-	left   int           // commands not drawn yet
-	begin  time.Duration // of the next slot, since the beginning of the load
+	left   int           // commands remaining
+	begin  time.Duration // start of the next slot, relative to the start of the run
 	random *rand.Rand
 }
 
-// newSchedule is the schedule of connection i. All connections together have
-// exactly rate x duration commands.
+// newSchedule returns the schedule of connection i. The schedules of all connections add up to
+// exactly rate × duration commands.
 func newSchedule(o Options, i int, random *rand.Rand) *schedule {
 	total := totalCommands(o)
 	n := total / o.Connections
@@ -33,11 +33,11 @@ func newSchedule(o Options, i int, random *rand.Rand) *schedule {
 	}
 }
 
-// totalCommands is how many commands the load has.
+// totalCommands returns the number of commands in the run.
 func totalCommands(o Options) int { return int(float64(o.Rate) * o.Duration.Seconds()) }
 
-// next is when the next command is due since the beginning of the load, or false
-// after the last one.
+// next returns the send time of the next command, relative to the start of the run. It returns
+// false when the schedule is exhausted.
 func (s *schedule) next() (time.Duration, bool) {
 	if s.left == 0 {
 		return 0, false

@@ -1,10 +1,10 @@
-// Package sessions puts the load of a session store on a cluster of Holdfast,
-// with faults in the middle, and keeps books: what was acknowledged, what is in
-// doubt, and how long every command took from the instant at which it was due.
+// Package sessions runs a session store workload against a Holdfast cluster while injecting faults.
+// It tracks which writes were acknowledged and which are in doubt, and measures each command's
+// latency from its scheduled send time. It is intended only for tests and benchmarks.
 //
-// Every session has one writer, so each reply can be judged exactly: a read shows
-// the last acknowledged version, a session that lives by its deadline is there,
-// and one that ended stays away. It is for tests and measurements only.
+// Every session has a single writer, so each reply can be checked exactly: a read must return the
+// last acknowledged version, a session must exist until it expires, and a deleted or expired
+// session must not reappear.
 package sessions
 
 import (
@@ -20,43 +20,43 @@ import (
 )
 
 const (
-	// drainLimit is how long after the end of the load what is late may still be sent.
+	// drainTimeout is how long overdue commands may still be sent after the scheduled end of the
+	// run.
 	drainLimit = 30 * time.Second
-	// masterLimit bounds the search for a master before and after the load.
+	// masterTimeout limits the search for a master before and after the load.
 	masterLimit = 30 * time.Second
 )
 
-// Options say what load is put on the cluster. All numbers must be above 0.
+// Options configures the workload. All counts, rates and durations must be positive.
 type Options struct {
-	Sessions    int           // live ones at any time
-	Connections int           // each the only writer of its share of the sessions
-	Rate        int           // commands per second of all connections together
-	Duration    time.Duration // of the load; faults come at 40 % and 60 % of it
-	TTL         time.Duration // of a session since its last SET or EXPIRE, whole seconds
-	Kill        bool          // kill the master at 40 % of the load
-	Handover    Handover      // what happens to the master at 60 %
-	Seed        uint64        // of everything random
-	Progress    io.Writer     // gets a line every second
-	Live        bool          // Progress is a terminal: each line takes the place of the last
+	Sessions    int           // number of live sessions
+	Connections int           // each is the only writer of its share of the sessions
+	Rate        int           // commands per second across all connections
+	Duration    time.Duration // length of the run; faults are injected at 40% and 60%
+	TTL         time.Duration // renewed by each SET or EXPIRE; whole seconds
+	Kill        bool          // kill the master 40% into the run
+	Handover    Handover      // how to replace the master 60% into the run
+	Seed        uint64        // random seed
+	Progress    io.Writer     // receives a status line every second
+	Live        bool          // Progress is a terminal, so each line overwrites the previous one
 }
 
-// Check returns what is wrong with the options.
+// Check returns an error if the options are invalid.
 func (o Options) Check() error {
 	switch {
 	case o.Sessions < 1 || o.Connections < 1 || o.Rate < 1 || o.Duration <= 0:
-		return errors.New("sessions, connections, rate and duration must be above 0")
+		return errors.New("sessions, connections, rate and duration must be positive")
 	case o.Sessions < o.Connections:
 		return fmt.Errorf("%d sessions are too few for %d connections", o.Sessions, o.Connections)
 	case o.TTL < time.Second || o.TTL%time.Second != 0:
-		return fmt.Errorf("a life of %v is not in whole seconds above 0", o.TTL)
+		return fmt.Errorf("TTL %v is not a positive whole number of seconds", o.TTL)
 	}
 	return o.Handover.check()
 }
 
-// Run fills the cluster with sessions, puts the load on it, and verifies at the
-// end that nothing acknowledged is missing. The cluster must be whole. The error
-// says that the run could not be made as asked; what the cluster did wrong is in
-// the report.
+// Run populates the cluster with sessions, runs the workload, and then verifies that no
+// acknowledged write was lost. All nodes must be up. An error means that the run could not be
+// completed as configured; misbehavior of the cluster is recorded in the report.
 func Run(ctx context.Context, c *testkit.Cluster, o Options) (*Report, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func Run(ctx context.Context, c *testkit.Cluster, o Options) (*Report, error) {
 		}
 		return c.Nodes[i].Addr(), nil
 	}
-	fmt.Fprintf(o.Progress, "filling %d sessions\n", o.Sessions)
+	fmt.Fprintf(o.Progress, "creating %d sessions\n", o.Sessions)
 	if err := fill(ctx, find, all); err != nil {
 		return nil, fmt.Errorf("fill: %w", err)
 	}
@@ -86,14 +86,14 @@ func Run(ctx context.Context, c *testkit.Cluster, o Options) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	fmt.Fprintln(o.Progress, "verifying the books")
+	fmt.Fprintln(o.Progress, "verifying sessions")
 	if err := verify(ctx, find, all); err != nil {
 		return nil, fmt.Errorf("verify: %w", err)
 	}
 	return newReport(o, col, all), nil
 }
 
-// load runs one worker for each of the books, and the faults beside them.
+// load runs one worker per model and injects the faults concurrently.
 func load(parent context.Context, c *testkit.Cluster, all []*books, o Options) (*collector, error) {
 	workers, err := newWorkers(parent, c.Sentinels(), all, o)
 	if err != nil {
@@ -122,7 +122,7 @@ func load(parent context.Context, c *testkit.Cluster, all []*books, o Options) (
 	return col, errors.Join(fault, disk)
 }
 
-// findMaster is the address of the node that calls itself master, waited for.
+// findMaster waits for a node to report itself as master and returns its address.
 func findMaster(ctx context.Context, c *testkit.Cluster) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, masterLimit)
 	defer cancel()
@@ -137,10 +137,10 @@ func findMaster(ctx context.Context, c *testkit.Cluster) (string, error) {
 	return addr, err
 }
 
-// fillers is how many connections fill the cluster.
+// fillers is the number of connections that populate the cluster.
 const fillers = 8
 
-// fill logs every session in before the load begins.
+// fill creates all sessions before the load starts.
 func fill(ctx context.Context, find func() (string, error), all []*books) error {
 	todo := make(chan *books)
 	errs := make(chan error, fillers)
@@ -172,7 +172,7 @@ func fill(ctx context.Context, find func() (string, error), all []*books) error 
 	return err
 }
 
-// fillSome fills books until there are no more.
+// fillSome creates the sessions of each model received from todo.
 func fillSome(ctx context.Context, find func() (string, error), todo <-chan *books) error {
 	l := &line{find: find}
 	defer l.close()
@@ -190,7 +190,7 @@ func fillSome(ctx context.Context, find func() (string, error), todo <-chan *boo
 	return nil
 }
 
-// verify compares everything in the books with what the master holds.
+// verify checks all models against the data on the master.
 func verify(ctx context.Context, find func() (string, error), all []*books) error {
 	l := &line{find: find}
 	defer l.close()

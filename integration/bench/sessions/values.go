@@ -8,21 +8,21 @@ import (
 	"strconv"
 )
 
-// values makes keys and values out of a session's number and version, so that
-// neither has to be kept. It is not changed after newValues.
+// values derives keys and values from a session's ID and version, so that neither has to be stored.
+// It is immutable.
 type values struct {
 	seed   uint64
 	filler []byte
 }
 
-// band is a range of value sizes and how many of 100 values fall into it.
+// band is a range of value sizes and the percentage of values in that range.
 type band struct {
 	percent  int
 	from, to int // bytes
 }
 
-// bands are the sizes of session data that common libraries write; within a band
-// they are spread evenly over the logarithm.
+// bands is the size distribution of the session data that common libraries write. Sizes are
+// log-uniform within a band.
 var bands = [...]band{{10, 150, 250}, {40, 250, 700}, {35, 700, 2000}, {12, 2000, 4000}, {3, 4000, 8000}}
 
 const (
@@ -32,14 +32,14 @@ const (
 
 func newValues(seed uint64) *values {
 	v := &values{seed: seed, filler: make([]byte, fillerBytes)}
-	random := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // repeatable on purpose
+	random := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // must be reproducible
 	for i := range v.filler {
 		v.filler[i] = byte(random.Uint32())
 	}
 	return v
 }
 
-// mix is a well spread number made of others (the finalizer of splitmix64).
+// mix hashes parts with the splitmix64 finalizer.
 func mix(parts ...uint64) uint64 {
 	var x uint64
 	for _, p := range parts {
@@ -51,14 +51,14 @@ func mix(parts ...uint64) uint64 {
 	return x
 }
 
-// keyStyles are how common libraries name sessions: a prefix, and so many
-// characters of a random identifier.
+// keyStyles are the key formats of common libraries: a prefix followed by a random ID of the given
+// length.
 var keyStyles = [...]struct {
 	prefix string
 	length int
 }{{"sess:", 32}, {"PHPREDIS_SESSION:", 26}, {"spring:session:sessions:", 36}, {"2::", 64}}
 
-// key is the name of a session.
+// key returns the key of a session.
 func (v *values) key(id int) string {
 	style := keyStyles[id%len(keyStyles)]
 	b := make([]byte, 0, len(style.prefix)+style.length+16)
@@ -69,7 +69,7 @@ func (v *values) key(id int) string {
 	return string(b[:len(style.prefix)+style.length])
 }
 
-// size is the length of a version of a session.
+// size returns the length in bytes of the given session version.
 func (v *values) size(id, version int) int {
 	x := mix(v.seed, uint64(id), uint64(version), 1)
 	place := float64(x>>11) / (1 << 53)
@@ -83,8 +83,8 @@ func (v *values) size(id, version int) int {
 	return maxValue
 }
 
-// value is a version of a session: a line that names it, and a filler that is
-// different for each.
+// value returns the given session version: a header line that identifies it, followed by
+// pseudorandom filler.
 func (v *values) value(id, version int) string {
 	b := appendHeader(make([]byte, 0, maxValue), id, version)
 	return string(append(b, v.rest(id, version, len(b))...))
@@ -98,14 +98,14 @@ func appendHeader(b []byte, id, version int) []byte {
 	return append(b, '\n')
 }
 
-// rest is what follows the first line of a value.
+// rest returns the filler that follows a header of the given length.
 func (v *values) rest(id, version, header int) []byte {
 	size := v.size(id, version)
 	from := mix(v.seed, uint64(id), uint64(version), 2) % uint64(len(v.filler)-maxValue)
 	return v.filler[from : from+uint64(size-header)]
 }
 
-// is reports whether text is exactly that version of that session.
+// matches reports whether text is exactly the given session version.
 func (v *values) is(text []byte, id, version int) bool {
 	var room [64]byte
 	header := appendHeader(room[:0], id, version)
@@ -113,15 +113,15 @@ func (v *values) is(text []byte, id, version int) bool {
 	return ok && bytes.Equal(rest, v.rest(id, version, len(header)))
 }
 
-// describe says for a message what a value is that was not expected.
+// describe identifies an unexpected value for use in a failure message.
 func (v *values) describe(text []byte) string {
 	var id, version int
 	line, _, _ := bytes.Cut(text, []byte("\n"))
 	if _, err := fmt.Sscanf(string(line), "session %d version %d", &id, &version); err != nil {
-		return fmt.Sprintf("%d bytes that nobody wrote", len(text))
+		return fmt.Sprintf("%d unrecognized bytes", len(text))
 	}
 	if !v.is(text, id, version) {
-		return fmt.Sprintf("a damaged version %d of session %d", version, id)
+		return fmt.Sprintf("a corrupt version %d of session %d", version, id)
 	}
 	return fmt.Sprintf("version %d of session %d", version, id)
 }

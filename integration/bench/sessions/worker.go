@@ -10,38 +10,36 @@ import (
 )
 
 const (
-	// commandLimit is how long a command may go without a reply, as in common
-	// libraries.
+	// commandTimeout is the reply timeout, similar to that of common client libraries.
 	commandLimit = 3 * time.Second
-	// giveUpAfter is how long after its due time a command is still repeated.
+	// giveUpAfter is how long after its scheduled time a command may still be retried.
 	giveUpAfter = 10 * time.Second
-	// retryPause is the mean pause before a refused command is repeated.
+	// retryPause is the mean delay before retrying a rejected command.
 	retryPause = 20 * time.Millisecond
-	// lookers is how many workers look for a master at the same time: as many as
-	// there are application processes that share out the connections.
+	// maxLookups limits concurrent master lookups. It models the number of application processes
+	// that share the connections.
 	lookers = 8
 )
 
-// worker is one connection of an application: it sends its commands when they are
-// due, one at a time, follows the master, and repeats what was not executed. It
-// is for one goroutine.
+// worker simulates one application connection. It sends commands one at a time on schedule, follows
+// the master across failovers, and retries commands that were not executed. It is not safe for
+// concurrent use.
 type worker struct {
 	books    *books
 	follower *testkit.Follower
 	schedule *schedule
 	random   *rand.Rand
 	blend    []share
-	look     chan struct{} // held while looking for a master, shared by all
+	look     chan struct{} // semaphore for master lookups, shared by all workers
 	timer    *time.Timer
 }
 
-// newWorkers connects one worker for each of the books, however long each has to look for
-// the master.
+// newWorkers creates one worker per model and waits for each to connect to the master.
 func newWorkers(ctx context.Context, sentinels []string, all []*books, o Options) ([]*worker, error) {
 	look := make(chan struct{}, lookers)
 	workers := make([]*worker, len(all))
 	for i, b := range all {
-		random := rand.New(rand.NewPCG(o.Seed, uint64(i)+1)) //nolint:gosec // repeatable on purpose
+		random := rand.New(rand.NewPCG(o.Seed, uint64(i)+1)) //nolint:gosec // must be reproducible
 		w := &worker{
 			books: b, follower: testkit.NewFollower(sentinels, commandLimit), schedule: newSchedule(o, i, random),
 			random: random, blend: blend(), look: look, timer: time.NewTimer(0),
@@ -57,7 +55,8 @@ func newWorkers(ctx context.Context, sentinels []string, all []*books, o Options
 	return workers, nil
 }
 
-// run sends everything that is due, also what is late, until the schedule or ctx ends.
+// run sends the scheduled commands, including overdue ones, until the schedule is exhausted or ctx
+// is done.
 func (w *worker) run(ctx context.Context, col *collector) {
 	defer w.follower.Close()
 	for {
@@ -79,8 +78,8 @@ func (w *worker) run(ctx context.Context, col *collector) {
 	}
 }
 
-// perform sends a command until its outcome is known, or cannot be. A write whose
-// outcome is unknown is not repeated: it could be executed twice.
+// perform sends cmd, retrying as needed. A write with an unknown outcome is not retried because it
+// could be executed twice.
 func (w *worker) perform(ctx context.Context, cmd command, due time.Duration, col *collector) {
 	for {
 		outcome, err := w.try(ctx, cmd, due, col)
@@ -105,7 +104,7 @@ func (w *worker) perform(ctx context.Context, cmd command, due time.Duration, co
 	}
 }
 
-// try sends a command once. A refusal is followed by a pause.
+// try sends cmd once. If cmd is rejected, try backs off before returning.
 func (w *worker) try(ctx context.Context, cmd command, due time.Duration, col *collector) (testkit.Outcome, error) {
 	if err := w.connect(ctx); err != nil {
 		return testkit.Refused, err
@@ -122,9 +121,9 @@ func (w *worker) try(ctx context.Context, cmd command, due time.Duration, col *c
 	return outcome, err
 }
 
-// connect finds the master if there is no connection. Few workers do that at a
-// time, as the processes of an application would, and each that finds none pauses
-// before the next one looks.
+// connect connects to the master unless already connected. Only a few workers look up the master at
+// a time, as in a real application, and a worker whose lookup fails backs off before releasing its
+// slot.
 func (w *worker) connect(ctx context.Context) error {
 	if w.follower.Connected() {
 		return nil
@@ -142,12 +141,12 @@ func (w *worker) connect(ctx context.Context) error {
 	return err
 }
 
-// retry is a pause of between half and one and a half times the mean.
+// backoff returns a random delay between 0.5 and 1.5 times retryPause.
 func (w *worker) retry() time.Duration {
 	return retryPause/2 + time.Duration(w.random.Int64N(int64(retryPause)))
 }
 
-// pause waits, or returns false when ctx ended first.
+// pause sleeps for d. It returns false if ctx is done first.
 func (w *worker) pause(ctx context.Context, d time.Duration) bool {
 	w.timer.Reset(d)
 	select {

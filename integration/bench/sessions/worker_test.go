@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// small is a short load of few commands.
+// small returns the options for a short, light run.
 func small() Options {
 	return Options{
 		Sessions: 20, Connections: 4, Rate: 200, Duration: 500 * time.Millisecond, TTL: time.Hour / 2,
@@ -21,7 +21,7 @@ func small() Options {
 	}
 }
 
-// drive puts a load on a fake server and returns its report.
+// drive runs a workload against a fake server and returns the report.
 func drive(t *testing.T, f *fake, o Options) *Report {
 	t.Helper()
 	all := openBooks(o)
@@ -53,8 +53,7 @@ func drive(t *testing.T, f *fake, o Options) *Report {
 	return newReport(o, col, all)
 }
 
-// A server that works correctly is found without fault, and every command that
-// was due was sent.
+// A correct server produces no failures, and every scheduled command is answered.
 func TestGoodServerPasses(t *testing.T) {
 	o := small()
 	r := drive(t, newFake(t), o)
@@ -66,15 +65,15 @@ func TestGoodServerPasses(t *testing.T) {
 	}
 }
 
-// A stall counts for every command that became due meanwhile, not only for those
-// that were under way: latencies are from the due time.
+// Latency is measured from the scheduled time, so a stall affects every command scheduled during
+// it, not only those in flight.
 func TestStallsCountForAllThatWasDue(t *testing.T) {
 	o := small()
 	f := newFake(t)
 	var first atomic.Int64
 	const stall = 250 * time.Millisecond
 	f.answerWith(func(args []string) (string, bool) {
-		if args[0] != "SET" { // with which the server was filled before
+		if args[0] != "SET" { // do not stall while the server is being populated
 			first.CompareAndSwap(0, int64(testkit.Now()))
 			testkit.Pause(t.Context(), time.Duration(first.Load())+stall-testkit.Now())
 		}
@@ -89,14 +88,14 @@ func TestStallsCountForAllThatWasDue(t *testing.T) {
 			}
 		}
 	}
-	// In the 200 ms before its last 50 the stall has met 40 commands of 200/s; only
-	// one for each of the four connections was under way.
+	// At 200 commands/s, 40 commands are scheduled in the first 200 ms of the stall and wait more
+	// than 50 ms. Only four, one per connection, are in flight.
 	if late < 20 {
 		t.Errorf("%d commands count as late, want about 40", late)
 	}
 }
 
-// What was definitely refused is repeated until it is done, and nothing is in doubt.
+// Rejected commands are retried until they succeed, and none is left in doubt.
 func TestRefusalsAreRepeated(t *testing.T) {
 	f := newFake(t)
 	var n atomic.Int64
@@ -109,12 +108,12 @@ func TestRefusalsAreRepeated(t *testing.T) {
 		t.Error(failures)
 	}
 	if r.sums.repeated == 0 || r.sums.unknown != 0 {
-		t.Errorf("%d attempts repeated, %d in doubt", r.sums.repeated, r.sums.unknown)
+		t.Errorf("%d retries, %d in doubt", r.sums.repeated, r.sums.unknown)
 	}
 }
 
-// Writes whose connection closes without a reply are in doubt and not repeated;
-// reads are repeated. Either outcome of the writes agrees with the books.
+// If the connection closes without a reply, reads are retried and writes are marked in doubt. The
+// model accepts either outcome of those writes.
 func TestClosedConnectionsLeaveWritesInDoubt(t *testing.T) {
 	f := newFake(t)
 	var n atomic.Int64
@@ -122,18 +121,18 @@ func TestClosedConnectionsLeaveWritesInDoubt(t *testing.T) {
 	o := small()
 	r := drive(t, f, o)
 	if r.sums.unknown == 0 || r.sums.repeated == 0 || r.books.doubts != r.sums.unknown {
-		t.Errorf("%d writes in doubt, %d in the books; %d reads repeated", r.sums.unknown, r.books.doubts, r.sums.repeated)
+		t.Errorf("%d writes in doubt, %d in the model; %d reads retried", r.sums.unknown, r.books.doubts, r.sums.repeated)
 	}
 	if r.books.found > 0 || r.sums.finished() != totalCommands(o) {
-		t.Errorf("found %v; %d commands ended", r.books.findings, r.sums.finished())
+		t.Errorf("findings %v; %d commands finished", r.books.findings, r.sums.finished())
 	}
 	if list := r.Failures(Limits{Answered: 1}); len(list) != 1 || !strings.Contains(list[0], "answered") {
-		t.Errorf("judged as %v: no kill excuses what is in doubt", list)
+		t.Errorf("failures = %v, want one for in-doubt writes without a kill", list)
 	}
 }
 
-// A connection that ends while the server is filled leaves writes in doubt, one that ends
-// while the books are verified nothing; refusals are repeated. An error ends it all.
+// A lost connection leaves writes in doubt while populating, and is harmless while verifying.
+// Rejected commands are retried, and any other error aborts the phase.
 func TestLostLinesAreReplaced(t *testing.T) {
 	f := newFake(t)
 	var n atomic.Int64
@@ -170,19 +169,19 @@ func TestLostLinesAreReplaced(t *testing.T) {
 		}
 	}
 	if checked != 2*live+doubts {
-		t.Errorf("%d replies compared of %d sessions and %d in doubt", checked, live, doubts)
+		t.Errorf("%d replies checked for %d live and %d in-doubt sessions", checked, live, doubts)
 	}
 	f.answerWith(func([]string) (string, bool) { return "-ERR no\r\n", true })
 	if err := verify(t.Context(), f.find, all); err == nil || !strings.Contains(err.Error(), "GET: ERR no") {
-		t.Errorf("with nothing but errors: %v", err)
+		t.Errorf("verify against a failing server returned %v", err)
 	}
 	f.answerWith(func([]string) (string, bool) { return "", true })
 	if err := fill(t.Context(), f.find, openBooks(small())); err == nil {
-		t.Error("filled a server that closes every connection")
+		t.Error("fill succeeded although the server closes every connection")
 	}
 }
 
-// A server that acknowledges writes and forgets them is found out.
+// A server that acknowledges writes without storing them is detected.
 func TestForgetfulServerIsFoundOut(t *testing.T) {
 	f := newFake(t)
 	var n atomic.Int64
@@ -190,21 +189,20 @@ func TestForgetfulServerIsFoundOut(t *testing.T) {
 	r := drive(t, f, small())
 	list := r.Failures(Limits{})
 	if r.books.found == 0 || len(list) < 2 || !strings.Contains(strings.Join(list, "\n"), "was acknowledged") {
-		t.Errorf("judged as %v", list)
+		t.Errorf("failures = %v, want lost writes", list)
 	}
 }
 
-// An error reply that no fault explains fails the run and is named.
+// An unexpected error reply fails the run and appears in the failure message.
 func TestErrorRepliesFailTheRun(t *testing.T) {
 	f := newFake(t)
-	f.answerWith(func(args []string) (string, bool) { return "-OOM no room\r\n", args[0] == "EXPIRE" })
+	f.answerWith(func(args []string) (string, bool) { return "-OOM out of memory\r\n", args[0] == "EXPIRE" })
 	r := drive(t, f, small())
-	if list := r.Failures(Limits{}); len(list) != 1 || !strings.Contains(list[0], "EXPIRE: OOM no room") {
-		t.Errorf("judged as %v", list)
+	if list := r.Failures(Limits{}); len(list) != 1 || !strings.Contains(list[0], "EXPIRE: OOM out of memory") {
+		t.Errorf("failures = %v, want the OOM error", list)
 	}
 }
 
-// A server without the command for a handover is distinguished from one with it.
 func TestHandoverIsRefusedWhereUnknown(t *testing.T) {
 	f := newFake(t)
 	const spec = "*1\r\n*2\r\n$13\r\nraft|transfer\r\n:-2\r\n"
@@ -216,7 +214,7 @@ func TestHandoverIsRefusedWhereUnknown(t *testing.T) {
 	}
 }
 
-// A load that is broken off does nothing more to the cluster.
+// No faults are injected after the run is canceled.
 func TestNoFaultsAfterTheEnd(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -228,8 +226,8 @@ func TestNoFaultsAfterTheEnd(t *testing.T) {
 	}
 }
 
-// Each second gets a line of what was answered in it, and events lines of their
-// own; on a terminal a line takes the place of the last.
+// Progress output has one status line per second and one line per event. On a terminal, each status
+// line overwrites the previous one.
 func TestProgressLines(t *testing.T) {
 	for _, live := range []bool{false, true} {
 		col := newCollector(0, Options{Rate: 3, Duration: 10 * time.Second})
@@ -245,11 +243,11 @@ func TestProgressLines(t *testing.T) {
 			"1 s      2/s  reads p99 2.00 max 2.00  writes p99 8.00", "behind 1", "1.2 s  kill", "2 s      0/s  reads p99 0.00", "behind 4",
 		} {
 			if !strings.Contains(text, want) {
-				t.Errorf("live %v: no %q in %q", live, want, text)
+				t.Errorf("live %v: missing %q in %q", live, want, text)
 			}
 		}
 		if lines := strings.Count(text, "\n"); live && lines != 1 || !live && lines != 3 {
-			t.Errorf("live %v: %d line feeds in %q", live, lines, text)
+			t.Errorf("live %v: %d newlines in %q", live, lines, text)
 		}
 	}
 }

@@ -1,7 +1,7 @@
 'use strict';
 
-// What the web applications of this directory have in common: their settings, the pages of those with
-// sessions, and the clients of the libraries that want one. ../application_test.go describes the pages.
+// Settings, session pages and Redis clients shared by the test applications in this directory. The
+// pages are documented in ../application_test.go.
 
 const http = require('node:http');
 
@@ -9,7 +9,7 @@ const {
   PORT, LIFETIME, DB, SENTINELS, MASTER_NAME, CLUSTER = '', LIMIT, WORK,
 } = process.env;
 
-// Returns the addresses in a list.
+// Parses a comma-separated list of host:port addresses.
 const addresses = (list) => list.split(',').map((address) => {
   const [host, port] = address.split(':');
   return { host, port: Number(port) };
@@ -24,9 +24,9 @@ const settings = {
   sentinels: addresses(SENTINELS),
 };
 
-// Returns the status and the body of a page. session.data is what is stored, if anything is. begin
-// replaces the session by a new one with the given data, save stores it, and end removes it.
-async function answer(url, session) {
+// Returns the status and body of a page. session.data is the stored data, if any. session.begin
+// replaces the session with a new one, session.save stores it, and session.end deletes it.
+async function handlePage(url, session) {
   const { pathname, searchParams } = new URL(url, 'http://localhost');
   if (pathname === '/login') {
     const data = { user: searchParams.get('user'), visits: 0 };
@@ -44,33 +44,33 @@ async function answer(url, session) {
   return [200, data];
 }
 
-// The options of ioredis, and of the libraries that hand them on to it.
+// Options for ioredis and for the libraries that wrap it.
 const ioredisOptions = () => ({ sentinels: settings.sentinels, name: settings.name, db: settings.database });
 
-const ignored = () => {}; // the clients connect again by themselves, and the pages report what fails
+const ignoreError = () => {}; // clients reconnect automatically, and the pages report failures
 
 async function connect(kind) {
   const Redis = require('ioredis');
-  if (kind === 'ioredis') return new Redis(ioredisOptions()).on('error', ignored);
-  if (kind === 'ioredis-cluster') return new Redis.Cluster(addresses(CLUSTER)).on('error', ignored);
+  if (kind === 'ioredis') return new Redis(ioredisOptions()).on('error', ignoreError);
+  if (kind === 'ioredis-cluster') return new Redis.Cluster(addresses(CLUSTER)).on('error', ignoreError);
   const { createSentinel } = require('redis');
-  return createSentinel(nodeRedisOptions()).on('error', ignored).connect();
+  return createSentinel(nodeRedisOptions()).on('error', ignoreError).connect();
 }
 
-// The options of node-redis for a client that knows Sentinel.
+// Options for a node-redis Sentinel client.
 const nodeRedisOptions = () => ({
   name: settings.name,
   sentinelRootNodes: settings.sentinels,
   nodeClientOptions: { database: settings.database },
 });
 
-// Does the work for which the application has taken a lock or a job.
+// Runs a critical section or job by requesting the URL in WORK.
 async function work(job = '') {
   const response = await fetch(`${WORK}?job=${job}`);
-  if (!response.ok) throw new Error(`the work has failed: ${response.status}`);
+  if (!response.ok) throw new Error(`work request failed: ${response.status}`);
 }
 
-// Serves pages. respond returns the status and the body of one.
+// Starts an HTTP server. respond returns the status and body for a request.
 function serve(respond) {
   const server = http.createServer(async (req, res) => {
     const [status, page] = await respond(req, res).catch((err) => [500, { error: err.message }]);
@@ -79,4 +79,4 @@ function serve(respond) {
   server.listen(settings.port, '127.0.0.1');
 }
 
-module.exports = { settings, answer, connect, ignored, ioredisOptions, nodeRedisOptions, work, serve };
+module.exports = { settings, handlePage, connect, ignoreError, ioredisOptions, nodeRedisOptions, work, serve };

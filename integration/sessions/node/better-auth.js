@@ -1,9 +1,9 @@
 'use strict';
 
-// Better Auth with its storage for Redis. Users are in memory, and their sessions in Redis only. The
-// number of visits is a field of the user, of which each session has a copy.
+// Better Auth with Redis storage. Users are stored in memory, and sessions only in Redis. The visit
+// count is a user field, which is copied into each session.
 
-const { settings, answer, connect, serve } = require('./application');
+const { settings, handlePage, connect, serve } = require('./application');
 
 const password = 'only for this test';
 
@@ -20,9 +20,9 @@ async function createAuth() {
     user: { additionalFields: { visits: { type: 'number', defaultValue: 0 } } },
     emailAndPassword: {
       enabled: true,
-      password: { hash: async (text) => text, verify: async ({ hash, password: text }) => hash === text }, // quick
+      password: { hash: async (text) => text, verify: async ({ hash, password: text }) => hash === text }, // skip hashing for speed
     },
-    rateLimit: { enabled: false }, // it sends scripts
+    rateLimit: { enabled: false }, // tested in limits.js
     telemetry: { enabled: false },
   });
 }
@@ -32,7 +32,7 @@ async function main() {
   serve(async (req, res) => {
     const headers = new Headers(req.headers);
     const found = await auth.api.getSession({ headers });
-    return answer(req.url, {
+    return handlePage(req.url, {
       data: found && { user: found.user.name, visits: found.user.visits },
       begin: async ({ user: name }) => {
         const email = `${name}@example.com`;

@@ -1,17 +1,17 @@
 'use strict';
 
-// Express with express-session and connect-redis. The arguments are the version of connect-redis, as
-// package.json names it, and the client: ioredis or redis.
+// Express with express-session and connect-redis. The arguments are the connect-redis alias from
+// package.json and the client: ioredis, ioredis-cluster or redis.
 
 const express = require('express');
 const session = require('express-session');
-const { settings, answer, connect } = require('./application');
+const { settings, handlePage, connect } = require('./application');
 
 const [store, client] = process.argv.slice(2);
 const library = require(store);
 const RedisStore = library.RedisStore || library.default;
 
-// The methods of a session take callbacks.
+// Wraps a callback-based session method in a promise.
 const done = (request, method) => new Promise((resolve, reject) => {
   request.session[method]((err) => (err ? reject(err) : resolve()));
 });
@@ -26,7 +26,7 @@ async function main() {
     cookie: { maxAge: settings.lifetime * 1000 },
   }));
   app.use(async (req, res) => {
-    const [status, page] = await answer(req.url, {
+    const [status, page] = await handlePage(req.url, {
       data: req.session.data,
       begin: async (data) => {
         await done(req, 'regenerate');

@@ -1,10 +1,11 @@
 'use strict';
 
-// Fastify with @fastify/session, which takes the stores of Express: here connect-redis over ioredis.
+// Fastify with @fastify/session, which accepts Express stores. This uses connect-redis over
+// ioredis.
 
 const fastify = require('fastify');
 const { RedisStore } = require('connect-redis8');
-const { settings, answer, connect } = require('./application');
+const { settings, handlePage, connect } = require('./application');
 
 async function main() {
   const app = fastify();
@@ -16,7 +17,7 @@ async function main() {
     cookie: { secure: false, maxAge: settings.lifetime * 1000 },
   });
   app.all('/*', async (request, reply) => {
-    const [status, page] = await answer(request.url, {
+    const [status, page] = await handlePage(request.url, {
       data: request.session.data,
       begin: async (data) => {
         await request.session.regenerate();

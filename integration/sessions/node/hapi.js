@@ -1,10 +1,10 @@
 'use strict';
 
-// Hapi with yar, which keeps its sessions in a cache: here catbox-redis.
+// Hapi with yar sessions stored in a catbox-redis cache.
 
 const Hapi = require('@hapi/hapi');
 const { Engine } = require('@hapi/catbox-redis');
-const { settings, answer, ioredisOptions } = require('./application');
+const { settings, handlePage, ioredisOptions } = require('./application');
 
 async function main() {
   const server = Hapi.server({
@@ -16,7 +16,7 @@ async function main() {
     plugin: require('@hapi/yar'),
     options: {
       cache: { cache: 'sessions', expiresIn: settings.lifetime * 1000 },
-      maxCookieSize: 0, // keep nothing in the cookie
+      maxCookieSize: 0, // store no session data in the cookie
       storeBlank: false,
       cookieOptions: { password: 'only for this test, and at least 32 characters long', isSecure: false },
     },
@@ -29,7 +29,7 @@ async function main() {
         yar.set('data', data);
         await yar.commit(h);
       };
-      const [status, page] = await answer(url, {
+      const [status, page] = await handlePage(url, {
         data: yar.get('data'),
         begin: async (data) => {
           yar.reset();

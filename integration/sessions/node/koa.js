@@ -1,19 +1,19 @@
 'use strict';
 
-// Koa with koa-session and koa-redis. The session is stored when the page is ready.
+// Koa with koa-session and koa-redis. The middleware saves the session after the handler returns.
 
 const Koa = require('koa');
 const { createSession } = require('koa-session');
 const redisStore = require('koa-redis');
-const { settings, answer, ignored, ioredisOptions } = require('./application');
+const { settings, handlePage, ignoreError, ioredisOptions } = require('./application');
 
 const app = new Koa();
 app.keys = ['only for this test'];
-app.silent = true; // errors are answers with status 500
-const store = redisStore(ioredisOptions()).on('error', ignored);
+app.silent = true; // errors are reported as status 500
+const store = redisStore(ioredisOptions()).on('error', ignoreError);
 app.use(createSession({ store, maxAge: settings.lifetime * 1000 }, app));
 app.use(async (ctx) => {
-  const [status, page] = await answer(ctx.url, {
+  const [status, page] = await handlePage(ctx.url, {
     data: ctx.session.data,
     begin: async (data) => {
       await ctx.session.regenerate();

@@ -1,10 +1,10 @@
 'use strict';
 
-// Servers that limit how often each user may visit them. The argument names the library.
+// Applications with a per-user rate limit. The argument selects the library.
 
 const { settings, connect, serve } = require('./application');
 
-// Users are named by their addresses.
+// Users are identified by IP address.
 const userOf = (url) => new URL(url, 'http://localhost').searchParams.get('user');
 
 const libraries = {
@@ -46,7 +46,7 @@ const libraries = {
     app.all('/', async () => ({}));
     await app.listen({ port: settings.port, host: '127.0.0.1' });
   },
-  // Better Auth counts the requests of each address, except for those that the application makes itself.
+  // Better Auth counts requests per IP address but exempts the application's internal calls.
   async 'better-auth'(client) {
     const { betterAuth } = await import('better-auth');
     const { redisStorage } = await import('@better-auth/redis-storage');

@@ -1,7 +1,7 @@
 'use strict';
 
-// An application in which one visitor at a time gets something done. The argument names the library
-// for its lock. Its function returns a lock, or nothing if somebody else has it.
+// An application that serializes requests with a lock. The argument selects the library. Each entry
+// in libraries returns a function that acquires the lock, or returns null if it is already held.
 
 const { settings, connect, serve, work } = require('./application');
 
@@ -9,7 +9,8 @@ const name = 'lock';
 const duration = settings.lifetime * 1000;
 
 const libraries = {
-  // This version reports failures of the client as events. Its error says only that it has no lock.
+  // This version reports client errors as events, and throws the same error for any failure to
+  // lock.
   async redlock4(client) {
     const Redlock = require('redlock4');
     const redlock = new Redlock([client], { retryCount: 0 });
@@ -47,9 +48,9 @@ const libraries = {
 };
 
 async function main() {
-  const take = await libraries[process.argv[2]](await connect('ioredis'));
+  const acquire = await libraries[process.argv[2]](await connect('ioredis'));
   serve(async () => {
-    const lock = await take();
+    const lock = await acquire();
     if (!lock) return [409, {}];
     try {
       await work();

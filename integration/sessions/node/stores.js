@@ -1,17 +1,17 @@
 'use strict';
 
-// A server that keeps its sessions itself, in a library for keys and values. The argument names the
+// An application that implements sessions on top of a key-value library. The argument selects the
 // library.
 
 const { randomUUID } = require('node:crypto');
-const { settings, answer, ignored, ioredisOptions, nodeRedisOptions, serve } = require('./application');
+const { settings, handlePage, ignoreError, ioredisOptions, nodeRedisOptions, serve } = require('./application');
 
 const libraries = {
   async keyv() {
     const { default: Keyv } = await import('keyv');
     const { default: KeyvRedis } = await import('@keyv/redis');
     const store = new Keyv(new KeyvRedis(nodeRedisOptions(), { throwOnErrors: true }), { throwOnErrors: true });
-    store.on('error', ignored);
+    store.on('error', ignoreError);
     return {
       get: (id) => store.get(id),
       set: (id, data) => store.set(id, data, settings.lifetime * 1000),
@@ -34,7 +34,7 @@ async function main() {
   const store = await libraries[process.argv[2]]();
   serve(async (req, res) => {
     let [, id] = /\bid=([\w-]+)/.exec(req.headers.cookie) || [];
-    return answer(req.url, {
+    return handlePage(req.url, {
       data: id && await store.get(id),
       begin: async (data) => {
         id = randomUUID();

@@ -1,8 +1,7 @@
 <?php
 
-// What the web applications of this directory have in common: their settings, the pages of those with
-// PHP's own sessions, and a client for the libraries that want one. ../application_test.go describes
-// the pages.
+// Settings, native session pages and Predis options shared by the test applications in this
+// directory. The pages are documented in ../application_test.go.
 
 declare(strict_types=1);
 
@@ -11,15 +10,16 @@ require 'Predis/autoload.php';
 ini_set('session.gc_maxlifetime', getenv('LIFETIME'));
 ini_set('session.gc_probability', '0');
 
-// A session that cannot be read or stored is a warning, and then an empty one.
+// Turn warnings into exceptions. Otherwise PHP only warns if it cannot read or store a session, and
+// continues with an empty one.
 set_error_handler(function (int $level, string $message): bool {
     if ((error_reporting() & $level) === 0) {
-        return false; // Predis tries the next Sentinel
+        return false; // suppressed by Predis, which tries the next Sentinel
     }
     throw new ErrorException($message);
 });
 
-/** The options of a Predis client that asks the Sentinels for the master. */
+/** Returns the Predis options for discovering the master through Sentinel. */
 function options(): array
 {
     return [
@@ -29,14 +29,14 @@ function options(): array
     ];
 }
 
-/** The addresses of the Sentinels, as Predis takes them. */
+/** Returns the Sentinel addresses as Predis URIs. */
 function sentinels(): array
 {
     return array_map(fn (string $address) => "tcp://$address", explode(',', getenv('SENTINELS')));
 }
 
-/** Answers the request, with whatever keeps PHP's sessions. */
-function answer(): void
+/** Handles the request using the configured session handler. */
+function handleRequest(): void
 {
     try {
         session_start();
@@ -69,7 +69,7 @@ function page(string $path): array
     return [200, $page];
 }
 
-/** Answers the request with the status that visit returns. */
+/** Responds with the status that $visit returns. */
 function serve(callable $visit): void
 {
     try {
@@ -81,8 +81,8 @@ function serve(callable $visit): void
     echo json_encode($page);
 }
 
-/** Does the work for which the application has taken a lock. */
+/** Runs the critical section by requesting the URL in WORK. */
 function work(): void
 {
-    file_get_contents(getenv('WORK')); // a failure is a warning, and so an exception
+    file_get_contents(getenv('WORK')); // the error handler turns a failure into an exception
 }

@@ -1,7 +1,7 @@
 <?php
 
-// Laravel with its sessions in Redis, over Predis. Tags of its cache list the sessions of each user,
-// so that all of them can be ended. An application has most of this file in its config directory.
+// Laravel with Redis sessions over Predis. Cache tags index each user's sessions so that they can
+// be deleted together. A real application would have most of this file in its config directory.
 
 declare(strict_types=1);
 
@@ -21,7 +21,7 @@ require __DIR__ . '/application.php';
 require 'Illuminate/autoload.php';
 
 restore_error_handler();
-error_reporting(E_ALL & ~E_DEPRECATED); // this version is older than PHP 8.2
+error_reporting(E_ALL & ~E_DEPRECATED); // this Laravel version predates PHP 8.2
 
 final class WebKernel extends Kernel
 {
@@ -51,7 +51,7 @@ foreach (['Cache\Cache', 'Cookie\Cookie', 'Encryption\Encryption', 'Redis\Redis'
     $app->register("Illuminate\\{$provider}ServiceProvider");
 }
 
-/** The cache with the sessions of a user. Flushing it ends them all. */
+/** Returns the tagged cache of a user's sessions. Flushing it logs the user out everywhere. */
 function sessionsOf(string $user): Illuminate\Cache\TaggedCache
 {
     return cache()->tags("sessions:$user");
@@ -67,16 +67,16 @@ $app['router']->any('/{page?}', function (Request $request, string $page = '') {
         $session->flush();
         return new JsonResponse([], 401);
     }
-    $answer = new JsonResponse($session->only(['user', 'visits']));
+    $response = new JsonResponse($session->only(['user', 'visits']));
     if ($page === 'visit') {
         $session->increment('visits');
-        $answer = new JsonResponse($session->only(['user', 'visits']));
+        $response = new JsonResponse($session->only(['user', 'visits']));
     } elseif ($page === 'logout') {
         $session->invalidate();
     } elseif ($page === 'everywhere') {
         sessionsOf($session->get('user'))->flush();
     }
-    return $answer;
+    return $response;
 });
 
 $kernel = $app->make(KernelContract::class);

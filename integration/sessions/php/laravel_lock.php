@@ -1,6 +1,6 @@
 <?php
 
-// An application in which one visitor at a time gets something done, with a lock of Laravel's cache.
+// An application that serializes requests with a Laravel cache lock.
 
 declare(strict_types=1);
 
@@ -10,6 +10,6 @@ $redis = require __DIR__ . '/laravel_redis.php';
 
 serve(function () use ($redis): int {
     $lock = (new RedisStore($redis))->lock('lock', (int) getenv('LIFETIME'));
-    // This releases the lock after the work.
+    // get releases the lock when the callback returns.
     return $lock->get(fn () => work()) === false ? 409 : 200;
 });

@@ -23,7 +23,7 @@ final class PrintNumber
     }
 }
 
-/** Ends the process on the first error, which the worker would otherwise retry forever. */
+/** Exits on the first error, which the worker would otherwise retry forever. */
 final class ExitOnError implements ExceptionHandler
 {
     public function report(Throwable $e): void

@@ -10,6 +10,6 @@ use Illuminate\Redis\RedisManager;
 require __DIR__ . '/application.php';
 require 'Illuminate/autoload.php';
 
-error_reporting(E_ALL & ~E_DEPRECATED); // this version is older than PHP 8.2
+error_reporting(E_ALL & ~E_DEPRECATED); // this Laravel version predates PHP 8.2
 
 return new RedisManager(new Container(), 'predis', ['options' => options(), 'default' => sentinels()]);

@@ -1,6 +1,6 @@
 <?php
 
-// A server that limits how often each user may visit it, with Laravel.
+// An application with a per-user rate limit, using Laravel's Redis throttle.
 
 declare(strict_types=1);
 

@@ -1,7 +1,6 @@
 <?php
 
-// PHP's own sessions with the handlers of phpredis: one for a single address, and one for a Redis
-// Cluster.
+// Native PHP sessions with the phpredis handler for either a single server or Redis Cluster.
 
 declare(strict_types=1);
 
@@ -14,4 +13,4 @@ if (getenv('CLUSTER')) {
     ini_set('session.save_handler', 'redis');
     ini_set('session.save_path', sprintf('tcp://%s?database=%s', getenv('REDIS_ADDR'), getenv('DB')));
 }
-answer();
+handleRequest();

@@ -1,7 +1,7 @@
 <?php
 
-// PHP's sessions with the handler of phpredis, which locks a session while a page uses it. All visitors
-// share a session, so that one at a time gets something done.
+// Native PHP sessions with the phpredis handler, which locks a session for the duration of a
+// request. All visitors share one session, so their requests are serialized.
 
 declare(strict_types=1);
 

@@ -1,10 +1,10 @@
 <?php
 
-// PHP's own sessions with the handler of Predis.
+// Native PHP sessions with the Predis handler.
 
 declare(strict_types=1);
 
 require __DIR__ . '/application.php';
 
 (new Predis\Session\Handler(new Predis\Client(sentinels(), options())))->register();
-answer();
+handleRequest();

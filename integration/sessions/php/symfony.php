@@ -1,6 +1,6 @@
 <?php
 
-// Symfony's sessions with its handler for Redis, over Predis.
+// Symfony sessions with RedisSessionHandler over Predis.
 
 declare(strict_types=1);
 
@@ -14,10 +14,10 @@ require __DIR__ . '/application.php';
 require 'Symfony/Component/HttpFoundation/autoload.php';
 
 $handler = new RedisSessionHandler(new Predis\Client(sentinels(), options()));
-// In strict mode PHP takes an error for an unknown session, and gives the browser another id.
+// In strict mode, PHP treats a read error as an unknown session and issues a new session ID.
 $session = new Session(new NativeSessionStorage(['use_strict_mode' => 0], $handler));
 
-/** Returns the answer to a request. */
+/** Returns the response to a request. */
 function respond(Request $request, Session $session): JsonResponse
 {
     $session->start();

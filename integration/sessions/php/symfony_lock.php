@@ -1,7 +1,6 @@
 <?php
 
-// An application in which one visitor at a time gets something done, with a lock of Symfony over
-// Predis.
+// An application that serializes requests with Symfony Lock over Predis.
 
 declare(strict_types=1);
 

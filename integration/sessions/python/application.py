@@ -1,6 +1,5 @@
-"""What the web applications of this directory have in common: their settings, the pages of those with
-sessions, the server, and a client for the libraries that want one. ../application_test.go describes
-the pages."""
+"""Settings, session pages, HTTP server and Redis client shared by the test applications in this
+directory. The pages are documented in ../application_test.go."""
 
 import os
 import urllib.request
@@ -20,23 +19,23 @@ MASTER_NAME = os.environ["MASTER_NAME"]
 
 
 def addresses(name):
-    """Returns hosts and ports from a list in the environment."""
+    """Returns the (host, port) pairs in the named environment variable."""
     return [(host, int(port)) for host, port in (a.split(":") for a in os.environ[name].split(","))]
 
 
 SENTINELS = addresses("SENTINELS")
 
-# Without this, redis-py reports an error as soon as a connection has ended. Some libraries take an
-# error for an empty session, and Django then deletes the user's cookie.
-PATIENCE = {
+# Without retries, redis-py raises an error as soon as a connection breaks. Some libraries treat an
+# error as an empty session, and Django then deletes the user's cookie.
+RETRY_OPTIONS = {
     "retry": Retry(ExponentialBackoff(cap=0.5, base=0.05), 60),
     "retry_on_error": [ConnectionError, TimeoutError],
 }
 
 
 class Cluster:
-    """A client for a Redis Cluster that is made anew after an error. Once a node has died, version 4.3.4
-    of redis-py cannot look for the next master."""
+    """A Redis Cluster client that is recreated after an error, because redis-py 4.3.4 cannot
+    discover the new master once a node has died."""
 
     client = None
 
@@ -54,16 +53,16 @@ class Cluster:
 
 
 def client():
-    """Returns a client that asks the Sentinels for the master, and again after an error. If CLUSTER is
-    set, it returns one for a Redis Cluster."""
+    """Returns a client that discovers the master through Sentinel and retries on errors, or a Redis
+    Cluster client if CLUSTER is set."""
     if "CLUSTER" in os.environ:
         return Cluster()
-    return Sentinel(SENTINELS).master_for(MASTER_NAME, db=DATABASE, **PATIENCE)
+    return Sentinel(SENTINELS).master_for(MASTER_NAME, db=DATABASE, **RETRY_OPTIONS)
 
 
-def answer(path, user, session, renew, end):
-    """Returns the status and the body of a page. session is a dictionary that is stored later. renew
-    gives it another id and end removes it."""
+def handle_page(path, user, session, renew, end):
+    """Returns the status and body of a page. session is a dictionary that the caller saves
+    afterward. renew assigns a new session ID, and end deletes the session."""
     if path == "/login":
         renew()
         session["user"], session["visits"] = user, 0
@@ -78,7 +77,7 @@ def answer(path, user, session, renew, end):
 
 
 def work():
-    """Does the work for which the application has taken a lock."""
+    """Runs the critical section by requesting the URL in WORK."""
     urllib.request.urlopen(os.environ["WORK"]).close()
 
 
@@ -86,11 +85,11 @@ class Server(ThreadingMixIn, WSGIServer):
     daemon_threads = True
 
 
-class Quiet(WSGIRequestHandler):
+class QuietHandler(WSGIRequestHandler):
     def log_message(self, *args):
         pass
 
 
 def serve(application):
     """Serves a WSGI application until the process is killed."""
-    make_server("127.0.0.1", PORT, application, Server, Quiet).serve_forever()
+    make_server("127.0.0.1", PORT, application, Server, QuietHandler).serve_forever()

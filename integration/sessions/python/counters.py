@@ -1,4 +1,4 @@
-"""A server that limits how often each user may visit it, with the counters of django-redis."""
+"""An application with a per-user rate limit, using django-redis counters."""
 
 import os
 from urllib.parse import parse_qs

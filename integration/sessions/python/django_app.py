@@ -1,5 +1,5 @@
-"""Django with its users, its cached sessions and django-redis. A set in Redis has the sessions of
-each user, so that all of them can be ended."""
+"""Django with authentication and cache-backed sessions over django-redis. A Redis set indexes each
+user's sessions so that they can be deleted together."""
 
 import os
 import tempfile
@@ -11,7 +11,7 @@ from django.core.wsgi import get_wsgi_application
 from django.http import JsonResponse
 from django.urls import path
 
-from application import LIFETIME, answer, serve
+from application import LIFETIME, handle_page, serve
 from django_cache import CACHE
 
 settings.configure(
@@ -19,7 +19,7 @@ settings.configure(
     SECRET_KEY="only for this test",
     ROOT_URLCONF=__name__,
     INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes"],
-    MIGRATION_MODULES={"auth": None, "contenttypes": None},  # make the tables at once
+    MIGRATION_MODULES={"auth": None, "contenttypes": None},  # create the tables without migrations
     MIDDLEWARE=[
         "django.contrib.sessions.middleware.SessionMiddleware",
         "django.contrib.auth.middleware.AuthenticationMiddleware",
@@ -64,7 +64,7 @@ def page(request, name=""):
             SessionStore(key.decode()).delete()
         redis.delete(sessions_of(request.user))
         return JsonResponse({})
-    status, body = answer("/" + name, request.GET.get("user"), session, log_in, log_out)
+    status, body = handle_page("/" + name, request.GET.get("user"), session, log_in, log_out)
     return JsonResponse(body, status=status)
 
 

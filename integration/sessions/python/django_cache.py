@@ -1,6 +1,6 @@
-"""The settings of Django for its cache in Redis, with django-redis."""
+"""Django cache settings for django-redis."""
 
-from application import DATABASE, MASTER_NAME, PATIENCE, SENTINELS
+from application import DATABASE, MASTER_NAME, RETRY_OPTIONS, SENTINELS
 
 CACHE = {
     # With this factory every client reads from the master. SentinelClient reads from replicas.
@@ -8,6 +8,6 @@ CACHE = {
     "CACHES": {"default": {
         "BACKEND": "django_redis.cache.RedisCache",
         "LOCATION": f"redis://{MASTER_NAME}/{DATABASE}",
-        "OPTIONS": {"SENTINELS": SENTINELS, "CONNECTION_POOL_KWARGS": PATIENCE},
+        "OPTIONS": {"SENTINELS": SENTINELS, "CONNECTION_POOL_KWARGS": RETRY_OPTIONS},
     }},
 }

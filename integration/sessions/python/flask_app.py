@@ -5,7 +5,7 @@ from datetime import timedelta
 from flask import Flask, jsonify, request, session
 from flask_session import Session
 
-from application import LIFETIME, answer, client, serve
+from application import LIFETIME, handle_page, client, serve
 
 app = Flask(__name__)
 app.config.update(
@@ -19,7 +19,7 @@ Session(app)
 @app.route("/", defaults={"name": ""}, methods=["GET"])
 @app.route("/<name>", methods=["POST"])
 def page(name):
-    status, body = answer("/" + name, request.args.get("user"), session, session.clear, session.clear)
+    status, body = handle_page("/" + name, request.args.get("user"), session, session.clear, session.clear)
     return jsonify(body), status
 
 

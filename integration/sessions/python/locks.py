@@ -1,9 +1,9 @@
-"""An application in which one visitor at a time gets something done. The argument names the library
-for its lock. Its function returns one that takes the lock, or returns false if somebody else has it."""
+"""An application that serializes requests with a lock. The argument selects the library. Each setup
+function returns a function that acquires the lock, or returns False if it is already held."""
 
 import sys
 
-from application import DATABASE, LIFETIME, MASTER_NAME, PATIENCE, SENTINELS, serve, work
+from application import DATABASE, LIFETIME, MASTER_NAME, RETRY_OPTIONS, SENTINELS, serve, work
 
 
 def django_redis():
@@ -14,11 +14,11 @@ def django_redis():
 
     settings.configure(**CACHE)
 
-    def take():
+    def acquire():
         lock = cache.lock("lock", timeout=LIFETIME)
         return lock.acquire(blocking=False) and lock
 
-    return take
+    return acquire
 
 
 def dogpile():
@@ -28,24 +28,24 @@ def dogpile():
         "sentinels": SENTINELS,
         "service_name": MASTER_NAME,
         "db": DATABASE,
-        "sentinel_kwargs": {"db": 0},  # by default it selects the database there, too
+        "sentinel_kwargs": {"db": 0},  # by default, db is also selected on the Sentinels
         "lock_timeout": LIFETIME,
-        "connection_kwargs": PATIENCE,
+        "connection_kwargs": RETRY_OPTIONS,
     })
 
-    def take():
+    def acquire():
         lock = region.backend.get_mutex("lock")
         return lock.acquire(wait=False) and lock
 
-    return take
+    return acquire
 
 
-take = {"django-redis": django_redis, "dogpile": dogpile}[sys.argv[1]]()
+acquire = {"django-redis": django_redis, "dogpile": dogpile}[sys.argv[1]]()
 
 
 def page(environ, start_response):
     status = "409 Conflict"
-    if lock := take():
+    if lock := acquire():
         status = "200 OK"
         try:
             work()

@@ -1,4 +1,4 @@
-"""A server that keeps its sessions itself, in a library for keys and values. The argument names the
+"""An application that implements sessions on top of a key-value library. The argument selects the
 library."""
 
 import json
@@ -7,7 +7,7 @@ from http.cookies import SimpleCookie
 from urllib.parse import parse_qs
 from uuid import uuid4
 
-from application import DATABASE, LIFETIME, MASTER_NAME, PATIENCE, SENTINELS, answer, client, serve
+from application import DATABASE, LIFETIME, MASTER_NAME, RETRY_OPTIONS, SENTINELS, handle_page, client, serve
 
 
 class Cachelib:
@@ -26,14 +26,14 @@ class Dogpile:
             "sentinels": SENTINELS,
             "service_name": MASTER_NAME,
             "db": DATABASE,
-            "sentinel_kwargs": {"db": 0},  # by default it selects the database there, too
+            "sentinel_kwargs": {"db": 0},  # by default, db is also selected on the Sentinels
             "redis_expiration_time": LIFETIME,
-            "connection_kwargs": PATIENCE,
+            "connection_kwargs": RETRY_OPTIONS,
         })
         self.set, self.delete = self.region.set, self.region.delete
 
     def get(self, key):
-        return self.region.get(key) or None  # its own value for none is false
+        return self.region.get(key) or None  # dogpile's NO_VALUE is falsy
 
 
 store = {"cachelib": Cachelib, "dogpile": Dogpile}[sys.argv[1]]()
@@ -51,7 +51,7 @@ def page(environ, start_response):
         headers.append(("Set-Cookie", f"id={id}; Path=/; HttpOnly"))
 
     user = parse_qs(environ["QUERY_STRING"]).get("user", [None])[0]
-    status, body = answer(environ["PATH_INFO"], user, session, renew, session.clear)
+    status, body = handle_page(environ["PATH_INFO"], user, session, renew, session.clear)
     if session:
         store.set(id, session)
     elif id:

@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
-# What the web applications of this directory have in common: their settings, the server, and the
-# pages of those with sessions. ../application_test.go describes the pages.
+# Settings, HTTP server and session pages shared by the test applications in this directory. The
+# pages are documented in ../application_test.go.
 
 require "json"
 require "rack"
@@ -9,17 +9,17 @@ require "redis"
 
 LIFETIME = Integer(ENV.fetch("LIFETIME")) # seconds
 
-# The options of redis-rb, and of the libraries that hand them on to it.
+# Options for redis-rb and for the libraries that wrap it.
 REDIS = {
   url: "redis://#{ENV.fetch('MASTER_NAME')}",
   sentinels: ENV.fetch("SENTINELS").split(",").map { |address| %i[host port].zip(address.split(":")).to_h },
   role: :master,
   db: Integer(ENV.fetch("DB")),
-  # An election takes longer than the one attempt that redis-rb makes by default.
+  # By default redis-rb reconnects only once, which does not outlast an election.
   reconnect_attempts: 60, reconnect_delay: 0.05, reconnect_delay_max: 0.5
 }.freeze
 
-# The pages. The middleware around it reads the session before, and stores it afterwards.
+# The session pages. The surrounding middleware loads and saves the session.
 PAGES = lambda do |env|
   request = Rack::Request.new(env)
   session = request.session

@@ -1,12 +1,12 @@
 # frozen_string_literal: true
 
-# A server that limits how often each user may visit it, with rack-attack.
+# An application with a per-user rate limit, using rack-attack.
 
 require_relative "application"
 require "rack/attack"
 
 Rack::Attack.cache.store = Redis.new(**REDIS)
-# Its windows begin at fixed times. None of these does during a test.
+# Windows start at fixed times. The period is long enough that no new window starts during a test.
 Rack::Attack.throttle("visits", limit: Integer(ENV.fetch("LIMIT")), period: 1_000_000_000) do |request|
   request.params["user"]
 end

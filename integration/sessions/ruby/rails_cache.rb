@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# The sessions of Rails in its cache store for Redis, with the middleware of Rails.
+# Rails session middleware backed by RedisCacheStore.
 
 require_relative "application"
 require "active_support"

@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# An application that leaves work to a queue of Sidekiq, and a worker for it in the same process.
+# An application that enqueues Sidekiq jobs and runs the worker in the same process.
 
 require_relative "application"
 require "net/http"
@@ -9,12 +9,12 @@ require "sidekiq/cli"
 
 Sidekiq.redis = REDIS
 
-# A job of the queue.
+# A job that requests the URL in WORK.
 class Work
   include Sidekiq::Worker
 
   def perform(number)
-    Net::HTTP.get_response(URI("#{ENV.fetch('WORK')}?job=#{number}")).value # raises if it has failed
+    Net::HTTP.get_response(URI("#{ENV.fetch('WORK')}?job=#{number}")).value # raises unless the status is 2xx
   end
 end
 

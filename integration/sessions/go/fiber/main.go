@@ -1,4 +1,4 @@
-// Fiber is a web application with the sessions of gofiber, in its storage for Redis.
+// Fiber is a test application that uses gofiber sessions with Redis storage.
 package main
 
 import (
@@ -36,11 +36,13 @@ func (s visit) Save(v pages.Visitor) error {
 
 func (s visit) End() error { return s.Destroy() }
 
-// storage finds the master through Sentinels, or as clients of Redis Cluster do.
+// storage returns a Redis Cluster storage if cluster nodes are configured, and a Sentinel-based one
+// otherwise.
 func storage() *redis.Storage {
 	if nodes := pages.Settings.Cluster; len(nodes) > 0 {
 		return redis.NewFromConnection(goredis.NewClusterClient(&goredis.ClusterOptions{
-			Addrs: nodes, ClusterStateReloadInterval: time.Second, // by default it looks for a new master once a minute
+			// The default reloads the topology only once a minute.
+			Addrs: nodes, ClusterStateReloadInterval: time.Second,
 		}))
 	}
 	return redis.New(redis.Config{
@@ -56,7 +58,7 @@ func main() {
 		if err != nil {
 			return err
 		}
-		status, body := pages.Answer(c.Path(), c.Query("user"), visit{s})
+		status, body := pages.Respond(c.Path(), c.Query("user"), visit{s})
 		return c.Status(status).JSON(body)
 	})
 	log.Fatal(app.Listen(pages.Settings.Addr))

@@ -1,5 +1,5 @@
-// Gin is a web application with the sessions of gin-contrib, in its store for Redis. That is
-// boj/redistore, which does not know Sentinel.
+// Gin is a test application that uses gin-contrib sessions with the Redis store. That store wraps
+// boj/redistore, which does not support Sentinel.
 package main
 
 import (
@@ -38,7 +38,7 @@ func (s session) End() error {
 }
 
 func main() {
-	const idle = 4 // connections
+	const idle = 4 // maximum idle connections
 	store, err := redis.NewStoreWithDB(idle, "tcp", pages.Settings.Redis, "", "", strconv.Itoa(pages.Settings.Database), []byte("only for this test"))
 	if err != nil {
 		log.Fatal(err)
@@ -48,7 +48,7 @@ func main() {
 	app := gin.New()
 	app.Use(sessions.Sessions("session", store))
 	app.NoRoute(func(c *gin.Context) {
-		c.JSON(pages.Answer(c.Request.URL.Path, c.Query("user"), session{sessions.Default(c)}))
+		c.JSON(pages.Respond(c.Request.URL.Path, c.Query("user"), session{sessions.Default(c)}))
 	})
 	log.Fatal(app.Run(pages.Settings.Addr))
 }

@@ -1,5 +1,5 @@
-// Package pages has what the web applications of this module have in common: their settings and the
-// pages of those with sessions. ../application_test.go, one directory higher, describes them.
+// Package pages provides the settings and session pages shared by the test applications in this
+// module. Both are documented in integration/sessions/application_test.go.
 package pages
 
 import (
@@ -16,15 +16,15 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Settings are what the environment says.
+// Settings holds the configuration read from the environment.
 var Settings = struct {
-	Addr       string        // on which to listen
-	Lifetime   time.Duration // of an unused session
+	Addr       string        // listen address
+	Lifetime   time.Duration // TTL of an idle session
 	Database   int
 	Sentinels  []string
 	MasterName string
-	Redis      string   // the address for libraries that do not know Sentinel
-	Cluster    []string // the nodes' addresses for clients of Redis Cluster, if that is what to use
+	Redis      string   // address for libraries without Sentinel support
+	Cluster    []string // node addresses; set only to test a Redis Cluster client
 }{
 	Addr:       "127.0.0.1:" + os.Getenv("PORT"),
 	Lifetime:   time.Duration(number("LIFETIME")) * time.Second,
@@ -35,7 +35,7 @@ var Settings = struct {
 	Cluster:    addresses("CLUSTER"),
 }
 
-// addresses returns nil if there are none.
+// addresses returns the comma-separated addresses in the named environment variable.
 func addresses(name string) []string {
 	return strings.FieldsFunc(os.Getenv(name), func(r rune) bool { return r == ',' })
 }
@@ -48,29 +48,29 @@ func number(name string) int {
 	return n
 }
 
-// Client returns a client of go-redis that asks the Sentinels for the master.
+// Client returns a go-redis client that discovers the master through Sentinel.
 func Client() *redis.Client {
 	return redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: Settings.MasterName, SentinelAddrs: Settings.Sentinels, DB: Settings.Database,
 	})
 }
 
-// Visitor is what a session holds.
+// Visitor is the data stored in a session.
 type Visitor struct {
-	User   string // empty if nobody is logged in
+	User   string // empty if not logged in
 	Visits int
 }
 
 // Session is the session of one request.
 type Session interface {
 	Load() (Visitor, error)
-	Begin(v Visitor) error // replaces it by a new one
+	Begin(v Visitor) error // replaces the session with a new one
 	Save(v Visitor) error
 	End() error
 }
 
-// Answer returns the status and the body of a page.
-func Answer(path, user string, s Session) (status int, body any) {
+// Respond returns the status and body of the page at path.
+func Respond(path, user string, s Session) (status int, body any) {
 	v, err := visit(path, user, s)
 	switch {
 	case err != nil:
@@ -100,10 +100,10 @@ func visit(path, user string, s Session) (Visitor, error) {
 	return v, err
 }
 
-// Handler answers requests with the sessions that open returns.
+// Handler returns a handler that serves the session pages, calling open for each request's session.
 func Handler(open func(w http.ResponseWriter, r *http.Request) Session) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		status, body := Answer(r.URL.Path, r.URL.Query().Get("user"), open(w, r))
+		status, body := Respond(r.URL.Path, r.URL.Query().Get("user"), open(w, r))
 		w.WriteHeader(status)
 		if err := json.NewEncoder(w).Encode(body); err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -111,7 +111,7 @@ func Handler(open func(w http.ResponseWriter, r *http.Request) Session) http.Han
 	})
 }
 
-// Work does the work for which the application has taken a lock.
+// Work runs the critical section by requesting the URL in WORK.
 func Work(ctx context.Context) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, os.Getenv("WORK"), nil)
 	if err != nil {
@@ -123,7 +123,7 @@ func Work(ctx context.Context) error {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("the work has failed: %s", resp.Status)
+		return fmt.Errorf("work request failed: %s", resp.Status)
 	}
 	return nil
 }

@@ -1,5 +1,5 @@
-// Redistore is a web application with the sessions of Gorilla, in boj/redistore. That does not know
-// Sentinel.
+// Redistore is a test application that uses Gorilla sessions with boj/redistore, which does not
+// support Sentinel.
 package main
 
 import (
@@ -19,7 +19,7 @@ type session struct {
 	request *http.Request
 }
 
-// open returns the request's session. The store keeps it until the end of the request.
+// open returns the request's session, which the store caches for the duration of the request.
 func (s session) open() (*sessions.Session, error) { return s.store.Get(s.request, "session") }
 
 func (s session) Load() (pages.Visitor, error) {
@@ -53,7 +53,7 @@ func (s session) End() error {
 }
 
 func main() {
-	const idle = 4 // connections
+	const idle = 4 // maximum idle connections
 	store, err := redistore.NewRediStoreWithDB(idle, "tcp", pages.Settings.Redis, "", "", strconv.Itoa(pages.Settings.Database), []byte("only for this test"))
 	if err != nil {
 		log.Fatal(err)

@@ -1,5 +1,4 @@
-// Redsync is a web application in which one visitor at a time gets something done. It uses a lock of
-// redsync over go-redis.
+// Redsync is a test application that serializes requests with a redsync lock over go-redis.
 package main
 
 import (
@@ -12,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/integration/sessions/go/pages"
 )
 
-// visit works while it has the lock. It returns the status of the page.
+// visit runs the critical section if it can acquire the lock, and returns the HTTP status.
 func visit(r *http.Request, locks *redsync.Redsync) (status int, err error) {
 	lock := locks.NewMutex("lock", redsync.WithExpiry(pages.Settings.Lifetime))
 	var taken *redsync.ErrTaken
@@ -22,8 +21,8 @@ func visit(r *http.Request, locks *redsync.Redsync) (status int, err error) {
 		return 0, err
 	}
 	defer func() {
-		_, unlocked := lock.UnlockContext(r.Context())
-		err = errors.Join(err, unlocked)
+		_, unlockErr := lock.UnlockContext(r.Context())
+		err = errors.Join(err, unlockErr)
 	}()
 	if err := pages.Work(r.Context()); err != nil {
 		return 0, err

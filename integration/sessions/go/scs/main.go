@@ -1,4 +1,4 @@
-// Scs is a web application with the sessions of alexedwards/scs, in its store for go-redis.
+// Scs is a test application that uses alexedwards/scs sessions with the go-redis store.
 package main
 
 import (
@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast/holdfast/integration/sessions/go/pages"
 )
 
-// session is loaded before the request and stored before the answer, by the middleware.
+// session is a request's session. The middleware loads it before the handler runs and saves it
+// before the response is sent.
 type session struct {
 	*scs.SessionManager
 	*http.Request

@@ -1,5 +1,6 @@
-// Spring is a web application that sends the commands of Spring Session, which needs a Java machine
-// and is not installed for the tests. Each session is a hash. A set lists the sessions of a user.
+// Spring is a test application that sends the same commands as Spring Session, which itself needs a
+// JVM and is not installed for the tests. Each session is a hash, and a set indexes each user's
+// sessions.
 package main
 
 import (
@@ -20,7 +21,7 @@ const (
 	cookie    = "SESSION"
 	namespace = "spring:session:"
 	index     = namespace + "index:org.springframework.session.FindByIndexNameSessionRepository.PRINCIPAL_NAME_INDEX_NAME:"
-	attribute = "sessionAttr:visitor" // the field with what the application stores
+	attribute = "sessionAttr:visitor" // hash field that holds the application's data
 )
 
 func hash(id string) string    { return namespace + "sessions:" + id }
@@ -41,7 +42,7 @@ func (s *session) Load() (v pages.Visitor, err error) {
 	return v, json.Unmarshal([]byte(fields[attribute]), &v)
 }
 
-// Begin creates the session of a stranger, who then logs in. A login changes the id.
+// Begin creates an anonymous session and then logs the user in, which changes the session ID.
 func (s *session) Begin(v pages.Visitor) error {
 	s.id = rand.Text()
 	created := strconv.FormatInt(time.Now().UnixMilli(), 10)
@@ -59,8 +60,8 @@ func (s *session) Begin(v pages.Visitor) error {
 	return s.client.SAdd(s.ctx, index+v.User, s.id).Err()
 }
 
-// changeID renames the session's keys. A stranger has no second one yet. Spring Session knows that
-// from the text of the error, and any other text makes the login fail.
+// changeID renames the session's keys. An anonymous session has no expires key yet. Spring Session
+// detects this from the error text, so any other text makes the login fail.
 func (s *session) changeID() error {
 	old := s.id
 	s.id = rand.Text()
@@ -82,23 +83,23 @@ func (s *session) Save(v pages.Visitor) error {
 	if err := s.store(attribute, string(value)); err != nil {
 		return err
 	}
-	// The second key is empty. Its end is an event, for which Spring Session listens.
+	// The expires key is empty. It exists because Spring Session listens for its expiration event.
 	if err := s.client.Append(s.ctx, expires(s.id), "").Err(); err != nil {
 		return err
 	}
-	return s.client.PExpireAt(s.ctx, expires(s.id), deadline()).Err()
+	return s.client.PExpireAt(s.ctx, expires(s.id), expireTime()).Err()
 }
 
-// store writes fields of the session and moves its deadline.
+// store writes session fields and renews the TTL.
 func (s *session) store(fields ...string) error {
 	fields = append(fields, "lastAccessedTime", strconv.FormatInt(time.Now().UnixMilli(), 10))
 	if err := s.client.HMSet(s.ctx, hash(s.id), fields).Err(); err != nil {
 		return err
 	}
-	return s.client.PExpireAt(s.ctx, hash(s.id), deadline()).Err()
+	return s.client.PExpireAt(s.ctx, hash(s.id), expireTime()).Err()
 }
 
-func deadline() time.Time { return time.Now().Add(pages.Settings.Lifetime) }
+func expireTime() time.Time { return time.Now().Add(pages.Settings.Lifetime) }
 
 func (s *session) End() error {
 	v, err := s.Load()
@@ -111,7 +112,7 @@ func (s *session) End() error {
 	return s.client.Del(s.ctx, hash(s.id), expires(s.id)).Err()
 }
 
-// endAll ends all sessions of the session's user.
+// endAll deletes all sessions of the current user.
 func (s *session) endAll() error {
 	v, err := s.Load()
 	if err != nil {
