@@ -18,7 +18,7 @@ import (
 )
 
 // The parser counts complete replies regardless of how the stream is split into reads.
-func TestParserCountsAcrossCuts(t *testing.T) {
+func TestParserCountsRepliesAcrossReads(t *testing.T) {
 	stream := "+OK\r\n:1\r\n$3\r\nabc\r\n$0\r\n\r\n$5\r\n\r\n$1\n\r\n+PONG\r\n*3\r\n$1\r\na\r\n:1\r\n$0\r\n\r\n+OK\r\n"
 	for size := 1; size <= len(stream); size++ {
 		var p parser
@@ -36,7 +36,7 @@ func TestParserCountsAcrossCuts(t *testing.T) {
 }
 
 // Error replies and malformed or unexpected replies fail the measurement.
-func TestParserRefusesFailures(t *testing.T) {
+func TestParserRejectsBadReplies(t *testing.T) {
 	for _, stream := range []string{"-READONLY no\r\n", "$-1\r\n", "\r\n", "$x\r\n", "*0\r\n", "*1\r\n*1\r\n", strings.Repeat("+", 2*maxLine)} {
 		var p parser
 		if err := p.feed([]byte(stream)); err == nil {
@@ -132,13 +132,13 @@ func echoOK(t *testing.T, host string) string {
 			if err != nil {
 				return
 			}
-			go answer(conn)
+			go replyOK(conn)
 		}
 	}()
 	return listener.Addr().String()
 }
 
-func answer(conn net.Conn) {
+func replyOK(conn net.Conn) {
 	defer conn.Close()
 	in := bufio.NewScanner(conn)
 	for in.Scan() {
@@ -183,19 +183,19 @@ func TestMedianInterval(t *testing.T) {
 		for i := range c.n {
 			values = append(values, float64(c.n-i))
 		}
-		if middle, low, high := medianInterval(values); middle != c.middle || low != c.low || high != c.high {
-			t.Errorf("medianInterval(1..%d) = %v, %v, %v; want %v, %v, %v", c.n, middle, low, high, c.middle, c.low, c.high)
+		if mid, low, high := medianInterval(values); mid != c.middle || low != c.low || high != c.high {
+			t.Errorf("medianInterval(1..%d) = %v, %v, %v; want %v, %v, %v", c.n, mid, low, high, c.middle, c.low, c.high)
 		}
 	}
 }
 
 // Ratios are computed per pair of runs, which cancels out variations in machine speed.
-func TestPairsAreCompared(t *testing.T) {
+func TestPairedComparison(t *testing.T) {
 	var all []result
 	loads := cells([]string{"SET", "GET"}, []int{50}, []int{1})
 	for _, slow := range []float64{1, 3, 2} {
 		for _, c := range loads {
-			all = append(all, result{system: earlier, cell: c, perSecond: 100 / slow, cpu: 4 * slow},
+			all = append(all, result{system: baseline, cell: c, perSecond: 100 / slow, cpu: 4 * slow},
 				result{system: holdfast, cell: c, perSecond: 200 / slow, cpu: 3 * slow})
 		}
 	}
@@ -246,14 +246,14 @@ func TestSessionOptions(t *testing.T) {
 		t.Error("regular file was detected as a terminal")
 	}
 	for _, args := range []string{"-rate 0", "-handover reboot", "-ttl 1500ms", "-sessions 3", "now"} {
-		if err := carryOut(append([]string{"sessions"}, strings.Fields(args)...), io.Discard, progress); err == nil {
+		if err := execute(append([]string{"sessions"}, strings.Fields(args)...), io.Discard, progress); err == nil {
 			t.Errorf("%s was accepted", args)
 		}
 	}
 }
 
 // The proxy delivers data intact and in order after the delay, and propagates connection close.
-func TestDistanceDelaysWhatNodesSend(t *testing.T) {
+func TestDelayProxy(t *testing.T) {
 	const roundTrip = 20 * time.Millisecond
 	_, port, err := net.SplitHostPort(echoOK(t, "127.0.0.1"))
 	if err != nil {
@@ -261,7 +261,7 @@ func TestDistanceDelaysWhatNodesSend(t *testing.T) {
 	}
 	h := newHost(io.Discard)
 	t.Cleanup(h.close)
-	d := newDistance(h, 1, roundTrip)
+	d := newDelayProxy(h, 1, roundTrip)
 	n := &testkit.Node{}
 	if n.RaftPort, err = strconv.Atoi(port); err != nil {
 		t.Fatal(err)
@@ -275,7 +275,7 @@ func TestDistanceDelaysWhatNodesSend(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	began := testkit.Now()
+	startTime := testkit.Now()
 	requests := strings.Repeat("*\r\n", 100_000)
 	if _, err := c.Write([]byte(requests)); err != nil {
 		t.Fatal(err)
@@ -286,7 +286,7 @@ func TestDistanceDelaysWhatNodesSend(t *testing.T) {
 		if err != nil || line != "+OK\r\n" {
 			t.Fatalf("reply %d is %q, %v", i, line, err)
 		}
-		if took := testkit.Now() - began; took < roundTrip {
+		if took := testkit.Now() - startTime; took < roundTrip {
 			t.Fatalf("reply %d arrived too early, after %v", i, took)
 		}
 	}
@@ -299,7 +299,7 @@ func TestDistanceDelaysWhatNodesSend(t *testing.T) {
 }
 
 // The leases subcommand rejects invalid flags and reports the speedup over paired rounds.
-func TestLeasesAreCompared(t *testing.T) {
+func TestLeaseComparison(t *testing.T) {
 	opts, err := parseLeases(strings.Fields("-rounds 3"), io.Discard)
 	if err != nil || len(opts.cells) != 6 || opts.rounds != 3 {
 		t.Fatalf("%+v, %v", opts, err)
@@ -316,7 +316,7 @@ func TestLeasesAreCompared(t *testing.T) {
 			result{system: leased, cell: opts.cells[0], perSecond: 1000 / slow, p50: time.Millisecond})
 	}
 	var b strings.Builder
-	writeGains(&b, opts, all)
+	writeSpeedups(&b, opts, all)
 	if want := "| 2ms | 1 | 1 | 200 | 500 | × 2.50 | 2.50 to 2.50 | 2.00 | 1.00 |\n"; b.String() != want {
 		t.Errorf("got %q, want %q", b.String(), want)
 	}
@@ -324,16 +324,16 @@ func TestLeasesAreCompared(t *testing.T) {
 
 // Each value type stays within its memory budget after being written twice.
 func TestMemoryOfValues(t *testing.T) {
-	most := []int64{750, 1000, 1000, 110} // bytes
-	for i, k := range keptValues() {
+	maxBytes := []int64{750, 1000, 1000, 110} // bytes
+	for i, k := range valueShapes() {
 		k.keys = max(k.keys/5, 5)
-		each, said, err := memoryOfStore(k)
+		each, reported, err := memoryOfStore(k)
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("%s: %d bytes, MEMORY USAGE %d", k.name, each, said)
-		if each > most[i] || said < each*85/100 || said > each*115/100 {
-			t.Errorf("%s: uses %d bytes, want at most %d; MEMORY USAGE reports %d", k.name, each, most[i], said)
+		t.Logf("%s: %d bytes, MEMORY USAGE %d", k.name, each, reported)
+		if each > maxBytes[i] || reported < each*85/100 || reported > each*115/100 {
+			t.Errorf("%s: uses %d bytes, want at most %d; MEMORY USAGE reports %d", k.name, each, maxBytes[i], reported)
 		}
 	}
 }

@@ -18,31 +18,31 @@ import (
 // delayProxy is a TCP proxy that adds latency between the nodes of a cluster. It stands in for
 // netem, which some kernels lack. It runs on a single thread to leave the CPUs to the nodes, and
 // waits in ppoll because Go timers round short delays up to a millisecond.
-type distance struct {
+type delayProxy struct {
 	delay   time.Duration // one-way
 	ports   []int         // proxy port of each node
 	targets []string      // Raft address of each node
 	stopped atomic.Bool
 
 	polls []unix.PollFd // one listener per node, followed by the connected sockets
-	other []int         // maps each index in polls to the socket it forwards to
-	queue []parcel      // sorted by due time, because the delay is constant
+	peer  []int         // maps each index in polls to the socket it forwards to
+	queue []packet      // sorted by due time, because the delay is constant
 }
 
 // packet is delayed data for the socket polls[to].
-type parcel struct {
+type packet struct {
 	to   int
 	data []byte // nil if the sender closed the connection
 	due  time.Duration
 }
 
 // stopCheckInterval is how often an idle proxy checks whether it has been stopped.
-const idle = 100 * time.Millisecond
+const stopCheckInterval = 100 * time.Millisecond
 
 // newDelayProxy opens a listener for each of size nodes. roundTrip is the total delay added in both
 // directions.
-func newDistance(h *host, size int, roundTrip time.Duration) *distance {
-	d := &distance{delay: roundTrip / 2, other: make([]int, size)}
+func newDelayProxy(h *host, size int, roundTrip time.Duration) *delayProxy {
+	d := &delayProxy{delay: roundTrip / 2, peer: make([]int, size)}
 	for port := testkit.Ports(h); len(d.ports) < size; port++ {
 		fd, err := listen(port)
 		if err != nil {
@@ -65,7 +65,7 @@ func listen(port int) (int, error) {
 }
 
 // peers returns the proxy addresses in the format of the peers directive.
-func (d *distance) peers() string {
+func (d *delayProxy) peers() string {
 	list := make([]string, len(d.ports))
 	for i, port := range d.ports {
 		list[i] = fmt.Sprintf("n%d=%s", i+1, testkit.Loopback(port))
@@ -74,7 +74,7 @@ func (d *distance) peers() string {
 }
 
 // open starts forwarding traffic to nodes. The proxy stops when h is closed.
-func (d *distance) open(h *host, nodes []*testkit.Node) {
+func (d *delayProxy) open(h *host, nodes []*testkit.Node) {
 	for _, n := range nodes {
 		d.targets = append(d.targets, testkit.Loopback(n.RaftPort))
 	}
@@ -89,7 +89,7 @@ func (d *distance) open(h *host, nodes []*testkit.Node) {
 	})
 }
 
-func (d *distance) run() {
+func (d *delayProxy) run() {
 	runtime.LockOSThread() // the thread exits with this goroutine
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
 	buf := make([]byte, readBytes)
@@ -104,7 +104,7 @@ func (d *distance) run() {
 			case i < len(d.targets):
 				d.accept(i)
 			default:
-				d.take(i, buf)
+				d.receive(i, buf)
 			}
 		}
 	}
@@ -114,7 +114,7 @@ func (d *distance) run() {
 }
 
 // accept accepts a connection on listener i and connects it to node i.
-func (d *distance) accept(i int) {
+func (d *delayProxy) accept(i int) {
 	near, _, err := unix.Accept4(int(d.polls[i].Fd), unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK)
 	if err != nil {
 		return
@@ -127,16 +127,16 @@ func (d *distance) accept(i int) {
 	_ = unix.SetsockoptInt(near, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
 	first := len(d.polls)
 	d.polls = append(d.polls, unix.PollFd{Fd: int32(near), Events: unix.POLLIN}, unix.PollFd{Fd: int32(far.fd), Events: unix.POLLIN})
-	d.other = append(d.other, first+1, first)
+	d.peer = append(d.peer, first+1, first)
 }
 
 // receive reads from a socket and queues the data for delivery.
-func (d *distance) take(from int, buf []byte) {
+func (d *delayProxy) receive(from int, buf []byte) {
 	n, err := unix.Read(int(d.polls[from].Fd), buf)
 	if err == unix.EAGAIN || err == unix.EINTR {
 		return
 	}
-	p := parcel{to: d.other[from], due: testkit.Now() + d.delay}
+	p := packet{to: d.peer[from], due: testkit.Now() + d.delay}
 	if n > 0 {
 		p.data = bytes.Clone(buf[:n])
 	} else {
@@ -146,11 +146,11 @@ func (d *distance) take(from int, buf []byte) {
 }
 
 // deliver writes the packets that are due and returns how long to wait before the next call.
-func (d *distance) deliver() time.Duration {
+func (d *delayProxy) deliver() time.Duration {
 	for len(d.queue) > 0 {
 		p := &d.queue[0]
 		if wait := p.due - testkit.Now(); wait > 0 {
-			return min(wait, idle)
+			return min(wait, stopCheckInterval)
 		}
 		n, err := unix.Write(int(d.polls[p.to].Fd), p.data)
 		if err == unix.EAGAIN {
@@ -164,11 +164,11 @@ func (d *distance) deliver() time.Duration {
 			d.queue = d.queue[1:]
 		}
 	}
-	return idle
+	return stopCheckInterval
 }
 
 // close closes socket i. Its index is not reused.
-func (d *distance) close(i int) {
+func (d *delayProxy) close(i int) {
 	if fd := d.polls[i].Fd; fd >= 0 {
 		_ = unix.Close(int(fd))
 		d.polls[i].Fd = -1 // ppoll skips it, and writes to it fail

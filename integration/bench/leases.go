@@ -46,23 +46,23 @@ func runLeases(opts options, out, progress io.Writer) error {
 		if err != nil {
 			return err
 		}
-		writeGains(&b, opts, all)
+		writeSpeedups(&b, opts, all)
 	}
 	_, err := io.WriteString(out, b.String())
 	return err
 }
 
 // writeSpeedups writes one table row per cell.
-func writeGains(b *strings.Builder, opts options, all []result) {
-	between := "loopback"
+func writeSpeedups(b *strings.Builder, opts options, all []result) {
+	roundTrip := "loopback"
 	if opts.delay > 0 {
-		between = opts.delay.String()
+		roundTrip = opts.delay.String()
 	}
 	for _, c := range opts.cells {
-		asked, _ := median(all, holdfast, c)
-		own, _ := median(all, leased, c)
-		gain, low, high := medianInterval(ratios(rounds(all, leased, c), rounds(all, holdfast, c), func(r result) float64 { return r.perSecond }))
+		quorum, _ := median(all, holdfast, c)
+		lease, _ := median(all, leased, c)
+		speedup, low, high := medianInterval(ratios(rounds(all, leased, c), rounds(all, holdfast, c), func(r result) float64 { return r.perSecond }))
 		fmt.Fprintf(b, "| %s | %d | %d | %.0f | %.0f | × %.2f | %.2f to %.2f | %s | %s |\n",
-			between, c.connections, c.pipeline, asked.perSecond, own.perSecond, gain, low, high, millis(asked.p50), millis(own.p50))
+			roundTrip, c.connections, c.pipeline, quorum.perSecond, lease.perSecond, speedup, low, high, millis(quorum.p50), millis(lease.p50))
 	}
 }

@@ -23,7 +23,7 @@ const (
 	// repeatedly and cover the key range.
 	requestBytes = 64 << 20
 	// stallTimeout is how long the server may go without replying before the measurement fails.
-	stall = 10 * time.Second
+	stallTimeout = 10 * time.Second
 	// readBytes is the size of the read buffer.
 	readBytes = 256 << 10
 )
@@ -55,7 +55,7 @@ type conn struct {
 }
 
 // newLoad builds the requests and connects to addr, using TLS if tlsConfig is not nil.
-func newLoad(addr string, with *tls.Config, o op, c cell, opts options) (*load, error) {
+func newLoad(addr string, tlsConfig *tls.Config, o op, c cell, opts options) (*load, error) {
 	l := &load{
 		batches: buildBatches(o, c.pipeline, opts), replies: c.pipeline, commands: c.pipeline,
 		buf: make([]byte, readBytes), hist: hdrhistogram.New(1, time.Minute.Microseconds(), 3),
@@ -71,7 +71,7 @@ func newLoad(addr string, with *tls.Config, o op, c cell, opts options) (*load, 
 		return nil, err
 	}
 	for i := range c.connections {
-		conn, err := connect(addr, with)
+		conn, err := connect(addr, tlsConfig)
 		if err != nil {
 			l.close()
 			return nil, err
@@ -115,7 +115,7 @@ func buildBatches(o op, pipeline int, opts options) [][]byte {
 func keyName(i int) string { return "key:" + strconv.Itoa(1_000_000+i) }
 
 // connect dials addr over IPv4 or IPv6 and puts the socket in non-blocking mode.
-func connect(addr string, with *tls.Config) (*conn, error) {
+func connect(addr string, tlsConfig *tls.Config) (*conn, error) {
 	tcp, err := net.ResolveTCPAddr("tcp", addr)
 	if err != nil {
 		return nil, err
@@ -130,8 +130,8 @@ func connect(addr string, with *tls.Config) (*conn, error) {
 	if err == nil {
 		err = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
 	}
-	if err == nil && with != nil {
-		err = c.secure(with)
+	if err == nil && tlsConfig != nil {
+		err = c.handshake(tlsConfig)
 	}
 	if err == nil {
 		err = unix.SetNonblock(fd, true)
@@ -175,7 +175,7 @@ func (l *load) run(d time.Duration, record bool) error {
 	l.record = record
 	events := make([]unix.EpollEvent, len(l.conns))
 	now := testkit.Now()
-	end, heard := now+d, now
+	end, lastReply := now+d, now
 	for now < end {
 		n, err := unix.EpollWait(l.epoll, events, 100)
 		if err != nil && err != unix.EINTR {
@@ -183,13 +183,13 @@ func (l *load) run(d time.Duration, record bool) error {
 		}
 		now = testkit.Now()
 		for i := range max(n, 0) {
-			heard = now
+			lastReply = now
 			if err := l.serve(int(events[i].Fd), events[i].Events, now); err != nil {
 				return err
 			}
 		}
-		if now-heard > stall {
-			return fmt.Errorf("no reply for %v", stall)
+		if now-lastReply > stallTimeout {
+			return fmt.Errorf("no reply for %v", stallTimeout)
 		}
 	}
 	return nil

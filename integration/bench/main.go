@@ -67,14 +67,14 @@ type options struct {
 }
 
 func main() {
-	if err := carryOut(os.Args[1:], os.Stdout, os.Stderr); err != nil {
+	if err := execute(os.Args[1:], os.Stdout, os.Stderr); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
 // execute runs the subcommand selected by args.
-func carryOut(args []string, out io.Writer, progress *os.File) error {
+func execute(args []string, out io.Writer, progress *os.File) error {
 	switch {
 	case len(args) > 0 && args[0] == "sessions":
 		opts, err := parseSessions(args[1:], progress)
@@ -151,7 +151,7 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 		}
 	}
 	if o.against != "" {
-		o.systems = []string{earlier, holdfast}
+		o.systems = []string{baseline, holdfast}
 	}
 	o.args = strings.Fields(*extra)
 	if *connections < 1 || o.size < 1 || o.keys < 1 || o.rounds < 1 || o.duration <= 0 {
@@ -205,7 +205,7 @@ func measureRounds(opts options, progress io.Writer) ([]result, error) {
 	order := slices.Clone(opts.systems)
 	for round := range opts.rounds {
 		for _, name := range order {
-			results, err := insist(progress, fmt.Sprintf("%s, round %d", name, round+1), func() ([]result, error) {
+			results, err := retryOnce(progress, fmt.Sprintf("%s, round %d", name, round+1), func() ([]result, error) {
 				return measureSystem(name, opts, progress)
 			})
 			if err != nil {
@@ -220,7 +220,7 @@ func measureRounds(opts options, progress io.Writer) ([]result, error) {
 
 // retryOnce calls measure and retries once on failure, because a cluster can lose its master on a
 // busy machine.
-func insist(progress io.Writer, what string, measure func() ([]result, error)) ([]result, error) {
+func retryOnce(progress io.Writer, what string, measure func() ([]result, error)) ([]result, error) {
 	results, err := measure()
 	if err != nil {
 		fmt.Fprintf(progress, "%s failed, retrying: %v\n", what, err)
@@ -243,11 +243,11 @@ func measureSystem(name string, opts options, progress io.Writer) ([]result, err
 			return fmt.Errorf("fill: %w", err)
 		}
 		for range opts.subscribers {
-			hear(host, sys.addr)
+			subscribe(host, sys.addr)
 		}
 		for _, c := range opts.cells {
-			o, served := sys.op(c)
-			if !served {
+			o, supported := sys.op(c)
+			if !supported {
 				continue
 			}
 			r, err := measure(sys, o, c, opts)

@@ -35,12 +35,12 @@ func fill(sys system, opts options) error {
 			return err
 		}
 	}
-	const atOnce = 1000
+	const batchSize = 1000
 	value := strings.Repeat("v", opts.size)
 	hashes := slices.ContainsFunc(opts.cells, func(c cell) bool { return strings.HasPrefix(c.op, "H") })
-	for first := 0; first < opts.keys; first += atOnce {
+	for first := 0; first < opts.keys; first += batchSize {
 		var batch [][]string
-		for i := first; i < min(first+atOnce, opts.keys); i++ {
+		for i := first; i < min(first+batchSize, opts.keys); i++ {
 			batch = append(batch, []string{"SET", keyName(i), value})
 			if hashes {
 				batch = append(batch, hashCommand(keyName(i), value))
@@ -80,11 +80,11 @@ func measure(sys system, o op, c cell, opts options) (result, error) {
 
 // load connects to the system and sends the first commands.
 func (sys system) load(o op, c cell, opts options) (*load, error) {
-	addr, with := sys.addr, (*tls.Config)(nil)
-	if sys.secured != nil {
-		addr, with = sys.secured.addr, sys.secured.tls
+	addr, tlsConfig := sys.addr, (*tls.Config)(nil)
+	if sys.tls != nil {
+		addr, tlsConfig = sys.tls.addr, sys.tls.tls
 	}
-	l, err := newLoad(addr, with, o, c, opts)
+	l, err := newLoad(addr, tlsConfig, o, c, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (l *load) sample(sys system, c cell, opts options) (result, error) {
 	if err := l.run(opts.warmup, false); err != nil {
 		return result{}, err
 	}
-	before, err := processorTime(sys.pids)
+	before, err := cpuSeconds(sys.pids)
 	if err != nil {
 		return result{}, err
 	}
@@ -112,7 +112,7 @@ func (l *load) sample(sys system, c cell, opts options) (result, error) {
 		return result{}, err
 	}
 	took := (testkit.Now() - start).Seconds()
-	after, err := processorTime(sys.pids)
+	after, err := cpuSeconds(sys.pids)
 	if err != nil {
 		return result{}, err
 	}
@@ -130,7 +130,7 @@ func (l *load) sample(sys system, c cell, opts options) (result, error) {
 }
 
 // cpuSeconds returns the total CPU time used so far by the given processes.
-func processorTime(pids []int) (float64, error) {
+func cpuSeconds(pids []int) (float64, error) {
 	var sum float64
 	for _, pid := range pids {
 		t, err := testkit.CPUSeconds(pid)

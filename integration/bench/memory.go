@@ -18,7 +18,7 @@ import (
 )
 
 // valueShape describes a kind of value whose memory usage is measured.
-type kept struct {
+type valueShape struct {
 	name string
 	keys int // number of keys to create
 	per  int // elements per value if usage is reported per element, otherwise 1
@@ -28,8 +28,8 @@ type kept struct {
 }
 
 // valueShapes returns values that are typical of session stores.
-func keptValues() []kept {
-	return []kept{
+func valueShapes() []valueShape {
+	return []valueShape{
 		{name: "string of 512 B", keys: 50_000, per: 1, write: func(i, round int) [][]string {
 			return [][]string{{"SET", sessionKey(i), strings.Repeat(strconv.Itoa(round), 512)}}
 		}},
@@ -76,23 +76,23 @@ func runMemory(args []string, out, progress io.Writer) error {
 	}
 	var b strings.Builder
 	b.WriteString("| value | redis-server, bytes | Holdfast, bytes | MEMORY USAGE |\n|---|---:|---:|---:|\n")
-	for _, k := range keptValues() {
-		theirs, err := memoryOfRedis(k, progress)
+	for _, k := range valueShapes() {
+		redisBytes, err := memoryOfRedis(k, progress)
 		if err != nil {
 			return err
 		}
-		ours, said, err := memoryOfStore(k)
+		holdfastBytes, reported, err := memoryOfStore(k)
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(&b, "| %s | %d | %d | %d |\n", k.name, theirs, ours, said)
+		fmt.Fprintf(&b, "| %s | %d | %d | %d |\n", k.name, redisBytes, holdfastBytes, reported)
 	}
 	_, err := io.WriteString(out, b.String())
 	return err
 }
 
 // each calls fn for every command of both write rounds.
-func (k *kept) each(fn func(cmd []string) error) error {
+func (k *valueShape) each(fn func(cmd []string) error) error {
 	for round := range 2 {
 		for i := range k.keys {
 			for _, cmd := range k.write(i, round) {
@@ -106,7 +106,7 @@ func (k *kept) each(fn func(cmd []string) error) error {
 }
 
 // memoryOfRedis returns the bytes per value in redis-server, according to used_memory.
-func memoryOfRedis(k kept, progress io.Writer) (each int64, err error) {
+func memoryOfRedis(k valueShape, progress io.Writer) (each int64, err error) {
 	h := newHost(progress)
 	defer h.close()
 	err = h.guard(func() error {
@@ -119,7 +119,7 @@ func memoryOfRedis(k kept, progress io.Writer) (each int64, err error) {
 		if err != nil {
 			return err
 		}
-		const atOnce = 1000
+		const batchSize = 1000
 		var batch [][]string
 		send := func() error {
 			_, err := client.Pipeline(batch...)
@@ -127,7 +127,7 @@ func memoryOfRedis(k kept, progress io.Writer) (each int64, err error) {
 			return err
 		}
 		err = k.each(func(cmd []string) error {
-			if batch = append(batch, cmd); len(batch) < atOnce {
+			if batch = append(batch, cmd); len(batch) < batchSize {
 				return nil
 			}
 			return send()
@@ -154,7 +154,7 @@ func usedMemory(client *testkit.Client) (int64, error) {
 
 // memoryOfStore returns the bytes per value in Holdfast, both as heap growth and as reported by
 // MEMORY USAGE. It uses a bare store to exclude the memory of a node's log and connections.
-func memoryOfStore(k kept) (each, said int64, err error) {
+func memoryOfStore(k valueShape) (each, reported int64, err error) {
 	table, err := command.Join(command.DataSpecs())
 	if err != nil {
 		return 0, 0, err
@@ -179,9 +179,9 @@ func memoryOfStore(k kept) (each, said int64, err error) {
 		return err
 	})
 	values := int64(k.keys * k.per)
-	each, said = (liveHeap()-before)/values, s.Stats(1).UsedBytes/values
+	each, reported = (liveHeap()-before)/values, s.Stats(1).UsedBytes/values
 	runtime.KeepAlive(s)
-	return each, said, err
+	return each, reported, err
 }
 
 // liveHeap returns the heap size in bytes after garbage collection.

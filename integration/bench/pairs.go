@@ -13,7 +13,7 @@ import (
 // roundsPerStart is the number of rounds after which both clusters are restarted. Performance
 // varies from one start to the next, and older versions could lose their master during log
 // compaction.
-const oneStart = 25
+const roundsPerStart = 25
 
 // measurePairs measures the current build against the baseline. Both clusters stay up and the load
 // alternates between them, so background noise affects both equally.
@@ -21,9 +21,9 @@ func measurePairs(opts options, progress io.Writer) ([]result, error) {
 	var all []result
 	rounds := opts.rounds
 	for _, c := range opts.cells {
-		for left := rounds; left > 0; left -= oneStart {
-			opts.rounds = min(left, oneStart)
-			results, err := insist(progress, fmt.Sprintf("%s at pipeline %d", c.op, c.pipeline), func() ([]result, error) {
+		for left := rounds; left > 0; left -= roundsPerStart {
+			opts.rounds = min(left, roundsPerStart)
+			results, err := retryOnce(progress, fmt.Sprintf("%s at pipeline %d", c.op, c.pipeline), func() ([]result, error) {
 				return measurePair(c, opts, progress)
 			})
 			if err != nil {
@@ -40,7 +40,7 @@ func measurePair(c cell, opts options, progress io.Writer) (results []result, er
 	host := newHost(progress)
 	defer host.close()
 	err = host.guard(func() error {
-		both := []system{start(host, earlier, opts), start(host, holdfast, opts)}
+		both := []system{start(host, baseline, opts), start(host, holdfast, opts)}
 		for _, sys := range both {
 			if err := fill(sys, opts); err != nil {
 				return fmt.Errorf("fill: %w", err)
@@ -60,8 +60,8 @@ func measureInTurn(systems []system, c cell, opts options) ([]result, error) {
 	}
 	var order []loaded
 	for _, sys := range systems {
-		o, served := sys.op(c)
-		if !served {
+		o, supported := sys.op(c)
+		if !supported {
 			return nil, fmt.Errorf("%s does not support %s", sys.name, c.op)
 		}
 		l, err := sys.load(o, c, opts)
@@ -93,14 +93,14 @@ func writePairs(out io.Writer, opts options, all []result) error {
 	fmt.Fprintf(&b, "\nCurrent build compared with %s, %d paired runs:\n\n", opts.against, opts.rounds)
 	b.WriteString("| command | pipeline | CPU per command | 95 % interval | commands/s | 95 % interval |\n|---|---:|---:|---|---:|---|\n")
 	for _, c := range opts.cells {
-		now, before := rounds(all, holdfast, c), rounds(all, earlier, c)
+		now, before := rounds(all, holdfast, c), rounds(all, baseline, c)
 		fmt.Fprintf(&b, "| %s | %d", c.op, c.pipeline)
-		for _, figure := range []func(result) float64{
+		for _, metric := range []func(result) float64{
 			func(r result) float64 { return r.cpu },
 			func(r result) float64 { return r.perSecond },
 		} {
-			middle, low, high := medianInterval(ratios(now, before, figure))
-			fmt.Fprintf(&b, " | × %.3f | %.3f to %.3f", middle, low, high)
+			mid, low, high := medianInterval(ratios(now, before, metric))
+			fmt.Fprintf(&b, " | × %.3f | %.3f to %.3f", mid, low, high)
 		}
 		b.WriteString(" |\n")
 	}
@@ -109,10 +109,10 @@ func writePairs(out io.Writer, opts options, all []result) error {
 }
 
 // ratios returns the ratio of metric for each pair of results.
-func ratios(now, before []result, figure func(result) float64) []float64 {
+func ratios(now, before []result, metric func(result) float64) []float64 {
 	list := make([]float64, len(now))
 	for i := range now {
-		list[i] = figure(now[i]) / figure(before[i])
+		list[i] = metric(now[i]) / metric(before[i])
 	}
 	return list
 }
@@ -121,7 +121,7 @@ func ratios(now, before []result, figure func(result) float64) []float64 {
 // interval. The bounds are order statistics: the number of values below the true median is
 // binomially distributed, whatever the distribution of the values. Fewer than six values cannot
 // reach 95% confidence, so the interval is then their full range.
-func medianInterval(values []float64) (middle, low, high float64) {
+func medianInterval(values []float64) (mid, low, high float64) {
 	sorted := slices.Sorted(slices.Values(values))
 	n := len(sorted)
 	rank, below, exactly := 0, 0.0, math.Pow(0.5, float64(n)) // P(fewer than rank), P(exactly rank)

@@ -41,7 +41,7 @@ func parsePublish(args []string, usage io.Writer) (options, error) {
 }
 
 // subscribe starts a subscriber that runs until h is closed.
-func hear(h *host, addr string) {
+func subscribe(h *host, addr string) {
 	c := testkit.MustDial(h, addr)
 	c.MustDo(h, "SUBSCRIBE", channel)
 	go func() { _ = c.Closed(time.Hour) }() // discards all messages

@@ -61,23 +61,23 @@ func writeReport(out io.Writer, opts options, all []result) error {
 
 // rounds returns a system's results for cell c, in measurement order.
 func rounds(all []result, system string, c cell) []result {
-	var own []result
+	var results []result
 	for _, r := range all {
 		if r.system == system && r.cell == c {
-			own = append(own, r)
+			results = append(results, r)
 		}
 	}
-	return own
+	return results
 }
 
 // median returns the result with the median throughput among a system's rounds for cell c.
 func median(all []result, system string, c cell) (result, bool) {
-	own := rounds(all, system, c)
-	if len(own) == 0 {
+	results := rounds(all, system, c)
+	if len(results) == 0 {
 		return result{}, false
 	}
-	slices.SortFunc(own, func(a, b result) int { return int(a.perSecond - b.perSecond) })
-	return own[len(own)/2], true
+	slices.SortFunc(results, func(a, b result) int { return int(a.perSecond - b.perSecond) })
+	return results[len(results)/2], true
 }
 
 func millis(d time.Duration) string {

@@ -34,9 +34,9 @@ func runResident(sessions, rounds int, against string, out, progress io.Writer) 
 	defer h.close()
 	return h.guard(func() error {
 		r := testkit.StartRedis(h, "--save", "")
-		servers := []*resident{{name: "redis-server", addr: r.Addr(), pid: r.Pid()}, lone(h, holdfast, "")}
+		servers := []*resident{{name: "redis-server", addr: r.Addr(), pid: r.Pid()}, startSingleNode(h, holdfast, "")}
 		if against != "" {
-			servers = append(servers, lone(h, earlier, testkit.BinaryAt(h, against)))
+			servers = append(servers, startSingleNode(h, baseline, testkit.BinaryAt(h, against)))
 		}
 		for round := range 2 + rounds {
 			for _, s := range servers {
@@ -61,7 +61,7 @@ func runResident(sessions, rounds int, against string, out, progress io.Writer) 
 
 // startSingleNode starts a single-node cluster with the binary at path, or with the current build
 // if path is empty.
-func lone(h *host, name, path string) *resident {
+func startSingleNode(h *host, name, path string) *resident {
 	c := testkit.StartCluster(h, testkit.ClusterOptions{Size: 1, Path: path, Args: []string{"--dir", testkit.MemoryDir(h)}})
 	c.WaitMaster(time.Minute)
 	return &resident{name: name, addr: c.Nodes[0].Addr(), pid: c.Nodes[0].Pid()}
@@ -82,7 +82,7 @@ func (r *resident) write(sessions, round int) (micros float64, err error) {
 
 // writeSessions writes every session once.
 func writeSessions(addr string, sessions, round int) error {
-	const clients, atOnce = 8, 16
+	const clients, batchSize = 8, 16
 	value := strings.Repeat(strconv.Itoa(round), 512)
 	errs := make([]error, clients)
 	var wg sync.WaitGroup
@@ -97,7 +97,7 @@ func writeSessions(addr string, sessions, round int) error {
 			var batch [][]string
 			for i := id; i < sessions && errs[id] == nil; i += clients {
 				batch = append(batch, []string{"SET", fmt.Sprintf("sess:%032x", i), value, "EX", "1800"})
-				if len(batch) == atOnce || i+clients >= sessions {
+				if len(batch) == batchSize || i+clients >= sessions {
 					_, errs[id] = client.Pipeline(batch...)
 					batch = batch[:0]
 				}

@@ -18,7 +18,7 @@ import (
 const release = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`
 
 // releaseOps returns the two ways of releasing a lock that are compared.
-func releases() []op {
+func releaseOps() []op {
 	sum := sha1.Sum([]byte(release)) //nolint:gosec // see the import
 	name := hex.EncodeToString(sum[:])
 	return []op{
@@ -51,7 +51,7 @@ func parseScripts(args []string, usage io.Writer) (options, error) {
 func runScripts(opts options, out, progress io.Writer) error {
 	var all []result
 	for range opts.rounds {
-		for _, o := range releases() {
+		for _, o := range releaseOps() {
 			once := opts
 			once.rounds, once.cells = 1, cells([]string{o.name}, []int{50}, []int{1})
 			results, err := measureRounds(once, progress)
@@ -66,7 +66,7 @@ func runScripts(opts options, out, progress io.Writer) error {
 	b.WriteString("| system | DEL/s | EVALSHA/s | ratio | CPU s per 100,000 DEL | EVALSHA |\n|---|---:|---:|---:|---:|---:|\n")
 	for _, name := range opts.systems {
 		var r [2]result
-		for i, o := range releases() {
+		for i, o := range releaseOps() {
 			r[i], _ = median(all, name, cells([]string{o.name}, []int{50}, []int{1})[0])
 		}
 		fmt.Fprintf(&b, "| %s | %.0f | %.0f | %.2f | %.2f | %.2f |\n",

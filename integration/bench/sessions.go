@@ -19,7 +19,7 @@ import (
 
 // minAnswered is the fraction of commands that must receive a reply. Writes that are in flight when
 // the master is killed receive none.
-const answeredShare = 0.999
+const minAnswered = 0.999
 
 // sessionOptions holds the settings of the sessions subcommand.
 type sessionOptions struct {
@@ -31,7 +31,7 @@ type sessionOptions struct {
 func parseSessions(args []string, progress *os.File) (sessionOptions, error) {
 	o := sessionOptions{
 		load:   sessions.Options{Progress: progress, Live: isTerminal(progress)},
-		limits: sessions.Limits{Answered: answeredShare},
+		limits: sessions.Limits{Answered: minAnswered},
 	}
 	flags := flag.NewFlagSet("bench sessions", flag.ContinueOnError)
 	flags.SetOutput(progress)

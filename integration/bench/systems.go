@@ -14,15 +14,15 @@ import (
 
 // System names, in the order in which they are measured and reported.
 const (
-	everysec  = "redis-everysec"
-	always    = "redis-always"
-	wait      = "redis-always-wait"
-	waitBatch = "redis-always-wait-batch"
-	holdfast  = "holdfast"
-	leased    = "holdfast-lease" // this and the next two run only if listed in -systems
-	redisTLS  = "redis-tls"
-	oursTLS   = "holdfast-tls"
-	earlier   = "holdfast-before" // only with -against
+	everysec    = "redis-everysec"
+	always      = "redis-always"
+	wait        = "redis-always-wait"
+	waitBatch   = "redis-always-wait-batch"
+	holdfast    = "holdfast"
+	leased      = "holdfast-lease" // this and the next two run only if listed in -systems
+	redisTLS    = "redis-tls"
+	holdfastTLS = "holdfast-tls"
+	baseline    = "holdfast-before" // only with -against
 )
 
 // replicas is the number of nodes besides the master.
@@ -32,7 +32,7 @@ const replicas = 2
 func systemNames() []string { return []string{everysec, always, wait, waitBatch, holdfast} }
 
 // knownSystems returns all systems that -systems accepts.
-func knownSystems() []string { return append(systemNames(), leased, redisTLS, oursTLS) }
+func knownSystems() []string { return append(systemNames(), leased, redisTLS, holdfastTLS) }
 
 // describe returns a one-line description of the named system.
 func describe(name string) string {
@@ -49,9 +49,9 @@ func describe(name string) string {
 		return "3 nodes, `read-mode lease`"
 	case redisTLS:
 		return "like redis-everysec, with TLS for clients"
-	case oursTLS:
+	case holdfastTLS:
 		return "3 nodes, with TLS for clients"
-	case earlier:
+	case baseline:
 		return "3 nodes, default settings, built at the earlier commit"
 	default:
 		return "3 nodes, default settings"
@@ -65,7 +65,7 @@ type system struct {
 	pids []int  // all server processes
 	ops  []op
 
-	secured *secured // if not nil, the load is sent here instead of to addr
+	tls *tlsEndpoint // if not nil, the load is sent here instead of to addr
 }
 
 // op describes a command to benchmark.
@@ -79,7 +79,7 @@ type op struct {
 }
 
 // op returns the command for cell c and reports whether the system supports that cell.
-func (sys *system) op(c cell) (o op, served bool) {
+func (sys *system) op(c cell) (o op, supported bool) {
 	i := slices.IndexFunc(sys.ops, func(o op) bool { return o.name == c.op && o.minPipeline <= c.pipeline })
 	if i < 0 {
 		return op{}, false
@@ -130,16 +130,16 @@ func appendWait(b []byte) []byte { return testkit.AppendCommand(b, "WAIT", "1", 
 func start(h *host, name string, opts options) system {
 	writes := writeOps()
 	all := append(writeOps(), readOps()...)
-	more := append(releases(), op{name: "PUBLISH", build: buildPublish}) // used only by subcommands
+	more := append(releaseOps(), op{name: "PUBLISH", build: buildPublish}) // used only by subcommands
 	switch name {
 	case holdfast:
 		return startHoldfast(h, opts, name, append(all, more...))
 	case leased:
 		opts.args = append(slices.Clone(opts.args), "--read-mode", "lease")
 		return startHoldfast(h, opts, name, all)
-	case redisTLS, oursTLS:
-		return startSecured(h, opts, name, all)
-	case earlier:
+	case redisTLS, holdfastTLS:
+		return startTLS(h, opts, name, all)
+	case baseline:
 		opts.path = testkit.BinaryAt(h, opts.against)
 		return startHoldfast(h, opts, name, all)
 	case wait:
@@ -160,7 +160,7 @@ func start(h *host, name string, opts options) system {
 }
 
 // startTLS starts a system whose master also listens on a TLS port.
-func startSecured(h *host, opts options, name string, ops []op) system {
+func startTLS(h *host, opts options, name string, ops []op) system {
 	directives, client := newCertificates(h)
 	first := testkit.Ports(h)
 	port := func(i int) []string { return append(slices.Clone(directives), "--tls-port", strconv.Itoa(first+i)) }
@@ -172,7 +172,7 @@ func startSecured(h *host, opts options, name string, ops []op) system {
 	} else {
 		sys, master = startNodes(h, opts, name, ops, port)
 	}
-	sys.secured = &secured{net.JoinHostPort(opts.host, strconv.Itoa(first+master)), client}
+	sys.tls = &tlsEndpoint{net.JoinHostPort(opts.host, strconv.Itoa(first+master)), client}
 	return sys
 }
 
@@ -193,15 +193,15 @@ func startHoldfast(h *host, opts options, name string, ops []op) system {
 
 // startNodes starts a three-node cluster and returns it with the index of the master. If nodeArgs
 // is not nil, it supplies extra flags for each node.
-func startNodes(h *host, opts options, name string, ops []op, own func(i int) []string) (sys system, master int) {
-	var between *distance
+func startNodes(h *host, opts options, name string, ops []op, nodeArgs func(i int) []string) (sys system, master int) {
+	var proxy *delayProxy
 	if opts.delay > 0 {
-		between = newDistance(h, 1+replicas, opts.delay)
-		opts.args = append(slices.Clone(opts.args), "--peers", between.peers())
+		proxy = newDelayProxy(h, 1+replicas, opts.delay)
+		opts.args = append(slices.Clone(opts.args), "--peers", proxy.peers())
 	}
-	cluster := testkit.NewCluster(h, testkit.ClusterOptions{Size: 1 + replicas, Path: opts.path, Args: opts.args, Host: opts.host, NodeArgs: own})
-	if between != nil {
-		between.open(h, cluster.Nodes)
+	cluster := testkit.NewCluster(h, testkit.ClusterOptions{Size: 1 + replicas, Path: opts.path, Args: opts.args, Host: opts.host, NodeArgs: nodeArgs})
+	if proxy != nil {
+		proxy.open(h, cluster.Nodes)
 	}
 	for _, n := range cluster.Nodes {
 		n.Start()

@@ -63,8 +63,8 @@ type browser struct {
 
 	mu sync.Mutex
 	// Guarded by mu: time of the most recent response with each status.
-	answers map[int]time.Duration
-	failure string // guarded by mu: error of the most recent failed visit
+	responses map[int]time.Duration
+	failure   string // guarded by mu: error of the most recent failed visit
 }
 
 // page is a response body.
@@ -75,7 +75,7 @@ type page struct {
 
 // responseTimeout exceeds the timeout of every library, because a request that the browser
 // abandoned could still modify the session later.
-const answerLimit = 90 * time.Second
+const responseTimeout = 90 * time.Second
 
 // command returns the command line that runs the library's test application.
 func command(t testing.TB, l sessions.Library, port int) (path string, args []string) {
@@ -113,12 +113,12 @@ func (a *application) start(t testing.TB, port int, environment ...string) {
 		}, environment...),
 	})
 	a.process.Start()
-	stranger := a.browser("10.0.0.9")
+	anonymous := a.browser("10.0.0.9")
 	testkit.Eventually(t, time.Minute, a.title()+" responds", func() error {
 		if !a.process.Running() {
 			t.Fatalf("%s exited: %s", a.title(), a.process.Tail(2000))
 		}
-		_, _, err := stranger.get(http.MethodGet, "/?job=0&user="+stranger.user)
+		_, _, err := anonymous.get(http.MethodGet, "/?job=0&user="+anonymous.user)
 		return err
 	})
 }
@@ -130,7 +130,7 @@ func (a *application) title() string { return a.Name + " " + a.Version }
 func (a *application) browser(user string) *browser {
 	jar, _ := cookiejar.New(nil) // never fails without options
 	return &browser{
-		app: a, user: user, client: http.Client{Jar: jar, Timeout: answerLimit}, answers: map[int]time.Duration{},
+		app: a, user: user, client: http.Client{Jar: jar, Timeout: responseTimeout}, responses: map[int]time.Duration{},
 	}
 }
 
@@ -164,7 +164,7 @@ func (b *browser) post(path string) (status int, p page, err error) {
 	if err != nil {
 		b.failure = err.Error()
 	} else {
-		b.answers[status] = testkit.Now()
+		b.responses[status] = testkit.Now()
 	}
 	return status, p, err
 }
@@ -176,7 +176,7 @@ func (b *browser) must(t testing.TB, method, path string, want int) page {
 	var p page
 	var status int
 	what := fmt.Sprintf("%s: %s %s for %s", b.app.title(), method, path, b.user)
-	testkit.Eventually(t, servedLimit, what, func() (err error) {
+	testkit.Eventually(t, recoveryTimeout, what, func() (err error) {
 		status, p, err = b.get(method, path)
 		return err
 	})
@@ -201,18 +201,18 @@ func (b *browser) visit() error {
 
 // check returns an error if the session belongs to another user or has lost a visit. The count may
 // exceed minVisits because a failed visit may still have been stored.
-func (b *browser) check(p page, least int) error {
+func (b *browser) check(p page, minVisits int) error {
 	b.visits = max(b.visits, p.Visits)
-	return testkit.Check(p.User == b.user && p.Visits >= least,
-		"%s: the session of %s has user %q and %d visits, want at least %d", b.app.title(), b.user, p.User, p.Visits, least)
+	return testkit.Check(p.User == b.user && p.Visits >= minVisits,
+		"%s: the session of %s has user %q and %d visits, want at least %d", b.app.title(), b.user, p.User, p.Visits, minVisits)
 }
 
 // checkResponse returns an error unless post received a response with the status after the given
 // time. It is safe for concurrent use.
-func (b *browser) answered(status int, after time.Duration) error {
+func (b *browser) checkResponse(status int, after time.Duration) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return testkit.Check(b.answers[status] > after, "%s: no status %d for %s: %s", b.app.title(), status, b.user, b.failure)
+	return testkit.Check(b.responses[status] > after, "%s: no status %d for %s: %s", b.app.title(), status, b.user, b.failure)
 }
 
 // logIn logs in the given number of users. If the application supports logging out everywhere, each
@@ -284,7 +284,7 @@ func (a *application) logOut(t testing.TB) (left int) {
 // expire checks that the applications' database holds at least minSessions sessions and that the
 // libraries set the expected TTL on each. It then shortens the TTLs and checks that all users are
 // logged out.
-func expire(t testing.TB, c *testkit.Client, least int, applications ...*application) {
+func expire(t testing.TB, c *testkit.Client, minSessions int, applications ...*application) {
 	t.Helper()
 	c.MustDo(t, "SELECT", strconv.Itoa(applications[0].database))
 	var keys []string
@@ -298,10 +298,10 @@ func expire(t testing.TB, c *testkit.Client, least int, applications ...*applica
 			t.Errorf("%s: session TTL is %v, want about %v", applications[0].title(), left, lifetime)
 		}
 	}
-	if len(keys) < least {
-		t.Fatalf("%s: %d keys have a TTL, want one for each of %d sessions", applications[0].title(), len(keys), least)
+	if len(keys) < minSessions {
+		t.Fatalf("%s: %d keys have a TTL, want one for each of %d sessions", applications[0].title(), len(keys), minSessions)
 	}
-	lapse(t, c, keys)
+	expireKeys(t, c, keys)
 	for _, a := range applications {
 		for _, b := range a.browsers {
 			b.must(t, http.MethodGet, "/", http.StatusUnauthorized)
@@ -310,12 +310,12 @@ func expire(t testing.TB, c *testkit.Client, least int, applications ...*applica
 }
 
 // expireKeys sets a 1 ms TTL on keys and waits for them to expire.
-func lapse(t testing.TB, c *testkit.Client, keys []string) {
+func expireKeys(t testing.TB, c *testkit.Client, keys []string) {
 	t.Helper()
 	for _, key := range keys {
 		c.MustDo(t, "PEXPIRE", key, "1")
 	}
-	testkit.Eventually(t, servedLimit, "the last key expires", func() error {
+	testkit.Eventually(t, recoveryTimeout, "the last key expires", func() error {
 		left := c.MustDo(t, "PTTL", keys[len(keys)-1]).Int()
 		return testkit.Check(left < 0, "%d ms left", left)
 	})
@@ -323,11 +323,11 @@ func lapse(t testing.TB, c *testkit.Client, keys []string) {
 
 // The browser detects a session that is missing, belongs to another user, or has lost a visit. A
 // failed request may still have been counted.
-func TestBrowserNoticesWrongSessions(t *testing.T) {
-	answers := []struct {
+func TestBrowserDetectsWrongSessions(t *testing.T) {
+	responses := []struct {
 		status int
 		body   string
-		fine   bool
+		ok   bool
 	}{
 		{http.StatusOK, `{"user": "ada", "visits": 1}`, true},
 		{http.StatusInternalServerError, `{"error": "no master"}`, true},
@@ -338,13 +338,13 @@ func TestBrowserNoticesWrongSessions(t *testing.T) {
 	}
 	next := 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.WriteHeader(answers[next].status)
-		_, _ = io.WriteString(w, answers[next].body)
+		w.WriteHeader(responses[next].status)
+		_, _ = io.WriteString(w, responses[next].body)
 	}))
 	defer server.Close()
 	b := (&application{url: server.URL}).browser("ada")
-	for next = range answers {
-		if err := b.visit(); (err == nil) != answers[next].fine {
+	for next = range responses {
+		if err := b.visit(); (err == nil) != responses[next].ok {
 			t.Errorf("response %d: %v", next, err)
 		}
 	}

@@ -33,7 +33,7 @@ func onBacklogServers(t *testing.T, test func(t *testing.T, s backlogServer)) {
 			opts.Size = 3
 		}
 		c := testkit.StartCluster(t, opts)
-		test(t, backlogServer{c.Nodes[c.WaitMaster(formLimit)].Addr(), c.Sentinels()})
+		test(t, backlogServer{c.Nodes[c.WaitMaster(clusterTimeout)].Addr(), c.Sentinels()})
 	})
 	if !full {
 		return
@@ -100,7 +100,7 @@ func TestLaravelDrainsDueJobs(t *testing.T) {
 }
 
 // Bull's clean removes 5,000 jobs in a single script call.
-func TestBullCleansABacklog(t *testing.T) {
+func TestBullCleansBacklog(t *testing.T) {
 	const jobs = "5000"
 	onBacklogServers(t, func(t *testing.T, s backlogServer) {
 		t.Helper()

@@ -20,7 +20,7 @@ type Library struct {
 	Everywhere bool
 	// LosesJobs is set for queues that lose a job if the connection breaks while a worker is
 	// fetching it.
-	Forgets bool
+	LosesJobs bool
 }
 
 // Libraries lists the session libraries. All lists are in the order of docs/compatibility.md.
@@ -89,5 +89,5 @@ var Limits = []Library{
 // Queues lists the job queue libraries.
 var Queues = []Library{
 	{Name: "Bull", Version: "4.16.5", Program: "node/bull.js", Popular: true},
-	{Name: "Sidekiq", Version: "6.4.1", Program: "ruby/sidekiq.rb", Popular: true, Forgets: true},
+	{Name: "Sidekiq", Version: "6.4.1", Program: "ruby/sidekiq.rb", Popular: true, LosesJobs: true},
 }

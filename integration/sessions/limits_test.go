@@ -17,40 +17,40 @@ const limit = 40
 // P1, P5: rate limiters stay exact across a failover. One user sends requests continuously while
 // the master is killed, and another only before and after. Neither exceeds the limit or is rejected
 // early, and requests are accepted again once the counters expire.
-func TestLimitsAreNotPassed(t *testing.T) {
-	run(t, chosen(t, sessions.Limits), together, func(always, t testing.TB, libraries []sessions.Library) {
-		s := newStage(t, nil)
+func TestRateLimitsSurviveFailover(t *testing.T) {
+	run(t, selectLibraries(t, sessions.Limits), appsPerCluster, func(strict, t testing.TB, libraries []sessions.Library) {
+		s := newFixture(t, nil)
 		var applications []*application
-		var careful []*browser
+		var occasional []*browser
 		for i, l := range libraries {
-			a := &application{Library: l, test: always, database: i}
+			a := &application{Library: l, test: strict, database: i}
 			s.start(t, a, "LIMIT="+strconv.Itoa(limit))
 			a.browsers = []*browser{a.browser("10.0.0.1")}
 			applications = append(applications, a)
-			careful = append(careful, a.browser("10.0.0.2"))
+			occasional = append(occasional, a.browser("10.0.0.2"))
 		}
-		for _, b := range careful {
+		for _, b := range occasional {
 			b.visitUntil(t, limit/2)
 		}
 		stop := browse(t, applications, (*browser).visitLimited)
 		defer stop()
-		served(t, applications)
+		waitServed(t, applications)
 		master := s.killMaster(t)
-		for _, b := range careful {
+		for _, b := range occasional {
 			b.visitUntil(t, limit)
 			b.must(t, http.MethodPost, "/?user="+b.user, http.StatusTooManyRequests)
 		}
-		answered(t, applications, http.StatusTooManyRequests)
+		waitStatus(t, applications, http.StatusTooManyRequests)
 		master.Start()
-		s.WaitWhole(formLimit)
-		answered(t, applications, http.StatusTooManyRequests)
+		s.WaitWhole(clusterTimeout)
+		waitStatus(t, applications, http.StatusTooManyRequests)
 		stop()
 
-		admin := testkit.MustDial(t, s.Nodes[s.WaitMaster(formLimit)].Addr())
+		admin := testkit.MustDial(t, s.Nodes[s.WaitMaster(clusterTimeout)].Addr())
 		for i, a := range applications {
 			admin.MustDo(t, "SELECT", strconv.Itoa(a.database))
-			lapse(t, admin, admin.MustDo(t, "KEYS", "*").Strings())
-			careful[i].must(t, http.MethodPost, "/?user="+careful[i].user, http.StatusOK)
+			expireKeys(t, admin, admin.MustDo(t, "KEYS", "*").Strings())
+			occasional[i].must(t, http.MethodPost, "/?user="+occasional[i].user, http.StatusOK)
 		}
 	})
 }
@@ -73,7 +73,7 @@ func (b *browser) visitUntil(t testing.TB, visits int) {
 	}
 }
 
-func TestBrowserNoticesPassedLimits(t *testing.T) {
+func TestBrowserDetectsExceededLimit(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "{}")
 	}))

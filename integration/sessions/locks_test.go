@@ -16,7 +16,7 @@ import (
 )
 
 // lockTTL is the TTL of a lock. It exceeds the duration of a test.
-const lockLife = 2 * time.Minute
+const lockTTL = 2 * time.Minute
 
 // contest is a lock that the visitors of two application servers compete for.
 type contest struct {
@@ -46,18 +46,18 @@ func (c *contest) enter() error {
 // P1, P5: locks stay exclusive across a failover. Each library runs on two servers that acquire a
 // lock for every request. The master is killed while the lock is held. No other visitor acquires
 // the lock until the holder releases it, after which they take turns again.
-func TestLocksAreHeldOnce(t *testing.T) {
-	run(t, chosen(t, sessions.Locks), 8, func(always, t testing.TB, libraries []sessions.Library) {
-		s := newStage(t, nil)
+func TestLocksStayExclusiveAcrossFailover(t *testing.T) {
+	run(t, selectLibraries(t, sessions.Locks), 8, func(strict, t testing.TB, libraries []sessions.Library) {
+		s := newFixture(t, nil)
 		contests := make([]*contest, len(libraries))
 		var all []*application
 		for i, l := range libraries {
-			contests[i] = s.newContest(always, t, l, i)
+			contests[i] = s.newContest(strict, t, l, i)
 			all = append(all, contests[i].servers...)
 		}
 		stop := browse(t, all, (*browser).visitOnce)
 		defer stop()
-		served(t, all)
+		waitServed(t, all)
 
 		for _, c := range contests {
 			c.gate.Lock()
@@ -72,24 +72,24 @@ func TestLocksAreHeldOnce(t *testing.T) {
 			return testkit.Check(c.holders.Load() > 0, "lock is not held")
 		})
 		s.killMaster(t)
-		s.WaitMaster(formLimit)
+		s.WaitMaster(clusterTimeout)
 		elected := testkit.Now()
-		eachContest(t, contests, "other visitors are rejected", func(c *contest) error { return c.refused(elected) })
+		eachContest(t, contests, "other visitors are rejected", func(c *contest) error { return c.checkRejected(elected) })
 		open()
-		served(t, all)
+		waitServed(t, all)
 	})
 }
 
 // newContest starts two servers of an application that uses a lock.
-func (s *stage) newContest(always, t testing.TB, l sessions.Library, database int) *contest {
+func (s *fixture) newContest(strict, t testing.TB, l sessions.Library, database int) *contest {
 	t.Helper()
-	c := &contest{Library: l, test: always}
+	c := &contest{Library: l, test: strict}
 	work := httptest.NewServer(c)
 	t.Cleanup(work.Close)
 	for range 2 {
-		a := &application{Library: l, test: always, database: database}
+		a := &application{Library: l, test: strict, database: database}
 		c.servers = append(c.servers, a)
-		s.start(t, a, "WORK="+work.URL, "LIFETIME="+strconv.Itoa(int(lockLife.Seconds())))
+		s.start(t, a, "WORK="+work.URL, "LIFETIME="+strconv.Itoa(int(lockTTL.Seconds())))
 		a.browsers = []*browser{a.browser("visitor")}
 	}
 	return c
@@ -98,7 +98,7 @@ func (s *stage) newContest(always, t testing.TB, l sessions.Library, database in
 // eachContest waits until cond holds for all contests.
 func eachContest(t testing.TB, contests []*contest, what string, cond func(c *contest) error) {
 	t.Helper()
-	testkit.Eventually(t, servedLimit, what, func() error {
+	testkit.Eventually(t, recoveryTimeout, what, func() error {
 		var missing []error
 		for _, c := range contests {
 			if err := cond(c); err != nil {
@@ -111,10 +111,10 @@ func eachContest(t testing.TB, contests []*contest, what string, cond func(c *co
 
 // checkRejected returns an error unless some visitor failed to acquire the lock after the given
 // time.
-func (c *contest) refused(after time.Duration) error {
+func (c *contest) checkRejected(after time.Duration) error {
 	var missing []error
 	for _, a := range c.servers {
-		err := a.browsers[0].answered(http.StatusConflict, after)
+		err := a.browsers[0].checkResponse(http.StatusConflict, after)
 		if err == nil {
 			return nil
 		}
@@ -130,7 +130,7 @@ func (b *browser) visitOnce() error {
 	return nil
 }
 
-func TestContestNoticesTwoHolders(t *testing.T) {
+func TestContestDetectsTwoHolders(t *testing.T) {
 	var c contest
 	if err := c.enter(); err != nil {
 		t.Error(err)

@@ -29,33 +29,33 @@ type queue struct {
 // except for jobs being fetched or acknowledged by a worker during the kill: libraries marked
 // LosesJobs may lose those, and others may repeat them.
 func TestQueuesRunEachJob(t *testing.T) {
-	run(t, chosen(t, sessions.Queues), together, func(always, t testing.TB, libraries []sessions.Library) {
-		s := newStage(t, nil)
+	run(t, selectLibraries(t, sessions.Queues), appsPerCluster, func(strict, t testing.TB, libraries []sessions.Library) {
+		s := newFixture(t, nil)
 		var queues []*queue
 		for i, l := range libraries {
-			q := &queue{application: &application{Library: l, test: always, database: i}, runs: map[string]int{}}
+			q := &queue{application: &application{Library: l, test: strict, database: i}, runs: map[string]int{}}
 			work := httptest.NewServer(q)
 			t.Cleanup(work.Close)
 			s.start(t, q.application, "WORK="+work.URL)
 			queues = append(queues, q)
 		}
-		ends := make([]func(), len(queues))
+		stops := make([]func(), len(queues))
 		for i, q := range queues {
 			q.browsers = []*browser{q.browser("visitor")}
-			ends[i] = browse(t, []*application{q.application}, q.add)
-			defer ends[i]()
+			stops[i] = browse(t, []*application{q.application}, q.add)
+			defer stops[i]()
 		}
 		for _, q := range queues {
-			served(t, []*application{q.application})
+			waitServed(t, []*application{q.application})
 		}
 		s.killMaster(t)
 		for i, q := range queues {
-			served(t, []*application{q.application})
-			ends[i]()
+			waitServed(t, []*application{q.application})
+			stops[i]()
 		}
 		for _, q := range queues {
-			testkit.Eventually(t, servedLimit, "jobs run", q.done)
-			q.report(q.repeated())
+			testkit.Eventually(t, recoveryTimeout, "jobs run", q.checkAllRan)
+			q.report(q.checkRepeats())
 		}
 	})
 }
@@ -81,7 +81,7 @@ func (q *queue) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 
 // checkAllRan returns an error unless all enqueued jobs have run, allowing for those that the
 // library may lose.
-func (q *queue) done() error {
+func (q *queue) checkAllRan() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var missing []string
@@ -91,14 +91,14 @@ func (q *queue) done() error {
 		}
 	}
 	lost := 0
-	if q.Forgets {
+	if q.LosesJobs {
 		lost = workers
 	}
 	return testkit.Check(len(missing) <= lost, "%s: %d jobs were enqueued, but %v have not run", q.title(), len(q.queued), missing)
 }
 
 // checkRepeats returns an error if more jobs were repeated than can have been in flight.
-func (q *queue) repeated() error {
+func (q *queue) checkRepeats() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	again := 0
@@ -108,17 +108,17 @@ func (q *queue) repeated() error {
 	return testkit.Check(again <= workers, "%s: %d jobs were repeated", q.title(), again)
 }
 
-func TestQueueNoticesWrongRuns(t *testing.T) {
+func TestQueueDetectsLostAndRepeatedJobs(t *testing.T) {
 	q := &queue{application: &application{}, queued: []string{"1", "2"}, runs: map[string]int{"1": 1}}
-	if q.done() == nil {
+	if q.checkAllRan() == nil {
 		t.Error("missing job was not detected")
 	}
 	q.runs["2"] = 1 + workers
-	if err := errors.Join(q.done(), q.repeated()); err != nil {
+	if err := errors.Join(q.checkAllRan(), q.checkRepeats()); err != nil {
 		t.Error(err)
 	}
 	q.runs["1"]++
-	if q.repeated() == nil {
+	if q.checkRepeats() == nil {
 		t.Errorf("%v: excess repeats were not detected", q.runs)
 	}
 }

@@ -14,53 +14,53 @@ const (
 	lifetime = 30 * time.Minute // TTL of an idle session
 	// appsPerCluster is the number of applications that share a cluster, each with its own
 	// database.
-	together = 12
+	appsPerCluster = 12
 )
 
 // P1, P8: users log in to one web application per session library, and the master is killed while
 // they browse. No user is logged out and no acknowledged session change is lost. Every second user
 // then logs out, which deletes only those sessions, and the remaining sessions expire.
 func TestSessionLibrariesKeepUsersLoggedIn(t *testing.T) {
-	all := chosen(t, sessions.Libraries)
-	run(t, slices.DeleteFunc(all, func(l sessions.Library) bool { return l.Everywhere }), together, play)
+	all := selectLibraries(t, sessions.Libraries)
+	run(t, slices.DeleteFunc(all, func(l sessions.Library) bool { return l.Everywhere }), appsPerCluster, sessionScenario)
 }
 
 // P1, P8: the same scenario with Spring Session, Laravel and Django, and two browsers per user.
 // "Log out everywhere" in one browser deletes both sessions, even though they were created before
 // the failover.
 func TestUsersLogOutEverywhere(t *testing.T) {
-	all := chosen(t, sessions.Libraries)
-	run(t, slices.DeleteFunc(all, func(l sessions.Library) bool { return !l.Everywhere }), together, play)
+	all := selectLibraries(t, sessions.Libraries)
+	run(t, slices.DeleteFunc(all, func(l sessions.Library) bool { return !l.Everywhere }), appsPerCluster, sessionScenario)
 }
 
 // sessionScenario runs the applications through a failover. It reports lost sessions and changes to
 // strict, and failures that a busy machine can cause to t.
-func play(always, t testing.TB, libraries []sessions.Library) {
+func sessionScenario(strict, t testing.TB, libraries []sessions.Library) {
 	t.Helper()
-	s := newStage(t, nil)
+	s := newFixture(t, nil)
 	applications := make([]*application, len(libraries))
 	for i, l := range libraries {
-		applications[i] = &application{Library: l, test: always, database: i}
+		applications[i] = &application{Library: l, test: strict, database: i}
 		s.start(t, applications[i])
 		applications[i].logIn(t, users)
 	}
-	s.throughKill(t, applications)
-	admin := testkit.MustDial(t, s.Nodes[s.WaitMaster(formLimit)].Addr())
+	s.browseThroughFailover(t, applications)
+	admin := testkit.MustDial(t, s.Nodes[s.WaitMaster(clusterTimeout)].Addr())
 	for _, a := range applications {
 		expire(t, admin, a.logOut(t), a)
 	}
 }
 
 // browseThroughFailover kills and restarts the master while all users browse their applications.
-func (s *stage) throughKill(t testing.TB, applications []*application) {
+func (s *fixture) browseThroughFailover(t testing.TB, applications []*application) {
 	t.Helper()
 	stop := browse(t, applications, (*browser).visit)
 	defer stop()
-	served(t, applications)
+	waitServed(t, applications)
 	killed := testkit.Now()
 	master := s.killMaster(t)
-	served(t, applications)
+	waitServed(t, applications)
 	t.Logf("%d applications served all users %v after the kill", len(applications), (testkit.Now() - killed).Round(time.Millisecond))
 	master.Start()
-	s.WaitWhole(formLimit)
+	s.WaitWhole(clusterTimeout)
 }

@@ -8,10 +8,10 @@ import (
 
 // checks returns the reads that verify the entire model against the server. They must run after the
 // load, when no write is in flight.
-func (b *books) checks() []command {
+func (b *model) checks() []command {
 	var list []command
 	for _, s := range b.live {
-		list = append(list, b.checkLive(s), b.checkDeadline(s))
+		list = append(list, b.checkLive(s), b.checkTTL(s))
 	}
 	for _, d := range b.doubts {
 		list = append(list, b.checkDoubt(d))
@@ -24,67 +24,67 @@ func (b *books) checks() []command {
 	return list
 }
 
-func (b *books) checkLive(s session) command {
-	return b.check([]string{"GET", b.values.key(s.id)}, func(r testkit.Reply, at span) { b.judge(s, r, at) })
+func (b *model) checkLive(s session) command {
+	return b.check([]string{"GET", b.values.key(s.id)}, func(r testkit.Reply, at span) { b.checkValue(s, r, at) })
 }
 
 // checkTTL detects a lost EXPIRE.
-func (b *books) checkDeadline(s session) command {
+func (b *model) checkTTL(s session) command {
 	return b.check([]string{"PTTL", b.values.key(s.id)}, func(r testkit.Reply, at span) {
-		const missing, endless = -2, -1
+		const missing, noTTL = -2, -1
 		left := time.Duration(r.Int()) * time.Millisecond
 		switch {
 		case r.Int() == missing:
 			if !s.mayBeGone(at) {
-				b.finding("session %d is lost: key does not exist", s.id)
+				b.mismatch("session %d is lost: key does not exist", s.id)
 			}
-		case r.Int() == endless:
-			b.finding("session %d has lost its TTL", s.id)
+		case r.Int() == noTTL:
+			b.mismatch("session %d has lost its TTL", s.id)
 		case at.done+left < s.earliest-slack:
-			b.finding("session %d expires %v earlier than acknowledged", s.id, s.earliest-at.done-left)
+			b.mismatch("session %d expires %v earlier than acknowledged", s.id, s.earliest-at.done-left)
 		case at.sent+left > s.latest+slack:
-			b.finding("session %d expires %v later than requested", s.id, at.sent+left-s.latest)
+			b.mismatch("session %d expires %v later than requested", s.id, at.sent+left-s.latest)
 		}
 	})
 }
 
-func (b *books) checkDoubt(d doubt) command {
+func (b *model) checkDoubt(d doubt) command {
 	return b.check([]string{"GET", b.values.key(d.id)}, func(r testkit.Reply, at span) {
 		switch {
 		case r.Null:
 			if !d.absent && !d.mayBeGone(at) {
-				b.finding("session %d is lost: version %d was acknowledged before a write of unknown outcome", d.id, d.version)
+				b.mismatch("session %d is lost: version %d was acknowledged before a write of unknown outcome", d.id, d.version)
 			}
-		case d.version > 0 && b.values.is(r.Text, d.id, d.version):
-		case d.newer && b.values.is(r.Text, d.id, d.version+1):
+		case d.version > 0 && b.values.matches(r.Text, d.id, d.version):
+		case d.newer && b.values.matches(r.Text, d.id, d.version+1):
 		default:
-			b.finding("session %d should have version %d or the result of its in-doubt write, but its key holds %s", d.id, d.version, b.values.describe(r.Text))
+			b.mismatch("session %d should have version %d or the result of its in-doubt write, but its key holds %s", d.id, d.version, b.values.describe(r.Text))
 		}
 	})
 }
 
-func (b *books) checkEnded(ids []int) command {
+func (b *model) checkEnded(ids []int) command {
 	args := []string{"MGET"}
 	for _, id := range ids {
 		args = append(args, b.values.key(id))
 	}
 	return b.check(args, func(r testkit.Reply, _ span) {
 		if len(r.Elems) != len(ids) {
-			b.finding("MGET of %d keys returned %d values", len(ids), len(r.Elems))
+			b.mismatch("MGET of %d keys returned %d values", len(ids), len(r.Elems))
 			return
 		}
 		for i, e := range r.Elems {
 			if !e.Null {
-				b.finding("session %d reappeared after being deleted or expiring: %s", ids[i], b.values.describe(e.Text))
+				b.mismatch("session %d reappeared after being deleted or expiring: %s", ids[i], b.values.describe(e.Text))
 			}
 		}
 	})
 }
 
 // check returns a read command that passes its reply to verify and counts as one checked reply.
-func (b *books) check(args []string, judge func(r testkit.Reply, at span)) command {
-	return command{kind: read, args: args, answered: func(r testkit.Reply, at span) {
+func (b *model) check(args []string, verify func(r testkit.Reply, at span)) command {
+	return command{kind: read, args: args, onReply: func(r testkit.Reply, at span) {
 		b.checked++
-		judge(r, at)
+		verify(r, at)
 	}}
 }

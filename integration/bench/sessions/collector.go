@@ -10,43 +10,43 @@ import (
 
 const (
 	// maxLatency is the upper limit of the histograms.
-	longest = 2 * time.Minute
+	maxLatency = 2 * time.Minute
 	// digits is the histogram precision in significant digits.
 	digits = 3
 	// killWindow is the period after a kill whose latencies are reported separately.
-	killSecond = time.Second
+	killWindow = time.Second
 )
 
 // eventType determines how an event affects the measurements.
-type sort int
+type eventType int
 
 const (
-	started  sort = iota // a node was restarted; no effect
-	handover             // starts measuring the longest gap between replies
-	killed               // like handover, and also starts a kill window
+	started  eventType = iota // a node was restarted; no effect
+	handover                  // starts measuring the longest gap between replies
+	killed                    // like handover, and also starts a kill window
 )
 
 // event is an injected fault or a node restart.
 type event struct {
 	name string
-	sort sort
+	typ  eventType
 	at   time.Duration        // on the testkit.Now clock
 	gap  [kinds]time.Duration // longest time without a reply before the next handover or kill
 }
 
 // second holds the statistics of the commands scheduled in one second of the run.
 type second struct {
-	answered [kinds]int
-	worst    [kinds]time.Duration
-	repeated int // retries after a rejection or an unanswered read
-	unknown  int // writes in doubt
-	failed   int
+	answered   [kinds]int
+	maxLatency [kinds]time.Duration
+	retries    int // retries after a rejection or an unanswered read
+	unknown    int // writes in doubt
+	failed     int
 }
 
 // collector aggregates the workers' measurements. Latency is measured from the time at which a
 // command was scheduled to be sent. A collector is safe for concurrent use.
 type collector struct {
-	begun time.Duration // start of the run on the testkit.Now clock; immutable
+	start time.Duration // start of the run on the testkit.Now clock; immutable
 	rate  int
 	total int // number of scheduled commands
 
@@ -54,30 +54,30 @@ type collector struct {
 		sync.Mutex
 
 		// Latency in µs, outside kill windows and disk stalls.
-		outside  [kinds]*hdrhistogram.Histogram
-		within   [kinds]*hdrhistogram.Histogram // latency in kill windows
-		hung     [kinds]*hdrhistogram.Histogram // latency during disk stalls, outside kill windows
-		recent   [kinds]*hdrhistogram.Histogram // commands completed since the last progress line
-		lateness *hdrhistogram.Histogram        // how late idle workers woke up to send a command
-		disk     *hdrhistogram.Histogram        // latency of the disk probe
-		writing  time.Duration                  // start time of the disk probe in flight, or 0
-		hangs    []hang
-		last     [kinds]time.Duration // time of the most recent reply
-		seconds  []second
-		events   []event
-		excused  int            // in-doubt writes that overlap a kill window
-		errors   map[string]int // counts of unexpected errors, by message
+		normal     [kinds]*hdrhistogram.Histogram
+		within     [kinds]*hdrhistogram.Histogram // latency in kill windows
+		stalled    [kinds]*hdrhistogram.Histogram // latency during disk stalls, outside kill windows
+		recent     [kinds]*hdrhistogram.Histogram // commands completed since the last progress line
+		lag        *hdrhistogram.Histogram        // how late idle workers woke up to send a command
+		disk       *hdrhistogram.Histogram        // latency of the disk probe
+		probeStart time.Duration                  // start time of the disk probe in flight, or 0
+		stalls     []diskStall
+		last       [kinds]time.Duration // time of the most recent reply
+		seconds    []second
+		events     []event
+		excused    int            // in-doubt writes that overlap a kill window
+		errors     map[string]int // counts of unexpected errors, by message
 	}
 }
 
-func newCollector(begun time.Duration, o Options) *collector {
-	c := &collector{begun: begun, rate: o.Rate, total: totalCommands(o)}
-	histogram := func() *hdrhistogram.Histogram { return hdrhistogram.New(1, longest.Microseconds(), digits) }
+func newCollector(start time.Duration, o Options) *collector {
+	c := &collector{start: start, rate: o.Rate, total: totalCommands(o)}
+	histogram := func() *hdrhistogram.Histogram { return hdrhistogram.New(1, maxLatency.Microseconds(), digits) }
 	for k := range kinds {
-		c.mu.outside[k], c.mu.within[k], c.mu.hung[k], c.mu.recent[k] = histogram(), histogram(), histogram(), histogram()
-		c.mu.last[k] = begun
+		c.mu.normal[k], c.mu.within[k], c.mu.stalled[k], c.mu.recent[k] = histogram(), histogram(), histogram(), histogram()
+		c.mu.last[k] = start
 	}
-	c.mu.lateness, c.mu.disk = histogram(), histogram()
+	c.mu.lag, c.mu.disk = histogram(), histogram()
 	c.mu.seconds = make([]second, int(o.Duration.Seconds())+1)
 	c.mu.errors = map[string]int{}
 	return c
@@ -86,17 +86,17 @@ func newCollector(begun time.Duration, o Options) *collector {
 // record adds d to h, clamped to the histogram's range.
 func record(h *hdrhistogram.Histogram, d time.Duration) {
 	// RecordValue fails only for out-of-range values.
-	_ = h.RecordValue(min(max(d, 0), longest).Microseconds())
+	_ = h.RecordValue(min(max(d, 0), maxLatency).Microseconds())
 }
 
 // begin records an event. Call it just before the event is triggered.
-func (c *collector) begin(name string, what sort, now time.Duration) {
+func (c *collector) begin(name string, what eventType, now time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if what != started {
 		c.closeGapLocked(now)
 	}
-	c.mu.events = append(c.mu.events, event{name: name, sort: what, at: now})
+	c.mu.events = append(c.mu.events, event{name: name, typ: what, at: now})
 }
 
 // closeGapLocked calls gapLocked for both reads and writes.
@@ -109,7 +109,7 @@ func (c *collector) closeGapLocked(now time.Duration) {
 // gapLocked attributes the time since the last reply of kind k to the most recent handover or kill.
 func (c *collector) gapLocked(k kind, now time.Duration) {
 	for i := len(c.mu.events) - 1; i >= 0; i-- {
-		if e := &c.mu.events[i]; e.sort != started {
+		if e := &c.mu.events[i]; e.typ != started {
 			e.gap[k] = max(e.gap[k], now-max(c.mu.last[k], e.at))
 			return
 		}
@@ -129,7 +129,7 @@ func (c *collector) end(now time.Duration) {
 
 // secondLocked returns the statistics for the second that contains due.
 func (c *collector) secondLocked(due time.Duration) *second {
-	i := int((due - c.begun) / time.Second)
+	i := int((due - c.start) / time.Second)
 	return &c.mu.seconds[min(max(i, 0), len(c.mu.seconds)-1)]
 }
 
@@ -140,15 +140,15 @@ func (c *collector) answered(k kind, due, done time.Duration) {
 	latency := done - due
 	s := c.secondLocked(due)
 	s.answered[k]++
-	s.worst[k] = max(s.worst[k], latency)
+	s.maxLatency[k] = max(s.maxLatency[k], latency)
 	record(c.mu.recent[k], latency)
 	switch {
 	case c.atKillLocked(due, done):
 		record(c.mu.within[k], latency)
-	case c.atHangLocked(due, done):
-		record(c.mu.hung[k], latency)
+	case c.atStallLocked(due, done):
+		record(c.mu.stalled[k], latency)
 	default:
-		record(c.mu.outside[k], latency)
+		record(c.mu.normal[k], latency)
 	}
 	c.gapLocked(k, done)
 	c.mu.last[k] = max(c.mu.last[k], done)
@@ -158,7 +158,7 @@ func (c *collector) answered(k kind, due, done time.Duration) {
 // kill window.
 func (c *collector) atKillLocked(due, done time.Duration) bool {
 	for _, e := range c.mu.events {
-		if e.sort == killed && due < e.at+killSecond && done >= e.at {
+		if e.typ == killed && due < e.at+killWindow && done >= e.at {
 			return true
 		}
 	}
@@ -166,17 +166,17 @@ func (c *collector) atKillLocked(due, done time.Duration) bool {
 }
 
 // recordWakeup records how late an idle worker woke up.
-func (c *collector) woke(late time.Duration) {
+func (c *collector) recordWakeup(late time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	record(c.mu.lateness, late)
+	record(c.mu.lag, late)
 }
 
 // recordRetry records a failed attempt that will be retried.
-func (c *collector) repeated(due time.Duration) {
+func (c *collector) recordRetry(due time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.secondLocked(due).repeated++
+	c.secondLocked(due).retries++
 }
 
 // unknown records a write that was found to be in doubt at time done.
@@ -190,10 +190,10 @@ func (c *collector) unknown(due, done time.Duration) {
 }
 
 // errGaveUp is recorded for a command that exceeded its retry timeout.
-var errGivenUp = fmt.Errorf("abandoned after %v", giveUpAfter)
+var errGaveUp = fmt.Errorf("abandoned after %v", giveUpAfter)
 
 // giveUp records a command that exceeded its retry timeout.
-func (c *collector) givenUp(due time.Duration) { c.failed(due, errGivenUp) }
+func (c *collector) giveUp(due time.Duration) { c.failed(due, errGaveUp) }
 
 // failed records a command that failed with err.
 func (c *collector) failed(due time.Duration, err error) {
@@ -205,8 +205,8 @@ func (c *collector) failed(due time.Duration, err error) {
 
 // counts holds totals over the whole run.
 type counts struct {
-	answered                  [kinds]int
-	repeated, unknown, failed int
+	answered                 [kinds]int
+	retries, unknown, failed int
 }
 
 // finished returns the number of commands that succeeded, failed or are in doubt.
@@ -224,7 +224,7 @@ func (c *collector) countLocked() counts {
 		for k := range kinds {
 			n.answered[k] += s.answered[k]
 		}
-		n.repeated += s.repeated
+		n.retries += s.retries
 		n.unknown += s.unknown
 		n.failed += s.failed
 	}

@@ -11,7 +11,7 @@ const ms = time.Millisecond
 // Only commands that are in flight during a kill or scheduled in the following second count toward
 // the kill window. Commands that completed earlier or were scheduled later do not, even if they are
 // slow.
-func TestSecondOfTheKillIsKeptApart(t *testing.T) {
+func TestKillWindowIsReportedSeparately(t *testing.T) {
 	for _, k := range []struct {
 		due, done time.Duration
 		within    bool
@@ -67,21 +67,21 @@ func TestGapsAfterFaults(t *testing.T) {
 
 // The report shows latencies, faults and the seconds around each fault, and Failures applies the
 // limits.
-func TestReportShowsAndJudges(t *testing.T) {
+func TestReportOutputAndLimits(t *testing.T) {
 	o := Options{Sessions: 2, Connections: 1, Rate: 1, Duration: 20 * time.Second, TTL: time.Minute, Kill: true, Handover: HandoverNone, Seed: 7}
 	c := newCollector(0, o)
 	for i := range 20 {
 		due := time.Duration(i) * time.Second
 		if due == 10*time.Second {
 			c.begin("kill of n1", killed, due)
-			c.repeated(due)
+			c.recordRetry(due)
 			c.answered(write, due, due+800*ms)
 			continue
 		}
 		c.answered(kind(i%2), due, due+time.Duration(i)*ms)
 	}
 	c.end(20 * time.Second)
-	r := newReport(o, c, []*books{newBooks(2)})
+	r := newReport(o, c, []*model{newTestModel(2)})
 	var out strings.Builder
 	if err := r.Write(&out); err != nil {
 		t.Fatal(err)
@@ -110,10 +110,10 @@ func TestReportShowsAndJudges(t *testing.T) {
 
 // An abandoned command fails the run, but is not a correctness violation because a busy machine can
 // cause it.
-func TestGivenUpIsNotWrong(t *testing.T) {
+func TestAbandonedCommandIsNotViolation(t *testing.T) {
 	o := Options{Rate: 1, Duration: time.Second}
 	col := newCollector(0, o)
-	col.givenUp(0)
+	col.giveUp(0)
 	r := newReport(o, col, nil)
 	if list := r.Wrong(); len(list) > 0 {
 		t.Errorf("unexpected violations: %v", list)
@@ -125,18 +125,18 @@ func TestGivenUpIsNotWrong(t *testing.T) {
 
 // Commands that overlap a disk stall are counted separately, whether they complete during or after
 // it.
-func TestHangsOfTheDiskAreKeptApart(t *testing.T) {
+func TestDiskStallsAreReportedSeparately(t *testing.T) {
 	c := newCollector(0, Options{Rate: 1, Duration: time.Second})
-	c.diskBegins(100 * ms)
+	c.startProbe(100 * ms)
 	c.answered(write, 90*ms, 105*ms)
 	c.answered(write, 90*ms, 120*ms)
-	c.diskEnds(150 * ms)
+	c.finishProbe(150 * ms)
 	c.answered(write, 130*ms, 160*ms)
 	c.answered(write, 151*ms, 160*ms)
-	c.diskBegins(170 * ms)
-	c.diskEnds(179 * ms)
+	c.startProbe(170 * ms)
+	c.finishProbe(179 * ms)
 	c.answered(write, 171*ms, 180*ms)
-	if hung, outside := c.mu.hung[write].TotalCount(), c.mu.outside[write].TotalCount(); hung != 2 || outside != 3 {
-		t.Errorf("%d commands during a disk stall and %d outside, want 2 and 3", hung, outside)
+	if stalled, normal := c.mu.stalled[write].TotalCount(), c.mu.normal[write].TotalCount(); stalled != 2 || normal != 3 {
+		t.Errorf("%d commands during a disk stall and %d outside, want 2 and 3", stalled, normal)
 	}
 }

@@ -13,13 +13,13 @@ import (
 // generator detects stalls by probing the disk with its own writes.
 const (
 	// diskProbeInterval is the time between probe writes.
-	diskEvery = 20 * time.Millisecond
+	diskProbeInterval = 20 * time.Millisecond
 	// diskStallThreshold is the write latency at which the disk counts as stalled.
-	diskHangs = 10 * time.Millisecond
+	diskStallThreshold = 10 * time.Millisecond
 )
 
 // diskStall is an interval on the testkit.Now clock during which a probe write was blocked.
-type hang struct{ from, to time.Duration }
+type diskStall struct{ from, to time.Duration }
 
 // watchDisk periodically writes and syncs 4 KiB to a file in dir until ctx is done.
 func watchDisk(ctx context.Context, dir string, col *collector) error {
@@ -29,7 +29,7 @@ func watchDisk(ctx context.Context, dir string, col *collector) error {
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
-	page, tick := make([]byte, 4<<10), time.NewTicker(diskEvery)
+	page, tick := make([]byte, 4<<10), time.NewTicker(diskProbeInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -37,37 +37,37 @@ func watchDisk(ctx context.Context, dir string, col *collector) error {
 			return nil
 		case <-tick.C:
 		}
-		col.diskBegins(testkit.Now())
+		col.startProbe(testkit.Now())
 		_, err := f.WriteAt(page, 0)
 		if err = errors.Join(err, f.Sync()); err != nil {
 			return err
 		}
-		col.diskEnds(testkit.Now())
+		col.finishProbe(testkit.Now())
 	}
 }
 
-func (c *collector) diskBegins(now time.Duration) {
+func (c *collector) startProbe(now time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.writing = now
+	c.mu.probeStart = now
 }
 
-func (c *collector) diskEnds(now time.Duration) {
+func (c *collector) finishProbe(now time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	record(c.mu.disk, now-c.mu.writing)
-	if now-c.mu.writing >= diskHangs {
-		c.mu.hangs = append(c.mu.hangs, hang{c.mu.writing, now})
+	record(c.mu.disk, now-c.mu.probeStart)
+	if now-c.mu.probeStart >= diskStallThreshold {
+		c.mu.stalls = append(c.mu.stalls, diskStall{c.mu.probeStart, now})
 	}
-	c.mu.writing = 0
+	c.mu.probeStart = 0
 }
 
 // atStallLocked reports whether the disk stalled while a command was in flight.
-func (c *collector) atHangLocked(due, done time.Duration) bool {
-	if c.mu.writing != 0 && done-c.mu.writing >= diskHangs {
+func (c *collector) atStallLocked(due, done time.Duration) bool {
+	if c.mu.probeStart != 0 && done-c.mu.probeStart >= diskStallThreshold {
 		return true
 	}
-	for _, h := range c.mu.hangs {
+	for _, h := range c.mu.stalls {
 		if due < h.to && done >= h.from {
 			return true
 		}

@@ -22,7 +22,7 @@ type fake struct {
 		keys map[string]string
 		// override, if it returns true, supplies the reply to a data command. An empty reply closes
 		// the connection.
-		instead func(args []string) (string, bool)
+		override func(args []string) (string, bool)
 	}
 }
 
@@ -54,10 +54,10 @@ func (f *fake) find() (string, error) { return f.addr(), nil }
 func (f *fake) addr() string { return net.JoinHostPort(f.host, f.port) }
 
 // setOverride installs a reply override, or removes it if override is nil.
-func (f *fake) answerWith(instead func(args []string) (string, bool)) {
+func (f *fake) setOverride(override func(args []string) (string, bool)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.instead = instead
+	f.mu.override = override
 }
 
 func (f *fake) serve(conn net.Conn) {
@@ -68,19 +68,19 @@ func (f *fake) serve(conn net.Conn) {
 		if err != nil {
 			return
 		}
-		answer := f.answer(args)
-		if answer == "" {
+		reply := f.reply(args)
+		if reply == "" {
 			return
 		}
-		if _, err := io.WriteString(conn, answer); err != nil {
+		if _, err := io.WriteString(conn, reply); err != nil {
 			return
 		}
 	}
 }
 
-func (f *fake) answer(args []string) string {
+func (f *fake) reply(args []string) string {
 	f.mu.Lock()
-	instead := f.mu.instead
+	override := f.mu.override
 	f.mu.Unlock()
 	switch args[0] {
 	case "SENTINEL":
@@ -88,9 +88,9 @@ func (f *fake) answer(args []string) string {
 	case "ROLE":
 		return "*1\r\n$6\r\nmaster\r\n"
 	}
-	if instead != nil {
-		if answer, ok := instead(args); ok {
-			return answer
+	if override != nil {
+		if reply, ok := override(args); ok {
+			return reply
 		}
 	}
 	f.mu.Lock()

@@ -41,15 +41,15 @@ const (
 	killAt     = 0.4
 	handoverAt = 0.6
 	// maxDowntime is how long a killed node stays down, unless a tenth of the run is shorter.
-	downFor = 10 * time.Second
+	maxDowntime = 10 * time.Second
 	// exitTimeout is how long a node may take to exit after SIGTERM.
-	exitLimit = 20 * time.Second
+	exitTimeout = 20 * time.Second
 	// queryTimeout is the timeout for a single query to a node.
-	askLimit = 2 * time.Second
+	queryTimeout = 2 * time.Second
 	// transferTimeout limits both a single RAFT TRANSFER and the time spent retrying it.
-	transferLimit = 10 * time.Second
+	transferTimeout = 10 * time.Second
 	// queryAttempts is the number of attempts for a query that receives no reply.
-	askTimes = 5
+	queryAttempts = 5
 )
 
 // faults injects the configured faults into the cluster.
@@ -77,7 +77,7 @@ func runFaults(ctx context.Context, c *testkit.Cluster, col *collector, o Option
 	if err := f.waitUntil(ctx, handoverAt); err != nil {
 		return err
 	}
-	if err := f.waitWhole(ctx); err != nil {
+	if err := f.waitForReplicas(ctx); err != nil {
 		return fmt.Errorf("handover: cluster did not recover in time: %w", err)
 	}
 	var err error
@@ -97,8 +97,8 @@ func runFaults(ctx context.Context, c *testkit.Cluster, col *collector, o Option
 
 // waitUntil waits until the given fraction of the run has elapsed. It returns an error if ctx is
 // done first.
-func (f *faults) waitUntil(ctx context.Context, part float64) error {
-	at := f.col.begun + time.Duration(part*float64(f.opts.Duration))
+func (f *faults) waitUntil(ctx context.Context, fraction float64) error {
+	at := f.col.start + time.Duration(fraction*float64(f.opts.Duration))
 	testkit.Pause(ctx, at-testkit.Now())
 	return ctx.Err()
 }
@@ -120,11 +120,11 @@ func (f *faults) master(ctx context.Context) (*testkit.Node, error) {
 
 // untilEnd derives a context that expires at the end of the run.
 func (f *faults) untilEnd(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, f.col.begun+f.opts.Duration-testkit.Now())
+	return context.WithTimeout(ctx, f.col.start+f.opts.Duration-testkit.Now())
 }
 
 // waitForReplicas waits until all replicas are connected to the master.
-func (f *faults) waitWhole(ctx context.Context) error {
+func (f *faults) waitForReplicas(ctx context.Context) error {
 	ctx, cancel := f.untilEnd(ctx)
 	defer cancel()
 	return testkit.Poll(ctx, func() error {
@@ -132,7 +132,7 @@ func (f *faults) waitWhole(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		info, err := ask(node.Addr(), askLimit, "INFO", "replication")
+		info, err := query(node.Addr(), queryTimeout, "INFO", "replication")
 		if err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ func (f *faults) kill(ctx context.Context) error {
 	}
 	f.col.begin("kill -9 of the master, "+node.ID, killed, testkit.Now())
 	node.Kill9()
-	testkit.Pause(ctx, min(downFor, f.opts.Duration/10))
+	testkit.Pause(ctx, min(maxDowntime, f.opts.Duration/10))
 	return f.restart(node)
 }
 
@@ -167,7 +167,7 @@ func (f *faults) terminate(ctx context.Context) error {
 	}
 	f.col.begin("SIGTERM to the master, "+node.ID, handover, testkit.Now())
 	node.Signal(syscall.SIGTERM)
-	ctx, cancel := context.WithTimeout(ctx, exitLimit)
+	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
 	defer cancel()
 	err = testkit.Poll(ctx, func() error { return testkit.Check(!node.Running(), "%s is still running", node.ID) })
 	if err != nil {
@@ -183,24 +183,24 @@ func (f *faults) transfer(ctx context.Context) error {
 		return err
 	}
 	f.col.begin("RAFT TRANSFER on the master, "+node.ID, handover, testkit.Now())
-	limited, cancel := context.WithTimeout(ctx, transferLimit)
+	limited, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	return testkit.Poll(limited, func() error {
 		node, err := f.master(ctx)
 		if err != nil {
 			return err
 		}
-		_, err = ask(node.Addr(), transferLimit, "RAFT", "TRANSFER")
+		_, err = query(node.Addr(), transferTimeout, "RAFT", "TRANSFER")
 		return err
 	})
 }
 
 // checkTransferSupport returns an error unless the server at addr supports RAFT TRANSFER.
-func knowsTransfer(addr string) error {
+func checkTransferSupport(addr string) error {
 	var r testkit.Reply
 	var err error
-	for range askTimes {
-		r, err = ask(addr, askLimit, "COMMAND", "INFO", "raft|transfer")
+	for range queryAttempts {
+		r, err = query(addr, queryTimeout, "COMMAND", "INFO", "raft|transfer")
 		if refused := testkit.ReplyError(""); err == nil || errors.As(err, &refused) {
 			break
 		}
@@ -215,8 +215,8 @@ func knowsTransfer(addr string) error {
 }
 
 // query sends one command over a new connection.
-func ask(addr string, limit time.Duration, args ...string) (testkit.Reply, error) {
-	client, err := testkit.Dial(addr, limit)
+func query(addr string, timeout time.Duration, args ...string) (testkit.Reply, error) {
+	client, err := testkit.Dial(addr, timeout)
 	if err != nil {
 		return testkit.Reply{}, err
 	}

@@ -11,7 +11,7 @@ func random() *rand.Rand { return rand.New(rand.NewPCG(1, 2)) }
 
 // The schedules of all connections add up to exactly rate × duration commands, with at most one
 // command per slot and in order.
-func TestScheduleKeepsTheRate(t *testing.T) {
+func TestScheduleMatchesRate(t *testing.T) {
 	for _, o := range []Options{
 		{Connections: 200, Rate: 5000, Duration: 10 * time.Second},
 		{Connections: 7, Rate: 100, Duration: 1500 * time.Millisecond},
@@ -45,10 +45,10 @@ func TestScheduleKeepsTheRate(t *testing.T) {
 
 // Commands are chosen in the documented proportions: out of 900, 500 are GET, 280 EXPIRE, 100 SET,
 // 15 DEL, and 5 SCAN or MGET.
-func TestBlendProportions(t *testing.T) {
+func TestCommandMixProportions(t *testing.T) {
 	const draws = 900_000
 	got := map[string]int{}
-	shares, r := blend(), random()
+	shares, r := commandMix(), random()
 	for range draws {
 		got[choose(shares, r).name]++
 	}
@@ -89,20 +89,20 @@ func TestValueSizes(t *testing.T) {
 }
 
 // A value matches only its own session, version and seed, and corruption is detected.
-func TestValuesAreRecognised(t *testing.T) {
+func TestValuesAreRecognized(t *testing.T) {
 	v := newValues(1)
 	good := []byte(v.value(12, 3))
-	if !v.is(good, 12, 3) {
+	if !v.matches(good, 12, 3) {
 		t.Fatal("value does not match itself")
 	}
 	for _, at := range []int{0, 9, len(good) / 2, len(good) - 1} {
 		bad := append([]byte(nil), good...)
 		bad[at] ^= 1
-		if v.is(bad, 12, 3) {
+		if v.matches(bad, 12, 3) {
 			t.Errorf("value still matches with byte %d changed", at)
 		}
 	}
-	if v.is(good, 12, 4) || v.is(good, 13, 3) || v.is(good[:len(good)-1], 12, 3) || v.is(nil, 12, 3) || newValues(2).is(good, 12, 3) {
+	if v.matches(good, 12, 4) || v.matches(good, 13, 3) || v.matches(good[:len(good)-1], 12, 3) || v.matches(nil, 12, 3) || newValues(2).matches(good, 12, 3) {
 		t.Error("value matches despite a different version, session, length or seed")
 	}
 	for text, want := range map[string]string{
@@ -133,7 +133,7 @@ func TestOptions(t *testing.T) {
 	if err := good.Check(); err != nil {
 		t.Error(err)
 	}
-	for name, spoil := range map[string]func(o *Options){
+	for name, mutate := range map[string]func(o *Options){
 		"fewer sessions than connections": func(o *Options) { o.Sessions = 4 },
 		"zero rate":                       func(o *Options) { o.Rate = 0 },
 		"TTL of 0.5s":                     func(o *Options) { o.TTL = time.Second / 2 },
@@ -141,7 +141,7 @@ func TestOptions(t *testing.T) {
 		"unknown handover mode":           func(o *Options) { o.Handover = "reboot" },
 	} {
 		o := good
-		spoil(&o)
+		mutate(&o)
 		if o.Check() == nil {
 			t.Errorf("%s was accepted", name)
 		}

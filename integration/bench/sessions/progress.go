@@ -46,19 +46,19 @@ func (p *progress) show(col *collector, now time.Duration) {
 	p.events = len(col.mu.events)
 	n := col.countLocked()
 	since := n.finished() - p.before.finished()
-	due := min(int(float64(col.rate)*(now-col.begun).Seconds()), col.total)
-	line := fmt.Sprintf("%5.0f s  %5d/s  reads p99 %s max %s  writes p99 %s max %s ms  repeated %d  in doubt %d  failed %d  behind %d",
-		(now - col.begun).Seconds(), since,
+	due := min(int(float64(col.rate)*(now-col.start).Seconds()), col.total)
+	line := fmt.Sprintf("%5.0f s  %5d/s  reads p99 %s max %s  writes p99 %s max %s ms  retries %d  in doubt %d  failed %d  behind %d",
+		(now - col.start).Seconds(), since,
 		quantile(col.mu.recent[read], 99), quantile(col.mu.recent[read], 100),
 		quantile(col.mu.recent[write], 99), quantile(col.mu.recent[write], 100),
-		n.repeated-p.before.repeated, n.unknown-p.before.unknown, n.failed-p.before.failed, max(due-n.finished(), 0))
+		n.retries-p.before.retries, n.unknown-p.before.unknown, n.failed-p.before.failed, max(due-n.finished(), 0))
 	for _, h := range col.mu.recent {
 		h.Reset()
 	}
 	p.before = n
 	var b strings.Builder
 	for _, e := range events {
-		p.line(&b, fmt.Sprintf("%7.1f s  %s", (e.at-col.begun).Seconds(), e.name))
+		p.line(&b, fmt.Sprintf("%7.1f s  %s", (e.at-col.start).Seconds(), e.name))
 		if p.live {
 			b.WriteByte('\n')
 		}

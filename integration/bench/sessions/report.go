@@ -22,60 +22,60 @@ type Limits struct {
 
 // Report holds the results of a run. It is immutable once Run returns.
 type Report struct {
-	opts     Options
-	begun    time.Duration
-	total    int // number of scheduled commands
-	outside  [kinds]*hdrhistogram.Histogram
-	within   [kinds]*hdrhistogram.Histogram
-	hung     [kinds]*hdrhistogram.Histogram
-	lateness *hdrhistogram.Histogram
-	disk     *hdrhistogram.Histogram
-	seconds  []second
-	events   []event
-	errors   map[string]int
-	excused  int // in-doubt writes caused by a kill
-	sums     counts
-	books    tally
+	opts    Options
+	start   time.Duration
+	total   int // number of scheduled commands
+	normal  [kinds]*hdrhistogram.Histogram
+	within  [kinds]*hdrhistogram.Histogram
+	stalled [kinds]*hdrhistogram.Histogram
+	lag     *hdrhistogram.Histogram
+	disk    *hdrhistogram.Histogram
+	seconds []second
+	events  []event
+	errors  map[string]int
+	excused int // in-doubt writes caused by a kill
+	sums    counts
+	totals  tally
 }
 
 // tally holds totals over all models.
 type tally struct {
 	live, ended, doubts int
-	checked, found      int
+	checked, mismatches int
 	findings            []string
 }
 
-func newReport(o Options, c *collector, all []*books) *Report {
+func newReport(o Options, c *collector, all []*model) *Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := &Report{
-		opts: o, begun: c.begun, total: c.total, outside: c.mu.outside, within: c.mu.within, hung: c.mu.hung, lateness: c.mu.lateness, disk: c.mu.disk,
+		opts: o, start: c.start, total: c.total, normal: c.mu.normal, within: c.mu.within, stalled: c.mu.stalled, lag: c.mu.lag, disk: c.mu.disk,
 		seconds: c.mu.seconds, events: c.mu.events, errors: c.mu.errors, excused: c.mu.excused, sums: c.countLocked(),
 	}
 	for _, b := range all {
-		r.books.live += len(b.live)
-		r.books.ended += len(b.ended)
-		r.books.doubts += len(b.doubts)
-		r.books.checked += b.checked
-		r.books.found += b.found
-		r.books.findings = append(r.books.findings, b.findings...)
+		r.totals.live += len(b.live)
+		r.totals.ended += len(b.ended)
+		r.totals.doubts += len(b.doubts)
+		r.totals.checked += b.checked
+		r.totals.mismatches += b.mismatches
+		r.totals.findings = append(r.totals.findings, b.findings...)
 	}
 	return r
 }
 
 // maxShownFindings limits the mismatches listed in a report.
-const shownFindings = 10
+const maxShownFindings = 10
 
 // Violations returns the correctness failures, which a busy machine cannot explain: replies that
 // contradict the model, and unexpected error replies.
 func (r *Report) Wrong() []string {
 	var list []string
-	if n := r.books.found; n > 0 {
+	if n := r.totals.mismatches; n > 0 {
 		list = append(list, fmt.Sprintf("%d replies contradict acknowledged writes", n))
-		list = append(list, r.books.findings[:min(len(r.books.findings), shownFindings)]...)
+		list = append(list, r.totals.findings[:min(len(r.totals.findings), maxShownFindings)]...)
 	}
 	for _, text := range slices.Sorted(maps.Keys(r.errors)) {
-		if text != errGivenUp.Error() {
+		if text != errGaveUp.Error() {
 			list = append(list, fmt.Sprintf("%d commands failed with %q", r.errors[text], text))
 		}
 	}
@@ -86,17 +86,17 @@ func (r *Report) Wrong() []string {
 // were exceeded.
 func (r *Report) Failures(l Limits) []string {
 	list := r.Wrong()
-	if n := r.errors[errGivenUp.Error()]; n > 0 {
-		list = append(list, fmt.Sprintf("%d commands were %v", n, errGivenUp))
+	if n := r.errors[errGaveUp.Error()]; n > 0 {
+		list = append(list, fmt.Sprintf("%d commands were %v", n, errGaveUp))
 	}
 	if got := float64(r.answered()+r.excused) / float64(max(r.total, 1)); got < l.Answered {
 		list = append(list, fmt.Sprintf("%.2f %% of all commands were answered, or in doubt because of a kill; want %.2f %%", 100*got, 100*l.Answered))
 	}
 	for k, name := range kindNames {
-		got := time.Duration(r.outside[k].ValueAtQuantile(99)) * time.Microsecond
+		got := time.Duration(r.normal[k].ValueAtQuantile(99)) * time.Microsecond
 		if l.P99 > 0 && got >= l.P99 {
 			list = append(list, fmt.Sprintf("p99 latency of %s outside kill windows and disk stalls is %v, want less than %v (p99 load generator lag is %s ms)",
-				name, got, l.P99, quantile(r.lateness, 99)))
+				name, got, l.P99, quantile(r.lag, 99)))
 		}
 	}
 	return list
@@ -116,9 +116,9 @@ func (r *Report) Write(out io.Writer) error {
 	r.writeLatencies(&b)
 	r.writeEvents(&b)
 	fmt.Fprintf(&b, "\n%d commands: %d answered, %d retries, %d writes in doubt (%d due to a kill), %d failed, %d never sent.\n",
-		r.total, r.answered(), r.sums.repeated, r.sums.unknown, r.excused, r.sums.failed, r.total-r.sums.finished())
+		r.total, r.answered(), r.sums.retries, r.sums.unknown, r.excused, r.sums.failed, r.total-r.sums.finished())
 	fmt.Fprintf(&b, "Verification: %d live sessions, %d deleted or expired, %d in doubt; %d replies checked, %d mismatches.\n",
-		r.books.live, r.books.ended, r.books.doubts, r.books.checked, r.books.found)
+		r.totals.live, r.totals.ended, r.totals.doubts, r.totals.checked, r.totals.mismatches)
 	_, err := io.WriteString(out, b.String())
 	return err
 }
@@ -131,15 +131,15 @@ func (r *Report) writeLatencies(b *strings.Builder) {
 		}
 	}
 	for k, name := range kindNames {
-		row(name, r.outside[k])
+		row(name, r.normal[k])
 	}
 	for k, name := range kindNames {
 		row(name+" within a second of a kill", r.within[k])
 	}
 	for k, name := range kindNames {
-		row(fmt.Sprintf("%s during disk stalls of %d ms or more", name, diskHangs.Milliseconds()), r.hung[k])
+		row(fmt.Sprintf("%s during disk stalls of %d ms or more", name, diskStallThreshold.Milliseconds()), r.stalled[k])
 	}
-	row("load generator lag", r.lateness)
+	row("load generator lag", r.lag)
 	row("disk probe writes", r.disk)
 }
 
@@ -158,11 +158,11 @@ func (r *Report) writeEvents(b *strings.Builder) {
 	shown := map[int]bool{}
 	for _, e := range r.events {
 		gaps := "– | –"
-		if e.sort != started {
+		if e.typ != started {
 			gaps = fmt.Sprintf("%d ms | %d ms", e.gap[read].Milliseconds(), e.gap[write].Milliseconds())
 		}
-		fmt.Fprintf(b, "| %.2f s | %s | %s |\n", (e.at - r.begun).Seconds(), e.name, gaps)
-		at := int((e.at - r.begun) / time.Second)
+		fmt.Fprintf(b, "| %.2f s | %s | %s |\n", (e.at - r.start).Seconds(), e.name, gaps)
+		at := int((e.at - r.start) / time.Second)
 		for i := at - secondsBefore; i <= at+secondsAfter; i++ {
 			shown[i] = true
 		}
@@ -172,7 +172,7 @@ func (r *Report) writeEvents(b *strings.Builder) {
 	for i, s := range r.seconds {
 		if shown[i] {
 			fmt.Fprintf(b, "| %d | %d | %s | %d | %s | %d | %d | %d |\n", i,
-				s.answered[read], millis(s.worst[read]), s.answered[write], millis(s.worst[write]), s.repeated, s.unknown, s.failed)
+				s.answered[read], millis(s.maxLatency[read]), s.answered[write], millis(s.maxLatency[write]), s.retries, s.unknown, s.failed)
 		}
 	}
 }

@@ -22,9 +22,9 @@ import (
 const (
 	// drainTimeout is how long overdue commands may still be sent after the scheduled end of the
 	// run.
-	drainLimit = 30 * time.Second
+	drainTimeout = 30 * time.Second
 	// masterTimeout limits the search for a master before and after the load.
-	masterLimit = 30 * time.Second
+	masterTimeout = 30 * time.Second
 )
 
 // Options configures the workload. All counts, rates and durations must be positive.
@@ -66,11 +66,11 @@ func Run(ctx context.Context, c *testkit.Cluster, o Options) (*Report, error) {
 		return nil, err
 	}
 	if o.Handover == HandoverTransfer {
-		if err := knowsTransfer(addr); err != nil {
+		if err := checkTransferSupport(addr); err != nil {
 			return nil, err
 		}
 	}
-	all := openBooks(o)
+	all := newModels(o)
 	find := func() (string, error) {
 		i, err := c.FindMaster()
 		if err != nil {
@@ -94,27 +94,27 @@ func Run(ctx context.Context, c *testkit.Cluster, o Options) (*Report, error) {
 }
 
 // load runs one worker per model and injects the faults concurrently.
-func load(parent context.Context, c *testkit.Cluster, all []*books, o Options) (*collector, error) {
+func load(parent context.Context, c *testkit.Cluster, all []*model, o Options) (*collector, error) {
 	workers, err := newWorkers(parent, c.Sentinels(), all, o)
 	if err != nil {
 		return nil, err
 	}
 	col := newCollector(testkit.Now(), o)
-	ctx, cancel := context.WithTimeout(parent, o.Duration+drainLimit)
+	ctx, cancel := context.WithTimeout(parent, o.Duration+drainTimeout)
 	defer cancel()
-	var busy, beside sync.WaitGroup
+	var busy, background sync.WaitGroup
 	for _, w := range workers {
 		busy.Go(func() { w.run(ctx, col) })
 	}
 	var fault error
-	beside.Go(func() { fault = runFaults(ctx, c, col, o) })
+	background.Go(func() { fault = runFaults(ctx, c, col, o) })
 	idle, stop := context.WithCancel(ctx)
-	beside.Go(func() { showProgress(idle, col, o) })
+	background.Go(func() { showProgress(idle, col, o) })
 	var disk error
-	beside.Go(func() { disk = watchDisk(idle, filepath.Dir(c.Nodes[0].DataDir), col) })
+	background.Go(func() { disk = watchDisk(idle, filepath.Dir(c.Nodes[0].DataDir), col) })
 	busy.Wait()
 	stop()
-	beside.Wait()
+	background.Wait()
 	col.end(testkit.Now())
 	if err := parent.Err(); err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func load(parent context.Context, c *testkit.Cluster, all []*books, o Options) (
 
 // findMaster waits for a node to report itself as master and returns its address.
 func findMaster(ctx context.Context, c *testkit.Cluster) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, masterLimit)
+	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
 	defer cancel()
 	var addr string
 	err := testkit.Poll(ctx, func() error {
@@ -141,8 +141,8 @@ func findMaster(ctx context.Context, c *testkit.Cluster) (string, error) {
 const fillers = 8
 
 // fill creates all sessions before the load starts.
-func fill(ctx context.Context, find func() (string, error), all []*books) error {
-	todo := make(chan *books)
+func fill(ctx context.Context, find func() (string, error), all []*model) error {
+	todo := make(chan *model)
 	errs := make(chan error, fillers)
 	var wait sync.WaitGroup
 	for range fillers {
@@ -173,8 +173,8 @@ func fill(ctx context.Context, find func() (string, error), all []*books) error 
 }
 
 // fillSome creates the sessions of each model received from todo.
-func fillSome(ctx context.Context, find func() (string, error), todo <-chan *books) error {
-	l := &line{find: find}
+func fillSome(ctx context.Context, find func() (string, error), todo <-chan *model) error {
+	l := &batchClient{find: find}
 	defer l.close()
 	for b := range todo {
 		for b.vacant() > 0 {
@@ -191,8 +191,8 @@ func fillSome(ctx context.Context, find func() (string, error), todo <-chan *boo
 }
 
 // verify checks all models against the data on the master.
-func verify(ctx context.Context, find func() (string, error), all []*books) error {
-	l := &line{find: find}
+func verify(ctx context.Context, find func() (string, error), all []*model) error {
+	l := &batchClient{find: find}
 	defer l.close()
 	for _, b := range all {
 		checks := b.checks()

@@ -72,11 +72,11 @@ func (v *values) key(id int) string {
 // size returns the length in bytes of the given session version.
 func (v *values) size(id, version int) int {
 	x := mix(v.seed, uint64(id), uint64(version), 1)
-	place := float64(x>>11) / (1 << 53)
+	fraction := float64(x>>11) / (1 << 53)
 	percent := int(mix(x) % 100)
 	for _, b := range bands {
 		if percent < b.percent {
-			return int(float64(b.from) * math.Pow(float64(b.to)/float64(b.from), place))
+			return int(float64(b.from) * math.Pow(float64(b.to)/float64(b.from), fraction))
 		}
 		percent -= b.percent
 	}
@@ -106,9 +106,9 @@ func (v *values) rest(id, version, header int) []byte {
 }
 
 // matches reports whether text is exactly the given session version.
-func (v *values) is(text []byte, id, version int) bool {
-	var room [64]byte
-	header := appendHeader(room[:0], id, version)
+func (v *values) matches(text []byte, id, version int) bool {
+	var buf [64]byte
+	header := appendHeader(buf[:0], id, version)
 	rest, ok := bytes.CutPrefix(text, header)
 	return ok && bytes.Equal(rest, v.rest(id, version, len(header)))
 }
@@ -120,7 +120,7 @@ func (v *values) describe(text []byte) string {
 	if _, err := fmt.Sscanf(string(line), "session %d version %d", &id, &version); err != nil {
 		return fmt.Sprintf("%d unrecognized bytes", len(text))
 	}
-	if !v.is(text, id, version) {
+	if !v.matches(text, id, version) {
 		return fmt.Sprintf("a corrupt version %d of session %d", version, id)
 	}
 	return fmt.Sprintf("version %d of session %d", version, id)

@@ -11,40 +11,40 @@ import (
 
 const (
 	// commandTimeout is the reply timeout, similar to that of common client libraries.
-	commandLimit = 3 * time.Second
+	commandTimeout = 3 * time.Second
 	// giveUpAfter is how long after its scheduled time a command may still be retried.
 	giveUpAfter = 10 * time.Second
 	// retryPause is the mean delay before retrying a rejected command.
 	retryPause = 20 * time.Millisecond
 	// maxLookups limits concurrent master lookups. It models the number of application processes
 	// that share the connections.
-	lookers = 8
+	maxLookups = 8
 )
 
 // worker simulates one application connection. It sends commands one at a time on schedule, follows
 // the master across failovers, and retries commands that were not executed. It is not safe for
 // concurrent use.
 type worker struct {
-	books    *books
+	model    *model
 	follower *testkit.Follower
 	schedule *schedule
 	random   *rand.Rand
-	blend    []share
-	look     chan struct{} // semaphore for master lookups, shared by all workers
+	mix      []share
+	lookups  chan struct{} // semaphore for master lookups, shared by all workers
 	timer    *time.Timer
 }
 
 // newWorkers creates one worker per model and waits for each to connect to the master.
-func newWorkers(ctx context.Context, sentinels []string, all []*books, o Options) ([]*worker, error) {
-	look := make(chan struct{}, lookers)
+func newWorkers(ctx context.Context, sentinels []string, all []*model, o Options) ([]*worker, error) {
+	lookups := make(chan struct{}, maxLookups)
 	workers := make([]*worker, len(all))
 	for i, b := range all {
 		random := rand.New(rand.NewPCG(o.Seed, uint64(i)+1)) //nolint:gosec // must be reproducible
 		w := &worker{
-			books: b, follower: testkit.NewFollower(sentinels, commandLimit), schedule: newSchedule(o, i, random),
-			random: random, blend: blend(), look: look, timer: time.NewTimer(0),
+			model: b, follower: testkit.NewFollower(sentinels, commandTimeout), schedule: newSchedule(o, i, random),
+			random: random, mix: commandMix(), lookups: lookups, timer: time.NewTimer(0),
 		}
-		wait, cancel := context.WithTimeout(ctx, masterLimit)
+		wait, cancel := context.WithTimeout(ctx, masterTimeout)
 		err := testkit.Poll(wait, w.follower.Connect)
 		cancel()
 		if err != nil {
@@ -64,17 +64,17 @@ func (w *worker) run(ctx context.Context, col *collector) {
 		if !ok {
 			return
 		}
-		due += col.begun
+		due += col.start
 		if wait := due - testkit.Now(); wait > 0 {
 			if !w.pause(ctx, wait) {
 				return
 			}
-			col.woke(testkit.Now() - due)
+			col.recordWakeup(testkit.Now() - due)
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		w.perform(ctx, choose(w.blend, w.random).build(w.books, w.random), due, col)
+		w.perform(ctx, choose(w.mix, w.random).build(w.model, w.random), due, col)
 	}
 }
 
@@ -91,16 +91,16 @@ func (w *worker) perform(ctx context.Context, cmd command, due time.Duration, co
 			col.failed(due, fmt.Errorf("%s: %w", cmd.args[0], err))
 			return
 		case outcome == testkit.Unknown && cmd.kind == write:
-			cmd.doubtful()
+			cmd.onUnknown()
 			col.unknown(due, now)
 			return
 		case ctx.Err() != nil:
 			return
 		case now-due > giveUpAfter:
-			col.givenUp(due)
+			col.giveUp(due)
 			return
 		}
-		col.repeated(due)
+		col.recordRetry(due)
 	}
 }
 
@@ -113,10 +113,10 @@ func (w *worker) try(ctx context.Context, cmd command, due time.Duration, col *c
 	reply, outcome, err := w.follower.Do(cmd.args...)
 	at := span{sent, testkit.Now()}
 	if err == nil {
-		cmd.answered(reply, at)
+		cmd.onReply(reply, at)
 		col.answered(cmd.kind, due, at.done)
 	} else if outcome == testkit.Refused {
-		w.pause(ctx, w.retry())
+		w.pause(ctx, w.backoff())
 	}
 	return outcome, err
 }
@@ -129,20 +129,20 @@ func (w *worker) connect(ctx context.Context) error {
 		return nil
 	}
 	select {
-	case w.look <- struct{}{}:
-		defer func() { <-w.look }()
+	case w.lookups <- struct{}{}:
+		defer func() { <-w.lookups }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	err := w.follower.Connect()
 	if err != nil {
-		w.pause(ctx, w.retry())
+		w.pause(ctx, w.backoff())
 	}
 	return err
 }
 
 // backoff returns a random delay between 0.5 and 1.5 times retryPause.
-func (w *worker) retry() time.Duration {
+func (w *worker) backoff() time.Duration {
 	return retryPause/2 + time.Duration(w.random.Int64N(int64(retryPause)))
 }
 

@@ -24,7 +24,7 @@ func small() Options {
 // drive runs a workload against a fake server and returns the report.
 func drive(t *testing.T, f *fake, o Options) *Report {
 	t.Helper()
-	all := openBooks(o)
+	all := newModels(o)
 	if err := fill(t.Context(), f.find, all); err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func drive(t *testing.T, f *fake, o Options) *Report {
 		<-done
 	}
 	col.end(testkit.Now())
-	f.answerWith(nil)
+	f.setOverride(nil)
 	if err := verify(t.Context(), f.find, all); err != nil {
 		t.Fatal(err)
 	}
@@ -60,19 +60,19 @@ func TestGoodServerPasses(t *testing.T) {
 	if failures := r.Failures(Limits{P99: time.Minute, Answered: 1}); len(failures) > 0 {
 		t.Error(failures)
 	}
-	if got, want := r.answered(), totalCommands(o); got != want || r.books.checked == 0 {
-		t.Errorf("%d commands answered, want %d; %d replies compared", got, want, r.books.checked)
+	if got, want := r.answered(), totalCommands(o); got != want || r.totals.checked == 0 {
+		t.Errorf("%d commands answered, want %d; %d replies compared", got, want, r.totals.checked)
 	}
 }
 
 // Latency is measured from the scheduled time, so a stall affects every command scheduled during
 // it, not only those in flight.
-func TestStallsCountForAllThatWasDue(t *testing.T) {
+func TestNoCoordinatedOmission(t *testing.T) {
 	o := small()
 	f := newFake(t)
 	var first atomic.Int64
 	const stall = 250 * time.Millisecond
-	f.answerWith(func(args []string) (string, bool) {
+	f.setOverride(func(args []string) (string, bool) {
 		if args[0] != "SET" { // do not stall while the server is being populated
 			first.CompareAndSwap(0, int64(testkit.Now()))
 			testkit.Pause(t.Context(), time.Duration(first.Load())+stall-testkit.Now())
@@ -81,7 +81,7 @@ func TestStallsCountForAllThatWasDue(t *testing.T) {
 	})
 	r := drive(t, f, o)
 	late := 0
-	for _, h := range r.outside {
+	for _, h := range r.normal {
 		for _, bar := range h.Distribution() {
 			if bar.From > (50 * ms).Microseconds() {
 				late += int(bar.Count)
@@ -96,19 +96,19 @@ func TestStallsCountForAllThatWasDue(t *testing.T) {
 }
 
 // Rejected commands are retried until they succeed, and none is left in doubt.
-func TestRefusalsAreRepeated(t *testing.T) {
+func TestRejectedCommandsAreRetried(t *testing.T) {
 	f := newFake(t)
 	var n atomic.Int64
 	o := small()
-	f.answerWith(func(args []string) (string, bool) {
+	f.setOverride(func(args []string) (string, bool) {
 		return "-READONLY You can't write against a read only replica.\r\n", args[0] == "EXPIRE" && n.Add(1)%2 == 0
 	})
 	r := drive(t, f, o)
 	if failures := r.Failures(Limits{Answered: 1}); len(failures) > 0 {
 		t.Error(failures)
 	}
-	if r.sums.repeated == 0 || r.sums.unknown != 0 {
-		t.Errorf("%d retries, %d in doubt", r.sums.repeated, r.sums.unknown)
+	if r.sums.retries == 0 || r.sums.unknown != 0 {
+		t.Errorf("%d retries, %d in doubt", r.sums.retries, r.sums.unknown)
 	}
 }
 
@@ -117,14 +117,14 @@ func TestRefusalsAreRepeated(t *testing.T) {
 func TestClosedConnectionsLeaveWritesInDoubt(t *testing.T) {
 	f := newFake(t)
 	var n atomic.Int64
-	f.answerWith(func([]string) (string, bool) { return "", n.Add(1)%10 == 0 && n.Load() > 20 })
+	f.setOverride(func([]string) (string, bool) { return "", n.Add(1)%10 == 0 && n.Load() > 20 })
 	o := small()
 	r := drive(t, f, o)
-	if r.sums.unknown == 0 || r.sums.repeated == 0 || r.books.doubts != r.sums.unknown {
-		t.Errorf("%d writes in doubt, %d in the model; %d reads retried", r.sums.unknown, r.books.doubts, r.sums.repeated)
+	if r.sums.unknown == 0 || r.sums.retries == 0 || r.totals.doubts != r.sums.unknown {
+		t.Errorf("%d writes in doubt, %d in the model; %d reads retried", r.sums.unknown, r.totals.doubts, r.sums.retries)
 	}
-	if r.books.found > 0 || r.sums.finished() != totalCommands(o) {
-		t.Errorf("findings %v; %d commands finished", r.books.findings, r.sums.finished())
+	if r.totals.mismatches > 0 || r.sums.finished() != totalCommands(o) {
+		t.Errorf("findings %v; %d commands finished", r.totals.findings, r.sums.finished())
 	}
 	if list := r.Failures(Limits{Answered: 1}); len(list) != 1 || !strings.Contains(list[0], "answered") {
 		t.Errorf("failures = %v, want one for in-doubt writes without a kill", list)
@@ -133,10 +133,10 @@ func TestClosedConnectionsLeaveWritesInDoubt(t *testing.T) {
 
 // A lost connection leaves writes in doubt while populating, and is harmless while verifying.
 // Rejected commands are retried, and any other error aborts the phase.
-func TestLostLinesAreReplaced(t *testing.T) {
+func TestBatchClientReconnects(t *testing.T) {
 	f := newFake(t)
 	var n atomic.Int64
-	f.answerWith(func(args []string) (string, bool) {
+	f.setOverride(func(args []string) (string, bool) {
 		switch n.Add(1) {
 		case 3:
 			return "", true
@@ -147,7 +147,7 @@ func TestLostLinesAreReplaced(t *testing.T) {
 		}
 		return "", false
 	})
-	all := openBooks(small())
+	all := newModels(small())
 	if err := fill(t.Context(), f.find, all); err != nil {
 		t.Fatal(err)
 	}
@@ -171,24 +171,24 @@ func TestLostLinesAreReplaced(t *testing.T) {
 	if checked != 2*live+doubts {
 		t.Errorf("%d replies checked for %d live and %d in-doubt sessions", checked, live, doubts)
 	}
-	f.answerWith(func([]string) (string, bool) { return "-ERR no\r\n", true })
+	f.setOverride(func([]string) (string, bool) { return "-ERR no\r\n", true })
 	if err := verify(t.Context(), f.find, all); err == nil || !strings.Contains(err.Error(), "GET: ERR no") {
 		t.Errorf("verify against a failing server returned %v", err)
 	}
-	f.answerWith(func([]string) (string, bool) { return "", true })
-	if err := fill(t.Context(), f.find, openBooks(small())); err == nil {
+	f.setOverride(func([]string) (string, bool) { return "", true })
+	if err := fill(t.Context(), f.find, newModels(small())); err == nil {
 		t.Error("fill succeeded although the server closes every connection")
 	}
 }
 
 // A server that acknowledges writes without storing them is detected.
-func TestForgetfulServerIsFoundOut(t *testing.T) {
+func TestDroppedWritesAreDetected(t *testing.T) {
 	f := newFake(t)
 	var n atomic.Int64
-	f.answerWith(func(args []string) (string, bool) { return "+OK\r\n", args[0] == "SET" && n.Add(1) > 20 })
+	f.setOverride(func(args []string) (string, bool) { return "+OK\r\n", args[0] == "SET" && n.Add(1) > 20 })
 	r := drive(t, f, small())
 	list := r.Failures(Limits{})
-	if r.books.found == 0 || len(list) < 2 || !strings.Contains(strings.Join(list, "\n"), "was acknowledged") {
+	if r.totals.mismatches == 0 || len(list) < 2 || !strings.Contains(strings.Join(list, "\n"), "was acknowledged") {
 		t.Errorf("failures = %v, want lost writes", list)
 	}
 }
@@ -196,26 +196,26 @@ func TestForgetfulServerIsFoundOut(t *testing.T) {
 // An unexpected error reply fails the run and appears in the failure message.
 func TestErrorRepliesFailTheRun(t *testing.T) {
 	f := newFake(t)
-	f.answerWith(func(args []string) (string, bool) { return "-OOM out of memory\r\n", args[0] == "EXPIRE" })
+	f.setOverride(func(args []string) (string, bool) { return "-OOM out of memory\r\n", args[0] == "EXPIRE" })
 	r := drive(t, f, small())
 	if list := r.Failures(Limits{}); len(list) != 1 || !strings.Contains(list[0], "EXPIRE: OOM out of memory") {
 		t.Errorf("failures = %v, want the OOM error", list)
 	}
 }
 
-func TestHandoverIsRefusedWhereUnknown(t *testing.T) {
+func TestCheckTransferSupport(t *testing.T) {
 	f := newFake(t)
 	const spec = "*1\r\n*2\r\n$13\r\nraft|transfer\r\n:-2\r\n"
-	for _, answer := range []string{spec, "*1\r\n*-1\r\n", "*1\r\n$-1\r\n", "-ERR unknown command\r\n"} {
-		f.answerWith(func([]string) (string, bool) { return answer, true })
-		if err := knowsTransfer(f.addr()); (err == nil) != (answer == spec) {
-			t.Errorf("%q: %v", answer, err)
+	for _, reply := range []string{spec, "*1\r\n*-1\r\n", "*1\r\n$-1\r\n", "-ERR unknown command\r\n"} {
+		f.setOverride(func([]string) (string, bool) { return reply, true })
+		if err := checkTransferSupport(f.addr()); (err == nil) != (reply == spec) {
+			t.Errorf("%q: %v", reply, err)
 		}
 	}
 }
 
 // No faults are injected after the run is canceled.
-func TestNoFaultsAfterTheEnd(t *testing.T) {
+func TestNoFaultsAfterCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	o := small()

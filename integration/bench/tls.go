@@ -16,7 +16,7 @@ import (
 )
 
 // tlsEndpoint is a system's TLS port. The plaintext port stays open.
-type secured struct {
+type tlsEndpoint struct {
 	addr string
 	tls  *tls.Config // client configuration
 }
@@ -36,12 +36,12 @@ func newCertificates(tb testing.TB) (directives []string, client *tls.Config) {
 
 // rawConn is the socket underlying a TLS connection. A read that would block returns
 // os.ErrDeadlineExceeded, which crypto/tls treats as recoverable.
-type wire struct {
+type rawConn struct {
 	net.Conn // nil; crypto/tls only calls Read and Write
 	fd       int
 }
 
-func (w wire) Read(p []byte) (int, error) {
+func (w rawConn) Read(p []byte) (int, error) {
 	n, err := unix.Read(w.fd, p)
 	switch {
 	case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.EINTR):
@@ -55,7 +55,7 @@ func (w wire) Read(p []byte) (int, error) {
 }
 
 // Write blocks until all of p is written, which is acceptable because requests are short.
-func (w wire) Write(p []byte) (n int, err error) {
+func (w rawConn) Write(p []byte) (n int, err error) {
 	for n < len(p) {
 		m, err := unix.Write(w.fd, p[n:])
 		switch {
@@ -71,8 +71,8 @@ func (w wire) Write(p []byte) (n int, err error) {
 }
 
 // handshake performs the TLS handshake. The socket must still be in blocking mode.
-func (c *conn) secure(cfg *tls.Config) error {
-	c.tls = tls.Client(wire{fd: c.fd}, cfg)
+func (c *conn) handshake(cfg *tls.Config) error {
+	c.tls = tls.Client(rawConn{fd: c.fd}, cfg)
 	return c.tls.Handshake() //nolint:noctx // the server is local
 }
 

@@ -14,7 +14,7 @@ const (
 	// guarantees 250 ms; the larger margin distinguishes a lost EXPIRE from a busy machine.
 	slack = time.Second
 	// mgetKeys is the number of sessions that one MGET reads.
-	manySessions = 10
+	mgetKeys = 10
 	// scanCount is the COUNT argument of SCAN.
 	scanCount = "100"
 )
@@ -24,10 +24,10 @@ type span struct{ sent, done time.Duration }
 
 // command is a command with callbacks for its outcome. At most one callback is called, once.
 type command struct {
-	kind     kind
-	args     []string
-	answered func(r testkit.Reply, at span) // called with a non-error reply
-	doubtful func()                         // called if the outcome is unknown; writes only
+	kind      kind
+	args      []string
+	onReply   func(r testkit.Reply, at span) // called with a non-error reply
+	onUnknown func()                         // called if the outcome is unknown; writes only
 }
 
 // session is the expected state of a session, as tracked by its only writer.
@@ -53,7 +53,7 @@ type doubt struct {
 }
 
 // model tracks the expected state of one writer's sessions. It is not safe for concurrent use.
-type books struct {
+type model struct {
 	values *values
 	ttl    time.Duration
 	quota  int // target number of live sessions
@@ -64,80 +64,80 @@ type books struct {
 	doubts         []doubt
 	cursor         string // cursor of the SCAN in progress
 
-	checked  int // number of replies checked against the model
-	found    int // number of mismatches
-	findings []string
+	checked    int // number of replies checked against the model
+	mismatches int // number of mismatches
+	findings   []string
 }
 
 // maxFindings limits the mismatch descriptions recorded per writer.
 const maxFindings = 5
 
 // newModels returns one model per connection and divides the sessions among them.
-func openBooks(o Options) []*books {
+func newModels(o Options) []*model {
 	v := newValues(o.Seed)
-	all := make([]*books, o.Connections)
+	all := make([]*model, o.Connections)
 	for i := range all {
 		quota := o.Sessions / o.Connections
 		if i < o.Sessions%o.Connections {
 			quota++
 		}
-		all[i] = &books{values: v, ttl: o.TTL, quota: quota, nextID: i, idStep: o.Connections, cursor: "0"}
+		all[i] = &model{values: v, ttl: o.TTL, quota: quota, nextID: i, idStep: o.Connections, cursor: "0"}
 	}
 	return all
 }
 
 // vacant returns the number of sessions needed to reach the quota.
-func (b *books) vacant() int { return b.quota - len(b.live) }
+func (b *model) vacant() int { return b.quota - len(b.live) }
 
 // mismatch records a reply that contradicts the model.
-func (b *books) finding(format string, args ...any) {
-	b.found++
+func (b *model) mismatch(format string, args ...any) {
+	b.mismatches++
 	if len(b.findings) < maxFindings {
 		b.findings = append(b.findings, fmt.Sprintf(format, args...))
 	}
 }
 
 // remove removes live session i by moving the last session into its position.
-func (b *books) remove(i int) {
+func (b *model) remove(i int) {
 	last := len(b.live) - 1
 	b.live[i] = b.live[last]
 	b.live = b.live[:last]
 }
 
 // end records that live session i was deleted or expired and must not reappear.
-func (b *books) end(i int) {
+func (b *model) end(i int) {
 	b.ended = append(b.ended, b.live[i].id)
 	b.remove(i)
 }
 
 // markInDoubt retires live session i after a write of unknown outcome.
-func (b *books) inDoubt(i int, d doubt) {
+func (b *model) markInDoubt(i int, d doubt) {
 	d.session = b.live[i]
 	b.doubts = append(b.doubts, d)
 	b.remove(i)
 }
 
 // seconds returns the TTL as a command argument.
-func (b *books) seconds() string { return strconv.Itoa(int(b.ttl / time.Second)) }
+func (b *model) seconds() string { return strconv.Itoa(int(b.ttl / time.Second)) }
 
 // touched returns s with its expire time bounds updated for a TTL set at some point during at.
-func (b *books) touched(s session, at span) session {
+func (b *model) touched(s session, at span) session {
 	s.earliest, s.latest = at.sent+b.ttl, at.done+b.ttl
 	return s
 }
 
 // login returns a command that creates a session.
-func (b *books) login() command {
+func (b *model) login() command {
 	s := session{id: b.nextID, version: 1}
 	b.nextID += b.idStep
 	return command{
 		kind: write,
 		args: []string{"SET", b.values.key(s.id), b.values.value(s.id, s.version), "EX", b.seconds()},
-		answered: func(r testkit.Reply, at span) {
-			b.stored(r, s)
+		onReply: func(r testkit.Reply, at span) {
+			b.checkStored(r, s)
 			b.live = append(b.live, b.touched(s, at))
 		},
-		doubtful: func() {
+		onUnknown: func() {
 			s.version = 0
 			b.doubts = append(b.doubts, doubt{session: s, newer: true, absent: true})
 		},
@@ -146,7 +146,7 @@ func (b *books) login() command {
 
 // set returns a login if the model is below its quota, and otherwise a SET that overwrites a random
 // session.
-func (b *books) set(random *rand.Rand) command {
+func (b *model) set(random *rand.Rand) command {
 	if b.vacant() > 0 {
 		return b.login()
 	}
@@ -156,80 +156,80 @@ func (b *books) set(random *rand.Rand) command {
 	return command{
 		kind: write,
 		args: []string{"SET", b.values.key(s.id), b.values.value(s.id, s.version), "EX", b.seconds()},
-		answered: func(r testkit.Reply, at span) {
-			b.stored(r, s)
+		onReply: func(r testkit.Reply, at span) {
+			b.checkStored(r, s)
 			b.live[i] = b.touched(s, at)
 		},
-		doubtful: func() { b.inDoubt(i, doubt{newer: true}) },
+		onUnknown: func() { b.markInDoubt(i, doubt{newer: true}) },
 	}
 }
 
-func (b *books) stored(r testkit.Reply, s session) {
+func (b *model) checkStored(r testkit.Reply, s session) {
 	if string(r.Text) != "OK" {
-		b.finding("SET of session %d returned %v", s.id, r)
+		b.mismatch("SET of session %d returned %v", s.id, r)
 	}
 }
 
 // get returns a GET of a random session.
-func (b *books) get(random *rand.Rand) command {
+func (b *model) get(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
 	}
 	i := random.IntN(len(b.live))
 	return command{
-		kind:     read,
-		args:     []string{"GET", b.values.key(b.live[i].id)},
-		answered: func(r testkit.Reply, at span) { b.seen(i, r, at) },
+		kind:    read,
+		args:    []string{"GET", b.values.key(b.live[i].id)},
+		onReply: func(r testkit.Reply, at span) { b.observe(i, r, at) },
 	}
 }
 
 // mget returns an MGET of a random range of sessions.
-func (b *books) mget(random *rand.Rand) command {
+func (b *model) mget(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
 	}
-	n := min(manySessions, len(b.live))
+	n := min(mgetKeys, len(b.live))
 	first := random.IntN(len(b.live) - n + 1)
 	args := []string{"MGET"}
 	for _, s := range b.live[first : first+n] {
 		args = append(args, b.values.key(s.id))
 	}
-	return command{kind: read, args: args, answered: func(r testkit.Reply, at span) {
+	return command{kind: read, args: args, onReply: func(r testkit.Reply, at span) {
 		if len(r.Elems) != n {
-			b.finding("MGET of %d sessions returned %d values", n, len(r.Elems))
+			b.mismatch("MGET of %d sessions returned %d values", n, len(r.Elems))
 			return
 		}
 		// Iterate backward, because removing an expired session moves the last one into its
 		// position.
 		for i := n - 1; i >= 0; i-- {
-			b.seen(first+i, r.Elems[i], at)
+			b.observe(first+i, r.Elems[i], at)
 		}
 	}}
 }
 
 // observe checks the result of reading live session i, and retires the session if its key is gone.
-func (b *books) seen(i int, r testkit.Reply, at span) {
+func (b *model) observe(i int, r testkit.Reply, at span) {
 	b.checked++
-	b.judge(b.live[i], r, at)
+	b.checkValue(b.live[i], r, at)
 	if r.Null {
 		b.end(i)
 	}
 }
 
 // checkValue compares the value read from the server with the expected state of s.
-func (b *books) judge(s session, r testkit.Reply, at span) {
+func (b *model) checkValue(s session, r testkit.Reply, at span) {
 	switch {
 	case r.Null && !s.mayBeGone(at):
-		b.finding("session %d is lost: version %d was acknowledged and had %v left to live", s.id, s.version, s.earliest-at.done)
+		b.mismatch("session %d is lost: version %d was acknowledged and had %v left to live", s.id, s.version, s.earliest-at.done)
 	case !r.Null && s.mustBeGone(at):
-		b.finding("session %d is readable %v after expiring", s.id, at.sent-s.latest)
-	case !r.Null && !b.values.is(r.Text, s.id, s.version):
-		b.finding("version %d of session %d was acknowledged, but its key holds %s", s.version, s.id, b.values.describe(r.Text))
+		b.mismatch("session %d is readable %v after expiring", s.id, at.sent-s.latest)
+	case !r.Null && !b.values.matches(r.Text, s.id, s.version):
+		b.mismatch("version %d of session %d was acknowledged, but its key holds %s", s.version, s.id, b.values.describe(r.Text))
 	}
 }
 
 // expire returns an EXPIRE that renews the TTL of a random session.
-func (b *books) expire(random *rand.Rand) command {
+func (b *model) expire(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
 	}
@@ -237,19 +237,19 @@ func (b *books) expire(random *rand.Rand) command {
 	return command{
 		kind: write,
 		args: []string{"EXPIRE", b.values.key(b.live[i].id), b.seconds()},
-		answered: func(r testkit.Reply, at span) {
+		onReply: func(r testkit.Reply, at span) {
 			if b.existed(i, r, at) {
 				b.live[i] = b.touched(b.live[i], at)
 			} else {
 				b.end(i)
 			}
 		},
-		doubtful: func() { b.inDoubt(i, doubt{}) },
+		onUnknown: func() { b.markInDoubt(i, doubt{}) },
 	}
 }
 
 // del returns a DEL of a random session, simulating a logout.
-func (b *books) del(random *rand.Rand) command {
+func (b *model) del(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
 	}
@@ -257,36 +257,36 @@ func (b *books) del(random *rand.Rand) command {
 	return command{
 		kind: write,
 		args: []string{"DEL", b.values.key(b.live[i].id)},
-		answered: func(r testkit.Reply, at span) {
+		onReply: func(r testkit.Reply, at span) {
 			b.existed(i, r, at)
 			b.end(i)
 		},
-		doubtful: func() { b.inDoubt(i, doubt{absent: true}) },
+		onUnknown: func() { b.markInDoubt(i, doubt{absent: true}) },
 	}
 }
 
 // existed checks the integer reply to an EXPIRE or DEL and reports whether the key existed.
-func (b *books) existed(i int, r testkit.Reply, at span) bool {
+func (b *model) existed(i int, r testkit.Reply, at span) bool {
 	s := b.live[i]
 	b.checked++
 	n := r.Int()
 	switch {
 	case n == 0 && !s.mayBeGone(at):
-		b.finding("session %d is lost: a write did not find it with %v left to live", s.id, s.earliest-at.done)
+		b.mismatch("session %d is lost: a write did not find it with %v left to live", s.id, s.earliest-at.done)
 	case n != 0 && s.mustBeGone(at):
-		b.finding("session %d was found by a write %v after expiring", s.id, at.sent-s.latest)
+		b.mismatch("session %d was found by a write %v after expiring", s.id, at.sent-s.latest)
 	}
 	return n != 0
 }
 
 // scan returns the next SCAN of an iteration over the keyspace.
-func (b *books) scan(*rand.Rand) command {
+func (b *model) scan(*rand.Rand) command {
 	return command{
 		kind: read,
 		args: []string{"SCAN", b.cursor, "COUNT", scanCount},
-		answered: func(r testkit.Reply, _ span) {
+		onReply: func(r testkit.Reply, _ span) {
 			if len(r.Elems) != 2 {
-				b.finding("SCAN returned %d elements", len(r.Elems))
+				b.mismatch("SCAN returned %d elements", len(r.Elems))
 				return
 			}
 			b.cursor = string(r.Elems[0].Text)

@@ -18,26 +18,26 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-var only = flag.String("libraries", "", "test only libraries whose name and version match this regular expression")
+var libraryFilter = flag.String("libraries", "", "test only libraries whose name and version match this regular expression")
 
 const (
 	// recoveryTimeout is how long an application may fail to serve pages after a fault. It is
 	// generous in order to distinguish slow libraries from those that never recover.
-	servedLimit = time.Minute
-	formLimit   = 30 * time.Second
+	recoveryTimeout = time.Minute
+	clusterTimeout  = 30 * time.Second
 )
 
 func TestMain(m *testing.M) { os.Exit(testkit.Main(m)) }
 
 // selectLibraries returns the libraries to test, which by default are the popular ones. It skips
 // the test with -short.
-func chosen(t *testing.T, libraries []sessions.Library) []sessions.Library {
+func selectLibraries(t *testing.T, libraries []sessions.Library) []sessions.Library {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	pattern := regexp.MustCompile(*only)
-	full := os.Getenv("HOLDFAST_FULL") != "" || *only != ""
+	pattern := regexp.MustCompile(*libraryFilter)
+	full := os.Getenv("HOLDFAST_FULL") != "" || *libraryFilter != ""
 	return slices.DeleteFunc(slices.Clone(libraries), func(l sessions.Library) bool {
 		return !l.Popular && !full || !pattern.MatchString(l.Name+" "+l.Version)
 	})
@@ -45,15 +45,15 @@ func chosen(t *testing.T, libraries []sessions.Library) []sessions.Library {
 
 // run calls scenario for each group of up to groupSize libraries. Failures reported to strict are
 // final. Those reported to t may be caused by a busy machine and are retried.
-func run(t *testing.T, libraries []sessions.Library, together int, play func(always, t testing.TB, libraries []sessions.Library)) {
+func run(t *testing.T, libraries []sessions.Library, groupSize int, scenario func(strict, t testing.TB, libraries []sessions.Library)) {
 	t.Helper()
-	for group := range slices.Chunk(libraries, together) {
-		testkit.Tries(t, 3, func(try testing.TB) { play(t, try, group) })
+	for group := range slices.Chunk(libraries, groupSize) {
+		testkit.Tries(t, 3, func(try testing.TB) { scenario(t, try, group) })
 	}
 }
 
 // fixture is a cluster on which applications run.
-type stage struct {
+type fixture struct {
 	*testkit.Cluster
 
 	direct      int // index of the node for libraries without Sentinel support; never killed
@@ -62,27 +62,27 @@ type stage struct {
 }
 
 // newFixture starts a cluster. If nodeArgs is not nil, it supplies extra flags for each node.
-func newStage(t testing.TB, own func(i int) []string) *stage {
+func newFixture(t testing.TB, nodeArgs func(i int) []string) *fixture {
 	t.Helper()
-	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}, NodeArgs: own})
-	direct := (c.WaitMaster(formLimit) + 1) % len(c.Nodes)
-	return &stage{Cluster: c, direct: direct, port: testkit.Ports(t), environment: []string{
+	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}, NodeArgs: nodeArgs})
+	direct := (c.WaitMaster(clusterTimeout) + 1) % len(c.Nodes)
+	return &fixture{Cluster: c, direct: direct, port: testkit.Ports(t), environment: []string{
 		"SENTINELS=" + strings.Join(c.Sentinels(), ","), "MASTER_NAME=" + testkit.MasterName,
 		"REDIS_ADDR=" + c.Nodes[direct].Addr(),
 	}}
 }
 
 // start starts an application with additional environment variables.
-func (s *stage) start(t testing.TB, a *application, environment ...string) {
+func (s *fixture) start(t testing.TB, a *application, environment ...string) {
 	t.Helper()
 	a.start(t, s.port, append(environment, s.environment...)...)
 	s.port++
 }
 
 // killMaster kills the master and returns it.
-func (s *stage) killMaster(t testing.TB) *testkit.Node {
+func (s *fixture) killMaster(t testing.TB) *testkit.Node {
 	t.Helper()
-	master := s.WaitMaster(formLimit)
+	master := s.WaitMaster(clusterTimeout)
 	if master == s.direct {
 		t.Fatal("the node reserved for direct connections became master")
 	}
@@ -105,20 +105,20 @@ func browse(t testing.TB, applications []*application, visit func(b *browser) er
 }
 
 // waitServed waits until every browser receives a new successful response.
-func served(t testing.TB, applications []*application) {
+func waitServed(t testing.TB, applications []*application) {
 	t.Helper()
-	answered(t, applications, http.StatusOK)
+	waitStatus(t, applications, http.StatusOK)
 }
 
 // waitStatus waits until every browser receives a new response with the given status.
-func answered(t testing.TB, applications []*application, status int) {
+func waitStatus(t testing.TB, applications []*application, status int) {
 	t.Helper()
 	now := testkit.Now()
-	testkit.Eventually(t, servedLimit, fmt.Sprintf("status %d for all users", status), func() error {
+	testkit.Eventually(t, recoveryTimeout, fmt.Sprintf("status %d for all users", status), func() error {
 		var missing []error
 		for _, a := range applications {
 			for _, b := range a.browsers {
-				missing = append(missing, b.answered(status, now))
+				missing = append(missing, b.checkResponse(status, now))
 			}
 		}
 		return errors.Join(missing...)

@@ -13,7 +13,7 @@ const (
 	// batchSize is the pipeline depth for populating and verifying. A batch is about 100 KB.
 	batchSize = 100
 	// batchTimeout is the timeout for the replies to one batch.
-	batchLimit = 20 * time.Second
+	batchTimeout = 20 * time.Second
 	// maxLost is how many times a batchClient may lose its connection with writes in flight.
 	maxLost = 20
 )
@@ -21,13 +21,13 @@ const (
 // batchClient pipelines commands to the master before and after the load, when no faults are
 // injected. It reconnects if an unplanned election breaks the connection. It is not safe for
 // concurrent use.
-type line struct {
+type batchClient struct {
 	find func() (string, error) // returns the master's address
 	conn *testkit.Client        // nil when not connected
 	lost int
 }
 
-func (l *line) close() {
+func (l *batchClient) close() {
 	if l.conn != nil {
 		_ = l.conn.Close()
 		l.conn = nil
@@ -37,29 +37,29 @@ func (l *line) close() {
 // send pipelines batch and passes each reply to its command's callback. Rejected commands and
 // unanswered reads are retried, and unanswered writes are marked in doubt. Any other error is
 // returned.
-func (l *line) send(ctx context.Context, batch []command) error {
-	ctx, cancel := context.WithTimeout(ctx, masterLimit)
+func (l *batchClient) send(ctx context.Context, batch []command) error {
+	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
 	defer cancel()
-	var wrong final
+	var permanent permanentError
 	err := testkit.Poll(ctx, func() error {
-		left, why := l.try(batch)
-		if errors.As(why, &wrong) {
+		left, cause := l.try(batch)
+		if errors.As(cause, &permanent) {
 			return nil
 		}
 		batch = left
-		return why
+		return cause
 	})
-	if wrong.error != nil {
-		return wrong
+	if permanent.error != nil {
+		return permanent
 	}
 	return err
 }
 
 // permanentError is an error that must not be retried.
-type final struct{ error }
+type permanentError struct{ error }
 
 // try sends batch once. It returns the commands to retry and the error that caused the retry.
-func (l *line) try(batch []command) (left []command, err error) {
+func (l *batchClient) try(batch []command) (left []command, err error) {
 	if err := l.connect(); err != nil {
 		return batch, err
 	}
@@ -72,31 +72,31 @@ func (l *line) try(batch []command) (left []command, err error) {
 	at := span{sent, testkit.Now()}
 	doubts := 0
 	for i, cmd := range batch {
-		outcome, why := testkit.Unknown, err
+		outcome, cause := testkit.Unknown, err
 		if i < len(replies) {
-			why = replies[i].Err()
+			cause = replies[i].Err()
 			outcome = testkit.OutcomeOf(testkit.ReplyError(replies[i].Text))
 		}
 		switch {
-		case why == nil:
-			cmd.answered(replies[i], at)
+		case cause == nil:
+			cmd.onReply(replies[i], at)
 			continue
 		case outcome == testkit.Done:
-			return nil, final{fmt.Errorf("%s: %w", cmd.args[0], why)}
+			return nil, permanentError{fmt.Errorf("%s: %w", cmd.args[0], cause)}
 		case outcome == testkit.Unknown && cmd.kind == write:
-			cmd.doubtful()
+			cmd.onUnknown()
 			doubts++
 		default:
 			left = append(left, cmd)
 		}
-		err = why
+		err = cause
 	}
 	if err != nil {
 		l.close()
 	}
 	if doubts > 0 {
 		if l.lost++; l.lost > maxLost {
-			return nil, final{err}
+			return nil, permanentError{err}
 		}
 	}
 	if len(left) == 0 {
@@ -106,7 +106,7 @@ func (l *line) try(batch []command) (left []command, err error) {
 }
 
 // connect connects to the master unless already connected.
-func (l *line) connect() error {
+func (l *batchClient) connect() error {
 	if l.conn != nil {
 		return nil
 	}
@@ -114,7 +114,7 @@ func (l *line) connect() error {
 	if err != nil {
 		return err
 	}
-	conn, err := testkit.Dial(addr, batchLimit)
+	conn, err := testkit.Dial(addr, batchTimeout)
 	if err == nil {
 		l.conn = conn
 	}

@@ -10,10 +10,10 @@ import (
 )
 
 // newTestModel returns a model with n live sessions, created at time 0 with a TTL of one minute.
-func newBooks(n int) *books {
-	b := openBooks(Options{Sessions: n, Connections: 1, TTL: time.Minute, Seed: 1})[0]
+func newTestModel(n int) *model {
+	b := newModels(Options{Sessions: n, Connections: 1, TTL: time.Minute, Seed: 1})[0]
 	for b.vacant() > 0 {
-		b.login().answered(status("OK"), span{})
+		b.login().onReply(status("OK"), span{})
 	}
 	return b
 }
@@ -31,12 +31,12 @@ func at(sent time.Duration) span { return span{sent, sent + time.Millisecond} }
 
 // wantFound checks that there is one finding for each of substrings, and that it contains that
 // substring.
-func wantFound(t *testing.T, b *books, words ...string) {
+func wantFound(t *testing.T, b *model, substrings ...string) {
 	t.Helper()
-	if b.found != len(words) {
-		t.Fatalf("got %d findings: %v; want %d", b.found, b.findings, len(words))
+	if b.mismatches != len(substrings) {
+		t.Fatalf("got %d findings: %v; want %d", b.mismatches, b.findings, len(substrings))
 	}
-	for i, w := range words {
+	for i, w := range substrings {
 		if !strings.Contains(b.findings[i], w) {
 			t.Errorf("finding %q does not contain %q", b.findings[i], w)
 		}
@@ -45,7 +45,7 @@ func wantFound(t *testing.T, b *books, words ...string) {
 
 // A read must return the acknowledged version before the expire time and null after it. Within a
 // second of the expire time, either is accepted.
-func TestBooksJudgeReads(t *testing.T) {
+func TestModelChecksReads(t *testing.T) {
 	v := newValues(1)
 	for _, k := range []struct {
 		name  string
@@ -62,8 +62,8 @@ func TestBooksJudgeReads(t *testing.T) {
 		{"another session", bulk(v.value(5, 1)), 0, []string{"version 1 of session 5"}},
 		{"garbage", bulk("x"), 0, []string{"unrecognized"}},
 	} {
-		b := newBooks(1)
-		b.get(random()).answered(k.reply, at(k.at))
+		b := newTestModel(1)
+		b.get(random()).onReply(k.reply, at(k.at))
 		t.Run(k.name, func(t *testing.T) { wantFound(t, b, k.found...) })
 		if gone := k.reply.Null; gone != (len(b.live) == 0) || gone != (len(b.ended) == 1) {
 			t.Errorf("%s: %d live, %d ended", k.name, len(b.live), len(b.ended))
@@ -72,17 +72,17 @@ func TestBooksJudgeReads(t *testing.T) {
 }
 
 // Reading an old version after a newer one was acknowledged is reported as a lost write.
-func TestBooksFindLostWrites(t *testing.T) {
-	b := newBooks(1)
-	b.set(random()).answered(status("OK"), at(time.Second))
-	b.get(random()).answered(bulk(b.values.value(0, 1)), at(2*time.Second))
+func TestModelDetectsLostWrites(t *testing.T) {
+	b := newTestModel(1)
+	b.set(random()).onReply(status("OK"), at(time.Second))
+	b.get(random()).onReply(bulk(b.values.value(0, 1)), at(2*time.Second))
 	wantFound(t, b, "version 2 of session 0 was acknowledged, but its key holds version 1")
 }
 
 // The replies to EXPIRE and DEL reveal whether the session existed.
-func TestBooksJudgeWrites(t *testing.T) {
-	b := newBooks(2)
-	b.expire(random()).answered(number(1), at(30*time.Second))
+func TestModelChecksWrites(t *testing.T) {
+	b := newTestModel(2)
+	b.expire(random()).onReply(number(1), at(30*time.Second))
 	wantFound(t, b)
 	moved := 0
 	for _, s := range b.live {
@@ -93,9 +93,9 @@ func TestBooksJudgeWrites(t *testing.T) {
 	if moved != 1 {
 		t.Errorf("%d TTLs were renewed, want 1: %+v", moved, b.live)
 	}
-	b.expire(random()).answered(number(0), at(31*time.Second))
+	b.expire(random()).onReply(number(0), at(31*time.Second))
 	wantFound(t, b, "lost")
-	b.del(random()).answered(number(0), at(31*time.Second))
+	b.del(random()).onReply(number(0), at(31*time.Second))
 	wantFound(t, b, "lost", "lost")
 	if len(b.live) != 0 || len(b.ended) != 2 {
 		t.Errorf("%d live, %d ended", len(b.live), len(b.ended))
@@ -104,10 +104,10 @@ func TestBooksJudgeWrites(t *testing.T) {
 
 // Deleted sessions are replaced by new ones with different keys.
 func TestLoginsFillTheQuota(t *testing.T) {
-	b := newBooks(3)
-	b.del(random()).answered(number(1), at(time.Second))
+	b := newTestModel(3)
+	b.del(random()).onReply(number(1), at(time.Second))
 	gone := b.ended[0]
-	b.set(random()).answered(status("OK"), at(2*time.Second))
+	b.set(random()).onReply(status("OK"), at(2*time.Second))
 	wantFound(t, b)
 	if b.vacant() != 0 {
 		t.Errorf("%d sessions are missing", b.vacant())
@@ -120,11 +120,11 @@ func TestLoginsFillTheQuota(t *testing.T) {
 }
 
 // Every value in an MGET reply is checked, even if several of the sessions are gone.
-func TestMGETJudgesEach(t *testing.T) {
-	b := newBooks(4)
+func TestMGETChecksEveryValue(t *testing.T) {
+	b := newTestModel(4)
 	cmd := b.mget(random())
 	reply := testkit.Reply{Type: '*', Elems: []testkit.Reply{missing(), bulk(b.values.value(1, 1)), missing(), bulk("x")}}
-	cmd.answered(reply, at(time.Second))
+	cmd.onReply(reply, at(time.Second))
 	wantFound(t, b, "unrecognized", "session 2 is lost", "session 0 is lost")
 	if len(b.live) != 2 || len(b.ended) != 2 {
 		t.Errorf("live %+v, ended %v", b.live, b.ended)
@@ -133,28 +133,28 @@ func TestMGETJudgesEach(t *testing.T) {
 
 // A session with a write of unknown outcome is retired. The final check accepts either outcome of
 // that write, but nothing else.
-func TestBooksAllowEitherOutcome(t *testing.T) {
+func TestModelAllowsEitherOutcome(t *testing.T) {
 	v := newValues(1)
 	for _, k := range []struct {
 		name   string
-		doubt  func(b *books) command
+		doubt  func(b *model) command
 		absent string // expected finding if the key is absent
 		newer  string // expected finding if the key holds the next version
 	}{
-		{"SET", func(b *books) command { return b.set(random()) }, "lost", ""},
-		{"EXPIRE", func(b *books) command { return b.expire(random()) }, "lost", "version 2"},
-		{"DEL", func(b *books) command { return b.del(random()) }, "", "version 2"},
+		{"SET", func(b *model) command { return b.set(random()) }, "lost", ""},
+		{"EXPIRE", func(b *model) command { return b.expire(random()) }, "lost", "version 2"},
+		{"DEL", func(b *model) command { return b.del(random()) }, "", "version 2"},
 	} {
 		for _, end := range []struct {
 			reply testkit.Reply
 			want  string
 		}{{bulk(v.value(0, 1)), ""}, {missing(), k.absent}, {bulk(v.value(0, 2)), k.newer}, {bulk(v.value(0, 3)), "version 3"}} {
-			b := newBooks(1)
-			k.doubt(b).doubtful()
+			b := newTestModel(1)
+			k.doubt(b).onUnknown()
 			if len(b.live) != 0 || len(b.doubts) != 1 || b.vacant() != 1 {
 				t.Fatalf("%s: %d live, %d in doubt", k.name, len(b.live), len(b.doubts))
 			}
-			b.checks()[0].answered(end.reply, at(time.Second))
+			b.checks()[0].onReply(end.reply, at(time.Second))
 			if end.want == "" {
 				wantFound(t, b)
 			} else {
@@ -168,9 +168,9 @@ func TestBooksAllowEitherOutcome(t *testing.T) {
 func TestLoginsMayBeInDoubt(t *testing.T) {
 	v := newValues(1)
 	for want, reply := range map[string]testkit.Reply{"": missing(), " ": bulk(v.value(0, 1)), "unrecognized": bulk("x")} {
-		b := openBooks(Options{Sessions: 1, Connections: 1, TTL: time.Minute, Seed: 1})[0]
-		b.login().doubtful()
-		b.checks()[0].answered(reply, at(time.Second))
+		b := newModels(Options{Sessions: 1, Connections: 1, TTL: time.Minute, Seed: 1})[0]
+		b.login().onUnknown()
+		b.checks()[0].onReply(reply, at(time.Second))
 		if strings.TrimSpace(want) == "" {
 			wantFound(t, b)
 		} else {
@@ -193,28 +193,28 @@ func TestFinalChecks(t *testing.T) {
 		{"TTL too long", testkit.Reply{}, 52_000, []string{"later than requested"}},
 		{"no TTL", testkit.Reply{}, -1, []string{"lost its TTL"}},
 	} {
-		b := newBooks(1)
+		b := newTestModel(1)
 		if k.value.Type == 0 {
 			k.value = bulk(b.values.value(0, 1))
 		}
 		checks := b.checks()
-		checks[0].answered(k.value, at(10*time.Second))
-		checks[1].answered(number(k.pttl), at(10*time.Second))
+		checks[0].onReply(k.value, at(10*time.Second))
+		checks[1].onReply(number(k.pttl), at(10*time.Second))
 		t.Run(k.name, func(t *testing.T) { wantFound(t, b, k.found...) })
 	}
-	b := newBooks(3)
+	b := newTestModel(3)
 	for range 2 {
-		b.del(random()).answered(number(1), at(time.Second))
+		b.del(random()).onReply(number(1), at(time.Second))
 	}
 	checks := b.checks()
 	back := testkit.Reply{Type: '*', Elems: []testkit.Reply{missing(), bulk(b.values.value(b.ended[1], 1))}}
-	checks[len(checks)-1].answered(back, at(2*time.Second))
+	checks[len(checks)-1].onReply(back, at(2*time.Second))
 	wantFound(t, b, "reappeared")
 }
 
 // Every session belongs to exactly one connection.
-func TestBooksDoNotOverlap(t *testing.T) {
-	all := openBooks(Options{Sessions: 10, Connections: 3, TTL: time.Second})
+func TestModelsDoNotOverlap(t *testing.T) {
+	all := newModels(Options{Sessions: 10, Connections: 3, TTL: time.Second})
 	sum, seen := 0, map[string]bool{}
 	for _, b := range all {
 		sum += b.quota

@@ -15,20 +15,20 @@ const (
 type share struct {
 	name   string
 	weight int
-	build  func(b *books, random *rand.Rand) command
+	build  func(b *model, random *rand.Rand) command
 }
 
 // commandMix returns the command mix of typical session stores: most applications renew the TTL on
 // each request, some rewrite the session each time, and proxies mostly read. Out of 900 commands,
 // 500 are GET, 280 EXPIRE, 100 SET, 15 DEL, and 5 SCAN or MGET.
-func blend() []share {
+func commandMix() []share {
 	return []share{
-		{"GET", 1000, (*books).get},
-		{"EXPIRE", 560, (*books).expire},
-		{"SET", 200, (*books).set},
-		{"DEL", 30, (*books).del},
-		{"SCAN", 5, (*books).scan},
-		{"MGET", 5, (*books).mget},
+		{"GET", 1000, (*model).get},
+		{"EXPIRE", 560, (*model).expire},
+		{"SET", 200, (*model).set},
+		{"DEL", 30, (*model).del},
+		{"SCAN", 5, (*model).scan},
+		{"MGET", 5, (*model).mget},
 	}
 }
 
