@@ -327,7 +327,7 @@ func TestBrowserDetectsWrongSessions(t *testing.T) {
 	responses := []struct {
 		status int
 		body   string
-		ok   bool
+		ok     bool
 	}{
 		{http.StatusOK, `{"user": "ada", "visits": 1}`, true},
 		{http.StatusInternalServerError, `{"error": "no master"}`, true},

@@ -201,7 +201,7 @@ func checkTransferSupport(addr string) error {
 	var err error
 	for range queryAttempts {
 		r, err = query(addr, queryTimeout, "COMMAND", "INFO", "raft|transfer")
-		if refused := testkit.ReplyError(""); err == nil || errors.As(err, &refused) {
+		if replyErr := testkit.ReplyError(""); err == nil || errors.As(err, &replyErr) {
 			break
 		}
 	}
