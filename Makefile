@@ -33,6 +33,8 @@ WITH_BINARY = if [ -z "$${HOLDFAST_BIN:-}" ]; then \
 # Packages run one at a time because some tests measure latency. Most of the others spend their
 # time waiting, so more of them run in parallel than there may be CPUs.
 INTEGRATION = $(GO) test -count=1 -p 1 -parallel 4
+# Packages with Linux-specific code and a portable fallback.
+PORTED = $$(grep -rl --include='*.go' --exclude-dir=node_modules '^//go:build !linux || portable' . | xargs -n1 dirname | sort -u)
 
 FUZZTIME ?= 10s
 FULLFUZZ ?= 30000x
@@ -87,6 +89,7 @@ test: deps ## install test dependencies and run all tests
 	$(GO) test -short -run 'NewAddress|AnyStep|BigEntries' ./internal/consensus/cluster # skipped under -race: they hit a race in raft, start processes, or copy a lot of data
 	$(GO) test -tags level2 -run Level ./raftfsm # raising the apply level needs a second level
 	$(GO) test -count=1 -run Redis ./internal/redis/lua ./internal/redis/acl # compare random scripts and rules against redis-server
+	$(MAKE) --no-print-directory portable
 	$(MAKE) --no-print-directory fuzz FUZZTIME=1000x GUIDED= # use a count, because the fuzzer can fail spuriously at a time limit
 	$(WITH_BINARY) $(INTEGRATION) -timeout 40m ./integration/...
 
@@ -106,6 +109,11 @@ unit: ## run the unit tests in short mode
 
 race: ## run the unit tests with the race detector, except single-threaded packages
 	CGO_ENABLED=1 $(GO) test -race -pgo=off -short -timeout 20m $(RACED)
+
+portable: ## vet for macOS, and test its fallbacks on this machine
+	GOOS=darwin GOARCH=arm64 $(GO) vet ./...
+	GOOS=darwin GOARCH=amd64 $(GO) vet . ./cmd/holdfast
+	$(GO) test -short -pgo=off -tags portable . $(PORTED)
 
 cover: ## write unit test coverage to cover.html
 	$(GO) test -short -coverprofile=cover.out -coverpkg=./... $(UNIT)
@@ -187,5 +195,5 @@ hooks: ## install the pre-commit hook
 clean: ## remove build artifacts, keeping the data in run/
 	rm -rf bin cover.out cover.html
 
-.PHONY: help build build-faults up down status docker docker-packed packages test test-full deps check unit race cover fuzz \
+.PHONY: help build build-faults up down status docker docker-packed packages test test-full deps check unit race portable cover fuzz \
 	integration chaos bench bench-compare profile fmt fmt-check vet lint arch docs docs-check tidy-check vuln hooks clean

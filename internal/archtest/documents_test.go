@@ -35,7 +35,7 @@ func checkDocuments(t *testing.T, root fs.FS) []string {
 	t.Helper()
 	sources := parse(t, root)
 	var wrong []string
-	for _, pattern := range []string{"*.md", "docs/*.md", "docs/adr/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/adr/*.md", "*/README.md", "*/*/README.md"} {
 		names, err := fs.Glob(root, pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -3,7 +3,7 @@ package archtest_test
 // layers lists the layers from top to bottom. Each entry is a package or a folder of packages. A
 // package may import packages of its own layer and of the layers below it.
 var layers = [][]string{
-	{"cmd"},
+	{"cmd/holdfast"},
 	{"."},
 	{"internal/node"},
 	{"internal/ops"},

@@ -69,3 +69,20 @@ func TestFewTopLevelDirectories(t *testing.T) {
 		t.Errorf("%d top-level directories, want at most %d: %v", len(dirs), maxDirs, dirs)
 	}
 }
+
+// Every layer has a one-page README, and the architecture overview stays short.
+func TestLayersAreDocumented(t *testing.T) {
+	const maxReadmeWords, maxOverviewWords = 500, 2500
+	limits := map[string]int{"docs/architecture.md": maxOverviewWords}
+	for _, layer := range layers {
+		if layer[0] != "." { // the root package is documented by its examples
+			limits[layer[0]+"/README.md"] = maxReadmeWords
+		}
+	}
+	for name, limit := range limits {
+		text, err := fs.ReadFile(tree(), name)
+		if words := len(strings.Fields(string(text))); err != nil || words > limit {
+			t.Errorf("%s: %d words, want at most %d (error: %v)", name, words, limit, err)
+		}
+	}
+}
