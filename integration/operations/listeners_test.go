@@ -123,7 +123,7 @@ func TestUnixSocket(t *testing.T) {
 	}
 	rival := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Args: args}).Nodes[0]
 	rival.Start()
-	if code := rival.WaitExit(harness.Timeout); code != 1 || !rival.LogContains("another process listens", path) {
+	if code := rival.WaitExit(harness.Timeout); code != 1 || !rival.LogContains("another process is listening", path) {
 		t.Errorf("second node on the same socket exited with code %d: %s", code, rival.Tail(1000))
 	}
 	if err := client.Ping(t.Context()).Err(); err != nil {

@@ -17,7 +17,7 @@ import (
 // The log on disk can start earlier than the log that Raft sees. The earlier entries are hidden
 // from Raft, which has a snapshot that covers them and sends it to lagging followers because that
 // is faster. They are retained for point-in-time recovery, which rebuilds any earlier state from an
-// old snapshot and the entries after it. See docs/adr/0046-the-past.md.
+// old snapshot and the entries after it. See docs/adr/0046-point-in-time-recovery.md.
 
 // hide hides the entries up to last from Raft and removes those outside the retention window.
 func (l *Log) hide(last uint64) error {

@@ -30,8 +30,8 @@ import (
 // docs/adr/0050-cutover.md says what a kill leaves between any two of these steps.
 
 const (
-	// pauseFor is how long the Redis holds up writes. The cluster must have taken over within cutoverTimeout,
-	// so that clients notice a pause and no error.
+	// pauseFor is how long the Redis holds up writes. The cluster must have taken over within
+	// cutoverTimeout, so that clients notice a pause and no error.
 	pauseFor       = 4 * time.Second
 	cutoverTimeout = 3 * time.Second
 	// adminTimeout is for the requests to a Redis around a cut-over.
@@ -84,7 +84,8 @@ func (m *Importer) Cutover(ctx context.Context, say adminapi.CutoverOptions) err
 	return m.endCutover(ctx, err)
 }
 
-// endCutover tells everybody that the cluster has taken over, or takes a cut-over back that has failed.
+// endCutover tells everybody that the cluster has taken over, or takes a cut-over back that has
+// failed.
 func (m *Importer) endCutover(ctx context.Context, failed error) error {
 	if failed != nil {
 		return m.takeBack(ctx, failed)
@@ -114,8 +115,9 @@ func (m cutover) noteFences(ctx context.Context, old []oldServer) error {
 	})
 }
 
-// beginCutover notes in the record of an import that a cut-over begins, and which servers will refuse writes. If it
-// fails, the import goes on where it was. So all keys must be here: the source may have begun to send them again.
+// beginCutover notes in the record of an import that a cut-over begins, and which servers will
+// refuse writes. If it fails, the import goes on where it was. So all keys must be here: the source
+// may have begun to send them again.
 func beginCutover(now *store.Import, list []fence) error {
 	if now.Phase != store.ImportFollowing {
 		return errIncomplete
@@ -130,8 +132,8 @@ func closeAll(old []oldServer) {
 	}
 }
 
-// holdAll connects to the Redis and to the replicas that Sentinels could make the master. The caller
-// closes the connections, also after an error.
+// holdAll connects to the Redis and to the replicas that Sentinels could make the master. The
+// caller closes the connections, also after an error.
 func (m cutover) holdAll(ctx context.Context, now *store.Import) (old []oldServer, err error) {
 	addrs := []string{now.Source}
 	switch {
@@ -172,8 +174,8 @@ func (m cutover) holdAll(ctx context.Context, now *store.Import) (old []oldServe
 	return old, nil
 }
 
-// mayCutOver returns why there can be no cut-over now. If the Redis cannot be reached, it says what a cut-over
-// without it would cost.
+// mayCutOver returns why there can be no cut-over now. If the Redis cannot be reached, it says what
+// a cut-over without it would cost.
 func (m cutover) mayCutOver(now *store.Import) error {
 	switch {
 	case now == nil, now.Phase == store.ImportAborted:
@@ -206,7 +208,8 @@ func hasClient(ctx context.Context, c *psyncclient.Client, name string) (bool, e
 	return strings.Contains(string(list.Bytes()), " name="+name), err
 }
 
-// take fences the old servers, waits for the rest of the stream, and makes the cluster take the writes.
+// take fences the old servers, waits for the rest of the stream, and makes the cluster take the
+// writes.
 func (m cutover) take(ctx context.Context, old []oldServer) error {
 	ctx, cancel := context.WithTimeout(ctx, cutoverTimeout)
 	defer cancel()
@@ -241,7 +244,8 @@ func (m cutover) take(ctx context.Context, old []oldServer) error {
 	})
 }
 
-// awaitAll waits until everything is applied that the Redis has sent until now, and returns the offset after that.
+// awaitAll waits until everything is applied that the Redis has sent until now, and returns the
+// offset after that.
 func (m *Importer) awaitAll(ctx context.Context, c *psyncclient.Client) (end psyncclient.Position, err error) {
 	if end, err = c.End(ctx); err != nil {
 		return end, err
@@ -255,8 +259,8 @@ func (m *Importer) awaitAll(ctx context.Context, c *psyncclient.Client) (end psy
 	return end, nil
 }
 
-// takeBack ends a cut-over that has failed with an error. It returns nil if the cluster has taken over
-// after all.
+// takeBack ends a cut-over that has failed with an error. It returns nil if the cluster has taken
+// over after all.
 func (m *Importer) takeBack(ctx context.Context, failed error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), adminTimeout)
 	defer cancel()
@@ -272,8 +276,8 @@ func (m *Importer) takeBack(ctx context.Context, failed error) error {
 	}
 }
 
-// release closes the clients of the old servers, which the cluster has taken over from. These are fenced
-// once more: they may have been started again since.
+// release closes the clients of the old servers, which the cluster has taken over from. These are
+// fenced once more: they may have been started again since.
 func (m *Importer) release(ctx context.Context, now *store.Import) error {
 	m.releasing.Lock() // the connections of this node are clients there, too
 	defer m.releasing.Unlock()

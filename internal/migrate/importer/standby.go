@@ -18,16 +18,16 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// standby makes the cluster follow another one, usually in another data centre, so that it can take over.
-// That is an import which lasts, and whose source can be fenced through its own log. See
+// standby makes the cluster follow another one, usually in another data centre, so that it can take
+// over. That is an import which lasts, and whose source can be fenced through its own log. See
 // docs/adr/0049-standby.md.
 type standby struct{ *Importer }
 
 // Standby returns the implementation of the STANDBY command.
 func (m *Importer) Standby() adminapi.Standby { return standby{m} }
 
-// heardTimeout is how long a cluster waits until the one that it wants to follow knows that it has heard of the
-// promotion there.
+// heardTimeout is how long a cluster waits until the one that it wants to follow knows that it has
+// heard of the promotion there.
 const heardTimeout = 5 * time.Second
 
 var (
@@ -85,7 +85,8 @@ func (s standby) Follow(ctx context.Context, from []string, discard bool) error 
 	return s.begin(ctx, next)
 }
 
-// source connects to the master of a cluster that this one can follow. The caller closes the connection.
+// source connects to the master of a cluster that this one can follow. The caller closes the
+// connection.
 func (s standby) source(ctx context.Context, from string) (*otherCluster, error) {
 	wait, cancel := context.WithTimeout(ctx, heardTimeout)
 	defer cancel()
@@ -133,7 +134,8 @@ func (s standby) mayFollow(ctx context.Context, other *otherCluster) error {
 	return nil
 }
 
-// Stop ends that the cluster is a standby. It is fenced then, as if the other one had taken over from it.
+// Stop ends that the cluster is a standby. It is fenced then, as if the other one had taken over
+// from it.
 func (s standby) Stop(ctx context.Context) (remark string, err error) {
 	now := s.cfg.Store.Import()
 	switch {
@@ -182,7 +184,8 @@ var standbyPhases = map[store.ImportPhase]struct{ name, next string }{
 	store.ImportAborted:   {"ended", "The other cluster may refuse writes until it can be reached. STANDBY STOP once more forgets it."},
 }
 
-// untold says that the cluster from which this one has taken over, or one before that, has not heard of it.
+// untold says that the cluster from which this one has taken over, or one before that, has not
+// heard of it.
 func untold(now *store.Import) string {
 	return fmt.Sprintf("What runs at %s has not heard that its sessions have moved, and may take writes. If nothing of that exists any more, send STANDBY STOP here.", unfencedAddrs(now))
 }
@@ -285,7 +288,8 @@ func (m *Importer) Role() *status.Standby {
 	return partOf(m.cfg.Store.Import(), m.cfg.Store.Fence(), m.cfg.Log.Now())
 }
 
-// partOf is the part of a cluster at an instant, ms of cluster time. There is one whenever clients cannot write.
+// partOf is the part of a cluster at an instant, ms of cluster time. There is one whenever clients
+// cannot write.
 func partOf(now *store.Import, fence *store.Fence, at int64) *status.Standby {
 	switch {
 	case fence.IsActive():
@@ -308,8 +312,8 @@ func partOf(now *store.Import, fence *store.Fence, at int64) *status.Standby {
 	return nil
 }
 
-// secondsBehind is how many seconds of the other cluster's writes may be missing here, rounded up, if the keys are
-// complete until an instant.
+// secondsBehind is how many seconds of the other cluster's writes may be missing here, rounded up,
+// if the keys are complete until an instant.
 func (s standby) secondsBehind(complete int64) int64 {
 	const second = 1000
 	passed := max(0, s.cfg.Log.Now()-complete)

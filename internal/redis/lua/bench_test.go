@@ -57,8 +57,8 @@ func BenchmarkReleaseLock(b *testing.B) { benchmark(b, releaseLock, "4") }
 func BenchmarkTokenBucket(b *testing.B) { benchmark(b, tokenBucket, "10", "100", "12345.5") }
 func BenchmarkAdditions(b *testing.B)   { benchmark(b, additions) }
 
-// BenchmarkEndlessPrograms shows how long a budget lasts: a million units of work should take about a
-// millisecond, whatever the script does.
+// BenchmarkEndlessPrograms shows how long a budget lasts: a million units of work should take about
+// a millisecond, whatever the script does.
 func BenchmarkEndlessPrograms(b *testing.B) {
 	const work = 10_000_000
 	for name, program := range endless {
