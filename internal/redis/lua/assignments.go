@@ -27,7 +27,7 @@ func (b *builder) expressionStatement() {
 	}
 }
 
-// targets compiles the variables to which an assignment gives values.
+// assignmentTargets compiles the left-hand side of an assignment.
 func (b *builder) targets(first expression) []expression {
 	list := []expression{first}
 	for {
@@ -46,8 +46,8 @@ func (b *builder) targets(first expression) []expression {
 	}
 }
 
-// keep copies a local variable that is assigned to, if earlier targets of the same assignment use it
-// as a table or a key.
+// resolveConflict copies the local variable in register to a temporary if an earlier target of the
+// same assignment uses that variable as its table or key.
 func (b *builder) keep(targets []expression, register int) {
 	used := false
 	for i := range targets {

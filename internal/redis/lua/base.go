@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// BaseLibrary returns a table for global variables with the functions that belong to no library. It
-// also has the library "coroutine".
+// BaseLibrary returns a global table with the base functions and the coroutine library.
 func (s *State) BaseLibrary() *Table {
 	globals := s.Library(baseFunctions()...)
 	globals.SetField("_G", Of(globals))
@@ -68,8 +67,9 @@ func baseError(s *State, args []Value) ([]Value, error) {
 	return nil, &Error{Value: v}
 }
 
-// basePCall is Redis's own: of an error that is a table with a text in the field "err" it returns only
-// the text, and of other tables that field, too. Without a function it calls true.
+// basePCall implements Redis's variant of pcall. If the error is a table whose "err" field is a
+// string, it returns only that string; for other tables it returns the table and the field. Without
+// arguments it tries to call the value true.
 func basePCall(s *State, args []Value) ([]Value, error) {
 	f := Bool(true)
 	if len(args) > 0 {
@@ -91,8 +91,8 @@ func basePCall(s *State, args []Value) ([]Value, error) {
 	return s.Return(Bool(false), v, text), nil
 }
 
-// baseXPCall gives an error to a function. An error in that function goes to the function again, as
-// often as calls can be nested.
+// baseXPCall implements xpcall. An error in the handler is passed to the handler again, up to the
+// nested call limit.
 func baseXPCall(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	handler := a.Any(2)
@@ -107,7 +107,7 @@ func baseXPCall(s *State, args []Value) ([]Value, error) {
 		}
 	}
 	if err != nil {
-		return s.Return(Bool(false), String("error in error handling")), nil //nolint:nilerr // as Lua
+		return s.Return(Bool(false), String("error in error handling")), nil //nolint:nilerr // matches Lua
 	}
 	s.results = append(append(s.results[:0], Bool(true)), results...)
 	return s.results, nil
@@ -200,7 +200,7 @@ func baseIPairs(s *State, args []Value) ([]Value, error) {
 	return s.Return(s.nextIndex, a.Get(1), Number(0)), a.Err
 }
 
-// nextIndex is the iterator of ipairs.
+// ipairsNext is the iterator function of ipairs.
 func nextIndex(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	t, i := a.Table(1), a.Integer(2)+1
@@ -295,7 +295,7 @@ func baseToString(s *State, args []Value) ([]Value, error) {
 	return s.Return(s.describeValue(v)), nil
 }
 
-// describeValue returns the text of a value as a string.
+// tostring converts v to a string value, ignoring metamethods.
 func (s *State) describeValue(v Value) Value {
 	switch v.Kind() {
 	case KindString:
@@ -328,7 +328,7 @@ func baseLoadString(s *State, args []Value) ([]Value, error) {
 	return s.compile(name, source)
 }
 
-// baseLoad joins the pieces of source that a function returns.
+// baseLoad compiles the concatenation of the strings that a reader function returns.
 func baseLoad(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	f, name := a.Function(1), a.TextOr(2, "=(load)")
@@ -365,7 +365,7 @@ func (s *State) compile(name, source string) ([]Value, error) {
 	return s.Return(Value{head: &f.head}), nil
 }
 
-// baseCollectGarbage does nothing: scripts cannot know how memory is used here.
+// baseCollectGarbage is a no-op, because scripts must not observe actual memory usage.
 func baseCollectGarbage(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	option := a.TextOr(1, "collect")

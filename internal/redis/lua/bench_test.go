@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-// Programs whose time is compared with redis-server's in docs/adr/0039. call stands for redis.call.
+// These scripts are compared with redis-server in docs/adr/0039-lua.md. call replaces redis.call.
 const (
 	releaseLock = `local call = ... if call('get', KEYS[1]) == ARGV[1] then return call('del', KEYS[1]) else return 0 end`
 	tokenBucket = `local call = ...
@@ -57,8 +57,8 @@ func BenchmarkReleaseLock(b *testing.B) { benchmark(b, releaseLock, "4") }
 func BenchmarkTokenBucket(b *testing.B) { benchmark(b, tokenBucket, "10", "100", "12345.5") }
 func BenchmarkAdditions(b *testing.B)   { benchmark(b, additions) }
 
-// BenchmarkEndlessPrograms shows how long a budget lasts: a million units of work should take about
-// a millisecond, whatever the script does.
+// BenchmarkEndlessPrograms measures the time per unit of work. A million units should take about
+// a millisecond for any script.
 func BenchmarkEndlessPrograms(b *testing.B) {
 	const work = 10_000_000
 	for name, program := range endless {
@@ -74,8 +74,7 @@ func BenchmarkEndlessPrograms(b *testing.B) {
 	}
 }
 
-// BenchmarkCompile compiles a source that looks for names in many nested functions with many local
-// variables.
+// BenchmarkCompile stresses name resolution with deeply nested functions that have many locals.
 func BenchmarkCompile(b *testing.B) {
 	var source strings.Builder
 	for level := range 60 {

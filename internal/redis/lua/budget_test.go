@@ -9,41 +9,41 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// endless are programs that would run or grow without end.
+// endless holds scripts that would run or allocate forever.
 var endless = map[string]string{
-	"loop":            `while true do end`,
-	"repeat":          `repeat until false`,
-	"for":             `for i = 1, 1e300 do end`,
-	"caught":          `while true do pcall(function() while true do end end) end`,
-	"string":          `local s = 'x' while true do s = s .. s end`,
-	"strings":         `local t, s = {}, ('x'):rep(1000) for i = 1, 1e9 do t[i] = s .. i end`,
-	"list":            `local t = {} for i = 1, 1e9 do t[i] = i end`,
-	"records":         `local t = {} for i = 1, 1e9 do t['k' .. i] = i end`,
-	"tables":          `local t = {} while true do t = {t} end`,
-	"constructors":    `local t = {} for i = 1, 1e9 do t[i] = {i, i, i, x = i} end`,
-	"closures":        `local t = {} for i = 1, 1e9 do t[i] = function() return i end end`,
-	"coroutines":      `local t = {} for i = 1, 1e9 do t[i] = coroutine.wrap(function() coroutine.yield() end) t[i]() end`,
-	"recursion":       `local function f() return pcall(f) and f() end while true do f() end`,
-	"deep":            `local function f(n) local a, b, c, d, e = n return 1 + f(n + 1) end while true do pcall(f, 1) end`,
-	"tail calls":      `local function f() return f() end f()`,
-	"collisions":      `local t = {} for i = 1, 1e9 do t[i * 2^40] = i end`,
-	"lookups":         `local t = {} for i = 1, 2000 do t[i * 2^40] = i end while true do local x = t[2^40] end`,
-	"rehash":          `local t = {} for i = 1, 1000 do t['k' .. i] = i end local i = 0 while true do i = i + 1 t['k' .. i] = nil t['k' .. i + 1000] = 1 end`,
-	"errors":          `while true do pcall(error, 'x') end`,
-	"error texts":     `local s = ('x'):rep(1e6) while true do pcall(error, s) end`,
-	"names of errors": `local x while true do pcall(function() x.y = 1 end) end`,
-	"metamethods":     `local t = setmetatable({}, {__index = function(t, k) return t[k] end}) while true do pcall(function() return t.x end) end`,
-	"compilation":     `local s = ('x = 1 '):rep(10000) while true do loadstring(s) end`,
-	"comparison":      `local a, b = ('x'):rep(1e6) .. 'a', ('x'):rep(1e6) .. 'a' while a == b do end`,
-	"order":           `local a, b = ('x'):rep(1e6) .. 'a', ('x'):rep(1e6) .. 'b' while a < b do end`,
-	"long keys":       `local s, t = ('x'):rep(1e6), {} t[s .. 'a'] = 1 while true do local x = t['xa' .. s] end`,
-	"unpack":          `local t = {} for i = 1, 7000 do t[i] = i end while true do local n = select('#', unpack(t)) end`,
-	"arguments":       `local t = {} for i = 1, 7000 do t[i] = i end local function f(...) return f(...) end f(unpack(t))`,
-	"length":          `local t = {} for i = 0, 40 do t[2^i] = 1 end while true do local n = #t end`,
+	"loop":           `while true do end`,
+	"repeat":         `repeat until false`,
+	"for":            `for i = 1, 1e300 do end`,
+	"caught":         `while true do pcall(function() while true do end end) end`,
+	"string":         `local s = 'x' while true do s = s .. s end`,
+	"strings":        `local t, s = {}, ('x'):rep(1000) for i = 1, 1e9 do t[i] = s .. i end`,
+	"list":           `local t = {} for i = 1, 1e9 do t[i] = i end`,
+	"records":        `local t = {} for i = 1, 1e9 do t['k' .. i] = i end`,
+	"tables":         `local t = {} while true do t = {t} end`,
+	"constructors":   `local t = {} for i = 1, 1e9 do t[i] = {i, i, i, x = i} end`,
+	"closures":       `local t = {} for i = 1, 1e9 do t[i] = function() return i end end`,
+	"coroutines":     `local t = {} for i = 1, 1e9 do t[i] = coroutine.wrap(function() coroutine.yield() end) t[i]() end`,
+	"recursion":      `local function f() return pcall(f) and f() end while true do f() end`,
+	"deep":           `local function f(n) local a, b, c, d, e = n return 1 + f(n + 1) end while true do pcall(f, 1) end`,
+	"tail calls":     `local function f() return f() end f()`,
+	"collisions":     `local t = {} for i = 1, 1e9 do t[i * 2^40] = i end`,
+	"lookups":        `local t = {} for i = 1, 2000 do t[i * 2^40] = i end while true do local x = t[2^40] end`,
+	"rehash":         `local t = {} for i = 1, 1000 do t['k' .. i] = i end local i = 0 while true do i = i + 1 t['k' .. i] = nil t['k' .. i + 1000] = 1 end`,
+	"errors":         `while true do pcall(error, 'x') end`,
+	"error messages": `local s = ('x'):rep(1e6) while true do pcall(error, s) end`,
+	"error names":    `local x while true do pcall(function() x.y = 1 end) end`,
+	"metamethods":    `local t = setmetatable({}, {__index = function(t, k) return t[k] end}) while true do pcall(function() return t.x end) end`,
+	"compilation":    `local s = ('x = 1 '):rep(10000) while true do loadstring(s) end`,
+	"comparison":     `local a, b = ('x'):rep(1e6) .. 'a', ('x'):rep(1e6) .. 'a' while a == b do end`,
+	"order":          `local a, b = ('x'):rep(1e6) .. 'a', ('x'):rep(1e6) .. 'b' while a < b do end`,
+	"long keys":      `local s, t = ('x'):rep(1e6), {} t[s .. 'a'] = 1 while true do local x = t['xa' .. s] end`,
+	"unpack":         `local t = {} for i = 1, 7000 do t[i] = i end while true do local n = select('#', unpack(t)) end`,
+	"arguments":      `local t = {} for i = 1, 7000 do t[i] = i end local function f(...) return f(...) end f(unpack(t))`,
+	"length":         `local t = {} for i = 0, 40 do t[2^i] = 1 end while true do local n = #t end`,
 }
 
-// Whatever a script does, it ends when its budget is used up, at the same place in every run. Neither
-// its time nor its memory is far beyond the budget.
+// Every script is aborted deterministically when its budget is exhausted, and allocates at most a
+// small multiple of the budget.
 func TestEndlessProgramsEndWithTheBudget(t *testing.T) {
 	testkit.NoRace(t)
 	const work = 5_000_000
@@ -57,21 +57,21 @@ func TestEndlessProgramsEndWithTheBudget(t *testing.T) {
 				_, err := ours.run("", work)
 				runtime.ReadMemStats(&after)
 				if !errors.Is(err, lua.ErrWork) {
-					t.Fatalf("ended with %v", err)
+					t.Fatalf("got error %v, want ErrWork", err)
 				}
 				if made := after.TotalAlloc - before.TotalAlloc; made > 4*work {
-					t.Errorf("made %d bytes with a budget of %d", made, work)
+					t.Errorf("allocated %d bytes with a budget of %d", made, work)
 				}
 				spent[i] = ours.state.Left()
 			}
 			if spent[0] != spent[1] {
-				t.Errorf("two runs ended with %d and %d", spent[0], spent[1])
+				t.Errorf("remaining work differs between runs: %d and %d", spent[0], spent[1])
 			}
 		})
 	}
 }
 
-// No source and no program makes the interpreter panic or go beyond its budget.
+// No input makes the interpreter panic or exceed its budget.
 func FuzzProgram(f *testing.F) {
 	for _, program := range endless {
 		f.Add(program)

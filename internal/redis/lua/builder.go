@@ -4,29 +4,29 @@ const (
 	maxRegisters = 250
 	maxLocals    = 200
 	maxCaptures  = 60
-	listBatch    = 50 // elements that one opSetList stores
+	listBatch    = 50 // list items stored by one opSetList
 	noRegister   = 255
 	noVariable   = -1
 )
 
-// builder makes the code of one function.
+// builder generates the code of one function. It corresponds to FuncState in Lua 5.1.
 type builder struct {
 	*compiler
 	proto     *prototype
 	constants constants
 	outer     *builder
 	block     *block
-	active    []int // the local variables that exist now, by register, as indices of proto.locals
-	free      int   // the first register that is not in use
-	target    int   // the last instruction that something jumps to
-	// captured has the names that are no local variables: as indices of proto.captures, or noVariable.
+	active    []int // locals in scope, by register, as indices into proto.locals
+	free      int   // first free register
+	target    int   // pc of the last jump target
+	// upvalues caches lookups of non-local names: an index into proto.upvalues, or noVariable.
 	captured map[*text]int
 }
 
-// jumps are opJump instructions that lead to the same place, which is not known yet.
+// jumps lists the pcs of opJump instructions whose common target is not known yet.
 type jumps []int
 
-// emit appends an instruction and returns its index.
+// emit appends an instruction and returns its pc.
 func (b *builder) emit(i instruction) int {
 	b.proto.code = append(b.proto.code, i)
 	b.proto.lines = append(b.proto.lines, int32(b.last))
@@ -35,27 +35,27 @@ func (b *builder) emit(i instruction) int {
 
 func (b *builder) emitABC(op opcode, a, x, c int) int { return b.emit(encode(op, a, x, c)) }
 
-// jump appends a jump to a place that is not known yet.
+// jump emits a jump whose target is patched later.
 func (b *builder) jump() int { return b.emit(encodeWide(opJump, 0, 0)) }
 
-// here returns the index of the next instruction, to which something will jump.
+// label marks the next instruction as a jump target and returns its pc.
 func (b *builder) here() int {
 	b.target = len(b.proto.code)
 	return b.target
 }
 
-// land makes jumps lead to an instruction.
+// patch sets the target of the jumps in list.
 func (b *builder) land(list jumps, target int) { b.settle(list, target, noRegister, target) }
 
-// landHere makes jumps lead to the next instruction.
+// patchToHere points the jumps in list at the next instruction.
 func (b *builder) landHere(list jumps) {
 	if len(list) > 0 {
 		b.land(list, b.here())
 	}
 }
 
-// settle makes jumps that end an expression lead to valued, if the test before them stores the
-// expression's value in register, and to the other place if it does not.
+// patchTests patches the exit jumps of an expression. A jump whose test stores the value in
+// register goes to valueTarget, and any other jump goes to defaultTarget.
 func (b *builder) settle(list jumps, valued, register, other int) {
 	for _, jump := range list {
 		target := other
@@ -66,8 +66,7 @@ func (b *builder) settle(list jumps, valued, register, other int) {
 	}
 }
 
-// control returns the instruction that decides whether a jump is made: the test before it, or the
-// jump itself.
+// jumpControl returns the test that controls a jump, or the jump itself if it is unconditional.
 func (b *builder) control(jump int) *instruction {
 	if jump > 0 {
 		if i := &b.proto.code[jump-1]; i.op() >= opEqual && i.op() <= opTestSet {
@@ -77,8 +76,8 @@ func (b *builder) control(jump int) *instruction {
 	return &b.proto.code[jump]
 }
 
-// storeIn makes the test before a jump store the tested value in a register. It returns false if it
-// is a test without a value. With noRegister the value is not stored.
+// setTestRegister makes the test before a jump store its operand in register, or discard it for
+// noRegister. It returns false if the test produces no value.
 func (b *builder) storeIn(jump, register int) bool {
 	i := b.control(jump)
 	if i.op() != opTestSet {
@@ -92,14 +91,14 @@ func (b *builder) storeIn(jump, register int) bool {
 	return true
 }
 
-// dropValues makes tests store nothing.
+// dropValues makes the tests of the jumps in list discard their operands.
 func (b *builder) dropValues(list jumps) {
 	for _, jump := range list {
 		b.storeIn(jump, noRegister)
 	}
 }
 
-// lacksValue reports whether one of the jumps comes from a test without a value.
+// needsValue reports whether any jump in list follows a test that produces no value.
 func (b *builder) lacksValue(list jumps) bool {
 	for _, jump := range list {
 		if b.control(jump).op() != opTestSet {
@@ -121,7 +120,7 @@ func (b *builder) loadNil(from, n int) {
 	b.emitABC(opNil, from, from+n-1, 0)
 }
 
-// reserve takes the next n registers.
+// reserve allocates the next n registers.
 func (b *builder) reserve(n int) {
 	b.free += n
 	if b.free >= maxRegisters {
@@ -130,7 +129,7 @@ func (b *builder) reserve(n int) {
 	b.proto.registers = max(b.proto.registers, b.free)
 }
 
-// release gives back a register, unless it belongs to a local variable. v may also be a constant.
+// release frees operand v if it is a temporary register rather than a local or a constant.
 func (b *builder) release(v int) {
 	if v < firstConstant && v >= len(b.active) {
 		b.free--

@@ -2,21 +2,20 @@ package lua
 
 import "errors"
 
-// maxNested is how often functions in Go and Lua may call each other, as in Lua.
+// maxNested limits nested calls between Go and Lua, like LUAI_MAXCCALLS.
 const maxNested = 200
 
-var errNested = errors.New("C stack overflow") //nolint:staticcheck // as Lua says it
+var errNested = errors.New("C stack overflow") //nolint:staticcheck // matches Lua
 
-// Run runs a source, whose global variables are in a table. It returns ErrWork or ErrMemory if a
-// limit is exceeded, and an *Error if the script fails. The results are valid until the State is
-// used again.
+// Run executes a chunk with the given global table. It returns ErrWork or ErrMemory if a limit is
+// exceeded, and an *Error if the script fails. The results are valid until the State is used again.
 func (s *State) Run(c *Chunk, globals *Table, args ...Value) ([]Value, error) {
 	s.main.globals = globals
 	s.program = function{head: s.newHead(KindFunction), proto: c.main, globals: globals}
 	return s.RunFunction(Value{head: &s.program.head}, args...)
 }
 
-// RunFunction is Run for a function that an earlier run has returned or kept.
+// RunFunction is like Run, but calls a function that an earlier Run returned or stored.
 func (s *State) RunFunction(f Value, args ...Value) (results []Value, err error) {
 	if exceeded := s.Protect(func() { results, err = s.Call(f, args...) }); exceeded != nil {
 		return nil, exceeded
@@ -24,7 +23,7 @@ func (s *State) RunFunction(f Value, args ...Value) (results []Value, err error)
 	return results, err
 }
 
-// Call calls a function from a Builtin. An error is an *Error. The results are valid until the next
+// Call calls f from a Builtin. Errors are of type *Error. The results are valid until the next
 // call.
 func (s *State) Call(f Value, args ...Value) ([]Value, error) {
 	t := s.thread
@@ -53,8 +52,8 @@ func (t *thread) push(s *State, top int, f Value, args []Value) (at int) {
 	return at
 }
 
-// invoke calls the function in slot at with the n arguments after it, and waits for its end. foreign
-// says that a Builtin calls it.
+// invoke calls the function in slot at with the n arguments above it and runs it to completion.
+// fromBuiltin is true if the caller is a Builtin.
 func (s *State) invoke(t *thread, at, n, wanted int, foreign bool) error {
 	if s.depth >= maxNested {
 		return errNested
@@ -74,8 +73,8 @@ func (s *State) invoke(t *thread, at, n, wanted int, foreign bool) error {
 	return err
 }
 
-// call calls the function in slot at with the n arguments after it. A Lua function only begins: it
-// is for execute to go on with it.
+// call calls the function in slot at with the n arguments above it. For a Lua function it only
+// pushes the call frame, which execute then runs.
 func (s *State) call(t *thread, at, n, wanted int) error {
 	v := t.stack[at]
 	if v.Kind() != KindFunction {
@@ -104,7 +103,7 @@ func (s *State) call(t *thread, at, n, wanted int) error {
 	return nil
 }
 
-// notCallable is the error for a call of what is no function.
+// callError returns the error for calling a value that is not callable.
 func (s *State) notCallable(t *thread, at int, v Value) error {
 	if s.foreign || len(t.frames) == 0 {
 		return s.raised(errors.New("attempt to call a " + v.Kind().String() + " value"))
@@ -112,8 +111,8 @@ func (s *State) notCallable(t *thread, at int, v Value) error {
 	return s.typeError("call", v, at-t.frames[len(t.frames)-1].base)
 }
 
-// tailCall replaces the function that runs by the one that it calls. A Builtin is called as always:
-// an opReturn follows.
+// tailCall replaces the current call frame with the callee's. A Builtin is called normally, and the
+// following opReturn returns its results.
 func (s *State) tailCall(t *thread, i instruction) error {
 	old := t.frames[len(t.frames)-1]
 	at := old.base + int(i.a())

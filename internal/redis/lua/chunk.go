@@ -3,21 +3,21 @@ package lua
 import "strings"
 
 const (
-	// MaxSource is the length of the longest source that Compile takes, in bytes.
+	// MaxSource is the maximum source length that Compile accepts, in bytes.
 	MaxSource = 1 << 20
-	maxDepth  = 200 // of nested statements and expressions, as in Lua
+	maxDepth  = 200 // nesting limit for statements and expressions, as in Lua
 )
 
-// Chunk is a compiled source. It never changes, so all States may run it at the same time.
+// Chunk is compiled source code. It is immutable, so multiple States may run it concurrently.
 type Chunk struct {
 	main *prototype
 	size int
 }
 
-// Size returns the nominal memory of the compiled code in bytes. It is the same on every machine.
+// Size returns the nominal size of the compiled code in bytes. It is the same on every machine.
 func (c *Chunk) Size() int { return c.size }
 
-// size is the nominal memory of a function and those nested in it, including spare capacity.
+// size returns the nominal size of p and its nested prototypes, including spare capacity.
 func (p *prototype) size() int {
 	const prototypeBytes, instructionBytes, nameBytes = 256, 16, 64
 	size := prototypeBytes + instructionBytes*len(p.code) + nameBytes*(len(p.constants)+len(p.locals)+len(p.captures))
@@ -27,14 +27,15 @@ func (p *prototype) size() int {
 	return size
 }
 
-// Compile translates a source. The name is for error texts: after "@" comes that of a file, and any
-// other name stands for the source itself. An error is an *Error.
+// Compile compiles source. The chunk name appears in error messages: "@name" denotes a file,
+// "=name" is shown verbatim, and any other name is quoted as source text. Errors are of type
+// *Error.
 func Compile(name, source string) (chunk *Chunk, err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			failure, ok := r.(*Error) // from scanner.fail
+			failure, ok := r.(*Error) // raised by lexer.fail
 			if !ok {
-				panic(r) //nolint:forbidigo // a broken invariant
+				panic(r) //nolint:forbidigo // not a syntax error, so it is a bug
 			}
 			chunk, err = nil, failure
 		}
@@ -51,28 +52,28 @@ func Compile(name, source string) (chunk *Chunk, err error) {
 		c.expected(symEOF)
 	}
 	b.end()
-	return &Chunk{b.proto, len(source) + b.proto.size()}, nil // the source stands for its strings
+	return &Chunk{b.proto, len(source) + b.proto.size()}, nil // len(source) covers the strings
 }
 
-// compiler is what the functions of one source have in common.
+// compiler holds the state shared by all functions of a chunk.
 type compiler struct {
 	scanner
-	texts map[string]Value // the strings, so that equal ones are the same object
-	depth int              // of the present statement or expression
+	texts map[string]Value // interned strings, so that equal strings share one object
+	depth int              // current statement and expression nesting
 }
 
-// text returns a string as a constant.
+// intern returns the chunk's canonical value for the string s.
 func (c *compiler) text(s string) Value {
 	v, ok := c.texts[s]
 	if !ok {
-		v = String(strings.Clone(s)) // the source need not stay in memory
+		v = String(strings.Clone(s)) // do not retain the source
 		v.text().digest()
 		c.texts[s] = v
 	}
 	return v
 }
 
-// enter and leave count nested statements and expressions.
+// enter and leave track the syntactic nesting depth.
 func (c *compiler) enter() {
 	if c.depth++; c.depth > maxDepth {
 		c.fail("chunk has too many syntax levels")
@@ -81,7 +82,7 @@ func (c *compiler) enter() {
 
 func (c *compiler) leave() { c.depth-- }
 
-// shortName is the name of a source as error texts show it, within size characters.
+// chunkID formats a chunk name for error messages, truncated to fit in size bytes.
 func shortName(name string, size int) string {
 	if file, ok := strings.CutPrefix(name, "="); ok {
 		return file[:min(len(file), size-1)]

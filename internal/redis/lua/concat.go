@@ -2,7 +2,7 @@ package lua
 
 import "strings"
 
-// concat joins the values of an opConcat, from the right to the left.
+// concat executes opConcat, concatenating the operands from right to left.
 func (s *State) concat(t *thread, i instruction) error {
 	base := t.frames[len(t.frames)-1].base
 	first, last := base+int(i.b()), base+int(i.c())
@@ -26,8 +26,8 @@ func (s *State) concat(t *thread, i instruction) error {
 
 func joins(v Value) bool { return v.IsNumber() || v.IsString() }
 
-// join makes one string of the values at the end that are strings or numbers. It takes the place of
-// the first of them, whose index join returns.
+// join concatenates the trailing run of strings and numbers in values. It stores the result in the
+// first slot of that run and returns the slot's index.
 func (s *State) join(values []Value) int {
 	size, n := 0, len(values)
 	for n > 0 && joins(values[n-1]) {
@@ -48,7 +48,8 @@ func (s *State) join(values []Value) int {
 	return n
 }
 
-// concatOther joins two values by a metamethod. register is that of the right one.
+// concatMeta concatenates two values with the __concat metamethod. register holds the right
+// operand.
 func (s *State) concatOther(left, right Value, register int) (Value, error) {
 	method := s.event(left, eventConcat)
 	if method.IsNil() {

@@ -2,21 +2,21 @@ package lua
 
 import "math"
 
-// constants finds the constants of a function by their values, so that each is there once. Its
-// methods return the index of a constant, which they add if it is missing.
+// constantTable deduplicates the constants of a function. Its methods return the index of a
+// constant, adding the constant if necessary.
 type constants struct {
 	compiler *compiler
 	proto    *prototype
 	numbers  map[float64]int
 	strings  map[string]int
-	plain    [3]int // nil, false and true: their indices plus 1
+	plain    [3]int // index plus 1 of nil, false and true
 }
 
 func newConstants(c *compiler, p *prototype) constants {
 	return constants{compiler: c, proto: p, numbers: map[float64]int{}, strings: map[string]int{}}
 }
 
-// ofNumber takes 0 and -0 for the same number, as Lua does.
+// numberIndex treats 0 and -0 as the same constant, as Lua does.
 func (k *constants) ofNumber(n float64) int {
 	i, ok := k.numbers[n]
 	if !ok {
@@ -37,7 +37,7 @@ func (k *constants) ofText(s string) int {
 	return i
 }
 
-// ofPlain is for nil, false and true.
+// literalIndex accepts nil, false and true.
 func (k *constants) ofPlain(v Value) int {
 	place := &k.plain[0]
 	switch v {

@@ -2,13 +2,13 @@ package lua
 
 import "errors"
 
-// status is that of a coroutine.
+// status is the state of a coroutine.
 type status uint8
 
 const (
 	suspended status = iota
 	running
-	normal // it has resumed another one
+	normal // has resumed another coroutine
 	dead
 )
 
@@ -16,10 +16,10 @@ func (s status) String() string {
 	return [...]string{"suspended", "running", "normal", "dead"}[s]
 }
 
-// errYield ends execute when a coroutine yields. Its frames remain.
+// errYield makes execute return when a coroutine yields. The call frames stay in place.
 var errYield = errors.New("coroutine has yielded")
 
-// coroutines is the library "coroutine".
+// coroutineFuncs lists the functions of the coroutine library.
 var coroutines = []Member{
 	{"create", coroutineCreate},
 	{"resume", coroutineResume},
@@ -105,7 +105,7 @@ func coroutineRunning(s *State, _ []Value) ([]Value, error) {
 	return s.Return(Value{head: &s.thread.head}), nil
 }
 
-// thread returns an argument that is a coroutine.
+// thread returns argument i, which must be a coroutine.
 func (a *Arguments) thread(i int) *thread {
 	v := a.Get(i)
 	if v.Kind() != KindThread {
@@ -115,7 +115,7 @@ func (a *Arguments) thread(i int) *thread {
 	return v.thread()
 }
 
-// resume lets a coroutine run until it yields or ends. The results are valid until it runs again.
+// resume runs a coroutine until it yields or returns. The results are valid until the next resume.
 func (s *State) resume(co *thread, args []Value) ([]Value, error) {
 	if co.status != suspended {
 		return nil, errors.New("cannot resume " + co.status.String() + " coroutine")
@@ -146,7 +146,7 @@ func (s *State) resume(co *thread, args []Value) ([]Value, error) {
 	}
 }
 
-// proceed begins a coroutine, or gives it the results of its yield.
+// runCoroutine starts a coroutine, or continues it with args as the results of its yield.
 func (s *State) proceed(co *thread, args []Value) error {
 	if len(co.frames) == 0 {
 		co.reserve(s, 0, len(args)+1)

@@ -1,8 +1,7 @@
-// Package lua runs scripts in Lua 5.1, as redis-server 7.0.15 has it.
+// Package lua implements Lua 5.1 as embedded in redis-server 7.0.15.
 //
-// It is deterministic: what a script returns, the order in which it sees the entries of a table,
-// and the work that it costs are the same on every machine. So is its memory use. A run
-// is aborted when it exceeds its limit on either.
+// The interpreter is deterministic: a script's results, table iteration order, work and accounted
+// memory are the same on every machine. A run is aborted when it exceeds its work or memory limit.
 //
-// It knows nothing of Redis, of keys, and of clocks.
+// The package has no dependency on Redis commands, keys or clocks.
 package lua

@@ -5,22 +5,22 @@ import (
 	"fmt"
 )
 
-// Errors of a run that has exceeded a limit given to Begin.
+// Errors returned when a run exceeds a limit passed to Begin.
 var (
 	ErrWork   = errors.New("script exceeded its work limit")
 	ErrMemory = errors.New("script exceeded its memory limit")
 )
 
-// Error is what a script raised, or what went wrong in it.
+// Error is a compile error, a runtime error, or a value raised by a script.
 type Error struct {
-	Value Value // what pcall gives: mostly a string that begins with the place, such as "user_script:1: "
-	// Source and Line say where it happened: the name that was given to Compile, and the line there.
-	// The line is -1 if no Lua code was near.
+	Value Value // what pcall returns; usually a string with a prefix such as "user_script:1: "
+	// Source is the chunk name passed to Compile, and Line the line where the error occurred. Line
+	// is -1 if the error cannot be attributed to Lua code.
 	Source string
 	Line   int
 }
 
-// Error returns the value as a text.
+// Error returns the error value as a string.
 func (e *Error) Error() string {
 	if s, ok := e.Value.ToText(); ok {
 		return s
@@ -28,30 +28,30 @@ func (e *Error) Error() string {
 	return "(error object is a " + e.Value.Kind().String() + " value)"
 }
 
-// Errorf returns an error for a Builtin. Its text begins with the place from which the Builtin was
-// called, if that is in Lua code.
+// Errorf returns an error for a Builtin to raise. If the Builtin was called from Lua code, the
+// message is prefixed with the position of the call.
 func (s *State) Errorf(format string, args ...any) error {
 	return s.errorAt(1, fmt.Sprintf(format, args...))
 }
 
-// errorAt returns an error whose text begins with a place: level 1 is the caller of the present
-// Builtin, level 2 the caller of that function, and so on.
+// errorAt returns an error prefixed with the position of the given stack level. Level 1 is the
+// caller of the current Builtin, level 2 is that function's caller, and so on.
 func (s *State) errorAt(level int, message string) error {
 	return &Error{Value: s.own(s.place(level) + message)}
 }
 
-// Arguments reads the arguments of a Builtin. The first that does not fit stays in Err, in Lua's
-// words, and the results of this and all later calls are of no use. Arguments are counted from 1.
+// Arguments checks and converts the arguments of a Builtin, which are numbered from 1. The first
+// failure is stored in Err with Lua's error message; all results are meaningless from then on.
 type Arguments struct {
 	Err    error
 	state  *State
 	values []Value
 }
 
-// Arguments returns a reader of args.
+// Arguments returns a checker for args.
 func (s *State) Arguments(args []Value) Arguments { return Arguments{state: s, values: args} }
 
-// Get returns an argument, or nil if there is none.
+// Get returns argument i, or nil if it is absent.
 func (a *Arguments) Get(i int) Value {
 	if i > len(a.values) {
 		return Value{}
@@ -59,7 +59,7 @@ func (a *Arguments) Get(i int) Value {
 	return a.values[i-1]
 }
 
-// Any returns an argument that must be there, but may be nil.
+// Any returns argument i, which must be present but may be nil.
 func (a *Arguments) Any(i int) Value {
 	if i > len(a.values) {
 		a.Fail(i, "value expected")
@@ -67,7 +67,7 @@ func (a *Arguments) Any(i int) Value {
 	return a.Get(i)
 }
 
-// Number returns an argument that is a number, or a string that can be converted to one.
+// Number returns argument i, which must be a number or a numeric string.
 func (a *Arguments) Number(i int) float64 {
 	n, ok := a.state.ToNumber(a.Get(i))
 	if !ok {
@@ -76,10 +76,10 @@ func (a *Arguments) Number(i int) float64 {
 	return n
 }
 
-// Integer returns a number without its fraction.
+// Integer returns argument i truncated to an integer.
 func (a *Arguments) Integer(i int) int { return int(Integer(a.Number(i))) }
 
-// Text returns an argument that is a string or a number.
+// String returns argument i, which must be a string or a number.
 func (a *Arguments) Text(i int) string {
 	s, ok := a.state.toText(a.Get(i))
 	if !ok {
@@ -88,7 +88,7 @@ func (a *Arguments) Text(i int) string {
 	return s
 }
 
-// Table returns an argument that is a table.
+// Table returns argument i, which must be a table.
 func (a *Arguments) Table(i int) *Table {
 	t := a.Get(i).Table()
 	if t == nil {
@@ -97,7 +97,7 @@ func (a *Arguments) Table(i int) *Table {
 	return t
 }
 
-// Writable returns an argument that is a table and not frozen.
+// Writable returns argument i, which must be a table that is not frozen.
 func (a *Arguments) Writable(i int) *Table {
 	t := a.Table(i)
 	if t != nil && t.frozen && a.Err == nil {
@@ -106,7 +106,7 @@ func (a *Arguments) Writable(i int) *Table {
 	return t
 }
 
-// Function returns an argument that is a function.
+// Function returns argument i, which must be a function.
 func (a *Arguments) Function(i int) Value {
 	f := a.Get(i)
 	if f.Kind() != KindFunction {
@@ -115,7 +115,7 @@ func (a *Arguments) Function(i int) Value {
 	return f
 }
 
-// IntegerOr returns a number without its fraction, or other if the argument is absent or nil.
+// IntegerOr is like Integer, but returns def if the argument is absent or nil.
 func (a *Arguments) IntegerOr(i, other int) int {
 	if a.Get(i).IsNil() {
 		return other
@@ -123,7 +123,7 @@ func (a *Arguments) IntegerOr(i, other int) int {
 	return a.Integer(i)
 }
 
-// TextOr returns a string, or other if the argument is absent or nil.
+// StringOr is like String, but returns def if the argument is absent or nil.
 func (a *Arguments) TextOr(i int, other string) string {
 	if a.Get(i).IsNil() {
 		return other
@@ -131,7 +131,7 @@ func (a *Arguments) TextOr(i int, other string) string {
 	return a.Text(i)
 }
 
-// Fail reports that an argument is wrong, and why. Only the first such report counts.
+// Fail records that argument i is invalid, unless an error has already been recorded.
 func (a *Arguments) Fail(i int, why string) {
 	if a.Err != nil {
 		return

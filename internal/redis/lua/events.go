@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// maxChain is how many metamethods that are no functions one access may go through.
+// maxChain limits the length of an __index or __newindex chain.
 const maxChain = 100
 
-// The names of the metamethods that the interpreter uses.
+// Metamethod names.
 var (
 	eventIndex     = name("__index")
 	eventNewIndex  = name("__newindex")
@@ -20,7 +20,7 @@ var (
 	eventLength    = name("__len")
 	eventMetatable = name("__metatable")
 	eventToString  = name("__tostring")
-	// eventArithmetic begins with that of opAdd.
+	// eventArithmetic is indexed by opcode minus opAdd.
 	eventArithmetic = [...]*text{
 		name("__add"), name("__sub"), name("__mul"), name("__div"), name("__mod"), name("__pow"), name("__unm"),
 	}
@@ -28,14 +28,14 @@ var (
 
 func name(s string) *text { return &text{head{kind: KindString}, s} }
 
-// SetStringMeta sets the metatable of all strings. It is frozen: scripts can get hold of it, and it
-// outlasts them.
+// SetStringMeta sets the metatable shared by all strings. It freezes meta, because scripts can
+// reach the table and it outlives a run.
 func (s *State) SetStringMeta(meta *Table) {
 	meta.Freeze()
 	s.strings = meta
 }
 
-// metatable returns the metatable of a value, or nil.
+// metatable returns v's metatable, or nil.
 func (s *State) metatable(v Value) *Table {
 	switch v.Kind() {
 	case KindTable:
@@ -49,7 +49,7 @@ func (s *State) metatable(v Value) *Table {
 	}
 }
 
-// event returns a metamethod of a value, or nil.
+// metamethod returns v's metamethod for event, or nil.
 func (s *State) event(v Value, event *text) Value {
 	if meta := s.metatable(v); meta != nil {
 		return meta.getText(event)
@@ -57,7 +57,7 @@ func (s *State) event(v Value, event *text) Value {
 	return Value{}
 }
 
-// handle calls a metamethod and returns its first result.
+// callMetamethod calls a metamethod and returns its first result.
 func (s *State) handle(method Value, args ...Value) (Value, error) {
 	t := s.thread
 	top := t.top
@@ -74,19 +74,19 @@ func (s *State) handle(method Value, args ...Value) (Value, error) {
 	return t.stack[at], nil
 }
 
-// assign puts a value into register a of the function that runs.
+// assign stores v in register a of the current call frame.
 func (t *thread) assign(i instruction, v Value) {
 	t.stack[t.frames[len(t.frames)-1].base+int(i.a())] = v
 }
 
-// branch skips the jump that follows the instruction under way.
+// skipJumpIf skips the jump after the current instruction if skip is true.
 func (t *thread) branch(skip bool) {
 	if skip {
 		t.frames[len(t.frames)-1].pc++
 	}
 }
 
-// getField is object[key] for opGetTable and the like.
+// getField evaluates object[key], with metamethods, for opGetTable, opGetGlobal and opSelf.
 func (s *State) getField(t *thread, i instruction, object, key Value) error {
 	source, register := object, int(i.b())
 	if i.op() == opGetGlobal {
@@ -120,7 +120,7 @@ func (s *State) getField(t *thread, i instruction, object, key Value) error {
 	return errors.New("loop in gettable")
 }
 
-// set is object[key] = value. register is that of the object, or -1.
+// setField executes object[key] = value, with metamethods. register holds object, or is -1.
 func (s *State) set(object, key, value Value, register int) error {
 	for range maxChain {
 		var method Value
@@ -150,7 +150,7 @@ func (s *State) set(object, key, value Value, register int) error {
 	return errors.New("loop in settable")
 }
 
-// arithmetic is the operator of an instruction for operands that are not both numbers.
+// arithmetic executes an arithmetic instruction whose operands are not both numbers.
 func (s *State) arithmetic(t *thread, i instruction, x, y Value) error {
 	a, first := s.ToNumber(x)
 	b, second := s.ToNumber(y)
@@ -181,7 +181,7 @@ func (s *State) arithmetic(t *thread, i instruction, x, y Value) error {
 	}
 }
 
-// length is the operator "#". Tables have no metamethod for it in Lua 5.1.
+// length implements the # operator. Lua 5.1 ignores __len for tables.
 func (s *State) length(t *thread, i instruction, v Value) error {
 	switch v.Kind() {
 	case KindTable:
@@ -203,7 +203,7 @@ func (s *State) length(t *thread, i instruction, v Value) error {
 	}
 }
 
-// equal compares two different objects of the same kind.
+// equal compares two distinct objects of the same kind.
 func (s *State) equal(x, y Value) (bool, error) {
 	switch x.Kind() {
 	case KindString:
@@ -225,7 +225,7 @@ func (s *State) equal(x, y Value) (bool, error) {
 	}
 }
 
-// comparison returns a metamethod that both values have, or nil.
+// sharedMetamethod returns the metamethod for event if x and y have the same one, or else nil.
 func (s *State) comparison(x, y Value, event *text) Value {
 	method := s.event(x, event)
 	if method.IsNil() || !method.Equal(s.event(y, event)) {
@@ -234,7 +234,7 @@ func (s *State) comparison(x, y Value, event *text) Value {
 	return method
 }
 
-// less is the operator "<".
+// less implements the < operator.
 func (s *State) less(x, y Value) (bool, error) {
 	if x.Kind() == y.Kind() {
 		switch x.Kind() {
@@ -252,7 +252,7 @@ func (s *State) less(x, y Value) (bool, error) {
 	return false, orderError(x, y)
 }
 
-// lessEqual is the operator "<=". Without a metamethod of its own it is "not y < x".
+// lessEqual implements the <= operator. Without __le it falls back to "not (y < x)".
 func (s *State) lessEqual(x, y Value) (bool, error) {
 	if x.Kind() == y.Kind() {
 		switch x.Kind() {
@@ -274,7 +274,7 @@ func (s *State) lessEqual(x, y Value) (bool, error) {
 	return false, orderError(x, y)
 }
 
-// order compares two strings by their bytes.
+// compareStrings compares two strings bytewise.
 func (s *State) order(x, y Value) int {
 	a, b := x.text().bytes, y.text().bytes
 	s.Spend(int64(min(len(a), len(b)) / compareSpeed))
@@ -289,7 +289,7 @@ func orderError(x, y Value) error {
 	return errors.New("attempt to compare " + a + " with " + b)
 }
 
-// first calls a function from a Builtin and returns its first result.
+// callFirst calls f from a Builtin and returns its first result.
 func (s *State) first(f Value, args ...Value) (Value, error) {
 	results, err := s.Call(f, args...)
 	return first(results), err

@@ -1,6 +1,6 @@
 package lua
 
-// operand returns V(x) of an instruction.
+// operand returns V(x), which is a register or a constant.
 func operand(r *[window]Value, constants []Value, x uint16) *Value {
 	if x < firstConstant {
 		return &r[x]
@@ -8,20 +8,20 @@ func operand(r *[window]Value, constants []Value, x uint16) *Value {
 	return &constants[x-firstConstant]
 }
 
-// execute runs the last function of the thread until the first one whose caller is in Go returns.
-// Calls between Lua functions only change the frame here, so that they can be nested deeply.
+// execute runs the thread's top call frame until a frame that was entered from Go returns. Calls
+// between Lua functions only switch frames, so deep recursion does not grow the Go stack.
 //
-// It counts the work where a script could go on without end: at jumps back and at calls. The work is
-// the number of instructions between them. One big function keeps what it needs in the processor's
-// registers. What can call other functions is done by methods of State. These may move the stack, so
-// all is loaded anew after them.
-func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // one loop is several times as fast
+// Work is charged wherever a script could loop: at backward jumps and calls, for the instructions
+// since the previous charge. The loop is a single function so that its state stays in CPU
+// registers. Operations that may call other functions are State methods; these can reallocate the
+// stack, so the loop reloads its state after them.
+func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a single loop is several times faster
 	for {
 		f := &t.frames[len(t.frames)-1]
 		code, constants := f.function.proto.code, f.function.proto.constants
 		r := (*[window]Value)(t.stack[f.base:])
 		pc := f.pc
-		from := pc // where the instructions begin that have not been counted
+		from := pc // first instruction not yet charged
 		var err error
 	instructions:
 		for {

@@ -1,28 +1,28 @@
 package lua
 
-// form says where the value of an expression is.
+// exprKind describes where the value of an expression is. Below, at is expression.at.
 type form int
 
 const (
 	formNone     form = iota
-	formNil           // a constant, as the next four
-	formTrue          //
-	formFalse         //
-	formNumber        // number
-	formConstant      // constant at
-	formLocal         // the local variable in register at
-	formCapture       // captured variable at
-	formGlobal        // the global variable whose name is constant at
-	formIndexed       // the table in register at, with the key V(key)
-	formJump          // true if the jump at is made, false if not
-	formPending       // instruction at will store it in a register that is still to be chosen
-	formRegister      // register at
-	formCall          // the results of the opCall at
-	formVariadic      // those of the opVariadic at
+	formNil           // the constant nil
+	formTrue          // the constant true
+	formFalse         // the constant false
+	formNumber        // the constant in expression.number
+	formConstant      // at is an index into the constant table
+	formLocal         // at is the register of a local variable
+	formCapture       // at is an upvalue index
+	formGlobal        // at is the constant index of a global's name
+	formIndexed       // at is the table's register, and V(key) is the key
+	formJump          // at is the pc of a jump that is taken if the value is true
+	formPending       // at is the pc of an instruction whose result register is not chosen yet
+	formRegister      // at is the register that holds the value
+	formCall          // at is the pc of an opCall
+	formVariadic      // at is the pc of an opVararg
 )
 
-// expression is one whose code is being made. Parts of the code may jump out of it when its value is
-// known to be true or false.
+// expression describes a partially compiled expression, like expdesc in Lua 5.1. whenTrue and
+// whenFalse are its short-circuit exits, which still have to be patched.
 type expression struct {
 	form      form
 	at        int
@@ -36,16 +36,15 @@ func inRegister(register int) expression { return expression{form: formRegister,
 
 func (e *expression) jumps() bool { return len(e.whenTrue) > 0 || len(e.whenFalse) > 0 }
 
-// numeral reports whether the expression is a number that the compiler knows.
+// isNumeral reports whether e is a numeric constant.
 func (e *expression) numeral() bool { return e.form == formNumber && !e.jumps() }
 
-// become gives the expression a value in another place.
 func (e *expression) become(f form, at int) { e.form, e.at = f, at }
 
-// instructionOf returns the instruction that makes the value of a call or a pending expression.
+// instructionOf returns the instruction that produces a call, vararg or relocatable expression.
 func (b *builder) instructionOf(e *expression) *instruction { return &b.proto.code[e.at] }
 
-// results makes a call or "..." give n values, or all for -1.
+// setResults makes a call or "..." produce n values, or all of them if n is -1.
 func (b *builder) results(e *expression, n int) {
 	switch e.form {
 	case formCall:
@@ -54,11 +53,11 @@ func (b *builder) results(e *expression, n int) {
 		b.instructionOf(e).setB(n + 1)
 		b.instructionOf(e).setA(b.free)
 		b.reserve(1)
-	default: // others have one value
+	default: // other kinds have exactly one value
 	}
 }
 
-// fetch makes the value of a variable or a call available, in a register or pending.
+// dischargeVars turns a variable or a call into a register or relocatable expression.
 func (b *builder) fetch(e *expression) {
 	switch e.form {
 	case formLocal:
@@ -76,11 +75,11 @@ func (b *builder) fetch(e *expression) {
 	case formVariadic:
 		b.instructionOf(e).setB(2)
 		e.form = formPending
-	default: // the others are available
+	default: // nothing to discharge
 	}
 }
 
-// load puts the value into a register, except for the jumps of the expression.
+// discharge loads e into register, leaving its jump lists unpatched.
 func (b *builder) load(e *expression, register int) {
 	b.fetch(e)
 	switch e.form {
@@ -100,13 +99,13 @@ func (b *builder) load(e *expression, register int) {
 		if register != e.at {
 			b.emitABC(opMove, register, e.at, 0)
 		}
-	default: // formNone and formJump have no value yet
+	default: // exprVoid and exprJump have no value yet
 		return
 	}
 	e.become(formRegister, register)
 }
 
-// loadAny puts the value into some register, except for the jumps of the expression.
+// dischargeAny is like discharge, but allocates a register if e is not already in one.
 func (b *builder) loadAny(e *expression) {
 	if e.form != formRegister {
 		b.reserve(1)
@@ -114,7 +113,7 @@ func (b *builder) loadAny(e *expression) {
 	}
 }
 
-// finish puts the value into a register, however the expression ends.
+// toRegister loads e into register and patches its jump lists to store their values there too.
 func (b *builder) finish(e *expression, register int) {
 	b.load(e, register)
 	if e.form == formJump {
@@ -140,7 +139,7 @@ func (b *builder) finish(e *expression, register int) {
 	*e = inRegister(register)
 }
 
-// toNext puts the value into the next free register.
+// toNextRegister loads e into the next free register.
 func (b *builder) toNext(e *expression) {
 	b.fetch(e)
 	b.drop(e)
@@ -148,7 +147,7 @@ func (b *builder) toNext(e *expression) {
 	b.finish(e, b.free-1)
 }
 
-// toAny puts the value into a register, unless it is in one, and returns that.
+// toAnyRegister ensures that e is in a register and returns that register.
 func (b *builder) toAny(e *expression) int {
 	b.fetch(e)
 	if e.form == formRegister {
@@ -164,7 +163,7 @@ func (b *builder) toAny(e *expression) int {
 	return e.at
 }
 
-// toValue makes the value available without jumps.
+// toValue discharges e and resolves any pending jumps.
 func (b *builder) toValue(e *expression) {
 	if e.jumps() {
 		b.toAny(e)
@@ -173,7 +172,7 @@ func (b *builder) toValue(e *expression) {
 	}
 }
 
-// toOperand returns the value as an operand V(x): a constant if it is one, otherwise a register.
+// toOperand returns e as an operand V(x): a constant if possible, otherwise a register.
 func (b *builder) toOperand(e *expression) int {
 	b.toValue(e)
 	if len(b.proto.constants) < 1<<16-firstConstant {
@@ -186,7 +185,7 @@ func (b *builder) toOperand(e *expression) int {
 			e.become(formConstant, b.constants.ofPlain(Bool(false)))
 		case formNumber:
 			e.become(formConstant, b.constants.ofNumber(e.number))
-		default: // not known yet, or a constant already
+		default: // not a literal, or already in the constant table
 		}
 	}
 	if e.form == formConstant && e.at < 1<<16-firstConstant {
@@ -195,7 +194,7 @@ func (b *builder) toOperand(e *expression) int {
 	return b.toAny(e)
 }
 
-// drop gives back the register of a value that is not needed any more.
+// freeExpr frees the temporary register that e occupies, if any.
 func (b *builder) drop(e *expression) {
 	if e.form == formRegister {
 		b.release(e.at)
@@ -219,7 +218,7 @@ func (b *builder) store(variable, value *expression) {
 	b.drop(value)
 }
 
-// method makes the function and the first argument of a call t:name().
+// self emits opSelf, which loads the function and the receiver for the call t:name().
 func (b *builder) method(t *expression, name int) {
 	object := b.toAny(t)
 	b.drop(t)

@@ -1,13 +1,12 @@
 package lua
 
-// expression compiles an expression.
 func (b *builder) expression() expression {
 	e, _ := b.operation(0)
 	return e
 }
 
-// operation compiles operands and operators with a higher priority than limit. It returns the
-// operator that follows, which is 0 if none does.
+// subexpression compiles an expression whose binary operators have a priority above limit. It
+// returns the next, unconsumed token.
 func (b *builder) operation(limit int) (left expression, next symbol) {
 	b.enter()
 	switch prefix := b.token.symbol; prefix {
@@ -34,7 +33,7 @@ func (b *builder) operation(limit int) (left expression, next symbol) {
 	return left, next
 }
 
-// simple compiles an operand.
+// simpleExpr compiles a literal, a constructor, a function or a suffixed expression.
 func (b *builder) simple() expression {
 	var e expression
 	switch b.token.symbol {
@@ -70,7 +69,7 @@ func (b *builder) string(s string) expression {
 	return expression{form: formConstant, at: b.constants.ofText(s)}
 }
 
-// suffixed compiles a variable, a call, or an expression in parentheses, with what follows it.
+// suffixedExpr compiles a name or a parenthesized expression, followed by any indexes and calls.
 func (b *builder) suffixed() expression {
 	e := b.primary()
 	for {
@@ -128,13 +127,14 @@ func (b *builder) index() expression {
 	return key
 }
 
-// indexed makes e, which is in a register, the field of a table.
+// indexed turns e, which must be in a register, into the expression e[key].
 func (b *builder) indexed(e, key *expression) {
 	e.key = b.toOperand(key)
 	e.form = formIndexed
 }
 
-// expressions compiles a list of them. All but the last are in the next registers.
+// expressionList compiles a list of expressions and loads all but the last into consecutive
+// registers.
 func (b *builder) expressions() (n int, last expression) {
 	last = b.expression()
 	for n = 1; b.accept(','); n++ {
@@ -144,14 +144,14 @@ func (b *builder) expressions() (n int, last expression) {
 	return n, last
 }
 
-// register puts the value of an expression into the next register.
+// pushExpression compiles an expression into the next free register.
 func (b *builder) register() {
 	e := b.expression()
 	b.toNext(&e)
 }
 
-// adjust makes n expressions, the last of which is not in a register yet, give the wanted number of
-// values.
+// adjust pads a list of n expressions to the wanted number of values. The last expression has not
+// been loaded into a register yet.
 func (b *builder) adjust(wanted, n int, last *expression) {
 	extra := wanted - n
 	if last.form == formCall || last.form == formVariadic {
@@ -172,8 +172,8 @@ func (b *builder) adjust(wanted, n int, last *expression) {
 	}
 }
 
-// call compiles the arguments of a call. The function is in the last register in use, or in the one
-// before it if a method was called.
+// call compiles the arguments of a call and the call itself. The function is in the topmost
+// register, or just below the receiver for a method call.
 func (b *builder) call(f *expression) {
 	line := b.line
 	var last expression
@@ -244,12 +244,12 @@ func (b *builder) parameters() {
 	b.reserve(len(b.active))
 }
 
-// items is the list part of a table constructor.
+// arrayItems tracks the positional items of a table constructor.
 type items struct {
-	table   int        // its register
-	n       int        // elements so far
-	waiting int        // those in registers, or in last
-	last    expression // the last one, if it is not in a register
+	table   int        // register of the table
+	n       int        // items parsed so far
+	waiting int        // items not yet stored, including last
+	last    expression // latest item, if it is not in a register yet
 }
 
 // constructor compiles a table constructor.
@@ -281,7 +281,7 @@ func (b *builder) constructor() expression {
 	return table
 }
 
-// flush puts the last element into a register, and stores the elements if enough of them wait.
+// flush loads the latest item into a register and stores the pending items once a batch is full.
 func (b *builder) flush(list *items) {
 	if list.last.form == formNone {
 		return
@@ -293,14 +293,14 @@ func (b *builder) flush(list *items) {
 	}
 }
 
-// storeList stores the elements that wait at the end of the constructor.
+// storeList stores the items still pending at the end of a constructor.
 func (b *builder) storeList(list *items) {
 	switch {
 	case list.waiting == 0:
 	case list.last.form == formCall || list.last.form == formVariadic:
 		b.results(&list.last, -1)
 		b.storeBatch(list, 0)
-		list.n-- // nobody knows how many it has
+		list.n-- // the number of values is unknown at compile time
 	default:
 		if list.last.form != formNone {
 			b.toNext(&list.last)
@@ -315,7 +315,7 @@ func (b *builder) storeBatch(list *items, n int) {
 	list.waiting = 0
 }
 
-// record compiles "name = value" or "[key] = value" in a constructor.
+// recordField compiles "name = value" or "[key] = value" in a constructor.
 func (b *builder) record(table int) {
 	free := b.free
 	var key expression
@@ -331,8 +331,8 @@ func (b *builder) record(table int) {
 	b.free = free
 }
 
-// The size of a new table is a rounded number in 8 bits: 5 bits for the exponent and 3 for the
-// mantissa. Lua does the same, and the size decides on the order of pairs.
+// encodeSize rounds n up to Lua's "floating point byte", which has a 5-bit exponent and a 3-bit
+// mantissa. The rounding must match Lua's, because table sizes determine the order of pairs.
 
 func encodeSize(n int) int {
 	exponent := 0

@@ -6,18 +6,18 @@ import (
 	"strings"
 )
 
-// directive is one item of a format, such as "%-5.1f", with its meaning in C.
+// directive is a C printf conversion specification, such as "%-5.1f".
 type directive struct {
 	flags            string
-	width, precision int // the precision is -1 if there is none
+	width, precision int // precision is -1 if absent
 	verb             byte
 }
 
 const (
-	// longText is from which length on a string is inserted as it is, unless there is a precision.
+	// Strings of at least longString bytes are inserted verbatim unless a precision is given.
 	longText = 100
-	// directiveWork is the price of a directive, and exactWork that of more digits than a number needs
-	// to be told from others.
+	// directiveWork is the cost of a directive, and exactWork the extra cost of a precision above
+	// usualPrecision.
 	directiveWork, exactWork = 300, 15_000
 	usualPrecision           = 15
 )
@@ -56,7 +56,7 @@ func stringFormat(s *State, args []Value) ([]Value, error) {
 	return nil, a.Err
 }
 
-// parseDirective reads what follows a "%", and returns its length or what is wrong with it.
+// parseDirective parses the text after a "%" and returns its length or an error message.
 func parseDirective(text string) (d directive, length int, mistake string) {
 	const flags = "-+ #0"
 	d.flags = text[:min(len(text), len(flags)+1)]
@@ -82,7 +82,7 @@ func parseDirective(text string) (d directive, length int, mistake string) {
 	return d, len(text) - len(rest) + 1, ""
 }
 
-// twoDigits reads a number of at most two digits.
+// parseTwoDigits parses a number of at most two digits.
 func twoDigits(text string) (n int, rest string) {
 	i := 0
 	for ; i < 2 && i < len(text) && digitOf(text[i]) < 10; i++ {
@@ -93,7 +93,7 @@ func twoDigits(text string) (n int, rest string) {
 
 func (d directive) has(flag string) bool { return strings.Contains(d.flags, flag) }
 
-// text is the argument i in this format.
+// format formats argument i according to d.
 func (d directive) text(a *Arguments, i int) string {
 	switch d.verb {
 	case 'q':
@@ -113,7 +113,7 @@ func (d directive) text(a *Arguments, i int) string {
 	case 'c':
 		code := Integer(a.Number(i))
 		if code != int64(int32(code)) {
-			code = 0 // it does not fit into C's int
+			code = 0 // overflows a C int
 		}
 		text, _, _ := strings.Cut(d.padded("", string([]byte{byte(code)}), false), "\x00")
 		return text
@@ -128,14 +128,14 @@ func (d directive) text(a *Arguments, i int) string {
 		return d.unsigned(Unsigned(a.Number(i)))
 	default:
 		n := a.Number(i)
-		if d.verb == 'f' { // it shows all digits of a large number
+		if d.verb == 'f' { // %f prints every digit of a large number
 			a.state.Spend(sizeWork(n))
 		}
 		return d.float(n)
 	}
 }
 
-// padded is a number or text with its width. Zeros go between the sign and the digits.
+// pad pads sign and text to the field width. Zero padding goes between the two.
 func (d directive) padded(sign, text string, zeros bool) string {
 	missing := max(d.width-len(sign)-len(text), 0)
 	switch {
@@ -159,8 +159,7 @@ func (d directive) sign(negative bool) string {
 	return ""
 }
 
-// digits are those of a whole number: at least as many as the precision, and none for 0 if that
-// is 0.
+// digits zero-pads an integer to the precision. As in C, 0 with precision 0 has no digits.
 func (d directive) digits(text string) string {
 	if d.precision == 0 && text == "0" {
 		return ""
@@ -210,8 +209,8 @@ func (d directive) float(n float64) string {
 	return d.padded(d.sign(math.Signbit(n)), digits, true)
 }
 
-// withPoint formats a number with the flag "#": there is always a decimal point, and "g" leaves no
-// zeros out.
+// formatAlternate formats n with the "#" flag: the decimal point is always present, and %g keeps
+// trailing zeros.
 func withPoint(n float64, verb byte, precision int) string {
 	if verb|0x20 == 'g' {
 		precision = max(precision, 1) - 1
@@ -227,7 +226,7 @@ func withPoint(n float64, verb byte, precision int) string {
 	if precision > 0 {
 		return text
 	}
-	end := strings.IndexByte(text, verb) // of the exponent, if there is one
+	end := strings.IndexByte(text, verb) // start of the exponent, if any
 	if end < 0 {
 		end = len(text)
 	}
@@ -236,5 +235,5 @@ func withPoint(n float64, verb byte, precision int) string {
 
 var quotation = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)
 
-// quoted is a string as a script would write it.
+// quote returns text as a Lua string literal.
 func quoted(text string) string { return `"` + quotation.Replace(text) + `"` }

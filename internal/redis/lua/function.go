@@ -1,11 +1,11 @@
 package lua
 
-// Builtin is a function in Go that scripts can call. args are valid until it returns or calls Lua.
-// What it returns is copied at once; State.Return makes it without an allocation. An error that is
-// no *Error becomes its text as a string.
+// Builtin is a Go function that scripts can call. args is valid until the function returns or calls
+// back into Lua. The results are copied immediately, so State.Return can supply them without
+// allocating. An error that is not an *Error is raised as a string.
 type Builtin func(s *State, args []Value) ([]Value, error)
 
-// function is a Lua function with its variables, or a builtin.
+// function is a Lua closure or a builtin.
 type function struct {
 	head
 	builtin  Builtin    // nil for Lua functions
@@ -14,8 +14,8 @@ type function struct {
 	globals  *Table
 }
 
-// Func returns a function in Go as a value. captured are the values that f refers to, so that
-// their memory stays accounted for.
+// Func returns f as a function value. upvalues are the values that f refers to, so that their
+// memory stays accounted for.
 func (s *State) Func(f Builtin, captured ...Value) Value {
 	s.Allocate(functionBytes + int64(len(captured))*variableBytes)
 	fn := &function{head: s.newHead(KindFunction), builtin: f}
@@ -27,8 +27,8 @@ func (s *State) Func(f Builtin, captured ...Value) Value {
 	return Value{head: &fn.head}
 }
 
-// Return is for the results of a Builtin: it returns a copy of them that is valid until the next
-// call of Return.
+// Return copies the results of a Builtin into a reused buffer, which is valid until the next
+// Return.
 func (s *State) Return(results ...Value) []Value {
 	s.results = append(s.results[:0], results...)
 	return s.results

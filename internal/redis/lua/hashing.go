@@ -2,10 +2,10 @@ package lua
 
 import "math/bits"
 
-// maxArray is the largest key that the array of a table can have.
+// maxArray is the maximum size of a table's array part.
 const maxArray = 1 << 26
 
-// main returns the main position of a key in the hash part, which must not be empty.
+// mainPosition returns the node that key hashes to. The hash part must not be empty.
 func (t *Table) main(key Value) int {
 	size := uint32(len(t.nodes))
 	switch key.Kind() {
@@ -15,7 +15,7 @@ func (t *Table) main(key Value) int {
 		return int(key.head.hash & (size - 1))
 	case KindNumber:
 		if key.number == 0 {
-			return 0 // also for -0
+			return 0 // includes -0
 		}
 		return int(hashNumber(key.number) % ((size - 1) | 1))
 	default:
@@ -23,7 +23,7 @@ func (t *Table) main(key Value) int {
 	}
 }
 
-// find returns the index of a key's node, or -1.
+// find returns the index of key's node, or -1.
 func (t *Table) find(key Value) int {
 	if key.Kind() == KindString {
 		return t.findText(key.text())
@@ -45,7 +45,7 @@ func (t *Table) find(key Value) int {
 	}
 }
 
-// findText is find for strings.
+// findString is find for string keys.
 func (t *Table) findText(key *text) int {
 	if len(t.nodes) == 0 {
 		return -1
@@ -71,22 +71,22 @@ func (t *Table) findText(key *text) int {
 	}
 }
 
-// pay charges for a search in a long chain. A script can choose its keys so that all are in one. It
-// does not end the run, which the next instruction that counts its work does.
+// charge accounts for a long search, because a script can choose keys that all collide. It does not
+// abort the run; the next budget check does.
 func (t *Table) pay(steps int) {
 	if steps > 4 && t.payer != nil {
 		t.payer.left -= int64(steps) * stepWork
 	}
 }
 
-// add makes a node for a new key and returns the place of its value.
+// add inserts a new key into the hash part and returns its value slot.
 func (t *Table) add(key Value) *Value {
 	if len(t.nodes) == 0 {
 		return t.grow(key)
 	}
 	i := t.main(key)
 	if n := &t.nodes[i]; n.value.IsNil() {
-		n.key = key // the chain goes on through a node that has lost its value
+		n.key = key // reuse the dead node, keeping its chain link
 		return &n.value
 	}
 	free := t.freeNode()
@@ -95,12 +95,12 @@ func (t *Table) add(key Value) *Value {
 	}
 	taken, placed := &t.nodes[i], &t.nodes[free]
 	first := t.main(taken.key)
-	if first == i { // the new key is a further one of this chain
+	if first == i { // the colliding node is in its main position: extend its chain
 		*placed = node{key: key, next: taken.next}
 		taken.next = int32(free + 1)
 		return &placed.value
 	}
-	for int(t.nodes[first].next)-1 != i { // the node belongs to another chain: move it
+	for int(t.nodes[first].next)-1 != i { // the colliding node is in another chain: move it
 		first = int(t.nodes[first].next) - 1
 	}
 	t.nodes[first].next = int32(free + 1)
@@ -109,7 +109,7 @@ func (t *Table) add(key Value) *Value {
 	return &taken.value
 }
 
-// freeNode returns the last node that never had a key, or -1.
+// freeNode returns the highest node that has never held a key, or -1.
 func (t *Table) freeNode() int {
 	for t.free > 0 {
 		t.free--
@@ -120,16 +120,15 @@ func (t *Table) freeNode() int {
 	return -1
 }
 
-// grow gives the table new parts, which fit its entries and the new key, and returns the place of
-// the key's value.
+// rehash resizes the table to fit its entries plus key, and returns key's value slot.
 func (t *Table) grow(key Value) *Value {
 	t.resize(t.fitting(key))
-	slot, _ := t.slot(key) // cannot fail: the caller's call of slot got here
+	slot, _ := t.slot(key) // cannot fail: the caller has validated key
 	return slot
 }
 
-// fitting returns the sizes of both parts for the present entries and one with a new key. The array
-// gets the largest power of two so that more than half of it are in use.
+// computeSizes returns the sizes of the array and hash parts for the current entries plus key. The
+// array size is the largest power of two that would be more than half full.
 func (t *Table) fitting(key Value) (list, records int) {
 	t.payer.Spend(int64(len(t.array)+len(t.nodes)) * countWork)
 	var spans census
@@ -151,7 +150,7 @@ func (t *Table) fitting(key Value) (list, records int) {
 	return list, total - listed
 }
 
-// census counts keys that could be in the array: element i those above 2^(i-1) and up to 2^i.
+// keyHistogram counts candidate keys for the array part. Bucket i covers (2^(i-1), 2^i].
 type census [27]int
 
 func (c *census) add(i int) { c[bits.Len(uint(i-1))]++ }
@@ -162,7 +161,7 @@ func (c *census) count(key Value) {
 	}
 }
 
-// array returns the best size of the array, and how many of the counted keys it will have.
+// arraySize returns the optimal array size and the number of counted keys that fit in it.
 func (c *census) array() (size, listed int) {
 	sum := 0
 	for i, n := range c {
@@ -173,7 +172,7 @@ func (c *census) array() (size, listed int) {
 	return size, listed
 }
 
-// resize moves all entries to new parts of the given sizes.
+// resize moves all entries into array and hash parts of the given sizes.
 func (t *Table) resize(list, records int) {
 	array, nodes := t.array, t.nodes
 	if list != len(array) {
@@ -189,12 +188,12 @@ func (t *Table) resize(list, records int) {
 	}
 	for i := len(nodes) - 1; i >= 0; i-- {
 		if n := &nodes[i]; !n.value.IsNil() {
-			_ = t.Set(n.key, n.value) // cannot fail: the key has been in the table
+			_ = t.Set(n.key, n.value) // cannot fail: the key was already in the table
 		}
 	}
 }
 
-// allocate gives the table an empty hash part for so many entries.
+// allocHash replaces the hash part with an empty one that holds hashSize entries.
 func (t *Table) allocate(records int) {
 	t.nodes, t.free = nil, 0
 	if records > 0 {

@@ -2,16 +2,16 @@ package lua
 
 import "strings"
 
-// MaxValues is how many arguments and results a Builtin can have together.
+// MaxValues limits the combined number of arguments and results of a Builtin.
 const MaxValues = 8000
 
-// Member is a function of a library.
+// Member is a named library function.
 type Member struct {
 	Name string
 	Call Builtin
 }
 
-// Library returns a table with these functions, in their order of pairs.
+// Library returns a table of members. Their order affects the iteration order of pairs.
 func (s *State) Library(members ...Member) *Table {
 	library := s.NewTable(0, len(members))
 	for _, m := range members {
@@ -20,8 +20,8 @@ func (s *State) Library(members ...Member) *Table {
 	return library
 }
 
-// Text returns a string with a copy of text, and charges for it. Because of the copy, a substring
-// does not keep the whole of a large string in memory.
+// NewString returns a string value and charges for it. It copies text, so that a substring does not
+// keep a large string alive.
 func (s *State) Text(text string) Value {
 	s.Allocate(stringBytes + int64(len(text)))
 	return s.paid(strings.Clone(text))
@@ -33,18 +33,18 @@ func (s *State) Bytes(b []byte) Value {
 	return s.paid(string(b))
 }
 
-// own is Text without the copy, for a text that is not a substring.
+// adoptString is NewString without the copy. text must not be a substring.
 func (s *State) own(text string) Value {
 	s.Allocate(stringBytes + int64(len(text)))
 	return s.paid(text)
 }
 
-// paid returns a string of the run for which Allocate has been called.
+// prepaidString returns a string value for which Allocate has already been called.
 func (s *State) paid(bytes string) Value {
 	return Value{head: &(&text{head{kind: KindString, mark: s.memory.epoch}, bytes}).head}
 }
 
-// ToNumber is v.ToNumber, and charges for it.
+// ToNumber calls v.ToNumber and charges for the conversion.
 func (s *State) ToNumber(v Value) (n float64, ok bool) {
 	n, ok = v.ToNumber()
 	if v.Kind() == KindString {
@@ -53,7 +53,7 @@ func (s *State) ToNumber(v Value) (n float64, ok bool) {
 	return n, ok
 }
 
-// toText is v.ToText, and charges for it.
+// toString calls v.ToString and charges for the conversion.
 func (s *State) toText(v Value) (text string, ok bool) {
 	if v.Kind() == KindNumber {
 		s.Spend(TextWork)
@@ -61,14 +61,14 @@ func (s *State) toText(v Value) (text string, ok bool) {
 	return v.ToText()
 }
 
-// CText is what a function in C sees of a text: it ends at a zero byte.
+// CString truncates text at the first NUL byte, as a C function would.
 func (s *State) CText(text string) string {
 	text, _, _ = strings.Cut(text, "\x00")
 	s.Spend(int64(len(text) / compareSpeed))
 	return text
 }
 
-// Buffer makes a string piece by piece, and charges for each before it is there.
+// Buffer builds a string incrementally, charging for each append before it allocates.
 type Buffer struct {
 	state *State
 	text  strings.Builder
@@ -83,20 +83,20 @@ func (b *Buffer) Add(text string) {
 	b.text.WriteString(text)
 }
 
-// AddBytes appends bytes, of which it keeps a copy.
+// AddBytes appends bytes.
 func (b *Buffer) AddBytes(bytes ...byte) {
 	b.reserve(len(bytes))
 	b.text.Write(bytes)
 }
 
-// reserve makes room for n more bytes. They are charged twice because the capacity doubles.
+// reserve grows the buffer by n bytes. They are charged twice because the capacity doubles.
 func (b *Buffer) reserve(n int) {
 	b.state.memory.buffered += 2 * int64(n)
 	b.state.Allocate(2 * int64(n))
 	b.text.Grow(n)
 }
 
-// Value returns the whole text as a string.
+// Value returns the contents as a string value.
 func (b *Buffer) Value() Value {
 	b.state.Allocate(stringBytes)
 	text := b.text.String()
@@ -106,10 +106,10 @@ func (b *Buffer) Value() Value {
 	return b.state.paid(text)
 }
 
-// cInt is n as an int of C, which has 32 bits: some functions of Lua 5.1 take no more of a number.
+// cInt truncates n to a 32-bit C int, as some Lua 5.1 functions do with their arguments.
 func cInt(n int) int { return int(int32(n)) }
 
-// index is object[key], with metamethods.
+// index evaluates object[key], with metamethods.
 func (s *State) index(object, key Value) (Value, error) {
 	for range maxChain {
 		t := object.Table()

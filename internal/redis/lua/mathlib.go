@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/detmath"
 )
 
-// MathLibrary returns the contents of the table "math", as Redis 7.0 has them.
+// MathLibrary returns the math library of Redis 7.0.
 func (s *State) MathLibrary() *Table {
 	library := s.Library(
 		Member{"abs", mathFunction(math.Abs, cheap)}, Member{"acos", mathFunction(detmath.Acos, dear)},
@@ -33,10 +33,10 @@ func (s *State) MathLibrary() *Table {
 }
 
 const (
-	// degree is a degree in radians.
+	// degree is one degree in radians.
 	degree float64 = math.Pi / 180
 
-	cheap, dear = 5, 500 // prices of functions
+	cheap, dear = 5, 500 // work per call
 )
 
 func mathFunction(f func(x float64) float64, work int64) Builtin {
@@ -63,7 +63,7 @@ func mathOperation(f func(x, y float64) float64, work int64) Builtin {
 	}
 }
 
-// mathChoice returns a function that chooses one of its arguments.
+// mathExtremum returns a builtin that selects the best argument according to better.
 func mathChoice(better func(a, b float64) bool) Builtin {
 	return func(s *State, args []Value) ([]Value, error) {
 		a := s.Arguments(args)
@@ -128,13 +128,13 @@ func mathRandomseed(s *State, args []Value) ([]Value, error) {
 	return nil, a.Err
 }
 
-// generator makes the random numbers of math.random, as the function lrand48 of POSIX does.
-type generator uint64 // of 48 bits
+// generator implements POSIX lrand48 for math.random.
+type generator uint64 // 48 bits of state
 
-// Seed begins the sequence of random numbers that belongs to seed.
+// Seed seeds the generator behind math.random.
 func (s *State) Seed(seed uint32) { s.random = generator(seed)<<16 | 0x330e }
 
-// next returns a number from 0 to below 1.
+// next returns a number in [0, 1).
 func (g *generator) next() float64 {
 	*g = (*g*0x5deece66d + 0xb) & (1<<48 - 1)
 	return float64(*g>>17%math.MaxInt32) / math.MaxInt32

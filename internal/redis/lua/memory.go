@@ -2,11 +2,11 @@ package lua
 
 // Memory accounting.
 //
-// A run is limited by the memory that it holds, not by what it has allocated over time, so that a
-// long loop can produce any amount of garbage. Go's garbage collector cannot provide that figure
-// because it must be identical on every machine. Instead, every allocation is added to an estimate.
-// Whenever the estimate has grown by a quarter of the free memory, the interpreter traverses the
-// reachable objects and replaces the estimate with their total size.
+// A run is limited by its live memory, not by its total allocations, so a long loop can produce any
+// amount of garbage. Go's garbage collector cannot provide that number, because it must be
+// identical on every machine. Instead, every allocation is added to an estimate. Whenever the
+// estimate has grown by a quarter of the free memory, the interpreter traverses the reachable
+// objects and replaces the estimate with their total size.
 //
 // The traversal runs only between instructions. A builtin that does not call back into Lua can
 // therefore keep the objects that it is building in Go variables.
@@ -18,8 +18,8 @@ const (
 	tableBytes    = 128 // a table, excluding its array and hash parts
 	slotBytes     = 16  // a slot of a stack or of a table's array part
 	nodeBytes     = 64  // a node of a table's hash part
-	functionBytes = 96  // a function, excluding its captured variables
-	variableBytes = 64  // a captured variable
+	functionBytes = 96  // a function, excluding its upvalues
+	variableBytes = 64  // an upvalue
 	threadBytes   = 256 // a coroutine, excluding its stack and call frames
 	frameBytes    = 128 // a call frame, including the spare capacity of the frame list
 )
@@ -77,8 +77,8 @@ func (s *State) grow(n int64) {
 	}
 }
 
-// checkpoint is called between instructions. It aborts the run if the work budget is exhausted,
-// and recomputes the memory in use if that is due.
+// checkLimits is called between instructions. It aborts the run if the work budget is exhausted,
+// and recomputes the memory in use once enough has been allocated.
 func (s *State) checkpoint() {
 	if s.left|s.memory.untilTraversal < 0 {
 		s.traverse()
@@ -90,7 +90,7 @@ func (s *State) traverse() {
 	s.Spend(0)
 	m := &s.memory
 	m.epoch = max(m.epoch+1, 1)
-	clear(s.results[:cap(s.results)]) // they have been delivered
+	clear(s.results[:cap(s.results)]) // already copied to the stack
 	w := walker{epoch: m.epoch}
 	w.thread(s.main)
 	w.visit(Value{head: &s.thread.head})
@@ -161,8 +161,8 @@ func (w *walker) expand(v Value) {
 	}
 }
 
-// thread includes the stack slots above the top, because they keep their values alive too. Other
-// stale references are cleared, so that Go frees whatever is not counted.
+// thread counts t, including the stack slots above the top, which also keep their values alive. It
+// clears other stale references, so that Go frees everything that is not counted.
 func (w *walker) thread(t *thread) {
 	for _, old := range t.outgrown {
 		clear(old)

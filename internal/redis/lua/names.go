@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// place returns where a function is under way, as error texts begin, or "" if that is not in Lua
-// code. Level 1 is the caller of the present Builtin, level 2 that function's caller, and so on.
+// where returns the "chunk:line: " prefix for the function at a stack level, or "" if that is not a
+// Lua function. Level 1 is the caller of the current Builtin, level 2 its caller, and so on.
 func (s *State) place(level int) string {
 	f := s.caller(level)
 	if f == nil {
@@ -17,7 +17,7 @@ func (s *State) place(level int) string {
 	return shortName(f.function.proto.source, 60) + ":" + strconv.Itoa(f.line()) + ": "
 }
 
-// caller returns the Lua function of a level, or nil.
+// caller returns the Lua call frame at a stack level, or nil.
 func (s *State) caller(level int) *frame {
 	frames, foreign := s.thread.frames, s.foreign
 	for i := len(frames) - 1; i >= 0; i-- {
@@ -32,16 +32,16 @@ func (s *State) caller(level int) *frame {
 			}
 			return nil
 		}
-		level -= 1 + f.tails // functions that called another one by a tail call have no place any more
+		level -= 1 + f.tails // frames replaced by tail calls still count as levels
 		foreign = f.foreign
 	}
 	return nil
 }
 
-// line returns the line of the instruction under way.
+// line returns the source line of the current instruction.
 func (f *frame) line() int { return int(f.function.proto.lines[f.pc-1]) }
 
-// raise completes an error of an instruction: the text begins with its place.
+// runtimeError converts the error of an instruction to an *Error prefixed with its position.
 func (s *State) raise(err error) error {
 	if _, ok := errors.AsType[*Error](err); ok || errors.Is(err, errYield) {
 		return err
@@ -49,7 +49,7 @@ func (s *State) raise(err error) error {
 	return s.raised(&Error{Value: s.own(s.place(1) + err.Error())})
 }
 
-// raised completes an error of a Builtin.
+// wrapError converts the error of a Builtin to an *Error and fills in its source and line.
 func (s *State) raised(err error) error {
 	if errors.Is(err, errYield) {
 		return err
@@ -68,7 +68,7 @@ func (s *State) raised(err error) error {
 	return e
 }
 
-// errorValue returns what pcall gives for an error.
+// errorValue returns the value that pcall reports for err.
 func errorValue(err error) Value {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Value
@@ -76,8 +76,8 @@ func errorValue(err error) Value {
 	return String(err.Error())
 }
 
-// typeError reports that an operation does not exist for a value. If that is in a register, the text
-// says which variable it is.
+// typeError returns the error for an operation that v's type does not support. If v is in a
+// register, the message names the variable.
 func (s *State) typeError(operation string, v Value, register int) error {
 	frames := s.thread.frames
 	if register >= 0 && register < firstConstant {
@@ -89,7 +89,7 @@ func (s *State) typeError(operation string, v Value, register int) error {
 	return fmt.Errorf("attempt to %s a %s value", operation, v.Kind())
 }
 
-// calledAs returns the name by which the present Builtin has been called, or "?", and whether it was
+// calledAs returns the name under which the current Builtin was called, or "?", and whether it was
 // called as a method.
 func (s *State) calledAs() (name string, method bool) {
 	f := s.caller(1)
@@ -107,8 +107,8 @@ func (s *State) calledAs() (name string, method bool) {
 	return "?", false
 }
 
-// describe finds out what a register contains before an instruction: the kind and the name of a
-// variable, or "". It looks for the instruction that has set the register.
+// describe returns the kind and name of the variable that register holds at pc, or "" if unknown.
+// It finds them by looking for the instruction that last set the register.
 func (s *State) describe(p *prototype, pc, register int) (kind, name string) {
 	s.Spend(int64(pc+len(p.locals)) * instructionWork)
 	if name := p.localName(pc, register); name != "" {
@@ -148,17 +148,18 @@ func (p *prototype) localName(pc, register int) string {
 	return ""
 }
 
-// keyName returns the name of a field, if its key is a constant string.
+// keyName returns the field name if operand is a string constant, and "?" otherwise.
 func (p *prototype) keyName(operand uint16) string {
 	if operand >= firstConstant && p.constants[operand-firstConstant].IsString() {
-		name, _, _ := strings.Cut(p.constants[operand-firstConstant].Text(), "\x00") // as C shows it
+		// C stops at NUL.
+		name, _, _ := strings.Cut(p.constants[operand-firstConstant].Text(), "\x00")
 		return name
 	}
 	return "?"
 }
 
-// setter returns the last instruction before pc that has set a register. It follows the jumps that
-// lead forward, but not beyond pc.
+// lastSetter returns the last instruction before pc that set register. It follows forward jumps
+// that do not pass pc.
 func (p *prototype) setter(pc, register int) instruction {
 	last := encode(opReturn, 0, 1, 0)
 	for at := 0; at < pc; at++ {
@@ -175,7 +176,7 @@ func (p *prototype) setter(pc, register int) instruction {
 	return last
 }
 
-// sets reports whether the instruction may change a register.
+// sets reports whether i may modify register.
 func (i instruction) sets(register int) bool {
 	a := int(i.a())
 	switch i.op() {

@@ -6,32 +6,32 @@ import (
 	"strings"
 )
 
-// Lua 5.1 leaves the text of numbers to C's library. This file does the same as that library does
-// on amd64, on every machine.
+// Lua 5.1 delegates number formatting and parsing to the C library. This file reproduces that
+// library's amd64 behavior on every platform.
 
 const (
-	// TextDigits is how many significant digits the text of a number has at most.
+	// NumberDigits is the maximum number of significant digits in a formatted number.
 	TextDigits = 14
-	// TextWork is the price of making that text.
+	// FormatWork is the cost of formatting a number.
 	TextWork = 200
-	// nanText is the text of every value that is not a number. C shows a sign that depends on the
-	// processor and on how the value came about; this is what 0/0 gives on amd64.
+	// nanString is how every NaN is formatted. In C the sign depends on the CPU and on how the NaN
+	// was produced; this is the result for 0/0 on amd64.
 	nanText = "-nan"
 	spaces  = " \t\n\v\f\r"
 )
 
-// NumberText is the text of n, as tostring gives it.
+// FormatNumber formats n as tostring does.
 func NumberText(n float64) string {
 	if i := int(Integer(n)); i > 0 && i < 100 && float64(i) == n {
-		return strconv.Itoa(i) // without an allocation
+		return strconv.Itoa(i) // does not allocate
 	}
 	var room [32]byte
 	return string(AppendNumber(room[:0], n, TextDigits))
 }
 
-// AppendNumber appends the text of n with at most so many significant digits, as "%.14g" does.
+// AppendNumber appends n with at most the given number of significant digits, like C's "%.*g".
 func AppendNumber(b []byte, n float64, digits int) []byte {
-	const short = 1e14 // whole numbers below have at most 14 digits
+	const short = 1e14 // smaller integers have at most 14 digits
 	switch {
 	case digits >= 14 && n == math.Trunc(n) && math.Abs(n) < short && (n != 0 || !math.Signbit(n)):
 		return strconv.AppendInt(b, int64(n), 10)
@@ -45,8 +45,8 @@ func AppendNumber(b []byte, n float64, digits int) []byte {
 	return strconv.AppendFloat(b, n, 'g', digits, 64)
 }
 
-// ParseNumber reads a text that is a number and nothing else, except for space around it. It may
-// be decimal or hexadecimal, infinite or "nan". Like every text for C, it ends at a zero byte.
+// ParseNumber parses a decimal or hexadecimal number, an infinity or "nan", with optional
+// surrounding whitespace. As in C, the input ends at the first NUL byte.
 func ParseNumber(text string) (n float64, ok bool) {
 	if n, ok := shortNumber(text); ok {
 		return n, true
@@ -56,7 +56,7 @@ func ParseNumber(text string) (n float64, ok bool) {
 	return n, length > 0 && strings.Trim(text[length:], spaces) == ""
 }
 
-// shortNumber reads a text of 1 to 15 digits.
+// parseShortInt is the fast path for strings of 1 to 15 decimal digits.
 func shortNumber(text string) (n float64, ok bool) {
 	if len(text) == 0 || len(text) > 15 {
 		return 0, false
@@ -72,8 +72,8 @@ func shortNumber(text string) (n float64, ok bool) {
 	return float64(whole), true
 }
 
-// ScanNumber reads the number with which text begins, as C's strtod does, and says how many bytes
-// it has with the space in front of it. That is 0 if there is no number.
+// ScanNumber parses a number at the start of text, like C's strtod. length is the number of bytes
+// consumed, including leading whitespace, or 0 if there is no number.
 func ScanNumber(text string) (n float64, length int) {
 	number := strings.TrimLeft(text, spaces)
 	negative := strings.HasPrefix(number, "-")
@@ -90,11 +90,11 @@ func ScanNumber(text string) (n float64, length int) {
 	return n, len(text) - len(number) + size
 }
 
-// scanUnsigned reads the number with which text begins, and says how many bytes it has.
+// scanUnsigned is ScanNumber without leading whitespace or a sign.
 func scanUnsigned(text string) (n float64, length int) {
 	if size := mantissa(text, 10); size > 0 && !hexadecimal(text) {
 		size += exponent(text[size:], 'e')
-		n, _ = strconv.ParseFloat(text[:size], 64) // what is too large is infinite, in C as well
+		n, _ = strconv.ParseFloat(text[:size], 64) // overflow yields infinity, as in C
 		return n, size
 	}
 	switch {
@@ -117,19 +117,19 @@ func scanUnsigned(text string) (n float64, length int) {
 	return 0, 0
 }
 
-// hexadecimal reports whether text begins with "0x" and a number.
+// isHex reports whether text starts with "0x" and a hexadecimal mantissa.
 func hexadecimal(text string) bool { return hasPrefix(text, "0x") && mantissa(text[2:], 16) > 0 }
 
-// hasPrefix reports whether text begins with the lower-case letters, in either case.
+// hasPrefixFold reports whether text starts with letters, ignoring case.
 func hasPrefix(text, letters string) bool {
 	return len(text) >= len(letters) && strings.EqualFold(text[:len(letters)], letters)
 }
 
-// digitWork is the price of reading a digit.
+// digitWork is the cost of parsing one digit.
 const digitWork = 20
 
-// NumberWork is the price of reading a number from a text, of which n is the result. It is the highest
-// for what a float64 cannot hold, and what becomes infinite or 0 therefore.
+// NumberWork returns the cost of having parsed text into n. Numbers that overflow to infinity or
+// underflow to 0 are the most expensive.
 func NumberWork(n float64, text string) int64 {
 	work := int64(len(text)) * digitWork
 	if n != 0 && !math.IsInf(n, 0) {
@@ -143,7 +143,7 @@ func NumberWork(n float64, text string) int64 {
 	return work
 }
 
-// sizeWork is what very large and small numbers cost more than others when they are converted.
+// magnitudeWork returns the extra cost of converting a very large or very small number.
 func sizeWork(n float64) int64 {
 	const usual, power = 64, 10
 	if _, size := math.Frexp(n); size > usual || size < -usual {
@@ -152,8 +152,7 @@ func sizeWork(n float64) int64 {
 	return 0
 }
 
-// mantissa is the length of the digits at the beginning of text, with at most one point among
-// them.
+// mantissaLen returns the length of the leading digits of text, with at most one radix point.
 func mantissa(text string, base int) (length int) {
 	digits, point := 0, false
 	for ; length < len(text); length++ {
@@ -171,7 +170,7 @@ func mantissa(text string, base int) (length int) {
 	return length
 }
 
-// exponent is the length of an exponent after the given lower-case letter, or 0 if there is none.
+// exponentLen returns the length of the exponent that the lowercase letter introduces, or 0.
 func exponent(text string, letter byte) int {
 	if text == "" || text[0]|0x20 != letter {
 		return 0
@@ -190,7 +189,8 @@ func exponent(text string, letter byte) int {
 	return end
 }
 
-// remark is the length of the letters in parentheses that may follow "nan". Nobody writes long ones.
+// nanPayloadLen returns the length of the parenthesized payload that may follow "nan".
+// Unrealistically long payloads are not recognized.
 func remark(text string) int {
 	if text == "" || text[0] != '(' {
 		return 0
@@ -207,8 +207,7 @@ func remark(text string) int {
 	return 0
 }
 
-// parseWhole reads a whole number with a base from 2 to 36, as C's strtoul does. A negative number
-// is taken from 2^64.
+// parseUint parses an integer in base 2 to 36, like C's strtoul. Negative numbers wrap modulo 2^64.
 func parseWhole(text string, base int) (n float64, ok bool) {
 	text, _, _ = strings.Cut(text, "\x00")
 	text = strings.Trim(text, spaces)
@@ -241,7 +240,7 @@ func parseWhole(text string, base int) (n float64, ok bool) {
 	return float64(whole), true
 }
 
-// digitOf is the value of a digit with any base up to 36, or 36 if c is none.
+// digitValue returns the value of c as a base-36 digit, or 36 if c is not a digit.
 func digitOf(c byte) int {
 	switch {
 	case '0' <= c && c <= '9':
@@ -252,8 +251,7 @@ func digitOf(c byte) int {
 	return 36
 }
 
-// Integer is n without its fraction. If that has more than 64 bits, or n is not a number, it is the
-// least integer, as on amd64.
+// Integer truncates n to an integer. As on amd64, NaN and out-of-range values yield math.MinInt64.
 func Integer(n float64) int64 {
 	if n >= math.MinInt64 && n < -math.MinInt64 {
 		return int64(n)
@@ -261,8 +259,8 @@ func Integer(n float64) int64 {
 	return math.MinInt64
 }
 
-// Unsigned is n without its fraction as an unsigned integer, as on amd64: negative numbers are
-// taken from 2^64, and too large ones are 0.
+// Unsigned truncates n to an unsigned integer. As on amd64, negative values wrap modulo 2^64, and
+// values that are too large yield 0.
 func Unsigned(n float64) uint64 {
 	if n >= -math.MinInt64 {
 		return uint64(Integer(n+math.MinInt64)) ^ 1<<63

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-// Numbers have the text that C gives them.
 func TestTextOfNumbers(t *testing.T) {
 	for n, want := range map[float64]string{
 		0: "0", math.Copysign(0, -1): "-0", 7: "7", -42: "-42", 99: "99", 100: "100", 0.1 + 0.2: "0.3",
@@ -17,18 +16,18 @@ func TestTextOfNumbers(t *testing.T) {
 		math.Inf(1): "inf", math.Inf(-1): "-inf", 12345678901234567890: "1.2345678901235e+19", -2.5: "-2.5",
 	} {
 		if got := lua.NumberText(n); got != want {
-			t.Errorf("%v is %q, want %q", n, got, want)
+			t.Errorf("FormatNumber(%v) = %q, want %q", n, got, want)
 		}
 	}
 	if got := lua.NumberText(math.NaN()); got != "-nan" {
-		t.Errorf("NaN is %q", got)
+		t.Errorf("FormatNumber(NaN) = %q, want -nan", got)
 	}
 	if got := string(lua.AppendNumber([]byte("x"), 0.1, 17)); got != "x0.10000000000000001" {
-		t.Errorf("0.1 with 17 digits is %q", got)
+		t.Errorf("AppendNumber(x, 0.1, 17) = %q", got)
 	}
 }
 
-// Texts are numbers if strtod reads all of them.
+// A string is a number only if strtod would consume all of it.
 func TestNumbersInTexts(t *testing.T) {
 	for text, want := range map[string]string{
 		"10": "10", "0x10": "16", "  12  ": "12", "1e1": "10", "-5": "-5", "+5": "5", ".5": "0.5", "5.": "5", "0x1p4": "16",
@@ -40,23 +39,21 @@ func TestNumbersInTexts(t *testing.T) {
 	} {
 		n, ok := lua.ParseNumber(text)
 		if got := lua.NumberText(n); ok != (want != "") || ok && got != want {
-			t.Errorf("%q is %v, %v, want %q", text, got, ok, want)
+			t.Errorf("ParseNumber(%q) = %v, %v, want %q", text, got, ok, want)
 		}
 	}
 }
 
-// A text that begins with a number says where that ends.
 func TestNumbersAtTheBeginning(t *testing.T) {
 	for text, want := range map[string]int{
 		"1,2": 1, "-1.5e3]": 6, "1e]": 1, "0x]": 1, "0xfg": 3, "infinite": 3, " 1 ": 2, "-]": 0, "": 0, "nan(a]": 3,
 	} {
 		if _, got := lua.ScanNumber(text); got != want {
-			t.Errorf("the number in %q has %d bytes, want %d", text, got, want)
+			t.Errorf("ScanNumber(%q) consumed %d bytes, want %d", text, got, want)
 		}
 	}
 }
 
-// Conversions to integers give on every machine what they give on amd64.
 func TestIntegersOfNumbers(t *testing.T) {
 	for _, c := range []struct {
 		n        float64
@@ -74,15 +71,15 @@ func TestIntegersOfNumbers(t *testing.T) {
 		{0x1.8p63, math.MinInt64, 3 << 62},
 	} {
 		if got := lua.Integer(c.n); got != c.integer {
-			t.Errorf("%v is the integer %d, want %d", c.n, got, c.integer)
+			t.Errorf("Integer(%v) = %d, want %d", c.n, got, c.integer)
 		}
 		if got := lua.Unsigned(c.n); got != c.unsigned {
-			t.Errorf("%v is the unsigned integer %d, want %d", c.n, got, c.unsigned)
+			t.Errorf("Unsigned(%v) = %d, want %d", c.n, got, c.unsigned)
 		}
 	}
 }
 
-// Whatever is read as a number is read as the same number from its text with 17 digits.
+// Every parsed number survives a round trip through formatting with 17 digits.
 func FuzzNumbers(f *testing.F) {
 	for _, text := range []string{"1", "0x1.8p-1", " inf", "-.5e-3", "nan(1)"} {
 		f.Add(text)
@@ -94,7 +91,7 @@ func FuzzNumbers(f *testing.F) {
 		}
 		again, ok := lua.ParseNumber(string(lua.AppendNumber(nil, n, 17)))
 		if !ok || again != n {
-			t.Errorf("%q is %v, and its text is %v", text, strconv.Quote(lua.NumberText(n)), again)
+			t.Errorf("%q parses as %v, but as %v after a round trip", text, strconv.Quote(lua.NumberText(n)), again)
 		}
 	})
 }

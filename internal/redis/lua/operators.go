@@ -6,16 +6,16 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/detmath"
 )
 
-// operator is a binary operator. left and right are its priorities: the side with the higher one
-// takes an operand between two operators.
+// operator describes a binary operator. An operand between two operators binds to the side with the
+// higher priority.
 type operator struct {
 	left, right int
 	opcode      opcode
-	negated     bool // the opposite of the comparison
-	swapped     bool // the comparison with its operands exchanged
+	negated     bool // the comparison result is inverted
+	swapped     bool // the comparison operands are swapped
 }
 
-// binary has the operators. "and" and "or" need no opcode.
+// binaryOps maps tokens to binary operators. "and" and "or" have no opcode.
 var binary = map[symbol]operator{
 	'+':             {6, 6, opAdd, false, false},
 	'-':             {6, 6, opSubtract, false, false},
@@ -34,10 +34,10 @@ var binary = map[symbol]operator{
 	symOr:           {1, 1, 0, false, false},
 }
 
-// unaryPriority is that of "not", "-" and "#".
+// unaryPriority is the priority of "not", "-" and "#".
 const unaryPriority = 8
 
-// jumpUnless makes the code go on if the expression is true. Otherwise it jumps, by whenFalse.
+// jumpIfFalse emits code that falls through if e is true, and adds the exit to e.whenFalse.
 func (b *builder) jumpUnless(e *expression) {
 	b.fetch(e)
 	switch e.form {
@@ -52,7 +52,7 @@ func (b *builder) jumpUnless(e *expression) {
 	e.whenTrue = nil
 }
 
-// jumpIf makes the code go on if the expression is false. Otherwise it jumps, by whenTrue.
+// jumpIfTrue emits code that falls through if e is false, and adds the exit to e.whenTrue.
 func (b *builder) jumpIf(e *expression) {
 	b.fetch(e)
 	switch e.form {
@@ -66,13 +66,13 @@ func (b *builder) jumpIf(e *expression) {
 	e.whenFalse = nil
 }
 
-// invert exchanges true and false for a comparison.
+// invert negates a comparison.
 func (b *builder) invert(e *expression) {
 	i := b.control(e.at)
 	i.setA(1 - int(i.a()))
 }
 
-// jumpOn makes a jump for the case that the value, as a condition, is the wanted one.
+// jumpOnCond emits a jump that is taken if the truth value of e equals cond.
 func (b *builder) jumpOn(e *expression, wanted bool) int {
 	if e.form == formPending {
 		if i := *b.instructionOf(e); i.op() == opNot {
@@ -136,7 +136,7 @@ func (b *builder) not(e *expression) {
 	b.dropValues(e.whenFalse)
 }
 
-// infix prepares the left operand when its operator has been read.
+// infix prepares the left operand of a binary operator before the right one is compiled.
 func (b *builder) infix(symbol symbol, left *expression) {
 	switch symbol {
 	case symAnd:
@@ -152,7 +152,7 @@ func (b *builder) infix(symbol symbol, left *expression) {
 	}
 }
 
-// combine applies a binary operator. The result is in left.
+// postfix applies a binary operator and stores the result in left.
 func (b *builder) combine(symbol symbol, left, right *expression) {
 	operator := binary[symbol]
 	switch {
@@ -173,7 +173,7 @@ func (b *builder) combine(symbol symbol, left, right *expression) {
 	}
 }
 
-// concat joins a .. (b .. c) into one instruction.
+// concat emits opConcat, merging a .. (b .. c) into one instruction.
 func (b *builder) concat(left, right *expression) {
 	b.toValue(right)
 	if right.form == formPending && b.instructionOf(right).op() == opConcat {
@@ -214,8 +214,8 @@ func (b *builder) arithmetic(op opcode, left, right *expression) {
 	left.become(formPending, b.emitABC(op, 0, first, second))
 }
 
-// calculate is the arithmetic of numbers. A conversion after each multiplication keeps the compiler
-// from fusing it with an addition, which would give other bits on some machines.
+// calculate applies an arithmetic opcode. The explicit conversion of each product prevents fused
+// multiply-add, which would round differently on some platforms.
 func calculate(op opcode, a, b float64) float64 {
 	switch op {
 	case opAdd:
@@ -233,5 +233,5 @@ func calculate(op opcode, a, b float64) float64 {
 	}
 }
 
-// modulo has the sign of b. 5 % inf is NaN, as in Lua 5.1.
+// modulo returns a % b with the sign of b. 5 % inf is NaN, as in Lua 5.1.
 func modulo(a, b float64) float64 { return a - float64(math.Floor(a/b)*b) }

@@ -3,48 +3,48 @@ package lua
 import "strings"
 
 const (
-	// maxCaptured is how many parts of a match a pattern can capture.
+	// maxCaptures is the maximum number of captures in a pattern.
 	maxCaptured = 32
-	// maxItems bounds the recursion: it is how many items of a pattern can be tried within each
-	// other. Lua 5.1 has no such limit and crashes far above.
+	// maxMatchDepth limits the matcher's recursion. Lua 5.1 has no such limit and crashes at a much
+	// greater depth.
 	maxItems = 5000
 
-	matcherWork = 100 // for each search
-	itemWork    = 12  // for trying an item of a pattern at one place
-	byteWork    = 3   // for comparing a byte with each byte of an item
+	matcherWork = 100 // per search
+	itemWork    = 12  // per pattern item tried at one position
+	byteWork    = 3   // per byte of an item that a subject byte is compared with
 )
 
-// matcher looks for a pattern in a subject. All places are offsets in either of them.
+// matcher matches a Lua pattern. In its methods, s is a subject offset and p is a pattern offset.
 type matcher struct {
 	state    *State
 	subject  string
 	pattern  string
-	anchored bool  // it matches only where the search begins
-	err      error // the first mistake in the pattern; nothing matches then
+	anchored bool  // match only at the start offset
+	err      error // first pattern error; nothing matches once it is set
 	depth    int
-	level    int // how many captures there are
+	level    int // number of captures
 	captures [maxCaptured]span
 }
 
 // span is a captured part of the subject.
 type span struct {
 	start  int
-	length int // or captureOpen, or capturePlace
+	length int // or captureOpen or capturePosition
 }
 
 const (
-	captureOpen  = -1 // its end has not been found yet
-	capturePlace = -2 // it captures where it is, and no text
+	captureOpen  = -1 // not closed yet
+	capturePlace = -2 // a position capture, "()"
 	noMatch      = -1
 )
 
-// newMatcher returns a matcher. For Lua 5.1 a pattern ends at a zero byte.
+// newMatcher returns a matcher. As in Lua 5.1, the pattern ends at the first NUL byte.
 func newMatcher(s *State, subject, pattern string) matcher {
 	s.Spend(matcherWork)
 	return matcher{state: s, subject: subject, pattern: s.CText(pattern)}
 }
 
-// newAnchoredMatcher is newMatcher for functions that know the anchor "^".
+// newAnchoredMatcher is like newMatcher, but treats a leading "^" as an anchor.
 func newAnchoredMatcher(s *State, subject, pattern string) matcher {
 	pattern, anchored := strings.CutPrefix(pattern, "^")
 	m := newMatcher(s, subject, pattern)
@@ -52,8 +52,8 @@ func newAnchoredMatcher(s *State, subject, pattern string) matcher {
 	return m
 }
 
-// find matches the pattern at the first place that fits, from start on. If there is none, or the
-// pattern is wrong, end is noMatch.
+// find returns the first match at or after start. If there is none or the pattern is malformed, end
+// is noMatch.
 func (m *matcher) find(start int) (from, end int) {
 	for ; start <= len(m.subject) && m.err == nil; start++ {
 		if end = m.at(start); end != noMatch || m.anchored {
@@ -63,14 +63,14 @@ func (m *matcher) find(start int) (from, end int) {
 	return start, noMatch
 }
 
-// at matches the pattern at one place, and returns the end of the match or noMatch.
+// matchAt matches the pattern at start and returns the end of the match, or noMatch.
 func (m *matcher) at(start int) (end int) {
 	m.state.Spend(itemWork)
 	m.level = 0
 	return m.match(start, 0)
 }
 
-// fail reports a mistake in the pattern.
+// fail records a pattern error and returns noMatch.
 func (m *matcher) fail(text string) int {
 	if m.err == nil {
 		m.err = m.state.Errorf("%s", text)
@@ -78,8 +78,7 @@ func (m *matcher) fail(text string) int {
 	return noMatch
 }
 
-// match matches the pattern from the item p on at the place s of the subject, and returns the end
-// of the match or noMatch.
+// match matches pattern[p:] at subject offset s and returns the end of the match, or noMatch.
 func (m *matcher) match(s, p int) int {
 	if m.depth++; m.depth > maxItems {
 		return m.fail("pattern too complex")
@@ -93,9 +92,8 @@ func (m *matcher) match(s, p int) int {
 	return end
 }
 
-// item matches the item p at the place s. It returns where the subject and the pattern go on. If
-// there is nothing more to do, because it has matched the rest of the pattern as well, more is
-// false.
+// matchItem matches the item at p and returns the next subject and pattern offsets. more is false
+// if the rest of the pattern has been handled as well.
 func (m *matcher) item(s, p int) (end, next int, more bool) {
 	following := m.byteAt(p + 1)
 	switch c := m.pattern[p]; {
@@ -120,7 +118,7 @@ func (m *matcher) item(s, p int) (end, next int, more bool) {
 	return m.single(s, p)
 }
 
-// single matches an item that stands for one byte, with its repetitions.
+// matchSingle matches a single-character class and its optional quantifier.
 func (m *matcher) single(s, p int) (end, next int, more bool) {
 	after := m.endOfClass(p)
 	if m.err != nil {
@@ -150,8 +148,8 @@ func (m *matcher) single(s, p int) (end, next int, more bool) {
 	return s + 1, after, true
 }
 
-// most matches as many bytes as possible, from s on and down to least, so that the rest of the
-// pattern matches.
+// maxExpand matches a greedy repetition, backtracking down to minEnd until the rest of the pattern
+// matches.
 func (m *matcher) most(s, least, p, after int) int {
 	for m.fits(s, p, after) {
 		s++
@@ -164,7 +162,7 @@ func (m *matcher) most(s, least, p, after int) int {
 	return noMatch
 }
 
-// fewest matches as few bytes as possible so that the rest of the pattern matches.
+// minExpand matches the shortest repetition for which the rest of the pattern matches.
 func (m *matcher) fewest(s, p, after int) int {
 	for {
 		if end := m.match(s, after+1); end != noMatch || m.err != nil {
@@ -177,7 +175,7 @@ func (m *matcher) fewest(s, p, after int) int {
 	}
 }
 
-// byteAt is a byte of the pattern, or 0 after its end.
+// byteAt returns pattern[p], or 0 past the end.
 func (m *matcher) byteAt(p int) byte {
 	if p < len(m.pattern) {
 		return m.pattern[p]
@@ -185,7 +183,7 @@ func (m *matcher) byteAt(p int) byte {
 	return 0
 }
 
-// endOfClass is the end of the item for one byte that begins at p.
+// classEnd returns the end of the single-character class at p.
 func (m *matcher) endOfClass(p int) int {
 	switch m.pattern[p] {
 	case '%':
@@ -199,12 +197,12 @@ func (m *matcher) endOfClass(p int) int {
 	return p + 1
 }
 
-// endOfSet is the end of the set whose first element, or "^", is at p.
+// setEnd returns the end of the set whose first element, or "^", is at p.
 func (m *matcher) endOfSet(p int) int {
 	if m.byteAt(p) == '^' {
 		p++
 	}
-	for first := p; p == first || m.byteAt(p) != ']'; p++ { // a first "]" belongs to the set
+	for first := p; p == first || m.byteAt(p) != ']'; p++ { // a leading "]" is literal
 		m.state.Spend(byteWork)
 		if p >= len(m.pattern) {
 			return m.fail("malformed pattern (missing ']')")
@@ -216,7 +214,7 @@ func (m *matcher) endOfSet(p int) int {
 	return p + 1
 }
 
-// fits reports whether there is a byte at s that belongs to the item from p to after.
+// matchesClass reports whether the subject has a byte at s that matches pattern[p:after].
 func (m *matcher) fits(s, p, after int) bool {
 	m.state.Spend(byteWork * int64(after-p))
 	if s >= len(m.subject) {
@@ -234,7 +232,7 @@ func (m *matcher) fits(s, p, after int) bool {
 	}
 }
 
-// inSet reports whether c belongs to a set, which is given without its brackets.
+// inSet reports whether c is in set, which excludes the brackets.
 func inSet(c byte, set string) bool {
 	within := true
 	if set != "" && set[0] == '^' {
@@ -259,8 +257,8 @@ func inSet(c byte, set string) bool {
 	return !within
 }
 
-// inClass reports whether c belongs to the class with this letter. Upper-case letters stand for the
-// opposite, and what is no letter of a class stands for itself.
+// inClass reports whether c is in the class with the given letter. An uppercase letter denotes the
+// complement, and any other character matches itself.
 func inClass(c, class byte) bool {
 	letter := isAlpha(c)
 	digit := '0' <= c && c <= '9'
@@ -294,7 +292,7 @@ func inClass(c, class byte) bool {
 
 func isAlpha(c byte) bool { return 'a' <= c|0x20 && c|0x20 <= 'z' }
 
-// open begins a capture and matches the rest of the pattern.
+// startCapture opens a capture and matches the rest of the pattern.
 func (m *matcher) open(s, p, length int) int {
 	if m.level == maxCaptured {
 		return m.fail("too many captures")
@@ -308,7 +306,7 @@ func (m *matcher) open(s, p, length int) int {
 	return end
 }
 
-// close ends the last capture that is open and matches the rest of the pattern.
+// endCapture closes the innermost open capture and matches the rest of the pattern.
 func (m *matcher) close(s, p int) int {
 	i := m.level - 1
 	for ; i >= 0 && m.captures[i].length != captureOpen; i-- {
@@ -324,7 +322,7 @@ func (m *matcher) close(s, p int) int {
 	return end
 }
 
-// balanced matches a text that begins and ends with the bytes at p, with as many of both.
+// matchBalanced implements %bxy, whose delimiters x and y are at p.
 func (m *matcher) balanced(s, p int) int {
 	if p+1 >= len(m.pattern) {
 		return m.fail("unbalanced pattern")
@@ -348,7 +346,7 @@ func (m *matcher) balanced(s, p int) int {
 	return noMatch
 }
 
-// frontier matches a place between a byte outside the set at p and one in it.
+// matchFrontier implements %f: it matches between a byte outside the set at p and a byte inside it.
 func (m *matcher) frontier(s, p int) (end, next int, more bool) {
 	if m.byteAt(p) != '[' {
 		return m.fail("missing '[' after '%f' in pattern"), p, false
@@ -358,7 +356,7 @@ func (m *matcher) frontier(s, p int) (end, next int, more bool) {
 		return noMatch, p, false
 	}
 	m.state.Spend(2 * byteWork * int64(after-p))
-	var before, here byte // 0 at both ends of the subject
+	var before, here byte // 0 beyond either end of the subject
 	if s > 0 {
 		before = m.subject[s-1]
 	}
@@ -372,7 +370,7 @@ func (m *matcher) frontier(s, p int) (end, next int, more bool) {
 	return s, after, true
 }
 
-// repeated matches the same text as a capture.
+// matchBackref matches a back reference, %1 to %9.
 func (m *matcher) repeated(s int, digit byte) int {
 	i := int(digit) - '1'
 	if i < 0 || i >= m.level || m.captures[i].length == captureOpen {
@@ -389,8 +387,8 @@ func (m *matcher) repeated(s int, digit byte) int {
 	return s + c.length
 }
 
-// capture returns a capture of the match from start to end. If the pattern has none, the first one
-// is the whole match.
+// capture returns capture i of the match from start to end. If the pattern has no captures, capture
+// 0 is the whole match.
 func (m *matcher) capture(i, start, end int) Value {
 	if i == 0 && m.level == 0 {
 		return m.state.Text(m.subject[start:end])

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-var rewrite = flag.Bool("rewrite", false, "ask a real redis-server for the answers in testdata")
+var rewrite = flag.Bool("rewrite", false, "regenerate the expected results in testdata with redis-server")
 
-// runner runs the program in ARGV[1] and returns its results as a text.
+// runner runs the program in ARGV[1] and formats its results as a string.
 const runner = `
 local function text(v)
   local kind = type(v)
@@ -31,14 +31,13 @@ local f, message = loadstring(ARGV[1], '@user_script')
 if not f then return 'refused ' .. message end
 return texts(pcall(f))`
 
-// programFiles have programs of the language and calls of the libraries, with the answers of
-// redis-server.
+// programFiles hold language and library test programs, each with redis-server's result.
 var programFiles = []string{"testdata/programs.txt", "testdata/libraries.txt"}
 
-// budget is enough for every test that should end, in the unit of State.Spend.
+// budget is enough work for every test program that terminates.
 const budget = 50_000_000
 
-// interpreter runs programs one after the other.
+// interpreter runs programs sequentially in one State.
 type interpreter struct {
 	state   *lua.State
 	globals *lua.Table
@@ -55,7 +54,7 @@ func newInterpreter(tb testing.TB, source string) *interpreter {
 	return &interpreter{state: s, globals: libraries(s), chunk: chunk}
 }
 
-// run runs the source with a text as ARGV[1].
+// run runs the chunk with program as ARGV[1].
 func (i *interpreter) run(program string, work int64) (string, error) {
 	i.state.Begin(work, memoryLimit)
 	defer i.state.End()
@@ -70,8 +69,8 @@ func (i *interpreter) run(program string, work int64) (string, error) {
 	return text, nil
 }
 
-// The programs in testdata have the results and errors that redis-server gave for them.
-// "go test ./lua -run Programs -rewrite" asks it anew.
+// The programs in testdata produce the results and errors recorded from redis-server. To record
+// them again, run this test with -rewrite.
 func TestProgramsAnswerAsRedis(t *testing.T) {
 	var redis *testkit.Client
 	if *rewrite {
@@ -82,8 +81,7 @@ func TestProgramsAnswerAsRedis(t *testing.T) {
 	}
 }
 
-// compare compares the answers to the programs of a file, after it has written those of redis, if that
-// is not nil.
+// checkFile checks the programs in file. If redis is not nil, it records new expected results.
 func compare(t *testing.T, file string, redis *testkit.Client) {
 	t.Helper()
 	data, err := os.ReadFile(file)
@@ -95,7 +93,7 @@ func compare(t *testing.T, file string, redis *testkit.Client) {
 	for block := range strings.SplitSeq(strings.TrimSpace(string(data)), "\n\n") {
 		program, answer, ok := strings.Cut(block, "\n----")
 		if !ok {
-			t.Fatalf("%s: no answer for %s", file, program)
+			t.Fatalf("%s: no expected result for %s", file, program)
 		}
 		if redis != nil {
 			answer = strconv.Quote(string(redis.MustDo(t, "EVAL", runner, "0", program).Text))
@@ -103,7 +101,7 @@ func compare(t *testing.T, file string, redis *testkit.Client) {
 		}
 		want, err := strconv.Unquote(strings.TrimSpace(answer))
 		if err != nil {
-			t.Fatalf("%s: answer %s of %s: %v", file, answer, program, err)
+			t.Fatalf("%s: malformed result %s for %s: %v", file, answer, program, err)
 		}
 		if got, err := ours.run(program, budget); alike(got) != alike(want) {
 			t.Errorf("%s\n got %s %v\nwant %s", program, got, err, want)
@@ -116,13 +114,12 @@ func compare(t *testing.T, file string, redis *testkit.Client) {
 	}
 }
 
-// alike returns an answer without what differs for a good reason: addresses, and the sign of
-// "nan", which we never show as anything but "-nan".
+// normalize masks the legitimate differences from Redis: addresses and the sign of NaN.
 func alike(answer string) string {
 	return regexp.MustCompile(`-nan|0x[0-9a-f]{12,}`).ReplaceAllString(answer, "nan")
 }
 
-// knownPrograms are those in testdata, without their answers.
+// testdataPrograms returns the programs in testdata without their results.
 func knownPrograms(tb testing.TB) []string {
 	tb.Helper()
 	var programs []string
@@ -139,7 +136,7 @@ func knownPrograms(tb testing.TB) []string {
 	return programs
 }
 
-// libraries returns the global variables of scripts, which are protected as Redis's are.
+// newGlobals returns a global table that is protected as in Redis.
 func libraries(s *lua.State) *lua.Table {
 	globals := s.BaseLibrary()
 	text := s.StringLibrary()

@@ -2,8 +2,8 @@ package lua
 
 import "strings"
 
-// bracket takes "[", any number of "=" and "[", and returns that number. Without the second "[" it
-// takes one character only and is not ok.
+// longBracket consumes an opening long bracket, such as "[==[", and returns its level. For a plain
+// "[" it consumes one byte and returns false.
 func (s *scanner) bracket() (level int, ok bool) {
 	end := s.at + 1
 	for end < len(s.source) && s.source[end] == '=' {
@@ -22,8 +22,8 @@ func (s *scanner) bracket() (level int, ok bool) {
 	return 0, false
 }
 
-// long reads the rest of a long string or comment. A line's end is "\n" there, and one directly
-// after the opening bracket does not count.
+// readLongString reads the rest of a long string or comment. Line breaks are normalized to "\n",
+// and one directly after the opening bracket is dropped.
 func (s *scanner) long(level int, what string) string {
 	closing := "]" + strings.Repeat("=", level) + "]"
 	if c := s.next(); c == '\n' || c == '\r' {
@@ -51,7 +51,7 @@ func (s *scanner) long(level int, what string) string {
 	return ""
 }
 
-// quoted reads a string in quotes.
+// readString reads a quoted string.
 func (s *scanner) quoted() token {
 	quote := s.next()
 	s.at++
@@ -74,12 +74,12 @@ func (s *scanner) quoted() token {
 	return token{symbol: symString, text: b.String()}
 }
 
-// escape reads what follows a backslash.
+// readEscape reads the escape sequence after a backslash.
 func (s *scanner) escape(b *strings.Builder) {
 	const letters, codes = "abfnrtv", "\a\b\f\n\r\t\v"
 	c := s.next()
 	switch i := strings.IndexByte(letters, c); {
-	case s.at == len(s.source): // quoted reports it
+	case s.at == len(s.source): // readString reports the error
 	case i >= 0:
 		s.at++
 		b.WriteByte(codes[i])
@@ -98,7 +98,7 @@ func (s *scanner) escape(b *strings.Builder) {
 	}
 }
 
-// decimal reads the code of a character in at most three digits.
+// readDecimalEscape reads a character code of up to three digits.
 func (s *scanner) decimal() int {
 	code := 0
 	for i := 0; i < 3 && isDigit(s.next()); i++ {

@@ -12,16 +12,17 @@ import (
 )
 
 var (
-	seed     = flag.Int64("seed", 0, "draw the programs with this seed")
-	programs = flag.Int("programs", 4000, "how many programs to draw")
+	seed     = flag.Int64("seed", 0, "seed for the program generator")
+	programs = flag.Int("programs", 4000, "number of programs to generate")
 )
 
-// author writes random programs that end. They use few names and values, so that these meet often.
+// generator writes random terminating programs. It uses few names and values, so that they often
+// interact.
 type author struct {
 	*rand.Rand
 	b     strings.Builder
 	depth int
-	loops int // around the present statement
+	loops int // loop nesting of the current statement
 }
 
 func (a *author) pick(choices ...string) string { return choices[a.IntN(len(choices))] }
@@ -32,7 +33,7 @@ func (a *author) constant() string {
 	return a.pick("nil", "true", "false", "0", "1", "2", "3", "-1", "0.5", "1e15", "2^53", "0/0", "1/0", "'x'", "'y'", "'1'", "'0x1'", "''", "' 2 '", "'a\\0b'")
 }
 
-// expression returns an expression. Some have errors, as the programs of people do.
+// expression returns a random expression, which may raise an error.
 func (a *author) expression() string {
 	if a.depth++; a.depth > 4 {
 		a.depth--
@@ -66,7 +67,7 @@ func (a *author) expression() string {
 	}
 }
 
-// operand returns an expression that can stand beside an operator.
+// operand returns an expression that is a valid operand for any operator.
 func (a *author) operand() string {
 	if e := a.expression(); a.IntN(3) > 0 {
 		return "(" + e + ")"
@@ -114,7 +115,7 @@ func (a *author) constructor() string {
 	return b.String() + "}"
 }
 
-// function returns a function, which counts its calls: it may call itself.
+// function returns a function literal. It counts its calls because it may recurse.
 func (a *author) function() string {
 	parameters := a.pick("", "a", "a, b", "...", "a, ...")
 	result := a.expressions()
@@ -175,7 +176,7 @@ func (a *author) statement() {
 	}
 }
 
-// loop writes the body of a loop, which counts its turns.
+// loop writes a loop that counts its iterations.
 func (a *author) loop(head string) {
 	if a.loops > 1 {
 		return
@@ -190,8 +191,8 @@ func (a *author) loop(head string) {
 	a.loops--
 }
 
-// program returns a program that returns what it has logged. "turn" ends it after some calls, because
-// functions can call each other without end.
+// program returns a program that returns its log. The turn function aborts it after 50 calls,
+// because functions may recurse forever.
 func (a *author) program() string {
 	a.b.Reset()
 	a.write(`local seen, turns = {}, 0
@@ -216,7 +217,7 @@ log(pcall(function() `)
 	return a.b.String()
 }
 
-// Random programs do the same as in redis-server, including their errors.
+// Random programs produce the same results and errors as in redis-server.
 func TestRandomProgramsAnswerAsRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs redis-server")
@@ -233,7 +234,7 @@ func TestRandomProgramsAnswerAsRedis(t *testing.T) {
 		program := a.program()
 		want := string(redis.MustDo(t, "EVAL", runner, "0", program).Text)
 		if strings.Contains(want, "in any order") {
-			continue // the addresses of keys decide what the program does
+			continue // the result depends on the addresses of table keys
 		}
 		if got, err := ours.run(program, budget); alike(got) != alike(want) {
 			_, program, _ = strings.Cut(program, "log(pcall")

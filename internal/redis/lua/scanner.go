@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// symbol is a kind of token. Tokens of one character are that character.
+// tokenKind is the type of a token. Single-character tokens use their character code.
 type symbol int
 
 const (
@@ -40,17 +40,17 @@ const (
 	symNumber
 	symName
 	symString
-	symEOF // the end of the source
+	symEOF
 )
 
-// symbolNames has the names of the symbols from symAnd on, as error texts show them.
+// tokenNames holds the names of the tokens from tokAnd on, as shown in error messages.
 var symbolNames = [...]string{
 	"and", "break", "do", "else", "elseif", "end", "false", "for", "function", "if", "in", "local",
 	"nil", "not", "or", "repeat", "return", "then", "true", "until", "while",
 	"..", "...", "==", ">=", "<=", "~=", "<number>", "<name>", "<string>", "<eof>",
 }
 
-// reserved has the words that cannot be names.
+// keywords maps reserved words to their tokens.
 var reserved = func() map[string]symbol {
 	words := map[string]symbol{}
 	for s := symAnd; s <= symWhile; s++ {
@@ -70,53 +70,53 @@ func (s symbol) String() string {
 	}
 }
 
-// token is a symbol with the value of a number, a name or a string.
+// token is a lexical token, with its value if it is a number, name or string.
 type token struct {
 	symbol symbol
 	number float64
 	text   string
 }
 
-// scanner cuts a source into tokens. Errors in the source end the compilation by a panic with a
-// *Error, which Compile recovers.
+// lexer splits source code into tokens. It reports a syntax error by panicking with an *Error,
+// which Compile recovers.
 type scanner struct {
-	name   string // of the source, as error texts show it
+	name   string // chunk name for error messages
 	source string
-	at     int // the next byte
-	start  int // where the token under way begins
-	line   int // of the next byte
-	last   int // the line of the last token that was taken
+	at     int // offset of the next byte
+	start  int // offset of the token being scanned
+	line   int // line of the next byte
+	last   int // line of the last consumed token
 	token  token
-	ahead  token // the token after it, if it has been looked at
-	digits int64 // the work of reading the numbers so far
+	ahead  token // the next token, if it has been peeked
+	digits int64 // work spent on numerals so far
 }
 
-// maxDigits bounds the work of reading the numbers of a source. Only very many of them that a float64
-// cannot hold exactly, or not at all, reach it.
+// maxNumeralWork limits the cost of parsing a chunk's numerals. Reaching it takes a very large
+// number of numerals that a float64 cannot represent exactly.
 const maxDigits = 50_000_000
 
-// fail ends the compilation.
+// fail aborts compilation with a syntax error.
 func (s *scanner) fail(message string) {
 	panic(&Error{Value: String(s.name + ":" + strconv.Itoa(s.line) + ": " + message)}) //nolint:forbidigo // Compile recovers it
 }
 
-// failNear ends the compilation with an error that shows where the scanner is.
+// failNear is like fail, but quotes the offending source text.
 func (s *scanner) failNear(message, near string) { s.fail(message + " near '" + near + "'") }
 
-// failAt ends the compilation with an error that shows the present token.
+// syntaxError is like fail, but quotes the current token.
 func (s *scanner) failAt(message string) {
 	near := s.token.symbol.String()
 	switch s.token.symbol {
 	case symName, symNumber:
 		near = s.source[s.start:s.at]
-	case symString: // without its escape sequences
+	case symString: // with escape sequences decoded
 		near = s.source[s.start:s.start+1] + s.token.text + s.source[s.at-1:s.at]
-	default: // the symbol itself
+	default: // use the token's name
 	}
 	s.failNear(message, near)
 }
 
-// advance takes the present token and reads the next one.
+// advance moves to the next token.
 func (s *scanner) advance() {
 	s.last = s.line
 	if s.ahead.symbol != 0 {
@@ -126,13 +126,13 @@ func (s *scanner) advance() {
 	s.token = s.scan()
 }
 
-// peek returns the symbol after the present token.
+// peek returns the kind of the next token.
 func (s *scanner) peek() symbol {
 	s.ahead = s.scan()
 	return s.ahead.symbol
 }
 
-// next returns the next byte, or 0 at the end.
+// peekByte returns the next byte, or 0 at the end of the source.
 func (s *scanner) next() byte {
 	if s.at < len(s.source) {
 		return s.source[s.at]
@@ -140,7 +140,7 @@ func (s *scanner) next() byte {
 	return 0
 }
 
-// accept takes the next byte if it is c.
+// accept consumes the next byte if it is c.
 func (s *scanner) accept(c byte) bool {
 	if s.at < len(s.source) && s.source[s.at] == c {
 		s.at++
@@ -181,7 +181,7 @@ func (s *scanner) scan() token {
 	return token{symbol: symEOF}
 }
 
-// newline takes the end of a line: one or two characters.
+// newline consumes a one- or two-byte line break.
 func (s *scanner) newline() {
 	c := s.source[s.at]
 	s.at++
@@ -235,7 +235,7 @@ func (s *scanner) numeral() token {
 	return token{symbol: symNumber, number: n}
 }
 
-// operator returns the symbol that begins with c, which has been taken.
+// readOperator returns the operator that starts with the already consumed byte c.
 func (s *scanner) operator(c byte) symbol {
 	switch {
 	case c == '=' && s.accept('='):

@@ -5,22 +5,23 @@ import (
 	"slices"
 )
 
-// block is a part of a function with local variables of its own.
+// block is a lexical scope.
 type block struct {
 	outer    *block
-	loop     bool  // break leaves it
-	breaks   jumps // out of it
-	locals   int   // how many existed before it
-	captured bool  // a nested function uses a variable of it
+	loop     bool  // break exits this block
+	breaks   jumps // pending break jumps
+	locals   int   // number of active locals outside the block
+	captured bool  // a local of this block is used as an upvalue
 }
 
-// begin starts a function within another one, or a whole source.
+// openFunction returns a builder for a function nested in outer, or for the main function if outer
+// is nil.
 func (c *compiler) begin(outer *builder, source string) *builder {
 	p := &prototype{source: source, registers: 2}
 	return &builder{compiler: c, proto: p, constants: newConstants(c, p), outer: outer, captured: map[*text]int{}}
 }
 
-// end completes the function.
+// closeFunction emits the final return and closes the function's scope.
 func (b *builder) end() {
 	b.emitABC(opReturn, 0, 1, 0)
 	b.forget(0)
@@ -30,7 +31,7 @@ func (b *builder) open(loop bool) {
 	b.block = &block{outer: b.block, loop: loop, locals: len(b.active)}
 }
 
-// close ends a block. Closures keep its captured variables for themselves from then on.
+// leaveBlock exits the current block and closes its upvalues.
 func (b *builder) close() {
 	done := b.block
 	b.block = done.outer
@@ -42,7 +43,7 @@ func (b *builder) close() {
 	b.landHere(done.breaks)
 }
 
-// forget ends the local variables from a register on.
+// removeLocals takes the locals in register from and above out of scope.
 func (b *builder) forget(from int) {
 	for _, i := range b.active[from:] {
 		b.proto.locals[i].to = len(b.proto.code)
@@ -50,7 +51,7 @@ func (b *builder) forget(from int) {
 	b.active = b.active[:from]
 }
 
-// declare makes local variables exist, which are in the next registers without a variable.
+// declare brings new locals into scope, in the registers after the active ones.
 func (b *builder) declare(names ...string) {
 	b.limit(len(b.active)+len(names), maxLocals, "local variables")
 	for _, name := range names {
@@ -59,7 +60,7 @@ func (b *builder) declare(names ...string) {
 	}
 }
 
-// limit ends the compilation if there are too many of something.
+// checkLimit aborts compilation if n exceeds limit.
 func (b *builder) limit(n, most int, what string) {
 	if n <= most {
 		return
@@ -71,7 +72,7 @@ func (b *builder) limit(n, most int, what string) {
 	b.fail(fmt.Sprintf("%s has more than %d %s", function, most, what))
 }
 
-// variable finds the variable with a name.
+// variable resolves name to a local, an upvalue or a global.
 func (b *builder) variable(name string) expression {
 	if e, ok := b.find(b.text(name).text()); ok {
 		return e
@@ -79,8 +80,8 @@ func (b *builder) variable(name string) expression {
 	return expression{form: formGlobal, at: b.constants.ofText(name)}
 }
 
-// find looks for a variable among the local ones, and then among those of the outer functions. Their
-// variables are the same while this function is compiled, so it asks once for each name.
+// resolve looks up name among the locals and then in the enclosing functions. The outer scopes do
+// not change while this function is compiled, so their result is cached.
 func (b *builder) find(name *text) (expression, bool) {
 	for register, i := range slices.Backward(b.active) {
 		if b.proto.locals[i].name == name {
@@ -101,7 +102,7 @@ func (b *builder) find(name *text) (expression, bool) {
 	return expression{form: formCapture, at: at}, at != noVariable
 }
 
-// capture adds a variable of the enclosing function to the captured ones and returns its index.
+// addUpvalue makes a variable of the enclosing function an upvalue and returns its index.
 func (b *builder) capture(name *text, variable expression) int {
 	local := variable.form == formLocal
 	if local {
@@ -112,13 +113,13 @@ func (b *builder) capture(name *text, variable expression) int {
 	return len(b.proto.captures) - 1
 }
 
-// markCaptured marks the block that has the local variable in a register.
+// markCaptured marks the block that declares the local in register.
 func (b *builder) markCaptured(register int) {
 	block := b.block
 	for block != nil && block.locals > register {
 		block = block.outer
 	}
-	if block != nil { // the variables of the function's own block end with it
+	if block != nil { // function-level locals are closed on return
 		block.captured = true
 	}
 }

@@ -4,48 +4,48 @@ package lua
 const (
 	instructionWork = 4
 	callWork        = 50
-	powerWork       = 500  // for the operator "^"
-	argumentWork    = 4    // for each argument, and each result if all are wanted
-	errorWork       = 1000 // besides the text
-	traversalWork   = 10   // for the next entry of a traversal
-	stepWork        = 5    // for each node, variable or call that a search passes
-	markWork        = 30   // for each object that memory accounting finds
-	hopWork         = 25   // for each table that an access is passed on to by metatables
-	countWork       = 4    // for each slot and node of a table that grows
-	sourceWork      = 100  // for each byte of a source that is compiled
-	minSourceBytes  = 20   // added to the length of every source, as the fixed cost of compiling it
-	compareSpeed    = 16   // bytes that are compared for one unit
+	powerWork       = 500  // the ^ operator
+	argumentWork    = 4    // per argument, and per result if all results are wanted
+	errorWork       = 1000 // per error, excluding the message
+	traversalWork   = 10   // per table iteration step
+	stepWork        = 5    // per node, upvalue or call frame that a search visits
+	markWork        = 30   // per object that memory accounting marks
+	hopWork         = 25   // per link of an __index or __newindex chain
+	countWork       = 4    // per slot and node of a table that is rehashed
+	sourceWork      = 100  // per byte of compiled source
+	minSourceBytes  = 20   // added to the source length as the fixed cost of compiling
+	compareSpeed    = 16   // bytes compared per unit of work
 )
 
-// firstIdentity is the number of the first object that a run creates. What was made before the first
-// run, such as the libraries, has lower ones.
+// firstObjectID is where object IDs start in each run. Objects created before the first run, such
+// as the libraries, have lower IDs.
 const firstIdentity = 1 << 16
 
-// State runs scripts, one after the other. It is not safe for concurrent use.
+// State is an interpreter that runs one script at a time. It is not safe for concurrent use.
 //
-// First the libraries are made in it. Then Begin, Run and End are called for each run.
+// Create the libraries first, then call Begin, Run and End for each run.
 type State struct {
-	left    int64 // what may still be spent
+	left    int64 // remaining work budget
 	memory  memory
-	created uint32 // the number of the last object with an identity
-	running bool   // Spend may end the run
-	foreign bool   // the Builtin under way has been called by another one
-	depth   int    // of calls of invoke
+	created uint32 // most recently assigned object ID
+	running bool   // inside Protect, so Spend may abort
+	foreign bool   // the current Builtin was called by another Builtin
+	depth   int    // nesting of invoke and resume calls
 	main    *thread
-	thread  *thread // the one that runs
-	strings *Table  // the metatable of strings
-	// The iterators of pairs and ipairs.
+	thread  *thread // the running thread
+	strings *Table  // metatable of strings
+	// The iterator functions of pairs and ipairs.
 	next, nextIndex Value
-	traversal       int       // the place that the last traversal has reached
-	program         function  // the source of the run, which no script can get hold of
+	traversal       int       // position reached by the last pairs step
+	program         function  // main function of the run; unreachable from scripts
 	results         []Value   // see Return
-	random          generator // of math.random
+	random          generator // for math.random
 }
 
-// aborted is the panic that ends a run that has exceeded a limit.
+// aborted is the panic value that unwinds a run after it exceeds a limit.
 type aborted struct{}
 
-// NewState returns a State without libraries. What is done before the first Begin has no limit.
+// NewState returns a State without libraries. No limits apply before the first Begin.
 func NewState() *State {
 	const unlimited = 1 << 62
 	s := &State{left: unlimited, memory: memory{limit: unlimited, untilTraversal: unlimited}}
@@ -64,11 +64,11 @@ func (s *State) Begin(work, bytes int64) {
 	s.Seed(0)
 }
 
-// End forgets the values of the last run, so that they do not stay in memory.
+// End drops the values of the last run, so that they can be garbage collected.
 func (s *State) End() {
 	s.reset()
 	t := s.main
-	if len(t.stack) > stackSlots || cap(t.frames) > keptFrames { // only few runs need that much
+	if len(t.stack) > stackSlots || cap(t.frames) > keptFrames { // few runs need this much
 		t.stack, t.outgrown, t.frames, s.results = make([]Value, stackSlots), nil, nil, nil
 	}
 	if cap(s.memory.roots) > keptFrames {
@@ -81,7 +81,7 @@ func (s *State) End() {
 	t.deepest, s.program = 0, function{}
 }
 
-// reset leaves all functions.
+// reset unwinds all call frames.
 func (s *State) reset() {
 	s.thread, s.depth, s.foreign = s.main, 0, false
 	s.main.open, s.main.top, s.main.frames = nil, 0, s.main.frames[:0]
@@ -98,7 +98,7 @@ func (s *State) Spend(work int64) {
 
 func (s *State) abort() {
 	if s.running {
-		panic(aborted{}) //nolint:forbidigo // Protect recovers it, and no function of the script
+		panic(aborted{}) //nolint:forbidigo // only Protect recovers it
 	}
 }
 
@@ -110,7 +110,7 @@ func (s *State) Protect(fn func()) (err error) {
 		s.running = outer
 		if r := recover(); r != nil {
 			if _, ok := r.(aborted); !ok {
-				panic(r) //nolint:forbidigo // a broken invariant
+				panic(r) //nolint:forbidigo // not an abort, so it is a bug
 			}
 			s.reset()
 		}
@@ -127,10 +127,10 @@ func (s *State) Protect(fn func()) (err error) {
 	return nil
 }
 
-// Left returns the work that the run may still do. It can be negative.
+// Left returns the remaining work budget, which can be negative.
 func (s *State) Left() int64 { return s.left }
 
-// newHead returns the head of a new object that has an identity.
+// newHeader returns an object header with the next object ID.
 func (s *State) newHead(kind Kind) head {
 	s.created++
 	return head{kind: kind, mark: s.memory.epoch, hash: s.created}

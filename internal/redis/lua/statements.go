@@ -2,7 +2,7 @@ package lua
 
 import "fmt"
 
-// accept takes the present token if it is the given symbol.
+// accept consumes the current token if it is of kind s.
 func (c *compiler) accept(s symbol) bool {
 	if c.token.symbol != s {
 		return false
@@ -13,14 +13,14 @@ func (c *compiler) accept(s symbol) bool {
 
 func (c *compiler) expected(s symbol) { c.failAt("'" + s.String() + "' expected") }
 
-// expect takes a token that must be the given symbol.
+// expect consumes the current token, which must be of kind s.
 func (c *compiler) expect(s symbol) {
 	if !c.accept(s) {
 		c.expected(s)
 	}
 }
 
-// expectEnd takes a token that must end what began at a line with another symbol.
+// expectClosing consumes the token end, which closes the token start on the given line.
 func (c *compiler) expectEnd(end, start symbol, line int) {
 	switch {
 	case c.accept(end):
@@ -31,14 +31,14 @@ func (c *compiler) expectEnd(end, start symbol, line int) {
 	}
 }
 
-// name takes a token that must be a name.
+// expectName consumes an identifier and returns it.
 func (c *compiler) name() string {
 	name := c.token.text
 	c.expect(symName)
 	return name
 }
 
-// ends reports whether the present token ends a block.
+// atBlockEnd reports whether the current token terminates a block.
 func (c *compiler) ends() bool {
 	switch c.token.symbol {
 	case symElse, symElseif, symEnd, symEOF, symUntil:
@@ -59,14 +59,14 @@ func (b *builder) statements() {
 	b.leave()
 }
 
-// scoped compiles statements with local variables of their own.
+// scopedBlock compiles statements in a new scope.
 func (b *builder) scoped() {
 	b.open(false)
 	b.statements()
 	b.close()
 }
 
-// statement reports whether it must be the last one of its block.
+// statement compiles one statement and reports whether it must be the last in its block.
 func (b *builder) statement() bool {
 	line := b.line
 	switch b.token.symbol {
@@ -104,7 +104,7 @@ func (b *builder) statement() bool {
 	return false
 }
 
-// condition compiles a condition, and returns the jumps that are made if it is false.
+// condition compiles a condition and returns the jumps that are taken if it is false.
 func (b *builder) condition() jumps {
 	e := b.expression()
 	if e.form == formNil {
@@ -157,7 +157,7 @@ func (b *builder) repeatStatement(line int) {
 	b.advance()
 	b.statements()
 	b.expectEnd(symUntil, symRepeat, line)
-	again := b.condition() // sees the variables of the block
+	again := b.condition() // the block's locals are still in scope
 	if b.block.captured {
 		b.leaveLoop()
 		b.landHere(again)
@@ -170,7 +170,6 @@ func (b *builder) repeatStatement(line int) {
 	b.close()
 }
 
-// leaveLoop compiles a break.
 func (b *builder) leaveLoop() {
 	block, captured := b.block, false
 	for block != nil && !block.loop {
@@ -202,7 +201,7 @@ func (b *builder) forStatement(line int) {
 	b.close()
 }
 
-// countingFor compiles "for name = first, last, step do".
+// numericFor compiles "for name = first, last, step do".
 func (b *builder) countingFor(name string, line int) {
 	base := b.free
 	b.advance()
@@ -224,7 +223,7 @@ func (b *builder) countingFor(name string, line int) {
 	b.proto.lines[loop] = int32(line)
 }
 
-// iteratingFor compiles "for name, … in iterator, state, first do".
+// genericFor compiles "for name, … in iterator, state, first do".
 func (b *builder) iteratingFor(name string) {
 	names := []string{name}
 	for b.accept(',') {
@@ -236,7 +235,7 @@ func (b *builder) iteratingFor(name string) {
 	n, last := b.expressions()
 	b.adjust(3, n, &last)
 	b.declare("(for generator)", "(for state)", "(for control)")
-	b.reserve(3) // for a call of the generator
+	b.reserve(3) // space to call the generator
 	b.free -= 3
 	b.expect(symDo)
 	start := b.jump()
@@ -247,7 +246,7 @@ func (b *builder) iteratingFor(name string) {
 	b.land(jumps{b.jump()}, start+1)
 }
 
-// loopBody compiles the body of a for statement, which has new variables each time.
+// loopBody compiles the body of a for loop, whose variables are fresh in each iteration.
 func (b *builder) loopBody(names ...string) {
 	b.open(false)
 	b.declare(names...)
@@ -273,7 +272,7 @@ func (b *builder) localFunction() {
 	register := b.free
 	name := b.name()
 	b.reserve(1)
-	b.declare(name) // the function can use its own name
+	b.declare(name) // in scope in its own body, for recursion
 	f := b.function(false, b.line)
 	b.store(&expression{form: formLocal, at: register}, &f)
 	b.proto.locals[b.active[register]].from = len(b.proto.code)

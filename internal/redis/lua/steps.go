@@ -2,8 +2,8 @@ package lua
 
 import "errors"
 
-// prepareLoop checks and converts the first value, the limit and the step of a counting loop, and
-// takes the step away from the first value, because the loop begins by adding it.
+// prepareLoop converts the initial value, limit and step of a numeric for loop to numbers. It
+// subtracts the step from the initial value, because opForLoop adds it first.
 func (s *State) prepareLoop(loop []Value) error {
 	for i, what := range [...]string{"initial value", "limit", "step"} {
 		n, ok := s.ToNumber(loop[i])
@@ -16,8 +16,8 @@ func (s *State) prepareLoop(loop []Value) error {
 	return nil
 }
 
-// iterate calls the iterator of a loop, which is in slot at with its state and control value after
-// it, for n variables. If there is no further value the jump back is skipped.
+// iterate executes opForIn for n loop variables. The iterator, state and control value start at
+// slot at. When the iterator is exhausted, the backward jump is skipped.
 func (s *State) iterate(t *thread, at, n int) error {
 	if table := t.stack[at+1].Table(); table != nil {
 		switch control := t.stack[at+2]; {
@@ -41,14 +41,14 @@ func (s *State) iterate(t *thread, at, n int) error {
 	return nil
 }
 
-// nextEntry is iterate for the iterator of pairs. Mostly the control value is the key that the last
-// traversal has found, so that it need not be looked for.
+// nextEntry is the fast path of iterate for pairs. The control value is usually the key that the
+// previous step returned, which avoids a lookup.
 func (s *State) nextEntry(t *thread, at, n int) error {
 	table, key := t.stack[at+1].table(), t.stack[at+2]
 	place, ok := s.traversal, table.isAt(key, s.traversal)
 	if !ok {
 		if place, ok = table.position(key); !ok {
-			return s.raised(errNextKey) // without a place, as from next itself
+			return s.raised(errNextKey) // no position prefix, as if raised by next
 		}
 	}
 	var value Value
@@ -57,7 +57,7 @@ func (s *State) nextEntry(t *thread, at, n int) error {
 	return nil
 }
 
-// advance gives a loop the next value of an iterator, or ends it.
+// setLoopVars assigns key and value to the loop variables, or exits the loop if value is nil.
 func (s *State) advance(t *thread, at, n int, key, value Value) {
 	s.left -= traversalWork + int64(n)
 	if value.IsNil() {
@@ -71,7 +71,7 @@ func (s *State) advance(t *thread, at, n int, key, value Value) {
 	}
 }
 
-// setList stores elements of a constructor, which are in the slots after that of the table.
+// setList executes opSetList for the table in slot at and the items above it.
 func (s *State) setList(t *thread, at int, i instruction) {
 	n := int(i.b())
 	if n == 0 {
@@ -84,7 +84,7 @@ func (s *State) setList(t *thread, at int, i instruction) {
 	copy(table.array[first:], t.stack[at+1:at+1+n])
 }
 
-// closure returns a nested function with the variables that it captures.
+// closure instantiates p and binds its upvalues.
 func (s *State) closure(t *thread, outer *frame, p *prototype) Value {
 	s.Allocate(functionBytes + int64(len(p.captures))*variableBytes)
 	f := &function{head: s.newHead(KindFunction), proto: p, globals: outer.function.globals}

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// StringLibrary returns the functions of the table "string", as Lua 5.1 has them.
+// StringLibrary returns the string library of Lua 5.1.
 func (s *State) StringLibrary() *Table {
 	library := s.Library(
 		Member{"byte", stringByte}, Member{"char", stringChar}, Member{"dump", stringDump},
@@ -14,12 +14,11 @@ func (s *State) StringLibrary() *Table {
 		Member{"lower", stringLower}, Member{"match", stringMatch}, Member{"rep", stringRep},
 		Member{"reverse", stringReverse}, Member{"sub", stringSub}, Member{"upper", stringUpper},
 	)
-	library.SetField("gfind", library.Field("gmatch")) // the same function by its old name
+	library.SetField("gfind", library.Field("gmatch")) // deprecated alias
 	return library
 }
 
-// place converts a place in a string to one that is counted from its beginning: negative ones are
-// counted from its end.
+// absIndex resolves a string position, which counts from the end if it is negative.
 func place(n, length int) int {
 	if n < 0 {
 		n += length + 1
@@ -61,7 +60,7 @@ func stringChar(s *State, args []Value) ([]Value, error) {
 	return s.Return(b.Value()), a.Err
 }
 
-// stringDump refuses every function: scripts cannot load compiled code, either.
+// stringDump always fails. Scripts cannot load bytecode either.
 func stringDump(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	if a.Function(1); a.Err != nil {
@@ -97,7 +96,7 @@ func stringReverse(s *State, args []Value) ([]Value, error) {
 	return changed(s, args, func(text string, i int) byte { return text[len(text)-1-i] })
 }
 
-// changed returns a string as long as the argument, of which at makes every byte.
+// mapBytes returns a string of the same length as the argument, whose byte i is at(text, i).
 func changed(s *State, args []Value, at func(text string, i int) byte) ([]Value, error) {
 	a := s.Arguments(args)
 	text := a.Text(1)
@@ -179,8 +178,7 @@ func stringMatch(s *State, args []Value) ([]Value, error) {
 	return s.results, m.err
 }
 
-// isPlain reports whether a pattern matches itself only. What comes after a zero byte does not
-// matter.
+// isPlain reports whether pattern has no special characters before its first NUL byte.
 func (s *State) isPlain(pattern string) bool {
 	s.Spend(int64(len(pattern)))
 	pattern, _, _ = strings.Cut(pattern, "\x00")
@@ -201,7 +199,7 @@ func stringGmatch(s *State, args []Value) ([]Value, error) {
 			return nil, m.err
 		}
 		if next = end; end == from {
-			next++ // an empty match is not found again
+			next++ // step past an empty match
 		}
 		s.results = m.appendCaptures(s.results[:0], from, end)
 		return s.results, m.err
@@ -251,8 +249,8 @@ func stringGsub(s *State, args []Value) ([]Value, error) {
 	return s.Return(b.Value(), Number(float64(count))), nil
 }
 
-// replace appends what stands for a match: the expanded text, or what the table or function has for
-// it. For nil and false that is the match itself.
+// replace appends the replacement for a match: the expanded string, or the result of the table
+// lookup or function call. A nil or false result keeps the original text.
 func (m *matcher) replace(b *Buffer, replacement Value, start, end int) error {
 	var result Value
 	switch replacement.Kind() {
@@ -284,8 +282,7 @@ func (m *matcher) replace(b *Buffer, replacement Value, start, end int) error {
 	return nil
 }
 
-// expand appends a replacement text with the captures in the places of %1 to %9. %0 is the whole
-// match.
+// expand appends text, substituting the captures for %1 to %9 and the whole match for %0.
 func (m *matcher) expand(b *Buffer, text string, start, end int) error {
 	for {
 		plain, rest, found := strings.Cut(text, "%")
@@ -295,7 +292,7 @@ func (m *matcher) expand(b *Buffer, text string, start, end int) error {
 		}
 		m.state.Spend(elementWork)
 		if rest == "" {
-			rest = "\x00" // Lua 5.1 takes the zero byte after the text
+			rest = "\x00" // Lua 5.1 reads the terminating NUL
 		}
 		switch c := rest[0]; {
 		case c < '0' || c > '9':

@@ -7,37 +7,37 @@ import (
 	"math/bits"
 )
 
-// Table is a Lua table. It is built as Lua 5.1 builds its tables, so that pairs gives the same
-// order, and lists with holes have the same length: there is an array for the keys 1 to n, more than
-// half of which were in use when it was made, and a hash part for all other keys.
+// Table is a Lua table. Its layout matches Lua 5.1, so that the order of pairs and the length of
+// arrays with holes match too. The array part holds the keys 1 to n, more than half of which were
+// in use when it was sized, and the hash part holds all other keys.
 //
-// A table belongs to the State that made it, which pays for its growth.
+// A table belongs to the State that created it, which is charged for its growth.
 type Table struct {
 	head
 	frozen bool
 	array  []Value
-	nodes  []node // 2^n nodes, or none
-	free   int    // the nodes from here on have keys
+	nodes  []node // hash part; the length is 0 or a power of two
+	free   int    // nodes at this index and above have keys
 	meta   *Table
 	payer  *State // nil once the table is frozen
 }
 
-// node is an entry of the hash part. Keys with the same main position form a chain, which begins
-// there. A removed entry keeps its key, so that a traversal can go on from it.
+// node is an entry of the hash part. Keys with the same main position are chained from that
+// position. A removed entry keeps its key, so that iteration can continue from it.
 type node struct {
 	key, value Value
-	next       int32 // the index of the next node of the chain plus 1, or 0
+	next       int32 // index plus 1 of the next node in the chain, or 0
 }
 
 var (
-	errFrozen   = errors.New("Attempt to modify a readonly table") //nolint:staticcheck // as Redis says it
+	errFrozen   = errors.New("Attempt to modify a readonly table") //nolint:staticcheck // matches Redis
 	errNilIndex = errors.New("table index is nil")
 	errNaNIndex = errors.New("table index is NaN")
 	errNextKey  = errors.New("invalid key to 'next'")
 )
 
-// NewTable returns an empty table with room for a list of so many elements, and for so many other
-// entries. The order of pairs depends on both, as in Lua.
+// NewTable returns an empty table with preallocated array and hash parts. As in Lua, both sizes
+// affect the order of pairs.
 func (s *State) NewTable(list, records int) *Table {
 	s.Allocate(tableBytes)
 	t := &Table{head: s.newHead(KindTable), payer: s}
@@ -49,14 +49,14 @@ func (s *State) NewTable(list, records int) *Table {
 	return t
 }
 
-// Freeze makes a table read-only, for scripts and for Go: SetIndex and its like change nothing then.
-// Several States may read a frozen table at the same time if the tables in it are frozen, too.
+// Freeze makes t read-only for both scripts and Go, where setters such as SetIndex become no-ops.
+// Multiple States may read a frozen table concurrently if the tables in it are frozen too.
 func (t *Table) Freeze() { t.frozen, t.payer = true, nil }
 
 // Frozen reports whether the table is read-only.
 func (t *Table) Frozen() bool { return t.frozen }
 
-// Meta returns the metatable, or nil. Get, Set and the other methods of a Table use no metamethods.
+// Meta returns the metatable, or nil. Table methods such as Get and Set never invoke metamethods.
 func (t *Table) Meta() *Table { return t.meta }
 
 // SetMeta sets the metatable. nil removes it.
@@ -66,7 +66,7 @@ func (t *Table) SetMeta(meta *Table) {
 	}
 }
 
-// Get returns the value of a key, or nil.
+// Get returns t[key], or nil.
 func (t *Table) Get(key Value) Value {
 	switch {
 	case key.head == nil:
@@ -84,7 +84,7 @@ func (t *Table) Get(key Value) Value {
 	return Value{}
 }
 
-// Index returns the value of the key i.
+// Index returns t[i].
 func (t *Table) Index(i int) Value {
 	if uint(i-1) < uint(len(t.array)) {
 		return t.array[i-1]
@@ -92,13 +92,12 @@ func (t *Table) Index(i int) Value {
 	return t.Get(Number(float64(i)))
 }
 
-// Field returns the value of the key name.
+// Field returns t[name].
 func (t *Table) Field(name string) Value {
 	key := text{head{kind: KindString}, name}
 	return t.getText(&key)
 }
 
-// getText returns the value of a key that is a string.
 func (t *Table) getText(key *text) Value {
 	if i := t.findText(key); i >= 0 {
 		return t.nodes[i].value
@@ -106,8 +105,7 @@ func (t *Table) getText(key *text) Value {
 	return Value{}
 }
 
-// Set sets the value of a key. nil removes it. It fails if the key is nil or NaN, and if the table
-// is frozen.
+// Set assigns t[key]; a nil value removes the entry. It fails if key is nil or NaN, or t is frozen.
 func (t *Table) Set(key, value Value) error {
 	slot, err := t.slot(key)
 	if err == nil {
@@ -116,21 +114,21 @@ func (t *Table) Set(key, value Value) error {
 	return err
 }
 
-// SetIndex sets the value of the key i.
+// SetIndex assigns t[i].
 func (t *Table) SetIndex(i int, value Value) {
 	if uint(i-1) < uint(len(t.array)) && !t.frozen {
 		t.array[i-1] = value
 		return
 	}
-	_ = t.Set(Number(float64(i)), value) // fails for frozen tables only, which stay as they are
+	_ = t.Set(Number(float64(i)), value) // fails only if t is frozen
 }
 
-// SetField sets the value of the key name.
+// SetField assigns t[name].
 func (t *Table) SetField(name string, value Value) {
-	_ = t.Set(String(name), value) // fails for frozen tables only, which stay as they are
+	_ = t.Set(String(name), value) // fails only if t is frozen
 }
 
-// Replace sets the value of the key name, even if the table is frozen. The key must be there.
+// Replace assigns t[name] even if t is frozen. The key must already exist.
 func (t *Table) Replace(name string, value Value) {
 	key := text{head{kind: KindString}, name}
 	if i := t.findText(&key); i >= 0 {
@@ -138,8 +136,8 @@ func (t *Table) Replace(name string, value Value) {
 	}
 }
 
-// slot returns the place of a key's value. A new key gets one, even if its value remains nil: that
-// is when Lua's tables grow.
+// slot returns the value slot for key. A new key is inserted even if its value stays nil, so that
+// the table grows exactly when Lua's would.
 func (t *Table) slot(key Value) (*Value, error) {
 	if t.frozen {
 		return nil, errFrozen
@@ -161,7 +159,7 @@ func (t *Table) slot(key Value) (*Value, error) {
 	return t.add(key), nil
 }
 
-// Len returns the length of the list in the table: an n with a value whose successor has none.
+// Len returns a border of t, like the # operator: an n such that t[n] is set and t[n+1] is nil.
 func (t *Table) Len() int {
 	if n := len(t.array); n > 0 && t.array[n-1].IsNil() {
 		t.pay(bits.Len(uint(n)))
@@ -174,14 +172,14 @@ func (t *Table) Len() int {
 	for !t.Index(absent).IsNil() {
 		present = absent
 		if absent *= 2; absent > math.MaxInt32 {
-			break // only a table that was made for this gets here
+			break // only an adversarial table gets here
 		}
 	}
 	t.pay(4 * bits.Len(uint(absent)))
 	return t.border(present, absent)
 }
 
-// border finds the end of a list between an index that is in use, or 0, and one that is not.
+// border binary-searches for a border between present, a used index or 0, and the unused absent.
 func (t *Table) border(present, absent int) int {
 	for absent-present > 1 {
 		middle := (present + absent) / 2
@@ -194,9 +192,9 @@ func (t *Table) border(present, absent int) int {
 	return present
 }
 
-// Next returns the entry that follows a key in the order of pairs, or the first one for nil. After
-// the last one it returns nil. It fails for a key that is not in the table. Entries may be changed
-// and removed during a traversal, but not added.
+// Next returns the entry after key in pairs order, the first entry if key is nil, or nil after the
+// last entry. It fails if key is not in t. Entries may be changed or removed during iteration, but
+// not added.
 func (t *Table) Next(key Value) (next, value Value, err error) {
 	i, ok := t.position(key)
 	if !ok {
@@ -206,7 +204,7 @@ func (t *Table) Next(key Value) (next, value Value, err error) {
 	return next, value, nil
 }
 
-// All gives the entries in the order of pairs. They may be changed and removed meanwhile.
+// All iterates over the entries in pairs order. They may be changed or removed during iteration.
 func (t *Table) All() iter.Seq2[Value, Value] {
 	return func(yield func(key, value Value) bool) {
 		for key, value, i := t.from(0); !key.IsNil(); key, value, i = t.from(i) {
@@ -217,7 +215,7 @@ func (t *Table) All() iter.Seq2[Value, Value] {
 	}
 }
 
-// position returns the place after a key in a traversal: array first, then nodes.
+// position returns the iteration position after key. The array part precedes the hash part.
 func (t *Table) position(key Value) (int, bool) {
 	if key.IsNil() {
 		return 0, true
@@ -229,7 +227,7 @@ func (t *Table) position(key Value) (int, bool) {
 	return len(t.array) + i + 1, i >= 0
 }
 
-// isAt reports whether a traversal has a place after the entry with this key.
+// isPositionAfter reports whether pos is the iteration position directly after key.
 func (t *Table) isAt(key Value, place int) bool {
 	if place <= len(t.array) {
 		return place > 0 && key.head == &numberHead && key.number == float64(place)
@@ -238,7 +236,7 @@ func (t *Table) isAt(key Value, place int) bool {
 	return i < len(t.nodes) && !key.IsNil() && t.nodes[i].key.head == key.head && t.nodes[i].key.number == key.number
 }
 
-// from returns the first entry at or after a place of the traversal, and the place after it.
+// entryFrom returns the first entry at or after iteration position i, and the position after it.
 func (t *Table) from(i int) (key, value Value, after int) {
 	start := i
 	for ; i < len(t.array); i++ {

@@ -10,8 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-// Whatever is set, replaced and removed, a table has what a map would have, and a traversal sees each
-// entry once.
+// After random updates, a table has the same contents as a map, and All yields each entry once.
 func TestTableAgreesWithMap(t *testing.T) {
 	dice := rand.New(rand.NewPCG(1, 2))
 	keys := []lua.Value{lua.Bool(true), lua.Bool(false), lua.Null, lua.Number(math.Inf(1)), lua.Number(0.5), lua.Number(1 << 40)}
@@ -34,22 +33,22 @@ func TestTableAgreesWithMap(t *testing.T) {
 		}
 		for _, key := range keys {
 			if got := table.Get(key); got != model[key] {
-				t.Fatalf("%v is %v, want %v", key, got, model[key])
+				t.Fatalf("Get(%v) = %v, want %v", key, got, model[key])
 			}
 		}
 		for key, value := range table.All() {
 			if model[key] != value {
-				t.Fatalf("the traversal sees %v = %v, want %v", key, value, model[key])
+				t.Fatalf("All yielded %v = %v, want %v", key, value, model[key])
 			}
 			delete(model, key)
 		}
 		if len(model) > 0 {
-			t.Fatalf("the traversal has not seen %v", model)
+			t.Fatalf("All missed %v", model)
 		}
 	}
 }
 
-// Nothing changes a frozen table but Replace. Several goroutines may read it.
+// Only Replace can modify a frozen table, and concurrent reads are safe.
 func TestFrozenTableStaysAsItIs(t *testing.T) {
 	table := lua.NewState().NewTable(0, 0)
 	table.SetField("name", lua.String("value"))
@@ -60,23 +59,23 @@ func TestFrozenTableStaysAsItIs(t *testing.T) {
 	table.SetIndex(2, lua.Number(2))
 	table.SetMeta(table)
 	if err := table.Set(lua.String("name"), lua.Value{}); err == nil {
-		t.Error("a frozen table was changed")
+		t.Error("Set succeeded on a frozen table")
 	}
 	var readers sync.WaitGroup
 	for range 4 {
 		readers.Go(func() {
 			if table.Field("name").Text() != "value" || table.Index(1).Number() != 1 || !table.Index(2).IsNil() || table.Meta() != nil {
-				t.Error("a frozen table has changed")
+				t.Error("frozen table was modified")
 			}
 		})
 	}
 	readers.Wait()
 	if table.Replace("name", lua.Bool(true)); !table.Field("name").Truth() || table.Field("name").IsString() {
-		t.Error("Replace has changed nothing")
+		t.Error("Replace had no effect")
 	}
 }
 
-// An error says where it happened: in the Lua code that was nearest.
+// An error carries the position of the innermost Lua call frame.
 func TestErrorsSayWhereTheyHappened(t *testing.T) {
 	for program, line := range map[string]int{
 		"\n\nerror('x')":                            3,
@@ -88,12 +87,12 @@ func TestErrorsSayWhereTheyHappened(t *testing.T) {
 		_, err := newInterpreter(t, program).run("", budget)
 		failure, ok := errors.AsType[*lua.Error](err)
 		if !ok || failure.Source != "@user_script" || failure.Line != line {
-			t.Errorf("%q ended with %#v, want line %d", program, err, line)
+			t.Errorf("%q failed with %#v, want line %d", program, err, line)
 		}
 	}
 }
 
-// A run does not see what an earlier one has left, and costs the same.
+// Repeated runs in one State return the same result and cost the same work.
 func TestRunsAreIndependent(t *testing.T) {
 	ours := newInterpreter(t, `
 local t = {} for i = 1, 2000 do t[i] = function(...) return ... end end

@@ -1,6 +1,6 @@
 package lua
 
-// TableLibrary returns the functions of the table "table", as Lua 5.1 has them.
+// TableLibrary returns the table library of Lua 5.1.
 func (s *State) TableLibrary() *Table {
 	return s.Library(
 		Member{"concat", tableConcat}, Member{"foreach", tableForeach}, Member{"foreachi", tableForeachi},
@@ -9,7 +9,7 @@ func (s *State) TableLibrary() *Table {
 	)
 }
 
-// elementWork is the price of reading or writing an element of a table.
+// elementWork is the cost of reading or writing a table element.
 const elementWork = 20
 
 func tableConcat(s *State, args []Value) ([]Value, error) {
@@ -40,7 +40,7 @@ func tableConcat(s *State, args []Value) ([]Value, error) {
 	return s.Return(b.Value()), nil
 }
 
-// tableForeach calls a function for every entry, until it returns something.
+// tableForeach calls a function for each entry until it returns a non-nil value.
 func tableForeach(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	t, f := a.Table(1), a.Function(2)
@@ -171,13 +171,13 @@ func tableSort(s *State, args []Value) ([]Value, error) {
 	return nil, list.err
 }
 
-// sorter sorts as Lua 5.1 does: quicksort with the median of three. A script sees the order of the
-// comparisons, and of equal elements.
+// sorter implements Lua 5.1's median-of-three quicksort exactly, because scripts can observe the
+// order of comparisons and of equal elements.
 type sorter struct {
 	state *State
 	table *Table
 	less  Value // a function, or nil for the operator <
-	err   error // the first error of a comparison; sorting ends with it
+	err   error // first comparison error; stops the sort
 }
 
 // sort sorts the elements from low to high.
@@ -198,7 +198,7 @@ func (l *sorter) sort(low, high int) {
 			return
 		}
 		l.swap(high-1, i)
-		if i-low < high-i { // the shorter part first: the depth stays small
+		if i-low < high-i { // recurse into the smaller half to bound the depth
 			l.sort(low, i-1)
 			low = i + 1
 		} else {
@@ -208,7 +208,7 @@ func (l *sorter) sort(low, high int) {
 	}
 }
 
-// order swaps two elements if the second belongs before the first, and reports whether it did.
+// orderPair swaps elements i and j if they are out of order, and reports whether it did.
 func (l *sorter) order(i, j int) bool {
 	swap := l.before(l.table.Index(j), l.table.Index(i))
 	if swap {
@@ -217,8 +217,8 @@ func (l *sorter) order(i, j int) bool {
 	return swap
 }
 
-// partition brings the elements that belong before the pivot in front of the others, and returns
-// where these begin. The elements at low and high, and the pivot before the latter, are in place.
+// partition moves the elements less than pivot to the front and returns the index of the first
+// other element. The elements at low and high, and the pivot at high-1, are already in place.
 func (l *sorter) partition(low, high int, pivot Value) int {
 	i, j := low, high-1
 	for l.err == nil {
@@ -242,7 +242,7 @@ func (l *sorter) partition(low, high int, pivot Value) int {
 	return i
 }
 
-// lied reports that comparisons contradict each other.
+// failInvalidOrder records that the comparison function is inconsistent.
 func (l *sorter) lied() {
 	if l.err == nil {
 		l.err = l.state.Errorf("invalid order function for sorting")
@@ -256,7 +256,7 @@ func (l *sorter) swap(i, j int) {
 	l.table.SetIndex(j, first)
 }
 
-// before reports whether a belongs before b.
+// sortsBefore reports whether a sorts before b.
 func (l *sorter) before(a, b Value) bool {
 	if l.err != nil {
 		return false

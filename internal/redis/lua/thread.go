@@ -3,49 +3,49 @@ package lua
 import "errors"
 
 const (
-	window     = 256 // slots that every function may address from its base on
+	window     = 256 // slots addressable from a frame's base
 	stackSlots = window + 64
-	maxFrames  = 16000 // calls within each other before the stack overflows
-	keptFrames = 64    // from one run to the next
+	maxFrames  = 16000 // call depth at which the stack overflows
+	keptFrames = 64    // frame capacity retained between runs
 )
 
-// thread is a coroutine, or the main program of a run.
+// thread is a coroutine or the main thread of a run.
 type thread struct {
 	head
-	stack  []Value // a function's registers begin at the base of its frame
+	stack  []Value // a function's registers start at its frame's base
 	frames []frame
-	// outgrown are earlier stacks, to which the arguments of builtins and of yield may still point.
+	// oldStacks are replaced stacks, which the arguments of builtins and yield may still reference.
 	outgrown [][]Value
-	globals  *Table    // of the functions that it loads
-	open     *variable // the captured variables that are still in the stack, last one first
-	// top is the first slot that is not in use, while a Builtin runs. Between two instructions it is
-	// the end of values whose number is not known to the code.
+	globals  *Table    // environment of the functions that this thread loads
+	open     *variable // open upvalues, highest stack slot first
+	// top is the first free slot while a Builtin runs. Between instructions it marks the end of a
+	// variable-length value list.
 	top     int
-	deepest int // the largest number of frames so far
+	deepest int // high-water mark of len(frames)
 	status  status
-	depth   int     // of calls in Go when the coroutine was resumed
-	yielded []Value // the arguments of its yield, in the stack
+	depth   int     // State.depth when the coroutine was resumed
+	yielded []Value // arguments of yield; aliases the stack
 }
 
-// frame is a call of a Lua function that has not returned.
+// frame is the call frame of an active Lua function.
 type frame struct {
 	function *function
-	pc       int  // the next instruction, whenever another function runs
-	base     int  // its register 0 in the stack
-	result   int  // where its first result goes in the stack
-	wanted   int  // how many results the caller takes, or -1 for all
-	extra    int  // the number of its additional arguments, which are right below base
-	tails    int  // calls that have been replaced by tail calls
-	entry    bool // execute ends when it returns
-	foreign  bool // a Builtin has called it
+	pc       int  // next instruction; saved before another function runs
+	base     int  // stack slot of register 0
+	result   int  // stack slot for the first result
+	wanted   int  // results expected by the caller, or -1 for all
+	extra    int  // number of varargs, stored directly below base
+	tails    int  // frames replaced by tail calls
+	entry    bool // execute returns when this frame does
+	foreign  bool // called by a Builtin
 }
 
-// variable is a local variable that closures have captured.
+// upvalue is a local variable captured by a closure. It is open until the variable leaves scope.
 type variable struct {
-	place  *Value // in the stack, or own once the variable's block has been left
+	place  *Value // points into the stack while open, then to closed
 	own    Value
-	index  int     // in the stack
-	thread *thread // whose stack place points into; nil once the block has been left
+	index  int     // stack slot while open
+	thread *thread // owner of the stack; nil once closed
 	next   *variable
 }
 
@@ -55,7 +55,7 @@ func newThread(s *State, globals *Table) *thread {
 	return &thread{head: s.newHead(KindThread), stack: make([]Value, stackSlots), globals: globals}
 }
 
-// reserve prepares the use of n slots from base on, and makes the stack have a whole window there.
+// reserve grows the stack so that at least max(n, window) slots are available from base.
 func (t *thread) reserve(s *State, base, n int) {
 	if base+max(n, window) <= len(t.stack) {
 		return
@@ -70,7 +70,7 @@ func (t *thread) reserve(s *State, base, n int) {
 	}
 }
 
-// enter begins a call of a Lua function, which is in slot at with n arguments after it.
+// pushFrame starts a call of the Lua function in slot at, with the n arguments above it.
 func (t *thread) enter(s *State, at, n, wanted int) error {
 	f := t.stack[at].function()
 	if len(t.frames) >= maxFrames {
@@ -94,8 +94,8 @@ func (t *thread) enter(s *State, at, n, wanted int) error {
 	return nil
 }
 
-// spread moves the n arguments of a function with additional ones: its parameters begin after all
-// of them. It returns their place.
+// adjustVarargs copies the fixed parameters of a vararg function above its n arguments and returns
+// the new frame base.
 func (t *thread) spread(s *State, p *prototype, from, n int) int {
 	base := from + n
 	t.reserve(s, base, p.registers)
@@ -108,7 +108,7 @@ func (t *thread) spread(s *State, p *prototype, from, n int) int {
 	return base
 }
 
-// list returns a table with values and their number as "n".
+// packVarargs returns a table of values, with their count in the field "n".
 func (s *State) list(values []Value) *Table {
 	t := s.NewTable(len(values), 1)
 	copy(t.array, values)
@@ -116,7 +116,7 @@ func (s *State) list(values []Value) *Table {
 	return t
 }
 
-// deliver stores results from slot at on: as many as are wanted, or all for -1.
+// storeResults stores wanted results starting at slot at, or all results if wanted is -1.
 func (t *thread) deliver(s *State, at int, results []Value, wanted int) {
 	if wanted < 0 {
 		t.reserve(s, at, len(results))
@@ -128,7 +128,7 @@ func (t *thread) deliver(s *State, at int, results []Value, wanted int) {
 	clear(t.stack[at+n : at+wanted])
 }
 
-// capture returns the variable in a slot of the stack.
+// findUpvalue returns the open upvalue for a stack slot, creating it if necessary.
 func (t *thread) capture(s *State, index int) *variable {
 	link := &t.open
 	for *link != nil && (*link).index > index {
@@ -142,7 +142,7 @@ func (t *thread) capture(s *State, index int) *variable {
 	return *link
 }
 
-// leave gives the captured variables from a slot on a place of their own.
+// closeUpvalues closes the open upvalues at slot from and above.
 func (t *thread) leave(from int) {
 	for v := t.open; v != nil && v.index >= from; v = t.open {
 		t.open = v.next

@@ -21,37 +21,37 @@ const (
 	KindUserdata
 )
 
-// String returns the name that Lua's function type gives.
+// String returns the type name, as reported by Lua's type function.
 func (k Kind) String() string {
 	names := [...]string{"nil", "boolean", "number", "string", "table", "function", "thread", "userdata"}
 	return names[k]
 }
 
-// Value is a Lua value. The zero Value is nil. Values can be copied; those of strings never change
-// and may be shared by goroutines. Compare values with Equal, not with ==.
+// Value is a Lua value. The zero Value is nil. Values may be copied, and strings are immutable and
+// may be shared between goroutines. Compare values with Equal, not with ==.
 type Value struct {
-	head   *head   // nil for nil; &numberHead for numbers; otherwise the beginning of the object
-	number float64 // 0 unless it is a number
+	head   *head   // nil for nil, &numberHeader for numbers, otherwise the object's header
+	number float64 // 0 for other kinds
 }
 
-// head is what every object begins with. Value.head points to it.
+// header is the first field of every object.
 type head struct {
 	kind Kind
-	// mark is the epoch of the last traversal that has counted the object. It is 0 for objects that
-	// do not belong to a run, such as constants and libraries, and these are never marked.
+	// mark is the epoch of the last traversal that counted the object. It stays 0 for objects that
+	// do not belong to a run, such as constants and libraries.
 	mark uint16
-	// hash places the object in tables. For a string it is the hash of its bytes, or 0 while that is
-	// not known. For other objects it is the number of the object's creation.
+	// hash is the object's hash as a table key. For a string it is the hash of the bytes, or 0
+	// until that is computed. For other objects it is the object ID.
 	hash uint32
 }
 
-// text is a string as an object.
+// luaString is a string object.
 type text struct {
 	head
 	bytes string
 }
 
-// userdata is an object that only has an identity, and perhaps a metatable.
+// userdata is an object with only an identity and an optional metatable.
 type userdata struct {
 	head
 	meta *Table
@@ -64,7 +64,7 @@ var (
 	null       = userdata{head: head{kind: KindUserdata}}
 )
 
-// Null is the null pointer as a value, which is unequal to nil. Its type is "userdata".
+// Null is the NULL light userdata, which is distinct from nil.
 var Null = Value{head: &null.head}
 
 // Number returns n as a value.
@@ -78,13 +78,13 @@ func Bool(b bool) Value {
 	return Value{head: &falseHead}
 }
 
-// String returns a constant string as a value. It is not accounted for: use State.Text for strings
-// that are computed during a run.
+// String returns a constant string as a value. It is not accounted for: use State.NewString for
+// strings that are computed during a run.
 func String(s string) Value {
 	return Value{head: &(&text{head{kind: KindString}, s}).head}
 }
 
-// Of returns t as a value. It is nil if t is nil.
+// TableValue returns t as a value, or nil if t is nil.
 func Of(t *Table) Value {
 	if t == nil {
 		return Value{}
@@ -103,7 +103,7 @@ func (v Value) Kind() Kind {
 // IsNil reports whether the value is nil.
 func (v Value) IsNil() bool { return v.head == nil }
 
-// Truth is the value as a condition: false for nil and false, true for all others.
+// Truthy reports whether the value is neither nil nor false.
 func (v Value) Truth() bool { return v.head != nil && v.head != &falseHead }
 
 // IsNumber reports whether the value is a number.
@@ -115,7 +115,7 @@ func (v Value) Number() float64 { return v.number }
 // IsString reports whether the value is a string.
 func (v Value) IsString() bool { return v.Kind() == KindString }
 
-// Text returns the bytes of a string, or "" for other kinds. ToText also converts numbers.
+// Str returns the contents of a string, or "" for other kinds. ToString also converts numbers.
 func (v Value) Text() string {
 	if v.Kind() != KindString {
 		return ""
@@ -131,7 +131,7 @@ func (v Value) Table() *Table {
 	return v.table()
 }
 
-// ToNumber converts numbers, and strings that are one.
+// ToNumber converts a number or a numeric string to a float64.
 func (v Value) ToNumber() (n float64, ok bool) {
 	if v.head == &numberHead {
 		return v.number, true
@@ -142,7 +142,7 @@ func (v Value) ToNumber() (n float64, ok bool) {
 	return ParseNumber(v.text().bytes)
 }
 
-// ToText converts strings and numbers.
+// ToString converts a string or a number to a Go string.
 func (v Value) ToText() (s string, ok bool) {
 	switch v.Kind() {
 	case KindString:
@@ -154,7 +154,7 @@ func (v Value) ToText() (s string, ok bool) {
 	}
 }
 
-// Equal reports whether the values are the same for Lua, without metamethods. NaN equals nothing.
+// Equal reports whether the values are equal, like rawequal. NaN is not equal to anything.
 func (v Value) Equal(other Value) bool {
 	if v.head == other.head {
 		return v.number == other.number
@@ -162,8 +162,8 @@ func (v Value) Equal(other Value) bool {
 	return v.Kind() == KindString && other.Kind() == KindString && v.text().bytes == other.text().bytes
 }
 
-// The methods below take a value of the right kind for granted. An object begins with its head, so
-// a pointer to the head is one to the object.
+// The following methods assume that v has the right kind. The header is an object's first field, so
+// a pointer to it is also a pointer to the object.
 
 func (v Value) text() *text         { return object[text](v) }
 func (v Value) table() *Table       { return object[Table](v) }
@@ -175,8 +175,8 @@ func object[T any](v Value) *T {
 	return (*T)(unsafe.Pointer(v.head)) //nolint:gosec // the kind has been checked
 }
 
-// digest returns the string's hash. Strings are shared by goroutines, and all of them would store
-// the same.
+// hashCode returns the string's cached hash. Goroutines that share the string may race to fill the
+// cache, but they all store the same value.
 func (t *text) digest() uint32 {
 	h := atomic.LoadUint32(&t.hash)
 	if h == 0 {
@@ -186,9 +186,9 @@ func (t *text) digest() uint32 {
 	return h
 }
 
-// hashText is the hash of a string in Redis's Lua: that of Lua 5.1, but always of all bytes. Making a
-// string costs as much work, so hashing is paid, once: only the empty string has the hash 0, which stands
-// for one that is not known.
+// hashString is Lua 5.1's string hash, extended to all bytes as in Redis. Hashing once is covered
+// by the cost of creating the string. Only the empty string hashes to 0, which means "not
+// computed".
 func hashText(s string) uint32 {
 	h := uint32(len(s))
 	for i := len(s); i > 0; i-- {
@@ -200,7 +200,7 @@ func hashText(s string) uint32 {
 	return h
 }
 
-// hashNumber is Lua 5.1's hash of a number other than 0: the sum of its halves.
+// hashNumber is Lua 5.1's hash of a nonzero number: the sum of its 32-bit halves.
 func hashNumber(n float64) uint32 {
 	bits := math.Float64bits(n)
 	return uint32(bits) + uint32(bits>>32)

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// answers are scripts with what redis-server 7.0.15 replies: an error without the place, and lists
-// as one text.
+// recordedReplies pairs scripts with the replies of redis-server 7.0.15. Errors omit the trailing
+// script position, and arrays are flattened to one string.
 var answers = []struct{ code, want string }{
 	{`return cjson.encode({a={1,2,{b=cjson.null}}, t=true})`, "{\"a\":[1,2,{\"b\":null}],\"t\":true}"},
 	{`return cjson.encode({'x/y"\\\n\127', 1.5, 1e15, -0})`, "[\"x\\/y\\\"\\\\\\n\\u007f\",1.5,1e+15,-0]"},
@@ -66,7 +66,7 @@ var answers = []struct{ code, want string }{
 	{`return bit.band('x')`, "ERR user_script:1: bad argument #1 to 'band' (number expected, got string)"},
 }
 
-// The libraries of Redis answer as in Redis. TestLibrariesAgreeWithRedis compares many more calls.
+// The libraries reproduce recorded Redis replies. TestLibrariesMatchRedis covers many more calls.
 func TestLibrariesAnswerAsRecorded(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	for _, c := range answers {
@@ -79,12 +79,12 @@ func TestLibrariesAnswerAsRecorded(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, _, _ := strings.Cut(text(reply), " script: "); got != c.want {
-			t.Errorf("%s\n gave %q\n want %q", c.code, got, c.want)
+			t.Errorf("%s\n got  %q\n want %q", c.code, got, c.want)
 		}
 	}
 }
 
-// text is a reply as one line.
+// flatten renders a reply as one line.
 func text(v resp.Value) string {
 	if v.Kind() == resp.KindInt {
 		return strconv.FormatInt(v.Int64(), 10)

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-// SHA1 is the name of a script: 40 lower-case hex digits.
+// SHA1 returns the digest that identifies a script, as 40 lowercase hex digits.
 func SHA1[T ~string | ~[]byte](text T) string {
 	sum := sha1.Sum([]byte(text)) //nolint:gosec // see the import
 	return hex.EncodeToString(sum[:])
@@ -30,7 +30,7 @@ const (
 	replAll     = replAOF | replReplica
 )
 
-// numberOfVersion is a version "7.2.4" as REDIS_VERSION_NUM has it: a byte for each part.
+// versionNumber encodes a version such as "7.2.4" for REDIS_VERSION_NUM, one byte per component.
 func numberOfVersion(version string) (n float64) {
 	for part := range strings.SplitSeq(version, ".") {
 		digits, _ := lua.ParseNumber(part)
@@ -39,7 +39,7 @@ func numberOfVersion(version string) (n float64) {
 	return n
 }
 
-// basics is a table "redis" with some functions, and what all such tables have.
+// newAPITable returns a "redis" table with the given functions, redis.log and the constants.
 func (r *runner) basics(functions ...lua.Member) *lua.Table {
 	t := r.state.Library(append(functions, lua.Member{Name: "log", Call: r.log})...)
 	for _, c := range []struct {
@@ -63,7 +63,7 @@ func (r *runner) basics(functions ...lua.Member) *lua.Table {
 	return t
 }
 
-// calls are the functions that scripts and functions have.
+// commonAPI returns the API available to both EVAL scripts and functions.
 func (r *runner) calls() []lua.Member {
 	return []lua.Member{
 		{Name: "call", Call: r.call},
@@ -77,7 +77,7 @@ func (r *runner) calls() []lua.Member {
 	}
 }
 
-// evalOnly are the functions that scripts have in addition.
+// evalAPI returns the API available only to EVAL scripts.
 func (r *runner) evalOnly() []lua.Member {
 	return []lua.Member{
 		{Name: "replicate_commands", Call: r.answers(lua.Bool(true))},
@@ -86,7 +86,7 @@ func (r *runner) evalOnly() []lua.Member {
 	}
 }
 
-// call is redis.call.
+// call implements redis.call.
 func (r *runner) call(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	reply, failed := r.command(args)
 	if failed {
@@ -95,13 +95,13 @@ func (r *runner) call(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return r.state.Return(reply), nil
 }
 
-// pcall is redis.pcall.
+// pcall implements redis.pcall.
 func (r *runner) pcall(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	reply, _ := r.command(args)
 	return r.state.Return(reply), nil
 }
 
-// command carries out a command of the script.
+// command executes a command for the script and converts the reply to a Lua value.
 func (r *runner) command(args []lua.Value) (reply lua.Value, failed bool) {
 	words, problem := r.words(args)
 	if problem != "" {
@@ -116,7 +116,7 @@ func (r *runner) command(args []lua.Value) (reply lua.Value, failed bool) {
 	return reply, true
 }
 
-// words are the arguments of a command as the host gets them. They are valid until the next call.
+// commandArgs converts Lua values to command arguments, which are valid until the next call.
 func (r *runner) words(args []lua.Value) (words [][]byte, problem string) {
 	if len(args) == 0 {
 		return nil, "Please specify at least one argument for this redis lib call"
@@ -144,9 +144,10 @@ func (r *runner) words(args []lua.Value) (words [][]byte, problem string) {
 	return r.args, ""
 }
 
-// failure is an error as scripts see it: a table. A text without a dash in front has no code yet.
+// errorTable returns an error reply as a Lua table. A message that starts with "-" carries its own
+// error code; any other gets ERR.
 func (r *runner) failure(text string) lua.Value {
-	r.state.Spend(3 * int64(len(text))) // it is scanned and concatenated before it is copied
+	r.state.Spend(3 * int64(len(text))) // scanned and concatenated before it is copied
 	code := "ERR"
 	if rest, coded := strings.CutPrefix(text, "-"); coded {
 		text = rest
@@ -159,10 +160,10 @@ func (r *runner) failure(text string) lua.Value {
 	return lua.Of(t)
 }
 
-// raise is failure as an error that ends the script, unless it catches it.
+// raise returns errorTable(text) as a Lua error.
 func (r *runner) raise(text string) error { return &lua.Error{Value: r.failure(text)} }
 
-// errorReply is redis.error_reply.
+// errorReply implements redis.error_reply.
 func (r *runner) errorReply(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 || !args[0].IsString() {
 		return r.state.Return(r.failure("wrong number or type of arguments")), nil
@@ -170,7 +171,7 @@ func (r *runner) errorReply(_ *lua.State, args []lua.Value) ([]lua.Value, error)
 	return r.state.Return(r.failure("-" + strings.TrimPrefix(args[0].Text(), "-"))), nil
 }
 
-// statusReply is redis.status_reply.
+// statusReply implements redis.status_reply.
 func (r *runner) statusReply(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 || !args[0].IsString() {
 		return r.state.Return(r.failure("wrong number or type of arguments")), nil
@@ -178,18 +179,18 @@ func (r *runner) statusReply(_ *lua.State, args []lua.Value) ([]lua.Value, error
 	return r.state.Return(r.record("ok", args[0])), nil
 }
 
-// sha1hex is redis.sha1hex.
+// sha1hex implements redis.sha1hex.
 func (r *runner) sha1hex(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 {
 		return nil, r.raise("wrong number of arguments")
 	}
-	text, _ := args[0].ToText() // anything else counts as an empty text
+	text, _ := args[0].ToText() // other types hash as the empty string
 	r.state.Spend(int64(len(text)))
 	return r.state.Return(r.state.Text(SHA1(text))), nil
 }
 
-// log is redis.log. It checks its arguments and writes nothing: the message may hold keys and values,
-// and each node would write it, again at each start.
+// log implements redis.log. It only validates its arguments, because the message may contain keys
+// and values, and every node would log it again on each restart.
 func (r *runner) log(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) < 2 {
 		return nil, r.raise("redis.log() requires two arguments or more.")
@@ -204,7 +205,7 @@ func (r *runner) log(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return nil, nil
 }
 
-// setResp is redis.setresp.
+// setResp implements redis.setresp.
 func (r *runner) setResp(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 {
 		return nil, r.raise("redis.setresp() requires one argument.")
@@ -218,7 +219,8 @@ func (r *runner) setResp(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return nil, nil
 }
 
-// setRepl is redis.set_repl. Every node runs the whole script, so it only checks its argument.
+// setRepl implements redis.set_repl. It only validates its argument, because every node runs the
+// whole script.
 func (r *runner) setRepl(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 {
 		return nil, r.raise("redis.set_repl() requires two arguments.")
@@ -230,7 +232,7 @@ func (r *runner) setRepl(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return nil, nil
 }
 
-// mayCall is redis.acl_check_cmd.
+// aclCheckCmd implements redis.acl_check_cmd.
 func (r *runner) mayCall(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	words, problem := r.words(args)
 	if problem != "" {
@@ -243,7 +245,7 @@ func (r *runner) mayCall(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return r.state.Return(lua.Bool(permitted)), nil
 }
 
-// answers is a function that always returns the same.
+// stub returns a builtin with fixed results.
 func (r *runner) answers(results ...lua.Value) lua.Builtin {
 	return func(*lua.State, []lua.Value) ([]lua.Value, error) { return r.state.Return(results...), nil }
 }

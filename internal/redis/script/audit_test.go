@@ -27,10 +27,10 @@ const auditPrelude = `local S, DIGITS, LINES, FORMAT, JSON, PACKED, LIST = ...
 	local T = USES_T and {unpack(LIST)}
 `
 
-// alwaysFails has the builtins that raise an error by design when the audit calls them.
+// alwaysFails lists the builtins that raise an error by design when the audit calls them.
 var alwaysFails = []string{"error", "coroutine.yield", "string.dump", "table.setn"}
 
-// auditHost answers every command with OK, and charges what the server charges for any command.
+// auditHost replies OK to every command and charges the server's base cost per command.
 type auditHost struct{ loading }
 
 func (h *auditHost) Call([][]byte) resp.Value { h.left -= 500; return resp.OK }
@@ -112,8 +112,8 @@ func (a *builtinAudit) call(t *testing.T, f lua.Value, expressions []string) (co
 	return cost, work, failure
 }
 
-// explore calls try with lists of up to three arguments. It does not extend a list whose last argument
-// the builtin rejects. try returns the text of the error.
+// explore calls try with lists of up to three arguments. It does not extend a list whose last
+// argument the builtin rejects. try returns the error message.
 func explore(args []string, try func(args []string) string) {
 	if strings.Contains(try(args), fmt.Sprintf("bad argument #%d ", len(args))) || len(args) == 3 {
 		return

@@ -34,7 +34,7 @@ func BenchmarkLibraries(b *testing.B) {
 	}
 }
 
-// The whole run of a script that gives back a lock, without what the commands cost.
+// BenchmarkRelease measures a complete run of a lock release script, excluding its commands.
 func BenchmarkRelease(b *testing.B) {
 	const code = `if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end`
 	engine := script.New(testkit.OracleVersion)

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-// bitLibrary returns the table "bit": operations on whole numbers of 32 bits.
+// bitLibrary returns the bit library, which operates on 32-bit integers.
 func bitLibrary(s *lua.State) *lua.Table {
 	return s.Library(
 		lua.Member{Name: "tobit", Call: bitChange(func(b uint32) uint32 { return b })},
@@ -26,9 +26,9 @@ func bitLibrary(s *lua.State) *lua.Table {
 	)
 }
 
-// bitArgument returns an argument as 32 bits. Fractions are rounded, and higher bits do not count.
+// bitArgument converts argument i to 32 bits, rounding fractions and discarding higher bits.
 func bitArgument(a *lua.Arguments, i int) uint32 {
-	const noFraction = 1<<52 + 1<<51 // the sum with it has the whole number in its low bits
+	const noFraction = 1<<52 + 1<<51 // adding this leaves the integer in the low mantissa bits
 	return uint32(float64Bits(a.Number(i) + noFraction))
 }
 
@@ -62,7 +62,7 @@ func bitShift(f func(b uint32, n int) uint32) lua.Builtin {
 	}
 }
 
-// bitToHex returns up to 8 hexadecimal digits. A negative number of digits asks for capitals.
+// bitToHex returns up to 8 hexadecimal digits. A negative digit count selects uppercase.
 func bitToHex(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	a := s.Arguments(args)
 	b, n := bitArgument(&a, 1), 8

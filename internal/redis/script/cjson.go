@@ -9,17 +9,17 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-// jsonSettings are what scripts can change of "cjson". Each run begins with the defaults.
+// jsonSettings holds the cjson options that scripts can change. Each run starts with the defaults.
 type jsonSettings struct {
-	sparseConvert int // 1: lists with too many holes become objects; 0: they are an error
-	sparseRatio   int // how many times more places than elements a list may have; 0 allows any
-	sparseSafe    int // lists with up to so many places may have any holes
+	sparseConvert int // 1 encodes excessively sparse arrays as objects; 0 rejects them
+	sparseRatio   int // maximum ratio of array length to element count; 0 for no limit
+	sparseSafe    int // arrays up to this length are never excessively sparse
 	encodeDepth   int
 	decodeDepth   int
-	encodeInvalid int // what becomes of infinite numbers: see the constants
-	decodeInvalid int // 1: numbers that JSON does not know, such as 0x10 and nan, are read
-	digits        int // of numbers
-	keepBuffer    int // changes nothing
+	encodeInvalid int // how to encode NaN and infinities; see below
+	decodeInvalid int // 1 accepts non-JSON numbers such as 0x10 and nan
+	digits        int // number precision
+	keepBuffer    int // has no effect
 }
 
 // Values of jsonSettings.encodeInvalid.
@@ -36,7 +36,7 @@ func (c *jsonSettings) reset() {
 	}
 }
 
-// jsonLibrary returns the table "cjson", as lua-cjson 2.1 has it. The caller resets the settings.
+// jsonLibrary returns the cjson library, which matches lua-cjson 2.1. The caller resets c.
 func jsonLibrary(s *lua.State, c *jsonSettings) *lua.Table {
 	library := s.Library(
 		lua.Member{Name: "encode", Call: c.encode},
@@ -60,7 +60,7 @@ func jsonLibrary(s *lua.State, c *jsonSettings) *lua.Table {
 	return library
 }
 
-// setNumber returns a function that changes a setting, if there is an argument, and returns it.
+// intSetter returns a builtin that optionally updates an integer setting and returns its value.
 func setNumber(setting *int, least, most int) lua.Builtin {
 	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		a := jsonArguments(s, args, 1)
@@ -69,7 +69,7 @@ func setNumber(setting *int, least, most int) lua.Builtin {
 	}
 }
 
-// setChoice returns a function for a setting with the values off, on and perhaps more.
+// enumSetter is like intSetter for a setting whose values are "off", "on" and those in more.
 func setChoice(setting *int, more ...string) lua.Builtin {
 	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		a := jsonArguments(s, args, 1)
@@ -91,7 +91,7 @@ func (c *jsonSettings) setSparseArray(s *lua.State, args []lua.Value) ([]lua.Val
 	), a.Err
 }
 
-// jsonArguments refuses more arguments than most.
+// jsonArguments returns a checker for args that rejects more than limit arguments.
 func jsonArguments(s *lua.State, args []lua.Value, most int) lua.Arguments {
 	a := s.Arguments(args)
 	if len(args) > most {
@@ -100,21 +100,23 @@ func jsonArguments(s *lua.State, args []lua.Value, most int) lua.Arguments {
 	return a
 }
 
-// number changes a setting to an argument, unless that is nil.
+// setIntOption stores argument i in setting, unless the argument is nil.
 func number(a *lua.Arguments, i int, setting *int, least, most int) {
 	if a.Get(i).IsNil() {
 		return
 	}
 	n := int(int32(a.Integer(i)))
 	if n < least || n > most {
-		a.Fail(1, fmt.Sprintf("expected integer between %d and %d", least, most)) // it always names the first
+		// Cjson always blames #1.
+		a.Fail(1, fmt.Sprintf("expected integer between %d and %d", least, most))
 	}
 	if a.Err == nil {
 		*setting = n
 	}
 }
 
-// choice changes a setting to an argument, unless that is nil: a boolean, "off", "on" or one more.
+// setEnumOption stores argument i in setting, unless the argument is nil. It accepts a boolean,
+// "off", "on" or one of more.
 func choice(a *lua.Arguments, i int, setting *int, more ...string) {
 	v := a.Get(i)
 	if v.IsNil() || a.Err != nil {
@@ -148,12 +150,12 @@ func (c *jsonSettings) encode(s *lua.State, args []lua.Value) ([]lua.Value, erro
 	return s.Return(e.Value()), nil
 }
 
-// jsonEncoder makes a JSON text. After an error it does nothing of use any more.
+// jsonEncoder encodes Lua values as JSON. Its output is meaningless once err is set.
 type jsonEncoder struct {
 	*jsonSettings
 	lua.Buffer
 	state *lua.State
-	held  int // the values under way, which bounds the nesting
+	held  int // Lua stack slots that cjson would use; limits nesting
 	err   error
 }
 
@@ -187,7 +189,7 @@ func (e *jsonEncoder) value(v lua.Value, depth int) {
 }
 
 func (e *jsonEncoder) text(text string) {
-	e.state.Spend(int64(len(text))) // for looking at each byte
+	e.state.Spend(int64(len(text))) // scanning for escapes
 	e.Add(`"`)
 	for text != "" {
 		i := 0
@@ -204,7 +206,7 @@ func (e *jsonEncoder) text(text string) {
 	e.Add(`"`)
 }
 
-// jsonEscape is how a byte is written in a string, or "" if it stands for itself.
+// jsonEscape returns the escape sequence for c, or "" if c needs none.
 func jsonEscape(c byte) string {
 	const hex = "0123456789abcdef"
 	switch c {
@@ -264,7 +266,7 @@ func (e *jsonEncoder) table(v lua.Value, depth int) {
 	}
 }
 
-// places is the largest key of a list, or 0 if the table must become an object.
+// arrayLength returns the largest key of an array, or 0 if the table must be encoded as an object.
 func (e *jsonEncoder) places(v lua.Value) int {
 	last, elements := 0., 0.
 	for key := range v.Table().All() {
@@ -278,10 +280,10 @@ func (e *jsonEncoder) places(v lua.Value) int {
 			last = n
 		}
 		if last > math.MaxInt32 {
-			last = math.MinInt32 // this is how C converts it
+			last = math.MinInt32 // matches C's conversion to int
 		}
 	}
-	most := int32(int(elements) * e.sparseRatio) // C computes with 32 bits
+	most := int32(int(elements) * e.sparseRatio) // C uses 32-bit arithmetic
 	if e.sparseRatio > 0 && last > float64(most) && last > float64(e.sparseSafe) {
 		if e.sparseConvert == 0 {
 			e.fail(v, "excessively sparse array")
@@ -345,7 +347,7 @@ func (c *jsonSettings) decode(s *lua.State, args []lua.Value) ([]lua.Value, erro
 	if len(data) >= 2 && (data[0] == 0 || data[1] == 0) {
 		return nil, s.Errorf("JSON parser does not support UTF-16 or UTF-32")
 	}
-	d := jsonDecoder{jsonSettings: c, state: s, data: s.CText(data), held: 1}
+	d := jsonDecoder{settings: c, state: s, data: s.CText(data), held: 1}
 	d.next()
 	value := d.value()
 	if d.next(); d.err == nil && d.token.kind != jsonEnd {

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-// jsonKind is what a token is. Error messages have these names.
+// jsonKind is a token type, named as in cjson's error messages.
 type jsonKind string
 
 const (
@@ -24,33 +24,32 @@ const (
 	jsonEnd       jsonKind = "T_END"
 )
 
-// jsonToken is a word of a JSON text.
 type jsonToken struct {
-	kind  jsonKind // or what is wrong with it
-	at    int      // where it begins, or where the mistake is
+	kind  jsonKind // or the error message for an invalid token
+	at    int      // offset of the token or of the error
 	value lua.Value
 }
 
-// jsonDecoder reads a JSON text. After an error it reads nothing of use any more.
+// jsonDecoder parses JSON. Its results are meaningless once err is set.
 type jsonDecoder struct {
-	*jsonSettings
-	state *lua.State
-	data  string
-	at    int       // what follows the token
-	token jsonToken // the present one
-	depth int
-	held  int // the values under way, which bounds the nesting
-	err   error
+	settings *jsonSettings
+	state    *lua.State
+	data     string
+	at       int       // offset after the current token
+	token    jsonToken // current token
+	depth    int
+	held     int // Lua stack slots that cjson would use; limits nesting
+	err      error
 }
 
-// expected reports that the present token is none of those that may come here.
+// expected records a syntax error at the current token.
 func (d *jsonDecoder) expected(what string) {
 	if d.err == nil {
 		d.err = d.state.Errorf("Expected %s but found %s at character %d", what, d.token.kind, d.token.at+1)
 	}
 }
 
-// value reads the value that begins with the present token.
+// value parses the value that starts at the current token.
 func (d *jsonDecoder) value() lua.Value {
 	switch d.token.kind {
 	case jsonString, jsonNumber, jsonBoolean, jsonNull:
@@ -65,10 +64,11 @@ func (d *jsonDecoder) value() lua.Value {
 	}
 }
 
-// descend begins a table, which holds so many values until it is whole.
+// descend enters an object or array, which needs the given number of stack slots while it is
+// parsed.
 func (d *jsonDecoder) descend(values int) *lua.Table {
 	d.depth++
-	if d.err == nil && (d.depth > d.decodeDepth || d.held+values > lua.MaxValues) {
+	if d.err == nil && (d.depth > d.settings.decodeDepth || d.held+values > lua.MaxValues) {
 		d.err = d.state.Errorf("Found too many nested data structures (%d) at character %d", d.depth, d.at)
 	}
 	d.held += values - 1
@@ -111,7 +111,7 @@ func (d *jsonDecoder) array() lua.Value {
 	return d.ascend(t, 2)
 }
 
-// more reads what follows an element: the end, or a comma and the beginning of the next element.
+// more consumes the comma or closing token after an element and reports whether another follows.
 func (d *jsonDecoder) more(expected string, end jsonKind) bool {
 	d.next()
 	if d.token.kind != end && d.token.kind != jsonComma {
@@ -124,7 +124,7 @@ func (d *jsonDecoder) more(expected string, end jsonKind) bool {
 	return true
 }
 
-// next reads a token.
+// next scans the next token.
 func (d *jsonDecoder) next() {
 	if d.err != nil {
 		return
@@ -148,7 +148,7 @@ func (d *jsonDecoder) next() {
 	case rest[0] == '"':
 		d.string()
 	case rest[0] == '-' || '0' <= rest[0] && rest[0] <= '9':
-		if d.decodeInvalid == 0 && strangeNumber(rest) {
+		if d.settings.decodeInvalid == 0 && strangeNumber(rest) {
 			d.token.kind = "invalid number"
 			return
 		}
@@ -159,7 +159,7 @@ func (d *jsonDecoder) next() {
 		d.word(jsonBoolean, "false", lua.Bool(false))
 	case strings.HasPrefix(rest, "null"):
 		d.word(jsonNull, "null", lua.Null)
-	case d.decodeInvalid == 1 && strangeNumber(rest):
+	case d.settings.decodeInvalid == 1 && strangeNumber(rest):
 		d.number(rest)
 	default:
 		d.token.kind = "invalid token"
@@ -181,7 +181,7 @@ func (d *jsonDecoder) number(rest string) {
 	d.word(jsonNumber, rest[:length], lua.Number(n))
 }
 
-// strangeNumber reports whether a text begins like a number that C can read and JSON does not know.
+// isNonJSONNumber reports whether text starts like a number that strtod accepts but JSON does not.
 func strangeNumber(text string) bool {
 	if text[0] == '+' {
 		return true
@@ -193,7 +193,7 @@ func strangeNumber(text string) bool {
 	return len(text) >= 3 && (strings.EqualFold(text[:3], "inf") || strings.EqualFold(text[:3], "nan"))
 }
 
-// string reads a string in quotes.
+// string scans a quoted string.
 func (d *jsonDecoder) string() {
 	b := d.state.Buffer()
 	d.at++
@@ -228,10 +228,10 @@ func (d *jsonDecoder) string() {
 	}
 }
 
-// mistake makes the token one that is wrong.
+// setErrorToken replaces the current token with an error.
 func (d *jsonDecoder) mistake(at int, what jsonKind) { d.token = jsonToken{kind: what, at: at} }
 
-// jsonUnescape reads what follows a backslash, and returns its length, or 0 if it is wrong.
+// jsonUnescape decodes the escape sequence after a backslash. length is 0 if it is invalid.
 func jsonUnescape(text string) (unescaped string, length int) {
 	const letters, codes = `"\/btnfr`, "\"\\/\b\t\n\f\r"
 	if text == "" {
@@ -257,7 +257,7 @@ func jsonUnescape(text string) (unescaped string, length int) {
 	return string(rune(high&0x3ff<<10|low&0x3ff) + 0x10000), 11
 }
 
-// jsonUnit reads "u" and four hexadecimal digits.
+// parseCodeUnit parses "u" and the four hexadecimal digits of a UTF-16 code unit.
 func jsonUnit(text string) (unit int, ok bool) {
 	if len(text) < 5 || text[0] != 'u' {
 		return 0, false

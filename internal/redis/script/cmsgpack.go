@@ -7,9 +7,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-// msgpackLibrary returns the table "cmsgpack", which converts values to MessagePack and back. It is
-// the format of lua-cmsgpack 0.4: without types for binary data, and with whole numbers for all that
-// are whole.
+// msgpackLibrary returns the cmsgpack library. Like lua-cmsgpack 0.4, it has no binary types and
+// encodes all integral numbers as MessagePack integers.
 func msgpackLibrary(s *lua.State) *lua.Table {
 	library := s.Library(
 		lua.Member{Name: "pack", Call: msgpackPack},
@@ -24,7 +23,7 @@ func msgpackLibrary(s *lua.State) *lua.Table {
 	return library
 }
 
-// deepestPack is how many tables can be within each other. Deeper ones are packed as nil.
+// maxPackDepth limits table nesting. Deeper tables are packed as nil.
 const deepestPack = 16
 
 func msgpackPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
@@ -70,8 +69,8 @@ func (p *packer) value(v lua.Value, depth int) {
 }
 
 const (
-	convertWork = 60 // for each value that is converted
-	entryWork   = 5  // for each entry of a table, before
+	convertWork = 60 // per converted value
+	entryWork   = 5  // per entry, to classify a table as array or map
 )
 
 func (p *packer) text(text string) {
@@ -88,7 +87,7 @@ func (p *packer) text(text string) {
 	p.Add(text)
 }
 
-// sized adds a code and the low bytes of a number, the highest of them first.
+// addUint appends a type code and the low bytes of n in big-endian order.
 func (p *packer) sized(code byte, n uint64, bytes int) {
 	var room [8]byte
 	binary.BigEndian.PutUint64(room[:], n)
@@ -131,7 +130,7 @@ func (p *packer) integer(n int64) {
 	}
 }
 
-// table adds a list if the keys are 1 to n, and a map otherwise.
+// table appends an array if the keys are 1 to n, and a map otherwise.
 func (p *packer) table(t *lua.Table, depth int) {
 	entries, last, list := 0, 0., true
 	for key := range t.All() {
@@ -155,8 +154,8 @@ func (p *packer) table(t *lua.Table, depth int) {
 	}
 }
 
-// head adds the beginning of a list or map. The codes are the one for up to 15 entries, which
-// holds their number, and the one for 16 bits, which the one for 32 bits follows.
+// header appends an array or map header. short is the type code for up to 15 entries, long the code
+// for a 16-bit length, and long+1 the code for a 32-bit length.
 func (p *packer) head(short, long byte, entries int) {
 	switch {
 	case entries <= 15:
@@ -184,9 +183,9 @@ func msgpackUnpackLimit(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return unpackStream(s, &a, limit, a.IntegerOr(3, 0))
 }
 
-// unpackStream returns the values of the first argument from an offset on, at most as many as the
-// limit says. Before them it returns the offset of what follows, or -1 at the end. If both numbers
-// are 0 it returns all values, and no offset.
+// unpackStream decodes up to limit values from the first argument, starting at offset. The values
+// are preceded by the next offset, or -1 at the end of the input. If limit and offset are both 0,
+// it returns all values and no offset.
 func unpackStream(s *lua.State, a *lua.Arguments, limit, offset int) ([]lua.Value, error) {
 	data := a.Text(1)
 	switch {
@@ -220,11 +219,11 @@ func unpackStream(s *lua.State, a *lua.Arguments, limit, offset int) ([]lua.Valu
 	return values, nil
 }
 
-// msgpackReader reads values. After an error nothing more is read.
+// msgpackReader decodes MessagePack values. It stops at the first error.
 type msgpackReader struct {
 	state *lua.State
-	data  string // what is left
-	held  int    // how many values there are that are not in a table yet, which bounds the nesting
+	data  string // remaining input
+	held  int    // values not yet stored in a table; limits nesting
 	err   error
 }
 
@@ -235,7 +234,7 @@ func (u *msgpackReader) fail(text string) lua.Value {
 	return lua.Value{}
 }
 
-// take returns the next n bytes.
+// take consumes the next n bytes.
 func (u *msgpackReader) take(n int) string {
 	if u.err != nil || n > len(u.data) {
 		u.fail("Missing bytes in input.")
@@ -246,7 +245,7 @@ func (u *msgpackReader) take(n int) string {
 	return taken
 }
 
-// number returns the next bytes as a number, the highest of them first.
+// readUint reads a big-endian unsigned integer.
 func (u *msgpackReader) number(bytes int) (n uint64) {
 	for _, b := range []byte(u.take(bytes)) {
 		n = n<<8 | uint64(b)
@@ -276,7 +275,7 @@ func (u *msgpackReader) value() lua.Value {
 	return u.coded(code)
 }
 
-// coded reads a value whose first byte says nothing but its type.
+// typedValue reads a value whose first byte, code, holds only its type.
 func (u *msgpackReader) coded(code byte) lua.Value {
 	switch code {
 	case 0xc0:

@@ -1,4 +1,4 @@
-// Package script runs scripts and functions as redis-server 7 does: it gives them redis.call and its
-// like, KEYS and ARGV, and the libraries, and converts between Lua's values and replies. It is
-// deterministic. It knows no command and no key: a Host carries out what a script asks for.
+// Package script runs Lua scripts and functions as redis-server 7 does. It provides the redis API,
+// KEYS, ARGV and the bundled libraries, and converts between Lua values and RESP replies. Execution
+// is deterministic. The package implements no commands itself: a Host executes them.
 package script

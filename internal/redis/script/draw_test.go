@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// function is a function of a library with the kinds of its arguments: see source.argument.
+// function is a library function with one letter per argument kind; see generator.argument.
 type function struct{ name, arguments string }
 
 var functions = []function{
@@ -133,12 +133,12 @@ var functions = []function{
 	{"cjson.decode_invalid_numbers", "I"},
 }
 
-// source draws Lua code.
+// generator produces random Lua code.
 type source struct{ *rand.Rand }
 
 func pick[T any](s source, list ...T) T { return list[s.IntN(len(list))] }
 
-// call draws a call of a function.
+// call returns a random library call.
 func (s source) call() string {
 	f := functions[s.IntN(len(functions))]
 	if f.name == "#" {
@@ -152,7 +152,7 @@ func (s source) call() string {
 	for _, kind := range []byte(kinds) {
 		args = append(args, s.argument(kind))
 	}
-	// With a large number these need minutes.
+	// These functions take minutes if an argument is a large number.
 	harmless := name != "string.rep" && name != "after" && name != "cjson.encode_sparse_array"
 	switch s.IntN(20) {
 	case 0:
@@ -171,7 +171,7 @@ func (s source) call() string {
 	return name + "(" + strings.Join(args, ", ") + ")"
 }
 
-// argument draws an expression of a kind.
+// argument returns a random expression of the given kind.
 func (s source) argument(kind byte) string {
 	switch kind {
 	case 's':
@@ -184,7 +184,7 @@ func (s source) argument(kind byte) string {
 		return pick(s, strconv.Itoa(s.IntN(12)-4), strconv.Itoa(s.IntN(60)-20), "2.7", "-1.5", "'3'", "1e10", "2^31", "-2^31", "2^53", "0")
 	case 'm':
 		return strconv.Itoa(s.IntN(14) - 2)
-	case 'R': // with 0 Redis would write billions of elements
+	case 'R': // 0 would make Redis write billions of elements
 		return strconv.Itoa(1 + s.IntN(9))
 	case 'c':
 		return pick(s, strconv.Itoa(s.IntN(256)), strconv.Itoa(s.IntN(256)), "65.9", "'66'", "256", "-1")
@@ -218,7 +218,7 @@ func (s source) argument(kind byte) string {
 	return s.value(0)
 }
 
-// value draws a value of any kind.
+// value returns a random value of any type.
 func (s source) value(depth int) string {
 	switch s.IntN(9) {
 	case 0:
@@ -315,7 +315,7 @@ func (s source) pattern() string {
 	return b.String()
 }
 
-// format draws the arguments of string.format.
+// format returns random arguments for string.format.
 func (s source) format() string {
 	format, args := "", ""
 	for range 1 + s.IntN(3) {
@@ -334,7 +334,7 @@ func (s source) format() string {
 	return quote(format) + args
 }
 
-// layout draws a format of struct.
+// structFormat returns a random format string for the struct library.
 func (s source) layout() string {
 	var b strings.Builder
 	for range 1 + s.IntN(5) {
@@ -343,7 +343,7 @@ func (s source) layout() string {
 	return b.String()
 }
 
-// bytes draws what unpack may read.
+// bytes returns random input for the unpack functions.
 func (s source) bytes() string {
 	if s.IntN(2) == 0 {
 		return "cmsgpack.pack(" + s.value(0) + ", " + s.value(0) + ")"
@@ -355,7 +355,7 @@ func (s source) bytes() string {
 	return quote(string(data))
 }
 
-// json draws a JSON text that is mostly right.
+// json returns a random JSON document that is usually valid.
 func (s source) json(depth int) string {
 	if s.IntN(40) == 0 {
 		return pick(s, "", "}", "]", ",", ":", "tru", "nul", "[1,]", `{"a":1,}`, `{"a"}`, `{1:2}`, `"\x"`, `"\u12g4"`, `"\ud800x"`, `"`, "-", "+1", "\x00", "[1 2]", "0x1F", "NaN", "-inf", "01", "1e", "'a'", "//")
@@ -388,7 +388,7 @@ func (s source) json(depth int) string {
 	return "{" + strings.Join(list, ",") + "}" + space
 }
 
-// quote writes a string as Lua code.
+// quote returns text as a Lua string literal.
 func quote(text string) string {
 	var b strings.Builder
 	b.WriteByte('"')

@@ -7,18 +7,18 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Host is the server as a script sees it.
+// Host is the interface through which a script accesses the server.
 type Host interface {
 	Budget
-	// Call carries out a command. It does not keep the words.
-	Call(words [][]byte) resp.Value
-	// Permits reports whether the script's user may call a command, and whether there is such a command.
-	Permits(words [][]byte) (permitted, known bool)
-	// Random64 is the seed of the script's random numbers.
+	// Call executes a command. It must not retain args.
+	Call(args [][]byte) resp.Value
+	// Permits reports whether the script's user may run a command, and whether the command exists.
+	Permits(args [][]byte) (permitted, known bool)
+	// Random64 returns the seed for math.random.
 	Random64() uint64
 }
 
-// Budget is what a script may still use. Commands that the script calls are charged to it too.
+// Budget tracks a script's remaining work and memory. The script's commands are charged to it too.
 type Budget interface {
 	// Spend charges work in nominal nanoseconds.
 	Spend(work int64)
@@ -29,14 +29,14 @@ type Budget interface {
 	MemoryLeft() int64
 }
 
-// Errors of a script that has exceeded a limit. Its effects must be rolled back.
+// Errors returned when a script exceeds a limit. The script's effects must be rolled back.
 var (
 	ErrWork   = lua.ErrWork
 	ErrMemory = lua.ErrMemory
 )
 
-// Engine compiles scripts and runs them. It is safe for concurrent use. What it keeps are copies:
-// nothing that a script returns depends on them.
+// Engine compiles and runs scripts. It is safe for concurrent use. It holds only caches, which
+// never affect a script's result.
 type Engine struct {
 	version   string
 	idle      sync.Pool // of *runner
@@ -44,34 +44,34 @@ type Engine struct {
 	libraries cache[*Library]
 }
 
-// New returns an Engine whose scripts see a version of Redis.
+// New returns an Engine that reports the given Redis version to scripts.
 func New(version string) *Engine {
 	e := &Engine{version: version}
 	e.idle.New = func() any { return newRunner(e) }
 	return e
 }
 
-// Compile returns the script with a name, which is its SHA-1. The error is the one to answer.
+// Compile compiles a script, whose name is its SHA-1 digest. The error is suitable as a reply.
 func (e *Engine) Compile(name, text string) (*Script, error) {
 	return e.scripts.get(text, func() (*Script, error) { return compile(name, text) })
 }
 
-// Library returns a compiled library. The error is the one to answer. If the library's code has run
-// and failed, the library is returned too, for its Work.
+// Library compiles a function library. The error is suitable as a reply. If the library's code ran
+// and failed, the library is returned too, so that the caller can charge its Work.
 func (e *Engine) Library(code string) (*Library, error) {
 	return e.libraries.get(code, func() (*Library, error) { return e.compileLibrary(code) })
 }
 
-// cache keeps what was compiled. It is safe for concurrent use.
+// cache holds compiled code. It is safe for concurrent use.
 type cache[T interface{ Size() int }] struct {
 	mu    sync.Mutex
-	kept  map[string]T // by the texts; guarded by mu
-	bytes int          // of the texts and their code; guarded by mu
+	kept  map[string]T // keyed by source; guarded by mu
+	bytes int          // size of the sources and compiled code; guarded by mu
 }
 
-// maxKeptBytes limits the memory of a cache. A full cache is emptied, and scripts are compiled
-// again when they are used. That is rare: there is room for all the scripts that a cluster keeps,
-// unless their code is unusually dense.
+// maxCacheBytes limits the size of a cache. A full cache is cleared, and scripts are recompiled on
+// demand. This is rare, because all scripts that a cluster can store fit unless their code is
+// unusually dense.
 const maxKeptBytes = 32 << 20
 
 func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {
@@ -96,7 +96,7 @@ func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {
 	return made, nil
 }
 
-// Run runs a script for a host. The error is ErrWork or ErrMemory. keys and args are not kept.
+// Run runs s against h. The error is ErrWork or ErrMemory. Run does not retain keys or args.
 func (e *Engine) Run(h Host, s *Script, keys, args [][]byte) (resp.Value, error) {
 	r := e.idle.Get().(*runner)
 	var reply resp.Value

@@ -2,8 +2,8 @@ package script
 
 import "github.com/holdfast/holdfast/internal/redis/lua"
 
-// environment makes the global variables: those of scripts, and those of libraries of functions, whose
-// functions get their keys and arguments as parameters. Scripts can change none of them.
+// initGlobals builds two read-only global tables: one for EVAL scripts, and one for function
+// libraries, which receive keys and arguments as parameters instead of KEYS and ARGV.
 func (r *runner) environment() {
 	s := r.state
 	text := s.StringLibrary()
@@ -46,7 +46,7 @@ func (r *runner) environment() {
 	freeze(lua.Of(r.globals))
 }
 
-// absent is the metatable of a table whose missing fields are an error.
+// strictMetatable returns a metatable that raises an error when a missing field is read.
 func (r *runner) absent() *lua.Table {
 	meta := r.state.NewTable(0, 1)
 	meta.SetField("__index", r.state.Func(func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
@@ -60,7 +60,7 @@ func (r *runner) absent() *lua.Table {
 	return meta
 }
 
-// freeze makes a table read-only, with all tables that can be reached from it.
+// freeze makes a table and all tables reachable from it read-only.
 func freeze(v lua.Value) {
 	t := v.Table()
 	if t == nil || t.Frozen() {

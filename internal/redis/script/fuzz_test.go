@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// calls gives two texts to every function that reads a format, a pattern or data.
+// fuzzScript passes two strings to every function that parses a format, a pattern or data.
 const calls = `
 local a, b = ARGV[1], ARGV[2]
 pcall(string.find, a, b) pcall(string.gsub, a, b, b) pcall(string.format, b, a, 1, a, 2.5) pcall(tonumber, a)
@@ -22,7 +22,7 @@ end
 pcall(struct.pack, b, a, 1, a, 2.5) pcall(struct.unpack, b, a) pcall(struct.size, b)
 return 'done'`
 
-// No text makes a library panic or go beyond the budget, and what was decoded can be encoded.
+// No input makes a library panic or exceed the budget, and decoded values can be encoded again.
 func FuzzLibraries(f *testing.F) {
 	for _, texts := range [][2]string{
 		{"hello world", "(%a+) %f[%w](.-)$"},

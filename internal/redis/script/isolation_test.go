@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// changeable returns the names of all tables that can be reached and changed, but for KEYS and ARGV.
+// findMutableTables is a script that lists all reachable, writable tables except KEYS and ARGV.
 const changeable = `
 local seen, found = {[rawget(_G, 'KEYS') or 1] = true, [rawget(_G, 'ARGV') or 1] = true}, {}
 local function look(v, name)
@@ -24,12 +24,12 @@ look('', 'strings')
 look(_G, '_G')
 return table.concat(found, ', ')`
 
-// Nothing that scripts and functions can change outlasts them: the next one may be another user's, and
-// other nodes may run it in another interpreter.
+// No mutable state outlives a script or function, because the next script may belong to another
+// user, and other nodes may run it in a different interpreter.
 func TestNothingThatCanBeChangedOutlastsAScript(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	if found := evaluate(t, engine, "return {(function() "+changeable+" end)()}"); len(found) != 1 || found[0] != "" {
-		t.Errorf("scripts can change %q", found)
+		t.Errorf("scripts can modify %q", found)
 	}
 	l, err := engine.Library("#!lua name=l\nredis.register_function('f', function() " + changeable + " end)")
 	if err != nil {
@@ -37,11 +37,10 @@ func TestNothingThatCanBeChangedOutlastsAScript(t *testing.T) {
 	}
 	reply, err := engine.Call(&host{left: 1 << 30}, l, l.Find("f"), nil, nil)
 	if err != nil || len(reply.Bytes()) > 0 {
-		t.Errorf("functions can change %q, %v", reply.Bytes(), err)
+		t.Errorf("functions can modify %q, %v", reply.Bytes(), err)
 	}
 }
 
-// Libraries register their functions by either name of the server.
 func TestLibrariesCallTheServerByBothNames(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	for _, name := range []string{"redis", "server"} {
@@ -52,7 +51,7 @@ func TestLibrariesCallTheServerByBothNames(t *testing.T) {
 	}
 }
 
-// As many texts as a cluster keeps remain compiled.
+// The cache holds as much script source as a cluster can store.
 func TestKnownScriptsStayCompiled(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	const size, room = 1 << 19, 8 << 20
@@ -67,7 +66,7 @@ func TestKnownScriptsStayCompiled(t *testing.T) {
 			if round == 0 {
 				first = append(first, s)
 			} else if s != first[i] {
-				t.Errorf("script %d was compiled again", i)
+				t.Errorf("script %d was recompiled", i)
 			}
 		}
 	}

@@ -17,12 +17,12 @@ import (
 )
 
 var (
-	seed    = flag.Int64("seed", 0, "draw the calls of the libraries with this seed")
-	scripts = flag.Int("scripts", 200, "how many scripts with 100 calls each to draw")
+	seed    = flag.Int64("seed", 0, "seed for the library call generator")
+	scripts = flag.Int("scripts", 200, "number of scripts to generate, with 100 calls each")
 )
 
-// prelude is what every script begins with: functions that the calls use, and the settings that last
-// from one script to the next in Redis.
+// prelude starts every script. It defines helpers and resets the settings that Redis preserves
+// between scripts.
 const prelude = `
 local function text(v, depth)
   local kind = type(v)
@@ -59,7 +59,7 @@ end
 local out = {}
 `
 
-// Every function of the libraries returns what it returns in Redis, also for wrong arguments.
+// Every library function returns the same results as in Redis, including for invalid arguments.
 func TestLibrariesAgreeWithRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts redis-server")
@@ -100,16 +100,16 @@ func TestLibrariesAgreeWithRedis(t *testing.T) {
 				continue
 			}
 			if wrong++; wrong < 40 {
-				t.Errorf("%s\n gave %q\n want %q", call, got, want)
+				t.Errorf("%s\n got  %q\n want %q", call, got, want)
 			}
 		}
 	}
-	t.Logf("%d of %d results of math have another last digit (seed %d)", rounded, numbers, *seed)
+	t.Logf("%d of %d math results differ in the last digit (seed %d)", rounded, numbers, *seed)
 	if wrong > 0 {
 		t.Fatalf("%d of %d calls differ (seed %d)", wrong, *scripts*100, *seed)
 	}
 	if rounded > numbers/50 {
-		t.Error("too many")
+		t.Error("more than 2% of the math results differ in the last digit")
 	}
 }
 
@@ -118,20 +118,20 @@ var (
 	address   = regexp.MustCompile(`0x[0-9a-f]{12}`)
 )
 
-// withoutChance removes what cannot be equal: addresses, and the sign of NaN, which Redis has from the
-// processor.
+// normalize masks the legitimate differences: addresses, and the sign of NaN, which is
+// CPU-dependent in Redis.
 func withoutChance(text string) string {
 	return address.ReplaceAllString(signOfNaN.ReplaceAllString(text, "$1"), "0x")
 }
 
-// near reports whether two results are numbers of which one is among the next ones to the other.
+// almostEqual reports whether a and b are numbers within a few ULPs of each other.
 func near(a, b string) bool {
 	x, err1 := strconv.ParseFloat(strings.TrimSpace(strings.TrimPrefix(a, "true")), 64)
 	y, err2 := strconv.ParseFloat(strings.TrimSpace(strings.TrimPrefix(b, "true")), 64)
 	return err1 == nil && err2 == nil && math.Abs(x-y) <= math.Abs(x)*0x1p-50
 }
 
-// host answers every command with the same reply.
+// host returns the same reply for every command.
 type host struct {
 	left  int64
 	reply resp.Value

@@ -10,24 +10,24 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Library is a library of functions as its code has registered them.
+// Library is a compiled function library.
 type Library struct {
 	Name      string
-	Functions []Function // in the order of their names
-	Work      int64      // that registering them takes
+	Functions []Function // sorted by name
+	Work      int64      // cost of running the registration code
 	chunk     *lua.Chunk
 }
 
-// Function is a function of a library.
+// Function describes a function registered by a library.
 type Function struct {
 	Name        string
 	Description string
-	Described   bool // it has a description, perhaps an empty one
+	Described   bool // distinguishes an empty description from none
 	Flags       Flags
 	hasName     bool
 }
 
-// Size returns the nominal memory of the compiled library in bytes.
+// Size returns the nominal size of the compiled library in bytes.
 func (l *Library) Size() int {
 	const functionBytes = 64
 	size := l.chunk.Size()
@@ -37,7 +37,7 @@ func (l *Library) Size() int {
 	return size
 }
 
-// Find is the function with a name, in any case.
+// Find returns the function with the given name, ignoring case, or nil.
 func (l *Library) Find(name string) *Function {
 	for i := range l.Functions {
 		if f := &l.Functions[i]; strings.EqualFold(f.Name, name) {
@@ -47,14 +47,14 @@ func (l *Library) Find(name string) *Function {
 	return nil
 }
 
-// registry collects what the code of a library registers.
+// registry collects the functions that a library registers.
 type registry struct {
 	functions []Function
-	bodies    map[string]lua.Value // by the functions' names
+	bodies    map[string]lua.Value // keyed by function name
 }
 
-// cutLibrary reads the first line of a library: "#!lua name=…". The body keeps the line break, so that
-// lines have their numbers. The error is the one to answer.
+// parseLibraryHeader parses the first line of a library, "#!lua name=…". The body keeps the
+// newline, so that line numbers are preserved. The error is suitable as a reply.
 func cutLibrary(code string) (name, body string, err error) {
 	if !strings.HasPrefix(code, "#!") {
 		return "", "", resp.ErrLibraryMissing
@@ -85,7 +85,7 @@ func cutLibrary(code string) (name, body string, err error) {
 	return name, code[end:], nil
 }
 
-// named reports whether a text may be the name of a library or a function.
+// isValidName reports whether text is a valid library or function name.
 func named(text string) bool {
 	for _, c := range []byte(text) {
 		letter := c|0x20 >= 'a' && c|0x20 <= 'z'
@@ -103,7 +103,7 @@ const (
 	maxLibraryBytes = 8 << 20
 )
 
-// loading is the Host of a library while its code registers functions. That code can call no command.
+// loadHost is the Host while a library registers its functions. It rejects all commands.
 type loading struct{ left int64 }
 
 func (l *loading) Call([][]byte) resp.Value { return resp.Err(resp.ErrScriptCommand) }
@@ -126,7 +126,7 @@ func (e *Engine) compileLibrary(code string) (*Library, error) {
 	}
 	chunk, err := lua.Compile(functionSource, body)
 	if err != nil {
-		return nil, fmt.Errorf("Error compiling function: %w", err) //nolint:staticcheck // as Redis says it
+		return nil, fmt.Errorf("Error compiling function: %w", err) //nolint:staticcheck // matches Redis
 	}
 	l := &Library{Name: name, chunk: chunk}
 	r, h := e.idle.Get().(*runner), &loading{left: maxLibraryWork}
@@ -148,7 +148,7 @@ func (e *Engine) compileLibrary(code string) (*Library, error) {
 	return l, nil
 }
 
-// register runs the code of a library.
+// register runs a library's top-level code.
 func (r *runner) register(l *Library) error {
 	r.registry = registry{bodies: map[string]lua.Value{}}
 	r.offer(r.loading)
@@ -157,14 +157,14 @@ func (r *runner) register(l *Library) error {
 	return err
 }
 
-// offer sets the table by which libraries call the server, under both of its names.
+// setLibraryAPI binds the library globals "redis" and "server" to api.
 func (r *runner) offer(api lua.Value) {
 	r.library.Replace("redis", api)
 	r.library.Replace("server", api)
 }
 
-// Call calls a function of a library for a host. The error is ErrWork or ErrMemory. The function
-// finds the library as its code leaves it: nothing lasts from one call to the next.
+// Call calls function f of library l against h. The error is ErrWork or ErrMemory. The library's
+// top-level code runs again before each call, so no state persists between calls.
 func (e *Engine) Call(h Host, l *Library, f *Function, keys, args [][]byte) (resp.Value, error) {
 	r := e.idle.Get().(*runner)
 	var reply resp.Value
@@ -179,7 +179,7 @@ func (e *Engine) Call(h Host, l *Library, f *Function, keys, args [][]byte) (res
 	return reply, err
 }
 
-// registerFunction is redis.register_function.
+// registerFunction implements redis.register_function.
 func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	f, body, problem := r.readFunction(args)
 	switch {
@@ -192,7 +192,7 @@ func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, 
 	if problem != "" {
 		return nil, r.raise(problem)
 	}
-	const entryBytes = 256 // in both parts of the registry
+	const entryBytes = 256 // covers the entries in functions and bodies
 	r.state.AddExternal(entryBytes + int64(len(f.Name)+len(f.Description)))
 	r.state.Spend(int64(len(f.Name)))
 	r.state.Pin(body)
@@ -201,8 +201,8 @@ func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, 
 	return nil, nil
 }
 
-// readFunction reads the arguments of redis.register_function: a name and a function, or a table with
-// names.
+// parseRegistration parses the arguments of redis.register_function: a name and a callback, or a
+// table of named arguments.
 func (r *runner) readFunction(args []lua.Value) (f Function, body lua.Value, problem string) {
 	switch len(args) {
 	case 1:
@@ -253,7 +253,7 @@ func (r *runner) readNamed(t *lua.Table) (f Function, body lua.Value, problem st
 	return f, body, problem
 }
 
-// set sets what a named argument of redis.register_function says.
+// set applies one named argument of redis.register_function.
 func (f *Function) set(name string, value lua.Value) (problem string) {
 	switch name {
 	case "function_name":
@@ -284,7 +284,7 @@ func readFlags(t *lua.Table) (flags Flags, ok bool) {
 		if v.IsNil() {
 			return flags, true
 		}
-		const tooLong = 32 // for a flag
+		const tooLong = 32 // longer than any flag name
 		name, _ := v.ToText()
 		flag := flagOf(strings.ToLower(name[:min(len(name), tooLong)]))
 		if flag == 0 {

@@ -86,7 +86,7 @@ func TestScriptsCannotExceedTheMemoryLimit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			first, grown, err := runWithMemoryLimit(t, engine, code)
 			if !errors.Is(err, script.ErrMemory) {
-				t.Errorf("the script ended with %v", err)
+				t.Errorf("got error %v, want ErrMemory", err)
 			}
 			if grown > testMemoryLimit*5/4 {
 				t.Errorf("the script held %d bytes", grown)
@@ -99,12 +99,12 @@ func TestScriptsCannotExceedTheMemoryLimit(t *testing.T) {
 	}
 }
 
-// Garbage does not count toward the limit, and neither do repeated references to one value. What is not
-// counted is really freed.
+// Neither garbage nor repeated references to one value count toward the limit, and uncounted memory
+// is actually freed.
 func TestGarbageDoesNotCountTowardTheMemoryLimit(t *testing.T) {
 	testkit.NoRace(t)
 	const loop = `for i = 1, 5e5 do `
-	overwrite := "local x" + strings.Repeat(", x", 60) + " = 1" // stale slots of the stack
+	overwrite := "local x" + strings.Repeat(", x", 60) + " = 1" // overwrites stale stack slots
 	engine := script.New(testkit.OracleVersion)
 	for name, code := range map[string]string{
 		"strings":      `for i = 1, 30 do t[i % 3] = big() end`,
@@ -128,7 +128,7 @@ func TestGarbageDoesNotCountTowardTheMemoryLimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, grown, err := runWithMemoryLimit(t, engine, code); err != nil || grown > testMemoryLimit*5/4 {
-				t.Errorf("the script held %d bytes and ended with %v", grown, err)
+				t.Errorf("the script held %d bytes and returned error %v", grown, err)
 			}
 		})
 	}
@@ -146,7 +146,7 @@ func TestCompiledScriptsAreBounded(t *testing.T) {
 		}
 	}
 	if grown := liveHeap() - before; grown > 40<<20 {
-		t.Errorf("the compiled scripts take %d MiB", grown>>20)
+		t.Errorf("the compiled scripts use %d MiB", grown>>20)
 	}
 	runtime.KeepAlive(engine)
 }

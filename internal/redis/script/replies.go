@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// text is a string of a script with a copy of b.
+// newString returns a Lua string with a copy of b.
 func (r *runner) text(b []byte) lua.Value { return r.state.Bytes(b) }
 
-// value is a reply as a script gets it. It depends on the protocol version that the script has
-// chosen.
+// toLua converts a reply to a Lua value, according to the protocol version that the script
+// selected.
 func (r *runner) value(v resp.Value) lua.Value {
 	switch v.Kind() {
 	case resp.KindInt:
@@ -32,7 +32,7 @@ func (r *runner) value(v resp.Value) lua.Value {
 	}
 }
 
-// value2 is for the kinds that RESP2 lacks.
+// toLuaRESP2 converts the reply types that RESP2 lacks, for a script that uses RESP2.
 func (r *runner) value2(v resp.Value) lua.Value {
 	switch v.Kind() {
 	case resp.KindDouble:
@@ -48,13 +48,13 @@ func (r *runner) value2(v resp.Value) lua.Value {
 	}
 }
 
-// value3 is for the kinds that RESP3 has added.
+// toLuaRESP3 converts the same types for a script that uses RESP3.
 func (r *runner) value3(v resp.Value) lua.Value {
 	switch v.Kind() {
 	case resp.KindDouble:
 		return r.record("double", lua.Number(v.Float64()))
 	case resp.KindDecimal:
-		n, _ := strconv.ParseFloat(string(v.Bytes()), 64) // it was written as a number
+		n, _ := strconv.ParseFloat(string(v.Bytes()), 64) // always a valid number
 		return r.record("double", lua.Number(n))
 	case resp.KindBool:
 		return lua.Bool(v.Int64() != 0)
@@ -92,7 +92,7 @@ func (r *runner) mapOf(v resp.Value) *lua.Table {
 	return t
 }
 
-// pairs is a list of lists of two.
+// pairsTable converts v to an array of two-element arrays.
 func (r *runner) pairs(v resp.Value) lua.Value {
 	t := r.newList(v.Len() / 2)
 	i := 0
@@ -118,9 +118,9 @@ func (r *runner) list(v resp.Value) lua.Value {
 	return lua.Of(t)
 }
 
-// newList is a table for a list of n elements. Its array is as long as if they had been added one
-// by one, as Redis does: the length of a list with holes depends on that. In RESP3 the list may
-// have holes from the beginning, so it begins empty.
+// newArray returns a table for n elements. The array part is sized as if they had been appended one
+// at a time, as in Redis, because the length of an array with holes depends on that size. A RESP3
+// reply may already contain holes, so its table starts empty.
 func (r *runner) newList(n int) *lua.Table {
 	switch {
 	case r.proto == 3:
@@ -131,7 +131,7 @@ func (r *runner) newList(n int) *lua.Table {
 	return r.state.NewTable(n, 0)
 }
 
-// strings is the list of a script's keys or arguments.
+// stringArray returns a script's keys or arguments as a pinned Lua array.
 func (r *runner) strings(list [][]byte) lua.Value {
 	t := r.newList(len(list))
 	r.state.Pin(lua.Of(t))
@@ -141,15 +141,15 @@ func (r *runner) strings(list [][]byte) lua.Value {
 	return lua.Of(t)
 }
 
-// record is a table with one field.
+// fieldTable returns the table {name = v}.
 func (r *runner) record(name string, v lua.Value) lua.Value {
 	t := r.state.NewTable(0, 1)
 	t.SetField(name, v)
 	return lua.Of(t)
 }
 
-// maxDepth is how deep tables may be nested that a script returns. A transaction adds a level, and
-// the reply must still fit the way between nodes.
+// maxDepth limits the nesting of tables that a script returns. A transaction adds one level, and
+// the reply must still be within the limit for forwarding between nodes.
 const maxDepth = resp.MaxDepth - 2
 
 // Costs of converting what a script returns.
@@ -158,14 +158,14 @@ const (
 	aggregateWork = 600 // looking for the special fields of a table
 )
 
-// copied charges for a copy of text in the reply and returns text.
+// chargeCopy charges for a copy of text in the reply and returns text.
 func (r *runner) copied(text string) string {
 	r.state.Allocate(int64(len(text)))
 	return text
 }
 
-// reply is what a client gets for a value that a script has returned. A table can refer to the same
-// large value many times, so each copy is charged before it is made.
+// toReply converts a script's return value to a reply. A table can refer to the same large value
+// many times, so each copy is charged before it is made.
 func (r *runner) reply(v lua.Value, depth int) resp.Value {
 	r.state.Allocate(valueBytes)
 	switch v.Kind() {
@@ -191,8 +191,7 @@ func (r *runner) reply(v lua.Value, depth int) resp.Value {
 	}
 }
 
-// tableReply is what a client gets for a table. One with certain fields stands for a reply of another
-// kind than an array.
+// tableReply converts a table to an array reply, unless a special field selects another reply type.
 func (r *runner) tableReply(t *lua.Table, depth int) resp.Value {
 	r.state.Spend(aggregateWork)
 	if v := t.Field("err"); v.IsString() {
@@ -229,7 +228,7 @@ func (r *runner) tableReply(t *lua.Table, depth int) resp.Value {
 	return resp.Array(list...)
 }
 
-// entries are the keys of a table, each with its value if that is wanted.
+// entries converts the keys of t, interleaved with their values if values is true.
 func (r *runner) entries(t *lua.Table, depth int, values bool) (list []resp.Value) {
 	for key, value := range t.All() {
 		if list = append(list, r.reply(key, depth+1)); values {

@@ -8,27 +8,27 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// runner is an interpreter with its libraries. It runs one script after the other. Scripts cannot
-// change anything that the next one sees.
+// runner is an interpreter with its libraries. It runs one script at a time, and no script can
+// modify state that the next one sees.
 type runner struct {
 	engine  *Engine
 	state   *lua.State
-	globals *lua.Table // of scripts
-	library *lua.Table // the globals of libraries
-	// The two tables "redis" of libraries: while their code registers functions, and afterwards.
+	globals *lua.Table // globals of EVAL scripts
+	library *lua.Table // globals of function libraries
+	// The "redis" tables that libraries see during and after function registration.
 	loading, calling lua.Value
-	registry         registry // of the library that was run last
+	registry         registry // functions of the most recently run library
 
-	json jsonSettings // of the present run
+	json jsonSettings // reset for each run
 
 	host  Host
-	proto int   // what the script has chosen by redis.setresp
-	told  int64 // what the state had left when the host last learnt of it
-	room  int64 // the host's MemoryLeft after the last command
+	proto int   // RESP version selected with redis.setresp
+	told  int64 // state.Left() when work was last charged to the host
+	room  int64 // host.MemoryLeft() after the last command
 
-	bytes []byte   // of the words of the present command; reused
-	ends  []int    // where each word ends in bytes; reused
-	args  [][]byte // the words; reused
+	bytes []byte   // argument bytes of the current command; reused
+	ends  []int    // end offset of each argument in argBuf; reused
+	args  [][]byte // slices of argBuf; reused
 }
 
 func newRunner(e *Engine) *runner {
@@ -37,11 +37,11 @@ func newRunner(e *Engine) *runner {
 	return r
 }
 
-// keptBytes is the room for words that is kept from one command to the next.
+// maxRetainedArgBytes is the largest argument buffer that is reused between commands.
 const keptBytes = 64 << 10
 
-// run calls fn within the limits of h and then returns the runner to the idle ones. The error is
-// ErrWork or ErrMemory. If the host panics, the runner is in an unknown state and is dropped.
+// run calls fn within the limits of h and then returns r to the pool. The error is ErrWork or
+// ErrMemory. If the host panics, r is in an unknown state and is discarded.
 func (r *runner) run(h Host, fn func()) error {
 	r.host, r.proto, r.told, r.room = h, 2, h.Left(), h.MemoryLeft()
 	r.state.Begin(r.told, r.room)
@@ -74,14 +74,14 @@ func (r *runner) release() {
 	r.engine.idle.Put(r)
 }
 
-// trimWords frees the memory of a large command.
+// trimArgs frees the argument buffer after a large command.
 func (r *runner) trimWords() {
 	if cap(r.bytes) > keptBytes {
 		r.bytes, r.args = nil, nil
 	}
 }
 
-// carryOut has the host carry out a command. Both count the work of the script together.
+// execute runs a command on the host and synchronizes the host's and the interpreter's budgets.
 func (r *runner) carryOut(words [][]byte) resp.Value {
 	r.settle()
 	reply := r.host.Call(words)
@@ -94,14 +94,14 @@ func (r *runner) carryOut(words [][]byte) resp.Value {
 	return reply
 }
 
-// settle has the host know what the script has spent.
+// chargeHost charges the host for the interpreter's work since the previous charge.
 func (r *runner) settle() {
 	left := r.state.Left()
 	r.host.Spend(r.told - left)
 	r.told = left
 }
 
-// uncaught is the reply after an error that the script has not caught.
+// uncaughtReply returns the reply for an error that the script did not catch.
 func (r *runner) uncaught(err *lua.Error, name string) resp.Value {
 	text := messageOf(err)
 	if err.Line >= 0 {
@@ -110,7 +110,7 @@ func (r *runner) uncaught(err *lua.Error, name string) resp.Value {
 	return resp.Err(resp.Error(r.oneLine(text)))
 }
 
-// messageOf is the text of an error, with a code in front.
+// errorMessage returns the message of err, prefixed with an error code.
 func messageOf(err *lua.Error) string {
 	switch v := err.Value; v.Kind() {
 	case lua.KindTable:

@@ -8,24 +8,24 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Flags are what a script has declared about itself.
+// Flags are the flags that a script or function declares.
 type Flags uint8
 
-// The flags.
+// Script flags.
 const (
-	NoWrites           Flags = 1 << iota // it does not write
-	AllowOOM                             // it may run when memory is short
-	AllowStale                           // it may run on a replica that has lost its master
-	NoCluster                            // it does not run in Redis Cluster
-	AllowCrossSlotKeys                   // it may use keys of several slots
-	// Undeclared says that there is no declaration: each command is judged by itself.
+	NoWrites           Flags = 1 << iota // does not write
+	AllowOOM                             // may run when the server is out of memory
+	AllowStale                           // may run on a replica that has lost its master
+	NoCluster                            // must not run in Redis Cluster
+	AllowCrossSlotKeys                   // may access keys in multiple slots
+	// Undeclared marks a script without a shebang, whose commands are checked individually.
 	Undeclared
 )
 
-// flagNames are the names of the flags, by bit and in Redis's order.
+// flagNames is indexed by bit, which is also the order in which Redis lists the flags.
 var flagNames = [...]string{"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 
-// Names are the names of the flags.
+// Names returns the names of the flags that are set.
 func (f Flags) Names() (names []string) {
 	for i, name := range flagNames {
 		if f&(1<<i) != 0 {
@@ -35,7 +35,7 @@ func (f Flags) Names() (names []string) {
 	return names
 }
 
-// flagOf is the flag with a name, 0 if there is none.
+// parseFlag returns the flag with the given name, or 0 if there is none.
 func flagOf(name string) Flags {
 	for i := range flagNames {
 		if flagNames[i] == name {
@@ -45,23 +45,23 @@ func flagOf(name string) Flags {
 	return 0
 }
 
-// Script is a compiled script. It never changes, and is safe for concurrent use.
+// Script is a compiled script. It is immutable and safe for concurrent use.
 type Script struct {
 	Flags Flags
-	name  string // its SHA-1
+	name  string // SHA-1 digest
 	chunk *lua.Chunk
 }
 
-// Size returns the nominal memory of the compiled script in bytes.
+// Size returns the nominal size of the compiled script in bytes.
 func (s *Script) Size() int { return s.chunk.Size() }
 
-// sourceName is how errors name the code of a script, and functionSource that of a library.
+// Chunk names, which appear in error messages.
 const (
 	sourceName     = "@user_script"
 	functionSource = "@user_function"
 )
 
-// compile compiles the text of a script. The error is the one to answer.
+// compile compiles a script. The error is suitable as a reply.
 func compile(name, text string) (*Script, error) {
 	flags, code, err := cutShebang(text)
 	if err != nil {
@@ -69,13 +69,13 @@ func compile(name, text string) (*Script, error) {
 	}
 	chunk, err := lua.Compile(sourceName, code)
 	if err != nil {
-		return nil, fmt.Errorf("Error compiling script (new function): %w", err) //nolint:staticcheck // as Redis says it
+		return nil, fmt.Errorf("Error compiling script (new function): %w", err) //nolint:staticcheck // matches Redis
 	}
 	return &Script{Flags: flags, name: name, chunk: chunk}, nil
 }
 
-// cutShebang reads the first line of a script, if that is "#!lua flags=…". The code keeps the line
-// break, so that lines have their numbers.
+// cutShebang parses the optional first line "#!lua flags=…". The code keeps the newline, so that
+// line numbers are preserved.
 func cutShebang(text string) (flags Flags, code string, err error) {
 	if !strings.HasPrefix(text, "#!") {
 		return Undeclared, text, nil

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-// structLibrary returns the table "struct", which converts values to bytes and back. The letters of
-// its formats are those of struct.c 0.2.
+// structLibrary returns the struct library, which packs and unpacks binary data. Its format options
+// match struct.c 0.2.
 func structLibrary(s *lua.State) *lua.Table {
 	return s.Library(
 		lua.Member{Name: "pack", Call: structPack},
@@ -24,21 +24,21 @@ const (
 	longestInteger = 32 // bytes
 )
 
-// layout reads a format. Its first mistake is in the arguments.
+// structFormat parses a format string. The first error is stored in a.Err.
 type layout struct {
 	state  *lua.State
 	a      *lua.Arguments
 	format string
-	big    bool // the highest byte comes first
-	align  int  // the largest alignment
+	big    bool // big-endian byte order
+	align  int  // maximum alignment
 }
 
 func newLayout(s *lua.State, a *lua.Arguments) layout {
 	return layout{state: s, a: a, format: s.CText(a.Text(1)), align: 1}
 }
 
-// next returns the next option and its size: 0 if it has none, or one that depends on the value. At
-// the end of the format, and after a mistake, it is not ok.
+// next returns the next option and its size, which is 0 if the option has no fixed size. ok is
+// false at the end of the format or after an error.
 func (l *layout) next() (option byte, size int, ok bool) {
 	if l.format == "" || l.a.Err != nil {
 		return 0, 0, false
@@ -64,9 +64,9 @@ func (l *layout) next() (option byte, size int, ok bool) {
 	return option, size, l.a.Err == nil
 }
 
-const optionWork = 100 // for each letter of a format
+const optionWork = 100 // per format option
 
-// number reads a number, or returns other if there is none.
+// number parses an optional number and returns def if there is none.
 func (l *layout) number(other int) int {
 	rest := strings.TrimLeft(l.format, "0123456789")
 	if len(rest) == len(l.format) {
@@ -89,7 +89,7 @@ func (l *layout) fail(format string, args ...any) {
 	}
 }
 
-// padding is the number of bytes before a value at a place.
+// padding returns the number of alignment bytes needed before a value at offset at.
 func (l *layout) padding(at int, option byte, size int) int {
 	if size == 0 || option == 'c' {
 		return 0
@@ -98,7 +98,7 @@ func (l *layout) padding(at int, option byte, size int) int {
 	return (size - at&(size-1)) & (size - 1)
 }
 
-// control follows an option that stands for no value.
+// control applies an option that has no value, such as byte order or alignment.
 func (l *layout) control(option byte) {
 	switch option {
 	case ' ':
@@ -115,7 +115,7 @@ func (l *layout) control(option byte) {
 	}
 }
 
-// ordered returns bytes, which begin with the lowest, in the order of the format.
+// applyByteOrder converts bytes in place between little-endian and the format's byte order.
 func (l *layout) ordered(bytes []byte) []byte {
 	if l.big {
 		slices.Reverse(bytes)
@@ -124,7 +124,7 @@ func (l *layout) ordered(bytes []byte) []byte {
 }
 
 func structPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
-	a := s.Arguments(append(slices.Clip(args), lua.Value{})) // a missing one is called nil
+	a := s.Arguments(append(slices.Clip(args), lua.Value{})) // report a missing argument as nil
 	l, b := newLayout(s, &a), s.Buffer()
 	at, argument := 0, 2
 	for option, size, ok := l.next(); ok; option, size, ok = l.next() {
@@ -154,7 +154,7 @@ func structPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 				size = len(text)
 			}
 			if len(text) < size {
-				a.Fail(argument, "string too short") // it has always named the next argument
+				a.Fail(argument, "string too short") // struct.c blames the next argument
 				return nil, a.Err
 			}
 			b.Add(text[:size])
@@ -173,7 +173,7 @@ func structPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return s.Return(b.Value()), nil
 }
 
-// wrapped is n without its fraction as an unsigned number of 64 bits.
+// toUint64 truncates n to an unsigned integer. Negative values wrap around.
 func wrapped(n float64) uint64 {
 	if n < 0 {
 		return uint64(lua.Integer(n))
@@ -235,7 +235,7 @@ type unpacker struct {
 	values []lua.Value
 }
 
-// has reports whether there are so many bytes left. If not, that is a mistake.
+// has reports whether size bytes remain, and records an error if not.
 func (u *unpacker) has(size int) bool {
 	enough := size <= len(u.data) && uint(u.at) <= uint(len(u.data)-size)
 	if !enough {
@@ -246,7 +246,7 @@ func (u *unpacker) has(size int) bool {
 
 func (u *unpacker) add(v lua.Value) { u.values = append(u.values, v) }
 
-// value reads the value of an option, and returns how many bytes it has.
+// value decodes the value for option and returns its size in bytes.
 func (u *unpacker) value(option byte, size int) int {
 	switch {
 	case strings.IndexByte(structIntegers, option) >= 0:
@@ -277,7 +277,7 @@ func (u *unpacker) value(option byte, size int) int {
 	return size
 }
 
-// counted reads a string whose length is the value before it, and puts it in the place of that.
+// countedString implements "c0": it replaces the previous value with a string of that length.
 func (u *unpacker) counted() int {
 	last := len(u.values) - 1
 	if last >= 0 {
@@ -293,8 +293,7 @@ func (u *unpacker) counted() int {
 	return 0
 }
 
-// integerOf reads a whole number that begins with its lowest byte. Of longer ones than 8 bytes only
-// the low 64 bits count.
+// decodeInteger decodes a little-endian integer, keeping only the low 64 bits.
 func integerOf(bytes []byte, signed bool) float64 {
 	n := uint64(0)
 	for _, b := range slices.Backward(bytes) {
@@ -303,15 +302,15 @@ func integerOf(bytes []byte, signed bool) float64 {
 	if !signed {
 		return float64(n)
 	}
-	sign := uint64(math.MaxUint64) << (uint(len(bytes)*8-1) % 64) // as C has it for more than 8 bytes
+	sign := uint64(math.MaxUint64) << (uint(len(bytes)*8-1) % 64) // matches C for more than 8 bytes
 	if n&sign != 0 {
 		n |= sign
 	}
 	return float64(int64(n))
 }
 
-// float64Bits is the representation of n. All that are not numbers have the same one, whatever the
-// processor makes of them.
+// float64Bits returns the IEEE 754 bits of n. NaNs are canonicalized, because their bits depend on
+// the CPU.
 func float64Bits(n float64) uint64 {
 	const nan = 0xfff8 << 48
 	if math.IsNaN(n) {
@@ -320,7 +319,7 @@ func float64Bits(n float64) uint64 {
 	return math.Float64bits(n)
 }
 
-// float32Bits is the representation of n with single precision.
+// float32Bits is like float64Bits for single precision.
 func float32Bits(n float64) uint32 {
 	const nan = 0xffc0 << 16
 	if math.IsNaN(n) {
