@@ -2,17 +2,17 @@ package lua
 
 // expressionStatement compiles a call or an assignment.
 func (b *builder) expressionStatement() {
-	first := b.suffixed()
-	if first.form == formCall {
-		b.results(&first, 0)
+	first := b.suffixedExpr()
+	if first.kind == exprCall {
+		b.setResults(&first, 0)
 		return
 	}
-	targets := b.targets(first)
+	targets := b.assignmentTargets(first)
 	b.expect('=')
-	n, last := b.expressions()
+	n, last := b.expressionList()
 	if n == len(targets) {
-		if last.form == formCall || last.form == formVariadic {
-			b.fetch(&last)
+		if last.kind == exprCall || last.kind == exprVararg {
+			b.dischargeVars(&last)
 		}
 		n--
 		b.store(&targets[n], &last)
@@ -28,34 +28,34 @@ func (b *builder) expressionStatement() {
 }
 
 // assignmentTargets compiles the left-hand side of an assignment.
-func (b *builder) targets(first expression) []expression {
+func (b *builder) assignmentTargets(first expression) []expression {
 	list := []expression{first}
 	for {
-		if last := list[len(list)-1]; last.form < formLocal || last.form > formIndexed {
-			b.failAt("syntax error")
+		if last := list[len(list)-1]; last.kind < exprLocal || last.kind > exprIndexed {
+			b.syntaxError("syntax error")
 		}
 		if !b.accept(',') {
 			return list
 		}
-		next := b.suffixed()
-		if next.form == formLocal {
-			b.keep(list, next.at)
+		next := b.suffixedExpr()
+		if next.kind == exprLocal {
+			b.resolveConflict(list, next.at)
 		}
 		list = append(list, next)
-		b.limit(len(list), maxDepth, "variables in assignment")
+		b.checkLimit(len(list), maxDepth, "variables in assignment")
 	}
 }
 
 // resolveConflict copies the local variable in register to a temporary if an earlier target of the
 // same assignment uses that variable as its table or key.
-func (b *builder) keep(targets []expression, register int) {
+func (b *builder) resolveConflict(targets []expression, register int) {
 	used := false
 	for i := range targets {
 		t := &targets[i]
-		if t.form == formIndexed && t.at == register {
+		if t.kind == exprIndexed && t.at == register {
 			t.at, used = b.free, true
 		}
-		if t.form == formIndexed && t.key == register {
+		if t.kind == exprIndexed && t.key == register {
 			t.key, used = b.free, true
 		}
 	}

@@ -9,10 +9,10 @@ import (
 // BaseLibrary returns a global table with the base functions and the coroutine library.
 func (s *State) BaseLibrary() *Table {
 	globals := s.Library(baseFunctions()...)
-	globals.SetField("_G", Of(globals))
+	globals.SetField("_G", TableValue(globals))
 	globals.SetField("_VERSION", String("Lua 5.1"))
-	globals.SetField("coroutine", Of(s.Library(coroutines...)))
-	s.next, s.nextIndex = globals.Field("next"), s.Func(nextIndex)
+	globals.SetField("coroutine", TableValue(s.Library(coroutineFuncs...)))
+	s.pairsNext, s.ipairsNext = globals.Field("next"), s.Func(ipairsNext)
 	return globals
 }
 
@@ -44,10 +44,10 @@ func baseFunctions() []Member {
 
 func baseAssert(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	if a.Any(1).Truth() || a.Err != nil {
+	if a.Any(1).Truthy() || a.Err != nil {
 		return args, a.Err
 	}
-	message := a.TextOr(2, "assertion failed!")
+	message := a.StringOr(2, "assertion failed!")
 	if a.Err != nil {
 		return nil, a.Err
 	}
@@ -61,7 +61,7 @@ func baseError(s *State, args []Value) ([]Value, error) {
 		return nil, a.Err
 	}
 	v := a.Get(1)
-	if text, ok := v.ToText(); ok && level > 0 {
+	if text, ok := v.ToString(); ok && level > 0 {
 		return nil, s.errorAt(level, text)
 	}
 	return nil, &Error{Value: v}
@@ -85,7 +85,7 @@ func basePCall(s *State, args []Value) ([]Value, error) {
 		return s.Return(Bool(false), v), nil
 	}
 	text := v.table().Field("err")
-	if joins(text) {
+	if isConcatenable(text) {
 		return s.Return(Bool(false), text), nil
 	}
 	return s.Return(Bool(false), v, text), nil
@@ -103,7 +103,7 @@ func baseXPCall(s *State, args []Value) ([]Value, error) {
 	for depth := s.depth; err != nil && depth < maxNested; depth++ {
 		var handled []Value
 		if handled, err = s.Call(handler, errorValue(err)); err == nil {
-			return s.Return(Bool(false), first(handled)), nil
+			return s.Return(Bool(false), firstValue(handled)), nil
 		}
 	}
 	if err != nil {
@@ -113,7 +113,7 @@ func baseXPCall(s *State, args []Value) ([]Value, error) {
 	return s.results, nil
 }
 
-func first(values []Value) Value {
+func firstValue(values []Value) Value {
 	if len(values) == 0 {
 		return Value{}
 	}
@@ -126,10 +126,10 @@ func baseGetMetatable(s *State, args []Value) ([]Value, error) {
 	if a.Err != nil || meta == nil {
 		return s.Return(Value{}), a.Err
 	}
-	if shown := meta.getText(eventMetatable); !shown.IsNil() {
-		return s.Return(shown), nil
+	if protected := meta.getString(eventMetatable); !protected.IsNil() {
+		return s.Return(protected), nil
 	}
-	return s.Return(Of(meta)), nil
+	return s.Return(TableValue(meta)), nil
 }
 
 func baseSetMetatable(s *State, args []Value) ([]Value, error) {
@@ -141,7 +141,7 @@ func baseSetMetatable(s *State, args []Value) ([]Value, error) {
 	switch {
 	case a.Err != nil:
 		return nil, a.Err
-	case t.meta != nil && !t.meta.getText(eventMetatable).IsNil():
+	case t.meta != nil && !t.meta.getString(eventMetatable).IsNil():
 		return nil, s.Errorf("cannot change a protected metatable")
 	case t.frozen:
 		return nil, errFrozen
@@ -153,7 +153,7 @@ func baseSetMetatable(s *State, args []Value) ([]Value, error) {
 func baseRawEqual(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	x, y := a.Any(1), a.Any(2)
-	s.Spend(int64(len(x.Text()) / compareSpeed))
+	s.Spend(int64(len(x.Str()) / compareSpeed))
 	return s.Return(Bool(x.Equal(y))), a.Err
 }
 
@@ -191,17 +191,17 @@ func baseNext(s *State, args []Value) ([]Value, error) {
 func basePairs(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	a.Table(1)
-	return s.Return(s.next, a.Get(1), Value{}), a.Err
+	return s.Return(s.pairsNext, a.Get(1), Value{}), a.Err
 }
 
 func baseIPairs(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	a.Table(1)
-	return s.Return(s.nextIndex, a.Get(1), Number(0)), a.Err
+	return s.Return(s.ipairsNext, a.Get(1), Number(0)), a.Err
 }
 
 // ipairsNext is the iterator function of ipairs.
-func nextIndex(s *State, args []Value) ([]Value, error) {
+func ipairsNext(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	t, i := a.Table(1), a.Integer(2)+1
 	if a.Err != nil {
@@ -216,7 +216,7 @@ func nextIndex(s *State, args []Value) ([]Value, error) {
 
 func baseSelect(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	if strings.HasPrefix(a.Get(1).Text(), "#") {
+	if strings.HasPrefix(a.Get(1).Str(), "#") {
 		return s.Return(Number(float64(len(args) - 1))), nil
 	}
 	i := cInt(a.Integer(1))
@@ -237,7 +237,7 @@ func baseSelect(s *State, args []Value) ([]Value, error) {
 
 func baseType(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	return s.Return(s.own(a.Any(1).Kind().String())), a.Err
+	return s.Return(s.adoptString(a.Any(1).Kind().String())), a.Err
 }
 
 func baseUnpack(s *State, args []Value) ([]Value, error) {
@@ -271,12 +271,12 @@ func baseToNumber(s *State, args []Value) ([]Value, error) {
 		}
 		return s.Return(Number(n)), nil
 	}
-	text := a.Text(1)
+	text := a.String(1)
 	if base < 2 || base > 36 {
 		a.Fail(2, "base out of range")
 	}
 	s.Spend(int64(len(text)) * digitWork)
-	n, ok := parseWhole(text, base)
+	n, ok := parseUint(text, base)
 	if a.Err != nil || !ok {
 		return s.Return(Value{}), a.Err
 	}
@@ -289,39 +289,39 @@ func baseToString(s *State, args []Value) ([]Value, error) {
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	if method := s.event(v, eventToString); !method.IsNil() {
+	if method := s.metamethod(v, eventToString); !method.IsNil() {
 		return s.Call(method, v)
 	}
-	return s.Return(s.describeValue(v)), nil
+	return s.Return(s.tostring(v)), nil
 }
 
 // tostring converts v to a string value, ignoring metamethods.
-func (s *State) describeValue(v Value) Value {
+func (s *State) tostring(v Value) Value {
 	switch v.Kind() {
 	case KindString:
 		return v
 	case KindNumber:
-		s.Spend(TextWork)
-		return s.own(NumberText(v.number))
+		s.Spend(FormatWork)
+		return s.adoptString(FormatNumber(v.number))
 	case KindNil:
-		return s.own("nil")
+		return s.adoptString("nil")
 	case KindBoolean:
-		return s.own(strconv.FormatBool(v.Truth()))
+		return s.adoptString(strconv.FormatBool(v.Truthy()))
 	case KindUserdata:
 		if v.Equal(Null) {
-			return s.own("userdata: (nil)")
+			return s.adoptString("userdata: (nil)")
 		}
 		fallthrough
 	default:
-		s.Spend(TextWork)
-		return s.own(fmt.Sprintf("%s: 0x%012x", v.Kind(), v.head.hash))
+		s.Spend(FormatWork)
+		return s.adoptString(fmt.Sprintf("%s: 0x%012x", v.Kind(), v.header.hash))
 	}
 }
 
 func baseLoadString(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	source := a.Text(1)
-	name := a.TextOr(2, source)
+	source := a.String(1)
+	name := a.StringOr(2, source)
 	if a.Err != nil {
 		return nil, a.Err
 	}
@@ -331,7 +331,7 @@ func baseLoadString(s *State, args []Value) ([]Value, error) {
 // baseLoad compiles the concatenation of the strings that a reader function returns.
 func baseLoad(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	f, name := a.Function(1), a.TextOr(2, "=(load)")
+	f, name := a.Function(1), a.StringOr(2, "=(load)")
 	if a.Err != nil {
 		return nil, a.Err
 	}
@@ -341,11 +341,11 @@ func baseLoad(s *State, args []Value) ([]Value, error) {
 		if err != nil {
 			return s.Return(Value{}, errorValue(err)), nil
 		}
-		piece := first(results)
-		if piece.IsNil() || piece.IsString() && piece.Text() == "" {
-			return s.compile(name, source.Value().Text())
+		chunk := firstValue(results)
+		if chunk.IsNil() || chunk.IsString() && chunk.Str() == "" {
+			return s.compile(name, source.Value().Str())
 		}
-		text, ok := piece.ToText()
+		text, ok := chunk.ToString()
 		if !ok {
 			return s.Return(Value{}, errorValue(s.Errorf("reader function must return a string"))), nil
 		}
@@ -357,18 +357,18 @@ func (s *State) compile(name, source string) ([]Value, error) {
 	s.Spend(int64(len(source)+minSourceBytes) * sourceWork)
 	chunk, err := Compile(name, source)
 	if err != nil {
-		return s.Return(Value{}, s.own(err.Error())), nil
+		return s.Return(Value{}, s.adoptString(err.Error())), nil
 	}
 	s.AddExternal(int64(chunk.Size() + len(name)))
 	s.Allocate(functionBytes)
-	f := &function{head: s.newHead(KindFunction), proto: chunk.main, globals: s.thread.globals}
-	return s.Return(Value{head: &f.head}), nil
+	f := &function{header: s.newHeader(KindFunction), proto: chunk.main, globals: s.thread.globals}
+	return s.Return(Value{header: &f.header}), nil
 }
 
 // baseCollectGarbage is a no-op, because scripts must not observe actual memory usage.
 func baseCollectGarbage(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	option := a.TextOr(1, "collect")
+	option := a.StringOr(1, "collect")
 	if a.Err == nil && !strings.Contains(" stop restart collect count step setpause setstepmul ", " "+option+" ") {
 		a.Fail(1, "invalid option '"+option+"'")
 	}

@@ -29,7 +29,7 @@ return {allowed and 1 or 0, tokens}`
 func benchmark(b *testing.B, source string, args ...string) {
 	b.Helper()
 	s := lua.NewState()
-	globals := libraries(s)
+	globals := newGlobals(s)
 	token := lua.String("4")
 	call := s.Func(func(s *lua.State, _ []lua.Value) ([]lua.Value, error) { return s.Return(token), nil })
 	chunk, err := lua.Compile("@user_script", source)
@@ -44,8 +44,8 @@ func benchmark(b *testing.B, source string, args ...string) {
 		for i, arg := range args {
 			argv.SetIndex(i+1, lua.String(arg))
 		}
-		globals.Replace("KEYS", lua.Of(keys))
-		globals.Replace("ARGV", lua.Of(argv))
+		globals.Replace("KEYS", lua.TableValue(keys))
+		globals.Replace("ARGV", lua.TableValue(argv))
 		if _, err := s.Run(chunk, globals, call); err != nil {
 			b.Fatal(err)
 		}
@@ -63,9 +63,9 @@ func BenchmarkEndlessPrograms(b *testing.B) {
 	const work = 10_000_000
 	for name, program := range endless {
 		b.Run(name, func(b *testing.B) {
-			ours := newInterpreter(b, program)
+			interp := newInterpreter(b, program)
 			for b.Loop() {
-				if _, err := ours.run("", work); !errors.Is(err, lua.ErrWork) {
+				if _, err := interp.run("", work); !errors.Is(err, lua.ErrWork) {
 					b.Fatal(err)
 				}
 			}

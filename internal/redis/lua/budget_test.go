@@ -49,20 +49,20 @@ func TestEndlessProgramsEndWithTheBudget(t *testing.T) {
 	const work = 5_000_000
 	for name, program := range endless {
 		t.Run(name, func(t *testing.T) {
-			ours := newInterpreter(t, program)
+			interp := newInterpreter(t, program)
 			var spent [2]int64
 			for i := range spent {
 				var before, after runtime.MemStats
 				runtime.ReadMemStats(&before)
-				_, err := ours.run("", work)
+				_, err := interp.run("", work)
 				runtime.ReadMemStats(&after)
 				if !errors.Is(err, lua.ErrWork) {
 					t.Fatalf("got error %v, want ErrWork", err)
 				}
-				if made := after.TotalAlloc - before.TotalAlloc; made > 4*work {
-					t.Errorf("allocated %d bytes with a budget of %d", made, work)
+				if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 4*work {
+					t.Errorf("allocated %d bytes with a budget of %d", allocated, work)
 				}
-				spent[i] = ours.state.Left()
+				spent[i] = interp.state.Left()
 			}
 			if spent[0] != spent[1] {
 				t.Errorf("remaining work differs between runs: %d and %d", spent[0], spent[1])
@@ -76,12 +76,12 @@ func FuzzProgram(f *testing.F) {
 	for _, program := range endless {
 		f.Add(program)
 	}
-	for _, program := range knownPrograms(f) {
+	for _, program := range testdataPrograms(f) {
 		f.Add(program)
 	}
 	f.Fuzz(func(t *testing.T, program string) {
-		ours := newInterpreter(t, runner)
-		_, err := ours.run(program, 100_000)
+		interp := newInterpreter(t, runner)
+		_, err := interp.run(program, 100_000)
 		if err != nil && !errors.Is(err, lua.ErrWork) {
 			t.Errorf("the runner failed: %v", err)
 		}

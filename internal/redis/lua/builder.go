@@ -3,7 +3,7 @@ package lua
 const (
 	maxRegisters = 250
 	maxLocals    = 200
-	maxCaptures  = 60
+	maxUpvalues  = 60
 	listBatch    = 50 // list items stored by one opSetList
 	noRegister   = 255
 	noVariable   = -1
@@ -12,15 +12,15 @@ const (
 // builder generates the code of one function. It corresponds to FuncState in Lua 5.1.
 type builder struct {
 	*compiler
-	proto     *prototype
-	constants constants
-	outer     *builder
-	block     *block
-	active    []int // locals in scope, by register, as indices into proto.locals
-	free      int   // first free register
-	target    int   // pc of the last jump target
+	proto      *prototype
+	constants  constantTable
+	outer      *builder
+	block      *block
+	active     []int // locals in scope, by register, as indices into proto.locals
+	free       int   // first free register
+	lastTarget int   // pc of the last jump target
 	// upvalues caches lookups of non-local names: an index into proto.upvalues, or noVariable.
-	captured map[*text]int
+	upvalues map[*luaString]int
 }
 
 // jumps lists the pcs of opJump instructions whose common target is not known yet.
@@ -29,7 +29,7 @@ type jumps []int
 // emit appends an instruction and returns its pc.
 func (b *builder) emit(i instruction) int {
 	b.proto.code = append(b.proto.code, i)
-	b.proto.lines = append(b.proto.lines, int32(b.last))
+	b.proto.lines = append(b.proto.lines, int32(b.lastLine))
 	return len(b.proto.code) - 1
 }
 
@@ -39,35 +39,35 @@ func (b *builder) emitABC(op opcode, a, x, c int) int { return b.emit(encode(op,
 func (b *builder) jump() int { return b.emit(encodeWide(opJump, 0, 0)) }
 
 // label marks the next instruction as a jump target and returns its pc.
-func (b *builder) here() int {
-	b.target = len(b.proto.code)
-	return b.target
+func (b *builder) label() int {
+	b.lastTarget = len(b.proto.code)
+	return b.lastTarget
 }
 
 // patch sets the target of the jumps in list.
-func (b *builder) land(list jumps, target int) { b.settle(list, target, noRegister, target) }
+func (b *builder) patch(list jumps, target int) { b.patchTests(list, target, noRegister, target) }
 
 // patchToHere points the jumps in list at the next instruction.
-func (b *builder) landHere(list jumps) {
+func (b *builder) patchToHere(list jumps) {
 	if len(list) > 0 {
-		b.land(list, b.here())
+		b.patch(list, b.label())
 	}
 }
 
 // patchTests patches the exit jumps of an expression. A jump whose test stores the value in
 // register goes to valueTarget, and any other jump goes to defaultTarget.
-func (b *builder) settle(list jumps, valued, register, other int) {
+func (b *builder) patchTests(list jumps, valueTarget, register, defaultTarget int) {
 	for _, jump := range list {
-		target := other
-		if b.storeIn(jump, register) {
-			target = valued
+		target := defaultTarget
+		if b.setTestRegister(jump, register) {
+			target = valueTarget
 		}
 		b.proto.code[jump].setWide(target - jump - 1)
 	}
 }
 
 // jumpControl returns the test that controls a jump, or the jump itself if it is unconditional.
-func (b *builder) control(jump int) *instruction {
+func (b *builder) jumpControl(jump int) *instruction {
 	if jump > 0 {
 		if i := &b.proto.code[jump-1]; i.op() >= opEqual && i.op() <= opTestSet {
 			return i
@@ -78,8 +78,8 @@ func (b *builder) control(jump int) *instruction {
 
 // setTestRegister makes the test before a jump store its operand in register, or discard it for
 // noRegister. It returns false if the test produces no value.
-func (b *builder) storeIn(jump, register int) bool {
-	i := b.control(jump)
+func (b *builder) setTestRegister(jump, register int) bool {
+	i := b.jumpControl(jump)
 	if i.op() != opTestSet {
 		return false
 	}
@@ -94,14 +94,14 @@ func (b *builder) storeIn(jump, register int) bool {
 // dropValues makes the tests of the jumps in list discard their operands.
 func (b *builder) dropValues(list jumps) {
 	for _, jump := range list {
-		b.storeIn(jump, noRegister)
+		b.setTestRegister(jump, noRegister)
 	}
 }
 
 // needsValue reports whether any jump in list follows a test that produces no value.
-func (b *builder) lacksValue(list jumps) bool {
+func (b *builder) needsValue(list jumps) bool {
 	for _, jump := range list {
-		if b.control(jump).op() != opTestSet {
+		if b.jumpControl(jump).op() != opTestSet {
 			return true
 		}
 	}
@@ -110,7 +110,7 @@ func (b *builder) lacksValue(list jumps) bool {
 
 // loadNil sets n registers to nil.
 func (b *builder) loadNil(from, n int) {
-	if last := len(b.proto.code) - 1; last >= b.target && last >= 0 {
+	if last := len(b.proto.code) - 1; last >= b.lastTarget && last >= 0 {
 		i := &b.proto.code[last]
 		if a, to := int(i.a()), int(i.b()); i.op() == opNil && a <= from && from <= to+1 {
 			i.setB(max(to, from+n-1))
@@ -124,7 +124,7 @@ func (b *builder) loadNil(from, n int) {
 func (b *builder) reserve(n int) {
 	b.free += n
 	if b.free >= maxRegisters {
-		b.failAt("function or expression too complex")
+		b.syntaxError("function or expression too complex")
 	}
 	b.proto.registers = max(b.proto.registers, b.free)
 }

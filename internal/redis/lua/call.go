@@ -11,8 +11,8 @@ var errNested = errors.New("C stack overflow") //nolint:staticcheck // matches L
 // exceeded, and an *Error if the script fails. The results are valid until the State is used again.
 func (s *State) Run(c *Chunk, globals *Table, args ...Value) ([]Value, error) {
 	s.main.globals = globals
-	s.program = function{head: s.newHead(KindFunction), proto: c.main, globals: globals}
-	return s.RunFunction(Value{head: &s.program.head}, args...)
+	s.program = function{header: s.newHeader(KindFunction), proto: c.main, globals: globals}
+	return s.RunFunction(Value{header: &s.program.header}, args...)
 }
 
 // RunFunction is like Run, but calls a function that an earlier Run returned or stored.
@@ -30,10 +30,10 @@ func (s *State) Call(f Value, args ...Value) ([]Value, error) {
 	top, depth := t.top, len(t.frames)
 	at := t.push(s, top, f, args)
 	if err := s.invoke(t, at, len(args), -1, true); err != nil {
-		t.leave(at)
+		t.closeUpvalues(at)
 		t.frames = t.frames[:depth]
 		t.top = top
-		return nil, s.raised(err)
+		return nil, s.wrapError(err)
 	}
 	results := t.stack[at:t.top:t.top]
 	t.top = top
@@ -54,21 +54,21 @@ func (t *thread) push(s *State, top int, f Value, args []Value) (at int) {
 
 // invoke calls the function in slot at with the n arguments above it and runs it to completion.
 // fromBuiltin is true if the caller is a Builtin.
-func (s *State) invoke(t *thread, at, n, wanted int, foreign bool) error {
+func (s *State) invoke(t *thread, at, n, wanted int, fromBuiltin bool) error {
 	if s.depth >= maxNested {
 		return errNested
 	}
 	s.depth++
-	before, depth := s.foreign, len(t.frames)
-	s.foreign = foreign
+	before, depth := s.fromBuiltin, len(t.frames)
+	s.fromBuiltin = fromBuiltin
 	err := s.call(t, at, n, wanted)
 	if err == nil && len(t.frames) > depth {
 		f := &t.frames[depth]
-		f.entry, f.foreign = true, foreign
-		s.foreign = false
+		f.entry, f.fromBuiltin = true, fromBuiltin
+		s.fromBuiltin = false
 		err = s.execute(t)
 	}
-	s.foreign = before
+	s.fromBuiltin = before
 	s.depth--
 	return err
 }
@@ -78,9 +78,9 @@ func (s *State) invoke(t *thread, at, n, wanted int, foreign bool) error {
 func (s *State) call(t *thread, at, n, wanted int) error {
 	v := t.stack[at]
 	if v.Kind() != KindFunction {
-		method := s.event(v, eventCall)
+		method := s.metamethod(v, eventCall)
 		if method.Kind() != KindFunction {
-			return s.notCallable(t, at, v)
+			return s.callError(t, at, v)
 		}
 		t.reserve(s, at, n+2)
 		copy(t.stack[at+1:], t.stack[at:at+n+1])
@@ -90,23 +90,23 @@ func (s *State) call(t *thread, at, n, wanted int) error {
 	s.left -= callWork + int64(n)*argumentWork
 	f := v.function()
 	if f.builtin == nil {
-		return t.enter(s, at, n, wanted)
+		return t.pushFrame(s, at, n, wanted)
 	}
 	t.top = at + n + 1
 	buffered := s.memory.buffered
 	results, err := f.builtin(s, t.stack[at+1:t.top:t.top])
 	s.memory.buffered = buffered
 	if err != nil {
-		return s.raised(err)
+		return s.wrapError(err)
 	}
-	t.deliver(s, at, results, wanted)
+	t.storeResults(s, at, results, wanted)
 	return nil
 }
 
 // callError returns the error for calling a value that is not callable.
-func (s *State) notCallable(t *thread, at int, v Value) error {
-	if s.foreign || len(t.frames) == 0 {
-		return s.raised(errors.New("attempt to call a " + v.Kind().String() + " value"))
+func (s *State) callError(t *thread, at int, v Value) error {
+	if s.fromBuiltin || len(t.frames) == 0 {
+		return s.wrapError(errors.New("attempt to call a " + v.Kind().String() + " value"))
 	}
 	return s.typeError("call", v, at-t.frames[len(t.frames)-1].base)
 }
@@ -124,7 +124,7 @@ func (s *State) tailCall(t *thread, i instruction) error {
 		return s.call(t, at, n, -1)
 	}
 	if t.open != nil {
-		t.leave(old.base)
+		t.closeUpvalues(old.base)
 	}
 	copy(t.stack[old.result:], t.stack[at:at+n+1])
 	t.frames = t.frames[:len(t.frames)-1]
@@ -132,6 +132,6 @@ func (s *State) tailCall(t *thread, i instruction) error {
 		return err
 	}
 	f := &t.frames[len(t.frames)-1]
-	f.entry, f.foreign, f.tails = old.entry, old.foreign, old.tails+1
+	f.entry, f.fromBuiltin, f.tailCalls = old.entry, old.fromBuiltin, old.tailCalls+1
 	return nil
 }

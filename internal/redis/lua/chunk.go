@@ -20,7 +20,7 @@ func (c *Chunk) Size() int { return c.size }
 // size returns the nominal size of p and its nested prototypes, including spare capacity.
 func (p *prototype) size() int {
 	const prototypeBytes, instructionBytes, nameBytes = 256, 16, 64
-	size := prototypeBytes + instructionBytes*len(p.code) + nameBytes*(len(p.constants)+len(p.locals)+len(p.captures))
+	size := prototypeBytes + instructionBytes*len(p.code) + nameBytes*(len(p.constants)+len(p.locals)+len(p.upvalues))
 	for _, nested := range p.nested {
 		size += nested.size()
 	}
@@ -40,35 +40,35 @@ func Compile(name, source string) (chunk *Chunk, err error) {
 			chunk, err = nil, failure
 		}
 	}()
-	c := &compiler{scanner: scanner{name: shortName(name, 80), source: source, line: 1, last: 1}, texts: map[string]Value{}}
+	c := &compiler{lexer: lexer{name: chunkID(name, 80), source: source, line: 1, lastLine: 1}, interned: map[string]Value{}}
 	if len(source) > MaxSource {
 		c.fail("source is too long")
 	}
-	b := c.begin(nil, name)
-	b.proto.variadic = true
+	b := c.openFunction(nil, name)
+	b.proto.isVararg = true
 	c.advance()
 	b.statements()
-	if c.token.symbol != symEOF {
-		c.expected(symEOF)
+	if c.token.kind != tokEOF {
+		c.failExpected(tokEOF)
 	}
-	b.end()
+	b.closeFunction()
 	return &Chunk{b.proto, len(source) + b.proto.size()}, nil // len(source) covers the strings
 }
 
 // compiler holds the state shared by all functions of a chunk.
 type compiler struct {
-	scanner
-	texts map[string]Value // interned strings, so that equal strings share one object
-	depth int              // current statement and expression nesting
+	lexer
+	interned map[string]Value // interned strings, so that equal strings share one object
+	depth    int              // current statement and expression nesting
 }
 
 // intern returns the chunk's canonical value for the string s.
-func (c *compiler) text(s string) Value {
-	v, ok := c.texts[s]
+func (c *compiler) intern(s string) Value {
+	v, ok := c.interned[s]
 	if !ok {
 		v = String(strings.Clone(s)) // do not retain the source
-		v.text().digest()
-		c.texts[s] = v
+		v.str().hashCode()
+		c.interned[s] = v
 	}
 	return v
 }
@@ -83,22 +83,22 @@ func (c *compiler) enter() {
 func (c *compiler) leave() { c.depth-- }
 
 // chunkID formats a chunk name for error messages, truncated to fit in size bytes.
-func shortName(name string, size int) string {
+func chunkID(name string, size int) string {
 	if file, ok := strings.CutPrefix(name, "="); ok {
 		return file[:min(len(file), size-1)]
 	}
 	if file, ok := strings.CutPrefix(name, "@"); ok {
-		if room := size - len(" '...' ") - 1; len(file) > room {
-			return "..." + file[len(file)-room:]
+		if maxLen := size - len(" '...' ") - 1; len(file) > maxLen {
+			return "..." + file[len(file)-maxLen:]
 		}
 		return file
 	}
-	room := size - len(` [string "..."] `) - 1
-	line := name[:min(len(name), room+1)]
+	maxLen := size - len(` [string "..."] `) - 1
+	line := name[:min(len(name), maxLen+1)]
 	if end := strings.IndexAny(line, "\r\n"); end >= 0 {
 		line = line[:end]
 	}
-	if line = line[:min(len(line), room)]; len(line) < len(name) {
+	if line = line[:min(len(line), maxLen)]; len(line) < len(name) {
 		line += "..."
 	}
 	return `[string "` + line + `"]`

@@ -8,12 +8,12 @@ func (s *State) concat(t *thread, i instruction) error {
 	first, last := base+int(i.b()), base+int(i.c())
 	for last > first {
 		left, right := t.stack[last-1], t.stack[last]
-		if joins(left) && joins(right) {
+		if isConcatenable(left) && isConcatenable(right) {
 			last = s.join(t.stack[first : last+1])
 			last += first
 			continue
 		}
-		v, err := s.concatOther(left, right, last-base)
+		v, err := s.concatMeta(left, right, last-base)
 		if err != nil {
 			return err
 		}
@@ -24,41 +24,41 @@ func (s *State) concat(t *thread, i instruction) error {
 	return nil
 }
 
-func joins(v Value) bool { return v.IsNumber() || v.IsString() }
+func isConcatenable(v Value) bool { return v.IsNumber() || v.IsString() }
 
 // join concatenates the trailing run of strings and numbers in values. It stores the result in the
 // first slot of that run and returns the slot's index.
 func (s *State) join(values []Value) int {
 	size, n := 0, len(values)
-	for n > 0 && joins(values[n-1]) {
+	for n > 0 && isConcatenable(values[n-1]) {
 		n--
 		if values[n].IsNumber() {
-			s.Spend(TextWork)
-			values[n] = s.own(NumberText(values[n].number))
+			s.Spend(FormatWork)
+			values[n] = s.adoptString(FormatNumber(values[n].number))
 		}
-		size += len(values[n].text().bytes)
+		size += len(values[n].str().bytes)
 	}
 	s.Allocate(int64(size) + stringBytes)
 	var b strings.Builder
 	b.Grow(size)
 	for _, v := range values[n:] {
-		b.WriteString(v.text().bytes)
+		b.WriteString(v.str().bytes)
 	}
-	values[n] = s.paid(b.String())
+	values[n] = s.prepaidString(b.String())
 	return n
 }
 
 // concatMeta concatenates two values with the __concat metamethod. register holds the right
 // operand.
-func (s *State) concatOther(left, right Value, register int) (Value, error) {
-	method := s.event(left, eventConcat)
+func (s *State) concatMeta(left, right Value, register int) (Value, error) {
+	method := s.metamethod(left, eventConcat)
 	if method.IsNil() {
-		method = s.event(right, eventConcat)
+		method = s.metamethod(right, eventConcat)
 	}
 	switch {
 	case !method.IsNil():
-		return s.handle(method, left, right)
-	case joins(left):
+		return s.callMetamethod(method, left, right)
+	case isConcatenable(left):
 		return Value{}, s.typeError("concatenate", right, register)
 	default:
 		return Value{}, s.typeError("concatenate", left, register-1)

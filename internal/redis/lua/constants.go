@@ -4,20 +4,20 @@ import "math"
 
 // constantTable deduplicates the constants of a function. Its methods return the index of a
 // constant, adding the constant if necessary.
-type constants struct {
+type constantTable struct {
 	compiler *compiler
 	proto    *prototype
 	numbers  map[float64]int
 	strings  map[string]int
-	plain    [3]int // index plus 1 of nil, false and true
+	literals [3]int // index plus 1 of nil, false and true
 }
 
-func newConstants(c *compiler, p *prototype) constants {
-	return constants{compiler: c, proto: p, numbers: map[float64]int{}, strings: map[string]int{}}
+func newConstantTable(c *compiler, p *prototype) constantTable {
+	return constantTable{compiler: c, proto: p, numbers: map[float64]int{}, strings: map[string]int{}}
 }
 
 // numberIndex treats 0 and -0 as the same constant, as Lua does.
-func (k *constants) ofNumber(n float64) int {
+func (k *constantTable) numberIndex(n float64) int {
 	i, ok := k.numbers[n]
 	if !ok {
 		i = k.add(Number(n))
@@ -28,31 +28,31 @@ func (k *constants) ofNumber(n float64) int {
 	return i
 }
 
-func (k *constants) ofText(s string) int {
+func (k *constantTable) stringIndex(s string) int {
 	i, ok := k.strings[s]
 	if !ok {
-		i = k.add(k.compiler.text(s))
+		i = k.add(k.compiler.intern(s))
 		k.strings[s] = i
 	}
 	return i
 }
 
 // literalIndex accepts nil, false and true.
-func (k *constants) ofPlain(v Value) int {
-	place := &k.plain[0]
+func (k *constantTable) literalIndex(v Value) int {
+	slot := &k.literals[0]
 	switch v {
 	case Bool(false):
-		place = &k.plain[1]
+		slot = &k.literals[1]
 	case Bool(true):
-		place = &k.plain[2]
+		slot = &k.literals[2]
 	}
-	if *place == 0 {
-		*place = k.add(v) + 1
+	if *slot == 0 {
+		*slot = k.add(v) + 1
 	}
-	return *place - 1
+	return *slot - 1
 }
 
-func (k *constants) add(v Value) int {
+func (k *constantTable) add(v Value) int {
 	k.proto.constants = append(k.proto.constants, v)
 	return len(k.proto.constants) - 1
 }

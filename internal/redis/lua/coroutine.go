@@ -20,7 +20,7 @@ func (s status) String() string {
 var errYield = errors.New("coroutine has yielded")
 
 // coroutineFuncs lists the functions of the coroutine library.
-var coroutines = []Member{
+var coroutineFuncs = []Member{
 	{"create", coroutineCreate},
 	{"resume", coroutineResume},
 	{"running", coroutineRunning},
@@ -34,7 +34,7 @@ func coroutineCreate(s *State, args []Value) ([]Value, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.Return(Value{head: &co.head}), nil
+	return s.Return(Value{header: &co.header}), nil
 }
 
 func (s *State) newCoroutine(args []Value) (*thread, error) {
@@ -74,11 +74,11 @@ func coroutineWrap(s *State, args []Value) ([]Value, error) {
 			return results, nil
 		}
 		v := errorValue(err)
-		if text, ok := v.ToText(); ok {
-			v = s.own(s.place(1) + text)
+		if text, ok := v.ToString(); ok {
+			v = s.adoptString(s.where(1) + text)
 		}
 		return nil, &Error{Value: v}
-	}, Value{head: &co.head})), nil
+	}, Value{header: &co.header})), nil
 }
 
 func coroutineYield(s *State, args []Value) ([]Value, error) {
@@ -95,14 +95,14 @@ func coroutineStatus(s *State, args []Value) ([]Value, error) {
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	return s.Return(s.own(co.status.String())), nil
+	return s.Return(s.adoptString(co.status.String())), nil
 }
 
 func coroutineRunning(s *State, _ []Value) ([]Value, error) {
 	if s.thread == s.main {
 		return s.Return(Value{}), nil
 	}
-	return s.Return(Value{head: &s.thread.head}), nil
+	return s.Return(Value{header: &s.thread.header}), nil
 }
 
 // thread returns argument i, which must be a coroutine.
@@ -123,14 +123,14 @@ func (s *State) resume(co *thread, args []Value) ([]Value, error) {
 	if s.depth >= maxNested {
 		return nil, errNested
 	}
-	resumer, foreign := s.thread, s.foreign
+	resumer, foreign := s.thread, s.fromBuiltin
 	resumer.status, co.status = normal, running
-	s.thread, s.foreign = co, false
+	s.thread, s.fromBuiltin = co, false
 	s.depth++
 	co.depth = s.depth
-	err := s.proceed(co, args)
+	err := s.runCoroutine(co, args)
 	s.depth--
-	s.thread, s.foreign = resumer, foreign
+	s.thread, s.fromBuiltin = resumer, foreign
 	resumer.status = running
 	switch {
 	case err == nil:
@@ -141,13 +141,13 @@ func (s *State) resume(co *thread, args []Value) ([]Value, error) {
 		return co.yielded, nil
 	default:
 		co.status = dead
-		co.leave(0)
+		co.closeUpvalues(0)
 		return nil, err
 	}
 }
 
 // runCoroutine starts a coroutine, or continues it with args as the results of its yield.
-func (s *State) proceed(co *thread, args []Value) error {
+func (s *State) runCoroutine(co *thread, args []Value) error {
 	if len(co.frames) == 0 {
 		co.reserve(s, 0, len(args)+1)
 		copy(co.stack[1:], args)
@@ -163,6 +163,6 @@ func (s *State) proceed(co *thread, args []Value) error {
 	if i.op() == opTailCall {
 		wanted = -1
 	}
-	co.deliver(s, f.base+int(i.a()), args, wanted)
+	co.storeResults(s, f.base+int(i.a()), args, wanted)
 	return s.execute(co)
 }

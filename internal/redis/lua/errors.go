@@ -22,7 +22,7 @@ type Error struct {
 
 // Error returns the error value as a string.
 func (e *Error) Error() string {
-	if s, ok := e.Value.ToText(); ok {
+	if s, ok := e.Value.ToString(); ok {
 		return s
 	}
 	return "(error object is a " + e.Value.Kind().String() + " value)"
@@ -37,7 +37,7 @@ func (s *State) Errorf(format string, args ...any) error {
 // errorAt returns an error prefixed with the position of the given stack level. Level 1 is the
 // caller of the current Builtin, level 2 is that function's caller, and so on.
 func (s *State) errorAt(level int, message string) error {
-	return &Error{Value: s.own(s.place(level) + message)}
+	return &Error{Value: s.adoptString(s.where(level) + message)}
 }
 
 // Arguments checks and converts the arguments of a Builtin, which are numbered from 1. The first
@@ -71,7 +71,7 @@ func (a *Arguments) Any(i int) Value {
 func (a *Arguments) Number(i int) float64 {
 	n, ok := a.state.ToNumber(a.Get(i))
 	if !ok {
-		a.wrong(i, "number")
+		a.failType(i, "number")
 	}
 	return n
 }
@@ -80,10 +80,10 @@ func (a *Arguments) Number(i int) float64 {
 func (a *Arguments) Integer(i int) int { return int(Integer(a.Number(i))) }
 
 // String returns argument i, which must be a string or a number.
-func (a *Arguments) Text(i int) string {
-	s, ok := a.state.toText(a.Get(i))
+func (a *Arguments) String(i int) string {
+	s, ok := a.state.toString(a.Get(i))
 	if !ok {
-		a.wrong(i, "string")
+		a.failType(i, "string")
 	}
 	return s
 }
@@ -92,7 +92,7 @@ func (a *Arguments) Text(i int) string {
 func (a *Arguments) Table(i int) *Table {
 	t := a.Get(i).Table()
 	if t == nil {
-		a.wrong(i, "table")
+		a.failType(i, "table")
 	}
 	return t
 }
@@ -110,44 +110,44 @@ func (a *Arguments) Writable(i int) *Table {
 func (a *Arguments) Function(i int) Value {
 	f := a.Get(i)
 	if f.Kind() != KindFunction {
-		a.wrong(i, "function")
+		a.failType(i, "function")
 	}
 	return f
 }
 
 // IntegerOr is like Integer, but returns def if the argument is absent or nil.
-func (a *Arguments) IntegerOr(i, other int) int {
+func (a *Arguments) IntegerOr(i, def int) int {
 	if a.Get(i).IsNil() {
-		return other
+		return def
 	}
 	return a.Integer(i)
 }
 
 // StringOr is like String, but returns def if the argument is absent or nil.
-func (a *Arguments) TextOr(i int, other string) string {
+func (a *Arguments) StringOr(i int, def string) string {
 	if a.Get(i).IsNil() {
-		return other
+		return def
 	}
-	return a.Text(i)
+	return a.String(i)
 }
 
 // Fail records that argument i is invalid, unless an error has already been recorded.
-func (a *Arguments) Fail(i int, why string) {
+func (a *Arguments) Fail(i int, reason string) {
 	if a.Err != nil {
 		return
 	}
 	name, method := a.state.calledAs()
 	switch {
 	case method && i == 1:
-		a.Err = a.state.Errorf("calling '%s' on bad self (%s)", name, why)
+		a.Err = a.state.Errorf("calling '%s' on bad self (%s)", name, reason)
 	case method:
-		a.Err = a.state.Errorf("bad argument #%d to '%s' (%s)", i-1, name, why)
+		a.Err = a.state.Errorf("bad argument #%d to '%s' (%s)", i-1, name, reason)
 	default:
-		a.Err = a.state.Errorf("bad argument #%d to '%s' (%s)", i, name, why)
+		a.Err = a.state.Errorf("bad argument #%d to '%s' (%s)", i, name, reason)
 	}
 }
 
-func (a *Arguments) wrong(i int, expected string) {
+func (a *Arguments) failType(i int, expected string) {
 	got := "no value"
 	if i <= len(a.values) {
 		got = a.values[i-1].Kind().String()

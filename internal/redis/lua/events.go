@@ -10,29 +10,29 @@ const maxChain = 100
 
 // Metamethod names.
 var (
-	eventIndex     = name("__index")
-	eventNewIndex  = name("__newindex")
-	eventCall      = name("__call")
-	eventEqual     = name("__eq")
-	eventLess      = name("__lt")
-	eventLessEqual = name("__le")
-	eventConcat    = name("__concat")
-	eventLength    = name("__len")
-	eventMetatable = name("__metatable")
-	eventToString  = name("__tostring")
+	eventIndex     = eventName("__index")
+	eventNewIndex  = eventName("__newindex")
+	eventCall      = eventName("__call")
+	eventEqual     = eventName("__eq")
+	eventLess      = eventName("__lt")
+	eventLessEqual = eventName("__le")
+	eventConcat    = eventName("__concat")
+	eventLength    = eventName("__len")
+	eventMetatable = eventName("__metatable")
+	eventToString  = eventName("__tostring")
 	// eventArithmetic is indexed by opcode minus opAdd.
-	eventArithmetic = [...]*text{
-		name("__add"), name("__sub"), name("__mul"), name("__div"), name("__mod"), name("__pow"), name("__unm"),
+	eventArithmetic = [...]*luaString{
+		eventName("__add"), eventName("__sub"), eventName("__mul"), eventName("__div"), eventName("__mod"), eventName("__pow"), eventName("__unm"),
 	}
 )
 
-func name(s string) *text { return &text{head{kind: KindString}, s} }
+func eventName(s string) *luaString { return &luaString{header{kind: KindString}, s} }
 
 // SetStringMeta sets the metatable shared by all strings. It freezes meta, because scripts can
 // reach the table and it outlives a run.
 func (s *State) SetStringMeta(meta *Table) {
 	meta.Freeze()
-	s.strings = meta
+	s.stringMeta = meta
 }
 
 // metatable returns v's metatable, or nil.
@@ -41,7 +41,7 @@ func (s *State) metatable(v Value) *Table {
 	case KindTable:
 		return v.table().meta
 	case KindString:
-		return s.strings
+		return s.stringMeta
 	case KindUserdata:
 		return v.userdata().meta
 	default:
@@ -50,15 +50,15 @@ func (s *State) metatable(v Value) *Table {
 }
 
 // metamethod returns v's metamethod for event, or nil.
-func (s *State) event(v Value, event *text) Value {
+func (s *State) metamethod(v Value, event *luaString) Value {
 	if meta := s.metatable(v); meta != nil {
-		return meta.getText(event)
+		return meta.getString(event)
 	}
 	return Value{}
 }
 
 // callMetamethod calls a metamethod and returns its first result.
-func (s *State) handle(method Value, args ...Value) (Value, error) {
+func (s *State) callMetamethod(method Value, args ...Value) (Value, error) {
 	t := s.thread
 	top := t.top
 	at := top
@@ -80,7 +80,7 @@ func (t *thread) assign(i instruction, v Value) {
 }
 
 // skipJumpIf skips the jump after the current instruction if skip is true.
-func (t *thread) branch(skip bool) {
+func (t *thread) skipJumpIf(skip bool) {
 	if skip {
 		t.frames[len(t.frames)-1].pc++
 	}
@@ -98,17 +98,17 @@ func (s *State) getField(t *thread, i instruction, object, key Value) error {
 			table := source.table()
 			v := table.Get(key)
 			if v.IsNil() && table.meta != nil {
-				method = table.meta.getText(eventIndex)
+				method = table.meta.getString(eventIndex)
 			}
 			if method.IsNil() {
 				t.assign(i, v)
 				return nil
 			}
-		} else if method = s.event(source, eventIndex); method.IsNil() {
+		} else if method = s.metamethod(source, eventIndex); method.IsNil() {
 			return s.typeError("index", source, register)
 		}
 		if method.Kind() == KindFunction {
-			v, err := s.handle(method, source, key)
+			v, err := s.callMetamethod(method, source, key)
 			if err == nil {
 				t.assign(i, v)
 			}
@@ -121,7 +121,7 @@ func (s *State) getField(t *thread, i instruction, object, key Value) error {
 }
 
 // setField executes object[key] = value, with metamethods. register holds object, or is -1.
-func (s *State) set(object, key, value Value, register int) error {
+func (s *State) setField(object, key, value Value, register int) error {
 	for range maxChain {
 		var method Value
 		if object.Kind() == KindTable {
@@ -131,17 +131,17 @@ func (s *State) set(object, key, value Value, register int) error {
 				return err
 			}
 			if slot.IsNil() && table.meta != nil {
-				method = table.meta.getText(eventNewIndex)
+				method = table.meta.getString(eventNewIndex)
 			}
 			if method.IsNil() {
 				*slot = value
 				return nil
 			}
-		} else if method = s.event(object, eventNewIndex); method.IsNil() {
+		} else if method = s.metamethod(object, eventNewIndex); method.IsNil() {
 			return s.typeError("index", object, register)
 		}
 		if method.Kind() == KindFunction {
-			_, err := s.handle(method, object, key, value)
+			_, err := s.callMetamethod(method, object, key, value)
 			return err
 		}
 		object, register = method, -1
@@ -163,13 +163,13 @@ func (s *State) arithmetic(t *thread, i instruction, x, y Value) error {
 		return nil
 	}
 	event := eventArithmetic[i.op()-opAdd]
-	method := s.event(x, event)
+	method := s.metamethod(x, event)
 	if method.IsNil() {
-		method = s.event(y, event)
+		method = s.metamethod(y, event)
 	}
 	switch {
 	case !method.IsNil():
-		v, err := s.handle(method, x, y)
+		v, err := s.callMetamethod(method, x, y)
 		if err == nil {
 			t.assign(i, v)
 		}
@@ -188,14 +188,14 @@ func (s *State) length(t *thread, i instruction, v Value) error {
 		t.assign(i, Number(float64(v.table().Len())))
 		return nil
 	case KindString:
-		t.assign(i, Number(float64(len(v.text().bytes))))
+		t.assign(i, Number(float64(len(v.str().bytes))))
 		return nil
 	default:
-		method := s.event(v, eventLength)
+		method := s.metamethod(v, eventLength)
 		if method.IsNil() {
 			return s.typeError("get length of", v, int(i.b()))
 		}
-		v, err := s.handle(method, v)
+		v, err := s.callMetamethod(method, v)
 		if err == nil {
 			t.assign(i, v)
 		}
@@ -207,28 +207,28 @@ func (s *State) length(t *thread, i instruction, v Value) error {
 func (s *State) equal(x, y Value) (bool, error) {
 	switch x.Kind() {
 	case KindString:
-		a, b := x.text().bytes, y.text().bytes
+		a, b := x.str().bytes, y.str().bytes
 		if len(a) != len(b) {
 			return false, nil
 		}
 		s.Spend(int64(len(a) / compareSpeed))
 		return a == b, nil
 	case KindTable, KindUserdata:
-		method := s.comparison(x, y, eventEqual)
+		method := s.sharedMetamethod(x, y, eventEqual)
 		if method.IsNil() {
 			return false, nil
 		}
-		v, err := s.handle(method, x, y)
-		return v.Truth(), err
+		v, err := s.callMetamethod(method, x, y)
+		return v.Truthy(), err
 	default:
 		return false, nil
 	}
 }
 
 // sharedMetamethod returns the metamethod for event if x and y have the same one, or else nil.
-func (s *State) comparison(x, y Value, event *text) Value {
-	method := s.event(x, event)
-	if method.IsNil() || !method.Equal(s.event(y, event)) {
+func (s *State) sharedMetamethod(x, y Value, event *luaString) Value {
+	method := s.metamethod(x, event)
+	if method.IsNil() || !method.Equal(s.metamethod(y, event)) {
 		return Value{}
 	}
 	return method
@@ -241,11 +241,11 @@ func (s *State) less(x, y Value) (bool, error) {
 		case KindNumber:
 			return x.number < y.number, nil
 		case KindString:
-			return s.order(x, y) < 0, nil
+			return s.compareStrings(x, y) < 0, nil
 		default:
-			if method := s.comparison(x, y, eventLess); !method.IsNil() {
-				v, err := s.handle(method, x, y)
-				return v.Truth(), err
+			if method := s.sharedMetamethod(x, y, eventLess); !method.IsNil() {
+				v, err := s.callMetamethod(method, x, y)
+				return v.Truthy(), err
 			}
 		}
 	}
@@ -259,15 +259,15 @@ func (s *State) lessEqual(x, y Value) (bool, error) {
 		case KindNumber:
 			return x.number <= y.number, nil
 		case KindString:
-			return s.order(x, y) <= 0, nil
+			return s.compareStrings(x, y) <= 0, nil
 		default:
-			if method := s.comparison(x, y, eventLessEqual); !method.IsNil() {
-				v, err := s.handle(method, x, y)
-				return v.Truth(), err
+			if method := s.sharedMetamethod(x, y, eventLessEqual); !method.IsNil() {
+				v, err := s.callMetamethod(method, x, y)
+				return v.Truthy(), err
 			}
-			if method := s.comparison(y, x, eventLess); !method.IsNil() {
-				v, err := s.handle(method, y, x)
-				return !v.Truth(), err
+			if method := s.sharedMetamethod(y, x, eventLess); !method.IsNil() {
+				v, err := s.callMetamethod(method, y, x)
+				return !v.Truthy(), err
 			}
 		}
 	}
@@ -275,8 +275,8 @@ func (s *State) lessEqual(x, y Value) (bool, error) {
 }
 
 // compareStrings compares two strings bytewise.
-func (s *State) order(x, y Value) int {
-	a, b := x.text().bytes, y.text().bytes
+func (s *State) compareStrings(x, y Value) int {
+	a, b := x.str().bytes, y.str().bytes
 	s.Spend(int64(min(len(a), len(b)) / compareSpeed))
 	return strings.Compare(a, b)
 }
@@ -290,7 +290,7 @@ func orderError(x, y Value) error {
 }
 
 // callFirst calls f from a Builtin and returns its first result.
-func (s *State) first(f Value, args ...Value) (Value, error) {
+func (s *State) callFirst(f Value, args ...Value) (Value, error) {
 	results, err := s.Call(f, args...)
-	return first(results), err
+	return firstValue(results), err
 }

@@ -42,28 +42,28 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a
 				clear(r[i.a() : i.b()+1])
 				s.left -= int64(i.b()) - int64(i.a())
 				continue
-			case opGetCapture:
-				r[i.a()] = *f.function.captured[i.b()].place
+			case opGetUpvalue:
+				r[i.a()] = *f.function.upvalues[i.b()].value
 				continue
-			case opSetCapture:
-				*f.function.captured[i.b()].place = r[i.a()]
+			case opSetUpvalue:
+				*f.function.upvalues[i.b()].value = r[i.a()]
 				continue
 			case opGetGlobal:
 				globals := f.function.globals
-				if v := globals.getText(constants[i.wide()].text()); v.head != nil || globals.meta == nil {
+				if v := globals.getString(constants[i.wide()].str()); v.header != nil || globals.meta == nil {
 					r[i.a()] = v
 					continue
 				}
 				f.pc = pc
-				err = s.getField(t, i, Of(globals), constants[i.wide()])
+				err = s.getField(t, i, TableValue(globals), constants[i.wide()])
 			case opSetGlobal:
 				f.pc = pc
-				err = s.set(Of(f.function.globals), constants[i.wide()], r[i.a()], -1)
+				err = s.setField(TableValue(f.function.globals), constants[i.wide()], r[i.a()], -1)
 			case opGetTable:
 				object, key := &r[uint8(i.b())], operand(r, constants, i.c())
-				if object.head != nil && object.head.kind == KindTable {
+				if object.header != nil && object.header.kind == KindTable {
 					table := object.table()
-					if v := table.Get(*key); v.head != nil || table.meta == nil {
+					if v := table.Get(*key); v.header != nil || table.meta == nil {
 						r[i.a()] = v
 						continue
 					}
@@ -78,36 +78,36 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a
 			case opSetTable:
 				object, key, value := &r[i.a()], operand(r, constants, i.b()), operand(r, constants, i.c())
 				f.pc = pc
-				if object.head != nil && object.head.kind == KindTable && object.table().meta == nil {
+				if object.header != nil && object.header.kind == KindTable && object.table().meta == nil {
 					if err = object.table().Set(*key, *value); err == nil {
 						continue
 					}
 				} else {
-					err = s.set(*object, *key, *value, int(i.a()))
+					err = s.setField(*object, *key, *value, int(i.a()))
 				}
 			case opNewTable:
-				r[i.a()] = Of(s.NewTable(decodeSize(int(i.b())), decodeSize(int(i.c()))))
+				r[i.a()] = TableValue(s.NewTable(decodeSize(int(i.b())), decodeSize(int(i.c()))))
 				continue
 			case opAdd:
 				x, y := operand(r, constants, i.b()), operand(r, constants, i.c())
-				if x.head == &numberHead && y.head == &numberHead {
-					r[i.a()] = Value{&numberHead, x.number + y.number}
+				if x.header == &numberHeader && y.header == &numberHeader {
+					r[i.a()] = Value{&numberHeader, x.number + y.number}
 					continue
 				}
 				f.pc = pc
 				err = s.arithmetic(t, i, *x, *y)
 			case opSubtract:
 				x, y := operand(r, constants, i.b()), operand(r, constants, i.c())
-				if x.head == &numberHead && y.head == &numberHead {
-					r[i.a()] = Value{&numberHead, x.number - y.number}
+				if x.header == &numberHeader && y.header == &numberHeader {
+					r[i.a()] = Value{&numberHeader, x.number - y.number}
 					continue
 				}
 				f.pc = pc
 				err = s.arithmetic(t, i, *x, *y)
 			case opMultiply:
 				x, y := operand(r, constants, i.b()), operand(r, constants, i.c())
-				if x.head == &numberHead && y.head == &numberHead {
-					r[i.a()] = Value{&numberHead, float64(x.number * y.number)}
+				if x.header == &numberHeader && y.header == &numberHeader {
+					r[i.a()] = Value{&numberHeader, float64(x.number * y.number)}
 					continue
 				}
 				f.pc = pc
@@ -117,22 +117,22 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a
 				if i.op() == opPower {
 					s.left -= powerWork
 				}
-				if x.head == &numberHead && y.head == &numberHead {
-					r[i.a()] = Value{&numberHead, calculate(i.op(), x.number, y.number)}
+				if x.header == &numberHeader && y.header == &numberHeader {
+					r[i.a()] = Value{&numberHeader, calculate(i.op(), x.number, y.number)}
 					continue
 				}
 				f.pc = pc
 				err = s.arithmetic(t, i, *x, *y)
 			case opNegate:
 				x := r[uint8(i.b())]
-				if x.head == &numberHead {
-					r[i.a()] = Value{&numberHead, -x.number}
+				if x.header == &numberHeader {
+					r[i.a()] = Value{&numberHeader, -x.number}
 					continue
 				}
 				f.pc = pc
 				err = s.arithmetic(t, i, x, x)
 			case opNot:
-				r[i.a()] = Bool(!r[uint8(i.b())].Truth())
+				r[i.a()] = Bool(!r[uint8(i.b())].Truthy())
 				continue
 			case opLength:
 				f.pc = pc
@@ -144,27 +144,27 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a
 				offset := i.wide()
 				if offset < 0 {
 					s.left -= int64(pc-from) * instructionWork
-					s.checkpoint()
+					s.checkLimits()
 					from = pc + offset
 				}
 				pc += offset
 				continue
 			case opEqual:
 				x, y := operand(r, constants, i.b()), operand(r, constants, i.c())
-				if x.head != nil && y.head != nil && x.head != y.head && x.head.kind == y.head.kind && x.head.kind >= KindString {
+				if x.header != nil && y.header != nil && x.header != y.header && x.header.kind == y.header.kind && x.header.kind >= KindString {
 					f.pc = pc
 					var equal bool
 					equal, err = s.equal(*x, *y)
-					t.branch(equal != (i.a() != 0))
+					t.skipJumpIf(equal != (i.a() != 0))
 					break
 				}
-				if (x.head == y.head && x.number == y.number) != (i.a() != 0) {
+				if (x.header == y.header && x.number == y.number) != (i.a() != 0) {
 					pc++
 				}
 				continue
 			case opLess:
 				x, y := operand(r, constants, i.b()), operand(r, constants, i.c())
-				if x.head == &numberHead && y.head == &numberHead {
+				if x.header == &numberHeader && y.header == &numberHeader {
 					if (x.number < y.number) != (i.a() != 0) {
 						pc++
 					}
@@ -173,10 +173,10 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a
 				f.pc = pc
 				var less bool
 				less, err = s.less(*x, *y)
-				t.branch(less != (i.a() != 0))
+				t.skipJumpIf(less != (i.a() != 0))
 			case opLessEqual:
 				x, y := operand(r, constants, i.b()), operand(r, constants, i.c())
-				if x.head == &numberHead && y.head == &numberHead {
+				if x.header == &numberHeader && y.header == &numberHeader {
 					if (x.number <= y.number) != (i.a() != 0) {
 						pc++
 					}
@@ -185,14 +185,14 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a
 				f.pc = pc
 				var less bool
 				less, err = s.lessEqual(*x, *y)
-				t.branch(less != (i.a() != 0))
+				t.skipJumpIf(less != (i.a() != 0))
 			case opTest:
-				if r[i.a()].Truth() != (i.c() != 0) {
+				if r[i.a()].Truthy() != (i.c() != 0) {
 					pc++
 				}
 				continue
 			case opTestSet:
-				if v := r[uint8(i.b())]; v.Truth() == (i.c() != 0) {
+				if v := r[uint8(i.b())]; v.Truthy() == (i.c() != 0) {
 					r[i.a()] = v
 				} else {
 					pc++
@@ -216,10 +216,10 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a
 					n = t.top - first
 				}
 				if t.open != nil {
-					t.leave(f.base)
+					t.closeUpvalues(f.base)
 				}
 				t.frames = t.frames[:len(t.frames)-1]
-				t.deliver(s, f.result, t.stack[first:first+n], f.wanted)
+				t.storeResults(s, f.result, t.stack[first:first+n], f.wanted)
 				if f.entry {
 					s.Spend(int64(pc-from) * instructionWork)
 					return nil
@@ -235,9 +235,9 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a
 					continue
 				}
 				index.number = next
-				r[i.a()+3] = Value{&numberHead, next}
+				r[i.a()+3] = Value{&numberHeader, next}
 				s.left -= int64(pc-from) * instructionWork
-				s.checkpoint()
+				s.checkLimits()
 				pc += i.wide()
 				from = pc
 				continue
@@ -254,21 +254,21 @@ func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a
 				s.setList(t, f.base+int(i.a()), i)
 				continue
 			case opClose:
-				t.leave(f.base + int(i.a()))
+				t.closeUpvalues(f.base + int(i.a()))
 				continue
 			case opClosure:
 				r[i.a()] = s.closure(t, f, f.function.proto.nested[i.wide()])
 				continue
-			case opVariadic:
+			case opVararg:
 				f.pc = pc
-				t.deliver(s, f.base+int(i.a()), t.stack[f.base-f.extra:f.base], int(i.b())-1)
+				t.storeResults(s, f.base+int(i.a()), t.stack[f.base-f.varargs:f.base], int(i.b())-1)
 			}
 			break instructions
 		}
 		if err != nil {
-			return s.raise(err)
+			return s.runtimeError(err)
 		}
 		s.left -= int64(pc-from) * instructionWork
-		s.checkpoint()
+		s.checkLimits()
 	}
 }

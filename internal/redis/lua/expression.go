@@ -1,30 +1,30 @@
 package lua
 
 // exprKind describes where the value of an expression is. Below, at is expression.at.
-type form int
+type exprKind int
 
 const (
-	formNone     form = iota
-	formNil           // the constant nil
-	formTrue          // the constant true
-	formFalse         // the constant false
-	formNumber        // the constant in expression.number
-	formConstant      // at is an index into the constant table
-	formLocal         // at is the register of a local variable
-	formCapture       // at is an upvalue index
-	formGlobal        // at is the constant index of a global's name
-	formIndexed       // at is the table's register, and V(key) is the key
-	formJump          // at is the pc of a jump that is taken if the value is true
-	formPending       // at is the pc of an instruction whose result register is not chosen yet
-	formRegister      // at is the register that holds the value
-	formCall          // at is the pc of an opCall
-	formVariadic      // at is the pc of an opVararg
+	exprVoid        exprKind = iota
+	exprNil                  // the constant nil
+	exprTrue                 // the constant true
+	exprFalse                // the constant false
+	exprNumber               // the constant in expression.number
+	exprConstant             // at is an index into the constant table
+	exprLocal                // at is the register of a local variable
+	exprUpvalue              // at is an upvalue index
+	exprGlobal               // at is the constant index of a global's name
+	exprIndexed              // at is the table's register, and V(key) is the key
+	exprJump                 // at is the pc of a jump that is taken if the value is true
+	exprRelocatable          // at is the pc of an instruction whose result register is not chosen yet
+	exprRegister             // at is the register that holds the value
+	exprCall                 // at is the pc of an opCall
+	exprVararg               // at is the pc of an opVararg
 )
 
 // expression describes a partially compiled expression, like expdesc in Lua 5.1. whenTrue and
 // whenFalse are its short-circuit exits, which still have to be patched.
 type expression struct {
-	form      form
+	kind      exprKind
 	at        int
 	key       int
 	number    float64
@@ -32,24 +32,24 @@ type expression struct {
 	whenFalse jumps
 }
 
-func inRegister(register int) expression { return expression{form: formRegister, at: register} }
+func inRegister(register int) expression { return expression{kind: exprRegister, at: register} }
 
-func (e *expression) jumps() bool { return len(e.whenTrue) > 0 || len(e.whenFalse) > 0 }
+func (e *expression) hasJumps() bool { return len(e.whenTrue) > 0 || len(e.whenFalse) > 0 }
 
 // isNumeral reports whether e is a numeric constant.
-func (e *expression) numeral() bool { return e.form == formNumber && !e.jumps() }
+func (e *expression) isNumeral() bool { return e.kind == exprNumber && !e.hasJumps() }
 
-func (e *expression) become(f form, at int) { e.form, e.at = f, at }
+func (e *expression) set(f exprKind, at int) { e.kind, e.at = f, at }
 
 // instructionOf returns the instruction that produces a call, vararg or relocatable expression.
 func (b *builder) instructionOf(e *expression) *instruction { return &b.proto.code[e.at] }
 
 // setResults makes a call or "..." produce n values, or all of them if n is -1.
-func (b *builder) results(e *expression, n int) {
-	switch e.form {
-	case formCall:
+func (b *builder) setResults(e *expression, n int) {
+	switch e.kind {
+	case exprCall:
 		b.instructionOf(e).setC(n + 1)
-	case formVariadic:
+	case exprVararg:
 		b.instructionOf(e).setB(n + 1)
 		b.instructionOf(e).setA(b.free)
 		b.reserve(1)
@@ -58,117 +58,117 @@ func (b *builder) results(e *expression, n int) {
 }
 
 // dischargeVars turns a variable or a call into a register or relocatable expression.
-func (b *builder) fetch(e *expression) {
-	switch e.form {
-	case formLocal:
-		e.form = formRegister
-	case formCapture:
-		e.become(formPending, b.emitABC(opGetCapture, 0, e.at, 0))
-	case formGlobal:
-		e.become(formPending, b.emit(encodeWide(opGetGlobal, 0, e.at)))
-	case formIndexed:
+func (b *builder) dischargeVars(e *expression) {
+	switch e.kind {
+	case exprLocal:
+		e.kind = exprRegister
+	case exprUpvalue:
+		e.set(exprRelocatable, b.emitABC(opGetUpvalue, 0, e.at, 0))
+	case exprGlobal:
+		e.set(exprRelocatable, b.emit(encodeWide(opGetGlobal, 0, e.at)))
+	case exprIndexed:
 		b.release(e.key)
 		b.release(e.at)
-		e.become(formPending, b.emitABC(opGetTable, 0, e.at, e.key))
-	case formCall:
-		e.become(formRegister, int(b.instructionOf(e).a()))
-	case formVariadic:
+		e.set(exprRelocatable, b.emitABC(opGetTable, 0, e.at, e.key))
+	case exprCall:
+		e.set(exprRegister, int(b.instructionOf(e).a()))
+	case exprVararg:
 		b.instructionOf(e).setB(2)
-		e.form = formPending
+		e.kind = exprRelocatable
 	default: // nothing to discharge
 	}
 }
 
 // discharge loads e into register, leaving its jump lists unpatched.
-func (b *builder) load(e *expression, register int) {
-	b.fetch(e)
-	switch e.form {
-	case formNil:
+func (b *builder) discharge(e *expression, register int) {
+	b.dischargeVars(e)
+	switch e.kind {
+	case exprNil:
 		b.loadNil(register, 1)
-	case formTrue:
+	case exprTrue:
 		b.emitABC(opBoolean, register, 1, 0)
-	case formFalse:
+	case exprFalse:
 		b.emitABC(opBoolean, register, 0, 0)
-	case formNumber:
-		b.emit(encodeWide(opConstant, register, b.constants.ofNumber(e.number)))
-	case formConstant:
+	case exprNumber:
+		b.emit(encodeWide(opConstant, register, b.constants.numberIndex(e.number)))
+	case exprConstant:
 		b.emit(encodeWide(opConstant, register, e.at))
-	case formPending:
+	case exprRelocatable:
 		b.instructionOf(e).setA(register)
-	case formRegister:
+	case exprRegister:
 		if register != e.at {
 			b.emitABC(opMove, register, e.at, 0)
 		}
 	default: // exprVoid and exprJump have no value yet
 		return
 	}
-	e.become(formRegister, register)
+	e.set(exprRegister, register)
 }
 
 // dischargeAny is like discharge, but allocates a register if e is not already in one.
-func (b *builder) loadAny(e *expression) {
-	if e.form != formRegister {
+func (b *builder) dischargeAny(e *expression) {
+	if e.kind != exprRegister {
 		b.reserve(1)
-		b.load(e, b.free-1)
+		b.discharge(e, b.free-1)
 	}
 }
 
 // toRegister loads e into register and patches its jump lists to store their values there too.
-func (b *builder) finish(e *expression, register int) {
-	b.load(e, register)
-	if e.form == formJump {
+func (b *builder) toRegister(e *expression, register int) {
+	b.discharge(e, register)
+	if e.kind == exprJump {
 		e.whenTrue = append(e.whenTrue, e.at)
 	}
-	if e.jumps() {
+	if e.hasJumps() {
 		isFalse, isTrue := 0, 0
-		if b.lacksValue(e.whenTrue) || b.lacksValue(e.whenFalse) {
+		if b.needsValue(e.whenTrue) || b.needsValue(e.whenFalse) {
 			var over jumps
-			if e.form != formJump {
+			if e.kind != exprJump {
 				over = jumps{b.jump()}
 			}
-			b.here()
+			b.label()
 			isFalse = b.emitABC(opBoolean, register, 0, 1)
-			b.here()
+			b.label()
 			isTrue = b.emitABC(opBoolean, register, 1, 0)
-			b.landHere(over)
+			b.patchToHere(over)
 		}
-		end := b.here()
-		b.settle(e.whenFalse, end, register, isFalse)
-		b.settle(e.whenTrue, end, register, isTrue)
+		end := b.label()
+		b.patchTests(e.whenFalse, end, register, isFalse)
+		b.patchTests(e.whenTrue, end, register, isTrue)
 	}
 	*e = inRegister(register)
 }
 
 // toNextRegister loads e into the next free register.
-func (b *builder) toNext(e *expression) {
-	b.fetch(e)
-	b.drop(e)
+func (b *builder) toNextRegister(e *expression) {
+	b.dischargeVars(e)
+	b.freeExpr(e)
 	b.reserve(1)
-	b.finish(e, b.free-1)
+	b.toRegister(e, b.free-1)
 }
 
 // toAnyRegister ensures that e is in a register and returns that register.
-func (b *builder) toAny(e *expression) int {
-	b.fetch(e)
-	if e.form == formRegister {
-		if !e.jumps() {
+func (b *builder) toAnyRegister(e *expression) int {
+	b.dischargeVars(e)
+	if e.kind == exprRegister {
+		if !e.hasJumps() {
 			return e.at
 		}
 		if e.at >= len(b.active) {
-			b.finish(e, e.at)
+			b.toRegister(e, e.at)
 			return e.at
 		}
 	}
-	b.toNext(e)
+	b.toNextRegister(e)
 	return e.at
 }
 
 // toValue discharges e and resolves any pending jumps.
 func (b *builder) toValue(e *expression) {
-	if e.jumps() {
-		b.toAny(e)
+	if e.hasJumps() {
+		b.toAnyRegister(e)
 	} else {
-		b.fetch(e)
+		b.dischargeVars(e)
 	}
 }
 
@@ -176,56 +176,56 @@ func (b *builder) toValue(e *expression) {
 func (b *builder) toOperand(e *expression) int {
 	b.toValue(e)
 	if len(b.proto.constants) < 1<<16-firstConstant {
-		switch e.form {
-		case formNil:
-			e.become(formConstant, b.constants.ofPlain(Value{}))
-		case formTrue:
-			e.become(formConstant, b.constants.ofPlain(Bool(true)))
-		case formFalse:
-			e.become(formConstant, b.constants.ofPlain(Bool(false)))
-		case formNumber:
-			e.become(formConstant, b.constants.ofNumber(e.number))
+		switch e.kind {
+		case exprNil:
+			e.set(exprConstant, b.constants.literalIndex(Value{}))
+		case exprTrue:
+			e.set(exprConstant, b.constants.literalIndex(Bool(true)))
+		case exprFalse:
+			e.set(exprConstant, b.constants.literalIndex(Bool(false)))
+		case exprNumber:
+			e.set(exprConstant, b.constants.numberIndex(e.number))
 		default: // not a literal, or already in the constant table
 		}
 	}
-	if e.form == formConstant && e.at < 1<<16-firstConstant {
+	if e.kind == exprConstant && e.at < 1<<16-firstConstant {
 		return e.at + firstConstant
 	}
-	return b.toAny(e)
+	return b.toAnyRegister(e)
 }
 
 // freeExpr frees the temporary register that e occupies, if any.
-func (b *builder) drop(e *expression) {
-	if e.form == formRegister {
+func (b *builder) freeExpr(e *expression) {
+	if e.kind == exprRegister {
 		b.release(e.at)
 	}
 }
 
 // store assigns a value to a variable.
 func (b *builder) store(variable, value *expression) {
-	switch variable.form {
-	case formLocal:
-		b.drop(value)
-		b.finish(value, variable.at)
+	switch variable.kind {
+	case exprLocal:
+		b.freeExpr(value)
+		b.toRegister(value, variable.at)
 		return
-	case formCapture:
-		b.emitABC(opSetCapture, b.toAny(value), variable.at, 0)
-	case formGlobal:
-		b.emit(encodeWide(opSetGlobal, b.toAny(value), variable.at))
+	case exprUpvalue:
+		b.emitABC(opSetUpvalue, b.toAnyRegister(value), variable.at, 0)
+	case exprGlobal:
+		b.emit(encodeWide(opSetGlobal, b.toAnyRegister(value), variable.at))
 	default:
 		b.emitABC(opSetTable, variable.at, variable.key, b.toOperand(value))
 	}
-	b.drop(value)
+	b.freeExpr(value)
 }
 
 // self emits opSelf, which loads the function and the receiver for the call t:name().
-func (b *builder) method(t *expression, name int) {
-	object := b.toAny(t)
-	b.drop(t)
+func (b *builder) self(t *expression, name int) {
+	object := b.toAnyRegister(t)
+	b.freeExpr(t)
 	function := b.free
 	b.reserve(2)
-	key := expression{form: formConstant, at: name}
+	key := expression{kind: exprConstant, at: name}
 	b.emitABC(opSelf, function, object, b.toOperand(&key))
-	b.drop(&key)
-	t.become(formRegister, function)
+	b.freeExpr(&key)
+	t.set(exprRegister, function)
 }

@@ -1,32 +1,32 @@
 package lua
 
 func (b *builder) expression() expression {
-	e, _ := b.operation(0)
+	e, _ := b.subexpression(0)
 	return e
 }
 
 // subexpression compiles an expression whose binary operators have a priority above limit. It
 // returns the next, unconsumed token.
-func (b *builder) operation(limit int) (left expression, next symbol) {
+func (b *builder) subexpression(limit int) (left expression, next tokenKind) {
 	b.enter()
-	switch prefix := b.token.symbol; prefix {
-	case symNot, '-', '#':
+	switch prefix := b.token.kind; prefix {
+	case tokNot, '-', '#':
 		b.advance()
-		left, _ = b.operation(unaryPriority)
+		left, _ = b.subexpression(unaryPriority)
 		b.prefix(prefix, &left)
 	default:
-		left = b.simple()
+		left = b.simpleExpr()
 	}
-	next = b.token.symbol
+	next = b.token.kind
 	for {
-		operator, ok := binary[next]
+		operator, ok := binaryOps[next]
 		if !ok || operator.left <= limit {
 			break
 		}
 		b.advance()
 		b.infix(next, &left)
-		right, after := b.operation(operator.right)
-		b.combine(next, &left, &right)
+		right, after := b.subexpression(operator.right)
+		b.postfix(next, &left, &right)
 		next = after
 	}
 	b.leave()
@@ -34,58 +34,58 @@ func (b *builder) operation(limit int) (left expression, next symbol) {
 }
 
 // simpleExpr compiles a literal, a constructor, a function or a suffixed expression.
-func (b *builder) simple() expression {
+func (b *builder) simpleExpr() expression {
 	var e expression
-	switch b.token.symbol {
-	case symNumber:
-		e = expression{form: formNumber, number: b.token.number}
-	case symString:
-		e = b.string(b.token.text)
-	case symNil:
-		e.form = formNil
-	case symTrue:
-		e.form = formTrue
-	case symFalse:
-		e.form = formFalse
-	case symDots:
-		if !b.proto.variadic {
-			b.failAt("cannot use '...' outside a vararg function")
+	switch b.token.kind {
+	case tokNumber:
+		e = expression{kind: exprNumber, number: b.token.number}
+	case tokString:
+		e = b.stringConstant(b.token.text)
+	case tokNil:
+		e.kind = exprNil
+	case tokTrue:
+		e.kind = exprTrue
+	case tokFalse:
+		e.kind = exprFalse
+	case tokDots:
+		if !b.proto.isVararg {
+			b.syntaxError("cannot use '...' outside a vararg function")
 		}
-		b.proto.listed = false
-		e = expression{form: formVariadic, at: b.emitABC(opVariadic, 0, 1, 0)}
+		b.proto.needsArg = false
+		e = expression{kind: exprVararg, at: b.emitABC(opVararg, 0, 1, 0)}
 	case '{':
 		return b.constructor()
-	case symFunction:
+	case tokFunction:
 		b.advance()
 		return b.function(false, b.line)
 	default:
-		return b.suffixed()
+		return b.suffixedExpr()
 	}
 	b.advance()
 	return e
 }
 
-func (b *builder) string(s string) expression {
-	return expression{form: formConstant, at: b.constants.ofText(s)}
+func (b *builder) stringConstant(s string) expression {
+	return expression{kind: exprConstant, at: b.constants.stringIndex(s)}
 }
 
 // suffixedExpr compiles a name or a parenthesized expression, followed by any indexes and calls.
-func (b *builder) suffixed() expression {
-	e := b.primary()
+func (b *builder) suffixedExpr() expression {
+	e := b.primaryExpr()
 	for {
-		switch b.token.symbol {
+		switch b.token.kind {
 		case '.':
 			b.field(&e)
 		case '[':
-			b.toAny(&e)
+			b.toAnyRegister(&e)
 			key := b.index()
 			b.indexed(&e, &key)
 		case ':':
 			b.advance()
-			b.method(&e, b.constants.ofText(b.name()))
+			b.self(&e, b.constants.stringIndex(b.expectName()))
 			b.call(&e)
-		case '(', symString, '{':
-			b.toNext(&e)
+		case '(', tokString, '{':
+			b.toNextRegister(&e)
 			b.call(&e)
 		default:
 			return e
@@ -93,28 +93,28 @@ func (b *builder) suffixed() expression {
 	}
 }
 
-func (b *builder) primary() expression {
+func (b *builder) primaryExpr() expression {
 	line := b.line
-	switch b.token.symbol {
-	case symName:
-		return b.variable(b.name())
+	switch b.token.kind {
+	case tokName:
+		return b.variable(b.expectName())
 	case '(':
 		b.advance()
 		e := b.expression()
-		b.expectEnd(')', '(', line)
-		b.fetch(&e)
+		b.expectClosing(')', '(', line)
+		b.dischargeVars(&e)
 		return e
 	default:
-		b.failAt("unexpected symbol")
+		b.syntaxError("unexpected symbol")
 		return expression{}
 	}
 }
 
 // field compiles ".name" or ":name".
 func (b *builder) field(e *expression) {
-	b.toAny(e)
+	b.toAnyRegister(e)
 	b.advance()
-	key := b.string(b.name())
+	key := b.stringConstant(b.expectName())
 	b.indexed(e, &key)
 }
 
@@ -130,40 +130,40 @@ func (b *builder) index() expression {
 // indexed turns e, which must be in a register, into the expression e[key].
 func (b *builder) indexed(e, key *expression) {
 	e.key = b.toOperand(key)
-	e.form = formIndexed
+	e.kind = exprIndexed
 }
 
 // expressionList compiles a list of expressions and loads all but the last into consecutive
 // registers.
-func (b *builder) expressions() (n int, last expression) {
+func (b *builder) expressionList() (n int, last expression) {
 	last = b.expression()
 	for n = 1; b.accept(','); n++ {
-		b.toNext(&last)
+		b.toNextRegister(&last)
 		last = b.expression()
 	}
 	return n, last
 }
 
 // pushExpression compiles an expression into the next free register.
-func (b *builder) register() {
+func (b *builder) pushExpression() {
 	e := b.expression()
-	b.toNext(&e)
+	b.toNextRegister(&e)
 }
 
 // adjust pads a list of n expressions to the wanted number of values. The last expression has not
 // been loaded into a register yet.
 func (b *builder) adjust(wanted, n int, last *expression) {
 	extra := wanted - n
-	if last.form == formCall || last.form == formVariadic {
+	if last.kind == exprCall || last.kind == exprVararg {
 		extra = max(extra+1, 0)
-		b.results(last, extra)
+		b.setResults(last, extra)
 		if extra > 1 {
 			b.reserve(extra - 1)
 		}
 		return
 	}
-	if last.form != formNone {
-		b.toNext(last)
+	if last.kind != exprVoid {
+		b.toNextRegister(last)
 	}
 	if extra > 0 {
 		from := b.free
@@ -177,41 +177,41 @@ func (b *builder) adjust(wanted, n int, last *expression) {
 func (b *builder) call(f *expression) {
 	line := b.line
 	var last expression
-	switch b.token.symbol {
+	switch b.token.kind {
 	case '(':
-		if line != b.last {
-			b.failAt("ambiguous syntax (function call x new statement)")
+		if line != b.lastLine {
+			b.syntaxError("ambiguous syntax (function call x new statement)")
 		}
 		b.advance()
-		if b.token.symbol != ')' {
-			_, last = b.expressions()
+		if b.token.kind != ')' {
+			_, last = b.expressionList()
 		}
-		b.expectEnd(')', '(', line)
+		b.expectClosing(')', '(', line)
 	case '{':
 		last = b.constructor()
-	case symString:
-		last = b.string(b.token.text)
+	case tokString:
+		last = b.stringConstant(b.token.text)
 		b.advance()
 	default:
-		b.failAt("function arguments expected")
+		b.syntaxError("function arguments expected")
 	}
 	arguments := -1
-	if last.form == formCall || last.form == formVariadic {
-		b.results(&last, -1)
+	if last.kind == exprCall || last.kind == exprVararg {
+		b.setResults(&last, -1)
 	} else {
-		if last.form != formNone {
-			b.toNext(&last)
+		if last.kind != exprVoid {
+			b.toNextRegister(&last)
 		}
 		arguments = b.free - f.at - 1
 	}
-	f.become(formCall, b.emitABC(opCall, f.at, arguments+1, 2))
+	f.set(exprCall, b.emitABC(opCall, f.at, arguments+1, 2))
 	b.proto.lines[f.at] = int32(line)
 	b.free = int(b.instructionOf(f).a()) + 1
 }
 
 // function compiles the parameters and the body of a function.
 func (b *builder) function(method bool, line int) expression {
-	f := b.begin(b, b.proto.source)
+	f := b.openFunction(b, b.proto.source)
 	f.proto.line = line
 	f.expect('(')
 	if method {
@@ -220,35 +220,35 @@ func (b *builder) function(method bool, line int) expression {
 	f.parameters()
 	f.expect(')')
 	f.statements()
-	f.expectEnd(symEnd, symFunction, line)
-	f.end()
+	f.expectClosing(tokEnd, tokFunction, line)
+	f.closeFunction()
 	b.proto.nested = append(b.proto.nested, f.proto)
-	return expression{form: formPending, at: b.emit(encodeWide(opClosure, 0, len(b.proto.nested)-1))}
+	return expression{kind: exprRelocatable, at: b.emit(encodeWide(opClosure, 0, len(b.proto.nested)-1))}
 }
 
 func (b *builder) parameters() {
-	for more := b.token.symbol != ')'; more; more = !b.proto.variadic && b.accept(',') {
+	for more := b.token.kind != ')'; more; more = !b.proto.isVararg && b.accept(',') {
 		switch {
-		case b.accept(symDots):
-			b.proto.variadic, b.proto.listed = true, true
-		case b.token.symbol == symName:
-			b.declare(b.name())
+		case b.accept(tokDots):
+			b.proto.isVararg, b.proto.needsArg = true, true
+		case b.token.kind == tokName:
+			b.declare(b.expectName())
 		default:
-			b.failAt("<name> or '...' expected")
+			b.syntaxError("<name> or '...' expected")
 		}
 	}
 	b.proto.params = len(b.active)
-	if b.proto.variadic {
+	if b.proto.isVararg {
 		b.declare("arg")
 	}
 	b.reserve(len(b.active))
 }
 
 // arrayItems tracks the positional items of a table constructor.
-type items struct {
+type arrayItems struct {
 	table   int        // register of the table
 	n       int        // items parsed so far
-	waiting int        // items not yet stored, including last
+	pending int        // items not yet stored, including last
 	last    expression // latest item, if it is not in a register yet
 }
 
@@ -256,73 +256,73 @@ type items struct {
 func (b *builder) constructor() expression {
 	line := b.line
 	create := b.emitABC(opNewTable, 0, 0, 0)
-	table := expression{form: formPending, at: create}
-	b.toNext(&table)
-	list, records := items{table: table.at}, 0
+	table := expression{kind: exprRelocatable, at: create}
+	b.toNextRegister(&table)
+	list, hashSize := arrayItems{table: table.at}, 0
 	b.expect('{')
-	for b.token.symbol != '}' {
+	for b.token.kind != '}' {
 		b.flush(&list)
-		if b.token.symbol == '[' || b.token.symbol == symName && b.peek() == '=' {
-			b.record(table.at)
-			records++
+		if b.token.kind == '[' || b.token.kind == tokName && b.peek() == '=' {
+			b.recordField(table.at)
+			hashSize++
 		} else {
 			list.last = b.expression()
 			list.n++
-			list.waiting++
+			list.pending++
 		}
 		if !b.accept(',') && !b.accept(';') {
 			break
 		}
 	}
-	b.expectEnd('}', '{', line)
+	b.expectClosing('}', '{', line)
 	b.storeList(&list)
 	b.proto.code[create].setB(encodeSize(list.n))
-	b.proto.code[create].setC(encodeSize(records))
+	b.proto.code[create].setC(encodeSize(hashSize))
 	return table
 }
 
 // flush loads the latest item into a register and stores the pending items once a batch is full.
-func (b *builder) flush(list *items) {
-	if list.last.form == formNone {
+func (b *builder) flush(list *arrayItems) {
+	if list.last.kind == exprVoid {
 		return
 	}
-	b.toNext(&list.last)
+	b.toNextRegister(&list.last)
 	list.last = expression{}
-	if list.waiting == listBatch {
+	if list.pending == listBatch {
 		b.storeBatch(list, listBatch)
 	}
 }
 
 // storeList stores the items still pending at the end of a constructor.
-func (b *builder) storeList(list *items) {
+func (b *builder) storeList(list *arrayItems) {
 	switch {
-	case list.waiting == 0:
-	case list.last.form == formCall || list.last.form == formVariadic:
-		b.results(&list.last, -1)
+	case list.pending == 0:
+	case list.last.kind == exprCall || list.last.kind == exprVararg:
+		b.setResults(&list.last, -1)
 		b.storeBatch(list, 0)
 		list.n-- // the number of values is unknown at compile time
 	default:
-		if list.last.form != formNone {
-			b.toNext(&list.last)
+		if list.last.kind != exprVoid {
+			b.toNextRegister(&list.last)
 		}
-		b.storeBatch(list, list.waiting)
+		b.storeBatch(list, list.pending)
 	}
 }
 
-func (b *builder) storeBatch(list *items, n int) {
+func (b *builder) storeBatch(list *arrayItems, n int) {
 	b.emitABC(opSetList, list.table, n, (list.n-1)/listBatch)
 	b.free = list.table + 1
-	list.waiting = 0
+	list.pending = 0
 }
 
 // recordField compiles "name = value" or "[key] = value" in a constructor.
-func (b *builder) record(table int) {
+func (b *builder) recordField(table int) {
 	free := b.free
 	var key expression
-	if b.token.symbol == '[' {
+	if b.token.kind == '[' {
 		key = b.index()
 	} else {
-		key = b.string(b.name())
+		key = b.stringConstant(b.expectName())
 	}
 	b.expect('=')
 	k := b.toOperand(&key)

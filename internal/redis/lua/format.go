@@ -15,7 +15,7 @@ type directive struct {
 
 const (
 	// Strings of at least longString bytes are inserted verbatim unless a precision is given.
-	longText = 100
+	longString = 100
 	// directiveWork is the cost of a directive, and exactWork the extra cost of a precision above
 	// usualPrecision.
 	directiveWork, exactWork = 300, 15_000
@@ -24,7 +24,7 @@ const (
 
 func stringFormat(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	format, b, next := a.Text(1), s.Buffer(), 2
+	format, b, next := a.String(1), s.Buffer(), 2
 	for a.Err == nil {
 		plain, rest, found := strings.Cut(format, "%")
 		b.Add(plain)
@@ -41,15 +41,15 @@ func stringFormat(s *State, args []Value) ([]Value, error) {
 			a.Fail(next, "no value")
 			break
 		}
-		d, length, mistake := parseDirective(rest)
-		if mistake != "" {
-			return nil, s.Errorf("%s", mistake)
+		d, length, errMsg := parseDirective(rest)
+		if errMsg != "" {
+			return nil, s.Errorf("%s", errMsg)
 		}
 		s.Spend(directiveWork)
 		if d.precision > usualPrecision {
 			s.Spend(exactWork)
 		}
-		b.Add(d.text(&a, next))
+		b.Add(d.format(&a, next))
 		format = rest[length:]
 		next++
 	}
@@ -57,23 +57,23 @@ func stringFormat(s *State, args []Value) ([]Value, error) {
 }
 
 // parseDirective parses the text after a "%" and returns its length or an error message.
-func parseDirective(text string) (d directive, length int, mistake string) {
+func parseDirective(text string) (d directive, length int, errMsg string) {
 	const flags = "-+ #0"
 	d.flags = text[:min(len(text), len(flags)+1)]
 	d.flags = d.flags[:len(d.flags)-len(strings.TrimLeft(d.flags, flags))]
 	if len(d.flags) > len(flags) {
 		return d, 0, "invalid format (repeated flags)"
 	}
-	width, rest := twoDigits(text[len(d.flags):])
+	width, rest := parseTwoDigits(text[len(d.flags):])
 	d.width = width
 	d.precision = -1
 	if after, found := strings.CutPrefix(rest, "."); found {
-		d.precision, rest = twoDigits(after)
+		d.precision, rest = parseTwoDigits(after)
 	}
 	switch {
 	case rest == "" || rest[0] == 0:
 		return d, 0, "invalid option '%' to 'format'"
-	case digitOf(rest[0]) < 10:
+	case digitValue(rest[0]) < 10:
 		return d, 0, "invalid format (width or precision too long)"
 	case !strings.Contains("cdiouxXeEfgGqs", rest[:1]):
 		return d, 0, "invalid option '%" + rest[:1] + "' to 'format'"
@@ -83,10 +83,10 @@ func parseDirective(text string) (d directive, length int, mistake string) {
 }
 
 // parseTwoDigits parses a number of at most two digits.
-func twoDigits(text string) (n int, rest string) {
+func parseTwoDigits(text string) (n int, rest string) {
 	i := 0
-	for ; i < 2 && i < len(text) && digitOf(text[i]) < 10; i++ {
-		n = n*10 + digitOf(text[i])
+	for ; i < 2 && i < len(text) && digitValue(text[i]) < 10; i++ {
+		n = n*10 + digitValue(text[i])
 	}
 	return n, text[i:]
 }
@@ -94,28 +94,28 @@ func twoDigits(text string) (n int, rest string) {
 func (d directive) has(flag string) bool { return strings.Contains(d.flags, flag) }
 
 // format formats argument i according to d.
-func (d directive) text(a *Arguments, i int) string {
+func (d directive) format(a *Arguments, i int) string {
 	switch d.verb {
 	case 'q':
-		text := a.Text(i)
+		text := a.String(i)
 		a.state.Spend(4 * int64(len(text)))
-		return quoted(text)
+		return quote(text)
 	case 's':
-		text := a.Text(i)
-		if d.precision < 0 && len(text) >= longText {
+		text := a.String(i)
+		if d.precision < 0 && len(text) >= longString {
 			return text
 		}
 		if d.precision >= 0 {
 			text = text[:min(d.precision, len(text))]
 		}
 		text, _, _ = strings.Cut(text, "\x00")
-		return d.padded("", text, false)
+		return d.pad("", text, false)
 	case 'c':
 		code := Integer(a.Number(i))
 		if code != int64(int32(code)) {
 			code = 0 // overflows a C int
 		}
-		text, _, _ := strings.Cut(d.padded("", string([]byte{byte(code)}), false), "\x00")
+		text, _, _ := strings.Cut(d.pad("", string([]byte{byte(code)}), false), "\x00")
 		return text
 	case 'd', 'i':
 		n := Integer(a.Number(i))
@@ -123,20 +123,20 @@ func (d directive) text(a *Arguments, i int) string {
 		if n < 0 {
 			size = -size
 		}
-		return d.padded(d.sign(n < 0), d.digits(strconv.FormatUint(size, 10)), d.precision < 0)
+		return d.pad(d.sign(n < 0), d.digits(strconv.FormatUint(size, 10)), d.precision < 0)
 	case 'o', 'u', 'x', 'X':
 		return d.unsigned(Unsigned(a.Number(i)))
 	default:
 		n := a.Number(i)
 		if d.verb == 'f' { // %f prints every digit of a large number
-			a.state.Spend(sizeWork(n))
+			a.state.Spend(magnitudeWork(n))
 		}
 		return d.float(n)
 	}
 }
 
 // pad pads sign and text to the field width. Zero padding goes between the two.
-func (d directive) padded(sign, text string, zeros bool) string {
+func (d directive) pad(sign, text string, zeros bool) string {
 	missing := max(d.width-len(sign)-len(text), 0)
 	switch {
 	case d.has("-"):
@@ -185,7 +185,7 @@ func (d directive) unsigned(n uint64) string {
 	if d.verb == 'o' && d.has("#") && !strings.HasPrefix(digits, "0") {
 		digits = "0" + digits
 	}
-	return d.padded(prefix, digits, d.precision < 0)
+	return d.pad(prefix, digits, d.precision < 0)
 }
 
 func (d directive) float(n float64) string {
@@ -196,22 +196,22 @@ func (d directive) float(n float64) string {
 	var digits string
 	switch {
 	case math.IsNaN(n) || math.IsInf(n, 0):
-		digits = strings.TrimLeft(string(AppendNumber(nil, n, TextDigits)), "-")
+		digits = strings.TrimLeft(string(AppendNumber(nil, n, NumberDigits)), "-")
 		if verb < 'a' {
 			digits = strings.ToUpper(digits)
 		}
-		return d.padded(d.sign(n < 0 || math.IsNaN(n)), digits, false)
+		return d.pad(d.sign(n < 0 || math.IsNaN(n)), digits, false)
 	case d.has("#"):
-		digits = withPoint(math.Abs(n), verb, precision)
+		digits = formatAlternate(math.Abs(n), verb, precision)
 	default:
 		digits = strconv.FormatFloat(math.Abs(n), verb, precision, 64)
 	}
-	return d.padded(d.sign(math.Signbit(n)), digits, true)
+	return d.pad(d.sign(math.Signbit(n)), digits, true)
 }
 
 // formatAlternate formats n with the "#" flag: the decimal point is always present, and %g keeps
 // trailing zeros.
-func withPoint(n float64, verb byte, precision int) string {
+func formatAlternate(n float64, verb byte, precision int) string {
 	if verb|0x20 == 'g' {
 		precision = max(precision, 1) - 1
 		text := strconv.FormatFloat(n, 'e', precision, 64)
@@ -233,7 +233,7 @@ func withPoint(n float64, verb byte, precision int) string {
 	return text[:end] + "." + text[end:]
 }
 
-var quotation = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)
+var quoteEscaper = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)
 
 // quote returns text as a Lua string literal.
-func quoted(text string) string { return `"` + quotation.Replace(text) + `"` }
+func quote(text string) string { return `"` + quoteEscaper.Replace(text) + `"` }

@@ -7,24 +7,24 @@ type Builtin func(s *State, args []Value) ([]Value, error)
 
 // function is a Lua closure or a builtin.
 type function struct {
-	head
+	header
 	builtin  Builtin    // nil for Lua functions
 	proto    *prototype // nil for builtins
-	captured []*variable
+	upvalues []*upvalue
 	globals  *Table
 }
 
 // Func returns f as a function value. upvalues are the values that f refers to, so that their
 // memory stays accounted for.
-func (s *State) Func(f Builtin, captured ...Value) Value {
-	s.Allocate(functionBytes + int64(len(captured))*variableBytes)
-	fn := &function{head: s.newHead(KindFunction), builtin: f}
-	for _, v := range captured {
-		c := &variable{own: v}
-		c.place = &c.own
-		fn.captured = append(fn.captured, c)
+func (s *State) Func(f Builtin, upvalues ...Value) Value {
+	s.Allocate(functionBytes + int64(len(upvalues))*upvalueBytes)
+	fn := &function{header: s.newHeader(KindFunction), builtin: f}
+	for _, v := range upvalues {
+		c := &upvalue{closed: v}
+		c.value = &c.closed
+		fn.upvalues = append(fn.upvalues, c)
 	}
-	return Value{head: &fn.head}
+	return Value{header: &fn.header}
 }
 
 // Return copies the results of a Builtin into a reused buffer, which is valid until the next

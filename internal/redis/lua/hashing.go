@@ -6,66 +6,66 @@ import "math/bits"
 const maxArray = 1 << 26
 
 // mainPosition returns the node that key hashes to. The hash part must not be empty.
-func (t *Table) main(key Value) int {
+func (t *Table) mainPosition(key Value) int {
 	size := uint32(len(t.nodes))
 	switch key.Kind() {
 	case KindString:
-		return int(key.text().digest() & (size - 1))
+		return int(key.str().hashCode() & (size - 1))
 	case KindBoolean:
-		return int(key.head.hash & (size - 1))
+		return int(key.header.hash & (size - 1))
 	case KindNumber:
 		if key.number == 0 {
 			return 0 // includes -0
 		}
 		return int(hashNumber(key.number) % ((size - 1) | 1))
 	default:
-		return int(key.head.hash % ((size - 1) | 1))
+		return int(key.header.hash % ((size - 1) | 1))
 	}
 }
 
 // find returns the index of key's node, or -1.
 func (t *Table) find(key Value) int {
 	if key.Kind() == KindString {
-		return t.findText(key.text())
+		return t.findString(key.str())
 	}
 	if len(t.nodes) == 0 {
 		return -1
 	}
 	steps := 0
-	for i := t.main(key); ; steps++ {
+	for i := t.mainPosition(key); ; steps++ {
 		n := &t.nodes[i]
-		if n.key.head == key.head && n.key.number == key.number {
-			t.pay(steps)
+		if n.key.header == key.header && n.key.number == key.number {
+			t.charge(steps)
 			return i
 		}
 		if i = int(n.next) - 1; i < 0 {
-			t.pay(steps)
+			t.charge(steps)
 			return -1
 		}
 	}
 }
 
 // findString is find for string keys.
-func (t *Table) findText(key *text) int {
+func (t *Table) findString(key *luaString) int {
 	if len(t.nodes) == 0 {
 		return -1
 	}
-	hash, steps := key.digest(), 0
+	hash, steps := key.hashCode(), 0
 	for i := int(hash & uint32(len(t.nodes)-1)); ; steps++ {
 		n := &t.nodes[i]
-		if n.key.head == &key.head {
-			t.pay(steps)
+		if n.key.header == &key.header {
+			t.charge(steps)
 			return i
 		}
-		if n.key.Kind() == KindString && n.key.text().digest() == hash && len(n.key.text().bytes) == len(key.bytes) {
+		if n.key.Kind() == KindString && n.key.str().hashCode() == hash && len(n.key.str().bytes) == len(key.bytes) {
 			steps += len(key.bytes) / (compareSpeed * stepWork)
-			if n.key.text().bytes == key.bytes {
-				t.pay(steps)
+			if n.key.str().bytes == key.bytes {
+				t.charge(steps)
 				return i
 			}
 		}
 		if i = int(n.next) - 1; i < 0 {
-			t.pay(steps)
+			t.charge(steps)
 			return -1
 		}
 	}
@@ -73,28 +73,28 @@ func (t *Table) findText(key *text) int {
 
 // charge accounts for a long search, because a script can choose keys that all collide. It does not
 // abort the run; the next budget check does.
-func (t *Table) pay(steps int) {
-	if steps > 4 && t.payer != nil {
-		t.payer.left -= int64(steps) * stepWork
+func (t *Table) charge(steps int) {
+	if steps > 4 && t.owner != nil {
+		t.owner.left -= int64(steps) * stepWork
 	}
 }
 
 // add inserts a new key into the hash part and returns its value slot.
 func (t *Table) add(key Value) *Value {
 	if len(t.nodes) == 0 {
-		return t.grow(key)
+		return t.rehash(key)
 	}
-	i := t.main(key)
+	i := t.mainPosition(key)
 	if n := &t.nodes[i]; n.value.IsNil() {
 		n.key = key // reuse the dead node, keeping its chain link
 		return &n.value
 	}
 	free := t.freeNode()
 	if free < 0 {
-		return t.grow(key)
+		return t.rehash(key)
 	}
 	taken, placed := &t.nodes[i], &t.nodes[free]
-	first := t.main(taken.key)
+	first := t.mainPosition(taken.key)
 	if first == i { // the colliding node is in its main position: extend its chain
 		*placed = node{key: key, next: taken.next}
 		taken.next = int32(free + 1)
@@ -121,67 +121,67 @@ func (t *Table) freeNode() int {
 }
 
 // rehash resizes the table to fit its entries plus key, and returns key's value slot.
-func (t *Table) grow(key Value) *Value {
-	t.resize(t.fitting(key))
+func (t *Table) rehash(key Value) *Value {
+	t.resize(t.computeSizes(key))
 	slot, _ := t.slot(key) // cannot fail: the caller has validated key
 	return slot
 }
 
 // computeSizes returns the sizes of the array and hash parts for the current entries plus key. The
 // array size is the largest power of two that would be more than half full.
-func (t *Table) fitting(key Value) (list, records int) {
-	t.payer.Spend(int64(len(t.array)+len(t.nodes)) * countWork)
-	var spans census
+func (t *Table) computeSizes(key Value) (arraySize, hashSize int) {
+	t.owner.Spend(int64(len(t.array)+len(t.nodes)) * countWork)
+	var histogram keyHistogram
 	total := 1
-	spans.count(key)
+	histogram.count(key)
 	for i, v := range t.array {
 		if !v.IsNil() {
-			spans.add(i + 1)
+			histogram.add(i + 1)
 			total++
 		}
 	}
 	for i := range t.nodes {
 		if n := &t.nodes[i]; !n.value.IsNil() {
-			spans.count(n.key)
+			histogram.count(n.key)
 			total++
 		}
 	}
-	list, listed := spans.array()
-	return list, total - listed
+	arraySize, inArray := histogram.arraySize()
+	return arraySize, total - inArray
 }
 
 // keyHistogram counts candidate keys for the array part. Bucket i covers (2^(i-1), 2^i].
-type census [27]int
+type keyHistogram [27]int
 
-func (c *census) add(i int) { c[bits.Len(uint(i-1))]++ }
+func (c *keyHistogram) add(i int) { c[bits.Len(uint(i-1))]++ }
 
-func (c *census) count(key Value) {
+func (c *keyHistogram) count(key Value) {
 	if i := int(key.number); i > 0 && i <= maxArray && float64(i) == key.number {
 		c.add(i)
 	}
 }
 
 // arraySize returns the optimal array size and the number of counted keys that fit in it.
-func (c *census) array() (size, listed int) {
+func (c *keyHistogram) arraySize() (size, inArray int) {
 	sum := 0
 	for i, n := range c {
 		if sum += n; n > 0 && sum > 1<<i/2 {
-			size, listed = 1<<i, sum
+			size, inArray = 1<<i, sum
 		}
 	}
-	return size, listed
+	return size, inArray
 }
 
 // resize moves all entries into array and hash parts of the given sizes.
-func (t *Table) resize(list, records int) {
+func (t *Table) resize(arraySize, hashSize int) {
 	array, nodes := t.array, t.nodes
-	if list != len(array) {
-		t.payer.Allocate(int64(list) * slotBytes)
-		t.array = make([]Value, list)
+	if arraySize != len(array) {
+		t.owner.Allocate(int64(arraySize) * slotBytes)
+		t.array = make([]Value, arraySize)
 		copy(t.array, array)
 	}
-	t.allocate(records)
-	for i := list; i < len(array); i++ {
+	t.allocHash(hashSize)
+	for i := arraySize; i < len(array); i++ {
 		if !array[i].IsNil() {
 			t.SetIndex(i+1, array[i])
 		}
@@ -194,11 +194,11 @@ func (t *Table) resize(list, records int) {
 }
 
 // allocHash replaces the hash part with an empty one that holds hashSize entries.
-func (t *Table) allocate(records int) {
+func (t *Table) allocHash(hashSize int) {
 	t.nodes, t.free = nil, 0
-	if records > 0 {
-		size := 1 << bits.Len(uint(records-1))
-		t.payer.Allocate(int64(size) * nodeBytes)
+	if hashSize > 0 {
+		size := 1 << bits.Len(uint(hashSize-1))
+		t.owner.Allocate(int64(size) * nodeBytes)
 		t.nodes, t.free = make([]node, size), size
 	}
 }

@@ -13,11 +13,11 @@ const (
 	opConstant                 // R(a) = K(wide)
 	opBoolean                  // R(a) = b != 0; if c != 0, skip the next instruction
 	opNil                      // R(a), …, R(b) = nil
-	opGetCapture               // R(a) = upvalue b
+	opGetUpvalue               // R(a) = upvalue b
 	opGetGlobal                // R(a) = globals[K(wide)]
 	opGetTable                 // R(a) = R(b)[V(c)]
 	opSetGlobal                // globals[K(wide)] = R(a)
-	opSetCapture               // upvalue b = R(a)
+	opSetUpvalue               // upvalue b = R(a)
 	opSetTable                 // R(a)[V(b)] = V(c)
 	opNewTable                 // R(a) = new table with array size b and hash size c
 	opSelf                     // R(a+1) = R(b); R(a) = R(b)[V(c)]
@@ -47,7 +47,7 @@ const (
 	opSetList     // R(a)[c*listBatch+i] = R(a+i) for i from 1 to b
 	opClose       // close the upvalues for R(a) and above
 	opClosure     // R(a) = closure of nested prototype wide
-	opVariadic    // R(a), … = b-1 varargs
+	opVararg      // R(a), … = b-1 varargs
 	firstConstant = 256
 )
 
@@ -79,26 +79,26 @@ type prototype struct {
 	lines     []int32 // source line of each instruction
 	constants []Value
 	nested    []*prototype
-	captures  []capture // variables of enclosing functions
-	locals    []local   // for error messages
-	source    string    // chunk name passed to Compile
-	line      int       // line of the definition; 0 for the main function
-	registers int       // frame size
+	upvalues  []upvalueDesc // variables of enclosing functions
+	locals    []local       // for error messages
+	source    string        // chunk name passed to Compile
+	line      int           // line of the definition; 0 for the main function
+	registers int           // frame size
 	params    int
-	variadic  bool
-	listed    bool // also receives its varargs as a table in the local "arg"
+	isVararg  bool
+	needsArg  bool // also receives its varargs as a table in the local "arg"
 }
 
 // upvalueDesc tells a new closure where to find an upvalue: index is a register of the enclosing
 // function if local is set, and one of that function's upvalues otherwise.
-type capture struct {
-	name  *text
+type upvalueDesc struct {
+	name  *luaString
 	local bool
 	index int
 }
 
 // local records the name of a local variable and the pc range in which it is in scope.
 type local struct {
-	name     *text
+	name     *luaString
 	from, to int
 }

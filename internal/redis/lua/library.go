@@ -22,47 +22,47 @@ func (s *State) Library(members ...Member) *Table {
 
 // NewString returns a string value and charges for it. It copies text, so that a substring does not
 // keep a large string alive.
-func (s *State) Text(text string) Value {
+func (s *State) NewString(text string) Value {
 	s.Allocate(stringBytes + int64(len(text)))
-	return s.paid(strings.Clone(text))
+	return s.prepaidString(strings.Clone(text))
 }
 
-// Bytes returns a string with a copy of b, and charges for it.
-func (s *State) Bytes(b []byte) Value {
+// NewStringFromBytes returns a string with a copy of b, and charges for it.
+func (s *State) NewStringFromBytes(b []byte) Value {
 	s.Allocate(stringBytes + int64(len(b)))
-	return s.paid(string(b))
+	return s.prepaidString(string(b))
 }
 
 // adoptString is NewString without the copy. text must not be a substring.
-func (s *State) own(text string) Value {
+func (s *State) adoptString(text string) Value {
 	s.Allocate(stringBytes + int64(len(text)))
-	return s.paid(text)
+	return s.prepaidString(text)
 }
 
 // prepaidString returns a string value for which Allocate has already been called.
-func (s *State) paid(bytes string) Value {
-	return Value{head: &(&text{head{kind: KindString, mark: s.memory.epoch}, bytes}).head}
+func (s *State) prepaidString(bytes string) Value {
+	return Value{header: &(&luaString{header{kind: KindString, mark: s.memory.epoch}, bytes}).header}
 }
 
 // ToNumber calls v.ToNumber and charges for the conversion.
 func (s *State) ToNumber(v Value) (n float64, ok bool) {
 	n, ok = v.ToNumber()
 	if v.Kind() == KindString {
-		s.Spend(NumberWork(n, v.text().bytes))
+		s.Spend(NumberWork(n, v.str().bytes))
 	}
 	return n, ok
 }
 
 // toString calls v.ToString and charges for the conversion.
-func (s *State) toText(v Value) (text string, ok bool) {
+func (s *State) toString(v Value) (text string, ok bool) {
 	if v.Kind() == KindNumber {
-		s.Spend(TextWork)
+		s.Spend(FormatWork)
 	}
-	return v.ToText()
+	return v.ToString()
 }
 
 // CString truncates text at the first NUL byte, as a C function would.
-func (s *State) CText(text string) string {
+func (s *State) CString(text string) string {
 	text, _, _ = strings.Cut(text, "\x00")
 	s.Spend(int64(len(text) / compareSpeed))
 	return text
@@ -99,11 +99,11 @@ func (b *Buffer) reserve(n int) {
 // Value returns the contents as a string value.
 func (b *Buffer) Value() Value {
 	b.state.Allocate(stringBytes)
-	text := b.text.String()
-	if b.text.Cap()-len(text) > len(text)/8+stringBytes/2 { // the spare capacity is not accounted for
-		text = strings.Clone(text)
+	str := b.text.String()
+	if b.text.Cap()-len(str) > len(str)/8+stringBytes/2 { // the spare capacity is not accounted for
+		str = strings.Clone(str)
 	}
-	return b.state.paid(text)
+	return b.state.prepaidString(str)
 }
 
 // cInt truncates n to a 32-bit C int, as some Lua 5.1 functions do with their arguments.
@@ -118,10 +118,10 @@ func (s *State) index(object, key Value) (Value, error) {
 				return v, nil
 			}
 		}
-		method := s.event(object, eventIndex)
+		method := s.metamethod(object, eventIndex)
 		switch {
 		case method.Kind() == KindFunction:
-			return s.first(method, object, key)
+			return s.callFirst(method, object, key)
 		case method.IsNil() && t != nil:
 			return Value{}, nil
 		case method.IsNil():

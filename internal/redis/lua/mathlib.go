@@ -9,22 +9,22 @@ import (
 // MathLibrary returns the math library of Redis 7.0.
 func (s *State) MathLibrary() *Table {
 	library := s.Library(
-		Member{"abs", mathFunction(math.Abs, cheap)}, Member{"acos", mathFunction(detmath.Acos, dear)},
-		Member{"asin", mathFunction(detmath.Asin, dear)}, Member{"atan2", mathOperation(detmath.Atan2, dear)},
-		Member{"atan", mathFunction(detmath.Atan, dear)}, Member{"ceil", mathFunction(math.Ceil, cheap)},
-		Member{"cosh", mathFunction(detmath.Cosh, dear)}, Member{"cos", mathFunction(detmath.Cos, dear)},
-		Member{"deg", mathFunction(func(x float64) float64 { return x / degree }, cheap)},
-		Member{"exp", mathFunction(detmath.Exp, dear)}, Member{"floor", mathFunction(math.Floor, cheap)},
-		Member{"fmod", mathOperation(detmath.Mod, dear)}, Member{"frexp", mathFrexp}, Member{"ldexp", mathLdexp},
-		Member{"log10", mathFunction(detmath.Log10, dear)}, Member{"log", mathFunction(detmath.Log, dear)},
-		Member{"max", mathChoice(func(a, b float64) bool { return a > b })},
-		Member{"min", mathChoice(func(a, b float64) bool { return a < b })},
-		Member{"modf", mathModf}, Member{"pow", mathOperation(detmath.Pow, dear)},
-		Member{"rad", mathFunction(func(x float64) float64 { return x * degree }, cheap)},
+		Member{"abs", mathUnary(math.Abs, cheapWork)}, Member{"acos", mathUnary(detmath.Acos, expensiveWork)},
+		Member{"asin", mathUnary(detmath.Asin, expensiveWork)}, Member{"atan2", mathBinary(detmath.Atan2, expensiveWork)},
+		Member{"atan", mathUnary(detmath.Atan, expensiveWork)}, Member{"ceil", mathUnary(math.Ceil, cheapWork)},
+		Member{"cosh", mathUnary(detmath.Cosh, expensiveWork)}, Member{"cos", mathUnary(detmath.Cos, expensiveWork)},
+		Member{"deg", mathUnary(func(x float64) float64 { return x / degree }, cheapWork)},
+		Member{"exp", mathUnary(detmath.Exp, expensiveWork)}, Member{"floor", mathUnary(math.Floor, cheapWork)},
+		Member{"fmod", mathBinary(detmath.Mod, expensiveWork)}, Member{"frexp", mathFrexp}, Member{"ldexp", mathLdexp},
+		Member{"log10", mathUnary(detmath.Log10, expensiveWork)}, Member{"log", mathUnary(detmath.Log, expensiveWork)},
+		Member{"max", mathExtremum(func(a, b float64) bool { return a > b })},
+		Member{"min", mathExtremum(func(a, b float64) bool { return a < b })},
+		Member{"modf", mathModf}, Member{"pow", mathBinary(detmath.Pow, expensiveWork)},
+		Member{"rad", mathUnary(func(x float64) float64 { return x * degree }, cheapWork)},
 		Member{"random", mathRandom}, Member{"randomseed", mathRandomseed},
-		Member{"sinh", mathFunction(detmath.Sinh, dear)}, Member{"sin", mathFunction(detmath.Sin, dear)},
-		Member{"sqrt", mathFunction(math.Sqrt, cheap)}, Member{"tanh", mathFunction(detmath.Tanh, dear)},
-		Member{"tan", mathFunction(detmath.Tan, dear)},
+		Member{"sinh", mathUnary(detmath.Sinh, expensiveWork)}, Member{"sin", mathUnary(detmath.Sin, expensiveWork)},
+		Member{"sqrt", mathUnary(math.Sqrt, cheapWork)}, Member{"tanh", mathUnary(detmath.Tanh, expensiveWork)},
+		Member{"tan", mathUnary(detmath.Tan, expensiveWork)},
 	)
 	library.SetField("pi", Number(math.Pi))
 	library.SetField("huge", Number(math.Inf(1)))
@@ -36,10 +36,10 @@ const (
 	// degree is one degree in radians.
 	degree float64 = math.Pi / 180
 
-	cheap, dear = 5, 500 // work per call
+	cheapWork, expensiveWork = 5, 500 // work per call
 )
 
-func mathFunction(f func(x float64) float64, work int64) Builtin {
+func mathUnary(f func(x float64) float64, work int64) Builtin {
 	return func(s *State, args []Value) ([]Value, error) {
 		a := s.Arguments(args)
 		x := a.Number(1)
@@ -51,7 +51,7 @@ func mathFunction(f func(x float64) float64, work int64) Builtin {
 	}
 }
 
-func mathOperation(f func(x, y float64) float64, work int64) Builtin {
+func mathBinary(f func(x, y float64) float64, work int64) Builtin {
 	return func(s *State, args []Value) ([]Value, error) {
 		a := s.Arguments(args)
 		x, y := a.Number(1), a.Number(2)
@@ -64,7 +64,7 @@ func mathOperation(f func(x, y float64) float64, work int64) Builtin {
 }
 
 // mathExtremum returns a builtin that selects the best argument according to better.
-func mathChoice(better func(a, b float64) bool) Builtin {
+func mathExtremum(better func(a, b float64) bool) Builtin {
 	return func(s *State, args []Value) ([]Value, error) {
 		a := s.Arguments(args)
 		best := a.Number(1)
@@ -91,21 +91,21 @@ func mathLdexp(s *State, args []Value) ([]Value, error) {
 func mathModf(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	n := a.Number(1)
-	whole, rest := math.Trunc(n), 0.
+	integer, rest := math.Trunc(n), 0.
 	if !math.IsInf(n, 0) {
-		rest = n - whole
+		rest = n - integer
 	}
-	return s.Return(Number(whole), Number(math.Copysign(rest, n))), a.Err
+	return s.Return(Number(integer), Number(math.Copysign(rest, n))), a.Err
 }
 
 func mathRandom(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	chance := s.random.next()
+	r := s.random.next()
 	low := 1
 	var high int
 	switch len(args) {
 	case 0:
-		return s.Return(Number(chance)), nil
+		return s.Return(Number(r)), nil
 	case 1:
 		high = cInt(a.Integer(1))
 	case 2:
@@ -116,7 +116,7 @@ func mathRandom(s *State, args []Value) ([]Value, error) {
 	if low > high {
 		a.Fail(len(args), "interval is empty")
 	}
-	return s.Return(Number(math.Floor(chance*float64(cInt(high-low+1))) + float64(low))), a.Err
+	return s.Return(Number(math.Floor(r*float64(cInt(high-low+1))) + float64(low))), a.Err
 }
 
 func mathRandomseed(s *State, args []Value) ([]Value, error) {

@@ -19,7 +19,7 @@ const (
 	slotBytes     = 16  // a slot of a stack or of a table's array part
 	nodeBytes     = 64  // a node of a table's hash part
 	functionBytes = 96  // a function, excluding its upvalues
-	variableBytes = 64  // an upvalue
+	upvalueBytes  = 64  // an upvalue
 	threadBytes   = 256 // a coroutine, excluding its stack and call frames
 	frameBytes    = 128 // a call frame, including the spare capacity of the frame list
 )
@@ -79,7 +79,7 @@ func (s *State) grow(n int64) {
 
 // checkLimits is called between instructions. It aborts the run if the work budget is exhausted,
 // and recomputes the memory in use once enough has been allocated.
-func (s *State) checkpoint() {
+func (s *State) checkLimits() {
 	if s.left|s.memory.untilTraversal < 0 {
 		s.traverse()
 	}
@@ -93,13 +93,13 @@ func (s *State) traverse() {
 	clear(s.results[:cap(s.results)]) // already copied to the stack
 	w := walker{epoch: m.epoch}
 	w.thread(s.main)
-	w.visit(Value{head: &s.thread.head})
+	w.visit(Value{header: &s.thread.header})
 	w.visitAll(m.roots)
 	for len(w.pending) > 0 {
 		last := len(w.pending) - 1
 		h := w.pending[last]
 		w.pending = w.pending[:last]
-		w.expand(Value{head: h})
+		w.expand(Value{header: h})
 	}
 	m.used = w.bytes + m.external + m.buffered
 	m.schedule()
@@ -110,20 +110,20 @@ func (s *State) traverse() {
 // walker adds up the sizes of reachable objects.
 type walker struct {
 	epoch       uint16
-	pending     []*head // marked objects whose references have not been visited
+	pending     []*header // marked objects whose references have not been visited
 	bytes, work int64
 }
 
 func (w *walker) visit(v Value) {
 	w.work += stepWork
-	h := v.head
+	h := v.header
 	if h == nil || h.mark == 0 || h.mark == w.epoch {
 		return
 	}
 	h.mark = w.epoch
 	w.work += markWork
 	if h.kind == KindString {
-		w.bytes += stringBytes + int64(len(v.text().bytes))
+		w.bytes += stringBytes + int64(len(v.str().bytes))
 		return
 	}
 	w.pending = append(w.pending, h)
@@ -141,7 +141,7 @@ func (w *walker) expand(v Value) {
 	case KindTable:
 		t := v.table()
 		w.bytes += tableBytes + int64(len(t.array))*slotBytes + int64(len(t.nodes))*nodeBytes
-		w.visit(Of(t.meta))
+		w.visit(TableValue(t.meta))
 		w.visitAll(t.array)
 		for i := range t.nodes {
 			w.visit(t.nodes[i].key)
@@ -149,11 +149,11 @@ func (w *walker) expand(v Value) {
 		}
 	case KindFunction:
 		f := v.function()
-		w.bytes += functionBytes + int64(len(f.captured))*variableBytes
-		for _, c := range f.captured {
-			w.visit(*c.place)
+		w.bytes += functionBytes + int64(len(f.upvalues))*upvalueBytes
+		for _, c := range f.upvalues {
+			w.visit(*c.value)
 			if c.thread != nil {
-				w.visit(Value{head: &c.thread.head})
+				w.visit(Value{header: &c.thread.header})
 			}
 		}
 	default:
@@ -164,14 +164,14 @@ func (w *walker) expand(v Value) {
 // thread counts t, including the stack slots above the top, which also keep their values alive. It
 // clears other stale references, so that Go frees everything that is not counted.
 func (w *walker) thread(t *thread) {
-	for _, old := range t.outgrown {
+	for _, old := range t.oldStacks {
 		clear(old)
 	}
-	t.outgrown = nil
-	clear(t.frames[len(t.frames):t.deepest])
-	w.bytes += threadBytes + int64(len(t.stack))*slotBytes + int64(t.deepest)*frameBytes
+	t.oldStacks = nil
+	clear(t.frames[len(t.frames):t.peakFrames])
+	w.bytes += threadBytes + int64(len(t.stack))*slotBytes + int64(t.peakFrames)*frameBytes
 	w.visitAll(t.stack)
 	for i := range t.frames {
-		w.visit(Value{head: &t.frames[i].function.head})
+		w.visit(Value{header: &t.frames[i].function.header})
 	}
 }

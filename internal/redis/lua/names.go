@@ -9,17 +9,17 @@ import (
 
 // where returns the "chunk:line: " prefix for the function at a stack level, or "" if that is not a
 // Lua function. Level 1 is the caller of the current Builtin, level 2 its caller, and so on.
-func (s *State) place(level int) string {
+func (s *State) where(level int) string {
 	f := s.caller(level)
 	if f == nil {
 		return ""
 	}
-	return shortName(f.function.proto.source, 60) + ":" + strconv.Itoa(f.line()) + ": "
+	return chunkID(f.function.proto.source, 60) + ":" + strconv.Itoa(f.line()) + ": "
 }
 
 // caller returns the Lua call frame at a stack level, or nil.
 func (s *State) caller(level int) *frame {
-	frames, foreign := s.thread.frames, s.foreign
+	frames, foreign := s.thread.frames, s.fromBuiltin
 	for i := len(frames) - 1; i >= 0; i-- {
 		s.left -= stepWork
 		f := &frames[i]
@@ -32,8 +32,8 @@ func (s *State) caller(level int) *frame {
 			}
 			return nil
 		}
-		level -= 1 + f.tails // frames replaced by tail calls still count as levels
-		foreign = f.foreign
+		level -= 1 + f.tailCalls // frames replaced by tail calls still count as levels
+		foreign = f.fromBuiltin
 	}
 	return nil
 }
@@ -42,21 +42,21 @@ func (s *State) caller(level int) *frame {
 func (f *frame) line() int { return int(f.function.proto.lines[f.pc-1]) }
 
 // runtimeError converts the error of an instruction to an *Error prefixed with its position.
-func (s *State) raise(err error) error {
+func (s *State) runtimeError(err error) error {
 	if _, ok := errors.AsType[*Error](err); ok || errors.Is(err, errYield) {
 		return err
 	}
-	return s.raised(&Error{Value: s.own(s.place(1) + err.Error())})
+	return s.wrapError(&Error{Value: s.adoptString(s.where(1) + err.Error())})
 }
 
 // wrapError converts the error of a Builtin to an *Error and fills in its source and line.
-func (s *State) raised(err error) error {
+func (s *State) wrapError(err error) error {
 	if errors.Is(err, errYield) {
 		return err
 	}
 	e, ok := errors.AsType[*Error](err)
 	if !ok {
-		e = &Error{Value: s.own(err.Error())}
+		e = &Error{Value: s.adoptString(err.Error())}
 	}
 	if e.Source == "" {
 		s.Spend(errorWork)
@@ -114,15 +114,15 @@ func (s *State) describe(p *prototype, pc, register int) (kind, name string) {
 	if name := p.localName(pc, register); name != "" {
 		return "local", name
 	}
-	switch i := p.setter(pc, register); i.op() {
+	switch i := p.lastSetter(pc, register); i.op() {
 	case opMove:
 		if int(i.b()) < int(i.a()) {
 			return s.describe(p, pc, int(i.b()))
 		}
 	case opGetGlobal:
-		return "global", p.constants[i.wide()].Text()
-	case opGetCapture:
-		return "upvalue", p.captures[i.b()].name.bytes
+		return "global", p.constants[i.wide()].Str()
+	case opGetUpvalue:
+		return "upvalue", p.upvalues[i.b()].name.bytes
 	case opGetTable:
 		return "field", p.keyName(i.c())
 	case opSelf:
@@ -152,7 +152,7 @@ func (p *prototype) localName(pc, register int) string {
 func (p *prototype) keyName(operand uint16) string {
 	if operand >= firstConstant && p.constants[operand-firstConstant].IsString() {
 		// C stops at NUL.
-		name, _, _ := strings.Cut(p.constants[operand-firstConstant].Text(), "\x00")
+		name, _, _ := strings.Cut(p.constants[operand-firstConstant].Str(), "\x00")
 		return name
 	}
 	return "?"
@@ -160,7 +160,7 @@ func (p *prototype) keyName(operand uint16) string {
 
 // lastSetter returns the last instruction before pc that set register. It follows forward jumps
 // that do not pass pc.
-func (p *prototype) setter(pc, register int) instruction {
+func (p *prototype) lastSetter(pc, register int) instruction {
 	last := encode(opReturn, 0, 1, 0)
 	for at := 0; at < pc; at++ {
 		i := p.code[at]
@@ -180,13 +180,13 @@ func (p *prototype) setter(pc, register int) instruction {
 func (i instruction) sets(register int) bool {
 	a := int(i.a())
 	switch i.op() {
-	case opSetGlobal, opSetCapture, opSetTable, opJump, opEqual, opLess, opLessEqual, opReturn, opSetList, opClose:
+	case opSetGlobal, opSetUpvalue, opSetTable, opJump, opEqual, opLess, opLessEqual, opReturn, opSetList, opClose:
 		return false
 	case opNil:
 		return a <= register && register <= int(i.b())
 	case opForIn:
 		return register >= a+2
-	case opCall, opTailCall, opVariadic:
+	case opCall, opTailCall, opVararg:
 		return register >= a
 	case opSelf:
 		return register == a || register == a+1

@@ -11,22 +11,22 @@ import (
 
 const (
 	// NumberDigits is the maximum number of significant digits in a formatted number.
-	TextDigits = 14
+	NumberDigits = 14
 	// FormatWork is the cost of formatting a number.
-	TextWork = 200
+	FormatWork = 200
 	// nanString is how every NaN is formatted. In C the sign depends on the CPU and on how the NaN
 	// was produced; this is the result for 0/0 on amd64.
-	nanText = "-nan"
-	spaces  = " \t\n\v\f\r"
+	nanString = "-nan"
+	spaces    = " \t\n\v\f\r"
 )
 
 // FormatNumber formats n as tostring does.
-func NumberText(n float64) string {
+func FormatNumber(n float64) string {
 	if i := int(Integer(n)); i > 0 && i < 100 && float64(i) == n {
 		return strconv.Itoa(i) // does not allocate
 	}
-	var room [32]byte
-	return string(AppendNumber(room[:0], n, TextDigits))
+	var buf [32]byte
+	return string(AppendNumber(buf[:0], n, NumberDigits))
 }
 
 // AppendNumber appends n with at most the given number of significant digits, like C's "%.*g".
@@ -36,7 +36,7 @@ func AppendNumber(b []byte, n float64, digits int) []byte {
 	case digits >= 14 && n == math.Trunc(n) && math.Abs(n) < short && (n != 0 || !math.Signbit(n)):
 		return strconv.AppendInt(b, int64(n), 10)
 	case math.IsNaN(n):
-		return append(b, nanText...)
+		return append(b, nanString...)
 	case math.IsInf(n, 1):
 		return append(b, "inf"...)
 	case math.IsInf(n, -1):
@@ -48,7 +48,7 @@ func AppendNumber(b []byte, n float64, digits int) []byte {
 // ParseNumber parses a decimal or hexadecimal number, an infinity or "nan", with optional
 // surrounding whitespace. As in C, the input ends at the first NUL byte.
 func ParseNumber(text string) (n float64, ok bool) {
-	if n, ok := shortNumber(text); ok {
+	if n, ok := parseShortInt(text); ok {
 		return n, true
 	}
 	text, _, _ = strings.Cut(text, "\x00")
@@ -57,19 +57,19 @@ func ParseNumber(text string) (n float64, ok bool) {
 }
 
 // parseShortInt is the fast path for strings of 1 to 15 decimal digits.
-func shortNumber(text string) (n float64, ok bool) {
+func parseShortInt(text string) (n float64, ok bool) {
 	if len(text) == 0 || len(text) > 15 {
 		return 0, false
 	}
-	whole := int64(0)
+	integer := int64(0)
 	for i := range len(text) {
 		digit := text[i] - '0'
 		if digit > 9 {
 			return 0, false
 		}
-		whole = whole*10 + int64(digit)
+		integer = integer*10 + int64(digit)
 	}
-	return float64(whole), true
+	return float64(integer), true
 }
 
 // ScanNumber parses a number at the start of text, like C's strtod. length is the number of bytes
@@ -92,36 +92,36 @@ func ScanNumber(text string) (n float64, length int) {
 
 // scanUnsigned is ScanNumber without leading whitespace or a sign.
 func scanUnsigned(text string) (n float64, length int) {
-	if size := mantissa(text, 10); size > 0 && !hexadecimal(text) {
-		size += exponent(text[size:], 'e')
+	if size := mantissaLen(text, 10); size > 0 && !isHex(text) {
+		size += exponentLen(text[size:], 'e')
 		n, _ = strconv.ParseFloat(text[:size], 64) // overflow yields infinity, as in C
 		return n, size
 	}
 	switch {
-	case hexadecimal(text):
-		size := 2 + mantissa(text[2:], 16)
-		power := exponent(text[size:], 'p')
+	case isHex(text):
+		size := 2 + mantissaLen(text[2:], 16)
+		power := exponentLen(text[size:], 'p')
 		number := text[:size+power]
 		if power == 0 {
 			number += "p0"
 		}
 		n, _ = strconv.ParseFloat(number, 64)
 		return n, size + power
-	case hasPrefix(text, "infinity"):
+	case hasPrefixFold(text, "infinity"):
 		return math.Inf(1), len("infinity")
-	case hasPrefix(text, "inf"):
+	case hasPrefixFold(text, "inf"):
 		return math.Inf(1), len("inf")
-	case hasPrefix(text, "nan"):
-		return math.NaN(), len("nan") + remark(text[len("nan"):])
+	case hasPrefixFold(text, "nan"):
+		return math.NaN(), len("nan") + nanPayloadLen(text[len("nan"):])
 	}
 	return 0, 0
 }
 
 // isHex reports whether text starts with "0x" and a hexadecimal mantissa.
-func hexadecimal(text string) bool { return hasPrefix(text, "0x") && mantissa(text[2:], 16) > 0 }
+func isHex(text string) bool { return hasPrefixFold(text, "0x") && mantissaLen(text[2:], 16) > 0 }
 
 // hasPrefixFold reports whether text starts with letters, ignoring case.
-func hasPrefix(text, letters string) bool {
+func hasPrefixFold(text, letters string) bool {
 	return len(text) >= len(letters) && strings.EqualFold(text[:len(letters)], letters)
 }
 
@@ -133,18 +133,18 @@ const digitWork = 20
 func NumberWork(n float64, text string) int64 {
 	work := int64(len(text)) * digitWork
 	if n != 0 && !math.IsInf(n, 0) {
-		return work + sizeWork(n)
+		return work + magnitudeWork(n)
 	}
 	text = strings.TrimLeft(text, spaces+"+-")
-	size := mantissa(text, 10)
-	if strings.Trim(text[:size], "0.") != "" && exponent(text[size:], 'e') > 0 {
-		work += 4 * sizeWork(math.MaxFloat64)
+	size := mantissaLen(text, 10)
+	if strings.Trim(text[:size], "0.") != "" && exponentLen(text[size:], 'e') > 0 {
+		work += 4 * magnitudeWork(math.MaxFloat64)
 	}
 	return work
 }
 
 // magnitudeWork returns the extra cost of converting a very large or very small number.
-func sizeWork(n float64) int64 {
+func magnitudeWork(n float64) int64 {
 	const usual, power = 64, 10
 	if _, size := math.Frexp(n); size > usual || size < -usual {
 		return int64(max(size, -size)) * power
@@ -153,12 +153,12 @@ func sizeWork(n float64) int64 {
 }
 
 // mantissaLen returns the length of the leading digits of text, with at most one radix point.
-func mantissa(text string, base int) (length int) {
+func mantissaLen(text string, base int) (length int) {
 	digits, point := 0, false
 	for ; length < len(text); length++ {
 		if text[length] == '.' && !point {
 			point = true
-		} else if digitOf(text[length]) < base {
+		} else if digitValue(text[length]) < base {
 			digits++
 		} else {
 			break
@@ -171,7 +171,7 @@ func mantissa(text string, base int) (length int) {
 }
 
 // exponentLen returns the length of the exponent that the lowercase letter introduces, or 0.
-func exponent(text string, letter byte) int {
+func exponentLen(text string, letter byte) int {
 	if text == "" || text[0]|0x20 != letter {
 		return 0
 	}
@@ -180,7 +180,7 @@ func exponent(text string, letter byte) int {
 		start = 2
 	}
 	end := start
-	for end < len(text) && digitOf(text[end]) < 10 {
+	for end < len(text) && digitValue(text[end]) < 10 {
 		end++
 	}
 	if end == start {
@@ -191,16 +191,16 @@ func exponent(text string, letter byte) int {
 
 // nanPayloadLen returns the length of the parenthesized payload that may follow "nan".
 // Unrealistically long payloads are not recognized.
-func remark(text string) int {
+func nanPayloadLen(text string) int {
 	if text == "" || text[0] != '(' {
 		return 0
 	}
-	const most = 64
-	for i := 1; i < min(len(text), most); i++ {
+	const maxLen = 64
+	for i := 1; i < min(len(text), maxLen); i++ {
 		if text[i] == ')' {
 			return i + 1
 		}
-		if digitOf(text[i]) >= 36 && text[i] != '_' {
+		if digitValue(text[i]) >= 36 && text[i] != '_' {
 			break
 		}
 	}
@@ -208,40 +208,40 @@ func remark(text string) int {
 }
 
 // parseUint parses an integer in base 2 to 36, like C's strtoul. Negative numbers wrap modulo 2^64.
-func parseWhole(text string, base int) (n float64, ok bool) {
+func parseUint(text string, base int) (n float64, ok bool) {
 	text, _, _ = strings.Cut(text, "\x00")
 	text = strings.Trim(text, spaces)
 	negative := strings.HasPrefix(text, "-")
 	if negative || strings.HasPrefix(text, "+") {
 		text = text[1:]
 	}
-	if base == 16 && hasPrefix(text, "0x") {
+	if base == 16 && hasPrefixFold(text, "0x") {
 		text = text[2:]
 	}
 	if text == "" {
 		return 0, false
 	}
-	whole, most := uint64(0), uint64(math.MaxUint64)
+	integer, maxUint := uint64(0), uint64(math.MaxUint64)
 	overflow := false
 	for i := range len(text) {
-		digit := digitOf(text[i])
+		digit := digitValue(text[i])
 		if digit >= base {
 			return 0, false
 		}
-		overflow = overflow || whole > (most-uint64(digit))/uint64(base)
-		whole = whole*uint64(base) + uint64(digit)
+		overflow = overflow || integer > (maxUint-uint64(digit))/uint64(base)
+		integer = integer*uint64(base) + uint64(digit)
 	}
 	switch {
 	case overflow:
-		whole = most
+		integer = maxUint
 	case negative:
-		whole = -whole
+		integer = -integer
 	}
-	return float64(whole), true
+	return float64(integer), true
 }
 
 // digitValue returns the value of c as a base-36 digit, or 36 if c is not a digit.
-func digitOf(c byte) int {
+func digitValue(c byte) int {
 	switch {
 	case '0' <= c && c <= '9':
 		return int(c - '0')

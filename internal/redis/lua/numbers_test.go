@@ -15,11 +15,11 @@ func TestTextOfNumbers(t *testing.T) {
 		1e14: "1e+14", 1e15: "1e+15", 1e100: "1e+100", 1e-5: "1e-05", 0.0001: "0.0001", 5e-324: "4.9406564584125e-324",
 		math.Inf(1): "inf", math.Inf(-1): "-inf", 12345678901234567890: "1.2345678901235e+19", -2.5: "-2.5",
 	} {
-		if got := lua.NumberText(n); got != want {
+		if got := lua.FormatNumber(n); got != want {
 			t.Errorf("FormatNumber(%v) = %q, want %q", n, got, want)
 		}
 	}
-	if got := lua.NumberText(math.NaN()); got != "-nan" {
+	if got := lua.FormatNumber(math.NaN()); got != "-nan" {
 		t.Errorf("FormatNumber(NaN) = %q, want -nan", got)
 	}
 	if got := string(lua.AppendNumber([]byte("x"), 0.1, 17)); got != "x0.10000000000000001" {
@@ -38,7 +38,7 @@ func TestNumbersInTexts(t *testing.T) {
 		"- 1": "", "infinite": "", "nan(": "", "nan(-)": "", "1.2.3": "", "0b1": "", "\x001": "", "5 x": "",
 	} {
 		n, ok := lua.ParseNumber(text)
-		if got := lua.NumberText(n); ok != (want != "") || ok && got != want {
+		if got := lua.FormatNumber(n); ok != (want != "") || ok && got != want {
 			t.Errorf("ParseNumber(%q) = %v, %v, want %q", text, got, ok, want)
 		}
 	}
@@ -91,7 +91,7 @@ func FuzzNumbers(f *testing.F) {
 		}
 		again, ok := lua.ParseNumber(string(lua.AppendNumber(nil, n, 17)))
 		if !ok || again != n {
-			t.Errorf("%q parses as %v, but as %v after a round trip", text, strconv.Quote(lua.NumberText(n)), again)
+			t.Errorf("%q parses as %v, but as %v after a round trip", text, strconv.Quote(lua.FormatNumber(n)), again)
 		}
 	})
 }

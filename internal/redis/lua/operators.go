@@ -16,79 +16,79 @@ type operator struct {
 }
 
 // binaryOps maps tokens to binary operators. "and" and "or" have no opcode.
-var binary = map[symbol]operator{
+var binaryOps = map[tokenKind]operator{
 	'+':             {6, 6, opAdd, false, false},
 	'-':             {6, 6, opSubtract, false, false},
 	'*':             {7, 7, opMultiply, false, false},
 	'/':             {7, 7, opDivide, false, false},
 	'%':             {7, 7, opModulo, false, false},
 	'^':             {10, 9, opPower, false, false},
-	symConcat:       {5, 4, opConcat, false, false},
-	symUnequal:      {3, 3, opEqual, true, false},
-	symEqual:        {3, 3, opEqual, false, false},
+	tokConcat:       {5, 4, opConcat, false, false},
+	tokNotEqual:     {3, 3, opEqual, true, false},
+	tokEqual:        {3, 3, opEqual, false, false},
 	'<':             {3, 3, opLess, false, false},
-	symLessEqual:    {3, 3, opLessEqual, false, false},
+	tokLessEqual:    {3, 3, opLessEqual, false, false},
 	'>':             {3, 3, opLess, false, true},
-	symGreaterEqual: {3, 3, opLessEqual, false, true},
-	symAnd:          {2, 2, 0, false, false},
-	symOr:           {1, 1, 0, false, false},
+	tokGreaterEqual: {3, 3, opLessEqual, false, true},
+	tokAnd:          {2, 2, 0, false, false},
+	tokOr:           {1, 1, 0, false, false},
 }
 
 // unaryPriority is the priority of "not", "-" and "#".
 const unaryPriority = 8
 
 // jumpIfFalse emits code that falls through if e is true, and adds the exit to e.whenFalse.
-func (b *builder) jumpUnless(e *expression) {
-	b.fetch(e)
-	switch e.form {
-	case formConstant, formNumber, formTrue: // always true
-	case formJump:
+func (b *builder) jumpIfFalse(e *expression) {
+	b.dischargeVars(e)
+	switch e.kind {
+	case exprConstant, exprNumber, exprTrue: // always true
+	case exprJump:
 		b.invert(e)
 		e.whenFalse = append(e.whenFalse, e.at)
 	default:
-		e.whenFalse = append(e.whenFalse, b.jumpOn(e, false))
+		e.whenFalse = append(e.whenFalse, b.jumpOnCond(e, false))
 	}
-	b.landHere(e.whenTrue)
+	b.patchToHere(e.whenTrue)
 	e.whenTrue = nil
 }
 
 // jumpIfTrue emits code that falls through if e is false, and adds the exit to e.whenTrue.
-func (b *builder) jumpIf(e *expression) {
-	b.fetch(e)
-	switch e.form {
-	case formNil, formFalse: // always false
-	case formJump:
+func (b *builder) jumpIfTrue(e *expression) {
+	b.dischargeVars(e)
+	switch e.kind {
+	case exprNil, exprFalse: // always false
+	case exprJump:
 		e.whenTrue = append(e.whenTrue, e.at)
 	default:
-		e.whenTrue = append(e.whenTrue, b.jumpOn(e, true))
+		e.whenTrue = append(e.whenTrue, b.jumpOnCond(e, true))
 	}
-	b.landHere(e.whenFalse)
+	b.patchToHere(e.whenFalse)
 	e.whenFalse = nil
 }
 
 // invert negates a comparison.
 func (b *builder) invert(e *expression) {
-	i := b.control(e.at)
+	i := b.jumpControl(e.at)
 	i.setA(1 - int(i.a()))
 }
 
 // jumpOnCond emits a jump that is taken if the truth value of e equals cond.
-func (b *builder) jumpOn(e *expression, wanted bool) int {
-	if e.form == formPending {
+func (b *builder) jumpOnCond(e *expression, cond bool) int {
+	if e.kind == exprRelocatable {
 		if i := *b.instructionOf(e); i.op() == opNot {
 			b.proto.code = b.proto.code[:e.at]
 			b.proto.lines = b.proto.lines[:e.at]
-			b.emitABC(opTest, int(i.b()), 0, flag(!wanted))
+			b.emitABC(opTest, int(i.b()), 0, boolOperand(!cond))
 			return b.jump()
 		}
 	}
-	b.loadAny(e)
-	b.drop(e)
-	b.emitABC(opTestSet, noRegister, e.at, flag(wanted))
+	b.dischargeAny(e)
+	b.freeExpr(e)
+	b.emitABC(opTestSet, noRegister, e.at, boolOperand(cond))
 	return b.jump()
 }
 
-func flag(b bool) int {
+func boolOperand(b bool) int {
 	if b {
 		return 1
 	}
@@ -96,12 +96,12 @@ func flag(b bool) int {
 }
 
 // prefix applies a unary operator.
-func (b *builder) prefix(operator symbol, e *expression) {
+func (b *builder) prefix(operator tokenKind, e *expression) {
 	switch operator {
-	case symNot:
+	case tokNot:
 		b.not(e)
 	case '-':
-		if e.numeral() {
+		if e.isNumeral() {
 			e.number = -e.number
 			return
 		}
@@ -112,24 +112,24 @@ func (b *builder) prefix(operator symbol, e *expression) {
 }
 
 func (b *builder) unary(op opcode, e *expression) {
-	operand := b.toAny(e)
-	b.drop(e)
-	e.become(formPending, b.emitABC(op, 0, operand, 0))
+	operand := b.toAnyRegister(e)
+	b.freeExpr(e)
+	e.set(exprRelocatable, b.emitABC(op, 0, operand, 0))
 }
 
 func (b *builder) not(e *expression) {
-	b.fetch(e)
-	switch e.form {
-	case formNil, formFalse:
-		e.form = formTrue
-	case formConstant, formNumber, formTrue:
-		e.form = formFalse
-	case formJump:
+	b.dischargeVars(e)
+	switch e.kind {
+	case exprNil, exprFalse:
+		e.kind = exprTrue
+	case exprConstant, exprNumber, exprTrue:
+		e.kind = exprFalse
+	case exprJump:
 		b.invert(e)
 	default:
-		b.loadAny(e)
-		b.drop(e)
-		e.become(formPending, b.emitABC(opNot, 0, e.at, 0))
+		b.dischargeAny(e)
+		b.freeExpr(e)
+		e.set(exprRelocatable, b.emitABC(opNot, 0, e.at, 0))
 	}
 	e.whenTrue, e.whenFalse = e.whenFalse, e.whenTrue
 	b.dropValues(e.whenTrue)
@@ -137,34 +137,34 @@ func (b *builder) not(e *expression) {
 }
 
 // infix prepares the left operand of a binary operator before the right one is compiled.
-func (b *builder) infix(symbol symbol, left *expression) {
+func (b *builder) infix(symbol tokenKind, left *expression) {
 	switch symbol {
-	case symAnd:
-		b.jumpUnless(left)
-	case symOr:
-		b.jumpIf(left)
-	case symConcat:
-		b.toNext(left)
+	case tokAnd:
+		b.jumpIfFalse(left)
+	case tokOr:
+		b.jumpIfTrue(left)
+	case tokConcat:
+		b.toNextRegister(left)
 	default:
-		if !left.numeral() || binary[symbol].left == binary['<'].left {
+		if !left.isNumeral() || binaryOps[symbol].left == binaryOps['<'].left {
 			b.toOperand(left)
 		}
 	}
 }
 
 // postfix applies a binary operator and stores the result in left.
-func (b *builder) combine(symbol symbol, left, right *expression) {
-	operator := binary[symbol]
+func (b *builder) postfix(symbol tokenKind, left, right *expression) {
+	operator := binaryOps[symbol]
 	switch {
-	case symbol == symAnd:
-		b.fetch(right)
+	case symbol == tokAnd:
+		b.dischargeVars(right)
 		right.whenFalse = append(left.whenFalse, right.whenFalse...)
 		*left = *right
-	case symbol == symOr:
-		b.fetch(right)
+	case symbol == tokOr:
+		b.dischargeVars(right)
 		right.whenTrue = append(left.whenTrue, right.whenTrue...)
 		*left = *right
-	case symbol == symConcat:
+	case symbol == tokConcat:
 		b.concat(left, right)
 	case operator.opcode >= opEqual:
 		b.compare(operator, left, right)
@@ -176,32 +176,32 @@ func (b *builder) combine(symbol symbol, left, right *expression) {
 // concat emits opConcat, merging a .. (b .. c) into one instruction.
 func (b *builder) concat(left, right *expression) {
 	b.toValue(right)
-	if right.form == formPending && b.instructionOf(right).op() == opConcat {
-		b.drop(left)
+	if right.kind == exprRelocatable && b.instructionOf(right).op() == opConcat {
+		b.freeExpr(left)
 		b.instructionOf(right).setB(left.at)
-		left.become(formPending, right.at)
+		left.set(exprRelocatable, right.at)
 		return
 	}
-	b.toNext(right)
+	b.toNextRegister(right)
 	first, last := left.at, right.at
-	b.drop(right)
-	b.drop(left)
-	left.become(formPending, b.emitABC(opConcat, 0, first, last))
+	b.freeExpr(right)
+	b.freeExpr(left)
+	left.set(exprRelocatable, b.emitABC(opConcat, 0, first, last))
 }
 
 func (b *builder) compare(operator operator, left, right *expression) {
 	first, second := b.toOperand(left), b.toOperand(right)
-	b.drop(right)
-	b.drop(left)
+	b.freeExpr(right)
+	b.freeExpr(left)
 	if operator.swapped {
 		first, second = second, first
 	}
-	b.emitABC(operator.opcode, flag(!operator.negated), first, second)
-	left.become(formJump, b.jump())
+	b.emitABC(operator.opcode, boolOperand(!operator.negated), first, second)
+	left.set(exprJump, b.jump())
 }
 
 func (b *builder) arithmetic(op opcode, left, right *expression) {
-	if left.numeral() && right.numeral() {
+	if left.isNumeral() && right.isNumeral() {
 		if n := calculate(op, left.number, right.number); !math.IsNaN(n) && !(right.number == 0 && op >= opDivide && op <= opModulo) {
 			left.number = n
 			return
@@ -209,9 +209,9 @@ func (b *builder) arithmetic(op opcode, left, right *expression) {
 	}
 	second := b.toOperand(right)
 	first := b.toOperand(left)
-	b.drop(right)
-	b.drop(left)
-	left.become(formPending, b.emitABC(op, 0, first, second))
+	b.freeExpr(right)
+	b.freeExpr(left)
+	left.set(exprRelocatable, b.emitABC(op, 0, first, second))
 }
 
 // calculate applies an arithmetic opcode. The explicit conversion of each product prevents fused

@@ -4,10 +4,10 @@ import "strings"
 
 const (
 	// maxCaptures is the maximum number of captures in a pattern.
-	maxCaptured = 32
+	maxCaptures = 32
 	// maxMatchDepth limits the matcher's recursion. Lua 5.1 has no such limit and crashes at a much
 	// greater depth.
-	maxItems = 5000
+	maxMatchDepth = 5000
 
 	matcherWork = 100 // per search
 	itemWork    = 12  // per pattern item tried at one position
@@ -23,7 +23,7 @@ type matcher struct {
 	err      error // first pattern error; nothing matches once it is set
 	depth    int
 	level    int // number of captures
-	captures [maxCaptured]span
+	captures [maxCaptures]span
 }
 
 // span is a captured part of the subject.
@@ -33,15 +33,15 @@ type span struct {
 }
 
 const (
-	captureOpen  = -1 // not closed yet
-	capturePlace = -2 // a position capture, "()"
-	noMatch      = -1
+	captureOpen     = -1 // not closed yet
+	capturePosition = -2 // a position capture, "()"
+	noMatch         = -1
 )
 
 // newMatcher returns a matcher. As in Lua 5.1, the pattern ends at the first NUL byte.
 func newMatcher(s *State, subject, pattern string) matcher {
 	s.Spend(matcherWork)
-	return matcher{state: s, subject: subject, pattern: s.CText(pattern)}
+	return matcher{state: s, subject: subject, pattern: s.CString(pattern)}
 }
 
 // newAnchoredMatcher is like newMatcher, but treats a leading "^" as an anchor.
@@ -56,7 +56,7 @@ func newAnchoredMatcher(s *State, subject, pattern string) matcher {
 // is noMatch.
 func (m *matcher) find(start int) (from, end int) {
 	for ; start <= len(m.subject) && m.err == nil; start++ {
-		if end = m.at(start); end != noMatch || m.anchored {
+		if end = m.matchAt(start); end != noMatch || m.anchored {
 			return start, end
 		}
 	}
@@ -64,7 +64,7 @@ func (m *matcher) find(start int) (from, end int) {
 }
 
 // matchAt matches the pattern at start and returns the end of the match, or noMatch.
-func (m *matcher) at(start int) (end int) {
+func (m *matcher) matchAt(start int) (end int) {
 	m.state.Spend(itemWork)
 	m.level = 0
 	return m.match(start, 0)
@@ -80,13 +80,13 @@ func (m *matcher) fail(text string) int {
 
 // match matches pattern[p:] at subject offset s and returns the end of the match, or noMatch.
 func (m *matcher) match(s, p int) int {
-	if m.depth++; m.depth > maxItems {
+	if m.depth++; m.depth > maxMatchDepth {
 		return m.fail("pattern too complex")
 	}
 	end, more := s, true
 	for more && end != noMatch && p < len(m.pattern) {
 		m.state.Spend(itemWork)
-		end, p, more = m.item(end, p)
+		end, p, more = m.matchItem(end, p)
 	}
 	m.depth--
 	return end
@@ -94,55 +94,55 @@ func (m *matcher) match(s, p int) int {
 
 // matchItem matches the item at p and returns the next subject and pattern offsets. more is false
 // if the rest of the pattern has been handled as well.
-func (m *matcher) item(s, p int) (end, next int, more bool) {
+func (m *matcher) matchItem(s, p int) (end, next int, more bool) {
 	following := m.byteAt(p + 1)
 	switch c := m.pattern[p]; {
 	case c == '(' && following == ')':
-		return m.open(s, p+2, capturePlace), p, false
+		return m.startCapture(s, p+2, capturePosition), p, false
 	case c == '(':
-		return m.open(s, p+1, captureOpen), p, false
+		return m.startCapture(s, p+1, captureOpen), p, false
 	case c == ')':
-		return m.close(s, p+1), p, false
+		return m.endCapture(s, p+1), p, false
 	case c == '$' && p+1 == len(m.pattern):
 		if s != len(m.subject) {
 			return noMatch, p, false
 		}
 		return s, p + 1, false
 	case c == '%' && following == 'b':
-		return m.balanced(s, p+2), p + 4, true
+		return m.matchBalanced(s, p+2), p + 4, true
 	case c == '%' && following == 'f':
-		return m.frontier(s, p+2)
+		return m.matchFrontier(s, p+2)
 	case c == '%' && '0' <= following && following <= '9':
-		return m.repeated(s, following), p + 2, true
+		return m.matchBackref(s, following), p + 2, true
 	}
-	return m.single(s, p)
+	return m.matchSingle(s, p)
 }
 
 // matchSingle matches a single-character class and its optional quantifier.
-func (m *matcher) single(s, p int) (end, next int, more bool) {
-	after := m.endOfClass(p)
+func (m *matcher) matchSingle(s, p int) (end, next int, more bool) {
+	after := m.classEnd(p)
 	if m.err != nil {
 		return noMatch, p, false
 	}
 	switch m.byteAt(after) {
 	case '*':
-		return m.most(s, s, p, after), p, false
+		return m.maxExpand(s, s, p, after), p, false
 	case '+':
-		if !m.fits(s, p, after) {
+		if !m.matchesClass(s, p, after) {
 			return noMatch, p, false
 		}
-		return m.most(s+1, s+1, p, after), p, false
+		return m.maxExpand(s+1, s+1, p, after), p, false
 	case '-':
-		return m.fewest(s, p, after), p, false
+		return m.minExpand(s, p, after), p, false
 	case '?':
-		if m.fits(s, p, after) {
+		if m.matchesClass(s, p, after) {
 			if end = m.match(s+1, after+1); end != noMatch || m.err != nil {
 				return end, p, false
 			}
 		}
 		return s, after + 1, true
 	}
-	if !m.fits(s, p, after) {
+	if !m.matchesClass(s, p, after) {
 		return noMatch, p, false
 	}
 	return s + 1, after, true
@@ -150,11 +150,11 @@ func (m *matcher) single(s, p int) (end, next int, more bool) {
 
 // maxExpand matches a greedy repetition, backtracking down to minEnd until the rest of the pattern
 // matches.
-func (m *matcher) most(s, least, p, after int) int {
-	for m.fits(s, p, after) {
+func (m *matcher) maxExpand(s, minEnd, p, after int) int {
+	for m.matchesClass(s, p, after) {
 		s++
 	}
-	for ; s >= least; s-- {
+	for ; s >= minEnd; s-- {
 		if end := m.match(s, after+1); end != noMatch || m.err != nil {
 			return end
 		}
@@ -163,12 +163,12 @@ func (m *matcher) most(s, least, p, after int) int {
 }
 
 // minExpand matches the shortest repetition for which the rest of the pattern matches.
-func (m *matcher) fewest(s, p, after int) int {
+func (m *matcher) minExpand(s, p, after int) int {
 	for {
 		if end := m.match(s, after+1); end != noMatch || m.err != nil {
 			return end
 		}
-		if !m.fits(s, p, after) {
+		if !m.matchesClass(s, p, after) {
 			return noMatch
 		}
 		s++
@@ -184,7 +184,7 @@ func (m *matcher) byteAt(p int) byte {
 }
 
 // classEnd returns the end of the single-character class at p.
-func (m *matcher) endOfClass(p int) int {
+func (m *matcher) classEnd(p int) int {
 	switch m.pattern[p] {
 	case '%':
 		if p+1 == len(m.pattern) {
@@ -192,13 +192,13 @@ func (m *matcher) endOfClass(p int) int {
 		}
 		return p + 2
 	case '[':
-		return m.endOfSet(p + 1)
+		return m.setEnd(p + 1)
 	}
 	return p + 1
 }
 
 // setEnd returns the end of the set whose first element, or "^", is at p.
-func (m *matcher) endOfSet(p int) int {
+func (m *matcher) setEnd(p int) int {
 	if m.byteAt(p) == '^' {
 		p++
 	}
@@ -215,7 +215,7 @@ func (m *matcher) endOfSet(p int) int {
 }
 
 // matchesClass reports whether the subject has a byte at s that matches pattern[p:after].
-func (m *matcher) fits(s, p, after int) bool {
+func (m *matcher) matchesClass(s, p, after int) bool {
 	m.state.Spend(byteWork * int64(after-p))
 	if s >= len(m.subject) {
 		return false
@@ -281,7 +281,7 @@ func inClass(c, class byte) bool {
 	case 'w':
 		in = letter || digit
 	case 'x':
-		in = digitOf(c) < 16
+		in = digitValue(c) < 16
 	case 'z':
 		in = c == 0
 	default:
@@ -293,8 +293,8 @@ func inClass(c, class byte) bool {
 func isAlpha(c byte) bool { return 'a' <= c|0x20 && c|0x20 <= 'z' }
 
 // startCapture opens a capture and matches the rest of the pattern.
-func (m *matcher) open(s, p, length int) int {
-	if m.level == maxCaptured {
+func (m *matcher) startCapture(s, p, length int) int {
+	if m.level == maxCaptures {
 		return m.fail("too many captures")
 	}
 	m.captures[m.level] = span{s, length}
@@ -307,7 +307,7 @@ func (m *matcher) open(s, p, length int) int {
 }
 
 // endCapture closes the innermost open capture and matches the rest of the pattern.
-func (m *matcher) close(s, p int) int {
+func (m *matcher) endCapture(s, p int) int {
 	i := m.level - 1
 	for ; i >= 0 && m.captures[i].length != captureOpen; i-- {
 	}
@@ -323,7 +323,7 @@ func (m *matcher) close(s, p int) int {
 }
 
 // matchBalanced implements %bxy, whose delimiters x and y are at p.
-func (m *matcher) balanced(s, p int) int {
+func (m *matcher) matchBalanced(s, p int) int {
 	if p+1 >= len(m.pattern) {
 		return m.fail("unbalanced pattern")
 	}
@@ -347,11 +347,11 @@ func (m *matcher) balanced(s, p int) int {
 }
 
 // matchFrontier implements %f: it matches between a byte outside the set at p and a byte inside it.
-func (m *matcher) frontier(s, p int) (end, next int, more bool) {
+func (m *matcher) matchFrontier(s, p int) (end, next int, more bool) {
 	if m.byteAt(p) != '[' {
 		return m.fail("missing '[' after '%f' in pattern"), p, false
 	}
-	after := m.endOfSet(p + 1)
+	after := m.setEnd(p + 1)
 	if m.err != nil {
 		return noMatch, p, false
 	}
@@ -371,13 +371,13 @@ func (m *matcher) frontier(s, p int) (end, next int, more bool) {
 }
 
 // matchBackref matches a back reference, %1 to %9.
-func (m *matcher) repeated(s int, digit byte) int {
+func (m *matcher) matchBackref(s int, digit byte) int {
 	i := int(digit) - '1'
 	if i < 0 || i >= m.level || m.captures[i].length == captureOpen {
 		return m.fail("invalid capture index")
 	}
 	c := m.captures[i]
-	if c.length == capturePlace {
+	if c.length == capturePosition {
 		return noMatch
 	}
 	m.state.Spend(int64(c.length))
@@ -391,7 +391,7 @@ func (m *matcher) repeated(s int, digit byte) int {
 // 0 is the whole match.
 func (m *matcher) capture(i, start, end int) Value {
 	if i == 0 && m.level == 0 {
-		return m.state.Text(m.subject[start:end])
+		return m.state.NewString(m.subject[start:end])
 	}
 	if i >= m.level {
 		m.fail("invalid capture index")
@@ -401,10 +401,10 @@ func (m *matcher) capture(i, start, end int) Value {
 	case captureOpen:
 		m.fail("unfinished capture")
 		return Value{}
-	case capturePlace:
+	case capturePosition:
 		return Number(float64(c.start + 1))
 	default:
-		return m.state.Text(m.subject[c.start : c.start+c.length])
+		return m.state.NewString(m.subject[c.start : c.start+c.length])
 	}
 }
 

@@ -51,7 +51,7 @@ func newInterpreter(tb testing.TB, source string) *interpreter {
 		tb.Fatal(err)
 	}
 	s := lua.NewState()
-	return &interpreter{state: s, globals: libraries(s), chunk: chunk}
+	return &interpreter{state: s, globals: newGlobals(s), chunk: chunk}
 }
 
 // run runs the chunk with program as ARGV[1].
@@ -60,12 +60,12 @@ func (i *interpreter) run(program string, work int64) (string, error) {
 	defer i.state.End()
 	args := i.state.NewTable(1, 0)
 	args.SetIndex(1, lua.String(program))
-	i.globals.Replace("ARGV", lua.Of(args))
+	i.globals.Replace("ARGV", lua.TableValue(args))
 	results, err := i.state.Run(i.chunk, i.globals)
 	if err != nil || len(results) == 0 {
 		return "", err
 	}
-	text, _ := results[0].ToText()
+	text, _ := results[0].ToString()
 	return text, nil
 }
 
@@ -77,33 +77,33 @@ func TestProgramsAnswerAsRedis(t *testing.T) {
 		redis = testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	}
 	for _, file := range programFiles {
-		compare(t, file, redis)
+		checkFile(t, file, redis)
 	}
 }
 
 // checkFile checks the programs in file. If redis is not nil, it records new expected results.
-func compare(t *testing.T, file string, redis *testkit.Client) {
+func checkFile(t *testing.T, file string, redis *testkit.Client) {
 	t.Helper()
 	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ours := newInterpreter(t, runner)
+	interp := newInterpreter(t, runner)
 	var out strings.Builder
 	for block := range strings.SplitSeq(strings.TrimSpace(string(data)), "\n\n") {
-		program, answer, ok := strings.Cut(block, "\n----")
+		program, result, ok := strings.Cut(block, "\n----")
 		if !ok {
 			t.Fatalf("%s: no expected result for %s", file, program)
 		}
 		if redis != nil {
-			answer = strconv.Quote(string(redis.MustDo(t, "EVAL", runner, "0", program).Text))
-			out.WriteString(program + "\n----\n" + answer + "\n\n")
+			result = strconv.Quote(string(redis.MustDo(t, "EVAL", runner, "0", program).Text))
+			out.WriteString(program + "\n----\n" + result + "\n\n")
 		}
-		want, err := strconv.Unquote(strings.TrimSpace(answer))
+		want, err := strconv.Unquote(strings.TrimSpace(result))
 		if err != nil {
-			t.Fatalf("%s: malformed result %s for %s: %v", file, answer, program, err)
+			t.Fatalf("%s: malformed result %s for %s: %v", file, result, program, err)
 		}
-		if got, err := ours.run(program, budget); alike(got) != alike(want) {
+		if got, err := interp.run(program, budget); normalize(got) != normalize(want) {
 			t.Errorf("%s\n got %s %v\nwant %s", program, got, err, want)
 		}
 	}
@@ -115,12 +115,12 @@ func compare(t *testing.T, file string, redis *testkit.Client) {
 }
 
 // normalize masks the legitimate differences from Redis: addresses and the sign of NaN.
-func alike(answer string) string {
-	return regexp.MustCompile(`-nan|0x[0-9a-f]{12,}`).ReplaceAllString(answer, "nan")
+func normalize(result string) string {
+	return regexp.MustCompile(`-nan|0x[0-9a-f]{12,}`).ReplaceAllString(result, "nan")
 }
 
 // testdataPrograms returns the programs in testdata without their results.
-func knownPrograms(tb testing.TB) []string {
+func testdataPrograms(tb testing.TB) []string {
 	tb.Helper()
 	var programs []string
 	for _, file := range programFiles {
@@ -137,20 +137,20 @@ func knownPrograms(tb testing.TB) []string {
 }
 
 // newGlobals returns a global table that is protected as in Redis.
-func libraries(s *lua.State) *lua.Table {
+func newGlobals(s *lua.State) *lua.Table {
 	globals := s.BaseLibrary()
 	text := s.StringLibrary()
-	globals.SetField("string", lua.Of(text))
-	globals.SetField("table", lua.Of(s.TableLibrary()))
-	globals.SetField("math", lua.Of(s.MathLibrary()))
-	ofStrings := s.NewTable(0, 1)
-	ofStrings.SetField("__index", lua.Of(text))
-	s.SetStringMeta(ofStrings)
+	globals.SetField("string", lua.TableValue(text))
+	globals.SetField("table", lua.TableValue(s.TableLibrary()))
+	globals.SetField("math", lua.TableValue(s.MathLibrary()))
+	stringMeta := s.NewTable(0, 1)
+	stringMeta.SetField("__index", lua.TableValue(text))
+	s.SetStringMeta(stringMeta)
 	globals.SetField("KEYS", lua.Bool(false))
 	globals.SetField("ARGV", lua.Bool(false))
 	meta := s.NewTable(0, 1)
 	meta.SetField("__index", s.Func(func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
-		return nil, s.Errorf("Script attempted to access nonexistent global variable '%s'", args[1].Text())
+		return nil, s.Errorf("Script attempted to access nonexistent global variable '%s'", args[1].Str())
 	}))
 	globals.SetMeta(meta)
 	globals.Freeze()

@@ -4,36 +4,36 @@ import "strings"
 
 // longBracket consumes an opening long bracket, such as "[==[", and returns its level. For a plain
 // "[" it consumes one byte and returns false.
-func (s *scanner) bracket() (level int, ok bool) {
-	end := s.at + 1
+func (s *lexer) longBracket() (level int, ok bool) {
+	end := s.pos + 1
 	for end < len(s.source) && s.source[end] == '=' {
 		end++
 	}
-	level = end - s.at - 1
+	level = end - s.pos - 1
 	if end < len(s.source) && s.source[end] == '[' {
-		s.at = end + 1
+		s.pos = end + 1
 		return level, true
 	}
 	if level > 0 {
-		s.at = end
+		s.pos = end
 		s.failNear("invalid long string delimiter", s.source[s.start:end])
 	}
-	s.at++
+	s.pos++
 	return 0, false
 }
 
 // readLongString reads the rest of a long string or comment. Line breaks are normalized to "\n",
 // and one directly after the opening bracket is dropped.
-func (s *scanner) long(level int, what string) string {
+func (s *lexer) readLongString(level int, what string) string {
 	closing := "]" + strings.Repeat("=", level) + "]"
-	if c := s.next(); c == '\n' || c == '\r' {
+	if c := s.peekByte(); c == '\n' || c == '\r' {
 		s.newline()
 	}
 	var b strings.Builder
-	for s.at < len(s.source) {
-		rest := s.source[s.at:]
+	for s.pos < len(s.source) {
+		rest := s.source[s.pos:]
 		if strings.HasPrefix(rest, closing) {
-			s.at += len(closing)
+			s.pos += len(closing)
 			return b.String()
 		}
 		switch {
@@ -45,65 +45,65 @@ func (s *scanner) long(level int, what string) string {
 			s.failNear("nesting of [[...]] is deprecated", "[")
 		}
 		b.WriteByte(rest[0])
-		s.at++
+		s.pos++
 	}
-	s.failNear("unfinished long "+what, symEOF.String())
+	s.failNear("unfinished long "+what, tokEOF.String())
 	return ""
 }
 
 // readString reads a quoted string.
-func (s *scanner) quoted() token {
-	quote := s.next()
-	s.at++
+func (s *lexer) readString() token {
+	quote := s.peekByte()
+	s.pos++
 	var b strings.Builder
 	for !s.accept(quote) {
-		if s.at == len(s.source) {
-			s.failNear("unfinished string", symEOF.String())
+		if s.pos == len(s.source) {
+			s.failNear("unfinished string", tokEOF.String())
 		}
-		c := s.source[s.at]
+		c := s.source[s.pos]
 		if c == '\n' || c == '\r' {
 			s.failNear("unfinished string", string(quote)+b.String())
 		}
-		s.at++
+		s.pos++
 		if c == '\\' {
-			s.escape(&b)
+			s.readEscape(&b)
 		} else {
 			b.WriteByte(c)
 		}
 	}
-	return token{symbol: symString, text: b.String()}
+	return token{kind: tokString, text: b.String()}
 }
 
 // readEscape reads the escape sequence after a backslash.
-func (s *scanner) escape(b *strings.Builder) {
+func (s *lexer) readEscape(b *strings.Builder) {
 	const letters, codes = "abfnrtv", "\a\b\f\n\r\t\v"
-	c := s.next()
+	c := s.peekByte()
 	switch i := strings.IndexByte(letters, c); {
-	case s.at == len(s.source): // readString reports the error
+	case s.pos == len(s.source): // readString reports the error
 	case i >= 0:
-		s.at++
+		s.pos++
 		b.WriteByte(codes[i])
 	case c == '\n' || c == '\r':
 		s.newline()
 		b.WriteByte('\n')
 	case isDigit(c):
-		code := s.decimal()
+		code := s.readDecimalEscape()
 		if code > 255 {
 			s.failNear("escape sequence too large", s.source[s.start:s.start+1]+b.String())
 		}
 		b.WriteByte(byte(code))
 	default:
-		s.at++
+		s.pos++
 		b.WriteByte(c)
 	}
 }
 
 // readDecimalEscape reads a character code of up to three digits.
-func (s *scanner) decimal() int {
+func (s *lexer) readDecimalEscape() int {
 	code := 0
-	for i := 0; i < 3 && isDigit(s.next()); i++ {
-		code = code*10 + int(s.next()-'0')
-		s.at++
+	for i := 0; i < 3 && isDigit(s.peekByte()); i++ {
+		code = code*10 + int(s.peekByte()-'0')
+		s.pos++
 	}
 	return code
 }

@@ -18,23 +18,23 @@ var (
 
 // generator writes random terminating programs. It uses few names and values, so that they often
 // interact.
-type author struct {
+type generator struct {
 	*rand.Rand
 	b     strings.Builder
 	depth int
 	loops int // loop nesting of the current statement
 }
 
-func (a *author) pick(choices ...string) string { return choices[a.IntN(len(choices))] }
+func (a *generator) pick(choices ...string) string { return choices[a.IntN(len(choices))] }
 
-func (a *author) variable() string { return a.pick("a", "b", "c", "t", "u", "f", "g", "h") }
+func (a *generator) variable() string { return a.pick("a", "b", "c", "t", "u", "f", "g", "h") }
 
-func (a *author) constant() string {
+func (a *generator) constant() string {
 	return a.pick("nil", "true", "false", "0", "1", "2", "3", "-1", "0.5", "1e15", "2^53", "0/0", "1/0", "'x'", "'y'", "'1'", "'0x1'", "''", "' 2 '", "'a\\0b'")
 }
 
 // expression returns a random expression, which may raise an error.
-func (a *author) expression() string {
+func (a *generator) expression() string {
 	if a.depth++; a.depth > 4 {
 		a.depth--
 		return a.pick(a.variable(), a.constant())
@@ -68,18 +68,18 @@ func (a *author) expression() string {
 }
 
 // operand returns an expression that is a valid operand for any operator.
-func (a *author) operand() string {
+func (a *generator) operand() string {
 	if e := a.expression(); a.IntN(3) > 0 {
 		return "(" + e + ")"
 	}
 	return a.pick(a.variable(), a.constant(), a.access())
 }
 
-func (a *author) access() string {
+func (a *generator) access() string {
 	return a.pick("t", "u", "t", a.variable()) + a.pick(".x", ".y", "[1]", "[2]", "["+a.expression()+"]", ".x.y")
 }
 
-func (a *author) call() string {
+func (a *generator) call() string {
 	switch a.IntN(8) {
 	case 0:
 		return "select(" + a.pick("1", "2", "-1", "'#'") + ", " + a.expressions() + ")"
@@ -98,7 +98,7 @@ func (a *author) call() string {
 	}
 }
 
-func (a *author) expressions() string {
+func (a *generator) expressions() string {
 	list := make([]string, 1+a.IntN(3))
 	for i := range list {
 		list[i] = a.expression()
@@ -106,7 +106,7 @@ func (a *author) expressions() string {
 	return strings.Join(list, ", ")
 }
 
-func (a *author) constructor() string {
+func (a *generator) constructor() string {
 	var b strings.Builder
 	b.WriteString("{")
 	for range a.IntN(5) {
@@ -116,7 +116,7 @@ func (a *author) constructor() string {
 }
 
 // function returns a function literal. It counts its calls because it may recurse.
-func (a *author) function() string {
+func (a *generator) function() string {
 	parameters := a.pick("", "a", "a, b", "...", "a, ...")
 	result := a.expressions()
 	if strings.HasSuffix(parameters, "...") && a.IntN(2) == 0 {
@@ -125,19 +125,19 @@ func (a *author) function() string {
 	return "function(" + parameters + ") turn() " + a.pick("", "a = "+a.expression()+" ", "local c = "+a.expression()+" ") + "return " + result + " end"
 }
 
-func (a *author) statements(n int) {
+func (a *generator) statements(n int) {
 	for range n {
 		a.statement()
 	}
 }
 
-func (a *author) write(parts ...string) {
+func (a *generator) write(parts ...string) {
 	for _, p := range parts {
 		a.b.WriteString(p)
 	}
 }
 
-func (a *author) statement() {
+func (a *generator) statement() {
 	if a.depth++; a.depth > 3 {
 		a.depth--
 		a.write(a.variable(), " = ", a.constant(), " ")
@@ -177,12 +177,12 @@ func (a *author) statement() {
 }
 
 // loop writes a loop that counts its iterations.
-func (a *author) loop(head string) {
+func (a *generator) loop(header string) {
 	if a.loops > 1 {
 		return
 	}
 	a.loops++
-	a.write(head, "turn() ")
+	a.write(header, "turn() ")
 	a.statements(1 + a.IntN(3))
 	if a.IntN(4) == 0 {
 		a.write("if ", a.expression(), " then break end ")
@@ -193,7 +193,7 @@ func (a *author) loop(head string) {
 
 // program returns a program that returns its log. The turn function aborts it after 50 calls,
 // because functions may recurse forever.
-func (a *author) program() string {
+func (a *generator) program() string {
 	a.b.Reset()
 	a.write(`local seen, turns = {}, 0
 local function show(v, depth)
@@ -226,9 +226,9 @@ func TestRandomProgramsAnswerAsRedis(t *testing.T) {
 		*seed = time.Now().UnixNano()
 	}
 	t.Logf("-seed %d", *seed)
-	a := &author{Rand: rand.New(rand.NewPCG(uint64(*seed), 0))}
+	a := &generator{Rand: rand.New(rand.NewPCG(uint64(*seed), 0))}
 	redis := testkit.MustDial(t, testkit.StartRedis(t).Addr())
-	ours := newInterpreter(t, runner)
+	interp := newInterpreter(t, runner)
 	wrong := 0
 	for range *programs {
 		program := a.program()
@@ -236,7 +236,7 @@ func TestRandomProgramsAnswerAsRedis(t *testing.T) {
 		if strings.Contains(want, "in any order") {
 			continue // the result depends on the addresses of table keys
 		}
-		if got, err := ours.run(program, budget); alike(got) != alike(want) {
+		if got, err := interp.run(program, budget); normalize(got) != normalize(want) {
 			_, program, _ = strings.Cut(program, "log(pcall")
 			t.Errorf("%s\n got %s %v\nwant %s", program, got, err, want)
 			if wrong++; wrong == 5 {

@@ -7,62 +7,62 @@ import (
 )
 
 // tokenKind is the type of a token. Single-character tokens use their character code.
-type symbol int
+type tokenKind int
 
 const (
-	symAnd symbol = iota + 257
-	symBreak
-	symDo
-	symElse
-	symElseif
-	symEnd
-	symFalse
-	symFor
-	symFunction
-	symIf
-	symIn
-	symLocal
-	symNil
-	symNot
-	symOr
-	symRepeat
-	symReturn
-	symThen
-	symTrue
-	symUntil
-	symWhile
-	symConcat
-	symDots
-	symEqual
-	symGreaterEqual
-	symLessEqual
-	symUnequal
-	symNumber
-	symName
-	symString
-	symEOF
+	tokAnd tokenKind = iota + 257
+	tokBreak
+	tokDo
+	tokElse
+	tokElseif
+	tokEnd
+	tokFalse
+	tokFor
+	tokFunction
+	tokIf
+	tokIn
+	tokLocal
+	tokNil
+	tokNot
+	tokOr
+	tokRepeat
+	tokReturn
+	tokThen
+	tokTrue
+	tokUntil
+	tokWhile
+	tokConcat
+	tokDots
+	tokEqual
+	tokGreaterEqual
+	tokLessEqual
+	tokNotEqual
+	tokNumber
+	tokName
+	tokString
+	tokEOF
 )
 
 // tokenNames holds the names of the tokens from tokAnd on, as shown in error messages.
-var symbolNames = [...]string{
+var tokenNames = [...]string{
 	"and", "break", "do", "else", "elseif", "end", "false", "for", "function", "if", "in", "local",
 	"nil", "not", "or", "repeat", "return", "then", "true", "until", "while",
 	"..", "...", "==", ">=", "<=", "~=", "<number>", "<name>", "<string>", "<eof>",
 }
 
 // keywords maps reserved words to their tokens.
-var reserved = func() map[string]symbol {
-	words := map[string]symbol{}
-	for s := symAnd; s <= symWhile; s++ {
-		words[symbolNames[s-symAnd]] = s
+var keywords = func() map[string]tokenKind {
+	words := map[string]tokenKind{}
+	for s := tokAnd; s <= tokWhile; s++ {
+		words[tokenNames[s-tokAnd]] = s
 	}
 	return words
 }()
 
-func (s symbol) String() string {
+func (s tokenKind) String() string {
 	switch {
-	case s >= symAnd:
-		return symbolNames[s-symAnd]
+	case s >= tokAnd:
+		return tokenNames[s-tokAnd]
 	case s < ' ' || s == 127:
 		return fmt.Sprintf("char(%d)", int(s))
 	default:
@@ -72,54 +72,54 @@ func (s symbol) String() string {
 
 // token is a lexical token, with its value if it is a number, name or string.
 type token struct {
-	symbol symbol
+	kind   tokenKind
 	number float64
 	text   string
 }
 
 // lexer splits source code into tokens. It reports a syntax error by panicking with an *Error,
 // which Compile recovers.
-type scanner struct {
-	name   string // chunk name for error messages
-	source string
-	at     int // offset of the next byte
-	start  int // offset of the token being scanned
-	line   int // line of the next byte
-	last   int // line of the last consumed token
-	token  token
-	ahead  token // the next token, if it has been peeked
-	digits int64 // work spent on numerals so far
+type lexer struct {
+	name        string // chunk name for error messages
+	source      string
+	pos         int // offset of the next byte
+	start       int // offset of the token being scanned
+	line        int // line of the next byte
+	lastLine    int // line of the last consumed token
+	token       token
+	ahead       token // the next token, if it has been peeked
+	numeralWork int64 // work spent on numerals so far
 }
 
 // maxNumeralWork limits the cost of parsing a chunk's numerals. Reaching it takes a very large
 // number of numerals that a float64 cannot represent exactly.
-const maxDigits = 50_000_000
+const maxNumeralWork = 50_000_000
 
 // fail aborts compilation with a syntax error.
-func (s *scanner) fail(message string) {
+func (s *lexer) fail(message string) {
 	panic(&Error{Value: String(s.name + ":" + strconv.Itoa(s.line) + ": " + message)}) //nolint:forbidigo // Compile recovers it
 }
 
 // failNear is like fail, but quotes the offending source text.
-func (s *scanner) failNear(message, near string) { s.fail(message + " near '" + near + "'") }
+func (s *lexer) failNear(message, near string) { s.fail(message + " near '" + near + "'") }
 
 // syntaxError is like fail, but quotes the current token.
-func (s *scanner) failAt(message string) {
-	near := s.token.symbol.String()
-	switch s.token.symbol {
-	case symName, symNumber:
-		near = s.source[s.start:s.at]
-	case symString: // with escape sequences decoded
-		near = s.source[s.start:s.start+1] + s.token.text + s.source[s.at-1:s.at]
+func (s *lexer) syntaxError(message string) {
+	near := s.token.kind.String()
+	switch s.token.kind {
+	case tokName, tokNumber:
+		near = s.source[s.start:s.pos]
+	case tokString: // with escape sequences decoded
+		near = s.source[s.start:s.start+1] + s.token.text + s.source[s.pos-1:s.pos]
 	default: // use the token's name
 	}
 	s.failNear(message, near)
 }
 
 // advance moves to the next token.
-func (s *scanner) advance() {
-	s.last = s.line
-	if s.ahead.symbol != 0 {
+func (s *lexer) advance() {
+	s.lastLine = s.line
+	if s.ahead.kind != 0 {
 		s.token, s.ahead = s.ahead, token{}
 		return
 	}
@@ -127,132 +127,132 @@ func (s *scanner) advance() {
 }
 
 // peek returns the kind of the next token.
-func (s *scanner) peek() symbol {
+func (s *lexer) peek() tokenKind {
 	s.ahead = s.scan()
-	return s.ahead.symbol
+	return s.ahead.kind
 }
 
 // peekByte returns the next byte, or 0 at the end of the source.
-func (s *scanner) next() byte {
-	if s.at < len(s.source) {
-		return s.source[s.at]
+func (s *lexer) peekByte() byte {
+	if s.pos < len(s.source) {
+		return s.source[s.pos]
 	}
 	return 0
 }
 
 // accept consumes the next byte if it is c.
-func (s *scanner) accept(c byte) bool {
-	if s.at < len(s.source) && s.source[s.at] == c {
-		s.at++
+func (s *lexer) accept(c byte) bool {
+	if s.pos < len(s.source) && s.source[s.pos] == c {
+		s.pos++
 		return true
 	}
 	return false
 }
 
-func (s *scanner) scan() token {
-	for s.at < len(s.source) {
-		s.start = s.at
-		c := s.source[s.at]
+func (s *lexer) scan() token {
+	for s.pos < len(s.source) {
+		s.start = s.pos
+		c := s.source[s.pos]
 		switch {
 		case c == '\n' || c == '\r':
 			s.newline()
 		case c == ' ' || c == '\t' || c == '\v' || c == '\f':
-			s.at++
-		case c == '-' && strings.HasPrefix(s.source[s.at:], "--"):
-			s.at += 2
-			s.comment()
+			s.pos++
+		case c == '-' && strings.HasPrefix(s.source[s.pos:], "--"):
+			s.pos += 2
+			s.skipComment()
 		case c == '_' || isLetter(c):
-			return s.word()
-		case isDigit(c) || c == '.' && s.at+1 < len(s.source) && isDigit(s.source[s.at+1]):
-			return s.numeral()
+			return s.readName()
+		case isDigit(c) || c == '.' && s.pos+1 < len(s.source) && isDigit(s.source[s.pos+1]):
+			return s.readNumeral()
 		case c == '"' || c == '\'':
-			return s.quoted()
+			return s.readString()
 		case c == '[':
-			if level, ok := s.bracket(); ok {
-				return token{symbol: symString, text: s.long(level, "string")}
+			if level, ok := s.longBracket(); ok {
+				return token{kind: tokString, text: s.readLongString(level, "string")}
 			}
-			return token{symbol: '['}
+			return token{kind: '['}
 		default:
-			s.at++
-			return token{symbol: s.operator(c)}
+			s.pos++
+			return token{kind: s.readOperator(c)}
 		}
 	}
-	s.start = s.at
-	return token{symbol: symEOF}
+	s.start = s.pos
+	return token{kind: tokEOF}
 }
 
 // newline consumes a one- or two-byte line break.
-func (s *scanner) newline() {
-	c := s.source[s.at]
-	s.at++
-	if other := s.next(); (other == '\n' || other == '\r') && other != c {
-		s.at++
+func (s *lexer) newline() {
+	c := s.source[s.pos]
+	s.pos++
+	if other := s.peekByte(); (other == '\n' || other == '\r') && other != c {
+		s.pos++
 	}
 	s.line++
 }
 
-func (s *scanner) comment() {
-	if s.next() == '[' {
-		if level, ok := s.bracket(); ok {
-			s.long(level, "comment")
+func (s *lexer) skipComment() {
+	if s.peekByte() == '[' {
+		if level, ok := s.longBracket(); ok {
+			s.readLongString(level, "comment")
 			return
 		}
 	}
-	for s.at < len(s.source) && s.source[s.at] != '\n' && s.source[s.at] != '\r' {
-		s.at++
+	for s.pos < len(s.source) && s.source[s.pos] != '\n' && s.source[s.pos] != '\r' {
+		s.pos++
 	}
 }
 
-func (s *scanner) word() token {
-	for isLetter(s.next()) || isDigit(s.next()) || s.next() == '_' {
-		s.at++
+func (s *lexer) readName() token {
+	for isLetter(s.peekByte()) || isDigit(s.peekByte()) || s.peekByte() == '_' {
+		s.pos++
 	}
-	text := s.source[s.start:s.at]
-	if word, ok := reserved[text]; ok {
-		return token{symbol: word}
+	text := s.source[s.start:s.pos]
+	if word, ok := keywords[text]; ok {
+		return token{kind: word}
 	}
-	return token{symbol: symName, text: text}
+	return token{kind: tokName, text: text}
 }
 
-func (s *scanner) numeral() token {
-	for isDigit(s.next()) || s.next() == '.' {
-		s.at++
+func (s *lexer) readNumeral() token {
+	for isDigit(s.peekByte()) || s.peekByte() == '.' {
+		s.pos++
 	}
 	if s.accept('e') || s.accept('E') {
 		_ = s.accept('+') || s.accept('-')
 	}
-	for isLetter(s.next()) || isDigit(s.next()) || s.next() == '_' {
-		s.at++
+	for isLetter(s.peekByte()) || isDigit(s.peekByte()) || s.peekByte() == '_' {
+		s.pos++
 	}
-	text := s.source[s.start:s.at]
+	text := s.source[s.start:s.pos]
 	n, ok := ParseNumber(text)
 	if !ok {
 		s.failNear("malformed number", text)
 	}
-	if s.digits += NumberWork(n, text); s.digits > maxDigits {
+	if s.numeralWork += NumberWork(n, text); s.numeralWork > maxNumeralWork {
 		s.fail("too many long numbers")
 	}
-	return token{symbol: symNumber, number: n}
+	return token{kind: tokNumber, number: n}
 }
 
 // readOperator returns the operator that starts with the already consumed byte c.
-func (s *scanner) operator(c byte) symbol {
+func (s *lexer) readOperator(c byte) tokenKind {
 	switch {
 	case c == '=' && s.accept('='):
-		return symEqual
+		return tokEqual
 	case c == '<' && s.accept('='):
-		return symLessEqual
+		return tokLessEqual
 	case c == '>' && s.accept('='):
-		return symGreaterEqual
+		return tokGreaterEqual
 	case c == '~' && s.accept('='):
-		return symUnequal
+		return tokNotEqual
 	case c == '.' && s.accept('.'):
 		if s.accept('.') {
-			return symDots
+			return tokDots
 		}
-		return symConcat
+		return tokConcat
 	default:
-		return symbol(c)
+		return tokenKind(c)
 	}
 }
 

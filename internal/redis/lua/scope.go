@@ -16,35 +16,35 @@ type block struct {
 
 // openFunction returns a builder for a function nested in outer, or for the main function if outer
 // is nil.
-func (c *compiler) begin(outer *builder, source string) *builder {
+func (c *compiler) openFunction(outer *builder, source string) *builder {
 	p := &prototype{source: source, registers: 2}
-	return &builder{compiler: c, proto: p, constants: newConstants(c, p), outer: outer, captured: map[*text]int{}}
+	return &builder{compiler: c, proto: p, constants: newConstantTable(c, p), outer: outer, upvalues: map[*luaString]int{}}
 }
 
 // closeFunction emits the final return and closes the function's scope.
-func (b *builder) end() {
+func (b *builder) closeFunction() {
 	b.emitABC(opReturn, 0, 1, 0)
-	b.forget(0)
+	b.removeLocals(0)
 }
 
-func (b *builder) open(loop bool) {
+func (b *builder) enterBlock(loop bool) {
 	b.block = &block{outer: b.block, loop: loop, locals: len(b.active)}
 }
 
 // leaveBlock exits the current block and closes its upvalues.
-func (b *builder) close() {
+func (b *builder) leaveBlock() {
 	done := b.block
 	b.block = done.outer
-	b.forget(done.locals)
+	b.removeLocals(done.locals)
 	if done.captured {
 		b.emitABC(opClose, done.locals, 0, 0)
 	}
 	b.free = len(b.active)
-	b.landHere(done.breaks)
+	b.patchToHere(done.breaks)
 }
 
 // removeLocals takes the locals in register from and above out of scope.
-func (b *builder) forget(from int) {
+func (b *builder) removeLocals(from int) {
 	for _, i := range b.active[from:] {
 		b.proto.locals[i].to = len(b.proto.code)
 	}
@@ -53,64 +53,64 @@ func (b *builder) forget(from int) {
 
 // declare brings new locals into scope, in the registers after the active ones.
 func (b *builder) declare(names ...string) {
-	b.limit(len(b.active)+len(names), maxLocals, "local variables")
+	b.checkLimit(len(b.active)+len(names), maxLocals, "local variables")
 	for _, name := range names {
 		b.active = append(b.active, len(b.proto.locals))
-		b.proto.locals = append(b.proto.locals, local{name: b.text(name).text(), from: len(b.proto.code)})
+		b.proto.locals = append(b.proto.locals, local{name: b.intern(name).str(), from: len(b.proto.code)})
 	}
 }
 
 // checkLimit aborts compilation if n exceeds limit.
-func (b *builder) limit(n, most int, what string) {
-	if n <= most {
+func (b *builder) checkLimit(n, limit int, what string) {
+	if n <= limit {
 		return
 	}
 	function := "main function"
 	if b.proto.line > 0 {
 		function = fmt.Sprintf("function at line %d", b.proto.line)
 	}
-	b.fail(fmt.Sprintf("%s has more than %d %s", function, most, what))
+	b.fail(fmt.Sprintf("%s has more than %d %s", function, limit, what))
 }
 
 // variable resolves name to a local, an upvalue or a global.
 func (b *builder) variable(name string) expression {
-	if e, ok := b.find(b.text(name).text()); ok {
+	if e, ok := b.resolve(b.intern(name).str()); ok {
 		return e
 	}
-	return expression{form: formGlobal, at: b.constants.ofText(name)}
+	return expression{kind: exprGlobal, at: b.constants.stringIndex(name)}
 }
 
 // resolve looks up name among the locals and then in the enclosing functions. The outer scopes do
 // not change while this function is compiled, so their result is cached.
-func (b *builder) find(name *text) (expression, bool) {
+func (b *builder) resolve(name *luaString) (expression, bool) {
 	for register, i := range slices.Backward(b.active) {
 		if b.proto.locals[i].name == name {
-			return expression{form: formLocal, at: register}, true
+			return expression{kind: exprLocal, at: register}, true
 		}
 	}
 	if b.outer == nil {
 		return expression{}, false
 	}
-	at, asked := b.captured[name]
-	if !asked {
+	at, cached := b.upvalues[name]
+	if !cached {
 		at = noVariable
-		if e, ok := b.outer.find(name); ok {
-			at = b.capture(name, e)
+		if e, ok := b.outer.resolve(name); ok {
+			at = b.addUpvalue(name, e)
 		}
-		b.captured[name] = at
+		b.upvalues[name] = at
 	}
-	return expression{form: formCapture, at: at}, at != noVariable
+	return expression{kind: exprUpvalue, at: at}, at != noVariable
 }
 
 // addUpvalue makes a variable of the enclosing function an upvalue and returns its index.
-func (b *builder) capture(name *text, variable expression) int {
-	local := variable.form == formLocal
+func (b *builder) addUpvalue(name *luaString, variable expression) int {
+	local := variable.kind == exprLocal
 	if local {
 		b.outer.markCaptured(variable.at)
 	}
-	b.limit(len(b.proto.captures)+1, maxCaptures, "upvalues")
-	b.proto.captures = append(b.proto.captures, capture{name: name, local: local, index: variable.at})
-	return len(b.proto.captures) - 1
+	b.checkLimit(len(b.proto.upvalues)+1, maxUpvalues, "upvalues")
+	b.proto.upvalues = append(b.proto.upvalues, upvalueDesc{name: name, local: local, index: variable.at})
+	return len(b.proto.upvalues) - 1
 }
 
 // markCaptured marks the block that declares the local in register.

@@ -7,7 +7,7 @@ const (
 	powerWork       = 500  // the ^ operator
 	argumentWork    = 4    // per argument, and per result if all results are wanted
 	errorWork       = 1000 // per error, excluding the message
-	traversalWork   = 10   // per table iteration step
+	iterationWork   = 10   // per table iteration step
 	stepWork        = 5    // per node, upvalue or call frame that a search visits
 	markWork        = 30   // per object that memory accounting marks
 	hopWork         = 25   // per link of an __index or __newindex chain
@@ -19,27 +19,27 @@ const (
 
 // firstObjectID is where object IDs start in each run. Objects created before the first run, such
 // as the libraries, have lower IDs.
-const firstIdentity = 1 << 16
+const firstObjectID = 1 << 16
 
 // State is an interpreter that runs one script at a time. It is not safe for concurrent use.
 //
 // Create the libraries first, then call Begin, Run and End for each run.
 type State struct {
-	left    int64 // remaining work budget
-	memory  memory
-	created uint32 // most recently assigned object ID
-	running bool   // inside Protect, so Spend may abort
-	foreign bool   // the current Builtin was called by another Builtin
-	depth   int    // nesting of invoke and resume calls
-	main    *thread
-	thread  *thread // the running thread
-	strings *Table  // metatable of strings
+	left        int64 // remaining work budget
+	memory      memory
+	lastID      uint32 // most recently assigned object ID
+	protected   bool   // inside Protect, so Spend may abort
+	fromBuiltin bool   // the current Builtin was called by another Builtin
+	depth       int    // nesting of invoke and resume calls
+	main        *thread
+	thread      *thread // the running thread
+	stringMeta  *Table  // metatable of strings
 	// The iterator functions of pairs and ipairs.
-	next, nextIndex Value
-	traversal       int       // position reached by the last pairs step
-	program         function  // main function of the run; unreachable from scripts
-	results         []Value   // see Return
-	random          generator // for math.random
+	pairsNext, ipairsNext Value
+	iterPos               int       // position reached by the last pairs step
+	program               function  // main function of the run; unreachable from scripts
+	results               []Value   // see Return
+	random                generator // for math.random
 }
 
 // aborted is the panic value that unwinds a run after it exceeds a limit.
@@ -58,7 +58,7 @@ func NewState() *State {
 // may hold in bytes. Objects created from now on, such as the tables of its arguments, belong to
 // that run.
 func (s *State) Begin(work, bytes int64) {
-	s.left, s.created, s.traversal = work, firstIdentity, 0
+	s.left, s.lastID, s.iterPos = work, firstObjectID, 0
 	s.memory = memory{limit: bytes, epoch: 1, roots: s.memory.roots[:0]}
 	s.memory.schedule()
 	s.Seed(0)
@@ -68,22 +68,22 @@ func (s *State) Begin(work, bytes int64) {
 func (s *State) End() {
 	s.reset()
 	t := s.main
-	if len(t.stack) > stackSlots || cap(t.frames) > keptFrames { // few runs need this much
-		t.stack, t.outgrown, t.frames, s.results = make([]Value, stackSlots), nil, nil, nil
+	if len(t.stack) > stackSlots || cap(t.frames) > retainedFrames { // few runs need this much
+		t.stack, t.oldStacks, t.frames, s.results = make([]Value, stackSlots), nil, nil, nil
 	}
-	if cap(s.memory.roots) > keptFrames {
+	if cap(s.memory.roots) > retainedFrames {
 		s.memory.roots = nil
 	}
 	clear(s.memory.roots)
 	clear(t.stack) // memory accounting must not find values of an earlier run
 	clear(t.frames[:cap(t.frames)])
 	clear(s.results[:cap(s.results)])
-	t.deepest, s.program = 0, function{}
+	t.peakFrames, s.program = 0, function{}
 }
 
 // reset unwinds all call frames.
 func (s *State) reset() {
-	s.thread, s.depth, s.foreign = s.main, 0, false
+	s.thread, s.depth, s.fromBuiltin = s.main, 0, false
 	s.main.open, s.main.top, s.main.frames = nil, 0, s.main.frames[:0]
 }
 
@@ -97,7 +97,7 @@ func (s *State) Spend(work int64) {
 }
 
 func (s *State) abort() {
-	if s.running {
+	if s.protected {
 		panic(aborted{}) //nolint:forbidigo // only Protect recovers it
 	}
 }
@@ -105,9 +105,9 @@ func (s *State) abort() {
 // Protect calls fn and stops it as soon as it exceeds a limit of the run. It returns ErrWork or
 // ErrMemory if a limit is exceeded, and nil otherwise. Calls may be nested.
 func (s *State) Protect(fn func()) (err error) {
-	outer := s.running
+	outer := s.protected
 	defer func() {
-		s.running = outer
+		s.protected = outer
 		if r := recover(); r != nil {
 			if _, ok := r.(aborted); !ok {
 				panic(r) //nolint:forbidigo // not an abort, so it is a bug
@@ -121,7 +121,7 @@ func (s *State) Protect(fn func()) (err error) {
 			err = ErrWork
 		}
 	}()
-	s.running = true
+	s.protected = true
 	s.grow(0)
 	fn()
 	return nil
@@ -131,7 +131,7 @@ func (s *State) Protect(fn func()) (err error) {
 func (s *State) Left() int64 { return s.left }
 
 // newHeader returns an object header with the next object ID.
-func (s *State) newHead(kind Kind) head {
-	s.created++
-	return head{kind: kind, mark: s.memory.epoch, hash: s.created}
+func (s *State) newHeader(kind Kind) header {
+	s.lastID++
+	return header{kind: kind, mark: s.memory.epoch, hash: s.lastID}
 }

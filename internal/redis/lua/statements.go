@@ -3,45 +3,45 @@ package lua
 import "fmt"
 
 // accept consumes the current token if it is of kind s.
-func (c *compiler) accept(s symbol) bool {
-	if c.token.symbol != s {
+func (c *compiler) accept(s tokenKind) bool {
+	if c.token.kind != s {
 		return false
 	}
 	c.advance()
 	return true
 }
 
-func (c *compiler) expected(s symbol) { c.failAt("'" + s.String() + "' expected") }
+func (c *compiler) failExpected(s tokenKind) { c.syntaxError("'" + s.String() + "' expected") }
 
 // expect consumes the current token, which must be of kind s.
-func (c *compiler) expect(s symbol) {
+func (c *compiler) expect(s tokenKind) {
 	if !c.accept(s) {
-		c.expected(s)
+		c.failExpected(s)
 	}
 }
 
 // expectClosing consumes the token end, which closes the token start on the given line.
-func (c *compiler) expectEnd(end, start symbol, line int) {
+func (c *compiler) expectClosing(end, start tokenKind, line int) {
 	switch {
 	case c.accept(end):
 	case line == c.line:
-		c.expected(end)
+		c.failExpected(end)
 	default:
-		c.failAt(fmt.Sprintf("'%s' expected (to close '%s' at line %d)", end, start, line))
+		c.syntaxError(fmt.Sprintf("'%s' expected (to close '%s' at line %d)", end, start, line))
 	}
 }
 
 // expectName consumes an identifier and returns it.
-func (c *compiler) name() string {
+func (c *compiler) expectName() string {
 	name := c.token.text
-	c.expect(symName)
+	c.expect(tokName)
 	return name
 }
 
 // atBlockEnd reports whether the current token terminates a block.
-func (c *compiler) ends() bool {
-	switch c.token.symbol {
-	case symElse, symElseif, symEnd, symEOF, symUntil:
+func (c *compiler) atBlockEnd() bool {
+	switch c.token.kind {
+	case tokElse, tokElseif, tokEnd, tokEOF, tokUntil:
 		return true
 	default:
 		return false
@@ -51,7 +51,7 @@ func (c *compiler) ends() bool {
 // statements compiles the statements of a block or a function.
 func (b *builder) statements() {
 	b.enter()
-	for last := false; !last && !b.ends(); {
+	for last := false; !last && !b.atBlockEnd(); {
 		last = b.statement()
 		b.accept(';')
 		b.free = len(b.active)
@@ -60,43 +60,43 @@ func (b *builder) statements() {
 }
 
 // scopedBlock compiles statements in a new scope.
-func (b *builder) scoped() {
-	b.open(false)
+func (b *builder) scopedBlock() {
+	b.enterBlock(false)
 	b.statements()
-	b.close()
+	b.leaveBlock()
 }
 
 // statement compiles one statement and reports whether it must be the last in its block.
 func (b *builder) statement() bool {
 	line := b.line
-	switch b.token.symbol {
-	case symIf:
+	switch b.token.kind {
+	case tokIf:
 		b.ifStatement(line)
-	case symWhile:
+	case tokWhile:
 		b.whileStatement(line)
-	case symDo:
+	case tokDo:
 		b.advance()
-		b.scoped()
-		b.expectEnd(symEnd, symDo, line)
-	case symFor:
+		b.scopedBlock()
+		b.expectClosing(tokEnd, tokDo, line)
+	case tokFor:
 		b.forStatement(line)
-	case symRepeat:
+	case tokRepeat:
 		b.repeatStatement(line)
-	case symFunction:
+	case tokFunction:
 		b.functionStatement(line)
-	case symLocal:
+	case tokLocal:
 		b.advance()
-		if b.accept(symFunction) {
+		if b.accept(tokFunction) {
 			b.localFunction()
 		} else {
 			b.localStatement()
 		}
-	case symReturn:
+	case tokReturn:
 		b.returnStatement()
 		return true
-	case symBreak:
+	case tokBreak:
 		b.advance()
-		b.leaveLoop()
+		b.breakStatement()
 		return true
 	default:
 		b.expressionStatement()
@@ -107,10 +107,10 @@ func (b *builder) statement() bool {
 // condition compiles a condition and returns the jumps that are taken if it is false.
 func (b *builder) condition() jumps {
 	e := b.expression()
-	if e.form == formNil {
-		e.form = formFalse
+	if e.kind == exprNil {
+		e.kind = exprFalse
 	}
-	b.jumpUnless(&e)
+	b.jumpIfFalse(&e)
 	return e.whenFalse
 }
 
@@ -119,65 +119,65 @@ func (b *builder) ifStatement(line int) {
 	for {
 		b.advance() // "if" or "elseif"
 		otherwise := b.condition()
-		b.expect(symThen)
-		b.scoped()
-		if b.token.symbol == symElseif || b.token.symbol == symElse {
+		b.expect(tokThen)
+		b.scopedBlock()
+		if b.token.kind == tokElseif || b.token.kind == tokElse {
 			done = append(done, b.jump())
-			b.landHere(otherwise)
+			b.patchToHere(otherwise)
 		} else {
 			done = append(done, otherwise...)
 			break
 		}
-		if b.accept(symElse) {
-			b.scoped()
+		if b.accept(tokElse) {
+			b.scopedBlock()
 			break
 		}
 	}
-	b.landHere(done)
-	b.expectEnd(symEnd, symIf, line)
+	b.patchToHere(done)
+	b.expectClosing(tokEnd, tokIf, line)
 }
 
 func (b *builder) whileStatement(line int) {
 	b.advance()
-	start := b.here()
+	start := b.label()
 	exit := b.condition()
-	b.open(true)
-	b.expect(symDo)
-	b.scoped()
-	b.land(jumps{b.jump()}, start)
-	b.expectEnd(symEnd, symWhile, line)
-	b.close()
-	b.landHere(exit)
+	b.enterBlock(true)
+	b.expect(tokDo)
+	b.scopedBlock()
+	b.patch(jumps{b.jump()}, start)
+	b.expectClosing(tokEnd, tokWhile, line)
+	b.leaveBlock()
+	b.patchToHere(exit)
 }
 
 func (b *builder) repeatStatement(line int) {
-	start := b.here()
-	b.open(true)
-	b.open(false)
+	start := b.label()
+	b.enterBlock(true)
+	b.enterBlock(false)
 	b.advance()
 	b.statements()
-	b.expectEnd(symUntil, symRepeat, line)
+	b.expectClosing(tokUntil, tokRepeat, line)
 	again := b.condition() // the block's locals are still in scope
 	if b.block.captured {
-		b.leaveLoop()
-		b.landHere(again)
-		b.close()
+		b.breakStatement()
+		b.patchToHere(again)
+		b.leaveBlock()
 		again = jumps{b.jump()}
 	} else {
-		b.close()
+		b.leaveBlock()
 	}
-	b.land(again, start)
-	b.close()
+	b.patch(again, start)
+	b.leaveBlock()
 }
 
-func (b *builder) leaveLoop() {
+func (b *builder) breakStatement() {
 	block, captured := b.block, false
 	for block != nil && !block.loop {
 		captured = captured || block.captured
 		block = block.outer
 	}
 	if block == nil {
-		b.failAt("no loop to break")
+		b.syntaxError("no loop to break")
 	}
 	if captured {
 		b.emitABC(opClose, block.locals, 0, 0)
@@ -186,81 +186,81 @@ func (b *builder) leaveLoop() {
 }
 
 func (b *builder) forStatement(line int) {
-	b.open(true)
+	b.enterBlock(true)
 	b.advance()
-	name := b.name()
-	switch b.token.symbol {
+	name := b.expectName()
+	switch b.token.kind {
 	case '=':
-		b.countingFor(name, line)
-	case ',', symIn:
-		b.iteratingFor(name)
+		b.numericFor(name, line)
+	case ',', tokIn:
+		b.genericFor(name)
 	default:
-		b.failAt("'=' or 'in' expected")
+		b.syntaxError("'=' or 'in' expected")
 	}
-	b.expectEnd(symEnd, symFor, line)
-	b.close()
+	b.expectClosing(tokEnd, tokFor, line)
+	b.leaveBlock()
 }
 
 // numericFor compiles "for name = first, last, step do".
-func (b *builder) countingFor(name string, line int) {
+func (b *builder) numericFor(name string, line int) {
 	base := b.free
 	b.advance()
-	b.register()
+	b.pushExpression()
 	b.expect(',')
-	b.register()
+	b.pushExpression()
 	if b.accept(',') {
-		b.register()
+		b.pushExpression()
 	} else {
-		b.emit(encodeWide(opConstant, b.free, b.constants.ofNumber(1)))
+		b.emit(encodeWide(opConstant, b.free, b.constants.numberIndex(1)))
 		b.reserve(1)
 	}
 	b.declare("(for index)", "(for limit)", "(for step)")
-	b.expect(symDo)
+	b.expect(tokDo)
 	prepare := b.emit(encodeWide(opForPrepare, base, 0))
 	b.loopBody(name)
-	loop := b.emit(encodeWide(opForLoop, base, prepare-b.here()))
+	loop := b.emit(encodeWide(opForLoop, base, prepare-b.label()))
 	b.proto.code[prepare].setWide(loop - prepare - 1)
 	b.proto.lines[loop] = int32(line)
 }
 
 // genericFor compiles "for name, … in iterator, state, first do".
-func (b *builder) iteratingFor(name string) {
+func (b *builder) genericFor(name string) {
 	names := []string{name}
 	for b.accept(',') {
-		names = append(names, b.name())
+		names = append(names, b.expectName())
 	}
 	base := b.free
-	b.expect(symIn)
+	b.expect(tokIn)
 	line := b.line
-	n, last := b.expressions()
+	n, last := b.expressionList()
 	b.adjust(3, n, &last)
 	b.declare("(for generator)", "(for state)", "(for control)")
 	b.reserve(3) // space to call the generator
 	b.free -= 3
-	b.expect(symDo)
+	b.expect(tokDo)
 	start := b.jump()
 	b.loopBody(names...)
-	b.landHere(jumps{start})
+	b.patchToHere(jumps{start})
 	loop := b.emitABC(opForIn, base, 0, len(names))
 	b.proto.lines[loop] = int32(line)
-	b.land(jumps{b.jump()}, start+1)
+	b.patch(jumps{b.jump()}, start+1)
 }
 
 // loopBody compiles the body of a for loop, whose variables are fresh in each iteration.
 func (b *builder) loopBody(names ...string) {
-	b.open(false)
+	b.enterBlock(false)
 	b.declare(names...)
 	b.reserve(len(names))
-	b.scoped()
-	b.close()
+	b.scopedBlock()
+	b.leaveBlock()
 }
 
 func (b *builder) functionStatement(line int) {
 	b.advance()
-	target := b.variable(b.name())
+	target := b.variable(b.expectName())
 	method := false
-	for !method && (b.token.symbol == '.' || b.token.symbol == ':') {
-		method = b.token.symbol == ':'
+	for !method && (b.token.kind == '.' || b.token.kind == ':') {
+		method = b.token.kind == ':'
 		b.field(&target)
 	}
 	f := b.function(method, line)
@@ -270,22 +270,22 @@ func (b *builder) functionStatement(line int) {
 
 func (b *builder) localFunction() {
 	register := b.free
-	name := b.name()
+	name := b.expectName()
 	b.reserve(1)
 	b.declare(name) // in scope in its own body, for recursion
 	f := b.function(false, b.line)
-	b.store(&expression{form: formLocal, at: register}, &f)
+	b.store(&expression{kind: exprLocal, at: register}, &f)
 	b.proto.locals[b.active[register]].from = len(b.proto.code)
 }
 
 func (b *builder) localStatement() {
-	names := []string{b.name()}
+	names := []string{b.expectName()}
 	for b.accept(',') {
-		names = append(names, b.name())
+		names = append(names, b.expectName())
 	}
 	n, last := 0, expression{}
 	if b.accept('=') {
-		n, last = b.expressions()
+		n, last = b.expressionList()
 	}
 	b.adjust(len(names), n, &last)
 	b.declare(names...)
@@ -293,23 +293,23 @@ func (b *builder) localStatement() {
 
 func (b *builder) returnStatement() {
 	b.advance()
-	if b.ends() || b.token.symbol == ';' {
+	if b.atBlockEnd() || b.token.kind == ';' {
 		b.emitABC(opReturn, 0, 1, 0)
 		return
 	}
-	n, last := b.expressions()
+	n, last := b.expressionList()
 	switch {
-	case last.form == formCall || last.form == formVariadic:
-		b.results(&last, -1)
-		if last.form == formCall && n == 1 {
+	case last.kind == exprCall || last.kind == exprVararg:
+		b.setResults(&last, -1)
+		if last.kind == exprCall && n == 1 {
 			i := b.instructionOf(&last)
 			*i = encode(opTailCall, int(i.a()), int(i.b()), int(i.c()))
 		}
 		b.emitABC(opReturn, len(b.active), 0, 0)
 	case n == 1:
-		b.emitABC(opReturn, b.toAny(&last), 2, 0)
+		b.emitABC(opReturn, b.toAnyRegister(&last), 2, 0)
 	default:
-		b.toNext(&last)
+		b.toNextRegister(&last)
 		b.emitABC(opReturn, len(b.active), n+1, 0)
 	}
 }

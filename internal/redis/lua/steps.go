@@ -21,11 +21,11 @@ func (s *State) prepareLoop(loop []Value) error {
 func (s *State) iterate(t *thread, at, n int) error {
 	if table := t.stack[at+1].Table(); table != nil {
 		switch control := t.stack[at+2]; {
-		case t.stack[at].head == s.next.head:
+		case t.stack[at].header == s.pairsNext.header:
 			return s.nextEntry(t, at, n)
-		case t.stack[at].head == s.nextIndex.head && control.IsNumber():
+		case t.stack[at].header == s.ipairsNext.header && control.IsNumber():
 			i := int(Integer(control.number)) + 1
-			s.advance(t, at, n, Number(float64(i)), table.Index(i))
+			s.setLoopVars(t, at, n, Number(float64(i)), table.Index(i))
 			return nil
 		}
 	}
@@ -37,7 +37,7 @@ func (s *State) iterate(t *thread, at, n int) error {
 	if !first.IsNil() {
 		t.stack[at+2] = first
 	}
-	t.branch(first.IsNil())
+	t.skipJumpIf(first.IsNil())
 	return nil
 }
 
@@ -45,23 +45,23 @@ func (s *State) iterate(t *thread, at, n int) error {
 // previous step returned, which avoids a lookup.
 func (s *State) nextEntry(t *thread, at, n int) error {
 	table, key := t.stack[at+1].table(), t.stack[at+2]
-	place, ok := s.traversal, table.isAt(key, s.traversal)
+	pos, ok := s.iterPos, table.isPositionAfter(key, s.iterPos)
 	if !ok {
-		if place, ok = table.position(key); !ok {
-			return s.raised(errNextKey) // no position prefix, as if raised by next
+		if pos, ok = table.position(key); !ok {
+			return s.wrapError(errNextKey) // no position prefix, as if raised by next
 		}
 	}
 	var value Value
-	key, value, s.traversal = table.from(place)
-	s.advance(t, at, n, key, value)
+	key, value, s.iterPos = table.entryFrom(pos)
+	s.setLoopVars(t, at, n, key, value)
 	return nil
 }
 
 // setLoopVars assigns key and value to the loop variables, or exits the loop if value is nil.
-func (s *State) advance(t *thread, at, n int, key, value Value) {
-	s.left -= traversalWork + int64(n)
+func (s *State) setLoopVars(t *thread, at, n int, key, value Value) {
+	s.left -= iterationWork + int64(n)
 	if value.IsNil() {
-		t.branch(true)
+		t.skipJumpIf(true)
 		return
 	}
 	t.stack[at+2], t.stack[at+3] = key, key
@@ -86,17 +86,17 @@ func (s *State) setList(t *thread, at int, i instruction) {
 
 // closure instantiates p and binds its upvalues.
 func (s *State) closure(t *thread, outer *frame, p *prototype) Value {
-	s.Allocate(functionBytes + int64(len(p.captures))*variableBytes)
-	f := &function{head: s.newHead(KindFunction), proto: p, globals: outer.function.globals}
-	if len(p.captures) > 0 {
-		f.captured = make([]*variable, len(p.captures))
+	s.Allocate(functionBytes + int64(len(p.upvalues))*upvalueBytes)
+	f := &function{header: s.newHeader(KindFunction), proto: p, globals: outer.function.globals}
+	if len(p.upvalues) > 0 {
+		f.upvalues = make([]*upvalue, len(p.upvalues))
 	}
-	for i, c := range p.captures {
+	for i, c := range p.upvalues {
 		if c.local {
-			f.captured[i] = t.capture(s, outer.base+c.index)
+			f.upvalues[i] = t.findUpvalue(s, outer.base+c.index)
 		} else {
-			f.captured[i] = outer.function.captured[c.index]
+			f.upvalues[i] = outer.function.upvalues[c.index]
 		}
 	}
-	return Value{head: &f.head}
+	return Value{header: &f.header}
 }

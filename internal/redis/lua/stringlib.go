@@ -19,7 +19,7 @@ func (s *State) StringLibrary() *Table {
 }
 
 // absIndex resolves a string position, which counts from the end if it is negative.
-func place(n, length int) int {
+func absIndex(n, length int) int {
 	if n < 0 {
 		n += length + 1
 	}
@@ -28,9 +28,9 @@ func place(n, length int) int {
 
 func stringByte(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	text := a.Text(1)
-	from := place(a.IntegerOr(2, 1), len(text))
-	to := place(a.IntegerOr(3, from), len(text))
+	text := a.String(1)
+	from := absIndex(a.IntegerOr(2, 1), len(text))
+	to := absIndex(a.IntegerOr(3, from), len(text))
 	from, to = max(from, 1), min(to, len(text))
 	if a.Err != nil || from > to {
 		return nil, a.Err
@@ -71,11 +71,11 @@ func stringDump(s *State, args []Value) ([]Value, error) {
 
 func stringLen(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	return s.Return(Number(float64(len(a.Text(1))))), a.Err
+	return s.Return(Number(float64(len(a.String(1))))), a.Err
 }
 
 func stringLower(s *State, args []Value) ([]Value, error) {
-	return changed(s, args, func(text string, i int) byte {
+	return mapBytes(s, args, func(text string, i int) byte {
 		if c := text[i]; 'A' <= c && c <= 'Z' {
 			return c | 0x20
 		}
@@ -84,7 +84,7 @@ func stringLower(s *State, args []Value) ([]Value, error) {
 }
 
 func stringUpper(s *State, args []Value) ([]Value, error) {
-	return changed(s, args, func(text string, i int) byte {
+	return mapBytes(s, args, func(text string, i int) byte {
 		if c := text[i]; 'a' <= c && c <= 'z' {
 			return c &^ 0x20
 		}
@@ -93,13 +93,13 @@ func stringUpper(s *State, args []Value) ([]Value, error) {
 }
 
 func stringReverse(s *State, args []Value) ([]Value, error) {
-	return changed(s, args, func(text string, i int) byte { return text[len(text)-1-i] })
+	return mapBytes(s, args, func(text string, i int) byte { return text[len(text)-1-i] })
 }
 
 // mapBytes returns a string of the same length as the argument, whose byte i is at(text, i).
-func changed(s *State, args []Value, at func(text string, i int) byte) ([]Value, error) {
+func mapBytes(s *State, args []Value, at func(text string, i int) byte) ([]Value, error) {
 	a := s.Arguments(args)
-	text := a.Text(1)
+	text := a.String(1)
 	if a.Err != nil {
 		return nil, a.Err
 	}
@@ -108,41 +108,41 @@ func changed(s *State, args []Value, at func(text string, i int) byte) ([]Value,
 	for i := range bytes {
 		bytes[i] = at(text, i)
 	}
-	return s.Return(s.Bytes(bytes)), nil
+	return s.Return(s.NewStringFromBytes(bytes)), nil
 }
 
 func stringRep(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	text, times := a.Text(1), max(cInt(a.Integer(2)), 0)
+	text, times := a.String(1), max(cInt(a.Integer(2)), 0)
 	if a.Err != nil {
 		return nil, a.Err
 	}
 	s.Allocate(stringBytes + int64(len(text))*int64(times))
-	return s.Return(s.paid(strings.Repeat(text, times))), nil
+	return s.Return(s.prepaidString(strings.Repeat(text, times))), nil
 }
 
 func stringSub(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	text := a.Text(1)
-	from := max(place(a.Integer(2), len(text)), 1)
-	to := min(place(a.IntegerOr(3, -1), len(text)), len(text))
+	text := a.String(1)
+	from := max(absIndex(a.Integer(2), len(text)), 1)
+	to := min(absIndex(a.IntegerOr(3, -1), len(text)), len(text))
 	if a.Err != nil {
 		return nil, a.Err
 	}
 	if from > to {
-		return s.Return(s.Text("")), nil
+		return s.Return(s.NewString("")), nil
 	}
-	return s.Return(s.Text(text[from-1 : to])), nil
+	return s.Return(s.NewString(text[from-1 : to])), nil
 }
 
 func stringFind(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	text, pattern := a.Text(1), a.Text(2)
-	start := min(max(place(a.IntegerOr(3, 1), len(text))-1, 0), len(text))
+	text, pattern := a.String(1), a.String(2)
+	start := min(max(absIndex(a.IntegerOr(3, 1), len(text))-1, 0), len(text))
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	if a.Get(4).Truth() || s.isPlain(pattern) {
+	if a.Get(4).Truthy() || s.isPlain(pattern) {
 		s.Spend(2 * int64(len(text)-start+len(pattern)))
 		i := strings.Index(text[start:], pattern)
 		if i < 0 {
@@ -164,8 +164,8 @@ func stringFind(s *State, args []Value) ([]Value, error) {
 
 func stringMatch(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	text, pattern := a.Text(1), a.Text(2)
-	start := min(max(place(a.IntegerOr(3, 1), len(text))-1, 0), len(text))
+	text, pattern := a.String(1), a.String(2)
+	start := min(max(absIndex(a.IntegerOr(3, 1), len(text))-1, 0), len(text))
 	if a.Err != nil {
 		return nil, a.Err
 	}
@@ -187,7 +187,7 @@ func (s *State) isPlain(pattern string) bool {
 
 func stringGmatch(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	text, pattern := a.Text(1), a.Text(2)
+	text, pattern := a.String(1), a.String(2)
 	if a.Err != nil {
 		return nil, a.Err
 	}
@@ -208,11 +208,11 @@ func stringGmatch(s *State, args []Value) ([]Value, error) {
 
 func stringGsub(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	text, pattern, replacement := a.Text(1), a.Text(2), a.Get(3)
-	most := cInt(a.IntegerOr(4, min(len(text)+1, math.MaxInt32)))
+	text, pattern, replacement := a.String(1), a.String(2), a.Get(3)
+	limit := cInt(a.IntegerOr(4, min(len(text)+1, math.MaxInt32)))
 	switch replacement.Kind() {
 	case KindNumber:
-		replacement = String(a.Text(3))
+		replacement = String(a.String(3))
 	case KindString, KindFunction, KindTable:
 	default:
 		a.Fail(3, "string/function/table expected")
@@ -222,8 +222,8 @@ func stringGsub(s *State, args []Value) ([]Value, error) {
 	}
 	m, b := newAnchoredMatcher(s, text, pattern), s.Buffer()
 	at, count := 0, 0
-	for count < most {
-		end := m.at(at)
+	for count < limit {
+		end := m.matchAt(at)
 		if end != noMatch {
 			count++
 			if err := m.replace(&b, replacement, at, end); err != nil {
@@ -257,7 +257,7 @@ func (m *matcher) replace(b *Buffer, replacement Value, start, end int) error {
 	case KindFunction:
 		captures := m.appendCaptures(nil, start, end)
 		if m.err == nil {
-			result, m.err = m.state.first(replacement, captures...)
+			result, m.err = m.state.callFirst(replacement, captures...)
 		}
 	case KindTable:
 		capture := m.capture(0, start, end)
@@ -265,16 +265,16 @@ func (m *matcher) replace(b *Buffer, replacement Value, start, end int) error {
 			result, m.err = m.state.index(replacement, capture)
 		}
 	default:
-		return m.expand(b, replacement.Text(), start, end)
+		return m.expand(b, replacement.Str(), start, end)
 	}
 	if m.err != nil {
 		return m.err
 	}
-	if !result.Truth() {
+	if !result.Truthy() {
 		b.Add(m.subject[start:end])
 		return nil
 	}
-	text, ok := m.state.toText(result)
+	text, ok := m.state.toString(result)
 	if !ok {
 		return m.state.Errorf("invalid replacement value (a %s)", result.Kind())
 	}
@@ -300,7 +300,7 @@ func (m *matcher) expand(b *Buffer, text string, start, end int) error {
 		case c == '0':
 			b.Add(m.subject[start:end])
 		default:
-			capture, _ := m.capture(int(c-'1'), start, end).ToText()
+			capture, _ := m.capture(int(c-'1'), start, end).ToString()
 			b.Add(capture)
 		}
 		text = rest[1:]

@@ -13,13 +13,13 @@ import (
 //
 // A table belongs to the State that created it, which is charged for its growth.
 type Table struct {
-	head
+	header
 	frozen bool
 	array  []Value
 	nodes  []node // hash part; the length is 0 or a power of two
 	free   int    // nodes at this index and above have keys
 	meta   *Table
-	payer  *State // nil once the table is frozen
+	owner  *State // nil once the table is frozen
 }
 
 // node is an entry of the hash part. Keys with the same main position are chained from that
@@ -38,20 +38,20 @@ var (
 
 // NewTable returns an empty table with preallocated array and hash parts. As in Lua, both sizes
 // affect the order of pairs.
-func (s *State) NewTable(list, records int) *Table {
+func (s *State) NewTable(arraySize, hashSize int) *Table {
 	s.Allocate(tableBytes)
-	t := &Table{head: s.newHead(KindTable), payer: s}
-	if list > 0 {
-		s.Allocate(int64(list) * slotBytes)
-		t.array = make([]Value, list)
+	t := &Table{header: s.newHeader(KindTable), owner: s}
+	if arraySize > 0 {
+		s.Allocate(int64(arraySize) * slotBytes)
+		t.array = make([]Value, arraySize)
 	}
-	t.allocate(records)
+	t.allocHash(hashSize)
 	return t
 }
 
 // Freeze makes t read-only for both scripts and Go, where setters such as SetIndex become no-ops.
 // Multiple States may read a frozen table concurrently if the tables in it are frozen too.
-func (t *Table) Freeze() { t.frozen, t.payer = true, nil }
+func (t *Table) Freeze() { t.frozen, t.owner = true, nil }
 
 // Frozen reports whether the table is read-only.
 func (t *Table) Frozen() bool { return t.frozen }
@@ -69,14 +69,14 @@ func (t *Table) SetMeta(meta *Table) {
 // Get returns t[key], or nil.
 func (t *Table) Get(key Value) Value {
 	switch {
-	case key.head == nil:
+	case key.header == nil:
 		return Value{}
-	case key.head == &numberHead:
+	case key.header == &numberHeader:
 		if i := int(key.number); uint(i-1) < uint(len(t.array)) && float64(i) == key.number {
 			return t.array[i-1]
 		}
-	case key.head.kind == KindString:
-		return t.getText(key.text())
+	case key.header.kind == KindString:
+		return t.getString(key.str())
 	}
 	if i := t.find(key); i >= 0 {
 		return t.nodes[i].value
@@ -94,12 +94,12 @@ func (t *Table) Index(i int) Value {
 
 // Field returns t[name].
 func (t *Table) Field(name string) Value {
-	key := text{head{kind: KindString}, name}
-	return t.getText(&key)
+	key := luaString{header{kind: KindString}, name}
+	return t.getString(&key)
 }
 
-func (t *Table) getText(key *text) Value {
-	if i := t.findText(key); i >= 0 {
+func (t *Table) getString(key *luaString) Value {
+	if i := t.findString(key); i >= 0 {
 		return t.nodes[i].value
 	}
 	return Value{}
@@ -130,8 +130,8 @@ func (t *Table) SetField(name string, value Value) {
 
 // Replace assigns t[name] even if t is frozen. The key must already exist.
 func (t *Table) Replace(name string, value Value) {
-	key := text{head{kind: KindString}, name}
-	if i := t.findText(&key); i >= 0 {
+	key := luaString{header{kind: KindString}, name}
+	if i := t.findString(&key); i >= 0 {
 		t.nodes[i].value = value
 	}
 }
@@ -143,9 +143,9 @@ func (t *Table) slot(key Value) (*Value, error) {
 		return nil, errFrozen
 	}
 	switch {
-	case key.head == nil:
+	case key.header == nil:
 		return nil, errNilIndex
-	case key.head == &numberHead:
+	case key.header == &numberHeader:
 		if i := int(key.number); uint(i-1) < uint(len(t.array)) && float64(i) == key.number {
 			return &t.array[i-1], nil
 		}
@@ -162,7 +162,7 @@ func (t *Table) slot(key Value) (*Value, error) {
 // Len returns a border of t, like the # operator: an n such that t[n] is set and t[n+1] is nil.
 func (t *Table) Len() int {
 	if n := len(t.array); n > 0 && t.array[n-1].IsNil() {
-		t.pay(bits.Len(uint(n)))
+		t.charge(bits.Len(uint(n)))
 		return t.border(0, n)
 	}
 	if len(t.nodes) == 0 {
@@ -175,7 +175,7 @@ func (t *Table) Len() int {
 			break // only an adversarial table gets here
 		}
 	}
-	t.pay(4 * bits.Len(uint(absent)))
+	t.charge(4 * bits.Len(uint(absent)))
 	return t.border(present, absent)
 }
 
@@ -200,14 +200,14 @@ func (t *Table) Next(key Value) (next, value Value, err error) {
 	if !ok {
 		return Value{}, Value{}, errNextKey
 	}
-	next, value, _ = t.from(i)
+	next, value, _ = t.entryFrom(i)
 	return next, value, nil
 }
 
 // All iterates over the entries in pairs order. They may be changed or removed during iteration.
 func (t *Table) All() iter.Seq2[Value, Value] {
 	return func(yield func(key, value Value) bool) {
-		for key, value, i := t.from(0); !key.IsNil(); key, value, i = t.from(i) {
+		for key, value, i := t.entryFrom(0); !key.IsNil(); key, value, i = t.entryFrom(i) {
 			if !yield(key, value) {
 				return
 			}
@@ -228,29 +228,29 @@ func (t *Table) position(key Value) (int, bool) {
 }
 
 // isPositionAfter reports whether pos is the iteration position directly after key.
-func (t *Table) isAt(key Value, place int) bool {
-	if place <= len(t.array) {
-		return place > 0 && key.head == &numberHead && key.number == float64(place)
+func (t *Table) isPositionAfter(key Value, pos int) bool {
+	if pos <= len(t.array) {
+		return pos > 0 && key.header == &numberHeader && key.number == float64(pos)
 	}
-	i := place - len(t.array) - 1
-	return i < len(t.nodes) && !key.IsNil() && t.nodes[i].key.head == key.head && t.nodes[i].key.number == key.number
+	i := pos - len(t.array) - 1
+	return i < len(t.nodes) && !key.IsNil() && t.nodes[i].key.header == key.header && t.nodes[i].key.number == key.number
 }
 
 // entryFrom returns the first entry at or after iteration position i, and the position after it.
-func (t *Table) from(i int) (key, value Value, after int) {
+func (t *Table) entryFrom(i int) (key, value Value, after int) {
 	start := i
 	for ; i < len(t.array); i++ {
 		if !t.array[i].IsNil() {
-			t.pay(i - start)
+			t.charge(i - start)
 			return Number(float64(i + 1)), t.array[i], i + 1
 		}
 	}
 	for ; i-len(t.array) < len(t.nodes); i++ {
 		if n := &t.nodes[i-len(t.array)]; !n.value.IsNil() {
-			t.pay(i - start)
+			t.charge(i - start)
 			return n.key, n.value, i + 1
 		}
 	}
-	t.pay(i - start)
+	t.charge(i - start)
 	return Value{}, Value{}, i
 }

@@ -12,16 +12,16 @@ import (
 
 // After random updates, a table has the same contents as a map, and All yields each entry once.
 func TestTableAgreesWithMap(t *testing.T) {
-	dice := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	keys := []lua.Value{lua.Bool(true), lua.Bool(false), lua.Null, lua.Number(math.Inf(1)), lua.Number(0.5), lua.Number(1 << 40)}
 	for i := range 100 {
 		keys = append(keys, lua.Number(float64(i-5)), lua.String(string(rune('a'+i))))
 	}
 	for range 200 {
-		table, model := lua.NewState().NewTable(dice.IntN(9), dice.IntN(9)), map[lua.Value]lua.Value{}
+		table, model := lua.NewState().NewTable(rng.IntN(9), rng.IntN(9)), map[lua.Value]lua.Value{}
 		for i := range 300 {
-			key, value := keys[dice.IntN(len(keys))], lua.Number(float64(i))
-			if dice.IntN(3) == 0 {
+			key, value := keys[rng.IntN(len(keys))], lua.Number(float64(i))
+			if rng.IntN(3) == 0 {
 				value = lua.Value{}
 				delete(model, key)
 			} else {
@@ -64,13 +64,13 @@ func TestFrozenTableStaysAsItIs(t *testing.T) {
 	var readers sync.WaitGroup
 	for range 4 {
 		readers.Go(func() {
-			if table.Field("name").Text() != "value" || table.Index(1).Number() != 1 || !table.Index(2).IsNil() || table.Meta() != nil {
+			if table.Field("name").Str() != "value" || table.Index(1).Number() != 1 || !table.Index(2).IsNil() || table.Meta() != nil {
 				t.Error("frozen table was modified")
 			}
 		})
 	}
 	readers.Wait()
-	if table.Replace("name", lua.Bool(true)); !table.Field("name").Truth() || table.Field("name").IsString() {
+	if table.Replace("name", lua.Bool(true)); !table.Field("name").Truthy() || table.Field("name").IsString() {
 		t.Error("Replace had no effect")
 	}
 }
@@ -94,18 +94,18 @@ func TestErrorsSayWhereTheyHappened(t *testing.T) {
 
 // Repeated runs in one State return the same result and cost the same work.
 func TestRunsAreIndependent(t *testing.T) {
-	ours := newInterpreter(t, `
+	interp := newInterpreter(t, `
 local t = {} for i = 1, 2000 do t[i] = function(...) return ... end end
 local function deep(n) if n > 0 then return 1 + deep(n - 1) end return 0 end
 return tostring(t) .. deep(500) .. select('#', unpack(t)) .. math.random()`)
-	first, err := ours.run("", budget)
-	left := ours.state.Left()
+	first, err := interp.run("", budget)
+	left := interp.state.Left()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
-		if got, err := ours.run("", budget); got != first || ours.state.Left() != left {
-			t.Errorf("got %q and %d left (%v), want %q and %d", got, ours.state.Left(), err, first, left)
+		if got, err := interp.run("", budget); got != first || interp.state.Left() != left {
+			t.Errorf("got %q and %d left (%v), want %q and %d", got, interp.state.Left(), err, first, left)
 		}
 	}
 }

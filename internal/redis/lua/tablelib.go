@@ -14,7 +14,7 @@ const elementWork = 20
 
 func tableConcat(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
-	separator := a.TextOr(2, "")
+	separator := a.StringOr(2, "")
 	t := a.Table(1)
 	from := cInt(a.IntegerOr(3, 1))
 	if a.Err != nil {
@@ -28,7 +28,7 @@ func tableConcat(s *State, args []Value) ([]Value, error) {
 	for i := from; i <= to; i++ {
 		s.Spend(elementWork)
 		element := t.Index(i)
-		text, ok := s.toText(element)
+		text, ok := s.toString(element)
 		if !ok {
 			return nil, s.Errorf("invalid value (%s) at index %d in table for 'concat'", element.Kind(), i)
 		}
@@ -51,7 +51,7 @@ func tableForeach(s *State, args []Value) ([]Value, error) {
 		if err != nil || key.IsNil() {
 			return nil, err
 		}
-		if result, err := s.first(f, key, value); err != nil || !result.IsNil() {
+		if result, err := s.callFirst(f, key, value); err != nil || !result.IsNil() {
 			return s.Return(result), err
 		}
 	}
@@ -64,7 +64,7 @@ func tableForeachi(s *State, args []Value) ([]Value, error) {
 		return nil, a.Err
 	}
 	for i, n := 1, t.Len(); i <= n; i++ {
-		if result, err := s.first(f, Number(float64(i)), t.Index(i)); err != nil || !result.IsNil() {
+		if result, err := s.callFirst(f, Number(float64(i)), t.Index(i)); err != nil || !result.IsNil() {
 			return s.Return(result), err
 		}
 	}
@@ -86,14 +86,14 @@ func tableMaxn(s *State, args []Value) ([]Value, error) {
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	most := 0.
+	largest := 0.
 	for key := range t.All() {
 		s.Spend(elementWork)
 		if key.IsNumber() {
-			most = max(most, key.Number())
+			largest = max(largest, key.Number())
 		}
 	}
-	return s.Return(Number(most)), nil
+	return s.Return(Number(largest)), nil
 }
 
 func tableInsert(s *State, args []Value) ([]Value, error) {
@@ -184,9 +184,9 @@ type sorter struct {
 func (l *sorter) sort(low, high int) {
 	for low < high {
 		middle := (low + high) / 2
-		l.order(low, high)
-		if high-low > 1 && !l.order(low, middle) {
-			l.order(middle, high)
+		l.orderPair(low, high)
+		if high-low > 1 && !l.orderPair(low, middle) {
+			l.orderPair(middle, high)
 		}
 		if l.err != nil || high-low <= 2 {
 			return
@@ -209,8 +209,8 @@ func (l *sorter) sort(low, high int) {
 }
 
 // orderPair swaps elements i and j if they are out of order, and reports whether it did.
-func (l *sorter) order(i, j int) bool {
-	swap := l.before(l.table.Index(j), l.table.Index(i))
+func (l *sorter) orderPair(i, j int) bool {
+	swap := l.sortsBefore(l.table.Index(j), l.table.Index(i))
 	if swap {
 		l.swap(i, j)
 	}
@@ -222,15 +222,15 @@ func (l *sorter) order(i, j int) bool {
 func (l *sorter) partition(low, high int, pivot Value) int {
 	i, j := low, high-1
 	for l.err == nil {
-		for i++; l.before(l.table.Index(i), pivot); i++ {
+		for i++; l.sortsBefore(l.table.Index(i), pivot); i++ {
 			if i > high {
-				l.lied()
+				l.failInvalidOrder()
 				return i
 			}
 		}
-		for j--; l.before(pivot, l.table.Index(j)); j-- {
+		for j--; l.sortsBefore(pivot, l.table.Index(j)); j-- {
 			if j < low {
-				l.lied()
+				l.failInvalidOrder()
 				return i
 			}
 		}
@@ -243,7 +243,7 @@ func (l *sorter) partition(low, high int, pivot Value) int {
 }
 
 // failInvalidOrder records that the comparison function is inconsistent.
-func (l *sorter) lied() {
+func (l *sorter) failInvalidOrder() {
 	if l.err == nil {
 		l.err = l.state.Errorf("invalid order function for sorting")
 	}
@@ -257,7 +257,7 @@ func (l *sorter) swap(i, j int) {
 }
 
 // sortsBefore reports whether a sorts before b.
-func (l *sorter) before(a, b Value) bool {
+func (l *sorter) sortsBefore(a, b Value) bool {
 	if l.err != nil {
 		return false
 	}
@@ -267,8 +267,8 @@ func (l *sorter) before(a, b Value) bool {
 		less, l.err = l.state.less(a, b)
 	} else {
 		var result Value
-		result, l.err = l.state.first(l.less, a, b)
-		less = result.Truth()
+		result, l.err = l.state.callFirst(l.less, a, b)
+		less = result.Truthy()
 	}
 	return less && l.err == nil
 }

@@ -3,56 +3,56 @@ package lua
 import "errors"
 
 const (
-	window     = 256 // slots addressable from a frame's base
-	stackSlots = window + 64
-	maxFrames  = 16000 // call depth at which the stack overflows
-	keptFrames = 64    // frame capacity retained between runs
+	window         = 256 // slots addressable from a frame's base
+	stackSlots     = window + 64
+	maxFrames      = 16000 // call depth at which the stack overflows
+	retainedFrames = 64    // frame capacity retained between runs
 )
 
 // thread is a coroutine or the main thread of a run.
 type thread struct {
-	head
+	header
 	stack  []Value // a function's registers start at its frame's base
 	frames []frame
 	// oldStacks are replaced stacks, which the arguments of builtins and yield may still reference.
-	outgrown [][]Value
-	globals  *Table    // environment of the functions that this thread loads
-	open     *variable // open upvalues, highest stack slot first
+	oldStacks [][]Value
+	globals   *Table   // environment of the functions that this thread loads
+	open      *upvalue // open upvalues, highest stack slot first
 	// top is the first free slot while a Builtin runs. Between instructions it marks the end of a
 	// variable-length value list.
-	top     int
-	deepest int // high-water mark of len(frames)
-	status  status
-	depth   int     // State.depth when the coroutine was resumed
-	yielded []Value // arguments of yield; aliases the stack
+	top        int
+	peakFrames int // high-water mark of len(frames)
+	status     status
+	depth      int     // State.depth when the coroutine was resumed
+	yielded    []Value // arguments of yield; aliases the stack
 }
 
 // frame is the call frame of an active Lua function.
 type frame struct {
-	function *function
-	pc       int  // next instruction; saved before another function runs
-	base     int  // stack slot of register 0
-	result   int  // stack slot for the first result
-	wanted   int  // results expected by the caller, or -1 for all
-	extra    int  // number of varargs, stored directly below base
-	tails    int  // frames replaced by tail calls
-	entry    bool // execute returns when this frame does
-	foreign  bool // called by a Builtin
+	function    *function
+	pc          int  // next instruction; saved before another function runs
+	base        int  // stack slot of register 0
+	result      int  // stack slot for the first result
+	wanted      int  // results expected by the caller, or -1 for all
+	varargs     int  // number of varargs, stored directly below base
+	tailCalls   int  // frames replaced by tail calls
+	entry       bool // execute returns when this frame does
+	fromBuiltin bool // called by a Builtin
 }
 
 // upvalue is a local variable captured by a closure. It is open until the variable leaves scope.
-type variable struct {
-	place  *Value // points into the stack while open, then to closed
-	own    Value
+type upvalue struct {
+	value  *Value // points into the stack while open, then to closed
+	closed Value
 	index  int     // stack slot while open
 	thread *thread // owner of the stack; nil once closed
-	next   *variable
+	next   *upvalue
 }
 
 var errOverflow = errors.New("stack overflow")
 
 func newThread(s *State, globals *Table) *thread {
-	return &thread{head: s.newHead(KindThread), stack: make([]Value, stackSlots), globals: globals}
+	return &thread{header: s.newHeader(KindThread), stack: make([]Value, stackSlots), globals: globals}
 }
 
 // reserve grows the stack so that at least max(n, window) slots are available from base.
@@ -64,20 +64,20 @@ func (t *thread) reserve(s *State, base, n int) {
 	s.Allocate(int64(size) * slotBytes)
 	stack := make([]Value, size)
 	copy(stack, t.stack)
-	t.stack, t.outgrown = stack, append(t.outgrown, t.stack)
+	t.stack, t.oldStacks = stack, append(t.oldStacks, t.stack)
 	for v := t.open; v != nil; v = v.next {
-		v.place = &stack[v.index]
+		v.value = &stack[v.index]
 	}
 }
 
 // pushFrame starts a call of the Lua function in slot at, with the n arguments above it.
-func (t *thread) enter(s *State, at, n, wanted int) error {
+func (t *thread) pushFrame(s *State, at, n, wanted int) error {
 	f := t.stack[at].function()
 	if len(t.frames) >= maxFrames {
 		return errOverflow
 	}
-	if len(t.frames) == t.deepest {
-		t.deepest++
+	if len(t.frames) == t.peakFrames {
+		t.peakFrames++
 		s.Allocate(frameBytes)
 	}
 	base := at + 1
@@ -86,22 +86,22 @@ func (t *thread) enter(s *State, at, n, wanted int) error {
 		t.stack[base+n] = Value{}
 	}
 	extra := 0
-	if f.proto.variadic {
+	if f.proto.isVararg {
 		extra = n - f.proto.params
-		base = t.spread(s, f.proto, base, n)
+		base = t.adjustVarargs(s, f.proto, base, n)
 	}
-	t.frames = append(t.frames, frame{function: f, base: base, result: at, wanted: wanted, extra: extra})
+	t.frames = append(t.frames, frame{function: f, base: base, result: at, wanted: wanted, varargs: extra})
 	return nil
 }
 
 // adjustVarargs copies the fixed parameters of a vararg function above its n arguments and returns
 // the new frame base.
-func (t *thread) spread(s *State, p *prototype, from, n int) int {
+func (t *thread) adjustVarargs(s *State, p *prototype, from, n int) int {
 	base := from + n
 	t.reserve(s, base, p.registers)
 	copy(t.stack[base:], t.stack[from:from+p.params])
-	if p.listed {
-		t.stack[base+p.params] = Of(s.list(t.stack[from+p.params : base]))
+	if p.needsArg {
+		t.stack[base+p.params] = TableValue(s.packVarargs(t.stack[from+p.params : base]))
 	} else {
 		t.stack[base+p.params] = Value{}
 	}
@@ -109,7 +109,7 @@ func (t *thread) spread(s *State, p *prototype, from, n int) int {
 }
 
 // packVarargs returns a table of values, with their count in the field "n".
-func (s *State) list(values []Value) *Table {
+func (s *State) packVarargs(values []Value) *Table {
 	t := s.NewTable(len(values), 1)
 	copy(t.array, values)
 	t.SetField("n", Number(float64(len(values))))
@@ -117,7 +117,7 @@ func (s *State) list(values []Value) *Table {
 }
 
 // storeResults stores wanted results starting at slot at, or all results if wanted is -1.
-func (t *thread) deliver(s *State, at int, results []Value, wanted int) {
+func (t *thread) storeResults(s *State, at int, results []Value, wanted int) {
 	if wanted < 0 {
 		t.reserve(s, at, len(results))
 		wanted = len(results)
@@ -129,7 +129,7 @@ func (t *thread) deliver(s *State, at int, results []Value, wanted int) {
 }
 
 // findUpvalue returns the open upvalue for a stack slot, creating it if necessary.
-func (t *thread) capture(s *State, index int) *variable {
+func (t *thread) findUpvalue(s *State, index int) *upvalue {
 	link := &t.open
 	for *link != nil && (*link).index > index {
 		s.left -= stepWork
@@ -138,15 +138,15 @@ func (t *thread) capture(s *State, index int) *variable {
 	if v := *link; v != nil && v.index == index {
 		return v
 	}
-	*link = &variable{place: &t.stack[index], index: index, thread: t, next: *link}
+	*link = &upvalue{value: &t.stack[index], index: index, thread: t, next: *link}
 	return *link
 }
 
 // closeUpvalues closes the open upvalues at slot from and above.
-func (t *thread) leave(from int) {
+func (t *thread) closeUpvalues(from int) {
 	for v := t.open; v != nil && v.index >= from; v = t.open {
 		t.open = v.next
-		v.own, v.thread, v.next = *v.place, nil, nil
-		v.place = &v.own
+		v.closed, v.thread, v.next = *v.value, nil, nil
+		v.value = &v.closed
 	}
 }

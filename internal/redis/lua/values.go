@@ -30,12 +30,12 @@ func (k Kind) String() string {
 // Value is a Lua value. The zero Value is nil. Values may be copied, and strings are immutable and
 // may be shared between goroutines. Compare values with Equal, not with ==.
 type Value struct {
-	head   *head   // nil for nil, &numberHeader for numbers, otherwise the object's header
+	header *header // nil for nil, &numberHeader for numbers, otherwise the object's header
 	number float64 // 0 for other kinds
 }
 
 // header is the first field of every object.
-type head struct {
+type header struct {
 	kind Kind
 	// mark is the epoch of the last traversal that counted the object. It stays 0 for objects that
 	// do not belong to a run, such as constants and libraries.
@@ -46,68 +46,68 @@ type head struct {
 }
 
 // luaString is a string object.
-type text struct {
-	head
+type luaString struct {
+	header
 	bytes string
 }
 
 // userdata is an object with only an identity and an optional metatable.
 type userdata struct {
-	head
+	header
 	meta *Table
 }
 
 var (
-	numberHead = head{kind: KindNumber}
-	trueHead   = head{kind: KindBoolean, hash: 1}
-	falseHead  = head{kind: KindBoolean}
-	null       = userdata{head: head{kind: KindUserdata}}
+	numberHeader = header{kind: KindNumber}
+	trueHeader   = header{kind: KindBoolean, hash: 1}
+	falseHeader  = header{kind: KindBoolean}
+	null         = userdata{header: header{kind: KindUserdata}}
 )
 
 // Null is the NULL light userdata, which is distinct from nil.
-var Null = Value{head: &null.head}
+var Null = Value{header: &null.header}
 
 // Number returns n as a value.
-func Number(n float64) Value { return Value{&numberHead, n} }
+func Number(n float64) Value { return Value{&numberHeader, n} }
 
 // Bool returns b as a value.
 func Bool(b bool) Value {
 	if b {
-		return Value{head: &trueHead}
+		return Value{header: &trueHeader}
 	}
-	return Value{head: &falseHead}
+	return Value{header: &falseHeader}
 }
 
 // String returns a constant string as a value. It is not accounted for: use State.NewString for
 // strings that are computed during a run.
 func String(s string) Value {
-	return Value{head: &(&text{head{kind: KindString}, s}).head}
+	return Value{header: &(&luaString{header{kind: KindString}, s}).header}
 }
 
 // TableValue returns t as a value, or nil if t is nil.
-func Of(t *Table) Value {
+func TableValue(t *Table) Value {
 	if t == nil {
 		return Value{}
 	}
-	return Value{head: &t.head}
+	return Value{header: &t.header}
 }
 
 // Kind returns the value's type.
 func (v Value) Kind() Kind {
-	if v.head == nil {
+	if v.header == nil {
 		return KindNil
 	}
-	return v.head.kind
+	return v.header.kind
 }
 
 // IsNil reports whether the value is nil.
-func (v Value) IsNil() bool { return v.head == nil }
+func (v Value) IsNil() bool { return v.header == nil }
 
 // Truthy reports whether the value is neither nil nor false.
-func (v Value) Truth() bool { return v.head != nil && v.head != &falseHead }
+func (v Value) Truthy() bool { return v.header != nil && v.header != &falseHeader }
 
 // IsNumber reports whether the value is a number.
-func (v Value) IsNumber() bool { return v.head == &numberHead }
+func (v Value) IsNumber() bool { return v.header == &numberHeader }
 
 // Number returns the number, or 0 for other kinds. ToNumber also converts strings.
 func (v Value) Number() float64 { return v.number }
@@ -116,11 +116,11 @@ func (v Value) Number() float64 { return v.number }
 func (v Value) IsString() bool { return v.Kind() == KindString }
 
 // Str returns the contents of a string, or "" for other kinds. ToString also converts numbers.
-func (v Value) Text() string {
+func (v Value) Str() string {
 	if v.Kind() != KindString {
 		return ""
 	}
-	return v.text().bytes
+	return v.str().bytes
 }
 
 // Table returns the table, or nil for other kinds.
@@ -133,22 +133,22 @@ func (v Value) Table() *Table {
 
 // ToNumber converts a number or a numeric string to a float64.
 func (v Value) ToNumber() (n float64, ok bool) {
-	if v.head == &numberHead {
+	if v.header == &numberHeader {
 		return v.number, true
 	}
 	if v.Kind() != KindString {
 		return 0, false
 	}
-	return ParseNumber(v.text().bytes)
+	return ParseNumber(v.str().bytes)
 }
 
 // ToString converts a string or a number to a Go string.
-func (v Value) ToText() (s string, ok bool) {
+func (v Value) ToString() (s string, ok bool) {
 	switch v.Kind() {
 	case KindString:
-		return v.text().bytes, true
+		return v.str().bytes, true
 	case KindNumber:
-		return NumberText(v.number), true
+		return FormatNumber(v.number), true
 	default:
 		return "", false
 	}
@@ -156,31 +156,31 @@ func (v Value) ToText() (s string, ok bool) {
 
 // Equal reports whether the values are equal, like rawequal. NaN is not equal to anything.
 func (v Value) Equal(other Value) bool {
-	if v.head == other.head {
+	if v.header == other.header {
 		return v.number == other.number
 	}
-	return v.Kind() == KindString && other.Kind() == KindString && v.text().bytes == other.text().bytes
+	return v.Kind() == KindString && other.Kind() == KindString && v.str().bytes == other.str().bytes
 }
 
 // The following methods assume that v has the right kind. The header is an object's first field, so
 // a pointer to it is also a pointer to the object.
 
-func (v Value) text() *text         { return object[text](v) }
+func (v Value) str() *luaString     { return object[luaString](v) }
 func (v Value) table() *Table       { return object[Table](v) }
 func (v Value) function() *function { return object[function](v) }
 func (v Value) thread() *thread     { return object[thread](v) }
 func (v Value) userdata() *userdata { return object[userdata](v) }
 
 func object[T any](v Value) *T {
-	return (*T)(unsafe.Pointer(v.head)) //nolint:gosec // the kind has been checked
+	return (*T)(unsafe.Pointer(v.header)) //nolint:gosec // the kind has been checked
 }
 
 // hashCode returns the string's cached hash. Goroutines that share the string may race to fill the
 // cache, but they all store the same value.
-func (t *text) digest() uint32 {
+func (t *luaString) hashCode() uint32 {
 	h := atomic.LoadUint32(&t.hash)
 	if h == 0 {
-		h = hashText(t.bytes)
+		h = hashString(t.bytes)
 		atomic.StoreUint32(&t.hash, h)
 	}
 	return h
@@ -189,7 +189,7 @@ func (t *text) digest() uint32 {
 // hashString is Lua 5.1's string hash, extended to all bytes as in Redis. Hashing once is covered
 // by the cost of creating the string. Only the empty string hashes to 0, which means "not
 // computed".
-func hashText(s string) uint32 {
+func hashString(s string) uint32 {
 	h := uint32(len(s))
 	for i := len(s); i > 0; i-- {
 		h ^= h<<5 + h>>2 + uint32(s[i-1])

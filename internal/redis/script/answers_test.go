@@ -12,7 +12,7 @@ import (
 
 // recordedReplies pairs scripts with the replies of redis-server 7.0.15. Errors omit the trailing
 // script position, and arrays are flattened to one string.
-var answers = []struct{ code, want string }{
+var recordedReplies = []struct{ code, want string }{
 	{`return cjson.encode({a={1,2,{b=cjson.null}}, t=true})`, "{\"a\":[1,2,{\"b\":null}],\"t\":true}"},
 	{`return cjson.encode({'x/y"\\\n\127', 1.5, 1e15, -0})`, "[\"x\\/y\\\"\\\\\\n\\u007f\",1.5,1e+15,-0]"},
 	{`return cjson.encode({}) .. cjson.encode('') .. cjson.encode(cjson.null)`, "{}\"\"null"},
@@ -69,7 +69,7 @@ var answers = []struct{ code, want string }{
 // The libraries reproduce recorded Redis replies. TestLibrariesMatchRedis covers many more calls.
 func TestLibrariesAnswerAsRecorded(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
-	for _, c := range answers {
+	for _, c := range recordedReplies {
 		s, err := engine.Compile(script.SHA1(c.code), c.code)
 		if err != nil {
 			t.Fatal(err)
@@ -78,20 +78,20 @@ func TestLibrariesAnswerAsRecorded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, _, _ := strings.Cut(text(reply), " script: "); got != c.want {
+		if got, _, _ := strings.Cut(flatten(reply), " script: "); got != c.want {
 			t.Errorf("%s\n got  %q\n want %q", c.code, got, c.want)
 		}
 	}
 }
 
 // flatten renders a reply as one line.
-func text(v resp.Value) string {
+func flatten(v resp.Value) string {
 	if v.Kind() == resp.KindInt {
 		return strconv.FormatInt(v.Int64(), 10)
 	}
 	parts := []string{string(v.Bytes())}
 	for element := range v.All() {
-		parts = append(parts, text(element))
+		parts = append(parts, flatten(element))
 	}
 	return strings.TrimSpace(strings.Join(parts, " "))
 }

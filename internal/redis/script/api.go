@@ -31,7 +31,7 @@ const (
 )
 
 // versionNumber encodes a version such as "7.2.4" for REDIS_VERSION_NUM, one byte per component.
-func numberOfVersion(version string) (n float64) {
+func versionNumber(version string) (n float64) {
 	for part := range strings.SplitSeq(version, ".") {
 		digits, _ := lua.ParseNumber(part)
 		n = float64(n*256) + digits
@@ -40,7 +40,7 @@ func numberOfVersion(version string) (n float64) {
 }
 
 // newAPITable returns a "redis" table with the given functions, redis.log and the constants.
-func (r *runner) basics(functions ...lua.Member) *lua.Table {
+func (r *runner) newAPITable(functions ...lua.Member) *lua.Table {
 	t := r.state.Library(append(functions, lua.Member{Name: "log", Call: r.log})...)
 	for _, c := range []struct {
 		name  string
@@ -59,12 +59,12 @@ func (r *runner) basics(functions ...lua.Member) *lua.Table {
 		t.SetField(c.name, lua.Number(float64(c.value)))
 	}
 	t.SetField("REDIS_VERSION", lua.String(r.engine.version))
-	t.SetField("REDIS_VERSION_NUM", lua.Number(numberOfVersion(r.engine.version)))
+	t.SetField("REDIS_VERSION_NUM", lua.Number(versionNumber(r.engine.version)))
 	return t
 }
 
 // commonAPI returns the API available to both EVAL scripts and functions.
-func (r *runner) calls() []lua.Member {
+func (r *runner) commonAPI() []lua.Member {
 	return []lua.Member{
 		{Name: "call", Call: r.call},
 		{Name: "pcall", Call: r.pcall},
@@ -73,16 +73,16 @@ func (r *runner) calls() []lua.Member {
 		{Name: "sha1hex", Call: r.sha1hex},
 		{Name: "setresp", Call: r.setResp},
 		{Name: "set_repl", Call: r.setRepl},
-		{Name: "acl_check_cmd", Call: r.mayCall},
+		{Name: "acl_check_cmd", Call: r.aclCheckCmd},
 	}
 }
 
 // evalAPI returns the API available only to EVAL scripts.
-func (r *runner) evalOnly() []lua.Member {
+func (r *runner) evalAPI() []lua.Member {
 	return []lua.Member{
-		{Name: "replicate_commands", Call: r.answers(lua.Bool(true))},
-		{Name: "breakpoint", Call: r.answers(lua.Bool(false))},
-		{Name: "debug", Call: r.answers()},
+		{Name: "replicate_commands", Call: r.stub(lua.Bool(true))},
+		{Name: "breakpoint", Call: r.stub(lua.Bool(false))},
+		{Name: "debug", Call: r.stub()},
 	}
 }
 
@@ -103,42 +103,42 @@ func (r *runner) pcall(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 
 // command executes a command for the script and converts the reply to a Lua value.
 func (r *runner) command(args []lua.Value) (reply lua.Value, failed bool) {
-	words, problem := r.words(args)
-	if problem != "" {
-		return r.failure(problem), true
+	argv, errMsg := r.commandArgs(args)
+	if errMsg != "" {
+		return r.errorTable(errMsg), true
 	}
-	v := r.carryOut(words)
+	v := r.execute(argv)
 	if !v.IsError() {
-		return r.value(v), false
+		return r.toLua(v), false
 	}
-	reply = r.failure("-" + string(v.Bytes()))
+	reply = r.errorTable("-" + string(v.Bytes()))
 	reply.Table().SetField("ignore_error_stats_update", lua.Bool(true))
 	return reply, true
 }
 
 // commandArgs converts Lua values to command arguments, which are valid until the next call.
-func (r *runner) words(args []lua.Value) (words [][]byte, problem string) {
+func (r *runner) commandArgs(args []lua.Value) (argv [][]byte, errMsg string) {
 	if len(args) == 0 {
 		return nil, "Please specify at least one argument for this redis lib call"
 	}
-	r.ends, r.bytes = r.ends[:0], r.bytes[:0]
+	r.argEnds, r.argBuf = r.argEnds[:0], r.argBuf[:0]
 	for _, v := range args {
 		switch v.Kind() {
 		case lua.KindNumber:
-			r.state.Spend(lua.TextWork)
-			r.bytes = lua.AppendNumber(r.bytes, v.Number(), 17)
+			r.state.Spend(lua.FormatWork)
+			r.argBuf = lua.AppendNumber(r.argBuf, v.Number(), 17)
 		case lua.KindString:
-			r.state.Allocate(int64(len(v.Text())))
-			r.bytes = append(r.bytes, v.Text()...)
+			r.state.Allocate(int64(len(v.Str())))
+			r.argBuf = append(r.argBuf, v.Str()...)
 		default:
 			return nil, "Lua redis lib command arguments must be strings or integers"
 		}
-		r.ends = append(r.ends, len(r.bytes))
+		r.argEnds = append(r.argEnds, len(r.argBuf))
 	}
 	r.args = r.args[:0]
 	from := 0
-	for _, to := range r.ends {
-		r.args = append(r.args, r.bytes[from:to:to])
+	for _, to := range r.argEnds {
+		r.args = append(r.args, r.argBuf[from:to:to])
 		from = to
 	}
 	return r.args, ""
@@ -146,7 +146,7 @@ func (r *runner) words(args []lua.Value) (words [][]byte, problem string) {
 
 // errorTable returns an error reply as a Lua table. A message that starts with "-" carries its own
 // error code; any other gets ERR.
-func (r *runner) failure(text string) lua.Value {
+func (r *runner) errorTable(text string) lua.Value {
 	r.state.Spend(3 * int64(len(text))) // scanned and concatenated before it is copied
 	code := "ERR"
 	if rest, coded := strings.CutPrefix(text, "-"); coded {
@@ -156,27 +156,27 @@ func (r *runner) failure(text string) lua.Value {
 		}
 	}
 	t := r.state.NewTable(0, 0)
-	t.SetField("err", r.state.Text(code+" "+strings.Trim(text, "\r\n")))
-	return lua.Of(t)
+	t.SetField("err", r.state.NewString(code+" "+strings.Trim(text, "\r\n")))
+	return lua.TableValue(t)
 }
 
 // raise returns errorTable(text) as a Lua error.
-func (r *runner) raise(text string) error { return &lua.Error{Value: r.failure(text)} }
+func (r *runner) raise(text string) error { return &lua.Error{Value: r.errorTable(text)} }
 
 // errorReply implements redis.error_reply.
 func (r *runner) errorReply(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 || !args[0].IsString() {
-		return r.state.Return(r.failure("wrong number or type of arguments")), nil
+		return r.state.Return(r.errorTable("wrong number or type of arguments")), nil
 	}
-	return r.state.Return(r.failure("-" + strings.TrimPrefix(args[0].Text(), "-"))), nil
+	return r.state.Return(r.errorTable("-" + strings.TrimPrefix(args[0].Str(), "-"))), nil
 }
 
 // statusReply implements redis.status_reply.
 func (r *runner) statusReply(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 || !args[0].IsString() {
-		return r.state.Return(r.failure("wrong number or type of arguments")), nil
+		return r.state.Return(r.errorTable("wrong number or type of arguments")), nil
 	}
-	return r.state.Return(r.record("ok", args[0])), nil
+	return r.state.Return(r.fieldTable("ok", args[0])), nil
 }
 
 // sha1hex implements redis.sha1hex.
@@ -184,9 +184,9 @@ func (r *runner) sha1hex(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 {
 		return nil, r.raise("wrong number of arguments")
 	}
-	text, _ := args[0].ToText() // other types hash as the empty string
+	text, _ := args[0].ToString() // other types hash as the empty string
 	r.state.Spend(int64(len(text)))
-	return r.state.Return(r.state.Text(SHA1(text))), nil
+	return r.state.Return(r.state.NewString(SHA1(text))), nil
 }
 
 // log implements redis.log. It only validates its arguments, because the message may contain keys
@@ -233,12 +233,12 @@ func (r *runner) setRepl(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 }
 
 // aclCheckCmd implements redis.acl_check_cmd.
-func (r *runner) mayCall(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
-	words, problem := r.words(args)
-	if problem != "" {
-		return nil, r.raise(problem)
+func (r *runner) aclCheckCmd(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
+	argv, errMsg := r.commandArgs(args)
+	if errMsg != "" {
+		return nil, r.raise(errMsg)
 	}
-	permitted, known := r.host.Permits(words)
+	permitted, known := r.host.Permits(argv)
 	if !known {
 		return nil, r.raise("Invalid command passed to redis.acl_check_cmd()")
 	}
@@ -246,6 +246,6 @@ func (r *runner) mayCall(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 }
 
 // stub returns a builtin with fixed results.
-func (r *runner) answers(results ...lua.Value) lua.Builtin {
+func (r *runner) stub(results ...lua.Value) lua.Builtin {
 	return func(*lua.State, []lua.Value) ([]lua.Value, error) { return r.state.Return(results...), nil }
 }

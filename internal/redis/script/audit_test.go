@@ -31,7 +31,7 @@ const auditPrelude = `local S, DIGITS, LINES, FORMAT, JSON, PACKED, LIST = ...
 var alwaysFails = []string{"error", "coroutine.yield", "string.dump", "table.setn"}
 
 // auditHost replies OK to every command and charges the server's base cost per command.
-type auditHost struct{ loading }
+type auditHost struct{ loadHost }
 
 func (h *auditHost) Call([][]byte) resp.Value { h.left -= 500; return resp.OK }
 
@@ -43,7 +43,7 @@ func (*auditHost) MemoryLeft() int64 { return 64 << 20 }
 func builtins(t *lua.Table, prefix string) map[string]lua.Value {
 	found := map[string]lua.Value{}
 	for key, v := range t.All() {
-		switch name := prefix + key.Text(); {
+		switch name := prefix + key.Str(); {
 		case v.Kind() == lua.KindFunction:
 			found[name] = v
 		case v.Table() != nil && prefix == "" && name != "_G" && name != "server":
@@ -72,7 +72,7 @@ func newBuiltinAudit() *builtinAudit {
 	for i := range 7000 {
 		list.SetIndex(i+1, lua.Number(float64(i*7919%7001)+0.1))
 	}
-	a.huge = append(a.huge, lua.Of(list))
+	a.huge = append(a.huge, lua.TableValue(list))
 	return a
 }
 
@@ -90,7 +90,7 @@ func (a *builtinAudit) call(t *testing.T, f lua.Value, expressions []string) (co
 	}
 	r, s := a.runner, a.runner.state
 	const limit = 3_000_000 // quadratic patterns must not take long
-	_ = r.run(&auditHost{loading{left: limit}}, func() {
+	_ = r.run(&auditHost{loadHost{left: limit}}, func() {
 		r.registry.bodies = map[string]lua.Value{}
 		args, err := s.Run(a.chunks[source], r.globals, a.huge...)
 		if err != nil {
@@ -132,7 +132,7 @@ func explore(args []string, try func(args []string) string) {
 func TestCostAudit(t *testing.T) {
 	a := newBuiltinAudit()
 	all := builtins(a.runner.globals, "")
-	maps.Copy(all, builtins(a.runner.loading.Table(), "redis."))
+	maps.Copy(all, builtins(a.runner.loadAPI.Table(), "redis."))
 	auditor := testkit.NewAuditor(!testing.Short(), func() (testkit.Cost, int64) {
 		cost, work, _ := a.call(t, all["table.sort"], []string{"T"})
 		return cost, work

@@ -11,17 +11,17 @@ import (
 // bitLibrary returns the bit library, which operates on 32-bit integers.
 func bitLibrary(s *lua.State) *lua.Table {
 	return s.Library(
-		lua.Member{Name: "tobit", Call: bitChange(func(b uint32) uint32 { return b })},
-		lua.Member{Name: "bnot", Call: bitChange(func(b uint32) uint32 { return ^b })},
-		lua.Member{Name: "band", Call: bitCombination(func(a, b uint32) uint32 { return a & b })},
-		lua.Member{Name: "bor", Call: bitCombination(func(a, b uint32) uint32 { return a | b })},
-		lua.Member{Name: "bxor", Call: bitCombination(func(a, b uint32) uint32 { return a ^ b })},
+		lua.Member{Name: "tobit", Call: bitUnary(func(b uint32) uint32 { return b })},
+		lua.Member{Name: "bnot", Call: bitUnary(func(b uint32) uint32 { return ^b })},
+		lua.Member{Name: "band", Call: bitFold(func(a, b uint32) uint32 { return a & b })},
+		lua.Member{Name: "bor", Call: bitFold(func(a, b uint32) uint32 { return a | b })},
+		lua.Member{Name: "bxor", Call: bitFold(func(a, b uint32) uint32 { return a ^ b })},
 		lua.Member{Name: "lshift", Call: bitShift(func(b uint32, n int) uint32 { return b << n })},
 		lua.Member{Name: "rshift", Call: bitShift(func(b uint32, n int) uint32 { return b >> n })},
 		lua.Member{Name: "arshift", Call: bitShift(func(b uint32, n int) uint32 { return uint32(int32(b) >> n) })},
 		lua.Member{Name: "rol", Call: bitShift(bits.RotateLeft32)},
 		lua.Member{Name: "ror", Call: bitShift(func(b uint32, n int) uint32 { return bits.RotateLeft32(b, -n) })},
-		lua.Member{Name: "bswap", Call: bitChange(bits.ReverseBytes32)},
+		lua.Member{Name: "bswap", Call: bitUnary(bits.ReverseBytes32)},
 		lua.Member{Name: "tohex", Call: bitToHex},
 	)
 }
@@ -36,14 +36,14 @@ func bitResult(s *lua.State, a *lua.Arguments, b uint32) ([]lua.Value, error) {
 	return s.Return(lua.Number(float64(int32(b)))), a.Err
 }
 
-func bitChange(f func(b uint32) uint32) lua.Builtin {
+func bitUnary(f func(b uint32) uint32) lua.Builtin {
 	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		a := s.Arguments(args)
 		return bitResult(s, &a, f(bitArgument(&a, 1)))
 	}
 }
 
-func bitCombination(f func(a, b uint32) uint32) lua.Builtin {
+func bitFold(f func(a, b uint32) uint32) lua.Builtin {
 	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		a := s.Arguments(args)
 		result := bitArgument(&a, 1)
@@ -73,5 +73,5 @@ func bitToHex(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if n < 0 {
 		text, n = strings.ToUpper(text), -n
 	}
-	return s.Return(s.Text(text[8-min(n, 8):])), a.Err
+	return s.Return(s.NewString(text[8-min(n, 8):])), a.Err
 }

@@ -25,14 +25,14 @@ type jsonSettings struct {
 // Values of jsonSettings.encodeInvalid.
 const (
 	invalidFails = iota
-	invalidAsText
+	invalidAsLiteral
 	invalidAsNull
 )
 
 func (c *jsonSettings) reset() {
 	*c = jsonSettings{
 		sparseRatio: 2, sparseSafe: 10, encodeDepth: 1000, decodeDepth: 1000,
-		decodeInvalid: 1, digits: lua.TextDigits, keepBuffer: 1,
+		decodeInvalid: 1, digits: lua.NumberDigits, keepBuffer: 1,
 	}
 }
 
@@ -42,16 +42,16 @@ func jsonLibrary(s *lua.State, c *jsonSettings) *lua.Table {
 		lua.Member{Name: "encode", Call: c.encode},
 		lua.Member{Name: "decode", Call: c.decode},
 		lua.Member{Name: "encode_sparse_array", Call: c.setSparseArray},
-		lua.Member{Name: "encode_max_depth", Call: setNumber(&c.encodeDepth, 1, math.MaxInt32)},
-		lua.Member{Name: "decode_max_depth", Call: setNumber(&c.decodeDepth, 1, math.MaxInt32)},
-		lua.Member{Name: "encode_number_precision", Call: setNumber(&c.digits, 1, 14)},
-		lua.Member{Name: "encode_keep_buffer", Call: setChoice(&c.keepBuffer)},
-		lua.Member{Name: "encode_invalid_numbers", Call: setChoice(&c.encodeInvalid, "null")},
-		lua.Member{Name: "decode_invalid_numbers", Call: setChoice(&c.decodeInvalid)},
+		lua.Member{Name: "encode_max_depth", Call: intSetter(&c.encodeDepth, 1, math.MaxInt32)},
+		lua.Member{Name: "decode_max_depth", Call: intSetter(&c.decodeDepth, 1, math.MaxInt32)},
+		lua.Member{Name: "encode_number_precision", Call: intSetter(&c.digits, 1, 14)},
+		lua.Member{Name: "encode_keep_buffer", Call: enumSetter(&c.keepBuffer)},
+		lua.Member{Name: "encode_invalid_numbers", Call: enumSetter(&c.encodeInvalid, "null")},
+		lua.Member{Name: "decode_invalid_numbers", Call: enumSetter(&c.decodeInvalid)},
 		lua.Member{Name: "new", Call: func(s *lua.State, _ []lua.Value) ([]lua.Value, error) {
 			own := &jsonSettings{}
 			own.reset()
-			return s.Return(lua.Of(jsonLibrary(s, own))), nil
+			return s.Return(lua.TableValue(jsonLibrary(s, own))), nil
 		}},
 	)
 	library.SetField("null", lua.Null)
@@ -61,19 +61,19 @@ func jsonLibrary(s *lua.State, c *jsonSettings) *lua.Table {
 }
 
 // intSetter returns a builtin that optionally updates an integer setting and returns its value.
-func setNumber(setting *int, least, most int) lua.Builtin {
+func intSetter(setting *int, low, high int) lua.Builtin {
 	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		a := jsonArguments(s, args, 1)
-		number(&a, 1, setting, least, most)
+		setIntOption(&a, 1, setting, low, high)
 		return s.Return(lua.Number(float64(*setting))), a.Err
 	}
 }
 
 // enumSetter is like intSetter for a setting whose values are "off", "on" and those in more.
-func setChoice(setting *int, more ...string) lua.Builtin {
+func enumSetter(setting *int, more ...string) lua.Builtin {
 	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		a := jsonArguments(s, args, 1)
-		choice(&a, 1, setting, more...)
+		setEnumOption(&a, 1, setting, more...)
 		if *setting > 1 {
 			return s.Return(lua.String(more[*setting-2])), a.Err
 		}
@@ -83,32 +83,32 @@ func setChoice(setting *int, more ...string) lua.Builtin {
 
 func (c *jsonSettings) setSparseArray(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	a := jsonArguments(s, args, 3)
-	choice(&a, 1, &c.sparseConvert)
-	number(&a, 2, &c.sparseRatio, 0, math.MaxInt32)
-	number(&a, 3, &c.sparseSafe, 0, math.MaxInt32)
+	setEnumOption(&a, 1, &c.sparseConvert)
+	setIntOption(&a, 2, &c.sparseRatio, 0, math.MaxInt32)
+	setIntOption(&a, 3, &c.sparseSafe, 0, math.MaxInt32)
 	return s.Return(
 		lua.Bool(c.sparseConvert == 1), lua.Number(float64(c.sparseRatio)), lua.Number(float64(c.sparseSafe)),
 	), a.Err
 }
 
 // jsonArguments returns a checker for args that rejects more than limit arguments.
-func jsonArguments(s *lua.State, args []lua.Value, most int) lua.Arguments {
+func jsonArguments(s *lua.State, args []lua.Value, limit int) lua.Arguments {
 	a := s.Arguments(args)
-	if len(args) > most {
-		a.Fail(most+1, "found too many arguments")
+	if len(args) > limit {
+		a.Fail(limit+1, "found too many arguments")
 	}
 	return a
 }
 
 // setIntOption stores argument i in setting, unless the argument is nil.
-func number(a *lua.Arguments, i int, setting *int, least, most int) {
+func setIntOption(a *lua.Arguments, i int, setting *int, low, high int) {
 	if a.Get(i).IsNil() {
 		return
 	}
 	n := int(int32(a.Integer(i)))
-	if n < least || n > most {
+	if n < low || n > high {
 		// Cjson always blames #1.
-		a.Fail(1, fmt.Sprintf("expected integer between %d and %d", least, most))
+		a.Fail(1, fmt.Sprintf("expected integer between %d and %d", low, high))
 	}
 	if a.Err == nil {
 		*setting = n
@@ -117,18 +117,18 @@ func number(a *lua.Arguments, i int, setting *int, least, most int) {
 
 // setEnumOption stores argument i in setting, unless the argument is nil. It accepts a boolean,
 // "off", "on" or one of more.
-func choice(a *lua.Arguments, i int, setting *int, more ...string) {
+func setEnumOption(a *lua.Arguments, i int, setting *int, more ...string) {
 	v := a.Get(i)
 	if v.IsNil() || a.Err != nil {
 		return
 	}
 	chosen := 0
 	if v.Kind() != lua.KindBoolean {
-		text, _, _ := strings.Cut(a.Text(i), "\x00")
+		text, _, _ := strings.Cut(a.String(i), "\x00")
 		if chosen = slices.Index(append([]string{"off", "on"}, more...), text); chosen < 0 {
 			a.Fail(i, "invalid option '"+text+"'")
 		}
-	} else if v.Truth() {
+	} else if v.Truthy() {
 		chosen = 1
 	}
 	if a.Err == nil {
@@ -142,7 +142,7 @@ func (c *jsonSettings) encode(s *lua.State, args []lua.Value) ([]lua.Value, erro
 		a.Fail(1, "expected 1 argument")
 		return nil, a.Err
 	}
-	e := jsonEncoder{jsonSettings: c, state: s, Buffer: s.Buffer(), held: 1}
+	e := jsonEncoder{jsonSettings: c, state: s, Buffer: s.Buffer(), slots: 1}
 	e.value(args[0], 0)
 	if e.err != nil {
 		return nil, e.err
@@ -155,13 +155,13 @@ type jsonEncoder struct {
 	*jsonSettings
 	lua.Buffer
 	state *lua.State
-	held  int // Lua stack slots that cjson would use; limits nesting
+	slots int // Lua stack slots that cjson would use; limits nesting
 	err   error
 }
 
-func (e *jsonEncoder) fail(v lua.Value, why string) {
+func (e *jsonEncoder) fail(v lua.Value, reason string) {
 	if e.err == nil {
-		e.err = e.state.Errorf("Cannot serialise %s: %s", v.Kind(), why)
+		e.err = e.state.Errorf("Cannot serialise %s: %s", v.Kind(), reason)
 	}
 }
 
@@ -169,11 +169,11 @@ func (e *jsonEncoder) value(v lua.Value, depth int) {
 	e.state.Spend(convertWork)
 	switch v.Kind() {
 	case lua.KindString:
-		e.text(v.Text())
+		e.string(v.Str())
 	case lua.KindNumber:
 		e.number(v)
 	case lua.KindBoolean:
-		if v.Truth() {
+		if v.Truthy() {
 			e.Add("true")
 		} else {
 			e.Add("false")
@@ -188,7 +188,7 @@ func (e *jsonEncoder) value(v lua.Value, depth int) {
 	}
 }
 
-func (e *jsonEncoder) text(text string) {
+func (e *jsonEncoder) string(text string) {
 	e.state.Spend(int64(len(text))) // scanning for escapes
 	e.Add(`"`)
 	for text != "" {
@@ -247,27 +247,27 @@ func (e *jsonEncoder) number(v lua.Value) {
 			return
 		}
 	}
-	e.state.Spend(lua.TextWork)
-	var room [32]byte
-	e.AddBytes(lua.AppendNumber(room[:0], n, e.digits)...)
+	e.state.Spend(lua.FormatWork)
+	var buf [32]byte
+	e.AddBytes(lua.AppendNumber(buf[:0], n, e.digits)...)
 }
 
 func (e *jsonEncoder) table(v lua.Value, depth int) {
-	if depth > e.encodeDepth || e.held+3 > lua.MaxValues {
+	if depth > e.encodeDepth || e.slots+3 > lua.MaxValues {
 		if e.err == nil {
 			e.err = e.state.Errorf("Cannot serialise, excessive nesting (%d)", depth)
 		}
 		return
 	}
-	if length := e.places(v); length > 0 {
-		e.list(v.Table(), length, depth)
+	if length := e.arrayLength(v); length > 0 {
+		e.array(v.Table(), length, depth)
 	} else {
 		e.object(v.Table(), depth)
 	}
 }
 
 // arrayLength returns the largest key of an array, or 0 if the table must be encoded as an object.
-func (e *jsonEncoder) places(v lua.Value) int {
+func (e *jsonEncoder) arrayLength(v lua.Value) int {
 	last, elements := 0., 0.
 	for key := range v.Table().All() {
 		e.state.Spend(entryWork)
@@ -283,8 +283,8 @@ func (e *jsonEncoder) places(v lua.Value) int {
 			last = math.MinInt32 // matches C's conversion to int
 		}
 	}
-	most := int32(int(elements) * e.sparseRatio) // C uses 32-bit arithmetic
-	if e.sparseRatio > 0 && last > float64(most) && last > float64(e.sparseSafe) {
+	limit := int32(int(elements) * e.sparseRatio) // C uses 32-bit arithmetic
+	if e.sparseRatio > 0 && last > float64(limit) && last > float64(e.sparseSafe) {
 		if e.sparseConvert == 0 {
 			e.fail(v, "excessively sparse array")
 		}
@@ -293,8 +293,8 @@ func (e *jsonEncoder) places(v lua.Value) int {
 	return int(last)
 }
 
-func (e *jsonEncoder) list(t *lua.Table, length, depth int) {
-	e.held++
+func (e *jsonEncoder) array(t *lua.Table, length, depth int) {
+	e.slots++
 	e.Add("[")
 	for i := 1; i <= length && e.err == nil; i++ {
 		if i > 1 {
@@ -303,11 +303,11 @@ func (e *jsonEncoder) list(t *lua.Table, length, depth int) {
 		e.value(t.Index(i), depth)
 	}
 	e.Add("]")
-	e.held--
+	e.slots--
 }
 
 func (e *jsonEncoder) object(t *lua.Table, depth int) {
-	e.held += 2
+	e.slots += 2
 	e.Add("{")
 	separator := ""
 	for key, value := range t.All() {
@@ -315,7 +315,7 @@ func (e *jsonEncoder) object(t *lua.Table, depth int) {
 		separator = ","
 		switch key.Kind() {
 		case lua.KindString:
-			e.text(key.Text())
+			e.string(key.Str())
 		case lua.KindNumber:
 			e.Add(`"`)
 			e.number(key)
@@ -332,7 +332,7 @@ func (e *jsonEncoder) object(t *lua.Table, depth int) {
 		}
 	}
 	e.Add("}")
-	e.held -= 2
+	e.slots -= 2
 }
 
 func (c *jsonSettings) decode(s *lua.State, args []lua.Value) ([]lua.Value, error) {
@@ -340,14 +340,14 @@ func (c *jsonSettings) decode(s *lua.State, args []lua.Value) ([]lua.Value, erro
 	if len(args) != 1 {
 		a.Fail(1, "expected 1 argument")
 	}
-	data := a.Text(1)
+	data := a.String(1)
 	if a.Err != nil {
 		return nil, a.Err
 	}
 	if len(data) >= 2 && (data[0] == 0 || data[1] == 0) {
 		return nil, s.Errorf("JSON parser does not support UTF-16 or UTF-32")
 	}
-	d := jsonDecoder{settings: c, state: s, data: s.CText(data), held: 1}
+	d := jsonDecoder{settings: c, state: s, data: s.CString(data), slots: 1}
 	d.next()
 	value := d.value()
 	if d.next(); d.err == nil && d.token.kind != jsonEnd {

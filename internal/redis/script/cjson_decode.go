@@ -38,7 +38,7 @@ type jsonDecoder struct {
 	at       int       // offset after the current token
 	token    jsonToken // current token
 	depth    int
-	held     int // Lua stack slots that cjson would use; limits nesting
+	slots    int // Lua stack slots that cjson would use; limits nesting
 	err      error
 }
 
@@ -68,10 +68,10 @@ func (d *jsonDecoder) value() lua.Value {
 // parsed.
 func (d *jsonDecoder) descend(values int) *lua.Table {
 	d.depth++
-	if d.err == nil && (d.depth > d.settings.decodeDepth || d.held+values > lua.MaxValues) {
+	if d.err == nil && (d.depth > d.settings.decodeDepth || d.slots+values > lua.MaxValues) {
 		d.err = d.state.Errorf("Found too many nested data structures (%d) at character %d", d.depth, d.at)
 	}
-	d.held += values - 1
+	d.slots += values - 1
 	t := d.state.NewTable(0, 0)
 	d.next()
 	return t
@@ -79,8 +79,8 @@ func (d *jsonDecoder) descend(values int) *lua.Table {
 
 func (d *jsonDecoder) ascend(t *lua.Table, values int) lua.Value {
 	d.depth--
-	d.held -= values - 1
-	return lua.Of(t)
+	d.slots -= values - 1
+	return lua.TableValue(t)
 }
 
 func (d *jsonDecoder) object() lua.Value {
@@ -148,25 +148,25 @@ func (d *jsonDecoder) next() {
 	case rest[0] == '"':
 		d.string()
 	case rest[0] == '-' || '0' <= rest[0] && rest[0] <= '9':
-		if d.settings.decodeInvalid == 0 && strangeNumber(rest) {
+		if d.settings.decodeInvalid == 0 && isNonJSONNumber(rest) {
 			d.token.kind = "invalid number"
 			return
 		}
 		d.number(rest)
 	case strings.HasPrefix(rest, "true"):
-		d.word(jsonBoolean, "true", lua.Bool(true))
+		d.setToken(jsonBoolean, "true", lua.Bool(true))
 	case strings.HasPrefix(rest, "false"):
-		d.word(jsonBoolean, "false", lua.Bool(false))
+		d.setToken(jsonBoolean, "false", lua.Bool(false))
 	case strings.HasPrefix(rest, "null"):
-		d.word(jsonNull, "null", lua.Null)
-	case d.settings.decodeInvalid == 1 && strangeNumber(rest):
+		d.setToken(jsonNull, "null", lua.Null)
+	case d.settings.decodeInvalid == 1 && isNonJSONNumber(rest):
 		d.number(rest)
 	default:
 		d.token.kind = "invalid token"
 	}
 }
 
-func (d *jsonDecoder) word(kind jsonKind, text string, v lua.Value) {
+func (d *jsonDecoder) setToken(kind jsonKind, text string, v lua.Value) {
 	d.token.kind, d.token.value = kind, v
 	d.at += len(text)
 }
@@ -178,11 +178,11 @@ func (d *jsonDecoder) number(rest string) {
 		d.token.kind = "invalid number"
 		return
 	}
-	d.word(jsonNumber, rest[:length], lua.Number(n))
+	d.setToken(jsonNumber, rest[:length], lua.Number(n))
 }
 
 // isNonJSONNumber reports whether text starts like a number that strtod accepts but JSON does not.
-func strangeNumber(text string) bool {
+func isNonJSONNumber(text string) bool {
 	if text[0] == '+' {
 		return true
 	}
@@ -204,7 +204,7 @@ func (d *jsonDecoder) string() {
 		}
 		b.Add(d.data[start:d.at])
 		if d.at == len(d.data) {
-			d.mistake(d.at, "unexpected end of string")
+			d.setErrorToken(d.at, "unexpected end of string")
 			return
 		}
 		if d.data[d.at] == '"' {
@@ -219,17 +219,17 @@ func (d *jsonDecoder) string() {
 			b.Add(text)
 			d.at += 1 + length
 		case strings.HasPrefix(d.data[d.at+1:], "u"):
-			d.mistake(d.at, "invalid unicode escape code")
+			d.setErrorToken(d.at, "invalid unicode escape code")
 			return
 		default:
-			d.mistake(d.at, "invalid escape code")
+			d.setErrorToken(d.at, "invalid escape code")
 			return
 		}
 	}
 }
 
 // setErrorToken replaces the current token with an error.
-func (d *jsonDecoder) mistake(at int, what jsonKind) { d.token = jsonToken{kind: what, at: at} }
+func (d *jsonDecoder) setErrorToken(at int, what jsonKind) { d.token = jsonToken{kind: what, at: at} }
 
 // jsonUnescape decodes the escape sequence after a backslash. length is 0 if it is invalid.
 func jsonUnescape(text string) (unescaped string, length int) {
@@ -240,7 +240,7 @@ func jsonUnescape(text string) (unescaped string, length int) {
 	if i := strings.IndexByte(letters, text[0]); i >= 0 {
 		return codes[i : i+1], 1
 	}
-	high, ok := jsonUnit(text)
+	high, ok := parseCodeUnit(text)
 	if !ok {
 		return "", 0
 	}
@@ -250,7 +250,7 @@ func jsonUnescape(text string) (unescaped string, length int) {
 	if high >= 0xdc00 || len(text) < 6 || text[5] != '\\' {
 		return "", 0
 	}
-	low, ok := jsonUnit(text[6:])
+	low, ok := parseCodeUnit(text[6:])
 	if !ok || low&0xfc00 != 0xdc00 {
 		return "", 0
 	}
@@ -258,7 +258,7 @@ func jsonUnescape(text string) (unescaped string, length int) {
 }
 
 // parseCodeUnit parses "u" and the four hexadecimal digits of a UTF-16 code unit.
-func jsonUnit(text string) (unit int, ok bool) {
+func parseCodeUnit(text string) (unit int, ok bool) {
 	if len(text) < 5 || text[0] != 'u' {
 		return 0, false
 	}

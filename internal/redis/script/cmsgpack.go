@@ -24,7 +24,7 @@ func msgpackLibrary(s *lua.State) *lua.Table {
 }
 
 // maxPackDepth limits table nesting. Deeper tables are packed as nil.
-const deepestPack = 16
+const maxPackDepth = 16
 
 func msgpackPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) == 0 {
@@ -48,17 +48,17 @@ func (p *packer) value(v lua.Value, depth int) {
 	p.state.Spend(convertWork)
 	switch v.Kind() {
 	case lua.KindString:
-		p.text(v.Text())
+		p.string(v.Str())
 	case lua.KindNumber:
 		p.number(v.Number())
 	case lua.KindBoolean:
-		if v.Truth() {
+		if v.Truthy() {
 			p.AddBytes(0xc3)
 		} else {
 			p.AddBytes(0xc2)
 		}
 	case lua.KindTable:
-		if depth < deepestPack {
+		if depth < maxPackDepth {
 			p.table(v.Table(), depth+1)
 			return
 		}
@@ -73,26 +73,26 @@ const (
 	entryWork   = 5  // per entry, to classify a table as array or map
 )
 
-func (p *packer) text(text string) {
+func (p *packer) string(text string) {
 	switch n := len(text); {
 	case n < 32:
 		p.AddBytes(0xa0 | byte(n))
 	case n <= math.MaxUint8:
-		p.sized(0xd9, uint64(n), 1)
+		p.addUint(0xd9, uint64(n), 1)
 	case n <= math.MaxUint16:
-		p.sized(0xda, uint64(n), 2)
+		p.addUint(0xda, uint64(n), 2)
 	default:
-		p.sized(0xdb, uint64(n), 4)
+		p.addUint(0xdb, uint64(n), 4)
 	}
 	p.Add(text)
 }
 
 // addUint appends a type code and the low bytes of n in big-endian order.
-func (p *packer) sized(code byte, n uint64, bytes int) {
-	var room [8]byte
-	binary.BigEndian.PutUint64(room[:], n)
+func (p *packer) addUint(code byte, n uint64, bytes int) {
+	var buf [8]byte
+	binary.BigEndian.PutUint64(buf[:], n)
 	p.AddBytes(code)
-	p.AddBytes(room[8-bytes:]...)
+	p.AddBytes(buf[8-bytes:]...)
 }
 
 func (p *packer) number(n float64) {
@@ -101,9 +101,9 @@ func (p *packer) number(n float64) {
 	case float64(i) == n:
 		p.integer(i)
 	case float64(float32(n)) == n:
-		p.sized(0xca, uint64(float32Bits(n)), 4)
+		p.addUint(0xca, uint64(float32Bits(n)), 4)
 	default:
-		p.sized(0xcb, float64Bits(n), 8)
+		p.addUint(0xcb, float64Bits(n), 8)
 	}
 }
 
@@ -112,21 +112,21 @@ func (p *packer) integer(n int64) {
 	case -32 <= n && n <= 127:
 		p.AddBytes(byte(n))
 	case n >= 0 && n <= math.MaxUint8:
-		p.sized(0xcc, uint64(n), 1)
+		p.addUint(0xcc, uint64(n), 1)
 	case n >= 0 && n <= math.MaxUint16:
-		p.sized(0xcd, uint64(n), 2)
+		p.addUint(0xcd, uint64(n), 2)
 	case n >= 0 && n <= math.MaxUint32:
-		p.sized(0xce, uint64(n), 4)
+		p.addUint(0xce, uint64(n), 4)
 	case n >= 0:
-		p.sized(0xcf, uint64(n), 8)
+		p.addUint(0xcf, uint64(n), 8)
 	case n >= math.MinInt8:
-		p.sized(0xd0, uint64(n), 1)
+		p.addUint(0xd0, uint64(n), 1)
 	case n >= math.MinInt16:
-		p.sized(0xd1, uint64(n), 2)
+		p.addUint(0xd1, uint64(n), 2)
 	case n >= math.MinInt32:
-		p.sized(0xd2, uint64(n), 4)
+		p.addUint(0xd2, uint64(n), 4)
 	default:
-		p.sized(0xd3, uint64(n), 8)
+		p.addUint(0xd3, uint64(n), 8)
 	}
 }
 
@@ -141,13 +141,13 @@ func (p *packer) table(t *lua.Table, depth int) {
 		last = max(last, n)
 	}
 	if list && last == float64(entries) {
-		p.head(0x90, 0xdc, entries)
+		p.header(0x90, 0xdc, entries)
 		for i := 1; i <= entries; i++ {
 			p.value(t.Index(i), depth)
 		}
 		return
 	}
-	p.head(0x80, 0xde, entries)
+	p.header(0x80, 0xde, entries)
 	for key, value := range t.All() {
 		p.value(key, depth)
 		p.value(value, depth)
@@ -156,14 +156,14 @@ func (p *packer) table(t *lua.Table, depth int) {
 
 // header appends an array or map header. short is the type code for up to 15 entries, long the code
 // for a 16-bit length, and long+1 the code for a 32-bit length.
-func (p *packer) head(short, long byte, entries int) {
+func (p *packer) header(short, long byte, entries int) {
 	switch {
 	case entries <= 15:
 		p.AddBytes(short | byte(entries))
 	case entries <= math.MaxUint16:
-		p.sized(long, uint64(entries), 2)
+		p.addUint(long, uint64(entries), 2)
 	default:
-		p.sized(long+1, uint64(entries), 4)
+		p.addUint(long+1, uint64(entries), 4)
 	}
 }
 
@@ -187,7 +187,7 @@ func msgpackUnpackLimit(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 // are preceded by the next offset, or -1 at the end of the input. If limit and offset are both 0,
 // it returns all values and no offset.
 func unpackStream(s *lua.State, a *lua.Arguments, limit, offset int) ([]lua.Value, error) {
-	data := a.Text(1)
+	data := a.String(1)
 	switch {
 	case a.Err != nil:
 		return nil, a.Err
@@ -196,7 +196,7 @@ func unpackStream(s *lua.State, a *lua.Arguments, limit, offset int) ([]lua.Valu
 	case offset > len(data):
 		return nil, s.Errorf("Start offset %d greater than input length %d.", int32(offset), len(data))
 	}
-	u := msgpackReader{state: s, data: data[offset:], held: 1}
+	u := msgpackReader{state: s, data: data[offset:], slots: 1}
 	all := limit == 0 && offset == 0
 	var values []lua.Value
 	if !all {
@@ -223,7 +223,7 @@ func unpackStream(s *lua.State, a *lua.Arguments, limit, offset int) ([]lua.Valu
 type msgpackReader struct {
 	state *lua.State
 	data  string // remaining input
-	held  int    // values not yet stored in a table; limits nesting
+	slots int    // values not yet stored in a table; limits nesting
 	err   error
 }
 
@@ -246,7 +246,7 @@ func (u *msgpackReader) take(n int) string {
 }
 
 // readUint reads a big-endian unsigned integer.
-func (u *msgpackReader) number(bytes int) (n uint64) {
+func (u *msgpackReader) readUint(bytes int) (n uint64) {
 	for _, b := range []byte(u.take(bytes)) {
 		n = n<<8 | uint64(b)
 	}
@@ -258,7 +258,7 @@ func (u *msgpackReader) value() lua.Value {
 	if u.err != nil || u.data == "" {
 		return u.fail("Missing bytes in input.")
 	}
-	if u.held++; u.held > lua.MaxValues {
+	if u.slots++; u.slots > lua.MaxValues {
 		return u.fail("stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)")
 	}
 	code := u.take(1)[0]
@@ -268,61 +268,61 @@ func (u *msgpackReader) value() lua.Value {
 	case code < 0x90:
 		return u.entries(int(code & 15))
 	case code < 0xa0:
-		return u.list(int(code & 15))
+		return u.array(int(code & 15))
 	case code < 0xc0:
-		return u.text(int(code & 31))
+		return u.string(int(code & 31))
 	}
-	return u.coded(code)
+	return u.typedValue(code)
 }
 
 // typedValue reads a value whose first byte, code, holds only its type.
-func (u *msgpackReader) coded(code byte) lua.Value {
+func (u *msgpackReader) typedValue(code byte) lua.Value {
 	switch code {
 	case 0xc0:
 		return lua.Value{}
 	case 0xc2, 0xc3:
 		return lua.Bool(code == 0xc3)
 	case 0xca:
-		return lua.Number(float64(math.Float32frombits(uint32(u.number(4)))))
+		return lua.Number(float64(math.Float32frombits(uint32(u.readUint(4)))))
 	case 0xcb:
-		return lua.Number(math.Float64frombits(u.number(8)))
+		return lua.Number(math.Float64frombits(u.readUint(8)))
 	case 0xcc, 0xcd, 0xce, 0xcf:
-		return lua.Number(float64(int64(u.number(1 << (code - 0xcc)))))
+		return lua.Number(float64(int64(u.readUint(1 << (code - 0xcc)))))
 	case 0xd0:
-		return lua.Number(float64(int8(u.number(1))))
+		return lua.Number(float64(int8(u.readUint(1))))
 	case 0xd1:
-		return lua.Number(float64(int16(u.number(2))))
+		return lua.Number(float64(int16(u.readUint(2))))
 	case 0xd2:
-		return lua.Number(float64(int32(u.number(4))))
+		return lua.Number(float64(int32(u.readUint(4))))
 	case 0xd3:
-		return lua.Number(float64(int64(u.number(8))))
+		return lua.Number(float64(int64(u.readUint(8))))
 	case 0xd9, 0xda, 0xdb:
-		return u.text(int(u.number(1 << (code - 0xd9))))
+		return u.string(int(u.readUint(1 << (code - 0xd9))))
 	case 0xdc, 0xdd:
-		return u.list(int(u.number(2 << (code - 0xdc))))
+		return u.array(int(u.readUint(2 << (code - 0xdc))))
 	case 0xde, 0xdf:
-		return u.entries(int(u.number(2 << (code - 0xde))))
+		return u.entries(int(u.readUint(2 << (code - 0xde))))
 	}
 	return u.fail("Bad data format in input.")
 }
 
-func (u *msgpackReader) text(length int) lua.Value {
+func (u *msgpackReader) string(length int) lua.Value {
 	text := u.take(length)
 	if u.err != nil {
 		return lua.Value{}
 	}
-	return u.state.Text(text)
+	return u.state.NewString(text)
 }
 
-func (u *msgpackReader) list(length int) lua.Value {
+func (u *msgpackReader) array(length int) lua.Value {
 	t := u.state.NewTable(0, 0)
-	u.held++
+	u.slots++
 	for i := 1; i <= length && u.err == nil; i++ {
 		t.SetIndex(i, u.value())
-		u.held--
+		u.slots--
 	}
-	u.held--
-	return lua.Of(t)
+	u.slots--
+	return lua.TableValue(t)
 }
 
 func (u *msgpackReader) entries(length int) lua.Value {
@@ -333,7 +333,7 @@ func (u *msgpackReader) entries(length int) lua.Value {
 		if u.err == nil {
 			u.err = t.Set(key, value)
 		}
-		u.held -= 2
+		u.slots -= 2
 	}
-	return lua.Of(t)
+	return lua.TableValue(t)
 }

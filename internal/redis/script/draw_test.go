@@ -134,12 +134,12 @@ var functions = []function{
 }
 
 // generator produces random Lua code.
-type source struct{ *rand.Rand }
+type generator struct{ *rand.Rand }
 
-func pick[T any](s source, list ...T) T { return list[s.IntN(len(list))] }
+func pick[T any](s generator, list ...T) T { return list[s.IntN(len(list))] }
 
 // call returns a random library call.
-func (s source) call() string {
+func (s generator) call() string {
 	f := functions[s.IntN(len(functions))]
 	if f.name == "#" {
 		return "#" + s.argument('s')
@@ -172,7 +172,7 @@ func (s source) call() string {
 }
 
 // argument returns a random expression of the given kind.
-func (s source) argument(kind byte) string {
+func (s generator) argument(kind byte) string {
 	switch kind {
 	case 's':
 		return quote(s.text())
@@ -209,7 +209,7 @@ func (s source) argument(kind byte) string {
 	case 'L':
 		return pick(s, "string", "table", "math", "bit", "struct", "cmsgpack", "cjson", "cjson.new()")
 	case 'S':
-		return quote(s.layout())
+		return quote(s.structFormat())
 	case 'B':
 		return s.bytes()
 	case 'J':
@@ -219,7 +219,7 @@ func (s source) argument(kind byte) string {
 }
 
 // value returns a random value of any type.
-func (s source) value(depth int) string {
+func (s generator) value(depth int) string {
 	switch s.IntN(9) {
 	case 0:
 		return "nil"
@@ -235,7 +235,7 @@ func (s source) value(depth int) string {
 	return s.table(s.IntN(2) == 0, depth)
 }
 
-func (s source) table(list bool, depth int) string {
+func (s generator) table(list bool, depth int) string {
 	var b strings.Builder
 	b.WriteString("{")
 	for range s.IntN(9) {
@@ -255,7 +255,7 @@ func (s source) table(list bool, depth int) string {
 	return strings.ReplaceAll(b.String(), "[0/0 or 1]", "[1]") + "}"
 }
 
-func (s source) number() string {
+func (s generator) number() string {
 	switch s.IntN(8) {
 	case 0:
 		return pick(s, "0", "1/0", "-1/0", "0/0", "2^53", "2^63", "-2^63", "2^64", "1e308", "5e-324", "2^31", "-2^31-1", "0.5", "-0.5", "255", "65536", "1e15", "1e100")
@@ -269,7 +269,7 @@ func (s source) number() string {
 	return strconv.FormatFloat((s.Float64()-0.5)*20, 'g', 17, 64)
 }
 
-func (s source) text() string {
+func (s generator) text() string {
 	switch s.IntN(4) {
 	case 0:
 		return pick(s, "", "hello world", "a,b,,c", "f(a(b)c)d", "12", " 0x10 ", "1e3", "a\x00b", "key = value", "THE (quick) fox", "%d", "\xff\x7f\n\r\t", strings.Repeat("ab", 60))
@@ -283,7 +283,7 @@ func (s source) text() string {
 	return b.String()
 }
 
-func (s source) pattern() string {
+func (s generator) pattern() string {
 	var b strings.Builder
 	if s.IntN(6) == 0 {
 		b.WriteString("^")
@@ -316,7 +316,7 @@ func (s source) pattern() string {
 }
 
 // format returns random arguments for string.format.
-func (s source) format() string {
+func (s generator) format() string {
 	format, args := "", ""
 	for range 1 + s.IntN(3) {
 		verb := "cdiouxXeEfgGqs%zF"[s.IntN(17)]
@@ -335,7 +335,7 @@ func (s source) format() string {
 }
 
 // structFormat returns a random format string for the struct library.
-func (s source) layout() string {
+func (s generator) structFormat() string {
 	var b strings.Builder
 	for range 1 + s.IntN(5) {
 		b.WriteString(pick(s, "b", "B", "h", "H", "l", "L", "T", "i", "I", "i1", "I2", "i3", "I8", "i16", "I9", "f", "d", "s", "c3", "c0", "Bc0", "x", " ", "<", ">", "!", "!4", "!3", "i33", "y", "?", "c99999999999"))
@@ -344,7 +344,7 @@ func (s source) layout() string {
 }
 
 // bytes returns random input for the unpack functions.
-func (s source) bytes() string {
+func (s generator) bytes() string {
 	if s.IntN(2) == 0 {
 		return "cmsgpack.pack(" + s.value(0) + ", " + s.value(0) + ")"
 	}
@@ -356,7 +356,7 @@ func (s source) bytes() string {
 }
 
 // json returns a random JSON document that is usually valid.
-func (s source) json(depth int) string {
+func (s generator) json(depth int) string {
 	if s.IntN(40) == 0 {
 		return pick(s, "", "}", "]", ",", ":", "tru", "nul", "[1,]", `{"a":1,}`, `{"a"}`, `{1:2}`, `"\x"`, `"\u12g4"`, `"\ud800x"`, `"`, "-", "+1", "\x00", "[1 2]", "0x1F", "NaN", "-inf", "01", "1e", "'a'", "//")
 	}

@@ -64,36 +64,36 @@ func (e *Engine) Library(code string) (*Library, error) {
 
 // cache holds compiled code. It is safe for concurrent use.
 type cache[T interface{ Size() int }] struct {
-	mu    sync.Mutex
-	kept  map[string]T // keyed by source; guarded by mu
-	bytes int          // size of the sources and compiled code; guarded by mu
+	mu      sync.Mutex
+	entries map[string]T // keyed by source; guarded by mu
+	bytes   int          // size of the sources and compiled code; guarded by mu
 }
 
 // maxCacheBytes limits the size of a cache. A full cache is cleared, and scripts are recompiled on
 // demand. This is rare, because all scripts that a cluster can store fit unless their code is
 // unusually dense.
-const maxKeptBytes = 32 << 20
+const maxCacheBytes = 32 << 20
 
 func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {
 	c.mu.Lock()
-	made, known := c.kept[text]
+	compiled, cached := c.entries[text]
 	c.mu.Unlock()
-	if known {
-		return made, nil
+	if cached {
+		return compiled, nil
 	}
-	made, err := compile()
+	compiled, err := compile()
 	if err != nil {
-		return made, err
+		return compiled, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	size := len(text) + made.Size()
-	if c.kept == nil || c.bytes+size > maxKeptBytes {
-		c.kept, c.bytes = map[string]T{}, 0
+	size := len(text) + compiled.Size()
+	if c.entries == nil || c.bytes+size > maxCacheBytes {
+		c.entries, c.bytes = map[string]T{}, 0
 	}
-	c.kept[text] = made
+	c.entries[text] = compiled
 	c.bytes += size
-	return made, nil
+	return compiled, nil
 }
 
 // Run runs s against h. The error is ErrWork or ErrMemory. Run does not retain keys or args.
@@ -101,8 +101,8 @@ func (e *Engine) Run(h Host, s *Script, keys, args [][]byte) (resp.Value, error)
 	r := e.idle.Get().(*runner)
 	var reply resp.Value
 	err := r.run(h, func() {
-		r.globals.Replace("KEYS", r.strings(keys))
-		r.globals.Replace("ARGV", r.strings(args))
+		r.globals.Replace("KEYS", r.stringArray(keys))
+		r.globals.Replace("ARGV", r.stringArray(args))
 		results, err := r.state.Run(s.chunk, r.globals)
 		reply = r.result(results, err, s.name)
 	})

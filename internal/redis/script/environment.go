@@ -4,11 +4,11 @@ import "github.com/holdfast/holdfast/internal/redis/lua"
 
 // initGlobals builds two read-only global tables: one for EVAL scripts, and one for function
 // libraries, which receive keys and arguments as parameters instead of KEYS and ARGV.
-func (r *runner) environment() {
+func (r *runner) initGlobals() {
 	s := r.state
 	text := s.StringLibrary()
 	meta := s.NewTable(0, 1)
-	meta.SetField("__index", lua.Of(text))
+	meta.SetField("__index", lua.TableValue(text))
 	s.SetStringMeta(meta)
 	libraries := []struct {
 		name  string
@@ -22,36 +22,36 @@ func (r *runner) environment() {
 		{"cmsgpack", msgpackLibrary(s)},
 		{"struct", structLibrary(s)},
 	}
-	absent := r.absent()
+	strict := r.strictMetatable()
 	variables := func(api *lua.Table) *lua.Table {
 		globals := s.BaseLibrary()
 		for _, l := range libraries {
-			globals.SetField(l.name, lua.Of(l.table))
+			globals.SetField(l.name, lua.TableValue(l.table))
 		}
-		globals.SetField("redis", lua.Of(api))
-		globals.SetField("server", lua.Of(api))
-		globals.SetMeta(absent)
+		globals.SetField("redis", lua.TableValue(api))
+		globals.SetField("server", lua.TableValue(api))
+		globals.SetMeta(strict)
 		return globals
 	}
-	r.library = variables(r.basics(r.calls()...))
-	loading := r.basics(lua.Member{Name: "register_function", Call: r.registerFunction})
-	loading.SetMeta(absent)
-	r.calling, r.loading = r.library.Field("redis"), lua.Of(loading)
-	freeze(r.loading)
-	freeze(lua.Of(r.library))
-	r.globals = variables(r.basics(append(r.calls(), r.evalOnly()...)...))
+	r.libraryGlobals = variables(r.newAPITable(r.commonAPI()...))
+	loading := r.newAPITable(lua.Member{Name: "register_function", Call: r.registerFunction})
+	loading.SetMeta(strict)
+	r.callAPI, r.loadAPI = r.libraryGlobals.Field("redis"), lua.TableValue(loading)
+	freeze(r.loadAPI)
+	freeze(lua.TableValue(r.libraryGlobals))
+	r.globals = variables(r.newAPITable(append(r.commonAPI(), r.evalAPI()...)...))
 	for _, name := range []string{"KEYS", "ARGV"} {
-		r.globals.SetField(name, lua.Of(s.NewTable(0, 0)))
+		r.globals.SetField(name, lua.TableValue(s.NewTable(0, 0)))
 	}
-	freeze(lua.Of(r.globals))
+	freeze(lua.TableValue(r.globals))
 }
 
 // strictMetatable returns a metatable that raises an error when a missing field is read.
-func (r *runner) absent() *lua.Table {
+func (r *runner) strictMetatable() *lua.Table {
 	meta := r.state.NewTable(0, 1)
 	meta.SetField("__index", r.state.Func(func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		a := s.Arguments(args)
-		name := a.Text(2)
+		name := a.String(2)
 		if a.Err != nil {
 			return nil, a.Err
 		}
@@ -70,5 +70,5 @@ func freeze(v lua.Value) {
 	for _, field := range t.All() {
 		freeze(field)
 	}
-	freeze(lua.Of(t.Meta()))
+	freeze(lua.TableValue(t.Meta()))
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // fuzzScript passes two strings to every function that parses a format, a pattern or data.
-const calls = `
+const fuzzScript = `
 local a, b = ARGV[1], ARGV[2]
 pcall(string.find, a, b) pcall(string.gsub, a, b, b) pcall(string.format, b, a, 1, a, 2.5) pcall(tonumber, a)
 for _, decode in ipairs({cjson.decode, cmsgpack.unpack}) do
@@ -32,7 +32,7 @@ func FuzzLibraries(f *testing.F) {
 		f.Add(texts[0], texts[1])
 	}
 	engine := script.New(testkit.OracleVersion)
-	s, err := engine.Compile(script.SHA1(calls), calls)
+	s, err := engine.Compile(script.SHA1(fuzzScript), fuzzScript)
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -114,8 +114,8 @@ var hostile = map[string]string{
 // Library calls are aborted when the script's budget is exhausted, and use at most a small multiple
 // of the budget in CPU time and memory.
 func TestLibrariesKeepToTheBudget(t *testing.T) {
-	const work = 5_000_000 // about 5 ms
-	const most = 40        // allows for a busy machine; 0.5 to 3 is typical
+	const work = 5_000_000     // about 5 ms
+	const maxNanosPerUnit = 40 // allows for a busy machine; 0.5 to 3 is typical
 	engine := script.New(testkit.OracleVersion)
 	for name, code := range hostile {
 		t.Run(name, func(t *testing.T) {
@@ -128,19 +128,19 @@ func TestLibrariesKeepToTheBudget(t *testing.T) {
 				h := &host{left: work}
 				var before, after runtime.MemStats
 				runtime.ReadMemStats(&before)
-				start := processorTime()
+				start := cpuTime()
 				reply, err := engine.Run(h, s, nil, nil)
-				took := processorTime() - start
+				took := cpuTime() - start
 				runtime.ReadMemStats(&after)
 				if !errors.Is(err, script.ErrWork) && !errors.Is(err, script.ErrMemory) {
 					t.Fatalf("got %s, %v; want ErrWork or ErrMemory", reply.Bytes(), err)
 				}
 				spent[i] = h.left
-				if took > most*work && !testkit.UnderRace {
+				if took > maxNanosPerUnit*work && !testkit.UnderRace {
 					t.Errorf("took %d ms for %d units", took/1_000_000, work)
 				}
-				if made := after.TotalAlloc - before.TotalAlloc; made > 4*work {
-					t.Errorf("allocated %d bytes for %d units", made, work)
+				if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 4*work {
+					t.Errorf("allocated %d bytes for %d units", allocated, work)
 				}
 			}
 			if spent[0] != spent[1] {
@@ -151,7 +151,7 @@ func TestLibrariesKeepToTheBudget(t *testing.T) {
 }
 
 // cpuTime returns the CPU time used by this process, in nanoseconds.
-func processorTime() int64 {
+func cpuTime() int64 {
 	var usage unix.Rusage
 	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage)
 	return usage.Utime.Nano() + usage.Stime.Nano()

@@ -9,7 +9,7 @@ import (
 )
 
 // findMutableTables is a script that lists all reachable, writable tables except KEYS and ARGV.
-const changeable = `
+const findMutableTables = `
 local seen, found = {[rawget(_G, 'KEYS') or 1] = true, [rawget(_G, 'ARGV') or 1] = true}, {}
 local function look(v, name)
   if seen[v] then return end
@@ -28,10 +28,10 @@ return table.concat(found, ', ')`
 // user, and other nodes may run it in a different interpreter.
 func TestNothingThatCanBeChangedOutlastsAScript(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
-	if found := evaluate(t, engine, "return {(function() "+changeable+" end)()}"); len(found) != 1 || found[0] != "" {
+	if found := evaluate(t, engine, "return {(function() "+findMutableTables+" end)()}"); len(found) != 1 || found[0] != "" {
 		t.Errorf("scripts can modify %q", found)
 	}
-	l, err := engine.Library("#!lua name=l\nredis.register_function('f', function() " + changeable + " end)")
+	l, err := engine.Library("#!lua name=l\nredis.register_function('f', function() " + findMutableTables + " end)")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,10 +54,10 @@ func TestLibrariesCallTheServerByBothNames(t *testing.T) {
 // The cache holds as much script source as a cluster can store.
 func TestKnownScriptsStayCompiled(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
-	const size, room = 1 << 19, 8 << 20
+	const size, capacity = 1 << 19, 8 << 20
 	var first []*script.Script
 	for round := range 2 {
-		for i := range room / size {
+		for i := range capacity / size {
 			text := "--" + strings.Repeat(string(rune('a'+i)), size-10)
 			s, err := engine.Compile(script.SHA1(text), text)
 			if err != nil {

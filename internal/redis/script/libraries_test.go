@@ -70,7 +70,7 @@ func TestLibrariesAgreeWithRedis(t *testing.T) {
 	if os.Getenv("HOLDFAST_FULL") != "" {
 		*scripts *= 100
 	}
-	s := source{rand.New(rand.NewPCG(uint64(*seed), 0))}
+	s := generator{rand.New(rand.NewPCG(uint64(*seed), 0))}
 	c := testkit.MustDial(t, testkit.StartRedis(t).Addr())
 	engine := script.New(testkit.OracleVersion)
 	wrong, rounded, numbers := 0, 0, 0
@@ -86,16 +86,16 @@ func TestLibrariesAgreeWithRedis(t *testing.T) {
 		if err != nil || reply.Err() != nil || len(reply.Elems) != len(calls) {
 			t.Fatalf("redis-server: %v, %v (seed %d)\n%s", err, reply, *seed, code)
 		}
-		ours := evaluate(t, engine, code)
+		results := evaluate(t, engine, code)
 		for i, call := range calls {
-			want, got := withoutChance(string(reply.Elems[i].Text)), withoutChance(ours[i])
+			want, got := normalize(string(reply.Elems[i].Text)), normalize(results[i])
 			if strings.HasPrefix(call, "math.") {
 				numbers++
 			}
 			if got == want {
 				continue
 			}
-			if strings.HasPrefix(call, "math.") && near(got, want) {
+			if strings.HasPrefix(call, "math.") && almostEqual(got, want) {
 				rounded++
 				continue
 			}
@@ -120,12 +120,12 @@ var (
 
 // normalize masks the legitimate differences: addresses, and the sign of NaN, which is
 // CPU-dependent in Redis.
-func withoutChance(text string) string {
+func normalize(text string) string {
 	return address.ReplaceAllString(signOfNaN.ReplaceAllString(text, "$1"), "0x")
 }
 
 // almostEqual reports whether a and b are numbers within a few ULPs of each other.
-func near(a, b string) bool {
+func almostEqual(a, b string) bool {
 	x, err1 := strconv.ParseFloat(strings.TrimSpace(strings.TrimPrefix(a, "true")), 64)
 	y, err2 := strconv.ParseFloat(strings.TrimSpace(strings.TrimPrefix(b, "true")), 64)
 	return err1 == nil && err2 == nil && math.Abs(x-y) <= math.Abs(x)*0x1p-50

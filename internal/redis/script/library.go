@@ -55,7 +55,7 @@ type registry struct {
 
 // parseLibraryHeader parses the first line of a library, "#!lua name=…". The body keeps the
 // newline, so that line numbers are preserved. The error is suitable as a reply.
-func cutLibrary(code string) (name, body string, err error) {
+func parseLibraryHeader(code string) (name, body string, err error) {
 	if !strings.HasPrefix(code, "#!") {
 		return "", "", resp.ErrLibraryMissing
 	}
@@ -63,8 +63,8 @@ func cutLibrary(code string) (name, body string, err error) {
 	if end < 0 {
 		return "", "", resp.ErrLibraryLine
 	}
-	words := strings.Fields(code[:end])
-	for _, word := range words[1:] {
+	fields := strings.Fields(code[:end])
+	for _, word := range fields[1:] {
 		const key = "name="
 		switch {
 		case len(word) < len(key) || !strings.EqualFold(word[:len(key)], key):
@@ -74,10 +74,10 @@ func cutLibrary(code string) (name, body string, err error) {
 		}
 		name = word[len(key):]
 	}
-	switch engine := words[0][len("#!"):]; {
-	case len(words) == 1:
+	switch engine := fields[0][len("#!"):]; {
+	case len(fields) == 1:
 		return "", "", resp.ErrLibraryNoName
-	case !named(name):
+	case !isValidName(name):
 		return "", "", resp.ErrLibraryName
 	case !strings.EqualFold(engine, "lua"):
 		return "", "", resp.LibraryEngine.Of(engine)
@@ -86,7 +86,7 @@ func cutLibrary(code string) (name, body string, err error) {
 }
 
 // isValidName reports whether text is a valid library or function name.
-func named(text string) bool {
+func isValidName(text string) bool {
 	for _, c := range []byte(text) {
 		letter := c|0x20 >= 'a' && c|0x20 <= 'z'
 		if !letter && c != '_' && (c < '0' || c > '9') {
@@ -104,23 +104,23 @@ const (
 )
 
 // loadHost is the Host while a library registers its functions. It rejects all commands.
-type loading struct{ left int64 }
+type loadHost struct{ left int64 }
 
-func (l *loading) Call([][]byte) resp.Value { return resp.Err(resp.ErrScriptCommand) }
+func (l *loadHost) Call([][]byte) resp.Value { return resp.Err(resp.ErrScriptCommand) }
 
-func (l *loading) Permits([][]byte) (permitted, known bool) { return false, false }
+func (l *loadHost) Permits([][]byte) (permitted, known bool) { return false, false }
 
-func (l *loading) Spend(work int64) { l.left -= work }
+func (l *loadHost) Spend(work int64) { l.left -= work }
 
-func (l *loading) Left() int64 { return l.left }
+func (l *loadHost) Left() int64 { return l.left }
 
-func (l *loading) MemoryLeft() int64 { return maxLibraryBytes }
+func (l *loadHost) MemoryLeft() int64 { return maxLibraryBytes }
 
-func (l *loading) Random64() uint64 { return 0 }
+func (l *loadHost) Random64() uint64 { return 0 }
 
 // compileLibrary compiles a library and runs its code, which registers the functions.
 func (e *Engine) compileLibrary(code string) (*Library, error) {
-	name, body, err := cutLibrary(code)
+	name, body, err := parseLibraryHeader(code)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (e *Engine) compileLibrary(code string) (*Library, error) {
 		return nil, fmt.Errorf("Error compiling function: %w", err) //nolint:staticcheck // matches Redis
 	}
 	l := &Library{Name: name, chunk: chunk}
-	r, h := e.idle.Get().(*runner), &loading{left: maxLibraryWork}
+	r, h := e.idle.Get().(*runner), &loadHost{left: maxLibraryWork}
 	exceeded := r.run(h, func() {
 		err = r.register(l)
 		l.Functions = r.registry.functions
@@ -140,7 +140,7 @@ func (e *Engine) compileLibrary(code string) (*Library, error) {
 	case exceeded != nil:
 		return l, resp.ErrLibraryLimit
 	case failed:
-		return l, resp.Error("ERR Error registering functions: " + messageOf(raised))
+		return l, resp.Error("ERR Error registering functions: " + errorMessage(raised))
 	case len(l.Functions) == 0:
 		return l, resp.ErrNoFunctions
 	}
@@ -151,16 +151,16 @@ func (e *Engine) compileLibrary(code string) (*Library, error) {
 // register runs a library's top-level code.
 func (r *runner) register(l *Library) error {
 	r.registry = registry{bodies: map[string]lua.Value{}}
-	r.offer(r.loading)
-	_, err := r.state.Run(l.chunk, r.library)
-	r.offer(r.calling)
+	r.setLibraryAPI(r.loadAPI)
+	_, err := r.state.Run(l.chunk, r.libraryGlobals)
+	r.setLibraryAPI(r.callAPI)
 	return err
 }
 
 // setLibraryAPI binds the library globals "redis" and "server" to api.
-func (r *runner) offer(api lua.Value) {
-	r.library.Replace("redis", api)
-	r.library.Replace("server", api)
+func (r *runner) setLibraryAPI(api lua.Value) {
+	r.libraryGlobals.Replace("redis", api)
+	r.libraryGlobals.Replace("server", api)
 }
 
 // Call calls function f of library l against h. The error is ErrWork or ErrMemory. The library's
@@ -172,7 +172,7 @@ func (e *Engine) Call(h Host, l *Library, f *Function, keys, args [][]byte) (res
 		err := r.register(l)
 		var results []lua.Value
 		if err == nil {
-			results, err = r.state.RunFunction(r.registry.bodies[f.Name], r.strings(keys), r.strings(args))
+			results, err = r.state.RunFunction(r.registry.bodies[f.Name], r.stringArray(keys), r.stringArray(args))
 		}
 		reply = r.result(results, err, f.Name)
 	})
@@ -181,16 +181,16 @@ func (e *Engine) Call(h Host, l *Library, f *Function, keys, args [][]byte) (res
 
 // registerFunction implements redis.register_function.
 func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
-	f, body, problem := r.readFunction(args)
+	f, body, errMsg := r.parseRegistration(args)
 	switch {
-	case problem != "":
-	case !named(f.Name):
-		problem = strings.TrimPrefix(string(resp.ErrLibraryName), "ERR ")
+	case errMsg != "":
+	case !isValidName(f.Name):
+		errMsg = strings.TrimPrefix(string(resp.ErrLibraryName), "ERR ")
 	case !r.registry.bodies[f.Name].IsNil():
-		problem = "Function already exists in the library"
+		errMsg = "Function already exists in the library"
 	}
-	if problem != "" {
-		return nil, r.raise(problem)
+	if errMsg != "" {
+		return nil, r.raise(errMsg)
 	}
 	const entryBytes = 256 // covers the entries in functions and bodies
 	r.state.AddExternal(entryBytes + int64(len(f.Name)+len(f.Description)))
@@ -203,16 +203,16 @@ func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, 
 
 // parseRegistration parses the arguments of redis.register_function: a name and a callback, or a
 // table of named arguments.
-func (r *runner) readFunction(args []lua.Value) (f Function, body lua.Value, problem string) {
+func (r *runner) parseRegistration(args []lua.Value) (f Function, body lua.Value, errMsg string) {
 	switch len(args) {
 	case 1:
 		if t := args[0].Table(); t != nil {
-			return r.readNamed(t)
+			return r.parseNamedArgs(t)
 		}
 		return f, body, "calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments)."
 	case 2:
 		var ok bool
-		if f.Name, ok = args[0].ToText(); !ok {
+		if f.Name, ok = args[0].ToString(); !ok {
 			return f, body, "first argument to redis.register_function must be a string"
 		}
 		if args[1].Kind() != lua.KindFunction {
@@ -223,45 +223,45 @@ func (r *runner) readFunction(args []lua.Value) (f Function, body lua.Value, pro
 	return f, body, "wrong number of arguments to redis.register_function"
 }
 
-func (r *runner) readNamed(t *lua.Table) (f Function, body lua.Value, problem string) {
+func (r *runner) parseNamedArgs(t *lua.Table) (f Function, body lua.Value, errMsg string) {
 	for key, value := range t.All() {
-		name, ok := key.ToText()
+		name, ok := key.ToString()
 		r.state.Spend(optionWork + int64(len(name)))
 		if flags := value.Table(); flags != nil {
 			r.state.Spend(optionWork * int64(flags.Len()))
 		}
 		switch {
 		case !ok:
-			problem = "named argument key given to redis.register_function is not a string"
+			errMsg = "named argument key given to redis.register_function is not a string"
 		case strings.EqualFold(name, "callback"):
 			if body = value; body.Kind() != lua.KindFunction {
-				problem = "callback argument given to redis.register_function must be a function"
+				errMsg = "callback argument given to redis.register_function must be a function"
 			}
 		default:
-			problem = f.set(strings.ToLower(name), value)
+			errMsg = f.set(strings.ToLower(name), value)
 		}
-		if problem != "" {
-			return f, body, problem
+		if errMsg != "" {
+			return f, body, errMsg
 		}
 	}
 	switch {
 	case !f.hasName:
-		problem = "redis.register_function must get a function name argument"
+		errMsg = "redis.register_function must get a function name argument"
 	case body.IsNil():
-		problem = "redis.register_function must get a callback argument"
+		errMsg = "redis.register_function must get a callback argument"
 	}
-	return f, body, problem
+	return f, body, errMsg
 }
 
 // set applies one named argument of redis.register_function.
-func (f *Function) set(name string, value lua.Value) (problem string) {
+func (f *Function) set(name string, value lua.Value) (errMsg string) {
 	switch name {
 	case "function_name":
-		if f.Name, f.hasName = value.ToText(); !f.hasName {
+		if f.Name, f.hasName = value.ToString(); !f.hasName {
 			return "function_name argument given to redis.register_function must be a string"
 		}
 	case "description":
-		if f.Description, f.Described = value.ToText(); !f.Described {
+		if f.Description, f.Described = value.ToString(); !f.Described {
 			return "description argument given to redis.register_function must be a string"
 		}
 	case "flags":
@@ -269,7 +269,7 @@ func (f *Function) set(name string, value lua.Value) (problem string) {
 			return "flags argument to redis.register_function must be a table representing function flags"
 		}
 		var ok bool
-		if f.Flags, ok = readFlags(value.Table()); !ok {
+		if f.Flags, ok = parseFlags(value.Table()); !ok {
 			return "unknown flag given"
 		}
 	default:
@@ -278,15 +278,15 @@ func (f *Function) set(name string, value lua.Value) (problem string) {
 	return ""
 }
 
-func readFlags(t *lua.Table) (flags Flags, ok bool) {
+func parseFlags(t *lua.Table) (flags Flags, ok bool) {
 	for i := 1; ; i++ {
 		v := t.Index(i)
 		if v.IsNil() {
 			return flags, true
 		}
 		const tooLong = 32 // longer than any flag name
-		name, _ := v.ToText()
-		flag := flagOf(strings.ToLower(name[:min(len(name), tooLong)]))
+		name, _ := v.ToString()
+		flag := parseFlag(strings.ToLower(name[:min(len(name), tooLong)]))
 		if flag == 0 {
 			return 0, false
 		}

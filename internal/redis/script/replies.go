@@ -10,118 +10,118 @@ import (
 )
 
 // newString returns a Lua string with a copy of b.
-func (r *runner) text(b []byte) lua.Value { return r.state.Bytes(b) }
+func (r *runner) newString(b []byte) lua.Value { return r.state.NewStringFromBytes(b) }
 
 // toLua converts a reply to a Lua value, according to the protocol version that the script
 // selected.
-func (r *runner) value(v resp.Value) lua.Value {
+func (r *runner) toLua(v resp.Value) lua.Value {
 	switch v.Kind() {
 	case resp.KindInt:
 		return lua.Number(float64(v.Int64()))
 	case resp.KindBulk:
-		return r.text(v.Bytes())
+		return r.newString(v.Bytes())
 	case resp.KindSimple:
-		return r.record("ok", r.text(v.Bytes()))
+		return r.fieldTable("ok", r.newString(v.Bytes()))
 	case resp.KindArray, resp.KindPush:
-		return r.list(v)
+		return r.arrayTable(v)
 	default:
 		if r.proto == 3 {
-			return r.value3(v)
+			return r.toLuaRESP3(v)
 		}
-		return r.value2(v)
+		return r.toLuaRESP2(v)
 	}
 }
 
 // toLuaRESP2 converts the reply types that RESP2 lacks, for a script that uses RESP2.
-func (r *runner) value2(v resp.Value) lua.Value {
+func (r *runner) toLuaRESP2(v resp.Value) lua.Value {
 	switch v.Kind() {
 	case resp.KindDouble:
-		return r.text(resp.AppendDouble(nil, v.Float64()))
+		return r.newString(resp.AppendDouble(nil, v.Float64()))
 	case resp.KindBool:
 		return lua.Number(float64(v.Int64()))
 	case resp.KindVerbatim, resp.KindDecimal:
-		return r.text(v.Bytes())
+		return r.newString(v.Bytes())
 	case resp.KindMap, resp.KindSet, resp.KindPairs:
-		return r.list(v)
+		return r.arrayTable(v)
 	default: // null
 		return lua.Bool(false)
 	}
 }
 
 // toLuaRESP3 converts the same types for a script that uses RESP3.
-func (r *runner) value3(v resp.Value) lua.Value {
+func (r *runner) toLuaRESP3(v resp.Value) lua.Value {
 	switch v.Kind() {
 	case resp.KindDouble:
-		return r.record("double", lua.Number(v.Float64()))
+		return r.fieldTable("double", lua.Number(v.Float64()))
 	case resp.KindDecimal:
 		n, _ := strconv.ParseFloat(string(v.Bytes()), 64) // always a valid number
-		return r.record("double", lua.Number(n))
+		return r.fieldTable("double", lua.Number(n))
 	case resp.KindBool:
 		return lua.Bool(v.Int64() != 0)
 	case resp.KindVerbatim:
 		t := r.state.NewTable(0, 0)
-		t.SetField("string", r.text(v.Bytes()))
+		t.SetField("string", r.newString(v.Bytes()))
 		t.SetField("format", lua.String("txt"))
-		return r.record("verbatim_string", lua.Of(t))
+		return r.fieldTable("verbatim_string", lua.TableValue(t))
 	case resp.KindMap:
-		return r.record("map", lua.Of(r.mapOf(v)))
+		return r.fieldTable("map", lua.TableValue(r.mapTable(v)))
 	case resp.KindSet:
 		t := r.state.NewTable(0, 0)
 		for e := range v.All() {
-			_ = t.Set(r.value(e), lua.Bool(true)) // members are strings
+			_ = t.Set(r.toLua(e), lua.Bool(true)) // members are strings
 		}
-		return r.record("set", lua.Of(t))
+		return r.fieldTable("set", lua.TableValue(t))
 	case resp.KindPairs:
-		return r.pairs(v)
+		return r.pairsTable(v)
 	default:
 		return lua.Value{}
 	}
 }
 
-func (r *runner) mapOf(v resp.Value) *lua.Table {
+func (r *runner) mapTable(v resp.Value) *lua.Table {
 	t := r.state.NewTable(0, 0)
 	var key lua.Value
 	odd := false
 	for e := range v.All() {
 		if odd = !odd; odd {
-			key = r.value(e)
+			key = r.toLua(e)
 		} else {
-			_ = t.Set(key, r.value(e)) // keys are strings
+			_ = t.Set(key, r.toLua(e)) // keys are strings
 		}
 	}
 	return t
 }
 
 // pairsTable converts v to an array of two-element arrays.
-func (r *runner) pairs(v resp.Value) lua.Value {
-	t := r.newList(v.Len() / 2)
+func (r *runner) pairsTable(v resp.Value) lua.Value {
+	t := r.newArray(v.Len() / 2)
 	i := 0
 	var pair *lua.Table
 	for e := range v.All() {
 		if i%2 == 0 {
-			pair = r.newList(2)
-			t.SetIndex(i/2+1, lua.Of(pair))
+			pair = r.newArray(2)
+			t.SetIndex(i/2+1, lua.TableValue(pair))
 		}
-		pair.SetIndex(i%2+1, r.value(e))
+		pair.SetIndex(i%2+1, r.toLua(e))
 		i++
 	}
-	return lua.Of(t)
+	return lua.TableValue(t)
 }
 
-func (r *runner) list(v resp.Value) lua.Value {
-	t := r.newList(v.Len())
+func (r *runner) arrayTable(v resp.Value) lua.Value {
+	t := r.newArray(v.Len())
 	i := 0
 	for e := range v.All() {
 		i++
-		t.SetIndex(i, r.value(e))
+		t.SetIndex(i, r.toLua(e))
 	}
-	return lua.Of(t)
+	return lua.TableValue(t)
 }
 
 // newArray returns a table for n elements. The array part is sized as if they had been appended one
 // at a time, as in Redis, because the length of an array with holes depends on that size. A RESP3
 // reply may already contain holes, so its table starts empty.
-func (r *runner) newList(n int) *lua.Table {
+func (r *runner) newArray(n int) *lua.Table {
 	switch {
 	case r.proto == 3:
 		n = 0
@@ -132,20 +132,20 @@ func (r *runner) newList(n int) *lua.Table {
 }
 
 // stringArray returns a script's keys or arguments as a pinned Lua array.
-func (r *runner) strings(list [][]byte) lua.Value {
-	t := r.newList(len(list))
-	r.state.Pin(lua.Of(t))
+func (r *runner) stringArray(list [][]byte) lua.Value {
+	t := r.newArray(len(list))
+	r.state.Pin(lua.TableValue(t))
 	for i, b := range list {
-		t.SetIndex(i+1, r.text(b))
+		t.SetIndex(i+1, r.newString(b))
 	}
-	return lua.Of(t)
+	return lua.TableValue(t)
 }
 
 // fieldTable returns the table {name = v}.
-func (r *runner) record(name string, v lua.Value) lua.Value {
+func (r *runner) fieldTable(name string, v lua.Value) lua.Value {
 	t := r.state.NewTable(0, 1)
 	t.SetField(name, v)
-	return lua.Of(t)
+	return lua.TableValue(t)
 }
 
 // maxDepth limits the nesting of tables that a script returns. A transaction adds one level, and
@@ -159,25 +159,25 @@ const (
 )
 
 // chargeCopy charges for a copy of text in the reply and returns text.
-func (r *runner) copied(text string) string {
+func (r *runner) chargeCopy(text string) string {
 	r.state.Allocate(int64(len(text)))
 	return text
 }
 
 // toReply converts a script's return value to a reply. A table can refer to the same large value
 // many times, so each copy is charged before it is made.
-func (r *runner) reply(v lua.Value, depth int) resp.Value {
+func (r *runner) toReply(v lua.Value, depth int) resp.Value {
 	r.state.Allocate(valueBytes)
 	switch v.Kind() {
 	case lua.KindString:
-		return resp.BulkString(r.copied(v.Text()))
+		return resp.BulkString(r.chargeCopy(v.Str()))
 	case lua.KindNumber:
 		return resp.Int(lua.Integer(v.Number()))
 	case lua.KindBoolean:
 		switch {
 		case r.proto == 3:
-			return resp.Bool(v.Truth())
-		case v.Truth():
+			return resp.Bool(v.Truthy())
+		case v.Truthy():
 			return resp.One
 		}
 		return resp.Null
@@ -195,20 +195,20 @@ func (r *runner) reply(v lua.Value, depth int) resp.Value {
 func (r *runner) tableReply(t *lua.Table, depth int) resp.Value {
 	r.state.Spend(aggregateWork)
 	if v := t.Field("err"); v.IsString() {
-		return resp.Err(resp.Error(r.oneLine(v.Text())))
+		return resp.Err(resp.Error(r.oneLine(v.Str())))
 	}
 	if v := t.Field("ok"); v.IsString() {
-		return resp.Simple(r.oneLine(v.Text()))
+		return resp.Simple(r.oneLine(v.Str()))
 	}
 	if v := t.Field("double"); v.IsNumber() {
 		return resp.Double(v.Number())
 	}
 	if v := t.Field("big_number"); v.IsString() {
-		return resp.BigNumber(r.oneLine(v.Text()))
+		return resp.BigNumber(r.oneLine(v.Str()))
 	}
 	if v := t.Field("verbatim_string").Table(); v != nil {
 		if format, text := v.Field("format"), v.Field("string"); format.IsString() && text.IsString() {
-			return resp.Formatted(r.copied(format.Text()), r.copied(text.Text()))
+			return resp.Formatted(r.chargeCopy(format.Str()), r.chargeCopy(text.Str()))
 		}
 	}
 	if v := t.Field("map").Table(); v != nil {
@@ -223,7 +223,7 @@ func (r *runner) tableReply(t *lua.Table, depth int) resp.Value {
 		if v.IsNil() {
 			break
 		}
-		list = append(list, r.reply(v, depth+1))
+		list = append(list, r.toReply(v, depth+1))
 	}
 	return resp.Array(list...)
 }
@@ -231,8 +231,8 @@ func (r *runner) tableReply(t *lua.Table, depth int) resp.Value {
 // entries converts the keys of t, interleaved with their values if values is true.
 func (r *runner) entries(t *lua.Table, depth int, values bool) (list []resp.Value) {
 	for key, value := range t.All() {
-		if list = append(list, r.reply(key, depth+1)); values {
-			list = append(list, r.reply(value, depth+1))
+		if list = append(list, r.toReply(key, depth+1)); values {
+			list = append(list, r.toReply(value, depth+1))
 		}
 	}
 	return list

@@ -36,7 +36,7 @@ func (f Flags) Names() (names []string) {
 }
 
 // parseFlag returns the flag with the given name, or 0 if there is none.
-func flagOf(name string) Flags {
+func parseFlag(name string) Flags {
 	for i := range flagNames {
 		if flagNames[i] == name {
 			return 1 << i
@@ -84,17 +84,17 @@ func cutShebang(text string) (flags Flags, code string, err error) {
 	if end < 0 {
 		return 0, "", resp.ErrShebang
 	}
-	words := strings.Fields(text[:end])
-	if words[0] != "#!lua" {
-		return 0, "", resp.ScriptEngine.Of(words[0])
+	fields := strings.Fields(text[:end])
+	if fields[0] != "#!lua" {
+		return 0, "", resp.ScriptEngine.Of(fields[0])
 	}
-	for _, word := range words[1:] {
+	for _, word := range fields[1:] {
 		list, known := strings.CutPrefix(word, "flags=")
 		if !known {
 			return 0, "", resp.ScriptOption.Of(word)
 		}
 		for name := range strings.SplitSeq(list, ",") {
-			flag := flagOf(name)
+			flag := parseFlag(name)
 			if flag == 0 {
 				return 0, "", resp.ScriptFlag.Of(name)
 			}

@@ -21,25 +21,25 @@ func structLibrary(s *lua.State) *lua.Table {
 
 const (
 	structIntegers = "bBhHlLTiI"
-	longestInteger = 32 // bytes
+	maxIntSize     = 32 // bytes
 )
 
 // structFormat parses a format string. The first error is stored in a.Err.
-type layout struct {
-	state  *lua.State
-	a      *lua.Arguments
-	format string
-	big    bool // big-endian byte order
-	align  int  // maximum alignment
+type structFormat struct {
+	state     *lua.State
+	a         *lua.Arguments
+	format    string
+	bigEndian bool // big-endian byte order
+	align     int  // maximum alignment
 }
 
-func newLayout(s *lua.State, a *lua.Arguments) layout {
-	return layout{state: s, a: a, format: s.CText(a.Text(1)), align: 1}
+func newStructFormat(s *lua.State, a *lua.Arguments) structFormat {
+	return structFormat{state: s, a: a, format: s.CString(a.String(1)), align: 1}
 }
 
 // next returns the next option and its size, which is 0 if the option has no fixed size. ok is
 // false at the end of the format or after an error.
-func (l *layout) next() (option byte, size int, ok bool) {
+func (l *structFormat) next() (option byte, size int, ok bool) {
 	if l.format == "" || l.a.Err != nil {
 		return 0, 0, false
 	}
@@ -57,8 +57,8 @@ func (l *layout) next() (option byte, size int, ok bool) {
 	case 'c':
 		size = l.number(1)
 	case 'i', 'I':
-		if size = l.number(4); size > longestInteger {
-			l.fail("integral size %d is larger than limit of %d", size, longestInteger)
+		if size = l.number(4); size > maxIntSize {
+			l.fail("integral size %d is larger than limit of %d", size, maxIntSize)
 		}
 	}
 	return option, size, l.a.Err == nil
@@ -67,10 +67,10 @@ func (l *layout) next() (option byte, size int, ok bool) {
 const optionWork = 100 // per format option
 
 // number parses an optional number and returns def if there is none.
-func (l *layout) number(other int) int {
+func (l *structFormat) number(def int) int {
 	rest := strings.TrimLeft(l.format, "0123456789")
 	if len(rest) == len(l.format) {
-		return other
+		return def
 	}
 	n := 0
 	for _, digit := range []byte(l.format[:len(l.format)-len(rest)]) {
@@ -83,14 +83,14 @@ func (l *layout) number(other int) int {
 	return n
 }
 
-func (l *layout) fail(format string, args ...any) {
+func (l *structFormat) fail(format string, args ...any) {
 	if l.a.Err == nil {
 		l.a.Err = l.state.Errorf(format, args...)
 	}
 }
 
 // padding returns the number of alignment bytes needed before a value at offset at.
-func (l *layout) padding(at int, option byte, size int) int {
+func (l *structFormat) padding(at int, option byte, size int) int {
 	if size == 0 || option == 'c' {
 		return 0
 	}
@@ -99,13 +99,13 @@ func (l *layout) padding(at int, option byte, size int) int {
 }
 
 // control applies an option that has no value, such as byte order or alignment.
-func (l *layout) control(option byte) {
+func (l *structFormat) control(option byte) {
 	switch option {
 	case ' ':
 	case '>':
-		l.big = true
+		l.bigEndian = true
 	case '<':
-		l.big = false
+		l.bigEndian = false
 	case '!':
 		if l.align = l.number(8); l.align <= 0 || l.align&(l.align-1) != 0 {
 			l.fail("alignment %d is not a power of 2", l.align)
@@ -116,8 +116,8 @@ func (l *layout) control(option byte) {
 }
 
 // applyByteOrder converts bytes in place between little-endian and the format's byte order.
-func (l *layout) ordered(bytes []byte) []byte {
-	if l.big {
+func (l *structFormat) applyByteOrder(bytes []byte) []byte {
+	if l.bigEndian {
 		slices.Reverse(bytes)
 	}
 	return bytes
@@ -125,7 +125,7 @@ func (l *layout) ordered(bytes []byte) []byte {
 
 func structPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	a := s.Arguments(append(slices.Clip(args), lua.Value{})) // report a missing argument as nil
-	l, b := newLayout(s, &a), s.Buffer()
+	l, b := newStructFormat(s, &a), s.Buffer()
 	at, argument := 0, 2
 	for option, size, ok := l.next(); ok; option, size, ok = l.next() {
 		padding := l.padding(at, option, size)
@@ -133,22 +133,22 @@ func structPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		at += padding
 		switch {
 		case strings.IndexByte(structIntegers, option) >= 0:
-			n, bytes := wrapped(a.Number(argument)), make([]byte, size)
+			n, bytes := toUint64(a.Number(argument)), make([]byte, size)
 			for i := range bytes {
 				bytes[i] = byte(n >> (8 * i))
 			}
-			b.AddBytes(l.ordered(bytes)...)
+			b.AddBytes(l.applyByteOrder(bytes)...)
 			argument++
 		case option == 'x':
 			b.AddBytes(0)
 		case option == 'f':
-			b.AddBytes(l.ordered(binary.LittleEndian.AppendUint32(nil, float32Bits(a.Number(argument))))...)
+			b.AddBytes(l.applyByteOrder(binary.LittleEndian.AppendUint32(nil, float32Bits(a.Number(argument))))...)
 			argument++
 		case option == 'd':
-			b.AddBytes(l.ordered(binary.LittleEndian.AppendUint64(nil, float64Bits(a.Number(argument))))...)
+			b.AddBytes(l.applyByteOrder(binary.LittleEndian.AppendUint64(nil, float64Bits(a.Number(argument))))...)
 			argument++
 		case option == 'c' || option == 's':
-			text := a.Text(argument)
+			text := a.String(argument)
 			argument++
 			if size == 0 {
 				size = len(text)
@@ -174,7 +174,7 @@ func structPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 }
 
 // toUint64 truncates n to an unsigned integer. Negative values wrap around.
-func wrapped(n float64) uint64 {
+func toUint64(n float64) uint64 {
 	if n < 0 {
 		return uint64(lua.Integer(n))
 	}
@@ -183,7 +183,7 @@ func wrapped(n float64) uint64 {
 
 func structSize(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	a := s.Arguments(args)
-	l, at := newLayout(s, &a), 0
+	l, at := newStructFormat(s, &a), 0
 	for option, size, ok := l.next(); ok; option, size, ok = l.next() {
 		at += l.padding(at, option, size)
 		switch {
@@ -205,8 +205,8 @@ func isAlphanumeric(c byte) bool {
 
 func structUnpack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	a := s.Arguments(args)
-	l := newLayout(s, &a)
-	u := unpacker{layout: &l, data: a.Text(2), at: a.IntegerOr(3, 1)}
+	l := newStructFormat(s, &a)
+	u := unpacker{structFormat: &l, data: a.String(2), at: a.IntegerOr(3, 1)}
 	if u.at == 0 {
 		a.Fail(3, "offset must be 1 or greater")
 	}
@@ -229,7 +229,7 @@ func structUnpack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 
 // unpacker reads values from data.
 type unpacker struct {
-	*layout
+	*structFormat
 	data   string
 	at     int
 	values []lua.Value
@@ -250,18 +250,18 @@ func (u *unpacker) add(v lua.Value) { u.values = append(u.values, v) }
 func (u *unpacker) value(option byte, size int) int {
 	switch {
 	case strings.IndexByte(structIntegers, option) >= 0:
-		u.add(lua.Number(integerOf(u.ordered([]byte(u.data[u.at:u.at+size])), option >= 'a')))
+		u.add(lua.Number(decodeInteger(u.applyByteOrder([]byte(u.data[u.at:u.at+size])), option >= 'a')))
 	case option == 'x':
 	case option == 'f':
-		bytes := u.ordered([]byte(u.data[u.at : u.at+size]))
+		bytes := u.applyByteOrder([]byte(u.data[u.at : u.at+size]))
 		u.add(lua.Number(float64(math.Float32frombits(binary.LittleEndian.Uint32(bytes)))))
 	case option == 'd':
-		bytes := u.ordered([]byte(u.data[u.at : u.at+size]))
+		bytes := u.applyByteOrder([]byte(u.data[u.at : u.at+size]))
 		u.add(lua.Number(math.Float64frombits(binary.LittleEndian.Uint64(bytes))))
 	case option == 'c' && size == 0:
-		return u.counted()
+		return u.countedString()
 	case option == 'c':
-		u.add(u.state.Text(u.data[u.at : u.at+size]))
+		u.add(u.state.NewString(u.data[u.at : u.at+size]))
 	case option == 's':
 		text, _, found := strings.Cut(u.data[u.at:], "\x00")
 		if !found {
@@ -269,7 +269,7 @@ func (u *unpacker) value(option byte, size int) int {
 			u.fail("unfinished string in data")
 			return 0
 		}
-		u.add(u.state.Text(text))
+		u.add(u.state.NewString(text))
 		return len(text) + 1
 	default:
 		u.control(option)
@@ -278,13 +278,13 @@ func (u *unpacker) value(option byte, size int) int {
 }
 
 // countedString implements "c0": it replaces the previous value with a string of that length.
-func (u *unpacker) counted() int {
+func (u *unpacker) countedString() int {
 	last := len(u.values) - 1
 	if last >= 0 {
 		if n, ok := u.values[last].ToNumber(); ok {
 			size := int(min(lua.Unsigned(n), math.MaxInt64))
 			if u.has(size) {
-				u.values[last] = u.state.Text(u.data[u.at : u.at+size])
+				u.values[last] = u.state.NewString(u.data[u.at : u.at+size])
 			}
 			return size
 		}
@@ -294,7 +294,7 @@ func (u *unpacker) counted() int {
 }
 
 // decodeInteger decodes a little-endian integer, keeping only the low 64 bits.
-func integerOf(bytes []byte, signed bool) float64 {
+func decodeInteger(bytes []byte, signed bool) float64 {
 	n := uint64(0)
 	for _, b := range slices.Backward(bytes) {
 		n = n<<8 | uint64(b)
