@@ -44,7 +44,7 @@ var endless = map[string]string{
 
 // Every script is aborted deterministically when its budget is exhausted, and allocates at most a
 // small multiple of the budget.
-func TestEndlessProgramsEndWithTheBudget(t *testing.T) {
+func TestEndlessProgramsExhaustBudget(t *testing.T) {
 	testkit.NoRace(t)
 	const work = 5_000_000
 	for name, program := range endless {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-func TestTextOfNumbers(t *testing.T) {
+func TestFormatNumberMatchesC(t *testing.T) {
 	for n, want := range map[float64]string{
 		0: "0", math.Copysign(0, -1): "-0", 7: "7", -42: "-42", 99: "99", 100: "100", 0.1 + 0.2: "0.3",
 		1795226647.4741: "1795226647.4741", 1 << 53: "9.007199254741e+15", 99999999999999: "99999999999999",
@@ -28,7 +28,7 @@ func TestTextOfNumbers(t *testing.T) {
 }
 
 // A string is a number only if strtod would consume all of it.
-func TestNumbersInTexts(t *testing.T) {
+func TestParseNumber(t *testing.T) {
 	for text, want := range map[string]string{
 		"10": "10", "0x10": "16", "  12  ": "12", "1e1": "10", "-5": "-5", "+5": "5", ".5": "0.5", "5.": "5", "0x1p4": "16",
 		"0X.8": "0.5", "-0x10": "-16", "inf": "inf", "-Infinity": "-inf", "nan": "-nan", "NaN(x_1)": "-nan", "1\x00z": "1",
@@ -44,7 +44,7 @@ func TestNumbersInTexts(t *testing.T) {
 	}
 }
 
-func TestNumbersAtTheBeginning(t *testing.T) {
+func TestScanNumberReturnsPrefixLength(t *testing.T) {
 	for text, want := range map[string]int{
 		"1,2": 1, "-1.5e3]": 6, "1e]": 1, "0x]": 1, "0xfg": 3, "infinite": 3, " 1 ": 2, "-]": 0, "": 0, "nan(a]": 3,
 	} {
@@ -54,7 +54,7 @@ func TestNumbersAtTheBeginning(t *testing.T) {
 	}
 }
 
-func TestIntegersOfNumbers(t *testing.T) {
+func TestIntegerConversionMatchesAMD64(t *testing.T) {
 	for _, c := range []struct {
 		n        float64
 		integer  int64

@@ -71,7 +71,7 @@ func (i *interpreter) run(program string, work int64) (string, error) {
 
 // The programs in testdata produce the results and errors recorded from redis-server. To record
 // them again, run this test with -rewrite.
-func TestProgramsAnswerAsRedis(t *testing.T) {
+func TestProgramsMatchRedis(t *testing.T) {
 	var redis *testkit.Client
 	if *rewrite {
 		redis = testkit.MustDial(t, testkit.StartRedis(t).Addr())

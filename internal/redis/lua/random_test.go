@@ -218,7 +218,7 @@ log(pcall(function() `)
 }
 
 // Random programs produce the same results and errors as in redis-server.
-func TestRandomProgramsAnswerAsRedis(t *testing.T) {
+func TestRandomProgramsMatchRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs redis-server")
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // After random updates, a table has the same contents as a map, and All yields each entry once.
-func TestTableAgreesWithMap(t *testing.T) {
+func TestTableMatchesMapModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	keys := []lua.Value{lua.Bool(true), lua.Bool(false), lua.Null, lua.Number(math.Inf(1)), lua.Number(0.5), lua.Number(1 << 40)}
 	for i := range 100 {
@@ -49,7 +49,7 @@ func TestTableAgreesWithMap(t *testing.T) {
 }
 
 // Only Replace can modify a frozen table, and concurrent reads are safe.
-func TestFrozenTableStaysAsItIs(t *testing.T) {
+func TestFrozenTableIsImmutable(t *testing.T) {
 	table := lua.NewState().NewTable(0, 0)
 	table.SetField("name", lua.String("value"))
 	table.SetIndex(1, lua.Number(1))
@@ -76,7 +76,7 @@ func TestFrozenTableStaysAsItIs(t *testing.T) {
 }
 
 // An error carries the position of the innermost Lua call frame.
-func TestErrorsSayWhereTheyHappened(t *testing.T) {
+func TestErrorsReportSourceAndLine(t *testing.T) {
 	for program, line := range map[string]int{
 		"\n\nerror('x')":                            3,
 		"\nlocal t = nil\nt.x = 1":                  3,

@@ -113,7 +113,7 @@ var hostile = map[string]string{
 
 // Library calls are aborted when the script's budget is exhausted, and use at most a small multiple
 // of the budget in CPU time and memory.
-func TestLibrariesKeepToTheBudget(t *testing.T) {
+func TestLibrariesStayWithinBudget(t *testing.T) {
 	const work = 5_000_000     // about 5 ms
 	const maxNanosPerUnit = 40 // allows for a busy machine; 0.5 to 3 is typical
 	engine := script.New(testkit.OracleVersion)

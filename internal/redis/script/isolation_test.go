@@ -26,7 +26,7 @@ return table.concat(found, ', ')`
 
 // No mutable state outlives a script or function, because the next script may belong to another
 // user, and other nodes may run it in a different interpreter.
-func TestNothingThatCanBeChangedOutlastsAScript(t *testing.T) {
+func TestNoMutableStateOutlivesScript(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	if found := evaluate(t, engine, "return {(function() "+findMutableTables+" end)()}"); len(found) != 1 || found[0] != "" {
 		t.Errorf("scripts can modify %q", found)
@@ -41,7 +41,7 @@ func TestNothingThatCanBeChangedOutlastsAScript(t *testing.T) {
 	}
 }
 
-func TestLibrariesCallTheServerByBothNames(t *testing.T) {
+func TestLibrariesRegisterViaRedisOrServer(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	for _, name := range []string{"redis", "server"} {
 		l, err := engine.Library("#!lua name=l\n" + name + ".register_function('f', function() return 1 end)")
@@ -52,7 +52,7 @@ func TestLibrariesCallTheServerByBothNames(t *testing.T) {
 }
 
 // The cache holds as much script source as a cluster can store.
-func TestKnownScriptsStayCompiled(t *testing.T) {
+func TestStoredScriptsStayCompiled(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	const size, capacity = 1 << 19, 8 << 20
 	var first []*script.Script

@@ -60,7 +60,7 @@ local out = {}
 `
 
 // Every library function returns the same results as in Redis, including for invalid arguments.
-func TestLibrariesAgreeWithRedis(t *testing.T) {
+func TestLibrariesMatchRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts redis-server")
 	}

@@ -67,7 +67,7 @@ var recordedReplies = []struct{ code, want string }{
 }
 
 // The libraries reproduce recorded Redis replies. TestLibrariesMatchRedis covers many more calls.
-func TestLibrariesAnswerAsRecorded(t *testing.T) {
+func TestLibrariesMatchRecordedReplies(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	for _, c := range recordedReplies {
 		s, err := engine.Compile(script.SHA1(c.code), c.code)
