@@ -123,14 +123,14 @@ func (s *State) resume(co *thread, args []Value) ([]Value, error) {
 	if s.depth >= maxNested {
 		return nil, errNested
 	}
-	resumer, foreign := s.thread, s.fromBuiltin
+	resumer, fromBuiltin := s.thread, s.fromBuiltin
 	resumer.status, co.status = normal, running
 	s.thread, s.fromBuiltin = co, false
 	s.depth++
 	co.depth = s.depth
 	err := s.runCoroutine(co, args)
 	s.depth--
-	s.thread, s.fromBuiltin = resumer, foreign
+	s.thread, s.fromBuiltin = resumer, fromBuiltin
 	resumer.status = running
 	switch {
 	case err == nil:

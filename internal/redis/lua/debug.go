@@ -19,11 +19,11 @@ func (s *State) where(level int) string {
 
 // caller returns the Lua call frame at a stack level, or nil.
 func (s *State) caller(level int) *frame {
-	frames, foreign := s.thread.frames, s.fromBuiltin
+	frames, fromBuiltin := s.thread.frames, s.fromBuiltin
 	for i := len(frames) - 1; i >= 0; i-- {
 		s.left -= stepWork
 		f := &frames[i]
-		if foreign {
+		if fromBuiltin {
 			level--
 		}
 		if level <= 1 {
@@ -33,7 +33,7 @@ func (s *State) caller(level int) *frame {
 			return nil
 		}
 		level -= 1 + f.tailCalls // frames replaced by tail calls still count as levels
-		foreign = f.fromBuiltin
+		fromBuiltin = f.fromBuiltin
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func (s *State) NewString(text string) Value {
 	return s.prepaidString(strings.Clone(text))
 }
 
-// NewStringFromBytes returns a string with a copy of b, and charges for it.
+// NewStringFromBytes is like NewString for a byte slice.
 func (s *State) NewStringFromBytes(b []byte) Value {
 	s.Allocate(stringBytes + int64(len(b)))
 	return s.prepaidString(string(b))

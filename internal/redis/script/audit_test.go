@@ -76,7 +76,8 @@ func newBuiltinAudit() *builtinAudit {
 	return a
 }
 
-// call evaluates the expressions, calls f with the results, and converts what it returns to a reply.
+// call evaluates the expressions, calls f with the results, and converts what it returns to a
+// reply.
 func (a *builtinAudit) call(t *testing.T, f lua.Value, expressions []string) (cost testkit.Cost, work int64, failure string) {
 	t.Helper()
 	source := strings.Join(expressions, ", ")
@@ -127,8 +128,8 @@ func explore(args []string, try func(args []string) string) {
 	}
 }
 
-// P7: no Lua builtin uses much more memory or CPU time than it is charged for. The short form checks
-// allocated bytes; the long form also checks CPU time.
+// P7: no Lua builtin uses much more memory or CPU time than it is charged for. The short form
+// checks allocated bytes; the long form also checks CPU time.
 func TestCostAudit(t *testing.T) {
 	a := newBuiltinAudit()
 	all := builtins(a.runner.globals, "")

@@ -134,8 +134,8 @@ func TestGarbageDoesNotCountTowardTheMemoryLimit(t *testing.T) {
 	}
 }
 
-// P7: the memory of compiled scripts is bounded, although dense code takes many times the size of its
-// source.
+// P7: the memory of compiled scripts is bounded, although dense code takes many times the size of
+// its source.
 func TestCompiledScriptsAreBounded(t *testing.T) {
 	testkit.NoRace(t)
 	engine, before := script.New(testkit.OracleVersion), liveHeap()
