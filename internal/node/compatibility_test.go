@@ -195,8 +195,8 @@ func writeDescriptions(b *bytes.Buffer) {
 ## Descriptions that differ
 
 COMMAND INFO and COMMAND DOCS describe every command as redis-server 7.0.15 does: arity, flags,
-categories, tips, key specifications, version, group and arguments. The summaries are Holdfast's, and
-key specifications have no notes. These parts differ:
+categories, tips, key specifications, version, group and arguments. The summaries are Holdfast's,
+and key specifications have no notes. These parts differ:
 
 | command | part | difference |
 | --- | --- | --- |
@@ -223,8 +223,8 @@ func writeLibraries(t *testing.T, b *bytes.Buffer) {
 Each of these libraries stores the sessions of a web application on a cluster of three nodes with
 ` + "`replica-mode forward`" + `. Users log in and visit pages while the master is killed. No user is logged
 out, no session update is lost, and sessions expire on time. The test applications are in
-[integration/sessions](../integration/sessions). [clients.md](clients.md#session-libraries) lists the
-relevant settings.
+[integration/sessions](../integration/sessions). [clients.md](clients.md#session-libraries) lists
+the relevant settings.
 
 | library | version | finds the master by | runs in |
 | --- | --- | --- | --- |
