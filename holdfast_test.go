@@ -109,7 +109,7 @@ func TestNodeWithoutListenersServesDial(t *testing.T) {
 	if got := c.MustDo(t, "GET", "k"); string(got.Text) != value {
 		t.Errorf("GET returned %d bytes, want %d", len(got.Text), len(value))
 	}
-	if err := errors.Join(n.VerifyMaster(t.Context()), n.Close(), c.Closed(timeout)); err != nil {
+	if err := errors.Join(n.VerifyMaster(t.Context()), n.Close(), c.WaitClosed(timeout)); err != nil {
 		t.Error(err)
 	}
 	if _, err := n.Dial(t.Context()); !errors.Is(err, net.ErrClosed) {
@@ -254,7 +254,7 @@ func TestShutdownCommandStopsOnlyTheNode(t *testing.T) {
 	if err := n.WaitReady(t.Context()); err == nil || !strings.Contains(err.Error(), "stopped") {
 		t.Errorf("WaitReady: %v, want an error that the node has stopped", err)
 	}
-	if err := c.Closed(timeout); err != nil {
+	if err := c.WaitClosed(timeout); err != nil {
 		t.Error(err)
 	}
 }

@@ -116,7 +116,7 @@ func tryRestore(t *testing.T, encoded []byte) (uint64, error) {
 // Lost, duplicated, reordered and relabeled blocks and truncation are detected, even though each
 // remaining block keeps its original checksum (P6).
 func TestBlockSequenceIsVerified(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	encoded, digest := manyBlocks(t)
 	list := splitBlocks(encoded)
 	if len(list) < 7 {
@@ -152,7 +152,7 @@ func TestBlockSequenceIsVerified(t *testing.T) {
 
 // Corrupt contents with valid checksums either restore the original state or are rejected (P6).
 func TestValidChecksumsCannotHideCorruption(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	encoded, digest := manyBlocks(t)
 	list := splitBlocks(encoded)
 	same := 0

@@ -134,7 +134,7 @@ func (s *scenario) play(t *testing.T, cut func(reqs []command.Request) [][]comma
 	r = newFSMWith(t, s.lookup)
 	r.run()
 	r.establish(1)
-	r.loop.Keep()
+	r.loop.Record()
 	before := 0
 	for _, c := range s.phases {
 		r.clock.Advance(c.after)
@@ -168,7 +168,7 @@ func (r *rig) events() (all []string) {
 // The same requests produce the same replies, events and digest however they are batched, and with
 // a snapshot restored between any two entries (P6).
 func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	for round := range uint64(20) {

@@ -20,7 +20,7 @@ import (
 func newLimited(t *testing.T, policy string, limit int64) *rig {
 	t.Helper()
 	r := newMaster(t)
-	r.loop.Keep()
+	r.loop.Record()
 	r.limit(policy, limit)
 	return r
 }
@@ -37,7 +37,7 @@ func (r *rig) limit(policy string, limit int64) {
 // The data set never exceeds maxmemory by more than two entries add, regardless of write volume and
 // value size, and followers evict the same keys.
 func TestWritesEvictToMakeSpace(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	const limit = 4 << 20
 	r := newLimited(t, "allkeys-lru", limit)
 	for i := range 300 {
@@ -110,7 +110,7 @@ func TestRequestsProceedAfterLoweringMaxmemory(t *testing.T) {
 	r.shrink()
 	r.loop.Hold()
 	first := r.send(set("first", "v"))
-	eventually(t, "an entry is in flight", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "an entry is in flight", func() bool { return r.loop.Pending() == 1 })
 	second := r.send(set("second", "v"))
 	r.loop.Release()
 	waitDone(t, first)
@@ -135,7 +135,7 @@ func TestPauseDoesNotWaitForEvictions(t *testing.T) {
 	limit := r.shrink()
 	r.loop.Hold()
 	first := r.send(set("first", "v"))
-	eventually(t, "an entry is in flight", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "an entry is in flight", func() bool { return r.loop.Pending() == 1 })
 	paused := make(chan error, 1)
 	go func() { paused <- r.prop.Pause(t.Context()) }()
 	eventually(t, "the Proposer rejects new work", r.rejects)

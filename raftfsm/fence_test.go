@@ -25,7 +25,7 @@ func TestFenceRejectsClientWrites(t *testing.T) {
 	set := func(number uint64, where string) command.Request {
 		return r.request("", command.FenceSet(number, &store.Fence{Addrs: where}))
 	}
-	late := "-" + string(resp.ErrFenceMoved) + "\r\n"
+	late := "-" + string(resp.ErrFenceChanged) + "\r\n"
 	wantOutcomes(t, r.submit(set(1, "b:1"), set(0, "b:1 b:2"), set(0, "")), late, ok, late)
 	if r.store.WaiterCount() != 0 {
 		t.Error("a waiter is still blocked on a fenced cluster")
@@ -55,10 +55,10 @@ func TestFencedClusterCanBecomeStandby(t *testing.T) {
 	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)
 	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
 	follow := r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportCopying, Source: "b:1", Mode: store.ImportStandby}))
-	wantOutcomes(t, r.submit(follow), "-"+string(resp.ErrImportFull)+"\r\n")
+	wantOutcomes(t, r.submit(follow), "-"+string(resp.ErrImportNotEmpty)+"\r\n")
 	fence := r.request("", command.FenceSet(0, &store.Fence{Addrs: "b:1"}))
 	wantOutcomes(t, r.submit(fence, follow), ok, ok)
-	wantOutcomes(t, r.submit(r.request("", command.FenceSet(1, &store.Fence{Addrs: "b:1"}))), "-"+string(resp.ErrFenceMoved)+"\r\n")
+	wantOutcomes(t, r.submit(r.request("", command.FenceSet(1, &store.Fence{Addrs: "b:1"}))), "-"+string(resp.ErrFenceChanged)+"\r\n")
 	write := call(t, r.table, "set k v")
 	write.User = "app"
 	wantOutcomes(t, r.submit(write), "-"+string(resp.StandbyOf("b:1"))+"\r\n")

@@ -32,7 +32,7 @@ func TestReadOnlyBatchCompletes(t *testing.T) {
 // (P6).
 func TestSameLogGivesSameDigest(t *testing.T) {
 	r := newMaster(t)
-	r.loop.Keep()
+	r.loop.Record()
 	r.submit(set("a", "1"), req(raftfsm.SpecRandom, "b"), req(raftfsm.SpecRandom, "c"), req(raftfsm.SpecBoom, "a"))
 	r.submit(transaction(nil, incr("a"), get("a"), req(raftfsm.SpecBoom, "d"), incr("a")))
 	if err := r.prop.PutMember(t.Context(), store.Member{ID: "n1", DataPort: 6379}); err != nil {

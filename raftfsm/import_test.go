@@ -21,8 +21,8 @@ type importRig struct {
 }
 
 const (
-	moved   = "-" + string(resp.ErrImportMoved) + "\r\n"
-	follows = "-" + string(resp.ErrFollows) + "\r\n"
+	moved   = "-" + string(resp.ErrImportChanged) + "\r\n"
+	follows = "-" + string(resp.ErrImporting) + "\r\n"
 )
 
 func newImportRig(t *testing.T) *importRig {
@@ -96,7 +96,7 @@ func TestImportStepsApplyExactlyOnce(t *testing.T) {
 // (P1). A single RENAME of a large set on the source arrives as a transaction that adds all its
 // members.
 func TestImportStepsAreExemptFromWorkLimit(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	r := newImportRig(t)
 	lines := []string{"del s"}
 	const members, each = 60_000, 256
@@ -177,7 +177,7 @@ func TestOnlySourceWritesDuringImport(t *testing.T) {
 	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
 	wantOutcomes(t, r.submit(write), ok)
 	again := r.submit(r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportCopying, Source: "old:6379"})))
-	wantOutcomes(t, again, "-"+string(resp.ErrImportFull)+"\r\n")
+	wantOutcomes(t, again, "-"+string(resp.ErrImportNotEmpty)+"\r\n")
 	r.replay(r.table)
 }
 

@@ -54,7 +54,7 @@ func TestLargeScriptRepliesDeferRestOfPipeline(t *testing.T) {
 		if q := &b.Requests[i]; q.Outcome == command.Replied {
 			held += len(q.Reply.Bytes())
 			done++
-		} else if q.Outcome != command.Rejected || string(q.Reply.Bytes()) != string(resp.ErrPutOff) {
+		} else if q.Outcome != command.Rejected || string(q.Reply.Bytes()) != string(resp.ErrDeferred) {
 			t.Errorf("request %d failed with %s", i, q.Reply.Bytes())
 		}
 	}

@@ -61,7 +61,7 @@ func TestStepDownDuringApply(t *testing.T) {
 	<-r.paused
 	second, waiting := batch(set("b", fat)), batch(set("c", "1"))
 	r.prop.Submit(second)
-	eventually(t, "the second entry is in flight", func() bool { return r.prop.Stats().InFlight == 2 && r.loop.Waiting() == 1 })
+	eventually(t, "the second entry is in flight", func() bool { return r.prop.Stats().InFlight == 2 && r.loop.Pending() == 1 })
 	r.prop.Submit(waiting)
 
 	r.prop.StepDown()
@@ -99,7 +99,7 @@ func TestBatchRemainderDoesNotCrossTerms(t *testing.T) {
 	r.prop.StepDown()
 	again := make(chan error, 1)
 	go func() { again <- r.prop.Establish(t.Context(), r.loop.Elect()) }()
-	eventually(t, "the establishing entry is queued", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "the establishing entry is queued", func() bool { return r.loop.Pending() == 1 })
 	close(r.resume)
 	waitDone(t, long)
 	if err := <-again; err != nil {
@@ -119,7 +119,7 @@ func TestStepDownAbandonsEstablish(t *testing.T) {
 	r.loop.Hold()
 	ended := make(chan error, 1)
 	go func() { ended <- r.prop.Establish(t.Context(), 1) }()
-	eventually(t, "in flight", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "in flight", func() bool { return r.loop.Pending() == 1 })
 	r.prop.StepDown()
 	r.prop.StepDown() // idempotent
 	if err := <-ended; !errors.Is(err, raftfsm.ErrUnknown) {
@@ -195,7 +195,7 @@ func TestQueuedRequestsProceedAfterLostEntries(t *testing.T) {
 		r, began := newMaster(t), time.Now()
 		var lost []*command.Batch
 		for i := range 2 {
-			r.loop.Forget()
+			r.loop.Drop()
 			lost = append(lost, batch(set("n", fat)))
 			r.prop.Submit(lost[i])
 			eventually(t, "in flight", func() bool { return r.prop.Stats().Entries == uint64(i+2) })
@@ -261,9 +261,9 @@ func TestBatchOutcomesAreOrdered(t *testing.T) {
 		case 0:
 			r.prop.StepDown()
 		case 1:
-			r.loop.Lose(true)
+			r.loop.LoseLeadership(true)
 		case 2:
-			r.loop.Lose(false)
+			r.loop.LoseLeadership(false)
 		}
 		waitDone(t, b)
 		count := map[command.Outcome]int{}
@@ -313,12 +313,12 @@ func (f *flaky) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	}
 	switch n := f.rnd.IntN(8); n {
 	case 0:
-		f.loop.Forget()
+		f.loop.Drop()
 	case 1:
 		return swallowed{}
 	case 2, 3:
 		future := f.loop.Apply(cmd, timeout)
-		f.loop.Lose(n == 2)
+		f.loop.LoseLeadership(n == 2)
 		return future
 	default:
 		f.loop.Fail([]error{
@@ -411,7 +411,7 @@ func (r *rig) write(wait *sync.WaitGroup, writers, enough int) *ledger {
 // check waits until everything is applied and compares the counters with the outcomes.
 func (k *ledger) check(t *testing.T, r *rig) {
 	t.Helper()
-	eventually(t, "everything is applied", func() bool { return r.loop.Waiting() == 0 })
+	eventually(t, "everything is applied", func() bool { return r.loop.Pending() == 0 })
 	r.loop.Do(func() {})
 	sure, open := 0, 0
 	for w := range k.replied {

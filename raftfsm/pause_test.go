@@ -16,10 +16,10 @@ import (
 // is proposed. Resume accepts requests again.
 func TestPauseDrainsProposer(t *testing.T) {
 	r := newMaster(t)
-	r.loop.Keep()
+	r.loop.Record()
 	r.loop.Hold()
 	before := r.send(incr("a"))
-	eventually(t, "the entry is in flight", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "the entry is in flight", func() bool { return r.loop.Pending() == 1 })
 	second := r.send(incr("a"))
 	paused := make(chan error, 1)
 	go func() { paused <- r.prop.Pause(t.Context()) }()
@@ -64,7 +64,7 @@ func TestSoleVoterNeverTimesOutWrites(t *testing.T) {
 	})
 	r.loop.Hold()
 	b := r.send(incr("a"))
-	eventually(t, "the entry is in flight", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "the entry is in flight", func() bool { return r.loop.Pending() == 1 })
 	before := requestedAt.Load()
 	eventually(t, "the timeout fires repeatedly", func() bool { return requestedAt.Load() > before+3 })
 	wantOutcomes(t, b, "pending")
@@ -79,7 +79,7 @@ func TestPauseEndsWithTheGate(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Hold()
 	inFlight := r.send(incr("a"))
-	eventually(t, "the entry is in flight", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "the entry is in flight", func() bool { return r.loop.Pending() == 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if err := r.prop.Pause(ctx); !errors.Is(err, context.DeadlineExceeded) {

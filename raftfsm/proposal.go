@@ -104,7 +104,7 @@ func (p *proposal) end(o command.Outcome) {
 		err = ErrUnknown
 	}
 	if p.timedOut {
-		reply = resp.Err(resp.ErrLate)
+		reply = resp.Err(resp.ErrCommitTimeout)
 	}
 	for i := range p.parts {
 		p.parts[i].end(o, reply)

@@ -546,7 +546,7 @@ func (p *Proposer) applied(f *proposal) {
 		p.reject(t)
 	}
 	for _, t := range deferred {
-		t.end(command.Rejected, resp.Err(resp.ErrPutOff))
+		t.end(command.Rejected, resp.Err(resp.ErrDeferred))
 	}
 	for _, x := range f.ops {
 		x.done <- nil

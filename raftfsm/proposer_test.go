@@ -68,7 +68,7 @@ func cancelEstablish(t *testing.T) *rig {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- r.prop.Establish(ctx, 1) }()
-	eventually(t, "in flight", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "in flight", func() bool { return r.loop.Pending() == 1 })
 	cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestUnresolvedEntryTimesOutInDoubt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newMaster(t)
 		for range 3 {
-			r.loop.Forget()
+			r.loop.Drop()
 			wantOutcomes(t, r.submit(set("k", "v")), late)
 		}
 		wantOutcomes(t, r.submit(set("k", "v")), ok)
@@ -161,7 +161,7 @@ func TestTwoEntriesInFlight(t *testing.T) {
 		r.prop.Submit(b)
 		waiting = append(waiting, b)
 		if i < 2 {
-			eventually(t, "in flight", func() bool { return r.loop.Waiting() == i+1 })
+			eventually(t, "in flight", func() bool { return r.loop.Pending() == i+1 })
 		}
 	}
 	fatter := batch(set("k", fat))
@@ -191,7 +191,7 @@ func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 	sent := []*command.Batch{batch(set("a", "1"), get("a")), batch(set("b", fat))}
 	for i, b := range sent {
 		r.prop.Submit(b)
-		eventually(t, "in flight", func() bool { return r.loop.Waiting() == i+1 })
+		eventually(t, "in flight", func() bool { return r.loop.Pending() == i+1 })
 	}
 	unsent := batch(set("c", "1"))
 	r.prop.Submit(unsent)
@@ -283,7 +283,7 @@ func TestRemainderOfInDoubtBatchIsRejected(t *testing.T) {
 // Entries stay within their size limit, and a larger request is sent alone.
 func TestEntriesStayWithinTheirLimits(t *testing.T) {
 	r := newMaster(t)
-	r.loop.Keep()
+	r.loop.Record()
 	r.loop.Hold()
 	big := strings.Repeat("x", 200<<10)
 	var waiting []*command.Batch
@@ -297,7 +297,7 @@ func TestEntriesStayWithinTheirLimits(t *testing.T) {
 		r.prop.Submit(b)
 		waiting = append(waiting, b)
 		if len(waiting) <= 2 {
-			eventually(t, "in flight", func() bool { return r.loop.Waiting() == len(waiting) })
+			eventually(t, "in flight", func() bool { return r.loop.Pending() == len(waiting) })
 		}
 	}
 	r.loop.Release()
@@ -359,7 +359,7 @@ func TestOutcomesAreAccurateUnderRaces(t *testing.T) {
 			}
 			if i%2 == 0 { // lose leadership with an entry in flight, unless the writers are done
 				r.loop.Hold()
-				for n := 0; n < 1000 && r.loop.Waiting() == 0; n++ {
+				for n := 0; n < 1000 && r.loop.Pending() == 0; n++ {
 					runtime.Gosched()
 				}
 			}
@@ -367,7 +367,7 @@ func TestOutcomesAreAccurateUnderRaces(t *testing.T) {
 			case 0:
 				r.prop.StepDown()
 			case 1:
-				r.loop.Lose(i%4 == 0)
+				r.loop.LoseLeadership(i%4 == 0)
 			}
 			r.loop.Release()
 			_ = r.prop.Establish(t.Context(), r.loop.Elect())
@@ -491,14 +491,14 @@ func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	r.submit(setUntil(huge, end))
 	keys = append(keys, store.ExpiredKey{Key: huge, ExpireTime: end})
 	r.clock.Advance(time.Second)
-	r.loop.Keep()
+	r.loop.Record()
 	r.loop.Hold()
 	var first []*command.Batch
 	for i := range 2 { // occupy both in-flight slots, so that the rest queues up
 		b := batch(set("n", fat))
 		r.prop.Submit(b)
 		first = append(first, b)
-		eventually(t, "in flight", func() bool { return r.loop.Waiting() == i+1 })
+		eventually(t, "in flight", func() bool { return r.loop.Pending() == i+1 })
 	}
 	big := batch(set("big", strings.Repeat("x", 5<<20)), set("small", "1"))
 	r.prop.Submit(big)

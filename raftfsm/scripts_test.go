@@ -44,7 +44,7 @@ var hostile = map[string]string{
 
 // Runaway scripts are aborted at the same point on all nodes and have no effect (P6, P7).
 func TestRunawayScriptsAreRolledBack(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)
 	r.submit(newRequest(t, table, "set", "n", "1"))
@@ -112,7 +112,7 @@ func TestScriptsCannotAddDataWhenMemoryIsLow(t *testing.T) {
 	short := false
 	r := newFSMWithTable(t, table)
 	r.run(func(c *raftfsm.ProposerConfig) { c.Short = func() (memory, disk bool) { return short, false } })
-	r.loop.Keep()
+	r.loop.Record()
 	r.establish(1)
 	const adds = "return redis.pcall('set', 'k', 'v')"
 	short = true
@@ -130,7 +130,7 @@ func TestCommandsCannotAddDataWhenMemoryIsLow(t *testing.T) {
 	table := dataTable(t)
 	r := newFSMWithTable(t, table)
 	r.run(func(c *raftfsm.ProposerConfig) { c.Short = func() (memory, disk bool) { return true, false } })
-	r.loop.Keep()
+	r.loop.Record()
 	r.establish(1)
 	asClient := func(line string) command.Request {
 		request := call(t, table, line)

@@ -94,7 +94,7 @@ func mustReject(t *testing.T, r *rig, encoded []byte, what string, want ...error
 // A snapshot that is truncated anywhere, has any bit flipped or has trailing data is rejected and
 // changes nothing.
 func TestCorruptSnapshotIsRejected(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	encoded := filled(t).snapshot()
 	r := newFSM(t)
 	r.apply(1, raftfsm.Entry(1000, 1, set("mine", "1")))
@@ -229,7 +229,7 @@ func TestSnapshotIgnoresLaterWrites(t *testing.T) {
 
 // Keys and values with sizes around the block size survive a round trip.
 func TestRecordsMayCrossBlocks(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	r := newFSM(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for i, size := range []int{0, 1, 1<<20 - 60, 1<<20 - 1, 1 << 20, 1<<20 + 1, 3<<20 + 7, 5, 9 << 20, 17} {

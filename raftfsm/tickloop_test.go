@@ -61,11 +61,11 @@ func TestTicksResumeAfterLeadershipChange(t *testing.T) {
 			r.submit(setUntil("k", r.fsm.Now()+100))
 			r.loop.Hold()
 			sleep(170 * time.Millisecond)
-			if r.loop.Waiting() != 1 {
-				t.Fatalf("%d entries are in flight, want the tick", r.loop.Waiting())
+			if r.loop.Pending() != 1 {
+				t.Fatalf("%d entries are in flight, want the tick", r.loop.Pending())
 			}
 			r.prop.StepDown()
-			r.loop.Lose(committed)
+			r.loop.LoseLeadership(committed)
 			entries := r.prop.Stats().Entries
 			sleep(time.Second)
 			if got := r.prop.Stats().Entries; got != entries {
@@ -144,7 +144,7 @@ func TestRunTicksReturnsWhileRaftIsStalled(t *testing.T) {
 // node, and not a command with an older timestamp (P4).
 func TestKeyHiddenFromInlineReadStaysHidden(t *testing.T) {
 	r := newMaster(t)
-	r.loop.Keep()
+	r.loop.Record()
 	end := r.fsm.Now() + 1000
 	r.submit(setUntil("k", end))
 	r.clock.Advance(time.Second)
@@ -192,7 +192,7 @@ func TestInlineReadUsesEntryTimestamp(t *testing.T) {
 	r.loop.Hold()
 	b := batch(set("x", "1"), get("k"))
 	r.prop.Submit(b)
-	eventually(t, "in flight", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "in flight", func() bool { return r.loop.Pending() == 1 })
 	r.clock.Advance(time.Hour)
 	r.loop.Release()
 	waitDone(t, b)

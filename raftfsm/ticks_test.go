@@ -126,7 +126,7 @@ func TestExpirationBacklogYieldsToClients(t *testing.T) {
 func TestKeysExpireAtSameIndexOnAllNodes(t *testing.T) {
 	inBubble(t, time.Millisecond, func(t *testing.T, r *rig) {
 		t.Helper()
-		r.loop.Keep()
+		r.loop.Record()
 		now := r.fsm.Now()
 		for i := range int64(2000) {
 			r.submit(setUntil(fmt.Sprint(i), now+3000+i%7*100))

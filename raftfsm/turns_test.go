@@ -38,7 +38,7 @@ func (r *rig) fromClient(requests ...command.Request) *command.Batch {
 // A cheap request that arrives during an expensive script runs before the next expensive one, even
 // though that was queued earlier (P7).
 func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	table := dataTable(t)
 	const runs = 8
 	set, cheapScript := newRequest(t, table, "set", "k", "v"), newRequest(t, table, "eval", "return 1", "0")
@@ -93,7 +93,7 @@ func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 // Calls that were queued when their script was aborted are rejected with the rest of their batch,
 // and so are later calls. Other requests proceed.
 func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	table := dataTable(t)
 	var aborted atomic.Bool
 	r := newWithShortScripts(t, table, func(c *raftfsm.ProposerConfig) {

@@ -31,7 +31,7 @@ func (a *applier) wait(tx *store.Tx, u *unit) resp.Value {
 		return reply
 	}
 	if tx.Wait(u.cmd.Waiter(u.wait)) != nil {
-		return resp.Err(resp.ErrWaiters)
+		return resp.Err(resp.ErrTooManyBlocked)
 	}
 	return resp.None
 }

@@ -63,7 +63,7 @@ func newWaitRig(tb testing.TB) *waitRig {
 	table := fullTable(tb)
 	r := &waitRig{newFSMWith(tb, table.ByName), table}
 	r.run()
-	r.loop.Keep()
+	r.loop.Record()
 	r.establish(1)
 	return r
 }
@@ -235,7 +235,7 @@ func TestSwapDBWithManyWaitersIsBounded(t *testing.T) {
 
 // No waiter stays blocked on a key that has elements, whichever command added them.
 func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	r, d := newWaitRig(t), drawn.New(seed)
@@ -345,7 +345,7 @@ func (r *waitRig) play(actions []action, full func() bool, pause func()) (seen [
 // With waiters too, the same requests produce the same replies, outcomes and digest regardless of
 // batching and snapshots, and on another node (P6).
 func TestWaitersAreIndependentOfBatchingAndSnapshots(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	served := 0

@@ -26,7 +26,7 @@ func newMasterWithTable(t *testing.T, table *command.Table) *rig {
 	t.Helper()
 	r := newFSMWithTable(t, table)
 	r.run()
-	r.loop.Keep()
+	r.loop.Record()
 	r.establish(1)
 	return r
 }
@@ -188,7 +188,7 @@ func TestShortButSlowCommandsCountAsWork(t *testing.T) {
 // The reads of all transactions in an entry share a work limit, but cheap reads are never rejected
 // (P7).
 func TestReadWorkPerEntryIsLimited(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)
 	r.submit(call(t, table, "setrange large 30000000 x"), call(t, table, "set small 1"))
@@ -213,7 +213,7 @@ func TestReadWorkPerEntryIsLimited(t *testing.T) {
 
 // A transaction's reads have a work limit separate from that of its writes (P7).
 func TestReadWorkPerTransactionIsLimited(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)
 	const keys = 30_000
@@ -248,7 +248,7 @@ func TestReadWorkPerTransactionIsLimited(t *testing.T) {
 // repeating anything. A client with one small command waits for one expensive command of other
 // clients, not for all of them (P7).
 func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	table := dataTable(t)
 	for name, line := range map[string]string{
 		"cost known from the arguments": fmt.Sprintf("setrange big %d x", maxOffset),
@@ -260,7 +260,7 @@ func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 		r.loop.Hold()
 		first := batch(call(t, table, "incr n"))
 		r.prop.Submit(first)
-		eventually(t, "an entry is in flight", func() bool { return r.loop.Waiting() == 1 })
+		eventually(t, "an entry is in flight", func() bool { return r.loop.Pending() == 1 })
 
 		const many = 8
 		var large []*command.Batch
@@ -307,7 +307,7 @@ func TestDeferredRequestsAreRejectedOnLeadershipLoss(t *testing.T) {
 	b := batch(calls(t, table, "copy big k", "incr n", "incr n")...)
 	r.loop.Hold()
 	r.prop.Submit(b)
-	eventually(t, "the entry is in flight", func() bool { return r.loop.Waiting() == 1 })
+	eventually(t, "the entry is in flight", func() bool { return r.loop.Pending() == 1 })
 	r.loop.Fail(raft.ErrNotLeader)
 	r.loop.Release()
 	waitDone(t, b)

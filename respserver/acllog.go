@@ -108,11 +108,11 @@ func (l *aclLog) add(s *Server, c *client, context string, a *aclDenial) {
 	}
 	object := a.object
 	if a.reason == deniedKey || a.reason == deniedChannel {
-		object = resp.Beginning(object)
+		object = resp.Redact(object)
 	}
 	kind := aclLogKey{reason: a.reason, context: context, object: string(object), user: a.user}
 	if !a.userExists {
-		kind.user = string(resp.Beginning([]byte(a.user))) // may be a misplaced password
+		kind.user = string(resp.Redact([]byte(a.user))) // may be a misplaced password
 	}
 	now := s.cfg.Clock.WallMilli()
 	info := l.describe(c, context, now)

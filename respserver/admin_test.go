@@ -42,7 +42,7 @@ func TestDeniedSecretIsNotLeaked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := start(t, withAdmin(t, adminapi.Config{Members: f}), func(c *respserver.Config) { c.Users = staticUsers{acl.Join(user)} }).dial(t)
+	p := start(t, withAdmin(t, adminapi.Config{Members: f}), func(c *respserver.Config) { c.Users = staticUsers{acl.NewUsers(user)} }).dial(t)
 	for _, line := range []string{"RAFT SECRET planted", "CLIENT LIST", "ACL LOG"} {
 		got := p.do(line)
 		if strings.Contains(got, "planted") || len(f.secrets) > 0 {
@@ -77,7 +77,7 @@ type fakeImporter struct{ follows bool }
 
 func (f *fakeImporter) checkWrite() error {
 	if f.follows {
-		return resp.ErrFollows
+		return resp.ErrImporting
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func TestWritesAreRejectedDuringImport(t *testing.T) {
 	p.want("SET k v", "OK")
 	p.want("IMPORT START old:1", "OK, but the source is {Addr:old:1 Name: Scan:false Cluster:false}")
 	p.want("IMPORT STATUS", "[phase following]")
-	p.want("SET k other", "!"+resp.ErrFollows.Error())
+	p.want("SET k other", "!"+resp.ErrImporting.Error())
 	p.want("GET k", "v")
 	p.want("IMPORT CUTOVER", "!ERR not yet {Stopped:false AcceptLoss:false}")
 	p.want("IMPORT CUTOVER stopped", "!ERR not yet {Stopped:true AcceptLoss:false}")

@@ -75,9 +75,9 @@ func (e *entry) formatArgs(args [][]byte, n, maxBytes int, mode string) []string
 		// Shown verbatim.
 		case mode == config.ArgumentsAll, mode == config.ArgumentsKeys && name == argKey, isHarmless(name, text):
 		case name == argKey, slices.Contains(channelArgs, name):
-			text = resp.Beginning(text)
+			text = resp.Redact(text)
 		case slices.Contains(keywordArgs, name):
-			text = resp.OptionName(text)
+			text = resp.RedactOption(text)
 		default:
 			text = fmt.Appendf(nil, "(%d bytes)", len(text))
 		}

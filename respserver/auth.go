@@ -20,7 +20,7 @@ func (s *Server) users() *acl.Users {
 // isPasswordless reports whether clients are logged in as the default user without a password.
 func isPasswordless(users *acl.Users) bool {
 	u := users.Find(acl.DefaultName)
-	return u != nil && u.On() && u.NoPass()
+	return u != nil && u.Enabled() && u.NoPass()
 }
 
 // login records the user and the credentials that a client authenticated with. It is immutable.
@@ -41,7 +41,7 @@ func (l *login) isValid(users *acl.Users) bool {
 	if u == nil || users.IsInterim() {
 		return u != nil
 	}
-	return l.upToDate && u.Born() == l.userID || u.On() && u.Accepts(l.hash)
+	return l.upToDate && u.CreatedAt() == l.userID || u.Enabled() && u.Accepts(l.hash)
 }
 
 type identity struct {
@@ -54,7 +54,7 @@ func (c *client) setUser(users *acl.Users, name, hash string) {
 	l := &login{name: name, hash: hash, upToDate: c.hasLatestUsers(users)}
 	u := users.Find(name)
 	if u != nil {
-		l.userID = u.Born()
+		l.userID = u.CreatedAt()
 	}
 	c.sess.identity = identity{l, users, u}
 	c.info.login.Store(l)
@@ -108,7 +108,7 @@ func (c *client) authenticate(name, password []byte) error {
 
 // dummyUser has a password so that rejecting an unknown user takes as long as rejecting a known
 // one.
-var dummyUser, _ = acl.Default().With(acl.Hashed(">nobody"))
+var dummyUser, _ = acl.Default().With(acl.HashRule(">nobody"))
 
 // checkPassword reports whether the named user is enabled and has the given password hash.
 func checkPassword(users *acl.Users, name, hash string) bool {
@@ -117,7 +117,7 @@ func checkPassword(users *acl.Users, name, hash string) bool {
 		_ = dummyUser.Accepts(hash)
 		return false
 	}
-	return u.Accepts(hash) && u.On()
+	return u.Accepts(hash) && u.Enabled()
 }
 
 // The reply to a failed login is delayed with exponential backoff to slow down password guessing.
@@ -175,7 +175,7 @@ func (k *clientInfo) subscriptionsAllowed(u *acl.User) bool {
 		return true
 	}
 	for k := range pubsub.Kinds {
-		if slices.ContainsFunc(s.Names(k), func(name string) bool { return !u.Hears(name, k == pubsub.ToPattern) }) {
+		if slices.ContainsFunc(s.Names(k), func(name string) bool { return !u.CanSubscribe(name, k == pubsub.ToPattern) }) {
 			return false
 		}
 	}

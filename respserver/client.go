@@ -228,7 +228,7 @@ func (c *client) finish() {
 	c.lc.close()
 	c.in.requests.Set(0)
 	if c.pushes.inbox.Load() != nil {
-		c.srv.tracking.Forget(c.id)
+		c.srv.tracking.Remove(c.id)
 	}
 	c.srv.unregister(c)
 }

@@ -134,7 +134,7 @@ func aclCat(conn command.Conn, args [][]byte) resp.Value {
 	}
 	category := string(args[2])
 	if !slices.ContainsFunc(acl.Categories(), func(known string) bool { return strings.EqualFold(known, category) }) {
-		return resp.Err(resp.UnknownCategory.Of(args[2]))
+		return resp.Err(resp.UnknownCategory.With(args[2]))
 	}
 	var names []string
 	for s := range conn.(*client).srv.table.Each() {
@@ -177,7 +177,7 @@ func aclDryRun(conn command.Conn, args [][]byte) resp.Value {
 	srv := conn.(*client).srv
 	u := srv.users().Find(string(args[2]))
 	if u == nil {
-		return resp.Err(resp.UserNotFound.Of(args[2]))
+		return resp.Err(resp.UserNotFound.With(args[2]))
 	}
 	s, err := srv.table.Lookup(args[3:])
 	if s == nil {
@@ -185,7 +185,7 @@ func aclDryRun(conn command.Conn, args [][]byte) resp.Value {
 	}
 	switch {
 	case s == nil:
-		return resp.Err(resp.CommandNotFound.Of(args[3]))
+		return resp.Err(resp.CommandNotFound.With(args[3]))
 	case err != nil:
 		return resp.Err(err)
 	}

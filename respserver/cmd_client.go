@@ -37,7 +37,7 @@ const maxLabel = 1 << 10
 func checkLabel(b []byte, special error) error {
 	switch {
 	case len(b) > maxLabel:
-		return resp.ErrLongLabel
+		return resp.ErrClientAttrTooLong
 	case slices.ContainsFunc(b, func(ch byte) bool { return ch < '!' || ch > '~' }):
 		return special
 	}
@@ -53,7 +53,7 @@ func clientSetInfo(conn command.Conn, args [][]byte) resp.Value {
 	case "lib-ver":
 		set = func(p *clientAttrs) { p.libVer = string(args[3]) }
 	default:
-		return resp.Err(resp.UnrecognizedOption.Of(resp.OptionName(args[2])))
+		return resp.Err(resp.UnrecognizedOption.With(resp.RedactOption(args[2])))
 	}
 	if err := checkLabel(args[3], resp.SpecialCharacters(option)); err != nil {
 		return resp.Err(err)

@@ -35,7 +35,7 @@ func parseClass(arg []byte) (clientClass, error) {
 	case "master":
 		return classMaster, nil
 	}
-	return classAny, resp.ClientType.Of(arg)
+	return classAny, resp.ClientType.With(arg)
 }
 
 func (k *clientInfo) class() clientClass {
@@ -201,7 +201,7 @@ func clientKill(conn command.Conn, args [][]byte) resp.Value {
 	case err != nil:
 		return resp.Err(err)
 	case k.user != "" && c.srv.users().Find(k.user) == nil:
-		return resp.Err(resp.NoSuchUser.Of([]byte(k.user)))
+		return resp.Err(resp.NoSuchUser.With([]byte(k.user)))
 	}
 	return resp.Int(k.apply(c))
 }

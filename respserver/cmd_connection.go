@@ -142,7 +142,7 @@ func parseHello(args [][]byte) (helloArgs, error) {
 			g.setName, g.name = true, args[i+1]
 			i++
 		default:
-			return g, resp.HelloOption.Of(resp.OptionName(args[i]))
+			return g, resp.HelloOption.With(resp.RedactOption(args[i]))
 		}
 	}
 	return g, nil

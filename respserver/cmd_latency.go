@@ -39,7 +39,7 @@ func latencyReset(conn command.Conn, args [][]byte) resp.Value {
 func latencyGraph(conn command.Conn, args [][]byte) resp.Value {
 	graph := conn.(*client).srv.cfg.Latency.Graph(string(args[2]))
 	if graph == "" {
-		return resp.Err(resp.NoLatencySamples.Of(resp.OptionName(args[2])))
+		return resp.Err(resp.NoLatencySamples.With(resp.RedactOption(args[2])))
 	}
 	return resp.Verbatim(graph)
 }
@@ -60,7 +60,7 @@ func latencyHistogram(conn command.Conn, args [][]byte) resp.Value {
 		}
 		var steps []resp.Value
 		for _, step := range n.histogram.Steps() {
-			steps = append(steps, resp.Int(redisBucketBound(step.Most).Microseconds()), resp.Int(step.Count))
+			steps = append(steps, resp.Int(redisBucketBound(step.Max).Microseconds()), resp.Int(step.Count))
 		}
 		list = append(list, resp.BulkString(e.name), resp.Map(
 			resp.BulkString("calls"), resp.Int(n.calls),

@@ -43,7 +43,7 @@ func listTopics(kind pubsub.Kind) handler {
 			return resp.Err(resp.ErrPattern)
 		}
 		if u := c.sess.identity.user; u != nil && !u.Unrestricted() {
-			names = slices.DeleteFunc(names, func(name string) bool { return !u.Hears(name, false) })
+			names = slices.DeleteFunc(names, func(name string) bool { return !u.CanSubscribe(name, false) })
 		}
 		list := make([]resp.Value, len(names))
 		for i, name := range names {
@@ -58,7 +58,7 @@ func countSubscribers(kind pubsub.Kind) handler {
 		hub := conn.(*client).srv.cfg.Hub
 		var pairs []resp.Value
 		for _, name := range args[2:] {
-			pairs = append(pairs, bulkCopy(name), resp.Int(int64(hub.Members(kind, string(name)))))
+			pairs = append(pairs, bulkCopy(name), resp.Int(int64(hub.NumSubscribers(kind, string(name)))))
 		}
 		return resp.Array(pairs...)
 	}

@@ -23,7 +23,7 @@ var topicKinds = [pubsub.Kinds]topicKind{
 func (p *pushes) subscriber(audience pubsub.Audience) *pubsub.Subscriber {
 	if p.sub == nil {
 		var s *pubsub.Subscriber
-		s = p.srv.cfg.Hub.Subscriber(audience, func() { p.onOverflow(s) })
+		s = p.srv.cfg.Hub.NewSubscriber(audience, func() { p.onOverflow(s) })
 		var spare []pubsub.Message
 		p.start(s.Ready(), func() { spare = p.deliver(s, spare) })
 		p.sub = s
@@ -78,12 +78,12 @@ func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 	}
 	audience := pubsub.Plain
 	if c.Secure() {
-		audience = pubsub.Secure
+		audience = pubsub.TLS
 	}
 	sub := c.pushes.subscriber(audience)
 	c.pushes.checkedUsers = nil // the ACL rules may have changed since the command was checked
 	for _, name := range args[1:] {
-		sub.Join(k.Kind, string(name))
+		sub.Subscribe(k.Kind, string(name))
 		k.confirm(c, k.add, bulkCopy(name))
 	}
 	return resp.None
@@ -107,7 +107,7 @@ func (k *topicKind) unsubscribe(conn command.Conn, args [][]byte) resp.Value {
 	}
 	for _, name := range names {
 		if c.pushes.sub != nil {
-			c.pushes.sub.Leave(k.Kind, string(name))
+			c.pushes.sub.Unsubscribe(k.Kind, string(name))
 			c.pushes.deliver(c.pushes.sub, nil) // no message may follow the confirmation
 		}
 		k.confirm(c, k.drop, bulkCopy(name))

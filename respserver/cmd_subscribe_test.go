@@ -165,7 +165,7 @@ func TestCloseClientsClosesSubscribers(t *testing.T) {
 	p.want("SUBSCRIBE a", "[subscribe a :1]")
 	r.CloseClients()
 	p.wantClosed()
-	eventually(t, "the subscription is removed", func() bool { return hub.Members(pubsub.ToChannel, "a") == 0 })
+	eventually(t, "the subscription is removed", func() bool { return hub.NumSubscribers(pubsub.ToChannel, "a") == 0 })
 }
 
 // The Sentinel port serves only Sentinel's commands and those that client libraries send on

@@ -124,7 +124,7 @@ func (t *trackingArgs) validate(was *trackOptions, prefixes []string) error {
 	want := &t.want
 	switch {
 	case !want.broadcast && len(t.prefixes) > 0:
-		return resp.ErrPrefixAlone
+		return resp.ErrPrefixNeedsBroadcast
 	case was.on && was.broadcast != want.broadcast:
 		return resp.ErrSwitchBroadcast
 	case want.broadcast && (want.optIn || want.optOut):

@@ -114,7 +114,7 @@ func (s *Server) callStats(e *entry) callStats {
 			c.histogram = new(latency.Distribution)
 		}
 		c.elapsed += time.Duration(n.nanos.Load())
-		c.histogram.Include(&n.histogram)
+		c.histogram.Merge(&n.histogram)
 		c.calls = c.histogram.Total
 	}
 	return c

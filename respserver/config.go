@@ -181,7 +181,7 @@ func (t RuntimeConfig) withDefaults() RuntimeConfig {
 	t.MaxClients = cmp.Or(t.MaxClients, defaultMaxClients)
 	t.Databases = max(t.Databases, 1)
 	if t.Users == nil {
-		t.Users = acl.Join(acl.Default())
+		t.Users = acl.NewUsers(acl.Default())
 	}
 	t.slowThreshold = minSlowThreshold(&t.Diagnostics)
 	redis := resp.DefaultLimits()

@@ -189,7 +189,7 @@ func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 func TestDrainedClientsSeeNoReset(t *testing.T) {
 	// The server lingers for only one second, so an attempt that takes too long is retried. A reset
 	// within that time is a failure.
-	testkit.Tries(t, 5, func(try testing.TB) {
+	testkit.Retry(t, 5, func(try testing.TB) {
 		const prompt = time.Second / 2
 		r := start(try)
 		idle, held := r.dial(try), r.dial(try)

@@ -6,11 +6,11 @@ import "github.com/holdfast/holdfast/internal/redis/acl"
 func PortUsers(password string) *acl.Users {
 	u := acl.Default()
 	if password == "" {
-		return acl.Join(u)
+		return acl.NewUsers(u)
 	}
-	u, err := u.With(acl.Hashed(">" + password))
+	u, err := u.With(acl.HashRule(">" + password))
 	if err != nil {
 		panic(err)
 	}
-	return acl.Join(u)
+	return acl.NewUsers(u)
 }

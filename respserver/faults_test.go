@@ -135,14 +135,14 @@ func TestWriteOutcomesAreAccurateUnderFaults(t *testing.T) {
 			w.loop.Fail([]error{raft.ErrEnqueueTimeout, raft.ErrLeadershipTransferInProgress}[rnd.IntN(2)])
 		}
 		w.loop.Hold()
-		eventually(t, "raft holds an entry", func() bool { return w.loop.Waiting() > 0 })
+		eventually(t, "raft holds an entry", func() bool { return w.loop.Pending() > 0 })
 		switch rnd.IntN(3) {
 		case 0:
-			w.loop.Lose(rnd.IntN(2) == 0)
+			w.loop.LoseLeadership(rnd.IntN(2) == 0)
 			w.stepDown()
 		case 1: // the node steps down before Raft reports the loss
 			w.stepDown()
-			w.loop.Lose(rnd.IntN(2) == 0)
+			w.loop.LoseLeadership(rnd.IntN(2) == 0)
 		default: // no other node was elected
 			w.stepDown()
 		}

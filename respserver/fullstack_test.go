@@ -169,7 +169,7 @@ func (w *fullStack) reelect(tb testing.TB) {
 // awaitHeld waits until Raft holds n entries.
 func (w *fullStack) awaitHeld(tb testing.TB, n int) {
 	tb.Helper()
-	eventually(tb, "raft holds the entries", func() bool { return w.loop.Waiting() == n })
+	eventually(tb, "raft holds the entries", func() bool { return w.loop.Pending() == n })
 }
 
 // If leadership is lost while an entry is in flight, its commands and inline reads are in doubt.
@@ -185,7 +185,7 @@ func TestLeadershipLossWithEntryInFlight(t *testing.T) {
 			w.loop.Hold()
 			p.send("SET a new", "GET a", "NOSUCH", "INCR n", "MULTI", "SET b 1", "EXEC", "KEYS *", "SET late 1", "PING")
 			w.awaitHeld(t, 1)
-			w.loop.Lose(committed)
+			w.loop.LoseLeadership(committed)
 			p.wantAll(inDoubt, inDoubt, "!ERR unknown command 'NOSUCH', with args beginning with: ", inDoubt, "OK", "QUEUED", inDoubt,
 				readOnly, readOnly, readOnly)
 			p.wantClosed()
@@ -310,7 +310,7 @@ func TestTransactionInDoubtRunsNoLocals(t *testing.T) {
 	p.send("MULTI", "SET a 1", "CLIENT SETNAME renamed", "SUBSCRIBE a", "HELLO 3", "EXEC")
 	w.awaitHeld(t, 1)
 	other := w.dial(t)
-	w.loop.Lose(false)
+	w.loop.LoseLeadership(false)
 	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "QUEUED", inDoubt)
 	p.wantClosed()
 	if got := other.do("CLIENT LIST"); strings.Contains(got, "renamed") {

@@ -42,7 +42,7 @@ func TestIncrementalEncodingMatchesWhole(t *testing.T) {
 			continue
 		}
 		for _, proto := range []int{2, 3} {
-			got := v.AppendHead(nil, proto)
+			got := v.AppendHeader(nil, proto)
 			for _, e := range v.Elems() {
 				got = e.Append(got, proto)
 			}

@@ -154,7 +154,7 @@ func histogramBuckets(histogram *latency.Distribution) map[float64]uint64 {
 	buckets := map[float64]uint64{}
 	steps, count := histogram.Steps(), int64(0)
 	for limit := time.Duration(minBucket); limit <= maxBucket; limit *= 2 {
-		for len(steps) > 0 && steps[0].Most <= limit {
+		for len(steps) > 0 && steps[0].Max <= limit {
 			count, steps = steps[0].Count, steps[1:]
 		}
 		buckets[float64(redisBucketBound(limit).Microseconds())] = uint64(count)

@@ -40,11 +40,11 @@ func monitorCommand(conn command.Conn, _ [][]byte) resp.Value {
 // startMonitor subscribes the client to executed commands. cmd is the MONITOR command, for later
 // ACL checks.
 func (p *pushes) startMonitor(cmd *entry) {
-	s := p.srv.diag.monitors.Subscriber(pubsub.Plain, p.replies.closeSlow)
+	s := p.srv.diag.monitors.NewSubscriber(pubsub.Plain, p.replies.closeSlow)
 	p.monitor = s
 	p.info.monitors.Store(cmd)
 	p.start(s.Ready(), func() { p.writeLines(s) })
-	s.Join(pubsub.ToChannel, monitorChannel)
+	s.Subscribe(pubsub.ToChannel, monitorChannel)
 }
 
 // writeLines encodes the queued lines, unless the client's user may no longer see them.

@@ -67,10 +67,10 @@ func (r *replyWriter) encode(v resp.Value, shared bool) {
 		r.writeZeroCopy(v.Bytes())
 	case v.Len() > 0 && v.Size(framingBytes, clientconn.FlushThreshold) > clientconn.FlushThreshold:
 		// Elements may share memory, so the encoding can be arbitrarily larger than the reply.
-		r.out.Buf = v.AppendHead(r.out.Buf, r.proto)
+		r.out.Buf = v.AppendHeader(r.out.Buf, r.proto)
 		i := 0
 		for e := range v.All() {
-			r.out.Buf = v.AppendMark(r.out.Buf, i, r.proto)
+			r.out.Buf = v.AppendElemPrefix(r.out.Buf, i, r.proto)
 			r.encode(e, shared)
 			i++
 		}

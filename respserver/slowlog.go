@@ -73,7 +73,7 @@ func (s *Server) recordSlow(q *call, w *timeBreakdown, clientID func() (from, na
 	if q.Spec.Has(command.FlagFast) {
 		event = "fast-command"
 	}
-	s.cfg.Latency.Note(event, w.total())
+	s.cfg.Latency.Record(event, w.total())
 	t := &s.runtimeConfig().Diagnostics
 	if t.SlowerThan < 0 || w.total() < t.SlowerThan || q.Spec.Has(command.FlagSkipSlowlog) {
 		return

@@ -124,7 +124,7 @@ func (p *pushes) openInbox() bool {
 	p.inbox.Store(in)
 	p.start(in.Ready(), p.sendInvalidations)
 	if p.lc.is(stateClosed) { // finish may have run before the inbox existed
-		p.srv.tracking.Forget(p.id)
+		p.srv.tracking.Remove(p.id)
 		return false
 	}
 	return true

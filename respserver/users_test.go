@@ -37,7 +37,7 @@ func TestACLScript(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.Run(t, session, script.Options{Proto: proto})
-		session.End()
+		session.CloseAll()
 	}
 }
 
@@ -187,7 +187,7 @@ func TestFailedLoginDelaysOnlyItsConnection(t *testing.T) {
 // A flood of failed logins, each on a new connection to avoid the backoff, does not slow down other
 // clients. The result depends on the machine, so short mode skips it.
 func TestFloodOfBadLogins(t *testing.T) {
-	if testing.Short() || testkit.UnderRace {
+	if testing.Short() || testkit.RaceEnabled {
 		t.Skip("timing-sensitive")
 	}
 	r := start(t, withPassword)
@@ -342,7 +342,7 @@ func TestRecreatedUserDoesNotInheritLogins(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return acl.Join(acl.Default(), u.BornIn(born))
+			return acl.NewUsers(acl.Default(), u.WithCreatedAt(born))
 		}
 		users.Store(shop(1, ">leaked"))
 		_, _, dial := serveMemory(t, func(c *respserver.Config) { c.Users = users })

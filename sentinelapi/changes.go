@@ -150,13 +150,13 @@ func debugError(args [][]byte) error {
 			known = known || strings.EqualFold(t.name, string(args[i]))
 		}
 		if !known || i+1 == len(args) {
-			return resp.SentinelDebugOption.Of(args[i])
+			return resp.SentinelDebugOption.With(args[i])
 		}
 		if n, err := resp.ParseInt(args[i+1]); err != nil || n <= 0 {
-			return resp.SentinelDebugValue.Of(args[i+1], args[i])
+			return resp.SentinelDebugValue.With(args[i+1], args[i])
 		}
 	}
-	return resp.ErrFixedTimes
+	return resp.ErrFixedTimeouts
 }
 
 const maxPort = 1<<16 - 1

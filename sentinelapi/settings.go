@@ -98,18 +98,18 @@ func parseParams(args [][]byte) (list []Param, err error) {
 		at := slices.IndexFunc(configParams(), func(p configParam) bool { return p.name == name })
 		switch {
 		case at < 0:
-			return nil, resp.SentinelConfigUnknown.Of(args[i])
+			return nil, resp.SentinelConfigUnknown.With(args[i])
 		case slices.ContainsFunc(list, func(p Param) bool { return p.Name == name }):
-			return nil, resp.SentinelConfigTwice.Of(args[i])
+			return nil, resp.SentinelConfigTwice.With(args[i])
 		case i+1 == len(args):
-			return nil, resp.SentinelConfigMissing.Of(args[i])
+			return nil, resp.SentinelConfigMissing.With(args[i])
 		}
 		switch p := configParams()[at]; {
 		case p.unused && len(args[i+1]) > 0:
 			return nil, resp.ErrNodeCredentials
 		case p.unused: // empty, so there is nothing to set
 		case !p.valid(string(args[i+1])):
-			return nil, resp.SentinelConfigValue.Of(args[i+1], args[i])
+			return nil, resp.SentinelConfigValue.With(args[i+1], args[i])
 		default:
 			list = append(list, Param{Name: name, Value: string(args[i+1])})
 		}
@@ -200,7 +200,7 @@ func parseSettings(args [][]byte) (list []setting, err error) {
 		word := args[i]
 		at := slices.IndexFunc(options(), func(o option) bool { return strings.EqualFold(o.name, string(word)) })
 		if at < 0 || i+options()[at].args >= len(args) {
-			return nil, resp.SentinelSetOption.Of(word)
+			return nil, resp.SentinelSetOption.With(word)
 		}
 		s := setting{option: options()[at]}
 		s.args = args[i+1 : i+1+s.option.args]
@@ -208,7 +208,7 @@ func parseSettings(args [][]byte) (list []setting, err error) {
 			return nil, resp.ErrScriptsDenied
 		}
 		if !s.apply(new(Options), s.args) {
-			return nil, resp.SentinelSetValue.Of(s.invalidArg(), word)
+			return nil, resp.SentinelSetValue.With(s.invalidArg(), word)
 		}
 		list = append(list, s)
 		i += 1 + s.option.args

@@ -467,7 +467,7 @@ func (p *pair) thaw(f frozenPair) {
 // A Store matches a map-based model after any sequence of commands, undos, delayed reads of frozen
 // views, and restores.
 func TestStoreMatchesModel(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	for _, keys := range []int{1, 3, 40, 1000} {
 		for seed := range uint64(4) {
 			t.Run(fmt.Sprintf("keys=%d,seed=%d", keys, seed), func(t *testing.T) {

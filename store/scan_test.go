@@ -51,7 +51,7 @@ func deleteKeys(s *store.Store, from, to int) {
 // A key that exists throughout an iteration is visited exactly once, even while the keyspace grows
 // and shrinks many times over.
 func TestScanVisitsKeysOnceDuringResizes(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	const permanent, growth = 500, 40_000
 	for _, count := range []int{1, 7, 100} {
 		s := filled(t, permanent)

@@ -112,7 +112,7 @@ func TestRecreatedUserGetsNewIdentity(t *testing.T) {
 			}
 		})
 		if u := s.Users().Find("a"); u != nil {
-			return u.Born()
+			return u.CreatedAt()
 		}
 		return 0
 	}

@@ -30,7 +30,7 @@ func TestEntryFillsItsSizeClass(t *testing.T) {
 // The accounted size is within 10% of the heap growth for typical session keys and values, with and
 // without TTLs.
 func TestSizeTracksHeapGrowth(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	for _, tt := range []struct{ keys, value int }{{100_000, 10}, {100_000, 100}, {150_000, 100}, {60_000, 512}} {
 		for _, expireTime := range []int64{0, 1_000_000} {
 			before := liveBytes()

@@ -44,7 +44,7 @@ func parseUser(name, contents string) (*acl.User, error) {
 }
 
 // initialUsers returns the users of a cluster before any have been changed.
-func initialUsers() *acl.Users { return acl.Join(acl.Default()) }
+func initialUsers() *acl.Users { return acl.NewUsers(acl.Default()) }
 
 // users returns the users that result from applying changes to before.
 func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.Users, error) {
@@ -65,9 +65,9 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 			}
 			created := rec.Version
 			if old := before.Find(id.Name); old != nil {
-				created = old.Born()
+				created = old.CreatedAt()
 			}
-			after = append(after, u.BornIn(created))
+			after = append(after, u.WithCreatedAt(created))
 		case id.Name == acl.DefaultName:
 			after = append(after, acl.Default())
 		}
@@ -77,7 +77,7 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 			after = append(after, u)
 		}
 	}
-	return acl.Join(after...), nil
+	return acl.NewUsers(after...), nil
 }
 
 // Users returns the cluster's users, or nil if they have not been initialized, in which case no
@@ -120,7 +120,7 @@ func (r *Reader) CanSeeKey(key string) bool {
 	if r.lastUser.user == nil {
 		return true
 	}
-	sees, steps := r.lastUser.user.Sees(key)
+	sees, steps := r.lastUser.user.CanSeeKey(key)
 	r.SpendTime(steps)
 	return sees
 }
@@ -136,7 +136,7 @@ func (f *Frozen) CanSeeKey(key string) bool {
 	if f.user == nil {
 		return true
 	}
-	sees, _ := f.user.Sees(key)
+	sees, _ := f.user.CanSeeKey(key)
 	return sees
 }
 

@@ -149,12 +149,12 @@ type target struct {
 	hasKeys   bool
 }
 
-func (t *target) expired(r *rdb.Record) bool { return r.Deadline != 0 && r.Deadline <= t.now }
+func (t *target) expired(r *rdb.Record) bool { return r.ExpireTime != 0 && r.ExpireTime <= t.now }
 
 // rejectReason returns why a record cannot be imported, or "" if it can.
 func (t *target) rejectReason(r *rdb.Record) string {
-	if r.Lost != "" {
-		return r.Lost
+	if r.Unsupported != "" {
+		return r.Unsupported
 	}
 	if r.DB >= t.databases {
 		return fmt.Sprintf("key in database %d (the cluster has %d databases)", r.DB, t.databases)

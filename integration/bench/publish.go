@@ -44,7 +44,7 @@ func parsePublish(args []string, usage io.Writer) (options, error) {
 func subscribe(h *host, addr string) {
 	c := testkit.MustDial(h, addr)
 	c.MustDo(h, "SUBSCRIBE", channel)
-	go func() { _ = c.Closed(time.Hour) }() // discards all messages
+	go func() { _ = c.WaitClosed(time.Hour) }() // discards all messages
 }
 
 // runPublish compares PUBLISH performance in Redis and Holdfast.

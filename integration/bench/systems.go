@@ -206,7 +206,7 @@ func startNodes(h *host, opts options, name string, ops []op, nodeArgs func(i in
 	for _, n := range cluster.Nodes {
 		n.Start()
 	}
-	master = cluster.WaitWhole(time.Minute)
+	master = cluster.WaitHealthy(time.Minute)
 	sys = system{name: name, addr: cluster.Nodes[master].Addr(), ops: ops}
 	for _, n := range cluster.Nodes {
 		sys.pids = append(sys.pids, n.Pid())

@@ -26,7 +26,7 @@ type tlsEndpoint struct {
 func newCertificates(tb testing.TB) (directives []string, client *tls.Config) {
 	tb.Helper()
 	ca, dir := authority.New(tb), tb.TempDir()
-	ca.Write(tb, dir, authority.Want{Names: []string{"127.0.0.1"}})
+	ca.Write(tb, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	directives = append(authority.Directives(dir), "tls-auth-clients", "no")
 	for i := 0; i < len(directives); i += 2 {
 		directives[i] = "--" + directives[i]

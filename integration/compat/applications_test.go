@@ -20,7 +20,7 @@ import (
 // write is lost, and each outage lasts less than 2 s.
 func TestExpressKeepsUsersLoggedIn(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { runExpressWithKills(t, try) })
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { runExpressWithKills(t, try) })
 }
 
 // startExpress starts the application on a cluster and waits until all users are logged in.
@@ -47,7 +47,7 @@ func runExpressWithKills(strict, t testing.TB) {
 		node.Kill9()
 		time.Sleep(2500 * time.Millisecond)
 		node.Start()
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 	}
 	time.Sleep(time.Second)
 	var seen clientlib.ExpressReport
@@ -69,7 +69,7 @@ func runExpressWithKills(strict, t testing.TB) {
 
 // P8: no page request fails during a rolling restart.
 func TestExpressSurvivesRollingRestart(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { runExpressWithRestarts(t, try) })
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { runExpressWithRestarts(t, try) })
 }
 
 // runExpressWithRestarts reports lost sessions to strict. It reports other failures to t, where
@@ -85,7 +85,7 @@ func runExpressWithRestarts(strict, t testing.TB) {
 				t.Errorf("%s exited with code %d", node.ID, code)
 			}
 			node.Start()
-			c.WaitWhole(harness.Timeout)
+			c.WaitHealthy(harness.Timeout)
 		}
 	}
 	time.Sleep(time.Second)
@@ -153,7 +153,7 @@ func TestLibrariesFollowTheMaster(t *testing.T) {
 	for _, l := range libraries {
 		t.Run(l.name, func(t *testing.T) {
 			try := 0
-			testkit.Tries(t, harness.Attempts(), func(once testing.TB) {
+			testkit.Retry(t, harness.Attempts(), func(once testing.TB) {
 				try++ // use fresh keys in each attempt
 				args := append(slices.Clone(l.args), "--sentinels", sentinels, "--prefix", fmt.Sprint(l.name, ":", try))
 				done := killMasterDuringWrites(once, c, clientlib.StartProgram(once, l.path, args...))
@@ -190,11 +190,11 @@ func killMasterDuringWrites(t testing.TB, c *testkit.Cluster, p *clientlib.Progr
 		if !node.Running() {
 			node.Start()
 		}
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 	}()
 	testkit.Eventually(t, harness.Timeout, "writes after the kill", more(acknowledged()+100))
 	node.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	p.Finish(t, &done)
 	return done
 }

@@ -42,7 +42,7 @@ func startBlocked(t testing.TB, n *testkit.Node, args ...string) *testkit.Client
 func TestBlockedClientsShareOneQueue(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	producer := testkit.MustDial(t, c.Nodes[at].Addr())
 	var waiting []*testkit.Client
 	for i := range 9 {
@@ -67,10 +67,10 @@ func TestBlockedClientsShareOneQueue(t *testing.T) {
 // it. The first push races with the master noticing the closed connection, as it does in Redis.
 func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, 3, func(t testing.TB) {
+	testkit.Retry(t, 3, func(t testing.TB) {
 		const workers = 20
 		c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-		at := c.WaitWhole(harness.Timeout)
+		at := c.WaitHealthy(harness.Timeout)
 		producer, replica := testkit.MustDial(t, c.Nodes[at].Addr()), c.Nodes[(at+1)%3]
 		for range workers {
 			startBlocked(t, replica, "BRPOP", queues[0], "0")
@@ -92,9 +92,9 @@ func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 // Changing the cluster secret replaces the connections between nodes. Workers stay blocked.
 func TestWorkersStayBlockedDuringSecretRotation(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, 3, func(t testing.TB) { // an unexpected election unblocks them
+	testkit.Retry(t, 3, func(t testing.TB) { // an unexpected election unblocks them
 		c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-		at := c.WaitWhole(harness.Timeout)
+		at := c.WaitHealthy(harness.Timeout)
 		producer := testkit.MustDial(t, c.Nodes[at].Addr())
 		worker := startBlocked(t, c.Nodes[(at+1)%3], "BRPOP", queues[0], "0")
 		producer.MustDo(t, "RAFT", "SECRET", "another-secret-for-this-test")
@@ -163,9 +163,9 @@ func (s *consumers) goRedis(client *redis.Client) (failures []error) {
 func TestQueuesSurviveMasterChanges(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	lost, closed, failures := runQueues(t, c, "handover", func() {
-		old := c.Nodes[c.WaitWhole(harness.Timeout)]
+		old := c.Nodes[c.WaitHealthy(harness.Timeout)]
 		harness.RetryWhileMaster(t, c, old, func() error {
 			_, err := harness.Query(old, "FAILOVER")
 			return err
@@ -177,7 +177,7 @@ func TestQueuesSurviveMasterChanges(t *testing.T) {
 	}
 
 	lost, closed, failures = runQueues(t, c, "kill", func() {
-		old := c.Nodes[c.WaitWhole(harness.Timeout)]
+		old := c.Nodes[c.WaitHealthy(harness.Timeout)]
 		old.Kill9()
 		c.WaitMaster(harness.Timeout)
 		old.Start()
@@ -218,7 +218,7 @@ func runQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (l
 	acknowledged, rejected := map[string]bool{}, map[string]bool{}
 	var producer sync.WaitGroup
 	producer.Go(func() {
-		f := testkit.NewFollower(c.Sentinels(), time.Second)
+		f := testkit.NewSentinelClient(c.Sentinels(), time.Second)
 		defer f.Close()
 		for i := 0; !done.Load(); i++ {
 			if err := f.Connect(); err != nil {
@@ -227,13 +227,13 @@ func runQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (l
 			}
 			element := fmt.Sprintf("%s-%d", name, i)
 			_, outcome, err := f.Do("RPUSH", queues[i%2], element)
-			acknowledged[element], rejected[element] = err == nil, err != nil && outcome == testkit.Refused
+			acknowledged[element], rejected[element] = err == nil, err != nil && outcome == testkit.Rejected
 			time.Sleep(time.Millisecond)
 		}
 	})
 	time.Sleep(500 * time.Millisecond) // run undisturbed before and after the disruption
 	disrupt()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	time.Sleep(500 * time.Millisecond)
 	done.Store(true)
 	producer.Wait()

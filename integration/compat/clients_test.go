@@ -40,7 +40,7 @@ func TestEveryClientKeepsWorking(t *testing.T) {
 			t.Run(b.Name, func(t *testing.T) {
 				harness.Parallel(t)
 				s := &covered[i]
-				testkit.Tries(t, harness.Pick(2, 1), func(try testing.TB) {
+				testkit.Retry(t, harness.Pick(2, 1), func(try testing.TB) {
 					*s = clientlib.Scenario{T: t, System: deployment.StartHoldfast(try)}
 					s.Run(try, b.Libraries)
 				})

@@ -38,7 +38,7 @@ func TestClusterClientsKeepWorking(t *testing.T) {
 	}
 	libraries := clientlib.Build(t, clusterLibraries)
 	s := &clientlib.Scenario{}
-	testkit.Tries(t, harness.Pick(2, 1), func(try testing.TB) {
+	testkit.Retry(t, harness.Pick(2, 1), func(try testing.TB) {
 		first := testkit.Ports(try)
 		s = &clientlib.Scenario{T: t, System: deployment.StartHoldfastWith(try, func(i int) []string {
 			return []string{"--cluster-client-port", strconv.Itoa(first + i)}
@@ -48,7 +48,7 @@ func TestClusterClientsKeepWorking(t *testing.T) {
 		s.StartClients(try, libraries, nodes, deployment.DefaultCredentials)
 		s.WaitRecovered(try, testkit.Now())
 		for _, c := range s.Clients {
-			testkit.Tries(try, 3, func(t testing.TB) { s.CheckReplicaReads(t, c) })
+			testkit.Retry(try, 3, func(t testing.TB) { s.CheckReplicaReads(t, c) })
 		}
 		s.RunStep(try, s.Crash)
 		s.RunStep(try, s.HandOver)

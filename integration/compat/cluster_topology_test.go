@@ -57,7 +57,7 @@ func startShard(t testing.TB, flags ...string) *shard {
 	c := testkit.StartCluster(t, testkit.ClusterOptions{Args: flags, NodeArgs: func(i int) []string {
 		return []string{"--cluster-client-port", strconv.Itoa(first + i)}
 	}})
-	master := c.WaitWhole(deployment.HealthyTimeout)
+	master := c.WaitHealthy(deployment.HealthyTimeout)
 	addrs := []string{testkit.Loopback(first + master)}
 	for i := range c.Nodes {
 		if i != master {

@@ -56,7 +56,7 @@ func TestRewriteScripts(t *testing.T) {
 		var last *script.Socket
 		err := script.Update(path, func(proto int) (script.Session, error) {
 			if last != nil {
-				last.End()
+				last.CloseAll()
 			}
 			var err error
 			last, err = script.Dial(reference.Addr(), proto)
@@ -65,7 +65,7 @@ func TestRewriteScripts(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", path, err)
 		}
-		last.End()
+		last.CloseAll()
 	}
 }
 

@@ -35,7 +35,7 @@ func compareRandomCommands(t *testing.T, size, rounds int, d dice.Dice) {
 	round, differences := 0, 0
 	for ; round < rounds && differences < 10; round++ {
 		commands, proto := d.Commands(differential.CommandsPerRound), 2+round%2
-		testkit.Tries(t, 3, func(try testing.TB) { // a busy machine may cause elections
+		testkit.Retry(t, 3, func(try testing.TB) { // a busy machine may cause elections
 			p := differential.Pair{Holdfast: harness.DialMaster(try, c), Redis: testkit.MustDial(try, server.Addr())}
 			p.Do(try, []string{"HELLO", strconv.Itoa(proto)})
 			if p.Diff(try, commands) == "" {
@@ -43,7 +43,7 @@ func compareRandomCommands(t *testing.T, size, rounds int, d dice.Dice) {
 			}
 			differences++
 			commands = dice.Shrink(commands, func(c [][]string) bool { return p.Diff(try, c) != "" })
-			t.Errorf("round %d, RESP%d:\n%s%s", round, proto, dice.Text(commands), p.Diff(try, commands))
+			t.Errorf("round %d, RESP%d:\n%s%s", round, proto, dice.Format(commands), p.Diff(try, commands))
 		})
 	}
 	t.Logf("%d commands in %s", round*differential.CommandsPerRound, time.Since(start).Round(time.Second))

@@ -34,7 +34,7 @@ func TestGoRedisFollowsTheMaster(t *testing.T) {
 	node.Kill9()
 	testkit.Eventually(t, harness.Timeout, "writes after the kill", job.moreThan(job.acknowledged.Load()+100))
 	node.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	job.stop.Store(true)
 	wait.Wait()
 

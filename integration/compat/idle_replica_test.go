@@ -13,16 +13,16 @@ import (
 // On an idle cluster, replicas and client-side caches reflect each write immediately.
 func TestIdleReplicasAreUpToDate(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{NodeArgs: func(int) []string { return []string{"--dir", testkit.MemoryDir(t)} }})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	replicas := []string{c.Nodes[(at+1)%3].Addr(), c.Nodes[(at+2)%3].Addr()}
 	t.Run("WAIT", func(t *testing.T) {
-		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkWaitCounts(t, harness.DialMaster(t, c)) })
+		testkit.Retry(t, harness.Attempts(), func(t testing.TB) { checkWaitCounts(t, harness.DialMaster(t, c)) })
 	})
 	t.Run("replicas", func(t *testing.T) {
-		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkReplicaLag(t, harness.DialMaster(t, c), replicas) })
+		testkit.Retry(t, harness.Attempts(), func(t testing.TB) { checkReplicaLag(t, harness.DialMaster(t, c), replicas) })
 	})
 	t.Run("caches", func(t *testing.T) {
-		testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkInvalidations(t, c, replicas[0]) })
+		testkit.Retry(t, harness.Attempts(), func(t testing.TB) { checkInvalidations(t, c, replicas[0]) })
 	})
 }
 

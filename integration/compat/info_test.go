@@ -19,7 +19,7 @@ func TestReplicaRepliesMatchRedis(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	// An election may promote the replica.
-	testkit.Tries(t, 3, func(t testing.TB) { compareReplicas(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
+	testkit.Retry(t, 3, func(t testing.TB) { compareReplicas(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
 }
 
 func compareReplicas(t testing.TB, c *testkit.Cluster) {
@@ -88,7 +88,7 @@ func TestInfoFieldsMatchRedis(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	// An election closes the old master's connections.
-	testkit.Tries(t, 3, func(t testing.TB) { compareInfo(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
+	testkit.Retry(t, 3, func(t testing.TB) { compareInfo(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
 }
 
 func compareInfo(t testing.TB, c *testkit.Cluster) {
@@ -163,7 +163,7 @@ func TestMetricsAndHealthEndpoints(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	// During an election no node is ready.
-	testkit.Tries(t, 3, func(t testing.TB) { checkEndpoints(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
+	testkit.Retry(t, 3, func(t testing.TB) { checkEndpoints(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
 }
 
 func checkEndpoints(t testing.TB, c *testkit.Cluster) {

@@ -15,7 +15,7 @@ func TestScriptLimitsAreReplicated(t *testing.T) {
 	harness.Parallel(t)
 	args := []string{"--lua-time-limit", "1", "--memory-limit", "1gb"}
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: args})
-	master := testkit.MustDial(t, c.Nodes[c.WaitWhole(harness.Timeout)].Addr())
+	master := testkit.MustDial(t, c.Nodes[c.WaitHealthy(harness.Timeout)].Addr())
 	loop := []string{"EVAL", "for i = 1, 5e6 do end", "0"}
 	master.MustDo(t, loop...)
 
@@ -37,7 +37,7 @@ func TestScriptLimitsAreReplicated(t *testing.T) {
 		n.Kill9()
 		n.Start()
 	}
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	for _, n := range c.Nodes {
 		client := testkit.MustDial(t, n.Addr())
 		testkit.Eventually(t, harness.Timeout, n.ID+" has the limits", func() error {

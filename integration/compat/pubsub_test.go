@@ -62,13 +62,13 @@ const lastMessage = "end"
 // receive every acknowledged message exactly once and in the same order.
 func TestSubscriptionsOutliveTheMaster(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkSubscriptions(t) })
+	testkit.Retry(t, harness.Attempts(), func(t testing.TB) { checkSubscriptions(t) })
 }
 
 func checkSubscriptions(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	var left []*testkit.Node
 	for i, n := range c.Nodes {
 		if i != at {
@@ -82,7 +82,7 @@ func checkSubscriptions(t testing.TB) {
 		received["redis-py on "+n.Addr()] = subscribePython(t, n)
 	}
 
-	follower := testkit.NewFollower(c.Sentinels(), 5*time.Second)
+	follower := testkit.NewSentinelClient(c.Sentinels(), 5*time.Second)
 	t.Cleanup(follower.Close)
 	all := []*publisher{
 		{name: "follower", do: func(args ...string) error {
@@ -197,7 +197,7 @@ func subscribePython(t testing.TB, n *testkit.Node) func() []string {
 // expiry scan.
 func TestSpringSessionReceivesExpiredEvents(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), func(t testing.TB) { checkSpringSession(t) })
+	testkit.Retry(t, harness.Attempts(), func(t testing.TB) { checkSpringSession(t) })
 }
 
 func checkSpringSession(t testing.TB) {
@@ -292,12 +292,12 @@ func TestKeyspaceEventsMatchRedis(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Run(s.Name, func(t *testing.T) {
-			testkit.Tries(t, 5, func(t testing.TB) {
+			testkit.Retry(t, 5, func(t testing.TB) {
 				session, err := script.Watch(addr, 3)
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer session.End()
+				defer session.CloseAll()
 				s.Run(t, &eventSession{Watched: session}, script.Options{Proto: 3})
 			})
 		})

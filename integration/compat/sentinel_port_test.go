@@ -241,13 +241,13 @@ func (o *redisSentinels) waitFlags(t testing.TB, addr, slave, sentinel string) {
 // Sentinel enters TILT mode.
 func TestSentinelPortMatchesRedis(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, 3, compareSentinelPorts)
+	testkit.Retry(t, 3, compareSentinelPorts)
 }
 
 func compareSentinelPorts(t testing.TB) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	o := startOracle(t)
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	seen := map[string]bool{}
 	o.waitFlags(t, o.sentinels[0].Addr(), "slave slave", "sentinel sentinel")
 	ours := endpoint{c.Nodes[at].SentinelAddr(), c.Nodes[at].Addr(), downAfter}
@@ -375,7 +375,7 @@ func querySentinel(t testing.TB, c *testkit.Client, line string, p endpoint) tes
 // differs.
 func TestSentinelInfoCacheAndHelpMatchRedis(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, 3, compareInfoCacheAndHelp)
+	testkit.Retry(t, 3, compareInfoCacheAndHelp)
 }
 
 func compareInfoCacheAndHelp(t testing.TB) {

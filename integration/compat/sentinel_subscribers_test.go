@@ -54,7 +54,7 @@ func TestSubscribersRecognizeHandover(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	// After a second election, the message would name an outdated master.
-	testkit.Tries(t, 3, func(t testing.TB) { checkHandoverMessages(t, deployment.StartHoldfast(t)) })
+	testkit.Retry(t, 3, func(t testing.TB) { checkHandoverMessages(t, deployment.StartHoldfast(t)) })
 }
 
 // checkHandoverMessages subscribes as every library on every node and triggers a handover.
@@ -162,7 +162,7 @@ func TestSentinelQueriesDuringElection(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	s := deployment.StartHoldfast(t)
-	testkit.Tries(t, harness.Pick(4, 1), func(t testing.TB) { queryDuringElection(t, s) })
+	testkit.Retry(t, harness.Pick(4, 1), func(t testing.TB) { queryDuringElection(t, s) })
 }
 
 func queryDuringElection(t testing.TB, s *deployment.System) {
@@ -216,7 +216,7 @@ func TestKilledReplicaIsReportedDisconnected(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	s := deployment.StartHoldfast(t)
-	testkit.Tries(t, harness.Pick(6, 1), func(t testing.TB) {
+	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {
 		at := restartAll(t, s)
 		victim := s.Machines[(at+1)%3]
 		victim.Kill()

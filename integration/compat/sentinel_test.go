@@ -41,7 +41,7 @@ func TestSentinelViewOfHealthyCluster(t *testing.T) {
 // checkHealthyView returns the node's Sentinel ID, or an error if its Sentinel port does not report
 // a healthy cluster.
 func checkHealthyView(n, master *testkit.Node) (id string, err error) {
-	if addr, err := testkit.AskSentinel(n.SentinelAddr()); err != nil || addr != master.Addr() {
+	if addr, err := testkit.QuerySentinel(n.SentinelAddr()); err != nil || addr != master.Addr() {
 		return "", fmt.Errorf("master = %s, %w, want %s", addr, err, master.Addr())
 	}
 	s, err := testkit.Dial(n.SentinelAddr(), 5*time.Second)
@@ -92,7 +92,7 @@ func checkFields(what string, r testkit.Reply, want map[string]string) error {
 
 // P8: replies to unknown commands and to client handshake commands match Redis Sentinel's.
 func TestSentinelRepliesMatchRedis(t *testing.T) {
-	testkit.Tries(t, 3, compareSentinelReplies)
+	testkit.Retry(t, 3, compareSentinelReplies)
 }
 
 func compareSentinelReplies(t testing.TB) {
@@ -142,9 +142,9 @@ func repliesTo(args []string) int {
 // second election or a slow node causes a retry; otherwise a wrong event fails the test.
 func TestSwitchMasterIsPublished(t *testing.T) {
 	test := t
-	testkit.Tries(t, 5, func(t testing.TB) {
+	testkit.Retry(t, 5, func(t testing.TB) {
 		c := harness.StartCluster(t, testkit.ClusterOptions{})
-		at := c.WaitWhole(harness.Timeout)
+		at := c.WaitHealthy(harness.Timeout)
 		term := harness.MasterTerm(t, c.Nodes[at])
 		subscribers := map[int]*testkit.Client{}
 		for i, n := range c.Nodes {
@@ -184,7 +184,7 @@ func checkSwitchEvents(t testing.TB, n, old *testkit.Node, s *testkit.Client) (w
 	}
 	var addr, role string
 	retryNetworkErrors(t, func() error {
-		addr, err = testkit.AskSentinel(n.SentinelAddr())
+		addr, err = testkit.QuerySentinel(n.SentinelAddr())
 		return err
 	})
 	if err != nil {
@@ -237,13 +237,13 @@ func retryNetworkErrors(t testing.TB, query func() error) {
 // success in several attempts, to tolerate a busy machine.
 func TestKilledMasterIsReportedDisconnected(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	testkit.Tries(t, harness.Pick(6, 1), func(t testing.TB) {
+	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {
 		for _, n := range c.Nodes {
 			if !n.Running() {
 				n.Start()
 			}
 		}
-		at := c.WaitWhole(harness.Timeout)
+		at := c.WaitHealthy(harness.Timeout)
 		old := c.Nodes[at]
 		others := map[*testkit.Node]*testkit.Client{}
 		for _, n := range harness.OtherNodes(c, old) {

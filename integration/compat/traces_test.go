@@ -41,7 +41,7 @@ func runTraces(t *testing.T, c *testkit.Cluster, oracle *testkit.Redis, proto st
 				t.Fatal(err)
 			}
 			// On a busy machine, the TTLs on the two servers may drift too far apart.
-			testkit.Tries(t, 3, func(t testing.TB) {
+			testkit.Retry(t, 3, func(t testing.TB) {
 				want, got := newReplay(oracle.Addr(), proto), newReplay(harness.MasterAddr(c), proto)
 				t.Cleanup(want.close)
 				t.Cleanup(got.close)
@@ -61,7 +61,7 @@ func compareTraces(t testing.TB, text string, want, got *replay) {
 			continue
 		}
 		conn, command, _ := strings.Cut(line, " ")
-		args, err := script.Words(command)
+		args, err := script.SplitArgs(command)
 		if err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
@@ -132,7 +132,7 @@ func diffReplies(name string, args []string, want, got testkit.Reply) string {
 			return "" // the recorded cursor is meaningless here, so accept any valid reply
 		}
 	}
-	if dice.Outcome(args, want) == dice.Outcome(args, got) || returnsTTL(name) && approxEqual(want, got) {
+	if dice.Normalize(args, want) == dice.Normalize(args, got) || returnsTTL(name) && approxEqual(want, got) {
 		return ""
 	}
 	return "reply"

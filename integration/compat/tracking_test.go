@@ -77,7 +77,7 @@ func TestCachesOnAllNodesAreNeverStale(t *testing.T) {
 	harness.Parallel(t)
 	for _, mode := range []string{"redis", "forward"} {
 		t.Run(mode, func(t *testing.T) {
-			testkit.Tries(t, harness.Attempts(), func(try testing.TB) { checkCaches(t, try, mode) })
+			testkit.Retry(t, harness.Attempts(), func(try testing.TB) { checkCaches(t, try, mode) })
 		})
 	}
 }
@@ -146,8 +146,8 @@ func checkCaches(strict, t testing.TB, mode string) {
 func TestCutOffForwardingReplicaClosesTrackingClients(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
-	testkit.Tries(t, 3, func(t testing.TB) { // an unexpected election closes clients too
-		at := c.WaitWhole(harness.Timeout)
+	testkit.Retry(t, 3, func(t testing.TB) { // an unexpected election closes clients too
+		at := c.WaitHealthy(harness.Timeout)
 		replica := c.Nodes[(at+1)%3]
 		caching := dialCaching(t, replica.Addr())
 		caching.MustDo(t, "GET", "session")
@@ -161,7 +161,7 @@ func TestCutOffForwardingReplicaClosesTrackingClients(t *testing.T) {
 		harness.InjectFaults(t, replica, map[string]any{"cut": []string{c.Nodes[at].ID, c.Nodes[(at+2)%3].ID}})
 		defer harness.InjectFaults(t, replica, nil)
 		for name, client := range map[string]*testkit.Client{"RESP3": caching.Client, "redirected": redirected, "target": target} {
-			if err := client.Closed(10 * time.Second); err != nil {
+			if err := client.WaitClosed(10 * time.Second); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -277,7 +277,7 @@ func TestRueidisCaches(t *testing.T) {
 	})
 	r.checkCoherence(t, m, "after the failover")
 	node.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 }
 
 // fieldNames returns the field names of an INFO section in order. For replica lines it includes the
@@ -303,13 +303,13 @@ func fieldNames(section string) []string {
 // On a master and on a replica, INFO replication and ROLE have the same fields, order and types as
 // in Redis.
 func TestReplicationInfoMatchesRedis(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), compareReplicationInfo) // retry if the master changes
+	testkit.Retry(t, harness.Attempts(), compareReplicationInfo) // retry if the master changes
 }
 
 func compareReplicationInfo(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	ourMaster := c.WaitWhole(harness.Timeout)
+	ourMaster := c.WaitHealthy(harness.Timeout)
 	theirMaster := testkit.StartRedis(t)
 	theirReplica := testkit.StartReplica(t, theirMaster)
 	pairs := map[string][2]*testkit.Client{

@@ -17,7 +17,7 @@ func TestTimeIsCorrectAfterRestart(t *testing.T) {
 	// The short form leaves three nodes to TestRestartAndCatchUpWithManyKeys.
 	for _, size := range harness.Pick([]int{1}, []int{1, 3}) {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			testkit.Tries(t, harness.Attempts(), func(t testing.TB) { restartWithLog(t, size) })
+			testkit.Retry(t, harness.Attempts(), func(t testing.TB) { restartWithLog(t, size) })
 		})
 	}
 }

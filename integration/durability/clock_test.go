@@ -89,7 +89,7 @@ func timeError(query func() (testkit.Reply, error)) (time.Duration, error) {
 func becomeMaster(t testing.TB, c *testkit.Cluster, i int) {
 	t.Helper()
 	for range 20 {
-		now := c.WaitWhole(harness.Timeout)
+		now := c.WaitHealthy(harness.Timeout)
 		if now == i {
 			return
 		}
@@ -125,7 +125,7 @@ func TestMasterWithAWrongWallClock(t *testing.T) {
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
 		t.Run(off.String(), func(t *testing.T) {
 			harness.Parallel(t)
-			testkit.Tries(t, harness.Attempts(), func(try testing.TB) { checkSkewedMaster(t, try, off) })
+			testkit.Retry(t, harness.Attempts(), func(try testing.TB) { checkSkewedMaster(t, try, off) })
 		})
 	}
 }
@@ -140,7 +140,7 @@ func checkSkewedMaster(strict, t testing.TB, off time.Duration) {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	checkClusterTime(t, c)
 	spans := writeExpiringKeys(t, c, harness.Pick(50, 500), 6*time.Second, 14*time.Second)
 	watchExpiryDuring(strict, t, c, spans, func() {
@@ -160,7 +160,7 @@ func checkSkewedMaster(strict, t testing.TB, off time.Duration) {
 // when keys expire.
 func TestWallClockStepsDoNotAffectExpiry(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { stepWallClocks(t, try) })
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { stepWallClocks(t, try) })
 }
 
 func stepWallClocks(strict, t testing.TB) {
@@ -188,7 +188,7 @@ func stepWallClocks(strict, t testing.TB) {
 // is master. A single clock that is an hour off has no effect.
 func TestFullRestartFollowsMedianClock(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { restartAll(t, try) })
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { restartAll(t, try) })
 }
 
 func restartAll(strict, t testing.TB) {
@@ -206,7 +206,7 @@ func restartAll(strict, t testing.TB) {
 		for _, n := range c.Nodes[1:] {
 			n.Start()
 		}
-		t.Logf("the master after the restart is %s", c.Nodes[c.WaitWhole(harness.Timeout)].ID)
+		t.Logf("the master after the restart is %s", c.Nodes[c.WaitHealthy(harness.Timeout)].ID)
 		checkClusterTime(t, c)
 		watchExpiryDuring(strict, t, c, spans, func() {})
 		shiftWall(t, c.Nodes[0], 0)
@@ -220,7 +220,7 @@ func TestAgreedStepIsFollowedAfterAMinute(t *testing.T) {
 		t.Skip("takes more than a minute")
 	}
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
-	i := c.WaitWhole(harness.Timeout)
+	i := c.WaitHealthy(harness.Timeout)
 	for _, n := range c.Nodes[:2] {
 		shiftWall(t, n, 10*time.Second)
 	}

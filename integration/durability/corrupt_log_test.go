@@ -23,7 +23,7 @@ func TestCorruptLogStopsTheNode(t *testing.T) {
 	m.MustDo(t, "SET", "role", "GUEST")
 	m.MustDo(t, "SET", "other", "v")
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
-	corrupt := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
+	corrupt := c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3]
 	corrupt.Kill9()
 	changeLog(t, corrupt.DataDir, "GUEST", "ADMIN")
 	harness.ExpectStartupFailure(t, corrupt, "corrupt data")
@@ -35,7 +35,7 @@ func TestCorruptLogStopsTheNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	corrupt.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 	client, err := testkit.Dial(corrupt.Addr(), time.Second)
 	if err != nil {

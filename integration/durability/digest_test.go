@@ -22,7 +22,7 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 	m := harness.NewRetryClient(t, c)
 	for _, role := range []string{"replica", "master"} {
 		t.Run(role, func(t *testing.T) {
-			odd := c.WaitWhole(harness.Timeout)
+			odd := c.WaitHealthy(harness.Timeout)
 			if role == "replica" {
 				odd = (odd + 1) % len(c.Nodes)
 			}
@@ -53,7 +53,7 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 				m.MustDo(t, "SET", fmt.Sprint("k", i), "w")
 			}
 			n.Start()
-			c.WaitWhole(harness.Timeout)
+			c.WaitHealthy(harness.Timeout)
 			if got := string(harness.MustQuery(t, n, "GET", "precious").Text); got != "value" {
 				t.Errorf("value after restart = %q", got)
 			}

@@ -37,13 +37,13 @@ func waitWritesAccepted(t testing.TB, c *testkit.Cluster, limit time.Duration) {
 // A full disk on one replica has no effect, and one on the master triggers a handover.
 func TestLowDisks(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), lowDisks) // retry if the master changes
+	testkit.Retry(t, harness.Attempts(), lowDisks) // retry if the master changes
 }
 
 func lowDisks(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
-	lead := c.WaitWhole(harness.Timeout)
+	lead := c.WaitHealthy(harness.Timeout)
 	m := testkit.MustDial(t, c.Nodes[lead].Addr())
 	m.MustDo(t, "SET", "kept", "value")
 	var replicas []*testkit.Node
@@ -103,7 +103,7 @@ func lowDisks(t testing.TB) {
 	c.Nodes[lead].Kill9() // force an election while all disks are full
 	harness.WaitWritesRejected(t, c)
 	c.Nodes[lead].Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	harness.WaitWritesRejected(t, c)
 	harness.SetFreeSpace(t, harness.AmpleSpace, c.Nodes...)
 	waitWritesAccepted(t, c, 15*time.Second)
@@ -123,14 +123,14 @@ func lowDisks(t testing.TB) {
 // serving. It can be restarted once space is freed.
 func TestFullDiskStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { fullDisk(t, try) })
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { fullDisk(t, try) })
 }
 
 // fullDisk reports lost writes to strict, and failures that may be retried to t.
 func fullDisk(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
-	lead := c.WaitWhole(harness.Timeout)
+	lead := c.WaitHealthy(harness.Timeout)
 	full := c.Nodes[lead]
 	testkit.MustDial(t, full.Addr()).MustDo(t, "SET", "kept", "value")
 	harness.InjectFaults(t, full, map[string]any{"free_bytes": 1 << 20})
@@ -158,7 +158,7 @@ func fullDisk(strict, t testing.TB) {
 		t.Fatal(err)
 	}
 	full.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	waitWritesAccepted(t, c, 15*time.Second)
 	if got := string(harness.MustQuery(t, full, "GET", "kept").Text); got != "value" {
 		strict.Errorf("kept = %q", got)
@@ -169,14 +169,14 @@ func fullDisk(strict, t testing.TB) {
 // old master closes its client connections. When the disk recovers, the old master becomes a
 // replica.
 func TestHungDiskIsReplacedWithinFiveSeconds(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), hungDisk)
+	testkit.Retry(t, harness.Attempts(), hungDisk)
 }
 
 func hungDisk(t testing.TB) {
 	t.Helper()
 	const limit = 5 * time.Second
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
-	hung := c.Nodes[c.WaitWhole(harness.Timeout)]
+	hung := c.Nodes[c.WaitHealthy(harness.Timeout)]
 	idle, writer := testkit.MustDial(t, hung.Addr()), testkit.MustDial(t, hung.Addr())
 	idle.MustDo(t, "PING")
 	harness.InjectFaults(t, hung, map[string]any{"store": "hang"})
@@ -190,7 +190,7 @@ func hungDisk(t testing.TB) {
 			if client == writer {
 				_ = client.Send("SET", "k", "hung")
 			}
-			if err := client.Closed(2 * limit); err != nil {
+			if err := client.WaitClosed(2 * limit); err != nil {
 				t.Error(err)
 			}
 			closedAfter <- testkit.Now() - start
@@ -208,5 +208,5 @@ func hungDisk(t testing.TB) {
 	}
 	t.Logf("first write on a new master took %v", took)
 	harness.InjectFaults(t, hung, nil)
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 }

@@ -24,7 +24,7 @@ import (
 // applied index and digest that INFO reported on the running nodes must agree with the replay.
 func TestMassExpiry(t *testing.T) {
 	delay := 0
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) {
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) {
 		delay += 8
 		massExpiry(t, try, delay)
 	})
@@ -263,7 +263,7 @@ func TestKeysExpireOnTime(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			harness.Parallel(t)
-			testkit.Tries(t, harness.Attempts(), func(try testing.TB) { checkExpiry(t, try, kill) })
+			testkit.Retry(t, harness.Attempts(), func(try testing.TB) { checkExpiry(t, try, kill) })
 		})
 	}
 }
@@ -305,7 +305,7 @@ func masterDialer(c *testkit.Cluster) func() (*testkit.Client, error) {
 	sentinels := c.Sentinels()
 	return func() (*testkit.Client, error) {
 		for _, s := range sentinels {
-			addr, err := testkit.AskSentinel(s)
+			addr, err := testkit.QuerySentinel(s)
 			if err != nil {
 				continue
 			}

@@ -26,7 +26,7 @@ func TestReplyComesAfterSyncOnMajority(t *testing.T) {
 	for _, logStore := range []string{"wal", "boltdb"} {
 		t.Run(logStore, func(t *testing.T) {
 			test := t
-			testkit.Tries(t, 6, func(t testing.TB) { replyComesAfterSync(t, test, logStore) })
+			testkit.Retry(t, 6, func(t testing.TB) { replyComesAfterSync(t, test, logStore) })
 		})
 	}
 }
@@ -37,7 +37,7 @@ func replyComesAfterSync(t, test testing.TB, logStore string) {
 	for _, n := range c.Nodes {
 		tracers = append(tracers, trace(t, n))
 	}
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	term := harness.MasterTerm(t, c.Nodes[at])
 	client := testkit.MustDial(t, c.Nodes[at].Addr())
 	const sets = 20
@@ -139,7 +139,7 @@ func TestFilesAreSyncedBeforeReadAfterCrash(t *testing.T) {
 			testkit.MustDial(t, n.Addr()).MustDo(t, "SET", "k", "v")
 			n.Kill9()
 			out := filepath.Join(t.TempDir(), "trace")
-			n.Use(traceWrapper(t, testkit.Binary(t), out))
+			n.SetPath(traceWrapper(t, testkit.Binary(t), out))
 			n.Start()
 			c.WaitMaster(harness.Timeout)
 			n.Term(10 * time.Second)

@@ -33,7 +33,7 @@ func startOnDisks(t testing.TB) (*testkit.Cluster, []*testkit.Disk) {
 		disks = append(disks, testkit.Mount(t, n.DataDir, diskSize))
 		n.Start()
 	}
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	for _, n := range c.Nodes {
 		testkit.Eventually(t, harness.Timeout, "the reserve file of "+n.ID, func() error {
 			return testkit.Check(hasReserve(n), "missing")
@@ -60,12 +60,12 @@ func TestFullFileSystemsRejectWrites(t *testing.T) {
 	lead := c.WaitMaster(harness.Timeout)
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "kept", "value")
 
-	disks[lead].Leave(lowSpace)
+	disks[lead].SetFree(lowSpace)
 	harness.WaitNewMaster(t, c, lead)
 	waitWritesAccepted(t, c, harness.Timeout)
 
 	for _, d := range disks {
-		d.Leave(lowSpace)
+		d.SetFree(lowSpace)
 	}
 	harness.WaitWritesRejected(t, c)
 	lead = c.WaitMaster(harness.Timeout)
@@ -73,7 +73,7 @@ func TestFullFileSystemsRejectWrites(t *testing.T) {
 	harness.WaitNewMaster(t, c, lead)
 	harness.WaitWritesRejected(t, c)
 	c.Nodes[lead].Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	harness.WaitWritesRejected(t, c)
 	for _, n := range c.Nodes {
 		if !hasReserve(n) {
@@ -81,7 +81,7 @@ func TestFullFileSystemsRejectWrites(t *testing.T) {
 		}
 	}
 	for _, d := range disks {
-		d.Leave(highSpace)
+		d.SetFree(highSpace)
 	}
 	waitWritesAccepted(t, c, 15*time.Second)
 }
@@ -94,7 +94,7 @@ func TestFullFileSystemStopsTheNode(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return
 	}
-	testkit.Tries(t, harness.Attempts(), fullFileSystem) // retry if the replica becomes master
+	testkit.Retry(t, harness.Attempts(), fullFileSystem) // retry if the replica becomes master
 }
 
 func fullFileSystem(t testing.TB) {
@@ -102,7 +102,7 @@ func fullFileSystem(t testing.TB) {
 	c, disks := startOnDisks(t)
 	m := harness.NewRetryClient(t, c)
 	// Use a replica, because a full disk on the master would block writes.
-	at := (c.WaitWhole(harness.Timeout) + 1) % 3
+	at := (c.WaitHealthy(harness.Timeout) + 1) % 3
 	full, disk := c.Nodes[at], disks[at]
 	disk.Fill()
 	testkit.Eventually(t, harness.Timeout, "the node releases its reserve", func() error {
@@ -124,9 +124,9 @@ func fullFileSystem(t testing.TB) {
 	if code := full.WaitExit(harness.Timeout); code <= 0 {
 		t.Errorf("started on a full disk, node exited with code %d and log\n%s", code, full.Tail(3000))
 	}
-	disk.Leave(highSpace)
+	disk.SetFree(highSpace)
 	full.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	testkit.Eventually(t, harness.Timeout, "the node catches up", func() error {
 		got, err := harness.Query(full, "GET", "kept")
 		return errors.Join(err, testkit.Check(string(got.Text) == "value", "got %v", got))

@@ -21,8 +21,8 @@ func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	took := workload.Fill(t, c, "key:", keys)
 	t.Logf("%d keys written in %v", keys, took.Round(time.Millisecond))
 
-	follower := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
-	testkit.Tries(t, harness.Attempts(), func(t testing.TB) {
+	follower := c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3]
+	testkit.Retry(t, harness.Attempts(), func(t testing.TB) {
 		follower.Kill9()
 		t.Logf("replica with %d keys was ready %v after starting", keys, harness.TimeRestart(t, follower, 15*time.Second))
 	})
@@ -30,7 +30,7 @@ func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	follower.Kill9()
 	workload.Fill(t, c, "missed:", missed)
 	t.Logf("replica was ready %v after starting with %d missed writes", harness.TimeRestart(t, follower, harness.Pick(time.Minute, 30*time.Second)), missed)
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	checkSameData(t, c, keys, missed)
 
 	for _, n := range c.Nodes {
@@ -40,7 +40,7 @@ func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	c.WaitWhole(time.Minute)
+	c.WaitHealthy(time.Minute)
 	t.Logf("cluster was healthy %v after restarting all nodes", testkit.Now()-started)
 	checkSameData(t, c, keys, missed)
 }

@@ -18,10 +18,10 @@ import (
 // the last, because a slow sync that causes elections does so within seconds.
 func TestSlowFollowerCausesNoElection(t *testing.T) {
 	test, tries := t, 0
-	testkit.Tries(t, harness.Pick(6, 1), func(t testing.TB) {
+	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {
 		tries++
 		c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
-		lead := c.WaitWhole(harness.Timeout)
+		lead := c.WaitHealthy(harness.Timeout)
 		term := harness.MasterTerm(t, c.Nodes[lead])
 		stopped, slow := c.Nodes[(lead+1)%3], c.Nodes[(lead+2)%3]
 		harness.InjectFaults(t, slow, map[string]any{"store_delay_ms": 200, "store_every_ms": 1000})
@@ -36,7 +36,7 @@ func TestSlowFollowerCausesNoElection(t *testing.T) {
 		}
 		stopped.Cont()
 		harness.InjectFaults(t, slow, nil)
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 		if got := harness.MasterTerm(t, c.Nodes[lead]); got != term {
 			t.Errorf("resuming the follower changed the term to %d from %d", got, term)
 		}

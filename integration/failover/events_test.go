@@ -142,7 +142,7 @@ func sentinelName(t testing.TB, n, master *testkit.Node) string {
 // joining and leaving. A half-second stall or an unexpected election causes extra events, so the
 // test may need several attempts.
 func TestSentinelEvents(t *testing.T) {
-	testkit.Tries(t, harness.Pick(5, 2), checkSentinelEvents)
+	testkit.Retry(t, harness.Pick(5, 2), checkSentinelEvents)
 }
 
 func checkSentinelEvents(t testing.TB) {
@@ -161,7 +161,7 @@ func checkSentinelEvents(t testing.TB) {
 	before = marks(onM, onX)
 	r.Start()
 	expectEvents(t, "replica restart", before, []string{"+reboot " + slave(r, m), "-sdown " + slave(r, m), "-sdown " + rs})
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	testkit.Eventually(t, harness.Timeout, "the master logs the failure and the recovery", func() error {
 		return testkit.Check(m.LogContains("level=WARN", r.ID+" is unreachable") && m.LogContains("level=INFO", r.ID+" is reachable again"), "log: %s", m.Tail(500))
 	})
@@ -185,7 +185,7 @@ func checkSentinelEvents(t testing.TB) {
 		"+reboot " + slave(m, n), "-sdown " + slave(m, n), "-sdown " + ms,
 		"+convert-to-slave " + slave(m, n), "+role-change " + slave(m, n) + " new reported role is slave",
 	})
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	onM = record(t, m)
 	checkMembershipEvents(t, c, checkHandoverEvents(t, c, n, onM, onR, onX), onM, onR, onX)
 }

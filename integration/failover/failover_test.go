@@ -35,7 +35,7 @@ func TestKilledMasterLosesNothing(t *testing.T) {
 			t.Logf("round %d: errors: %v", round, ws.Failures())
 		}
 		c.Nodes[old].Start()
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 		harness.DoOnMaster(t, c, "FLUSHALL")
 		return worst
 	})
@@ -115,7 +115,7 @@ func checkSuspendedMaster(t testing.TB, c *testkit.Cluster) {
 
 	stopped := testkit.Now()
 	node.Stop()
-	f := testkit.NewFollower(c.Sentinels(), time.Second)
+	f := testkit.NewSentinelClient(c.Sentinels(), time.Second)
 	t.Cleanup(f.Close)
 	testkit.Eventually(t, harness.Timeout, "a new master accepts the write", func() error {
 		_, _, err := f.Do("SET", "key", "new")
@@ -137,7 +137,7 @@ func checkSuspendedMaster(t testing.TB, c *testkit.Cluster) {
 	time.Sleep(500 * time.Millisecond)
 	ws.Stop()
 	ws.Verify(t, harness.MasterClient{Cluster: c})
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 }
 
 // readUntilClosed reads the key until the server returns an error or closes the connection, and

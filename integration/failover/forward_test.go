@@ -21,7 +21,7 @@ import (
 func TestForwardedScripts(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--enable-debug-command", "yes", "--replica-mode", "forward"}})
-	replica := func() string { return c.Nodes[(c.WaitWhole(harness.Timeout)+1)%len(c.Nodes)].Addr() }
+	replica := func() string { return c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%len(c.Nodes)].Addr() }
 	// ROLE and HELLO report the role.
 	nodeSpecific := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
 	// A replica sends invalidations when it applies a change, which may be after the reply, and it
@@ -52,7 +52,7 @@ func TestForwardedHistoriesAreLinearizable(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	round := 0
 	nemesis := func() {
-		node := c.Nodes[c.WaitWhole(harness.Timeout)]
+		node := c.Nodes[c.WaitHealthy(harness.Timeout)]
 		if round++; round%3 == 0 {
 			node.Kill9()
 			time.Sleep(1500 * time.Millisecond)
@@ -76,7 +76,7 @@ func TestForwardedHistoriesAreLinearizable(t *testing.T) {
 
 // P5, P8: during a handover, no command fails for clients of the forwarding replicas.
 func TestHandoverUnderForwardedLoad(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { handoverUnderForwardedLoad(t, try) })
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { handoverUnderForwardedLoad(t, try) })
 }
 
 // handoverUnderForwardedLoad reports lost or duplicated increments to strict. It reports other
@@ -85,7 +85,7 @@ func TestHandoverUnderForwardedLoad(t *testing.T) {
 func handoverUnderForwardedLoad(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-	old := c.WaitWhole(harness.Timeout)
+	old := c.WaitHealthy(harness.Timeout)
 	stop := make(chan struct{})
 	var wait sync.WaitGroup
 	var failed sync.Map
@@ -138,13 +138,13 @@ func handoverUnderForwardedLoad(strict, t testing.TB) {
 // On a forwarding replica, WAIT returns the number of the master's replicas that have this
 // connection's writes.
 func TestForwardedWait(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), checkForwardedWait)
+	testkit.Retry(t, harness.Attempts(), checkForwardedWait)
 }
 
 func checkForwardedWait(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-	old := c.WaitWhole(harness.Timeout)
+	old := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(old+1)%3].Addr())
 	for range 20 {
 		r.MustDo(t, "SET", "k", "v")
@@ -167,9 +167,9 @@ func checkForwardedWait(t testing.TB) {
 func TestForwardedLargeValuesAndPipelines(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	try := 0
-	testkit.Tries(t, harness.Attempts(), func(once testing.TB) {
+	testkit.Retry(t, harness.Attempts(), func(once testing.TB) {
 		try++
-		checkLargeRequests(t, once, testkit.MustDial(once, c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3].Addr()), try)
+		checkLargeRequests(t, once, testkit.MustDial(once, c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3].Addr()), try)
 	})
 }
 
@@ -203,13 +203,13 @@ func checkLargeRequests(strict, t testing.TB, r *testkit.Client, try int) {
 // P1, P5: forwarded commands are subject to the master's disk space checks. While space is low,
 // writes are rejected and reads are served, including in transactions.
 func TestForwardedWritesWithLowDisk(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), checkForwardedLowDisk) // retry if the master changes
+	testkit.Retry(t, harness.Attempts(), checkForwardedLowDisk) // retry if the master changes
 }
 
 func checkForwardedLowDisk(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
-	lead := c.WaitWhole(harness.Timeout)
+	lead := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())
 	r.MustDo(t, "SET", "kept", "value")
 	harness.SetFreeSpace(t, harness.CriticalSpace, c.Nodes[lead])
@@ -241,13 +241,13 @@ func checkForwardedLowDisk(t testing.TB) {
 // nodes, and rejects invalid values as the master does. Without forwarding, only the master can
 // change cluster settings.
 func TestForwardedConfigSet(t *testing.T) {
-	testkit.Tries(t, harness.Attempts(), checkForwardedConfig) // retry if the master changes
+	testkit.Retry(t, harness.Attempts(), checkForwardedConfig) // retry if the master changes
 }
 
 func checkForwardedConfig(t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-	lead := c.WaitWhole(harness.Timeout)
+	lead := c.WaitHealthy(harness.Timeout)
 	r := testkit.MustDial(t, c.Nodes[(lead+1)%3].Addr())
 	r.MustDo(t, "CONFIG", "SET", "timeout", "77", "proto-max-bulk-len", "2097152")
 	for i, n := range c.Nodes {

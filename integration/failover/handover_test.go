@@ -29,9 +29,9 @@ func handoverGap() time.Duration { return harness.Pick(500*time.Millisecond, 150
 func runHandoverTest(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j *counterLoad)) {
 	t.Helper()
 	test := t
-	testkit.Tries(t, harness.Pick(4, 1), func(t testing.TB) {
+	testkit.Retry(t, harness.Pick(4, 1), func(t testing.TB) {
 		c := harness.StartCluster(t, testkit.ClusterOptions{})
-		term := harness.MasterTerm(t, c.Nodes[c.WaitWhole(harness.Timeout)])
+		term := harness.MasterTerm(t, c.Nodes[c.WaitHealthy(harness.Timeout)])
 		j := startCounterLoad(t, test, c, 8)
 		run(t, c, j)
 		j.finish()
@@ -52,7 +52,7 @@ func TestStoppedMasterHandsOver(t *testing.T) {
 		for range harness.Pick(3, 20) {
 			j.checkGap(t, func() time.Duration { return j.restartMaster(t, c) })
 		}
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 	})
 }
 
@@ -60,7 +60,7 @@ func TestStoppedMasterHandsOver(t *testing.T) {
 // between replies.
 func (j *counterLoad) restartMaster(t testing.TB, c *testkit.Cluster) time.Duration {
 	t.Helper()
-	old := c.WaitWhole(harness.Timeout)
+	old := c.WaitHealthy(harness.Timeout)
 	j.waitProgress(t)
 	at, before := testkit.Now(), c.Nodes[old].LogLines("handed over")
 	if code := c.Nodes[old].Term(15 * time.Second); code != 0 {
@@ -88,7 +88,7 @@ func TestFailoverCommandsHandOver(t *testing.T) {
 		for round := range harness.Pick(3, 12) {
 			j.checkGap(t, func() time.Duration { return j.failover(t, c, round%3) })
 		}
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 	})
 }
 
@@ -96,7 +96,7 @@ func TestFailoverCommandsHandOver(t *testing.T) {
 // between replies.
 func (j *counterLoad) failover(t testing.TB, c *testkit.Cluster, command int) time.Duration {
 	t.Helper()
-	old := c.WaitWhole(harness.Timeout)
+	old := c.WaitHealthy(harness.Timeout)
 	target := (old + 1) % len(c.Nodes)
 	if command != 0 {
 		target = -1
@@ -119,7 +119,7 @@ func TestTransferToEachNode(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		for range harness.Pick(4, 12) {
 			j.checkGap(t, func() time.Duration {
-				old := c.WaitWhole(harness.Timeout)
+				old := c.WaitHealthy(harness.Timeout)
 				target := (old + 1) % len(c.Nodes)
 				return j.changeMaster(t, c, old, target, func() {
 					testkit.MustDial(t, c.Nodes[old].Addr()).MustDo(t, "RAFT", "TRANSFER", c.Nodes[target].ID)
@@ -129,7 +129,7 @@ func TestTransferToEachNode(t *testing.T) {
 				})
 			})
 		}
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 	})
 }
 
@@ -137,7 +137,7 @@ func TestTransferToEachNode(t *testing.T) {
 // starts its election, clients stall as long as after a crash.
 func TestHandoverToAHungNodeIsAborted(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
-		old := c.WaitWhole(harness.Timeout)
+		old := c.WaitHealthy(harness.Timeout)
 		j.waitProgress(t)
 		m := testkit.MustDial(t, c.Nodes[old].Addr())
 		target := c.Nodes[(old+1)%len(c.Nodes)]
@@ -154,7 +154,7 @@ func TestHandoverToAHungNodeIsAborted(t *testing.T) {
 			t.Errorf("no replies for %v", gap)
 		}
 		target.Signal(syscall.SIGCONT)
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 	})
 }
 
@@ -162,7 +162,7 @@ func TestHandoverToAHungNodeIsAborted(t *testing.T) {
 // removed, and then exits.
 func TestRemovedMasterHandsOver(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
-		old := c.WaitWhole(harness.Timeout)
+		old := c.WaitHealthy(harness.Timeout)
 		node := c.Nodes[old]
 		j.planned++
 		gap := j.changeMaster(t, c, old, -1, func() {

@@ -41,7 +41,7 @@ func waitLease(t testing.TB, c *testkit.Cluster, want string) *testkit.Node {
 // STATUS and the metrics report why.
 func TestReadsUseTheLease(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { readWithLease(t, try, c) })
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { readWithLease(t, try, c) })
 	waitLeaseOff(t, "not-master", func() (*testkit.Node, error) {
 		i, err := c.FindMaster()
 		return c.Nodes[(i+1)%len(c.Nodes)], err
@@ -132,7 +132,7 @@ func TestLinearizableWithLeases(t *testing.T) {
 		"kills": workload.KillMaster, "suspension": workload.SuspendMaster,
 		"handovers": func(c *testkit.Cluster) {
 			for range 3 {
-				at := c.WaitWhole(harness.Timeout)
+				at := c.WaitHealthy(harness.Timeout)
 				harness.RetryWhileMaster(t, c, c.Nodes[at], func() error {
 					_, err := harness.Query(c.Nodes[at], "RAFT", "TRANSFER", c.Nodes[(at+1)%3].ID)
 					return err

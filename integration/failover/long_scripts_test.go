@@ -26,7 +26,7 @@ const (
 func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.Node) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(args, "--replica-mode", "forward")})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	return c, []*testkit.Node{c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]}
 }
 
@@ -211,7 +211,7 @@ func TestFailoverWaitsForALongScript(t *testing.T) {
 		t.Errorf("script ran %s times, want 1", got)
 	}
 	nodes[0].Start()
-	c.WaitWhole(scriptTimeout)
+	c.WaitHealthy(scriptTimeout)
 	if harness.MasterTerm(t, next) != term || next.LogContains("failed to commit the first entries") {
 		t.Errorf("new master did not keep its term:\n%s", next.Tail(4000))
 	}
@@ -265,7 +265,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 		}
 		for _, n := range nodes[:2] {
 			// A stall during the first run would mask the throttling.
-			testkit.Tries(t, 5, func(t testing.TB) {
+			testkit.Retry(t, 5, func(t testing.TB) {
 				limit ^= 1 // changing the limit resets the throttle
 				admin.MustDo(t, "CONFIG", "SET", "script-time-limit", strconv.Itoa(limit))
 				if first, second := abort(t, master), abort(t, n); second < 4*first {

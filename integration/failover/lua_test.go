@@ -13,7 +13,7 @@ import (
 // failover. Replicas run read-only scripts.
 func TestScriptsSurviveFailover(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 3})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	m := testkit.MustDial(t, c.Nodes[at].Addr())
 	const take = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('incr', KEYS[2]) else return 0 end"
 	loaded := string(m.MustDo(t, "SCRIPT", "LOAD", take).Text)

@@ -32,16 +32,16 @@ type partition struct {
 
 // partitions lists the network faults of a three-node cluster.
 var partitions = []partition{
-	{name: "master isolated", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Alone(m) }},
-	{name: "replica isolated", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Alone(a) }},
-	{name: "master cannot send", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Mute(m) }},
-	{name: "master cannot receive", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Deaf(m) }},
-	{name: "master isolated, flapping", flap: true, paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Alone(m) }},
+	{name: "master isolated", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Isolate(m) }},
+	{name: "replica isolated", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Isolate(a) }},
+	{name: "master cannot send", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Outbound(m) }},
+	{name: "master cannot receive", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Inbound(m) }},
+	{name: "master isolated, flapping", flap: true, paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Isolate(m) }},
 	{name: "master cut off from one replica", paths: func(_ *testkit.Network, m, _, b int) []testkit.Path { return testkit.BothWays(m, b) }},
 	{name: "replicas cut off from each other", paths: func(_ *testkit.Network, _, a, b int) []testkit.Path { return testkit.BothWays(a, b) }},
-	{name: "replica cannot send", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Mute(a) }},
-	{name: "replica cannot receive", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Deaf(a) }},
-	{name: "replica isolated, master killed", kill: true, paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Alone(a) }},
+	{name: "replica cannot send", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Outbound(a) }},
+	{name: "replica cannot receive", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Inbound(a) }},
+	{name: "replica isolated, master killed", kill: true, paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Isolate(a) }},
 	{name: "one-way ring", paths: func(_ *testkit.Network, m, a, b int) []testkit.Path {
 		return []testkit.Path{{From: m, To: a}, {From: a, To: b}, {From: b, To: m}}
 	}},
@@ -145,19 +145,19 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 	// The short form has few rounds and a busier machine.
 	slack := harness.Pick(300*time.Millisecond, 0)
 	measureGaps(t, harness.Pick(4, 28), slack, func(round int) time.Duration {
-		old := c.WaitWhole(harness.Timeout)
+		old := c.WaitHealthy(harness.Timeout)
 		forward := round%4 == 3
 		for _, node := range c.Nodes {
 			testkit.MustDial(t, node.Addr()).MustDo(t, "CONFIG", "SET", "replica-mode", map[bool]string{false: "redis", true: "forward"}[forward])
 		}
-		cut := n.Alone(old)
-		clients := func(int) workload.Client { return testkit.NewFollower(c.Sentinels(), time.Second) }
+		cut := n.Isolate(old)
+		clients := func(int) workload.Client { return testkit.NewSentinelClient(c.Sentinels(), time.Second) }
 		switch {
 		case forward:
 			clients = func(i int) workload.Client { return &harness.NodeClient{Addr: c.Nodes[(old+1+i%2)%3].Addr()} }
 		case round%2 == 1: // the master's clients see only timeouts
 			cut = append(cut, testkit.BothWays(testkit.Outside, old)...)
-			clients = func(int) workload.Client { return testkit.NewFollower(c.Sentinels(), 250*time.Millisecond) }
+			clients = func(int) workload.Client { return testkit.NewSentinelClient(c.Sentinels(), 250*time.Millisecond) }
 		}
 		ws := workload.StartWritersWith(t, 16, fmt.Sprintf("cut%d", round), clients)
 		testkit.Pause(t.Context(), 400*time.Millisecond)
@@ -169,7 +169,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 		_, worst := ws.Gaps(at)
 		n.MustSet()
 		healed := testkit.Now()
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 		t.Logf("round %d (forward: %t): worst gap of 16 clients %v; healthy %v after healing; %d writes acknowledged", round, forward,
 			worst.Round(time.Millisecond), (testkit.Now() - healed).Round(time.Millisecond), ws.Acknowledged())
 		ws.Verify(t, harness.MasterClient{Cluster: c})
@@ -189,11 +189,11 @@ func TestMasterThatCannotReplicateIsReplaced(t *testing.T) {
 		return
 	}
 	c, n := startNetworked(t, testkit.ClusterOptions{})
-	old := c.WaitWhole(harness.Timeout)
+	old := c.WaitHealthy(harness.Timeout)
 	client, moving := testkit.MustDial(t, c.Nodes[old].Addr()), testkit.MustDial(t, c.Nodes[old].Addr())
-	lost := n.Alone(old)
+	lost := n.Isolate(old)
 	for i := range lost {
-		lost[i].Above = 1200
+		lost[i].LargerThan = 1200
 	}
 	n.MustSet(lost...)
 	start := testkit.Now()
@@ -217,5 +217,5 @@ func TestMasterThatCannotReplicateIsReplaced(t *testing.T) {
 		}
 	}
 	n.MustSet()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 }

@@ -22,14 +22,14 @@ func TestQuorumLossAndRecovery(t *testing.T) {
 		t.Run(survivor, func(t *testing.T) {
 			harness.Parallel(t)
 			test := t
-			testkit.Tries(t, harness.Pick(4, 1), func(t testing.TB) { lostQuorum(t, test, survivor == "master") })
+			testkit.Retry(t, harness.Pick(4, 1), func(t testing.TB) { lostQuorum(t, test, survivor == "master") })
 		})
 	}
 }
 
 func lostQuorum(t, test testing.TB, masterSurvives bool) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	testkit.MustDial(t, c.Nodes[at].Addr()).MustDo(t, "SET", "kept", "value")
 	last := at
 	if !masterSurvives {
@@ -67,7 +67,7 @@ func lostQuorum(t, test testing.TB, masterSurvives bool) {
 	}
 	started := testkit.Now()
 	c.Nodes[(last+1)%3].Start()
-	f := testkit.NewFollower(c.Sentinels(), time.Second)
+	f := testkit.NewSentinelClient(c.Sentinels(), time.Second)
 	t.Cleanup(f.Close)
 	testkit.Eventually(t, harness.Timeout, "writes succeed with two nodes", func() error {
 		_, _, err := f.Do("SET", "back", "yes")
@@ -78,7 +78,7 @@ func lostQuorum(t, test testing.TB, masterSurvives bool) {
 		test.Errorf("kept is %q", got)
 	}
 	c.Nodes[(last+2)%3].Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 }
 
 // expectRejected sends a command that must be rejected, or its connection closed, within one second
@@ -103,7 +103,7 @@ func checkNoMaster(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	for _, i := range c.Alive() {
 		n := c.Nodes[i]
-		if addr, err := testkit.AskSentinel(n.SentinelAddr()); err == nil {
+		if addr, err := testkit.QuerySentinel(n.SentinelAddr()); err == nil {
 			t.Errorf("%s reports %s as master", n.ID, addr)
 		}
 		if role, err := testkit.Role(n.Addr()); err == nil && role == "master" {
@@ -160,7 +160,7 @@ func TestFullRestartInAnyOrder(t *testing.T) {
 			c.Nodes[i].Start()
 			time.Sleep(200 * time.Millisecond)
 		}
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 		t.Logf("order %v: healthy after %v", order, testkit.Now()-started)
 		if got := harness.DoOnMaster(t, c, "DBSIZE").Int(); got != int64(total) {
 			t.Errorf("order %v: %d keys, want %d", order, got, total)

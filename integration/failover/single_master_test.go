@@ -219,7 +219,7 @@ func (w *watcher) listen(n *testkit.Node) {
 			continue
 		}
 		if _, err := conn.Do("SUBSCRIBE", "+switch-master"); err == nil {
-			for w.ctx.Err() == nil && !conn.Ended() {
+			for w.ctx.Err() == nil && !conn.PeerClosed() {
 				if conn.Readable(50 * time.Millisecond) {
 					w.handleSwitch(n, conn)
 				}
@@ -428,7 +428,7 @@ func TestOneMasterAtATime(t *testing.T) {
 // disturb runs a disturbance while the watcher observes.
 func (w *watcher) disturb(t testing.TB, c *testkit.Cluster, d *disturbance) {
 	t.Helper()
-	old := c.WaitWhole(harness.Timeout)
+	old := c.WaitHealthy(harness.Timeout)
 	n := c.Nodes[old]
 	testkit.Pause(t.Context(), 300*time.Millisecond)
 	start := testkit.Now()
@@ -445,5 +445,5 @@ func (w *watcher) disturb(t testing.TB, c *testkit.Cluster, d *disturbance) {
 	testkit.Pause(t.Context(), 1500*time.Millisecond)
 	w.recordDisturbance(d, n, start, from)
 	d.heal(t, c, n)
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 }

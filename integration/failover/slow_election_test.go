@@ -30,7 +30,7 @@ func slowSyncCluster(t *testing.T, delay time.Duration, slow func(i int) bool) *
 	c := testkit.NewCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	for i, n := range c.Nodes {
 		if slow(i) {
-			n.Use(wrapper)
+			n.SetPath(wrapper)
 			if err := os.MkdirAll(n.DataDir, 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -67,10 +67,10 @@ func failoverTime(t *testing.T, c *testkit.Cluster, victim *testkit.Node) time.D
 func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
 	harness.Parallel(t)
 	c := slowSyncCluster(t, 500*time.Millisecond, allNodes)
-	old := c.Nodes[c.WaitWhole(slowDiskTimeout)]
+	old := c.Nodes[c.WaitHealthy(slowDiskTimeout)]
 	t.Logf("failover took %v", failoverTime(t, c, old))
 	old.Start()
-	n := c.Nodes[c.WaitWhole(slowDiskTimeout)]
+	n := c.Nodes[c.WaitHealthy(slowDiskTimeout)]
 	if !n.LogContains("slow disk delays elections", n.DataDir) {
 		t.Error("log does not report the slow disk")
 	}
@@ -85,7 +85,7 @@ func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
 func TestMasterIsElectedWithOneFastDisk(t *testing.T) {
 	harness.Parallel(t)
 	c := slowSyncCluster(t, 500*time.Millisecond, func(i int) bool { return i > 0 })
-	c.WaitWhole(slowDiskTimeout)
+	c.WaitHealthy(slowDiskTimeout)
 	c.Nodes[0].Kill9() // the restart discards its disk latency measurements
 	c.Nodes[1].Kill9()
 	c.Nodes[0].Start()
@@ -106,7 +106,7 @@ func TestFailoverTimeWithSlowSyncs(t *testing.T) {
 			c := slowSyncCluster(t, delay, allNodes)
 			var gaps []time.Duration
 			for range 10 {
-				old := c.Nodes[c.WaitWhole(harness.Timeout)]
+				old := c.Nodes[c.WaitHealthy(harness.Timeout)]
 				gaps = append(gaps, failoverTime(t, c, old))
 				old.Start()
 			}

@@ -23,7 +23,7 @@ func newSeededCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluste
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	opts.Grown = true
+	opts.JoinByReplicaof = true
 	return testkit.NewCluster(t, opts)
 }
 
@@ -82,7 +82,7 @@ func TestSingleNodeGrowsToThree(t *testing.T) {
 	ws.Stop()
 	ws.Verify(t, client)
 	first.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	for _, n := range c.Nodes {
 		for _, key := range []string{"early", "late"} {
 			testkit.Eventually(t, harness.Timeout, n.ID+" has "+key, func() error {
@@ -115,7 +115,7 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 				}
 			}
 			waitBootstrapped(t, c)
-			c.WaitWhole(harness.Timeout)
+			c.WaitHealthy(harness.Timeout)
 		})
 	}
 }
@@ -141,7 +141,7 @@ func TestWipedFirstMasterDoesNotBootstrapAgain(t *testing.T) {
 	if err := os.RemoveAll(first.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	network.MustSet(network.Alone(0)...)
+	network.MustSet(network.Isolate(0)...)
 	first.Start()
 	testkit.Eventually(t, harness.Timeout, "the node logs that it is waiting", func() error {
 		return testkit.Check(first.LogContains("waiting for a second node"), "log: %s", first.Tail(500))
@@ -198,8 +198,8 @@ func TestKillsDuringBootstrap(t *testing.T) {
 func TestReplicaOfJoinsRunningNode(t *testing.T) {
 	harness.Parallel(t)
 	args := []string{"--masterauth", "m"}
-	first := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Grown: true, Args: args}).Nodes[0]
-	second := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Grown: true, Args: args}).Nodes[0]
+	first := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
+	second := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, JoinByReplicaof: true, Args: args}).Nodes[0]
 	redis := testkit.StartRedis(t)
 	follow := func(port int) error {
 		_, err := harness.Query(second, "REPLICAOF", "127.0.0.1", strconv.Itoa(port))

@@ -67,14 +67,14 @@ func TestHostNamesResolveToNewAddresses(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Network: n, Names: names})
 	ws := workload.StartWriters(t, c, 4, "moved")
 	for range harness.Pick(1, 3) {
-		i := c.WaitWhole(harness.Timeout)
+		i := c.WaitHealthy(harness.Timeout)
 		old := n.Host(i).Addr()
 		c.Nodes[i].Kill9()
 		n.Move(i)
 		table.write(n, names)
 		c.Nodes[i].Start()
 		start := testkit.Now()
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 		t.Logf("%s moved from %s to %s: healthy after %v", names[i], old, n.Host(i).Addr(), (testkit.Now() - start).Round(time.Millisecond))
 	}
 	ws.Stop()
@@ -92,7 +92,7 @@ func TestHostNamesResolveToNewAddresses(t *testing.T) {
 		node.Start()
 	}
 	start := testkit.Now()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	t.Logf("all nodes moved: healthy after %v", (testkit.Now() - start).Round(time.Millisecond))
 	ws.Verify(t, harness.NewRetryClient(t, c))
 }

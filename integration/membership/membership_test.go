@@ -43,7 +43,7 @@ func retryOnMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) b
 // old nodes log their removal and exit.
 func TestEveryNodeIsReplacedUnderLoad(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { replaceEveryMachine(t, try) })
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { replaceEveryMachine(t, try) })
 }
 
 // replaceEveryMachine reports lost writes to strict, and failures that may be retried to t.
@@ -109,14 +109,14 @@ func TestWipedNodeRejoinsAutomatically(t *testing.T) {
 		}
 		wiped.Start()
 		harness.WaitVoters(t, c.Nodes...)
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 	}
 	other.Kill9() // now every write needs the wiped node
 	time.Sleep(500 * time.Millisecond)
 	ws.Stop()
 	ws.Verify(t, harness.NewRetryClient(t, c))
 	other.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 }
 
 // P1: while its two peers are down, a wiped node neither bootstraps a cluster nor serves clients,
@@ -150,7 +150,7 @@ func TestWipedNodeAloneDoesNotBootstrap(t *testing.T) {
 	}
 	c.Nodes[2].Start()
 	harness.WaitVoters(t, c.Nodes...)
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	if got := harness.NewRetryClient(t, c).MustDo(t, "GET", "precious").String(); !strings.Contains(got, "v") {
 		t.Errorf("precious is %s", got)
 	}
@@ -227,7 +227,7 @@ func TestFiveNodes(t *testing.T) {
 	}
 	five := *c
 	five.Nodes = all
-	five.WaitWhole(harness.Timeout)
+	five.WaitHealthy(harness.Timeout)
 	ws := workload.StartWriters(t, &five, 8, "five")
 	time.Sleep(300 * time.Millisecond)
 	at := five.WaitMaster(harness.Timeout)
@@ -239,7 +239,7 @@ func TestFiveNodes(t *testing.T) {
 	ws.Verify(t, harness.NewRetryClient(t, &five))
 	five.Nodes[at].Start()
 	five.Nodes[(at+1)%5].Start()
-	five.WaitWhole(harness.Timeout)
+	five.WaitHealthy(harness.Timeout)
 
 	gone := all[(five.WaitMaster(harness.Timeout)+1)%5]
 	member := func(want bool) func(addr string) bool {

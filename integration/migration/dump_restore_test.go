@@ -35,7 +35,7 @@ func TestDumpRestoreRoundTrip(t *testing.T) {
 		redis.MustDo(t, append([]string{"ZADD", "zset:" + id}, scores...)...)
 	}
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	m := testkit.MustDial(t, c.Nodes[at].Addr())
 	redis.MustDo(t, "SAVE")
 	importFiles(t, filepath.Join(redisDir(t, redis), "dump.rdb"), c.Nodes[at].Addr())

@@ -104,7 +104,7 @@ func TestFileImportSurvivesFailover(t *testing.T) {
 	if err := os.WriteFile(path, file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	old := testkit.MustDial(t, c.Nodes[at].Addr())
 	run := importCommand(t, path, c.Nodes[(at+1)%len(c.Nodes)].Addr())
 	var out strings.Builder

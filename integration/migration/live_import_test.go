@@ -126,7 +126,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 	before := count.count.Load()
 	waitImportPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following")
 	killed.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	if count.count.Load() == before {
 		t.Error("Redis stopped serving its clients during the failover")
 	}
@@ -143,7 +143,7 @@ func TestLiveImportAndCutover(t *testing.T) {
 	phase := waitImportPhase(t, c.Nodes[c.WaitMaster(harness.Timeout)], "following", "done")
 	t.Logf("killed the master %v into the cutover; import phase is now %s", delay, phase)
 	killed.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	if phase == "following" {
 		testkit.Eventually(t, harness.Timeout, "Redis accepts writes", func() error {
 			_, err := testkit.MustDial(t, old.Addr()).Do("SET", "moved", "again")

@@ -115,7 +115,7 @@ func TestRedisReplicatesFromCluster(t *testing.T) {
 	w.c.Nodes[w.node].Kill9()
 	w.write(t, d, differential.CommandsPerRound)
 	w.c.Nodes[w.node].Start()
-	w.c.WaitWhole(harness.Timeout)
+	w.c.WaitHealthy(harness.Timeout)
 	w.waitSynced(t)
 	w.compare(t, w.redis)
 

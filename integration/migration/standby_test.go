@@ -106,7 +106,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	harness.DialMaster(t, first).MustDo(t, "DEL", "gone")
 	count.waitProgress(t, 10)
 	killed.Start()
-	first.WaitWhole(harness.Timeout)
+	first.WaitHealthy(harness.Timeout)
 
 	var out string
 	testkit.Eventually(t, harness.Timeout, "planned promotion", func() (err error) {
@@ -220,8 +220,8 @@ func TestInterruptedPromotionIsAtomic(t *testing.T) {
 		for _, n := range killed {
 			n.Start()
 		}
-		from.WaitWhole(harness.Timeout)
-		to.WaitWhole(harness.Timeout)
+		from.WaitHealthy(harness.Timeout)
+		to.WaitHealthy(harness.Timeout)
 		stop()
 		testkit.Eventually(t, harness.Timeout, "a promotion", func() error {
 			out, err := runStandby(t, to.Nodes[1], "promote", "--accept-loss", "0")

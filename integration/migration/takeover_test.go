@@ -22,7 +22,7 @@ func TestStartFromRedisDeployment(t *testing.T) {
 	d := deploy(t)
 	s := d.holdfast(t)
 	s.Start(t)
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { d.checkSessionsSurvive(t, try, s) })
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { d.checkSessionsSurvive(t, try, s) })
 }
 
 // P1, P8: Holdfast also starts from config files that Redis and Sentinel have used and rewritten
@@ -57,7 +57,7 @@ func TestStartFromUsedRedisDeployment(t *testing.T) {
 	}
 	s := d.holdfast(t)
 	s.Start(t)
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) { d.checkSessionsSurvive(t, try, s) })
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { d.checkSessionsSurvive(t, try, s) })
 	for i, files := range before {
 		if after := d.redisDataDigests(t, i); len(files) == 0 || !maps.Equal(files, after) {
 			t.Errorf("%s: Redis data files changed from %v to %v", deployedHosts[i], files, after)

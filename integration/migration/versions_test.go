@@ -104,7 +104,7 @@ func TestImportFromEveryVersion(t *testing.T) {
 			if old.major >= 7 {
 				options = append(options, "--enable-debug-command", "yes")
 			}
-			redis := testkit.StartProgram(t, old.path, options...)
+			redis := testkit.StartRedisBinary(t, old.path, options...)
 			s := versionTest{t, differential.Pair{Holdfast: harness.DialMaster(t, c), Redis: testkit.MustDial(t, redis.Addr())}, old, c.Nodes[0], dice.New(*differential.Seed)}
 			s.Redis.MustDo(t, "CONFIG", "SET", "requirepass", applicationPassword)
 			s.Redis.MustDo(t, append([]string{"ACL", "SETUSER", user, "on", ">" + password}, importACL[old.major >= 7]...)...)
@@ -202,7 +202,7 @@ func (s *versionTest) importFile(path string) {
 // replicate makes a server of this version replicate from the cluster.
 func (s *versionTest) replicate(c *testkit.Cluster) {
 	s.Helper()
-	w := redisReplica{c: c, redis: testkit.StartProgram(s, s.old.path)}
+	w := redisReplica{c: c, redis: testkit.StartRedisBinary(s, s.old.path)}
 	s.Redis = testkit.MustDial(s, w.redis.Addr())
 	s.Redis.MustDo(s, "REPLICAOF", "127.0.0.1", strconv.Itoa(s.node.Port))
 	w.waitSynced(s.T)

@@ -35,7 +35,7 @@ func exportStrings(t testing.TB, target string, at time.Time) map[string]string 
 	if err != nil {
 		t.Fatalf("export: %v", err)
 	}
-	return testkit.Strings(out)
+	return testkit.ParseSetCommands(out)
 }
 
 // Backups continue without a gap after the master is killed and after a handover, and point-in-time
@@ -44,7 +44,7 @@ func TestBackupsContinueAfterFailover(t *testing.T) {
 	harness.Parallel(t)
 	rng, target := rand.New(rand.NewPCG(16, 47)), testkit.MemoryDir(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--backup-to", target}})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	keys := map[string]string{}
 	type point struct {
 		at   time.Time
@@ -75,7 +75,7 @@ func TestBackupsContinueAfterFailover(t *testing.T) {
 	client := testkit.MustDial(t, c.Nodes[c.WaitMaster(harness.Timeout)].Addr())
 	write(client)
 	c.Nodes[at].Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	client.MustDo(t, "SET", "last", "one")
 	client.MustDo(t, "RAFT", "TRANSFER")
 

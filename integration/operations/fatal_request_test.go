@@ -41,7 +41,7 @@ func startCrashing(t *testing.T, opts testkit.ClusterOptions, crashing ...int) *
 		}
 		n.Start()
 	}
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	return c
 }
 
@@ -112,7 +112,7 @@ func checkExport(
 	t.Helper()
 	args := []string{"export", "--dir", from, "--until", at.UTC().Format(time.RFC3339Nano)}
 	out, report, err := runCrashing(t, append(args, more...)...)
-	got := testkit.Strings(out)
+	got := testkit.ParseSetCommands(out)
 	return testkit.Check(err == nil && maps.Equal(got, want),
 		"export: %v, got %v, want %v\n%s", err, got, want, report)
 }
@@ -136,7 +136,7 @@ var farFuture = time.Unix(4_000_000_000, 0)
 // checkSkipped checks that the cluster is healthy and that only the fatal request was skipped.
 func checkSkipped(t *testing.T, c *testkit.Cluster) {
 	t.Helper()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	got := harness.NewRetryClient(t, c).MustDo(t, "MGET", "before", crashKey, "after").String()
 	if got != `*[$"1" $null $"1"]` {
 		t.Errorf("keys written by the fatal entry = %s", got)
@@ -171,7 +171,7 @@ func TestRunbookRecoversFromFatalRequest(t *testing.T) {
 			t.Fatalf("RAFT SKIP = %s", got)
 		}
 	}
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	writers.Stop()
 	checkSkipped(t, c)
 
@@ -181,7 +181,7 @@ func TestRunbookRecoversFromFatalRequest(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	rebuild(t, c.Nodes[(c.WaitMaster(harness.Timeout)+1)%3])
 	checkSkipped(t, c)
 	writers.Verify(t, harness.NewRetryClient(t, c))
@@ -279,7 +279,7 @@ func TestSkipIsRejectedOnceApplied(t *testing.T) {
 	c.Nodes[2].Start()
 	harness.NewRetryClient(t, c).MustDo(t, "RAFT", "SNAPSHOT")
 	rebuild(t, c.Nodes[0])
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 	if got := harness.NewRetryClient(t, c).MustDo(t, "GET", crashKey); string(got.Text) != crashValue {
 		t.Errorf("key written by the request = %s", got)

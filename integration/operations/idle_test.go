@@ -67,7 +67,7 @@ func TestIdleClusterResourceUsage(t *testing.T) {
 			t.Errorf("%s uses %d bytes, want at most %d", n.ID, memory, idleMemory)
 		}
 	}
-	c.WaitWhole(harness.Timeout) // confirm that the nodes were idle rather than dead
+	c.WaitHealthy(harness.Timeout) // confirm that the nodes were idle rather than dead
 }
 
 // cpuTimes returns each node's CPU time in seconds.

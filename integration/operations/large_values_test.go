@@ -45,7 +45,7 @@ func TestLargeValues(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	check("after restarting all nodes")
 }
 
@@ -57,7 +57,7 @@ func grow(t testing.TB, c *testkit.Cluster) (key, value string) {
 	testkit.Eventually(t, harness.RetryTimeout, "the appends succeed", func() error {
 		try++
 		key, value = "grown:"+strconv.Itoa(try), ""
-		f := testkit.NewFollower(c.Sentinels(), 20*time.Second)
+		f := testkit.NewSentinelClient(c.Sentinels(), 20*time.Second)
 		defer f.Close()
 		for i := range 4 {
 			part := workload.Blob(byte(10+i), 7*harness.MiB)

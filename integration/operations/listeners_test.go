@@ -66,7 +66,7 @@ func TestClusterOnIPv6(t *testing.T) {
 		t.Errorf("GET = %q", got)
 	}
 	c.Nodes[at].Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 }
 
 func hasIPv6(t testing.TB) bool {

@@ -148,7 +148,7 @@ func TestFullNodeIsNotOOMKilled(t *testing.T) {
 		size      = 64 << 10
 	)
 	n := startFullNode(t, testkit.ClusterOptions{
-		Size: 1, Path: testkit.InMemoryGroup(t, testkit.Binary(t), limit), Args: []string{"--dir", testkit.DiskDir(t)},
+		Size: 1, Path: testkit.WithMemoryLimit(t, testkit.Binary(t), limit), Args: []string{"--dir", testkit.DiskDir(t)},
 	})
 	if info := testkit.ParseInfo(string(n.master.MustDo(t, "INFO", "memory").Text)); info["memory_limit"] != strconv.Itoa(limit) {
 		t.Fatalf("memory-limit is %s", info["memory_limit"])
@@ -180,7 +180,7 @@ func TestEvictionContinuesAfterFailover(t *testing.T) {
 	harness.Parallel(t)
 	const maxMemory = 4 << 20
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	harness.DialMaster(t, c).MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(maxMemory), "maxmemory-policy", "allkeys-lru")
 	value := strings.Repeat("v", 1000)
 	// write sends three times maxmemory to the current master and kills victim partway through.
@@ -210,7 +210,7 @@ func TestEvictionContinuesAfterFailover(t *testing.T) {
 	killed := c.Nodes[c.WaitMaster(harness.Timeout)]
 	write("during", killed)
 	killed.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	write("after", nil)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 	for _, n := range c.Nodes {

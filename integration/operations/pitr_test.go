@@ -44,7 +44,7 @@ func listSessions(t testing.TB, c *testkit.Client) (list []string) {
 func TestRestoreAfterFlushAll(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	client := testkit.MustDial(t, c.Nodes[at].Addr())
 	expireAt := time.Now().Add(time.Hour).UnixMilli()
 	for i := range 40 {
@@ -92,7 +92,7 @@ func TestRestoreAfterFlushAll(t *testing.T) {
 		t.Errorf("the cluster has %d keys, want %d", len(got), len(want))
 	}
 	node.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 }
 
 // modelSession models one session as its hash fields. A string value is stored under the field "".

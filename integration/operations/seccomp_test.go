@@ -22,23 +22,23 @@ func TestDeniedSystemCalls(t *testing.T) {
 	errnos := []syscall.Errno{unix.EPERM, unix.ENOSYS} // the short form alternates between these
 	for i, call := range []struct {
 		name string
-		testkit.Refusal
+		testkit.SyscallFilter
 		message string // expected in the log
 	}{
-		{"io_setup", testkit.Refusal{Call: unix.SYS_IO_SETUP}, "io_setup"},
-		{"io_submit", testkit.Refusal{Call: unix.SYS_IO_SUBMIT}, "io_submit"},
-		{"io_getevents", testkit.Refusal{Call: unix.SYS_IO_GETEVENTS}, "io_getevents"},
-		{"io_destroy", testkit.Refusal{Call: unix.SYS_IO_DESTROY}, ""},
-		{"fallocate", testkit.Refusal{Call: unix.SYS_FALLOCATE}, "fallocate"},
-		{"fadvise64", testkit.Refusal{Call: unix.SYS_FADVISE64}, ""},
-		{"statfs", testkit.Refusal{Call: unix.SYS_STATFS}, "cannot determine free disk space"},
-		{"O_DIRECT", testkit.Refusal{Call: unix.SYS_OPENAT, Arg: 2, Bits: unix.O_DIRECT}, "O_DIRECT"},
-		{"CLOCK_BOOTTIME", testkit.Refusal{Call: unix.SYS_CLOCK_GETTIME, Bits: unix.CLOCK_BOOTTIME}, "CLOCK_BOOTTIME"},
+		{"io_setup", testkit.SyscallFilter{Call: unix.SYS_IO_SETUP}, "io_setup"},
+		{"io_submit", testkit.SyscallFilter{Call: unix.SYS_IO_SUBMIT}, "io_submit"},
+		{"io_getevents", testkit.SyscallFilter{Call: unix.SYS_IO_GETEVENTS}, "io_getevents"},
+		{"io_destroy", testkit.SyscallFilter{Call: unix.SYS_IO_DESTROY}, ""},
+		{"fallocate", testkit.SyscallFilter{Call: unix.SYS_FALLOCATE}, "fallocate"},
+		{"fadvise64", testkit.SyscallFilter{Call: unix.SYS_FADVISE64}, ""},
+		{"statfs", testkit.SyscallFilter{Call: unix.SYS_STATFS}, "cannot determine free disk space"},
+		{"O_DIRECT", testkit.SyscallFilter{Call: unix.SYS_OPENAT, Arg: 2, Bits: unix.O_DIRECT}, "O_DIRECT"},
+		{"CLOCK_BOOTTIME", testkit.SyscallFilter{Call: unix.SYS_CLOCK_GETTIME, Bits: unix.CLOCK_BOOTTIME}, "CLOCK_BOOTTIME"},
 	} {
 		for _, errno := range harness.Pick([]syscall.Errno{errnos[i%2]}, errnos) {
 			t.Run(call.name+"/"+unix.ErrnoName(errno), func(t *testing.T) {
 				call.Errno = errno
-				c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Path: testkit.Forbidding(t, testkit.Binary(t), call.Refusal)})
+				c := testkit.NewCluster(t, testkit.ClusterOptions{Size: 1, Path: testkit.WithSyscallFilter(t, testkit.Binary(t), call.SyscallFilter)})
 				n := c.Nodes[0]
 				n.Start()
 				harness.DialMaster(t, c).MustDo(t, "SET", "k", "v")

@@ -105,12 +105,12 @@ func usageOf(t testing.TB, n *testkit.Node) (u usage) {
 // All receive a reply, with a p99 below 10 ms, and no resources leak. The short form allows several
 // attempts for a busy machine.
 func TestSentinelPortServesShortConnections(t *testing.T) {
-	testkit.Tries(t, harness.Pick(4, 1), checkShortConnections)
+	testkit.Retry(t, harness.Pick(4, 1), checkShortConnections)
 }
 
 func checkShortConnections(t testing.TB) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	for role, n := range map[string]*testkit.Node{"master": c.Nodes[at], "replica": c.Nodes[(at+1)%3]} {
 		queryAtRate(t, n.SentinelAddr(), harness.Pick(1000, 2000)) // warm up buffers and pools
 		before := usageOf(t, n)
@@ -134,13 +134,13 @@ func checkShortConnections(t testing.TB) {
 // deliberate 100 ms delay. A long election closes the connections, so the test allows several
 // attempts.
 func TestManySubscribersAreNotifiedInTime(t *testing.T) {
-	testkit.Tries(t, harness.Pick(5, 3), checkManySubscribers)
+	testkit.Retry(t, harness.Pick(5, 3), checkManySubscribers)
 }
 
 func checkManySubscribers(t testing.TB) {
 	const subscribers, stalled = 5000, 50
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	harness.WaitHealthRecord(t)
 	old, n := c.Nodes[at], c.Nodes[(at+1)%3]
 	notified := make(chan time.Duration, subscribers)

@@ -47,7 +47,7 @@ func TestSessionsExpireUnderLoad(t *testing.T) {
 // limits were missed, the short form retries with half the load.
 func runSessions(t testing.TB, opts sessions.Options, limits sessions.Limits) {
 	t.Helper()
-	testkit.Tries(t, harness.Attempts(), func(try testing.TB) {
+	testkit.Retry(t, harness.Attempts(), func(try testing.TB) {
 		defer func() { opts.Rate /= 2 }()
 		loadSessions(t, try, opts, limits)
 	})
@@ -66,7 +66,7 @@ func loadSessions(strict, t testing.TB, opts sessions.Options, limits sessions.L
 	if err := report.Write(t.Output()); err != nil {
 		t.Fatal(err)
 	}
-	for _, failure := range report.Wrong() {
+	for _, failure := range report.Violations() {
 		strict.Error(failure)
 	}
 	for _, failure := range report.Failures(limits) {

@@ -18,7 +18,7 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	const limit = 400 << 20
 	// The longer election timeout keeps the master in place while the machine is busy.
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--memory-limit", fmt.Sprint(limit), "--election-timeout", "1s"}})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	leader, follower := c.Nodes[at], c.Nodes[(at+1)%3]
 	writer, value := testkit.MustDial(t, leader.Addr()), strings.Repeat("v", 256<<10)
 	writer.MustDo(t, "SET", "session", "ada")
@@ -74,6 +74,6 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	checkPeak("install")
 	follower.Kill9()
 	follower.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	checkPeak("restart")
 }

@@ -65,16 +65,16 @@ func TestRollingUpgrade(t *testing.T) {
 	earlier, now := testkit.Binary(t), testkit.Binary(t, "level2")
 	c := harness.StartCluster(t, testkit.ClusterOptions{Path: earlier, Args: []string{"--replica-mode", "forward"}})
 	ws := workload.StartWriters(t, c, 4, "upgrade")
-	lead := c.WaitWhole(harness.Timeout)
+	lead := c.WaitHealthy(harness.Timeout)
 	order := []int{(lead + 1) % 3, (lead + 2) % 3, lead}
 	for k, i := range order {
 		n := c.Nodes[i]
 		if code := n.Term(10 * time.Second); code != 0 {
 			t.Fatalf("%s exited with code %d", n.ID, code)
 		}
-		n.Use(now)
+		n.SetPath(now)
 		n.Start()
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 		// Long enough for a premature level change to show.
 		testkit.Pause(t.Context(), 2*time.Second)
 		if k < len(order)-1 {
@@ -102,18 +102,18 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 
-	downgraded := c.Nodes[(c.WaitWhole(harness.Timeout)+1)%3]
+	downgraded := c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%3]
 	if code := downgraded.Term(10 * time.Second); code != 0 {
 		t.Fatalf("%s exited with code %d", downgraded.ID, code)
 	}
-	downgraded.Use(earlier)
+	downgraded.SetPath(earlier)
 	downgraded.Start()
 	if code := downgraded.WaitExit(20 * time.Second); code == 0 || !downgraded.LogContains("level=ERROR", "requires a newer release") {
 		t.Errorf("downgraded node exited with code %d and log\n%s", code, downgraded.Tail(2000))
 	}
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "after", "v")
-	downgraded.Use(now)
+	downgraded.SetPath(now)
 	downgraded.Start() // replays the level 1 entries under level 1 rules
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 }

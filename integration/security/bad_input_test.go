@@ -40,7 +40,7 @@ type probe struct {
 func withProbe(t *testing.T, run func(t testing.TB, c *testkit.Cluster, p *probe)) {
 	t.Helper()
 	test := t
-	testkit.Tries(t, 6, func(t testing.TB) {
+	testkit.Retry(t, 6, func(t testing.TB) {
 		c := harness.StartCluster(t, testkit.ClusterOptions{})
 		p := startProbe(t, test, c)
 		run(t, c, p)
@@ -51,7 +51,7 @@ func withProbe(t *testing.T, run func(t testing.TB, c *testkit.Cluster, p *probe
 func startProbe(t, test testing.TB, c *testkit.Cluster) *probe {
 	t.Helper()
 	p := &probe{test: test, cluster: c, before: resident(t, c)}
-	client := testkit.MustDial(t, c.Nodes[c.WaitWhole(harness.Timeout)].Addr())
+	client := testkit.MustDial(t, c.Nodes[c.WaitHealthy(harness.Timeout)].Addr())
 	p.wait.Go(func() {
 		for n := 0; !p.stop.Load(); n++ {
 			sent := testkit.Now()
@@ -136,7 +136,7 @@ func expectClose(t testing.TB, addr, what, bytes string) {
 	defer client.Close()
 	_ = client.SendBytes([]byte(bytes)) // the server may close the connection early
 	_ = client.CloseWrite()
-	if err := client.Closed(15 * time.Second); err != nil {
+	if err := client.WaitClosed(15 * time.Second); err != nil {
 		t.Errorf("%s to %s: %v", what, addr, err)
 	}
 }
@@ -163,7 +163,7 @@ func (p *probe) checkUnharmed(t testing.TB) {
 		return testkit.Check(t.Failed() || p.count.Load() >= 50, "%d round trips", p.count.Load())
 	})
 	p.finish()
-	p.cluster.WaitWhole(harness.Timeout)
+	p.cluster.WaitHealthy(harness.Timeout)
 	t.Logf("probe completed %d round trips, slowest %v", p.count.Load(), time.Duration(p.worst.Load()))
 	for i, rss := range resident(t, p.cluster) {
 		t.Logf("%s: %d MiB before, %d MiB after", p.cluster.Nodes[i].ID, p.before[i]/harness.MiB, rss/harness.MiB)
@@ -304,7 +304,7 @@ func TestUnauthenticatedClientsAreRejected(t *testing.T) {
 		if err != nil || r.Type != '-' {
 			t.Errorf("%s before AUTH: %v, %v, want an error", what, r, err)
 		}
-		if err := big.Closed(5 * time.Second); err != nil {
+		if err := big.WaitClosed(5 * time.Second); err != nil {
 			t.Errorf("%s before AUTH: %v", what, err)
 		}
 	}
@@ -335,7 +335,7 @@ func startIntruders(t testing.TB, c *testkit.Cluster, p *probe) {
 		t.Error("the secret is in the log")
 	}
 	victim.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	t.Log("duplicate node ID")
 	p.checkExcluded(t, c.NewNode("--node-id", victim.ID))
 	if got := c.WaitMaster(harness.Timeout); got != at {
@@ -363,7 +363,7 @@ func (p *probe) checkExcluded(t testing.TB, intruder *testkit.Node) {
 			}
 			client.Close()
 		}
-		if addr, err := testkit.AskSentinel(intruder.SentinelAddr()); err == nil && addr == intruder.Addr() {
+		if addr, err := testkit.QuerySentinel(intruder.SentinelAddr()); err == nil && addr == intruder.Addr() {
 			p.test.Error("the intruder reports itself as master")
 		}
 		time.Sleep(50 * time.Millisecond)
@@ -392,7 +392,7 @@ func useWrongDataDirectories(t testing.TB, c *testkit.Cluster, p *probe) {
 	node.Kill9()
 	dir := copyDir(t, node.DataDir)
 	node.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	harness.ExpectStartupFailure(t, c.NewNode("--node-id", other.ID, "--dir", dir), node.ID)
 
 	t.Log("another cluster's directory")
@@ -409,7 +409,7 @@ func useWrongDataDirectories(t testing.TB, c *testkit.Cluster, p *probe) {
 		t.Error("log does not mention the other cluster")
 	}
 	victim.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 }
 
 func copyDir(t testing.TB, from string) string {

@@ -21,7 +21,7 @@ func TestExpensiveCommandsDoNotStallClients(t *testing.T) {
 	maxDelay := harness.Pick(2*time.Second, 500*time.Millisecond)
 	withProbe(t, func(t testing.TB, c *testkit.Cluster, p *probe) {
 		workload.Fill(t, c, "key:", 50_000)
-		at := c.WaitWhole(harness.Timeout)
+		at := c.WaitHealthy(harness.Timeout)
 		m := testkit.MustDial(t, c.Nodes[at].Addr())
 		p.worst.Store(0)
 
@@ -53,7 +53,7 @@ func TestExpensiveCommandsDoNotStallClients(t *testing.T) {
 		if worst := time.Duration(p.worst.Load()); worst > maxDelay {
 			t.Errorf("probe was delayed by %v", worst)
 		}
-		if now := c.WaitWhole(harness.Timeout); now != at {
+		if now := c.WaitHealthy(harness.Timeout); now != at {
 			t.Errorf("node %d is master instead of %d", now, at)
 		}
 		replica := c.Nodes[(at+1)%len(c.Nodes)]

@@ -128,7 +128,7 @@ func (h *target) restart(t *testing.T) {
 	for _, n := range h.Nodes {
 		n.Start()
 	}
-	h.WaitWhole(4 * harness.Timeout)
+	h.WaitHealthy(4 * harness.Timeout)
 	h.connect(t)
 	if got := h.client.MustDo(t, "GET", "session"); string(got.Text) != "ada" {
 		t.Fatalf("session after restart = %s", got)

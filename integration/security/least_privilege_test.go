@@ -61,7 +61,7 @@ func TestLeastPrivilegeUsers(t *testing.T) {
 func TestSpringSessionWithDocumentedUser(t *testing.T) {
 	rules := harness.Between(t, harness.ReadRepoFile(t, "docs/users.md"), "\nuser web ", "\n")
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--user", "web " + rules, "--notify-keyspace-events", "Egx"}})
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	login := func() *testkit.Client {
 		web := testkit.MustDial(t, c.Nodes[0].Addr())
 		web.MustDo(t, "AUTH", "web", "a-long-password")

@@ -25,7 +25,7 @@ type impostor struct {
 func tlsFlags(t testing.TB, hosts ...string) (flags []string) {
 	t.Helper()
 	dir := t.TempDir()
-	authority.New(t).Write(t, dir, authority.Want{Names: hosts})
+	authority.New(t).Write(t, dir, authority.CertSpec{Names: hosts})
 	for directive := range slices.Chunk(authority.Directives(dir), 2) {
 		flags = append(flags, "--"+directive[0], directive[1])
 	}
@@ -53,7 +53,7 @@ func TestImpostorsCannotReplicateOrVote(t *testing.T) {
 // checkExcluded replaces a member with the impostor, writes value and kills the master.
 func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) {
 	t.Helper()
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	master, other, victim := c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
 	victim.Kill9()
 	if s.dropSecret {
@@ -93,7 +93,7 @@ func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) 
 	n.Kill9()
 	master.Start()
 	victim.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	if got := string(harness.MustQuery(t, victim, "GET", "later").Text); got != value {
 		t.Errorf("restored member has %q", got)
 	}

@@ -119,7 +119,7 @@ func findSecrets(t *testing.T, network *testkit.Network, protected bool) map[str
 	at := &scanner{secrets: names, found: map[string][]string{}}
 	capture := network.Capture()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Network: network, Args: args})
-	m := c.WaitWhole(harness.Timeout)
+	m := c.WaitHealthy(harness.Timeout)
 	useSecrets(t, c, m, &p)
 	for _, n := range c.Nodes {
 		for port, addr := range map[string]string{"data": n.Addr(), "Sentinel": n.SentinelAddr()} {
@@ -138,7 +138,7 @@ func findSecrets(t *testing.T, network *testkit.Network, protected bool) map[str
 		at.search("logs of "+n.ID, log)
 		eachFile(t, n.DataDir, func(path string, text []byte) { at.search("disk "+path, text) })
 	}
-	for stream, text := range capture.End() {
+	for stream, text := range capture.Stop() {
 		at.search("network "+stream, text)
 	}
 	return at.found

@@ -32,14 +32,14 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 	}
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--cluster-secret", ""}, NodeArgs: func(i int) []string { return []string{file(i)} }})
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "k", "v")
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	for _, i := range []int{(at + 1) % 3, (at + 2) % 3, at} {
 		edit(i, "second-password")
 		if code := c.Nodes[i].Term(10 * time.Second); code != 0 {
 			t.Fatalf("%s exited with code %d", c.Nodes[i].ID, code)
 		}
 		c.Nodes[i].Start()
-		c.WaitWhole(harness.Timeout)
+		c.WaitHealthy(harness.Timeout)
 	}
 	testkit.Eventually(t, harness.Timeout, "all nodes log the remedy", func() error {
 		for _, n := range c.Nodes {
@@ -50,7 +50,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 		return nil
 	})
 
-	at = c.WaitWhole(harness.Timeout)
+	at = c.WaitHealthy(harness.Timeout)
 	out := c.Nodes[(at+1)%3]
 	out.Kill9()
 	if err := os.RemoveAll(out.DataDir); err != nil {
@@ -77,7 +77,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 		return testkit.Check(err != nil && strings.Contains(err.Error(), "it is "+c.Nodes[now].ID), "got %v, %v", r, err)
 	})
 	harness.DoOnMaster(t, c, "RAFT", "SECRET")
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	testkit.Eventually(t, harness.Timeout, "all nodes have the same secret", func() error {
 		var errs []error
 		for _, n := range c.Nodes {
@@ -100,7 +100,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 func TestSecretRotationUnderLoad(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-	at := c.WaitWhole(harness.Timeout)
+	at := c.WaitHealthy(harness.Timeout)
 	master := c.Nodes[at]
 	groups := []*workload.Writers{
 		workload.StartWriters(t, c, 4, "master"),
@@ -123,7 +123,7 @@ func TestSecretRotationUnderLoad(t *testing.T) {
 			t.Errorf("%s: only %d writes", ws.Prefix, ws.Acknowledged())
 		}
 	}
-	if got := c.WaitWhole(harness.Timeout); got != at {
+	if got := c.WaitHealthy(harness.Timeout); got != at {
 		t.Errorf("master changed from %s to %s", master.ID, c.Nodes[got].ID)
 	}
 }

@@ -52,7 +52,7 @@ func (i *persistentClient) run(ctx context.Context) {
 // it comes from an already authenticated connection or is forwarded by another node.
 func TestRevokedPermissionAppliesImmediately(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	admin := harness.NewRetryClient(t, c)
 	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">secret", "~s:*", "+@all")
 	ctx, stop := context.WithCancel(t.Context())
@@ -95,7 +95,7 @@ func TestRevokedPermissionAppliesImmediately(t *testing.T) {
 func TestUsersSurviveFailoverAndRestart(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	admin := harness.NewRetryClient(t, c)
 	admin.MustDo(t, "ACL", "SETUSER", "app", "on", ">secret", "~s:*", "+get", "+client")
 	admin.MustDo(t, "ACL", "SETUSER", "gone", "on", "nopass")
@@ -125,7 +125,7 @@ func TestUsersSurviveFailoverAndRestart(t *testing.T) {
 		t.Errorf("DEL after the failover = %v, want NOPERM", r)
 	}
 	old.Start()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	joiner := c.NewJoiner("m1", old)
 	joiner.Start()
 	harness.WaitVoters(t, append([]*testkit.Node{joiner}, c.Nodes...)...)

@@ -48,7 +48,7 @@ func selectLibraries(t *testing.T, libraries []sessions.Library) []sessions.Libr
 func run(t *testing.T, libraries []sessions.Library, groupSize int, scenario func(strict, t testing.TB, libraries []sessions.Library)) {
 	t.Helper()
 	for group := range slices.Chunk(libraries, groupSize) {
-		testkit.Tries(t, 3, func(try testing.TB) { scenario(t, try, group) })
+		testkit.Retry(t, 3, func(try testing.TB) { scenario(t, try, group) })
 	}
 }
 

@@ -42,7 +42,7 @@ func TestRateLimitsSurviveFailover(t *testing.T) {
 		}
 		waitStatus(t, applications, http.StatusTooManyRequests)
 		master.Start()
-		s.WaitWhole(clusterTimeout)
+		s.WaitHealthy(clusterTimeout)
 		waitStatus(t, applications, http.StatusTooManyRequests)
 		stop()
 

@@ -62,5 +62,5 @@ func (s *fixture) browseThroughFailover(t testing.TB, applications []*applicatio
 	waitServed(t, applications)
 	t.Logf("%d applications served all users %v after the kill", len(applications), (testkit.Now() - killed).Round(time.Millisecond))
 	master.Start()
-	s.WaitWhole(clusterTimeout)
+	s.WaitHealthy(clusterTimeout)
 }

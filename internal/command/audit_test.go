@@ -88,7 +88,7 @@ func newAudit(t *testing.T) *audit {
 	a.table = table
 	a.setScriptLimits(100, 0)
 	a.load(t)
-	huge := a.generator.HugeText()
+	huge := a.generator.HugeString()
 	var payloads []string
 	for _, key := range []string{"string:small", "string:huge", "list:many", "hash:many", "set:many", "sorted-set:many"} {
 		payloads = append(payloads, string(a.do(t, "DUMP", key).Bytes()))
@@ -134,7 +134,7 @@ func (a *audit) do(t *testing.T, args ...string) resp.Value {
 // huge element, and one with many elements. Each key is prefixed with its command group.
 func (a *audit) load(t *testing.T) {
 	t.Helper()
-	huge := a.generator.HugeText()
+	huge := a.generator.HugeString()
 	for group, add := range map[string][]string{
 		"list": {"RPUSH", "%d"}, "set": {"SADD", "%d"}, "hash": {"HSET", "%d", "%d"},
 		"sorted-set": {"ZADD", "1", "%d"}, "geo": {"GEOADD", "1.%d", "1.%d", "%d"}, "hyperloglog": {"PFADD", "%d"},
@@ -235,7 +235,7 @@ func (a *audit) command(t *testing.T, spec *command.Spec) {
 	generator := a.generator
 	switch {
 	case strings.Contains(spec.Name, "lex"):
-		huge := "[" + generator.HugeText()
+		huge := "[" + generator.HugeString()
 		generator.Values = map[string][]string{"min": {"-", huge}, "max": {"+", huge}, "offset": {"0"}}
 	case spec.FullName() == "function|restore":
 		a.reset()

@@ -200,7 +200,7 @@ func parseBitPos(args [][]byte) (bitsOp, error) {
 	case err != nil:
 		return bitsOp{}, err
 	case bit&^1 != 0:
-		return bitsOp{}, resp.ErrBitWanted
+		return bitsOp{}, resp.ErrBitArgument
 	case len(args) > 6:
 		return bitsOp{}, resp.ErrSyntax
 	}
@@ -280,7 +280,7 @@ func parseBitwise(args [][]byte) (bitwiseOp, error) {
 	case "diff", "diff1", "andor":
 		op.combine = diffBits
 		if len(op.keys) < 2 {
-			return op, resp.BitKeys(strings.ToUpper(kind))
+			return op, resp.BitOpTooFewKeys(strings.ToUpper(kind))
 		}
 		if kind != "diff" { // process the first string last
 			op.keys = append(slices.Clone(op.keys[1:]), op.keys[0])

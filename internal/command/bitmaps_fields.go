@@ -83,7 +83,7 @@ func parseBitField(args [][]byte) (bitFieldOp, error) {
 			case is(rest[1], "fail"):
 				flow = overflowFail
 			default:
-				return bitFieldOp{}, resp.ErrFieldFlow
+				return bitFieldOp{}, resp.ErrBitfieldOverflow
 			}
 			rest = rest[2:]
 			continue
@@ -127,12 +127,12 @@ func parseField(args [][]byte) (f bitNumber, n int, err error) {
 // parseType parses a type such as u8 or i64.
 func (f *bitNumber) parseType(text []byte) error {
 	if len(text) == 0 || text[0] != 'i' && text[0] != 'u' {
-		return resp.ErrFieldType
+		return resp.ErrBitfieldType
 	}
 	f.signed = text[0] == 'i'
 	n, ok := decimal.Parse(text[1:])
 	if !ok || n < 1 || n > 64 || n == 64 && !f.signed {
-		return resp.ErrFieldType
+		return resp.ErrBitfieldType
 	}
 	f.bits = uint8(n)
 	return nil
@@ -256,7 +256,7 @@ func readFields(r *store.Reader, b []byte, fields []bitNumber) resp.Value {
 func parseBitFieldRO(args [][]byte) (bitFieldOp, error) {
 	op, err := parseBitField(args)
 	if err == nil && op.length > 0 {
-		err = resp.ErrFieldWrite
+		err = resp.ErrBitfieldReadOnly
 	}
 	return op, err
 }

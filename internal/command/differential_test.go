@@ -27,7 +27,7 @@ func TestRandomCommandsMatchRedis(t *testing.T) {
 			continue
 		}
 		commands = dice.Shrink(commands, func(c [][]string) bool { return difference(t, server, c, proto) != "" })
-		t.Fatalf("seed %d, RESP%d:\n%s%s", seed, proto, dice.Text(commands), difference(t, server, commands, proto))
+		t.Fatalf("seed %d, RESP%d:\n%s%s", seed, proto, dice.Format(commands), difference(t, server, commands, proto))
 	}
 }
 
@@ -39,7 +39,7 @@ func difference(t *testing.T, server *testkit.Redis, commands [][]string, proto 
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer oracle.End()
+	defer oracle.CloseAll()
 	mem := newMemory(t, proto)
 	for _, args := range commands {
 		got, want := ask(t, mem, args...), ask(t, oracle, args...)
@@ -48,8 +48,8 @@ func difference(t *testing.T, server *testkit.Redis, commands [][]string, proto 
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !dice.Agree(args, got, want) || !slices.Equal(gotEvents, events) {
-			return fmt.Sprintf(" got %s %q\nwant %s %q", dice.Outcome(args, got), gotEvents, dice.Outcome(args, want), events)
+		if !dice.Equivalent(args, got, want) || !slices.Equal(gotEvents, events) {
+			return fmt.Sprintf(" got %s %q\nwant %s %q", dice.Normalize(args, got), gotEvents, dice.Normalize(args, want), events)
 		}
 	}
 	return ""

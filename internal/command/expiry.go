@@ -38,11 +38,11 @@ func parseExpiry(command string, text []byte, u timeUnit, lenient bool) (expiry,
 		return expiry{}, err
 	}
 	if !lenient && n <= 0 {
-		return expiry{}, resp.ExpireTime(command)
+		return expiry{}, resp.InvalidExpireTime(command)
 	}
 	if u.inSeconds() {
 		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {
-			return expiry{}, resp.ExpireTime(command)
+			return expiry{}, resp.InvalidExpireTime(command)
 		}
 		n *= 1000
 	}
@@ -58,7 +58,7 @@ func (m *expiry) resolve(now int64) (int64, error) {
 	case !m.relative:
 		return m.milli, nil
 	case m.milli > math.MaxInt64-now:
-		return 0, resp.ExpireTime(m.command)
+		return 0, resp.InvalidExpireTime(m.command)
 	}
 	return m.milli + now, nil
 }

@@ -16,9 +16,9 @@ func CheckWritable(i *store.Import, f *store.Fence) error {
 	case i.IsFollowing() && i.IsStandby():
 		return resp.StandbyOf(i.Source)
 	case i.IsFollowing():
-		return resp.ErrFollows
+		return resp.ErrImporting
 	case i != nil && i.Phase == store.ImportAborted && !i.IsStandby():
-		return resp.ErrAborted
+		return resp.ErrImportAborted
 	case f.IsActive():
 		return resp.Fenced(f.Addrs)
 	}
@@ -47,7 +47,7 @@ func fenceSet(sc *ScriptContext, args [][]byte) resp.Value {
 	}
 	i := sc.r.Import()
 	if current.Number != number || i.IsFollowing() {
-		return resp.Err(resp.ErrFenceMoved)
+		return resp.Err(resp.ErrFenceChanged)
 	}
 	moves := uint64(1)
 	if i != nil {

@@ -110,7 +110,7 @@ type librariesOp struct {
 func parseFunctionLoad(args [][]byte) (op librariesOp, err error) {
 	for _, option := range args[2 : len(args)-1] {
 		if !is(option, "replace") {
-			return op, resp.FunctionOption.Of(string(option))
+			return op, resp.FunctionOption.With(string(option))
 		}
 		op.replace = true
 	}
@@ -119,7 +119,7 @@ func parseFunctionLoad(args [][]byte) (op librariesOp, err error) {
 }
 
 func (x *scripting) loadLibrary(tx *store.Tx, op librariesOp) resp.Value {
-	name, err := x.storeLibraries(tx, op, resp.LibraryKnown)
+	name, err := x.storeLibraries(tx, op, resp.LibraryExists)
 	if err != nil {
 		return resp.Err(err)
 	}
@@ -149,7 +149,7 @@ func parseFunctionRestore(args [][]byte) (op librariesOp, err error) {
 }
 
 func (x *scripting) restoreFunctions(tx *store.Tx, op librariesOp) resp.Value {
-	if _, err := x.storeLibraries(tx, op, resp.LibraryKnownToo); err != nil {
+	if _, err := x.storeLibraries(tx, op, resp.LibraryExistsUnquoted); err != nil {
 		return resp.Err(err)
 	}
 	return resp.OK
@@ -157,7 +157,7 @@ func (x *scripting) restoreFunctions(tx *store.Tx, op librariesOp) resp.Value {
 
 // storeLibraries stores the libraries atomically and returns the name of the last one. errExists is
 // the error for a library that already exists.
-func (x *scripting) storeLibraries(tx *store.Tx, op librariesOp, errExists resp.Naming) (name string, err error) {
+func (x *scripting) storeLibraries(tx *store.Tx, op librariesOp, errExists resp.Template) (name string, err error) {
 	before := tx.Savepoint()
 	if op.flush {
 		tx.DropScripts(store.ScriptLibrary, store.ScriptFunction)
@@ -171,7 +171,7 @@ func (x *scripting) storeLibraries(tx *store.Tx, op librariesOp, errExists resp.
 	return name, nil
 }
 
-func (x *scripting) storeLibrary(tx *store.Tx, code string, replace bool, errExists resp.Naming) (name string, err error) {
+func (x *scripting) storeLibrary(tx *store.Tx, code string, replace bool, errExists resp.Template) (name string, err error) {
 	if tx.Spend(compileWork * int64(len(code))); tx.Left() < 0 {
 		return "", resp.ErrWork
 	}
@@ -183,14 +183,14 @@ func (x *scripting) storeLibrary(tx *store.Tx, code string, replace bool, errExi
 		return "", err
 	}
 	if _, exists := tx.Scripts().Get(store.ScriptLibrary, l.Name); exists && !replace {
-		return "", errExists.Of(l.Name)
+		return "", errExists.With(l.Name)
 	}
 	tx.DropLibrary(l.Name)
 	fits := tx.PutScript(store.ScriptLibrary, l.Name, code)
 	for i := range l.Functions {
 		f := l.Functions[i].Name
 		if _, exists := tx.Scripts().Get(store.ScriptFunction, strings.ToLower(f)); exists {
-			return "", resp.FunctionKnown.Of(f)
+			return "", resp.FunctionExists.With(f)
 		}
 		if tx.Left() < 0 {
 			return "", resp.ErrWork
@@ -198,7 +198,7 @@ func (x *scripting) storeLibrary(tx *store.Tx, code string, replace bool, errExi
 		fits = fits && tx.PutScript(store.ScriptFunction, strings.ToLower(f), l.Name)
 	}
 	if !fits {
-		return "", resp.ErrScriptRoom
+		return "", resp.ErrFunctionsFull
 	}
 	return l.Name, nil
 }
@@ -226,7 +226,7 @@ func parseFunctionList(args [][]byte) (op functionListOp, err error) {
 			}
 			op.pattern = args[i]
 		default:
-			return op, resp.FunctionListWords.Of(string(args[i]))
+			return op, resp.FunctionListArgument.With(string(args[i]))
 		}
 	}
 	return op, nil
@@ -280,7 +280,7 @@ func describe(functions []script.Function) resp.Value {
 	for i := range functions {
 		f := &functions[i]
 		description := resp.Null
-		if f.Described {
+		if f.HasDescription {
 			description = resp.BulkString(f.Description)
 		}
 		list[i] = fields(field{"name", f.Name}, field{"description", description}, field{"flags", simpleSet(f.Flags.Names())})

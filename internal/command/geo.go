@@ -81,7 +81,7 @@ func parsePoint(lon, lat []byte) (p geohash.Point, err error) {
 	case !okLon || !okLat:
 		return p, resp.ErrNotFloat
 	case !p.Valid():
-		return p, resp.BadPoint(p.Lon, p.Lat)
+		return p, resp.InvalidCoordinates(p.Lon, p.Lat)
 	}
 	return p, nil
 }

@@ -336,7 +336,7 @@ func geoSearch(r *store.Reader, op geoSearchOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	return resp.Made(resp.KindArray, len(found), func(yield func(resp.Value) bool) {
+	return resp.Lazy(resp.KindArray, len(found), func(yield func(resp.Value) bool) {
 		for i := range found {
 			if !yield(op.reply(&found[i])) {
 				return

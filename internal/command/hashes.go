@@ -186,7 +186,7 @@ func wholeHash(kind resp.Kind, names, values bool) func(r *store.Reader, key []b
 		if names && values {
 			n *= 2
 		}
-		return resp.Made(kind, n, func(yield func(resp.Value) bool) {
+		return resp.Lazy(kind, n, func(yield func(resp.Value) bool) {
 			for f := range h.All() {
 				if names && !yield(bulkBytes(f.Name)) || values && !yield(bulkBytes(f.Value)) {
 					return

@@ -42,7 +42,7 @@ func fieldTTLSpecs() []*Spec {
 // parseFieldNames parses "key FIELDS numfields field [field ...]".
 func parseFieldNames(args [][]byte) (namesOp, error) {
 	if !is(args[2], "fields") {
-		return namesOp{}, resp.ErrFieldsWord
+		return namesOp{}, resp.ErrFieldsKeyword
 	}
 	n, err := parseAtLeast(1, args[3], resp.ErrFieldsCount)
 	if err == nil && n != int64(len(args)-4) {
@@ -189,7 +189,7 @@ func parseFieldExpire(command string, u timeUnit) func(args [][]byte) (fieldExpi
 // parseFieldExpiry parses the TTL or expire time for hash fields.
 func parseFieldExpiry(command string, text []byte, u timeUnit) (expiry, error) {
 	if n, ok := decimal.Parse(text); ok && n < 0 {
-		return expiry{}, resp.ErrPastExpire
+		return expiry{}, resp.ErrNegativeExpire
 	}
 	return parseExpiry(command, text, u, true)
 }
@@ -201,7 +201,7 @@ func (m *expiry) resolveForField(now int64) (int64, error) {
 	case err != nil || !m.given:
 		return 0, err
 	case expireTime > maxFieldExpireTime:
-		return 0, resp.ExpireTime(m.command)
+		return 0, resp.InvalidExpireTime(m.command)
 	}
 	return max(expireTime, 1), nil
 }
@@ -231,7 +231,7 @@ func parseFieldOptions(
 		args = args[consumed:]
 	}
 	if fields == nil {
-		return nil, resp.ErrFieldsWord
+		return nil, resp.ErrFieldsKeyword
 	}
 	return fields, nil
 }

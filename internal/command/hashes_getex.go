@@ -77,7 +77,7 @@ type fieldGetExOp struct {
 func parseFieldGetEx(args [][]byte) (op fieldGetExOp, err error) {
 	op.key = args[1]
 	op.names, err = parseFieldOptions(args[2:], 1, resp.ErrFieldsNumber, func(args [][]byte) (int, error) {
-		return op.parseOption("hgetex", args, "persist", resp.ErrGetLives)
+		return op.parseOption("hgetex", args, "persist", resp.ErrGetExpireConflict)
 	})
 	return op, err
 }
@@ -115,7 +115,7 @@ func parseFieldSetEx(args [][]byte) (op fieldSetExOp, err error) {
 		fresh := is(args[0], "fnx")
 		switch {
 		case !fresh && !is(args[0], "fxx"):
-			return op.parseOption("hsetex", args, "keepttl", resp.ErrSetLives)
+			return op.parseOption("hsetex", args, "keepttl", resp.ErrSetExpireConflict)
 		case op.flags != 0:
 			return 0, resp.ErrFieldExists
 		case fresh:

@@ -46,7 +46,7 @@ func findSketch(r *store.Reader, key []byte) (*store.Entry, *hyperloglog.Sketch,
 	}
 	s, ok := hyperloglog.Parse(e.Value().Bytes())
 	if !ok {
-		return nil, nil, resp.ErrNoSketch
+		return nil, nil, resp.ErrNotHLL
 	}
 	return e, s, nil
 }
@@ -74,7 +74,7 @@ func pfadd(tx *store.Tx, op namesOp) resp.Value {
 		}
 		raised, err := s.Add(element)
 		if err != nil {
-			return resp.Err(resp.ErrBadSketch)
+			return resp.Err(resp.ErrCorruptHLL)
 		}
 		changed = changed || raised
 	}
@@ -96,7 +96,7 @@ func unionOf(r *store.Reader, keys [][]byte) (*hyperloglog.Union, error) {
 			return nil, err
 		}
 		if s != nil && u.Add(s) != nil {
-			return nil, resp.ErrBadSketch
+			return nil, resp.ErrCorruptHLL
 		}
 	}
 	return u, nil
@@ -118,7 +118,7 @@ func pfcount(r *store.Reader, keys [][]byte) resp.Value {
 	r.Spend(sketchWork)
 	n, err := s.Estimate()
 	if err != nil {
-		return resp.Err(resp.ErrBadSketch)
+		return resp.Err(resp.ErrCorruptHLL)
 	}
 	return resp.Int(int64(n))
 }
@@ -137,7 +137,7 @@ func pfmerge(tx *store.Tx, keys [][]byte) resp.Value {
 	}
 	tx.Spend(sketchMergeWork)
 	if s.Merge(u) != nil {
-		return resp.Err(resp.ErrBadSketch)
+		return resp.Err(resp.ErrCorruptHLL)
 	}
 	storeSketch(tx, keys[0], s)
 	return resp.OK

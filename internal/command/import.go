@@ -84,7 +84,7 @@ func importStep(sc *ScriptContext, args [][]byte) resp.Value {
 		p[i] = n
 	}
 	if !current.IsFollowing() || !isCurrentVersion(args[1], current) {
-		return resp.Err(resp.ErrImportMoved)
+		return resp.Err(resp.ErrImportChanged)
 	}
 	if err := sc.applyEffects(args[6:]); err != nil {
 		return resp.Err(err)
@@ -103,11 +103,11 @@ func importSet(sc *ScriptContext, args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	if !isCurrentVersion(args[1], current) {
-		return resp.Err(resp.ErrImportMoved)
+		return resp.Err(resp.ErrImportChanged)
 	}
 	fenced := sc.r.Fence().IsActive() // the sessions have moved, so the local keys are stale
 	if !current.IsFollowing() && next.IsFollowing() && !fenced && sc.hasData() {
-		return resp.Err(resp.ErrImportFull)
+		return resp.Err(resp.ErrImportNotEmpty)
 	}
 	if err := sc.applyEffects(args[3:]); err != nil {
 		return resp.Err(err)
@@ -196,13 +196,13 @@ func (sc *ScriptContext) applyEffect(e *Effect) error {
 	spec, err := sc.outer.Spec.table.Lookup(e.Args)
 	switch {
 	case spec == nil || spec.Level > sc.r.Level(): // other nodes may not support it
-		return resp.ImportUnknown.Of(string(e.Args[0]))
+		return resp.ImportUnknown.With(string(e.Args[0]))
 	case err != nil:
 		return err
 	case !spec.Do.Logged():
 		return nil
 	case spec.Has(FlagAdmin): // Redis never replicates these, and they could create users here
-		return resp.ImportUnknown.Of(spec.FullName())
+		return resp.ImportUnknown.With(spec.FullName())
 	}
 	if err := spec.Do.Check(e.Args); err != nil {
 		return err

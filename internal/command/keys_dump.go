@@ -56,7 +56,7 @@ func DumpPayload(v store.Value, sizeHint int) []byte {
 	switch v.Type() {
 	case store.TypeHash:
 		for f := range hash.All() {
-			w.Add(&rdb.Element{Name: f.Name, Value: f.Value, Deadline: f.ExpireTime})
+			w.Add(&rdb.Element{Name: f.Name, Value: f.Value, ExpireTime: f.ExpireTime})
 		}
 	case store.TypeList:
 		list := collection.ListOf(v.Body(), 0)
@@ -176,7 +176,7 @@ func decodePayload(tx *store.Tx, payload []byte) (store.Value, error) {
 			size := int64(len(e.Name) + len(e.Value))
 			tx.Spend(loadWork[r.Kind()] + size)
 			switch {
-			case e.Deadline > maxFieldExpireTime:
+			case e.ExpireTime > maxFieldExpireTime:
 				fault = resp.ErrPayloadData
 			case !fits(tx, size):
 				fault = resp.ErrTooBig
@@ -188,7 +188,7 @@ func decodePayload(tx *store.Tx, payload []byte) (store.Value, error) {
 			}
 		}
 	})
-	tx.Spend(limit - r.Room()) // charge for decompression even if decoding failed
+	tx.Spend(limit - r.Budget()) // charge for decompression even if decoding failed
 	switch {
 	case fault != nil:
 		return store.Value{}, fault
@@ -225,7 +225,7 @@ func loadValue(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v 
 	case rdb.Hash:
 		hash := tx.Hash(nil)
 		unique = hash.Load(mapped(elements, func(e *rdb.Element) collection.Field {
-			return collection.Field{Name: e.Name, Value: e.Value, ExpireTime: e.Deadline}
+			return collection.Field{Name: e.Name, Value: e.Value, ExpireTime: e.ExpireTime}
 		}))
 		if !tx.Import().IsFollowing() {
 			hash.Expire(tx.Now())

@@ -59,7 +59,7 @@ const nameWork = 50
 // nameList returns an array reply of key names, which share memory with the store.
 func nameList(names []string) resp.Value {
 	const stringBytes = 16
-	return resp.Made(resp.KindArray, len(names), mapped(slices.Values(names), resp.BulkString)).AtMost(stringBytes * int64(cap(names)))
+	return resp.Lazy(resp.KindArray, len(names), mapped(slices.Values(names), resp.BulkString)).AtMost(stringBytes * int64(cap(names)))
 }
 
 func keys(r *store.Reader, pattern []byte) resp.Value {

@@ -140,7 +140,7 @@ func sortRead(r *store.Reader, op sortOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	return resp.Made(resp.KindArray, len(list), func(yield func(resp.Value) bool) {
+	return resp.Lazy(resp.KindArray, len(list), func(yield func(resp.Value) bool) {
 		for _, b := range list {
 			if !yield(resp.Bulk(b)) {
 				return

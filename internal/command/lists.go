@@ -292,9 +292,9 @@ func (op *lposOp) parseOption(name, number []byte) (err error) {
 		}
 	case is(name, "count"):
 		op.many = true
-		op.count, err = parseAtLeast(0, number, resp.ErrMinusCount)
+		op.count, err = parseAtLeast(0, number, resp.ErrNegativeCount)
 	case is(name, "maxlen"):
-		if op.maxLen, err = parseAtLeast(0, number, resp.ErrMinusMaxLen); op.maxLen == 0 {
+		if op.maxLen, err = parseAtLeast(0, number, resp.ErrNegativeMaxLen); op.maxLen == 0 {
 			op.maxLen = math.MaxInt64
 		}
 	default:

@@ -216,7 +216,7 @@ func (at end) pop(tx *store.Tx, e *store.Entry, key []byte, n int) collection.Li
 
 // itemArray returns the first n items as an array reply. The items must be immutable.
 func itemArray(items iter.Seq[[]byte], n int) resp.Value {
-	return resp.Made(resp.KindArray, n, func(yield func(resp.Value) bool) {
+	return resp.Lazy(resp.KindArray, n, func(yield func(resp.Value) bool) {
 		left := n
 		for item := range items {
 			if left == 0 || !yield(bulkBytes(item)) {

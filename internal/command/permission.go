@@ -61,7 +61,7 @@ func (s *Spec) denies(u *acl.User, args [][]byte, m *store.Meter) (denial acl.De
 	var aclBuf [few]acl.Key
 	call := acl.Call{Command: s.acl, Args: args, Keys: aclBuf[:0], Patterns: s.Channels == ChannelPatterns}
 	for _, k := range s.KeysOf(keyBuf[:0], args) {
-		call.Keys = append(call.Keys, acl.Key{Name: args[k.Pos], Use: k.Flags.use()})
+		call.Keys = append(call.Keys, acl.Key{Name: args[k.Pos], Access: k.Flags.use()})
 	}
 	var option []byte
 	for i := range s.Keys {
@@ -93,7 +93,7 @@ func (s *Spec) denies(u *acl.User, args [][]byte, m *store.Meter) (denial acl.De
 }
 
 // use returns the permissions that a command needs for a key with these flags.
-func (f KeyFlags) use() (u acl.Use) {
+func (f KeyFlags) use() (u acl.Access) {
 	if f&KeyAccess != 0 {
 		u |= acl.Read
 	}

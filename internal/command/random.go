@@ -38,7 +38,7 @@ func (op *randomOp) reply(r *store.Reader, n int, at func(i int) (name []byte, w
 	if op.pairs {
 		kind, picked = resp.KindPairs, 2*picked
 	}
-	return resp.Made(kind, picked, func(yield func(resp.Value) bool) {
+	return resp.Lazy(kind, picked, func(yield func(resp.Value) bool) {
 		for i := range positions {
 			name, with := at(i)
 			if !yield(bulkBytes(name)) || op.pairs && !yield(with) {

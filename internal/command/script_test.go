@@ -54,7 +54,7 @@ func TestScriptsAgainstRedis(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer session.End()
+				defer session.CloseAll()
 				s.Run(t, session, script.Options{Proto: proto, Oracle: true})
 			})
 		}
@@ -146,9 +146,9 @@ type memory struct {
 }
 
 var (
-	_ script.Session = (*memory)(nil)
-	_ script.Passer  = (*memory)(nil)
-	_ script.Eventer = (*memory)(nil)
+	_ script.Session     = (*memory)(nil)
+	_ script.TimePasser  = (*memory)(nil)
+	_ script.EventSource = (*memory)(nil)
 )
 
 func newMemory(tb testing.TB, proto int) *memory {

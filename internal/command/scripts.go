@@ -81,7 +81,7 @@ func parseScriptCall(args [][]byte) (scriptCall, error) {
 	case !ok:
 		return scriptCall{}, resp.ErrNotInteger
 	case n > int64(len(rest)):
-		return scriptCall{}, resp.ErrManyKeys
+		return scriptCall{}, resp.ErrTooManyKeys
 	case n < 0:
 		return scriptCall{}, resp.ErrKeysNegative
 	}

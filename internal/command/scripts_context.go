@@ -128,7 +128,7 @@ func (sc *ScriptContext) checkWritable() error { return CheckWritable(sc.r.Impor
 func (sc *ScriptContext) checkSlot(c *Call) error {
 	slot, err := c.Spec.Slot(c.Args)
 	if err != nil {
-		return resp.ErrScriptElsewhere
+		return resp.ErrScriptNonLocalKey
 	}
 	if !sc.anySlot {
 		if sc.slot, err = SameSlot(sc.slot, slot); err != nil {
@@ -188,7 +188,7 @@ func (sc *ScriptContext) applyFlags(f script.Flags) error {
 	case sc.readOnly:
 		return nil
 	case reads:
-		return resp.ErrScriptNotRead
+		return resp.ErrScriptWriteFlag
 	case sc.tx == nil:
 		return resp.ErrScriptReplica
 	case sc.outer.LowMemory && !sc.allowOOM:

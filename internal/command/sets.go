@@ -117,7 +117,7 @@ func smembers(r *store.Reader, key []byte) resp.Value {
 
 // wholeSet returns all members of a set as a reply. The set must not be modified afterward.
 func wholeSet(s collection.Set) resp.Value {
-	return resp.Made(resp.KindSet, s.Len(), func(yield func(resp.Value) bool) {
+	return resp.Lazy(resp.KindSet, s.Len(), func(yield func(resp.Value) bool) {
 		for member := range s.All() {
 			if !yield(bulkBytes(member)) {
 				return

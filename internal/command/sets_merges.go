@@ -119,7 +119,7 @@ func parseInterCard(args [][]byte) (interCardOp, error) {
 	case err != nil:
 		return interCardOp{}, err
 	case n > int64(len(args)-2):
-		return interCardOp{}, resp.ErrManyKeys
+		return interCardOp{}, resp.ErrTooManyKeys
 	}
 	op := interCardOp{keys: args[2 : n+2]}
 	for options := args[n+2:]; len(options) > 0; options = options[2:] {

@@ -55,7 +55,7 @@ func spop(tx *store.Tx, op popOp) resp.Value {
 	if !op.many {
 		return bulkBytes(before.At(positions[0]))
 	}
-	return resp.Made(resp.KindSet, n, func(yield func(resp.Value) bool) {
+	return resp.Lazy(resp.KindSet, n, func(yield func(resp.Value) bool) {
 		for _, i := range positions {
 			if !yield(bulkBytes(before.At(i))) {
 				return

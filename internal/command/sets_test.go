@@ -127,7 +127,7 @@ func TestLargeSetsMatchRedis(t *testing.T) {
 		for _, line := range lines {
 			args := strings.Fields(line)
 			got, want := ask(t, mem, args...), client.MustDo(t, args...)
-			if !dice.Agree(args, got, want) {
+			if !dice.Equivalent(args, got, want) {
 				t.Fatalf("seed %d: %.80s: %d elements, want %d\n got %.300s\nwant %.300s", seed, line, len(got.Elems), len(want.Elems), got, want)
 			}
 		}

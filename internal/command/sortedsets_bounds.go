@@ -67,7 +67,7 @@ func parseLexBound(text []byte, upper bool) (rangeBound, error) {
 	case string(text) == "+":
 		return highest, nil
 	case len(text) == 0 || text[0] != '[' && text[0] != '(':
-		return nil, resp.ErrNameRange
+		return nil, resp.ErrLexRange
 	}
 	name, exclusive := text[1:], text[0] == '('
 	if exclusive != upper { // the bound lies before the next name
@@ -141,7 +141,7 @@ func (r memberSpan) all() iter.Seq[collection.Member] {
 
 // memberNames returns the names of n members as a reply. The members must be immutable.
 func memberNames(n int, all iter.Seq[collection.Member]) resp.Value {
-	return resp.Made(resp.KindArray, n, func(yield func(resp.Value) bool) {
+	return resp.Lazy(resp.KindArray, n, func(yield func(resp.Value) bool) {
 		for m := range all {
 			if !yield(bulkBytes(m.Name)) {
 				return
@@ -153,7 +153,7 @@ func memberNames(n int, all iter.Seq[collection.Member]) resp.Value {
 // memberPairs returns n members and their scores as a reply, as pairs for KindPairs or flat for
 // KindArray. The members must be immutable.
 func memberPairs(kind resp.Kind, n int, all iter.Seq[collection.Member]) resp.Value {
-	return resp.Made(kind, 2*n, func(yield func(resp.Value) bool) {
+	return resp.Lazy(kind, 2*n, func(yield func(resp.Value) bool) {
 		for m := range all {
 			if !yield(bulkBytes(m.Name)) || !yield(resp.Double(m.Score)) {
 				return
@@ -165,7 +165,7 @@ func memberPairs(kind resp.Kind, n int, all iter.Seq[collection.Member]) resp.Va
 // memberArrays returns n members as [member, score] arrays in both RESP2 and RESP3. The members
 // must be immutable.
 func memberArrays(n int, all iter.Seq[collection.Member]) resp.Value {
-	return resp.Made(resp.KindArray, n, func(yield func(resp.Value) bool) {
+	return resp.Lazy(resp.KindArray, n, func(yield func(resp.Value) bool) {
 		for m := range all {
 			if !yield(resp.Array(bulkBytes(m.Name), resp.Double(m.Score))) {
 				return

@@ -151,7 +151,7 @@ func (f rangeForm) parse(args [][]byte) (zrangeOp, error) {
 	case f.kind <= rankRange:
 		op.offset = 0 // as in Redis, LIMIT 5 -1 is accepted and ignored
 	case f.kind == lexRange && op.withScores:
-		return op, resp.ErrNamesScores
+		return op, resp.ErrLexWithScores
 	}
 	return op, op.parseBounds(args[2], args[3], f)
 }

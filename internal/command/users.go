@@ -45,7 +45,7 @@ const allChannelsIfNew = "allchannels-if-new"
 func prepareRules(args [][]byte, allChannels bool) [][]byte {
 	rules := make([]string, len(args)-3)
 	for i, rule := range args[3:] {
-		rules[i] = acl.Hashed(string(rule))
+		rules[i] = acl.HashRule(string(rule))
 	}
 	if allChannels {
 		rules = append([]string{allChannelsIfNew}, acl.AllChannels(rules)...)
@@ -72,7 +72,7 @@ func parseUserRules(name []byte, rules [][]byte) (userRules, error) {
 	var stateless []string
 	for _, r := range rules {
 		rule := string(r)
-		if acl.Hashed(rule) != rule {
+		if acl.HashRule(rule) != rule {
 			return op, resp.ErrPlainPassword
 		}
 		op.rules = append(op.rules, rule)

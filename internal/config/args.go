@@ -52,7 +52,7 @@ func flagArity(name string) (many, known bool) {
 	if d := find(name); d != nil {
 		return ok && d.kind.multi() || d.Name == "user" || d.Name == "rename-command", true
 	}
-	return ok && redis.Takes == redisconf.Words, ok
+	return ok && redis.Syntax == redisconf.List, ok
 }
 
 // joinArgs combines arguments into one value. A single argument is left unquoted, because it may

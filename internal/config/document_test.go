@@ -108,13 +108,13 @@ type reason struct {
 // reasons groups the foreign directives by the reason that they have no effect.
 func reasons() (list []reason) {
 	for d := range redisconf.All() {
-		if d.Fate() == redisconf.Served {
+		if d.Support() == redisconf.Supported {
 			continue
 		}
-		i := slices.IndexFunc(list, func(r reason) bool { return r.text == d.Why.Text })
+		i := slices.IndexFunc(list, func(r reason) bool { return r.text == d.Reason.Text })
 		if i < 0 {
 			i = len(list)
-			list = append(list, reason{text: d.Why.Text})
+			list = append(list, reason{text: d.Reason.Text})
 		}
 		list[i].names = append(list[i].names, "`"+d.Name+"`")
 	}

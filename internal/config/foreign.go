@@ -32,7 +32,7 @@ func groupByReason(all []unused) (list []Unused) {
 		i := slices.IndexFunc(list, func(l Unused) bool { return l.Reason == u.why.Text })
 		if i < 0 {
 			i = len(list)
-			list = append(list, Unused{Reason: u.why.Text, Unimplemented: u.why.Fate == redisconf.NotYet})
+			list = append(list, Unused{Reason: u.why.Text, Unimplemented: u.why.Support == redisconf.NotImplemented})
 		}
 		if !slices.Contains(list[i].Names, u.name) {
 			list[i].Names = append(list[i].Names, u.name)
@@ -47,7 +47,7 @@ func (l *loader) foreign(f *redisconf.Directive, args []string) (status string, 
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", f.Name, err)
 	}
-	if f.Holds && value == f.Default {
+	if f.Pinned && value == f.Default {
 		l.c.setForeign(f.Name, value)
 		return "", nil
 	}
@@ -55,8 +55,8 @@ func (l *loader) foreign(f *redisconf.Directive, args []string) (status string, 
 		value = strings.TrimSpace(l.c.storedValue(f) + " " + value)
 	}
 	l.c.setForeign(f.Name, value)
-	l.unused = append(l.unused, unused{f.Name, f.Why})
-	return label(f.Why), nil
+	l.unused = append(l.unused, unused{f.Name, f.Reason})
+	return label(f.Reason), nil
 }
 
 // Keywords in redis.conf that do not set a value.
@@ -86,10 +86,10 @@ func (l *loader) module(args []string) (status string, err error) {
 
 // label formats a reason for the check-config table.
 func label(why *redisconf.Reason) string {
-	switch why.Fate {
-	case redisconf.Exceeded:
+	switch why.Support {
+	case redisconf.Superseded:
 		return "exceeded: " + why.Text
-	case redisconf.NotYet:
+	case redisconf.NotImplemented:
 		return "not yet: " + why.Text
 	default:
 		return "no effect: " + why.Text
@@ -125,7 +125,7 @@ func (c *Config) storedValue(f *redisconf.Directive) string {
 // foreignValue returns the value for CONFIG GET. For an unimplemented feature, that is the value in
 // effect rather than the configured one.
 func (c *Config) foreignValue(f *redisconf.Directive) string {
-	if f.Holds && f.Fate() == redisconf.NotYet {
+	if f.Pinned && f.Support() == redisconf.NotImplemented {
 		return f.Default
 	}
 	return c.storedValue(f)
@@ -149,7 +149,7 @@ func (c *Config) updateForeign(f *redisconf.Directive, value string) error {
 // feature.
 func Unimplemented(list []Setting) (names []string) {
 	for _, s := range list {
-		if f, ok := redisconf.Find(s.Name); ok && f.Fate() == redisconf.NotYet && (!f.Holds || s.Value != f.Default) {
+		if f, ok := redisconf.Find(s.Name); ok && f.Support() == redisconf.NotImplemented && (!f.Pinned || s.Value != f.Default) {
 			names = append(names, f.Name)
 		}
 	}
@@ -158,7 +158,7 @@ func Unimplemented(list []Setting) (names []string) {
 
 // splitValue splits a single-string value into arguments.
 func splitValue(f *redisconf.Directive, value string) ([]string, error) {
-	if f.Takes != redisconf.Words || value == "" {
+	if f.Syntax != redisconf.List || value == "" {
 		return []string{value}, nil
 	}
 	return redisconf.Split(value)
@@ -166,7 +166,7 @@ func splitValue(f *redisconf.Directive, value string) ([]string, error) {
 
 // parseForeign validates a value as Redis does and returns it in CONFIG GET form.
 func parseForeign(f *redisconf.Directive, args []string) (string, error) {
-	if f.Takes == redisconf.Words {
+	if f.Syntax == redisconf.List {
 		if check := checks[f.Name]; check != nil {
 			return strings.Join(args, " "), check(args)
 		}
@@ -176,7 +176,7 @@ func parseForeign(f *redisconf.Directive, args []string) (string, error) {
 		return "", errCount
 	}
 	arg := args[0]
-	switch f.Takes {
+	switch f.Syntax {
 	case redisconf.Text:
 		return arg, nil
 	case redisconf.Number:
@@ -190,15 +190,15 @@ func parseForeign(f *redisconf.Directive, args []string) (string, error) {
 			arg = fmt.Sprint(n)
 		}
 		return arg, err
-	case redisconf.YesNo, redisconf.Words:
+	case redisconf.YesNo, redisconf.List:
 	}
-	options := strings.Split(string(f.Takes), "|")
+	options := strings.Split(string(f.Syntax), "|")
 	for _, option := range options {
 		if strings.EqualFold(option, arg) {
 			return option, nil
 		}
 	}
-	if f.Takes == redisconf.YesNo {
+	if f.Syntax == redisconf.YesNo {
 		return "", errYesNo
 	}
 	return "", errors.New("argument(s) must be one of the following: " + strings.Join(options, ", "))

@@ -55,7 +55,7 @@ func dump(c *config.Config) string {
 	}
 	for _, s := range c.Foreign {
 		args := []string{s.Value}
-		if d, _ := redisconf.Find(s.Name); d.Takes == redisconf.Words && s.Value != "" {
+		if d, _ := redisconf.Find(s.Name); d.Syntax == redisconf.List && s.Value != "" {
 			args = strings.Fields(s.Value)
 		}
 		line(s.Name, args...)

@@ -160,12 +160,12 @@ func (l *loader) putLines(
 			status, err = put(line)
 		}
 		if err != nil {
-			l.errs = append(l.errs, fmt.Errorf("%s: %w", line.Place(), err))
+			l.errs = append(l.errs, fmt.Errorf("%s: %w", line.Location(), err))
 			status = "rejected: " + err.Error()
-		} else if line.Words[0] == "dir" {
-			dir = line.Words[1]
+		} else if line.Args[0] == "dir" {
+			dir = line.Args[1]
 		}
-		l.rows = append(l.rows, Row{Location: line.Place(), Name: nameOf(line), Status: status})
+		l.rows = append(l.rows, Row{Location: line.Location(), Name: nameOf(line), Status: status})
 	}
 	if dir != "" {
 		l.rebase(dir)
@@ -177,13 +177,13 @@ func (l *loader) putLines(
 
 // nameOf returns the line's directive name, or "?" if it might be a misplaced secret.
 func nameOf(line redisconf.Line) string {
-	if len(line.Words) == 0 || !looksLikeName(line.Words[0]) {
+	if len(line.Args) == 0 || !looksLikeName(line.Args[0]) {
 		return "?"
 	}
-	if line.Words[0] == sentinelKeyword && len(line.Words) > 1 && looksLikeName(line.Words[1]) {
-		return sentinelKeyword + " " + strings.ToLower(line.Words[1])
+	if line.Args[0] == sentinelKeyword && len(line.Args) > 1 && looksLikeName(line.Args[1]) {
+		return sentinelKeyword + " " + strings.ToLower(line.Args[1])
 	}
-	return line.Words[0]
+	return line.Args[0]
 }
 
 // rebase resolves the last file's relative paths against dir, as Redis does.
@@ -202,7 +202,7 @@ func (l *loader) rebase(dir string) {
 
 // mainLine applies a line of the main config file.
 func (l *loader) mainLine(line redisconf.Line) (status string, err error) {
-	name, args := line.Words[0], line.Words[1:]
+	name, args := line.Args[0], line.Args[1:]
 	if d := find(name); d != nil {
 		return "", l.put(d, args)
 	}

@@ -88,7 +88,7 @@ func sentinelName(name string) string {
 		}
 	}
 	short := strings.TrimPrefix(name, "sentinel-")
-	if _, ok := redisconf.FindSub(short); ok {
+	if _, ok := redisconf.FindSentinel(short); ok {
 		return sentinelKeyword + " " + short
 	}
 	return short // tls-…
@@ -124,7 +124,7 @@ func (c *Config) fileForm(directive string) (names []string, value string) {
 			value = path
 		}
 	} else if f, ok := redisconf.Find(directive); ok {
-		names, value, many = append([]string{f.Name}, strings.Fields(f.Alias)...), c.storedValue(f), f.Takes == redisconf.Words
+		names, value, many = append([]string{f.Name}, strings.Fields(f.Alias)...), c.storedValue(f), f.Syntax == redisconf.List
 	}
 	args := []string{value}
 	if parts, err := redisconf.Split(value); many && len(parts) > 0 && err == nil {

@@ -29,7 +29,7 @@ var sentinelPortNames = map[string]string{
 }
 
 // onlyMain is the reason that other sentinel.conf directives have no effect.
-var onlyMain = &redisconf.Reason{Fate: redisconf.Meaningless, Text: "in sentinel.conf: the value in the main config file applies to the whole process"}
+var onlyMain = &redisconf.Reason{Support: redisconf.NotApplicable, Text: "in sentinel.conf: the value in the main config file applies to the whole process"}
 
 // monitored is one master in sentinel.conf. Its options may precede its monitor line.
 type monitored struct {
@@ -71,9 +71,9 @@ func (l *loader) readSentinelFile(path string) error {
 
 // sentinelLine applies a line of sentinel.conf.
 func (l *loader) sentinelLine(line redisconf.Line) (status string, err error) {
-	name, fields := line.Words[0], line.Words[1:]
+	name, fields := line.Args[0], line.Args[1:]
 	if name == sentinelKeyword {
-		return l.subLine(line.Place(), fields)
+		return l.subLine(line.Location(), fields)
 	}
 	own, mapped := sentinelPortNames[name]
 	if !mapped && strings.HasPrefix(name, "tls-") {
@@ -86,12 +86,12 @@ func (l *loader) sentinelLine(line redisconf.Line) (status string, err error) {
 		if len(fields) == 0 {
 			return "", fmt.Errorf("%s: %w", name, errCount)
 		}
-		if f.Why == nil {
+		if f.Reason == nil {
 			l.unused = append(l.unused, unused{name, onlyMain})
 			return label(onlyMain), nil
 		}
-		l.unused = append(l.unused, unused{name, f.Why})
-		return label(f.Why), nil
+		l.unused = append(l.unused, unused{name, f.Reason})
+		return label(f.Reason), nil
 	}
 	if strings.HasPrefix(name, "sentinel-") && find(name) != nil {
 		return "", l.put(find(name), fields)
@@ -104,7 +104,7 @@ func (l *loader) subLine(location string, fields []string) (status string, err e
 	if len(fields) == 0 {
 		return "", errors.New("sentinel: missing setting name")
 	}
-	sub, ok := redisconf.FindSub(fields[0])
+	sub, ok := redisconf.FindSentinel(fields[0])
 	if !ok {
 		return "", errors.New("sentinel: unknown setting")
 	}
@@ -115,18 +115,18 @@ func (l *loader) subLine(location string, fields []string) (status string, err e
 	if sub.Name == "monitor" {
 		return "master-name", l.monitor(location, args)
 	}
-	if sub.Why == nil { // maps to a native directive
+	if sub.Reason == nil { // maps to a native directive
 		own := find("sentinel-" + sub.Name)
 		return own.Name, l.put(own, args)
 	}
-	l.unused = append(l.unused, unused{"sentinel " + sub.Name, sub.Why})
+	l.unused = append(l.unused, unused{"sentinel " + sub.Name, sub.Reason})
 	if !sub.Master {
-		return label(sub.Why), nil
+		return label(sub.Reason), nil
 	}
 	if err := l.master(location, args[0]).setOption(sub.Name, args[1:]); err != nil {
 		return "", fmt.Errorf("sentinel %s: %w", sub.Name, err)
 	}
-	return label(sub.Why), nil
+	return label(sub.Reason), nil
 }
 
 // monitor parses a master's name, host, port and quorum.

@@ -102,7 +102,7 @@ var allItems = sync.OnceValue(func() []item {
 		}
 	}
 	for f := range redisconf.All() {
-		if f.Fate() == redisconf.Served {
+		if f.Support() == redisconf.Supported {
 			continue
 		}
 		get := func(c *Config) string { return c.foreignValue(f) }
@@ -272,7 +272,7 @@ func (ch *change) checkSettable() error {
 		return errProtected
 	case ch.d != nil && ch.d.Mutable:
 		return nil
-	case !known || redis.Fixed:
+	case !known || redis.Immutable:
 		return errImmutable
 	}
 	return nil

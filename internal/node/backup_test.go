@@ -49,7 +49,7 @@ func (m *member) exportStrings(p pitr.Target) (map[string]string, error) {
 	if _, _, err := Export(m.tb.Context(), &m.cfg, m.logger(), p, &out); err != nil {
 		return nil, err
 	}
-	return testkit.Strings(out.Bytes()), nil
+	return testkit.ParseSetCommands(out.Bytes()), nil
 }
 
 // listBackups opens a backup target and lists its backups.

@@ -57,7 +57,7 @@ func withoutCertificate(cfg *tls.Config) *tls.Config {
 func TestAllPortsWithTLS(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
-	ca.Write(t, dir, authority.Want{Names: []string{"127.0.0.1"}})
+	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	i := openReady(t, Config{Directives: localConfig(t, securePorts(testkit.Ports(t), dir)...)})
 	known := ca.Client(t)
 	data := mustDialTLS(t, i.DataAddr(), known)
@@ -115,7 +115,7 @@ func TestAllPortsWithTLS(t *testing.T) {
 func TestCertificatesCanBeChanged(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
-	ca.Write(t, dir, authority.Want{Names: []string{"127.0.0.1"}})
+	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	i := openReady(t, Config{Directives: localConfig(t, securePorts(testkit.Ports(t), dir)...)})
 	c := mustDialTLS(t, i.DataAddr(), ca.Client(t))
 	if _, err := c.Do("CONFIG", "SET", "tls-cert-file", filepath.Join(dir, authority.CAFile)); err == nil || !strings.Contains(err.Error(), "Unable to update TLS configuration") {
@@ -123,7 +123,7 @@ func TestCertificatesCanBeChanged(t *testing.T) {
 	}
 	next := authority.New(t)
 	other := t.TempDir()
-	next.Write(t, other, authority.Want{Names: []string{"127.0.0.1"}})
+	next.Write(t, other, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	c.MustDo(t, append([]string{"CONFIG", "SET"}, authority.Directives(other)...)...)
 	mustDialTLS(t, i.DataAddr(), next.Client(t)).MustDo(t, "PING")
 	c.MustDo(t, "PING")
@@ -133,7 +133,7 @@ func TestCertificatesCanBeChanged(t *testing.T) {
 func TestUnusableCertificatesPreventStartup(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
-	ca.Write(t, dir, authority.Want{Life: time.Hour})
+	ca.Write(t, dir, authority.CertSpec{Validity: time.Hour})
 	if err := os.Remove(filepath.Join(dir, authority.KeyFile)); err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +151,7 @@ func TestUnusableCertificatesPreventStartup(t *testing.T) {
 func TestClientsReceiveMatchingPorts(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()
-	ca.Write(t, dir, authority.Want{Names: []string{"127.0.0.1"}})
+	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	withStableMaster(t, func(t testing.TB, times []string) {
 		first, own := testkit.Ports(t), map[string][]string{}
 		for i, id := range []string{"n1", "n2", "n3"} {

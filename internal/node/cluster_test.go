@@ -25,7 +25,7 @@ func (w *writer) write(all []*member, stop <-chan struct{}) {
 	for _, m := range all {
 		sentinels = append(sentinels, m.sentinel())
 	}
-	f := testkit.NewFollower(sentinels, time.Second)
+	f := testkit.NewSentinelClient(sentinels, time.Second)
 	defer f.Close()
 	for n := int64(1); ; n++ {
 		select {
@@ -94,7 +94,7 @@ func TestFailover(t *testing.T) {
 
 		halted := testkit.Now()
 		master.halt()
-		if err := idle.Closed(soon); err != nil {
+		if err := idle.WaitClosed(soon); err != nil {
 			t.Errorf("a client of the old master: %v", err)
 		}
 		event, err := events.ReadWithin(soon)
@@ -186,11 +186,11 @@ func testLostQuorum(always, t testing.TB, role string, times []string) {
 	for _, m := range rest {
 		m.halt()
 	}
-	if err := sentinel.Closed(soon); err != nil {
+	if err := sentinel.WaitClosed(soon); err != nil {
 		t.Errorf("a Sentinel client without quorum: %v", err)
 	}
 	if role == "master" {
-		if err := data.Closed(soon); err != nil { // it may no longer be the master
+		if err := data.WaitClosed(soon); err != nil { // it may no longer be the master
 			t.Errorf("a client of the master without quorum: %v", err)
 		}
 	}

@@ -93,7 +93,7 @@ func TestRedisClusterConfigStartsNode(t *testing.T) {
 func TestClusterPortWithTLS(t *testing.T) {
 	t.Parallel()
 	ca, dir, first := authority.New(t), t.TempDir(), testkit.Ports(t)
-	ca.Write(t, dir, authority.Want{Names: []string{"127.0.0.1"}})
+	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	m := single(t, append(authority.Directives(dir),
 		"cluster-client-port", strconv.Itoa(first), "cluster-client-tls-port", strconv.Itoa(first+1))...)
 	plain := testkit.MustDial(t, testkit.Loopback(m.cfg.ClusterClientPort))

@@ -21,7 +21,7 @@ var unaudited = []string{"shutdown"}
 // request size. Package command audits the other commands. Replies are turned off because they are
 // encoded incrementally as the client reads them.
 func TestCostAuditOfLocalCommands(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	m := single(t)
 	for port, table := range tables(t) {
 		addr := map[string]string{"data": m.data(), "sentinel": m.sentinel()}[port]

@@ -159,9 +159,9 @@ func TestHeldQueriesAreReleased(t *testing.T) {
 
 // A single node cannot hand over, and shuts down without delay.
 func TestSingleNodeCannotHandOver(t *testing.T) {
-	testkit.Tries(t, 3, func(t testing.TB) {
+	testkit.Retry(t, 3, func(t testing.TB) {
 		m := single(t)
-		if _, err := m.do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverAlone) {
+		if _, err := m.do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverNoReplicas) {
 			t.Errorf("FAILOVER: %v", err)
 		}
 		if _, err := doAt(m.sentinel(), "SENTINEL", "FAILOVER", "mymaster"); err == nil || err.Error() != string(resp.ErrNoGoodReplica) {
@@ -362,7 +362,7 @@ func TestReplicaPriority(t *testing.T) {
 			got := byID["n3"].node.handovers.Completed()
 			return testkit.Check(got == 1, "%d times", got)
 		})
-		if _, err := byID["n2"].do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverAlone) {
+		if _, err := byID["n2"].do("FAILOVER"); err == nil || err.Error() != string(resp.ErrFailoverNoReplicas) {
 			t.Errorf("FAILOVER without an eligible successor: %v", err)
 		}
 	})

@@ -105,7 +105,7 @@ func trio(tb testing.TB, own map[string][]string, directives ...string) []*membe
 func withStableMaster(t *testing.T, test func(t testing.TB, times []string)) {
 	t.Helper()
 	elections := []string{"250ms", "1s", "2s", "2s"}
-	testkit.Tries(t, len(elections), func(t testing.TB) {
+	testkit.Retry(t, len(elections), func(t testing.TB) {
 		times := []string{"election-timeout", elections[0]}
 		elections = elections[1:]
 		test(t, times)
@@ -257,7 +257,7 @@ func waitMaster(tb testing.TB, all ...*member) *member {
 // checkSentinels returns an error if any Sentinel port does not report master.
 func checkSentinels(master *member, all []*member) error {
 	for _, m := range all {
-		if addr, err := testkit.AskSentinel(m.sentinel()); err != nil || addr != master.data() {
+		if addr, err := testkit.QuerySentinel(m.sentinel()); err != nil || addr != master.data() {
 			return fmt.Errorf("%s reports %q, %w", m.cfg.NodeID, addr, err)
 		}
 	}

@@ -21,7 +21,7 @@ import (
 func TestShutdownAnswersCommandsInFlight(t *testing.T) {
 	t.Parallel()
 	always := t
-	testkit.Tries(t, 3, func(t testing.TB) { // shutdown waits at most two seconds for clients
+	testkit.Retry(t, 3, func(t testing.TB) { // shutdown waits at most two seconds for clients
 		m := single(t)
 		const clients, depth = 8, 20
 		var wg sync.WaitGroup
@@ -99,7 +99,7 @@ func TestMasterReturnsInTheSameTerm(t *testing.T) {
 	if _, err := m.node.roles.Report(mastership.Observed{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := idle.Closed(soon); err != nil {
+	if err := idle.WaitClosed(soon); err != nil {
 		t.Error(err)
 	}
 	// Connections are closed before the role changes.
@@ -167,7 +167,7 @@ func TestComponentFailureStopsNode(t *testing.T) {
 	if err := m.wait(soon); !errors.Is(err, reason) || !errors.Is(err, errState) {
 		t.Errorf("the node exited with %v", err)
 	}
-	if err := c.Closed(soon); err != nil {
+	if err := c.WaitClosed(soon); err != nil {
 		t.Error(err)
 	}
 }
@@ -183,7 +183,7 @@ func TestComponentExitStopsNode(t *testing.T) {
 	if err := m.wait(soon); err != nil {
 		t.Errorf("the node exited with %v", err)
 	}
-	if err := c.Closed(soon); err != nil {
+	if err := c.WaitClosed(soon); err != nil {
 		t.Error(err)
 	}
 }

@@ -121,13 +121,13 @@ func TestOpenSSLWithRSAKeyExchange(t *testing.T) {
 // P7: with 1,000 stalled handshakes, valid clients do not wait for any of them to be dropped.
 func TestStalledHandshakesDoNotDelayClients(t *testing.T) {
 	ca, dir := authority.New(t), t.TempDir()
-	ca.Write(t, dir, authority.Want{Names: []string{"127.0.0.1"}})
+	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	known := ca.Client(t)
 	first := testkit.Ports(t)
 	i := openReady(t, Config{Directives: localConfig(t, securePorts(first, dir)...)})
 	failed := func() int64 { return i.node.sockets.failedHandshakes() }
 	// On a very slow machine, handshakes time out before the last one is open.
-	testkit.Tries(t, 3, func(try testing.TB) {
+	testkit.Retry(t, 3, func(try testing.TB) {
 		before := failed()
 		for range 1000 {
 			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", i.DataAddr().String())

@@ -23,7 +23,7 @@ func TestSnapshotClosesTrackingClients(t *testing.T) {
 		subscribed.MustDo(t, "SUBSCRIBE", "c")
 		happens()
 		for _, c := range []*testkit.Client{tracks, subscribed} {
-			if err := c.Closed(soon); err != nil {
+			if err := c.WaitClosed(soon); err != nil {
 				t.Errorf("%s: %v", what, err)
 			}
 		}

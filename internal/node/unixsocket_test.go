@@ -40,7 +40,7 @@ func TestUnixSocketServes(t *testing.T) {
 		t.Errorf("the socket is %v, %v", info, err)
 	}
 	m.halt()
-	if err := c.Closed(soon); err != nil {
+	if err := c.WaitClosed(soon); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {

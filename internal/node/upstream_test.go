@@ -69,8 +69,8 @@ func rdbExpireTimes(t *testing.T, r *rdb.Record) (list []int64) {
 		t.Fatal(err)
 	}
 	for e := range in.Elements() {
-		if e.Deadline != 0 {
-			list = append(list, e.Deadline)
+		if e.ExpireTime != 0 {
+			list = append(list, e.ExpireTime)
 		}
 	}
 	return list

@@ -10,7 +10,7 @@ import (
 
 // A single-node cluster follows its wall clock from the first entry on.
 func TestSingleNodeFollowsWallClock(t *testing.T) {
-	testkit.Tries(t, 5, func(t testing.TB) { // the two clocks are not read at the same time
+	testkit.Retry(t, 5, func(t testing.TB) { // the two clocks are not read at the same time
 		m := single(t)
 		off := m.node.fsm.Now() - clock.System{}.WallMilli()
 		if off < -250 || off > 250 {

@@ -84,7 +84,7 @@ func (c *Capture) add(frame []byte) {
 
 // Stop stops recording and returns the payload of each direction of each connection in transmission
 // order, keyed by a human-readable name.
-func (c *Capture) End() map[string][]byte {
+func (c *Capture) Stop() map[string][]byte {
 	_ = c.socket.Close()
 	<-c.done
 	return c.streams

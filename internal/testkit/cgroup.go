@@ -12,7 +12,7 @@ import (
 // WithMemoryLimit returns the path of a wrapper script that runs the binary at path in a cgroup
 // with the given memory limit, as a container would. The kernel kills the process if it exceeds the
 // limit. The test is skipped if no cgroup can be created.
-func InMemoryGroup(tb testing.TB, path string, bytes int64) string {
+func WithMemoryLimit(tb testing.TB, path string, bytes int64) string {
 	tb.Helper()
 	dir, err := createCgroup(fmt.Sprintf("holdfast-test-%d", os.Getpid()), bytes)
 	if err != nil {

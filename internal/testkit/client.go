@@ -251,7 +251,7 @@ func (c *Client) Readable(limit time.Duration) bool {
 
 // WaitClosed waits for the server to close the connection, discarding any data received. It returns
 // an error if the connection is still open after limit.
-func (c *Client) Closed(limit time.Duration) error {
+func (c *Client) WaitClosed(limit time.Duration) error {
 	if err := c.conn.SetReadDeadline(time.Now().Add(limit)); err != nil {
 		return err
 	}
@@ -265,7 +265,7 @@ func (c *Client) Closed(limit time.Duration) error {
 
 // PeerClosed reports whether the server has closed the connection and no unread data remains. It
 // does not block.
-func (c *Client) Ended() bool {
+func (c *Client) PeerClosed() bool {
 	tcp, ok := c.conn.(*net.TCPConn)
 	if !ok || c.in.Buffered() > 0 {
 		return false

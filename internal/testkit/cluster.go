@@ -37,7 +37,7 @@ type ClusterOptions struct {
 	// JoinByReplicaof starts nodes without a peer list: the first node bootstraps the cluster and
 	// the others join it with replicaof. Nodes then generate their IDs, so Node.ID only labels
 	// messages.
-	Grown bool
+	JoinByReplicaof bool
 	// NodeArgs, if not nil, returns extra flags for node i.
 	NodeArgs func(i int) []string
 }
@@ -80,7 +80,7 @@ func StartCluster(tb testing.TB, opts ClusterOptions) *Cluster {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	c.WaitWhole(bootstrapTimeout)
+	c.WaitHealthy(bootstrapTimeout)
 	return c
 }
 
@@ -136,8 +136,8 @@ func (c *Cluster) newNode(i int, flags []string) *Node {
 		flags = append([]string{"--cluster-secret", c.secret}, flags...)
 	}
 	switch {
-	case c.opts.Size == 1, c.opts.Grown && i == 0:
-	case c.opts.Grown:
+	case c.opts.Size == 1, c.opts.JoinByReplicaof && i == 0:
+	case c.opts.JoinByReplicaof:
 		flags = append([]string{"--replicaof", c.host(0) + " " + strconv.Itoa(c.first)}, flags...)
 	default:
 		flags = append([]string{"--peers", c.peers()}, flags...)
@@ -175,7 +175,7 @@ func (c *Cluster) prepare(n *Node, flags ...string) {
 		"--port", strconv.Itoa(n.Port), "--sentinel-port", strconv.Itoa(n.SentinelPort),
 		"--raft-port", strconv.Itoa(n.RaftPort), "--metrics-port", strconv.Itoa(n.MetricsPort),
 	}
-	if !c.opts.Grown {
+	if !c.opts.JoinByReplicaof {
 		args = append(args, "--node-id", n.ID)
 	}
 	path := c.opts.Path
@@ -259,7 +259,7 @@ func (c *Cluster) WaitMaster(limit time.Duration) int {
 
 // WaitHealthy waits until there is a master, all other nodes are caught-up replicas, and every
 // Sentinel port reports all nodes as healthy. It returns the master's index.
-func (c *Cluster) WaitWhole(limit time.Duration) int {
+func (c *Cluster) WaitHealthy(limit time.Duration) int {
 	c.tb.Helper()
 	master := -1
 	Eventually(c.tb, limit, "cluster healthy", func() error {

@@ -74,7 +74,7 @@ func (d *Disk) Free() int64 {
 }
 
 // SetFree grows or shrinks the filler file to leave the given number of bytes free.
-func (d *Disk) Leave(bytes int64) {
+func (d *Disk) SetFree(bytes int64) {
 	d.tb.Helper()
 	if err := d.setFree(bytes); err != nil {
 		d.tb.Fatalf("set free space to %d bytes: %v", bytes, err)

@@ -37,9 +37,9 @@ type Host struct {
 
 // Path is a one-way link on which packets are dropped. From and To are host indexes or Outside.
 type Path struct {
-	From, To int
-	Loss     int // percentage of packets to drop; 0 drops all
-	Above    int // drop only packets larger than this many bytes
+	From, To   int
+	Loss       int // percentage of packets to drop; 0 drops all
+	LargerThan int // drop only packets larger than this many bytes
 }
 
 const (
@@ -174,8 +174,8 @@ func (n *Network) Set(paths ...Path) error {
 		if p.Loss > 0 {
 			fmt.Fprintf(&rules, "numgen random mod 100 < %d ", p.Loss)
 		}
-		if p.Above > 0 {
-			fmt.Fprintf(&rules, "ip length > %d ", p.Above)
+		if p.LargerThan > 0 {
+			fmt.Fprintf(&rules, "ip length > %d ", p.LargerThan)
 		}
 		rules.WriteString("drop\n")
 	}
@@ -215,10 +215,10 @@ func BothWays(a, b int) []Path { return []Path{{From: a, To: b}, {From: b, To: a
 
 // Isolate returns the paths in both directions between host i and all other hosts. The test process
 // can still reach the host.
-func (n *Network) Alone(i int) []Path { return append(n.Deaf(i), n.Mute(i)...) }
+func (n *Network) Isolate(i int) []Path { return append(n.Inbound(i), n.Outbound(i)...) }
 
 // Inbound returns the paths from all other hosts to host i.
-func (n *Network) Deaf(i int) []Path {
+func (n *Network) Inbound(i int) []Path {
 	var paths []Path
 	for j := range n.hosts {
 		if j != i {
@@ -229,8 +229,8 @@ func (n *Network) Deaf(i int) []Path {
 }
 
 // Outbound returns the paths from host i to all other hosts.
-func (n *Network) Mute(i int) []Path {
-	paths := n.Deaf(i)
+func (n *Network) Outbound(i int) []Path {
+	paths := n.Inbound(i)
 	for k, p := range paths {
 		paths[k] = Path{From: p.To, To: p.From}
 	}
@@ -241,7 +241,7 @@ func (n *Network) Mute(i int) []Path {
 func (n *Network) Lossy(percent int) []Path {
 	var paths []Path
 	for i := range n.hosts {
-		for _, p := range n.Deaf(i) {
+		for _, p := range n.Inbound(i) {
 			p.Loss = percent
 			paths = append(paths, p)
 		}

@@ -66,7 +66,7 @@ func NewProcess(tb testing.TB, c Command) *Process {
 }
 
 // SetPath sets the executable for subsequent starts.
-func (p *Process) Use(path string) { p.path = path }
+func (p *Process) SetPath(path string) { p.path = path }
 
 // SetHostname sets the host name for subsequent starts. It requires a Sandbox.
 func (p *Process) SetHostname(name string) { p.hostname = name }

@@ -29,11 +29,11 @@ const OracleVersion = "7.0.15"
 // such as "--appendonly", "yes", override the defaults.
 func StartRedis(tb testing.TB, directives ...string) *Redis {
 	tb.Helper()
-	return StartProgram(tb, "redis-server", directives...)
+	return StartRedisBinary(tb, "redis-server", directives...)
 }
 
 // StartRedisBinary is like StartRedis but runs the given binary, such as a different Redis version.
-func StartProgram(tb testing.TB, program string, directives ...string) *Redis {
+func StartRedisBinary(tb testing.TB, program string, directives ...string) *Redis {
 	tb.Helper()
 	port, dir := Ports(tb), tb.TempDir()
 	args := append([]string{

@@ -16,7 +16,7 @@ import (
 //
 // Each attempt gets a separate testing.TB, whose cleanups run before the next attempt. Errors from
 // failed attempts are logged.
-func Tries(t testing.TB, maxAttempts int, run func(t testing.TB)) {
+func Retry(t testing.TB, maxAttempts int, run func(t testing.TB)) {
 	t.Helper()
 	for n := 1; ; n++ {
 		try := &attempt{TB: t}

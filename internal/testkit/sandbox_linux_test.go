@@ -82,11 +82,11 @@ func TestNetworkPartitions(t *testing.T) {
 	check("fully connected", "0 1", "0 2", "1 0", "1 2", "2 0", "2 1")
 	n.MustSet(testkit.OneWay(0, 1)...)
 	check("one way", "0 2", "1 0", "1 2", "2 0", "2 1")
-	n.MustSet(n.Alone(2)...)
+	n.MustSet(n.Isolate(2)...)
 	check("isolated", "0 1", "1 0")
-	n.MustSet(n.Deaf(2)...)
+	n.MustSet(n.Inbound(2)...)
 	check("inbound blocked", "0 1", "1 0", "2 0", "2 1")
-	n.MustSet(n.Mute(2)...)
+	n.MustSet(n.Outbound(2)...)
 	check("outbound blocked", "0 1", "0 2", "1 0", "1 2")
 	n.MustSet(testkit.BothWays(0, 2)...)
 	check("bridged by 1", "0 1", "1 0", "1 2", "2 1")
@@ -132,7 +132,7 @@ func TestDiskCanBeFilledAndFreed(t *testing.T) {
 		t.Errorf("a disk of %d bytes has %d free", size, free)
 	}
 	write := func() error { return os.WriteFile(filepath.Join(dir, "f"), bytes.Repeat([]byte("x"), some/2), 0o600) }
-	d.Leave(some)
+	d.SetFree(some)
 	if free := d.Free(); free < some-1<<20 || free > some+1<<20 {
 		t.Errorf("got %d free bytes, want about %d", free, some)
 	}
@@ -143,7 +143,7 @@ func TestDiskCanBeFilledAndFreed(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "g"), make([]byte, 64<<10), 0o600); err == nil {
 		t.Errorf("write to full disk (%s) succeeded; %d bytes free", d.Kind, d.Free())
 	}
-	d.Leave(some)
+	d.SetFree(some)
 	if err := write(); err != nil {
 		t.Errorf("write after freeing space: %v", err)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // SyscallFilter describes a system call to block with seccomp.
-type Refusal struct {
+type SyscallFilter struct {
 	Call  int           // unix.SYS_* number
 	Errno syscall.Errno // error that the call returns
 	// Arg and Bits restrict the filter to calls whose argument Arg (zero-based) has all Bits set.
@@ -28,7 +28,7 @@ const filterEnv = "HOLDFAST_TEST_SECCOMP"
 
 // WithSyscallFilter returns the path of a wrapper script that runs the binary at path with one
 // system call blocked, as a container's seccomp profile would. Arguments are passed through.
-func Forbidding(tb testing.TB, path string, r Refusal) string {
+func WithSyscallFilter(tb testing.TB, path string, r SyscallFilter) string {
 	tb.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -54,7 +54,7 @@ func execWithFilter() {
 	if !ok {
 		return
 	}
-	var r Refusal
+	var r SyscallFilter
 	_, err := fmt.Sscan(text, &r.Call, &r.Errno, &r.Arg, &r.Bits)
 	if err == nil {
 		runtime.LockOSThread() // the filter is per thread, so exec from the same thread
@@ -68,7 +68,7 @@ func execWithFilter() {
 }
 
 // install applies the filter to the calling thread and its children.
-func (r Refusal) install() error {
+func (r SyscallFilter) install() error {
 	const (
 		load  = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
 		equal = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K

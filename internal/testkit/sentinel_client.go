@@ -13,9 +13,9 @@ type Outcome int
 
 // Possible outcomes of a command.
 const (
-	Done    Outcome = iota // executed, or failed with an ordinary command error
-	Refused                // definitely not executed
-	Unknown                // may have been executed, or may be executed later
+	Done     Outcome = iota // executed, or failed with an ordinary command error
+	Rejected                // definitely not executed
+	Unknown                 // may have been executed, or may be executed later
 )
 
 // sentinelTimeout is the timeout for each Sentinel query.
@@ -23,7 +23,7 @@ const sentinelTimeout = 200 * time.Millisecond
 
 // SentinelClient discovers the master through the Sentinel ports, as client libraries do. It
 // reports the Outcome of each command and never retries. It is not safe for concurrent use.
-type Follower struct {
+type SentinelClient struct {
 	sentinels []string
 	timeout   time.Duration // per command
 	next      int           // index of the Sentinel to query first
@@ -33,12 +33,12 @@ type Follower struct {
 
 // NewSentinelClient returns a client for the cluster with the given Sentinel addresses. The timeout
 // applies to each command.
-func NewFollower(sentinels []string, timeout time.Duration) *Follower {
-	return &Follower{sentinels: sentinels, timeout: timeout}
+func NewSentinelClient(sentinels []string, timeout time.Duration) *SentinelClient {
+	return &SentinelClient{sentinels: sentinels, timeout: timeout}
 }
 
 // Close closes the connection, if there is one.
-func (f *Follower) Close() {
+func (f *SentinelClient) Close() {
 	if f.conn != nil {
 		_ = f.conn.Close()
 		f.conn = nil
@@ -48,19 +48,19 @@ func (f *Follower) Close() {
 // Connected reports whether the client has an open connection. Like libraries that monitor idle
 // connections, it discards a connection that the server has closed, because a command sent on it
 // would have an unknown outcome.
-func (f *Follower) Connected() bool {
-	if f.conn != nil && f.conn.Ended() {
+func (f *SentinelClient) Connected() bool {
+	if f.conn != nil && f.conn.PeerClosed() {
 		f.Close()
 	}
 	return f.conn != nil
 }
 
 // Addr returns the address to which the last command was sent.
-func (f *Follower) Addr() string { return f.addr }
+func (f *SentinelClient) Addr() string { return f.addr }
 
 // Connect discovers the master, connects to it and verifies its ROLE. It does nothing if the client
 // is already connected.
-func (f *Follower) Connect() error {
+func (f *SentinelClient) Connect() error {
 	if f.conn != nil {
 		return nil
 	}
@@ -85,10 +85,10 @@ func (f *Follower) Connect() error {
 }
 
 // discover queries the Sentinels in turn, starting with the one that last responded.
-func (f *Follower) discover() (string, error) {
+func (f *SentinelClient) discover() (string, error) {
 	var last error
 	for range f.sentinels {
-		addr, err := AskSentinel(f.sentinels[f.next])
+		addr, err := QuerySentinel(f.sentinels[f.next])
 		if err == nil {
 			return addr, nil
 		}
@@ -99,7 +99,7 @@ func (f *Follower) discover() (string, error) {
 }
 
 // QuerySentinel returns the master address reported by a Sentinel port.
-func AskSentinel(sentinel string) (string, error) {
+func QuerySentinel(sentinel string) (string, error) {
 	c, err := Dial(sentinel, sentinelTimeout)
 	if err != nil {
 		return "", err
@@ -118,9 +118,9 @@ func AskSentinel(sentinel string) (string, error) {
 // Do sends a command to the master, connecting first if necessary. Error replies are returned as
 // errors. After a rejection such as READONLY, Do closes the connection so that the next call
 // rediscovers the master.
-func (f *Follower) Do(args ...string) (Reply, Outcome, error) {
+func (f *SentinelClient) Do(args ...string) (Reply, Outcome, error) {
 	if err := f.Connect(); err != nil {
-		return Reply{}, Refused, err
+		return Reply{}, Rejected, err
 	}
 	r, err := f.conn.Do(args...)
 	if err == nil {
@@ -146,7 +146,7 @@ func OutcomeOf(err ReplyError) Outcome {
 	case "INDOUBT":
 		return Unknown
 	case "READONLY", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS":
-		return Refused
+		return Rejected
 	}
 	return Done
 }

@@ -91,7 +91,7 @@ func TestDoReturnsErrorReplies(t *testing.T) {
 	if !errors.As(err, &reply) {
 		t.Fatalf("got %v, want a ReplyError", err)
 	}
-	if got := testkit.OutcomeOf(reply); got != testkit.Refused {
+	if got := testkit.OutcomeOf(reply); got != testkit.Rejected {
 		t.Errorf("OutcomeOf(READONLY) = %v, want Rejected", got)
 	}
 	if got := testkit.OutcomeOf("INDOUBT leadership lost"); got != testkit.Unknown {
@@ -112,7 +112,7 @@ func TestSentinelClientSkipsDeadSentinels(t *testing.T) {
 	}
 	sentinel := serve(t, string(testkit.AppendCommand(nil, host, port)))
 	dead := testkit.Loopback(testkit.Ports(t))
-	f := testkit.NewFollower([]string{dead, sentinel}, 20*time.Second)
+	f := testkit.NewSentinelClient([]string{dead, sentinel}, 20*time.Second)
 	t.Cleanup(f.Close)
 	testkit.Eventually(t, 20*time.Second, "master discovered", f.Connect)
 	if r, outcome, err := f.Do("SET", "a", "b"); err != nil || outcome != testkit.Done || r.String() != "+OK" {
@@ -128,8 +128,8 @@ func TestSentinelClientSkipsDeadSentinels(t *testing.T) {
 
 // If no Sentinel reports a master, the command is not sent and its outcome is Rejected.
 func TestSentinelClientRejectsWithoutMaster(t *testing.T) {
-	f := testkit.NewFollower([]string{serve(t, "*-1\r\n"), testkit.Loopback(testkit.Ports(t))}, 20*time.Second)
-	if _, outcome, err := f.Do("INCR", "a"); err == nil || outcome != testkit.Refused {
+	f := testkit.NewSentinelClient([]string{serve(t, "*-1\r\n"), testkit.Loopback(testkit.Ports(t))}, 20*time.Second)
+	if _, outcome, err := f.Do("INCR", "a"); err == nil || outcome != testkit.Rejected {
 		t.Errorf("outcome %v, error %v, want Rejected and an error", outcome, err)
 	}
 }
@@ -140,9 +140,9 @@ func TestSentinelClientVerifiesRole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := testkit.NewFollower([]string{serve(t, string(testkit.AppendCommand(nil, host, port)))}, 20*time.Second)
+	f := testkit.NewSentinelClient([]string{serve(t, string(testkit.AppendCommand(nil, host, port)))}, 20*time.Second)
 	t.Cleanup(f.Close)
-	if _, outcome, err := f.Do("SET", "a", "b"); err == nil || outcome != testkit.Refused {
+	if _, outcome, err := f.Do("SET", "a", "b"); err == nil || outcome != testkit.Rejected {
 		t.Errorf("outcome %v, error %v, want Rejected and an error", outcome, err)
 	}
 }
@@ -239,7 +239,7 @@ func TestRedisOracle(t *testing.T) {
 		t.Errorf("redis-server version is %s, want %s", info["redis_version"], testkit.OracleVersion)
 	}
 	sentinel := testkit.StartSentinel(t, master, testkit.MasterName)
-	if addr, err := testkit.AskSentinel(sentinel.Addr()); err != nil || addr != master.Addr() {
+	if addr, err := testkit.QuerySentinel(sentinel.Addr()); err != nil || addr != master.Addr() {
 		t.Errorf("Sentinel returned %s, %v, want %s", addr, err, master.Addr())
 	}
 	if role, err := testkit.Role(replica.Addr()); err != nil || role != "slave" {
@@ -278,7 +278,7 @@ func TestRetry(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := &fakeTB{TB: t}
 			attempts, open := 0, 0
-			testkit.Tries(r, 3, func(t testing.TB) {
+			testkit.Retry(r, 3, func(t testing.TB) {
 				attempts++
 				if open != 0 {
 					r.TB.Errorf("%d cleanups did not run", open)
@@ -325,7 +325,7 @@ func TestCheckDocumentDetectsStaleFile(t *testing.T) {
 // PeerClosed reports a closed connection only after all replies have been read.
 func TestClientDetectsPeerClose(t *testing.T) {
 	c := testkit.MustDial(t, serve(t, "+OK\r\n"))
-	if c.Ended() {
+	if c.PeerClosed() {
 		t.Fatal("open connection reported as closed")
 	}
 	if err := c.Send("PING"); err != nil {
@@ -335,5 +335,5 @@ func TestClientDetectsPeerClose(t *testing.T) {
 		_, err := c.ReadWithin(time.Second)
 		return err
 	})
-	testkit.Eventually(t, 20*time.Second, "connection closed", func() error { return testkit.Check(c.Ended(), "still open") })
+	testkit.Eventually(t, 20*time.Second, "connection closed", func() error { return testkit.Check(c.PeerClosed(), "still open") })
 }

@@ -115,7 +115,7 @@ func TestAbandonedCommandIsNotViolation(t *testing.T) {
 	col := newCollector(0, o)
 	col.giveUp(0)
 	r := newReport(o, col, nil)
-	if list := r.Wrong(); len(list) > 0 {
+	if list := r.Violations(); len(list) > 0 {
 		t.Errorf("unexpected violations: %v", list)
 	}
 	if list := r.Failures(Limits{}); len(list) != 1 {

@@ -68,7 +68,7 @@ const maxShownFindings = 10
 
 // Violations returns the correctness failures, which a busy machine cannot explain: replies that
 // contradict the model, and unexpected error replies.
-func (r *Report) Wrong() []string {
+func (r *Report) Violations() []string {
 	var list []string
 	if n := r.totals.mismatches; n > 0 {
 		list = append(list, fmt.Sprintf("%d replies contradict acknowledged writes", n))
@@ -85,7 +85,7 @@ func (r *Report) Wrong() []string {
 // Failures returns the correctness violations, the abandoned commands, and the limits in l that
 // were exceeded.
 func (r *Report) Failures(l Limits) []string {
-	list := r.Wrong()
+	list := r.Violations()
 	if n := r.errors[errGaveUp.Error()]; n > 0 {
 		list = append(list, fmt.Sprintf("%d commands were %v", n, errGaveUp))
 	}

@@ -26,7 +26,7 @@ const (
 // concurrent use.
 type worker struct {
 	model    *model
-	follower *testkit.Follower
+	follower *testkit.SentinelClient
 	schedule *schedule
 	random   *rand.Rand
 	mix      []share
@@ -41,7 +41,7 @@ func newWorkers(ctx context.Context, sentinels []string, all []*model, o Options
 	for i, b := range all {
 		random := rand.New(rand.NewPCG(o.Seed, uint64(i)+1)) //nolint:gosec // must be reproducible
 		w := &worker{
-			model: b, follower: testkit.NewFollower(sentinels, commandTimeout), schedule: newSchedule(o, i, random),
+			model: b, follower: testkit.NewSentinelClient(sentinels, commandTimeout), schedule: newSchedule(o, i, random),
 			random: random, mix: commandMix(), lookups: lookups, timer: time.NewTimer(0),
 		}
 		wait, cancel := context.WithTimeout(ctx, masterTimeout)
@@ -107,7 +107,7 @@ func (w *worker) perform(ctx context.Context, cmd command, due time.Duration, co
 // try sends cmd once. If cmd is rejected, try backs off before returning.
 func (w *worker) try(ctx context.Context, cmd command, due time.Duration, col *collector) (testkit.Outcome, error) {
 	if err := w.connect(ctx); err != nil {
-		return testkit.Refused, err
+		return testkit.Rejected, err
 	}
 	sent := testkit.Now()
 	reply, outcome, err := w.follower.Do(cmd.args...)
@@ -115,7 +115,7 @@ func (w *worker) try(ctx context.Context, cmd command, due time.Duration, col *c
 	if err == nil {
 		cmd.onReply(reply, at)
 		col.answered(cmd.kind, due, at.done)
-	} else if outcome == testkit.Refused {
+	} else if outcome == testkit.Rejected {
 		w.pause(ctx, w.backoff())
 	}
 	return outcome, err

@@ -210,7 +210,7 @@ func TestAppendsResumeAfterOutage(t *testing.T) {
 // the configuration.
 func TestNodeIsReachedAtItsNewAddress(t *testing.T) {
 	t.Parallel()
-	if testkit.UnderRace {
+	if testkit.RaceEnabled {
 		t.Skip("benign data race in raft v1.7.3: updateLastAppended reads a peer's ID without the lock that guards address changes")
 	}
 	c := startCluster(t, func(cfg *cluster.Config) { cfg.Dial = nil })

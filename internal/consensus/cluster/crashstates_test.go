@@ -118,7 +118,7 @@ const steps = "mkdirat,renameat,unlinkat,pwrite64,ftruncate,fallocate,io_submit,
 // half written. It returns when the process exits, or kills it once done returns true.
 func crashStates(t testing.TB, o childTask, done func() bool) (dirs []string) {
 	t.Helper()
-	if testkit.UnderRace {
+	if testkit.RaceEnabled {
 		t.Skip("the race detector does not cover child processes; make test runs this without it")
 	}
 	text, err := json.Marshal(o)

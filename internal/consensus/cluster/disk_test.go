@@ -339,7 +339,7 @@ func TestOversizedCommandIsRejected(t *testing.T) {
 // A follower that is far behind receives large entries in requests of bounded size.
 func TestBigEntriesReachLaggingFollower(t *testing.T) {
 	t.Parallel()
-	if testkit.UnderRace {
+	if testkit.RaceEnabled {
 		t.Skip("too slow with the race detector; make test runs this without it")
 	}
 	const count, size = 4, 3 << 20 // more than one request

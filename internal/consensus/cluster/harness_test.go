@@ -200,7 +200,7 @@ const tries = 5
 func retry(tb testing.TB, tweak func(*cluster.Config), scenario func(t testing.TB, c *testCluster)) {
 	tb.Helper()
 	election := testElection
-	testkit.Tries(tb, tries, func(t testing.TB) {
+	testkit.Retry(tb, tries, func(t testing.TB) {
 		c := newCluster(t, tweak)
 		c.test, c.election = tb, election
 		for _, m := range c.members {

@@ -22,7 +22,7 @@ import (
 func nodeCerts(tb testing.TB, ca *authority.Authority) *certs.Reloader {
 	tb.Helper()
 	dir := tb.TempDir()
-	ca.Write(tb, dir, authority.Want{Names: []string{"127.0.0.1"}})
+	ca.Write(tb, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	use := certs.Options{Nodes: true, TLS: config.TLS{
 		CertFile: filepath.Join(dir, authority.CertFile), KeyFile: filepath.Join(dir, authority.KeyFile), CACertFile: filepath.Join(dir, authority.CAFile),
 	}}

@@ -52,7 +52,7 @@ func TestReopenedSegmentIsWrittenAsynchronously(t *testing.T) {
 		before = 1 << 20
 		after  = 4 * maxDeclined
 	)
-	testkit.Tries(t, 5, func(t testing.TB) {
+	testkit.Retry(t, 5, func(t testing.TB) {
 		d := newDirectory(t)
 		d.prepare(large)
 		d.wg.Wait()

@@ -66,7 +66,7 @@ func (a api) failover(_ command.Conn, args [][]byte) resp.Value {
 	case a.cfg.Failover == nil && f.Abort:
 		return resp.Err(resp.ErrNoFailover)
 	case a.cfg.Failover == nil:
-		return resp.Err(resp.ErrFailoverAlone)
+		return resp.Err(resp.ErrFailoverNoReplicas)
 	case f.force && (f.Timeout == 0 || !f.to):
 		return resp.Err(resp.ErrFailoverForce)
 	}

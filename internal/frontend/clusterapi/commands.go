@@ -152,7 +152,7 @@ func (a api) replicas(c command.Conn, args [][]byte) resp.Value {
 	case m == nil:
 		return resp.Err(resp.UnknownNode(args[2]))
 	case m.ID != v.Master:
-		return resp.Err(resp.ErrNodeIsNoMaster)
+		return resp.Err(resp.ErrNodeNotMaster)
 	}
 	var list []resp.Value
 	for _, line := range v.lines(usesTLS(c), func(n *Node) bool { return n.ID != v.Master }) {

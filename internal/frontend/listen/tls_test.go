@@ -24,7 +24,7 @@ const poolSize = 128
 func listenTLS(t *testing.T) (*TLS, *tls.Config) {
 	t.Helper()
 	ca := authority.New(t)
-	pair, err := tls.X509KeyPair(ca.Issue(t, authority.Want{Names: []string{"127.0.0.1"}}))
+	pair, err := tls.X509KeyPair(ca.Issue(t, authority.CertSpec{Names: []string{"127.0.0.1"}}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -40,8 +40,8 @@ func start(t testing.TB) *fixture {
 }
 
 func (r *fixture) subscribe() {
-	r.all = r.hub.Subscriber(pubsub.Plain, nil)
-	r.all.Join(pubsub.ToPattern, "*")
+	r.all = r.hub.NewSubscriber(pubsub.Plain, nil)
+	r.all.Subscribe(pubsub.ToPattern, "*")
 }
 
 // take returns the received messages as channel=payload pairs.
@@ -92,8 +92,8 @@ func TestSettingSelectsEvents(t *testing.T) {
 // Every message is delivered once and in order, and its receiver count is correct.
 func TestMessagesArriveOnceAndInOrder(t *testing.T) {
 	r := start(t)
-	one := r.hub.Subscriber(pubsub.Plain, nil)
-	one.Join(pubsub.ToChannel, "7")
+	one := r.hub.NewSubscriber(pubsub.Plain, nil)
+	one.Subscribe(pubsub.ToChannel, "7")
 	const n = 10_000
 	var want []string
 	for i := range uint64(n) {
@@ -170,11 +170,11 @@ func TestStateMachineDoesNotWaitForSubscribers(t *testing.T) {
 	r := start(t)
 	r.hub.SetLimits(pubsub.Limits{Messages: 1})
 	stuck, release := make(chan struct{}), make(chan struct{})
-	slow := r.hub.Subscriber(pubsub.Plain, func() {
+	slow := r.hub.NewSubscriber(pubsub.Plain, func() {
 		close(stuck)
 		<-release
 	})
-	slow.Join(pubsub.ToChannel, "slow")
+	slow.Subscribe(pubsub.ToChannel, "slow")
 	for i := range uint64(2) {
 		r.Changed(0, []store.Event{message(i+1, "slow", "")})
 	}

@@ -187,7 +187,7 @@ func searchForDifference(t *testing.T, differs func(commands [][]string) string)
 			continue
 		}
 		commands = dice.Shrink(commands, func(c [][]string) bool { return differs(c) != "" })
-		t.Fatalf("seed %d:\n%s%s", seed, dice.Text(commands), differs(commands))
+		t.Fatalf("seed %d:\n%s%s", seed, dice.Format(commands), differs(commands))
 	}
 }
 

@@ -48,9 +48,9 @@ func (u *Server) writeFile(to io.Writer, view *store.Frozen, r *Request, seed st
 	sys := view.System()
 	horizon := max(view.Now(), r.Clock) + expiryMargin
 	f := rdb.NewFile(to, sys.Scripts.Len(store.ScriptLibrary) > 0, r.FieldTTLs)
-	f.Note("redis-ver", u.cfg.Version)
-	f.Note("redis-bits", "64")
-	f.Note("ctime", fmt.Sprint(view.Now()/1000))
+	f.Aux("redis-ver", u.cfg.Version)
+	f.Aux("redis-bits", "64")
+	f.Aux("ctime", fmt.Sprint(view.Now()/1000))
 	for _, code := range sys.Scripts.All(store.ScriptLibrary) {
 		f.Library(code)
 	}
@@ -66,7 +66,7 @@ func (u *Server) writeFile(to io.Writer, view *store.Frozen, r *Request, seed st
 				lost = writeKey(f, &rec, r.FieldTTLs) || lost
 				return f.Err()
 			}
-			if unchanged = append(unchanged, rdb.ShortName(seed, db, []byte(rec.Key))); len(unchanged) == maxNames {
+			if unchanged = append(unchanged, rdb.Fingerprint(seed, db, []byte(rec.Key))); len(unchanged) == maxNames {
 				f.Unchanged(unchanged)
 				unchanged = unchanged[:0]
 			}
@@ -79,7 +79,7 @@ func (u *Server) writeFile(to io.Writer, view *store.Frozen, r *Request, seed st
 			f.Unchanged(unchanged)
 		}
 	}
-	return lost, f.End()
+	return lost, f.Finish()
 }
 
 var kinds = [...]rdb.Kind{
@@ -103,7 +103,7 @@ func writeKey(f *rdb.File, rec *store.Record, fieldTTLs bool) (lost bool) {
 		f.Add(&rdb.Element{Name: rec.Value.Bytes()})
 	case rdb.Hash:
 		for e := range hash.All() {
-			f.Add(&rdb.Element{Name: e.Name, Value: e.Value, Deadline: e.ExpireTime})
+			f.Add(&rdb.Element{Name: e.Name, Value: e.Value, ExpireTime: e.ExpireTime})
 		}
 	case rdb.List:
 		list := collection.ListOf(body, 0)

@@ -23,9 +23,9 @@ type subscriber struct {
 
 func subscribe(t *testing.T, n *fixture) subscriber {
 	t.Helper()
-	s := n.hub.Subscriber(pubsub.Plain, nil)
+	s := n.hub.NewSubscriber(pubsub.Plain, nil)
 	t.Cleanup(s.Close)
-	s.Join(pubsub.ToPattern, "*")
+	s.Subscribe(pubsub.ToPattern, "*")
 	return subscriber{n, s}
 }
 

@@ -259,7 +259,7 @@ func (e *Events) publishUnlogged(v *cluster.View) {
 // update publishes the differences between next and the published view, once for each master name.
 // TLS subscribers receive the TLS ports.
 func (e *Events) update(next sentinelapi.View) {
-	for audience, tls := range map[pubsub.Audience]bool{pubsub.Plain: false, pubsub.Secure: true} {
+	for audience, tls := range map[pubsub.Audience]bool{pubsub.Plain: false, pubsub.TLS: true} {
 		was, is := e.published.ForClient(tls), next.ForClient(tls)
 		for _, name := range next.Names {
 			for _, m := range sentinelapi.Diff(was.For(name), is.For(name)) {

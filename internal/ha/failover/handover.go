@@ -100,7 +100,7 @@ func (h *handover) runStep(ctx context.Context, step mastership.Step) mastership
 	case mastership.Settling:
 		done.Result = h.settle() //nolint:contextcheck // ctx may be canceled
 	case mastership.Moving:
-		s.cfg.Delays.Note(respserver.EventHandover, clock.Mono()-h.pausedAt)
+		s.cfg.Delays.Record(respserver.EventHandover, clock.Mono()-h.pausedAt)
 		h.moveClients(context.WithoutCancel(ctx))
 	}
 	if err != nil {

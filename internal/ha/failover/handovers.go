@@ -241,7 +241,7 @@ func (s *Handovers) Request(to string, timeout time.Duration) error {
 	case errors.Is(err, mastership.ErrHandingOver):
 		return resp.ErrFailoverBusy
 	case errors.Is(err, ErrNoSuccessor):
-		return resp.ErrFailoverAlone
+		return resp.ErrFailoverNoReplicas
 	}
 	return err
 }

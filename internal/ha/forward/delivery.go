@@ -154,7 +154,7 @@ func (d *delivery) complete(list []Result) {
 
 // resubmitted reports whether the client connection resubmits a request after this error.
 func resubmitted(why resp.Error) bool {
-	return why == resp.ErrPutOff || why == resp.ErrScriptThrottled
+	return why == resp.ErrDeferred || why == resp.ErrScriptThrottled
 }
 
 // notMaster reports whether all requests were rejected because the peer is not the master.

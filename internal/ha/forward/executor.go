@@ -111,7 +111,7 @@ func (e *Executor) read(b *command.Batch) {
 			continue
 		}
 		if held > command.MaxBatchReplyBytes {
-			b.Complete(i, command.Rejected, resp.Err(resp.ErrPutOff))
+			b.Complete(i, command.Rejected, resp.Err(resp.ErrDeferred))
 			continue
 		}
 		reply, err := e.readOne(ctx, &b.Requests[i])

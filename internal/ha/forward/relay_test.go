@@ -92,7 +92,7 @@ func (f *fakePeer) Submit(b *command.Batch) {
 		if f.outcome == command.Rejected || putOff {
 			why := resp.ErrReadOnly
 			if putOff {
-				why = resp.ErrPutOff
+				why = resp.ErrDeferred
 			}
 			b.Complete(i, command.Rejected, resp.Err(why))
 			continue
@@ -373,7 +373,7 @@ func TestDisconnectFailsRequestsImmediately(t *testing.T) {
 
 // The Relay soon abandons an unreachable master for the next one (P8).
 func TestDialToDeadMasterTimesOut(t *testing.T) {
-	testkit.Tries(t, 5, func(t testing.TB) {
+	testkit.Retry(t, 5, func(t testing.TB) {
 		r := newRelayRig(t)
 		r.cfg.DialTimeout = 50 * time.Millisecond
 		r.unreachable.Store("n2", true)
@@ -426,7 +426,7 @@ func maxAttempts(since time.Duration) int64 {
 
 // Commands that wait for a master leave the CPU to the election (P8).
 func TestWaitingForMasterBacksOff(t *testing.T) {
-	testkit.Tries(t, 3, func(t testing.TB) { // the command waits at most masterTimeout
+	testkit.Retry(t, 3, func(t testing.TB) { // the command waits at most masterTimeout
 		r := newRelayRig(t)
 		r.follow("")
 		r.SetRoute(ToMaster)
@@ -477,7 +477,7 @@ func TestRetriesEventuallyTimeOut(t *testing.T) {
 
 // A node that becomes the master executes the commands that it was about to forward.
 func TestNewMasterExecutesPendingCommands(t *testing.T) {
-	testkit.Tries(t, 3, func(t testing.TB) { // the command waits at most masterTimeout
+	testkit.Retry(t, 3, func(t testing.TB) { // the command waits at most masterTimeout
 		r := newRelayRig(t)
 		r.follow("")
 		r.SetRoute(ToMaster)
@@ -537,7 +537,7 @@ func TestHalfClosedClientsAreServed(t *testing.T) {
 	}
 	scenario(t, true, store.WaitID{}, command.InDoubt)
 	scenario(t, false, store.WaitID{Process: 1, Seq: 1}, command.InDoubt)
-	testkit.Tries(t, 10, func(t testing.TB) { // after lateAfter the client counts as gone
+	testkit.Retry(t, 10, func(t testing.TB) { // after lateAfter the client counts as gone
 		scenario(t, false, store.WaitID{}, command.Replied)
 	})
 }

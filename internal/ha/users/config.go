@@ -75,7 +75,7 @@ func withoutChannelRules(lines [][]string, path string) (names []string) {
 	}
 	for _, args := range lines {
 		u, err := acl.ParseLine(append([]string{"user"}, args...), false)
-		if err == nil && u.On() && !acl.MentionsChannels(args[1:]) {
+		if err == nil && u.Enabled() && !acl.MentionsChannels(args[1:]) {
 			names = append(names, u.Name())
 		}
 	}
@@ -101,7 +101,7 @@ func readUsers(lines [][]string, path string, allChannels bool) (list userList, 
 		return nil, err
 	}
 	// List[0] is already a member, so this checks the whole set.
-	return list, acl.Join(list...).Admits(list[0])
+	return list, acl.NewUsers(list...).CheckAdd(list[0])
 }
 
 func parseUsers(lines [][]string, allChannels bool) (userList, error) {
@@ -121,9 +121,9 @@ func (p userList) with(password string) *acl.Users {
 	u, err := acl.Default().With(passwordRules(password)...)
 	if err != nil {
 		// Unreachable: the rules are valid. Fail closed by omitting "default".
-		return acl.Join(p...)
+		return acl.NewUsers(p...)
 	}
-	return acl.Join(append(userList{u}, p...)...)
+	return acl.NewUsers(append(userList{u}, p...)...)
 }
 
 // passwordRules returns ACL rules that make password the only one, or set nopass if it is empty.
@@ -131,5 +131,5 @@ func passwordRules(password string) []string {
 	if password == "" {
 		return []string{"resetpass", "nopass"}
 	}
-	return []string{"resetpass", acl.Hashed(">" + password)}
+	return []string{"resetpass", acl.HashRule(">" + password)}
 }

@@ -275,7 +275,7 @@ func (u *Manager) Load(ctx context.Context) error {
 		return err
 	}
 	configured := list.with(c.RequirePass)
-	if replicated := u.cfg.Store.Users(); replicated != nil && acl.Join(list...).Find(acl.DefaultName) == nil {
+	if replicated := u.cfg.Store.Users(); replicated != nil && acl.NewUsers(list...).Find(acl.DefaultName) == nil {
 		configured = configured.With(replicated.Find(acl.DefaultName))
 	}
 	if err := u.change(ctx, command.ShareUsers(command.UsersReplace, slices.Collect(configured.All()))); err != nil {

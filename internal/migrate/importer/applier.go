@@ -149,7 +149,7 @@ func (m streamApplier) scratch(effects []command.Effect, limit int64) (*scratchS
 		spec, err := m.cfg.Table.Lookup(e.Args)
 		switch {
 		case err != nil: // the log has not come to it: see command.Effect
-			return nil, stopError{resp.ImportUnknown.Of(string(e.Args[0])).Error()}
+			return nil, stopError{resp.ImportUnknown.With(string(e.Args[0])).Error()}
 		case e.DB >= databases:
 			return nil, stopError{string(resp.ErrDBIndex)}
 		case spec.Publishes():
@@ -250,7 +250,7 @@ func (a *scratchStore) differences(changed func(r *rdb.Record) error, do func(e 
 			if k.Version <= a.before {
 				return nil
 			}
-			return changed(&rdb.Record{DB: db, Key: []byte(k.Key), Deadline: k.ExpireTime, Payload: command.DumpPayload(k.Value, 0)})
+			return changed(&rdb.Record{DB: db, Key: []byte(k.Key), ExpireTime: k.ExpireTime, Payload: command.DumpPayload(k.Value, 0)})
 		})
 		if err != nil {
 			return err

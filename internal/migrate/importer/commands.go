@@ -44,7 +44,7 @@ func (m *Importer) Start(ctx context.Context, from adminapi.ImportSource) (remar
 		return "", fmt.Errorf("there is an import from %s already: see IMPORT STATUS", now.Source)
 	}
 	if m.hasKeys() {
-		return "", resp.ErrImportFull
+		return "", resp.ErrImportNotEmpty
 	}
 	next, err := m.startSource(ctx, from)
 	if err != nil {
@@ -217,8 +217,8 @@ var errLarge = errors.New("value of more than max-entry-bytes")
 // refuses is why a record cannot be taken, "" if it can.
 func (m *Importer) refuses(r *rdb.Record, databases int, limit int64) string {
 	switch {
-	case r.Lost != "":
-		return r.Lost
+	case r.Unsupported != "":
+		return r.Unsupported
 	case r.Library != nil:
 		return m.refusesLibrary(r.Library)
 	case r.DB >= databases:

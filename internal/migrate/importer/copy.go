@@ -85,8 +85,8 @@ const (
 )
 
 func (c *copier) add(r *rdb.Record, limit int64) error {
-	if r.Lost != "" {
-		return stopError{"the Redis has a key that cannot be taken: " + r.Lost}
+	if r.Unsupported != "" {
+		return stopError{"the Redis has a key that cannot be taken: " + r.Unsupported}
 	}
 	var first [][]byte
 	n := 0

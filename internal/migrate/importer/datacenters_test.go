@@ -211,7 +211,7 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 func TestAddressesOfADataCentreAreAskedAtOnce(t *testing.T) {
 	t.Parallel()
 	asks := neighbour(t)
-	testkit.Tries(t, 5, func(t testing.TB) { // a slow machine needs longer than findTimeout
+	testkit.Retry(t, 5, func(t testing.TB) { // a slow machine needs longer than findTimeout
 		const nodes = 3
 		var asked sync.WaitGroup
 		asked.Add(nodes)

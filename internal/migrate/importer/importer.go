@@ -468,7 +468,7 @@ func (m *Importer) replace(ctx context.Context, fn func(now *store.Import) (*sto
 		if now != nil {
 			change = now.Version
 		}
-		if err = m.submit(ctx, command.ImportSet(change, next, effects...)); !errors.Is(err, resp.ErrImportMoved) {
+		if err = m.submit(ctx, command.ImportSet(change, next, effects...)); !errors.Is(err, resp.ErrImportChanged) {
 			break
 		}
 	}
@@ -496,7 +496,7 @@ func (m *Importer) submit(ctx context.Context, ops ...[][]byte) error {
 		}
 		err := resp.Error(r.Reply.Bytes())
 		switch {
-		case err == resp.ErrImportMoved, err == resp.ErrFenceMoved, r.Outcome == command.InDoubt, err == resp.ErrPutOff:
+		case err == resp.ErrImportChanged, err == resp.ErrFenceChanged, r.Outcome == command.InDoubt, err == resp.ErrDeferred:
 			return err
 		case r.Outcome == command.Rejected && err == resp.ErrReadOnly:
 			return errNotMaster

@@ -18,7 +18,7 @@ type librarySet struct {
 // add adds the code of a library. The error says that the cluster has no room for them.
 func (s *librarySet) add(code []byte) error {
 	if s.size += len(code); s.size > store.MaxScriptBytes {
-		return stopError{string(resp.ErrScriptRoom)}
+		return stopError{string(resp.ErrFunctionsFull)}
 	}
 	s.loads = append(s.loads, command.Effect{Args: [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), code}})
 	return nil

@@ -286,7 +286,7 @@ func (s standby) reclaim(ctx context.Context, f *store.Fence, say adminapi.Promo
 		}, nil
 	})
 	if err == nil && s.cfg.Store.Fence().IsActive() {
-		return resp.ErrFenceMoved
+		return resp.ErrFenceChanged
 	}
 	return err
 }

@@ -140,7 +140,7 @@ func TestFencesKnowWhatIsBehindThem(t *testing.T) {
 	if now := first.cfg.Store.Fence(); !now.Forked || !isAbout(now.CompleteUntil, second.cfg.Store.Import().CompleteUntil) {
 		t.Errorf("the fence of a cluster with writes of its own is %+v", now)
 	}
-	if err := first.Follow(t.Context(), []string{second.addr}, false); !errors.Is(err, resp.ErrStandbyForked) {
+	if err := first.Follow(t.Context(), []string{second.addr}, false); !errors.Is(err, resp.ErrStandbyDiverged) {
 		t.Errorf("it gives up its own writes: %v", err)
 	}
 }

@@ -286,7 +286,7 @@ func (s *scanner) state(r *rdb.Record) (key uint64, now keyState) {
 	_, _ = h.Write(r.Key)
 	key = h.Sum64()
 	_, _ = h.Write(r.Payload)
-	return key, keyState{h.Sum64(), r.Deadline}
+	return key, keyState{h.Sum64(), r.ExpireTime}
 }
 
 // sameLayout returns an error if slots of a Redis Cluster have moved since from was made: keys may have moved
@@ -386,13 +386,13 @@ func (in *keyReader) read(ctx context.Context, keys []resp.Value, fn func(r *rdb
 		if i -= len(keys); len(reply.Bytes()) == 0 || ttls[i] == -2 {
 			return nil // the key has gone since
 		}
-		r, err := rdb.Dumped(reply.Bytes(), in.maxBytes)
+		r, err := rdb.ParseDump(reply.Bytes(), in.maxBytes)
 		if err != nil {
 			return err
 		}
 		r.DB, r.Key = in.db, keys[i].Bytes()
 		if ttls[i] >= 0 {
-			r.Deadline = read + ttls[i]
+			r.ExpireTime = read + ttls[i]
 		}
 		return fn(&r)
 	})

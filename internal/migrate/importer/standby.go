@@ -55,9 +55,9 @@ func (s standby) Follow(ctx context.Context, from []string, discard bool) error 
 	switch {
 	case !full || discard && fence.IsActive():
 	case !fence.IsActive():
-		return resp.ErrStandbyFull
+		return resp.ErrStandbyNotEmpty
 	case fence.Forked:
-		return resp.ErrStandbyForked
+		return resp.ErrStandbyDiverged
 	}
 	other, err := s.source(ctx, strings.Join(from, " "))
 	if err != nil {

@@ -199,7 +199,7 @@ func (l *Link) Unchanged(db int, key string) bool {
 	if len(l.unchanged.names) == 0 {
 		return false
 	}
-	_, found := slices.BinarySearch(l.unchanged.names, rdb.ShortName(l.unchanged.seed, db, []byte(key)))
+	_, found := slices.BinarySearch(l.unchanged.names, rdb.Fingerprint(l.unchanged.seed, db, []byte(key)))
 	return found
 }
 

@@ -71,7 +71,7 @@ func TestLinkMemoryIsBounded(t *testing.T) {
 		for range 100 {
 			f.Unchanged(make([]uint64, 10))
 		}
-		_ = f.End()
+		_ = f.Finish()
 		_, _ = io.WriteString(to, "*2\r\n$3\r\nSET\r\n$2000\r\n")
 	})
 	if err := many.Copy(1<<20, nothing); err != nil || many.Omitted() != 10 {

@@ -130,7 +130,7 @@ func (d *Data) isAOF(ctx context.Context) (bool, error) {
 	if _, err := s.Next(); err != nil && !errors.Is(err, io.EOF) {
 		return false, err
 	}
-	d.metadata = s.Notes()
+	d.metadata = s.Aux()
 	return d.metadata["aof-preamble"] == "1" || d.metadata["aof-base"] == "1", nil
 }
 

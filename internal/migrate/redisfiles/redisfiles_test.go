@@ -54,8 +54,8 @@ func readUntil(ctx context.Context, path string) (list []string, warnings int, e
 	for range 2 { // Records can be called again
 		list = nil
 		err = data.Records(ctx, func(r *rdb.Record) error {
-			if r.Lost != "" || r.Library != nil {
-				list = append(list, r.Lost+string(r.Library))
+			if r.Unsupported != "" || r.Library != nil {
+				list = append(list, r.Unsupported+string(r.Library))
 				return nil
 			}
 			in, err := rdb.NewReader(r.Payload, 1<<20)
@@ -66,7 +66,7 @@ func readUntil(ctx context.Context, path string) (list []string, warnings int, e
 			for e := range in.Elements() {
 				elements = append(elements, string(e.Name)+string(e.Value))
 			}
-			list = append(list, fmt.Sprint(r.DB, " ", string(r.Key), " ", r.Deadline, " ", elements))
+			list = append(list, fmt.Sprint(r.DB, " ", string(r.Key), " ", r.ExpireTime, " ", elements))
 			return in.Err()
 		})
 		if err != nil {

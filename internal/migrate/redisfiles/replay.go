@@ -203,7 +203,7 @@ func (p *replay) readPreamble(in *bufio.Reader, do func(r *rdb.Record) error) er
 	s := rdb.NewStream(in, maxValue)
 	for {
 		r, err := s.Next()
-		p.metadata = s.Notes()
+		p.metadata = s.Aux()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -230,8 +230,8 @@ func (p *replay) load(r *rdb.Record) error {
 	}
 	p.db = r.DB
 	defer func() { p.db = 0 }() // commands start in database 0
-	if r.Lost != "" {
-		p.markLost(r.Key, r.Lost)
+	if r.Unsupported != "" {
+		p.markLost(r.Key, r.Unsupported)
 		return nil
 	}
 	return r.Commands(maxValue, func(args [][]byte) error {
@@ -395,7 +395,7 @@ func (p *replay) replayedRecords(ctx context.Context, do func(r *rdb.Record) err
 // failureRecords calls do for each command that could not be replayed.
 func (p *replay) failureRecords(do func(r *rdb.Record) error) error {
 	for name, n := range p.failed {
-		r := rdb.Record{Lost: fmt.Sprintf("command %q that cannot be replayed", name)}
+		r := rdb.Record{Unsupported: fmt.Sprintf("command %q that cannot be replayed", name)}
 		for range n {
 			if err := do(&r); err != nil {
 				return err
@@ -406,10 +406,10 @@ func (p *replay) failureRecords(do func(r *rdb.Record) error) error {
 }
 
 func (p *replay) record(r *store.Reader, e *store.Entry) rdb.Record {
-	out := rdb.Record{DB: r.DB(), Key: []byte(e.Key()), Deadline: e.ExpireTime()}
+	out := rdb.Record{DB: r.DB(), Key: []byte(e.Key()), ExpireTime: e.ExpireTime()}
 	if v := e.Value(); v.Type() == store.TypeString {
 		if reason, lost := strings.CutPrefix(string(v.Bytes()), p.lost); lost {
-			out.Lost = reason
+			out.Unsupported = reason
 			return out
 		}
 	}

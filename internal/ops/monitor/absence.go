@@ -27,7 +27,7 @@ func (a *absence) observe(v *cluster.View, now time.Duration, delays *latency.Ev
 		sign -= p.Age
 	}
 	if a.master != "" && (a.absent || a.master != v.Leader) {
-		delays.Note(respserver.EventNoMaster, now-a.seen)
+		delays.Record(respserver.EventNoMaster, now-a.seen)
 	}
 	a.master, a.seen, a.absent = v.Leader, sign, false
 }

@@ -45,16 +45,16 @@ func (t *Timings) Observe(onSnapshot func(took time.Duration, err error)) cluste
 	return cluster.Observe{
 		StoreLogs: func(d time.Duration) {
 			t.fsync.Observe(d.Seconds())
-			t.delays.Note(respserver.EventLogSync, d)
+			t.delays.Record(respserver.EventLogSync, d)
 		},
 		Round: func(d time.Duration) {
 			t.round.Observe(d.Seconds())
-			t.delays.Note(respserver.EventConfirmation, d)
+			t.delays.Record(respserver.EventConfirmation, d)
 		},
 		Snapshot: func(took time.Duration, err error) {
 			if err == nil {
 				t.snapshot.Observe(took.Seconds())
-				t.delays.Note(respserver.EventSnapshot, took)
+				t.delays.Record(respserver.EventSnapshot, took)
 			}
 			onSnapshot(took, err)
 		},

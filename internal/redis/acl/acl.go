@@ -18,18 +18,18 @@ import (
 const DefaultName = "default"
 
 // Access is a bit set that describes how a command accesses a key.
-type Use uint8
+type Access uint8
 
 // Key access modes.
 const (
-	Read Use = 1 << iota
+	Read Access = 1 << iota
 	Write
 )
 
 // Key is a key accessed by a call.
 type Key struct {
-	Name []byte
-	Use  Use // 0 if the command neither reads nor writes the value, like EXISTS
+	Name   []byte
+	Access Access // 0 if the command neither reads nor writes the value, like EXISTS
 }
 
 // Call is a command invocation to be checked.
@@ -37,7 +37,7 @@ type Call struct {
 	Command  Command
 	Args     [][]byte // the full command, for first-argument rules
 	Keys     []Key
-	AllKeys  Use // access to keys that are not named in the arguments
+	AllKeys  Access // access to keys that are not named in the arguments
 	Channels [][]byte
 	Patterns bool // Channels holds patterns, which must match a rule literally
 	// Work is set by Check to the number of steps spent on pattern matching.
@@ -96,7 +96,7 @@ func (u *User) Covers(prefix string) bool {
 
 // CanSeeKey reports whether u may learn the name of a key, which is the case if any of u's patterns
 // matches it. steps is the work spent on matching.
-func (u *User) Sees(key string) (ok bool, steps int64) {
+func (u *User) CanSeeKey(key string) (ok bool, steps int64) {
 	for i := range u.selectors {
 		if u.selectors[i].allKeys {
 			return true, 0
@@ -110,7 +110,7 @@ func (u *User) Sees(key string) (ok bool, steps int64) {
 }
 
 // CanSubscribe reports whether u may subscribe to a channel or channel pattern.
-func (u *User) Hears(channel string, pattern bool) bool {
+func (u *User) CanSubscribe(channel string, pattern bool) bool {
 	work := glob.Work(checkWork)
 	for i := range u.selectors {
 		if s := &u.selectors[i]; s.allChannels || s.permitsChannel(&work, []byte(channel), pattern) {

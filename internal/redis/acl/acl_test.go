@@ -112,12 +112,12 @@ func call(command string, keys ...acl.Key) *acl.Call {
 	return &acl.Call{Command: acl.Lookup(command), Args: [][]byte{[]byte(command), []byte("0")}, Keys: keys}
 }
 
-func key(name string, use acl.Use) acl.Key { return acl.Key{Name: []byte(name), Use: use} }
+func key(name string, use acl.Access) acl.Key { return acl.Key{Name: []byte(name), Access: use} }
 
 // A single selector must permit the whole call. Otherwise the closest match determines the denial.
 func TestOneSelectorMustPermitWholeCall(t *testing.T) {
 	const rw = acl.Read | acl.Write
-	onAll := func(c *acl.Call, use acl.Use) *acl.Call {
+	onAll := func(c *acl.Call, use acl.Access) *acl.Call {
 		c.AllKeys = use
 		return c
 	}
@@ -179,14 +179,14 @@ func TestPermitsRequiresAllKeysAndChannels(t *testing.T) {
 
 // Passwords are stored as hashes, and a user without a password rejects every login.
 func TestPasswordsAreStoredHashed(t *testing.T) {
-	u := user(t, acl.Hashed(">pw"), ">other")
+	u := user(t, acl.HashRule(">pw"), ">other")
 	if !u.Accepts(pw) || !u.Accepts(acl.Hash("other")) || u.Accepts(acl.Hash(pw)) || u.Accepts("") {
 		t.Error("want exactly the two configured passwords accepted")
 	}
 	if acl.New("u").Accepts("") || !acl.Default().Accepts(acl.Hash("any")) {
 		t.Error("want a new user to reject, and a nopass user to accept, any password")
 	}
-	if got := acl.Hashed("<pw"); got != "!"+pw {
+	if got := acl.HashRule("<pw"); got != "!"+pw {
 		t.Error(got)
 	}
 	if strings.Contains(u.String(), "other") {
@@ -237,7 +237,7 @@ func TestUserSetIsImmutable(t *testing.T) {
 	}
 	var none *acl.Users
 	a := none.With(acl.New("b")).With(acl.New("a")).With(acl.New("c"))
-	b := acl.Join(a.Find("a"), a.Find("c")).With(acl.Default())
+	b := acl.NewUsers(a.Find("a"), a.Find("c")).With(acl.Default())
 	if names(a) != "a b c" || names(b) != "a c default" || names(none) != "" {
 		t.Errorf("%q, %q, %q", names(a), names(b), names(none))
 	}
@@ -245,7 +245,7 @@ func TestUserSetIsImmutable(t *testing.T) {
 		t.Error("Find")
 	}
 	for _, name := range []string{"", "a b", "a\x00", strings.Repeat("x", 256)} {
-		if a.Admits(acl.New(name)) == nil {
+		if a.CheckAdd(acl.New(name)) == nil {
 			t.Errorf("invalid name %q was accepted", name)
 		}
 	}
@@ -253,10 +253,10 @@ func TestUserSetIsImmutable(t *testing.T) {
 
 // An ACL file round-trips. Errors name the invalid lines and contain no passwords.
 func TestACLFileRoundTrip(t *testing.T) {
-	all := acl.Join(acl.Default(), user(t, "on", ">pw", "~a", "+get", "(~b +set)"))
+	all := acl.NewUsers(acl.Default(), user(t, "on", ">pw", "~a", "+get", "(~b +set)"))
 	text := acl.FormatFile(all)
 	users, err := acl.ParseFile("f", "\n"+strings.ReplaceAll(text, "\n", " \r\n\n"), false)
-	if err != nil || acl.FormatFile(acl.Join(users...)) != text {
+	if err != nil || acl.FormatFile(acl.NewUsers(users...)) != text {
 		t.Errorf("%v: %s", err, users)
 	}
 	// Valkey syntax.

@@ -88,11 +88,11 @@ type dryRun struct {
 	channels []string
 }
 
-func tryKeys(args []string, uses ...acl.Use) dryRun {
+func tryKeys(args []string, uses ...acl.Access) dryRun {
 	t := dryRun{args: args, call: acl.Call{Command: acl.Lookup(args[0])}}
 	for i, use := range uses {
 		t.keys = append(t.keys, args[i+1])
-		t.call.Keys = append(t.call.Keys, acl.Key{Name: []byte(args[i+1]), Use: use})
+		t.call.Keys = append(t.call.Keys, acl.Key{Name: []byte(args[i+1]), Access: use})
 	}
 	return t
 }

@@ -111,7 +111,7 @@ func (u *User) apply(rule string) error {
 	case equalRule(rule, "resetpass"):
 		u.nopass, u.hashes = false, nil
 	case strings.ContainsRune("><#!", rune(rule[0])):
-		return u.changePassword(Hashed(rule))
+		return u.changePassword(HashRule(rule))
 	case rule[0] == '(' && rule[len(rule)-1] == ')':
 		return u.addSelector(rule[1 : len(rule)-1])
 	case equalRule(rule, "clearselectors"):
@@ -199,7 +199,7 @@ func (s *selector) addKeys(rule string) error {
 	if modes != "" {
 		use = 0
 		for _, m := range strings.ToUpper(modes[1:]) {
-			bit := map[rune]Use{'R': Read, 'W': Write}[m]
+			bit := map[rune]Access{'R': Read, 'W': Write}[m]
 			if bit == 0 || use&bit != 0 {
 				return errSyntax
 			}

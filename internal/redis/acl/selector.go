@@ -24,7 +24,7 @@ type selector struct {
 
 type keyPattern struct {
 	pattern string
-	use     Use // never 0
+	use     Access // never 0
 }
 
 // clone returns a copy that is safe to modify.
@@ -82,7 +82,7 @@ func (s *selector) permitsFirstArg(c *Call) bool {
 
 func (s *selector) permitsKey(work *glob.Work, k *Key) bool {
 	for i := range s.keys {
-		if p := &s.keys[i]; p.use&k.Use == k.Use && matches(work, p.pattern, k.Name) {
+		if p := &s.keys[i]; p.use&k.Access == k.Access && matches(work, p.pattern, k.Name) {
 			return true
 		}
 	}
@@ -91,7 +91,7 @@ func (s *selector) permitsKey(work *glob.Work, k *Key) bool {
 
 // permitsAllKeys reports whether a pattern grants the access for every key. As in Redis, only *
 // qualifies.
-func (s *selector) permitsAllKeys(use Use) bool {
+func (s *selector) permitsAllKeys(use Access) bool {
 	return slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.pattern == "*" && k.use&use == use })
 }
 

@@ -50,14 +50,14 @@ func Default() *User {
 func (u *User) Name() string { return u.name }
 
 // Enabled reports whether clients may authenticate as this user.
-func (u *User) On() bool { return u.on }
+func (u *User) Enabled() bool { return u.on }
 
 // CreatedAt returns the number of the cluster operation that created the user, or 0. It
 // distinguishes a user from a deleted one with the same name.
-func (u *User) Born() uint64 { return u.createdAt }
+func (u *User) CreatedAt() uint64 { return u.createdAt }
 
 // WithCreatedAt returns a copy of u with CreatedAt set to operation.
-func (u *User) BornIn(operation uint64) *User {
+func (u *User) WithCreatedAt(operation uint64) *User {
 	next := *u
 	next.createdAt = operation
 	return &next
@@ -208,7 +208,7 @@ func Hash(password string) string {
 
 // HashRule replaces a plaintext password in a rule with its hash: >password becomes #hash, and
 // <password becomes !hash. Other rules are returned unchanged.
-func Hashed(rule string) string {
+func HashRule(rule string) string {
 	switch {
 	case strings.HasPrefix(rule, ">"):
 		return "#" + Hash(rule[1:])

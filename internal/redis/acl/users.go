@@ -45,7 +45,7 @@ type Users struct {
 }
 
 // NewUsers returns a set of the given users. If names repeat, the last user wins.
-func Join(users ...*User) *Users {
+func NewUsers(users ...*User) *Users {
 	s := &Users{byName: make(map[string]*User, len(users))}
 	for _, u := range users {
 		s.byName[u.name] = u
@@ -88,7 +88,7 @@ func (s *Users) Len() int {
 }
 
 // CheckAdd returns an error if u has an invalid name or adding it would exceed a limit.
-func (s *Users) Admits(u *User) error {
+func (s *Users) CheckAdd(u *User) error {
 	if err := CheckName(u.name); err != nil {
 		return err
 	}
@@ -111,9 +111,9 @@ func (s *Users) Admits(u *User) error {
 // With returns a copy of s with u added, replacing any user of the same name.
 func (s *Users) With(u *User) *Users {
 	if s == nil {
-		return Join(u)
+		return NewUsers(u)
 	}
-	return Join(append(slices.Clip(s.sorted), u)...)
+	return NewUsers(append(slices.Clip(s.sorted), u)...)
 }
 
 // All iterates over the users in name order.

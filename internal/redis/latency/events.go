@@ -12,7 +12,7 @@ import (
 )
 
 // MaxSamples is the number of samples retained per event, as in Redis.
-const Kept = 160
+const MaxSamples = 160
 
 // Sample is the highest latency observed within one second.
 type Sample struct {
@@ -53,7 +53,7 @@ func (e *Events) Threshold() time.Duration { return time.Duration(e.threshold.Lo
 
 // Record adds a sample if took reaches the threshold, and otherwise costs one atomic load. The set
 // of names must be small, because each is retained until Reset.
-func (e *Events) Note(name string, took time.Duration) {
+func (e *Events) Record(name string, took time.Duration) {
 	threshold := e.Threshold()
 	if threshold == 0 || took < threshold {
 		return
@@ -71,7 +71,7 @@ func (e *Events) Note(name string, took time.Duration) {
 		s.samples[n-1].Took = max(s.samples[n-1].Took, took)
 		return
 	}
-	if len(s.samples) == Kept {
+	if len(s.samples) == MaxSamples {
 		s.samples = slices.Delete(s.samples, 0, 1)
 	}
 	s.samples = append(s.samples, Sample{second, took})

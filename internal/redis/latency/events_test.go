@@ -21,14 +21,14 @@ func newEvents() (e *latency.Events, second *int64) {
 // Latencies at or above the threshold are recorded, and the highest within each second is retained.
 func TestEventsRetainMaxPerSecond(t *testing.T) {
 	e, second := newEvents()
-	e.Note("a", time.Hour) // recording is still disabled
+	e.Record("a", time.Hour) // recording is still disabled
 	e.SetThreshold(10 * ms)
 	for _, d := range []time.Duration{9 * ms, 10 * ms, 30 * ms, 20 * ms} {
-		e.Note("a", d)
+		e.Record("a", d)
 	}
 	*second++
-	e.Note("a", 15*ms)
-	e.Note("b", 50*ms)
+	e.Record("a", 15*ms)
+	e.Record("b", 50*ms)
 	samples, worst := e.History("a")
 	if want := []latency.Sample{{Second: 1000, Took: 30 * ms}, {Second: 1001, Took: 15 * ms}}; !slices.Equal(samples, want) || worst != 30*ms {
 		t.Errorf("got %v, max %v", samples, worst)
@@ -45,13 +45,13 @@ func TestEventsRetainMaxPerSecond(t *testing.T) {
 func TestEventsAreBounded(t *testing.T) {
 	e, second := newEvents()
 	e.SetThreshold(ms)
-	e.Note("a", time.Second)
-	for range latency.Kept {
+	e.Record("a", time.Second)
+	for range latency.MaxSamples {
 		*second++
-		e.Note("a", 2*ms)
+		e.Record("a", 2*ms)
 	}
 	samples, worst := e.History("a")
-	if len(samples) != latency.Kept || samples[0].Second != 1001 || worst != time.Second {
+	if len(samples) != latency.MaxSamples || samples[0].Second != 1001 || worst != time.Second {
 		t.Errorf("%d samples starting at %d, max %v", len(samples), samples[0].Second, worst)
 	}
 }
@@ -65,7 +65,7 @@ func TestGraphMatchesRedis(t *testing.T) {
 		took time.Duration
 	}{{15, 101 * ms}, {14, 201 * ms}, {12, 301 * ms}, {8, 500 * ms}, {6, 401 * ms}} {
 		*second = 1000 - s.ago
-		e.Note("command", s.took)
+		e.Record("command", s.took)
 	}
 	*second = 1000
 	const want = `command - high 500 ms, low 101 ms (all time high 500 ms)

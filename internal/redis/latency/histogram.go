@@ -41,7 +41,7 @@ type Distribution struct {
 }
 
 // Merge adds the counts of h.
-func (s *Distribution) Include(h *Histogram) {
+func (s *Distribution) Merge(h *Histogram) {
 	for i := range h.counts {
 		n := h.counts[i].Load()
 		s.counts[i] += n
@@ -62,7 +62,7 @@ func (s *Distribution) Percentile(percent float64) time.Duration {
 
 // Step is a cumulative bucket: Count durations were at most Max.
 type Step struct {
-	Most  time.Duration
+	Max   time.Duration
 	Count int64
 }
 

@@ -16,8 +16,8 @@ func distributionOf(all []time.Duration) (s latency.Distribution) {
 	for i, d := range all {
 		parts[i%2].Add(d, 1)
 	}
-	s.Include(&parts[0])
-	s.Include(&parts[1])
+	s.Merge(&parts[0])
+	s.Merge(&parts[1])
 	return s
 }
 

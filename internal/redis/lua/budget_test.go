@@ -45,7 +45,7 @@ var endless = map[string]string{
 // Every script is aborted deterministically when its budget is exhausted, and allocates at most a
 // small multiple of the budget.
 func TestEndlessProgramsExhaustBudget(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	const work = 5_000_000
 	for name, program := range endless {
 		t.Run(name, func(t *testing.T) {

@@ -52,7 +52,7 @@ type Limits struct {
 
 // Reserve is the memory that each subscriber may always use for its queue and subscriptions
 // combined, in bytes.
-const Share = 16 << 10
+const Reserve = 16 << 10
 
 func (l Limits) exceeded(bytes int64, messages int) bool {
 	return (l.Bytes > 0 && bytes > l.Bytes) || (l.Messages > 0 && messages > l.Messages)
@@ -160,7 +160,7 @@ func (h *Hub) publish(to Kind, channel string, payload []byte, include func(a Au
 
 // overTotalLocked reports whether growing s by more bytes would exceed Limits.Total and Reserve.
 func (h *Hub) overTotalLocked(s *Subscriber, more int64) bool {
-	return h.limits.Total > 0 && h.total+more > h.limits.Total && s.bytes+s.names+more > Share
+	return h.limits.Total > 0 && h.total+more > h.limits.Total && s.bytes+s.names+more > Reserve
 }
 
 // Interrupt closes all subscribers, without calling their overflow callbacks, because they have
@@ -198,7 +198,7 @@ func Matching(names []string, pattern string) (matching []string, complete bool)
 }
 
 // NumSubscribers returns the number of subscriptions of kind k to name.
-func (h *Hub) Members(k Kind, name string) int {
+func (h *Hub) NumSubscribers(k Kind, name string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if t := h.topics[k][name]; t != nil {

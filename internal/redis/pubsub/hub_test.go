@@ -37,41 +37,41 @@ func check[T any](t testing.TB, what string, got, want T) {
 // Subscribing twice, or unsubscribing without a subscription, has no effect.
 func TestSubscriptionsAreCounted(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
-	s := hub.Subscriber(pubsub.Plain, nil)
+	s := hub.NewSubscriber(pubsub.Plain, nil)
 	defer s.Close()
 	check(t, "active at first", hub.Active(), false)
-	s.Leave(pubsub.ToChannel, "a")
+	s.Unsubscribe(pubsub.ToChannel, "a")
 	for range 2 {
 		for _, name := range []string{"b", "a"} {
-			s.Join(pubsub.ToChannel, name)
+			s.Subscribe(pubsub.ToChannel, name)
 		}
-		s.Join(pubsub.ToPattern, "a*")
-		s.Join(pubsub.ToShard, "c")
+		s.Subscribe(pubsub.ToPattern, "a*")
+		s.Subscribe(pubsub.ToShard, "c")
 	}
 	check(t, "channels", s.Names(pubsub.ToChannel), []string{"a", "b"})
 	check(t, "patterns", s.Names(pubsub.ToPattern), []string{"a*"})
 	check(t, "shard channels", s.Names(pubsub.ToShard), []string{"c"})
-	s.Leave(pubsub.ToChannel, "a*")
-	s.Leave(pubsub.ToChannel, "c")
+	s.Unsubscribe(pubsub.ToChannel, "a*")
+	s.Unsubscribe(pubsub.ToChannel, "c")
 	check(t, "channels after leaving others", s.Len(pubsub.ToChannel), 2)
 	for range 2 {
-		s.Leave(pubsub.ToChannel, "a")
-		s.Leave(pubsub.ToChannel, "b")
-		s.Leave(pubsub.ToPattern, "a*")
+		s.Unsubscribe(pubsub.ToChannel, "a")
+		s.Unsubscribe(pubsub.ToChannel, "b")
+		s.Unsubscribe(pubsub.ToPattern, "a*")
 	}
 	check(t, "channels left", s.Len(pubsub.ToChannel), 0)
 	check(t, "active with a shard channel", hub.Active(), true)
-	s.Leave(pubsub.ToShard, "c")
+	s.Unsubscribe(pubsub.ToShard, "c")
 	check(t, "active at the end", hub.Active(), false)
 }
 
 // A shard channel is distinct from the regular channel of the same name, and matches no pattern.
 func TestShardChannelsAreSeparate(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
-	s := hub.Subscriber(pubsub.Plain, nil)
+	s := hub.NewSubscriber(pubsub.Plain, nil)
 	defer s.Close()
 	for k := range pubsub.Kinds {
-		s.Join(k, "c")
+		s.Subscribe(k, "c")
 	}
 	check(t, "receivers of the shard channel", hub.PublishShard("c", []byte("s")), 1)
 	check(t, "receivers of the channel", hub.Publish("c", []byte("m")), 2)
@@ -82,17 +82,17 @@ func TestShardChannelsAreSeparate(t *testing.T) {
 // Other subscribers can still subscribe afterward.
 func TestInterruptClosesSubscribers(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
-	one := hub.Subscriber(pubsub.Plain, func() { t.Error("unexpected overflow callback") })
+	one := hub.NewSubscriber(pubsub.Plain, func() { t.Error("unexpected overflow callback") })
 	for _, name := range []string{"a", "b"} {
-		one.Join(pubsub.ToChannel, name)
-		one.Join(pubsub.ToPattern, name)
+		one.Subscribe(pubsub.ToChannel, name)
+		one.Subscribe(pubsub.ToPattern, name)
 	}
-	other := hub.Subscriber(pubsub.Plain, nil)
+	other := hub.NewSubscriber(pubsub.Plain, nil)
 	hub.Publish("a", nil)
 	hub.Interrupt()
 	check(t, "messages for the closed subscriber", len(one.Take(nil)), 0)
-	one.Join(pubsub.ToChannel, "a")
-	other.Join(pubsub.ToChannel, "a")
+	one.Subscribe(pubsub.ToChannel, "a")
+	other.Subscribe(pubsub.ToChannel, "a")
 	check(t, "receivers", hub.Publish("a", nil), 1)
 	for range one.Ready() { // terminates only if Ready is closed
 	}
@@ -102,12 +102,12 @@ func TestInterruptClosesSubscribers(t *testing.T) {
 // in which they were first subscribed to.
 func TestPublishReachesChannelsAndPatterns(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
-	one, two := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)
-	one.Join(pubsub.ToPattern, "n*")
-	one.Join(pubsub.ToChannel, "news")
-	one.Join(pubsub.ToPattern, "*s")
-	two.Join(pubsub.ToPattern, "n*")
-	two.Join(pubsub.ToChannel, "old")
+	one, two := hub.NewSubscriber(pubsub.Plain, nil), hub.NewSubscriber(pubsub.Plain, nil)
+	one.Subscribe(pubsub.ToPattern, "n*")
+	one.Subscribe(pubsub.ToChannel, "news")
+	one.Subscribe(pubsub.ToPattern, "*s")
+	two.Subscribe(pubsub.ToPattern, "n*")
+	two.Subscribe(pubsub.ToChannel, "old")
 
 	check(t, "receivers", hub.Publish("news", []byte("hi")), 4)
 	check(t, "receivers of an unused channel", hub.Publish("x", []byte("hi")), 0)
@@ -115,7 +115,7 @@ func TestPublishReachesChannelsAndPatterns(t *testing.T) {
 	check(t, "second", show(two.Take(nil)), []string{"n*|news|hi"})
 	check(t, "second Take", len(two.Take(nil)), 0)
 
-	two.Leave(pubsub.ToPattern, "n*")
+	two.Unsubscribe(pubsub.ToPattern, "n*")
 	one.Close()
 	check(t, "receivers after leaving", hub.Publish("news", nil), 0)
 }
@@ -123,21 +123,21 @@ func TestPublishReachesChannelsAndPatterns(t *testing.T) {
 // The hub lists only channels and patterns that have subscribers.
 func TestHubDescribesSubscriptions(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
-	one, two := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)
+	one, two := hub.NewSubscriber(pubsub.Plain, nil), hub.NewSubscriber(pubsub.Plain, nil)
 	for _, s := range []*pubsub.Subscriber{one, two} {
-		s.Join(pubsub.ToChannel, "news")
-		s.Join(pubsub.ToPattern, "*")
+		s.Subscribe(pubsub.ToChannel, "news")
+		s.Subscribe(pubsub.ToPattern, "*")
 	}
-	two.Join(pubsub.ToChannel, "older")
-	two.Join(pubsub.ToPattern, "?")
+	two.Subscribe(pubsub.ToChannel, "older")
+	two.Subscribe(pubsub.ToPattern, "?")
 	check(t, "channels", hub.Names(pubsub.ToChannel), []string{"news", "older"})
 	matching, complete := pubsub.Matching(hub.Names(pubsub.ToChannel), "o*")
 	check(t, "matching", matching, []string{"older"})
 	check(t, "complete", complete, true)
 	_, complete = pubsub.Matching(slices.Repeat([]string{strings.Repeat("a", 1<<14)}, 2000), "*b")
 	check(t, "complete with an expensive pattern", complete, false)
-	check(t, "subscribers", hub.Members(pubsub.ToChannel, "news"), 2)
-	check(t, "subscribers of an unused channel", hub.Members(pubsub.ToChannel, "*"), 0)
+	check(t, "subscribers", hub.NumSubscribers(pubsub.ToChannel, "news"), 2)
+	check(t, "subscribers of an unused channel", hub.NumSubscribers(pubsub.ToChannel, "*"), 0)
 	check(t, "patterns", hub.Len(pubsub.ToPattern), 2)
 	two.Close()
 	check(t, "after one left", hub.Names(pubsub.ToChannel), []string{"news"})
@@ -153,10 +153,10 @@ func TestOverflowClosesOnlySlowSubscriber(t *testing.T) {
 	for _, limits := range []pubsub.Limits{{Messages: 10}, {Bytes: 10 * (64 + 1 + 100)}} {
 		hub := pubsub.NewHub(limits)
 		notified := 0
-		slow, fast := hub.Subscriber(pubsub.Plain, func() { notified++ }), hub.Subscriber(pubsub.Plain, nil)
-		slow.Join(pubsub.ToChannel, "c")
-		slow.Join(pubsub.ToPattern, "*") // reaches the limit twice with the same message
-		fast.Join(pubsub.ToChannel, "c")
+		slow, fast := hub.NewSubscriber(pubsub.Plain, func() { notified++ }), hub.NewSubscriber(pubsub.Plain, nil)
+		slow.Subscribe(pubsub.ToChannel, "c")
+		slow.Subscribe(pubsub.ToPattern, "*") // reaches the limit twice with the same message
+		fast.Subscribe(pubsub.ToChannel, "c")
 		got := 0
 		for range 20 {
 			hub.Publish("c", make([]byte, 100))
@@ -165,9 +165,9 @@ func TestOverflowClosesOnlySlowSubscriber(t *testing.T) {
 		check(t, "notifications", notified, 1)
 		check(t, "messages for the fast subscriber", got, 20)
 		check(t, "messages for the slow subscriber", len(slow.Take(nil)), 0)
-		slow.Join(pubsub.ToChannel, "d")
+		slow.Subscribe(pubsub.ToChannel, "d")
 		check(t, "subscriptions of the slow subscriber", slow.Len(pubsub.ToChannel)+slow.Len(pubsub.ToPattern), 0)
-		check(t, "subscribers left", hub.Members(pubsub.ToChannel, "c"), 1)
+		check(t, "subscribers left", hub.NumSubscribers(pubsub.ToChannel, "c"), 1)
 		for range slow.Ready() { // terminates only if Ready is closed
 		}
 	}
@@ -178,17 +178,17 @@ func TestSubscriptionNamesAreBounded(t *testing.T) {
 	for name, kind := range map[string]pubsub.Kind{"channels": pubsub.ToChannel, "patterns": pubsub.ToPattern, "shard channels": pubsub.ToShard} {
 		hub := pubsub.NewHub(pubsub.Limits{Bytes: 1 << 20})
 		closed := 0
-		s, other := hub.Subscriber(pubsub.Plain, func() { closed++ }), hub.Subscriber(pubsub.Plain, nil)
-		other.Join(kind, "other")
+		s, other := hub.NewSubscriber(pubsub.Plain, func() { closed++ }), hub.NewSubscriber(pubsub.Plain, nil)
+		other.Subscribe(kind, "other")
 		long := strings.Repeat("x", 1000)
 		for i := range 5000 { // unsubscribing releases the memory
-			s.Join(kind, long+fmt.Sprint(i))
-			s.Leave(kind, long+fmt.Sprint(i))
+			s.Subscribe(kind, long+fmt.Sprint(i))
+			s.Unsubscribe(kind, long+fmt.Sprint(i))
 		}
 		check(t, name+" closed by unsubscribed names", closed, 0)
 		n := 0
 		for ; n < 5000 && closed == 0; n++ {
-			s.Join(kind, long+fmt.Sprint(n))
+			s.Subscribe(kind, long+fmt.Sprint(n))
 		}
 		check(t, name+" closed", closed, 1)
 		if n < 500 || n > 1048 {
@@ -203,10 +203,10 @@ func TestSubscriptionNamesAreBounded(t *testing.T) {
 func TestExpensivePatternsDoNotBlockPublish(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	closed := 0
-	bad, good := hub.Subscriber(pubsub.Plain, func() { closed++ }), hub.Subscriber(pubsub.Plain, nil)
-	good.Join(pubsub.ToPattern, "*")
+	bad, good := hub.NewSubscriber(pubsub.Plain, func() { closed++ }), hub.NewSubscriber(pubsub.Plain, nil)
+	good.Subscribe(pubsub.ToPattern, "*")
 	for i := range 100 {
-		bad.Join(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 1<<20), i, "]"))
+		bad.Subscribe(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 1<<20), i, "]"))
 	}
 	check(t, "receivers", hub.Publish("+switch-master", []byte("x")), 1)
 	check(t, "closed", closed, 1)
@@ -218,10 +218,10 @@ func TestExpensivePatternsDoNotBlockPublish(t *testing.T) {
 // not block publishers either.
 func TestManyExpensivePatternsDoNotBlockPublish(t *testing.T) {
 	outer, limit := t, 200*time.Millisecond
-	if testkit.UnderRace {
+	if testkit.RaceEnabled {
 		limit = 500 * time.Millisecond // a third of the time needed to match all patterns
 	}
-	testkit.Tries(t, 8, func(t testing.TB) {
+	testkit.Retry(t, 8, func(t testing.TB) {
 		if took := publishAmongExpensivePatterns(outer); took > limit {
 			t.Errorf("publishing took %v", took)
 		}
@@ -233,15 +233,15 @@ func publishAmongExpensivePatterns(t testing.TB) time.Duration {
 	t.Helper()
 	hub := pubsub.NewHub(pubsub.Limits{})
 	closed := 0
-	bad, good, shares := hub.Subscriber(pubsub.Plain, func() { closed++ }), hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)
+	bad, good, shares := hub.NewSubscriber(pubsub.Plain, func() { closed++ }), hub.NewSubscriber(pubsub.Plain, nil), hub.NewSubscriber(pubsub.Plain, nil)
 	for i := range 10_000 {
-		bad.Join(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 4000), i))
+		bad.Subscribe(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 4000), i))
 	}
-	shares.Join(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 4000), 9999))
+	shares.Subscribe(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 4000), 9999))
 	for i := range 10_000 { // ordinary patterns are harmless in any number
-		good.Join(pubsub.ToPattern, fmt.Sprint("*user:", i, ":*"))
+		good.Subscribe(pubsub.ToPattern, fmt.Sprint("*user:", i, ":*"))
 	}
-	good.Join(pubsub.ToPattern, "*")
+	good.Subscribe(pubsub.ToPattern, "*")
 	start := time.Now()
 	receivers := hub.Publish("+switch-master", []byte("x"))
 	took := time.Since(start)
@@ -257,15 +257,15 @@ func publishAmongExpensivePatterns(t testing.TB) time.Duration {
 // disconnects.
 func TestUnsubscribingManyPatternsIsFast(t *testing.T) {
 	outer, patterns := t, 300_000
-	if testing.Short() || testkit.UnderRace {
+	if testing.Short() || testkit.RaceEnabled {
 		patterns = 100_000
 	}
-	testkit.Tries(t, 3, func(t testing.TB) {
+	testkit.Retry(t, 3, func(t testing.TB) {
 		hub := pubsub.NewHub(pubsub.Limits{})
-		stays, goes := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)
+		stays, goes := hub.NewSubscriber(pubsub.Plain, nil), hub.NewSubscriber(pubsub.Plain, nil)
 		for i := range patterns {
-			stays.Join(pubsub.ToPattern, fmt.Sprint("s", i))
-			goes.Join(pubsub.ToPattern, fmt.Sprint("g", i))
+			stays.Subscribe(pubsub.ToPattern, fmt.Sprint("s", i))
+			goes.Subscribe(pubsub.ToPattern, fmt.Sprint("g", i))
 		}
 		testkit.Within(t, 5*time.Second, "closing", goes.Close)
 		check(outer, "patterns left", hub.Len(pubsub.ToPattern), patterns)
@@ -277,8 +277,8 @@ func TestUnsubscribingManyPatternsIsFast(t *testing.T) {
 func TestSetLimitsAppliesToOpenSubscribers(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	closed := false
-	s := hub.Subscriber(pubsub.Plain, func() { closed = true })
-	s.Join(pubsub.ToChannel, "c")
+	s := hub.NewSubscriber(pubsub.Plain, func() { closed = true })
+	s.Subscribe(pubsub.ToChannel, "c")
 	for range 5 {
 		hub.Publish("c", nil)
 	}
@@ -290,8 +290,8 @@ func TestSetLimitsAppliesToOpenSubscribers(t *testing.T) {
 
 func TestPendingReportsQueueSize(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
-	s := hub.Subscriber(pubsub.Plain, nil)
-	s.Join(pubsub.ToChannel, "ch")
+	s := hub.NewSubscriber(pubsub.Plain, nil)
+	s.Subscribe(pubsub.ToChannel, "ch")
 	hub.Publish("ch", []byte("12345"))
 	messages, bytes := s.Pending()
 	check(t, "messages", messages, 1)
@@ -304,8 +304,8 @@ func TestPendingReportsQueueSize(t *testing.T) {
 // Close may be called repeatedly and concurrently, even during a Publish.
 func TestCloseIsIdempotent(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{Messages: 1})
-	s := hub.Subscriber(pubsub.Plain, nil)
-	s.Join(pubsub.ToChannel, "c")
+	s := hub.NewSubscriber(pubsub.Plain, nil)
+	s.Subscribe(pubsub.ToChannel, "c")
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
@@ -314,7 +314,7 @@ func TestCloseIsIdempotent(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	check(t, "subscribers", hub.Members(pubsub.ToChannel, "c"), 0)
+	check(t, "subscribers", hub.NumSubscribers(pubsub.ToChannel, "c"), 0)
 }
 
 // With concurrent publishers, no message is lost and each publisher's messages arrive in order. All
@@ -322,11 +322,11 @@ func TestCloseIsIdempotent(t *testing.T) {
 func TestDeliveryIsOrdered(t *testing.T) {
 	const publishers, each = 4, 500
 	hub := pubsub.NewHub(pubsub.Limits{})
-	subscribers := []*pubsub.Subscriber{hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Plain, nil)}
+	subscribers := []*pubsub.Subscriber{hub.NewSubscriber(pubsub.Plain, nil), hub.NewSubscriber(pubsub.Plain, nil)}
 	seen := make([][]string, len(subscribers))
 	var takers, writers sync.WaitGroup
 	for i, s := range subscribers {
-		s.Join(pubsub.ToChannel, "c")
+		s.Subscribe(pubsub.ToChannel, "c")
 		takers.Go(func() {
 			var batch []pubsub.Message
 			for range s.Ready() {
@@ -407,7 +407,7 @@ func TestHubAgreesWithModel(t *testing.T) {
 	m := &model{}
 	subscribers := map[string]*pubsub.Subscriber{}
 	for _, id := range []string{"x", "y", "z"} {
-		subscribers[id] = hub.Subscriber(pubsub.Plain, nil)
+		subscribers[id] = hub.NewSubscriber(pubsub.Plain, nil)
 	}
 	for step := range 5000 {
 		id := string("xyz"[rnd.Intn(3)])
@@ -415,16 +415,16 @@ func TestHubAgreesWithModel(t *testing.T) {
 		switch rnd.Intn(5) {
 		case 0:
 			toggle(&m.channels, id, name, true)
-			s.Join(pubsub.ToChannel, name)
+			s.Subscribe(pubsub.ToChannel, name)
 		case 1:
 			toggle(&m.channels, id, name, false)
-			s.Leave(pubsub.ToChannel, name)
+			s.Unsubscribe(pubsub.ToChannel, name)
 		case 2:
 			toggle(&m.patterns, id, name, true)
-			s.Join(pubsub.ToPattern, name)
+			s.Subscribe(pubsub.ToPattern, name)
 		case 3:
 			toggle(&m.patterns, id, name, false)
-			s.Leave(pubsub.ToPattern, name)
+			s.Unsubscribe(pubsub.ToPattern, name)
 		default:
 			receivers, to := m.publish(name, "p")
 			check(t, "receivers", hub.Publish(name, []byte("p")), receivers)
@@ -446,8 +446,8 @@ func BenchmarkPublish(b *testing.B) {
 	batches := make([][]pubsub.Message, 100)
 	subscribers := make([]*pubsub.Subscriber, len(batches))
 	for i := range subscribers {
-		subscribers[i] = hub.Subscriber(pubsub.Plain, nil)
-		subscribers[i].Join(pubsub.ToChannel, "c")
+		subscribers[i] = hub.NewSubscriber(pubsub.Plain, nil)
+		subscribers[i].Subscribe(pubsub.ToChannel, "c")
 	}
 	payload := make([]byte, 64)
 	b.ReportAllocs()
@@ -467,16 +467,16 @@ func TestSubscribersShareTotalLimit(t *testing.T) {
 	closed := map[int]bool{}
 	var all []*pubsub.Subscriber
 	for i := range 100 {
-		s := hub.Subscriber(pubsub.Plain, func() { closed[i] = true })
-		s.Join(pubsub.ToChannel, "few")
+		s := hub.NewSubscriber(pubsub.Plain, func() { closed[i] = true })
+		s.Subscribe(pubsub.ToChannel, "few")
 		if i < 10 {
-			s.Join(pubsub.ToPattern, "many*")
+			s.Subscribe(pubsub.ToPattern, "many*")
 		}
 		all = append(all, s)
 	}
 	for range 1000 {
 		hub.Publish("many", make([]byte, 1000))
-		if got, limit := hub.Cost(), int64(total+100*pubsub.Share); got > limit {
+		if got, limit := hub.Cost(), int64(total+100*pubsub.Reserve); got > limit {
 			t.Fatalf("%d bytes, more than %d", got, limit)
 		}
 	}
@@ -492,9 +492,9 @@ func TestSubscribersShareTotalLimit(t *testing.T) {
 
 	hub.SetLimits(pubsub.Limits{Total: hub.Cost()})
 	greedy := 0
-	s := hub.Subscriber(pubsub.Plain, func() { greedy++ })
+	s := hub.NewSubscriber(pubsub.Plain, func() { greedy++ })
 	for i := 0; greedy == 0 && i < 1000; i++ {
-		s.Join(pubsub.ToChannel, fmt.Sprint("channel", i))
+		s.Subscribe(pubsub.ToChannel, fmt.Sprint("channel", i))
 	}
 	check(t, "overflows of the subscriber with many channels", greedy, 1)
 	for _, s := range all {
@@ -508,13 +508,13 @@ func TestSubscribersShareTotalLimit(t *testing.T) {
 // all of them.
 func TestPublishToReachesOneAudience(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
-	plain, secure := hub.Subscriber(pubsub.Plain, nil), hub.Subscriber(pubsub.Secure, nil)
+	plain, secure := hub.NewSubscriber(pubsub.Plain, nil), hub.NewSubscriber(pubsub.TLS, nil)
 	for _, s := range []*pubsub.Subscriber{plain, secure} {
 		defer s.Close()
-		s.Join(pubsub.ToChannel, "c")
-		s.Join(pubsub.ToPattern, "*")
+		s.Subscribe(pubsub.ToChannel, "c")
+		s.Subscribe(pubsub.ToPattern, "*")
 	}
-	if n := hub.PublishTo(pubsub.Secure, "c", []byte("s")) + hub.PublishTo(pubsub.Plain, "c", []byte("p")) + hub.Publish("c", []byte("a")); n != 8 {
+	if n := hub.PublishTo(pubsub.TLS, "c", []byte("s")) + hub.PublishTo(pubsub.Plain, "c", []byte("p")) + hub.Publish("c", []byte("a")); n != 8 {
 		t.Errorf("got %d receivers, want 8", n)
 	}
 	for s, want := range map[*pubsub.Subscriber]string{plain: "ppaa", secure: "ssaa"} {

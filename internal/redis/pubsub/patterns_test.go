@@ -17,9 +17,9 @@ const sessionEvent = "__keyspace@0__:spring:session:expires:0123456789abcdef0123
 // subscribe returns a subscriber with n patterns, built from format and consecutive numbers
 // starting at first.
 func subscribe(hub *pubsub.Hub, format string, first, n int) *pubsub.Subscriber {
-	s := hub.Subscriber(pubsub.Plain, nil)
+	s := hub.NewSubscriber(pubsub.Plain, nil)
 	for i := range n {
-		s.Join(pubsub.ToPattern, fmt.Sprintf(format, first+i))
+		s.Subscribe(pubsub.ToPattern, fmt.Sprintf(format, first+i))
 	}
 	return s
 }
@@ -41,7 +41,7 @@ func TestExpensivePatternsCostOnlyTheirSubscriber(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				hub := pubsub.NewHub(pubsub.Limits{})
 				bad, good := subscribe(hub, tc.format, 0, tc.patterns), subscribe(hub, "*:user%d:*", 0, 15)
-				good.Join(pubsub.ToPattern, "*:expires:*")
+				good.Subscribe(pubsub.ToPattern, "*:expires:*")
 				const burst = 100
 				for range burst {
 					hub.Publish(sessionEvent, nil)
@@ -62,8 +62,8 @@ func TestSubscribersShareAMatchingBudget(t *testing.T) {
 		for i := range 1000 { // each one alone could afford 20 messages
 			subscribe(hub, "*["+strings.Repeat("!", 4000)+"]%d", i, 1)
 		}
-		good := hub.Subscriber(pubsub.Plain, nil)
-		good.Join(pubsub.ToPattern, "__keyspace@*__:*:expires:*")
+		good := hub.NewSubscriber(pubsub.Plain, nil)
+		good.Subscribe(pubsub.ToPattern, "__keyspace@*__:*:expires:*")
 		hub.Publish(sessionEvent, nil)
 		hub.Publish(sessionEvent, nil)
 		check(t, "patterns left", hub.Len(pubsub.ToPattern), 1)
@@ -103,9 +103,9 @@ func TestPublishersCannotCloseOrdinarySubscribers(t *testing.T) {
 					subscribe(hub, "*["+strings.Repeat("!", 1<<16)+"]%d", i, 1)
 				}
 				hub.Publish(strings.Repeat("x", 200), nil) // empties the shared budget
-				s := hub.Subscriber(pubsub.Plain, nil)
+				s := hub.NewSubscriber(pubsub.Plain, nil)
 				for _, pattern := range []string{"*:created", "*__:expired", "*[0-9]:*:x", "*:end"} {
-					s.Join(pubsub.ToPattern, pattern)
+					s.Subscribe(pubsub.ToPattern, pattern)
 				}
 				channel := strings.Repeat(filler, size/len(filler)) + ":end"
 				for range 3 {

@@ -38,14 +38,14 @@ type Audience uint8
 
 // Audiences.
 const (
-	Plain  Audience = iota // without TLS
-	Secure                 // with TLS
+	Plain Audience = iota // without TLS
+	TLS                   // with TLS
 )
 
 // NewSubscriber returns a subscriber with no subscriptions. If it exceeds the limits, the hub
 // closes it and calls overflow once. overflow may be nil, and must not block because a publisher
 // may call it. The caller must close the subscriber.
-func (h *Hub) Subscriber(a Audience, overflow func()) *Subscriber {
+func (h *Hub) NewSubscriber(a Audience, overflow func()) *Subscriber {
 	return &Subscriber{
 		hub: h, audience: a, overflow: overflow, ready: make(chan struct{}, 1), budget: newBucket(1),
 	}
@@ -55,7 +55,7 @@ func (h *Hub) Subscriber(a Audience, overflow func()) *Subscriber {
 func (s *Subscriber) Exhausted() bool { return s.exhausted.Load() }
 
 // Subscribe adds a subscription. It does nothing if the subscription exists or s is closed.
-func (s *Subscriber) Join(k Kind, name string) {
+func (s *Subscriber) Subscribe(k Kind, name string) {
 	s.hub.mu.Lock()
 	overflowed := false
 	if _, ok := s.topics[k][name]; !ok && !s.closed {
@@ -75,7 +75,7 @@ func (s *Subscriber) Join(k Kind, name string) {
 }
 
 // Unsubscribe removes a subscription, if it exists.
-func (s *Subscriber) Leave(k Kind, name string) {
+func (s *Subscriber) Unsubscribe(k Kind, name string) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
 	if _, ok := s.topics[k][name]; ok {

@@ -51,12 +51,12 @@ func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 
 // restore returns the RESTORE command that sets the key to payload.
 func (r *Record) restore(payload []byte) [][]byte {
-	args := [][]byte{[]byte("RESTORE"), r.Key, formatInt(r.Deadline), payload, []byte("REPLACE"), []byte("ABSTTL")}
+	args := [][]byte{[]byte("RESTORE"), r.Key, formatInt(r.ExpireTime), payload, []byte("REPLACE"), []byte("ABSTTL")}
 	switch {
 	case r.Idle > 0:
 		args = append(args, []byte("IDLETIME"), formatInt(r.Idle))
-	case r.Uses > 0:
-		args = append(args, []byte("FREQ"), formatInt(r.Uses))
+	case r.Freq > 0:
+		args = append(args, []byte("FREQ"), formatInt(r.Freq))
 	}
 	return args
 }
@@ -91,11 +91,11 @@ func (c *commands) finish() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	if c.record.Deadline == 0 {
+	if c.record.ExpireTime == 0 {
 		return nil
 	}
 	// The key may have expired after the RESTORE and been recreated by a later command.
-	return c.do([][]byte{[]byte("PEXPIREAT"), c.record.Key, formatInt(c.record.Deadline)})
+	return c.do([][]byte{[]byte("PEXPIREAT"), c.record.Key, formatInt(c.record.ExpireTime)})
 }
 
 // flush emits the commands for the pending elements.
@@ -122,8 +122,8 @@ func (c *commands) flush() error {
 		return err
 	}
 	for i := range elements {
-		if e := &elements[i]; e.Deadline != 0 {
-			if err := c.do([][]byte{[]byte("HPEXPIREAT"), c.record.Key, formatInt(e.Deadline), []byte("FIELDS"), []byte("1"), e.Name}); err != nil {
+		if e := &elements[i]; e.ExpireTime != 0 {
+			if err := c.do([][]byte{[]byte("HPEXPIREAT"), c.record.Key, formatInt(e.ExpireTime), []byte("FIELDS"), []byte("1"), e.Name}); err != nil {
 				return err
 			}
 		}

@@ -26,10 +26,10 @@ const (
 
 // Element is an element of a collection, or an entire string value.
 type Element struct {
-	Name     []byte  // string value, list item, set member or hash field name
-	Value    []byte  // hash field value
-	Score    float64 // sorted set score; never NaN
-	Deadline int64   // hash field expire time in Unix ms; 0 for none
+	Name       []byte  // string value, list item, set member or hash field name
+	Value      []byte  // hash field value
+	Score      float64 // sorted set score; never NaN
+	ExpireTime int64   // hash field expire time in Unix ms; 0 for none
 }
 
 // Decoding errors.

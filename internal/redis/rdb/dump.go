@@ -7,7 +7,7 @@ import (
 
 // ParseDump converts a DUMP reply from Redis or Valkey into a Record without a key. It returns
 // ErrFooter if the payload is corrupt or its version is unsupported.
-func Dumped(dump []byte, maxSize int64) (r Record, err error) {
+func ParseDump(dump []byte, maxSize int64) (r Record, err error) {
 	body := len(dump) - footerSize
 	if body < 1 || binary.LittleEndian.Uint64(dump[body+2:]) != checksum(dump[:body+2]) {
 		return r, ErrFooter
@@ -16,14 +16,14 @@ func Dumped(dump []byte, maxSize int64) (r Record, err error) {
 		return r, ErrFooter
 	}
 	code, value := dump[0], dump[1:body]
-	r.Lost = unsupportedTypes[code]
-	if r.Lost == "" && kinds[code] == 0 && code != codeValkeyHash {
+	r.Unsupported = unsupportedTypes[code]
+	if r.Unsupported == "" && kinds[code] == 0 && code != codeValkeyHash {
 		return r, ErrFormat
 	}
-	if r.Lost == "" && int64(len(value)) > maxSize {
-		r.Lost = fmt.Sprintf(tooLargeFormat, maxSize)
+	if r.Unsupported == "" && int64(len(value)) > maxSize {
+		r.Unsupported = fmt.Sprintf(tooLargeFormat, maxSize)
 	}
-	if r.Lost == "" {
+	if r.Unsupported == "" {
 		r.Payload, err = newPayload(code, value, maxSize)
 	}
 	return r, err

@@ -37,7 +37,7 @@ func NewFile(to io.Writer, libraries, fieldTTLs bool) *File {
 }
 
 // Aux writes an auxiliary field, a name-value pair of file metadata.
-func (f *File) Note(name, value string) {
+func (f *File) Aux(name, value string) {
 	f.w.b = append(f.w.b, codeAux)
 	f.w.writeString([]byte(name))
 	f.w.writeString([]byte(value))
@@ -124,7 +124,7 @@ func (f *File) write(b []byte) {
 func (f *File) Err() error { return f.err }
 
 // Finish writes the EOF marker and the checksum, and returns the first write error.
-func (f *File) End() error {
+func (f *File) Finish() error {
 	f.w.b = append(f.w.b, codeEOF)
 	f.flush(0)
 	f.write(binary.LittleEndian.AppendUint64(nil, ^f.sum))

@@ -68,8 +68,8 @@ func formatElements(kind rdb.Kind, r *rdb.Reader) (list []string) {
 			text += "~" + strconv.FormatFloat(e.Score, 'g', -1, 64)
 		case rdb.String, rdb.List, rdb.Set:
 		}
-		if e.Deadline != 0 {
-			text += "@" + strconv.FormatInt(e.Deadline, 10)
+		if e.ExpireTime != 0 {
+			text += "@" + strconv.FormatInt(e.ExpireTime, 10)
 		}
 		list = append(list, text)
 	}
@@ -80,7 +80,7 @@ func formatElements(kind rdb.Kind, r *rdb.Reader) (list []string) {
 }
 
 func same(a, b *rdb.Element) bool {
-	return bytes.Equal(a.Name, b.Name) && bytes.Equal(a.Value, b.Value) && a.Score == b.Score && a.Deadline == b.Deadline
+	return bytes.Equal(a.Name, b.Name) && bytes.Equal(a.Value, b.Value) && a.Score == b.Score && a.ExpireTime == b.ExpireTime
 }
 
 const sizeLimit = 1 << 20
@@ -149,9 +149,9 @@ func TestPayloadRoundTrip(t *testing.T) {
 					continue
 				}
 				if e.Value = text(); rnd.IntN(3) == 0 {
-					e.Deadline = 1 + rnd.Int64N(1<<46)
-					if first == 0 || e.Deadline < first {
-						first = e.Deadline
+					e.ExpireTime = 1 + rnd.Int64N(1<<46)
+					if first == 0 || e.ExpireTime < first {
+						first = e.ExpireTime
 					}
 				}
 			}
@@ -223,8 +223,8 @@ func FuzzReader(f *testing.F) {
 		for e := range r.Elements() {
 			elements = append(elements, *e)
 			size += len(e.Name) + len(e.Value)
-			if e.Deadline != 0 && (first == 0 || e.Deadline < first) {
-				first = e.Deadline
+			if e.ExpireTime != 0 && (first == 0 || e.ExpireTime < first) {
+				first = e.ExpireTime
 			}
 		}
 		if size > sizeLimit+20*len(body) {

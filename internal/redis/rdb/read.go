@@ -41,7 +41,7 @@ func NewReader(payload []byte, budget int64) (*Reader, error) {
 func (r *Reader) Kind() Kind { return r.kind }
 
 // Budget returns the number of bytes that may still be decompressed.
-func (r *Reader) Room() int64 { return r.budget }
+func (r *Reader) Budget() int64 { return r.budget }
 
 // Err returns the error that stopped iteration, ErrFormat or ErrTooLarge, or nil if there was none.
 func (r *Reader) Err() error { return r.err }
@@ -101,8 +101,8 @@ func (r *Reader) readPlain(yield func(e *Element) bool) {
 		e = Element{}
 		if r.code == codeHashTTL {
 			if ttl := r.in.length(); ttl > 0 {
-				e.Deadline = r.minExpire + int64(ttl) - 1
-				r.in.bad = r.in.bad || ttl > math.MaxInt64 || e.Deadline < r.minExpire
+				e.ExpireTime = r.minExpire + int64(ttl) - 1
+				r.in.bad = r.in.bad || ttl > math.MaxInt64 || e.ExpireTime < r.minExpire
 			}
 		}
 		e.Name = r.readString()
@@ -111,7 +111,7 @@ func (r *Reader) readPlain(yield func(e *Element) bool) {
 			e.Value = r.readString()
 		case codeValkeyHash:
 			e.Value = r.readString()
-			e.Deadline = max(0, int64(r.in.uint64())) // -1 for none
+			e.ExpireTime = max(0, int64(r.in.uint64())) // -1 for none
 		case codeScores:
 			e.Score = r.score(math.Float64frombits(r.in.uint64()))
 		case codeScoreStrings:
@@ -209,7 +209,7 @@ func (r *Reader) group(entries iter.Seq[[]byte], yield func(e *Element) bool) bo
 		}
 		if width == 3 {
 			expireTime, err := strconv.ParseInt(string(parts[2]), 10, 64)
-			e.Deadline = expireTime
+			e.ExpireTime = expireTime
 			r.in.bad = r.in.bad || err != nil || expireTime < 0
 		}
 		if r.failed() || !yield(&e) {

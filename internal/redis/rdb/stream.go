@@ -16,16 +16,16 @@ var ErrChecksum = errors.New("rdb: file checksum mismatch")
 
 // Record is an item read from a Stream: a key with its value, or a function library.
 type Record struct {
-	DB       int
-	Key      []byte
-	Deadline int64 // Unix ms; 0 for none
-	Idle     int64 // seconds since the last access, if the server tracked it
-	Uses     int64 // access frequency as reported by OBJECT FREQ, if the server tracked it
+	DB         int
+	Key        []byte
+	ExpireTime int64 // Unix ms; 0 for none
+	Idle       int64 // seconds since the last access, if the server tracked it
+	Freq       int64 // access frequency as reported by OBJECT FREQ, if the server tracked it
 
 	// Payload is the value in DUMP format. If the value cannot be imported, Payload is nil and
 	// Unsupported describes the value, for example "stream".
-	Payload []byte
-	Lost    string
+	Payload     []byte
+	Unsupported string
 
 	Library   []byte   // source of a function library; if set, all other fields are empty
 	Unchanged []uint64 // fingerprints of omitted keys; if set, all other fields are empty
@@ -100,7 +100,7 @@ var layouts = map[byte]string{
 
 // Aux returns the file's auxiliary fields, such as redis-ver and ctime. They are complete after the
 // first call to Next. The Stream owns the map.
-func (s *Stream) Notes() map[string]string { return s.aux }
+func (s *Stream) Aux() map[string]string { return s.aux }
 
 // Next returns the next record, whose slices belong to the caller. After the last record it returns
 // io.EOF if the checksum matches. All errors are permanent.
@@ -154,13 +154,13 @@ func (s *Stream) next() (Record, error) {
 			}
 			s.db = int(db)
 		case codeExpireTime:
-			r.Deadline = max(1, int64(s.in.uint(8)))
+			r.ExpireTime = max(1, int64(s.in.uint(8)))
 		case codeExpireTimeSec:
-			r.Deadline = max(1, int64(int32(s.in.uint(4)))*1000)
+			r.ExpireTime = max(1, int64(int32(s.in.uint(4)))*1000)
 		case codeIdle:
 			r.Idle = int64(min(s.in.length(), math.MaxInt32))
 		case codeFreq:
-			r.Uses = int64(s.in.byte())
+			r.Freq = int64(s.in.byte())
 		case codeAux:
 			if r.Unchanged = s.readAux(); r.Unchanged != nil {
 				return r, s.in.err
@@ -194,17 +194,17 @@ func (s *Stream) readKeyValue(code byte, r Record) (Record, error) {
 	}
 	r.DB = s.db
 	if code == codeModule {
-		r.Lost = "value of the module type " + moduleName(s.in.length())
+		r.Unsupported = "value of the module type " + moduleName(s.in.length())
 	} else {
-		r.Lost = unsupportedTypes[code]
+		r.Unsupported = unsupportedTypes[code]
 	}
-	if r.Lost != "" {
+	if r.Unsupported != "" {
 		s.in.skipLayout(layout)
 		return r, s.in.err
 	}
 	value, fits := s.in.capture(s.maxSize, func() { s.in.skipLayout(layout) })
 	if !fits {
-		r.Lost = fmt.Sprintf(tooLargeFormat, s.maxSize)
+		r.Unsupported = fmt.Sprintf(tooLargeFormat, s.maxSize)
 		return r, s.in.err
 	}
 	if s.in.err != nil {
@@ -243,7 +243,7 @@ func reencodeHash(code byte, value []byte, budget int64) ([]byte, error) {
 		}
 		return in.err
 	}
-	if err := read(func(e *Element) { n, first = n+1, earlier(first, e.Deadline) }); err != nil {
+	if err := read(func(e *Element) { n, first = n+1, earlier(first, e.ExpireTime) }); err != nil {
 		return nil, err
 	}
 	w := NewWriter(Hash, n, 0, first)
@@ -266,7 +266,7 @@ func earlier(a, b int64) int64 {
 func encodePayload(kind Kind, elements []Element) []byte {
 	first := int64(0)
 	for i := range elements {
-		first = earlier(first, elements[i].Deadline)
+		first = earlier(first, elements[i].ExpireTime)
 	}
 	w := NewWriter(kind, len(elements), 0, first)
 	for i := range elements {

@@ -61,7 +61,7 @@ func TestStreamStopsAtEndOfFile(t *testing.T) {
 	if rest, _ := io.ReadAll(in); string(rest) != trailing {
 		t.Errorf("remaining input is %q, want %q", rest, trailing)
 	}
-	if notes := s.Notes(); notes["redis-ver"] != "7.0.1" || notes["x"] != "5" {
+	if notes := s.Aux(); notes["redis-ver"] != "7.0.1" || notes["x"] != "5" {
 		t.Errorf("aux fields are %v", notes)
 	}
 	want := payloads(t)
@@ -69,8 +69,8 @@ func TestStreamStopsAtEndOfFile(t *testing.T) {
 		t.Fatalf("%d records, want %d", len(list), len(want))
 	}
 	for i, r := range list {
-		if string(r.Key) != fmt.Sprintf("k%03d", i) || r.DB != i%16 || r.Deadline != int64(256+i) || r.Lost != "" {
-			t.Errorf("record %d has key %q, db %d, expire time %d, unsupported %q", i, r.Key, r.DB, r.Deadline, r.Lost)
+		if string(r.Key) != fmt.Sprintf("k%03d", i) || r.DB != i%16 || r.ExpireTime != int64(256+i) || r.Unsupported != "" {
+			t.Errorf("record %d has key %q, db %d, expire time %d, unsupported %q", i, r.Key, r.DB, r.ExpireTime, r.Unsupported)
 		}
 		if err := rdb.Check(r.Payload); err != nil {
 			t.Fatal(err)
@@ -88,18 +88,18 @@ func TestReadsEveryRecordKind(t *testing.T) {
 		bytes string
 		want  rdb.Record
 	}{
-		"seconds":     {"\xfd\x05\x00\x00\x00\x00\x01k\x01v", rdb.Record{Key: []byte("k"), Deadline: 5000}},
-		"past":        {"\xfd\xfe\xff\xff\xff\x00\x01k\x01v", rdb.Record{Key: []byte("k"), Deadline: 1}},
+		"seconds":     {"\xfd\x05\x00\x00\x00\x00\x01k\x01v", rdb.Record{Key: []byte("k"), ExpireTime: 5000}},
+		"past":        {"\xfd\xfe\xff\xff\xff\x00\x01k\x01v", rdb.Record{Key: []byte("k"), ExpireTime: 1}},
 		"idle":        {"\xf8\x41\x00\x00\x01k\x01v", rdb.Record{Key: []byte("k"), Idle: 256}},
-		"uses":        {"\xf9\x07\x00\x01k\x01v", rdb.Record{Key: []byte("k"), Uses: 7}},
+		"uses":        {"\xf9\x07\x00\x01k\x01v", rdb.Record{Key: []byte("k"), Freq: 7}},
 		"library":     {"\xf5\x04code", rdb.Record{Library: []byte("code")}},
 		"zipmap":      {"\x09\x01k\x0e\x02\x01f\x01\x02v\x00\x00\x02gg\x00\x00\xff", rdb.Record{Key: []byte("k")}},
 		"number":      {"\x00\xc0\x05\x01v", rdb.Record{Key: []byte("5")}},
 		"empty key":   {"\x00\x00\x01v", rdb.Record{Key: []byte{}}},
-		"large value": {"\x00\x01k\x80\x00\x10\x00\x01" + strings.Repeat("v", sizeLimit+1), rdb.Record{Key: []byte("k"), Lost: "value of more than 1048576 bytes"}},
+		"large value": {"\x00\x01k\x80\x00\x10\x00\x01" + strings.Repeat("v", sizeLimit+1), rdb.Record{Key: []byte("k"), Unsupported: "value of more than 1048576 bytes"}},
 		"module": {
 			"\x07\x01k\x81\x24\x5e\x09\x3e\x2f\xe4\x50\x03\x01\x05\x02\x05\x05\x01a\x04abcdefgh\x03abcd\x00",
-			rdb.Record{Key: []byte("k"), Lost: "value of the module type JF4JPi_kU"},
+			rdb.Record{Key: []byte("k"), Unsupported: "value of the module type JF4JPi_kU"},
 		},
 	} {
 		list, err := records(stream(withTrailer("REDIS0009" + c.bytes)))
@@ -108,7 +108,7 @@ func TestReadsEveryRecordKind(t *testing.T) {
 			continue
 		}
 		got := list[0]
-		if got.Payload == nil == (c.want.Lost == "" && c.want.Library == nil) {
+		if got.Payload == nil == (c.want.Unsupported == "" && c.want.Library == nil) {
 			t.Errorf("%s: unexpected payload %q", name, got.Payload)
 		}
 		got.Payload = nil
@@ -177,7 +177,7 @@ func TestReadsFilesFromRealServers(t *testing.T) {
 			if r.Library != nil {
 				continue
 			}
-			got := r.Lost
+			got := r.Unsupported
 			if r.Payload != nil {
 				in, err := rdb.NewReader(r.Payload, sizeLimit)
 				if err != nil {
@@ -193,8 +193,8 @@ func TestReadsFilesFromRealServers(t *testing.T) {
 			if got != expected {
 				t.Errorf("%s: %s is %q, want %q", server, key, got, expected)
 			}
-			if expireTime := map[string]int64{"later": 4102444800123}[key]; r.Deadline != expireTime || r.DB != map[string]int{"other": 3}[key] {
-				t.Errorf("%s: %s has db %d, expire time %d", server, key, r.DB, r.Deadline)
+			if expireTime := map[string]int64{"later": 4102444800123}[key]; r.ExpireTime != expireTime || r.DB != map[string]int{"other": 3}[key] {
+				t.Errorf("%s: %s has db %d, expire time %d", server, key, r.DB, r.ExpireTime)
 			}
 			delete(want, key)
 		}
@@ -215,7 +215,7 @@ func TestNewTypesAreSkipped(t *testing.T) {
 		list, err := records(stream(b))
 		var lost []string
 		for _, r := range list {
-			lost = append(lost, r.Lost)
+			lost = append(lost, r.Unsupported)
 		}
 		if slices.Sort(lost); !errors.Is(err, io.EOF) || !slices.Equal(lost, want) {
 			t.Errorf("%s: got %q, %v", name, lost, err)
@@ -230,7 +230,7 @@ func TestLargeCollectionsAreSplit(t *testing.T) {
 	for i := range n {
 		w.Add(&rdb.Element{Name: fmt.Appendf(nil, "item %d", i)})
 	}
-	r := rdb.Record{Key: []byte("k"), Deadline: 77, Payload: w.Payload()}
+	r := rdb.Record{Key: []byte("k"), ExpireTime: 77, Payload: w.Payload()}
 	var names []string
 	var items int
 	err := r.Commands(sizeLimit, func(args [][]byte) error {
@@ -268,7 +268,7 @@ func FuzzStream(f *testing.F) {
 			if len(r.Payload) > sizeLimit+11 || len(r.Key) > sizeLimit || len(r.Library) > sizeLimit {
 				t.Fatalf("record too large: key %d bytes, payload %d bytes", len(r.Key), len(r.Payload))
 			}
-			if r.Lost != "" {
+			if r.Unsupported != "" {
 				continue
 			}
 			_ = r.Commands(sizeLimit, func(args [][]byte) error {

@@ -14,7 +14,7 @@ const unchangedAux = "holdfast-unchanged"
 
 // Fingerprint returns a 64-bit hash of a key and its database. The seed must be kept secret from
 // clients, so that they cannot craft colliding keys.
-func ShortName(seed string, db int, key []byte) uint64 {
+func Fingerprint(seed string, db int, key []byte) uint64 {
 	text := binary.LittleEndian.AppendUint32(make([]byte, 0, len(seed)+4+len(key)), uint32(db))
 	sum := sha256.Sum256(append(append(text, seed...), key...))
 	return binary.LittleEndian.Uint64(sum[:])
@@ -26,7 +26,7 @@ func (f *File) Unchanged(names []uint64) {
 	for _, name := range names {
 		text = binary.LittleEndian.AppendUint64(text, name)
 	}
-	f.Note(unchangedAux, string(text))
+	f.Aux(unchangedAux, string(text))
 }
 
 // parseFingerprints decodes the value of an unchangedAux field.

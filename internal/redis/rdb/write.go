@@ -46,8 +46,8 @@ func (w *Writer) writeTTL(e *Element) {
 		return
 	}
 	ttl := uint64(0)
-	if e.Deadline != 0 {
-		ttl = uint64(e.Deadline-w.minExpire) + 1
+	if e.ExpireTime != 0 {
+		ttl = uint64(e.ExpireTime-w.minExpire) + 1
 	}
 	w.length(ttl)
 }

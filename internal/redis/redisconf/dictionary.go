@@ -7,20 +7,20 @@ import (
 )
 
 // Support describes how Holdfast handles a directive.
-type Fate int
+type Support int
 
 // Support levels.
 const (
-	Served      Fate = iota // implemented by Holdfast
-	Exceeded                // accepted; Holdfast already provides a stronger guarantee
-	Meaningless             // accepted; does not apply to Holdfast
-	NotYet                  // accepted; the feature is not implemented yet
+	Supported      Support = iota // implemented by Holdfast
+	Superseded                    // accepted; Holdfast already provides a stronger guarantee
+	NotApplicable                 // accepted; does not apply to Holdfast
+	NotImplemented                // accepted; the feature is not implemented yet
 )
 
 // Reason explains why a directive has no effect. Several directives may share a Reason.
 type Reason struct {
-	Fate Fate
-	Text string // a sentence without the final period
+	Support Support
+	Text    string // a sentence without the final period
 }
 
 // Syntax describes the values that a directive accepts: one of the constants below, or a list of
@@ -34,7 +34,7 @@ const (
 	Signed Syntax = "signed number"
 	Size   Syntax = "memory"
 	Text   Syntax = "text"
-	Words  Syntax = "words" // any number of arguments
+	List   Syntax = "words" // any number of arguments
 )
 
 // Directive describes a Redis or Valkey configuration directive.
@@ -45,13 +45,13 @@ type Directive struct {
 	// of Redis 7.2, or of a version that has the directive. If Pinned is set, Default is instead
 	// the value that describes the node's actual behavior, regardless of the configuration.
 	Default string
-	Holds   bool
+	Pinned  bool
 
-	Takes     Syntax // Syntax and Default are unset for directives that Holdfast implements
-	Fixed     bool   // Redis does not allow changing it with CONFIG SET
+	Syntax    Syntax // Syntax and Default are unset for directives that Holdfast implements
+	Immutable bool   // Redis does not allow changing it with CONFIG SET
 	Protected bool   // CONFIG SET requires enable-protected-configs
 	Hidden    bool   // CONFIG GET reports it only when requested by its exact name
-	Why       *Reason
+	Reason    *Reason
 }
 
 // Find returns the directive with the given name or alias, ignoring case.
@@ -76,68 +76,68 @@ func All() iter.Seq[*Directive] {
 }
 
 // Support returns how Holdfast handles the directive.
-func (d *Directive) Fate() Fate {
-	if d.Why == nil {
-		return Served
+func (d *Directive) Support() Support {
+	if d.Reason == nil {
+		return Supported
 	}
-	return d.Why.Fate
+	return d.Reason.Support
 }
 
 // SentinelDirective describes a "sentinel <name> ..." line in sentinel.conf.
-type Sub struct {
+type SentinelDirective struct {
 	Name   string
 	Args   int  // minimum number of arguments
 	Master bool // the first argument is a master name
-	Why    *Reason
+	Reason *Reason
 }
 
 // FindSentinel returns the Sentinel directive with the given name, ignoring case.
-func FindSub(name string) (*Sub, bool) {
-	i := slices.IndexFunc(sentinelDirectives, func(s Sub) bool { return strings.EqualFold(s.Name, name) })
+func FindSentinel(name string) (*SentinelDirective, bool) {
+	i := slices.IndexFunc(sentinelDirectives, func(s SentinelDirective) bool { return strings.EqualFold(s.Name, name) })
 	if i < 0 {
 		return nil, false
 	}
 	return &sentinelDirectives[i], true
 }
 
-var sentinelDirectives = []Sub{
+var sentinelDirectives = []SentinelDirective{
 	{Name: "monitor", Args: 4, Master: true},
 	{Name: "announce-ip", Args: 1},
 	{Name: "announce-port", Args: 1},
 	{Name: "resolve-hostnames", Args: 1},
 	{Name: "announce-hostnames", Args: 1},
 
-	{Name: "down-after-milliseconds", Args: 2, Master: true, Why: reportedOnly},
-	{Name: "failover-timeout", Args: 2, Master: true, Why: reportedOnly},
-	{Name: "parallel-syncs", Args: 2, Master: true, Why: reportedOnly},
+	{Name: "down-after-milliseconds", Args: 2, Master: true, Reason: reportedOnly},
+	{Name: "failover-timeout", Args: 2, Master: true, Reason: reportedOnly},
+	{Name: "parallel-syncs", Args: 2, Master: true, Reason: reportedOnly},
 
-	{Name: "auth-pass", Args: 2, Master: true, Why: noLogin},
-	{Name: "auth-user", Args: 2, Master: true, Why: noLogin},
-	{Name: "sentinel-user", Args: 1, Why: noLogin},
-	{Name: "sentinel-pass", Args: 1, Why: noLogin},
+	{Name: "auth-pass", Args: 2, Master: true, Reason: noLogin},
+	{Name: "auth-user", Args: 2, Master: true, Reason: noLogin},
+	{Name: "sentinel-user", Args: 1, Reason: noLogin},
+	{Name: "sentinel-pass", Args: 1, Reason: noLogin},
 
-	{Name: "myid", Args: 1, Why: sentinelState},
-	{Name: "current-epoch", Args: 1, Why: sentinelState},
-	{Name: "config-epoch", Args: 2, Master: true, Why: sentinelState},
-	{Name: "leader-epoch", Args: 2, Master: true, Why: sentinelState},
-	{Name: "known-replica", Args: 3, Master: true, Why: sentinelState},
-	{Name: "known-slave", Args: 3, Master: true, Why: sentinelState},
-	{Name: "known-sentinel", Args: 3, Master: true, Why: sentinelState},
+	{Name: "myid", Args: 1, Reason: sentinelState},
+	{Name: "current-epoch", Args: 1, Reason: sentinelState},
+	{Name: "config-epoch", Args: 2, Master: true, Reason: sentinelState},
+	{Name: "leader-epoch", Args: 2, Master: true, Reason: sentinelState},
+	{Name: "known-replica", Args: 3, Master: true, Reason: sentinelState},
+	{Name: "known-slave", Args: 3, Master: true, Reason: sentinelState},
+	{Name: "known-sentinel", Args: 3, Master: true, Reason: sentinelState},
 
-	{Name: "deny-scripts-reconfig", Args: 1, Why: noScripts},
-	{Name: "notification-script", Args: 2, Master: true, Why: noHooks},
-	{Name: "client-reconfig-script", Args: 2, Master: true, Why: noHooks},
-	{Name: "rename-command", Args: 3, Master: true, Why: raftMonitoring},
-	{Name: "master-reboot-down-after-period", Args: 2, Master: true, Why: raftMonitoring},
-	{Name: "primary-reboot-down-after-period", Args: 2, Master: true, Why: raftMonitoring},
+	{Name: "deny-scripts-reconfig", Args: 1, Reason: noScripts},
+	{Name: "notification-script", Args: 2, Master: true, Reason: noHooks},
+	{Name: "client-reconfig-script", Args: 2, Master: true, Reason: noHooks},
+	{Name: "rename-command", Args: 3, Master: true, Reason: raftMonitoring},
+	{Name: "master-reboot-down-after-period", Args: 2, Master: true, Reason: raftMonitoring},
+	{Name: "primary-reboot-down-after-period", Args: 2, Master: true, Reason: raftMonitoring},
 }
 
 // Reasons why Sentinel directives have no effect.
 var (
-	reportedOnly   = &Reason{Exceeded, "SENTINEL MASTER reports these values, but election-timeout controls when a new master is elected"}
-	noLogin        = &Reason{Meaningless, "nodes authenticate each other with cluster-secret and need no user account"}
-	sentinelState  = &Reason{Meaningless, "this is state saved by Sentinel; the cluster maintains its own"}
-	noScripts      = &Reason{Exceeded, "SENTINEL SET never changes scripts"}
-	noHooks        = &Reason{NotYet, "Holdfast does not run external scripts; subscribe to events on the Sentinel port instead"}
-	raftMonitoring = &Reason{Meaningless, "nodes monitor each other through Raft rather than with Redis commands"}
+	reportedOnly   = &Reason{Superseded, "SENTINEL MASTER reports these values, but election-timeout controls when a new master is elected"}
+	noLogin        = &Reason{NotApplicable, "nodes authenticate each other with cluster-secret and need no user account"}
+	sentinelState  = &Reason{NotApplicable, "this is state saved by Sentinel; the cluster maintains its own"}
+	noScripts      = &Reason{Superseded, "SENTINEL SET never changes scripts"}
+	noHooks        = &Reason{NotImplemented, "Holdfast does not run external scripts; subscribe to events on the Sentinel port instead"}
+	raftMonitoring = &Reason{NotApplicable, "nodes monitor each other through Raft rather than with Redis commands"}
 )

@@ -17,10 +17,10 @@ func TestDictionaryIsComplete(t *testing.T) {
 			}
 			seen[name] = true
 		}
-		if served := d.Fate() == redisconf.Served; served != (d.Takes == "") {
-			t.Errorf("%s: unexpected syntax %q", d.Name, d.Takes)
+		if served := d.Support() == redisconf.Supported; served != (d.Syntax == "") {
+			t.Errorf("%s: unexpected syntax %q", d.Name, d.Syntax)
 		}
-		if d.Fate() == redisconf.Served && (d.Default != "" || d.Holds) {
+		if d.Support() == redisconf.Supported && (d.Default != "" || d.Pinned) {
 			t.Errorf("%s: the default belongs in package config", d.Name)
 		}
 		if found, ok := redisconf.Find(strings.ToUpper(d.Name)); !ok || found != d {
@@ -28,7 +28,7 @@ func TestDictionaryIsComplete(t *testing.T) {
 		}
 	}
 	for _, s := range redisconf.SentinelDirectives() {
-		if found, ok := redisconf.FindSub(strings.ToUpper(s.Name)); !ok || found.Name != s.Name || s.Args == 0 {
+		if found, ok := redisconf.FindSentinel(strings.ToUpper(s.Name)); !ok || found.Name != s.Name || s.Args == 0 {
 			t.Errorf("sentinel %s: got %+v", s.Name, found)
 		}
 	}

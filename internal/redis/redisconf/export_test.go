@@ -1,4 +1,4 @@
 package redisconf
 
 // SentinelDirectives returns all sentinel.conf directives.
-func SentinelDirectives() []Sub { return sentinelDirectives }
+func SentinelDirectives() []SentinelDirective { return sentinelDirectives }

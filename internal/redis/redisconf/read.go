@@ -11,12 +11,12 @@ import (
 type Line struct {
 	File   string
 	Number int      // 1-based
-	Words  []string // the lower-case directive name, followed by its arguments
+	Args   []string // the lower-case directive name, followed by its arguments
 	Err    error    // parse or include error; if set, Args may be incomplete
 }
 
 // Location returns "file:line" for use in messages.
-func (l Line) Place() string { return fmt.Sprintf("%s:%d", l.File, l.Number) }
+func (l Line) Location() string { return fmt.Sprintf("%s:%d", l.File, l.Number) }
 
 // Files provides the file system access needed to read configuration files.
 type Files struct {
@@ -93,12 +93,12 @@ func (r *reader) readFile(path string, depth int) error {
 			continue
 		}
 		at := Line{File: path, Number: number}
-		if at.Words, at.Err = Split(line); at.Err == nil {
-			at.Words[0] = strings.ToLower(at.Words[0])
+		if at.Args, at.Err = Split(line); at.Err == nil {
+			at.Args[0] = strings.ToLower(at.Args[0])
 		}
-		if at.Err == nil && at.Words[0] == "include" {
-			at.Err = r.include(at.Words[1:], depth)
-			at.Words = at.Words[:1]
+		if at.Err == nil && at.Args[0] == "include" {
+			at.Err = r.include(at.Args[1:], depth)
+			at.Args = at.Args[:1]
 		}
 		r.add(at)
 	}
@@ -107,11 +107,11 @@ func (r *reader) readFile(path string, depth int) error {
 
 // add records a line. Successful includes are dropped because they have already been expanded.
 func (r *reader) add(line Line) {
-	if line.Err == nil && line.Words[0] == "include" {
+	if line.Err == nil && line.Args[0] == "include" {
 		return
 	}
-	if line.Err == nil && line.Words[0] == "dir" && len(line.Words) == 2 {
-		r.dir = resolvePath(r.dir, line.Words[1])
+	if line.Err == nil && line.Args[0] == "dir" && len(line.Args) == 2 {
+		r.dir = resolvePath(r.dir, line.Args[1])
 	}
 	r.lines = append(r.lines, line)
 }

@@ -46,7 +46,7 @@ func FuzzLines(f *testing.F) {
 			t.Fatalf("%d lines with %v", len(lines), err)
 		}
 		for _, l := range lines {
-			if l.Number < 1 || l.File == "" || l.Err == nil && (len(l.Words) == 0 || l.Words[0] != strings.ToLower(l.Words[0])) {
+			if l.Number < 1 || l.File == "" || l.Err == nil && (len(l.Args) == 0 || l.Args[0] != strings.ToLower(l.Args[0])) {
 				t.Fatalf("got %+v", l)
 			}
 		}

@@ -31,101 +31,101 @@ func Err(err error) Value {
 
 // Command errors. The texts match Redis exactly.
 const (
-	ErrSyntax       = Error("ERR syntax error")
-	ErrNotInteger   = Error("ERR value is not an integer or out of range")
-	ErrNotFloat     = Error("ERR value is not a valid float")
-	ErrOverflow     = Error("ERR increment or decrement would overflow")
-	ErrNaN          = Error("ERR increment would produce NaN or Infinity")
-	ErrWrongType    = Error("WRONGTYPE Operation against a key holding the wrong kind of value")
-	ErrNoSuchKey    = Error("ERR no such key")
-	ErrOffset       = Error("ERR offset is out of range")
-	ErrTooBig       = Error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
-	ErrDBIndex      = Error("ERR DB index is out of range")
-	ErrSameObject   = Error("ERR source and destination objects are the same")
-	ErrCursor       = Error("ERR invalid cursor")
-	ErrReadOnly     = Error("READONLY You can't write against a read only replica.")
-	ErrLoading      = Error("LOADING Redis is loading the dataset in memory")
-	ErrNoAuth       = Error("NOAUTH Authentication required.")
-	ErrExecAbort    = Error("EXECABORT Transaction discarded because of previous errors.")
-	ErrShardInExec  = Error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
-	ErrNestedMulti  = Error("ERR MULTI calls can not be nested")
-	ErrExecNoMulti  = Error("ERR EXEC without MULTI")
-	ErrDiscardNoTx  = Error("ERR DISCARD without MULTI")
-	ErrWatchInMulti = Error("ERR WATCH inside MULTI is not allowed")
-	ErrNoProto      = Error("NOPROTO unsupported protocol version")
-	ErrDecrOverflow = Error("ERR decrement would overflow")
-	ErrFirstDB      = Error("ERR invalid first DB index")
-	ErrSecondDB     = Error("ERR invalid second DB index")
-	ErrIntRange     = Error("ERR value is out of range, value must between -2147483648 and 2147483647")
-	ErrCountRange   = Error("ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
-	ErrOutOfRange   = Error("ERR value is out of range")
-	ErrHashInteger  = Error("ERR hash value is not an integer")
-	ErrHashFloat    = Error("ERR hash value is not a float")
-	ErrInfinite     = Error("ERR value is NaN or Infinity")
-	ErrFieldsWord   = Error("ERR Mandatory argument FIELDS is missing or not at the right position")
-	ErrFieldsTwice  = Error("ERR FIELDS keyword specified multiple times")
-	ErrFieldsCount  = Error("ERR Number of fields must be a positive integer")
-	ErrFieldsMatch  = Error("ERR The `numfields` parameter must match the number of arguments")
-	ErrNumFields    = Error("ERR Parameter `numFields` should be greater than 0")
-	ErrFieldsNumber = Error("ERR invalid number of fields")
-	ErrPastExpire   = Error("ERR invalid expire time, must be >= 0")
-	ErrNoExpireTime = Error("ERR missing expire time")
-	ErrConditions   = Error("ERR Multiple condition flags specified")
-	ErrFieldExists  = Error("ERR Only one of FXX or FNX arguments can be specified")
-	ErrSetLives     = Error("ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified")
-	ErrGetLives     = Error("ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified")
-	ErrArguments    = Error("ERR wrong number of arguments")
-	ErrBusyKey      = Error("BUSYKEY Target key name already exists.")
-	ErrPayload      = Error("ERR DUMP payload version or checksum are wrong")
-	ErrPayloadData  = Error("ERR Bad data format")
-	ErrTTL          = Error("ERR Invalid TTL value, must be >= 0")
-	ErrIdleTime     = Error("ERR Invalid IDLETIME value, must be >= 0")
-	ErrFrequency    = Error("ERR Invalid FREQ value, must be >= 0 and <= 255")
-	ErrNXConflict   = Error("ERR NX and XX, GT or LT options at the same time are not compatible")
-	ErrGTConflict   = Error("ERR GT and LT options at the same time are not compatible")
-	ErrOOM          = Error("OOM command not allowed when used memory > 'maxmemory'.")
-	ErrLFU          = Error("ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.")
-	ErrNoLFU        = Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.")
-	ErrZAddExists   = Error("ERR XX and NX options at the same time are not compatible")
-	ErrZAddOrder    = Error("ERR GT, LT, and/or NX options at the same time are not compatible")
-	ErrZAddPairs    = Error("ERR INCR option supports a single increment-element pair")
-	ErrScoreNaN     = Error("ERR resulting score is not a number (NaN)")
-	ErrScoreRange   = Error("ERR min or max is not a float")
-	ErrUnit         = Error("ERR unsupported unit provided. please use M, KM, FT, MI")
-	ErrRadius       = Error("ERR need numeric radius")
-	ErrRadiusSign   = Error("ERR radius cannot be negative")
-	ErrWidth        = Error("ERR need numeric width")
-	ErrHeight       = Error("ERR need numeric height")
-	ErrBoxSign      = Error("ERR height or width cannot be negative")
-	ErrGeoCount     = Error("ERR COUNT must be > 0")
-	ErrAnyCount     = Error("ERR the ANY argument requires COUNT argument")
-	ErrGeoMember    = Error("ERR could not decode requested zset member")
-	ErrGeoRadius    = Error("ERR STORE option in GEORADIUS is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
-	ErrGeoSearch    = Error("ERR GEOSEARCHSTORE is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
-	ErrWeight       = Error("ERR weight value is not a float")
-	ErrLimit        = Error("ERR LIMIT can't be negative")
-	ErrNameRange    = Error("ERR min or max not valid string range item")
-	ErrRankLimit    = Error("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
-	ErrNamesScores  = Error("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
-	ErrNoKeys       = Error("ERR The command has no key arguments")
-	ErrGetKeysName  = Error("ERR Invalid command specified")
-	ErrGetKeysArity = Error("ERR Invalid number of arguments specified for command")
-	ErrGetKeysArgs  = Error("ERR Invalid arguments specified for command")
-	ErrNumKeys      = Error("ERR numkeys should be greater than 0")
-	ErrCount        = Error("ERR count should be greater than 0")
-	ErrIndex        = Error("ERR index out of range")
-	ErrRank         = Error("ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list")
-	ErrMinusCount   = Error("ERR COUNT can't be negative")
-	ErrMinusMaxLen  = Error("ERR MAXLEN can't be negative")
-	ErrBitOffset    = Error("ERR bit offset is not an integer or out of range")
-	ErrBitValue     = Error("ERR bit is not an integer or out of range")
-	ErrBitWanted    = Error("ERR The bit argument must be 1 or 0.")
-	ErrBitNot       = Error("ERR BITOP NOT must be called with a single source key.")
-	ErrFieldType    = Error("ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.")
-	ErrFieldFlow    = Error("ERR Invalid OVERFLOW type specified")
-	ErrFieldWrite   = Error("ERR BITFIELD_RO only supports the GET subcommand")
-	ErrLCSType      = Error("ERR The specified keys must contain string values")
-	ErrLCSReply     = Error("ERR If you want both the length and indexes, please just use IDX.")
+	ErrSyntax            = Error("ERR syntax error")
+	ErrNotInteger        = Error("ERR value is not an integer or out of range")
+	ErrNotFloat          = Error("ERR value is not a valid float")
+	ErrOverflow          = Error("ERR increment or decrement would overflow")
+	ErrNaN               = Error("ERR increment would produce NaN or Infinity")
+	ErrWrongType         = Error("WRONGTYPE Operation against a key holding the wrong kind of value")
+	ErrNoSuchKey         = Error("ERR no such key")
+	ErrOffset            = Error("ERR offset is out of range")
+	ErrTooBig            = Error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
+	ErrDBIndex           = Error("ERR DB index is out of range")
+	ErrSameObject        = Error("ERR source and destination objects are the same")
+	ErrCursor            = Error("ERR invalid cursor")
+	ErrReadOnly          = Error("READONLY You can't write against a read only replica.")
+	ErrLoading           = Error("LOADING Redis is loading the dataset in memory")
+	ErrNoAuth            = Error("NOAUTH Authentication required.")
+	ErrExecAbort         = Error("EXECABORT Transaction discarded because of previous errors.")
+	ErrShardInExec       = Error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
+	ErrNestedMulti       = Error("ERR MULTI calls can not be nested")
+	ErrExecNoMulti       = Error("ERR EXEC without MULTI")
+	ErrDiscardNoTx       = Error("ERR DISCARD without MULTI")
+	ErrWatchInMulti      = Error("ERR WATCH inside MULTI is not allowed")
+	ErrNoProto           = Error("NOPROTO unsupported protocol version")
+	ErrDecrOverflow      = Error("ERR decrement would overflow")
+	ErrFirstDB           = Error("ERR invalid first DB index")
+	ErrSecondDB          = Error("ERR invalid second DB index")
+	ErrIntRange          = Error("ERR value is out of range, value must between -2147483648 and 2147483647")
+	ErrCountRange        = Error("ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
+	ErrOutOfRange        = Error("ERR value is out of range")
+	ErrHashInteger       = Error("ERR hash value is not an integer")
+	ErrHashFloat         = Error("ERR hash value is not a float")
+	ErrInfinite          = Error("ERR value is NaN or Infinity")
+	ErrFieldsKeyword     = Error("ERR Mandatory argument FIELDS is missing or not at the right position")
+	ErrFieldsTwice       = Error("ERR FIELDS keyword specified multiple times")
+	ErrFieldsCount       = Error("ERR Number of fields must be a positive integer")
+	ErrFieldsMatch       = Error("ERR The `numfields` parameter must match the number of arguments")
+	ErrNumFields         = Error("ERR Parameter `numFields` should be greater than 0")
+	ErrFieldsNumber      = Error("ERR invalid number of fields")
+	ErrNegativeExpire    = Error("ERR invalid expire time, must be >= 0")
+	ErrNoExpireTime      = Error("ERR missing expire time")
+	ErrConditions        = Error("ERR Multiple condition flags specified")
+	ErrFieldExists       = Error("ERR Only one of FXX or FNX arguments can be specified")
+	ErrSetExpireConflict = Error("ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified")
+	ErrGetExpireConflict = Error("ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified")
+	ErrArguments         = Error("ERR wrong number of arguments")
+	ErrBusyKey           = Error("BUSYKEY Target key name already exists.")
+	ErrPayload           = Error("ERR DUMP payload version or checksum are wrong")
+	ErrPayloadData       = Error("ERR Bad data format")
+	ErrTTL               = Error("ERR Invalid TTL value, must be >= 0")
+	ErrIdleTime          = Error("ERR Invalid IDLETIME value, must be >= 0")
+	ErrFrequency         = Error("ERR Invalid FREQ value, must be >= 0 and <= 255")
+	ErrNXConflict        = Error("ERR NX and XX, GT or LT options at the same time are not compatible")
+	ErrGTConflict        = Error("ERR GT and LT options at the same time are not compatible")
+	ErrOOM               = Error("OOM command not allowed when used memory > 'maxmemory'.")
+	ErrLFU               = Error("ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.")
+	ErrNoLFU             = Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.")
+	ErrZAddExists        = Error("ERR XX and NX options at the same time are not compatible")
+	ErrZAddOrder         = Error("ERR GT, LT, and/or NX options at the same time are not compatible")
+	ErrZAddPairs         = Error("ERR INCR option supports a single increment-element pair")
+	ErrScoreNaN          = Error("ERR resulting score is not a number (NaN)")
+	ErrScoreRange        = Error("ERR min or max is not a float")
+	ErrUnit              = Error("ERR unsupported unit provided. please use M, KM, FT, MI")
+	ErrRadius            = Error("ERR need numeric radius")
+	ErrRadiusSign        = Error("ERR radius cannot be negative")
+	ErrWidth             = Error("ERR need numeric width")
+	ErrHeight            = Error("ERR need numeric height")
+	ErrBoxSign           = Error("ERR height or width cannot be negative")
+	ErrGeoCount          = Error("ERR COUNT must be > 0")
+	ErrAnyCount          = Error("ERR the ANY argument requires COUNT argument")
+	ErrGeoMember         = Error("ERR could not decode requested zset member")
+	ErrGeoRadius         = Error("ERR STORE option in GEORADIUS is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
+	ErrGeoSearch         = Error("ERR GEOSEARCHSTORE is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
+	ErrWeight            = Error("ERR weight value is not a float")
+	ErrLimit             = Error("ERR LIMIT can't be negative")
+	ErrLexRange          = Error("ERR min or max not valid string range item")
+	ErrRankLimit         = Error("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
+	ErrLexWithScores     = Error("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
+	ErrNoKeys            = Error("ERR The command has no key arguments")
+	ErrGetKeysName       = Error("ERR Invalid command specified")
+	ErrGetKeysArity      = Error("ERR Invalid number of arguments specified for command")
+	ErrGetKeysArgs       = Error("ERR Invalid arguments specified for command")
+	ErrNumKeys           = Error("ERR numkeys should be greater than 0")
+	ErrCount             = Error("ERR count should be greater than 0")
+	ErrIndex             = Error("ERR index out of range")
+	ErrRank              = Error("ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list")
+	ErrNegativeCount     = Error("ERR COUNT can't be negative")
+	ErrNegativeMaxLen    = Error("ERR MAXLEN can't be negative")
+	ErrBitOffset         = Error("ERR bit offset is not an integer or out of range")
+	ErrBitValue          = Error("ERR bit is not an integer or out of range")
+	ErrBitArgument       = Error("ERR The bit argument must be 1 or 0.")
+	ErrBitNot            = Error("ERR BITOP NOT must be called with a single source key.")
+	ErrBitfieldType      = Error("ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.")
+	ErrBitfieldOverflow  = Error("ERR Invalid OVERFLOW type specified")
+	ErrBitfieldReadOnly  = Error("ERR BITFIELD_RO only supports the GET subcommand")
+	ErrLCSType           = Error("ERR The specified keys must contain string values")
+	ErrLCSReply          = Error("ERR If you want both the length and indexes, please just use IDX.")
 )
 
 // ParseInt parses an integer argument. Like Redis, it accepts only the canonical decimal form, and
@@ -155,7 +155,7 @@ func UnknownCommand(args [][]byte) Error {
 		if b.Len() >= maxEchoLen {
 			break
 		}
-		b.WriteString("'" + truncate(Beginning(arg), maxEchoLen-b.Len()) + "' ")
+		b.WriteString("'" + truncate(Redact(arg), maxEchoLen-b.Len()) + "' ")
 	}
 	return Error("ERR unknown command " + quoted(args[0]) + ", with args beginning with: " + b.String())
 }
@@ -169,7 +169,7 @@ const (
 // Redact shortens a key, channel, user name or argument so that it is safe to log or show to other
 // clients. Keys often end in a session token, so "session:4f1c…" becomes "session:*". The result
 // may alias name.
-func Beginning(name []byte) []byte {
+func Redact(name []byte) []byte {
 	if len(name) <= redactMinLen {
 		return name
 	}
@@ -182,10 +182,10 @@ func Beginning(name []byte) []byte {
 
 // RedactOption returns arg unchanged if it looks like the name of an option or subcommand, and
 // redacts it otherwise. The result may alias arg.
-func OptionName(arg []byte) []byte {
+func RedactOption(arg []byte) []byte {
 	for _, b := range arg {
 		if letter := b|0x20 >= 'a' && b|0x20 <= 'z'; !letter && b != '-' && b != '_' {
-			return Beginning(arg)
+			return Redact(arg)
 		}
 	}
 	return arg
@@ -194,11 +194,11 @@ func OptionName(arg []byte) []byte {
 // UnknownSubcommand returns the error for an unknown subcommand. container is the lowercase name of
 // the parent command.
 func UnknownSubcommand(container string, sub []byte) Error {
-	return Error("ERR unknown subcommand " + quoted(OptionName(sub)) + ". Try " + strings.ToUpper(container) + " HELP.")
+	return Error("ERR unknown subcommand " + quoted(RedactOption(sub)) + ". Try " + strings.ToUpper(container) + " HELP.")
 }
 
 // InvalidExpireTime returns the error for an invalid expire time in the named command.
-func ExpireTime(name string) Error {
+func InvalidExpireTime(name string) Error {
 	return Error("ERR invalid expire time in '" + name + "' command")
 }
 
@@ -208,12 +208,12 @@ func NoInputKey(name string) Error {
 }
 
 // BitOpTooFewKeys returns the error for a BITOP operation that needs at least two source keys.
-func BitKeys(operation string) Error {
+func BitOpTooFewKeys(operation string) Error {
 	return Error("ERR BITOP " + operation + " must be called with at least two source keys.")
 }
 
 // InvalidCoordinates returns the error for a position that cannot be encoded as a geohash.
-func BadPoint(lon, lat float64) Error {
+func InvalidCoordinates(lon, lat float64) Error {
 	return Error(fmt.Sprintf("ERR invalid longitude,latitude pair %f,%f", lon, lat))
 }
 
@@ -230,19 +230,19 @@ func NoArea(name []byte) Error {
 
 // UnsupportedOption returns the error for an unknown option of the EXPIRE family.
 func UnsupportedOption(option []byte) Error {
-	return Error("ERR Unsupported option " + truncate(OptionName(option), maxEchoLen))
+	return Error("ERR Unsupported option " + truncate(RedactOption(option), maxEchoLen))
 }
 
 // UnknownArgument returns the error for an unknown option of the hash field expiration commands.
 func UnknownArgument(option []byte) Error {
-	return Error("ERR unknown argument: " + truncate(OptionName(option), maxEchoLen))
+	return Error("ERR unknown argument: " + truncate(RedactOption(option), maxEchoLen))
 }
 
 // QuotedTemplate is an error text in which each % stands for a quoted client argument.
-type Quoting string
+type QuotedTemplate string
 
 // With returns the error with each % replaced by the next argument, truncated and quoted.
-func (q Quoting) Of(args ...[]byte) Error {
+func (q QuotedTemplate) With(args ...[]byte) Error {
 	parts := strings.Split(string(q), "%")
 	for i, w := range args {
 		parts[i] += quoted(w)
@@ -269,7 +269,7 @@ const (
 	ErrInDoubt = Error("INDOUBT leadership was lost during replication; the command may or may not have been executed")
 	// ErrCommitTimeout means that a command was not committed in time, although the node is still
 	// the leader.
-	ErrLate = Error("INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed")
+	ErrCommitTimeout = Error("INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed")
 	// ErrInternal is the reply to a command that panicked. Its changes have been rolled back.
 	ErrInternal = Error("ERR internal error")
 	// ErrSkipped is the reply to a request that an operator skipped with RAFT SKIP.
@@ -290,7 +290,7 @@ const (
 	// earlier commands in its transaction.
 	ErrWork = Error("ERR command or transaction exceeds the work limit")
 	// ErrTooManyBlocked rejects a blocking command because too many clients are already blocked.
-	ErrWaiters = Error("ERR too many blocked clients")
+	ErrTooManyBlocked = Error("ERR too many blocked clients")
 	// ErrLCSLong rejects strings for which LCS would need too much memory.
 	ErrLCSLong = Error("ERR strings are too long for LCS")
 	// ErrRequestTooBig rejects a command that is too large to forward to the master.
@@ -300,7 +300,7 @@ const (
 	ErrReplyTooBig = Error("ERR reply is too large to forward; send the command directly to the master")
 	// ErrDeferred rejects pipelined commands because the replies to earlier scripts hold too much
 	// memory. The client's node resubmits the commands once those replies are being sent.
-	ErrPutOff = Error("ERR replies to earlier commands in the pipeline use too much memory")
+	ErrDeferred = Error("ERR replies to earlier commands in the pipeline use too much memory")
 	// ErrMasterDown rejects a read that might be stale because this node cannot reach a quorum. A
 	// Redis replica that has lost its master uses the same code.
 	ErrMasterDown = Error("MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry.")

@@ -12,7 +12,7 @@ const (
 	ErrClusterCopy     = Error("ERR Copying to another database is not allowed in cluster mode")
 	ErrSlot            = Error("ERR Invalid slot")
 	ErrSlotOrCount     = Error("ERR Invalid slot or number of keys")
-	ErrNodeIsNoMaster  = Error("ERR The specified node is not a master")
+	ErrNodeNotMaster   = Error("ERR The specified node is not a master")
 	ErrClusterSortBy   = Error("ERR BY option of SORT denied in Cluster mode.")
 	ErrClusterSortGet  = Error("ERR GET option of SORT denied in Cluster mode.")
 	unknownClusterNode = "ERR Unknown node "

@@ -8,27 +8,27 @@ const readOnly = "READONLY You can't write against a read only replica: "
 
 // Errors of an import from a Redis server.
 const (
-	ErrFollows = Error(readOnly + "this cluster is importing from a Redis server, " +
+	ErrImporting = Error(readOnly + "this cluster is importing from a Redis server, " +
 		"which accepts writes until cutover.")
-	ErrAborted     = Error(readOnly + "the import was aborted and the source Redis server still holds the data. See IMPORT STATUS.")
-	ErrImportMoved = Error("ERR The import state has changed since this step was submitted")
-	ErrImportFull  = Error("ERR The cluster has keys or functions, which an import would replace. " +
+	ErrImportAborted  = Error(readOnly + "the import was aborted and the source Redis server still holds the data. See IMPORT STATUS.")
+	ErrImportChanged  = Error("ERR The import state has changed since this step was submitted")
+	ErrImportNotEmpty = Error("ERR The cluster has keys or functions, which an import would replace. " +
 		"Remove them first with FLUSHALL and FUNCTION FLUSH")
 	// ImportUnknown reports an unsupported command in the source's replication stream.
-	ImportUnknown = Naming("ERR The source Redis server executed %, which is not supported")
+	ImportUnknown = Template("ERR The source Redis server executed %, which is not supported")
 )
 
 // Errors of standby clusters.
 const (
-	ErrStandbyFull = Error("ERR The cluster is not empty, and becoming a standby would replace all its keys. If they are not needed, run FLUSHALL first")
-	ErrAddresses   = Error("ERR Addresses must be a comma-separated list of HOST:PORT")
+	ErrStandbyNotEmpty = Error("ERR The cluster is not empty, and becoming a standby would replace all its keys. If they are not needed, run FLUSHALL first")
+	ErrAddresses       = Error("ERR Addresses must be a comma-separated list of HOST:PORT")
 	// ErrStandbyDiverged means that the other cluster was promoted while this one was unreachable.
-	ErrStandbyForked = Error("ERR The other cluster was promoted while this one was unreachable and may be missing writes. " +
+	ErrStandbyDiverged = Error("ERR The other cluster was promoted while this one was unreachable and may be missing writes. " +
 		"Save them with holdfast export, or drop them with --discard (STANDBY START … DISCARD)")
 )
 
 // ErrFenceChanged rejects a fence update that was based on an earlier fence.
-const ErrFenceMoved = Error("ERR The fence was modified concurrently")
+const ErrFenceChanged = Error("ERR The fence was modified concurrently")
 
 // StandbyOf returns the error for a write to a standby cluster. addr is the address of the primary
 // cluster's master.

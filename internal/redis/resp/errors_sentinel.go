@@ -23,7 +23,7 @@ const (
 	// ErrFixedMaster is the reply to SENTINEL MONITOR and SENTINEL REMOVE.
 	ErrFixedMaster = Error("ERR a node monitors only its own cluster; use the master-name directive to set the master names")
 	// ErrFixedTimeouts is the reply to SENTINEL DEBUG with arguments.
-	ErrFixedTimes = Error("ERR timeouts cannot be changed with this command; they are derived from the election-timeout directive")
+	ErrFixedTimeouts = Error("ERR timeouts cannot be changed with this command; they are derived from the election-timeout directive")
 	// ErrNodeCredentials rejects the credentials that Sentinels use to authenticate to each other.
 	ErrNodeCredentials = Error("ERR sentinel-user and sentinel-pass are not supported; nodes authenticate to each other with cluster-secret")
 	// ErrNoSimulation is the reply to SENTINEL SIMULATE-FAILURE.
@@ -35,14 +35,14 @@ const (
 
 // Errors of SENTINEL CONFIG SET, SET and DEBUG. The texts match Redis Sentinel exactly.
 const (
-	SentinelConfigUnknown = Quoting("ERR Invalid argument % to SENTINEL CONFIG SET")
-	SentinelConfigTwice   = Quoting("ERR Duplicate argument % to SENTINEL CONFIG SET")
-	SentinelConfigMissing = Quoting("ERR Missing argument % value")
-	SentinelConfigValue   = Quoting("ERR Invalid value % to SENTINEL CONFIG SET %")
-	SentinelSetOption     = Quoting("ERR Unknown option or number of arguments for SENTINEL SET %")
-	SentinelSetValue      = Quoting("ERR Invalid argument % for SENTINEL SET %")
-	SentinelDebugOption   = Quoting("ERR Unknown option or number of arguments for SENTINEL DEBUG %")
-	SentinelDebugValue    = Quoting("ERR Invalid argument % for SENTINEL DEBUG %")
+	SentinelConfigUnknown = QuotedTemplate("ERR Invalid argument % to SENTINEL CONFIG SET")
+	SentinelConfigTwice   = QuotedTemplate("ERR Duplicate argument % to SENTINEL CONFIG SET")
+	SentinelConfigMissing = QuotedTemplate("ERR Missing argument % value")
+	SentinelConfigValue   = QuotedTemplate("ERR Invalid value % to SENTINEL CONFIG SET %")
+	SentinelSetOption     = QuotedTemplate("ERR Unknown option or number of arguments for SENTINEL SET %")
+	SentinelSetValue      = QuotedTemplate("ERR Invalid argument % for SENTINEL SET %")
+	SentinelDebugOption   = QuotedTemplate("ERR Unknown option or number of arguments for SENTINEL DEBUG %")
+	SentinelDebugValue    = QuotedTemplate("ERR Invalid argument % for SENTINEL DEBUG %")
 )
 
 // NoQuorum returns the SENTINEL CKQUORUM error for too few usable nodes. quorum and majority report

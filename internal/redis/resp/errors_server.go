@@ -43,7 +43,7 @@ const (
 // Server errors specific to Holdfast.
 const (
 	// ErrClientAttrTooLong rejects an overlong client name, library name or library version.
-	ErrLongLabel = Error("ERR client name or library attribute exceeds 1024 bytes")
+	ErrClientAttrTooLong = Error("ERR client name or library attribute exceeds 1024 bytes")
 	// ErrTooManyWatched enforces the memory limit of WATCH.
 	ErrTooManyWatched = Error("ERR too many watched keys")
 	// ErrFixedUsers is the reply to ACL SETUSER and ACL DELUSER on the Sentinel port.
@@ -59,19 +59,19 @@ const (
 
 // Connection and server command errors that quote a client argument.
 const (
-	HelloOption        = Quoting("ERR Syntax error in HELLO option %")
-	UnrecognizedOption = Quoting("ERR Unrecognized option %")
-	ClientType         = Quoting("ERR Unknown client type %")
-	NoSuchUser         = Quoting("ERR No such user %")
-	UnknownCategory    = Quoting("ERR Unknown category %")
-	UserNotFound       = Quoting("ERR User % not found")
-	CommandNotFound    = Quoting("ERR Command % not found")
-	NoLatencySamples   = Quoting("ERR No samples available for event %")
+	HelloOption        = QuotedTemplate("ERR Syntax error in HELLO option %")
+	UnrecognizedOption = QuotedTemplate("ERR Unrecognized option %")
+	ClientType         = QuotedTemplate("ERR Unknown client type %")
+	NoSuchUser         = QuotedTemplate("ERR No such user %")
+	UnknownCategory    = QuotedTemplate("ERR Unknown category %")
+	UserNotFound       = QuotedTemplate("ERR User % not found")
+	CommandNotFound    = QuotedTemplate("ERR Command % not found")
+	NoLatencySamples   = QuotedTemplate("ERR No samples available for event %")
 )
 
 // UnknownReplconf returns the error for an unknown REPLCONF option.
 func UnknownReplconf(option []byte) Error {
-	return Error("ERR Unrecognized REPLCONF option: " + truncate(OptionName(option), maxEchoLen))
+	return Error("ERR Unrecognized REPLCONF option: " + truncate(RedactOption(option), maxEchoLen))
 }
 
 // ExecAborted returns the error for an EXEC that was rejected for the given reason.
@@ -94,18 +94,18 @@ func SpecialCharacters(what string) Error {
 // SubcommandArity returns the error for an unknown subcommand or a wrong number of arguments.
 // container is the lowercase name of the parent command.
 func SubcommandArity(container string, sub []byte) Error {
-	return Error("ERR unknown subcommand or wrong number of arguments for " + quoted(OptionName(sub)) + ". Try " +
+	return Error("ERR unknown subcommand or wrong number of arguments for " + quoted(RedactOption(sub)) + ". Try " +
 		strings.ToUpper(container) + " HELP.")
 }
 
 // FAILOVER errors. The texts match Redis exactly.
 const (
-	ErrNoFailover      = Error("ERR No failover in progress.")
-	ErrFailoverBusy    = Error("ERR FAILOVER already in progress.")
-	ErrFailoverReplica = Error("ERR FAILOVER is not valid when server is a replica.")
-	ErrFailoverAlone   = Error("ERR FAILOVER requires connected replicas.")
-	ErrFailoverForce   = Error("ERR FAILOVER with force option requires both a timeout and target HOST and IP.")
-	ErrFailoverTarget  = Error("ERR FAILOVER target HOST and PORT is not a replica.")
-	ErrFailoverOffline = Error("ERR FAILOVER target replica is not online.")
-	ErrFailoverTimeout = Error("ERR FAILOVER timeout must be greater than 0")
+	ErrNoFailover         = Error("ERR No failover in progress.")
+	ErrFailoverBusy       = Error("ERR FAILOVER already in progress.")
+	ErrFailoverReplica    = Error("ERR FAILOVER is not valid when server is a replica.")
+	ErrFailoverNoReplicas = Error("ERR FAILOVER requires connected replicas.")
+	ErrFailoverForce      = Error("ERR FAILOVER with force option requires both a timeout and target HOST and IP.")
+	ErrFailoverTarget     = Error("ERR FAILOVER target HOST and PORT is not a replica.")
+	ErrFailoverOffline    = Error("ERR FAILOVER target replica is not online.")
+	ErrFailoverTimeout    = Error("ERR FAILOVER timeout must be greater than 0")
 )

@@ -4,10 +4,10 @@ import "strings"
 
 // Set, HyperLogLog and SORT errors from Redis.
 const (
-	ErrManyKeys  = Error("ERR Number of keys can't be greater than number of args")
-	ErrNoSketch  = Error("WRONGTYPE Key is not a valid HyperLogLog string value.")
-	ErrBadSketch = Error("INVALIDOBJ Corrupted HLL object detected")
-	ErrWeights   = Error("ERR One or more scores can't be converted into double")
+	ErrTooManyKeys = Error("ERR Number of keys can't be greater than number of args")
+	ErrNotHLL      = Error("WRONGTYPE Key is not a valid HyperLogLog string value.")
+	ErrCorruptHLL  = Error("INVALIDOBJ Corrupted HLL object detected")
+	ErrWeights     = Error("ERR One or more scores can't be converted into double")
 )
 
 // OptionDenied returns the ACL error for an option that would let a command read arbitrary keys.

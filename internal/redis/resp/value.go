@@ -111,7 +111,7 @@ func (v Value) AtMost(n int64) Value {
 // encoded. A long reply therefore uses no memory until it is sent, and needs no lock if seq reads
 // only immutable data. seq must yield exactly n elements, alternating keys and values for maps and
 // pairs. The result's Memory is unknown and is reported as very large.
-func Made(kind Kind, n int, seq iter.Seq[Value]) Value {
+func Lazy(kind Kind, n int, seq iter.Seq[Value]) Value {
 	return Value{kind: kind, num: unknownMemory, elems: &elements{lazy: seq, n: n}}
 }
 
@@ -286,7 +286,7 @@ func (v Value) append2(dst []byte) []byte {
 	case KindFormatted:
 		return redcon.AppendBulk(dst, v.str[formatBytes:])
 	default:
-		return v.appendElems(v.AppendHead(dst, 2), 2)
+		return v.appendElems(v.AppendHeader(dst, 2), 2)
 	}
 }
 
@@ -321,12 +321,12 @@ func (v Value) append3(dst []byte) []byte {
 		dst = append(dst, v.str...)
 		return append(dst, '\r', '\n')
 	default:
-		return v.appendElems(v.AppendHead(dst, 3), 3)
+		return v.appendElems(v.AppendHeader(dst, 3), 3)
 	}
 }
 
 // AppendHeader appends the header of an aggregate reply.
-func (v Value) AppendHead(dst []byte, proto int) []byte {
+func (v Value) AppendHeader(dst []byte, proto int) []byte {
 	if proto < 3 {
 		return redcon.AppendArray(dst, v.elems.n)
 	}
@@ -347,7 +347,7 @@ func (v Value) AppendHead(dst []byte, proto int) []byte {
 
 // AppendElemPrefix appends any prefix that element i of an aggregate needs. In RESP3, each pair of
 // a KindPairs reply is a nested array.
-func (v Value) AppendMark(dst []byte, i, proto int) []byte {
+func (v Value) AppendElemPrefix(dst []byte, i, proto int) []byte {
 	if v.kind == KindPairs && proto >= 3 && i%2 == 0 {
 		dst = append(dst, "*2\r\n"...)
 	}
@@ -357,13 +357,13 @@ func (v Value) AppendMark(dst []byte, i, proto int) []byte {
 func (v Value) appendElems(dst []byte, proto int) []byte {
 	if v.elems.lazy == nil {
 		for i, e := range v.elems.list {
-			dst = e.Append(v.AppendMark(dst, i, proto), proto)
+			dst = e.Append(v.AppendElemPrefix(dst, i, proto), proto)
 		}
 		return dst
 	}
 	i := 0
 	for e := range v.elems.lazy {
-		dst = e.Append(v.AppendMark(dst, i, proto), proto)
+		dst = e.Append(v.AppendElemPrefix(dst, i, proto), proto)
 		i++
 	}
 	return dst

@@ -33,7 +33,7 @@ func TestAppendEncodesBothProtocols(t *testing.T) {
 		{"array", resp.Array(resp.One, resp.Null), "*2\r\n:1\r\n$-1\r\n", "*2\r\n:1\r\n_\r\n"},
 		{"map", resp.Map(resp.BulkString("k"), resp.Bool(true)), "*2\r\n$1\r\nk\r\n:1\r\n", "%1\r\n$1\r\nk\r\n#t\r\n"},
 		{"set", resp.Set(resp.Zero), "*1\r\n:0\r\n", "~1\r\n:0\r\n"},
-		{"pairs", resp.Made(resp.KindPairs, 4, slices.Values([]resp.Value{resp.One, resp.Zero, resp.One, resp.Null})), "*4\r\n:1\r\n:0\r\n:1\r\n$-1\r\n", "*2\r\n*2\r\n:1\r\n:0\r\n*2\r\n:1\r\n_\r\n"},
+		{"pairs", resp.Lazy(resp.KindPairs, 4, slices.Values([]resp.Value{resp.One, resp.Zero, resp.One, resp.Null})), "*4\r\n:1\r\n:0\r\n:1\r\n$-1\r\n", "*2\r\n*2\r\n:1\r\n:0\r\n*2\r\n:1\r\n_\r\n"},
 		{"push", resp.Push(resp.BulkString("m")), "*1\r\n$1\r\nm\r\n", ">1\r\n$1\r\nm\r\n"},
 		{"double", resp.Double(1.5), "$3\r\n1.5\r\n", ",1.5\r\n"},
 		{"decimal", resp.Decimal([]byte("1.50")), "$4\r\n1.50\r\n", ",1.50\r\n"},

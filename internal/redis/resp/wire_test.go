@@ -22,7 +22,7 @@ func wireValues() []resp.Value {
 		resp.Verbatim("text"),
 		resp.Decimal([]byte("1.50")),
 		resp.Map(resp.BulkString("k"), resp.Array(resp.Null, resp.NullArray, resp.Int(300))),
-		resp.Made(resp.KindPairs, 2, slices.Values([]resp.Value{resp.BulkString("m"), resp.Double(2.5)})),
+		resp.Lazy(resp.KindPairs, 2, slices.Values([]resp.Value{resp.BulkString("m"), resp.Double(2.5)})),
 		resp.Set(resp.One), resp.Push(resp.BulkString("message")),
 	}
 }

@@ -136,7 +136,7 @@ func TestLibrariesStayWithinBudget(t *testing.T) {
 					t.Fatalf("got %s, %v; want ErrWork or ErrMemory", reply.Bytes(), err)
 				}
 				spent[i] = h.left
-				if took > maxNanosPerUnit*work && !testkit.UnderRace {
+				if took > maxNanosPerUnit*work && !testkit.RaceEnabled {
 					t.Errorf("took %d ms for %d units", took/1_000_000, work)
 				}
 				if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 4*work {

@@ -20,11 +20,11 @@ type Library struct {
 
 // Function describes a function registered by a library.
 type Function struct {
-	Name        string
-	Description string
-	Described   bool // distinguishes an empty description from none
-	Flags       Flags
-	hasName     bool
+	Name           string
+	Description    string
+	HasDescription bool // distinguishes an empty description from none
+	Flags          Flags
+	hasName        bool
 }
 
 // Size returns the nominal size of the compiled library in bytes.
@@ -68,7 +68,7 @@ func parseLibraryHeader(code string) (name, body string, err error) {
 		const key = "name="
 		switch {
 		case len(word) < len(key) || !strings.EqualFold(word[:len(key)], key):
-			return "", "", resp.LibraryOption.Of(word)
+			return "", "", resp.LibraryOption.With(word)
 		case name != "":
 			return "", "", resp.ErrLibraryTwice
 		}
@@ -80,7 +80,7 @@ func parseLibraryHeader(code string) (name, body string, err error) {
 	case !isValidName(name):
 		return "", "", resp.ErrLibraryName
 	case !strings.EqualFold(engine, "lua"):
-		return "", "", resp.LibraryEngine.Of(engine)
+		return "", "", resp.LibraryEngine.With(engine)
 	}
 	return name, code[end:], nil
 }
@@ -261,7 +261,7 @@ func (f *Function) set(name string, value lua.Value) (errMsg string) {
 			return "function_name argument given to redis.register_function must be a string"
 		}
 	case "description":
-		if f.Description, f.Described = value.ToString(); !f.Described {
+		if f.Description, f.HasDescription = value.ToString(); !f.HasDescription {
 			return "description argument given to redis.register_function must be a string"
 		}
 	case "flags":

@@ -53,7 +53,7 @@ func runWithMemoryLimit(t *testing.T, e *script.Engine, code string) (h *probing
 // P7: however a script holds on to memory, it is aborted near the limit, at the same point in every
 // run.
 func TestScriptsCannotExceedTheMemoryLimit(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	const each = `for i = 1, 100 do `
 	const small = `for i = 1, 1e7 do if i % 2e4 == 0 then redis.call('probe') end `
 	engine := script.New(testkit.OracleVersion)
@@ -102,7 +102,7 @@ func TestScriptsCannotExceedTheMemoryLimit(t *testing.T) {
 // Neither garbage nor repeated references to one value count toward the limit, and uncounted memory
 // is actually freed.
 func TestGarbageDoesNotCountTowardTheMemoryLimit(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	const loop = `for i = 1, 5e5 do `
 	overwrite := "local x" + strings.Repeat(", x", 60) + " = 1" // overwrites stale stack slots
 	engine := script.New(testkit.OracleVersion)
@@ -137,7 +137,7 @@ func TestGarbageDoesNotCountTowardTheMemoryLimit(t *testing.T) {
 // P7: the memory of compiled scripts is bounded, although dense code takes many times the size of
 // its source.
 func TestCompiledScriptsAreBounded(t *testing.T) {
-	testkit.NoRace(t)
+	testkit.SkipIfRace(t)
 	engine, before := script.New(testkit.OracleVersion), liveHeap()
 	for i := range 24 {
 		code := "return " + strings.Repeat("a+", 125_000) + strconv.Itoa(i)

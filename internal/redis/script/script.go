@@ -86,17 +86,17 @@ func cutShebang(text string) (flags Flags, code string, err error) {
 	}
 	fields := strings.Fields(text[:end])
 	if fields[0] != "#!lua" {
-		return 0, "", resp.ScriptEngine.Of(fields[0])
+		return 0, "", resp.ScriptEngine.With(fields[0])
 	}
 	for _, word := range fields[1:] {
 		list, known := strings.CutPrefix(word, "flags=")
 		if !known {
-			return 0, "", resp.ScriptOption.Of(word)
+			return 0, "", resp.ScriptOption.With(word)
 		}
 		for name := range strings.SplitSeq(list, ",") {
 			flag := parseFlag(name)
 			if flag == 0 {
-				return 0, "", resp.ScriptFlag.Of(name)
+				return 0, "", resp.ScriptFlag.With(name)
 			}
 			flags |= flag
 		}

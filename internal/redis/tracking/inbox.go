@@ -65,7 +65,7 @@ func (t *Table) Open(id int64, overflow func()) (in *Inbox, opened bool) {
 }
 
 // Remove disables tracking for connection id and closes its inbox. It is idempotent.
-func (t *Table) Forget(id int64) {
+func (t *Table) Remove(id int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.untrackLocked(id)

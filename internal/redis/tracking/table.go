@@ -29,12 +29,12 @@ type Limits struct {
 }
 
 // Reserve is the memory that each connection may always use for its queue and prefixes, in bytes.
-const Share = 16 << 10
+const Reserve = 16 << 10
 
 // MaxTableBytes limits the memory of the table. Limiting the number of keys is not enough, because
 // names may be long and a key may have many readers. The overheads are estimates in bytes.
 const (
-	TableBytes        = 256 << 20
+	MaxTableBytes     = 256 << 20
 	keyOverhead       = 100
 	itemOverhead      = 24
 	trimBatch         = 1024 // keys evicted per lock acquisition
@@ -164,7 +164,7 @@ func (t *Table) overTotalLocked(in *Inbox, more int64) bool {
 	if c := t.mu.clients[in.id]; c != nil {
 		own += c.bytes
 	}
-	return limit > 0 && t.mu.total+more > limit && own > Share
+	return limit > 0 && t.mu.total+more > limit && own > Reserve
 }
 
 // Untrack disables tracking for connection id. The keys it has read stay in the table until they
@@ -271,7 +271,7 @@ func (t *Table) trimLocked(n int, over *overflows) (more bool) {
 
 func (t *Table) overLimitLocked() bool {
 	l := t.mu.limits
-	return l.Keys > 0 && len(t.mu.keys) > l.Keys || t.mu.bytes > TableBytes
+	return l.Keys > 0 && len(t.mu.keys) > l.Keys || t.mu.bytes > MaxTableBytes
 }
 
 // add inserts id and reports whether it was absent.

@@ -242,7 +242,7 @@ func TestRedirection(t *testing.T) {
 	b.change(0, "a")
 	b.want(1, "")
 	b.want(2, ">a")
-	b.Forget(2)
+	b.Remove(2)
 	if _, broken, _ := b.Tracking(1); broken {
 		t.Error("broken before a message was lost")
 	}
@@ -318,10 +318,10 @@ func TestTableMemoryIsBounded(t *testing.T) {
 	b := newFixture(t, tracking.Limits{})
 	b.track(1, tracking.Options{})
 	long := strings.Repeat("x", 16<<20)
-	for i := range 2 * tracking.TableBytes / len(long) {
+	for i := range 2 * tracking.MaxTableBytes / len(long) {
 		b.read(1, fmt.Sprint(i, long))
 	}
-	if n := b.Stats().Keys; n >= tracking.TableBytes/len(long) || n < tracking.TableBytes/len(long)/2 {
+	if n := b.Stats().Keys; n >= tracking.MaxTableBytes/len(long) || n < tracking.MaxTableBytes/len(long)/2 {
 		t.Errorf("%d names of 16 MiB in the table", n)
 	}
 }
@@ -339,8 +339,8 @@ func TestSlowConnectionsAreClosed(t *testing.T) {
 		t.Errorf("overflow calls: %v", b.closed)
 	}
 	b.want(1, "")
-	b.Forget(1)
-	b.Forget(1)
+	b.Remove(1)
+	b.Remove(1)
 	b.wantStats(tracking.Stats{Clients: 1, Prefixes: 1})
 }
 
@@ -364,7 +364,7 @@ func TestTotalQueueMemoryIsBounded(t *testing.T) {
 			kept += 64 + 16 + len(m.Keys[0])
 		}
 	}
-	if limit := total + many*tracking.Share; kept > limit {
+	if limit := total + many*tracking.Reserve; kept > limit {
 		t.Errorf("%d bytes queued, want at most %d", kept, limit)
 	}
 	b.want(many+1, "k")
@@ -372,7 +372,7 @@ func TestTotalQueueMemoryIsBounded(t *testing.T) {
 		t.Errorf("overflow calls: %v", b.closed)
 	}
 	for id := int64(1); id <= many; id++ {
-		b.Forget(id)
+		b.Remove(id)
 	}
 	var prefixes []string
 	for i := range 100 {
@@ -386,7 +386,7 @@ func TestTotalQueueMemoryIsBounded(t *testing.T) {
 		t.Errorf("overflow calls caused by prefixes: %v", b.closed)
 	}
 	for id := int64(100); id < 105; id++ {
-		b.Forget(id)
+		b.Remove(id)
 	}
 	b.track(200, tracking.Options{Broadcast: true, Prefixes: prefixes})
 	if b.closed[200] != 0 {
@@ -408,7 +408,7 @@ func TestTableIsClearedAfterLastUntrack(t *testing.T) {
 	if !b.Watching() {
 		t.Error("table is inactive although a connection is tracking")
 	}
-	b.Forget(2)
+	b.Remove(2)
 	if b.Watching() {
 		t.Error("table is still active")
 	}

@@ -26,7 +26,7 @@ func optionsFor(dir string) Options {
 }
 
 // newReloader returns a Reloader with fresh certificates signed by ca.
-func newReloader(t *testing.T, ca *authority.Authority, w authority.Want) (k *Reloader, dir string, log *strings.Builder) {
+func newReloader(t *testing.T, ca *authority.Authority, w authority.CertSpec) (k *Reloader, dir string, log *strings.Builder) {
 	t.Helper()
 	dir, log = t.TempDir(), new(strings.Builder)
 	ca.Write(t, dir, w)
@@ -80,13 +80,13 @@ func mustNotConnect(t *testing.T, why string, client, server *tls.Config) {
 // in use and one warning is logged.
 func TestChangedFilesAreReloadedWhenTheyMatch(t *testing.T) {
 	ca := authority.New(t)
-	k, dir, log := newReloader(t, ca, authority.Want{})
+	k, dir, log := newReloader(t, ca, authority.CertSpec{})
 	before := k.current.Load().server.Leaf
 	k.Reload()
 	if k.current.Load().server.Leaf != before {
 		t.Error("unchanged files were reloaded")
 	}
-	cert, key := ca.Issue(t, authority.Want{Names: []string{"127.0.0.1"}})
+	cert, key := ca.Issue(t, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	write(t, filepath.Join(dir, authority.CertFile), cert)
 	for range 4 {
 		k.Reload()
@@ -112,7 +112,7 @@ func write(t *testing.T, path string, text []byte) {
 // Invalid settings are rejected with an error that names the directive.
 func TestInvalidSettingsNameTheDirective(t *testing.T) {
 	ca, dir := authority.New(t), t.TempDir()
-	ca.Write(t, dir, authority.Want{})
+	ca.Write(t, dir, authority.CertSpec{})
 	good := optionsFor(dir)
 	if err := Check(good); err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestInvalidSettingsNameTheDirective(t *testing.T) {
 // tls-auth-clients determines whether a client certificate is required.
 func TestClientsAreAskedForCertificates(t *testing.T) {
 	ca, other := authority.New(t), authority.New(t)
-	k, dir, _ := newReloader(t, ca, authority.Want{Names: []string{"127.0.0.1"}})
+	k, dir, _ := newReloader(t, ca, authority.CertSpec{Names: []string{"127.0.0.1"}})
 	u := optionsFor(dir)
 	k.options = func() Options { return u }
 	own, none := ca.Client(t), ca.Client(t)
@@ -174,8 +174,8 @@ func TestClientsAreAskedForCertificates(t *testing.T) {
 // P7: a peer's certificate must be signed by a trusted CA and match the key usage and host.
 func TestPeersMustPresentAValidCertificate(t *testing.T) {
 	ca := authority.New(t)
-	a, _, _ := newReloader(t, ca, authority.Want{Names: []string{"127.0.0.1", "a.example"}})
-	b, _, _ := newReloader(t, ca, authority.Want{})
+	a, _, _ := newReloader(t, ca, authority.CertSpec{Names: []string{"127.0.0.1", "a.example"}})
+	b, _, _ := newReloader(t, ca, authority.CertSpec{})
 	mustConnect(t, a.PeerClient("127.0.0.1"), b.PeerServer())
 	mustConnect(t, a.PeerClient("b.example"), b.PeerServer()) // b's certificate has no host names
 	mustConnect(t, b.PeerClient("127.0.0.1"), a.PeerServer())
@@ -183,15 +183,15 @@ func TestPeersMustPresentAValidCertificate(t *testing.T) {
 	mustNotConnect(t, "another address", b.PeerClient("127.0.0.2"), a.PeerServer())
 	mustNotConnect(t, "another name", b.PeerClient("b.example"), a.PeerServer())
 
-	foreign, _, _ := newReloader(t, authority.New(t), authority.Want{})
+	foreign, _, _ := newReloader(t, authority.New(t), authority.CertSpec{})
 	mustNotConnect(t, "a dialer of another cluster", foreign.PeerClient("a.example"), a.PeerServer())
 	mustNotConnect(t, "an acceptor of another cluster", a.PeerClient("a.example"), foreign.PeerServer())
 
-	client, _, _ := newReloader(t, ca, authority.Want{Purposes: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	client, _, _ := newReloader(t, ca, authority.CertSpec{Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 	mustNotConnect(t, "a client's certificate as a server", a.PeerClient("a.example"), client.PeerServer())
-	server, _, _ := newReloader(t, ca, authority.Want{Purposes: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+	server, _, _ := newReloader(t, ca, authority.CertSpec{Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
 	mustConnect(t, server.PeerClient("a.example"), a.PeerServer())
-	other, _, _ := newReloader(t, ca, authority.Want{Purposes: []x509.ExtKeyUsage{x509.ExtKeyUsageEmailProtection}})
+	other, _, _ := newReloader(t, ca, authority.CertSpec{Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageEmailProtection}})
 	mustNotConnect(t, "a certificate for another purpose", other.PeerClient("a.example"), a.PeerServer())
 
 	anonymous := a.PeerClient("b.example")
@@ -203,16 +203,16 @@ func TestPeersMustPresentAValidCertificate(t *testing.T) {
 // both directions during the overlap period, but not afterwards.
 func TestOldAndNewAuthoritiesOverlap(t *testing.T) {
 	old, next := authority.New(t), authority.New(t)
-	first, dir, _ := newReloader(t, old, authority.Want{})
-	second, _, _ := newReloader(t, old, authority.Want{})
-	next.Write(t, dir, authority.Want{})
+	first, dir, _ := newReloader(t, old, authority.CertSpec{})
+	second, _, _ := newReloader(t, old, authority.CertSpec{})
+	next.Write(t, dir, authority.CertSpec{})
 	first.Reload()
 	if !first.current.Load().server.Leaf.NotAfter.After(time.Now()) || first.current.Load().authorities[0].Equal(old.Cert) {
 		t.Fatal("the new certificates are not used")
 	}
 	mustConnect(t, first.PeerClient("a"), second.PeerServer())
 	mustConnect(t, second.PeerClient("a"), first.PeerServer())
-	fresh, _, _ := newReloader(t, next, authority.Want{}) // started after the rollout
+	fresh, _, _ := newReloader(t, next, authority.CertSpec{}) // started after the rollout
 	mustConnect(t, first.PeerClient("a"), fresh.PeerServer())
 	mustConnect(t, fresh.PeerClient("a"), first.PeerServer())
 
@@ -225,7 +225,7 @@ func TestOldAndNewAuthoritiesOverlap(t *testing.T) {
 
 // Expiries reports the remaining validity, and a warning is logged daily before expiry.
 func TestExpiringCertificatesAreReported(t *testing.T) {
-	k, _, log := newReloader(t, authority.New(t), authority.Want{Life: 10*24*time.Hour + 2*time.Hour})
+	k, _, log := newReloader(t, authority.New(t), authority.CertSpec{Validity: 10*24*time.Hour + 2*time.Hour})
 	list := k.Expiries()
 	if len(list) != 2 || list[0].Kind != "server" || list[1].Kind != "ca" || int(list[0].Left.Hours())/24 != 10 {
 		t.Errorf("got %v", list)

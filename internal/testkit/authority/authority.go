@@ -20,16 +20,16 @@ import (
 // Authority signs certificates.
 type Authority struct {
 	Cert *x509.Certificate
-	Text []byte // Cert, PEM-encoded
+	PEM  []byte // Cert, PEM-encoded
 	key  *ecdsa.PrivateKey
 }
 
 // CertSpec describes a certificate. The zero value is a server and client certificate with no
 // subject alternative names that is valid for one year.
-type Want struct {
+type CertSpec struct {
 	Names    []string // DNS names and IP addresses
-	Purposes []x509.ExtKeyUsage
-	Life     time.Duration
+	Usages   []x509.ExtKeyUsage
+	Validity time.Duration
 }
 
 // New creates a self-signed certificate authority.
@@ -39,18 +39,18 @@ func New(tb testing.TB) *Authority {
 	t := template(tb, "authority", 0)
 	t.IsCA, t.KeyUsage = true, x509.KeyUsageCertSign
 	a.Cert = sign(tb, t, t, &a.key.PublicKey, a.key)
-	a.Text = encode("CERTIFICATE", a.Cert.Raw)
+	a.PEM = encode("CERTIFICATE", a.Cert.Raw)
 	return a
 }
 
 // Issue returns a new certificate and its private key, both PEM-encoded.
-func (a *Authority) Issue(tb testing.TB, w Want) (cert, key []byte) {
+func (a *Authority) Issue(tb testing.TB, w CertSpec) (cert, key []byte) {
 	tb.Helper()
 	private := newKey(tb)
-	t := template(tb, "test", w.Life)
+	t := template(tb, "test", w.Validity)
 	t.KeyUsage = x509.KeyUsageDigitalSignature
-	t.ExtKeyUsage = w.Purposes
-	if w.Purposes == nil {
+	t.ExtKeyUsage = w.Usages
+	if w.Usages == nil {
 		t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	}
 	for _, name := range w.Names {
@@ -76,10 +76,10 @@ const (
 
 // Write issues a certificate and writes it to dir, along with its private key and the CA
 // certificate.
-func (a *Authority) Write(tb testing.TB, dir string, w Want) {
+func (a *Authority) Write(tb testing.TB, dir string, w CertSpec) {
 	tb.Helper()
 	cert, key := a.Issue(tb, w)
-	for name, text := range map[string][]byte{CertFile: cert, KeyFile: key, CAFile: a.Text} {
+	for name, text := range map[string][]byte{CertFile: cert, KeyFile: key, CAFile: a.PEM} {
 		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
 			tb.Fatal(err)
 		}
@@ -99,7 +99,7 @@ func (a *Authority) Client(tb testing.TB) *tls.Config {
 	tb.Helper()
 	c := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1", MinVersion: tls.VersionTLS12}
 	c.RootCAs.AddCert(a.Cert)
-	pair, err := tls.X509KeyPair(a.Issue(tb, Want{Purposes: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}))
+	pair, err := tls.X509KeyPair(a.Issue(tb, CertSpec{Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}))
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -74,7 +74,7 @@ func (s *Scenario) Run(t testing.TB, libraries []Library) {
 	s.StartClients(t, libraries, sentinels, deployment.DefaultCredentials)
 	s.WaitRecovered(t, testkit.Now())
 	for _, c := range s.Clients {
-		testkit.Tries(t, 3, func(t testing.TB) { s.CheckReplicaReads(t, c) })
+		testkit.Retry(t, 3, func(t testing.TB) { s.CheckReplicaReads(t, c) })
 	}
 
 	s.RunStep(t, s.Crash)

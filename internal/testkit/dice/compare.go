@@ -12,8 +12,8 @@ import (
 )
 
 // Equivalent reports whether Holdfast's reply to a command is equivalent to the Redis reply.
-func Agree(args []string, ours, redis testkit.Reply) bool {
-	got, want := Outcome(args, ours), Outcome(args, redis)
+func Equivalent(args []string, ours, redis testkit.Reply) bool {
+	got, want := Normalize(args, ours), Normalize(args, redis)
 	// If one key is not a HyperLogLog and another is a corrupt one, either error is correct.
 	corrupt := strings.HasPrefix(want, "-INVALIDOBJ") && strings.HasPrefix(got, "-")
 	return got == want || corrupt || hasInvalidArgs(args) && isEarlyReply(want)
@@ -21,7 +21,7 @@ func Agree(args []string, ours, redis testkit.Reply) bool {
 
 // Normalize returns the canonical form of a reply for comparison. It sorts unordered replies and
 // masks expire times derived from a TTL, because the servers' clocks differ.
-func Outcome(args []string, r testkit.Reply) string {
+func Normalize(args []string, r testkit.Reply) string {
 	called := unwrapScript(args)
 	name := strings.ToUpper(called[0])
 	inScript := len(called) < len(args) // in scripts, RESP3 returns coordinates as doubles

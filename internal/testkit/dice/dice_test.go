@@ -9,7 +9,7 @@ import (
 )
 
 func TestSeedsAreReproducible(t *testing.T) {
-	if a, b := New(7).Commands(1000), New(7).Commands(1000); Text(a) != Text(b) || Text(a) == Text(New(8).Commands(1000)) {
+	if a, b := New(7).Commands(1000), New(7).Commands(1000); Format(a) != Format(b) || Format(a) == Format(New(8).Commands(1000)) {
 		t.Error("commands are not determined by the seed")
 	}
 }
@@ -28,8 +28,8 @@ func TestShrinkFindsMinimalSequence(t *testing.T) {
 		}
 		return has("17") && has("18") && has("900")
 	})
-	if Text(left) != "[\"17\"]\n[\"18\"]\n[\"900\"]\n" || tries > 200 {
-		t.Errorf("after %d tries\n%s", tries, Text(left))
+	if Format(left) != "[\"17\"]\n[\"18\"]\n[\"900\"]\n" || tries > 200 {
+		t.Errorf("after %d tries\n%s", tries, Format(left))
 	}
 }
 
@@ -59,7 +59,7 @@ func TestEquivalentDetectsDifferences(t *testing.T) {
 		{[]string{"LINDEX", "k", "x"}, failed, null, true},
 		{[]string{"LINDEX", "k", "0"}, failed, null, false},
 	} {
-		if Agree(c.args, c.ours, c.redis) != c.agree {
+		if Equivalent(c.args, c.ours, c.redis) != c.agree {
 			t.Errorf("%q: equivalence of %s and %s = %v", c.args, c.ours, c.redis, !c.agree)
 		}
 	}

@@ -36,7 +36,7 @@ func Shrink(commands [][]string, fails func(commands [][]string) bool) [][]strin
 }
 
 // Format formats commands one per line.
-func Text(commands [][]string) string {
+func Format(commands [][]string) string {
 	var b strings.Builder
 	for _, args := range commands {
 		fmt.Fprintf(&b, "%q\n", args)

@@ -116,8 +116,8 @@ func (p Pair) Compare(t testing.TB, commands [][]string) ([]testkit.Reply, strin
 	t.Helper()
 	holdfast, redis := p.Do(t, commands...)
 	for i, args := range commands {
-		if !dice.Agree(args, holdfast[i], redis[i]) {
-			return nil, fmt.Sprintf("%q:\n got %s\nwant %s", args, dice.Outcome(args, holdfast[i]), dice.Outcome(args, redis[i]))
+		if !dice.Equivalent(args, holdfast[i], redis[i]) {
+			return nil, fmt.Sprintf("%q:\n got %s\nwant %s", args, dice.Normalize(args, holdfast[i]), dice.Normalize(args, redis[i]))
 		}
 	}
 	return redis, ""

@@ -24,12 +24,12 @@ func StartRedis(t testing.TB) *testkit.Redis {
 // early, so it retries a few times, each time on an empty store.
 func RunScript(t testing.TB, s *script.Script, addr func() string, opt script.Options) {
 	t.Helper()
-	testkit.Tries(t, 5, func(t testing.TB) {
+	testkit.Retry(t, 5, func(t testing.TB) {
 		session, err := script.Dial(addr(), opt.Proto)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer session.End()
+		defer session.CloseAll()
 		s.Run(t, session, opt)
 	})
 }

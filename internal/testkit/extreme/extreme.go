@@ -186,7 +186,7 @@ func (b *builder) call() []string {
 }
 
 // HugeString returns the huge value that Calls uses for strings and keys.
-func (g *Generator) HugeText() string { return strings.Repeat("h", g.Huge) }
+func (g *Generator) HugeString() string { return strings.Repeat("h", g.Huge) }
 
 // extremes returns the values to try in place of an argument's default.
 func (g *Generator) extremes(a *command.Argument) []string {
@@ -196,11 +196,11 @@ func (g *Generator) extremes(a *command.Argument) []string {
 	}
 	switch a.Type {
 	case "key":
-		return []string{g.HugeText()}
+		return []string{g.HugeString()}
 	case "string":
-		return append(values, g.HugeText())
+		return append(values, g.HugeString())
 	case "pattern":
-		return append(values, g.HugeText(), "*"+g.HugeText(), "["+g.HugeText()+"]*", strings.Repeat("*h", 20)+"x")
+		return append(values, g.HugeString(), "*"+g.HugeString(), "["+g.HugeString()+"]*", strings.Repeat("*h", 20)+"x")
 	}
 	large := strconv.Itoa(8 * g.Huge)
 	return append(values, "0", large, "-"+large, "1."+strings.Repeat("1", g.Huge))

@@ -19,12 +19,12 @@ type Doer interface {
 
 // RetryClient follows the master and retries each command until it receives a reply. Use it only
 // for idempotent commands.
-type RetryClient struct{ *testkit.Follower }
+type RetryClient struct{ *testkit.SentinelClient }
 
 // NewRetryClient returns a RetryClient for c that is closed when the test finishes.
 func NewRetryClient(t testing.TB, c *testkit.Cluster) RetryClient {
 	t.Helper()
-	f := testkit.NewFollower(c.Sentinels(), 20*time.Second)
+	f := testkit.NewSentinelClient(c.Sentinels(), 20*time.Second)
 	t.Cleanup(f.Close)
 	return RetryClient{f}
 }
@@ -150,7 +150,7 @@ func (p *NodeClient) Connect() (err error) {
 // Do sends one command. After a connection error, the next call reconnects.
 func (p *NodeClient) Do(args ...string) (testkit.Reply, testkit.Outcome, error) {
 	if err := p.Connect(); err != nil {
-		return testkit.Reply{}, testkit.Refused, err
+		return testkit.Reply{}, testkit.Rejected, err
 	}
 	r, err := p.conn.Do(args...)
 	var reply testkit.ReplyError

@@ -182,7 +182,7 @@ func (l *Loop) next() (*Future, time.Duration) {
 }
 
 // Record starts recording applied entries; see Log.
-func (l *Loop) Keep() {
+func (l *Loop) Record() {
 	l.mu.Lock()
 	l.mu.recording = true
 	l.mu.Unlock()
@@ -203,7 +203,7 @@ func (l *Loop) Term() uint64 {
 }
 
 // Pending returns the number of entries accepted but not yet applied.
-func (l *Loop) Waiting() int {
+func (l *Loop) Pending() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.mu.pending)
@@ -239,7 +239,7 @@ func (l *Loop) Fail(err error) {
 }
 
 // Drop discards the next entry. Its future remains unresolved until Close.
-func (l *Loop) Forget() {
+func (l *Loop) Drop() {
 	l.mu.Lock()
 	l.mu.faults = append(l.mu.faults, fault{nil})
 	l.mu.Unlock()
@@ -247,7 +247,7 @@ func (l *Loop) Forget() {
 
 // LoseLeadership makes the Loop step down. Pending entries fail with ErrLeadershipLost. If
 // committed is true, they are still applied, as if the next leader had committed them.
-func (l *Loop) Lose(committed bool) {
+func (l *Loop) LoseLeadership(committed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.leader = false

@@ -16,7 +16,7 @@ import (
 type Differences map[string]map[string]string
 
 // DoFunc sends a command to a server and returns its reply.
-type Ask func(args ...string) testkit.Reply
+type DoFunc func(args ...string) testkit.Reply
 
 // infoFields names the elements of a COMMAND INFO entry, in order.
 var infoFields = []string{
@@ -28,7 +28,7 @@ var docsFields = []string{"since", "group", "doc_flags", "deprecated_since", "re
 
 // Compare compares the metadata of every command in table, except commands that are newer than the
 // reference server.
-func Compare(t *testing.T, table *command.Table, ours, redis Ask, differences Differences) {
+func Compare(t *testing.T, table *command.Table, ours, redis DoFunc, differences Differences) {
 	t.Helper()
 	for s := range table.Each() {
 		name := s.FullName()
@@ -54,7 +54,7 @@ func Compare(t *testing.T, table *command.Table, ours, redis Ask, differences Di
 }
 
 // describe returns a server's metadata for a command by field, or nil if the command is unknown.
-func describe(t *testing.T, do Ask, name string) map[string]string {
+func describe(t *testing.T, do DoFunc, name string) map[string]string {
 	t.Helper()
 	info := do("COMMAND", "INFO", name).Elems[0]
 	if info.Null {

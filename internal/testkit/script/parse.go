@@ -186,7 +186,7 @@ func (p *parser) step(i int, conn, mark, rest string) error {
 	s := step{conn: conn, directives: p.next}
 	switch mark {
 	case ">":
-		args, err := Words(rest)
+		args, err := SplitArgs(rest)
 		if err != nil || len(args) == 0 {
 			return fmt.Errorf("invalid command: %w", err)
 		}
@@ -240,7 +240,7 @@ func (p *parser) expectation(i int, line string) error {
 }
 
 // SplitArgs splits a script's command line into arguments.
-func Words(text string) ([]string, error) {
+func SplitArgs(text string) ([]string, error) {
 	var args []string
 	for text = strings.TrimSpace(text); text != ""; text = strings.TrimSpace(text) {
 		if text[0] != '"' {

@@ -38,13 +38,13 @@ type Closer interface {
 }
 
 // TimePasser is a Session that can advance time.
-type Passer interface {
+type TimePasser interface {
 	Pass(d time.Duration) error
 }
 
 // EventSource is a Session that reports the keyspace events of the last command, in order and
 // formatted as event(key).
-type Eventer interface {
+type EventSource interface {
 	Events() ([]string, error)
 }
 
@@ -105,7 +105,7 @@ func (st *step) execute(session Session) (testkit.Reply, error) {
 			return testkit.Reply{}, c.Closed(st.conn)
 		}
 	case pass:
-		if p, ok := session.(Passer); ok {
+		if p, ok := session.(TimePasser); ok {
 			return testkit.Reply{}, p.Pass(st.wait)
 		}
 	}
@@ -123,7 +123,7 @@ func (st *step) render(r testkit.Reply) string {
 // actualEvents returns the events since the previous step. If the session cannot report events, it
 // returns the expected ones.
 func (st *step) actualEvents(session Session) (string, error) {
-	e, ok := session.(Eventer)
+	e, ok := session.(EventSource)
 	if !ok {
 		return st.events, nil
 	}

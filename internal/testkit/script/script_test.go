@@ -329,6 +329,6 @@ b close
 			t.Fatal(err)
 		}
 		s.Run(t, session, Options{Proto: proto, Oracle: true})
-		session.End()
+		session.CloseAll()
 	}
 }

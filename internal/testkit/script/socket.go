@@ -25,25 +25,25 @@ type Socket struct {
 }
 
 var (
-	_ Session  = (*Socket)(nil)
-	_ Sender   = (*Socket)(nil)
-	_ Receiver = (*Socket)(nil)
-	_ Closer   = (*Socket)(nil)
-	_ Passer   = (*Socket)(nil)
+	_ Session    = (*Socket)(nil)
+	_ Sender     = (*Socket)(nil)
+	_ Receiver   = (*Socket)(nil)
+	_ Closer     = (*Socket)(nil)
+	_ TimePasser = (*Socket)(nil)
 )
 
 // Dial opens a session with the server at addr using the given protocol version.
 func Dial(addr string, proto int) (*Socket, error) {
 	s := &Socket{addr: addr, proto: proto, conns: map[string]*testkit.Client{}, ids: map[string]string{}}
 	if _, err := s.Do("c1", []string{"FLUSHALL"}); err != nil {
-		s.End()
+		s.CloseAll()
 		return nil, err
 	}
 	return s, nil
 }
 
 // CloseAll closes all connections.
-func (s *Socket) End() {
+func (s *Socket) CloseAll() {
 	for _, c := range s.conns {
 		_ = c.Close()
 	}
@@ -164,7 +164,7 @@ type Watched struct {
 	sub *testkit.Client
 }
 
-var _ Eventer = (*Watched)(nil)
+var _ EventSource = (*Watched)(nil)
 
 // DialWatched is like Watch but for a real redis-server. It disables active expiration so that only
 // commands trigger events.
@@ -174,7 +174,7 @@ func DialWatched(addr string, proto int) (*Watched, error) {
 		return nil, err
 	}
 	if _, err := w.Do("(time)", []string{"DEBUG", "SET-ACTIVE-EXPIRE", "0"}); err != nil {
-		w.End()
+		w.CloseAll()
 		return nil, err
 	}
 	return w, nil
@@ -189,7 +189,7 @@ func Watch(addr string, proto int) (*Watched, error) {
 	}
 	sub, err := testkit.Dial(addr, timeout)
 	if err != nil {
-		s.End()
+		s.CloseAll()
 		return nil, err
 	}
 	s.conns["(events)"] = sub

@@ -92,7 +92,7 @@ func SuspendMaster(c *testkit.Cluster) {
 // is linearizable.
 func CheckLinearizable(t testing.TB, c *testkit.Cluster, nemesis func()) {
 	t.Helper()
-	CheckLinearizableWith(t, c, nemesis, func(int) Client { return testkit.NewFollower(c.Sentinels(), time.Second) })
+	CheckLinearizableWith(t, c, nemesis, func(int) Client { return testkit.NewSentinelClient(c.Sentinels(), time.Second) })
 }
 
 // Client is the connection that a workload sends its commands on.
@@ -149,7 +149,7 @@ func (h *history) record(t testing.TB, c *testkit.Cluster, nemesis func()) {
 	}
 	close(h.stop)
 	wait.Wait()
-	c.WaitWhole(harness.Timeout)
+	c.WaitHealthy(harness.Timeout)
 	h.finish(t, first, keys, harness.NewRetryClient(t, c))
 }
 

@@ -35,7 +35,7 @@ type Writer struct {
 // StartWriters starts n writers that follow the master and write keys with the given prefix.
 func StartWriters(t testing.TB, c *testkit.Cluster, n int, prefix string) *Writers {
 	t.Helper()
-	return StartWritersWith(t, n, prefix, func(int) Client { return testkit.NewFollower(c.Sentinels(), time.Second) })
+	return StartWritersWith(t, n, prefix, func(int) Client { return testkit.NewSentinelClient(c.Sentinels(), time.Second) })
 }
 
 // StartWritersWith is like StartWriters but obtains its clients from dial.
@@ -67,7 +67,7 @@ func (w *Writer) run(stop *atomic.Bool, f Client) {
 		}
 		w.Errors[err.Error()]++
 		w.Unknown[w.Tried] = true
-		if outcome == testkit.Refused {
+		if outcome == testkit.Rejected {
 			w.rejected++
 			time.Sleep(harness.RetryPause)
 		}
