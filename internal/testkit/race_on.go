@@ -3,4 +3,4 @@
 package testkit
 
 // RaceEnabled reports whether the race detector is enabled, which slows code down severalfold.
-const UnderRace = true
+const RaceEnabled = true
