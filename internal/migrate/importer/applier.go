@@ -12,10 +12,11 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A Redis tells its replicas commands, and not what these have changed. One command there can be more than an
-// entry of the log may have or may cost, such as SUNIONSTORE of large sets, or a script that changes a million
-// keys. The master executes it in a scratch store: one that has only the keys of the command, and shares their
-// values. What differs there afterwards comes through the log in pieces, as keys that are copied do.
+// A Redis tells its replicas commands, and not what these have changed. One command there can be
+// more than an entry of the log may have or may cost, such as SUNIONSTORE of large sets, or a
+// script that changes a million keys. The master executes it in a scratch store: one that has only
+// the keys of the command, and shares their values. What differs there afterwards comes through the
+// log in pieces, as keys that are copied do.
 
 // scratchWork is what such a step may cost. A Redis takes about ten seconds for that.
 const scratchWork = 100 * store.MaxWork
@@ -83,8 +84,9 @@ func (m streamApplier) executeInScratch(ctx context.Context, s *importStep) erro
 // gatheredAs is the name of the nth value in a database that is to change together with others.
 func gatheredAs(n int) []byte { return fmt.Appendf(nil, "%s:%d", gathered, n) }
 
-// atOnce gathers what a step has changed under other names, and then gives all of it its place. So the cluster never
-// has a part of the step. If this node dies, the next master begins with the step again.
+// atOnce gathers what a step has changed under other names, and then gives all of it its place. So
+// the cluster never has a part of the step. If this node dies, the next master begins with the step
+// again.
 func (m streamApplier) atOnce(ctx context.Context, s *importStep, a *scratchStore) error {
 	now, limit := m.cfg.Store.Import(), m.cfg.Settings.Config().MaxEntryBytes
 	c := copier{ctx: ctx, m: m.Importer, offset: now.Offset, db: now.DB}
@@ -112,8 +114,8 @@ func (m streamApplier) atOnce(ctx context.Context, s *importStep, a *scratchStor
 	return err
 }
 
-// inParts applies a step that changes too many keys for atOnce. Until it is complete the phase is that of a copy: if
-// this node dies meanwhile, the next master copies all keys.
+// inParts applies a step that changes too many keys for atOnce. Until it is complete the phase is
+// that of a copy: if this node dies meanwhile, the next master copies all keys.
 func (m streamApplier) inParts(ctx context.Context, s *importStep, a *scratchStore) error {
 	if err := m.beginCopy(ctx); err != nil {
 		return err
@@ -139,8 +141,8 @@ type scratchStore struct {
 	messages []command.Effect // to subscribers
 }
 
-// scratch executes effects in a scratch store. It returns nil if that needs other keys than those that the effects name, is
-// too much work even there, or makes more than limit bytes.
+// scratch executes effects in a scratch store. It returns nil if that needs other keys than those
+// that the effects name, is too much work even there, or makes more than limit bytes.
 func (m streamApplier) scratch(effects []command.Effect, limit int64) (*scratchStore, error) {
 	databases := m.cfg.Settings.Config().Databases
 	a, taken := &scratchStore{Store: store.New(databases)}, map[keyName]bool{}
@@ -177,7 +179,8 @@ func (m streamApplier) scratch(effects []command.Effect, limit int64) (*scratchS
 	return a, nil
 }
 
-// runInScratch executes one effect. left is what all may still cost. The error is "" if there is none.
+// runInScratch executes one effect. left is what all may still cost. The error is "" if there is
+// none.
 func (m streamApplier) runInScratch(a *scratchStore, e *command.Effect, left *int64) resp.Error {
 	args := command.ImportStep(a.Import().Version, command.Progress{}, *e)
 	step := command.Call{Spec: m.cfg.Table.ByName(string(args[0])), Args: args}
@@ -230,8 +233,8 @@ func (a *scratchStore) fill(sys store.System, now *store.Import) {
 	})
 }
 
-// differences calls changed with the keys that the effects have changed, and do with what else is to be done. It ends
-// with the first error.
+// differences calls changed with the keys that the effects have changed, and do with what else is
+// to be done. It ends with the first error.
 func (a *scratchStore) differences(changed func(r *rdb.Record) error, do func(e command.Effect) error) error {
 	for i := range a.keys {
 		k := &a.keys[i]

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P1: a Redis does at once what is too much for one entry of the log. The import goes on, and each command is
-// executed once.
+// P1: a Redis does at once what is too much for one entry of the log. The import goes on, and each
+// command is executed once.
 func TestHeavyCommandsOfARedisAreRepeated(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t, "--databases", "20")
@@ -80,8 +80,8 @@ func TestHeavyCommandsOfARedisAreRepeated(t *testing.T) {
 	i.wait("stopped")
 }
 
-// P1: a step can have an unknown outcome, and be applied after this node has asked the Redis to go on from the place
-// before it. The Redis sends it once more, and it must not be applied again.
+// P1: a step can have an unknown outcome, and be applied after this node has asked the Redis to go
+// on from the place before it. The Redis sends it once more, and it must not be applied again.
 func TestALateStepIsAppliedOnce(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t)
@@ -121,8 +121,8 @@ func TestALateStepIsAppliedOnce(t *testing.T) {
 	i.same(app, "GET n")
 }
 
-// relaying returns an address that leads to another one. seen is called with what clients send, before that is
-// passed on.
+// relaying returns an address that leads to another one. seen is called with what clients send,
+// before that is passed on.
 func relaying(t *testing.T, to string, seen func(request []byte)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -183,8 +183,8 @@ func stalledImport(t *testing.T, phase store.ImportPhase) *dataCentre {
 	return d
 }
 
-// P1: a step of the stream is too much for the log while somebody else changes the record of the import. No step
-// gets lost.
+// P1: a step of the stream is too much for the log while somebody else changes the record of the
+// import. No step gets lost.
 func TestStepsAlongsideOtherChangesAreExecuted(t *testing.T) {
 	t.Parallel()
 	d := stalledImport(t, store.ImportFollowing)
@@ -241,8 +241,8 @@ func TestStepsAlongsideOtherChangesAreExecuted(t *testing.T) {
 	}
 }
 
-// P1: a large command of a Redis changes several keys. The cluster has all of it or nothing, even if the master
-// dies or the cluster takes over meanwhile.
+// P1: a large command of a Redis changes several keys. The cluster has all of it or nothing, even
+// if the master dies or the cluster takes over meanwhile.
 func TestLargeCommandsAreThereAsAWhole(t *testing.T) {
 	t.Parallel()
 	d := stalledImport(t, store.ImportFollowing)
@@ -291,8 +291,8 @@ func TestLargeCommandsAreThereAsAWhole(t *testing.T) {
 	}
 }
 
-// P1: the libraries of functions of a Redis replace those of the cluster together, so that a cluster that takes over
-// in the middle of a copy never has a part of them.
+// P1: the libraries of functions of a Redis replace those of the cluster together, so that a
+// cluster that takes over in the middle of a copy never has a part of them.
 func TestLibrariesComeTogether(t *testing.T) {
 	t.Parallel()
 	d := stalledImport(t, store.ImportCopying)

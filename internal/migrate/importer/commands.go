@@ -28,7 +28,8 @@ func (m *Importer) Barred() error {
 	return command.CheckWritable(m.cfg.Store.Import(), m.cfg.Store.Fence())
 }
 
-// Start inspects the source and starts replicating from it, provided that all its data is supported.
+// Start inspects the source and starts replicating from it, provided that all its data is
+// supported.
 func (m *Importer) Start(ctx context.Context, from adminapi.ImportSource) (remark string, err error) {
 	if !m.cfg.Cluster.IsMaster() {
 		return "", m.cfg.Cluster.NotMaster("begin an import")
@@ -83,8 +84,8 @@ func (m *Importer) keys() (all int) {
 	return all
 }
 
-// inspect examines everything that the Redis has, and finds out how it can come here. The error says why it
-// cannot.
+// inspect examines everything that the Redis has, and finds out how it can come here. The error
+// says why it cannot.
 func (m *Importer) inspect(ctx context.Context, next *store.Import) (remark string, err error) {
 	server := m.server(next.Source)
 	watched, err := m.ask(ctx, server, next)
@@ -320,8 +321,8 @@ func (m *Importer) abort(ctx context.Context) (remark string, err error) {
 	return strings.Join(remarks, "; "), nil
 }
 
-// forget ends what an aborted import has left: servers that cannot be reached are given up, and clients can write
-// here, where nothing of the Redis is.
+// forget ends what an aborted import has left: servers that cannot be reached are given up, and
+// clients can write here, where nothing of the Redis is.
 func (m *Importer) forget(ctx context.Context, now *store.Import) (remark string, err error) {
 	return remedies(now.Fence), m.replace(ctx, func(now *store.Import) (*store.Import, error) {
 		if now != nil && now.Phase != store.ImportAborted {
@@ -331,7 +332,8 @@ func (m *Importer) forget(ctx context.Context, now *store.Import) (remark string
 	})
 }
 
-// forgetOld ends that the cluster tries to reach a Redis from which it has taken over, unless it reaches it now.
+// forgetOld ends that the cluster tries to reach a Redis from which it has taken over, unless it
+// reaches it now.
 func (m *Importer) forgetOld(ctx context.Context, now *store.Import) (remark string, err error) {
 	if m.release(ctx, now) == nil {
 		return "", errTaken

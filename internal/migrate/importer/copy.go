@@ -15,8 +15,8 @@ func emptying() []command.Effect {
 	return []command.Effect{{Args: [][]byte{[]byte("FLUSHALL")}}, {Args: [][]byte{[]byte("FUNCTION"), []byte("FLUSH")}}}
 }
 
-// copy takes over all keys, as they were at some moment after began (ms of cluster time). Those of an earlier
-// copy stay until the new one is complete: a standby may be needed at any moment.
+// copy takes over all keys, as they were at some moment after began (ms of cluster time). Those of
+// an earlier copy stay until the new one is complete: a standby may be needed at any moment.
 func (m *Importer) copy(ctx context.Context, link *psyncclient.Link, began int64) error {
 	complete := m.complete.Swap(0)
 	err := m.change(ctx, func(now *store.Import) error {
@@ -113,8 +113,8 @@ func (c *copier) add(r *rdb.Record, limit int64) error {
 	return c.put(r.DB, [][]byte{[]byte("RENAME"), gathered, r.Key})
 }
 
-// gathered is the key of a large collection until all of it is copied. So the one of an earlier copy stays whole
-// until then.
+// gathered is the key of a large collection until all of it is copied. So the one of an earlier
+// copy stays whole until then.
 var gathered = []byte("holdfast:gathered")
 
 // put adds a command to the steps. When there are enough of them, they are executed.

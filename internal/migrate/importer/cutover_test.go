@@ -14,8 +14,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P1: a Redis can die at the moment at which the cluster has taken over from it. Its Sentinels must hear of
-// the cluster nevertheless, or they would lead applications to an old replica that takes writes.
+// P1: a Redis can die at the moment at which the cluster has taken over from it. Its Sentinels must
+// hear of the cluster nevertheless, or they would lead applications to an old replica that takes
+// writes.
 func TestSentinelsOfADeadRedisLeadToTheCluster(t *testing.T) {
 	t.Parallel()
 	const name = "shop"
@@ -48,8 +49,8 @@ func TestSentinelsOfADeadRedisLeadToTheCluster(t *testing.T) {
 	}
 }
 
-// P8: the entry with which the cluster takes over can have an unknown outcome, and be applied. Then the old
-// servers are released at once, although their stream goes on.
+// P8: the entry with which the cluster takes over can have an unknown outcome, and be applied. Then
+// the old servers are released at once, although their stream goes on.
 func TestATakeoverInDoubtIsEnded(t *testing.T) {
 	t.Parallel()
 	old, i := testkit.StartRedis(t), newImporting(t)
@@ -65,8 +66,8 @@ func TestATakeoverInDoubtIsEnded(t *testing.T) {
 	i.wait("done")
 }
 
-// The cluster has taken over from a Redis that never returns. An operator can have it forget that, and begin something
-// else, such as another import, or to follow another cluster.
+// The cluster has taken over from a Redis that never returns. An operator can have it forget that,
+// and begin something else, such as another import, or to follow another cluster.
 func TestARedisThatNeverReturnsIsForgotten(t *testing.T) {
 	t.Parallel()
 	i, gone := newImporting(t), testkit.Loopback(testkit.Ports(t))
@@ -84,8 +85,8 @@ func TestARedisThatNeverReturnsIsForgotten(t *testing.T) {
 	i.here.MustDo(t, "SET", "k", "v")
 }
 
-// P1: a Redis may begin to send all keys again while a cut-over is prepared. If that began nevertheless and failed,
-// the import would go on as if all keys were here.
+// P1: a Redis may begin to send all keys again while a cut-over is prepared. If that began
+// nevertheless and failed, the import would go on as if all keys were here.
 func TestACutoverNeedsAllKeys(t *testing.T) {
 	for phase := store.ImportCopying; phase <= store.ImportAborted; phase++ {
 		now := store.Import{Phase: phase}
@@ -95,8 +96,8 @@ func TestACutoverNeedsAllKeys(t *testing.T) {
 	}
 }
 
-// A cut-over closes the clients of the old Redis, and so does the node that finds the cluster taken over. They
-// must not close each other's connections: applications would wait for another attempt.
+// A cut-over closes the clients of the old Redis, and so does the node that finds the cluster taken
+// over. They must not close each other's connections: applications would wait for another attempt.
 func TestOldClientsAreClosedOnce(t *testing.T) {
 	old, i := testkit.StartRedis(t), newImporting(t)
 	i.here.MustDo(t, "IMPORT", "START", old.Addr())
@@ -120,7 +121,8 @@ func TestOldClientsAreClosedOnce(t *testing.T) {
 	i.wait("done")
 }
 
-// P8: nobody can write during the last pass over the keys of a Redis. If that stands still, it is given up.
+// P8: nobody can write during the last pass over the keys of a Redis. If that stands still, it is
+// given up.
 func TestALastPassThatStandsStillIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var m Importer
@@ -137,8 +139,9 @@ func TestALastPassThatStandsStillIsGivenUp(t *testing.T) {
 	})
 }
 
-// P1: an operator gives another Redis the part of the master while the cluster follows. Applications write there now,
-// so the cluster follows that one. It never follows itself, as on the way back.
+// P1: an operator gives another Redis the part of the master while the cluster follows.
+// Applications write there now, so the cluster follows that one. It never follows itself, as on the
+// way back.
 func TestTheNextMasterIsFollowed(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t)

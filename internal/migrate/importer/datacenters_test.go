@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P8: a promotion has failed, and its source is gone since. The standby follows another cluster then, and takes over
-// from that one at once. If the first source returns, it takes writes again.
+// P8: a promotion has failed, and its source is gone since. The standby follows another cluster
+// then, and takes over from that one at once. If the first source returns, it takes writes again.
 func TestPromotionsDoNotWaitForAClusterThatIsGone(t *testing.T) {
 	t.Parallel()
 	gone, first, second := neighbour(t), neighbour(t), neighbour(t)
@@ -44,8 +44,9 @@ func TestPromotionsDoNotWaitForAClusterThatIsGone(t *testing.T) {
 	first.refuses(t, second.addr)
 }
 
-// P1: the clocks of the second data centre are an hour ahead. All sessions that end within an hour would be lost by a
-// promotion, so it needs the consent of the operator. The fence of the source is about an instant of its own time.
+// P1: the clocks of the second data centre are an hour ahead. All sessions that end within an hour
+// would be lost by a promotion, so it needs the consent of the operator. The fence of the source is
+// about an instant of its own time.
 func TestClocksOfDataCentresMayDiffer(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbourBy(t, hourAhead{})
@@ -79,8 +80,8 @@ type hourAhead struct{ clock.System }
 
 func (c hourAhead) WallMilli() int64 { return c.System.WallMilli() + time.Hour.Milliseconds() }
 
-// P1: the source was recovered from the files of one node, which may lack acknowledged writes that the standby has.
-// It keeps these, and can take over with them.
+// P1: the source was recovered from the files of one node, which may lack acknowledged writes that
+// the standby has. It keeps these, and can take over with them.
 func TestStandbysDoNotFollowARecoveredCluster(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbour(t)
@@ -121,8 +122,9 @@ func TestOneOfTwoPromotionsTakesOver(t *testing.T) {
 	first.refuses(t, second.addr)
 }
 
-// P1, P8: the first cluster is gone for hours, and the second one has taken over. Then the sessions move on to a third
-// one, which knows nothing of the first. When that returns with its old clients, it refuses their writes nevertheless.
+// P1, P8: the first cluster is gone for hours, and the second one has taken over. Then the sessions
+// move on to a third one, which knows nothing of the first. When that returns with its old clients,
+// it refuses their writes nevertheless.
 func TestClustersHearOfPromotionsHoursLater(t *testing.T) {
 	t.Parallel()
 	first, second, third := neighbour(t), neighbour(t), neighbour(t)
@@ -146,8 +148,9 @@ func TestClustersHearOfPromotionsHoursLater(t *testing.T) {
 	first.refuses(t, third.addr)
 }
 
-// P1, P8: the second cluster has taken over from the first one, and is lost before that hears of it. The third one has
-// followed the second, and takes over. It tells the first cluster although the second one never returns.
+// P1, P8: the second cluster has taken over from the first one, and is lost before that hears of
+// it. The third one has followed the second, and takes over. It tells the first cluster although
+// the second one never returns.
 func TestStandbysTellTheSourceOfALostSource(t *testing.T) {
 	t.Parallel()
 	first, second, third := neighbour(t), neighbour(t), neighbour(t)
@@ -171,8 +174,8 @@ func TestStandbysTellTheSourceOfALostSource(t *testing.T) {
 	}
 }
 
-// P1, P8: the second cluster has taken over from the first one, which is still gone. The sessions can move on by plan, and
-// back. The cluster that has them tells the first one when it returns.
+// P1, P8: the second cluster has taken over from the first one, which is still gone. The sessions
+// can move on by plan, and back. The cluster that has them tells the first one when it returns.
 func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 	t.Parallel()
 	first, second, third := neighbour(t), neighbour(t), neighbour(t)
@@ -193,7 +196,8 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 	second.told(t)
 	first.refuses(t, second.addr)
 
-	// Then the second one is lost, and the first takes over again. The third may hear of it late, and tells what was before.
+	// Then the second one is lost, and the first takes over again. The third may hear of it late,
+	// and tells what was before.
 	before := unfencedCluster{ID: first.cfg.Cluster.ID(), Nodes: []string{first.addr}, Since: second.cfg.Store.Import().CompleteUntil}
 	fence := &store.Fence{Addrs: second.addr, Cluster: second.cfg.Cluster.ID(), Moves: second.cfg.Store.Import().Standby.Moves}
 	first.lose(t)
@@ -206,8 +210,8 @@ func TestSessionsMoveWhileAClusterIsGone(t *testing.T) {
 	first.app.MustDo(t, "SET", "k", "last")
 }
 
-// P8: nothing answers at the addresses of a data centre that is lost, not even with a refusal. All are asked at once, so
-// an operator who promotes the standby hears of it after seconds.
+// P8: nothing answers at the addresses of a data centre that is lost, not even with a refusal. All
+// are asked at once, so an operator who promotes the standby hears of it after seconds.
 func TestAddressesOfADataCentreAreAskedAtOnce(t *testing.T) {
 	t.Parallel()
 	asks := neighbour(t)

@@ -15,11 +15,11 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A server of the old installation refuses writes while it has too few replicas. A cut-over sets that
-// number so high that none has enough: at the Redis that is the master, and at those that its Sentinels
-// could make the master meanwhile. The log names these servers before the first of them is changed. If
-// the cluster does not take over, its master has each of them take writes again, as soon as it can be
-// reached, however long that takes, also if another node is master then.
+// A server of the old installation refuses writes while it has too few replicas. A cut-over sets
+// that number so high that none has enough: at the Redis that is the master, and at those that its
+// Sentinels could make the master meanwhile. The log names these servers before the first of them
+// is changed. If the cluster does not take over, its master has each of them take writes again, as
+// soon as it can be reached, however long that takes, also if another node is master then.
 
 // Directives of Redis, as those before 5.0 call them. Later ones know these names, too.
 const (
@@ -66,13 +66,14 @@ func isFenced(now *store.Import, addr string) bool {
 	return slices.ContainsFunc(now.Fence, func(f fence) bool { return f.Addr == addr })
 }
 
-// isOpen reports whether servers that may refuse writes are to take them again. During a cut-over that is
-// so when the master that has begun it is master no more.
+// isOpen reports whether servers that may refuse writes are to take them again. During a cut-over
+// that is so when the master that has begun it is master no more.
 func isOpen(now *store.Import) bool {
 	return now != nil && now.Phase == store.ImportFenced || len(openFences(now)) > 0
 }
 
-// openFences are the servers that may refuse writes, and are to take them again unless a cut-over in flight ends well.
+// openFences are the servers that may refuse writes, and are to take them again unless a cut-over
+// in flight ends well.
 func openFences(now *store.Import) []fence {
 	switch {
 	case now == nil:
@@ -83,13 +84,14 @@ func openFences(now *store.Import) []fence {
 	return now.Fence
 }
 
-// leftFences are those of a list that do not belong to a cluster, or to a Redis if that is "". Earlier cut-overs there
-// have failed, and they could not be reached since. They hold nothing up.
+// leftFences are those of a list that do not belong to a cluster, or to a Redis if that is "".
+// Earlier cut-overs there have failed, and they could not be reached since. They hold nothing up.
 func leftFences(list []fence, cluster string) []fence {
 	return without(list, func(f fence) bool { return f.Cluster == cluster })
 }
 
-// mayRefuse reports whether the current source may refuse writes because of a cut-over that has not ended.
+// mayRefuse reports whether the current source may refuse writes because of a cut-over that has not
+// ended.
 func mayRefuse(now *store.Import) bool {
 	return now.Phase == store.ImportFenced || slices.ContainsFunc(now.Fence, func(f fence) bool { return f.Cluster == now.Cluster })
 }
@@ -116,7 +118,8 @@ func readFence(ctx context.Context, c *psyncclient.Client, addr string) (f fence
 	return f, err
 }
 
-// setFence sets a server as f says. kept is an error if the server forgets that when it is restarted.
+// setFence sets a server as f says. kept is an error if the server forgets that when it is
+// restarted.
 func setFence(ctx context.Context, c *psyncclient.Client, f fence) (kept, err error) {
 	if _, err := c.Do(ctx, "CONFIG", "SET", fenceLag, f.Lag); err != nil { // 0 would switch the other one off
 		return nil, err
@@ -163,8 +166,8 @@ func unpause(ctx context.Context, c *psyncclient.Client) error {
 // shows it.
 const cutterName = "holdfast-cutover"
 
-// hold connects to a server of the old installation to set its fence. Earlier connections for that are
-// closed: they belong to masters that may have hung, and could undo what this one does.
+// hold connects to a server of the old installation to set its fence. Earlier connections for that
+// are closed: they belong to masters that may have hung, and could undo what this one does.
 func (o otherServers) hold(ctx context.Context, addr string) (*psyncclient.Client, error) {
 	c, err := o.server(addr).Connect(ctx)
 	if err != nil {
@@ -197,9 +200,9 @@ func closeCutters(ctx context.Context, c *psyncclient.Client) error {
 	return nil
 }
 
-// unfence ends a cut-over, if one has begun, and has the servers of the source take writes again. The log says first
-// that the cut-over is over: from then on no entry that is still on its way can make the cluster take
-// over. The caller has the turn.
+// unfence ends a cut-over, if one has begun, and has the servers of the source take writes again.
+// The log says first that the cut-over is over: from then on no entry that is still on its way can
+// make the cluster take over. The caller has the turn.
 func (m *Importer) unfence(ctx context.Context) error {
 	now := m.cfg.Store.Import()
 	if now != nil && now.Phase == store.ImportFenced {
@@ -265,8 +268,8 @@ func (m *Importer) reopen(ctx context.Context, f fence) error {
 		return err
 	}
 	defer c.Close()
-	// This node may have hung, and another one be master since. One that comes later closes this connection
-	// before it sets a fence.
+	// This node may have hung, and another one be master since. One that comes later closes this
+	// connection before it sets a fence.
 	if err := m.confirm(ctx); err != nil {
 		return err
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P1, P8: however a cut-over ends without success, the old Redis takes writes again, with the settings
-// that it had before. It is dead at that moment, and starts later with the settings of the cut-over in its
-// file.
+// P1, P8: however a cut-over ends without success, the old Redis takes writes again, with the
+// settings that it had before. It is dead at that moment, and starts later with the settings of the
+// cut-over in its file.
 func TestFencesAreTakenBackLater(t *testing.T) {
 	old := testkit.StartRedis(t, "--"+fenceReplicas, closedReplicas) // as CONFIG REWRITE has left it
 	i := startNode(t, NodeOptions{})
@@ -80,9 +80,9 @@ func TestFencesAreTakenBackLater(t *testing.T) {
 	}
 }
 
-// P1: applications may lead to the cluster already when an import is aborted. They cannot write there, where nothing
-// of the Redis is, before an operator repeats the abort. That also gives up a Redis that is gone for good, and says
-// what must be set there.
+// P1: applications may lead to the cluster already when an import is aborted. They cannot write
+// there, where nothing of the Redis is, before an operator repeats the abort. That also gives up a
+// Redis that is gone for good, and says what must be set there.
 func TestARedisThatIsGoneIsForgotten(t *testing.T) {
 	t.Parallel()
 	i := startNode(t, NodeOptions{})
@@ -106,7 +106,8 @@ func TestARedisThatIsGoneIsForgotten(t *testing.T) {
 	here.MustDo(t, "SET", "k", "v")
 }
 
-// P1: scripts of a Redis before 7.0 write although it has too few replicas. Then the fence is not enough.
+// P1: scripts of a Redis before 7.0 write although it has too few replicas. Then the fence is not
+// enough.
 func TestScriptsOfOldServersPassTheFence(t *testing.T) {
 	for _, server := range []struct {
 		version, calls string

@@ -25,8 +25,8 @@ func (m *Importer) missing(now *store.Import) string {
 	return fmt.Sprintf("what it has done in the last %d s may be missing here%s", age, mixed)
 }
 
-// forceCutover makes the cluster take the writes though the Redis cannot be reached. If it runs nevertheless, it is
-// fenced and its clients are closed as soon as it can be reached.
+// forceCutover makes the cluster take the writes though the Redis cannot be reached. If it runs
+// nevertheless, it is fenced and its clients are closed as soon as it can be reached.
 func (m *Importer) forceCutover(ctx context.Context, now *store.Import) error {
 	switch {
 	case now == nil, now.Phase == store.ImportAborted:
@@ -67,7 +67,8 @@ func (m *Importer) forceCutover(ctx context.Context, now *store.Import) error {
 	return nil
 }
 
-// leftovers ends the current connection, and removes what was gathered there and will never be complete.
+// leftovers ends the current connection, and removes what was gathered there and will never be
+// complete.
 func (m *Importer) leftovers() []command.Effect {
 	m.disconnect()
 	m.writing.Lock() // what is on its way
@@ -98,8 +99,9 @@ func (o otherServers) answers(ctx context.Context, addr string) bool {
 	return err == nil || psyncclient.IsReply(err)
 }
 
-// cutoverScanned makes the cluster take over from a Redis whose keys are read again and again. Nobody may write
-// there during the last pass. If the Redis cannot refuse writes, the operator says that nobody does.
+// cutoverScanned makes the cluster take over from a Redis whose keys are read again and again.
+// Nobody may write there during the last pass. If the Redis cannot refuse writes, the operator says
+// that nobody does.
 func (m *Importer) cutoverScanned(ctx context.Context, now *store.Import, stopped bool) error {
 	c := cutover{m}
 	if err := c.mayCutOver(now); err != nil {
@@ -139,8 +141,8 @@ func (m *Importer) cutoverScanned(ctx context.Context, now *store.Import, stoppe
 	return m.endCutover(ctx, m.await(last))
 }
 
-// standstill is how long the last pass may scan no key, because a server hangs or this node is short of
-// memory. Nobody can write meanwhile.
+// standstill is how long the last pass may scan no key, because a server hangs or this node is
+// short of memory. Nobody can write meanwhile.
 const standstill = 15 * time.Second
 
 // await waits for the last pass.

@@ -52,8 +52,8 @@ const notReached = -1
 const (
 	// importRetry is the time between two attempts to reach the Redis.
 	importRetry = 500 * time.Millisecond
-	// copyRetry is the longest time between two attempts to copy all keys, which cost the Redis much. Each
-	// waits twice as long as the one before.
+	// copyRetry is the longest time between two attempts to copy all keys, which cost the Redis
+	// much. Each waits twice as long as the one before.
 	copyRetry = 30 * time.Second
 	// longestProblem is how many bytes of a reason the record of an import has.
 	longestProblem = 1 << 10
@@ -243,9 +243,9 @@ func (m *Importer) follow(ctx context.Context) error {
 	}
 }
 
-// resume notes that the stream goes on from an offset, with a new identity perhaps. Steps whose outcome was
-// unknown may have been applied since the offset was read: the Redis would send them once more. After the change
-// none is on its way any more.
+// resume notes that the stream goes on from an offset, with a new identity perhaps. Steps whose
+// outcome was unknown may have been applied since the offset was read: the Redis would send them
+// once more. After the change none is on its way any more.
 func (m *Importer) resume(ctx context.Context, offset int64, history string) error {
 	return m.change(ctx, func(now *store.Import) error {
 		if now.Offset != offset || now.Phase == store.ImportCopying {
@@ -290,8 +290,8 @@ func (m *Importer) whereabouts(ctx context.Context, now *store.Import) (source s
 // dateEvery is how often date asks the Redis.
 const dateEvery = time.Second
 
-// date finds out again and again until when the cluster has everything, while this node follows a Redis. It returns
-// why that has ended.
+// date finds out again and again until when the cluster has everything, while this node follows a
+// Redis. It returns why that has ended.
 func (m *Importer) date(ctx context.Context, source string) error {
 	c, err := m.server(source).Connect(ctx)
 	if err != nil {
@@ -361,7 +361,8 @@ type importStep struct {
 	keys  int64 // copied so far; 0 leaves the number
 }
 
-// execute applies steps, in order and each once. It returns how many were, before the first that was not.
+// execute applies steps, in order and each once. It returns how many were, before the first that
+// was not.
 func (m *Importer) execute(ctx context.Context, steps []importStep) (done int, err error) {
 	if len(steps) == 0 {
 		return 0, nil
@@ -392,7 +393,8 @@ func (m *Importer) execute(ctx context.Context, steps []importStep) (done int, e
 	return done, err
 }
 
-// awaitMemory waits while the node is short of memory. A Redis keeps what it cannot send, for a while.
+// awaitMemory waits while the node is short of memory. A Redis keeps what it cannot send, for a
+// while.
 func (m *Importer) awaitMemory(ctx context.Context) error {
 	for m.cfg.Memory.Refusal() != nil {
 		m.report(errors.New("this node is short of memory: see memory-limit"))
@@ -404,8 +406,8 @@ func (m *Importer) awaitMemory(ctx context.Context) error {
 	return nil
 }
 
-// change has the record of the import changed. fn gets a copy of the record. It may be called again, if a step
-// from before was still on its way. Effects are executed with the change.
+// change has the record of the import changed. fn gets a copy of the record. It may be called
+// again, if a step from before was still on its way. Effects are executed with the change.
 func (m *Importer) change(ctx context.Context, fn func(now *store.Import) error, effects ...command.Effect) error {
 	return m.replace(ctx, func(now *store.Import) (*store.Import, error) {
 		if now == nil {
@@ -416,8 +418,8 @@ func (m *Importer) change(ctx context.Context, fn func(now *store.Import) error,
 	}, effects...)
 }
 
-// setPhase changes the phase of the import, which must be from, and what else changes with it. It must not be
-// used to end a cut-over.
+// setPhase changes the phase of the import, which must be from, and what else changes with it. It
+// must not be used to end a cut-over.
 func (m *Importer) setPhase(ctx context.Context, from, to store.ImportPhase, also func(now *store.Import)) error {
 	return m.change(ctx, func(now *store.Import) error {
 		if now.Phase != from {
@@ -434,8 +436,8 @@ func (m *Importer) finish(ctx context.Context, now *store.Import) error {
 	return m.noteHeard(ctx, now, func(next *store.Import) { next.Phase = store.ImportDone })
 }
 
-// noteHeard changes the record with which the cluster has taken over, unless it follows another one since, or has taken
-// over again: then others must hear of that.
+// noteHeard changes the record with which the cluster has taken over, unless it follows another one
+// since, or has taken over again: then others must hear of that.
 func (m *Importer) noteHeard(ctx context.Context, now *store.Import, note func(next *store.Import)) error {
 	return m.change(ctx, func(next *store.Import) error {
 		if next.Phase != store.ImportTakenOver || next.Cluster != now.Cluster || next.Standby.Moves != now.Standby.Moves {
@@ -446,8 +448,8 @@ func (m *Importer) noteHeard(ctx context.Context, now *store.Import, note func(n
 	})
 }
 
-// confirm returns an error if this node is not the master any more: only a master can change the log. The
-// state then has everything that was in the log before the call.
+// confirm returns an error if this node is not the master any more: only a master can change the
+// log. The state then has everything that was in the log before the call.
 func (m *Importer) confirm(ctx context.Context) error {
 	return m.change(ctx, func(*store.Import) error { return nil })
 }
@@ -476,8 +478,8 @@ func (m *Importer) replace(ctx context.Context, fn func(now *store.Import) (*sto
 }
 
 // submit has operations applied, as the master and in the name of the server itself. The error is a
-// stopError if one was refused for what it does. It waits for the outcome even if ctx ends: others could come
-// between operations that are on their way.
+// stopError if one was refused for what it does. It waits for the outcome even if ctx ends: others
+// could come between operations that are on their way.
 func (m *Importer) submit(ctx context.Context, ops ...[][]byte) error {
 	if ctx.Err() != nil {
 		return ctx.Err()

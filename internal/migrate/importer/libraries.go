@@ -24,9 +24,9 @@ func (s *librarySet) add(code []byte) error {
 	return nil
 }
 
-// load puts libraries in place of those that the cluster has: all at once, so that it never has a part of them. offset
-// is the current one of the import. Only if they are too much work together, which takes about 2 MiB of code, they
-// come one after the other.
+// load puts libraries in place of those that the cluster has: all at once, so that it never has a
+// part of them. offset is the current one of the import. Only if they are too much work together,
+// which takes about 2 MiB of code, they come one after the other.
 func (m *Importer) load(ctx context.Context, set *librarySet, offset int64) error {
 	step := func(effects ...command.Effect) importStep {
 		return importStep{Step: psyncclient.Step{Offset: offset, Effects: effects}, after: offset}

@@ -17,10 +17,10 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The Sentinels of the old installation can lead applications to the cluster, so that these need no new
-// settings. Sentinels tell each other which master is the newest by messages on one channel, and
-// they believe the one with the highest epoch. After a cut-over the master of the cluster sends them such
-// a message, and so does each later master.
+// The Sentinels of the old installation can lead applications to the cluster, so that these need no
+// new settings. Sentinels tell each other which master is the newest by messages on one channel,
+// and they believe the one with the highest epoch. After a cut-over the master of the cluster sends
+// them such a message, and so does each later master.
 
 const (
 	helloChannel = "__sentinel__:hello"
@@ -28,13 +28,13 @@ const (
 	sentinelsEvery = time.Second
 	// sentinelTimeout is for one of them.
 	sentinelTimeout = time.Second
-	// epochsAhead is how much newer the cluster is than the last master of which a Sentinel knows. It may
-	// take part in a failover, which has a newer epoch, too.
+	// epochsAhead is how much newer the cluster is than the last master of which a Sentinel knows.
+	// It may take part in a failover, which has a newer epoch, too.
 	epochsAhead = 16
 )
 
-// sentinelAt is the old Sentinel at an address. Its password is that of this cluster's Sentinel port, which
-// applications use for both, or else that of the Redis.
+// sentinelAt is the old Sentinel at an address. Its password is that of this cluster's Sentinel
+// port, which applications use for both, or else that of the Redis.
 func (o otherServers) sentinelAt(addr string) *psyncclient.Server {
 	s := o.server(addr)
 	if own := o.cfg.Settings.Config().SentinelRequirePass; own != "" {
@@ -106,8 +106,8 @@ func (o otherServers) replicasAt(ctx context.Context, addr, name string) (list [
 	return list, err
 }
 
-// locate is where the Redis is that has the role of the master. After a failover of the old installation
-// that is another one.
+// locate is where the Redis is that has the role of the master. After a failover of the old
+// installation that is another one.
 func (o otherServers) locate(ctx context.Context, now *store.Import) (string, error) {
 	if now.Name == "" && now.Mode != store.ImportCluster {
 		return o.upstreamMaster(ctx, now.Source)
@@ -123,8 +123,9 @@ func (o otherServers) locate(ctx context.Context, now *store.Import) (string, er
 	return now.Source, nil
 }
 
-// upstreamMaster is the master that a Redis has got since the import began, because an operator has changed their
-// parts: applications write there now. Mostly there is none, and it is the address itself.
+// upstreamMaster is the master that a Redis has got since the import began, because an operator has
+// changed their parts: applications write there now. Mostly there is none, and it is the address
+// itself.
 func (o otherServers) upstreamMaster(ctx context.Context, addr string) (string, error) {
 	const longest = 4 // chain of replicas
 	at := addr
@@ -148,8 +149,8 @@ func (o otherServers) upstreamMaster(ctx context.Context, addr string) (string, 
 	return "", upstreamError(addr, at, errors.New("there are too many replicas of replicas"))
 }
 
-// upstreamError is why the master at an address cannot be followed. It has taken the part of the Redis at addr, unless
-// that is the same.
+// upstreamError is why the master at an address cannot be followed. It has taken the part of the
+// Redis at addr, unless that is the same.
 func upstreamError(addr, at string, err error) error {
 	if at == addr {
 		return err
@@ -163,8 +164,8 @@ func (m *Importer) due(now *store.Import) bool {
 		m.cfg.Clock.Boot()-time.Duration(m.informed.Load()) >= sentinelsEvery
 }
 
-// inform has the old Sentinels lead applications to this node, the master of the cluster. Those that do
-// not answer are left out.
+// inform has the old Sentinels lead applications to this node, the master of the cluster. Those
+// that do not answer are left out.
 func (m *Importer) inform(ctx context.Context, now *store.Import) error {
 	m.informed.Store(int64(m.cfg.Clock.Boot()))
 	self, ok := m.cfg.Cluster.Self()
@@ -197,7 +198,8 @@ func (o otherServers) informOne(ctx context.Context, addr string, now *store.Imp
 		}
 		forget = now.Phase == store.ImportTakenOver
 	}
-	// It may have heard of this node from another Sentinel, or this node have died before the next line.
+	// It may have heard of this node from another Sentinel, or this node have died before the next
+	// line.
 	if !forget {
 		if forget, err = o.knowsOld(ctx, c, now); err != nil || !forget {
 			return err
@@ -207,7 +209,8 @@ func (o otherServers) informOne(ctx context.Context, addr string, now *store.Imp
 	return err
 }
 
-// knowsOld reports whether a Sentinel takes servers of the old installation for replicas of the cluster.
+// knowsOld reports whether a Sentinel takes servers of the old installation for replicas of the
+// cluster.
 func (o otherServers) knowsOld(ctx context.Context, c *psyncclient.Client, now *store.Import) (bool, error) {
 	known, err := c.Do(ctx, "SENTINEL", "REPLICAS", now.Name)
 	return slices.ContainsFunc(known.Elems(), func(one resp.Value) bool {
@@ -240,8 +243,8 @@ func (o otherServers) leadHere(ctx context.Context, c *psyncclient.Client, addr,
 	return nil
 }
 
-// concerns reports whether a Sentinel that names this address must hear of the current master. If an
-// operator has set another address, that stays.
+// concerns reports whether a Sentinel that names this address must hear of the current master. If
+// an operator has set another address, that stays.
 func (o otherServers) concerns(now *store.Import, named string) bool {
 	if named == now.Source || isFenced(now, named) {
 		return true

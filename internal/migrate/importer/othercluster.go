@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// otherServers reaches servers that are no nodes of this cluster, and finds out about them. It knows
-// nothing of an import but what it is given.
+// otherServers reaches servers that are no nodes of this cluster, and finds out about them. It
+// knows nothing of an import but what it is given.
 type otherServers struct{ cfg *Config }
 
 // server is the Redis at an address.
@@ -43,7 +43,8 @@ type otherState struct {
 	moves   uint64 // see store.Import
 	history string // of its log; recovery from the files of one node begins another one
 	tells   []unfencedCluster
-	// Cluster time here is minAhead to ahead ms ahead of that there. What lies between is how long the answer took.
+	// Cluster time here is minAhead to ahead ms ahead of that there. What lies between is how long
+	// the answer took.
 	minAhead, ahead int64
 }
 
@@ -56,17 +57,19 @@ const (
 
 var (
 	errNoHoldfast = errors.New("it is no Holdfast; to take over from a Redis, use holdfast import")
-	// errReplaced: perhaps its directories were emptied. Its keys must not replace those that are here.
+	// errReplaced: perhaps its directories were emptied. Its keys must not replace those that are
+	// here.
 	errReplaced = errors.New("another cluster runs there now")
 	// errRecovered: its keys may be older than those that are here.
 	errRecovered = errors.New("the other cluster was recovered from the files of one node, and may lack writes that are here. " +
 		"STANDBY PROMOTE has this one take over with them. To give them up, send STANDBY STOP and STANDBY START")
 )
 
-// find connects to the master of the cluster to which addresses lead. They may be
-// data ports or Sentinel ports. id is that of the cluster, or "" for any. The caller closes the connection.
+// find connects to the master of the cluster to which addresses lead. They may be data ports or
+// Sentinel ports. id is that of the cluster, or "" for any. The caller closes the connection.
 //
-// All are asked at once: the addresses of a data centre that is lost do not even refuse a connection.
+// All are asked at once: the addresses of a data centre that is lost do not even refuse a
+// connection.
 func (o otherServers) find(ctx context.Context, known []string, id string) (*otherCluster, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -226,7 +229,8 @@ func (e thirdError) Error() string {
 		"If these are other addresses of this cluster, send STANDBY FENCE %s to the other cluster", e.where, e.here)
 }
 
-// current returns an error if the keys of the other cluster are old, because a third one has the sessions.
+// current returns an error if the keys of the other cluster are old, because a third one has the
+// sessions.
 func (s standby) current(ctx context.Context, other *otherCluster) error {
 	switch {
 	case other.follows != "": // it is behind that one, and does not say how far

@@ -27,20 +27,22 @@ import (
 //  3. When all of its stream is applied here, the log says that this cluster has taken over.
 //  4. The fence gets the name of the state that both have now. So the way back is short.
 //
-// If the other cluster does not answer, an operator can do the last step alone. Then this cluster tells the
-// other one until it has heard.
+// If the other cluster does not answer, an operator can do the last step alone. Then this cluster
+// tells the other one until it has heard.
 
 const (
 	// promoteTimeout is for a whole promotion.
 	promoteTimeout = 12 * time.Second
-	// silentFor is how long no master must answer until writes may be lost: an election there is shorter.
+	// silentFor is how long no master must answer until writes may be lost: an election there is
+	// shorter.
 	silentFor = 3 * time.Second
 )
 
 // errSilent is the error of a promotion if the other cluster does not answer.
 var errSilent = errors.New("no master of the other cluster answers")
 
-// errStranger: the other cluster must refuse writes when it returns, and another one may have its addresses by then.
+// errStranger: the other cluster must refuse writes when it returns, and another one may have its
+// addresses by then.
 var errStranger = errors.New("an operator has fenced this cluster, and has not said which one has its sessions: " +
 	"repeat STANDBY FENCE with CLUSTER and SINCE, or send STANDBY UNFENCE")
 
@@ -123,8 +125,8 @@ func (s standby) fenceRequest(other *otherCluster) []string {
 	return []string{"STANDBY", "FENCE", s.here(), "CLUSTER", s.cfg.Cluster.ID(), "AFTER", other.after()}
 }
 
-// awaitSource waits until the cluster follows the current master of the other one, and connects to that. If no
-// master answers, the error is errSilent. The caller closes the connection.
+// awaitSource waits until the cluster follows the current master of the other one, and connects to
+// that. If no master answers, the error is errSilent. The caller closes the connection.
 func (s standby) awaitSource(ctx context.Context) (*otherCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, silentFor)
 	defer cancel()
@@ -147,7 +149,8 @@ func (s standby) awaitSource(ctx context.Context) (*otherCluster, error) {
 	}
 }
 
-// follows returns why the cluster cannot take over now from another one that answers. A stopError stays.
+// follows returns why the cluster cannot take over now from another one that answers. A stopError
+// stays.
 func (s standby) follows(ctx context.Context, now *store.Import, other *otherCluster) error {
 	if err := s.current(ctx, other); err != nil {
 		return stopError{err.Error()}
@@ -165,8 +168,8 @@ func (s standby) follows(ctx context.Context, now *store.Import, other *otherClu
 	return nil
 }
 
-// takeOver fences the other cluster with a request, waits for the rest of its stream, and has this one take the
-// writes. mark is how this one names the state that both have then.
+// takeOver fences the other cluster with a request, waits for the rest of its stream, and has this
+// one take the writes. mark is how this one names the state that both have then.
 func (s standby) takeOver(ctx context.Context, c *psyncclient.Client, request []string) (mark string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, cutoverTimeout)
 	defer cancel()
@@ -212,8 +215,8 @@ func (s standby) here() string {
 	return strings.Join(list[:min(len(list), maxNodes)], ",")
 }
 
-// consent returns an error unless an operator agrees that everything may be missing since the keys were complete.
-// since is 0 if nothing may.
+// consent returns an error unless an operator agrees that everything may be missing since the keys
+// were complete. since is 0 if nothing may.
 func (s standby) consent(failed error, complete, since int64) error {
 	switch {
 	case complete == 0:
@@ -228,8 +231,8 @@ func (s standby) consent(failed error, complete, since int64) error {
 	return nil
 }
 
-// early returns an error if sessions would end early after a promotion, unless an operator agrees. ahead is how far
-// cluster time here is ahead of that by which their deadlines were made, ms.
+// early returns an error if sessions would end early after a promotion, unless an operator agrees.
+// ahead is how far cluster time here is ahead of that by which their deadlines were made, ms.
 func early(ahead int64, say adminapi.PromoteOptions) error {
 	if say.Early || ahead <= status.MaxAhead {
 		return nil
@@ -238,8 +241,8 @@ func early(ahead int64, say adminapi.PromoteOptions) error {
 		"Set the clocks right (see \"A clock is wrong\" in the runbook). To promote this cluster nevertheless, add --early (STANDBY PROMOTE EARLY)", ahead/1000)
 }
 
-// alone has this cluster take the writes, whatever the other one does, which has not answered. What that one has
-// accepted since some instant may be missing.
+// alone has this cluster take the writes, whatever the other one does, which has not answered. What
+// that one has accepted since some instant may be missing.
 func (s standby) alone(ctx context.Context, silent error, say adminapi.PromoteOptions) error {
 	ctx, cancel := context.WithTimeout(ctx, cutoverTimeout)
 	defer cancel()
@@ -253,7 +256,8 @@ func (s standby) alone(ctx context.Context, silent error, say adminapi.PromoteOp
 	}, s.leftovers()...)
 }
 
-// reclaim has a fenced cluster take over from the one that has its sessions, if that does not answer.
+// reclaim has a fenced cluster take over from the one that has its sessions, if that does not
+// answer.
 func (s standby) reclaim(ctx context.Context, f *store.Fence, say adminapi.PromoteOptions) error {
 	if f.Cluster == "" {
 		return errStranger
@@ -291,8 +295,8 @@ func (s standby) reclaim(ctx context.Context, f *store.Fence, say adminapi.Promo
 	return err
 }
 
-// reopen has the other cluster take writes again, after a promotion that has failed. If somebody else has
-// changed its fence since, that stays.
+// reopen has the other cluster take writes again, after a promotion that has failed. If somebody
+// else has changed its fence since, that stays.
 func (s standby) reopen(ctx context.Context, f fence) error {
 	nodes := strings.Split(f.Addr, ",")
 	if now := s.cfg.Store.Import(); now != nil && now.Cluster == f.Cluster {
@@ -310,8 +314,8 @@ func (s standby) reopen(ctx context.Context, f fence) error {
 	return err
 }
 
-// tell has the other cluster refuse writes for good, and those of which only that one knew. Once all have heard, the
-// promotion is done.
+// tell has the other cluster refuse writes for good, and those of which only that one knew. Once
+// all have heard, the promotion is done.
 func (s standby) tell(ctx context.Context, now *store.Import) error {
 	fence := s.cfg.Store.Fence()
 	if !fence.IsActive() || fence.Cluster != "" { // otherwise an operator knows where the sessions are
@@ -347,7 +351,8 @@ func unreached(err error) error {
 	return fmt.Errorf("the other cluster has not heard of the promotion, and may take writes: %w", err)
 }
 
-// passOn has a cluster refuse writes that knows nothing of the one that has the sessions by now. f says which one that is.
+// passOn has a cluster refuse writes that knows nothing of the one that has the sessions by now. f
+// says which one that is.
 func (s standby) passOn(ctx context.Context, u unfencedCluster, f *store.Fence) error {
 	if u.ID == f.Cluster { // the sessions are there again
 		return nil
@@ -373,8 +378,8 @@ func (s standby) close(ctx context.Context, other *otherCluster, now *store.Impo
 	if err := s.current(ctx, other); err != nil {
 		return err // an operator has promoted two clusters, and must stop one
 	}
-	// It may have followed this cluster and taken over again. Then the fence here was in the log before it answered,
-	// and so before this change.
+	// It may have followed this cluster and taken over again. Then the fence here was in the log
+	// before it answered, and so before this change.
 	if err := s.confirm(ctx); err != nil {
 		return err
 	}

@@ -13,8 +13,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P1: the promotion of a standby fails, and the source is fenced for a third cluster before that was taken back.
-// Then the source goes on to refuse writes, and the standby cannot take over: its keys are old.
+// P1: the promotion of a standby fails, and the source is fenced for a third cluster before that
+// was taken back. Then the source goes on to refuse writes, and the standby cannot take over: its
+// keys are old.
 func TestAFailedPromotionLeavesTheFenceOfAnother(t *testing.T) {
 	t.Parallel()
 	const third = "192.0.2.1:6379"
@@ -87,8 +88,9 @@ func (d *dataCentre) told(t *testing.T) {
 	})
 }
 
-// P1, P8: a cluster takes over, and dies before it knows that the other one has heard. That one takes over again.
-// When the first of them returns, both tell each other. Only the one that was the last goes on.
+// P1, P8: a cluster takes over, and dies before it knows that the other one has heard. That one
+// takes over again. When the first of them returns, both tell each other. Only the one that was the
+// last goes on.
 func TestTheLastPromotionStands(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbour(t)
@@ -115,8 +117,9 @@ func TestTheLastPromotionStands(t *testing.T) {
 	first.app.MustDo(t, "SET", "k", "last")
 }
 
-// P1: the fence of a cluster says until when its keys are complete. That does not change if it hears of the
-// promotion once more. If it has taken writes since, these are not given up without a word.
+// P1: the fence of a cluster says until when its keys are complete. That does not change if it
+// hears of the promotion once more. If it has taken writes since, these are not given up without a
+// word.
 func TestFencesKnowWhatIsBehindThem(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbour(t)
@@ -145,8 +148,9 @@ func TestFencesKnowWhatIsBehindThem(t *testing.T) {
 	}
 }
 
-// P1: the source of a standby becomes a standby itself. It may be far behind the cluster that has the sessions, so
-// nobody may follow it. That cluster does not follow it either, even without keys: nobody would take writes.
+// P1: the source of a standby becomes a standby itself. It may be far behind the cluster that has
+// the sessions, so nobody may follow it. That cluster does not follow it either, even without keys:
+// nobody would take writes.
 func TestStandbysAreNotFollowed(t *testing.T) {
 	t.Parallel()
 	first, second, third := neighbour(t), neighbour(t), neighbour(t)

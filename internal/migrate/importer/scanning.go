@@ -21,19 +21,21 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A managed service lets nobody follow it as a replica, a Redis before 7.0 sends its replicas TTLs instead
-// of deadlines, and a Redis Cluster has several masters. From these the keys are read with SCAN, DUMP and
-// PTTL. Each pass reads all keys, writes here what differs from the pass before, and removes what is gone
-// there. SCAN may miss what changes meanwhile. So nobody must write during the last pass, which ends the
-// cut-over.
+// A managed service lets nobody follow it as a replica, a Redis before 7.0 sends its replicas TTLs
+// instead of deadlines, and a Redis Cluster has several masters. From these the keys are read with
+// SCAN, DUMP and PTTL. Each pass reads all keys, writes here what differs from the pass before, and
+// removes what is gone there. SCAN may miss what changes meanwhile. So nobody must write during the
+// last pass, which ends the cut-over.
 
 const (
-	// keysTogether is how many keys are asked for at once. Others wait for a Redis no longer than for that.
+	// keysTogether is how many keys are asked for at once. Others wait for a Redis no longer than
+	// for that.
 	keysTogether = 250
-	// restBetween is the shortest time between two passes. It is also no shorter than a pass, so that the
-	// Redis has half of its time for others.
+	// restBetween is the shortest time between two passes. It is also no shorter than a pass, so
+	// that the Redis has half of its time for others.
 	restBetween = 10 * time.Second
-	// sameDeadline is by how many ms a deadline may seem to change though it does not: it is measured.
+	// sameDeadline is by how many ms a deadline may seem to change though it does not: it is
+	// measured.
 	sameDeadline = 20
 )
 
@@ -289,8 +291,8 @@ func (s *scanner) state(r *rdb.Record) (key uint64, now keyState) {
 	return key, keyState{h.Sum64(), r.ExpireTime}
 }
 
-// sameLayout returns an error if slots of a Redis Cluster have moved since from was made: keys may have moved
-// past the pass.
+// sameLayout returns an error if slots of a Redis Cluster have moved since from was made: keys may
+// have moved past the pass.
 func (o otherServers) sameLayout(ctx context.Context, now *store.Import, from *origin) error {
 	if now.Mode != store.ImportCluster {
 		return nil
@@ -302,8 +304,8 @@ func (o otherServers) sameLayout(ctx context.Context, now *store.Import, from *o
 	return err
 }
 
-// each calls fn with every key that is there all the time, and perhaps with others. The record is fn's. now
-// is the current cluster time in ms.
+// each calls fn with every key that is there all the time, and perhaps with others. The record is
+// fn's. now is the current cluster time in ms.
 func (o *origin) each(ctx context.Context, limit int64, now func() int64, fn func(r *rdb.Record) error) error {
 	for i, c := range o.servers {
 		space, err := c.Info(ctx, "keyspace")

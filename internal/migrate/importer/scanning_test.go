@@ -44,8 +44,8 @@ func (i *importing) same(old *testkit.Client, reads ...string) {
 	}
 }
 
-// sameTTLs fails unless the keys end at the same time in both, within 100 ms. However long the answers
-// take, that of the node lies between two of the Redis.
+// sameTTLs fails unless the keys end at the same time in both, within 100 ms. However long the
+// answers take, that of the node lies between two of the Redis.
 func (i *importing) sameTTLs(old *testkit.Client, keys ...string) {
 	i.Helper()
 	for _, key := range keys {
@@ -56,8 +56,8 @@ func (i *importing) sameTTLs(old *testkit.Client, keys ...string) {
 	}
 }
 
-// P1, P4: a Redis that refuses PSYNC, as managed services do, is imported by reading its keys. During the
-// cut-over it refuses writes, so that each acknowledged one is here.
+// P1, P4: a Redis that refuses PSYNC, as managed services do, is imported by reading its keys.
+// During the cut-over it refuses writes, so that each acknowledged one is here.
 func TestKeysAreReadWherePSYNCIsRefused(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t, "--rename-command", "PSYNC", "")
@@ -176,8 +176,8 @@ func TestAllMastersOfARedisClusterAreRead(t *testing.T) {
 	}
 }
 
-// P1: a Redis that has died without Sentinels is taken over with what has been copied, once the operator has
-// read how much may be missing. If it comes back, it refuses writes.
+// P1: a Redis that has died without Sentinels is taken over with what has been copied, once the
+// operator has read how much may be missing. If it comes back, it refuses writes.
 func TestADeadRedisIsTakenOverWithConsent(t *testing.T) {
 	t.Parallel()
 	old := testkit.StartRedis(t)

@@ -11,8 +11,8 @@ import (
 // errGap: the keys here and those that the copy has left out do not fit together.
 var errGap = errors.New("some keys are missing that have not changed: all are copied again")
 
-// deleteStale removes the keys that the source does not have. The copy has none of them, so their versions are up to
-// before. If one is missing that the copy has left out, nothing is removed.
+// deleteStale removes the keys that the source does not have. The copy has none of them, so their
+// versions are up to before. If one is missing that the copy has left out, nothing is removed.
 func (c *copier) deleteStale(before uint64, link *psyncclient.Link) error {
 	if link.Omitted() > 0 {
 		left := 0

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P1: the master of a standby can die during a promotion, when the other cluster refuses writes already. Then
-// that one takes them again, and the next promotion succeeds. The Sentinel port leads to the other cluster,
-// too, although it has a login of its own.
+// P1: the master of a standby can die during a promotion, when the other cluster refuses writes
+// already. Then that one takes them again, and the next promotion succeeds. The Sentinel port leads
+// to the other cluster, too, although it has a login of its own.
 func TestOtherClustersAreOpenedAfterAPromotionThatHasFailed(t *testing.T) {
 	t.Parallel()
 	login := []string{"masterauth", "secret", "requirepass", "secret"}
@@ -77,8 +77,9 @@ func TestOtherClustersAreOpenedAfterAPromotionThatHasFailed(t *testing.T) {
 	}
 }
 
-// P8: a cluster that has taken over tells the other one until that has heard. If that one has followed it and
-// taken over again meanwhile, it must not be told any more: nobody would take writes.
+// P8: a cluster that has taken over tells the other one until that has heard. If that one has
+// followed it and taken over again meanwhile, it must not be told any more: nobody would take
+// writes.
 func TestNobodyHearsOfAPromotionThatIsOver(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbour(t)
@@ -133,7 +134,8 @@ func (d *dataCentre) follow(t *testing.T, other *dataCentre) {
 	})
 }
 
-// agrees is what an operator says who gives up what the other cluster has accepted and this one lacks.
+// agrees is what an operator says who gives up what the other cluster has accepted and this one
+// lacks.
 func (d *dataCentre) agrees() adminapi.PromoteOptions {
 	return adminapi.PromoteOptions{Since: d.cfg.Store.Import().CompleteUntil}
 }
@@ -141,7 +143,8 @@ func (d *dataCentre) agrees() adminapi.PromoteOptions {
 // isAbout reports whether an instant of one cluster, ms, is one of another cluster of this machine.
 func isAbout(at, other int64) bool { return at-other < 1000 && other-at < soon.Milliseconds() }
 
-// leave makes the cluster follow nobody, and tell nobody of a promotion, until it is sent back to the other one.
+// leave makes the cluster follow nobody, and tell nobody of a promotion, until it is sent back to
+// the other one.
 func (d *dataCentre) leave(t *testing.T) {
 	t.Helper()
 	d.alter(t, func(now *store.Import) { now.Sentinel = []string{testkit.Loopback(testkit.Ports(t))} })
@@ -179,8 +182,9 @@ func (d *dataCentre) refuses(t *testing.T, where string) {
 	}
 }
 
-// P8: a cluster that has taken over, and dies before it knows that the other one has heard, tells it again when
-// it returns. If that one had taken over by then, nobody would take writes. So it does not follow before.
+// P8: a cluster that has taken over, and dies before it knows that the other one has heard, tells
+// it again when it returns. If that one had taken over by then, nobody would take writes. So it
+// does not follow before.
 func TestClustersAreFollowedWhenTheyTellNobody(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbour(t)
@@ -203,8 +207,8 @@ func TestClustersAreFollowedWhenTheyTellNobody(t *testing.T) {
 	}
 }
 
-// P1: applications that still write to a cluster which has stopped to follow must not lose that. It keeps its
-// keys, can follow again, and takes writes when an operator says so.
+// P1: applications that still write to a cluster which has stopped to follow must not lose that. It
+// keeps its keys, can follow again, and takes writes when an operator says so.
 func TestStoppedStandbysTakeNoWrites(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbour(t)
@@ -222,8 +226,8 @@ func TestStoppedStandbysTakeNoWrites(t *testing.T) {
 	}
 }
 
-// P1, P8: the cluster that has the sessions is lost. The fenced one takes over if an operator agrees to what may be
-// missing, and the other one refuses writes when it returns.
+// P1, P8: the cluster that has the sessions is lost. The fenced one takes over if an operator
+// agrees to what may be missing, and the other one refuses writes when it returns.
 func TestFencedClustersTakeOverAgain(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbour(t)
@@ -258,8 +262,8 @@ func TestFencedClustersTakeOverAgain(t *testing.T) {
 	}
 }
 
-// P1, P8: an operator has fenced a cluster, with an address of its standby that the nodes there do not know.
-// It can take over nevertheless.
+// P1, P8: an operator has fenced a cluster, with an address of its standby that the nodes there do
+// not know. It can take over nevertheless.
 func TestFencesMayHaveOtherAddressesOfACluster(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbour(t)
@@ -271,8 +275,8 @@ func TestFencesMayHaveOtherAddressesOfACluster(t *testing.T) {
 	first.refuses(t, second.addr)
 }
 
-// P1: the directories of the source were emptied, and a new cluster runs there. The standby has the only copy of
-// the sessions. It keeps that, and can take over.
+// P1: the directories of the source were emptied, and a new cluster runs there. The standby has the
+// only copy of the sessions. It keeps that, and can take over.
 func TestStandbysDoNotFollowAnEmptiedCluster(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbour(t)
@@ -300,8 +304,9 @@ func TestStandbysDoNotFollowAnEmptiedCluster(t *testing.T) {
 	emptied.app.MustDo(t, "SET", "other", "v")
 }
 
-// P1: a standby that finds another node as the master cannot go on where it was. It gets what has changed since,
-// and learns which keys are gone. If the rest does not fit together it copies all keys.
+// P1: a standby that finds another node as the master cannot go on where it was. It gets what has
+// changed since, and learns which keys are gone. If the rest does not fit together it copies all
+// keys.
 func TestStandbysCopyWhatHasChanged(t *testing.T) {
 	t.Parallel()
 	first, second := neighbour(t), neighbour(t)

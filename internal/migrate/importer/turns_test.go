@@ -73,8 +73,9 @@ func (p *turns) step(t *testing.T, r *rand.Rand) {
 	}
 }
 
-// P1, P8: whatever operators order, and whenever a connection ends: as long as nobody agrees to a loss, one of two
-// clusters takes writes, and it has the acknowledged ones, each once. The other one can follow it.
+// P1, P8: whatever operators order, and whenever a connection ends: as long as nobody agrees to a
+// loss, one of two clusters takes writes, and it has the acknowledged ones, each once. The other
+// one can follow it.
 func TestClustersTakeTurns(t *testing.T) {
 	t.Parallel()
 	steps := 60

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// unfencedCluster is a cluster from which the sessions have moved while it could not be reached. It takes writes when it
-// returns, until it hears of that from the cluster that has taken over. If that one is lost, too, its standby tells
-// both: it has learned before who has not heard.
+// unfencedCluster is a cluster from which the sessions have moved while it could not be reached. It
+// takes writes when it returns, until it hears of that from the cluster that has taken over. If
+// that one is lost, too, its standby tells both: it has learned before who has not heard.
 type unfencedCluster = store.UnfencedCluster
 
 const (
@@ -82,7 +82,8 @@ func unfencedAddrs(now *store.Import) string {
 	return strings.Join(at, ", ")
 }
 
-// tellEarlier has the clusters refuse writes that the lost source of this one had to tell. fence is that of this cluster.
+// tellEarlier has the clusters refuse writes that the lost source of this one had to tell. fence is
+// that of this cluster.
 func (s standby) tellEarlier(ctx context.Context, now *store.Import, fence *store.Fence) error {
 	if !fence.IsActive() {
 		fence = &store.Fence{Addrs: strings.ReplaceAll(s.here(), ",", " "), Cluster: s.cfg.Cluster.ID(), Moves: now.Standby.Moves}
