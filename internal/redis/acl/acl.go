@@ -29,13 +29,13 @@ const (
 // Key is a key accessed by a call.
 type Key struct {
 	Name   []byte
-	Access Access // 0 if the command neither reads nor writes the value, like EXISTS
+	Access Access // 0 if the command neither reads nor writes the value, as with EXISTS
 }
 
 // Call is a command invocation to be checked.
 type Call struct {
 	Command  Command
-	Args     [][]byte // the full command, for first-argument rules
+	Args     [][]byte // command name and arguments, for first-argument rules
 	Keys     []Key
 	AllKeys  Access // access to keys that are not named in the arguments
 	Channels [][]byte
@@ -60,11 +60,12 @@ const (
 func (u *User) Unrestricted() bool { return u.unrestricted.full() }
 
 // Permits reports whether the command is permitted regardless of its keys, channels and arguments.
-// It is very cheap, so call it first and extract the keys only if it returns false.
+// It is much cheaper than Check, so call it first and extract the keys only if it returns false.
 func (u *User) Permits(c Command) bool { return u.unrestricted.has(c) }
 
 // Check returns the part of a call that is not permitted, and the index of the offending key or
-// channel. If no selector permits the call, it reports the one that got furthest, as Redis does.
+// channel. If no selector permits the call, Check reports the denial of the selector that passed
+// the most checks, as Redis does.
 func (u *User) Check(c *Call) (d Denial, at int) {
 	if u.unrestricted.has(c.Command) {
 		return Permitted, 0

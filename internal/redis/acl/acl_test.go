@@ -22,7 +22,8 @@ func user(tb testing.TB, rules ...string) *acl.User {
 // pw is the hash of the password "pw".
 const pw = "30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4"
 
-// ACL LIST prints rules in Redis's order and omits rules that later ones override.
+// ACL LIST prints rules in the same order as Redis and omits rules that are overridden by later
+// ones.
 func TestRuleListingMatchesRedis(t *testing.T) {
 	for rules, want := range map[string]string{
 		"":                          "off resetchannels -@all",
@@ -114,7 +115,8 @@ func call(command string, keys ...acl.Key) *acl.Call {
 
 func key(name string, use acl.Access) acl.Key { return acl.Key{Name: []byte(name), Access: use} }
 
-// A single selector must permit the whole call. Otherwise the closest match determines the denial.
+// A single selector must permit the whole call. If none does, the denial comes from the selector
+// that matched best.
 func TestOneSelectorMustPermitWholeCall(t *testing.T) {
 	const rw = acl.Read | acl.Write
 	onAll := func(c *acl.Call, use acl.Access) *acl.Call {
@@ -152,7 +154,8 @@ func TestOneSelectorMustPermitWholeCall(t *testing.T) {
 	}
 }
 
-// A subscription pattern could match more than the user's pattern, so the two must be identical.
+// A client's subscription pattern could match more channels than the ACL pattern, so the two
+// patterns must be identical.
 func TestChannelPatternsMustMatchLiterally(t *testing.T) {
 	u := user(t, "+psubscribe", "&news.*")
 	for pattern, want := range map[string]acl.Denial{"news.*": acl.Permitted, "news.a": acl.DeniedChannel, "*": acl.DeniedChannel} {
@@ -251,7 +254,7 @@ func TestUserSetIsImmutable(t *testing.T) {
 	}
 }
 
-// An ACL file round-trips. Errors name the invalid lines and contain no passwords.
+// An ACL file survives a round trip. Errors identify the invalid lines and contain no passwords.
 func TestACLFileRoundTrip(t *testing.T) {
 	all := acl.NewUsers(acl.Default(), user(t, "on", ">pw", "~a", "+get", "(~b +set)"))
 	text := acl.FormatFile(all)
@@ -259,7 +262,7 @@ func TestACLFileRoundTrip(t *testing.T) {
 	if err != nil || acl.FormatFile(acl.NewUsers(users...)) != text {
 		t.Errorf("%v: %s", err, users)
 	}
-	// Valkey syntax.
+	// Valkey's alldbs rule is accepted and ignored.
 	users, err = acl.ParseFile("f", "user u on nopass ~a &* alldbs +@all (~b resetchannels alldbs -@all +get)", false)
 	if err != nil || !strings.HasSuffix(users[0].String(), " ~a &* +@all (~b resetchannels -@all +get)") {
 		t.Errorf("%v: %s", err, users)

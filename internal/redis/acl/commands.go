@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Command identifies a command or subcommand of any Redis release. 0 means unknown, and only users
-// with access to all commands may run an unknown command.
+// Command identifies a command or subcommand of any Redis release. The value 0 is an unknown
+// command, which only users with access to all commands may run.
 type Command uint16
 
 // Lookup returns the command with the given lowercase name, such as "get" or "client|list".
@@ -36,7 +36,7 @@ func (c Command) In(category string) bool {
 // Categories returns the categories that ACL CAT lists.
 func Categories() []string { return slices.Clone(categoryNames[:numListed]) }
 
-// numListed is the number of categories in Redis 7.2.
+// numListed is the number of categories that ACL CAT lists, which are those of Redis 7.2.
 const numListed = 21
 
 // categoryNames lists the Redis 7.2 categories in ACL CAT order, then those added in Redis 8.
@@ -49,13 +49,12 @@ var categoryNames = [...]string{
 // noAuth is the tag in commands.txt for commands that every user may run.
 const noAuth = "noauth"
 
-// commandList has one line, with name and categories, for each command of Redis 6 to 8, Valkey 7 to
-// 9, their Sentinels and Holdfast.
+// commandList lists the commands of Redis 6 to 8, Valkey 7 to 9, their Sentinels and Holdfast. Each
+// line holds a command's name and categories.
 //
 //go:embed commands.txt
 var commandList string
 
-// maxCommands is the capacity of a commandSet.
 const maxCommands = 1024
 
 // commandSet is a bit set of commands. Bit 0, which no rule can name, stands for all unknown
@@ -95,13 +94,12 @@ func (s *commandSet) fill() {
 	}
 }
 
-// commandInfo describes a command in the catalog.
 type commandInfo struct {
 	name       string
 	categories uint32     // bit set, indexed like categoryNames
-	parent     Command    // container of a subcommand
+	parent     Command    // for a subcommand, its container command
 	container  bool       // has subcommands
-	affected   commandSet // the command and its subcommands, which a rule for it affects
+	affected   commandSet // commands affected by a rule for this one: itself and its subcommands
 }
 
 type commands struct {
@@ -154,7 +152,6 @@ func (c *commands) link() {
 	}
 }
 
-// categoryIndex returns the index of a category in categoryNames, or -1.
 func categoryIndex(name string) int {
 	for i, known := range categoryNames {
 		if strings.EqualFold(name, known) {

@@ -84,7 +84,7 @@ func (d generator) rules() []string {
 type dryRun struct {
 	args     []string
 	call     acl.Call
-	keys     []string // names to report in a denial
+	keys     []string // key names, for the denial message
 	channels []string
 }
 
@@ -139,7 +139,7 @@ func (d generator) try() dryRun {
 // verdict returns the reply that ACL DRYRUN would give in redis-server 7.0.
 func (t *dryRun) verdict(u *acl.User) string {
 	switch d, at := u.Check(&t.call); d {
-	case acl.Permitted, acl.DeniedAllKeys: // no call here reads all keys
+	case acl.Permitted, acl.DeniedAllKeys: // none of the generated calls reads all keys
 	case acl.DeniedCommand:
 		return fmt.Sprintf("This user has no permissions to run the '%s' command", t.call.Command.Name())
 	case acl.DeniedKey:
@@ -177,12 +177,12 @@ func describeUser(u *acl.User) string {
 	for _, s := range u.Selectors()[1:] {
 		parts = append(parts, s.Keys+" / "+s.Channels)
 	}
-	// Redis prints ~* here but cannot parse it back.
+	// Redis prints %RW~* as ~*, although it cannot parse that output back.
 	return strings.ReplaceAll(strings.Join(parts, "; "), "%RW~*", "~*")
 }
 
-// knownToDiffer reports whether the rules contain %~. redis-server 7.0 accepts that and key
-// patterns without ~, but cannot print them.
+// knownToDiffer reports whether a rule contains "%~". redis-server 7.0 accepts such rules, as well
+// as key patterns without "~", but cannot print them.
 func knownToDiffer(rules []string) bool {
 	return slices.ContainsFunc(rules, func(r string) bool { return strings.Contains(r, "%~") })
 }

@@ -39,7 +39,7 @@ func ParseFile(path, text string, allChannels bool) ([]*User, error) {
 	return users, nil
 }
 
-// Errors for Valkey extensions: database permissions and roles.
+// Errors for unsupported Valkey extensions.
 var (
 	errDatabases = errors.New("database permissions are not supported; only alldbs is allowed")
 	errRoles     = errors.New("roles are not supported; add the role's rules to each user instead")
@@ -74,7 +74,7 @@ func ParseLine(fields []string, allChannels bool) (*User, error) {
 	}
 	u, err := New(fields[1]).With(rules...)
 	if ruleErr, ok := errors.AsType[*RuleError](err); ok && !errors.Is(err, errUnknown) {
-		return nil, ruleErr.Err // the rule may be a password
+		return nil, ruleErr.Err // omit the rule, because it may be a password
 	}
 	return u, err
 }

@@ -31,7 +31,7 @@ func (e *RuleError) Error() string {
 	return fmt.Sprintf("Error in ACL SETUSER modifier '%s': %s", e.Rule, e.Err)
 }
 
-// Unwrap returns the reason.
+// Unwrap returns the underlying error.
 func (e *RuleError) Unwrap() error { return e.Err }
 
 func ruleError(rule string, err error) error {
@@ -65,7 +65,8 @@ func joinSelectors(rules []string) ([]string, error) {
 	return joined, nil
 }
 
-// MentionsChannels reports whether any rule grants or revokes channels, within a selector or not.
+// MentionsChannels reports whether any rule, including those inside selectors, grants or revokes
+// access to channels.
 func MentionsChannels(rules []string) bool {
 	return slices.ContainsFunc(rules, func(rule string) bool {
 		rule = strings.Trim(rule, "()")
@@ -94,7 +95,6 @@ func opensSelector(rule string) bool {
 	return strings.HasPrefix(rule, "(") && !strings.HasSuffix(rule, ")")
 }
 
-// apply applies a rule to the user or to its root selector.
 func (u *User) apply(rule string) error {
 	switch {
 	case rule == "":
@@ -152,7 +152,7 @@ func (u *User) addSelector(rules string) error {
 	var s selector
 	for rule := range strings.FieldsFuncSeq(rules, isSpace) {
 		if strings.HasSuffix(rule, ")") {
-			return errSyntax // in an ACL file, this would close the selector
+			return errSyntax // in an ACL file, such a rule would end the selector early
 		}
 		if err := s.apply(rule); err != nil {
 			return err
@@ -230,7 +230,7 @@ func (s *selector) addChannels(pattern string) error {
 	return nil
 }
 
-// change applies a rule for a category, command, subcommand or first argument.
+// change allows or denies a category, command, subcommand or first argument.
 func (s *selector) change(name string, on bool) error {
 	name = strings.ToLower(name)
 	if category, ok := strings.CutPrefix(name, "@"); ok {

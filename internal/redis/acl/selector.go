@@ -12,19 +12,19 @@ import (
 // while its user is being built.
 type selector struct {
 	commands  commandSet
-	firstArgs map[Command][]string // permitted first arguments of commands not in the set
+	firstArgs map[Command][]string // allowed first arguments for otherwise denied commands
 	rules     []string             // command rules since the last +@all or -@all, such as "+get"
 
-	keys    []keyPattern // empty if allKeys
+	keys    []keyPattern // empty if allKeys is set
 	allKeys bool
 
-	channels    []string // patterns; empty if allChannels
+	channels    []string // channel patterns; empty if allChannels is set
 	allChannels bool
 }
 
 type keyPattern struct {
 	pattern string
-	use     Access // never 0
+	use     Access // permitted access; never 0
 }
 
 // clone returns a copy that is safe to modify.
@@ -35,18 +35,16 @@ func (s *selector) clone() selector {
 	return c
 }
 
-// sameAs reports whether s and o grant the same permissions.
 func (s *selector) sameAs(o *selector) bool {
 	return s.commands == o.commands && maps.EqualFunc(s.firstArgs, o.firstArgs, equalUnordered) &&
 		equalUnordered(s.keyRules(), o.keyRules()) && equalUnordered(s.channelRules(), o.channelRules())
 }
 
-// equalUnordered reports whether a and b contain the same strings in any order.
 func equalUnordered(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// check is User.Check for one selector.
+// check implements User.Check for a single selector.
 func (s *selector) check(work *glob.Work, c *Call) (d Denial, at int) {
 	if !s.commands.has(c.Command) && !s.permitsFirstArg(c) {
 		return DeniedCommand, 0
@@ -89,8 +87,8 @@ func (s *selector) permitsKey(work *glob.Work, k *Key) bool {
 	return false
 }
 
-// permitsAllKeys reports whether a pattern grants the access for every key. As in Redis, only *
-// qualifies.
+// permitsAllKeys reports whether s grants the given access to every key. As in Redis, only the
+// pattern * counts as matching every key.
 func (s *selector) permitsAllKeys(use Access) bool {
 	return slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.pattern == "*" && k.use&use == use })
 }
@@ -107,7 +105,8 @@ func (s *selector) permitsChannel(work *glob.Work, name []byte, pattern bool) bo
 }
 
 // The work of matching a name against a pattern is limited in proportion to the name's length, so
-// that no name can stall other clients. Only patterns with repeated parts after a * can need more.
+// that matching cannot stall other clients. Only a pattern with repeated parts after a * can exceed
+// the limit.
 const (
 	workMin     = 4096
 	workPerByte = 32
@@ -116,7 +115,7 @@ const (
 )
 
 // checkWork limits the pattern matching in one permission check to about 0.2 s, because checks also
-// run while the log is applied. Access is denied once the budget is spent.
+// run when log entries are applied. Access is denied once the budget is spent.
 const checkWork = 1 << 26
 
 // matches reports whether name matches pattern, and subtracts the work from total.
@@ -130,9 +129,9 @@ func matches[T glob.Text](total *glob.Work, pattern string, name T) bool {
 
 // Selector is the text form of a selector, as returned by ACL GETUSER.
 type Selector struct {
-	Commands string // "-@all +get"
-	Keys     string // "~a* %R~b*"
-	Channels string // "&news.*"
+	Commands string // for example "-@all +get"
+	Keys     string // for example "~a* %R~b*"
+	Channels string // for example "&news.*"
 }
 
 func (s *selector) describe() Selector {
@@ -159,7 +158,7 @@ func (s *selector) keyRules() []string {
 	for i, k := range s.keys {
 		rules[i] = k.rule()
 		if rules[i] == "~*" && len(s.keys) > 1 {
-			rules[i] = "%RW~*" // no other pattern may follow ~*
+			rules[i] = "%RW~*" // not ~*, because no other pattern may follow that rule
 		}
 	}
 	return rules
@@ -203,7 +202,7 @@ func (s *selector) allRules() []string {
 	return append(rules, s.commandRules()...)
 }
 
-// numEntries returns the number of entries that count toward maxEntries.
+// numEntries returns the number of rules and patterns that count toward maxEntries.
 func (s *selector) numEntries() int {
 	n := len(s.keys) + len(s.channels) + len(s.rules)
 	for _, args := range s.firstArgs {
@@ -248,8 +247,8 @@ func (s *selector) unrestricted() *commandSet {
 	return &s.commands
 }
 
-// isSpace reports whether r separates rules. Non-ASCII whitespace does not, and may appear in
-// patterns.
+// isSpace reports whether r separates rules. Non-ASCII whitespace is not a separator and may appear
+// in patterns.
 func isSpace(r rune) bool { return strings.ContainsRune(" \t\n\v\f\r\x00", r) }
 
 func hasSpace(s string) bool { return strings.ContainsFunc(s, isSpace) }

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Rules for RESTORE payload checks, which Holdfast stores and reports.
+// Rules that control RESTORE payload checks in Redis. Holdfast only stores and reports them.
 const (
 	sanitizePayload     = "sanitize-payload"
 	skipSanitizePayload = "skip-sanitize-payload"
@@ -26,7 +26,7 @@ type User struct {
 	hashes       []string // password hashes
 	sanitize     string   // most recent payload sanitization rule, or ""
 	selectors    []selector
-	unrestricted commandSet // commands permitted with any keys and channels; see finalize
+	unrestricted commandSet // commands permitted regardless of keys and channels
 	size         int        // length of the rules in bytes
 	createdAt    uint64     // see CreatedAt
 }
@@ -110,7 +110,6 @@ var (
 	errSize      = errors.New("a user cannot have more than 256 KiB of rules")
 )
 
-// checkLimits returns an error if the user exceeds a limit.
 func (u *User) checkLimits() error {
 	entries := 0
 	for i := range u.selectors {
@@ -156,7 +155,7 @@ func (u *User) Rules() []string {
 // String returns the user's line in ACL LIST and in ACL files.
 func (u *User) String() string { return "user " + u.name + " " + strings.Join(u.Rules(), " ") }
 
-// Flags returns the flags that ACL GETUSER reports.
+// Flags returns the user's flags as reported by ACL GETUSER.
 func (u *User) Flags() []string {
 	flags := []string{"off"}
 	if u.on {

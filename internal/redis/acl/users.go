@@ -38,7 +38,7 @@ func CheckName(name string) error {
 // empty set.
 type Users struct {
 	byName map[string]*User
-	sorted []*User // by name
+	sorted []*User // sorted by name
 	size   int     // total length of the rules in bytes
 
 	interim bool // see Interim

@@ -5,10 +5,10 @@ import (
 	"sort"
 )
 
-// Batched changes are cheaper than individual ones: they are sorted, so each block is copied only
-// once.
+// A batch of changes is cheaper than individual changes because it is sorted first, so that each
+// block is copied only once.
 
-// batchThreshold is the number of changes up to which applying them individually is faster.
+// batchThreshold is the largest batch that is faster to apply one change at a time.
 const batchThreshold = 16
 
 // AddAll adds copies of names and returns the number of new members.
@@ -81,9 +81,9 @@ func (h *Hash) DeleteAll(names [][]byte) (deleted int) {
 	return before - h.Len()
 }
 
-// SetAll sets the scores of members in order, skipping those for which permits returns false.
-// permits receives the member's current score if it is found. SetAll returns the number of members
-// added and the number of score changes.
+// SetAll sets the scores of members in order, skipping those for which permits returns false. If a
+// member already exists, permits receives its current score as old. SetAll returns the number of
+// members added and the number of score changes.
 func (z *SortedSet) SetAll(members []Member, permits func(score, old float64, found bool) bool) (added, changed int) {
 	set := func(m *Member, old float64, found bool) bool {
 		switch {
@@ -156,7 +156,8 @@ func (z *SortedSet) replace(l *loader, next func(elem []byte, given []pending) [
 		given := l.elems[from:to]
 		_, old := z.names.search(given[0].sortKey, given[0].data[scoreSize:])
 		elem := next(old, given)
-		if string(elem) == string(old) { // elements are never empty
+		// Unchanged; nil equals only nil, since elements are never empty.
+		if string(elem) == string(old) {
 			continue
 		}
 		if old != nil {
@@ -204,7 +205,7 @@ func (t *tree) merge(s *subtree, elems []pending) {
 		return
 	}
 	n := t.writable(s)
-	for len(elems) > 0 { // go backward, because a change shifts the later children
+	for len(elems) > 0 { // go backward, because a change shifts the children after it
 		last := &elems[len(elems)-1]
 		i := t.childFor(n, last.sortKey, t.kind.name(last.data))
 		from := 0

@@ -18,10 +18,10 @@ func TestBatchesMatchIndividualChanges(t *testing.T) {
 	}
 	for _, keys := range []int{10, 100, 100, 5000, 5000, 5000, 5000, 300, 300, 10, 10, 100_000} {
 		for range 10 {
-			deletes := rnd.IntN(keys) < hash.Len // more likely as the hash grows
+			deletes := rnd.IntN(keys) < hash.Len // deletes become more likely as the hash grows
 			count := 1 + rnd.IntN(min(keys, 3000))
 			names, pairs, members := make([][]byte, count), make([][]byte, 0, 2*count), make([]Member, count)
-			for i := range count { // some names repeat
+			for i := range count { // names may repeat within a batch
 				names[i] = fmt.Append(nil, "f", rnd.IntN(keys))
 				pairs = append(pairs, names[i], make([]byte, size(rnd)))
 				members[i] = Member{names[i], float64(rnd.IntN(20))}

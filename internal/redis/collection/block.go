@@ -9,7 +9,7 @@ import (
 
 // A block is a sequence of elements, each prefixed with its length as a varint.
 
-// Block limits. An element larger than maxBytes gets its own block.
+// Block size limits. An element larger than maxBytes is stored in a block by itself.
 const (
 	maxElements = 64
 	maxBytes    = 4096
@@ -18,7 +18,8 @@ const (
 // fits reports whether n elements with a packed size of size bytes fit into one block.
 func fits(n, size int) bool { return n <= 1 || n <= maxElements && size <= maxBytes }
 
-// element is an element given as separate parts, so that it is copied only once, into its block.
+// element holds the parts of an element separately, so that they are copied only once, directly
+// into the block.
 type element [3][]byte
 
 func (e *element) size() int { return len(e[0]) + len(e[1]) + len(e[2]) }
@@ -49,7 +50,6 @@ func (e *element) overlaps(block []byte) bool {
 	return false
 }
 
-// newBlock allocates a block of the given size with spare capacity.
 func newBlock(size, spare int) []byte { return slices.Grow([]byte(nil), size+spare)[:size] }
 
 // first returns the first element of a block and the remainder.
@@ -74,8 +74,8 @@ func skip(block []byte, n int) int {
 // offsets holds the start offsets of a block's elements.
 type offsets [maxElements]uint16
 
-// read records the offsets of n elements. They fit in 16 bits because a block with several elements
-// is at most maxBytes long.
+// read records the offsets of the block's n elements. The offsets fit in 16 bits because a block
+// with several elements is at most maxBytes long.
 func (s *offsets) read(block []byte, n int) {
 	rest := block
 	for i := range n {
@@ -84,7 +84,6 @@ func (s *offsets) read(block []byte, n int) {
 	}
 }
 
-// at returns element i of the block.
 func (s *offsets) at(block []byte, i int) []byte {
 	elem, _ := first(block[s[i]:])
 	return elem

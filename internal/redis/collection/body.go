@@ -9,7 +9,7 @@ import (
 type Body struct {
 	// Block holds the elements if they fit into one block.
 	Block []byte
-	// Tree holds the elements otherwise.
+	// Tree holds the elements if they need more than one block.
 	Tree *Tree
 	// Len is the number of elements.
 	Len int
@@ -31,8 +31,8 @@ func (b *Body) Size() int64 {
 	return b.Tree.elements.memory() + b.Tree.named.memory()
 }
 
-// memory returns the average size of a tree with these elements: blocks have up to 1/8 spare
-// capacity, and nodes use 4 bytes per element.
+// memory estimates the size in bytes of a tree with these elements. On average, blocks have 1/16
+// spare capacity and inner nodes use 4 bytes per element.
 func (s *summary) memory() int64 { return int64(s.bytes) + int64(s.bytes)/16 + 4*int64(s.n) }
 
 // Hash returns a hash of the contents. Collections with the same kind, seed and contents have the
@@ -88,13 +88,14 @@ func (t *tree) body() Body {
 	return b
 }
 
-// A scan cursor is the top bits of a name's hash.
+// A scan cursor consists of the top cursorBits bits of a name's hash.
 const (
 	cursorBits  = 44
 	cursorShift = 64 - cursorBits
 )
 
-// smallScan is the size up to which a scan returns all elements in one call, as Redis does.
+// smallScan is the largest collection that a scan returns in a single call, as Redis does for small
+// collections.
 const smallScan = maxElements
 
 // scan calls fn for the elements in name hash order, starting at cursor. It visits count elements,

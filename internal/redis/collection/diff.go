@@ -49,12 +49,12 @@ func SortedSetChanges(before, after *SortedSet, removed, added func(m Member)) {
 	})
 }
 
-// CommonItems returns the lengths of the common prefix and suffix of two lists. The two do not
-// overlap.
+// CommonItems returns the lengths of the common prefix and the common suffix of two lists. The
+// prefix and suffix do not overlap.
 func CommonItems(a, b *List) (first, last int) {
 	limit := min(a.Len(), b.Len())
-	// Count shared subtrees first: other items may be equal by chance, and must not be counted
-	// twice.
+	// Count the shared subtrees first. Other items may be equal by chance, and must not count
+	// toward both the prefix and the suffix.
 	first = a.t.common(&b.t, limit, false, true)
 	last = a.t.common(&b.t, limit-first, true, true)
 	first = a.t.common(&b.t, limit-last, false, false)
@@ -124,7 +124,7 @@ func differences(before, after *tree, fn func(old, now []byte)) {
 // diffIter iterates over a tree in either direction and can skip whole subtrees.
 type diffIter struct {
 	back  bool
-	stack [][]subtree // stack of subtrees not yet entered
+	stack [][]subtree // subtrees not yet entered, for each level
 	elems [][]byte    // remaining elements of the current block
 }
 
@@ -152,7 +152,7 @@ func (r *diffIter) next() *subtree {
 	return nil
 }
 
-// skip skips the subtree returned by next.
+// skip advances past the subtree returned by next.
 func (r *diffIter) skip() {
 	level := &r.stack[len(r.stack)-1]
 	if r.back {

@@ -16,7 +16,7 @@ type kind uint8
 const (
 	items   kind = iota // list items, in list order
 	fields              // hash fields, by name hash
-	members             // set members, by hash
+	members             // set members, by name hash
 	scored              // sorted set members, by score
 	named               // sorted set members, by name hash
 )
@@ -42,7 +42,6 @@ func (t *tree) hash(name []byte) uint64 {
 	return xxh3.HashSeed(name[:min(len(name), maxBytes)], t.seed)
 }
 
-// name returns the name part of an element.
 func (k kind) name(elem []byte) []byte {
 	switch k {
 	case fields:
@@ -55,7 +54,6 @@ func (k kind) name(elem []byte) []byte {
 	return elem
 }
 
-// compare compares an element with the given sort key and name.
 func (t *tree) compare(elem []byte, key uint64, name []byte) int {
 	if c := cmp.Compare(t.sortKey(elem), key); c != 0 {
 		return c
@@ -63,7 +61,7 @@ func (t *tree) compare(elem []byte, key uint64, name []byte) int {
 	return bytes.Compare(t.kind.name(elem), name)
 }
 
-// A hash field starts with the length of its name and a bit that indicates an expire time:
+// A hash field is encoded as follows, where length is the length of the name:
 //
 //	length<<1 | hasTTL, [expireTime,] name, value
 

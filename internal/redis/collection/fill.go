@@ -26,7 +26,6 @@ func (t *tree) fill(elems iter.Seq[[]byte]) {
 	}
 }
 
-// packBlocks packs elements into full blocks.
 func (t *tree) packBlocks(elems iter.Seq[[]byte]) (blocks []subtree) {
 	var block []byte
 	n := 0

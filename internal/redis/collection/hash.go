@@ -8,7 +8,7 @@ type Hash struct{ t tree }
 // Field is a field of a hash.
 type Field struct {
 	Name, Value []byte
-	ExpireTime  int64 // in ms; 0 for none
+	ExpireTime  int64 // in Unix milliseconds; 0 if the field has no TTL
 }
 
 // HashOf returns a handle to the hash stored in b.
@@ -78,5 +78,6 @@ func (h *Hash) NextExpiry() int64 {
 	return h.t.root.expiry
 }
 
-// Expire removes the fields that have expired at now (ms). It is cheap if there are none.
+// Expire removes the fields that have expired by now, given in Unix milliseconds. It is cheap if no
+// field has expired.
 func (h *Hash) Expire(now int64) { h.t.expire(now) }

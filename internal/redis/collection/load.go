@@ -53,7 +53,7 @@ func (z *SortedSet) Load(members iter.Seq[Member]) (unique bool) {
 type loader struct {
 	t     *tree
 	elems []pending
-	arena []byte // arena for the next elements
+	arena []byte // backing storage for copied elements
 }
 
 // pending is an element that is not in a block yet.
@@ -61,7 +61,7 @@ type pending struct {
 	sortKey uint64
 	data    []byte
 	order   uint32 // insertion order
-	deleted bool   // merge deletes the element with this name; the rest of data is ignored
+	deleted bool   // merge deletes the element with this name and ignores the rest of data
 }
 
 // add adds a copy of the element made up of parts.
@@ -81,7 +81,7 @@ func (l *loader) add(parts ...[]byte) {
 	l.addRef(l.arena[from:len(l.arena):len(l.arena)], false)
 }
 
-// addRef adds an element without copying it. It must not change until the loader is done.
+// addRef adds an element without copying it. data must not change until the loader is done.
 func (l *loader) addRef(data []byte, remove bool) {
 	l.elems = append(l.elems, pending{sortKey: l.t.sortKey(data), data: data, order: uint32(len(l.elems)), deleted: remove})
 }
@@ -97,7 +97,6 @@ func (l *loader) addMember(m *Member) {
 	l.add(score[:], m.Name)
 }
 
-// compare compares two elements in tree order.
 func (l *loader) compare(a, b *pending) int {
 	if a.sortKey != b.sortKey {
 		return cmp.Compare(a.sortKey, b.sortKey)
@@ -108,7 +107,7 @@ func (l *loader) compare(a, b *pending) int {
 // sort sorts the elements in tree order. Duplicates keep their insertion order.
 func (l *loader) sort() {
 	slices.SortFunc(l.elems, func(a, b pending) int {
-		if a.sortKey != b.sortKey { // the common case
+		if a.sortKey != b.sortKey {
 			return cmp.Compare(a.sortKey, b.sortKey)
 		}
 		return cmp.Or(l.compare(&a, &b), cmp.Compare(a.order, b.order))

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// All sets with the same seed have the same order, so they can be merged in a single pass at a few
-// nanoseconds per member.
+// All sets with the same seed order their members identically, so they can be merged in a single
+// pass that takes a few nanoseconds per member.
 
 // Fill bulk-loads an empty set with copies of members, which must be distinct and in set order.
 func (s *Set) Fill(members iter.Seq[[]byte]) { s.t.fill(members) }
@@ -30,7 +30,7 @@ func Union(sets []Set) iter.Seq[[]byte] {
 	}
 }
 
-// Intersection is like Union, for the members common to all sets.
+// Intersection is like Union, but yields only the members common to all sets.
 func Intersection(sets []Set) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		walkers := make([]*walker, len(sets))
@@ -55,8 +55,8 @@ func Intersection(sets []Set) iter.Seq[[]byte] {
 	}
 }
 
-// seekAll advances the walkers to o's element, and returns the first that does not contain it, or
-// nil.
+// seekAll advances the walkers to o's current element. It returns the first walker whose set lacks
+// that element, or nil.
 func seekAll(walkers []*walker, o *walker) *walker {
 	for _, w := range walkers {
 		if w.seek(o); w.done || w.compare(o) != 0 {
@@ -66,7 +66,7 @@ func seekAll(walkers []*walker, o *walker) *walker {
 	return nil
 }
 
-// Difference is like Union, for the members of the first set that are in none of the others.
+// Difference is like Union, but yields the members of the first set that are in no other set.
 func Difference(sets []Set) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		walkers := newWalkerHeap(sets[1:])

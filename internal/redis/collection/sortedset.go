@@ -6,18 +6,18 @@ import (
 	"iter"
 )
 
-// SortedSet is a set of members ordered by score, and bytewise for equal scores. The zero SortedSet
-// must not be used.
+// SortedSet is a set of members ordered by score, with ties broken bytewise by name. The zero
+// SortedSet must not be used.
 type SortedSet struct {
 	t tree
-	// names indexes the same elements by name. It is empty while the set fits into one block.
+	// names indexes the same elements by name. It is empty as long as the set fits into one block.
 	names tree
 }
 
 // Member is a member of a sorted set.
 type Member struct {
 	Name  []byte
-	Score float64 // not NaN; -0 becomes 0
+	Score float64 // never NaN; -0 is stored as 0
 }
 
 // SortedSetOf returns a handle to the sorted set stored in b.
@@ -50,7 +50,7 @@ type location struct {
 	found    bool
 	sortKey  uint64 // derived from the score
 	position int
-	named    int // index in names, if that exists
+	named    int // index in the name index, if the set has one
 }
 
 func (z *SortedSet) find(name []byte) (s location) {
@@ -126,7 +126,7 @@ func (z *SortedSet) Scan(cursor uint64, count int, fn func(m Member)) uint64 {
 		return z.names.scan(cursor, count, func(elem []byte) { fn(memberOf(elem)) })
 	}
 	z.t.root.forward(0, func(elem []byte) bool {
-		// Cursor is nonzero if the set has shrunk during the scan.
+		// The cursor can be nonzero here if the set shrank to one block during the scan.
 		if z.names.sortKey(elem)>>cursorShift >= cursor {
 			fn(memberOf(elem))
 		}
@@ -168,13 +168,13 @@ func (z *SortedSet) Delete(name []byte) bool {
 	return s.found
 }
 
-// DeleteRange removes the members in [from, to). In a large set this costs a few microseconds per
-// removed member or a few tens of nanoseconds per member of the set, whichever is less.
+// DeleteRange removes the members in [from, to). In a large set, the cost is the lower of a few
+// microseconds per removed member and a few tens of nanoseconds per member of the set.
 func (z *SortedSet) DeleteRange(from, to int) {
 	if from >= to {
 		return
 	}
-	const many = 30 // one member in 30 touches every other block of names
+	const many = 30 // removing 1/30 of the members touches about half of the name index's blocks
 	removed, remaining := to-from, z.Len()-(to-from)
 	switch {
 	case z.t.root.node == nil || remaining < z.Len()/many:
@@ -189,7 +189,7 @@ func (z *SortedSet) DeleteRange(from, to int) {
 }
 
 // pruneNames removes the members in [from, to) from the name index. It scans the entire index and
-// identifies them by score and name.
+// recognizes those members by their score and name.
 func (z *SortedSet) pruneNames(from, to int) {
 	low, high := z.t.at(from), z.t.at(to-1)
 	lowest, highest := binary.BigEndian.Uint64(low), binary.BigEndian.Uint64(high)

@@ -5,7 +5,7 @@ import "github.com/zeebo/xxh3"
 // summary aggregates a sequence of elements. The summaries of adjacent sequences can be combined.
 type summary struct {
 	n     int // number of elements
-	bytes int // including length prefixes
+	bytes int // packed size, including length prefixes
 	// hash depends on the elements and their order but not on block boundaries. It is the
 	// polynomial h0 + h1·B + h2·B² + …, so H(ab) = H(a) + B^|a|·H(b).
 	hash   uint64
@@ -13,10 +13,10 @@ type summary struct {
 	expiry int64  // earliest expire time; 0 for none
 }
 
-// base is B. It is odd, so none of its powers is 0.
+// base is the B in the polynomial hash. It is odd, so none of its powers is 0.
 const base = 0x9e3779b97f4a7c15
 
-// add extends s by the summary of the following sequence.
+// add extends s with the summary of the sequence that follows it.
 func (s *summary) add(next *summary) {
 	if s.n == 0 {
 		*s = *next

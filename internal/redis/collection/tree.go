@@ -14,19 +14,19 @@ type tree struct {
 	seed uint64
 	root subtree
 	// owner identifies the current batch of changes. Nodes with this owner were created by the
-	// batch and are not shared, so they may be modified in place. It is nil until a node is first
-	// changed.
+	// batch and are not shared, so they may be modified in place. owner is nil until the first node
+	// is modified.
 	owner *byte
 }
 
-// subtree is either a block or an inner node. Modifying it sets power to 0, which marks hash and
-// expiry as stale until finish.
+// subtree is either a block or an inner node. A modification sets power to 0, which marks hash and
+// expiry as stale until finish recomputes them.
 type subtree struct {
 	summary
-	sortKey uint64 // of the first element; not set for the root
+	sortKey uint64 // sort key of the first element; not set for the root
 	block   []byte // nil for an inner node
 	node    *node
-	owned   bool // block was created by the owner of the enclosing node or tree
+	owned   bool // block was created by the same batch as its parent node or tree
 }
 
 // node is an inner node. All its children have the same height.
@@ -36,7 +36,7 @@ type node struct {
 }
 
 // splice replaces the elements in [from, to) with e, or removes them if e is nil. It touches only a
-// few blocks, however many elements are removed. e may alias the tree.
+// few blocks, no matter how many elements are removed. e may point into the tree.
 func (t *tree) splice(from, to int, e *element) {
 	if from == to && t.root.isSingleLarge() {
 		t.growRoot()
@@ -106,7 +106,6 @@ func (t *tree) writable(s *subtree) *node {
 	return s.node
 }
 
-// changeBlock performs a splice within a block.
 func (s *subtree) changeBlock(from, to int, e *element) {
 	a := skip(s.block, from)
 	b := a + skip(s.block[a:], to-from)
@@ -118,9 +117,9 @@ func (s *subtree) changeBlock(from, to int, e *element) {
 	block := s.block
 	switch {
 	case !s.owned:
-		// A removed element is often reinserted with changes.
+		// Keep spare capacity, because a removed element is often reinserted with changes.
 		block = newBlock(size, min(max(len(block)-size, 0), maxBytes))
-	case size > cap(block): // more changes are likely
+	case size > cap(block): // leave spare capacity, because more changes are likely
 		block = newBlock(size, size/2)
 	case e != nil && e.overlaps(block):
 		block = newBlock(size, 0)
@@ -150,7 +149,6 @@ func (s *subtree) recount() {
 	}
 }
 
-// overfull reports whether the subtree must be split.
 func (s *subtree) overfull() bool {
 	if s.node == nil {
 		return !fits(s.n, s.bytes)
@@ -177,7 +175,6 @@ func (t *tree) rebalanceRoot() {
 	t.root = subtree{summary: summary{n: t.root.n, bytes: t.root.bytes}, block: block, owned: true}
 }
 
-// growRoot adds a level above the root.
 func (t *tree) growRoot() {
 	if t.owner == nil {
 		t.owner = new(byte)
@@ -230,7 +227,8 @@ func (t *tree) split(s *subtree) (half subtree) {
 	return half
 }
 
-// join appends b to a, and reports true, if the result is at most three quarters full.
+// join appends b to a if the result would be at most three quarters full, and reports whether it
+// did.
 func (t *tree) join(a, b *subtree) bool {
 	if a.node == nil {
 		if a.n+b.n > maxElements*3/4 || a.bytes+b.bytes > maxBytes*3/4 {
@@ -346,8 +344,8 @@ func (t *tree) at(position int) []byte {
 	return elem
 }
 
-// forward calls fn for the elements starting at index from. It stops and returns false as soon as
-// fn does.
+// forward calls fn for the elements starting at index from. If fn returns false, forward stops and
+// returns false.
 func (s *subtree) forward(from int, fn func(elem []byte) bool) bool {
 	if s.node != nil {
 		for i := range s.node.children {
@@ -393,7 +391,7 @@ func (s *subtree) backward(from int, fn func(elem []byte) bool) bool {
 
 func (s *summary) hasExpired(now int64) bool { return s.expiry != 0 && s.expiry <= now }
 
-// expire removes the elements that have expired at now.
+// expire removes the elements whose expire time has been reached at time now.
 func (t *tree) expire(now int64) {
 	if t.finish(); !t.root.hasExpired(now) {
 		return

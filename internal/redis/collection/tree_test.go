@@ -134,7 +134,8 @@ func TestHashMatchesModel(t *testing.T) {
 				if rnd.IntN(10) == 0 {
 					f.ExpireTime = 1 + rnd.Int64N(1000)
 				}
-				if h.Len() > 0 && rnd.IntN(10) == 0 { // aliases the handle
+				// Use a value that points into the hash itself.
+				if h.Len() > 0 && rnd.IntN(10) == 0 {
 					f.Value = h.At(rnd.IntN(h.Len())).Value
 				}
 				model[name] = Field{f.Name, bytes.Clone(f.Value), f.ExpireTime}
@@ -196,7 +197,7 @@ func TestListMatchesModel(t *testing.T) {
 					at = []int{0, len(model), len(model), at}[op]
 					l.Insert(at, []byte(item))
 					model = slices.Insert(model, at, item)
-				case at < len(model) && op == 4: // aliases the handle
+				case at < len(model) && op == 4: // insert an item that points into the list itself
 					l.Insert(at, l.At(at))
 					model = slices.Insert(model, at, model[at])
 				case at < len(model) && op == 5:
@@ -277,7 +278,7 @@ func TestSortedSetMatchesModel(t *testing.T) {
 				case rnd.IntN(4) == 0:
 					z.Delete([]byte(name))
 					delete(model, name)
-				case z.Len() > 0 && rnd.IntN(4) == 0: // aliases the handle
+				case z.Len() > 0 && rnd.IntN(4) == 0: // use a name that points into the set itself
 					m := z.At(rnd.IntN(z.Len()))
 					m.Score += float64(rnd.IntN(5) - 2)
 					model[string(m.Name)] = m.Score
@@ -365,7 +366,8 @@ func TestEarlierVersionsAreImmutable(t *testing.T) {
 	}
 }
 
-// A scan visits each permanent member exactly once, despite concurrent inserts and deletes.
+// A scan visits each member that exists throughout the scan exactly once, despite inserts and
+// deletes between calls.
 func TestScanVisitsEachOnce(t *testing.T) {
 	rnd := random(t)
 	for _, stay := range []int{0, 1, 50, 64, 65, 1000} {

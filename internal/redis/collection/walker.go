@@ -13,8 +13,8 @@ type walker struct {
 	block []byte      // rest of the current block
 
 	elem    []byte // current element
-	sortKey uint64 // of elem
-	done    bool   // the walker is exhausted
+	sortKey uint64 // sort key of elem
+	done    bool   // no elements remain
 }
 
 // walk returns a walker positioned at the first element.
@@ -34,7 +34,6 @@ func (w *walker) enter(s *subtree) {
 	w.block = s.block
 }
 
-// next advances to the next element.
 func (w *walker) next() {
 	for len(w.block) == 0 {
 		last := len(w.stack) - 1
@@ -72,7 +71,7 @@ func (w *walker) seek(o *walker) {
 	}
 }
 
-// skip skips the subtrees that end before a sort key.
+// skip advances past the subtrees whose elements all sort before key.
 func (w *walker) skip(key uint64) {
 	for level := 0; level < len(w.stack); level++ {
 		subtrees := w.stack[level]

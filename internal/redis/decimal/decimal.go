@@ -1,4 +1,4 @@
-// Package decimal parses integers as Redis does in arguments and values.
+// Package decimal parses integers in command arguments and stored values exactly as Redis does.
 package decimal
 
 import "math"
@@ -11,7 +11,7 @@ func Parse[T string | []byte](text T) (n int64, ok bool) {
 	if negative {
 		digits = text[1:]
 	}
-	const maxDigits = 19 // digits in MaxInt64; any number of this length fits in a uint64
+	const maxDigits = 19 // length of MaxInt64; any 19-digit number fits in a uint64
 	if len(digits) == 0 || len(digits) > maxDigits || digits[0] == '0' && len(text) > 1 {
 		return 0, false
 	}

@@ -11,14 +11,14 @@ import (
 type Area struct {
 	Center        Point
 	Radius        float64 // circle only
-	Width, Height float64 // rectangle only: west to east, and south to north
+	Width, Height float64 // rectangle only: west-east and north-south extents
 	Box           bool    // the area is a rectangle
 }
 
 // Distance returns the distance of p from the center in meters, and whether p is inside the area.
 func (a *Area) Distance(p Point) (meters float64, inside bool) {
 	if a.Box {
-		// Measure along p's parallel and along its meridian.
+		// Measure the distance to the center separately along p's parallel and along p's meridian.
 		if Distance(p, Point{a.Center.Lon, p.Lat}) > a.Width/2 || Distance(p, Point{p.Lon, a.Center.Lat}) > a.Height/2 {
 			return 0, false
 		}
@@ -31,8 +31,9 @@ func (a *Area) Distance(p Point) (meters float64, inside bool) {
 // Range is the half-open range of codes [From, To).
 type Range struct{ From, To uint64 }
 
-// Ranges returns code ranges that cover the area. Using a grid whose cells are about as large as
-// the area, it selects the cell that contains the center and the neighbors that the area overlaps.
+// Ranges returns code ranges that cover the area. It picks a grid whose cells are about as large as
+// the area, and selects the cell that contains the center plus the neighboring cells that overlap
+// the area.
 func (a *Area) Ranges() []Range {
 	bounds := a.bounds()
 	c := cellOf(a.Center, a.step(), maxLat)
@@ -107,13 +108,13 @@ func (c cell) bounds() (b box) {
 	return b
 }
 
-// neighbor returns the cell at the given column and row offsets.
 func (c cell) neighbor(east, north int) cell {
 	return cell{x: c.offset(c.x, east), y: c.offset(c.y, north), step: c.step}
 }
 
-// offset adds by to a column or row index, wrapping around. A zero offset does not wrap, because
-// positions on the very edge of the map have an index one past the last.
+// offset moves the column or row index i by the given amount, wrapping around the map. A zero
+// offset does not wrap, because a position on the very edge of the map has an index one past the
+// last cell.
 func (c cell) offset(i uint32, by int) uint32 {
 	if by == 0 {
 		return i
@@ -121,7 +122,6 @@ func (c cell) offset(i uint32, by int) uint32 {
 	return (i + uint32(by)) & (1<<c.step - 1)
 }
 
-// codes returns the range of codes within the cell.
 func (c cell) codes() Range {
 	shift, first := 2*(steps-c.step), interleave(c.x, c.y)
 	return Range{From: first << shift, To: (first + 1) << shift}

@@ -55,7 +55,7 @@ func Text(p Point) []byte {
 	for shift := 2*steps - 5; shift >= 0; shift -= 5 {
 		text = append(text, alphabet[code>>shift&31])
 	}
-	return append(text, alphabet[0]) // 52 bits cover only 10 characters
+	return append(text, alphabet[0]) // the 52 bits fill only 10 characters, so pad the 11th
 }
 
 // cell is a cell in a grid of 2^step columns and rows, numbered from the southwest corner.
@@ -119,7 +119,7 @@ func Distance(a, b Point) float64 {
 	return 2 * radius * detmath.Asin(min(math.Sqrt(h), 1))
 }
 
-const degree = math.Pi / 180 // in radians
+const degree = math.Pi / 180 // one degree in radians
 
 func radians(degrees float64) float64 { return float64(degrees * degree) }
 

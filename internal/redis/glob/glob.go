@@ -14,7 +14,7 @@ import "math"
 type Text interface{ ~string | ~[]byte }
 
 // Match reports whether all of s matches pattern. It does not allocate and runs in O(len(pattern) ×
-// len(s)) time. Use MatchWithin for client input if matching blocks other clients.
+// len(s)) time. Use MatchWithin for untrusted input if a slow match would block other clients.
 func Match[P, S Text](pattern P, s S) bool {
 	work := Work(math.MaxInt)
 	return match(pattern, s, identity, &work)
@@ -34,7 +34,8 @@ func MatchFoldWithin[P, S Text](work *Work, pattern P, s S) bool {
 	return match(pattern, s, lower, work)
 }
 
-// match backtracks only to the most recent *, which can absorb any bytes that an earlier * could.
+// match implements Match. It backtracks only to the most recent *, because that * can absorb any
+// bytes that an earlier one could.
 func match[P, S Text](pattern P, s S, fold func(byte) byte, work *Work) bool {
 	if len(s) == 0 {
 		return len(pattern) == 0

@@ -212,7 +212,7 @@ func modelMatch(pattern, s string) bool {
 	return at[len(list)]
 }
 
-// Match agrees with the model on any input.
+// Match agrees with the reference model on any input.
 func FuzzMatchAgreesWithModel(f *testing.F) {
 	for _, seed := range [][2]string{
 		{"a*b?[c-e]", "axxbyd"},
@@ -266,7 +266,7 @@ func TestBudgetLimitsMatching(t *testing.T) {
 	}
 }
 
-// Stars that remain after the end of the subject are charged to the budget.
+// Trailing stars are charged to the budget even after the whole subject has been consumed.
 func TestTrailingStarsAreCharged(t *testing.T) {
 	const stars = 1000
 	work := glob.Work(2 * stars)

@@ -24,7 +24,7 @@ const (
 	count      = 1 << indexBits // number of registers
 	headerSize = 16
 	denseSize  = headerSize + count*registerBits/8
-	sparseMax  = 3000 // size above which a sparse sketch becomes dense; Redis's default
+	sparseMax  = 3000 // Redis's default size in bytes above which a sketch becomes dense
 	// maxSize is the size of the largest possible valid sketch.
 	maxSize = headerSize + 2*count
 )
@@ -37,7 +37,7 @@ const (
 	stale      = 0x80
 )
 
-// Encodings.
+// Values of the encoding byte.
 const (
 	dense  = 0
 	sparse = 1
@@ -144,7 +144,6 @@ func (s *Sketch) raise(index int, rank uint8, from position) (next position, cha
 	return from, true, nil
 }
 
-// makeWritable copies the data if the sketch does not own it.
 func (s *Sketch) makeWritable() {
 	if !s.owned {
 		s.data, s.owned = slices.Clone(s.data), true

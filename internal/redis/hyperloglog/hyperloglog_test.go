@@ -100,7 +100,7 @@ func TestSketchesMatchRedis(t *testing.T) {
 }
 
 // Clients can store a sketch whose estimate overflows 64 bits. Every architecture must then return
-// the same result as Redis, because a script may store it.
+// the same estimate as Redis, because a script could write that estimate to a key.
 func TestOverflowingEstimateIsDeterministic(t *testing.T) {
 	for name, registers := range map[string][]byte{
 		"infinite":       bytes.Repeat([]byte{0xff}, 12288),

@@ -43,7 +43,6 @@ func (u *Union) Add(s *Sketch) error {
 	return nil
 }
 
-// registerAt returns register i of a dense sketch.
 func registerAt(b []byte, i int) uint8 {
 	at, shift := i*registerBits/8, i*registerBits%8
 	v := uint(b[at]) >> shift
@@ -53,7 +52,6 @@ func registerAt(b []byte, i int) uint8 {
 	return uint8(v & (1<<registerBits - 1))
 }
 
-// setRegister sets register i of a dense sketch.
 func setRegister(b []byte, i int, rank uint8) {
 	at, shift := i*registerBits/8, i*registerBits%8
 	mask, v := uint(1<<registerBits-1)<<shift, uint(rank)<<shift
@@ -78,8 +76,8 @@ func (u *Union) Estimate() uint64 {
 	}
 	z += float64(count * sigma(float64(ranks[0])/count))
 	n := math.Round(alpha * count * count / z)
-	if n >= 1<<64 { // only for crafted sketches; the conversion would be architecture-dependent
-		return 1 << 63 // matches Redis
+	if n >= 1<<64 { // only a crafted sketch overflows; converting n would be architecture-dependent
+		return 1 << 63 // same result as Redis
 	}
 	return uint64(n)
 }

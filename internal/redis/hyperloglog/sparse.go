@@ -9,8 +9,8 @@ import "slices"
 //	1rrrrrnn            n+1 registers of rank r+1
 type run struct {
 	rank   uint8
-	length int // in registers
-	size   int // in bytes
+	length int // number of registers
+	size   int // encoded size in bytes
 }
 
 const (

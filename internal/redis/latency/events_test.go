@@ -18,7 +18,8 @@ func newEvents() (e *latency.Events, second *int64) {
 	return e, second
 }
 
-// Latencies at or above the threshold are recorded, and the highest within each second is retained.
+// Latencies at or above the threshold are recorded, and only the highest one in each second is
+// kept.
 func TestEventsRetainMaxPerSecond(t *testing.T) {
 	e, second := newEvents()
 	e.Record("a", time.Hour) // recording is still disabled

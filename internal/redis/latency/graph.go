@@ -9,7 +9,7 @@ import (
 const (
 	graphWidth = 80
 	graphRows  = 4
-	levels     = "_o#" // bar heights within a row
+	levels     = "_o#" // characters for a low, medium and full bar within a row
 )
 
 // Graph renders an event's samples as an ASCII bar chart, with the age of each sample below its
@@ -31,13 +31,13 @@ func (e *Events) Graph(name string) string {
 		if from > 0 {
 			text.WriteByte('\n')
 		}
-		draw(&text, samples[from:min(from+graphWidth, len(samples))], now, low, high)
+		drawChart(&text, samples[from:min(from+graphWidth, len(samples))], now, low, high)
 	}
 	return text.String()
 }
 
-// draw writes a chart of up to graphWidth samples.
-func draw(text *strings.Builder, samples []Sample, now int64, low, high time.Duration) {
+// drawChart writes a chart of up to graphWidth samples.
+func drawChart(text *strings.Builder, samples []Sample, now int64, low, high time.Duration) {
 	const steps = graphRows * len(levels)
 	heights, ages, longest := make([]int, len(samples)), make([]string, len(samples)), 0
 	for i, s := range samples {

@@ -7,15 +7,14 @@ import (
 )
 
 // A bucket holds durations that share their five most significant bits, so the error is at most 6%.
-// Durations below 32 ns are exact, and the last bucket holds everything from 69 s up.
+// Durations below 32 ns are exact, and the last bucket holds all durations of 69 s or more.
 const (
-	fraction    = 4 // bits after the leading one
+	fraction    = 4 // significant bits after the leading 1
 	halfway     = 1 << fraction
-	maxDuration = 1 << 36 // ns
+	maxDuration = 1 << 36 // in nanoseconds
 	buckets     = (36-fraction)*halfway + halfway + 1
 )
 
-// bucketOf returns the bucket index for d.
 func bucketOf(d time.Duration) int {
 	n := uint64(min(max(d, 0), maxDuration))
 	shift := max(bits.Len64(n)-fraction-1, 0)
@@ -60,7 +59,7 @@ func (s *Distribution) Percentile(percent float64) time.Duration {
 	return 0 // no samples
 }
 
-// Step is a cumulative bucket: Count durations were at most Max.
+// Step is a cumulative histogram bucket. Count is the number of durations up to Max.
 type Step struct {
 	Max   time.Duration
 	Count int64

@@ -26,7 +26,8 @@ func TestPercentileErrorIsBounded(t *testing.T) {
 	for range 200 {
 		all := make([]time.Duration, 1+rand.IntN(1000))
 		for i := range all {
-			all[i] = time.Duration(math.Exp(rand.Float64() * math.Log(60e9))) // 1 ns to a minute
+			// Between 1 ns and 1 minute.
+			all[i] = time.Duration(math.Exp(rand.Float64() * math.Log(60e9)))
 		}
 		s := distributionOf(all)
 		slices.Sort(all)
@@ -53,7 +54,8 @@ func TestStepsAreCumulative(t *testing.T) {
 	}
 }
 
-// A lap is measured only after enough work, and includes the shorter commands before it.
+// End reports a duration only once enough work has accumulated. The duration includes the cheaper
+// commands that ran earlier in the lap.
 func TestLapsMeasureOnlyAfterEnoughWork(t *testing.T) {
 	var l latency.Laps
 	began := l.Begin()

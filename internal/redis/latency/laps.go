@@ -9,8 +9,9 @@ import (
 // lapWork is the amount of work between clock reads, in store work units (about 60 µs).
 const lapWork = 64 << 10
 
-// Laps times consecutive commands. Most commands finish faster than a clock read, so it reads the
-// clock only after enough work has accumulated. It is not safe for concurrent use.
+// Laps measures the duration of consecutive commands. Reading the clock takes longer than most
+// commands, so Laps reads it only after enough work has accumulated. It is not safe for concurrent
+// use.
 type Laps struct {
 	since time.Duration
 	work  int64 // work done in the current lap

@@ -11,7 +11,7 @@ import "math/bits"
 const wordBits = 64
 
 // Words returns the size, in 64-bit words, of the table for strings of lengths a and b. Common
-// stores the whole table; Length computes it but retains only one row.
+// stores the whole table. Length computes every row but retains only the current one.
 func Words(a, b int) int { return a * ((b + wordBits - 1) / wordBits) }
 
 // row is a table row: bit j is 0 if L(i,j+1) > L(i,j).
@@ -79,7 +79,7 @@ func Common(a, b []byte) []Run {
 		table = append(table, r...)
 	}
 	var runs []Run
-	joined := false // the next match would extend the last run
+	joined := false // whether the next match would extend the last run
 	for i, j := len(a), len(b); i > 0 && j > 0; {
 		switch {
 		case a[i-1] == b[j-1]:

@@ -27,7 +27,6 @@ func (b *builder) expressionStatement() {
 	}
 }
 
-// assignmentTargets compiles the left-hand side of an assignment.
 func (b *builder) assignmentTargets(first expression) []expression {
 	list := []expression{first}
 	for {
@@ -46,8 +45,8 @@ func (b *builder) assignmentTargets(first expression) []expression {
 	}
 }
 
-// resolveConflict copies the local variable in register to a temporary if an earlier target of the
-// same assignment uses that variable as its table or key.
+// resolveConflict copies the local variable in the given register to a temporary if an earlier
+// target of the same assignment uses that variable as its table or key.
 func (b *builder) resolveConflict(targets []expression, register int) {
 	used := false
 	for i := range targets {

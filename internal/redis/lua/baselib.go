@@ -68,8 +68,8 @@ func baseError(s *State, args []Value) ([]Value, error) {
 }
 
 // basePCall implements Redis's variant of pcall. If the error is a table whose "err" field is a
-// string, it returns only that string; for other tables it returns the table and the field. Without
-// arguments it tries to call the value true.
+// string, it returns only that string. For any other table it returns both the table and the field.
+// When called without arguments, it attempts to call the boolean true.
 func basePCall(s *State, args []Value) ([]Value, error) {
 	f := Bool(true)
 	if len(args) > 0 {

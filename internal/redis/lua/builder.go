@@ -16,14 +16,14 @@ type builder struct {
 	constants  constantTable
 	outer      *builder
 	block      *block
-	active     []int // locals in scope, by register, as indices into proto.locals
+	active     []int // for each register, the index in proto.locals of the local it holds
 	free       int   // first free register
 	lastTarget int   // pc of the last jump target
 	// upvalues caches lookups of non-local names: an index into proto.upvalues, or noVariable.
 	upvalues map[*luaString]int
 }
 
-// jumps lists the pcs of opJump instructions whose common target is not known yet.
+// jumps holds the pcs of opJump instructions whose common target is not known yet.
 type jumps []int
 
 // emit appends an instruction and returns its pc.
@@ -54,8 +54,8 @@ func (b *builder) patchToHere(list jumps) {
 	}
 }
 
-// patchTests patches the exit jumps of an expression. A jump whose test stores the value in
-// register goes to valueTarget, and any other jump goes to defaultTarget.
+// patchTests patches the exit jumps of an expression. A jump whose test stores the value in the
+// given register goes to valueTarget, and any other jump goes to defaultTarget.
 func (b *builder) patchTests(list jumps, valueTarget, register, defaultTarget int) {
 	for _, jump := range list {
 		target := defaultTarget
@@ -76,8 +76,8 @@ func (b *builder) jumpControl(jump int) *instruction {
 	return &b.proto.code[jump]
 }
 
-// setTestRegister makes the test before a jump store its operand in register, or discard it for
-// noRegister. It returns false if the test produces no value.
+// setTestRegister makes the test before a jump store its operand in the given register, or discard
+// the operand if register is noRegister. It returns false if the test produces no value.
 func (b *builder) setTestRegister(jump, register int) bool {
 	i := b.jumpControl(jump)
 	if i.op() != opTestSet {
@@ -108,7 +108,6 @@ func (b *builder) needsValue(list jumps) bool {
 	return false
 }
 
-// loadNil sets n registers to nil.
 func (b *builder) loadNil(from, n int) {
 	if last := len(b.proto.code) - 1; last >= b.lastTarget && last >= 0 {
 		i := &b.proto.code[last]

@@ -40,9 +40,10 @@ func (s *State) Call(f Value, args ...Value) ([]Value, error) {
 	return results, nil
 }
 
-// push stores a function and its arguments above slot top and returns the function's slot. A second
-// copy of the arguments goes below it: the callee may overwrite its own, while the caller in Go
-// still holds them, and memory accounting must find them.
+// push stores a function and its arguments above slot top and returns the function's slot. It
+// stores a second copy of the arguments below the function. The callee may overwrite the first
+// copy, but the Go caller still holds the original values, so memory accounting must be able to
+// find them.
 func (t *thread) push(s *State, top int, f Value, args []Value) (at int) {
 	at = top + len(args)
 	t.reserve(s, at, len(args)+1)
@@ -52,16 +53,16 @@ func (t *thread) push(s *State, top int, f Value, args []Value) (at int) {
 	return at
 }
 
-// invoke calls the function in slot at with the n arguments above it and runs it to completion.
-// fromBuiltin is true if the caller is a Builtin.
-func (s *State) invoke(t *thread, at, n, wanted int, fromBuiltin bool) error {
+// invoke calls the function in the given stack slot with the n arguments above it and runs it to
+// completion. fromBuiltin is true if the caller is a Builtin.
+func (s *State) invoke(t *thread, slot, n, wanted int, fromBuiltin bool) error {
 	if s.depth >= maxNested {
 		return errNested
 	}
 	s.depth++
 	before, depth := s.fromBuiltin, len(t.frames)
 	s.fromBuiltin = fromBuiltin
-	err := s.call(t, at, n, wanted)
+	err := s.call(t, slot, n, wanted)
 	if err == nil && len(t.frames) > depth {
 		f := &t.frames[depth]
 		f.entry, f.fromBuiltin = true, fromBuiltin
@@ -73,37 +74,36 @@ func (s *State) invoke(t *thread, at, n, wanted int, fromBuiltin bool) error {
 	return err
 }
 
-// call calls the function in slot at with the n arguments above it. For a Lua function it only
-// pushes the call frame, which execute then runs.
-func (s *State) call(t *thread, at, n, wanted int) error {
-	v := t.stack[at]
+// call calls the function in the given stack slot with the n arguments above it. For a Lua function
+// it only pushes the call frame, which is later run by execute.
+func (s *State) call(t *thread, slot, n, wanted int) error {
+	v := t.stack[slot]
 	if v.Kind() != KindFunction {
 		method := s.metamethod(v, eventCall)
 		if method.Kind() != KindFunction {
-			return s.callError(t, at, v)
+			return s.callError(t, slot, v)
 		}
-		t.reserve(s, at, n+2)
-		copy(t.stack[at+1:], t.stack[at:at+n+1])
-		t.stack[at] = method
+		t.reserve(s, slot, n+2)
+		copy(t.stack[slot+1:], t.stack[slot:slot+n+1])
+		t.stack[slot] = method
 		v, n = method, n+1
 	}
 	s.left -= callWork + int64(n)*argumentWork
 	f := v.function()
 	if f.builtin == nil {
-		return t.pushFrame(s, at, n, wanted)
+		return t.pushFrame(s, slot, n, wanted)
 	}
-	t.top = at + n + 1
+	t.top = slot + n + 1
 	buffered := s.memory.buffered
-	results, err := f.builtin(s, t.stack[at+1:t.top:t.top])
+	results, err := f.builtin(s, t.stack[slot+1:t.top:t.top])
 	s.memory.buffered = buffered
 	if err != nil {
 		return s.wrapError(err)
 	}
-	t.storeResults(s, at, results, wanted)
+	t.storeResults(s, slot, results, wanted)
 	return nil
 }
 
-// callError returns the error for calling a value that is not callable.
 func (s *State) callError(t *thread, at int, v Value) error {
 	if s.fromBuiltin || len(t.frames) == 0 {
 		return s.wrapError(errors.New("attempt to call a " + v.Kind().String() + " value"))

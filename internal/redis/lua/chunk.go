@@ -52,13 +52,14 @@ func Compile(name, source string) (chunk *Chunk, err error) {
 		c.failExpected(tokEOF)
 	}
 	b.closeFunction()
-	return &Chunk{b.proto, len(source) + b.proto.size()}, nil // len(source) covers the strings
+	// Len(source) accounts for the string constants.
+	return &Chunk{b.proto, len(source) + b.proto.size()}, nil
 }
 
 // compiler holds the state shared by all functions of a chunk.
 type compiler struct {
 	lexer
-	interned map[string]Value // interned strings, so that equal strings share one object
+	interned map[string]Value // ensures that equal strings share one object
 	depth    int              // current statement and expression nesting
 }
 
@@ -66,7 +67,7 @@ type compiler struct {
 func (c *compiler) intern(s string) Value {
 	v, ok := c.interned[s]
 	if !ok {
-		v = String(strings.Clone(s)) // do not retain the source
+		v = String(strings.Clone(s)) // clone s so that it does not keep the source alive
 		v.str().hashCode()
 		c.interned[s] = v
 	}

@@ -1,6 +1,7 @@
 package lua
 
-// exprKind describes where the value of an expression is. Below, at is expression.at.
+// exprKind describes where the value of an expression is located. In the comments below, "at"
+// refers to the field expression.at.
 type exprKind int
 
 const (
@@ -36,7 +37,6 @@ func inRegister(register int) expression { return expression{kind: exprRegister,
 
 func (e *expression) hasJumps() bool { return len(e.whenTrue) > 0 || len(e.whenFalse) > 0 }
 
-// isNumeral reports whether e is a numeric constant.
 func (e *expression) isNumeral() bool { return e.kind == exprNumber && !e.hasJumps() }
 
 func (e *expression) set(f exprKind, at int) { e.kind, e.at = f, at }
@@ -79,7 +79,7 @@ func (b *builder) dischargeVars(e *expression) {
 	}
 }
 
-// discharge loads e into register, leaving its jump lists unpatched.
+// discharge loads e into the given register, leaving its jump lists unpatched.
 func (b *builder) discharge(e *expression, register int) {
 	b.dischargeVars(e)
 	switch e.kind {
@@ -113,7 +113,8 @@ func (b *builder) dischargeAny(e *expression) {
 	}
 }
 
-// toRegister loads e into register and patches its jump lists to store their values there too.
+// toRegister loads e into the given register and patches its pending jumps to store their values in
+// the same register.
 func (b *builder) toRegister(e *expression, register int) {
 	b.discharge(e, register)
 	if e.kind == exprJump {
@@ -139,7 +140,6 @@ func (b *builder) toRegister(e *expression, register int) {
 	*e = inRegister(register)
 }
 
-// toNextRegister loads e into the next free register.
 func (b *builder) toNextRegister(e *expression) {
 	b.dischargeVars(e)
 	b.freeExpr(e)
@@ -201,7 +201,7 @@ func (b *builder) freeExpr(e *expression) {
 	}
 }
 
-// store assigns a value to a variable.
+// store emits code that assigns value to variable.
 func (b *builder) store(variable, value *expression) {
 	switch variable.kind {
 	case exprLocal:

@@ -9,14 +9,14 @@ type constantTable struct {
 	proto    *prototype
 	numbers  map[float64]int
 	strings  map[string]int
-	literals [3]int // index plus 1 of nil, false and true
+	literals [3]int // constant indices of nil, false and true, plus 1; 0 if not added yet
 }
 
 func newConstantTable(c *compiler, p *prototype) constantTable {
 	return constantTable{compiler: c, proto: p, numbers: map[float64]int{}, strings: map[string]int{}}
 }
 
-// numberIndex treats 0 and -0 as the same constant, as Lua does.
+// numberIndex returns the constant index of n. As in Lua, 0 and -0 are the same constant.
 func (k *constantTable) numberIndex(n float64) int {
 	i, ok := k.numbers[n]
 	if !ok {
@@ -37,7 +37,7 @@ func (k *constantTable) stringIndex(s string) int {
 	return i
 }
 
-// literalIndex accepts nil, false and true.
+// literalIndex returns the constant index of v, which must be nil, false or true.
 func (k *constantTable) literalIndex(v Value) int {
 	slot := &k.literals[0]
 	switch v {

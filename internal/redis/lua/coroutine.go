@@ -2,13 +2,12 @@ package lua
 
 import "errors"
 
-// status is the state of a coroutine.
 type status uint8
 
 const (
 	suspended status = iota
 	running
-	normal // has resumed another coroutine
+	normal // active, but waiting for another coroutine that it resumed
 	dead
 )
 
@@ -19,7 +18,6 @@ func (s status) String() string {
 // errYield makes execute return when a coroutine yields. The call frames stay in place.
 var errYield = errors.New("coroutine has yielded")
 
-// coroutineFuncs lists the functions of the coroutine library.
 var coroutineFuncs = []Member{
 	{"create", coroutineCreate},
 	{"resume", coroutineResume},

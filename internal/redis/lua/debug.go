@@ -38,7 +38,6 @@ func (s *State) caller(level int) *frame {
 	return nil
 }
 
-// line returns the source line of the current instruction.
 func (f *frame) line() int { return int(f.function.proto.lines[f.pc-1]) }
 
 // runtimeError converts the error of an instruction to an *Error prefixed with its position.
@@ -102,13 +101,13 @@ func (s *State) calledAs() (name string, method bool) {
 		if kind, name := s.describe(p, f.pc-1, int(i.a())); kind != "" {
 			return name, kind == "method"
 		}
-	default: // a metamethod
+	default: // called as a metamethod, so there is no name
 	}
 	return "?", false
 }
 
-// describe returns the kind and name of the variable that register holds at pc, or "" if unknown.
-// It finds them by looking for the instruction that last set the register.
+// describe returns the kind and name of the variable that the given register holds at pc, or "" if
+// unknown. It derives them from the instruction that last set the register.
 func (s *State) describe(p *prototype, pc, register int) (kind, name string) {
 	s.Spend(int64(pc+len(p.locals)) * instructionWork)
 	if name := p.localName(pc, register); name != "" {
@@ -151,15 +150,15 @@ func (p *prototype) localName(pc, register int) string {
 // keyName returns the field name if operand is a string constant, and "?" otherwise.
 func (p *prototype) keyName(operand uint16) string {
 	if operand >= firstConstant && p.constants[operand-firstConstant].IsString() {
-		// C stops at NUL.
+		// Truncate at the first NUL byte, as C does.
 		name, _, _ := strings.Cut(p.constants[operand-firstConstant].Str(), "\x00")
 		return name
 	}
 	return "?"
 }
 
-// lastSetter returns the last instruction before pc that set register. It follows forward jumps
-// that do not pass pc.
+// lastSetter returns the last instruction before pc that wrote to the given register. It follows
+// forward jumps whose target is not beyond pc.
 func (p *prototype) lastSetter(pc, register int) instruction {
 	last := encode(opReturn, 0, 1, 0)
 	for at := 0; at < pc; at++ {
@@ -176,7 +175,7 @@ func (p *prototype) lastSetter(pc, register int) instruction {
 	return last
 }
 
-// sets reports whether i may modify register.
+// sets reports whether i may modify the given register.
 func (i instruction) sets(register int) bool {
 	a := int(i.a())
 	switch i.op() {

@@ -13,9 +13,9 @@ var (
 
 // Error is a compile error, a runtime error, or a value raised by a script.
 type Error struct {
-	Value Value // what pcall returns; usually a string with a prefix such as "user_script:1: "
-	// Source is the chunk name passed to Compile, and Line the line where the error occurred. Line
-	// is -1 if the error cannot be attributed to Lua code.
+	Value Value // value returned by pcall; usually a string prefixed like "user_script:1: "
+	// Source is the chunk name passed to Compile, and Line is the line where the error occurred.
+	// Line is -1 if the error cannot be attributed to Lua code.
 	Source string
 	Line   int
 }
@@ -41,7 +41,8 @@ func (s *State) errorAt(level int, message string) error {
 }
 
 // Arguments checks and converts the arguments of a Builtin, which are numbered from 1. The first
-// failure is stored in Err with Lua's error message; all results are meaningless from then on.
+// failure is stored in Err with Lua's error message. Once Err is set, the values returned by the
+// methods are meaningless.
 type Arguments struct {
 	Err    error
 	state  *State

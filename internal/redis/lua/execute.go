@@ -11,10 +11,10 @@ func operand(r *[window]Value, constants []Value, x uint16) *Value {
 // execute runs the thread's top call frame until a frame that was entered from Go returns. Calls
 // between Lua functions only switch frames, so deep recursion does not grow the Go stack.
 //
-// Work is charged wherever a script could loop: at backward jumps and calls, for the instructions
-// since the previous charge. The loop is a single function so that its state stays in CPU
-// registers. Operations that may call other functions are State methods; these can reallocate the
-// stack, so the loop reloads its state after them.
+// Work is charged at backward jumps and calls, the only places where a script can loop. Each charge
+// covers the instructions executed since the previous one. The loop is a single function so that
+// its state stays in CPU registers. Operations that may call other functions are State methods.
+// They can reallocate the stack, so the loop reloads its state afterward.
 func (s *State) execute(t *thread) error { //nolint:funlen,gocognit,gocyclo // a single loop is several times faster
 	for {
 		f := &t.frames[len(t.frames)-1]

@@ -17,32 +17,32 @@ func (s *State) prepareLoop(loop []Value) error {
 }
 
 // iterate executes opForIn for n loop variables. The iterator, state and control value start at
-// slot at. When the iterator is exhausted, the backward jump is skipped.
-func (s *State) iterate(t *thread, at, n int) error {
-	if table := t.stack[at+1].Table(); table != nil {
-		switch control := t.stack[at+2]; {
-		case t.stack[at].header == s.pairsNext.header:
-			return s.nextEntry(t, at, n)
-		case t.stack[at].header == s.ipairsNext.header && control.IsNumber():
+// the given stack slot. When the iterator is exhausted, iterate skips the backward jump.
+func (s *State) iterate(t *thread, slot, n int) error {
+	if table := t.stack[slot+1].Table(); table != nil {
+		switch control := t.stack[slot+2]; {
+		case t.stack[slot].header == s.pairsNext.header:
+			return s.nextEntry(t, slot, n)
+		case t.stack[slot].header == s.ipairsNext.header && control.IsNumber():
 			i := int(Integer(control.number)) + 1
-			s.setLoopVars(t, at, n, Number(float64(i)), table.Index(i))
+			s.setLoopVars(t, slot, n, Number(float64(i)), table.Index(i))
 			return nil
 		}
 	}
-	copy(t.stack[at+3:], t.stack[at:at+3])
-	if err := s.invoke(t, at+3, 2, n, false); err != nil {
+	copy(t.stack[slot+3:], t.stack[slot:slot+3])
+	if err := s.invoke(t, slot+3, 2, n, false); err != nil {
 		return err
 	}
-	first := t.stack[at+3]
+	first := t.stack[slot+3]
 	if !first.IsNil() {
-		t.stack[at+2] = first
+		t.stack[slot+2] = first
 	}
 	t.skipJumpIf(first.IsNil())
 	return nil
 }
 
-// nextEntry is the fast path of iterate for pairs. The control value is usually the key that the
-// previous step returned, which avoids a lookup.
+// nextEntry is the fast path of iterate for loops over pairs. The control value is usually the key
+// returned by the previous step, in which case no lookup is needed.
 func (s *State) nextEntry(t *thread, at, n int) error {
 	table, key := t.stack[at+1].table(), t.stack[at+2]
 	pos, ok := s.iterPos, table.isPositionAfter(key, s.iterPos)
@@ -71,17 +71,17 @@ func (s *State) setLoopVars(t *thread, at, n int, key, value Value) {
 	}
 }
 
-// setList executes opSetList for the table in slot at and the items above it.
-func (s *State) setList(t *thread, at int, i instruction) {
+// setList executes opSetList for the table in the given stack slot and the items above it.
+func (s *State) setList(t *thread, slot int, i instruction) {
 	n := int(i.b())
 	if n == 0 {
-		n = t.top - at - 1
+		n = t.top - slot - 1
 	}
-	table, first := t.stack[at].table(), int(i.c())*listBatch
+	table, first := t.stack[slot].table(), int(i.c())*listBatch
 	if first+n > len(table.array) {
 		table.resize(first+n, len(table.nodes))
 	}
-	copy(table.array[first:], t.stack[at+1:at+1+n])
+	copy(table.array[first:], t.stack[slot+1:slot+1+n])
 }
 
 // closure instantiates p and binds its upvalues.

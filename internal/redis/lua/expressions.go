@@ -144,14 +144,13 @@ func (b *builder) expressionList() (n int, last expression) {
 	return n, last
 }
 
-// pushExpression compiles an expression into the next free register.
 func (b *builder) pushExpression() {
 	e := b.expression()
 	b.toNextRegister(&e)
 }
 
-// adjust pads a list of n expressions to the wanted number of values. The last expression has not
-// been loaded into a register yet.
+// adjust pads a list of n expressions to the wanted number of values. The last expression must not
+// have been loaded into a register yet.
 func (b *builder) adjust(wanted, n int, last *expression) {
 	extra := wanted - n
 	if last.kind == exprCall || last.kind == exprVararg {
@@ -209,7 +208,6 @@ func (b *builder) call(f *expression) {
 	b.free = int(b.instructionOf(f).a()) + 1
 }
 
-// function compiles the parameters and the body of a function.
 func (b *builder) function(method bool, line int) expression {
 	f := b.openFunction(b, b.proto.source)
 	f.proto.line = line
@@ -246,13 +244,12 @@ func (b *builder) parameters() {
 
 // arrayItems tracks the positional items of a table constructor.
 type arrayItems struct {
-	table   int        // register of the table
+	table   int        // register that holds the table
 	n       int        // items parsed so far
 	pending int        // items not yet stored, including last
 	last    expression // latest item, if it is not in a register yet
 }
 
-// constructor compiles a table constructor.
 func (b *builder) constructor() expression {
 	line := b.line
 	create := b.emitABC(opNewTable, 0, 0, 0)
@@ -332,7 +329,7 @@ func (b *builder) recordField(table int) {
 }
 
 // encodeSize rounds n up to Lua's "floating point byte", which has a 5-bit exponent and a 3-bit
-// mantissa. The rounding must match Lua's, because table sizes determine the order of pairs.
+// mantissa. The rounding must match Lua's, because table sizes determine the iteration order.
 
 func encodeSize(n int) int {
 	exponent := 0

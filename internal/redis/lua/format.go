@@ -16,8 +16,8 @@ type directive struct {
 const (
 	// Strings of at least longString bytes are inserted verbatim unless a precision is given.
 	longString = 100
-	// directiveWork is the cost of a directive, and exactWork the extra cost of a precision above
-	// usualPrecision.
+	// directiveWork is the cost of a directive. exactWork is the extra cost if its precision
+	// exceeds usualPrecision.
 	directiveWork, exactWork = 300, 15_000
 	usualPrecision           = 15
 )
@@ -113,7 +113,7 @@ func (d directive) format(a *Arguments, i int) string {
 	case 'c':
 		code := Integer(a.Number(i))
 		if code != int64(int32(code)) {
-			code = 0 // overflows a C int
+			code = 0 // the value does not fit in a C int
 		}
 		text, _, _ := strings.Cut(d.pad("", string([]byte{byte(code)}), false), "\x00")
 		return text
@@ -159,7 +159,8 @@ func (d directive) sign(negative bool) string {
 	return ""
 }
 
-// digits zero-pads an integer to the precision. As in C, 0 with precision 0 has no digits.
+// digits zero-pads an integer to the precision. As in C, the value 0 with precision 0 yields no
+// digits.
 func (d directive) digits(text string) string {
 	if d.precision == 0 && text == "0" {
 		return ""

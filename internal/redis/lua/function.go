@@ -1,8 +1,8 @@
 package lua
 
 // Builtin is a Go function that scripts can call. args is valid until the function returns or calls
-// back into Lua. The results are copied immediately, so State.Return can supply them without
-// allocating. An error that is not an *Error is raised as a string.
+// back into Lua. The interpreter copies the results immediately, so the function can use
+// State.Return to avoid an allocation. An error that is not an *Error is raised as a string.
 type Builtin func(s *State, args []Value) ([]Value, error)
 
 // function is a Lua closure or a builtin.
@@ -14,8 +14,8 @@ type function struct {
 	globals  *Table
 }
 
-// Func returns f as a function value. upvalues are the values that f refers to, so that their
-// memory stays accounted for.
+// Func returns f as a function value. upvalues must list the Lua values that f refers to, so that
+// memory accounting can find them.
 func (s *State) Func(f Builtin, upvalues ...Value) Value {
 	s.Allocate(functionBytes + int64(len(upvalues))*upvalueBytes)
 	fn := &function{header: s.newHeader(KindFunction), builtin: f}

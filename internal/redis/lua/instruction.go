@@ -39,10 +39,11 @@ const (
 	opTestSet    // like opTest for R(b), but sets R(a) = R(b) if the jump is taken
 	opCall       // R(a), … = R(a)(R(a+1), …) with b-1 arguments and c-1 results, see below
 	opTailCall   // return R(a)(R(a+1), …); an opReturn of all results follows
-	opReturn     // return R(a), …: b-1 values
+	opReturn     // return the b-1 values starting at R(a)
 	opForLoop    // R(a) += R(a+2); if that is within the limit R(a+1), R(a+3) = R(a) and jump by wide
 	opForPrepare // R(a) -= R(a+2); jump by wide
-	// R(a+3), … = R(a)(R(a+1), R(a+2)) with c results; if R(a+3) is nil, skip the next jump.
+	// opForIn: R(a+3), … = R(a)(R(a+1), R(a+2)) with c results; if R(a+3) is nil, skip the next
+	// jump.
 	opForIn
 	opSetList     // R(a)[c*listBatch+i] = R(a+i) for i from 1 to b
 	opClose       // close the upvalues for R(a) and above
@@ -86,11 +87,11 @@ type prototype struct {
 	registers int           // frame size
 	params    int
 	isVararg  bool
-	needsArg  bool // also receives its varargs as a table in the local "arg"
+	needsArg  bool // the function also receives its varargs as a table in the local "arg"
 }
 
-// upvalueDesc tells a new closure where to find an upvalue: index is a register of the enclosing
-// function if local is set, and one of that function's upvalues otherwise.
+// upvalueDesc describes where a new closure finds an upvalue. If local is set, index is a register
+// of the enclosing function. Otherwise it is an index into that function's upvalues.
 type upvalueDesc struct {
 	name  *luaString
 	local bool

@@ -43,14 +43,13 @@ const (
 	tokEOF
 )
 
-// tokenNames holds the names of the tokens from tokAnd on, as shown in error messages.
+// tokenNames holds the token names used in error messages, starting with tokAnd.
 var tokenNames = [...]string{
 	"and", "break", "do", "else", "elseif", "end", "false", "for", "function", "if", "in", "local",
 	"nil", "not", "or", "repeat", "return", "then", "true", "until", "while",
 	"..", "...", "==", ">=", "<=", "~=", "<number>", "<name>", "<string>", "<eof>",
 }
 
-// keywords maps reserved words to their tokens.
 var keywords = func() map[string]tokenKind {
 	words := map[string]tokenKind{}
 	for s := tokAnd; s <= tokWhile; s++ {
@@ -91,8 +90,8 @@ type lexer struct {
 	numeralWork int64 // work spent on numerals so far
 }
 
-// maxNumeralWork limits the cost of parsing a chunk's numerals. Reaching it takes a very large
-// number of numerals that a float64 cannot represent exactly.
+// maxNumeralWork limits the cost of parsing a chunk's numeric literals. Only a chunk with very many
+// literals that a float64 cannot represent exactly can reach the limit.
 const maxNumeralWork = 50_000_000
 
 // fail aborts compilation with a syntax error.
@@ -109,14 +108,13 @@ func (s *lexer) syntaxError(message string) {
 	switch s.token.kind {
 	case tokName, tokNumber:
 		near = s.source[s.start:s.pos]
-	case tokString: // with escape sequences decoded
+	case tokString: // Lua quotes the string with its escape sequences decoded
 		near = s.source[s.start:s.start+1] + s.token.text + s.source[s.pos-1:s.pos]
 	default: // use the token's name
 	}
 	s.failNear(message, near)
 }
 
-// advance moves to the next token.
 func (s *lexer) advance() {
 	s.lastLine = s.line
 	if s.ahead.kind != 0 {
@@ -140,7 +138,6 @@ func (s *lexer) peekByte() byte {
 	return 0
 }
 
-// accept consumes the next byte if it is c.
 func (s *lexer) accept(c byte) bool {
 	if s.pos < len(s.source) && s.source[s.pos] == c {
 		s.pos++

@@ -22,8 +22,8 @@ func (s *lexer) longBracket() (level int, ok bool) {
 	return 0, false
 }
 
-// readLongString reads the rest of a long string or comment. Line breaks are normalized to "\n",
-// and one directly after the opening bracket is dropped.
+// readLongString reads the rest of a long string or comment. It normalizes line breaks to "\n" and
+// drops a line break that directly follows the opening bracket.
 func (s *lexer) readLongString(level int, what string) string {
 	closing := "]" + strings.Repeat("=", level) + "]"
 	if c := s.peekByte(); c == '\n' || c == '\r' {
@@ -51,7 +51,6 @@ func (s *lexer) readLongString(level int, what string) string {
 	return ""
 }
 
-// readString reads a quoted string.
 func (s *lexer) readString() token {
 	quote := s.peekByte()
 	s.pos++
@@ -74,7 +73,6 @@ func (s *lexer) readString() token {
 	return token{kind: tokString, text: b.String()}
 }
 
-// readEscape reads the escape sequence after a backslash.
 func (s *lexer) readEscape(b *strings.Builder) {
 	const letters, codes = "abfnrtv", "\a\b\f\n\r\t\v"
 	c := s.peekByte()

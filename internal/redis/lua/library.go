@@ -11,7 +11,7 @@ type Member struct {
 	Call Builtin
 }
 
-// Library returns a table of members. Their order affects the iteration order of pairs.
+// Library returns a table of the given functions. Their order affects the table's iteration order.
 func (s *State) Library(members ...Member) *Table {
 	library := s.NewTable(0, len(members))
 	for _, m := range members {
@@ -33,7 +33,8 @@ func (s *State) NewStringFromBytes(b []byte) Value {
 	return s.prepaidString(string(b))
 }
 
-// adoptString is NewString without the copy. text must not be a substring.
+// adoptString is like NewString but does not copy text, which must not be a substring of a larger
+// string.
 func (s *State) adoptString(text string) Value {
 	s.Allocate(stringBytes + int64(len(text)))
 	return s.prepaidString(text)
@@ -89,7 +90,8 @@ func (b *Buffer) AddBytes(bytes ...byte) {
 	b.text.Write(bytes)
 }
 
-// reserve grows the buffer by n bytes. They are charged twice because the capacity doubles.
+// reserve grows the buffer by n bytes. It charges for 2n bytes because the capacity doubles as the
+// buffer grows.
 func (b *Buffer) reserve(n int) {
 	b.state.memory.buffered += 2 * int64(n)
 	b.state.Allocate(2 * int64(n))
@@ -100,7 +102,8 @@ func (b *Buffer) reserve(n int) {
 func (b *Buffer) Value() Value {
 	b.state.Allocate(stringBytes)
 	str := b.text.String()
-	if b.text.Cap()-len(str) > len(str)/8+stringBytes/2 { // the spare capacity is not accounted for
+	// Drop excess capacity, which is not accounted for.
+	if b.text.Cap()-len(str) > len(str)/8+stringBytes/2 {
 		str = strings.Clone(str)
 	}
 	return b.state.prepaidString(str)

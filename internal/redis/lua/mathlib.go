@@ -63,7 +63,7 @@ func mathBinary(f func(x, y float64) float64, work int64) Builtin {
 	}
 }
 
-// mathExtremum returns a builtin that selects the best argument according to better.
+// mathExtremum returns math.min or math.max, depending on the comparison function better.
 func mathExtremum(better func(a, b float64) bool) Builtin {
 	return func(s *State, args []Value) ([]Value, error) {
 		a := s.Arguments(args)

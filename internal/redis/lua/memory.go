@@ -24,26 +24,26 @@ const (
 	frameBytes    = 128 // a call frame, including the spare capacity of the frame list
 )
 
-// memory is the memory account of a run, in bytes.
+// memory tracks the memory use of a run, in bytes.
 type memory struct {
 	limit int64
 	used  int64 // the size found by the last traversal, plus all allocations since
 	// untilTraversal is how much may be allocated before the next traversal.
 	untilTraversal int64
-	// external is the part of used that no traversal can find: see State.AddExternal.
+	// external is the part of used that is held outside Lua values; see State.AddExternal.
 	external int64
-	// buffered is the part of used that the Buffers of running builtins hold.
+	// buffered is the part of used that is held in the Buffers of running builtins.
 	buffered int64
 	roots    []Value // see State.Pin
-	// epoch is the mark of the last traversal. It is 0 before the first run, and never afterward.
+	// epoch is the mark used by the last traversal. It is 0 only before the first run.
 	epoch    uint16
 	exceeded bool
 }
 
-// schedule sets when the next traversal runs.
+// schedule sets how many bytes may be allocated before the next traversal.
 func (m *memory) schedule() { m.untilTraversal = max((m.limit-m.used)/4, m.limit/32) }
 
-// Allocate charges the work and the memory of n bytes that the caller is about to allocate. Like
+// Allocate charges both work and memory for n bytes that the caller is about to allocate. Like
 // Spend, it aborts the run if a limit is exceeded.
 func (s *State) Allocate(n int64) {
 	s.grow(n)
@@ -51,15 +51,15 @@ func (s *State) Allocate(n int64) {
 }
 
 // AddExternal accounts for n bytes that the run holds outside of Lua values. They stay counted
-// until the run ends or a call with a negative n releases them. Like Spend, it aborts the run if
-// a limit is exceeded.
+// until the run ends or a call with a negative n releases them. Like Spend, AddExternal aborts the
+// run if a limit is exceeded.
 func (s *State) AddExternal(n int64) {
 	s.memory.external += n
 	s.grow(n)
 }
 
-// Pin keeps v counted until the run ends. It is required for values that outlive a builtin and
-// that only Go code or a frozen table refers to.
+// Pin counts v as live memory until the run ends. It is required for a value that outlives a
+// builtin and is referenced only by Go code or by a frozen table.
 func (s *State) Pin(v Value) {
 	s.AddExternal(2 * slotBytes)
 	s.memory.roots = append(s.memory.roots, v)
@@ -90,7 +90,7 @@ func (s *State) traverse() {
 	s.Spend(0)
 	m := &s.memory
 	m.epoch = max(m.epoch+1, 1)
-	clear(s.results[:cap(s.results)]) // already copied to the stack
+	clear(s.results[:cap(s.results)]) // these results have already been copied to the stack
 	w := walker{epoch: m.epoch}
 	w.thread(s.main)
 	w.visit(Value{header: &s.thread.header})
@@ -161,8 +161,9 @@ func (w *walker) expand(v Value) {
 	}
 }
 
-// thread counts t, including the stack slots above the top, which also keep their values alive. It
-// clears other stale references, so that Go frees everything that is not counted.
+// thread counts the memory of t, including the stack slots above the top, which also keep their
+// values alive. It clears all other stale references, so that the garbage collector frees
+// everything that is not counted.
 func (w *walker) thread(t *thread) {
 	for _, old := range t.oldStacks {
 		clear(old)

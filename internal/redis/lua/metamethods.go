@@ -35,7 +35,6 @@ func (s *State) SetStringMeta(meta *Table) {
 	s.stringMeta = meta
 }
 
-// metatable returns v's metatable, or nil.
 func (s *State) metatable(v Value) *Table {
 	switch v.Kind() {
 	case KindTable:
@@ -49,7 +48,6 @@ func (s *State) metatable(v Value) *Table {
 	}
 }
 
-// metamethod returns v's metamethod for event, or nil.
 func (s *State) metamethod(v Value, event *luaString) Value {
 	if meta := s.metatable(v); meta != nil {
 		return meta.getString(event)
@@ -120,7 +118,8 @@ func (s *State) getField(t *thread, i instruction, object, key Value) error {
 	return errors.New("loop in gettable")
 }
 
-// setField executes object[key] = value, with metamethods. register holds object, or is -1.
+// setField executes object[key] = value, with metamethods. The register argument is the register
+// that holds object, or -1 if there is none.
 func (s *State) setField(object, key, value Value, register int) error {
 	for range maxChain {
 		var method Value
@@ -234,7 +233,6 @@ func (s *State) sharedMetamethod(x, y Value, event *luaString) Value {
 	return method
 }
 
-// less implements the < operator.
 func (s *State) less(x, y Value) (bool, error) {
 	if x.Kind() == y.Kind() {
 		switch x.Kind() {
@@ -274,7 +272,6 @@ func (s *State) lessEqual(x, y Value) (bool, error) {
 	return false, orderError(x, y)
 }
 
-// compareStrings compares two strings bytewise.
 func (s *State) compareStrings(x, y Value) int {
 	a, b := x.str().bytes, y.str().bytes
 	s.Spend(int64(min(len(a), len(b)) / compareSpeed))

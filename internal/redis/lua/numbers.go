@@ -23,7 +23,7 @@ const (
 // FormatNumber formats n as tostring does.
 func FormatNumber(n float64) string {
 	if i := int(Integer(n)); i > 0 && i < 100 && float64(i) == n {
-		return strconv.Itoa(i) // does not allocate
+		return strconv.Itoa(i) // small integers are formatted without allocating
 	}
 	var buf [32]byte
 	return string(AppendNumber(buf[:0], n, NumberDigits))
@@ -90,7 +90,7 @@ func ScanNumber(text string) (n float64, length int) {
 	return n, len(text) - len(number) + size
 }
 
-// scanUnsigned is ScanNumber without leading whitespace or a sign.
+// scanUnsigned is like ScanNumber but accepts no leading whitespace or sign.
 func scanUnsigned(text string) (n float64, length int) {
 	if size := mantissaLen(text, 10); size > 0 && !isHex(text) {
 		size += exponentLen(text[size:], 'e')
@@ -120,7 +120,6 @@ func scanUnsigned(text string) (n float64, length int) {
 // isHex reports whether text starts with "0x" and a hexadecimal mantissa.
 func isHex(text string) bool { return hasPrefixFold(text, "0x") && mantissaLen(text[2:], 16) > 0 }
 
-// hasPrefixFold reports whether text starts with letters, ignoring case.
 func hasPrefixFold(text, letters string) bool {
 	return len(text) >= len(letters) && strings.EqualFold(text[:len(letters)], letters)
 }
@@ -128,8 +127,8 @@ func hasPrefixFold(text, letters string) bool {
 // digitWork is the cost of parsing one digit.
 const digitWork = 20
 
-// NumberWork returns the cost of having parsed text into n. Numbers that overflow to infinity or
-// underflow to 0 are the most expensive.
+// NumberWork returns the cost of parsing text, given the result n. Numbers that overflow to
+// infinity or underflow to 0 are the most expensive.
 func NumberWork(n float64, text string) int64 {
 	work := int64(len(text)) * digitWork
 	if n != 0 && !math.IsInf(n, 0) {
@@ -170,7 +169,8 @@ func mantissaLen(text string, base int) (length int) {
 	return length
 }
 
-// exponentLen returns the length of the exponent that the lowercase letter introduces, or 0.
+// exponentLen returns the length of the exponent at the start of text, or 0 if there is none.
+// letter is the lowercase exponent marker.
 func exponentLen(text string, letter byte) int {
 	if text == "" || text[0]|0x20 != letter {
 		return 0

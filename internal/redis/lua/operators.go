@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/detmath"
 )
 
-// operator describes a binary operator. An operand between two operators binds to the side with the
+// operator describes a binary operator. An operand between two operators binds to the one with the
 // higher priority.
 type operator struct {
 	left, right int
@@ -66,7 +66,6 @@ func (b *builder) jumpIfTrue(e *expression) {
 	e.whenFalse = nil
 }
 
-// invert negates a comparison.
 func (b *builder) invert(e *expression) {
 	i := b.jumpControl(e.at)
 	i.setA(1 - int(i.a()))
@@ -95,7 +94,6 @@ func boolOperand(b bool) int {
 	return 0
 }
 
-// prefix applies a unary operator.
 func (b *builder) prefix(operator tokenKind, e *expression) {
 	switch operator {
 	case tokNot:
@@ -233,5 +231,5 @@ func calculate(op opcode, a, b float64) float64 {
 	}
 }
 
-// modulo returns a % b with the sign of b. 5 % inf is NaN, as in Lua 5.1.
+// modulo returns a % b with the sign of b. As in Lua 5.1, the result is NaN if b is infinite.
 func modulo(a, b float64) float64 { return a - float64(math.Floor(a/b)*b) }

@@ -3,15 +3,14 @@ package lua
 import "strings"
 
 const (
-	// maxCaptures is the maximum number of captures in a pattern.
 	maxCaptures = 32
-	// maxMatchDepth limits the matcher's recursion. Lua 5.1 has no such limit and crashes at a much
-	// greater depth.
+	// maxMatchDepth limits the matcher's recursion. Lua 5.1 has no such limit, and instead
+	// overflows the C stack at a much greater depth.
 	maxMatchDepth = 5000
 
-	matcherWork = 100 // per search
-	itemWork    = 12  // per pattern item tried at one position
-	byteWork    = 3   // per byte of an item that a subject byte is compared with
+	matcherWork = 100 // cost of starting a search
+	itemWork    = 12  // cost of trying one pattern item at one position
+	byteWork    = 3   // cost of comparing a subject byte with one byte of a pattern item
 )
 
 // matcher matches a Lua pattern. In its methods, s is a subject offset and p is a pattern offset.
@@ -29,7 +28,7 @@ type matcher struct {
 // span is a captured part of the subject.
 type span struct {
 	start  int
-	length int // or captureOpen or capturePosition
+	length int // length in bytes, or captureOpen or capturePosition
 }
 
 const (
@@ -92,8 +91,8 @@ func (m *matcher) match(s, p int) int {
 	return end
 }
 
-// matchItem matches the item at p and returns the next subject and pattern offsets. more is false
-// if the rest of the pattern has been handled as well.
+// matchItem matches the pattern item at p and returns the next subject and pattern offsets. more is
+// false if matchItem has also processed the rest of the pattern.
 func (m *matcher) matchItem(s, p int) (end, next int, more bool) {
 	following := m.byteAt(p + 1)
 	switch c := m.pattern[p]; {
@@ -175,7 +174,6 @@ func (m *matcher) minExpand(s, p, after int) int {
 	}
 }
 
-// byteAt returns pattern[p], or 0 past the end.
 func (m *matcher) byteAt(p int) byte {
 	if p < len(m.pattern) {
 		return m.pattern[p]
@@ -356,7 +354,7 @@ func (m *matcher) matchFrontier(s, p int) (end, next int, more bool) {
 		return noMatch, p, false
 	}
 	m.state.Spend(2 * byteWork * int64(after-p))
-	var before, here byte // 0 beyond either end of the subject
+	var before, here byte // bytes around s; 0 beyond either end of the subject
 	if s > 0 {
 		before = m.subject[s-1]
 	}
@@ -408,7 +406,6 @@ func (m *matcher) capture(i, start, end int) Value {
 	}
 }
 
-// appendCaptures appends all captures of a match.
 func (m *matcher) appendCaptures(values []Value, start, end int) []Value {
 	for i := range max(m.level, 1) {
 		values = append(values, m.capture(i, start, end))

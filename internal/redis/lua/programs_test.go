@@ -14,7 +14,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "regenerate the expected results in testdata with redis-server")
 
-// runner runs the program in ARGV[1] and formats its results as a string.
+// runner is a script that runs the program in ARGV[1] and formats its results as a string.
 const runner = `
 local function text(v)
   local kind = type(v)
@@ -31,7 +31,8 @@ local f, message = loadstring(ARGV[1], '@user_script')
 if not f then return 'refused ' .. message end
 return texts(pcall(f))`
 
-// programFiles hold language and library test programs, each with redis-server's result.
+// programFiles contain test programs for the language and the libraries, each followed by the
+// result recorded from redis-server.
 var programFiles = []string{"testdata/programs.txt", "testdata/libraries.txt"}
 
 // budget is enough work for every test program that terminates.
@@ -136,7 +137,7 @@ func testdataPrograms(tb testing.TB) []string {
 	return programs
 }
 
-// newGlobals returns a global table that is protected as in Redis.
+// newGlobals returns a global table with the same protections as in Redis.
 func newGlobals(s *lua.State) *lua.Table {
 	globals := s.BaseLibrary()
 	text := s.StringLibrary()

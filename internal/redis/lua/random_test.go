@@ -16,8 +16,8 @@ var (
 	programs = flag.Int("programs", 4000, "number of programs to generate")
 )
 
-// generator writes random terminating programs. It uses few names and values, so that they often
-// interact.
+// generator writes random programs that terminate. It uses only a few names and values, so that
+// statements often affect each other.
 type generator struct {
 	*rand.Rand
 	b     strings.Builder
@@ -115,7 +115,8 @@ func (a *generator) constructor() string {
 	return b.String() + "}"
 }
 
-// function returns a function literal. It counts its calls because it may recurse.
+// function returns a function literal. The generated function counts its calls, because it may
+// recurse forever.
 func (a *generator) function() string {
 	parameters := a.pick("", "a", "a, b", "...", "a, ...")
 	result := a.expressions()
@@ -191,8 +192,8 @@ func (a *generator) loop(header string) {
 	a.loops--
 }
 
-// program returns a program that returns its log. The turn function aborts it after 50 calls,
-// because functions may recurse forever.
+// program returns a program that returns a log of the values it computed. Because generated
+// functions may recurse forever, the helper function turn aborts the program after 50 calls.
 func (a *generator) program() string {
 	a.b.Reset()
 	a.write(`local seen, turns = {}, 0

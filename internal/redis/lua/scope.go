@@ -8,7 +8,7 @@ import (
 // block is a lexical scope.
 type block struct {
 	outer    *block
-	loop     bool  // break exits this block
+	loop     bool  // the block is a loop, so break exits it
 	breaks   jumps // pending break jumps
 	locals   int   // number of active locals outside the block
 	captured bool  // a local of this block is used as an upvalue
@@ -21,7 +21,6 @@ func (c *compiler) openFunction(outer *builder, source string) *builder {
 	return &builder{compiler: c, proto: p, constants: newConstantTable(c, p), outer: outer, upvalues: map[*luaString]int{}}
 }
 
-// closeFunction emits the final return and closes the function's scope.
 func (b *builder) closeFunction() {
 	b.emitABC(opReturn, 0, 1, 0)
 	b.removeLocals(0)
@@ -43,7 +42,7 @@ func (b *builder) leaveBlock() {
 	b.patchToHere(done.breaks)
 }
 
-// removeLocals takes the locals in register from and above out of scope.
+// removeLocals ends the scope of the locals whose register is at least from.
 func (b *builder) removeLocals(from int) {
 	for _, i := range b.active[from:] {
 		b.proto.locals[i].to = len(b.proto.code)
@@ -80,8 +79,8 @@ func (b *builder) variable(name string) expression {
 	return expression{kind: exprGlobal, at: b.constants.stringIndex(name)}
 }
 
-// resolve looks up name among the locals and then in the enclosing functions. The outer scopes do
-// not change while this function is compiled, so their result is cached.
+// resolve looks up name among the locals and then in the enclosing functions. The enclosing scopes
+// do not change during the compilation of this function, so their lookups are cached.
 func (b *builder) resolve(name *luaString) (expression, bool) {
 	for register, i := range slices.Backward(b.active) {
 		if b.proto.locals[i].name == name {
@@ -113,7 +112,7 @@ func (b *builder) addUpvalue(name *luaString, variable expression) int {
 	return len(b.proto.upvalues) - 1
 }
 
-// markCaptured marks the block that declares the local in register.
+// markCaptured marks the block that declares the local in the given register as having an upvalue.
 func (b *builder) markCaptured(register int) {
 	block := b.block
 	for block != nil && block.locals > register {

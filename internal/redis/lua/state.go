@@ -4,12 +4,12 @@ package lua
 const (
 	instructionWork = 4
 	callWork        = 50
-	powerWork       = 500  // the ^ operator
+	powerWork       = 500  // per use of the ^ operator
 	argumentWork    = 4    // per argument, and per result if all results are wanted
 	errorWork       = 1000 // per error, excluding the message
 	iterationWork   = 10   // per table iteration step
 	stepWork        = 5    // per node, upvalue or call frame that a search visits
-	markWork        = 30   // per object that memory accounting marks
+	markWork        = 30   // per object marked by memory accounting
 	hopWork         = 25   // per link of an __index or __newindex chain
 	countWork       = 4    // per slot and node of a table that is rehashed
 	sourceWork      = 100  // per byte of compiled source
@@ -28,9 +28,9 @@ type State struct {
 	left        int64 // remaining work budget
 	memory      memory
 	lastID      uint32 // most recently assigned object ID
-	protected   bool   // inside Protect, so Spend may abort
+	protected   bool   // true inside Protect, where Spend may abort the run
 	fromBuiltin bool   // the current Builtin was called by another Builtin
-	depth       int    // nesting of invoke and resume calls
+	depth       int    // current depth of nested invoke and resume calls
 	main        *thread
 	thread      *thread // the running thread
 	stringMeta  *Table  // metatable of strings
@@ -38,8 +38,8 @@ type State struct {
 	pairsNext, ipairsNext Value
 	iterPos               int       // position reached by the last pairs step
 	program               function  // main function of the run; unreachable from scripts
-	results               []Value   // see Return
-	random                generator // for math.random
+	results               []Value   // reusable buffer for Return
+	random                generator // generator behind math.random
 }
 
 // aborted is the panic value that unwinds a run after it exceeds a limit.
@@ -54,9 +54,8 @@ func NewState() *State {
 	return s
 }
 
-// Begin sets the limits of the next run: its work in nominal nanoseconds, and the memory that it
-// may hold in bytes. Objects created from now on, such as the tables of its arguments, belong to
-// that run.
+// Begin sets the limits of the next run: work is in nominal nanoseconds, and bytes limits live
+// memory. Objects created from now on, such as the argument tables, belong to that run.
 func (s *State) Begin(work, bytes int64) {
 	s.left, s.lastID, s.iterPos = work, firstObjectID, 0
 	s.memory = memory{limit: bytes, epoch: 1, roots: s.memory.roots[:0]}
@@ -68,7 +67,8 @@ func (s *State) Begin(work, bytes int64) {
 func (s *State) End() {
 	s.reset()
 	t := s.main
-	if len(t.stack) > stackSlots || cap(t.frames) > retainedFrames { // few runs need this much
+	// Shrink, because few runs need this much space.
+	if len(t.stack) > stackSlots || cap(t.frames) > retainedFrames {
 		t.stack, t.oldStacks, t.frames, s.results = make([]Value, stackSlots), nil, nil, nil
 	}
 	if cap(s.memory.roots) > retainedFrames {
@@ -87,8 +87,9 @@ func (s *State) reset() {
 	s.main.open, s.main.top, s.main.frames = nil, 0, s.main.frames[:0]
 }
 
-// Spend charges work to the run. If the budget is exhausted, it aborts the run by a panic that only
-// Protect recovers, so the script cannot catch it. Outside of Protect it only counts.
+// Spend charges work to the run. If the budget is exhausted, it aborts the run with a panic that
+// only Protect recovers, so the script cannot catch it. Outside of Protect, Spend charges the work
+// but never aborts.
 func (s *State) Spend(work int64) {
 	s.left -= work
 	if s.left < 0 {
@@ -102,8 +103,8 @@ func (s *State) abort() {
 	}
 }
 
-// Protect calls fn and stops it as soon as it exceeds a limit of the run. It returns ErrWork or
-// ErrMemory if a limit is exceeded, and nil otherwise. Calls may be nested.
+// Protect calls fn and aborts it as soon as the run exceeds a limit. It returns ErrWork or
+// ErrMemory in that case, and nil otherwise. Calls may be nested.
 func (s *State) Protect(fn func()) (err error) {
 	outer := s.protected
 	defer func() {

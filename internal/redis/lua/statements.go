@@ -20,7 +20,8 @@ func (c *compiler) expect(s tokenKind) {
 	}
 }
 
-// expectClosing consumes the token end, which closes the token start on the given line.
+// expectClosing consumes the closing token end. start and line identify the matching opening token
+// for the error message.
 func (c *compiler) expectClosing(end, start tokenKind, line int) {
 	switch {
 	case c.accept(end):
@@ -31,14 +32,12 @@ func (c *compiler) expectClosing(end, start tokenKind, line int) {
 	}
 }
 
-// expectName consumes an identifier and returns it.
 func (c *compiler) expectName() string {
 	name := c.token.text
 	c.expect(tokName)
 	return name
 }
 
-// atBlockEnd reports whether the current token terminates a block.
 func (c *compiler) atBlockEnd() bool {
 	switch c.token.kind {
 	case tokElse, tokElseif, tokEnd, tokEOF, tokUntil:
@@ -48,7 +47,6 @@ func (c *compiler) atBlockEnd() bool {
 	}
 }
 
-// statements compiles the statements of a block or a function.
 func (b *builder) statements() {
 	b.enter()
 	for last := false; !last && !b.atBlockEnd(); {
@@ -59,7 +57,6 @@ func (b *builder) statements() {
 	b.leave()
 }
 
-// scopedBlock compiles statements in a new scope.
 func (b *builder) scopedBlock() {
 	b.enterBlock(false)
 	b.statements()
@@ -117,7 +114,7 @@ func (b *builder) condition() jumps {
 func (b *builder) ifStatement(line int) {
 	var done jumps
 	for {
-		b.advance() // "if" or "elseif"
+		b.advance() // skip "if" or "elseif"
 		otherwise := b.condition()
 		b.expect(tokThen)
 		b.scopedBlock()
@@ -235,7 +232,7 @@ func (b *builder) genericFor(name string) {
 	n, last := b.expressionList()
 	b.adjust(3, n, &last)
 	b.declare("(for generator)", "(for state)", "(for control)")
-	b.reserve(3) // space to call the generator
+	b.reserve(3) // registers for the call to the iterator
 	b.free -= 3
 	b.expect(tokDo)
 	start := b.jump()
@@ -272,7 +269,7 @@ func (b *builder) localFunction() {
 	register := b.free
 	name := b.expectName()
 	b.reserve(1)
-	b.declare(name) // in scope in its own body, for recursion
+	b.declare(name) // declared before the body, so that the function can call itself
 	f := b.function(false, b.line)
 	b.store(&expression{kind: exprLocal, at: register}, &f)
 	b.proto.locals[b.active[register]].from = len(b.proto.code)

@@ -96,7 +96,7 @@ func stringReverse(s *State, args []Value) ([]Value, error) {
 	return mapBytes(s, args, func(text string, i int) byte { return text[len(text)-1-i] })
 }
 
-// mapBytes returns a string of the same length as the argument, whose byte i is at(text, i).
+// mapBytes returns a string as long as the first argument, in which byte i is at(text, i).
 func mapBytes(s *State, args []Value, at func(text string, i int) byte) ([]Value, error) {
 	a := s.Arguments(args)
 	text := a.String(1)
@@ -282,7 +282,7 @@ func (m *matcher) replace(b *Buffer, replacement Value, start, end int) error {
 	return nil
 }
 
-// expand appends text, substituting the captures for %1 to %9 and the whole match for %0.
+// expand appends text, replacing %1 to %9 with the captures and %0 with the whole match.
 func (m *matcher) expand(b *Buffer, text string, start, end int) error {
 	for {
 		plain, rest, found := strings.Cut(text, "%")
@@ -292,7 +292,7 @@ func (m *matcher) expand(b *Buffer, text string, start, end int) error {
 		}
 		m.state.Spend(elementWork)
 		if rest == "" {
-			rest = "\x00" // Lua 5.1 reads the terminating NUL
+			rest = "\x00" // after a trailing %, Lua 5.1 reads the terminating NUL
 		}
 		switch c := rest[0]; {
 		case c < '0' || c > '9':

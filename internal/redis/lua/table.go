@@ -7,17 +7,17 @@ import (
 	"math/bits"
 )
 
-// Table is a Lua table. Its layout matches Lua 5.1, so that the order of pairs and the length of
-// arrays with holes match too. The array part holds the keys 1 to n, more than half of which were
-// in use when it was sized, and the hash part holds all other keys.
+// Table is a Lua table. Its layout matches Lua 5.1, so that the iteration order and the length of
+// arrays with holes also match. The array part holds the keys 1 to n, more than half of which were
+// in use at the last resize. The hash part holds all other keys.
 //
-// A table belongs to the State that created it, which is charged for its growth.
+// A table belongs to the State that created it, and that State is charged when the table grows.
 type Table struct {
 	header
 	frozen bool
 	array  []Value
 	nodes  []node // hash part; the length is 0 or a power of two
-	free   int    // nodes at this index and above have keys
+	free   int    // all nodes at this index and above have been assigned a key
 	meta   *Table
 	owner  *State // nil once the table is frozen
 }
@@ -26,7 +26,7 @@ type Table struct {
 // position. A removed entry keeps its key, so that iteration can continue from it.
 type node struct {
 	key, value Value
-	next       int32 // index plus 1 of the next node in the chain, or 0
+	next       int32 // 1-based index of the next node in the chain; 0 for none
 }
 
 var (
@@ -37,7 +37,7 @@ var (
 )
 
 // NewTable returns an empty table with preallocated array and hash parts. As in Lua, both sizes
-// affect the order of pairs.
+// affect the iteration order.
 func (s *State) NewTable(arraySize, hashSize int) *Table {
 	s.Allocate(tableBytes)
 	t := &Table{header: s.newHeader(KindTable), owner: s}
@@ -49,8 +49,8 @@ func (s *State) NewTable(arraySize, hashSize int) *Table {
 	return t
 }
 
-// Freeze makes t read-only for both scripts and Go, where setters such as SetIndex become no-ops.
-// Multiple States may read a frozen table concurrently if the tables in it are frozen too.
+// Freeze makes t read-only for both scripts and Go code. Setters such as SetIndex become no-ops.
+// Multiple States may read a frozen table concurrently if its nested tables are frozen too.
 func (t *Table) Freeze() { t.frozen, t.owner = true, nil }
 
 // Frozen reports whether the table is read-only.
@@ -172,14 +172,15 @@ func (t *Table) Len() int {
 	for !t.Index(absent).IsNil() {
 		present = absent
 		if absent *= 2; absent > math.MaxInt32 {
-			break // only an adversarial table gets here
+			break // only a deliberately crafted table reaches this point
 		}
 	}
 	t.charge(4 * bits.Len(uint(absent)))
 	return t.border(present, absent)
 }
 
-// border binary-searches for a border between present, a used index or 0, and the unused absent.
+// border finds a border by binary search between two indices. present must be 0 or an index in use,
+// and absent must be an unused index.
 func (t *Table) border(present, absent int) int {
 	for absent-present > 1 {
 		middle := (present + absent) / 2
@@ -192,9 +193,9 @@ func (t *Table) border(present, absent int) int {
 	return present
 }
 
-// Next returns the entry after key in pairs order, the first entry if key is nil, or nil after the
-// last entry. It fails if key is not in t. Entries may be changed or removed during iteration, but
-// not added.
+// Next returns the entry that follows key in iteration order. It returns the first entry if key is
+// nil, and nil after the last entry. It fails if key is not in t. Entries may be changed or removed
+// during iteration, but not added.
 func (t *Table) Next(key Value) (next, value Value, err error) {
 	i, ok := t.position(key)
 	if !ok {
@@ -204,7 +205,8 @@ func (t *Table) Next(key Value) (next, value Value, err error) {
 	return next, value, nil
 }
 
-// All iterates over the entries in pairs order. They may be changed or removed during iteration.
+// All iterates over the entries in the same order as Next. Entries may be changed or removed during
+// iteration.
 func (t *Table) All() iter.Seq2[Value, Value] {
 	return func(yield func(key, value Value) bool) {
 		for key, value, i := t.entryFrom(0); !key.IsNil(); key, value, i = t.entryFrom(i) {

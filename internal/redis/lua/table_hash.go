@@ -2,7 +2,6 @@ package lua
 
 import "math/bits"
 
-// maxArray is the maximum size of a table's array part.
 const maxArray = 1 << 26
 
 // mainPosition returns the node that key hashes to. The hash part must not be empty.
@@ -15,7 +14,7 @@ func (t *Table) mainPosition(key Value) int {
 		return int(key.header.hash & (size - 1))
 	case KindNumber:
 		if key.number == 0 {
-			return 0 // includes -0
+			return 0 // 0 and -0 must have the same position
 		}
 		return int(hashNumber(key.number) % ((size - 1) | 1))
 	default:
@@ -45,7 +44,7 @@ func (t *Table) find(key Value) int {
 	}
 }
 
-// findString is find for string keys.
+// findString is like find, specialized for string keys.
 func (t *Table) findString(key *luaString) int {
 	if len(t.nodes) == 0 {
 		return -1
@@ -71,8 +70,8 @@ func (t *Table) findString(key *luaString) int {
 	}
 }
 
-// charge accounts for a long search, because a script can choose keys that all collide. It does not
-// abort the run; the next budget check does.
+// charge adds the cost of a long search to the run, because a script can choose keys that all
+// collide. If that exhausts the budget, the run is aborted at the next budget check.
 func (t *Table) charge(steps int) {
 	if steps > 4 && t.owner != nil {
 		t.owner.left -= int64(steps) * stepWork
@@ -86,7 +85,7 @@ func (t *Table) add(key Value) *Value {
 	}
 	i := t.mainPosition(key)
 	if n := &t.nodes[i]; n.value.IsNil() {
-		n.key = key // reuse the dead node, keeping its chain link
+		n.key = key // reuse the removed entry's node and keep its chain link
 		return &n.value
 	}
 	free := t.freeNode()

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/lua"
 )
 
-// After random updates, a table has the same contents as a map, and All yields each entry once.
+// After random updates, a table has the same contents as a Go map, and All yields each entry once.
 func TestTableMatchesMapModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	keys := []lua.Value{lua.Bool(true), lua.Bool(false), lua.Null, lua.Number(math.Inf(1)), lua.Number(0.5), lua.Number(1 << 40)}

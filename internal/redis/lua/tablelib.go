@@ -40,7 +40,8 @@ func tableConcat(s *State, args []Value) ([]Value, error) {
 	return s.Return(b.Value()), nil
 }
 
-// tableForeach calls a function for each entry until it returns a non-nil value.
+// tableForeach calls a function for each entry, and stops when the function returns a non-nil
+// value.
 func tableForeach(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	t, f := a.Table(1), a.Function(2)
@@ -176,11 +177,10 @@ func tableSort(s *State, args []Value) ([]Value, error) {
 type sorter struct {
 	state *State
 	table *Table
-	less  Value // a function, or nil for the operator <
+	less  Value // comparison function, or nil to use the < operator
 	err   error // first comparison error; stops the sort
 }
 
-// sort sorts the elements from low to high.
 func (l *sorter) sort(low, high int) {
 	for low < high {
 		middle := (low + high) / 2
@@ -217,8 +217,8 @@ func (l *sorter) orderPair(i, j int) bool {
 	return swap
 }
 
-// partition moves the elements less than pivot to the front and returns the index of the first
-// other element. The elements at low and high, and the pivot at high-1, are already in place.
+// partition moves the elements less than pivot to the front and returns the index just after them.
+// The elements at low and high, and the pivot at high-1, must already be in place.
 func (l *sorter) partition(low, high int, pivot Value) int {
 	i, j := low, high-1
 	for l.err == nil {
@@ -242,7 +242,6 @@ func (l *sorter) partition(low, high int, pivot Value) int {
 	return i
 }
 
-// failInvalidOrder records that the comparison function is inconsistent.
 func (l *sorter) failInvalidOrder() {
 	if l.err == nil {
 		l.err = l.state.Errorf("invalid order function for sorting")
@@ -256,7 +255,6 @@ func (l *sorter) swap(i, j int) {
 	l.table.SetIndex(j, first)
 }
 
-// sortsBefore reports whether a sorts before b.
 func (l *sorter) sortsBefore(a, b Value) bool {
 	if l.err != nil {
 		return false

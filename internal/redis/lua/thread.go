@@ -14,11 +14,12 @@ type thread struct {
 	header
 	stack  []Value // a function's registers start at its frame's base
 	frames []frame
-	// oldStacks are replaced stacks, which the arguments of builtins and yield may still reference.
+	// oldStacks holds stacks that were replaced by larger ones. Builtin arguments and yielded
+	// values may still point into them.
 	oldStacks [][]Value
 	globals   *Table   // environment of the functions that this thread loads
 	open      *upvalue // open upvalues, highest stack slot first
-	// top is the first free slot while a Builtin runs. Between instructions it marks the end of a
+	// top is the first free slot during a Builtin call. Between instructions it marks the end of a
 	// variable-length value list.
 	top        int
 	peakFrames int // high-water mark of len(frames)
@@ -35,14 +36,14 @@ type frame struct {
 	result      int  // stack slot for the first result
 	wanted      int  // results expected by the caller, or -1 for all
 	varargs     int  // number of varargs, stored directly below base
-	tailCalls   int  // frames replaced by tail calls
-	entry       bool // execute returns when this frame does
+	tailCalls   int  // number of frames replaced by tail calls
+	entry       bool // entered from Go, so execute returns when this frame returns
 	fromBuiltin bool // called by a Builtin
 }
 
 // upvalue is a local variable captured by a closure. It is open until the variable leaves scope.
 type upvalue struct {
-	value  *Value // points into the stack while open, then to closed
+	value  *Value // points to the stack slot while open, and to the closed field afterward
 	closed Value
 	index  int     // stack slot while open
 	thread *thread // owner of the stack; nil once closed
@@ -70,9 +71,10 @@ func (t *thread) reserve(s *State, base, n int) {
 	}
 }
 
-// pushFrame starts a call of the Lua function in slot at, with the n arguments above it.
-func (t *thread) pushFrame(s *State, at, n, wanted int) error {
-	f := t.stack[at].function()
+// pushFrame starts a call to the Lua function in the given stack slot, with the n arguments above
+// it.
+func (t *thread) pushFrame(s *State, slot, n, wanted int) error {
+	f := t.stack[slot].function()
 	if len(t.frames) >= maxFrames {
 		return errOverflow
 	}
@@ -80,7 +82,7 @@ func (t *thread) pushFrame(s *State, at, n, wanted int) error {
 		t.peakFrames++
 		s.Allocate(frameBytes)
 	}
-	base := at + 1
+	base := slot + 1
 	t.reserve(s, base, n+f.proto.registers)
 	for ; n < f.proto.params; n++ {
 		t.stack[base+n] = Value{}
@@ -90,7 +92,7 @@ func (t *thread) pushFrame(s *State, at, n, wanted int) error {
 		extra = n - f.proto.params
 		base = t.adjustVarargs(s, f.proto, base, n)
 	}
-	t.frames = append(t.frames, frame{function: f, base: base, result: at, wanted: wanted, varargs: extra})
+	t.frames = append(t.frames, frame{function: f, base: base, result: slot, wanted: wanted, varargs: extra})
 	return nil
 }
 
@@ -116,16 +118,17 @@ func (s *State) packVarargs(values []Value) *Table {
 	return t
 }
 
-// storeResults stores wanted results starting at slot at, or all results if wanted is -1.
-func (t *thread) storeResults(s *State, at int, results []Value, wanted int) {
+// storeResults copies the wanted number of results to the stack, starting at the given stack slot.
+// If wanted is -1, it copies all results.
+func (t *thread) storeResults(s *State, slot int, results []Value, wanted int) {
 	if wanted < 0 {
-		t.reserve(s, at, len(results))
+		t.reserve(s, slot, len(results))
 		wanted = len(results)
-		t.top = at + wanted
+		t.top = slot + wanted
 		s.left -= int64(wanted) * argumentWork
 	}
-	n := copy(t.stack[at:at+wanted], results)
-	clear(t.stack[at+n : at+wanted])
+	n := copy(t.stack[slot:slot+wanted], results)
+	clear(t.stack[slot+n : slot+wanted])
 }
 
 // findUpvalue returns the open upvalue for a stack slot, creating it if necessary.
@@ -142,7 +145,7 @@ func (t *thread) findUpvalue(s *State, index int) *upvalue {
 	return *link
 }
 
-// closeUpvalues closes the open upvalues at slot from and above.
+// closeUpvalues closes the open upvalues whose stack slot is at least from.
 func (t *thread) closeUpvalues(from int) {
 	for v := t.open; v != nil && v.index >= from; v = t.open {
 		t.open = v.next

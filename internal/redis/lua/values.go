@@ -30,8 +30,8 @@ func (k Kind) String() string {
 // Value is a Lua value. The zero Value is nil. Values may be copied, and strings are immutable and
 // may be shared between goroutines. Compare values with Equal, not with ==.
 type Value struct {
-	header *header // nil for nil, &numberHeader for numbers, otherwise the object's header
-	number float64 // 0 for other kinds
+	header *header // nil for Lua nil, &numberHeader for numbers, otherwise the object's header
+	number float64 // 0 unless the value is a number
 }
 
 // header is the first field of every object.
@@ -78,8 +78,8 @@ func Bool(b bool) Value {
 	return Value{header: &falseHeader}
 }
 
-// String returns a constant string as a value. It is not accounted for: use State.NewString for
-// strings that are computed during a run.
+// String returns a constant string as a value. Its memory is not accounted for, so use
+// State.NewString for strings that are computed during a run.
 func String(s string) Value {
 	return Value{header: &(&luaString{header{kind: KindString}, s}).header}
 }
@@ -186,9 +186,9 @@ func (t *luaString) hashCode() uint32 {
 	return h
 }
 
-// hashString is Lua 5.1's string hash, extended to all bytes as in Redis. Hashing once is covered
-// by the cost of creating the string. Only the empty string hashes to 0, which means "not
-// computed".
+// hashString is Lua 5.1's string hash, extended to cover every byte, as in Redis. The cost of
+// creating a string includes hashing it once. Only the empty string hashes to 0, because 0 also
+// means "not computed yet".
 func hashString(s string) uint32 {
 	h := uint32(len(s))
 	for i := len(s); i > 0; i-- {

@@ -21,7 +21,7 @@ type Kind uint8
 const (
 	ToChannel Kind = iota
 	ToPattern      // all channels that match a pattern
-	ToShard        // a shard channel; these have their own namespace and match no pattern
+	ToShard        // a shard channel, which has a separate namespace and matches no pattern
 	Kinds          // number of kinds
 )
 
@@ -36,14 +36,14 @@ type Message struct {
 
 // cost returns the memory that the message uses in a queue, in bytes.
 func (m *Message) cost() int64 {
-	const overhead = 64 // the Message itself
+	const overhead = 64 // size of the Message struct
 	return overhead + int64(len(m.Pattern)+len(m.Channel)+len(m.Payload))
 }
 
 // Limits restricts the memory of subscribers. The per-subscriber limits apply separately to the
 // queue and to the subscriptions. 0 means no limit.
 type Limits struct {
-	Bytes    int64 // names and payloads, plus a fixed overhead per message or subscription
+	Bytes    int64 // limit on names and payloads, plus a fixed overhead for each
 	Messages int
 	// Total limits the bytes of all subscribers combined. Once it is reached, any subscriber that
 	// grows beyond Reserve is closed.
@@ -63,13 +63,13 @@ func (l Limits) exceeded(bytes int64, messages int) bool {
 type Hub struct {
 	active atomic.Bool // whether any subscription exists
 
-	mu     sync.Mutex // guards the fields below and the marked Subscriber fields
+	mu     sync.Mutex // guards the fields below and most Subscriber fields
 	limits Limits
 	topics [Kinds]map[string]*topic
 	total  int64 // memory of all subscribers, in bytes
 
 	patterns patternIndex
-	messages uint64 // number of messages matched against patterns
+	messages uint64 // number of published messages that were matched against patterns
 	budget   bucket // pattern matching budget shared by all subscribers
 }
 
@@ -107,10 +107,10 @@ func (h *Hub) SetLimits(limits Limits) {
 	h.limits = limits
 }
 
-// Publish sends payload to every matching subscription and returns how many there were. A
-// subscriber counts once for the channel and once for each matching pattern. Publish never blocks
-// on a subscriber; it closes any whose queue would exceed the limits or whose patterns take too
-// long to match. The caller must not modify payload afterward.
+// Publish sends payload to every matching subscription and returns their number. A subscriber is
+// counted once for the channel and once for each matching pattern. Publish never blocks on a
+// subscriber. Instead, it closes subscribers whose queue would exceed the limits or whose patterns
+// take too long to match. The caller must not modify payload afterward.
 func (h *Hub) Publish(channel string, payload []byte) (receivers int) {
 	return h.publish(ToChannel, channel, payload, allAudiences)
 }
@@ -158,13 +158,14 @@ func (h *Hub) publish(to Kind, channel string, payload []byte, include func(a Au
 	return receivers
 }
 
-// overTotalLocked reports whether growing s by more bytes would exceed Limits.Total and Reserve.
+// overTotalLocked reports whether adding the given number of bytes to s would exceed both
+// Limits.Total and the subscriber's Reserve.
 func (h *Hub) overTotalLocked(s *Subscriber, more int64) bool {
 	return h.limits.Total > 0 && h.total+more > h.limits.Total && s.bytes+s.names+more > Reserve
 }
 
-// Interrupt closes all subscribers, without calling their overflow callbacks, because they have
-// missed messages. The caller must close their connections.
+// Interrupt closes all subscribers without calling their overflow callbacks. It is used when they
+// have missed messages. The caller must close their connections.
 func (h *Hub) Interrupt() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

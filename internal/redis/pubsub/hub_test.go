@@ -155,7 +155,8 @@ func TestOverflowClosesOnlySlowSubscriber(t *testing.T) {
 		notified := 0
 		slow, fast := hub.NewSubscriber(pubsub.Plain, func() { notified++ }), hub.NewSubscriber(pubsub.Plain, nil)
 		slow.Subscribe(pubsub.ToChannel, "c")
-		slow.Subscribe(pubsub.ToPattern, "*") // reaches the limit twice with the same message
+		// With two subscriptions, one message hits the limit twice.
+		slow.Subscribe(pubsub.ToPattern, "*")
 		fast.Subscribe(pubsub.ToChannel, "c")
 		got := 0
 		for range 20 {
@@ -219,7 +220,8 @@ func TestExpensivePatternsDoNotBlockPublish(t *testing.T) {
 func TestManyExpensivePatternsDoNotBlockPublish(t *testing.T) {
 	outer, limit := t, 200*time.Millisecond
 	if testkit.RaceEnabled {
-		limit = 500 * time.Millisecond // a third of the time needed to match all patterns
+		// Still only a third of the time that matching all patterns would take.
+		limit = 500 * time.Millisecond
 	}
 	testkit.Retry(t, 8, func(t testing.TB) {
 		if took := publishAmongExpensivePatterns(outer); took > limit {
@@ -238,7 +240,7 @@ func publishAmongExpensivePatterns(t testing.TB) time.Duration {
 		bad.Subscribe(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 4000), i))
 	}
 	shares.Subscribe(pubsub.ToPattern, fmt.Sprint("*[", strings.Repeat("b", 4000), 9999))
-	for i := range 10_000 { // ordinary patterns are harmless in any number
+	for i := range 10_000 { // even this many ordinary patterns stay within the budget
 		good.Subscribe(pubsub.ToPattern, fmt.Sprint("*user:", i, ":*"))
 	}
 	good.Subscribe(pubsub.ToPattern, "*")

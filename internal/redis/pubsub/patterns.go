@@ -11,28 +11,30 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Pattern matching blocks every publisher, so all matching work is charged to a subscriber of the
-// pattern, and a subscriber that exhausts its budget is closed. The unit is glob.Work, about 3 ns.
+// Pattern matching blocks every publisher, so all matching work is charged to one of the pattern's
+// subscribers. A subscriber that exhausts its budget is closed. The unit is glob.Work, about 3 ns.
 // See docs/adr/0058-pattern-budget.md.
 const (
-	// visitWork is charged for each pattern that is examined, in addition to its length, and for
-	// each delivery through a pattern.
+	// visitWork is the fixed cost of examining a pattern, on top of the pattern's length. It is
+	// also charged for each message delivered to a pattern subscription.
 	visitWork = 32
 
 	// For each message, a subscriber may always spend baseWork plus basePerByte for each byte of
-	// the channel name, regardless of other clients. That covers four ordinary patterns, each of
-	// which costs 2 per byte for most names and up to 8 for a name crafted to almost match.
+	// the channel name, regardless of other clients. That is enough for four ordinary patterns.
+	// Such a pattern costs 2 units per byte for most names, and up to 8 for a name crafted to
+	// almost match.
 	baseWork    = 512
 	basePerByte = 32
 
-	// Further work is taken from the subscriber's token bucket, which holds burstWork. It refills
-	// by one unit per refillPeriod, and by messageWork with each message.
+	// Any further work is taken from the subscriber's token bucket, whose capacity is burstWork.
+	// The bucket gains one unit per refillPeriod, and messageWork units per message.
 	burstWork    = 1 << 23
 	refillPeriod = 32 * time.Nanosecond
 	messageWork  = 4096
 
-	// The same work is also taken from the hub's bucket, which has hubScale times the size and
-	// rate, so one subscriber cannot empty it and many connections cannot multiply the delay.
+	// The same work is also taken from the hub's bucket, whose capacity and refill rate are
+	// hubScale times larger. One subscriber therefore cannot empty the hub's bucket, and opening
+	// many connections does not multiply the delay.
 	hubScale = 4
 )
 
@@ -40,10 +42,10 @@ const (
 const maxIndexed = 128
 
 // patternIndex groups patterns by their literal prefix, so that a pattern costs nothing for
-// channels that do not start with it.
+// channels that do not start with that prefix.
 type patternIndex struct {
-	groups  map[string]*list.List // of *topic
-	lengths [maxIndexed + 1]int   // number of patterns by the length of their prefix
+	groups  map[string]*list.List // lists of *topic, keyed by literal prefix
+	lengths [maxIndexed + 1]int   // number of patterns for each prefix length
 	added   uint64
 }
 
@@ -96,14 +98,14 @@ func (x *patternIndex) candidates(channel string, visit func(t *topic)) {
 type bucket struct {
 	tokens  glob.Work
 	filled  time.Duration // clock.Mono of the last refill
-	message uint64        // number of the message at the last refill
+	message uint64        // value of Hub.messages at the last refill
 }
 
 func newBucket(scale glob.Work) bucket {
 	return bucket{tokens: scale * burstWork, filled: clock.Mono()}
 }
 
-// matcher matches one channel name against the patterns of a hub, whose lock must be held.
+// matcher matches one channel name against a hub's patterns. The hub's lock must be held.
 type matcher struct {
 	hub       *Hub
 	channel   string
@@ -111,7 +113,8 @@ type matcher struct {
 	exhausted []*Subscriber // to be closed by the caller
 }
 
-// refill credits a bucket with the time and the messages since its last refill.
+// refill adds the tokens that a bucket has earned from elapsed time and published messages since
+// its last refill.
 func (m *matcher) refill(b *bucket, scale glob.Work) {
 	earned := glob.Work((m.now-b.filled)/refillPeriod) +
 		glob.Work(m.hub.messages-b.message)*messageWork
@@ -119,7 +122,7 @@ func (m *matcher) refill(b *bucket, scale glob.Work) {
 	b.filled, b.message = m.now, m.hub.messages
 }
 
-// available returns how much work s may still cause for this message.
+// available returns how much work can still be charged to s for this message.
 func (m *matcher) available(s *Subscriber) glob.Work {
 	if s.budget.message != m.hub.messages {
 		m.refill(&s.budget, 1)
@@ -128,8 +131,8 @@ func (m *matcher) available(s *Subscriber) glob.Work {
 	return s.base + max(0, min(s.budget.tokens, m.hub.budget.tokens))
 }
 
-// charge calls do with the budget of s, from which do subtracts the work it spends. It reports
-// whether the budget covered both that work and the fixed cost.
+// charge calls do with the available budget of s, and do subtracts the work it performs. charge
+// reports whether the budget covered both that work and the fixed cost.
 func (m *matcher) charge(s *Subscriber, fixed glob.Work, do func(left *glob.Work)) bool {
 	if s.Exhausted() {
 		return false

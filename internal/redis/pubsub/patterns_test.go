@@ -24,7 +24,7 @@ func subscribe(hub *pubsub.Hub, format string, first, n int) *pubsub.Subscriber 
 	return s
 }
 
-// A subscriber with any kind of expensive patterns is closed early in a burst of messages. Other
+// A subscriber with expensive patterns of any kind is closed early in a burst of messages. Other
 // subscribers receive every message, even if they have many patterns.
 func TestExpensivePatternsCostOnlyTheirSubscriber(t *testing.T) {
 	for name, tc := range map[string]struct {
@@ -59,7 +59,7 @@ func TestExpensivePatternsCostOnlyTheirSubscriber(t *testing.T) {
 func TestSubscribersShareAMatchingBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hub := pubsub.NewHub(pubsub.Limits{})
-		for i := range 1000 { // each one alone could afford 20 messages
+		for i := range 1000 { // each subscriber's own budget would last for 20 messages
 			subscribe(hub, "*["+strings.Repeat("!", 4000)+"]%d", i, 1)
 		}
 		good := hub.NewSubscriber(pubsub.Plain, nil)
@@ -71,8 +71,8 @@ func TestSubscribersShareAMatchingBudget(t *testing.T) {
 	})
 }
 
-// Patterns with distinct prefixes, a shared pattern, a long channel name, and many wildcards at a
-// moderate message rate all stay within the budget.
+// None of these uses exceeds the budget: patterns with distinct prefixes, a shared pattern, a long
+// channel name, and many wildcards at a moderate message rate.
 func TestOrdinaryPatternsAreNeverClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hub := pubsub.NewHub(pubsub.Limits{})

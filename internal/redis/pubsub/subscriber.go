@@ -18,7 +18,8 @@ type Subscriber struct {
 	hub      *Hub
 	audience Audience
 	overflow func()
-	ready    chan struct{} // signaled when messages may be queued; closed with the subscriber
+	// Signaled when messages may be queued; closed when the subscriber closes.
+	ready chan struct{}
 
 	exhausted atomic.Bool // see Exhausted
 
@@ -32,19 +33,19 @@ type Subscriber struct {
 	base   glob.Work // remaining base allowance for the current message
 }
 
-// Audience is a class of subscribers. TLS clients are sent different port numbers than plaintext
+// Audience is a class of subscribers. It allows sending different port numbers to TLS and plaintext
 // clients.
 type Audience uint8
 
 // Audiences.
 const (
-	Plain Audience = iota // without TLS
-	TLS                   // with TLS
+	Plain Audience = iota // clients without TLS
+	TLS                   // clients with TLS
 )
 
-// NewSubscriber returns a subscriber with no subscriptions. If it exceeds the limits, the hub
-// closes it and calls overflow once. overflow may be nil, and must not block because a publisher
-// may call it. The caller must close the subscriber.
+// NewSubscriber returns a subscriber with no subscriptions. If the subscriber exceeds the limits,
+// the hub closes it and calls overflow once. overflow may be nil, and must not block because it may
+// run on a publisher's goroutine. The caller must close the subscriber.
 func (h *Hub) NewSubscriber(a Audience, overflow func()) *Subscriber {
 	return &Subscriber{
 		hub: h, audience: a, overflow: overflow, ready: make(chan struct{}, 1), budget: newBucket(1),
@@ -86,7 +87,6 @@ func (s *Subscriber) Unsubscribe(k Kind, name string) {
 	}
 }
 
-// notifyOverflow calls the overflow callback, if any.
 func (s *Subscriber) notifyOverflow() {
 	if s.overflow != nil {
 		s.overflow()
@@ -108,11 +108,11 @@ func (s *Subscriber) Len(k Kind) int {
 }
 
 // Ready returns a channel that is signaled when Take may have messages to return. The channel is
-// closed with the subscriber.
+// closed when the subscriber is closed.
 func (s *Subscriber) Ready() <-chan struct{} { return s.ready }
 
-// Take removes and returns all queued messages, in publication order. The caller owns the result
-// until it passes it back as spare, whose memory Take reuses. spare may be nil.
+// Take removes and returns all queued messages, in publication order. To reuse memory, the caller
+// may pass the previous result as spare and must then stop using it. spare may be nil.
 func (s *Subscriber) Take(spare []Message) []Message {
 	clear(spare)
 	if cap(spare) > maxReusedQueue {

@@ -2,8 +2,7 @@ package rdb
 
 import "strconv"
 
-// Limits on a single command produced by Commands, so that it does not block other clients for
-// long.
+// Limits on each command produced by Commands, so that no command blocks other clients for long.
 const (
 	maxElements = 10_000
 	maxBytes    = 1 << 20
@@ -19,12 +18,12 @@ func (r *Record) Kind() Kind {
 
 // Commands calls do with the commands that recreate the key or load the library. It must not be
 // called for an unsupported value. A single RESTORE with REPLACE is usually enough. A large
-// collection needs further commands that add to it; if one of them fails, all must be executed
-// again.
+// collection needs further commands that add the remaining elements. If any of them fails, the
+// whole sequence must be executed again.
 //
 // maxSize is the size of the largest element that the server accepts. Commands returns ErrTooLarge
-// for a larger element, ErrFormat for a corrupt value, or the error from do. do may retain its
-// arguments.
+// for a larger element, ErrFormat for a corrupt value, or the error returned by do. do may retain
+// its arguments.
 func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 	if r.Library != nil {
 		return do([][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), r.Library})
@@ -49,7 +48,6 @@ func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 	return c.finish()
 }
 
-// restore returns the RESTORE command that sets the key to payload.
 func (r *Record) restore(payload []byte) [][]byte {
 	args := [][]byte{[]byte("RESTORE"), r.Key, formatInt(r.ExpireTime), payload, []byte("REPLACE"), []byte("ABSTTL")}
 	switch {
@@ -66,8 +64,8 @@ type commands struct {
 	record   *Record
 	kind     Kind
 	do       func(args [][]byte) error
-	elements []Element // pending, not yet part of a command
-	size     int       // of the pending elements, in bytes
+	elements []Element // pending elements that are not yet part of a command
+	size     int       // total size of the pending elements, in bytes
 	started  bool      // the initial RESTORE has been emitted
 }
 
@@ -83,7 +81,6 @@ func (c *commands) add(e *Element) error {
 	return nil
 }
 
-// finish emits the remaining commands.
 func (c *commands) finish() error {
 	if !c.started {
 		return c.do(c.record.restore(c.record.Payload))
@@ -94,11 +91,11 @@ func (c *commands) finish() error {
 	if c.record.ExpireTime == 0 {
 		return nil
 	}
-	// The key may have expired after the RESTORE and been recreated by a later command.
+	// Set the expire time again, because the key may have expired after the RESTORE and been
+	// recreated by a later command.
 	return c.do([][]byte{[]byte("PEXPIREAT"), c.record.Key, formatInt(c.record.ExpireTime)})
 }
 
-// flush emits the commands for the pending elements.
 func (c *commands) flush() error {
 	elements := c.elements
 	c.elements, c.size = nil, 0
@@ -131,5 +128,4 @@ func (c *commands) flush() error {
 	return nil
 }
 
-// addCommands maps each collection type to the command that adds elements to it.
 var addCommands = [...][]byte{List: []byte("RPUSH"), Set: []byte("SADD"), SortedSet: []byte("ZADD"), Hash: []byte("HSET")}

@@ -7,7 +7,6 @@ type cursor struct {
 	bad bool
 }
 
-// take consumes and returns the next n bytes.
 func (c *cursor) take(n uint64) []byte {
 	if c.bad || n > uint64(len(c.b)) {
 		c.bad, c.b = true, nil

@@ -56,7 +56,7 @@ const (
 // footerSize is the combined size of the version and the checksum.
 const footerSize = 2 + 8
 
-// jones is the table for Redis's CRC-64 (the Jones polynomial, reflected).
+// jones is the table for Redis's CRC-64, which uses the reflected Jones polynomial.
 var jones = crc64.MakeTable(0x95ac9329ac4bc9b5)
 
 // checksum returns Redis's CRC-64 of b. Unlike hash/crc64, it inverts neither the initial value nor
@@ -97,7 +97,7 @@ const (
 	codeSetPack      = 20
 	codeHashTTL      = 24
 	codeHashTTLPack  = 25
-	plainNode        = 1 // node type within codeQuickList2
+	plainNode        = 1 // node types within codeQuickList2
 	packedNode       = 2
 	scoreNaN         = 253 // special values of a score's length byte
 	scoreInfinity    = 254

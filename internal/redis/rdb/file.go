@@ -58,8 +58,8 @@ func (f *File) Database(db, keys int) {
 	f.w.length(0) // number of keys with a TTL; only a sizing hint
 }
 
-// Key starts a key whose n elements follow through Add. expireTime is the key's expire time and
-// minExpire the earliest expire time of its fields; 0 means none.
+// Key starts a key with n elements, which the caller then writes with Add. expireTime is the key's
+// expire time, and minExpire is the earliest expire time of its fields. For both, 0 means none.
 func (f *File) Key(key []byte, expireTime int64, kind Kind, n int, minExpire int64) {
 	if expireTime != 0 {
 		f.w.b = binary.LittleEndian.AppendUint64(append(f.w.b, codeExpireTime), uint64(expireTime))
@@ -105,7 +105,6 @@ func (f *File) writeString(b []byte) {
 	f.write(b)
 }
 
-// flush writes out the buffer if it holds at least threshold bytes.
 func (f *File) flush(threshold int) {
 	if len(f.w.b) >= threshold {
 		f.write(f.w.b)

@@ -41,7 +41,7 @@ func (r *Reader) zipList(packed []byte) iter.Seq[[]byte] {
 //
 //	total size (4 bytes), entry count (2), entries, 0xff
 //
-// Each entry consists of an encoding or length, the data, and the combined length of the two.
+// Each entry consists of an encoding or length, the data, and a trailer with the size of both.
 func (r *Reader) listPack(packed []byte) iter.Seq[[]byte] {
 	return r.packed(packed, 4+2, 4, func(c *cursor) []byte {
 		before := len(c.b)
@@ -51,7 +51,8 @@ func (r *Reader) listPack(packed []byte) iter.Seq[[]byte] {
 	})
 }
 
-// backLength returns the size of the length that trails an n-byte entry, at 7 bits per byte.
+// backLength returns the size of the length trailer of an n-byte entry. The trailer stores 7 bits
+// per byte.
 func backLength(n int) uint64 {
 	size := uint64(1)
 	for n >= 1<<7 {
@@ -88,7 +89,7 @@ func (c *cursor) listPackEntry() []byte {
 	return nil
 }
 
-// int reads a signed integer and returns it in decimal.
+// int reads a signed integer and returns it as decimal text.
 func (c *cursor) int(size uint64) []byte {
 	unused := 64 - 8*size
 	return formatInt(int64(c.uint(size)<<unused) >> unused)
@@ -136,11 +137,11 @@ func (r *Reader) zipMap(packed []byte) iter.Seq[[]byte] {
 	}
 }
 
-// packed iterates over the entries of a ziplist or listpack. The entry count is at offset countAt,
-// and the first entry at offset head.
+// packed iterates over the entries of a ziplist or listpack. countAt is the offset of the entry
+// count, and head is the offset of the first entry.
 func (r *Reader) packed(b []byte, head, countAt int, next func(c *cursor) []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		const unknownCount = 0xffff // the count has saturated
+		const unknownCount = 0xffff // stored if the count does not fit in 16 bits
 		c := cursor{b: b}
 		if size := c.uint(4); size != uint64(len(b)) || len(b) <= head || b[len(b)-1] != 0xff {
 			r.in.bad = true

@@ -34,7 +34,7 @@ func payloads(tb testing.TB) (all []payload) {
 	for i, part := range strings.Split(strings.TrimSpace(string(text)), "\n\n") {
 		lines := strings.Split(part, "\n")
 		if i == 0 {
-			continue // file header
+			continue // skip the file header
 		}
 		kind, rest, _ := strings.Cut(lines[1], " ")
 		p := payload{from: lines[0], kind: kinds[kind], bytes: []byte(unquoteAll(tb, rest)[0]), elements: unquoteAll(tb, lines[2])}
@@ -85,7 +85,7 @@ func same(a, b *rdb.Element) bool {
 
 const sizeLimit = 1 << 20
 
-// Payloads from Redis 6 to 8 are decoded in every encoding.
+// Payloads written by Redis 6 to 8 are decoded correctly in every encoding.
 func TestReadsRedisPayloads(t *testing.T) {
 	for _, p := range payloads(t) {
 		if err := rdb.Check(p.bytes); err != nil {
@@ -183,8 +183,8 @@ func TestPayloadRoundTrip(t *testing.T) {
 
 // A decompression bomb is rejected before any memory is allocated for it.
 func TestDecompressionIsBounded(t *testing.T) {
-	// A 12-byte payload that claims to expand to 1 GiB, and a plausible one that exceeds the
-	// budget.
+	// The first payload has 12 bytes and claims to expand to 1 GiB. The second claims a plausible
+	// size that exceeds the budget.
 	for want, body := range map[error]string{
 		rdb.ErrFormat:   "\x00\xc3\x04\x80\x40\x00\x00\x00\x00aaaa",
 		rdb.ErrTooLarge: "\x00\xc3\x09\x42\x00\x01aa\xe0\xf6\x00\x01aa\x20\x00",

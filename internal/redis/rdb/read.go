@@ -16,7 +16,6 @@ type Reader struct {
 	minExpire int64 // earliest expire time of any field
 }
 
-// kinds maps type codes to value types.
 var kinds = map[byte]Kind{
 	codeString: String,
 	codeList:   List, codeListZip: List, codeQuickList: List, codeQuickList2: List,
@@ -25,9 +24,9 @@ var kinds = map[byte]Kind{
 	codeHash: Hash, codeHashZip: Hash, codeHashPack: Hash, codeHashTTL: Hash, codeHashTTLPack: Hash,
 }
 
-// NewReader returns a Reader for a payload that has passed Check. Uncompressed elements may alias
-// the payload; all others belong to the caller. budget limits the total number of decompressed
-// bytes.
+// NewReader returns a Reader for a payload that has passed Check. Elements that are stored
+// uncompressed may alias the payload. All other elements belong to the caller. budget limits the
+// total number of decompressed bytes.
 func NewReader(payload []byte, budget int64) (*Reader, error) {
 	r := &Reader{in: cursor{b: payload[1 : len(payload)-footerSize]}, code: payload[0], budget: budget}
 	r.kind = kinds[r.code]
@@ -63,7 +62,6 @@ func (r *Reader) Elements() iter.Seq[*Element] {
 	}
 }
 
-// read calls yield for each element until yield returns false.
 func (r *Reader) read(yield func(e *Element) bool) {
 	switch r.code {
 	case codeString:
@@ -111,7 +109,7 @@ func (r *Reader) readPlain(yield func(e *Element) bool) {
 			e.Value = r.readString()
 		case codeValkeyHash:
 			e.Value = r.readString()
-			e.ExpireTime = max(0, int64(r.in.uint64())) // -1 for none
+			e.ExpireTime = max(0, int64(r.in.uint64())) // stored as -1 if the field has no TTL
 		case codeScores:
 			e.Score = r.score(math.Float64frombits(r.in.uint64()))
 		case codeScoreStrings:
@@ -123,7 +121,6 @@ func (r *Reader) readPlain(yield func(e *Element) bool) {
 	}
 }
 
-// readScoreString reads a score that is encoded as a string.
 func (r *Reader) readScoreString() float64 {
 	switch n := r.in.byte(); n {
 	case scoreNaN:

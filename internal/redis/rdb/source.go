@@ -12,14 +12,14 @@ import (
 // source reads from in and checksums the bytes read. After an error, all reads return zero values.
 type source struct {
 	in       *bufio.Reader
-	sum      uint64 // inverted
+	sum      uint64 // running checksum, with its bits inverted
 	err      error
 	captured []byte // see capture
 	budget   int64  // bytes that may still be captured; negative when not capturing
 }
 
-// capture calls consume and returns the bytes that it read, which are valid until the next call.
-// fits is false if they exceed budget.
+// capture calls consume and returns the bytes that consume read, which are valid until the next
+// call. fits is false if they exceed budget.
 func (s *source) capture(budget int64, consume func()) (captured []byte, fits bool) {
 	s.captured, s.budget = s.captured[:0], budget
 	consume()
@@ -52,7 +52,6 @@ func (s *source) next(n int) []byte {
 	return b
 }
 
-// skip discards n bytes.
 func (s *source) skip(n uint64) {
 	for n > 0 && s.err == nil {
 		part := min(n, uint64(s.in.Size()))
@@ -83,7 +82,6 @@ func (s *source) length() uint64 {
 	return n
 }
 
-// lengthOrEncoding is like cursor.lengthOrEncoding.
 func (s *source) lengthOrEncoding() (n uint64, encoding int) {
 	first, err := s.in.Peek(1)
 	size := 1
@@ -197,7 +195,7 @@ func (s *source) skipModule() {
 		switch s.length() {
 		case 0:
 			return
-		case 1, 2: // integers
+		case 1, 2: // signed or unsigned integer
 			s.length()
 		case 3:
 			s.skip(4)

@@ -27,7 +27,7 @@ type Record struct {
 	Payload     []byte
 	Unsupported string
 
-	Library   []byte   // source of a function library; if set, all other fields are empty
+	Library   []byte   // source code of a function library; if set, all other fields are empty
 	Unchanged []uint64 // fingerprints of omitted keys; if set, all other fields are empty
 }
 
@@ -39,7 +39,7 @@ type Stream struct {
 	db      int
 	maxSize int64
 	aux     map[string]string
-	err     error // from the last call to Next
+	err     error // error from the last call to Next
 }
 
 // NewStream returns a Stream that reads from in. It never consumes bytes past the end of the RDB
@@ -182,7 +182,6 @@ func (s *Stream) next() (Record, error) {
 	}
 }
 
-// readKeyValue reads a key and its value.
 func (s *Stream) readKeyValue(code byte, r Record) (Record, error) {
 	layout, known := layouts[code]
 	if !known {
@@ -214,10 +213,9 @@ func (s *Stream) readKeyValue(code byte, r Record) (Record, error) {
 	return r, err
 }
 
-// tooLargeFormat describes a value that is unsupported because of its size.
+// tooLargeFormat is the format of Record.Unsupported for an oversized value.
 const tooLargeFormat = "value of more than %d bytes"
 
-// unsupportedTypes names the types that Holdfast does not support.
 var unsupportedTypes = map[byte]string{
 	codeModule: "value of a module", codeArray: "array",
 	codeStream: "stream", codeStream2: "stream", codeStream3: "stream", codeStream4: "stream", codeStream5: "stream",
@@ -262,7 +260,6 @@ func earlier(a, b int64) int64 {
 	return a
 }
 
-// encodePayload returns the payload of a value with the given elements.
 func encodePayload(kind Kind, elements []Element) []byte {
 	first := int64(0)
 	for i := range elements {
@@ -277,7 +274,7 @@ func encodePayload(kind Kind, elements []Element) []byte {
 
 // readString reads a possibly compressed string that is not a value, such as a key name.
 func (s *Stream) readString() ([]byte, error) {
-	const maxLen = 64 << 20 // no command can be larger
+	const maxLen = 64 << 20 // no command may be larger than this
 	maxSize := min(s.maxSize, maxLen)
 	packed, fits := s.in.capture(maxSize, s.in.skipString)
 	if s.in.err != nil {
@@ -294,8 +291,8 @@ func (s *Stream) readString() ([]byte, error) {
 	return bytes.Clone(text), nil
 }
 
-// readAux reads an auxiliary field. It returns the key fingerprints in an unchangedAux field, and
-// stores a limited number of other fields, truncated.
+// readAux reads an auxiliary field. For an unchangedAux field it returns the key fingerprints.
+// Other fields are truncated and stored in s.aux, up to a limited number.
 func (s *Stream) readAux() (unchanged []uint64) {
 	const maxFields, maxLen = 64, 256
 	var pair [2][]byte

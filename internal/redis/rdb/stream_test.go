@@ -204,7 +204,7 @@ func TestReadsFilesFromRealServers(t *testing.T) {
 	}
 }
 
-// Data added in Redis 8.6 and 8.8 is skipped: stream producers, released stream entries, and
+// Types added in Redis 8.6 and 8.8 are skipped: streams with producers or released entries, and
 // arrays.
 func TestNewTypesAreSkipped(t *testing.T) {
 	for name, want := range map[string][]string{"redis-8.6-stream": {"stream"}, "redis-8.8-new": {"array", "array", "stream"}} {

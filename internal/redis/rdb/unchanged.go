@@ -5,9 +5,9 @@ import (
 	"encoding/binary"
 )
 
-// A server that has already loaded all keys needs only those that changed since. The file lists the
-// other keys by fingerprint, so that the server can detect deleted keys. This is a Holdfast
-// extension to the RDB format.
+// A server that has already loaded all keys needs only the keys that have changed since then. The
+// file lists the unchanged keys by fingerprint, so that the server can detect which keys were
+// deleted. This is a Holdfast extension to the RDB format.
 
 // unchangedAux is the name of the auxiliary field that holds key fingerprints.
 const unchangedAux = "holdfast-unchanged"
@@ -29,7 +29,6 @@ func (f *File) Unchanged(names []uint64) {
 	f.Aux(unchangedAux, string(text))
 }
 
-// parseFingerprints decodes the value of an unchangedAux field.
 func parseFingerprints(text []byte) []uint64 {
 	names := make([]uint64, len(text)/8)
 	for i := range names {

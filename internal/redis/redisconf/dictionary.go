@@ -42,8 +42,8 @@ type Directive struct {
 	Name  string
 	Alias string // alternative name that CONFIG GET also reports, if any
 	// Default is the value that CONFIG GET reports if no file sets the directive. It is the default
-	// of Redis 7.2, or of a version that has the directive. If Pinned is set, Default is instead
-	// the value that describes the node's actual behavior, regardless of the configuration.
+	// of Redis 7.2 or, if 7.2 lacks the directive, of a version that has it. If Pinned is set,
+	// Default describes the node's actual behavior and is reported regardless of the configuration.
 	Default string
 	Pinned  bool
 

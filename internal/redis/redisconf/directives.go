@@ -18,8 +18,8 @@ var (
 	unimplemented    = &Reason{NotImplemented, "the feature is not implemented yet"}
 )
 
-// directives lists the directives of Redis 6 to 8 and Valkey 7 to 9. Those missing from Redis 7 are
-// also marked Hidden. The first group is implemented by Holdfast and defined fully in package
+// directives lists the directives of Redis 6 to 8 and Valkey 7 to 9. Directives that Redis 7 lacks
+// are marked Hidden too. The first group is implemented by Holdfast and fully defined in package
 // config.
 var directives = []Directive{
 	{Name: "acl-pubsub-default"},
@@ -317,7 +317,7 @@ var directives = []Directive{
 	{Name: "syslog-enabled", Default: "no", Syntax: YesNo, Pinned: true, Reason: unimplemented, Immutable: true},
 	{Name: "tls-alt-cert-file", Syntax: Text, Pinned: true, Reason: unimplemented, Hidden: true},
 	{Name: "tls-alt-key-file", Syntax: Text, Pinned: true, Reason: unimplemented, Hidden: true},
-	// Never reported by CONFIG GET.
+	// CONFIG GET never reports the following directives.
 	{Name: "tls-alt-key-file-pass", Syntax: Text, Pinned: true, Reason: unimplemented, Hidden: true},
 	{Name: "tls-auth-clients-user", Default: "off", Syntax: Text, Pinned: true, Reason: unimplemented, Hidden: true},
 	{Name: "tls-expected-peer-name", Syntax: Text, Pinned: true, Reason: unimplemented, Hidden: true},

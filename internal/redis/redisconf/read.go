@@ -41,9 +41,9 @@ var (
 	errInclude = errors.New("include: expected exactly one path")
 )
 
-// Lines returns the directives of a file in order, with includes expanded in place. The returned
-// error concerns the file itself; other errors are in Line.Err. Errors never contain directive
-// values.
+// Lines returns the directives of a file in order, with includes expanded in place. It returns an
+// error only if the file itself cannot be read. Errors in individual lines are stored in Line.Err.
+// Errors never contain directive values.
 func (f Files) Lines(path string) ([]Line, error) {
 	r := reader{files: f}
 	if err := r.readFile(path, 1); err != nil {
@@ -71,7 +71,6 @@ type reader struct {
 	dir   string // base for relative paths; Redis changes directory as soon as it reads "dir"
 }
 
-// readFile reads a file and its includes.
 func (r *reader) readFile(path string, depth int) error {
 	if r.count++; r.count > maxFiles {
 		return errFiles
@@ -140,7 +139,6 @@ func (r *reader) include(args []string, depth int) error {
 	return nil
 }
 
-// resolvePath joins a relative path to dir.
 func resolvePath(dir, path string) string {
 	if dir == "" || filepath.IsAbs(path) {
 		return path

@@ -117,7 +117,6 @@ func Join(args ...string) string {
 	return strings.Join(list, " ")
 }
 
-// isPlain reports whether arg can be written without quotes.
 func isPlain(arg string) bool {
 	for i := range len(arg) {
 		if c := arg[i]; c <= ' ' || c >= 0x7f || c == '"' || c == '\'' {
@@ -127,7 +126,6 @@ func isPlain(arg string) bool {
 	return arg != ""
 }
 
-// quote returns arg in double quotes, with special characters escaped.
 func quote(arg string) string {
 	var b strings.Builder
 	for i := range len(arg) {

@@ -26,8 +26,8 @@ func AppendDouble(dst []byte, f float64) []byte {
 	}
 	var scratch [32]byte
 	mantissa, exponent, _ := bytes.Cut(strconv.AppendFloat(scratch[:0], math.Abs(f), 'e', -1, 64), []byte{'e'})
-	power, _ := strconv.Atoi(string(exponent)) // exponent of the first digit; always parses
-	digits := max(1, len(mantissa)-1)          // excluding the decimal point
+	power, _ := strconv.Atoi(string(exponent)) // exponent of the first digit; Atoi cannot fail
+	digits := max(1, len(mantissa)-1)          // number of digits, excluding the decimal point
 	last := power - digits + 1                 // exponent of the last digit
 	if (last >= 0 && last < 8) || (last < 0 && (last > -7 || (-4 < power && power < 4))) {
 		return strconv.AppendFloat(dst, f, 'f', -1, 64)

@@ -16,11 +16,11 @@ type Error string
 // Error returns the text without the leading dash.
 func (e Error) Error() string { return string(e) }
 
-// Err converts err to a reply. Errors of a type other than Error get the code ERR, and line breaks
-// are replaced with spaces.
+// Err converts err to an error reply. It replaces line breaks with spaces, and adds the code ERR
+// unless err has type Error.
 func Err(err error) Value {
 	text := err.Error()
-	if _, ok := err.(Error); !ok { //nolint:errorlint // only an Error itself carries its own code
+	if _, ok := err.(Error); !ok { //nolint:errorlint // only an unwrapped Error starts with its own code
 		text = "ERR " + text
 	}
 	if strings.ContainsAny(text, "\r\n") {
@@ -223,7 +223,8 @@ func NoCenter(name []byte) Error {
 	return Error("ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for " + string(name))
 }
 
-// NoArea returns the error for a geo search without a radius or box. name is as for NoCenter.
+// NoArea returns the error for a geo search without a radius or box. name is the command name as
+// the client sent it.
 func NoArea(name []byte) Error {
 	return Error("ERR exactly one of BYRADIUS and BYBOX can be specified for " + string(name))
 }
@@ -250,7 +251,6 @@ func (q QuotedTemplate) With(args ...[]byte) Error {
 	return Error(strings.Join(parts, ""))
 }
 
-// quoted truncates b and wraps it in single quotes.
 func quoted(b []byte) string { return "'" + truncate(b, maxEchoLen) + "'" }
 
 // truncate returns at most limit bytes of b, stopping at the first NUL byte.
@@ -272,22 +272,23 @@ const (
 	ErrCommitTimeout = Error("INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed")
 	// ErrInternal is the reply to a command that panicked. Its changes have been rolled back.
 	ErrInternal = Error("ERR internal error")
-	// ErrSkipped is the reply to a request that an operator skipped with RAFT SKIP.
+	// ErrSkipped is the reply to a request that crashed the server and that an operator then
+	// skipped with RAFT SKIP.
 	ErrSkipped = Error("ERR the request crashed the server and was skipped")
 	// ErrEntryTooBig rejects a command whose log entry would exceed max-entry-bytes.
 	ErrEntryTooBig = Error("ERR command exceeds max-entry-bytes")
-	// ErrDisk rejects a write because this node, or too many of its peers, are low on disk space.
+	// ErrDisk rejects a write because disk space is low on this node or on too many of its peers.
 	// It uses the same code as Redis's disk errors.
 	ErrDisk = Error("MISCONF Not enough disk space for the Raft log. Commands that may modify the data set are disabled until space is freed. Check the node logs for details.")
-	// ErrMemoryLimit rejects a command that adds data because this node, or too many of its peers,
-	// are close to the process memory limit. It uses the same code as ErrOOM.
+	// ErrMemoryLimit rejects a command that adds data when this node or too many of its peers are
+	// close to the process memory limit. It uses the same code as ErrOOM.
 	ErrMemoryLimit = Error("OOM command not allowed when used memory > 'memory-limit'.")
 	// ErrConfigPatterns rejects a CONFIG GET whose patterns would take too long to match.
 	ErrConfigPatterns = Error("ERR CONFIG GET accepts at most 1024 patterns totaling 16 KiB")
 	// ErrPattern rejects a pattern that is so expensive to match that it would block other clients.
 	ErrPattern = Error("ERR pattern is too expensive to match against names of this length")
-	// ErrWork rejects a command that would block other clients, either alone or together with the
-	// earlier commands in its transaction.
+	// ErrWork rejects a command that would block other clients for too long, either alone or
+	// together with the earlier commands in its transaction.
 	ErrWork = Error("ERR command or transaction exceeds the work limit")
 	// ErrTooManyBlocked rejects a blocking command because too many clients are already blocked.
 	ErrTooManyBlocked = Error("ERR too many blocked clients")
@@ -299,9 +300,9 @@ const (
 	// node.
 	ErrReplyTooBig = Error("ERR reply is too large to forward; send the command directly to the master")
 	// ErrDeferred rejects pipelined commands because the replies to earlier scripts hold too much
-	// memory. The client's node resubmits the commands once those replies are being sent.
+	// memory. The client's node resubmits the commands once it has started sending those replies.
 	ErrDeferred = Error("ERR replies to earlier commands in the pipeline use too much memory")
-	// ErrMasterDown rejects a read that might be stale because this node cannot reach a quorum. A
-	// Redis replica that has lost its master uses the same code.
+	// ErrMasterDown rejects a read whose result might be stale because this node cannot reach a
+	// quorum. A Redis replica that has lost its master uses the same code.
 	ErrMasterDown = Error("MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry.")
 )

@@ -6,7 +6,7 @@ import "strings"
 // of a Redis replica.
 const readOnly = "READONLY You can't write against a read only replica: "
 
-// Errors of an import from a Redis server.
+// Errors related to importing from a Redis server.
 const (
 	ErrImporting = Error(readOnly + "this cluster is importing from a Redis server, " +
 		"which accepts writes until cutover.")
@@ -18,7 +18,7 @@ const (
 	ImportUnknown = Template("ERR The source Redis server executed %, which is not supported")
 )
 
-// Errors of standby clusters.
+// Errors related to standby clusters.
 const (
 	ErrStandbyNotEmpty = Error("ERR The cluster is not empty, and becoming a standby would replace all its keys. If they are not needed, run FLUSHALL first")
 	ErrAddresses       = Error("ERR Addresses must be a comma-separated list of HOST:PORT")
@@ -27,7 +27,8 @@ const (
 		"Save them with holdfast export, or drop them with --discard (STANDBY START … DISCARD)")
 )
 
-// ErrFenceChanged rejects a fence update that was based on an earlier fence.
+// ErrFenceChanged rejects a fence update because the fence has changed since the update was
+// prepared.
 const ErrFenceChanged = Error("ERR The fence was modified concurrently")
 
 // StandbyOf returns the error for a write to a standby cluster. addr is the address of the primary

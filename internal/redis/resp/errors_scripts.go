@@ -66,12 +66,13 @@ const (
 	// ErrScriptWork is the reply to a script that was aborted because it took too long.
 	ErrScriptWork = Error("ERR Script exceeded script-time-limit and was rolled back")
 	// ErrScriptCommandWork is the reply to a script that was aborted because one of its commands
-	// exceeded the limit that also applies outside of scripts.
+	// exceeded the per-command work limit.
 	ErrScriptCommandWork = Error("ERR Script exceeded the work limit of a single command and was rolled back")
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
-	// ErrScriptThrottled rejects a recently aborted script and the rest of its batch. The client's
-	// node retries them, so a client sees this error only if its connection is closing.
+	// ErrScriptThrottled rejects a script that was recently aborted, along with the rest of its
+	// batch. The client's node retries the batch, so a client sees this error only if its
+	// connection is closing.
 	ErrScriptThrottled = Error("TRYAGAIN Not executed: waiting for a recently aborted script")
 	// ErrScriptDebug is the reply to SCRIPT DEBUG.
 	ErrScriptDebug = Error("ERR SCRIPT DEBUG is not supported because scripts run on every node. Use redis-server to debug scripts.")

@@ -28,8 +28,8 @@ const (
 	ErrNodeCredentials = Error("ERR sentinel-user and sentinel-pass are not supported; nodes authenticate to each other with cluster-secret")
 	// ErrNoSimulation is the reply to SENTINEL SIMULATE-FAILURE.
 	ErrNoSimulation = Error("ERR failure simulation is not supported")
-	// ErrUntrusted rejects a change that affects other clients if it comes from a remote client and
-	// no password is set.
+	// ErrUntrusted is the reply when a remote client attempts a change that affects other clients
+	// and no password is set.
 	ErrUntrusted = Error("NOPERM this command is restricted to local clients because the Sentinel port has no password; set sentinel-requirepass")
 )
 
@@ -45,8 +45,8 @@ const (
 	SentinelDebugValue    = QuotedTemplate("ERR Invalid argument % for SENTINEL DEBUG %")
 )
 
-// NoQuorum returns the SENTINEL CKQUORUM error for too few usable nodes. quorum and majority report
-// which of the two thresholds were reached.
+// NoQuorum returns the SENTINEL CKQUORUM error for too few usable nodes. The quorum and majority
+// arguments indicate whether each threshold was reached.
 func NoQuorum(usable int, quorum, majority bool) Error {
 	text := "NOQUORUM " + strconv.Itoa(usable) + " usable Sentinels. "
 	if !quorum {

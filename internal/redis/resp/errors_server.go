@@ -44,7 +44,7 @@ const (
 const (
 	// ErrClientAttrTooLong rejects an overlong client name, library name or library version.
 	ErrClientAttrTooLong = Error("ERR client name or library attribute exceeds 1024 bytes")
-	// ErrTooManyWatched enforces the memory limit of WATCH.
+	// ErrTooManyWatched rejects a WATCH that would exceed the memory limit for watched keys.
 	ErrTooManyWatched = Error("ERR too many watched keys")
 	// ErrFixedUsers is the reply to ACL SETUSER and ACL DELUSER on the Sentinel port.
 	ErrFixedUsers = Error("ERR Sentinel port users are defined in the configuration; change sentinel-acl-user or sentinel-requirepass instead")

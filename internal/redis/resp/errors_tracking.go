@@ -14,14 +14,15 @@ const (
 	ErrSwitchOpt       = Error("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
 )
 
-// Errors specific to Holdfast. These limits bound the cost of matching a key against prefixes.
+// Tracking errors specific to Holdfast. The limits behind them bound the cost of matching a key
+// against prefixes.
 const (
 	ErrPrefixTooLong   = Error("ERR prefix exceeds the maximum length of 512 bytes")
 	ErrTooManyPrefixes = Error("ERR too many prefixes")
 )
 
-// PrefixOverlap returns the error for a prefix that overlaps with other. which is "an existing" or
-// "another provided".
+// PrefixOverlap returns the error for two overlapping prefixes. The argument named which describes
+// the other prefix, as "an existing" or "another provided".
 func PrefixOverlap(prefix, which, other string) Error {
 	return Error("ERR Prefix " + quoted([]byte(prefix)) + " overlaps with " + which + " prefix " + quoted([]byte(other)) + ". Prefixes for a single client must not overlap.")
 }

@@ -16,7 +16,7 @@ func CommandDenied(name string) Error {
 const (
 	// ErrTooManyUsers rejects a change that would exceed the limit on users or rules.
 	ErrTooManyUsers = Error("ERR too many ACL users or rules")
-	// ErrLevel rejects a command that some nodes are too old to apply.
+	// ErrLevel rejects a command because some nodes run a release that is too old to apply it.
 	ErrLevel = Error("ERR this command requires a newer release on all nodes of the cluster")
 	// ErrPlainPassword rejects a forwarded rule that contains a plaintext password.
 	ErrPlainPassword = Error("ERR passwords must be hashed before they are forwarded")

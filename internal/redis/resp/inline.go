@@ -24,7 +24,7 @@ func splitInline(line []byte, emit func(at, size int)) (ok bool) {
 	}
 }
 
-// argDecoder decodes one argument in place. out never exceeds in.
+// argDecoder decodes one argument in place. The write offset out never passes the read offset in.
 type argDecoder struct {
 	line    []byte
 	in, out int

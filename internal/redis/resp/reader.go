@@ -65,7 +65,7 @@ const (
 
 	minBuffer        = 1 << 10  // buffer size of an idle or low-traffic connection
 	maxReusedBuffer  = 64 << 10 // larger buffers are released after one command
-	shrinkAfterReads = 16       // consecutive reads under a quarter of the buffer that halve it
+	shrinkAfterReads = 16       // the buffer is halved after this many consecutive small reads
 	maxEmptyReads    = 100      // maximum consecutive reads that return no data and no error
 )
 
@@ -82,10 +82,10 @@ type Reader struct {
 
 	buf        []byte // buf[start:end] has been read but not yet returned
 	start, end int
-	next       int // parse position; the current command starts at start
+	next       int // parse position within the command that begins at buf[start]
 	scanned    int // buf[next:scanned] contains no line terminator
 	left       int // arguments remaining in the current command; 0 between commands
-	bulk       int // size of the argument at next; -1 until its header is parsed
+	bulk       int // size of the argument at buf[next]; -1 until its header is parsed
 	spans      []span
 
 	args [][]byte  // backing array for the arguments of cmds
@@ -185,7 +185,7 @@ func (r *Reader) parse() {
 	}
 }
 
-// multibulk parses the array header and arguments of a command. whole is false if more data is
+// multibulk parses the array header and the arguments of a command. whole is false if more data is
 // needed.
 func (r *Reader) multibulk() (whole bool, err error) {
 	line, err := r.header(ErrProtoMultibulkLine)
@@ -225,7 +225,6 @@ func (r *Reader) arguments() (whole bool, err error) {
 	return true, nil
 }
 
-// bulkHeader parses the length line that precedes an argument.
 func (r *Reader) bulkHeader() (whole bool, err error) {
 	line, err := r.header(ErrProtoBulkLine)
 	if line == nil {
@@ -247,8 +246,8 @@ func (r *Reader) bulkHeader() (whole bool, err error) {
 }
 
 // lengthError returns the error for a header whose length n is invalid or over the limit. n is 0 if
-// the header is not a number. Before AUTH, Redis uses a different error for lengths up to
-// authLimit, its limit for authenticated clients.
+// the header is not a number. Before AUTH, Redis uses a separate error for a length that an
+// authenticated client could send, that is, up to authLimit.
 func (r *Reader) lengthError(n, authLimit int64, invalid, unauthenticated Error) Error {
 	if r.limits.Unauthenticated && n > 0 && n <= authLimit {
 		return unauthenticated
@@ -264,7 +263,7 @@ func errProtoType(got byte) Error {
 	return Error("ERR Protocol error: expected '$', got '" + string([]byte{got}) + "'")
 }
 
-// header returns the line at next without its CRLF, or nil if the line is incomplete. Like Redis,
+// header returns the line at r.next without its CRLF, or nil if the line is incomplete. Like Redis,
 // it accepts any byte after the CR.
 func (r *Reader) header(tooBig Error) ([]byte, error) {
 	cr, err := r.find('\r', tooBig)
@@ -274,8 +273,8 @@ func (r *Reader) header(tooBig Error) ([]byte, error) {
 	return r.buf[r.next:cr:cr], nil
 }
 
-// find returns the index of the first c at or after next, or -1 if there is none yet. The result
-// does not depend on how the stream was fragmented.
+// find returns the index of the first c at or after r.next, or -1 if none has arrived yet. The
+// result does not depend on how the stream was fragmented.
 func (r *Reader) find(c byte, tooBig Error) (int, error) {
 	limit := min(r.end, r.next+maxLine+1)
 	i := bytes.IndexByte(r.buf[r.scanned:limit], c)
@@ -353,9 +352,9 @@ func (r *Reader) fill() error {
 	return io.ErrNoProgress
 }
 
-// adapt updates the target buffer size after a read of n bytes into a space of free bytes, so that
-// the buffer just fits a whole pipeline. It ignores large arguments because they do not predict the
-// size of the next command.
+// adapt updates the target buffer size so that a whole pipeline just fits. n is the size of the
+// last read, and free is the space that was available for it. Large arguments are ignored because
+// they do not predict the size of the next command.
 func (r *Reader) adapt(n, free int) {
 	s := &r.sizing
 	switch {
@@ -395,8 +394,9 @@ func (r *Reader) compact() {
 	r.start, r.end = 0, used
 }
 
-// nextSize returns the new buffer size for a command that has filled the buffer: twice the current
-// size, or the size that the current argument needs if that is known and close to double.
+// nextSize returns the new buffer size for a command that has filled the buffer. The size doubles,
+// unless the size needed for the current argument is known and close to double, in which case that
+// size is used.
 func (r *Reader) nextSize() int {
 	size := 2 * len(r.buf)
 	need := r.next - r.start + r.bulk + 2
@@ -411,13 +411,13 @@ func (r *Reader) nextSize() int {
 	return size
 }
 
-// release drops the buffer, all references into it, and any slices that are oversized for the next
-// buffer.
+// release drops the buffer and all references into it. It also drops any slices that are larger
+// than the next buffer needs.
 func (r *Reader) release() {
 	r.buf = nil
 	clear(r.args[:cap(r.args)])
 	clear(r.cmds[:cap(r.cmds)])
-	maxCap := max(r.sizing.target/16, 64) // enough for a buffer of typical commands
+	maxCap := max(r.sizing.target/16, 64) // enough entries for a buffer full of typical commands
 	if cap(r.args) > maxCap {
 		r.args = nil
 	}

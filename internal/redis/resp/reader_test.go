@@ -330,7 +330,7 @@ func TestReaderProtocolErrorIsPermanent(t *testing.T) {
 	}
 }
 
-// The reader gives up on a source that never returns anything.
+// The reader returns io.ErrNoProgress if the source keeps returning no data.
 func TestReaderGivesUpOnEmptyReads(t *testing.T) {
 	r := resp.NewReader(emptySource{}, small())
 	if _, err := r.ReadPipeline(); !errors.Is(err, io.ErrNoProgress) {

@@ -28,7 +28,7 @@ func AppendRequest(dst []byte, args ...string) []byte {
 
 // AppendBulk appends b as a bulk string.
 func AppendBulk[T ~[]byte | ~string](dst []byte, b T) []byte {
-	return redcon.AppendBulk(dst, []byte(b)) // the compiler elides the copy of a string
+	return redcon.AppendBulk(dst, []byte(b)) // the compiler avoids the copy if b is a string
 }
 
 // replyReader reads one reply within a size limit.

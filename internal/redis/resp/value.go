@@ -15,26 +15,27 @@ import (
 // Kind is the type of a reply.
 type Kind uint8
 
-// Reply kinds. In RESP2, the RESP3-only kinds are encoded as the closest available type.
+// Reply kinds, with their encodings. In RESP2, the RESP3-only kinds are encoded as the closest
+// available type.
 const (
 	KindNone      Kind = iota // no reply: the command has already replied, or never will
-	KindSimple                // +text
-	KindError                 // -CODE text
-	KindInt                   // :n
-	KindBulk                  // $len
-	KindNull                  // $-1, in RESP3 _
-	KindNullArray             // *-1, in RESP3 _
-	KindArray                 // *n
-	KindMap                   // %n, in RESP2 *2n
-	KindSet                   // ~n, in RESP2 *n
-	KindPush                  // >n, in RESP2 *n
-	KindDouble                // ,f, in RESP2 a bulk string
-	KindBool                  // #t or #f, in RESP2 :1 or :0
-	KindVerbatim              // =len txt:, in RESP2 a bulk string
-	KindDecimal               // ,text, in RESP2 a bulk string
-	KindPairs                 // *n of *2 each, in RESP2 *2n
-	KindBigNumber             // (digits, in RESP2 a bulk string
-	KindFormatted             // =len fmt:, in RESP2 a bulk string without the format
+	KindSimple                // "+text"
+	KindError                 // "-CODE text"
+	KindInt                   // ":n"
+	KindBulk                  // "$len"
+	KindNull                  // "$-1" in RESP2, "_" in RESP3
+	KindNullArray             // "*-1" in RESP2, "_" in RESP3
+	KindArray                 // "*n"
+	KindMap                   // "%n" in RESP3, a flat array in RESP2
+	KindSet                   // "~n" in RESP3, an array in RESP2
+	KindPush                  // ">n" in RESP3, an array in RESP2
+	KindDouble                // ",number" in RESP3, a bulk string in RESP2
+	KindBool                  // "#t" or "#f" in RESP3, 1 or 0 in RESP2
+	KindVerbatim              // "=len txt:" in RESP3, a bulk string in RESP2
+	KindDecimal               // like KindDouble, but already formatted
+	KindPairs                 // an array of two-element arrays in RESP3, a flat array in RESP2
+	KindBigNumber             // "(digits" in RESP3, a bulk string in RESP2
+	KindFormatted             // like KindVerbatim, with a custom format that RESP2 omits
 )
 
 // Value is a reply. It is immutable, cheap to copy, and safe for concurrent use. A bulk string
@@ -42,10 +43,10 @@ const (
 type Value struct {
 	kind Kind
 	// num holds the value of KindInt, KindBool (0 or 1) and KindDouble (as IEEE 754 bits). For
-	// other kinds it is Memory minus len(str).
+	// other kinds it holds Memory() - len(str).
 	num   int64
-	str   []byte    // KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted
-	elems *elements // KindArray, KindSet, KindPush, KindMap
+	str   []byte    // contents of errors and of the string-like kinds
+	elems *elements // elements of the aggregate kinds
 }
 
 // elements holds the elements of an aggregate reply. In maps and pairs, keys and values alternate.
@@ -67,7 +68,7 @@ func aggregate(kind Kind, list []Value) Value {
 const (
 	// valueBytes is the size of a Value in a slice.
 	valueBytes = 48
-	// unknownMemory is the Memory of a reply whose size is unknown.
+	// unknownMemory is the value that Memory returns for a reply of unknown size.
 	unknownMemory = 1 << 32
 )
 
@@ -98,8 +99,8 @@ func (v Value) Size(overhead, limit int64) int64 {
 	return size
 }
 
-// AtMost returns v with its Memory capped at n bytes. It is for callers that know how much they
-// allocated to build the reply.
+// AtMost returns a copy of v for which Memory reports at most n bytes. It is for callers that know
+// how much they allocated to build the reply.
 func (v Value) AtMost(n int64) Value {
 	if v.Memory() > n {
 		v.num = max(n, 0) - int64(len(v.str))

@@ -7,8 +7,8 @@ import (
 	"math/bits"
 )
 
-// Nodes forward replies to each other in the wire format below. Unlike RESP2 it preserves the kind,
-// so the client's node can encode the reply in the client's protocol version:
+// Nodes forward replies to each other in the wire format below. Unlike RESP2, the format preserves
+// the kind, so the client's node can encode the reply in the client's protocol version:
 //
 //	kind                         None Null NullArray
 //	kind zigzag-varint           Int Bool
@@ -40,7 +40,7 @@ func (v Value) AppendWire(dst []byte) []byte {
 func (v Value) WireSize() int {
 	switch v.kind {
 	case KindInt, KindBool:
-		return 1 + uvarintSize(uint64(v.num<<1)^uint64(v.num>>63)) // zigzag
+		return 1 + uvarintSize(uint64(v.num<<1)^uint64(v.num>>63)) // zigzag encoding
 	case KindDouble:
 		return 1 + 8
 	case KindSimple, KindError, KindBulk, KindVerbatim, KindDecimal, KindBigNumber, KindFormatted:
@@ -76,7 +76,7 @@ func ParseWire(b []byte) (v Value, n int, err error) {
 	return v, len(b) - len(w.b), nil
 }
 
-// wireReader decodes values from b. Once set, bad stays true.
+// wireReader decodes values from b. The first malformed value sets bad permanently.
 type wireReader struct {
 	b   []byte
 	bad bool

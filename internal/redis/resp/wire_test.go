@@ -31,7 +31,7 @@ func wireValues() []resp.Value {
 func TestWirePreservesKinds(t *testing.T) {
 	for _, v := range wireValues() {
 		wire := v.AppendWire([]byte("before"))[len("before"):]
-		got, n, err := resp.ParseWire(append(bytes.Clone(wire), "behind"...))
+		got, n, err := resp.ParseWire(append(bytes.Clone(wire), "trailing"...))
 		if err != nil || n != len(wire) || v.WireSize() != len(wire) {
 			t.Errorf("%q: read %d of %d bytes, size %d, %v", wire[:min(len(wire), 20)], n, len(wire), v.WireSize(), err)
 		}

@@ -10,7 +10,7 @@ import (
 
 // SHA1 returns the digest that identifies a script, as 40 lowercase hex digits.
 func SHA1[T ~string | ~[]byte](text T) string {
-	sum := sha1.Sum([]byte(text)) //nolint:gosec // see the import
+	sum := sha1.Sum([]byte(text)) //nolint:gosec // Redis identifies scripts by SHA-1; not used for security
 	return hex.EncodeToString(sum[:])
 }
 
@@ -86,7 +86,6 @@ func (r *runner) evalAPI() []lua.Member {
 	}
 }
 
-// call implements redis.call.
 func (r *runner) call(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	reply, failed := r.command(args)
 	if failed {
@@ -95,7 +94,6 @@ func (r *runner) call(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return r.state.Return(reply), nil
 }
 
-// pcall implements redis.pcall.
 func (r *runner) pcall(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	reply, _ := r.command(args)
 	return r.state.Return(reply), nil
@@ -145,9 +143,9 @@ func (r *runner) commandArgs(args []lua.Value) (argv [][]byte, errMsg string) {
 }
 
 // errorTable returns an error reply as a Lua table. A message that starts with "-" carries its own
-// error code; any other gets ERR.
+// error code. Any other message is given the code ERR.
 func (r *runner) errorTable(text string) lua.Value {
-	r.state.Spend(3 * int64(len(text))) // scanned and concatenated before it is copied
+	r.state.Spend(3 * int64(len(text))) // text is scanned and concatenated before it is copied
 	code := "ERR"
 	if rest, coded := strings.CutPrefix(text, "-"); coded {
 		text = rest
@@ -160,10 +158,8 @@ func (r *runner) errorTable(text string) lua.Value {
 	return lua.TableValue(t)
 }
 
-// raise returns errorTable(text) as a Lua error.
 func (r *runner) raise(text string) error { return &lua.Error{Value: r.errorTable(text)} }
 
-// errorReply implements redis.error_reply.
 func (r *runner) errorReply(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 || !args[0].IsString() {
 		return r.state.Return(r.errorTable("wrong number or type of arguments")), nil
@@ -171,7 +167,6 @@ func (r *runner) errorReply(_ *lua.State, args []lua.Value) ([]lua.Value, error)
 	return r.state.Return(r.errorTable("-" + strings.TrimPrefix(args[0].Str(), "-"))), nil
 }
 
-// statusReply implements redis.status_reply.
 func (r *runner) statusReply(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 || !args[0].IsString() {
 		return r.state.Return(r.errorTable("wrong number or type of arguments")), nil
@@ -179,7 +174,6 @@ func (r *runner) statusReply(_ *lua.State, args []lua.Value) ([]lua.Value, error
 	return r.state.Return(r.fieldTable("ok", args[0])), nil
 }
 
-// sha1hex implements redis.sha1hex.
 func (r *runner) sha1hex(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 {
 		return nil, r.raise("wrong number of arguments")
@@ -205,7 +199,6 @@ func (r *runner) log(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return nil, nil
 }
 
-// setResp implements redis.setresp.
 func (r *runner) setResp(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 {
 		return nil, r.raise("redis.setresp() requires one argument.")
@@ -232,7 +225,6 @@ func (r *runner) setRepl(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return nil, nil
 }
 
-// aclCheckCmd implements redis.acl_check_cmd.
 func (r *runner) aclCheckCmd(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	argv, errMsg := r.commandArgs(args)
 	if errMsg != "" {
@@ -245,7 +237,6 @@ func (r *runner) aclCheckCmd(_ *lua.State, args []lua.Value) ([]lua.Value, error
 	return r.state.Return(lua.Bool(permitted)), nil
 }
 
-// stub returns a builtin with fixed results.
 func (r *runner) stub(results ...lua.Value) lua.Builtin {
 	return func(*lua.State, []lua.Value) ([]lua.Value, error) { return r.state.Return(results...), nil }
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// auditValues are Lua expressions for the arguments of builtins. S is a huge string of letters, and
-// T a long list.
+// auditValues are the Lua expressions that the audit passes to builtins. S is a huge string of
+// letters, and T is a long list.
 var auditValues = []string{
 	`1`, `-1`, `2e5`, `1e308`, `'a'`, `'(.)'`, `'%q%5s'`, `'s'`, `'b'`, `{}`, `function(...) return S end`,
 	`S`, `DIGITS`, `LINES`, `FORMAT`, `JSON`, `PACKED`, `T`, `{S, S, S, S}`, `{[S] = S}`, `coroutine.create(function(...) return ... end)`,
@@ -22,7 +22,7 @@ var auditValues = []string{
 // auditThirdValues are the expressions for a third argument.
 var auditThirdValues = []string{`1`, `S`, `function(...) return S end`}
 
-// auditPrelude defines the names that auditValues use.
+// auditPrelude defines the variables used in auditValues.
 const auditPrelude = `local S, DIGITS, LINES, FORMAT, JSON, PACKED, LIST = ...
 	local T = USES_T and {unpack(LIST)}
 `
@@ -90,7 +90,7 @@ func (a *builtinAudit) call(t *testing.T, f lua.Value, expressions []string) (co
 		a.chunks[source] = chunk
 	}
 	r, s := a.runner, a.runner.state
-	const limit = 3_000_000 // quadratic patterns must not take long
+	const limit = 3_000_000 // keeps calls with quadratic cost short
 	_ = r.run(&auditHost{loadHost{left: limit}}, func() {
 		r.registry.bodies = map[string]lua.Value{}
 		args, err := s.Run(a.chunks[source], r.globals, a.huge...)
@@ -113,8 +113,8 @@ func (a *builtinAudit) call(t *testing.T, f lua.Value, expressions []string) (co
 	return cost, work, failure
 }
 
-// explore calls try with lists of up to three arguments. It does not extend a list whose last
-// argument the builtin rejects. try returns the error message.
+// explore calls try with every list of up to three arguments. try returns the builtin's error
+// message. If the builtin rejects the last argument of a list, explore does not extend that list.
 func explore(args []string, try func(args []string) string) {
 	if strings.Contains(try(args), fmt.Sprintf("bad argument #%d ", len(args))) || len(args) == 3 {
 		return
@@ -128,8 +128,8 @@ func explore(args []string, try func(args []string) string) {
 	}
 }
 
-// P7: no Lua builtin uses much more memory or CPU time than it is charged for. The short form
-// checks allocated bytes; the long form also checks CPU time.
+// P7: no Lua builtin uses much more memory or CPU time than it is charged for. With -short the test
+// checks only allocated bytes. Otherwise it also checks CPU time.
 func TestCostAudit(t *testing.T) {
 	a := newBuiltinAudit()
 	all := builtins(a.runner.globals, "")

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Each call runs 1,000 times in a script.
+// BenchmarkLibraries measures scripts that each make one library call 1,000 times.
 func BenchmarkLibraries(b *testing.B) {
 	engine := script.New(testkit.OracleVersion)
 	for _, call := range []string{

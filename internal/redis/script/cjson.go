@@ -16,10 +16,10 @@ type jsonSettings struct {
 	sparseSafe    int // arrays up to this length are never excessively sparse
 	encodeDepth   int
 	decodeDepth   int
-	encodeInvalid int // how to encode NaN and infinities; see below
+	encodeInvalid int // how to encode NaN and infinities; one of the constants below
 	decodeInvalid int // 1 accepts non-JSON numbers such as 0x10 and nan
 	digits        int // number precision
-	keepBuffer    int // has no effect
+	keepBuffer    int // stored for compatibility, but has no effect
 }
 
 // Values of jsonSettings.encodeInvalid.
@@ -36,7 +36,8 @@ func (c *jsonSettings) reset() {
 	}
 }
 
-// jsonLibrary returns the cjson library, which matches lua-cjson 2.1. The caller resets c.
+// jsonLibrary returns the cjson library, which matches lua-cjson 2.1. The caller must reset c
+// before each run.
 func jsonLibrary(s *lua.State, c *jsonSettings) *lua.Table {
 	library := s.Library(
 		lua.Member{Name: "encode", Call: c.encode},
@@ -69,7 +70,8 @@ func intSetter(setting *int, low, high int) lua.Builtin {
 	}
 }
 
-// enumSetter is like intSetter for a setting whose values are "off", "on" and those in more.
+// enumSetter is like intSetter for a setting that accepts "off", "on" and any additional values in
+// more.
 func enumSetter(setting *int, more ...string) lua.Builtin {
 	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		a := jsonArguments(s, args, 1)
@@ -107,7 +109,7 @@ func setIntOption(a *lua.Arguments, i int, setting *int, low, high int) {
 	}
 	n := int(int32(a.Integer(i)))
 	if n < low || n > high {
-		// Cjson always blames #1.
+		// lua-cjson always reports argument #1 here.
 		a.Fail(1, fmt.Sprintf("expected integer between %d and %d", low, high))
 	}
 	if a.Err == nil {
@@ -116,7 +118,7 @@ func setIntOption(a *lua.Arguments, i int, setting *int, low, high int) {
 }
 
 // setEnumOption stores argument i in setting, unless the argument is nil. It accepts a boolean,
-// "off", "on" or one of more.
+// "off", "on" or any additional value in more.
 func setEnumOption(a *lua.Arguments, i int, setting *int, more ...string) {
 	v := a.Get(i)
 	if v.IsNil() || a.Err != nil {
@@ -189,7 +191,7 @@ func (e *jsonEncoder) value(v lua.Value, depth int) {
 }
 
 func (e *jsonEncoder) string(text string) {
-	e.state.Spend(int64(len(text))) // scanning for escapes
+	e.state.Spend(int64(len(text))) // cost of scanning for characters to escape
 	e.Add(`"`)
 	for text != "" {
 		i := 0

@@ -25,7 +25,7 @@ const (
 )
 
 type jsonToken struct {
-	kind  jsonKind // or the error message for an invalid token
+	kind  jsonKind // token type, or the error message for an invalid token
 	at    int      // offset of the token or of the error
 	value lua.Value
 }
@@ -124,7 +124,6 @@ func (d *jsonDecoder) more(expected string, end jsonKind) bool {
 	return true
 }
 
-// next scans the next token.
 func (d *jsonDecoder) next() {
 	if d.err != nil {
 		return
@@ -193,7 +192,6 @@ func isNonJSONNumber(text string) bool {
 	return len(text) >= 3 && (strings.EqualFold(text[:3], "inf") || strings.EqualFold(text[:3], "nan"))
 }
 
-// string scans a quoted string.
 func (d *jsonDecoder) string() {
 	b := d.state.Buffer()
 	d.at++
@@ -228,7 +226,6 @@ func (d *jsonDecoder) string() {
 	}
 }
 
-// setErrorToken replaces the current token with an error.
 func (d *jsonDecoder) setErrorToken(at int, what jsonKind) { d.token = jsonToken{kind: what, at: at} }
 
 // jsonUnescape decodes the escape sequence after a backslash. length is 0 if it is invalid.

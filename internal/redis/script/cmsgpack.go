@@ -69,8 +69,8 @@ func (p *packer) value(v lua.Value, depth int) {
 }
 
 const (
-	convertWork = 60 // per converted value
-	entryWork   = 5  // per entry, to classify a table as array or map
+	convertWork = 60 // cost of converting one value
+	entryWork   = 5  // cost per entry of classifying a table as an array or a map
 )
 
 func (p *packer) string(text string) {
@@ -154,8 +154,8 @@ func (p *packer) table(t *lua.Table, depth int) {
 	}
 }
 
-// header appends an array or map header. short is the type code for up to 15 entries, long the code
-// for a 16-bit length, and long+1 the code for a 32-bit length.
+// header appends an array or map header. short is the type code for up to 15 entries. The code for
+// a 16-bit length is long, and the code for a 32-bit length is long+1.
 func (p *packer) header(short, long byte, entries int) {
 	switch {
 	case entries <= 15:
@@ -234,7 +234,6 @@ func (u *msgpackReader) fail(text string) lua.Value {
 	return lua.Value{}
 }
 
-// take consumes the next n bytes.
 func (u *msgpackReader) take(n int) string {
 	if u.err != nil || n > len(u.data) {
 		u.fail("Missing bytes in input.")
@@ -245,7 +244,6 @@ func (u *msgpackReader) take(n int) string {
 	return taken
 }
 
-// readUint reads a big-endian unsigned integer.
 func (u *msgpackReader) readUint(bytes int) (n uint64) {
 	for _, b := range []byte(u.take(bytes)) {
 		n = n<<8 | uint64(b)
@@ -275,7 +273,7 @@ func (u *msgpackReader) value() lua.Value {
 	return u.typedValue(code)
 }
 
-// typedValue reads a value whose first byte, code, holds only its type.
+// typedValue reads a value whose first byte is a pure type code, with no embedded value or length.
 func (u *msgpackReader) typedValue(code byte) lua.Value {
 	switch code {
 	case 0xc0:

@@ -39,7 +39,7 @@ var (
 // never affect a script's result.
 type Engine struct {
 	version   string
-	idle      sync.Pool // of *runner
+	idle      sync.Pool // pool of idle *runner values
 	scripts   cache[*Script]
 	libraries cache[*Library]
 }
@@ -51,13 +51,15 @@ func New(version string) *Engine {
 	return e
 }
 
-// Compile compiles a script, whose name is its SHA-1 digest. The error is suitable as a reply.
+// Compile compiles a script. name is the script's SHA-1 digest. The error can be sent to the client
+// as is.
 func (e *Engine) Compile(name, text string) (*Script, error) {
 	return e.scripts.get(text, func() (*Script, error) { return compile(name, text) })
 }
 
-// Library compiles a function library. The error is suitable as a reply. If the library's code ran
-// and failed, the library is returned too, so that the caller can charge its Work.
+// Library compiles a function library. The error can be sent to the client as is. If the library's
+// code ran and failed, the library is returned along with the error, so that the caller can charge
+// for its Work.
 func (e *Engine) Library(code string) (*Library, error) {
 	return e.libraries.get(code, func() (*Library, error) { return e.compileLibrary(code) })
 }
@@ -70,8 +72,8 @@ type cache[T interface{ Size() int }] struct {
 }
 
 // maxCacheBytes limits the size of a cache. A full cache is cleared, and scripts are recompiled on
-// demand. This is rare, because all scripts that a cluster can store fit unless their code is
-// unusually dense.
+// demand. This is rare, because the cache can hold all the scripts that a cluster can store unless
+// their code is unusually dense.
 const maxCacheBytes = 32 << 20
 
 func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {

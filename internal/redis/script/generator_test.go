@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// function is a library function with one letter per argument kind; see generator.argument.
+// function describes a library function. Each letter in arguments is the kind of one argument; see
+// generator.argument.
 type function struct{ name, arguments string }
 
 var functions = []function{

@@ -51,7 +51,7 @@ func TestLibrariesRegisterViaRedisOrServer(t *testing.T) {
 	}
 }
 
-// The cache holds as much script source as a cluster can store.
+// The cache is large enough for all the scripts that a cluster can store.
 func TestStoredScriptsStayCompiled(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	const size, capacity = 1 << 19, 8 << 20

@@ -53,8 +53,9 @@ type registry struct {
 	bodies    map[string]lua.Value // keyed by function name
 }
 
-// parseLibraryHeader parses the first line of a library, "#!lua name=…". The body keeps the
-// newline, so that line numbers are preserved. The error is suitable as a reply.
+// parseLibraryHeader parses the first line of a library, "#!lua name=…". The returned body starts
+// with that line's newline, so that line numbers are preserved. The error can be sent to the client
+// as is.
 func parseLibraryHeader(code string) (name, body string, err error) {
 	if !strings.HasPrefix(code, "#!") {
 		return "", "", resp.ErrLibraryMissing
@@ -85,7 +86,6 @@ func parseLibraryHeader(code string) (name, body string, err error) {
 	return name, code[end:], nil
 }
 
-// isValidName reports whether text is a valid library or function name.
 func isValidName(text string) bool {
 	for _, c := range []byte(text) {
 		letter := c|0x20 >= 'a' && c|0x20 <= 'z'
@@ -96,14 +96,14 @@ func isValidName(text string) bool {
 	return text != ""
 }
 
-// Limits of a library's top-level code, which registers its functions. They are constants because
-// a library that was accepted once must compile on every node at any later time.
+// Limits on a library's top-level code, which registers its functions. They are not configurable,
+// because a library that was accepted once must compile on every node at any later time.
 const (
 	maxLibraryWork  = 50_000_000 // nominal nanoseconds
 	maxLibraryBytes = 8 << 20
 )
 
-// loadHost is the Host while a library registers its functions. It rejects all commands.
+// loadHost is the Host used during function registration. It rejects all commands.
 type loadHost struct{ left int64 }
 
 func (l *loadHost) Call([][]byte) resp.Value { return resp.Err(resp.ErrScriptCommand) }
@@ -157,7 +157,6 @@ func (r *runner) register(l *Library) error {
 	return err
 }
 
-// setLibraryAPI binds the library globals "redis" and "server" to api.
 func (r *runner) setLibraryAPI(api lua.Value) {
 	r.libraryGlobals.Replace("redis", api)
 	r.libraryGlobals.Replace("server", api)
@@ -192,7 +191,7 @@ func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, 
 	if errMsg != "" {
 		return nil, r.raise(errMsg)
 	}
-	const entryBytes = 256 // covers the entries in functions and bodies
+	const entryBytes = 256 // approximate size of the two registry entries
 	r.state.AddExternal(entryBytes + int64(len(f.Name)+len(f.Description)))
 	r.state.Spend(int64(len(f.Name)))
 	r.state.Pin(body)

@@ -34,7 +34,8 @@ func liveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// memoryPrelude defines big, which measures the heap and returns a new string of 1 MB.
+// memoryPrelude defines the Lua function big, which measures the heap and returns a new 1 MB
+// string.
 const memoryPrelude = `local t = {} local function big() redis.call('probe') return ('x'):rep(1e6) end `
 
 func runWithMemoryLimit(t *testing.T, e *script.Engine, code string) (h *probingHost, grown int64, err error) {
@@ -50,8 +51,8 @@ func runWithMemoryLimit(t *testing.T, e *script.Engine, code string) (h *probing
 	return h, h.peak - before, err
 }
 
-// P7: however a script holds on to memory, it is aborted near the limit, at the same point in every
-// run.
+// P7: no matter how a script holds on to memory, it is aborted near the limit, and at the same
+// point in every run.
 func TestScriptsCannotExceedTheMemoryLimit(t *testing.T) {
 	testkit.SkipIfRace(t)
 	const each = `for i = 1, 100 do `
@@ -134,8 +135,8 @@ func TestGarbageDoesNotCountTowardTheMemoryLimit(t *testing.T) {
 	}
 }
 
-// P7: the memory of compiled scripts is bounded, although dense code takes many times the size of
-// its source.
+// P7: the memory used by compiled scripts is bounded, even though dense code compiles to many times
+// the size of its source.
 func TestCompiledScriptsAreBounded(t *testing.T) {
 	testkit.SkipIfRace(t)
 	engine, before := script.New(testkit.OracleVersion), liveHeap()

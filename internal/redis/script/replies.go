@@ -43,12 +43,12 @@ func (r *runner) toLuaRESP2(v resp.Value) lua.Value {
 		return r.newString(v.Bytes())
 	case resp.KindMap, resp.KindSet, resp.KindPairs:
 		return r.arrayTable(v)
-	default: // null
+	default: // null bulk string or null array
 		return lua.Bool(false)
 	}
 }
 
-// toLuaRESP3 converts the same types for a script that uses RESP3.
+// toLuaRESP3 converts the reply types that RESP2 lacks, for a script that uses RESP3.
 func (r *runner) toLuaRESP3(v resp.Value) lua.Value {
 	switch v.Kind() {
 	case resp.KindDouble:
@@ -68,7 +68,7 @@ func (r *runner) toLuaRESP3(v resp.Value) lua.Value {
 	case resp.KindSet:
 		t := r.state.NewTable(0, 0)
 		for e := range v.All() {
-			_ = t.Set(r.toLua(e), lua.Bool(true)) // members are strings
+			_ = t.Set(r.toLua(e), lua.Bool(true)) // cannot fail, because members are strings
 		}
 		return r.fieldTable("set", lua.TableValue(t))
 	case resp.KindPairs:
@@ -86,7 +86,7 @@ func (r *runner) mapTable(v resp.Value) *lua.Table {
 		if odd = !odd; odd {
 			key = r.toLua(e)
 		} else {
-			_ = t.Set(key, r.toLua(e)) // keys are strings
+			_ = t.Set(key, r.toLua(e)) // cannot fail, because keys are strings
 		}
 	}
 	return t
@@ -118,9 +118,9 @@ func (r *runner) arrayTable(v resp.Value) lua.Value {
 	return lua.TableValue(t)
 }
 
-// newArray returns a table for n elements. The array part is sized as if they had been appended one
-// at a time, as in Redis, because the length of an array with holes depends on that size. A RESP3
-// reply may already contain holes, so its table starts empty.
+// newArray returns a table for n elements. As in Redis, the array part is sized as if the elements
+// had been appended one at a time, because the length of an array with holes depends on that size.
+// A RESP3 reply may already contain holes, so its table starts empty.
 func (r *runner) newArray(n int) *lua.Table {
 	switch {
 	case r.proto == 3:
@@ -152,13 +152,12 @@ func (r *runner) fieldTable(name string, v lua.Value) lua.Value {
 // the reply must still be within the limit for forwarding between nodes.
 const maxDepth = resp.MaxDepth - 2
 
-// Costs of converting what a script returns.
+// Costs of converting a script's result to a reply.
 const (
-	valueBytes    = 96  // any value, including the spare capacity of its array
-	aggregateWork = 600 // looking for the special fields of a table
+	valueBytes    = 96  // per value, including the spare capacity of the enclosing array
+	aggregateWork = 600 // per table, to look for special fields such as "err"
 )
 
-// chargeCopy charges for a copy of text in the reply and returns text.
 func (r *runner) chargeCopy(text string) string {
 	r.state.Allocate(int64(len(text)))
 	return text
@@ -238,8 +237,8 @@ func (r *runner) entries(t *lua.Table, depth int, values bool) (list []resp.Valu
 	return list
 }
 
-// oneLine returns text with spaces instead of line breaks, which would end the reply. It charges
-// for that copy and for the one in the reply.
+// oneLine replaces the line breaks in text with spaces, because a line break would end the reply.
+// It charges for both this copy and the copy in the reply.
 func (r *runner) oneLine(text string) string {
 	r.state.Allocate(2 * int64(len(text)))
 	return lineBreaks.Replace(text)

@@ -15,7 +15,8 @@ type runner struct {
 	state          *lua.State
 	globals        *lua.Table // globals of EVAL scripts
 	libraryGlobals *lua.Table // globals of function libraries
-	// The "redis" tables that libraries see during and after function registration.
+	// loadAPI is the "redis" table that a library sees while it registers its functions, and
+	// callAPI is the one that it sees afterward.
 	loadAPI, callAPI lua.Value
 	registry         registry // functions of the most recently run library
 

@@ -18,11 +18,11 @@ const (
 	AllowStale                           // may run on a replica that has lost its master
 	NoCluster                            // must not run in Redis Cluster
 	AllowCrossSlotKeys                   // may access keys in multiple slots
-	// Undeclared marks a script without a shebang, whose commands are checked individually.
+	// Undeclared marks a script without a shebang line. Its commands are checked individually.
 	Undeclared
 )
 
-// flagNames is indexed by bit, which is also the order in which Redis lists the flags.
+// flagNames holds the flag names in bit order, which is also the order in which Redis lists them.
 var flagNames = [...]string{"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 
 // Names returns the names of the flags that are set.
@@ -35,7 +35,6 @@ func (f Flags) Names() (names []string) {
 	return names
 }
 
-// parseFlag returns the flag with the given name, or 0 if there is none.
 func parseFlag(name string) Flags {
 	for i := range flagNames {
 		if flagNames[i] == name {
@@ -61,7 +60,7 @@ const (
 	functionSource = "@user_function"
 )
 
-// compile compiles a script. The error is suitable as a reply.
+// compile compiles a script. The error can be sent to the client as is.
 func compile(name, text string) (*Script, error) {
 	flags, code, err := cutShebang(text)
 	if err != nil {
@@ -74,8 +73,8 @@ func compile(name, text string) (*Script, error) {
 	return &Script{Flags: flags, name: name, chunk: chunk}, nil
 }
 
-// cutShebang parses the optional first line "#!lua flags=…". The code keeps the newline, so that
-// line numbers are preserved.
+// cutShebang parses the optional first line "#!lua flags=…". The returned code starts with that
+// line's newline, so that line numbers are preserved.
 func cutShebang(text string) (flags Flags, code string, err error) {
 	if !strings.HasPrefix(text, "#!") {
 		return Undeclared, text, nil

@@ -21,7 +21,7 @@ func structLibrary(s *lua.State) *lua.Table {
 
 const (
 	structIntegers = "bBhHlLTiI"
-	maxIntSize     = 32 // bytes
+	maxIntSize     = 32 // in bytes
 )
 
 // structFormat parses a format string. The first error is stored in a.Err.
@@ -29,8 +29,8 @@ type structFormat struct {
 	state     *lua.State
 	a         *lua.Arguments
 	format    string
-	bigEndian bool // big-endian byte order
-	align     int  // maximum alignment
+	bigEndian bool
+	align     int // maximum alignment
 }
 
 func newStructFormat(s *lua.State, a *lua.Arguments) structFormat {
@@ -64,7 +64,7 @@ func (l *structFormat) next() (option byte, size int, ok bool) {
 	return option, size, l.a.Err == nil
 }
 
-const optionWork = 100 // per format option
+const optionWork = 100 // cost of parsing one format option
 
 // number parses an optional number and returns def if there is none.
 func (l *structFormat) number(def int) int {
@@ -89,7 +89,7 @@ func (l *structFormat) fail(format string, args ...any) {
 	}
 }
 
-// padding returns the number of alignment bytes needed before a value at offset at.
+// padding returns the number of alignment bytes needed before a value at the given offset.
 func (l *structFormat) padding(at int, option byte, size int) int {
 	if size == 0 || option == 'c' {
 		return 0
@@ -154,7 +154,8 @@ func structPack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 				size = len(text)
 			}
 			if len(text) < size {
-				a.Fail(argument, "string too short") // struct.c blames the next argument
+				// Like struct.c, report the index of the next argument.
+				a.Fail(argument, "string too short")
 				return nil, a.Err
 			}
 			b.Add(text[:size])
@@ -302,7 +303,8 @@ func decodeInteger(bytes []byte, signed bool) float64 {
 	if !signed {
 		return float64(n)
 	}
-	sign := uint64(math.MaxUint64) << (uint(len(bytes)*8-1) % 64) // matches C for more than 8 bytes
+	// The modulo matches C for integers wider than 8 bytes.
+	sign := uint64(math.MaxUint64) << (uint(len(bytes)*8-1) % 64)
 	if n&sign != 0 {
 		n |= sign
 	}

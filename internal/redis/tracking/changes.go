@@ -30,8 +30,8 @@ func (t *Table) Changed(changes []Change) {
 	over.notify()
 }
 
-// Stale sends connection id an invalidation for the keys. It is for replies that were computed
-// before the connection enabled tracking.
+// Stale sends an invalidation for the keys to connection id. It is used for replies that were
+// computed before the connection enabled tracking.
 func (t *Table) Stale(id int64, keys []string) {
 	var over overflows
 	t.mu.Lock()
@@ -57,8 +57,8 @@ func (t *Table) Flushed() {
 }
 
 // invalidateLocked removes a key from the table and notifies its readers. A NoLoop connection that
-// made the change is not notified and remains a reader, because it caches the value it wrote and
-// needs to hear about the next change.
+// made the change is not notified. It remains a reader, because it caches the value it wrote and
+// must be notified of the next change.
 func (t *Table) invalidateLocked(key string, origin int64, over *overflows) {
 	r := t.mu.keys[key]
 	if r == nil {
@@ -85,13 +85,14 @@ func (t *Table) invalidateLocked(key string, origin int64, over *overflows) {
 	}
 }
 
-// broadcastLocked sends one message per prefix, with the changed keys sorted and deduplicated. It
-// blocks the state machine and may involve many keys and connections, so the connections share one
-// key slice, except for NoLoop connections that made some of the changes.
+// broadcastLocked sends one message per prefix, with the changed keys sorted and deduplicated.
+// Because it blocks the state machine and may involve many keys and connections, all connections
+// share one key slice. Only a NoLoop connection that made some of the changes gets a separate
+// slice.
 func (t *Table) broadcastLocked(changes []Change, over *overflows) {
 	changes = coalesce(changes)
 	keys, origins := make([]string, len(changes)), map[int64]bool{}
-	type group struct{ from, to int } // range in keys
+	type group struct{ from, to int } // index range within the keys slice
 	groups := map[string]group{}
 	for i, ch := range changes {
 		keys[i], origins[ch.Origin] = ch.Key, true
@@ -136,7 +137,7 @@ func coalesce(changes []Change) []Change {
 	return kept
 }
 
-// changedByOthers returns the keys whose origin is not connection id.
+// changedByOthers returns the keys that were not changed by connection id alone.
 func changedByOthers(changes []Change, id int64) (keys []string) {
 	for i := range changes {
 		if changes[i].Origin != id {

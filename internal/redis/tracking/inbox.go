@@ -6,10 +6,10 @@ import "github.com/holdfast/holdfast/internal/sys/wake"
 type Message struct {
 	// Keys lists the invalidated keys. Connections share the slice, so it must not be modified.
 	Keys []string
-	// All invalidates every key.
+	// All is set if the message invalidates every key.
 	All bool
-	// Lost, if not 0, is the ID of a redirect target that has disconnected, causing a message to be
-	// lost.
+	// Lost is the ID of the redirect target if a message was lost because that target had
+	// disconnected. Otherwise it is 0.
 	Lost int64
 	// Redirected is set if the message concerns another connection's reads.
 	Redirected bool
@@ -42,7 +42,7 @@ type Inbox struct {
 	table    *Table
 	id       int64
 	overflow func()
-	ready    chan struct{} // signaled when messages may be queued; closed with the inbox
+	ready    chan struct{} // signaled when messages may be queued; closed when the inbox closes
 
 	// Guarded by the table's lock.
 	queue  []Message
@@ -75,11 +75,11 @@ func (t *Table) Remove(id int64) {
 }
 
 // Ready returns a channel that is signaled when Take may have messages to return. The channel is
-// closed with the inbox.
+// closed when the inbox is closed.
 func (in *Inbox) Ready() <-chan struct{} { return in.ready }
 
-// Take removes and returns all queued messages, in order. The caller owns the result until it
-// passes it back as spare, whose memory Take reuses. spare may be nil.
+// Take removes and returns all queued messages, in order. To reuse memory, the caller may pass the
+// previous result as spare and must then stop using it. spare may be nil.
 func (in *Inbox) Take(spare []Message) []Message {
 	clear(spare)
 	if cap(spare) > maxReusedQueue {

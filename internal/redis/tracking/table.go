@@ -21,8 +21,8 @@ import (
 // Limits restricts the size of the table and the queues. 0 means no limit, but MaxTableBytes always
 // applies.
 type Limits struct {
-	Keys       int   // keys in the table
-	QueueBytes int64 // size of each connection's queue
+	Keys       int   // maximum number of keys in the table
+	QueueBytes int64 // maximum size of each connection's queue
 	// TotalBytes limits all queues and prefixes combined. Once it is reached, any connection that
 	// grows beyond Reserve is closed.
 	TotalBytes int64
@@ -38,7 +38,7 @@ const (
 	keyOverhead       = 100
 	itemOverhead      = 24
 	trimBatch         = 1024 // keys evicted per lock acquisition
-	manyReaders       = 8    // keys with more readers store them in a map
+	manyReaders       = 8    // a key with more readers than this stores them in a map
 	maxQueuedMessages = 1 << 20
 	prefixBytes       = 200 // memory of a prefix, excluding its name
 )
@@ -60,7 +60,8 @@ type Table struct {
 	}
 }
 
-// readers is the set of connections that have read a key: a slice while small, then a map.
+// readers is the set of connections that have read a key. Small sets use a slice, and large sets
+// use a map.
 type readers struct {
 	few  []int64
 	many map[int64]struct{}
@@ -113,8 +114,8 @@ func (t *Table) SetLimits(limits Limits) {
 	}
 }
 
-// Watching reports whether any connection has tracking enabled. If not, the caller may skip
-// Changed. It costs one atomic load.
+// Watching reports whether any connection has tracking enabled. If it returns false, the caller may
+// skip Changed. It costs one atomic load.
 func (t *Table) Watching() bool { return t.active.Load() > 0 }
 
 // Track enables tracking for connection id or updates its options. The connection's inbox must be
@@ -157,8 +158,8 @@ func (t *Table) trackLocked(id int64, o Options, over *overflows) {
 	}
 }
 
-// overTotalLocked reports whether growing in by more bytes would exceed Limits.TotalBytes and
-// Reserve.
+// overTotalLocked reports whether adding the given number of bytes to the inbox would exceed both
+// Limits.TotalBytes and the connection's Reserve.
 func (t *Table) overTotalLocked(in *Inbox, more int64) bool {
 	own, limit := in.bytes+more, t.mu.limits.TotalBytes
 	if c := t.mu.clients[in.id]; c != nil {
@@ -186,7 +187,7 @@ func (t *Table) untrackLocked(id int64) {
 	t.mu.total -= c.bytes
 	delete(t.mu.clients, id)
 	t.active.Add(-1)
-	if len(t.mu.clients) == 0 { // callers may now skip Changed
+	if len(t.mu.clients) == 0 { // callers may now skip Changed, so the table would go stale
 		t.clearLocked()
 	}
 }
@@ -254,14 +255,14 @@ func (t *Table) Stats() Stats {
 	}
 }
 
-// trimLocked evicts up to n random keys while the table is over its limits, and reports whether it
-// still is. Readers of evicted keys receive an invalidation.
+// trimLocked evicts up to n random keys to bring the table within its limits, and reports whether
+// more evictions are needed. Readers of evicted keys receive an invalidation.
 func (t *Table) trimLocked(n int, over *overflows) (more bool) {
 	for ; t.overLimitLocked(); n-- {
 		if n <= 0 {
 			return true
 		}
-		for key := range t.mu.keys { // in random order
+		for key := range t.mu.keys { // map iteration picks a random key
 			t.invalidateLocked(key, 0, over)
 			break
 		}
@@ -303,7 +304,6 @@ func (r *readers) has(id int64) bool {
 
 func (r *readers) len() int { return len(r.few) + len(r.many) }
 
-// each calls fn for every reader until fn returns false.
 func (r *readers) each(fn func(id int64) bool) {
 	for _, id := range r.few {
 		if !fn(id) {

@@ -95,7 +95,7 @@ func (b *fixture) wantStats(want tracking.Stats) {
 	}
 }
 
-// Only the readers of a key are notified, and only of its next change.
+// Only the readers of a key are notified, and only of the first change after their read.
 func TestReadersGetOneMessage(t *testing.T) {
 	b := newFixture(t, tracking.Limits{})
 	b.track(1, tracking.Options{})
@@ -103,7 +103,7 @@ func TestReadersGetOneMessage(t *testing.T) {
 	b.track(3, tracking.Options{})
 	b.read(1, "a", "b", "a")
 	b.read(2, "a")
-	b.read(9, "a") // tracking is not enabled
+	b.read(9, "a") // connection 9 has not enabled tracking
 	b.wantStats(tracking.Stats{Clients: 3, Keys: 2, Items: 3})
 	b.change(0, "a", "c", "a")
 	b.want(1, "a")
@@ -147,8 +147,9 @@ func TestNoLoopSkipsOnlyOwnChanges(t *testing.T) {
 	b.wantStats(tracking.Stats{Clients: 2})
 }
 
-// A command can change 250,000 keys, and writes wait until all messages are queued, so connections
-// that receive the same keys share one slice. Only a connection that made changes gets its own.
+// A command can change 250,000 keys, and writes wait until all messages are queued. Connections
+// that receive the same keys therefore share one slice. Only a connection that made some of the
+// changes gets a separate slice.
 func TestBroadcastSharesKeySlice(t *testing.T) {
 	b := newFixture(t, tracking.Limits{})
 	for id := range int64(3) {
