@@ -44,8 +44,9 @@ var (
 
 // RDB format versions.
 const (
-	plainVersion    = 9
-	fieldTTLVersion = 12 // adds hash field TTLs
+	plainVersion     = 9
+	librariesVersion = 10 // adds function libraries
+	fieldTTLVersion  = 12 // adds hash field TTLs
 	// maxVersion is the version written by Redis 8.8. Raising it changes what RESTORE accepts, and
 	// so requires a new apply level.
 	maxVersion = 14

@@ -17,10 +17,7 @@ type File struct {
 	err error
 }
 
-const (
-	librariesVersion = 10 // RDB version of Redis 7.0
-	flushSize        = 64 << 10
-)
+const flushSize = 64 << 10
 
 // NewFile starts an RDB file. libraries and fieldTTLs declare whether it will contain function
 // libraries (Redis 7.0 or later) and hash field TTLs (Redis 7.4 or later). Redis 5 can read a file

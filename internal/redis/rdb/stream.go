@@ -52,6 +52,7 @@ func NewStream(in *bufio.Reader, maxSize int64) *Stream {
 // Opcodes that appear between keys.
 const (
 	codeSlotInfo      = 244
+	codeLibrary       = 245 // function library
 	codeModuleAux     = 247
 	codeIdle          = 248
 	codeFreq          = 249

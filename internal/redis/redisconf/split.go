@@ -3,6 +3,7 @@ package redisconf
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 )
 
@@ -82,8 +83,8 @@ func unescape(b *strings.Builder, text string, quote byte) int {
 		return 1
 	}
 	if text[1] == 'x' && len(text) >= 4 {
-		if hi, lo := hexDigit(text[2]), hexDigit(text[3]); hi >= 0 && lo >= 0 {
-			b.WriteByte(byte(hi<<4 | lo))
+		if code, err := strconv.ParseUint(text[2:4], 16, 8); err == nil {
+			b.WriteByte(byte(code))
 			return 4
 		}
 	}
@@ -93,16 +94,6 @@ func unescape(b *strings.Builder, text string, quote byte) int {
 	}
 	b.WriteByte(c)
 	return 2
-}
-
-// hexDigit returns the value of a hexadecimal digit, or -1.
-func hexDigit(c byte) int {
-	const digits = "0123456789abcdefABCDEF"
-	i := strings.IndexByte(digits, c)
-	if i >= 16 {
-		return i - 6 // an upper-case letter
-	}
-	return i
 }
 
 // Join is the inverse of Split. It quotes arguments where necessary.

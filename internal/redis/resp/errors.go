@@ -126,6 +126,10 @@ const (
 	ErrBitfieldReadOnly  = Error("ERR BITFIELD_RO only supports the GET subcommand")
 	ErrLCSType           = Error("ERR The specified keys must contain string values")
 	ErrLCSReply          = Error("ERR If you want both the length and indexes, please just use IDX.")
+	ErrTooManyKeys       = Error("ERR Number of keys can't be greater than number of args")
+	ErrNotHLL            = Error("WRONGTYPE Key is not a valid HyperLogLog string value.")
+	ErrCorruptHLL        = Error("INVALIDOBJ Corrupted HLL object detected")
+	ErrWeights           = Error("ERR One or more scores can't be converted into double")
 )
 
 // ParseInt parses an integer argument. Like Redis, it accepts only the canonical decimal form, and

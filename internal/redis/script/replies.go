@@ -9,9 +9,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// newString returns a Lua string with a copy of b.
-func (r *runner) newString(b []byte) lua.Value { return r.state.NewStringFromBytes(b) }
-
 // toLua converts a reply to a Lua value, according to the protocol version that the script
 // selected.
 func (r *runner) toLua(v resp.Value) lua.Value {
@@ -19,9 +16,9 @@ func (r *runner) toLua(v resp.Value) lua.Value {
 	case resp.KindInt:
 		return lua.Number(float64(v.Int64()))
 	case resp.KindBulk:
-		return r.newString(v.Bytes())
+		return r.state.NewStringFromBytes(v.Bytes())
 	case resp.KindSimple:
-		return r.fieldTable("ok", r.newString(v.Bytes()))
+		return r.fieldTable("ok", r.state.NewStringFromBytes(v.Bytes()))
 	case resp.KindArray, resp.KindPush:
 		return r.arrayTable(v)
 	default:
@@ -36,11 +33,11 @@ func (r *runner) toLua(v resp.Value) lua.Value {
 func (r *runner) toLuaRESP2(v resp.Value) lua.Value {
 	switch v.Kind() {
 	case resp.KindDouble:
-		return r.newString(resp.AppendDouble(nil, v.Float64()))
+		return r.state.NewStringFromBytes(resp.AppendDouble(nil, v.Float64()))
 	case resp.KindBool:
 		return lua.Number(float64(v.Int64()))
 	case resp.KindVerbatim, resp.KindDecimal:
-		return r.newString(v.Bytes())
+		return r.state.NewStringFromBytes(v.Bytes())
 	case resp.KindMap, resp.KindSet, resp.KindPairs:
 		return r.arrayTable(v)
 	default: // null bulk string or null array
@@ -60,7 +57,7 @@ func (r *runner) toLuaRESP3(v resp.Value) lua.Value {
 		return lua.Bool(v.Int64() != 0)
 	case resp.KindVerbatim:
 		t := r.state.NewTable(0, 0)
-		t.SetField("string", r.newString(v.Bytes()))
+		t.SetField("string", r.state.NewStringFromBytes(v.Bytes()))
 		t.SetField("format", lua.String("txt"))
 		return r.fieldTable("verbatim_string", lua.TableValue(t))
 	case resp.KindMap:
@@ -136,7 +133,7 @@ func (r *runner) stringArray(list [][]byte) lua.Value {
 	t := r.newArray(len(list))
 	r.state.Pin(lua.TableValue(t))
 	for i, b := range list {
-		t.SetIndex(i+1, r.newString(b))
+		t.SetIndex(i+1, r.state.NewStringFromBytes(b))
 	}
 	return lua.TableValue(t)
 }
