@@ -42,8 +42,7 @@ const (
 	opReturn     // return the b-1 values starting at R(a)
 	opForLoop    // R(a) += R(a+2); if that is within the limit R(a+1), R(a+3) = R(a) and jump by wide
 	opForPrepare // R(a) -= R(a+2); jump by wide
-	// opForIn: R(a+3), … = R(a)(R(a+1), R(a+2)) with c results; if R(a+3) is nil, skip the next
-	// jump.
+	// R(a+3), … = R(a)(R(a+1), R(a+2)) with c results; if R(a+3) is nil, skip the next jump.
 	opForIn
 	opSetList     // R(a)[c*listBatch+i] = R(a+i) for i from 1 to b
 	opClose       // close the upvalues for R(a) and above
