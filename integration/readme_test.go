@@ -21,15 +21,15 @@ type setup struct {
 	hosts []string // node addresses
 	nodes []testkit.Command
 	files map[string]string // contents by path; the same on every host
-	disks string            // contains each host's root directory, named after its address
+	disks string            // parent of the hosts' root directories, which are named by address
 
 	operator, application deployment.Credentials
 }
 
-// onePassword authenticates with the setups that define no ACL users.
+// onePassword holds the credentials for setups that define no ACL users.
 var onePassword = deployment.Credentials{Data: deployment.Login{Password: deployment.DataPassword}}
 
-// secrets holds the values that the README leaves to the operator.
+// secrets holds the values that the README expects the operator to choose.
 var secrets = map[string]string{
 	"HOLDFAST_CLUSTER_SECRET": "a-secret-of-the-cluster",
 	"HOLDFAST_REQUIREPASS":    deployment.DataPassword,

@@ -324,7 +324,7 @@ func TestLeaseComparison(t *testing.T) {
 
 // Each value type stays within its memory budget after being written twice.
 func TestMemoryOfValues(t *testing.T) {
-	maxBytes := []int64{750, 1000, 1000, 110} // bytes
+	maxBytes := []int64{750, 1000, 1000, 110} // budget in bytes for each of valueShapes
 	for i, k := range valueShapes() {
 		k.keys = max(k.keys/5, 5)
 		each, reported, err := memoryOfStore(k)

@@ -19,7 +19,7 @@ import (
 // netem, which some kernels lack. It runs on a single thread to leave the CPUs to the nodes, and
 // waits in ppoll because Go timers round short delays up to a millisecond.
 type delayProxy struct {
-	delay   time.Duration // one-way
+	delay   time.Duration // added in each direction
 	ports   []int         // proxy port of each node
 	targets []string      // Raft address of each node
 	stopped atomic.Bool
@@ -39,8 +39,8 @@ type packet struct {
 // stopCheckInterval is how often an idle proxy checks whether it has been stopped.
 const stopCheckInterval = 100 * time.Millisecond
 
-// newDelayProxy opens a listener for each of size nodes. roundTrip is the total delay added in both
-// directions.
+// newDelayProxy returns a proxy with one listener for each of size nodes. roundTrip is the sum of
+// the delays that it adds in the two directions.
 func newDelayProxy(h *host, size int, roundTrip time.Duration) *delayProxy {
 	d := &delayProxy{delay: roundTrip / 2, peer: make([]int, size)}
 	for port := testkit.Ports(h); len(d.ports) < size; port++ {
@@ -96,7 +96,7 @@ func (d *delayProxy) run() {
 	for !d.stopped.Load() {
 		timeout := unix.NsecToTimespec(int64(d.deliver()))
 		if _, err := unix.Ppoll(d.polls, &timeout, nil); err != nil {
-			continue // interrupted
+			continue // interrupted by a signal
 		}
 		for i := range d.polls {
 			switch {
@@ -171,6 +171,6 @@ func (d *delayProxy) deliver() time.Duration {
 func (d *delayProxy) close(i int) {
 	if fd := d.polls[i].Fd; fd >= 0 {
 		_ = unix.Close(int(fd))
-		d.polls[i].Fd = -1 // ppoll skips it, and writes to it fail
+		d.polls[i].Fd = -1 // ppoll ignores a negative descriptor, and writes to it fail
 	}
 }

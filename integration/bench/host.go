@@ -21,7 +21,7 @@ type host struct {
 	failed   bool
 }
 
-// errFatal marks the panic with which Fatal unwinds to guard.
+// errFatal marks the panic that Fatal raises and guard recovers.
 var errFatal = errors.New("failed")
 
 func newHost(out io.Writer) *host { return &host{out: out} }

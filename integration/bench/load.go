@@ -35,8 +35,8 @@ type load struct {
 	epoll    int
 	conns    []*conn
 	batches  [][]byte // encoded pipelines, sent round-robin
-	replies  int      // per batch
-	commands int      // per batch, excluding WAITs
+	replies  int      // replies expected per batch
+	commands int      // commands per batch, excluding WAITs
 	buf      []byte
 	hist     *hdrhistogram.Histogram // latency in µs
 	done     int64                   // commands completed while recording
@@ -206,7 +206,7 @@ func (l *load) serve(i int, events uint32, now time.Duration) error {
 	if events&^unix.EPOLLOUT == 0 {
 		return nil
 	}
-	// Epoll does not report data buffered inside TLS.
+	// With TLS, keep reading, because epoll does not report data that crypto/tls has buffered.
 	for more := true; more; more = c.tls != nil && c.parser.complete < l.replies {
 		n, err := c.read(l.buf)
 		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EINTR) {

@@ -48,7 +48,7 @@ import (
 
 // options holds the benchmark settings.
 type options struct {
-	duration time.Duration // per measurement
+	duration time.Duration // length of each measurement
 	warmup   time.Duration // unmeasured load before each measurement
 	rounds   int           // number of measurements per system
 	cells    []cell        // workloads to measure

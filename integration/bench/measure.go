@@ -95,8 +95,8 @@ func (sys system) load(o op, c cell, opts options) (*load, error) {
 	return l, nil
 }
 
-// sample warms up sys and takes one measurement. Between samples the connections are idle, each
-// with the replies to one pipeline left unread.
+// sample warms up sys and takes one measurement. Between samples, each connection is idle and has
+// one pipeline's replies waiting to be read.
 func (l *load) sample(sys system, c cell, opts options) (result, error) {
 	if err := l.run(opts.warmup, false); err != nil {
 		return result{}, err

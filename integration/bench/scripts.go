@@ -19,7 +19,7 @@ const release = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call
 
 // releaseOps returns the two ways of releasing a lock that are compared.
 func releaseOps() []op {
-	sum := sha1.Sum([]byte(release)) //nolint:gosec // see the import
+	sum := sha1.Sum([]byte(release)) //nolint:gosec // script names are SHA-1 digests
 	name := hex.EncodeToString(sum[:])
 	return []op{
 		{name: "DEL", build: func(b []byte, key, _ string) []byte { return testkit.AppendCommand(b, "DEL", key) }},

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// minAnswered is the fraction of commands that must receive a reply. Writes that are in flight when
-// the master is killed receive none.
+// minAnswered is the fraction of commands that must receive a reply. It is below 1 because writes
+// that are in flight when the master is killed receive no reply.
 const minAnswered = 0.999
 
 // sessionOptions holds the settings of the sessions subcommand.

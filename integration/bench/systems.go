@@ -19,7 +19,7 @@ const (
 	wait        = "redis-always-wait"
 	waitBatch   = "redis-always-wait-batch"
 	holdfast    = "holdfast"
-	leased      = "holdfast-lease" // this and the next two run only if listed in -systems
+	leased      = "holdfast-lease" // the lease and TLS systems run only if listed in -systems
 	redisTLS    = "redis-tls"
 	holdfastTLS = "holdfast-tls"
 	baseline    = "holdfast-before" // only with -against
@@ -74,7 +74,7 @@ type op struct {
 	build      func(b []byte, key, value string) []byte // appends one command
 	perCommand func(b []byte) []byte                    // appended after each command, if not nil
 	perBatch   func(b []byte) []byte                    // appended after each pipeline, if not nil
-	// Smallest pipeline depth at which the op is measured.
+	// minPipeline is the smallest pipeline depth at which the command is measured.
 	minPipeline int
 }
 

@@ -132,8 +132,8 @@ func (r *writerReport) verify(t testing.TB, c harness.Doer) {
 }
 
 // P1, P8: each client library finds the master through the three Sentinel ports, follows a failover
-// and loses no acknowledged write. The limit allows for the library's retry delays. The short form
-// runs only two libraries, because TestEveryClientKeepsWorking covers them all.
+// and loses no acknowledged write. Each library's outage limit allows for its retry delays. The
+// short form runs only two libraries, because TestEveryClientKeepsWorking covers them all.
 func TestLibrariesFollowTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	libraries := []struct {

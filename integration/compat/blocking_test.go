@@ -63,8 +63,9 @@ func TestBlockedClientsShareOneQueue(t *testing.T) {
 	}
 }
 
-// Jobs pushed after a forwarding replica was killed do not go to the workers that were blocked on
-// it. The first push races with the master noticing the closed connection, as it does in Redis.
+// Jobs pushed after a forwarding replica was killed are not delivered to the workers that were
+// blocked on that replica. As in Redis, the first push may arrive before the master has noticed the
+// closed connection.
 func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Retry(t, 3, func(t testing.TB) {
@@ -92,7 +93,7 @@ func TestWorkersOnKilledReplicaReceiveNoJobs(t *testing.T) {
 // Changing the cluster secret replaces the connections between nodes. Workers stay blocked.
 func TestWorkersStayBlockedDuringSecretRotation(t *testing.T) {
 	harness.Parallel(t)
-	testkit.Retry(t, 3, func(t testing.TB) { // an unexpected election unblocks them
+	testkit.Retry(t, 3, func(t testing.TB) { // an unexpected election unblocks the workers
 		c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 		at := c.WaitHealthy(harness.Timeout)
 		producer := testkit.MustDial(t, c.Nodes[at].Addr())
@@ -158,8 +159,8 @@ func (s *consumers) goRedis(client *redis.Client) (failures []error) {
 
 // P1, P5, P8: consumers on all nodes, some using client libraries, pop from queues during a
 // handover and a master crash. Each element is delivered at most once. A handover loses no elements
-// and causes no go-redis errors. A crash may lose an element along with the connection it was being
-// sent on.
+// and causes no go-redis errors. In a crash, an element may be lost if its connection breaks during
+// delivery.
 func TestQueuesSurviveMasterChanges(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -184,7 +185,7 @@ func TestQueuesSurviveMasterChanges(t *testing.T) {
 	})
 	t.Logf("lost %v, %d connections closed, go-redis failed: %v", lost, closed, failures)
 	if len(lost) > closed+libraryConsumers {
-		t.Errorf("%d elements were lost, but only %d connections", len(lost), closed+libraryConsumers)
+		t.Errorf("%d elements were lost, but only %d connections could have been broken", len(lost), closed+libraryConsumers)
 	}
 }
 

@@ -130,8 +130,8 @@ func (s *shard) query(t testing.TB, c *testkit.Client, call ...string) string {
 	return text
 }
 
-// normalize replaces node IDs and ports with stable names, and sorts the lines of strings, arrays
-// of strings and nested arrays.
+// normalize replaces node IDs and ports with stable names. It also sorts the lines within each
+// string, and the strings and nested arrays within each array.
 func (s *shard) normalize(r testkit.Reply) testkit.Reply {
 	lines := strings.SplitAfter(strings.TrimPrefix(s.names.Replace(string(r.Text)), "txt:"), "\n")
 	slices.Sort(lines)

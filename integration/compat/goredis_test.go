@@ -50,9 +50,9 @@ func TestGoRedisFollowsTheMaster(t *testing.T) {
 	}
 }
 
-// goRedisGap limits the failover time plus the library's delay. If its Sentinel dies along with the
-// master, go-redis keeps dialing it for 2.5 s before trying another. The short form allows more
-// time for a busy machine.
+// goRedisGap is the longest acceptable time without a write: the failover time plus the library's
+// own delay. If its Sentinel dies along with the master, go-redis keeps dialing that Sentinel for
+// 2.5 s before trying another. The short form allows more time for a busy machine.
 var goRedisGap = harness.Pick(8*time.Second, 5*time.Second)
 
 // goRedisJob runs workers that continuously write new keys.

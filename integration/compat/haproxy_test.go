@@ -60,7 +60,7 @@ func waitProxyReady(t testing.TB, addr string) {
 				return err
 			}
 			replies, err := c.Pipeline([]string{"AUTH", deployment.DataPassword}, []string{"ROLE"})
-			_ = c.Close() // read-only probe
+			_ = c.Close() // nothing was written, so the error is irrelevant
 			if err != nil || len(replies[1].Elems) == 0 || string(replies[1].Elems[0].Text) != "master" {
 				return fmt.Errorf("connection reached %v (%v)", replies, err) //nolint:errorlint // err may be nil
 			}
@@ -69,9 +69,10 @@ func waitProxyReady(t testing.TB, addr string) {
 	})
 }
 
-// P1, P8: clients behind HAProxy keep working after a handover and a master crash, both with the
-// configuration in docs/clients.md and without on-marked-down, which is often omitted. The clients
-// keep using a connection as long as it replies, even with READONLY, and lose no writes.
+// P1, P8: clients behind HAProxy keep working after a handover and a master crash, and lose no
+// writes. The test uses the configuration in docs/clients.md, both with and without on-marked-down,
+// which operators often omit. The clients keep using a connection as long as it returns replies,
+// even READONLY errors.
 func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {

@@ -68,9 +68,8 @@ func checkReplicaLag(t testing.TB, m *testkit.Client, replicas []string) {
 	}
 }
 
-// checkInvalidations checks that a tracking client on a forwarding node receives no invalidation
-// for a write that it made before reading the key, but does receive one for another client's later
-// write.
+// checkInvalidations checks a tracking client on a forwarding node. A write that the client made
+// before reading the key must not invalidate the key, but another client's later write must.
 func checkInvalidations(t testing.TB, c *testkit.Cluster, addr string) {
 	t.Helper()
 	testkit.MustDial(t, addr).MustDo(t, "CONFIG", "SET", "replica-mode", "forward")

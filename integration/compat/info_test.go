@@ -18,7 +18,7 @@ func TestReplicaRepliesMatchRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	// An election may promote the replica.
+	// Retry, because an election may promote the replica.
 	testkit.Retry(t, 3, func(t testing.TB) { compareReplicas(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
 }
 
@@ -87,7 +87,7 @@ func TestInfoFieldsMatchRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	// An election closes the old master's connections.
+	// Retry, because an election closes the old master's connections.
 	testkit.Retry(t, 3, func(t testing.TB) { compareInfo(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
 }
 
@@ -162,7 +162,7 @@ func TestMetricsAndHealthEndpoints(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	// During an election no node is ready.
+	// Retry, because no node is ready during an election.
 	testkit.Retry(t, 3, func(t testing.TB) { checkEndpoints(t, harness.StartCluster(t, testkit.ClusterOptions{})) })
 }
 

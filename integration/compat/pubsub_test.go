@@ -101,7 +101,7 @@ func checkSubscriptions(t testing.TB) {
 	time.Sleep(harness.Pick(time.Second, 5*time.Second)) // publish for a while before the kill
 	c.Nodes[at].Kill9()
 	c.WaitMaster(harness.Timeout)
-	time.Sleep(harness.Pick(time.Second, 5*time.Second)) // and after the failover
+	time.Sleep(harness.Pick(time.Second, 5*time.Second)) // keep publishing after the failover
 	stop.Store(true)
 	publishing.Wait()
 	harness.NewRetryClient(t, c).MustDo(t, "PUBLISH", "c", lastMessage)
@@ -254,8 +254,8 @@ func checkExpiredEvents(t testing.TB, m *testkit.Client, n *testkit.Node) {
 	}
 }
 
-// eventSession attributes events that are published while time passes to the next command, as if
-// the server expired keys only lazily.
+// eventSession attributes the events published during an @pass step to the next command, as if the
+// server expired keys only on access.
 type eventSession struct {
 	*script.Watched
 

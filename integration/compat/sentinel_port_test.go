@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// The outline of a reply has one line per element, with its position, type and value. These
-// patterns match values that depend on the time, machine or node, which are replaced by a
-// placeholder.
+// The outline of a reply has one line per element, with the element's position, type and value.
+// Values that depend on the time, machine or node are replaced by a placeholder. These patterns
+// match such values.
 
 var (
 	integerPattern = regexp.MustCompile(`^-?[0-9]+$`)
@@ -104,8 +104,8 @@ func infoOutline(text string) []string {
 	return lines
 }
 
-// diffOutlines returns the lines that only one outline has, and reports if the common lines are
-// ordered differently.
+// diffOutlines returns the lines that occur in only one of the outlines, plus a note if the common
+// lines are in a different order.
 func diffOutlines(ours, theirs []string) (differences []string) {
 	for _, line := range theirs {
 		if !slices.Contains(ours, line) {
@@ -177,8 +177,8 @@ type redisSentinels struct {
 	servers, sentinels []*testkit.Redis
 }
 
-// Values of down-after-milliseconds for the Redis Sentinels. The first equals Holdfast's. The
-// second is longer, so that all instances stay healthy on a busy machine.
+// Values of down-after-milliseconds for the Redis Sentinels. downAfter equals Holdfast's value.
+// downAfterHealthy is longer, so that all instances stay healthy on a busy machine.
 const (
 	downAfter        = "500"
 	downAfterHealthy = "5000"

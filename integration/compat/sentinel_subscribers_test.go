@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// subscriber describes how a library subscribes to a Sentinel, and how it recognizes a master
-// change, and possibly the new address, in a message.
+// subscriber describes how a library subscribes to a Sentinel and how it recognizes a master change
+// in a message. Some libraries also read the new address from the message.
 type subscriber struct {
 	client    string
 	hello     string // handshake command; P stands for the password
@@ -53,11 +53,12 @@ func TestSubscribersRecognizeHandover(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	// After a second election, the message would name an outdated master.
+	// Retry, because a second election would make the message name an outdated master.
 	testkit.Retry(t, 3, func(t testing.TB) { checkHandoverMessages(t, deployment.StartHoldfast(t)) })
 }
 
-// checkHandoverMessages subscribes as every library on every node and triggers a handover.
+// checkHandoverMessages subscribes to every node the way each library does, and then triggers a
+// handover.
 func checkHandoverMessages(t testing.TB, s *deployment.System) {
 	t.Helper()
 	old := s.WaitSettled(t)
@@ -112,7 +113,7 @@ func (s subscriber) waitForSwitch(c *testkit.Client) (to string, err error) {
 }
 
 // P3, P8: without a quorum, a query for the master never returns null or an error reply, and soon
-// stops returning an address. The node closes or refuses connections instead, which makes every
+// stops returning an address. Instead, the node closes or refuses connections, which makes every
 // library try the next Sentinel. Queries succeed again once the quorum is restored.
 func TestSentinelQueriesWithoutQuorum(t *testing.T) {
 	if testing.Short() {
@@ -153,10 +154,9 @@ func TestSentinelQueriesWithoutQuorum(t *testing.T) {
 	s.WaitSettled(t)
 }
 
-// P3, P8: during an election every query for the master receives a reply, possibly after a delay:
-// first the old master, for as long as it may be reported, then the new one. On a busy machine the
-// election may outlast a query's timeout, so the short form needs only one success in four
-// attempts.
+// P3, P8: during an election, every query for the master receives a reply, possibly after a delay.
+// The replies name the old master at first and the new master later. On a busy machine the election
+// may outlast a query's timeout, so the short form needs only one success in four attempts.
 func TestSentinelQueriesDuringElection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -218,13 +218,13 @@ func TestKilledReplicaIsReportedDisconnected(t *testing.T) {
 	s := deployment.StartHoldfast(t)
 	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {
 		at := restartAll(t, s)
-		victim := s.Machines[(at+1)%3]
-		victim.Kill()
+		killed := s.Machines[(at+1)%3]
+		killed.Kill()
 		const soon = 100 * time.Millisecond // far below the election timeout of 250 ms
 		ctx, cancel := harness.WithTimeout(t, soon)
 		defer cancel()
 		for _, m := range []*deployment.Machine{s.Machines[at], s.Machines[(at+2)%3]} {
-			if err := testkit.Poll(ctx, func() error { return checkDisconnected(m, victim) }); err != nil {
+			if err := testkit.Poll(ctx, func() error { return checkDisconnected(m, killed) }); err != nil {
 				t.Errorf("%v after the kill: %v", soon, err)
 			}
 		}

@@ -128,7 +128,8 @@ func compareSentinelReplies(t testing.TB) {
 	}
 }
 
-// repliesTo returns the number of replies to a command: one, or one per channel.
+// repliesTo returns the number of replies to a command: one per channel for the subscription
+// commands, and otherwise one.
 func repliesTo(args []string) int {
 	switch args[0] {
 	case "SUBSCRIBE", "PSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE":
@@ -138,8 +139,9 @@ func repliesTo(args []string) int {
 }
 
 // P8: after a failover, each surviving Sentinel port first reports the new master in its replies.
-// It then publishes +switch-master with both addresses, followed by +slave for each replica. A
-// second election or a slow node causes a retry; otherwise a wrong event fails the test.
+// It then publishes +switch-master with both addresses, followed by +slave for each replica. The
+// test retries after a second election or if a node is slow. In all other cases, a wrong event
+// fails it.
 func TestSwitchMasterIsPublished(t *testing.T) {
 	test := t
 	testkit.Retry(t, 5, func(t testing.TB) {
@@ -173,8 +175,8 @@ func TestSwitchMasterIsPublished(t *testing.T) {
 	})
 }
 
-// checkSwitchEvents reads n's events after the old master was killed, and returns any errors in
-// them or in n's subsequent replies.
+// checkSwitchEvents reads the events that n publishes after the old master is killed. It returns an
+// error for each wrong event, and for each wrong reply that follows an event.
 func checkSwitchEvents(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong []error) {
 	t.Helper()
 	const limit = 15 * time.Second
@@ -231,10 +233,10 @@ func retryNetworkErrors(t testing.TB, query func() error) {
 	})
 }
 
-// P3, P8: as soon as their connections to a killed master close, the other nodes report it as
-// disconnected, like Redis Sentinel. Otherwise a library that queries after losing its connection
-// would be sent back to the dead node, where some would wait forever. The short form needs only one
-// success in several attempts, to tolerate a busy machine.
+// P3, P8: like Redis Sentinel, the other nodes report a killed master as disconnected as soon as
+// their connections to it close. Otherwise a library that queries a Sentinel after losing its
+// connection would be sent back to the dead node, and some libraries would then wait forever. The
+// short form needs only one success in several attempts, to tolerate a busy machine.
 func TestKilledMasterIsReportedDisconnected(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {

@@ -52,7 +52,7 @@ func TestLibrariesParseSlowlogAndLatency(t *testing.T) {
 		t.Errorf("redis-cli LATENCY DOCTOR printed:\n%s", got)
 	}
 
-	// The interpreter that Debian's python3-redis is installed for.
+	// Debian installs python3-redis for this interpreter.
 	got := run("/usr/bin/python3", "-c", redisPyScript, addr)
 	want := "slow True DEBUG SLEEP (4 bytes) (running "
 	if !strings.HasPrefix(got, want) || !strings.HasSuffix(got, "latest ['command'] True\nstats True\nmonitor 0 SET session:* (3 bytes) EX 60\n") {

@@ -17,7 +17,8 @@ import (
 )
 
 // P8: command traces recorded from session libraries produce the same replies as on redis-server,
-// in RESP2 and RESP3, on a single node and on the master of three. TTLs may differ slightly.
+// except that TTLs may differ slightly. The traces run in RESP2 and RESP3, on a single node and on
+// the master of a three-node cluster.
 func TestLibraryTraces(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		c, oracle := harness.StartCluster(t, testkit.ClusterOptions{Size: size}), testkit.StartRedis(t)
@@ -173,7 +174,7 @@ func approxEqual(a, b testkit.Reply) bool {
 	return len(a.Elems) > 0 || a.String() == b.String()
 }
 
-// The trace comparison tolerates small differences in TTLs and no others.
+// The trace comparison tolerates small TTL differences but no other differences.
 func TestTraceComparison(t *testing.T) {
 	number := func(n string) testkit.Reply { return testkit.Reply{Type: ':', Text: []byte(n)} }
 	list := func(e ...testkit.Reply) testkit.Reply { return testkit.Reply{Type: '*', Elems: e} }

@@ -326,7 +326,8 @@ func compareReplicationInfo(t testing.TB) {
 		return testkit.Check(strings.Contains(info["slave0"], "state=online") && link["master_link_status"] == "up", "%v %v", info, link)
 	})
 	for role, pair := range pairs {
-		// A master has one line per replica.
+		// The master lists one line per replica. Skip the second, because Redis has only one
+		// replica.
 		ours := strings.Replace(string(pair[0].MustDo(t, "INFO", "replication").Text), "slave1:", "#slave1 ", 1)
 		got, want := fieldNames(ours), fieldNames(string(pair[1].MustDo(t, "INFO", "replication").Text))
 		if strings.Join(got, "\n") != strings.Join(want, "\n") {

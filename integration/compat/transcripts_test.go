@@ -41,7 +41,7 @@ type expectation struct {
 	replicas []string
 }
 
-// transcripts follows the order in docs/clients.md.
+// transcripts lists the libraries in the same order as docs/clients.md.
 var transcripts = []transcript{
 	{"Jedis, RESP3", "sentinel", []step{
 		{"HELLO 3 AUTH default P", hello("sentinel", "")},
@@ -142,7 +142,7 @@ var transcripts = []transcript{
 		{"CONFIG GET slave-read-only", setting("slave-read-only")},
 		{"CONFIG GET replica-read-only", setting("replica-read-only")},
 		{"CONFIG GET databases", setting("databases")},
-		// Otherwise the library assumes it reached a Sentinel.
+		// This command must fail, or the library assumes that it is connected to a Sentinel.
 		{"SENTINEL MASTERS", isError("ERR unknown command")},
 		{"INFO replication", info("role:master", "master_repl_offset:")},
 		{"INFO server", info("redis_version:", "redis_mode:standalone", "run_id:")},
@@ -306,7 +306,7 @@ func (tr transcript) run(t testing.TB, addr string, e expectation, pipelined boo
 	}
 }
 
-// is checks for an exact reply, written as by testkit.Reply.String.
+// is checks for an exact reply, given in the format of testkit.Reply.String.
 func is(want string) check {
 	return func(_ expectation, r testkit.Reply) error { return testkit.Check(r.String() == want, "want %s", want) }
 }

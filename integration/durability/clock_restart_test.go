@@ -14,7 +14,7 @@ import (
 // replay and the first append take. Sessions expire on time, and no node warns about a correct
 // clock. The short form uses a slow disk instead of a long log.
 func TestTimeIsCorrectAfterRestart(t *testing.T) {
-	// The short form leaves three nodes to TestRestartAndCatchUpWithManyKeys.
+	// In the short form, TestRestartAndCatchUpWithManyKeys covers the three-node case.
 	for _, size := range harness.Pick([]int{1}, []int{1, 3}) {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			testkit.Retry(t, harness.Attempts(), func(t testing.TB) { restartWithLog(t, size) })
@@ -29,7 +29,7 @@ func restartWithLog(t testing.TB, size int) {
 	for _, n := range c.Nodes {
 		n.Kill9()
 		if !harness.Long() {
-			// Delays a single append.
+			// The long interval ensures that only one append is delayed.
 			harness.InjectFaults(t, n, map[string]any{"store_delay_ms": 1500, "store_every_ms": 60_000})
 		}
 	}
@@ -51,7 +51,7 @@ func checkTimeDuringStartup(t testing.TB, c *testkit.Cluster, tolerance time.Dur
 	start := testkit.Now()
 	var worst time.Duration
 	testkit.Eventually(t, time.Minute, "a master", func() error {
-		// Check first, so that the last round of queries includes the master.
+		// Look for a master before querying, so that the last round of queries includes the master.
 		_, err := c.FindMaster()
 		for _, n := range c.Nodes {
 			off, queryErr := timeError(func() (testkit.Reply, error) { return harness.Query(n, "TIME") })

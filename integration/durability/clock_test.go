@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// shiftWall offsets a node's wall clock from the machine's. The node need not be running.
+// shiftWall sets a node's wall clock ahead of the machine's clock. The node need not be running.
 func shiftWall(t testing.TB, n *testkit.Node, ahead time.Duration) {
 	t.Helper()
 	if err := os.MkdirAll(n.DataDir, 0o700); err != nil {
@@ -85,7 +85,7 @@ func timeError(query func() (testkit.Reply, error)) (time.Duration, error) {
 	return max(reported.Sub(after), min(reported.Sub(before), 0)), nil
 }
 
-// becomeMaster kills masters until the given node is master.
+// becomeMaster repeatedly kills and restarts the master until node i is elected.
 func becomeMaster(t testing.TB, c *testkit.Cluster, i int) {
 	t.Helper()
 	for range 20 {
@@ -100,7 +100,7 @@ func becomeMaster(t testing.TB, c *testkit.Cluster, i int) {
 	t.Fatalf("%s was never elected", c.Nodes[i].ID)
 }
 
-// watchExpiryDuring runs act while it watches keys on the master, and returns once all keys should
+// watchExpiryDuring watches keys on the master while act runs, and returns once all keys should
 // have expired. It reports failures as watchExpiry does.
 func watchExpiryDuring(strict, t testing.TB, c *testkit.Cluster, spans []watchedKey, act func()) {
 	t.Helper()

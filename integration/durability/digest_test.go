@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P6: after a bit flip in its memory, a master or replica exits at the next checkpoint with a
-// message and a nonzero code, while the other nodes keep serving. After a restart its state matches
-// the log again.
+// P6: after a bit flip in its memory, a master or replica logs an error and exits with a nonzero
+// code at the next checkpoint. The other nodes keep serving. After a restart, the node's state
+// matches the log again.
 func TestFlippedBitStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
 	const every = 200

@@ -34,7 +34,7 @@ func waitWritesAccepted(t testing.TB, c *testkit.Cluster, limit time.Duration) {
 
 // P1, P5: while a majority of disks is below the free space threshold, writes are rejected, but
 // reads are served, keys expire and a new master can be elected. Writes resume once space is freed.
-// A full disk on one replica has no effect, and one on the master triggers a handover.
+// A full disk on a single replica has no effect, and a full disk on the master triggers a handover.
 func TestLowDisks(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Retry(t, harness.Attempts(), lowDisks) // retry if the master changes

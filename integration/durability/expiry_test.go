@@ -107,7 +107,7 @@ func fillWave(t testing.TB, c *testkit.Cluster, keys, delay int) (expireAt int64
 type infoSampler struct {
 	stop atomic.Bool
 	wait sync.WaitGroup
-	seen [][]sample // by node
+	seen [][]sample // samples by node index
 }
 
 // sampleInfo polls INFO on all nodes until finish is called.
@@ -160,8 +160,8 @@ func parseSample(info map[string]string) (s sample) {
 }
 
 // compareWithLogs stops the nodes and replays their logs. Every log must remove each key at the
-// same index and agree with the INFO samples; violations go to strict. If no sample was taken in
-// the middle of the wave, it reports that to t.
+// same index and agree with the INFO samples. Violations are reported to strict. If no sample was
+// taken while the keys were expiring, that is reported to t.
 func compareWithLogs(strict, t testing.TB, c *testkit.Cluster, seen [][]sample, keys int) {
 	t.Helper()
 	for _, n := range c.Nodes {
@@ -252,8 +252,9 @@ type watchedKey struct {
 	resurrection bool // a reappearance has been reported
 }
 
-// P4: a key is readable until 250 ms before its expire time. It is gone within 250 ms after it on
-// the master and within 1 s on a replica, and never reappears. The same holds across a failover.
+// P4: a key is readable until 250 ms before its expire time. It disappears at most 250 ms after
+// that time on the master and at most 1 s after it on a replica, and never reappears. The same
+// holds across a failover.
 func TestKeysExpireOnTime(t *testing.T) {
 	harness.Parallel(t)
 	for _, kill := range []bool{false, true} {
@@ -344,8 +345,8 @@ type reader struct {
 }
 
 // watchExpiry reads all keys repeatedly. It reports keys that expire early or reappear to strict.
-// Keys that expire late go to t, where the test can be retried, because a busy machine may cause
-// that.
+// It reports keys that expire late to t, which allows a retry, because a busy machine can delay
+// expiry.
 func watchExpiry(strict, t testing.TB, stop *atomic.Bool, at reader, spans []watchedKey) {
 	t.Helper()
 	const early = 250 * time.Millisecond

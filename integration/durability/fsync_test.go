@@ -18,9 +18,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1: between the arrival of a SET at the master and its reply, a majority of nodes write it to a
-// log file and sync that file, as shown by strace. Tracing slows the nodes and may cause elections,
-// so the test allows several attempts. A premature reply always fails it.
+// P1: between the arrival of a SET at the master and the reply, a majority of nodes write the
+// command to a log file and sync that file, as shown by strace. Tracing slows the nodes and may
+// cause elections, so the test allows several attempts. A premature reply always fails the test.
 func TestReplyComesAfterSyncOnMajority(t *testing.T) {
 	harness.Parallel(t)
 	for _, logStore := range []string{"wal", "boltdb"} {
@@ -247,7 +247,7 @@ func readCalls(t testing.TB, path string) []call {
 	}
 	defer file.Close()
 	var list []call
-	started := map[string]call{} // by thread
+	started := map[string]call{} // unfinished calls by thread ID
 	async := operations{inFlight: map[string]call{}, polling: map[string]string{}}
 	lines := bufio.NewScanner(file)
 	lines.Buffer(nil, 1<<20)

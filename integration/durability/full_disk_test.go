@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// diskSize fits twice the 256 MiB free space threshold, the reserve and a few log segments.
-// lowSpace is below the threshold but above a quarter of it, the point at which nodes release the
+// diskSize is large enough for twice the 256 MiB free space threshold, the reserve and a few log
+// segments. lowSpace is below the threshold, but above the quarter of it at which nodes release the
 // reserve.
 const (
 	diskSize  = 1200 << 20
@@ -49,7 +49,7 @@ func hasReserve(n *testkit.Node) bool {
 }
 
 // P1, P5: when the master's file system drops below the free space threshold, the master hands
-// over. When all nodes' file systems do, writes are rejected, but reads are served, a new master
+// over. When all file systems are below it, writes are rejected, but reads are served, a new master
 // can be elected and the reserve is kept. Writes resume once space is freed.
 func TestFullFileSystemsRejectWrites(t *testing.T) {
 	harness.Parallel(t)
@@ -111,7 +111,7 @@ func fullFileSystem(t testing.TB) {
 	value := strings.Repeat("x", 1<<20)
 	wrote := 0
 	for ; full.Running() && wrote < 600; wrote++ {
-		disk.Fill() // again, because the node may have freed space
+		disk.Fill() // refill, because the node may have freed space
 		m.MustDo(t, "SET", fmt.Sprintf("big:%d", wrote%8), value)
 	}
 	if code := full.WaitExit(harness.Timeout); code <= 0 || !full.LogContains("level=ERROR", "no space left on device") {

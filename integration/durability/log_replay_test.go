@@ -64,7 +64,7 @@ func (r *logReplay) Applied(u raftfsm.Update) {
 }
 
 // after returns the state at index and the next state, or the same state twice at the end of the
-// log. Raft's internal entries have no point.
+// log. No state is recorded for Raft's internal entries.
 func (r *logReplay) after(index uint64) (at, next point) {
 	i, found := slices.BinarySearchFunc(r.points, index, func(p point, index uint64) int { return int(p.index) - int(index) })
 	if found {
@@ -138,7 +138,7 @@ func (r *logReplay) explain(before, s sample) error {
 }
 
 // exact reports whether a sample, including its digest, matches the state at its index. A sample
-// taken while an entry was being applied does not.
+// taken in the middle of an entry does not match.
 func (r *logReplay) exact(s sample) bool {
 	at, _ := r.after(s.applied)
 	return s.digest == at.digest && s.expired == at.expired

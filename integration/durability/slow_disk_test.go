@@ -12,10 +12,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P8: with one follower suspended, every write waits for the other follower's disk. If that disk
-// takes 200 ms to sync once a second, the master keeps its role and clients see no errors. A busy
-// machine may cause an election, so the short form allows several attempts. Each is shorter than
-// the last, because a slow sync that causes elections does so within seconds.
+// P8: with one follower suspended, every write waits for the other follower's disk. If one sync per
+// second takes 200 ms on that disk, the master keeps its role and clients see no errors. A busy
+// machine may cause an election, so the short form allows several attempts. Each attempt is shorter
+// than the previous one, because an election caused by the slow sync would occur within seconds.
 func TestSlowFollowerCausesNoElection(t *testing.T) {
 	test, tries := t, 0
 	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {
@@ -79,9 +79,10 @@ func writeSlowly(t, test testing.TB, master *testkit.Node, length time.Duration)
 	}
 }
 
-// When the disk of a single-node cluster hangs, the node keeps its clients connected as Redis does,
-// even if it is also suspended, because no other node could take over. Reads are served, and writes
-// wait and then succeed. In the long form the hang outlasts every command timeout.
+// When the disk of a single-node cluster hangs, the node keeps its clients connected, as Redis
+// does, because no other node could take over. This holds even if the node is also suspended. Reads
+// are served, and writes wait and then succeed. In the long form, the hang outlasts every command
+// timeout.
 func TestSingleNodeWaitsForHungDisk(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Tags: []string{"faults"}})

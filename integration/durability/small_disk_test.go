@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1: a node on a small disk can overwrite the same 16 MB with more data than its log could hold,
-// because the log is truncated in time. The data survives a kill.
+// P1: a node on a 256 MiB disk keeps accepting writes while the same 16 MiB of values is
+// overwritten eight times, because it truncates its log in time. The data survives a kill.
 func TestSmallVolumeKeepsAcceptingWrites(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {

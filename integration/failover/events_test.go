@@ -51,7 +51,7 @@ func record(t testing.TB, n *testkit.Node) *recorder {
 	return r
 }
 
-// from returns the recorded events, omitting the first skip.
+// from returns the recorded events, starting at index skip.
 func (r *recorder) from(skip int) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,8 +69,8 @@ func (r *recorder) readErr() error {
 	return r.err
 }
 
-// expectEvents checks that each recorder receives exactly the events in want, in order, after its
-// mark.
+// expectEvents checks that each recorder receives exactly the events in want, in order. The map
+// after holds the number of earlier events to ignore for each recorder.
 func expectEvents(t testing.TB, what string, after map[*recorder]int, want []string) {
 	t.Helper()
 	for r, skip := range after {
@@ -170,7 +170,7 @@ func checkSentinelEvents(t testing.TB) {
 	before = marks(onX, onR)
 	ms := sentinelName(t, m, m)
 	m.Kill9()
-	n := c.Nodes[c.WaitMaster(harness.Timeout)] // r or x
+	n := c.Nodes[c.WaitMaster(harness.Timeout)] // either r or x is elected
 	other := r
 	if n == r {
 		other = x
@@ -237,8 +237,8 @@ func failoverEvents(c *testkit.Cluster, from, to, other *testkit.Node, crash boo
 	return append(events, "switch-master "+moved, "failover-end "+masterName(from), "selected-slave "+slave(to, from))
 }
 
-// checkFlag checks that the SENTINEL subcommand list reports the given flag for the instance on
-// port.
+// checkFlag checks that the reply to the SENTINEL subcommand named by list shows the given flag for
+// the instance on port.
 func checkFlag(t testing.TB, n *testkit.Node, list string, port int, flag string) {
 	t.Helper()
 	for _, e := range testkit.MustDial(t, n.SentinelAddr()).MustDo(t, "SENTINEL", list, testkit.MasterName).Elems {

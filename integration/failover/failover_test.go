@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P8: killing the master loses none of 16 writers' acknowledged writes. A client that retries
-// immediately can write again within 700 ms at the median, 1.2 s at p95 and 2 s at worst.
+// P1, P8: killing the master while 16 clients are writing loses no acknowledged write. A client
+// that retries immediately can write again within 700 ms at the median, 1.2 s at p95 and 2 s at
+// worst.
 func TestKilledMasterLosesNothing(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	var overall []time.Duration

@@ -22,7 +22,7 @@ func TestForwardedScripts(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--enable-debug-command", "yes", "--replica-mode", "forward"}})
 	replica := func() string { return c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%len(c.Nodes)].Addr() }
-	// ROLE and HELLO report the role.
+	// Skip these scripts, because replies such as ROLE and HELLO depend on the node's role.
 	nodeSpecific := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
 	// A replica sends invalidations when it applies a change, which may be after the reply, and it
 	// cannot tell which client made the change.
@@ -173,7 +173,8 @@ func TestForwardedLargeValuesAndPipelines(t *testing.T) {
 	})
 }
 
-// checkLargeRequests reports wrong replies to strict, and errors that an election may cause to t.
+// checkLargeRequests reports wrong replies to strict. It reports errors to t, because an election
+// may cause them.
 func checkLargeRequests(strict, t testing.TB, r *testkit.Client, try int) {
 	t.Helper()
 	big := strings.Repeat("x", harness.Pick(3, 20)<<20)

@@ -23,9 +23,9 @@ import (
 func handoverGap() time.Duration { return harness.Pick(500*time.Millisecond, 150*time.Millisecond) }
 
 // runHandoverTest calls run while workers increment counters. An unexpected election closes
-// connections, so commands fail and go-redis resends those without a reply; the short form
-// therefore allows several attempts. A lost increment always fails the test. So does a duplicated
-// increment or a stale read, unless there was such an election or a slow handover.
+// connections, so commands fail and go-redis resends those without a reply. The short form
+// therefore allows several attempts. A lost increment always fails the test. A duplicated increment
+// or a stale read also fails it, unless there was an unexpected election or a slow handover.
 func runHandoverTest(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j *counterLoad)) {
 	t.Helper()
 	test := t
@@ -92,8 +92,8 @@ func TestFailoverCommandsHandOver(t *testing.T) {
 	})
 }
 
-// failover changes the master with the variant selected by command, and returns the longest gap
-// between replies.
+// failover changes the master and returns the longest gap between replies. The command argument
+// selects which failover command is sent.
 func (j *counterLoad) failover(t testing.TB, c *testkit.Cluster, command int) time.Duration {
 	t.Helper()
 	old := c.WaitHealthy(harness.Timeout)

@@ -82,8 +82,8 @@ func readWithLease(strict, t testing.TB, c *testkit.Cluster) {
 	}
 }
 
-// waitLeaseOff waits until a node's metrics report that its lease is off for the given reason. It
-// calls node on every poll.
+// waitLeaseOff waits until a node's metrics report that its lease is off for the given reason. On
+// every poll, it calls the node function to select the node.
 func waitLeaseOff(t testing.TB, reason string, node func() (*testkit.Node, error)) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "the lease is off: "+reason, func() error {

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// spinScript loops ARGV[1] times. The modulo operation is slow relative to its nominal cost.
+	// spinScript loops ARGV[1] times. It uses modulo, which is slow relative to the work charged
+	// for it.
 	spinScript = "local x = 0 for i = 1, tonumber(ARGV[1]) do x = (x + i) % 7 end return 1"
 	// scriptTimeout is how long to wait for a reply that is delayed by a long script.
 	scriptTimeout = 5 * time.Minute
@@ -30,8 +31,8 @@ func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.N
 	return c, []*testkit.Node{c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]}
 }
 
-// patientClient connects to n with a timeout that allows for long scripts.
-func patientClient(t testing.TB, n *testkit.Node) *testkit.Client {
+// dialForScripts connects to n with a timeout that allows for long scripts.
+func dialForScripts(t testing.TB, n *testkit.Node) *testkit.Client {
 	t.Helper()
 	c, err := testkit.Dial(n.Addr(), scriptTimeout)
 	if err != nil {
@@ -41,8 +42,8 @@ func patientClient(t testing.TB, n *testkit.Node) *testkit.Client {
 	return c
 }
 
-// spinFor runs spinScript until one run has taken at least d. run executes it with the given
-// argument. The number of loops is extrapolated from short runs, so machine speed does not matter.
+// spinFor calls run with increasing loop counts for spinScript until one call takes at least d. The
+// count is extrapolated from the shorter calls, so machine speed does not matter.
 func spinFor(t *testing.T, d time.Duration, run func(loops string)) {
 	t.Helper()
 	for loops := 1e6; ; {
@@ -128,7 +129,7 @@ func TestLongScriptCausesNoFailover(t *testing.T) {
 	_, nodes := scriptCluster(t)
 	master, replica := nodes[0], nodes[1]
 	term := harness.MasterTerm(t, master)
-	client := patientClient(t, replica)
+	client := dialForScripts(t, replica)
 	client.MustDo(t, "CONFIG", "SET", "script-time-limit", "60000")
 
 	var calls []func() error
@@ -140,7 +141,7 @@ func TestLongScriptCausesNoFailover(t *testing.T) {
 			"INCR n", "SET k v PX 50", "GET k", "WATCH k", "BLPOP empty 0.5",
 			"CONFIG SET maxmemory 0", "ACL SETUSER someone",
 		} {
-			calls = append(calls, commandFunc(patientClient(t, n), strings.Fields(line)...))
+			calls = append(calls, commandFunc(dialForScripts(t, n), strings.Fields(line)...))
 		}
 	}
 	stop := repeatUntilStopped(t, 100*time.Millisecond, calls...)
@@ -153,17 +154,18 @@ func TestLongScriptCausesNoFailover(t *testing.T) {
 	}
 }
 
-// P8: a read-only script on the only other live node blocks that node's Raft loop once writes have
-// filled its apply queue. The master keeps its role, and its writes succeed.
+// P8: with one node down, a long read-only script on the remaining replica blocks that replica's
+// Raft loop once writes have filled its apply queue. The master keeps its role, and its writes
+// succeed.
 func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 	_, nodes := scriptCluster(t, "--script-time-limit", "60000")
 	master := nodes[0]
 	term := harness.MasterTerm(t, master)
 	nodes[2].Kill9()
-	client := patientClient(t, nodes[1])
+	client := dialForScripts(t, nodes[1])
 	client.MustDo(t, "CONFIG", "SET", "replica-mode", "redis")
 
-	stop := repeatUntilStopped(t, time.Millisecond, commandFunc(patientClient(t, master), "INCR", "n"))
+	stop := repeatUntilStopped(t, time.Millisecond, commandFunc(dialForScripts(t, master), "INCR", "n"))
 	spinFor(t, harness.Pick(7*time.Second, 20*time.Second), func(loops string) {
 		client.MustDo(t, "EVAL_RO", spinScript, "0", loops)
 	})
@@ -177,7 +179,7 @@ func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 // client once the script is running.
 func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testkit.Client {
 	t.Helper()
-	client, other := patientClient(t, master), patientClient(t, master)
+	client, other := dialForScripts(t, master), dialForScripts(t, master)
 	var loops string
 	spinFor(t, d, func(n string) {
 		client.MustDo(t, "EVAL", spinScript, "0", n)
@@ -207,7 +209,7 @@ func TestFailoverWaitsForALongScript(t *testing.T) {
 	nodes[0].Kill9()
 	next := c.Nodes[c.WaitMaster(scriptTimeout)]
 	term := harness.MasterTerm(t, next)
-	if got := patientClient(t, next).MustDo(t, "GET", "done"); string(got.Text) != "1" {
+	if got := dialForScripts(t, next).MustDo(t, "GET", "done"); string(got.Text) != "1" {
 		t.Errorf("script ran %s times, want 1", got)
 	}
 	nodes[0].Start()
@@ -236,7 +238,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 	_, nodes := scriptCluster(t, "--script-time-limit", "30")
 	master := nodes[0]
 	const endless = "while true do end"
-	admin := patientClient(t, master)
+	admin := dialForScripts(t, master)
 	admin.MustDo(t, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('spin', function() "+
 		endless+" end)")
 	sha := string(admin.MustDo(t, "SCRIPT", "LOAD", endless).Text)
@@ -255,7 +257,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 			t.Helper()
 			aborts++
 			start := testkit.Now()
-			replies, err := patientClient(t, n).Pipeline(append(commands, []string{"STRLEN", "none"})...)
+			replies, err := dialForScripts(t, n).Pipeline(append(commands, []string{"STRLEN", "none"})...)
 			text := fmt.Sprint(replies)
 			if err != nil || strings.Count(text, string(resp.ErrScriptWork)) != 1 ||
 				!strings.HasSuffix(text, " :0]") || strings.Contains(text, "TRYAGAIN") {
@@ -293,9 +295,9 @@ func TestThrottledScriptWaitsForItsClient(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: 1, Args: []string{"--script-time-limit", "300"}})
 	n := c.Nodes[c.WaitMaster(harness.Timeout)]
 	const text = "while ARGV[1] do end return redis.call('incr', 'n')"
-	admin, client := patientClient(t, n), patientClient(t, n)
+	admin, client := dialForScripts(t, n), dialForScripts(t, n)
 	testkit.Eventually(t, harness.Timeout, "a call is throttled", func() error {
-		_, _ = admin.Do("EVAL", text, "0", "loop") // aborted
+		_, _ = admin.Do("EVAL", text, "0", "loop") // the time limit aborts this call
 		if err := client.Send("EVAL", text, "0"); err != nil || !client.Readable(100*time.Millisecond) {
 			return err
 		}

@@ -79,7 +79,8 @@ func (p partition) inject(t testing.TB, c *testkit.Cluster, n *testkit.Network, 
 	testkit.Pause(t.Context(), harness.Pick(200*time.Millisecond, time.Second))
 }
 
-// partitionNemesis returns a nemesis that injects the next third of partitions on each call.
+// partitionNemesis returns a nemesis that works through the partitions list, injecting a third of
+// it on each call.
 func partitionNemesis(t testing.TB, c *testkit.Cluster, n *testkit.Network) func() {
 	t.Helper()
 	random := rand.New(rand.NewPCG(rand.Uint64(), 0))
@@ -155,7 +156,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 		switch {
 		case forward:
 			clients = func(i int) workload.Client { return &harness.NodeClient{Addr: c.Nodes[(old+1+i%2)%3].Addr()} }
-		case round%2 == 1: // the master's clients see only timeouts
+		case round%2 == 1: // clients cannot reach the master either, and time out
 			cut = append(cut, testkit.BothWays(testkit.Outside, old)...)
 			clients = func(int) workload.Client { return testkit.NewSentinelClient(c.Sentinels(), 250*time.Millisecond) }
 		}

@@ -13,10 +13,11 @@ import (
 )
 
 // P2, P3, P5: with two of three nodes down, the survivor rejects reads and writes, or closes the
-// connection, within one second, and no port reports a master without flagging it as down. Once a
-// second node returns, the cluster serves again with no data lost. A busy machine may miss the
-// one-second limit, so the short form allows several attempts. A successful write, or a master that
-// is still reported later, always fails the test.
+// connection, within one second. No port reports a master without flagging it as down. Once a
+// second node returns, the cluster serves again with no data lost.
+//
+// A busy machine may miss the one-second limit, so the short form allows several attempts. The test
+// always fails if a write succeeds or if a master is still reported later.
 func TestQuorumLossAndRecovery(t *testing.T) {
 	for _, survivor := range []string{"master", "replica"} {
 		t.Run(survivor, func(t *testing.T) {
@@ -81,8 +82,9 @@ func lostQuorum(t, test testing.TB, masterSurvives bool) {
 	c.WaitHealthy(harness.Timeout)
 }
 
-// expectRejected sends a command that must be rejected, or its connection closed, within one second
-// of since. It returns the reply if the command succeeds instead.
+// expectRejected sends a command and checks that the server rejects it or closes the connection
+// within one second of the time since. If the command succeeds instead, expectRejected returns the
+// reply.
 func expectRejected(t testing.TB, since time.Duration, client *testkit.Client, args ...string) *testkit.Reply {
 	t.Helper()
 	reply, err := client.Do(args...)

@@ -15,10 +15,10 @@ func (s span) String() string {
 	return fmt.Sprintf("%.3f…%.3f s", s.from.Seconds(), s.to.Seconds())
 }
 
-// claim is a reply or event in which one node reports a master. The span of a reply starts when the
-// request was sent, and that of an event when it was received.
+// claim is a reply or event in which one node reports a master. For a reply, the span starts when
+// the request was sent. For an event, it starts when the event was received.
 type claim struct {
-	by, master string // node IDs
+	by, master string // IDs of the reporting node and the reported master
 	via        string
 	span
 }
@@ -95,7 +95,7 @@ func within(list []span, s span) bool {
 
 // check returns the violations of P3: writes accepted by two masters, and claims that were false
 // throughout their span. A claim about another node may be up to maxAge out of date. checked is the
-// number of claims for which the history could have revealed an error.
+// number of claims that the history has enough evidence to verify.
 func (h *observations) check(maxAge time.Duration) (wrong []string, checked int) {
 	wrong = h.splitBrain()
 	known := h.masterships()

@@ -44,7 +44,7 @@ type watcher struct {
 
 // rejection is a write that a node rejected just after it was announced as master.
 type rejection struct {
-	by, master string // node IDs
+	by, master string // IDs of the announcing node and the announced master
 	text       string
 	span
 }
@@ -295,8 +295,9 @@ func tryWrite(addr string) error {
 	return err
 }
 
-// recordDisturbance records a disturbance of n that lasts until now. A handover counts from start.
-// A silenced node must not have been master since from.
+// recordDisturbance records a disturbance of n that has just ended. A handover is recorded as
+// beginning at start. A silent disturbance is recorded as beginning at from, after which n cannot
+// have acted as master.
 func (w *watcher) recordDisturbance(d *disturbance, n *testkit.Node, start, from time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -310,7 +311,7 @@ func (w *watcher) recordDisturbance(d *disturbance, n *testkit.Node, start, from
 }
 
 // A disturbance forces a master change: inject applies it to the master and heal reverts it. During
-// a silent disturbance the master does not reply. A planned one is a handover.
+// a silent disturbance, the master does not reply. A planned disturbance is a handover.
 type disturbance struct {
 	name         string
 	silent       bool

@@ -15,9 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// slowSyncCluster starts a cluster in which every fdatasync, and every append to the log, takes
-// delay longer on the nodes for which slow returns true. Appends need the fault hook because they
-// sync through io_submit.
+// slowSyncCluster starts a cluster and adds delay to every fdatasync and log append on the nodes
+// for which slow returns true. Appends need the fault hook because they sync through io_submit.
 func slowSyncCluster(t *testing.T, delay time.Duration, slow func(i int) bool) *testkit.Cluster {
 	t.Helper()
 	if testing.Short() {
@@ -47,9 +46,9 @@ func allNodes(int) bool { return true }
 const slowDiskTimeout = 3 * harness.Timeout
 
 // failoverTime kills a node and returns how long it takes until another one acknowledges a write.
-func failoverTime(t *testing.T, c *testkit.Cluster, victim *testkit.Node) time.Duration {
+func failoverTime(t *testing.T, c *testkit.Cluster, toKill *testkit.Node) time.Duration {
 	t.Helper()
-	victim.Kill9()
+	toKill.Kill9()
 	start := testkit.Now()
 	testkit.Eventually(t, slowDiskTimeout, "a write succeeds", func() (err error) {
 		for _, i := range c.Alive() {

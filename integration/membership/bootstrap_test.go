@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// newSeededCluster prepares, without starting them, nodes that are configured with only the first
-// node's address.
+// newSeededCluster prepares a cluster whose nodes are configured with only the first node's
+// address. It does not start the nodes.
 func newSeededCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluster {
 	t.Helper()
 	if testing.Short() {
@@ -27,7 +27,7 @@ func newSeededCluster(t testing.TB, opts testkit.ClusterOptions) *testkit.Cluste
 	return testkit.NewCluster(t, opts)
 }
 
-// sentinelFlags returns flags for a sentinel.conf according to which Sentinels on several machines
+// sentinelFlags returns the flags that load a sentinel.conf in which Sentinels on several machines
 // monitor the first master.
 func sentinelFlags(t testing.TB) []string {
 	t.Helper()
@@ -120,9 +120,9 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 	}
 }
 
-// P1, P3: the first master of three loses its disk and restarts with the same configuration. While
-// it is unreachable it waits without serving clients. It then rejoins the existing cluster as a
-// voter.
+// P1, P3: the first master of a three-node cluster loses its disk and restarts with the same
+// configuration. While the other nodes cannot reach it, it waits without serving clients. It then
+// rejoins the existing cluster as a voter.
 func TestWipedFirstMasterDoesNotBootstrapAgain(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -172,7 +172,7 @@ func TestKillsDuringBootstrap(t *testing.T) {
 		if rng.IntN(2) == 0 {
 			opts.Args = sentinelFlags(t)
 		}
-		// A subtest, so that each round's files are removed.
+		// Use a subtest so that each round's files are removed when the round ends.
 		t.Run(strconv.Itoa(i), func(t *testing.T) {
 			c := newSeededCluster(t, opts)
 			for _, n := range c.Nodes {

@@ -13,8 +13,8 @@ import (
 
 const podPort = "6379"
 
-// pods are nodes that are started as a Kubernetes Redis operator starts them: each on its own host,
-// with a stable host name, as a replica of itself.
+// pods is a set of nodes that are started the way a Kubernetes Redis operator starts them. Each
+// runs on its own host, has a stable host name and is configured as a replica of itself.
 type pods struct {
 	*testkit.Cluster
 	t       *testing.T
@@ -138,7 +138,7 @@ func TestOperatorBootstrapsACluster(t *testing.T) {
 	p.promote(0)
 	p.expectWaiting(0, "second node")
 	if err := p.slaveOf(1, 0); err == nil || !strings.Contains(err.Error(), "invited") {
-		t.Fatalf("SLAVEOF a wiped pod on a member: got %v, want an invitation", err)
+		t.Fatalf("SLAVEOF from a member to a wiped pod = %v, want an invitation", err)
 	}
 	p.checkData(id)
 

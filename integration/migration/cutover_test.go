@@ -23,11 +23,11 @@ var migratingClients = []clientlib.Library{
 	{Name: "go-redis FailoverClient", Dir: "go/goredis", Args: []string{"failover"}},
 }
 
-// migrationRounds is how often the first client migrates. In the long form the other clients
-// migrate once, and every client also migrates once with each fault.
+// migrationRounds is the number of times that the first client migrates. In the long form, the
+// other clients migrate once, and every client also migrates once with each fault.
 var migrationRounds = harness.Pick(1, 10)
 
-// sourceFault says when, if at all, the Redis master's machine is killed.
+// sourceFault specifies when, if at all, the Redis master's machine is killed.
 type sourceFault string
 
 const (
@@ -185,14 +185,16 @@ func (m *migration) checkCounter(fault sourceFault) (acknowledged, counter int) 
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	acknowledged = 1 + m.app.AcknowledgedUpTo(int64(counter)) // one increment preceded "ready"
+	// Add the increment that preceded "ready".
+	acknowledged = 1 + m.app.AcknowledgedUpTo(int64(counter))
 	if counter < acknowledged || fault == noFault && counter != acknowledged {
 		m.t.Errorf("counter = %d after %d acknowledged increments", counter, acknowledged)
 	}
 	return acknowledged, counter
 }
 
-// cutOver completes the cutover, killing the Redis master partway through if fault says so.
+// cutOver completes the cutover. If fault is duringCutover, it kills the Redis master partway
+// through.
 func (m *migration) cutOver(first *deployment.Machine, fault sourceFault) {
 	m.t.Helper()
 	if fault != duringCutover {

@@ -38,8 +38,8 @@ func redisDir(t testing.TB, redis *testkit.Client) string {
 	return redis.MustDo(t, "CONFIG", "GET", "dir").Strings()[1]
 }
 
-// P3: importing the files of a Redis server that has run random commands reproduces its data, with
-// expire times equal to the millisecond. The append-only file consists of a base file and later
+// P3: importing the files of a Redis server that has run random commands reproduces its data,
+// including expire times to the millisecond. The append-only file consists of a base file and later
 // commands.
 func TestRedisFilesAreImported(t *testing.T) {
 	harness.Parallel(t)
@@ -77,7 +77,8 @@ func TestRedisFilesAreImported(t *testing.T) {
 		if _, err := p.Redis.Pipeline(d.Commands(differential.CommandsPerRound)...); err != nil {
 			t.Fatal(err)
 		}
-		// The file may omit partial effects of failed commands.
+		// Reload Redis from the file first, because the file may omit partial effects of failed
+		// commands.
 		p.Redis.MustDo(t, "DEBUG", "LOADAOF")
 		check("appendonlydir")
 	}

@@ -129,12 +129,12 @@ func TestConfigAcceptsWhatRedisAccepts(t *testing.T) {
 		}
 	}
 	for name, value := range reference {
-		present, known := own[name]
+		current, known := own[name]
 		if !known {
 			t.Errorf("CONFIG GET lacks %s", name)
 			continue
 		}
-		compare(name, string(present.Text), string(value.Text))
+		compare(name, string(current.Text), string(value.Text))
 	}
 	for _, line := range []string{
 		"maxmemory 100mb", "maxmemory-policy allkeys-lru", "maxmemory-policy nothing", "notify-keyspace-events KEA", "slowlog-log-slower-than -1",

@@ -73,9 +73,9 @@ func (w *redisReplica) write(t *testing.T, d dice.Dice, n int) {
 	}
 }
 
-// P1, P4: rolling back to Redis is possible. A Redis replica of a node keeps all of the cluster's
-// data and expire times when the cluster's master or its own source node is killed. Once promoted,
-// it accepts writes.
+// P1, P4: rolling back to Redis is possible. A Redis server that replicates from a node keeps all
+// of the cluster's data and expire times, even if the master or that node is killed. Once promoted,
+// the Redis server accepts writes.
 func TestRedisReplicatesFromCluster(t *testing.T) {
 	harness.Parallel(t)
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)

@@ -78,7 +78,7 @@ func (c *incrementer) waitProgress(t *testing.T, more int64) {
 // P1: a standby follows the primary cluster through a failover and is then promoted as planned,
 // with each acknowledged increment applied once. The old primary becomes the standby, and is
 // promoted again after the new primary is killed under load. That promotion loses no more data than
-// it predicted. A replaced cluster rejects writes with an error that names its successor.
+// the command predicts. A replaced cluster rejects writes with an error that names its successor.
 func TestStandbyTakesOver(t *testing.T) {
 	harness.Parallel(t)
 	login := []string{"--user", "follower on >secret " + followerRules(t), "--masteruser", "follower", "--masterauth", "secret"}
@@ -102,7 +102,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	stop() // otherwise an increment may be in doubt
 	killed.Kill9()
 	stop = count.start(t, first.Nodes[first.WaitMaster(harness.Timeout)])
-	// Reaches the standby through a full resync.
+	// This DEL reaches the standby through a full resync.
 	harness.DialMaster(t, first).MustDo(t, "DEL", "gone")
 	count.waitProgress(t, 10)
 	killed.Start()
@@ -183,9 +183,8 @@ func checkPredictedLoss(t *testing.T, standby *testkit.Cluster, count *increment
 	}
 }
 
-// P1: if the master of either cluster, or of both, dies during a promotion, then either the standby
-// has taken over or the primary is still the writer. No acknowledged increment is lost or
-// duplicated.
+// P1: if one or both clusters lose their master during a promotion, then either the standby has
+// taken over or the primary still accepts writes. No acknowledged increment is lost or duplicated.
 func TestInterruptedPromotionIsAtomic(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("takes minutes; long form only")
@@ -201,12 +200,12 @@ func TestInterruptedPromotionIsAtomic(t *testing.T) {
 		waitStandbyPhase(t, to.Nodes[0], "following")
 		stop := count.start(t, from.Nodes[from.WaitMaster(harness.Timeout)])
 		count.waitProgress(t, 10)
-		victims := [][]*testkit.Cluster{{from}, {to}, {from, to}}[round%3]
+		toKill := [][]*testkit.Cluster{{from}, {to}, {from, to}}[round%3]
 		var killed []*testkit.Node
-		for _, c := range victims {
+		for _, c := range toKill {
 			killed = append(killed, c.Nodes[c.WaitMaster(harness.Timeout)])
 		}
-		if victims[0] == from {
+		if toKill[0] == from {
 			stop() // otherwise an increment may be in doubt
 		}
 		delay := time.Duration(rand.Int64N(int64(15 * time.Millisecond)))

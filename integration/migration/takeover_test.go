@@ -25,10 +25,10 @@ func TestStartFromRedisDeployment(t *testing.T) {
 	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { d.checkSessionsSurvive(t, try, s) })
 }
 
-// P1, P8: Holdfast also starts from config files that Redis and Sentinel have used and rewritten
-// after a failover, which proves that the test's files are valid for Redis. Redis's data files are
-// left untouched. The test mostly waits for Sentinel to be ready for a failover, so it runs only in
-// the long form.
+// P1, P8: Holdfast also starts from config files that Redis and Sentinel have used and then
+// rewritten after a failover. This also proves that the test's files are valid for Redis. Redis's
+// data files are left untouched. The test spends most of its time waiting until Sentinel is ready
+// for a failover, so it runs only in the long form.
 func TestStartFromUsedRedisDeployment(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("long form only")

@@ -117,9 +117,9 @@ func TestImportFromEveryVersion(t *testing.T) {
 	}
 }
 
-// write runs random commands and newerWrites on a server. It omits scripts before Redis 7.0,
+// write runs random commands and newerWrites on a server. Before Redis 7.0 it omits scripts,
 // because those versions log scripts verbatim in the append-only file, and a script may call
-// commands that fail there but succeed on Holdfast.
+// commands that fail on Redis but succeed on Holdfast.
 func (s *versionTest) write(to *testkit.Client) {
 	s.Helper()
 	lines := slices.DeleteFunc(s.dice.Commands(differential.CommandsPerRound), func(args []string) bool {

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// startupCase is a configuration and the outcome expected from both check-config and a node. In
-// conf and in file contents, @ stands for the test's directory.
+// startupCase is a configuration and the outcome that both check-config and a starting node must
+// produce. In conf and in file contents, @ stands for the test's directory.
 type startupCase struct {
 	conf    string
 	files   map[string]string

@@ -145,8 +145,8 @@ func checkSkipped(t *testing.T, c *testkit.Cluster) {
 }
 
 // P1, P6, P7: a request crashes all three nodes under load. The runbook procedure recovers them
-// with every acknowledged write and equal digests. The skip decision survives restarts and reaches
-// a node that is rebuilt from the log.
+// with no acknowledged write lost and with equal digests. The decision to skip the request survives
+// restarts and also applies on a node that is rebuilt from the log.
 func TestRunbookRecoversFromFatalRequest(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1, 2)
@@ -199,9 +199,9 @@ func rebuild(t *testing.T, n *testkit.Node) {
 	n.Start()
 }
 
-// A node that was down during RAFT SKIP learns of the decision before it reaches the request, even
-// if the request would no longer crash it. Exports and restores never execute the request, before
-// or after the decision.
+// A node that was down during RAFT SKIP learns of the decision before it reaches the request, and
+// skips the request even if it would no longer cause a crash. Exports and restores never execute
+// the request, before or after the decision.
 func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 	harness.Parallel(t)
 	backups := testkit.MemoryDir(t)
@@ -308,8 +308,9 @@ func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 	checkSkipped(t, c)
 }
 
-// If the request crashes a majority of nodes, status suggests recover and RAFT SNAPSHOT. After
-// both, a new node that would crash on the request joins without executing it.
+// If the request crashes a majority of nodes, "holdfast status" suggests running "holdfast recover"
+// and RAFT SNAPSHOT. After both, a new node that would crash on the request joins without executing
+// it.
 func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
@@ -359,8 +360,8 @@ func makeMaster(t *testing.T, c *testkit.Cluster, i int) {
 	})
 }
 
-// A single node that is paused after being killed twice during a harmless request shuts down
-// cleanly, and executes the request after a restart.
+// A single node pauses after being killed twice during a harmless request. It then shuts down
+// cleanly and executes the request after a restart.
 func TestRestartRetriesSuspectedRequest(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{Size: 1}, 0)

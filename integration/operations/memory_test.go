@@ -57,7 +57,8 @@ func (n *fullNode) checkSessions(t *testing.T, when string) {
 	}
 }
 
-// fill writes new values of the given size, totaling bytes, and returns how many were rejected.
+// fill writes about the given number of bytes as new values of the given size, and returns how many
+// writes were rejected.
 func (n *fullNode) fill(t *testing.T, bytes, size int) (rejected int) {
 	t.Helper()
 	const clients = 8
@@ -183,14 +184,15 @@ func TestEvictionContinuesAfterFailover(t *testing.T) {
 	c.WaitHealthy(harness.Timeout)
 	harness.DialMaster(t, c).MustDo(t, "CONFIG", "SET", "maxmemory", strconv.Itoa(maxMemory), "maxmemory-policy", "allkeys-lru")
 	value := strings.Repeat("v", 1000)
-	// write sends three times maxmemory to the current master and kills victim partway through.
-	write := func(round string, victim *testkit.Node) {
+	// write sends three times maxmemory worth of data to the current master. If toKill is not nil,
+	// it kills that node partway through.
+	write := func(round string, toKill *testkit.Node) {
 		t.Helper()
 		var m *testkit.Client
 		for i := 0; i < 3*maxMemory/len(value); {
-			if victim != nil && i > maxMemory/len(value) {
-				victim.Kill9()
-				victim = nil
+			if toKill != nil && i > maxMemory/len(value) {
+				toKill.Kill9()
+				toKill = nil
 			}
 			if m == nil {
 				m = harness.DialMaster(t, c)

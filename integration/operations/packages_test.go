@@ -28,7 +28,8 @@ func TestDebianPackageServes(t *testing.T) {
 
 	unit := readText(t, "/usr/lib/systemd/system/holdfast.service")
 	user, state := harness.Between(t, unit, "\nUser=", "\n"), "/var/lib/"+harness.Between(t, unit, "\nStateDirectory=", "\n")
-	shell(t, "install", "--directory", "--owner="+user, "--mode=700", state) // as systemd does
+	// Systemd would create this directory.
+	shell(t, "install", "--directory", "--owner="+user, "--mode=700", state)
 	command := strings.ReplaceAll(harness.Between(t, unit, "\nExecStart=", "\n"), "${STATE_DIRECTORY}", state)
 	node := testkit.NewProcess(t, testkit.Command{Name: "holdfast", Path: "setpriv", Dir: t.TempDir(), Args: append(
 		[]string{"--reuid=" + user, "--regid=" + user, "--clear-groups"}, strings.Fields(command)...)})
@@ -84,7 +85,7 @@ func copyOnWrite(t testing.TB, dirs ...string) {
 	space := t.TempDir()
 	mount := func(at string, args ...string) {
 		shell(t, append(append([]string{"mount"}, args...), at)...)
-		// Otherwise the temporary directory cannot be removed.
+		// Unmount so that the temporary directory can be removed.
 		t.Cleanup(func() { _ = exec.Command("umount", "--lazy", at).Run() })
 	}
 	mount(space, "-t", "tmpfs", "tmpfs")

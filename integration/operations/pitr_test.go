@@ -38,9 +38,9 @@ func listSessions(t testing.TB, c *testkit.Client) (list []string) {
 	return list
 }
 
-// After an accidental FLUSHALL, one node's files restore every session of the preceding second with
-// its expire time, both into Redis and into the cluster, while the other two nodes keep serving.
-// Logins and logouts since the FLUSHALL take precedence.
+// After an accidental FLUSHALL, the sessions of the preceding second can be restored from one
+// node's files, with their expire times, both into Redis and into the cluster. The other two nodes
+// keep serving. Logins and logouts since the FLUSHALL take precedence over the restored data.
 func TestRestoreAfterFlushAll(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -191,7 +191,7 @@ func recordRun(t *testing.T, node *testkit.Node, rng *rand.Rand, steps int) (run
 	return run
 }
 
-// Exports at random points in time of a recorded run match a model.
+// Exports of a recorded run, taken at random points in time, match a model.
 func TestPointInTimeExportsMatchModel(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

@@ -101,9 +101,9 @@ func usageOf(t testing.TB, n *testkit.Node) (u usage) {
 	return u
 }
 
-// P7, P8: 1,000 clients per second connect to one Sentinel port, query the master and disconnect.
-// All receive a reply, with a p99 below 10 ms, and no resources leak. The short form allows several
-// attempts for a busy machine.
+// P7, P8: 1,000 clients per second connect to one Sentinel port, ask for the master's address and
+// disconnect. All receive a reply, with a p99 below 10 ms, and no resources leak. The short form
+// allows several attempts for a busy machine.
 func TestSentinelPortServesShortConnections(t *testing.T) {
 	testkit.Retry(t, harness.Pick(4, 1), checkShortConnections)
 }
@@ -129,8 +129,8 @@ func checkShortConnections(t testing.TB) {
 	}
 }
 
-// P8: 5,000 subscribers on one Sentinel port receive +switch-master within 350 ms of the port
-// reporting the new master, even though some other subscribers never read. That includes a
+// P8: 5,000 subscribers on one Sentinel port receive +switch-master within 350 ms after the port
+// first reports the new master, even though some other subscribers never read. The limit includes a
 // deliberate 100 ms delay. A long election closes the connections, so the test allows several
 // attempts.
 func TestManySubscribersAreNotifiedInTime(t *testing.T) {

@@ -39,7 +39,8 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	reader := testkit.MustDial(t, follower.Addr())
 	follower.Stop()
 
-	// Write more log than is retained after a snapshot. DEL is accepted even though memory is full.
+	// Write more log data than a snapshot leaves in place. DEL is accepted even though memory is
+	// full.
 	for range 160 << 20 / len(value) {
 		writer.MustDo(t, "DEL", value)
 	}

@@ -44,7 +44,7 @@ func waitStatus(t *testing.T, n *testkit.Node, code int, parts ...string) string
 	return text
 }
 
-// As first one node and then a second one fail, each survivor reports how many nodes are up, which
+// Two nodes fail one after the other. Each time, the survivors report how many nodes are up, which
 // ones to start and why the master changed.
 func TestStatusSuggestsRemedies(t *testing.T) {
 	harness.Parallel(t)

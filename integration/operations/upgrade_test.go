@@ -53,10 +53,10 @@ func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 	})
 }
 
-// P1, P6: a rolling upgrade under load loses no acknowledged write. As long as an old node remains,
-// all entries stay readable to it; the apply level is raised only afterward. A node that is then
-// downgraded exits before applying an entry, and the others keep serving. The level2 build tag
-// provides the newer release.
+// P1, P6: a rolling upgrade under load loses no acknowledged write. The apply level is raised only
+// after the last node is upgraded, so old nodes can read every entry until then. A node that is
+// downgraded later exits before applying an entry, and the others keep serving. The level2 build
+// tag simulates the newer release.
 func TestRollingUpgrade(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -75,7 +75,7 @@ func TestRollingUpgrade(t *testing.T) {
 		n.SetPath(now)
 		n.Start()
 		c.WaitHealthy(harness.Timeout)
-		// Long enough for a premature level change to show.
+		// Wait long enough to notice a premature level change.
 		testkit.Pause(t.Context(), 2*time.Second)
 		if k < len(order)-1 {
 			if got := level(t, n); got != "1" {

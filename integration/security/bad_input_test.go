@@ -35,8 +35,8 @@ type probe struct {
 }
 
 // withProbe calls run, which sends malicious input, while a probe checks that other clients are
-// unaffected. An election closes the probe's connection, and a busy machine can also cause one, so
-// it allows several attempts.
+// unaffected. It allows several attempts, because a busy machine can cause an election, which
+// closes the probe's connection.
 func withProbe(t *testing.T, run func(t testing.TB, c *testkit.Cluster, p *probe)) {
 	t.Helper()
 	test := t
@@ -167,7 +167,7 @@ func (p *probe) checkUnharmed(t testing.TB) {
 	t.Logf("probe completed %d round trips, slowest %v", p.count.Load(), time.Duration(p.worst.Load()))
 	for i, rss := range resident(t, p.cluster) {
 		t.Logf("%s: %d MiB before, %d MiB after", p.cluster.Nodes[i].ID, p.before[i]/harness.MiB, rss/harness.MiB)
-		// Output buffers for slow readers may use half of this.
+		// Output buffers for slow readers may account for half of this allowance.
 		if rss > p.before[i]+1024*harness.MiB {
 			t.Errorf("%s grew from %d to %d MiB", p.cluster.Nodes[i].ID, p.before[i]/harness.MiB, rss/harness.MiB)
 		}
@@ -317,8 +317,8 @@ func TestUnauthenticatedClientsAreRejected(t *testing.T) {
 	}
 }
 
-// P1, P7: neither a node with the wrong secret nor a duplicate of a running node's ID can join.
-// Both log the reason, and the cluster is unaffected.
+// P1, P7: a node cannot join if it has the wrong secret or the same ID as a running node. It logs
+// the reason, and the cluster is unaffected.
 func TestIntrudersCannotJoin(t *testing.T) {
 	harness.Parallel(t)
 	withProbe(t, startIntruders)
@@ -326,18 +326,18 @@ func TestIntrudersCannotJoin(t *testing.T) {
 
 func startIntruders(t testing.TB, c *testkit.Cluster, p *probe) {
 	at := c.WaitMaster(harness.Timeout)
-	victim := c.Nodes[(at+1)%3]
+	member := c.Nodes[(at+1)%3]
 	t.Log("wrong secret")
-	victim.Kill9()
-	intruder := c.NewNode("--node-id", victim.ID, "--raft-port", strconv.Itoa(victim.RaftPort), "--cluster-secret", "not-the-secret")
+	member.Kill9()
+	intruder := c.NewNode("--node-id", member.ID, "--raft-port", strconv.Itoa(member.RaftPort), "--cluster-secret", "not-the-secret")
 	p.checkExcluded(t, intruder)
 	if intruder.LogContains("not-the-secret") {
 		t.Error("the secret is in the log")
 	}
-	victim.Start()
+	member.Start()
 	c.WaitHealthy(harness.Timeout)
 	t.Log("duplicate node ID")
-	p.checkExcluded(t, c.NewNode("--node-id", victim.ID))
+	p.checkExcluded(t, c.NewNode("--node-id", member.ID))
 	if got := c.WaitMaster(harness.Timeout); got != at {
 		t.Errorf("master changed from node %d to node %d", at+1, got+1)
 	}
@@ -398,17 +398,17 @@ func useWrongDataDirectories(t testing.TB, c *testkit.Cluster, p *probe) {
 	t.Log("another cluster's directory")
 	otherCluster := testkit.StartCluster(t, testkit.ClusterOptions{})
 	i := (c.WaitMaster(harness.Timeout) + 2) % 3
-	victim, foreign := c.Nodes[i], otherCluster.Nodes[i]
+	member, foreign := c.Nodes[i], otherCluster.Nodes[i]
 	for _, n := range otherCluster.Nodes {
 		n.Kill9()
 	}
-	victim.Kill9()
-	stranger := c.NewNode("--node-id", victim.ID, "--raft-port", strconv.Itoa(victim.RaftPort), "--dir", foreign.DataDir)
-	p.checkExcluded(t, stranger)
-	if !stranger.LogContains("cluster") {
+	member.Kill9()
+	intruder := c.NewNode("--node-id", member.ID, "--raft-port", strconv.Itoa(member.RaftPort), "--dir", foreign.DataDir)
+	p.checkExcluded(t, intruder)
+	if !intruder.LogContains("cluster") {
 		t.Error("log does not mention the other cluster")
 	}
-	victim.Start()
+	member.Start()
 	c.WaitHealthy(harness.Timeout)
 }
 

@@ -17,7 +17,7 @@ import (
 // sends a transaction that scans the database 300 times, and a pipeline of short commands that
 // create long strings. A restarted node does not have to repeat this work.
 func TestExpensiveCommandsDoNotStallClients(t *testing.T) {
-	// Without the work limit, the delay is 15 s.
+	// Without the work limit, other clients would be delayed by 15 s.
 	maxDelay := harness.Pick(2*time.Second, 500*time.Millisecond)
 	withProbe(t, func(t testing.TB, c *testkit.Cluster, p *probe) {
 		workload.Fill(t, c, "key:", 50_000)

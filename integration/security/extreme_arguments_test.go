@@ -65,9 +65,8 @@ func (h *target) expectError(t *testing.T, want resp.Error, commands ...[]string
 	}
 }
 
-// neverRead sends a request on many connections and does not read the replies. It waits until the
-// node has started to reply on, or has closed, each connection, and returns a function that closes
-// them all.
+// neverRead sends a request on many connections and does not read the replies. It waits until every
+// connection is either readable or closed, and returns a function that closes them all.
 func neverRead(t *testing.T, addr string, connections int, commands ...[]string) (closeAll func()) {
 	t.Helper()
 	var request []byte
@@ -170,8 +169,8 @@ func (h *target) attackWithReplies(t *testing.T) {
 	h.client.MustDo(t, "DEL", "huge")
 }
 
-// attackWithData sends pipelines that pass the memory check as a whole, before any of their
-// commands allocates.
+// attackWithData sends pipelines that pass the initial memory check, because that check runs before
+// any of their commands has allocated memory.
 func (h *target) attackWithData(t *testing.T) {
 	t.Helper()
 	var copies, ranges [][]string

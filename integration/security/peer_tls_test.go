@@ -21,7 +21,7 @@ type impostor struct {
 	logged     []string // fragments of the line that members log about it
 }
 
-// tlsFlags returns flags for a certificate for hosts that is signed by a new CA.
+// tlsFlags creates a new CA and a certificate for hosts, and returns the flags that use them.
 func tlsFlags(t testing.TB, hosts ...string) (flags []string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -33,8 +33,8 @@ func tlsFlags(t testing.TB, hosts ...string) (flags []string) {
 }
 
 // P1, P3, P7: a node with the wrong secret, a certificate from another CA or no certificate can
-// neither replicate nor vote, even if it has a member's identity otherwise. Members log the
-// rejection once rather than on every attempt.
+// neither replicate nor vote, even if it uses a member's ID, address and data directory. Members
+// log the rejection once rather than on every attempt.
 func TestImpostorsCannotReplicateOrVote(t *testing.T) {
 	harness.Parallel(t)
 	const host = "127.0.0.1"
@@ -54,16 +54,16 @@ func TestImpostorsCannotReplicateOrVote(t *testing.T) {
 func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) {
 	t.Helper()
 	at := c.WaitHealthy(harness.Timeout)
-	master, other, victim := c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
-	victim.Kill9()
+	master, other, member := c.Nodes[at], c.Nodes[(at+1)%3], c.Nodes[(at+2)%3]
+	member.Kill9()
 	if s.dropSecret {
-		if err := os.Remove(filepath.Join(victim.DataDir, "secret.json")); err != nil {
+		if err := os.Remove(filepath.Join(member.DataDir, "secret.json")); err != nil {
 			t.Fatal(err)
 		}
 	}
 	n := c.NewNode(append([]string{
-		"--node-id", victim.ID, "--dir", victim.DataDir, "--port", strconv.Itoa(victim.Port),
-		"--sentinel-port", strconv.Itoa(victim.SentinelPort), "--raft-port", strconv.Itoa(victim.RaftPort),
+		"--node-id", member.ID, "--dir", member.DataDir, "--port", strconv.Itoa(member.Port),
+		"--sentinel-port", strconv.Itoa(member.SentinelPort), "--raft-port", strconv.Itoa(member.RaftPort),
 	}, s.flags...)...)
 	before := master.LogLines(s.logged...)
 	n.Start()
@@ -80,11 +80,11 @@ func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) 
 			}
 		}
 	}
-	r, err := harness.Query(victim, "RAFT", "STATUS")
+	r, err := harness.Query(member, "RAFT", "STATUS")
 	if status := r.Map(); err != nil || string(status["leader"].Text) != "" || string(status["quorum"].Text) != "0" {
 		t.Errorf("impostor's RAFT STATUS = %v, %v", r, err)
 	}
-	if r, err := harness.Query(victim, "GET", "later"); err == nil && string(r.Text) == value {
+	if r, err := harness.Query(member, "GET", "later"); err == nil && string(r.Text) == value {
 		t.Error("a later write was replicated to the impostor")
 	}
 	if lines := master.LogLines(s.logged...) - before; lines != 1 {
@@ -92,9 +92,9 @@ func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) 
 	}
 	n.Kill9()
 	master.Start()
-	victim.Start()
+	member.Start()
 	c.WaitHealthy(harness.Timeout)
-	if got := string(harness.MustQuery(t, victim, "GET", "later").Text); got != value {
+	if got := string(harness.MustQuery(t, member, "GET", "later").Text); got != value {
 		t.Errorf("restored member has %q", got)
 	}
 }

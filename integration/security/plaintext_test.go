@@ -54,7 +54,7 @@ func encodings(secret string) [][]byte {
 
 // scanner searches text and files for secrets. The first word of a location's name is its kind.
 type scanner struct {
-	secrets map[string]string   // by name
+	secrets map[string]string   // secret values by name
 	found   map[string][]string // locations by secret name
 }
 

@@ -62,7 +62,7 @@ type browser struct {
 	visits int         // visit count in the most recent response
 
 	mu sync.Mutex
-	// Guarded by mu: time of the most recent response with each status.
+	// responses holds the time of the most recent response with each status. It is guarded by mu.
 	responses map[int]time.Duration
 	failure   string // guarded by mu: error of the most recent failed visit
 }
@@ -90,7 +90,7 @@ func command(t testing.TB, l sessions.Library, port int) (path string, args []st
 		testkit.InstallNode(t, filepath.Dir(file))
 		return "node", append([]string{file}, l.Args...)
 	case ".py":
-		// The interpreter that sees Debian's packages.
+		// Debian installs its Python packages for this interpreter.
 		return "/usr/bin/python3", append([]string{file}, l.Args...)
 	case ".php":
 		return "php", []string{"-q", "-d", "opcache.enable_cli=1", "-S", testkit.Loopback(port), file}
@@ -192,7 +192,7 @@ func (b *browser) visit() error {
 	status, p, err := b.post("/visit")
 	switch {
 	case err != nil:
-		return nil //nolint:nilerr // see above
+		return nil //nolint:nilerr // a failed request is only an outage
 	case status == http.StatusUnauthorized:
 		return fmt.Errorf("%s: %s was logged out", b.app.title(), b.user)
 	}
@@ -207,8 +207,8 @@ func (b *browser) check(p page, minVisits int) error {
 		"%s: the session of %s has user %q and %d visits, want at least %d", b.app.title(), b.user, p.User, p.Visits, minVisits)
 }
 
-// checkResponse returns an error unless post received a response with the status after the given
-// time. It is safe for concurrent use.
+// checkResponse returns an error unless post has received a response with the given status after
+// the given time. It is safe for concurrent use.
 func (b *browser) checkResponse(status int, after time.Duration) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -232,7 +232,7 @@ func (a *application) logIn(t testing.TB, users int) {
 	}
 }
 
-// report fails the test without retry if err is not nil.
+// report fails the test without a retry if err is not nil.
 func (a *application) report(err error) {
 	if err != nil {
 		a.test.Error(err)

@@ -19,8 +19,8 @@ type backlogServer struct {
 	sentinels []string
 }
 
-// onBacklogServers runs test against a single node with default settings. With HOLDFAST_FULL set it
-// uses three nodes, and also runs against Redis to validate the test itself.
+// onBacklogServers runs test against a single node with default settings. If HOLDFAST_FULL is set,
+// it uses three nodes, and also runs test against Redis to validate the test itself.
 func onBacklogServers(t *testing.T, test func(t *testing.T, s backlogServer)) {
 	t.Helper()
 	if testing.Short() {

@@ -36,8 +36,8 @@ var Libraries = []Library{
 	{Name: "@hapi/catbox-redis", Version: "7.1.0", Program: "node/hapi.js"},
 	{Name: "@keyv/redis", Version: "5.1.6", Program: "node/stores.js", Args: []string{"keyv"}, Popular: true},
 	{Name: "unstorage", Version: "1.17.6", Program: "node/stores.js", Args: []string{"unstorage"}},
-	{Name: "Better Auth with its storage for Redis", Version: "1.7.30", Program: "node/better-auth.js"},
-	{Name: "Spring Session, its commands sent by go-redis", Version: "3", Program: "go/spring", Popular: true, Everywhere: true},
+	{Name: "Better Auth with Redis storage", Version: "1.7.30", Program: "node/better-auth.js"},
+	{Name: "Spring Session emulated over go-redis", Version: "3", Program: "go/spring", Popular: true, Everywhere: true},
 	{Name: "scs with goredisstore", Version: "2.9.0", Program: "go/scs", Popular: true},
 	{Name: "gofiber/storage/redis", Version: "3.4.3", Program: "go/fiber"},
 	{Name: "gin-contrib/sessions", Version: "1.0.4", Program: "go/gin", Direct: true},
@@ -82,7 +82,7 @@ var Limits = []Library{
 	{Name: "@fastify/rate-limit", Version: "11.2.0", Program: "node/limits.js", Args: []string{"@fastify/rate-limit"}},
 	{Name: "Better Auth", Version: "1.7.30", Program: "node/limits.js", Args: []string{"better-auth"}},
 	{Name: "Laravel's throttle over Predis", Version: "8.83", Program: "php/laravel_throttle.php"},
-	{Name: "counters of django-redis", Version: "5.2.0", Program: "python/counters.py"},
+	{Name: "django-redis counters", Version: "5.2.0", Program: "python/counters.py"},
 	{Name: "rack-attack", Version: "6.6.1", Program: "ruby/rack_attack.rb", Popular: true},
 }
 

@@ -15,8 +15,9 @@ import (
 const limit = 40
 
 // P1, P5: rate limiters stay exact across a failover. One user sends requests continuously while
-// the master is killed, and another only before and after. Neither exceeds the limit or is rejected
-// early, and requests are accepted again once the counters expire.
+// the master is killed. Another user sends requests only before and after the failover. Neither
+// user exceeds the limit or is rejected early, and requests are accepted again once the counters
+// expire.
 func TestRateLimitsSurviveFailover(t *testing.T) {
 	run(t, selectLibraries(t, sessions.Limits), appsPerCluster, func(strict, t testing.TB, libraries []sessions.Library) {
 		s := newFixture(t, nil)

@@ -27,7 +27,8 @@ type contest struct {
 	holders atomic.Int32
 }
 
-// ServeHTTP is the critical section, which the lock holder requests.
+// ServeHTTP implements the critical section. An application requests this URL while it holds the
+// lock.
 func (c *contest) ServeHTTP(http.ResponseWriter, *http.Request) {
 	if err := c.enter(); err != nil {
 		c.test.Error(err)

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// workers is the number of jobs that an application runs concurrently, and therefore the most jobs
-// that can be in doubt when the connections to the master break.
+// workers is the number of jobs that an application runs concurrently. At most this many jobs can
+// be in doubt when the connections to the master break.
 const workers = 4
 
 // queue tracks the jobs that an application has enqueued and how often each has run.
@@ -21,13 +21,13 @@ type queue struct {
 	*application
 
 	mu     sync.Mutex
-	queued []string       // guarded by mu: acknowledged jobs
-	runs   map[string]int // guarded by mu
+	queued []string       // jobs whose enqueueing was acknowledged; guarded by mu
+	runs   map[string]int // number of runs by job; guarded by mu
 }
 
 // P1, P5: the master is killed while applications enqueue and run jobs. Each job runs exactly once,
-// except for jobs being fetched or acknowledged by a worker during the kill: libraries marked
-// LosesJobs may lose those, and others may repeat them.
+// unless a worker was fetching or acknowledging it during the kill. Libraries marked LosesJobs may
+// lose such jobs, and the other libraries may repeat them.
 func TestQueuesRunEachJob(t *testing.T) {
 	run(t, selectLibraries(t, sessions.Queues), appsPerCluster, func(strict, t testing.TB, libraries []sessions.Library) {
 		s := newFixture(t, nil)

@@ -21,7 +21,7 @@ var built struct {
 // building serializes builds, because concurrent builds would compile the same packages twice.
 var building sync.Mutex
 
-// lazyBinary is a binary that the first test to need it builds while other tests wait.
+// lazyBinary is a binary that is built on first use. Other tests that need it wait for the build.
 type lazyBinary struct {
 	sync.Mutex
 	path string // empty until built

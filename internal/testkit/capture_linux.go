@@ -13,9 +13,9 @@ import (
 // is excluded.
 type Capture struct {
 	socket  *os.File
-	hosts   map[netip.Addr]bool // host addresses
+	hosts   map[netip.Addr]bool
 	done    chan struct{}
-	streams map[string][]byte // keyed by source and destination; valid once done is closed
+	streams map[string][]byte // payload by "source to destination"; read only after done is closed
 }
 
 // Capture starts recording traffic.
@@ -23,7 +23,7 @@ func (n *Network) Capture() *Capture {
 	n.tb.Helper()
 	const (
 		buffer    = 64 << 20            // kernel receive buffer size
-		allFrames = unix.ETH_P_ALL << 8 // network byte order
+		allFrames = unix.ETH_P_ALL << 8 // all protocols, in network byte order
 	)
 	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, allFrames)
 	if err == nil {
@@ -33,7 +33,7 @@ func (n *Network) Capture() *Capture {
 	if err != nil {
 		n.tb.Fatalf("capture: %v", err)
 	}
-	// Requires real root privileges.
+	// Enlarging the buffer requires real root privileges, so a failure is ignored.
 	_ = unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, buffer)
 	c := &Capture{
 		socket: os.NewFile(uintptr(socket), "capture"),

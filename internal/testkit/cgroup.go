@@ -29,8 +29,9 @@ func WithMemoryLimit(tb testing.TB, path string, bytes int64) string {
 	return program
 }
 
-// createCgroup creates a memory cgroup as a child of this process's cgroup, or else as a sibling,
-// because cgroup v2 does not allow one below a cgroup that contains processes.
+// createCgroup creates a memory cgroup as a child of this process's cgroup. If that fails, it
+// creates a sibling instead, because cgroup v2 does not allow memory limits below a cgroup that
+// contains processes.
 func createCgroup(name string, bytes int64) (dir string, err error) {
 	const mount = "/sys/fs/cgroup"
 	list, err := os.ReadFile("/proc/self/cgroup")

@@ -95,7 +95,7 @@ type Client struct {
 	conn    net.Conn
 	in      *bufio.Reader
 	raw     *bytes.Buffer // all bytes read; nil unless recording
-	timeout time.Duration // per read and write
+	timeout time.Duration // applies to each read and write
 }
 
 // Dial connects to addr, which is a Unix socket path if it starts with a slash. The timeout applies

@@ -104,15 +104,15 @@ func NewCluster(tb testing.TB, opts ClusterOptions) *Cluster {
 	return c
 }
 
-// NewNode prepares a node that has the cluster's peer list but is not a member. It has a separate
-// ID, ports and data directory. The flags override the cluster's flags.
+// NewNode prepares a node that has the cluster's peer list but is not a member. The node has its
+// own ID, ports and data directory. The given flags override the cluster's flags.
 func (c *Cluster) NewNode(flags ...string) *Node {
 	c.tb.Helper()
 	return c.newNode(maxNodes-1, flags)
 }
 
-// NewJoiner prepares a node with the given ID that joins the cluster through the given nodes. It
-// has a separate data directory and ports, and is not added to c.Nodes.
+// NewJoiner prepares a node with the given ID that joins the cluster through the given nodes. The
+// node has its own data directory and ports, and is not added to c.Nodes.
 func (c *Cluster) NewJoiner(id string, through ...*Node) *Node {
 	c.tb.Helper()
 	first := Ports(c.tb)
@@ -147,7 +147,7 @@ func (c *Cluster) newNode(i int, flags []string) *Node {
 	}
 	if c.opts.Network != nil {
 		n.machine = c.opts.Network.Host(i)
-		// The network is private to the test.
+		// Protected mode is unnecessary, because the network is private to the test.
 		flags = append([]string{"--protected-mode", "no"}, flags...)
 	}
 	c.prepare(n, flags...)

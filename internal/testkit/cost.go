@@ -39,7 +39,7 @@ func Measure(fn func()) Cost {
 const (
 	bytesPerWork = 6
 	bytesSlack   = 48 << 10
-	cpuPerWork   = 10 // multiple of the reference's CPU time for the same work
+	cpuPerWork   = 10 // tolerated multiple of the reference CPU time per work unit
 	cpuSlack     = 50_000
 )
 
@@ -69,8 +69,8 @@ func (a Auditor) Check(run func() (Cost, int64)) (best Cost, work int64, covered
 	return best, work, false
 }
 
-// NewAuditor returns an Auditor that checks CPU time if checkCPU is set, relative to the best of
-// several runs of reference.
+// NewAuditor returns an Auditor. If checkCPU is set, the Auditor also checks CPU time, using the
+// fastest of several runs of reference as its baseline.
 func NewAuditor(checkCPU bool, reference func() (Cost, int64)) Auditor {
 	var a Auditor
 	for i := 0; checkCPU && i < 20; i++ {

@@ -45,7 +45,7 @@ type Path struct {
 const (
 	netPrefix = "10.83.0."
 	netMask   = "/24"
-	// Last octets of the addresses.
+	// Last octet of each kind of address.
 	firstHost = 11    // first host
 	firstMove = 101   // first address allocated by Move
 	testOctet = "254" // test process
@@ -132,9 +132,9 @@ func (n *Network) Host(i int) *Host { return n.hosts[i] }
 // Addr returns the host's address.
 func (h *Host) Addr() string { return h.addr }
 
-// Do calls f on a thread in the host's network namespace. Processes that f starts and connections
-// that it opens by IP address belong to the host; other goroutines and DNS lookups do not. Do may
-// be called from any goroutine.
+// Do calls f on a thread in the host's network namespace. Processes that f starts, and connections
+// that it opens to an IP address, use that namespace. Other goroutines and DNS lookups do not use
+// it. Do may be called from any goroutine.
 func (h *Host) Do(f func() error) error {
 	runtime.LockOSThread()
 	if err := enterNetwork(h.ns); err != nil {

@@ -28,7 +28,7 @@ type Process struct {
 	env  []string
 	host *Host  // nil for the local machine
 	root string // chroot directory, if any
-	log  string // log file path
+	log  string // path of the log file
 
 	hostname string // overrides the host name if not empty
 

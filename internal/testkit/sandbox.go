@@ -13,7 +13,7 @@ import (
 
 // Environment variables set for a sandboxed test process.
 const (
-	sandboxEnv       = "HOLDFAST_TEST_SANDBOX" // any non-empty value
+	sandboxEnv       = "HOLDFAST_TEST_SANDBOX" // non-empty inside a sandbox
 	sandboxBinDirEnv = "HOLDFAST_TEST_BUILT"   // directory of binaries already built
 )
 

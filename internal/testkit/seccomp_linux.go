@@ -77,7 +77,7 @@ func (r SyscallFilter) install() error {
 
 		// Offsets in struct seccomp_data:
 		number   = 0  // system call number
-		firstArg = 16 // arguments; assumes a little-endian machine
+		firstArg = 16 // first argument; assumes a little-endian machine
 		argBytes = 8
 	)
 	filter := []unix.SockFilter{
@@ -93,5 +93,5 @@ func (r SyscallFilter) install() error {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return err
 	}
-	return unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(&program)), 0, 0) //nolint:gosec // the kernel copies it
+	return unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(&program)), 0, 0) //nolint:gosec // the kernel copies the program
 }

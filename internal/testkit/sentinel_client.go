@@ -45,9 +45,9 @@ func (f *SentinelClient) Close() {
 	}
 }
 
-// Connected reports whether the client has an open connection. Like libraries that monitor idle
-// connections, it discards a connection that the server has closed, because a command sent on it
-// would have an unknown outcome.
+// Connected reports whether the client has an open connection. If the server has closed the
+// connection, Connected discards it, as libraries that monitor idle connections do. A command sent
+// on such a connection would have an unknown outcome.
 func (f *SentinelClient) Connected() bool {
 	if f.conn != nil && f.conn.PeerClosed() {
 		f.Close()

@@ -64,7 +64,7 @@ func ResidentBytes(pid int) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	var size, resident int64 // pages, see proc(5)
+	var size, resident int64 // in pages; see proc(5)
 	_, err = fmt.Sscan(string(text), &size, &resident)
 	return resident * int64(os.Getpagesize()), err
 }

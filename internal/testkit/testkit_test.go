@@ -266,7 +266,7 @@ func (r *fakeTB) Logf(string, ...any)   {}
 // before the next attempt. A failure reported on the parent test stops the retries.
 func TestRetry(t *testing.T) {
 	for name, c := range map[string]struct {
-		passes, attempts int // first passing attempt; expected number of attempts
+		passes, attempts int // number of the first passing attempt; expected total
 		permanent        bool
 		failed           bool
 	}{

@@ -14,7 +14,7 @@ const (
 	batchSize = 100
 	// batchTimeout is the timeout for the replies to one batch.
 	batchTimeout = 20 * time.Second
-	// maxLost is how many times a batchClient may lose its connection with writes in flight.
+	// maxLost is how many times a batchClient may lose its connection while writes are in flight.
 	maxLost = 20
 )
 

@@ -21,7 +21,7 @@ const (
 type eventType int
 
 const (
-	started  eventType = iota // a node was restarted; no effect
+	started  eventType = iota // a node was restarted; does not affect the measurements
 	handover                  // starts measuring the longest gap between replies
 	killed                    // like handover, and also starts a kill window
 )
@@ -53,11 +53,11 @@ type collector struct {
 	mu struct {
 		sync.Mutex
 
-		// Latency in µs, outside kill windows and disk stalls.
+		// normal holds the latencies in µs outside kill windows and disk stalls.
 		normal     [kinds]*hdrhistogram.Histogram
 		within     [kinds]*hdrhistogram.Histogram // latency in kill windows
 		stalled    [kinds]*hdrhistogram.Histogram // latency during disk stalls, outside kill windows
-		recent     [kinds]*hdrhistogram.Histogram // commands completed since the last progress line
+		recent     [kinds]*hdrhistogram.Histogram // latency since the last progress line
 		lag        *hdrhistogram.Histogram        // how late idle workers woke up to send a command
 		disk       *hdrhistogram.Histogram        // latency of the disk probe
 		probeStart time.Duration                  // start time of the disk probe in flight, or 0
@@ -120,14 +120,14 @@ func (c *collector) gapLocked(k kind, now time.Duration) {
 func (c *collector) end(now time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// Nothing more is scheduled, so the time since the last reply is a gap only if commands are
-	// outstanding.
+	// No more commands are scheduled, so the time since the last reply is a gap only if some are
+	// still outstanding.
 	if c.countLocked().finished() < c.total {
 		c.closeGapLocked(now)
 	}
 }
 
-// secondLocked returns the statistics for the second that contains due.
+// secondLocked returns the statistics for the second in which the scheduled time due falls.
 func (c *collector) secondLocked(due time.Duration) *second {
 	i := int((due - c.start) / time.Second)
 	return &c.mu.seconds[min(max(i, 0), len(c.mu.seconds)-1)]

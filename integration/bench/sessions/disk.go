@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// The nodes share a disk, possibly with other machines, and it can stall for all of them. The load
-// generator detects stalls by probing the disk with its own writes.
+// The nodes share a disk, possibly with other machines, so a disk stall delays all of them. The
+// load generator detects stalls by probing the disk with its own writes.
 const (
 	// diskProbeInterval is the time between probe writes.
 	diskProbeInterval = 20 * time.Millisecond

@@ -20,7 +20,7 @@ type fake struct {
 		sync.Mutex
 
 		keys map[string]string
-		// override, if it returns true, supplies the reply to a data command. An empty reply closes
+		// override supplies the reply to a data command if it returns true. An empty reply closes
 		// the connection.
 		override func(args []string) (string, bool)
 	}

@@ -20,7 +20,7 @@ const (
 	HandoverNone Handover = "none" // keep the master
 	HandoverKill Handover = "kill" // a second kill -9 instead of a handover
 	HandoverTerm Handover = "term" // SIGTERM, then restart the node
-	// RAFT TRANSFER; an error if the server does not support it.
+	// HandoverTransfer sends RAFT TRANSFER. The run fails if the server does not support it.
 	HandoverTransfer Handover = "transfer"
 )
 
@@ -40,7 +40,8 @@ const (
 	// killAt and handoverAt are the fault times, as fractions of the run.
 	killAt     = 0.4
 	handoverAt = 0.6
-	// maxDowntime is how long a killed node stays down, unless a tenth of the run is shorter.
+	// maxDowntime is the longest time that a killed node stays down. In short runs, the downtime is
+	// a tenth of the run.
 	maxDowntime = 10 * time.Second
 	// exitTimeout is how long a node may take to exit after SIGTERM.
 	exitTimeout = 20 * time.Second

@@ -9,8 +9,8 @@ import (
 
 func random() *rand.Rand { return rand.New(rand.NewPCG(1, 2)) }
 
-// The schedules of all connections add up to exactly rate × duration commands, with at most one
-// command per slot and in order.
+// The schedules of all connections add up to exactly rate × duration commands. Each command is due
+// within its own slot.
 func TestScheduleMatchesRate(t *testing.T) {
 	for _, o := range []Options{
 		{Connections: 200, Rate: 5000, Duration: 10 * time.Second},

@@ -22,7 +22,8 @@ const (
 // span is the interval from sending a command to learning its outcome.
 type span struct{ sent, done time.Duration }
 
-// command is a command with callbacks for its outcome. At most one callback is called, once.
+// command is a Redis command with callbacks for its outcome. At most one of the callbacks is
+// called, and only once.
 type command struct {
 	kind      kind
 	args      []string
@@ -120,7 +121,8 @@ func (b *model) markInDoubt(i int, d doubt) {
 // seconds returns the TTL as a command argument.
 func (b *model) seconds() string { return strconv.Itoa(int(b.ttl / time.Second)) }
 
-// touched returns s with its expire time bounds updated for a TTL set at some point during at.
+// touched returns s with the bounds of its expire time updated for a TTL that was set during the
+// span at.
 func (b *model) touched(s session, at span) session {
 	s.earliest, s.latest = at.sent+b.ttl, at.done+b.ttl
 	return s

@@ -29,8 +29,8 @@ func missing() testkit.Reply { return testkit.Reply{Type: '$', Null: true} }
 // at returns a one-millisecond span that starts at sent.
 func at(sent time.Duration) span { return span{sent, sent + time.Millisecond} }
 
-// wantFound checks that there is one finding for each of substrings, and that it contains that
-// substring.
+// wantFound checks that the model has exactly one finding per substring, and that each finding
+// contains its substring.
 func wantFound(t *testing.T, b *model, substrings ...string) {
 	t.Helper()
 	if b.mismatches != len(substrings) {

@@ -14,9 +14,11 @@ import (
 
 // Limits are the performance thresholds that a run must meet in addition to being correct.
 type Limits struct {
-	// Read and write latency, excluding kill windows and disk stalls; 0 disables the check.
+	// P99 limits the p99 latency of reads and writes outside kill windows and disk stalls. Zero
+	// disables the check.
 	P99 time.Duration
-	// Minimum fraction of commands that are answered, or in doubt because of a kill.
+	// Answered is the minimum fraction of commands that must be answered. Writes left in doubt by a
+	// kill count as answered.
 	Answered float64
 }
 
@@ -90,7 +92,7 @@ func (r *Report) Failures(l Limits) []string {
 		list = append(list, fmt.Sprintf("%d commands were %v", n, errGaveUp))
 	}
 	if got := float64(r.answered()+r.excused) / float64(max(r.total, 1)); got < l.Answered {
-		list = append(list, fmt.Sprintf("%.2f %% of all commands were answered, or in doubt because of a kill; want %.2f %%", 100*got, 100*l.Answered))
+		list = append(list, fmt.Sprintf("%.2f %% of commands were answered or left in doubt by a kill, want at least %.2f %%", 100*got, 100*l.Answered))
 	}
 	for k, name := range kindNames {
 		got := time.Duration(r.normal[k].ValueAtQuantile(99)) * time.Microsecond

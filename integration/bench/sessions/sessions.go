@@ -30,10 +30,10 @@ const (
 // Options configures the workload. All counts, rates and durations must be positive.
 type Options struct {
 	Sessions    int           // number of live sessions
-	Connections int           // each is the only writer of its share of the sessions
+	Connections int           // number of connections; each owns a share of the sessions
 	Rate        int           // commands per second across all connections
 	Duration    time.Duration // length of the run; faults are injected at 40% and 60%
-	TTL         time.Duration // renewed by each SET or EXPIRE; whole seconds
+	TTL         time.Duration // session TTL in whole seconds; renewed by each SET or EXPIRE
 	Kill        bool          // kill the master 40% into the run
 	Handover    Handover      // how to replace the master 60% into the run
 	Seed        uint64        // random seed

@@ -18,7 +18,7 @@ type values struct {
 // band is a range of value sizes and the percentage of values in that range.
 type band struct {
 	percent  int
-	from, to int // bytes
+	from, to int // size range in bytes
 }
 
 // bands is the size distribution of the session data that common libraries write. Sizes are
@@ -83,8 +83,8 @@ func (v *values) size(id, version int) int {
 	return maxValue
 }
 
-// value returns the given session version: a header line that identifies it, followed by
-// pseudorandom filler.
+// value returns the data of the given session version: a header line that identifies the version,
+// followed by pseudorandom filler.
 func (v *values) value(id, version int) string {
 	b := appendHeader(make([]byte, 0, maxValue), id, version)
 	return string(append(b, v.rest(id, version, len(b))...))

@@ -89,7 +89,7 @@ func TestNoCoordinatedOmission(t *testing.T) {
 		}
 	}
 	// At 200 commands/s, 40 commands are scheduled in the first 200 ms of the stall and wait more
-	// than 50 ms. Only four, one per connection, are in flight.
+	// than 50 ms. Only four of them, one per connection, have actually been sent.
 	if late < 20 {
 		t.Errorf("%d commands count as late, want about 40", late)
 	}
@@ -131,8 +131,8 @@ func TestClosedConnectionsLeaveWritesInDoubt(t *testing.T) {
 	}
 }
 
-// A lost connection leaves writes in doubt while populating, and is harmless while verifying.
-// Rejected commands are retried, and any other error aborts the phase.
+// A lost connection leaves writes in doubt during the fill phase, and is harmless during
+// verification. Rejected commands are retried, and any other error aborts the phase.
 func TestBatchClientReconnects(t *testing.T) {
 	f := newFake(t)
 	var n atomic.Int64

@@ -248,7 +248,7 @@ func (c *Client) acknowledged() int {
 	return len(c.acks)
 }
 
-// AcknowledgedUpTo returns the number of acknowledged increments with a value of at most limit.
+// AcknowledgedUpTo returns the number of acknowledged increments that returned at most limit.
 func (c *Client) AcknowledgedUpTo(limit int64) (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -291,7 +291,7 @@ func countAfter(acks []ack, after time.Duration) int {
 	return len(acks) - at
 }
 
-// Outage returns the longest interval without an acknowledgment between from and to.
+// Outage returns the longest time without an acknowledgment in the interval [from, to].
 func (c *Client) Outage(from, to time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -308,7 +308,7 @@ func (c *Client) Outage(from, to time.Duration) time.Duration {
 	return longest
 }
 
-// failed counts the failures between from and to by message.
+// failed returns how often each failure message was reported in the interval [from, to].
 func (c *Client) failed(from, to time.Duration) map[string]int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -321,9 +321,9 @@ func (c *Client) failed(from, to time.Duration) map[string]int {
 	return sum
 }
 
-// countLost returns the number of acknowledged increments and how many of them were lost, given the
-// counter's final value end. An increment was lost if its value is acknowledged again later or
-// exceeds the final value.
+// countLost returns the number of acknowledged increments and how many of them were lost. end is
+// the counter's final value. An increment was lost if a later increment returned the same value, or
+// if its value exceeds end.
 func countLost(acks []ack, end int64) (acknowledged, lost int) {
 	var kept []int64
 	drop := func(from int64) {
@@ -342,8 +342,8 @@ func countLost(acks []ack, end int64) (acknowledged, lost int) {
 	return len(acks), lost
 }
 
-// Repeated reports whether an increment was executed twice between from and to, that is, whether
-// the counter grew by more than the number of acknowledged and failed increments.
+// Repeated reports whether an increment was executed twice in the interval [from, to]. That is the
+// case if the counter grew by more than the number of acknowledged and failed increments.
 func (c *Client) Repeated(from, to time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -32,8 +32,8 @@ func TestCountLost(t *testing.T) {
 	}
 }
 
-// An outage lasts from the fault or an acknowledgment until the next acknowledgment or the end of
-// the phase.
+// An outage starts at the fault or at an acknowledgment, and ends at the next acknowledgment or
+// when the phase ends.
 func TestClientOutage(t *testing.T) {
 	at := func(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
 	c := &Client{}
@@ -49,12 +49,12 @@ func TestClientOutage(t *testing.T) {
 	}
 }
 
-// A long outage, or a failure during a handover, is reported only if it occurs in every attempt at
-// the phase.
+// A long outage, or a failure during a handover, is reported only if it occurs every time the phase
+// is run.
 func TestCheckPhase(t *testing.T) {
 	for _, k := range []struct {
 		name  string
-		acks  []int // in units of MaxOutage/2
+		acks  []int // acknowledgment times, in units of MaxOutage/2
 		fails []int
 		fine  bool
 	}{

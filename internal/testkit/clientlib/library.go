@@ -23,7 +23,7 @@ type Library struct {
 	noReplicas    bool          // the library cannot read from replicas
 	Interval      time.Duration // pause between increments; 0 for the default
 
-	argv []string // set by Build
+	argv []string // command line of the program; set by Build
 }
 
 // scriptCommand installs the dependencies of an interpreted program and returns its command line.
@@ -32,7 +32,7 @@ func (l Library) scriptCommand(t testing.TB) []string {
 	dir := filepath.Join(testkit.Root(), "integration", "clients", l.Dir)
 	interpreters := map[string]string{
 		".js": "node", ".php": "php", ".rb": "ruby", ".pl": "perl", ".sh": "bash",
-		".py": "/usr/bin/python3", // the interpreter that Debian's python3-redis is installed for
+		".py": "/usr/bin/python3", // Debian installs python3-redis for this interpreter
 	}
 	interpreter := interpreters[filepath.Ext(l.Args[0])]
 	if interpreter == "node" {
@@ -59,10 +59,12 @@ func Build(t testing.TB, libraries []Library) []Library {
 	return list
 }
 
-// radixMaxOutage allows for one of radix's polls arriving too early, or two in the short form.
+// radixMaxOutage allows for radix polling once before the new master is elected, or twice in the
+// short form, and then having to wait for its next poll.
 var radixMaxOutage = harness.Pick(13*time.Second, 8*time.Second)
 
-// detectorFails describes a rare failure: the in-flight increment fails along with the connection.
+// detectorFails is the FailureReason of libraries that occasionally drop their connection during a
+// handover, which fails the increment in flight.
 const detectorFails = "disconnects if +switch-master arrives during master discovery"
 
 // Batch is a group of clients that share a cluster and its faults.

@@ -28,7 +28,7 @@ func (s *Scenario) CheckClient(t testing.TB, c *Client) {
 	}
 }
 
-// checkPhase returns an error if checkAttempt fails for every attempt at the named phase.
+// checkPhase returns an error if checkAttempt fails for every run of the named phase.
 func (s *Scenario) checkPhase(c *Client, name string) error {
 	var err error
 	for i, p := range s.Phases {
@@ -54,7 +54,7 @@ func (s *Scenario) checkAttempt(c *Client, i int) error {
 		"%s: increments failed during a handover: %v", c.Name, failed)
 }
 
-// outages returns c's longest outage in each phase, using the best attempt at that phase.
+// outages returns c's longest outage in each phase. If a phase was repeated, its best run counts.
 func (s *Scenario) outages(c *Client) map[string]time.Duration {
 	list := map[string]time.Duration{}
 	for i, p := range s.Phases {
@@ -103,7 +103,7 @@ type outageRow struct {
 
 // outageStats holds the results for one library on one system.
 type outageStats struct {
-	outages            map[string]time.Duration // by phase
+	outages            map[string]time.Duration // longest outage by phase name
 	acknowledged, lost int
 }
 

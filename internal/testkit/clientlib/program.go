@@ -74,7 +74,7 @@ func StartProgramWith(t testing.TB, environment []string, path string, args ...s
 	full := filepath.Join(testkit.Root(), "integration", "clients", path)
 	interpreter := "node"
 	if filepath.Ext(path) == ".py" {
-		// The interpreter that Debian's python3-redis is installed for.
+		// Debian installs python3-redis for this interpreter.
 		interpreter = "/usr/bin/python3"
 	} else {
 		testkit.InstallNode(t, filepath.Dir(full))
@@ -89,8 +89,8 @@ func StartProgramWith(t testing.TB, environment []string, path string, args ...s
 // ExpressReport is the final report of the Express application.
 type ExpressReport struct {
 	Pages, Failed, LoggedOut, WrongUser, LostVisits int
-	Slowest                                         int   // ms
-	Outages                                         []int // ms
+	Slowest                                         int   // latency of the slowest page, in ms
+	Outages                                         []int // length of each outage, in ms
 	Errors                                          map[string]int
 	Users, StillLoggedIn                            int
 }

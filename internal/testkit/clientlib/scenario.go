@@ -26,26 +26,28 @@ const acksToRecover = 5
 
 // The phases of a scenario, in order.
 const (
-	// The master and its Sentinel are killed and restarted.
-	phaseCrash              = "crash"
-	phaseSentinelLoss       = "Sentinel lost"        // handover while a replica's Sentinel is down
-	phaseSecondSentinelLoss = "second Sentinel lost" // the same with the third machine
-	PhaseHandover           = "handover"             // SENTINEL FAILOVER in a healthy system
-	PhaseStop               = "stop"                 // SIGTERM to the master, which hands over first
-	phaseNoQuorum           = "no quorum"            // two machines are down
-	phaseQuorumRestored     = "quorum restored"      // measured from when there is a master again
-	phaseIdle               = "idle"                 // between steps in the short form; not checked
+	// In phaseCrash, the master and its Sentinel are killed and restarted.
+	phaseCrash        = "crash"
+	phaseSentinelLoss = "Sentinel lost" // handover while a replica's Sentinel is down
+	// The same, with the other replica's Sentinel down.
+	phaseSecondSentinelLoss = "second Sentinel lost"
+	PhaseHandover           = "handover"        // SENTINEL FAILOVER in a healthy system
+	PhaseStop               = "stop"            // SIGTERM to the master, which hands over first
+	phaseNoQuorum           = "no quorum"       // two machines are down
+	phaseQuorumRestored     = "quorum restored" // starts once there is a master again
+	phaseIdle               = "idle"            // between steps in the short form; not checked
 )
 
 // checkedPhases lists the phases in which outage limits apply.
 var checkedPhases = []string{phaseCrash, phaseSentinelLoss, phaseSecondSentinelLoss, PhaseHandover, PhaseStop, phaseQuorumRestored}
 
-// stepAttempts is the maximum number of attempts at a step. Each client must stay within its outage
-// limit in at least one of them, because a stall of the test machine is indistinguishable from a
+// stepAttempts is the maximum number of times a step is run. Each client must stay within its
+// outage limit in at least one run, because a stall of the test machine is indistinguishable from a
 // slow library.
 var stepAttempts = harness.Pick(5, 1)
 
-// A phase lasts until the next one starts. Each attempt at a step adds new phases.
+// A phase is a period of the scenario that lasts until the next phase starts. Each run of a step
+// adds new phases.
 type phase struct {
 	Name string
 	From time.Duration
@@ -217,18 +219,18 @@ func (s *Scenario) loseSentinel(t testing.TB, name string) {
 	t.Helper()
 	at := s.System.WaitSettled(t)
 	s.BeginPhase(name)
-	victim := s.System.Machines[s.victim(at)]
-	victim.Kill()
+	replica := s.System.Machines[s.pickReplica(at)]
+	replica.Kill()
 	s.WaitRecovered(t, testkit.Now())
 	s.System.Failover(t)
 	s.WaitRecovered(t, testkit.Now())
-	victim.Start()
+	replica.Start()
 	s.System.WaitSettled(t)
 	s.WaitRecovered(t, testkit.Now())
 }
 
-// victim picks a machine other than the master, preferring the one with the fewest restarts.
-func (s *Scenario) victim(master int) int {
+// pickReplica returns the index of the replica machine with the fewest restarts.
+func (s *Scenario) pickReplica(master int) int {
 	found := -1
 	for i, m := range s.System.Machines {
 		if i == master {
@@ -254,9 +256,9 @@ func (s *Scenario) HandOver(t testing.TB) {
 // noQuorumDuration is long enough for every client to notice the loss of quorum.
 const noQuorumDuration = 2 * time.Second
 
-// waitIdle lets replies that were in flight during a kill drain from the pipes. It waits up to
-// three seconds for half a second without an acknowledgment. It counts polls rather than elapsed
-// time, because the pipes also stall when the test machine does.
+// waitIdle waits until the programs have reported the replies that were in flight during a kill. It
+// returns after half a second without an acknowledgment, or after three seconds. It counts polls
+// rather than elapsed time, because the programs also stall when the test machine does.
 func (s *Scenario) waitIdle(t testing.TB) {
 	t.Helper()
 	const polls, limit = 50, 3 * time.Second

@@ -23,7 +23,7 @@ const (
 	SentinelPassword = "sentinel-secret"
 )
 
-// DefaultCredentials authenticates with the systems that this package starts.
+// DefaultCredentials holds the logins for the systems that this package starts.
 var DefaultCredentials = Credentials{Data: Login{Password: DataPassword}, Sentinel: Login{Password: SentinelPassword}}
 
 // HealthyTimeout is how long a system may take to become healthy again. Redis Sentinel needs 10 s
@@ -37,7 +37,7 @@ type System struct {
 	Name     string
 	IsRedis  bool // Redis with Sentinel rather than Holdfast
 	Machines []*Machine
-	// settle is the pause that the system needs between faults.
+	// settle is how long the system needs to recover before the next fault.
 	settle time.Duration
 }
 
@@ -100,9 +100,8 @@ func StartHoldfastCluster(t testing.TB, nodeArgs func(i int) []string) (*System,
 }
 
 // StartRedis starts three Redis servers, the first as master, and three Sentinels with
-// down-after-milliseconds 1000. All other settings are Debian's defaults except the failover
-// timeout, which also determines the delay before the next failover: the tests cannot wait six
-// minutes.
+// down-after-milliseconds 1000. All other settings are Debian's defaults, except for the failover
+// timeout. Its default would force the tests to wait six minutes between failovers.
 func StartRedis(t testing.TB) *System {
 	t.Helper()
 	const failoverTimeout = 5 * time.Second
@@ -129,7 +128,7 @@ func StartRedis(t testing.TB) *System {
 }
 
 // NewRedisProcess prepares a Redis process with a writable config file. In config, %s stands for
-// the process's directory.
+// the process's working directory.
 func NewRedisProcess(t testing.TB, program string, i int, config string) *testkit.Process {
 	t.Helper()
 	dir := t.TempDir()
@@ -300,7 +299,7 @@ func (s *System) Failover(t testing.TB) {
 		at, err := s.master()
 		return errors.Join(err, testkit.Check(at != old, "still the old master"))
 	}
-	// Any Sentinel accepts the command. Use one that runs next to a replica.
+	// Any Sentinel accepts the command, so use one on a replica's machine.
 	target := slices.IndexFunc(s.Machines, func(m *Machine) bool { return m != s.Machines[old] && m.Running() })
 	for range attempts {
 		testkit.Eventually(t, commandTimeout, s.Name+": SENTINEL FAILOVER", func() error {

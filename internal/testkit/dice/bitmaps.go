@@ -30,7 +30,7 @@ func (d Dice) fields(n int, kinds ...string) []string {
 		}
 		out = append(out, d.width(), d.pick("", "", "#")+d.bit())
 		if kind != "GET" {
-			// Redis treats SET values below -2^62 as overflow rather than underflow.
+			// Avoid SET values below -2^62, which Redis treats as overflow rather than underflow.
 			out = append(out, d.pick("0", "1", "-1", "9223372036854775807", "x", "", strconv.Itoa(d.IntN(600)-300),
 				strconv.FormatInt(int64(d.Uint64())>>(1+d.IntN(63)), 10)))
 		}
@@ -61,8 +61,8 @@ var bitGenerators = []generator{
 		return with([]string{"BITFIELD", d.keyOf("b")}, d.fields(5, "GET", "SET", "INCRBY", "INCRBY", "OVERFLOW")...)
 	},
 	func(d Dice) []string {
-		// The first operation fixes the string's final length, because Redis extends the string
-		// even for operations that fail.
+		// The first operation extends the string to its final length. Otherwise the lengths could
+		// differ, because Redis extends the string even for operations that fail.
 		command := []string{"BITFIELD", d.keyOf("b"), "SET", "u8", "7000", d.pick("0", "1"), "OVERFLOW", "FAIL"}
 		return with(command, d.fields(5, "GET", "SET", "INCRBY", "INCRBY")...)
 	},

@@ -14,7 +14,8 @@ import (
 // Equivalent reports whether Holdfast's reply to a command is equivalent to the Redis reply.
 func Equivalent(args []string, ours, redis testkit.Reply) bool {
 	got, want := Normalize(args, ours), Normalize(args, redis)
-	// If one key is not a HyperLogLog and another is a corrupt one, either error is correct.
+	// If one key is not a HyperLogLog and another is a corrupt HyperLogLog, either error is
+	// correct.
 	corrupt := strings.HasPrefix(want, "-INVALIDOBJ") && strings.HasPrefix(got, "-")
 	return got == want || corrupt || hasInvalidArgs(args) && isEarlyReply(want)
 }

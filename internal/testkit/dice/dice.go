@@ -101,7 +101,7 @@ func (d Dice) index() string {
 	return d.pick("0", "1", "2", "3", "5", "9", "20", "-1", "-2", "-3", "-6", "-20")
 }
 
-// ttl returns a random TTL that either expires the key immediately or outlasts the test.
+// ttl returns a random TTL that is invalid, expires the key immediately, or outlasts the test.
 func (d Dice) ttl() string {
 	return d.pick("0", "-1", "-100", "500000", "100000", "99999999", "abc", "9223372036854775807", "9223372036854775", "-9223372036854775808")
 }
@@ -146,7 +146,7 @@ func (d Dice) options(n int, options ...string) []string {
 		case "COUNT", "IDLETIME", "FREQ", "MAXLEN", "MINMATCHLEN":
 			out = append(out, d.index())
 		case "RANK":
-			// LPOS differs from Redis for MinInt64.
+			// Avoid MinInt64, for which LPOS replies differently than in Redis.
 			out = append(out, strings.Replace(d.index(), "-9223372036854775808", "-9223372036854775807", 1))
 		}
 	}

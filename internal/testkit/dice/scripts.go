@@ -31,7 +31,8 @@ func (d Dice) script(command []string) []string {
 	}
 	scripts, name := passthroughScripts, strings.ToUpper(command[0])
 	compared := !slices.Contains(unordered, name) && !strings.HasSuffix(name, "SCAN") && !strings.HasSuffix(name, "EXPIRETIME")
-	if compared && !hasInvalidArgs(command) { // see Normalize and Equivalent
+	// Only inspect replies that match Redis exactly, without the help of Normalize or Equivalent.
+	if compared && !hasInvalidArgs(command) {
 		scripts = slices.Concat(passthroughScripts, inspectingScripts)
 	}
 	return append([]string{"EVAL", d.pick(scripts...), "0"}, command...)

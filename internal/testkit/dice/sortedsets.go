@@ -11,8 +11,9 @@ func (d Dice) member() string {
 	return d.pick("m1", "m2", "m3", "m4", "m5", "m6", "", "10", "x\x00y", "nx")
 }
 
-// score returns a random score, which is occasionally invalid. It omits -0, which Holdfast
-// normalizes to 0, and 1e999, after which SORT in Redis may reject valid numbers.
+// score returns a random score, which is occasionally invalid. It never returns -0, because
+// Holdfast normalizes that to 0. It never returns 1e999, because once Redis has parsed that value,
+// its SORT may reject valid numbers.
 func (d Dice) score() string {
 	if d.IntN(20) == 0 {
 		return d.pick("nan", "x", "", " 1")
@@ -115,13 +116,15 @@ var sortedSetGenerators = []generator{
 		return with([]string{"ZRANDMEMBER", d.keyOf("z")}, strings.Fields(d.pick("0", "100", "x", "100 WITHSCORES"))...)
 	},
 	func(d Dice) []string {
-		// SORT converts even a small sorted set to an encoding that Redis scans incrementally.
+		// Use a large COUNT, because SORT converts even a small sorted set to an encoding that
+		// Redis scans incrementally.
 		options := d.pick("COUNT 1000", "MATCH m* COUNT 1000", "COUNT x", "MATCH")
 		return with([]string{"ZSCAN", d.keyOf("z"), "0"}, strings.Fields(options)...)
 	},
 }
 
-// angle returns a random longitude or latitude within ±limit. The values are clustered.
+// angle returns a random longitude or latitude within ±limit. The values cluster around a few
+// points.
 func (d Dice) angle(limit float64) string {
 	center := []float64{0, 0.3, -0.7, 1}[d.IntN(4)]
 	spread := []float64{1e-5, 1e-3, 0.1, 1}[d.IntN(4)]
@@ -171,7 +174,7 @@ var geoGenerators = []generator{
 		return slices.Concat([]string{d.pick("GEORADIUS", "GEORADIUS_RO"), d.keyOf("g")}, d.coordinates(), d.distances(1), d.geoOptions())
 	},
 	func(d Dice) []string {
-		// Redis does not validate the radius if the key is missing.
+		// Use only valid radii, because Redis does not validate the radius if the key is missing.
 		command := []string{d.pick("GEORADIUSBYMEMBER", "GEORADIUSBYMEMBER_RO"), d.keyOf("g"), d.member(), d.pick("0", "5000", "1e6"), d.pick("m", "mi")}
 		return with(command, d.geoOptions()...)
 	},

@@ -87,9 +87,9 @@ func (p Pair) DiffDatabase(t testing.TB, db string) (keys []string, diff string)
 	return keys, ""
 }
 
-// exchange copies each server's values to the other with DUMP and RESTORE. A restored value has
-// never been larger than it is now, so Redis picks its encoding from the contents alone. exchange
-// describes the first failed RESTORE, or returns "".
+// exchange copies each server's values to the other with DUMP and RESTORE. Redis chooses the
+// encoding of a restored value from its contents alone, regardless of how large the original once
+// was. exchange returns a description of the first failed RESTORE, or "" if all succeed.
 func (p Pair) exchange(t testing.TB, keys []string) string {
 	t.Helper()
 	var dumps, toHoldfast, toRedis [][]string

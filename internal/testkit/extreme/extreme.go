@@ -30,7 +30,7 @@ type Generator struct {
 func (g *Generator) Calls(spec *command.Spec, key string) (calls [][]string) {
 	args, _ := spec.Arguments() // Join has validated the syntax
 	name := strings.Split(spec.FullName(), "|")
-	repeated, varied := form{}, form{} // each argument is varied in the first form that has it
+	repeated, varied := form{}, form{} // repeat and vary each argument in only one form
 	for _, f := range forms(args) {
 		plain := builder{Generator: g, form: f, key: key}
 		plain.addAll(args)
@@ -101,7 +101,7 @@ type builder struct {
 	form         form
 	key          string
 	repeat       *command.Argument // the argument to repeat, or nil
-	round, times int               // current and total repetitions
+	round, times int               // current repetition and total number of repetitions
 	tokens       []token
 	repeatable   []*command.Argument
 }

@@ -148,8 +148,8 @@ func CheckRaftStatus(addr string, want map[string]string) error {
 	return nil
 }
 
-// WaitHealthRecord gives a new master time to record the nodes' health. It has to sleep, because no
-// command exposes that record while all nodes are up.
+// WaitHealthRecord gives a new master time to record the nodes' health. It sleeps instead of
+// polling, because no command exposes that record while all nodes are up.
 func WaitHealthRecord(t testing.TB) {
 	t.Helper()
 	testkit.Pause(t.Context(), 500*time.Millisecond)

@@ -1,3 +1,3 @@
-// Package harness provides the helpers that the integration test packages share: scheduling of the
-// short and long forms, retrying clients, waits on cluster state, and fault injection.
+// Package harness provides the helpers that the integration test packages share. They select the
+// short or long form of a test, retry commands, wait for cluster state and inject faults.
 package harness

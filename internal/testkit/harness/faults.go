@@ -40,8 +40,8 @@ func SetFreeSpace(t testing.TB, free int64, nodes ...*testkit.Node) {
 	}
 }
 
-// Values for SetFreeSpace. At LowSpace, commands that add data are rejected. At CriticalSpace all
-// writes are rejected, but the nodes do not use their disk reserve yet.
+// Values for SetFreeSpace. At LowSpace, commands that add data are rejected. At CriticalSpace, all
+// writes are rejected, but the nodes do not yet release their disk reserve.
 const (
 	LowSpace      = 200 << 20
 	CriticalSpace = 100 << 20

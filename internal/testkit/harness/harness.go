@@ -26,9 +26,9 @@ func Pick[T any](short, full T) T {
 	return short
 }
 
-// Parallel marks a test that tolerates a busy machine, so that it runs in parallel with others
-// after the package's serial tests. Such tests mostly wait, so "make test" runs four at a time even
-// on fewer CPUs. In the long form every test runs alone.
+// Parallel marks a test that tolerates a busy machine. Such tests run in parallel after the
+// package's serial tests. They spend most of their time waiting, so "make test" runs four at a time
+// even with fewer CPUs. In the long form, every test runs alone.
 func Parallel(t *testing.T) {
 	t.Helper()
 	if !Long() {
@@ -64,8 +64,8 @@ func Millis(list []time.Duration) string {
 	return fmt.Sprint(out, " ms")
 }
 
-// Attempts returns how many attempts to allow a test that can fail because of a busy machine or an
-// unexpected election. The long form runs alone and allows one.
+// Attempts returns the number of attempts for a test that can fail because of a busy machine or an
+// unexpected election. In the long form, tests run alone and get a single attempt.
 func Attempts() int { return Pick(3, 1) }
 
 // Sandbox is like testkit.Sandbox but skips the test with -short.

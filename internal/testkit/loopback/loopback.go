@@ -33,8 +33,8 @@ type Loop struct {
 		recording bool
 		delay     time.Duration
 		pending   []*Future // accepted, not yet applied
-		lost      []*Future // see Drop
-		faults    []fault   // one for each upcoming entry
+		lost      []*Future // entries discarded by Drop
+		faults    []fault   // faults for the next entries, in order
 		log       []*raft.Log
 	}
 }

@@ -89,8 +89,9 @@ func withoutNotes(r testkit.Reply) testkit.Reply {
 	return r
 }
 
-// outline renders an argument list as it is typed. It omits "since" versions and the names of
-// oneof, block and pure-token arguments, and attaches a block's token to its first argument.
+// outline renders an argument list as command syntax. It omits "since" versions and the names of
+// oneof, block and pure-token arguments, and attaches a block's token to the block's first
+// argument.
 func outline(args testkit.Reply, before ...string) string {
 	parts := make([]string, len(args.Elems))
 	for i, a := range args.Elems {

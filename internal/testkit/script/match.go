@@ -18,7 +18,7 @@ func matches(want, got string) bool {
 		return false
 	}
 	var pattern strings.Builder
-	var ranges []string // one per capture group; empty if unbounded
+	var ranges []string // allowed range for each capture group; empty if unbounded
 	pattern.WriteString(`(?s)^`)
 	at := 0
 	for _, m := range masks {

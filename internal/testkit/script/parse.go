@@ -48,7 +48,7 @@ type Script struct {
 // step is a command, or another action, with its expectations.
 type step struct {
 	kind kind
-	line int    // 1-based
+	line int    // 1-based line number
 	conn string // connection name
 	args []string
 	wait time.Duration
@@ -129,7 +129,7 @@ func (s *Script) Differences() []Difference {
 // parser holds the state for parsing a script.
 type parser struct {
 	script *Script
-	next   directives // applies to the next command
+	next   directives // directives for the next command
 	blank  bool       // the previous line was a comment, so no reply may follow
 }
 

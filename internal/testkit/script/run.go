@@ -81,10 +81,10 @@ func (s *Script) Run(tb testing.TB, session Session, opt Options) {
 	}
 }
 
-// skipped reports whether the reference server lacks the command or replies differently.
+// skipped reports whether the step is skipped on the reference server, which lacks the command or
+// replies differently.
 func (st *step) skipped() bool { return st.since != "" || st.differs != "" }
 
-// execute executes the step.
 func (st *step) execute(session Session) (testkit.Reply, error) {
 	switch st.kind {
 	case command:

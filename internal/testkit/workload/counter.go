@@ -14,8 +14,8 @@ type Counter struct {
 	Done, Unknown, Rejected int64
 }
 
-// Run increments the key until stop is closed. Each reply must exceed the previous one and must not
-// exceed the number of increments that succeeded or are in doubt.
+// Run increments the key until stop is closed. It checks that each reply is greater than the
+// previous one, and no greater than the number of increments that succeeded or are in doubt.
 func (k *Counter) Run(t testing.TB, p *harness.NodeClient, stop chan struct{}) {
 	t.Helper()
 	defer p.Close()

@@ -29,7 +29,7 @@ type Writer struct {
 	Unknown  map[int]bool    // writes that were sent but not acknowledged
 	Acks     []time.Duration // acknowledgment times
 	rejected int
-	Errors   map[string]int // counts by error message
+	Errors   map[string]int // number of errors by message
 }
 
 // StartWriters starts n writers that follow the master and write keys with the given prefix.
@@ -126,9 +126,9 @@ func ReadAll(t testing.TB, c harness.Doer, prefix string, n int) map[int]string 
 	return found
 }
 
-// Gaps returns the longest interval without an acknowledgment since the time after, both for the
+// Gaps returns the longest interval without an acknowledgment since the given time, both for the
 // group as a whole and for the worst single writer. If there has been no acknowledgment since then,
-// the gap extends to the present. Call it after Stop.
+// the gap extends to the current time. Call it after Stop.
 func (ws *Writers) Gaps(after time.Duration) (all, worst time.Duration) {
 	var merged []time.Duration
 	for _, w := range ws.All {
@@ -139,8 +139,7 @@ func (ws *Writers) Gaps(after time.Duration) (all, worst time.Duration) {
 	return longestGap(merged, after), worst
 }
 
-// longestGap returns the longest interval between consecutive acknowledgments, ignoring everything
-// before the time after.
+// longestGap returns the longest interval between consecutive acknowledgments since the given time.
 func longestGap(acks []time.Duration, after time.Duration) time.Duration {
 	longest := time.Duration(0)
 	last := after

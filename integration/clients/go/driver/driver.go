@@ -39,7 +39,7 @@ const (
 
 // Settings holds the server addresses and credentials.
 type Settings struct {
-	Sentinels  []string // host:port, possibly unreachable; node addresses in cluster mode
+	Sentinels  []string // Sentinel addresses, which may be down; node addresses in cluster mode
 	MasterName string
 	Data       Login       // for the data ports
 	Sentinel   Login       // for the Sentinel ports
@@ -86,7 +86,7 @@ func loadTLSConfig() (*tls.Config, error) {
 type Client struct {
 	Increment func(ctx context.Context) (int64, error)
 	Read      func(ctx context.Context) (int64, error)
-	// Nil if the library cannot read from replicas.
+	// ReadReplica is nil if the library cannot read from replicas.
 	ReadReplica func(ctx context.Context) (int64, error)
 }
 
@@ -151,7 +151,8 @@ func (c Client) handle(out io.Writer, request string) {
 	}
 }
 
-// report calls f and prints its result, prefixed with event on success or failed on error.
+// report calls f and prints its result. The line starts with event if f succeeds, and with failed
+// otherwise.
 func report(out io.Writer, event, failed string, f func(context.Context) (int64, error)) {
 	n, err := withTimeout(f)
 	if err != nil {

@@ -41,7 +41,7 @@ func (s visit) End() error { return s.Destroy() }
 func storage() *redis.Storage {
 	if nodes := pages.Settings.Cluster; len(nodes) > 0 {
 		return redis.NewFromConnection(goredis.NewClusterClient(&goredis.ClusterOptions{
-			// The default reloads the topology only once a minute.
+			// By default, the client reloads the topology only once a minute.
 			Addrs: nodes, ClusterStateReloadInterval: time.Second,
 		}))
 	}
