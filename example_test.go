@@ -48,8 +48,8 @@ func ExampleOpen() {
 	// Output: ada
 }
 
-// This example runs a three-node cluster and fails over. All Raft addresses must be known before the
-// first node starts, so the Raft listeners are opened first.
+// This example runs a three-node cluster and fails over. All Raft addresses must be known before
+// the first node starts, so the Raft listeners are opened first.
 func ExampleOpen_threeNodes() {
 	dir, err := os.MkdirTemp("", "example")
 	if err != nil {

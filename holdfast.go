@@ -138,8 +138,8 @@ func (n *Node) SentinelAddr() net.Addr { return n.instance.SentinelAddr() }
 // MetricsAddr returns the first address of the metrics port, or nil if the port is disabled.
 func (n *Node) MetricsAddr() net.Addr { return n.instance.MetricsAddr() }
 
-// RaftAddr returns the first address of the Raft port, or nil if the port is not open. A single-node
-// cluster opens the port if it has a secret with which other nodes can join.
+// RaftAddr returns the first address of the Raft port, or nil if the port is not open. A
+// single-node cluster opens the port if it has a secret with which other nodes can join.
 func (n *Node) RaftAddr() net.Addr { return n.instance.RaftAddr() }
 
 // A RestartError reports that a node has stopped because REPLICAOF told it to join another cluster.

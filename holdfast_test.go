@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/holdfast/holdfast/raftfsm.(*Proposer).await"))
 }
 
-// options returns the options of a node in a temporary directory, with e for all client ports.
+// options returns the options for a node in a temporary directory that uses e for all client ports.
 func options(t *testing.T, e holdfast.Endpoint, directives ...string) holdfast.Options {
 	t.Helper()
 	return holdfast.Options{

@@ -69,7 +69,7 @@ func TestRestoreAfterFlushAll(t *testing.T) {
 	redis := testkit.StartRedis(t)
 	line := fmt.Sprintf(`"$0" export --dir "$1" --until %s | redis-cli -p %d --pipe`, second.UTC().Format(time.RFC3339), redis.Port)
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", line, testkit.Binary(t), node.DataDir).CombinedOutput()
-	if err != nil || !strings.Contains(string(out), fmt.Sprintf("FLUSHALL by default: %d, the first at", len(want))) || !strings.Contains(string(out), "errors: 0") {
+	if err != nil || !strings.Contains(string(out), fmt.Sprintf("FLUSHALL by default: %d keys, first deleted at", len(want))) || !strings.Contains(string(out), "errors: 0") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if got := listSessions(t, testkit.MustDial(t, redis.Addr())); !slices.Equal(got, want) {

@@ -28,7 +28,7 @@ func TestAdvertisedAddressesChangeAtRunTime(t *testing.T) {
 				t.Errorf("published %v, %v, want %s", moved, err, want)
 			}
 		}
-		testkit.Eventually(t, soon, "all Sentinel ports and the log have the new addresses", func() error {
+		testkit.Eventually(t, soon, "the Sentinel port and the log have the new addresses", func() error {
 			r, err := doAt(watcher.sentinel(), "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "sessions")
 			if err != nil {
 				return err
@@ -53,7 +53,7 @@ func TestAdvertisedAddressesChangeAtRunTime(t *testing.T) {
 	})
 }
 
-// SENTINEL SET changes the options of one master name on this node, and publishes an event.
+// SENTINEL SET changes the options for a single master name on this node, and publishes an event.
 func TestSentinelSet(t *testing.T) {
 	t.Parallel()
 	m := single(t, "master-name", "a b")

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// modelState holds the keys that the model expects at a cluster time.
+// modelState holds the keys that are expected to exist at a given cluster time.
 type modelState struct {
 	at   time.Time
 	keys map[string]string
@@ -66,8 +66,8 @@ func listBackups(tb testing.TB, target string) (backup.Store, []backup.Backup) {
 	return s, all
 }
 
-// Offline backups taken between runs can restore every recorded point in time, and their snapshots
-// are consistent with the log. A corrupt backup is rejected.
+// Offline backups, taken while the node is stopped, can restore every recorded point in time, and
+// their snapshots are consistent with the log. A corrupt backup is rejected.
 func TestBackupsOfAStoppedNode(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(4, 47))
@@ -108,7 +108,7 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 	}
 	last := states[len(states)-1]
 	if got, err := m.exportStrings(pitr.Target{Dir: target, At: last.at.AddDate(1, 0, 0)}); err != nil || !maps.Equal(got, last.keys) {
-		t.Errorf("a year later: got %v, %v", got, err)
+		t.Errorf("export at a time one year later: got %v, %v", got, err)
 	}
 
 	again := &member{tb: t, cfg: m.cfg}
@@ -130,16 +130,16 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 	}
 	again.halt()
 	if err := SaveBackup(t.Context(), &again.cfg, m.logger(), &backup.Writer{Store: s, Release: "test", Log: m.logger()}); err != nil {
-		t.Fatal(err) // the new cluster backs up to the same target as the old one
+		t.Fatal(err) // the restored cluster must be able to share the original's backup target
 	}
 	for _, id := range []string{"", all[0].Cluster} {
 		if got, err := m.exportStrings(pitr.Target{Dir: target, At: states[0].at, Cluster: id}); err != nil || !maps.Equal(got, states[0].keys) {
-			t.Errorf("before the restore: got %v, %v", got, err)
+			t.Errorf("export at a time before the restore: got %v, %v", got, err)
 		}
 	}
 	_, both := listBackups(t, target)
 	if _, err := m.exportStrings(pitr.Target{Dir: target, At: states[0].at, Cluster: both[len(both)-1].Cluster}); err == nil || !strings.Contains(err.Error(), "the backups only go back to") {
-		t.Errorf("time before the new cluster existed: %v", err)
+		t.Errorf("export at a time before the new cluster existed: %v", err)
 	}
 	if _, report, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: target, At: states[0].at}, io.Discard); err != nil || !strings.Contains(report, "There are later backups") {
 		t.Errorf("report does not mention the later backups: %s, %v", report, err)

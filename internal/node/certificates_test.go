@@ -16,7 +16,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
-// securePorts returns directives that serve all clients over TLS, on ports starting at first.
+// securePorts returns directives that enable TLS on all client ports, which are numbered from
+// first.
 func securePorts(first int, certs string) []string {
 	return append(
 		authority.Directives(certs),
@@ -76,7 +77,7 @@ func TestAllPortsWithTLS(t *testing.T) {
 		t.Errorf("the Sentinel port reports %q, want %s", got, i.DataAddr())
 	}
 	for name, addr := range map[string]net.Addr{"data": i.DataAddr(), "sentinel": i.SentinelAddr()} {
-		// In TLS 1.3, the rejection arrives after the client's handshake.
+		// In TLS 1.3, the client finishes its handshake before it learns of the rejection.
 		if c, err := dialTLS(t, addr, withoutCertificate(known)); err == nil {
 			if _, err := c.Do("PING"); err == nil {
 				t.Errorf("%s: a client without a certificate is served", name)
@@ -146,8 +147,8 @@ func TestUnusableCertificatesPreventStartup(t *testing.T) {
 	}
 }
 
-// P3, P8: nodes with both plain and TLS ports give each client the matching ports, in replies about
-// the master and replicas and in the +switch-master event.
+// P3, P8: if nodes have both plaintext and TLS ports, TLS clients are given the TLS ports and other
+// clients the plaintext ones, both in replies and in the +switch-master event.
 func TestClientsReceiveMatchingPorts(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()

@@ -17,10 +17,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Check reports why the current user could not start a node with configuration c on this machine,
-// and the warnings that the node would log. It runs the validation of Open but changes nothing.
-// Because the server being replaced is usually still running, Check ignores ports and data
-// directories that are in use, and it does not read the log or the snapshots.
+// Check returns an error if the current user could not start a node with configuration c on this
+// machine, along with the warnings that the node would log. It validates c as Open does, but
+// changes nothing. Because the server being replaced is usually still running, it is not an error
+// if a port or the data directory is in use, and Check does not read the log or the snapshots.
 func Check(c *config.Config) (warnings []string, err error) {
 	_, usersErr := users.Read(c)
 	_, backups := pitr.NewWriter(c)
@@ -29,7 +29,6 @@ func Check(c *config.Config) (warnings []string, err error) {
 	return users.Warnings(c), errors.Join(err, checkCluster(*c), checkListeners(c), checkLogFile(c))
 }
 
-// checkCluster checks the node ID, the cluster settings and the data directory.
 func checkCluster(c config.Config) error {
 	id, err := fixedNodeID(&c)
 	if err != nil {

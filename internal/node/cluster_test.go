@@ -16,7 +16,7 @@ import (
 type writer struct {
 	key   string
 	acked atomic.Int64 // last acknowledged value
-	count atomic.Int64 // acknowledged writes
+	count atomic.Int64 // number of acknowledged writes
 }
 
 // write sets increasing values until stop is closed. It rediscovers the master after a disconnect.
@@ -120,7 +120,7 @@ func TestFailover(t *testing.T) {
 		stop()
 		equalDigests(always, all)
 		for _, w := range writers {
-			for _, m := range all { // replicas serve the same state
+			for _, m := range all { // every node, including the replicas, must have the write
 				r, err := m.do("GET", w.key)
 				if err != nil {
 					t.Errorf("%s: GET returned %v", m.cfg.NodeID, err)
@@ -132,8 +132,8 @@ func TestFailover(t *testing.T) {
 	})
 }
 
-// switchedMaster returns the new master in an event. It checks that this node is already serving,
-// and that the Sentinel port that sent the event reports it.
+// switchedMaster returns the new master named in a +switch-master event. It checks that the master
+// is already serving, and that the Sentinel port that sent the event reports the same address.
 func switchedMaster(t testing.TB, nodes []*member, event testkit.Reply) *member {
 	t.Helper()
 	fields := strings.Fields(string(event.Elems[2].Text))
@@ -168,8 +168,8 @@ func TestLostQuorum(t *testing.T) {
 	}
 }
 
-// testLostQuorum stops all nodes except one with the given role. Failures reported to always do not
-// depend on timing.
+// testLostQuorum stops all nodes except one with the given role. Timing-dependent failures are
+// reported to t, which may be retried. All other failures are reported to always.
 func testLostQuorum(always, t testing.TB, role string, times []string) {
 	t.Helper()
 	all := trio(t, nil, times...)
@@ -190,7 +190,8 @@ func testLostQuorum(always, t testing.TB, role string, times []string) {
 		t.Errorf("a Sentinel client without quorum: %v", err)
 	}
 	if role == "master" {
-		if err := data.WaitClosed(soon); err != nil { // it may no longer be the master
+		// A master without a quorum must disconnect its clients.
+		if err := data.WaitClosed(soon); err != nil {
 			t.Errorf("a client of the master without quorum: %v", err)
 		}
 	}
@@ -204,7 +205,7 @@ func testLostQuorum(always, t testing.TB, role string, times []string) {
 	}
 }
 
-// checkNoQuorum checks that m gives no reply that requires a quorum.
+// checkNoQuorum checks that m does not serve any request that requires a quorum.
 func checkNoQuorum(always, t testing.TB, m *member) {
 	t.Helper()
 	for _, line := range []string{"SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "SENTINEL MASTERS", "HELLO 3", "SUBSCRIBE +switch-master", "ROLE"} {
@@ -287,8 +288,8 @@ func doOnMaster(t *testing.T, all []*member, args ...string) (id string, err err
 	return id, err
 }
 
-// A node started with different replicated settings uses the cluster's, so it neither accepts nor
-// proposes what the other nodes would reject.
+// A node started with different replicated settings uses the cluster's values instead, so it never
+// accepts a command that the other nodes would reject.
 func TestClusterSettingsOverrideConfig(t *testing.T) {
 	t.Parallel()
 	all := trio(t, map[string][]string{"n2": {"max-entry-bytes", "2mb"}, "n3": {"max-entry-bytes", "3mb"}}, "max-entry-bytes", "2mb")
@@ -315,7 +316,7 @@ func TestClusterSettingsOverrideConfig(t *testing.T) {
 		t.Errorf("%d nodes report that their settings differ from the cluster's %s", differs, seed)
 	}
 	limit := map[string]int{itoa(2 << 20): 2 << 20, itoa(3 << 20): 3 << 20}[seed]
-	for range all { // whichever node is master
+	for range all { // repeat with a different master each time
 		if id, err := doOnMaster(t, all, "SET", "k", strings.Repeat("x", limit-1000)); err != nil {
 			t.Errorf("%s rejected a command below the limit: %v", id, err)
 		}
@@ -330,7 +331,8 @@ func TestClusterSettingsOverrideConfig(t *testing.T) {
 	}
 }
 
-// Every node's address is recorded, and is updated if the node restarts on different ports.
+// Every node's address is recorded in the log, and is updated if the node restarts on different
+// ports.
 func TestMemberRecords(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {

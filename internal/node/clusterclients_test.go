@@ -22,8 +22,8 @@ func slotsOf(t testing.TB, c *testkit.Client) (ports []int64) {
 	return ports
 }
 
-// P8: a Redis Cluster client is redirected to the master's cluster client port, while the data port
-// behaves as usual. A forwarding replica does not redirect.
+// P8: a Redis Cluster client is redirected to the master's cluster-client-port, and the data port
+// is unaffected. A replica in forward mode does not redirect.
 func TestClusterClientsAreRedirectedToClusterPort(t *testing.T) {
 	t.Parallel()
 	first := testkit.Ports(t)
@@ -61,8 +61,8 @@ func TestClusterClientsAreRedirectedToClusterPort(t *testing.T) {
 	}
 }
 
-// With a Redis Cluster redis.conf, the data port serves cluster clients and advertises the
-// configured addresses.
+// If the node is started with the redis.conf of a Redis Cluster node, the data port serves cluster
+// clients and advertises the configured addresses.
 func TestRedisClusterConfigStartsNode(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "redis.conf")

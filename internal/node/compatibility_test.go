@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// reasons explains why some Redis commands are not supported. which lists command names, or group
-// names prefixed with @.
+// reasons explains why some Redis commands are not supported. The which field lists command names,
+// or group names prefixed with @.
 var reasons = []struct{ which, why string }{
 	{"@stream", "Streams are not supported. Use lists as queues. BullMQ needs streams, so it does not work yet."},
 	{"@cluster restore-asking trimslots", "There is only one shard, and its membership is managed by Raft."},
@@ -86,7 +86,7 @@ func reasonFor(t *testing.T, table *command.Table, c redisCommand, used map[stri
 	return "?"
 }
 
-// displayName formats a command name the way that users type it.
+// displayName formats a command name as users type it, such as "CONFIG GET".
 func displayName(name string) string { return strings.ToUpper(strings.ReplaceAll(name, "|", " ")) }
 
 // docs/compatibility.md matches the command tables and test data.
@@ -111,7 +111,8 @@ scripts and random commands that cover all types, options and invalid arguments.
 func writeCommands(t *testing.T, b *bytes.Buffer) {
 	t.Helper()
 	table, used := tables(t)["data"], map[string]bool{}
-	served, missing := map[string][]string{}, map[string][]string{} // by group; by reason
+	// Served is keyed by group, missing by reason.
+	served, missing := map[string][]string{}, map[string][]string{}
 	for _, c := range redisCommands(t) {
 		if container, _, sub := strings.Cut(c.name, "|"); sub && table.ByName(container) == nil {
 			continue // covered by its container command

@@ -14,12 +14,12 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/extreme"
 )
 
-// unaudited lists the commands that would stop the node, whatever their arguments.
+// unaudited lists the commands that cannot be audited because they stop the node.
 var unaudited = []string{"shutdown"}
 
-// P7: connection and server commands are not metered, so their cost must be proportional to the
-// request size. Package command audits the other commands. Replies are turned off because they are
-// encoded incrementally as the client reads them.
+// P7: the cost of connection and server commands must be proportional to the request size, because
+// these commands are not metered. Package command audits all other commands. Replies are turned
+// off, since the server encodes them incrementally as the client reads.
 func TestCostAuditOfLocalCommands(t *testing.T) {
 	testkit.SkipIfRace(t)
 	m := single(t)
@@ -46,11 +46,11 @@ func auditLocal(t *testing.T, addr string, spec *command.Spec, calls [][]string)
 	const workPerRequest = 500_000 // SAVE allocates buffers of about this size
 	workPerByte := int64(10)
 	if spec.Has(command.FlagPubSub) || spec.Group == "pubsub" {
-		workPerByte = 50 // each argument gets a reply, even with replies off
+		workPerByte = 50 // each argument produces a reply, even with CLIENT REPLY OFF
 	}
 	for _, args := range calls {
 		if args[0] == "client" && args[1] == "pause" && args[2] != "1" {
-			continue // would block the remaining calls
+			continue // a long pause would block the remaining calls
 		}
 		call, mute := testkit.AppendCommand(nil, args...), []byte("CLIENT REPLY OFF\r\n")
 		for mode, request := range map[string][]byte{
@@ -61,7 +61,7 @@ func auditLocal(t *testing.T, addr string, spec *command.Spec, calls [][]string)
 				return exchange(t, addr, request), workPerRequest + workPerByte*int64(len(request))
 			})
 			if !covered {
-				t.Errorf("%.60s, %s: a request of %d bytes allocated %d", strings.Join(args, " "), mode, len(request), cost.Bytes)
+				t.Errorf("%.60s, %s: a request of %d bytes allocated %d bytes", strings.Join(args, " "), mode, len(request), cost.Bytes)
 			}
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// frequentDigests takes a checkpoint every few writes.
+// frequentDigests is a directive that makes nodes compute a digest every few writes.
 var frequentDigests = []string{"digest-every", "10"}
 
 // corruptState changes the state of a single node, as a bug would.
@@ -68,8 +68,8 @@ func TestCheckpointsAgree(t *testing.T) {
 	})
 }
 
-// P6: of three nodes, the one whose state differs stops with an explanation while the others keep
-// serving. The alarm clears once that node is gone.
+// P6: if one of three nodes has a different state, it stops with an explanation and the other two
+// keep serving. The alarm clears once the divergent node is gone.
 func TestDivergentNodeStops(t *testing.T) {
 	t.Parallel()
 	for _, role := range []string{"master", "replica"} {
@@ -77,24 +77,24 @@ func TestDivergentNodeStops(t *testing.T) {
 			t.Parallel()
 			withStableMaster(t, func(t testing.TB, times []string) {
 				all := trio(t, nil, slices.Concat(frequentDigests, times)...)
-				odd := waitMaster(t, all...)
+				divergent := waitMaster(t, all...)
 				if role == "replica" {
-					odd = others(all, odd)[0]
+					divergent = others(all, divergent)[0]
 				}
-				rest := others(all, odd)
-				corruptState(odd)
+				rest := others(all, divergent)
+				corruptState(divergent)
 				stopped := make(chan error, 1)
-				go func() { stopped <- odd.wait(soon) }()
+				go func() { stopped <- divergent.wait(soon) }()
 				for range 2000 {
 					for _, m := range all {
 						_, _ = m.do("SET", "k", "v") // succeeds only on the master
 					}
-					if strings.Contains(odd.log.String(), "is corrupt") {
+					if strings.Contains(divergent.log.String(), "is corrupt") {
 						break
 					}
 				}
 				if err := <-stopped; !errors.Is(err, digestcheck.ErrCorrupt) || !strings.Contains(err.Error(), "at log index") {
-					t.Fatalf("%s exited with %v", odd.cfg.NodeID, err)
+					t.Fatalf("%s exited with %v", divergent.cfg.NodeID, err)
 				}
 				master := waitMaster(t, rest...)
 				writeSome(t, master, 100)
@@ -132,7 +132,8 @@ func TestTwoDigestsRaiseAnAlarm(t *testing.T) {
 	})
 }
 
-// A single node compares its contents with its running digest. digest-every 0 disables the check.
+// A single node verifies its running digest against the actual contents of its store. Setting
+// digest-every to 0 disables the check.
 func TestSingleNodeChecksOwnDigest(t *testing.T) {
 	t.Parallel()
 	m := single(t, frequentDigests...)

@@ -20,8 +20,8 @@ import (
 // defaultNodeID is the ID of a standalone node without a node-id directive.
 const defaultNodeID = "n1"
 
-// maxHostInID is the maximum length of the host name in a generated ID. The suffix is kept, because
-// that is where the pods of a StatefulSet differ.
+// maxHostInID is the maximum length of the host name in a generated ID. Longer names are truncated
+// at the front, because the pod names of a StatefulSet differ only at the end.
 const maxHostInID = 40
 
 // nodeID returns the configured or stored node ID, or generates one from the host name and the run
@@ -37,14 +37,14 @@ func nodeID(c *config.Config) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	host, _ := os.Hostname() // the host name is optional
+	host, _ := os.Hostname() // generateID falls back to "node" without a host name
 	return generateID(host, run), nil
 }
 
-var errRedisClusterFiles = errors.New("cluster-enabled is set, but nothing names the other " +
-	"nodes: Holdfast does not read nodes.conf, so each node of a Redis Cluster would start a " +
+var errRedisClusterFiles = errors.New("cluster-enabled is set, but no peers are configured. " +
+	"Holdfast does not read nodes.conf, so each node of a Redis Cluster would start a " +
 	"separate writable cluster. Holdfast keeps all slots in one shard. Set peers and node-id on " +
-	"every node, or node-id on the first node and replicaof on the others; a single node needs " +
+	"every node, or set node-id on the first node and replicaof on the others. A single node needs " +
 	"only node-id. Then import the data of each old primary with \"holdfast import --from-file\"")
 
 // fixedNodeID returns the ID determined by the directives or the data directory, or "" if the node
@@ -70,9 +70,10 @@ func generateID(host, run string) string {
 	return cmp.Or(host[max(0, len(host)-maxHostInID):], "node") + "-" + run[:8]
 }
 
-// needsPeerToBootstrap reports whether an empty node must not bootstrap a cluster alone. That is
-// the case if its sentinel.conf has several machines monitor a non-local master: this node may be
-// the original master that has lost its disk, while the others still have the data.
+// needsPeerToBootstrap reports whether an empty node must wait for a peer before it bootstraps a
+// cluster. That is the case if sentinel.conf monitors a non-local address with a quorum of at least
+// two. This node may then be the original master after a disk loss, and the others may still have
+// the data.
 func needsPeerToBootstrap(c *config.Config) bool {
 	host, _, err := net.SplitHostPort(c.Monitor.Addr)
 	return err == nil && len(c.Peers) == 0 && len(c.Join) == 0 && c.ReplicaOf == "" && c.Monitor.Quorum >= 2 && !registry.IsLocalHost(host)

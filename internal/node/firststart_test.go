@@ -54,8 +54,8 @@ func TestGeneratedNodeIDIsPersistent(t *testing.T) {
 	}
 }
 
-// A node waits for a peer before bootstrapping only if its sentinel.conf indicates that other
-// machines monitor it.
+// A node waits for a peer before bootstrapping only if its sentinel.conf indicates a deployment on
+// several machines.
 func TestNeedsPeerToBootstrap(t *testing.T) {
 	watched := config.Monitor{Addr: "10.0.0.1:6379", Quorum: 2}
 	for name, tc := range map[string]struct {
@@ -80,7 +80,7 @@ func TestNeedsPeerToBootstrap(t *testing.T) {
 func TestStartingNodeDoesNotLeaveCluster(t *testing.T) {
 	t.Parallel()
 	m := single(t)
-	// It becomes master before it is ready.
+	// The node becomes master before it is ready, so poll.
 	testkit.Eventually(t, soon, "an empty node may leave", m.node.checkLeave)
 	m.dial().MustDo(t, "ACL", "SETUSER", "app", "on")
 	if err := m.node.checkLeave(); err == nil || !strings.Contains(err.Error(), "app") {
@@ -102,9 +102,9 @@ func TestStartingNodeDoesNotLeaveCluster(t *testing.T) {
 	}
 }
 
-// P1: three nodes configured only with the first one's data port form one cluster, which serves
-// nothing until two of them are up. Each node keeps its ID and advertises the address at which it
-// was reached.
+// P1: three nodes that know only the first node's data port form a single cluster, which serves no
+// clients until two nodes are up. Each node keeps its ID and advertises the address at which its
+// peers reached it.
 func TestBootstrapWithReplicaof(t *testing.T) {
 	t.Parallel()
 	const ports = 4
@@ -143,7 +143,8 @@ func TestBootstrapWithReplicaof(t *testing.T) {
 	}
 }
 
-// Two nodes that are replicas of each other wait, and each reports the remedy.
+// Two nodes configured as replicas of each other keep waiting, and each reports how to fix the
+// configuration.
 func TestMutualReplicaofReportsRemedy(t *testing.T) {
 	t.Parallel()
 	const ports = 4

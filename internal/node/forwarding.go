@@ -8,12 +8,12 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/forward"
 )
 
-// forwardKind is the connection kind on which nodes forward units. A new wire format needs a new
-// kind, because nodes reject kinds that they do not know.
+// forwardKind identifies the peer connections on which nodes forward commands. A new wire format
+// needs a new kind, so that older nodes reject the connection.
 const forwardKind = "forward1"
 
-// openRelay builds the relay from this node's data port to the master, and the server that handles
-// the other nodes' relays.
+// openRelay builds the relay, which forwards commands from this node's data port to the master, and
+// the server for commands that other nodes forward to this one.
 func (n *Node) openRelay(table *command.Table) error {
 	executor := forward.NewExecutor(forward.ExecutorConfig{
 		FSM: n.fsm, Proposer: n.proposer, Timeouts: &n.scripts.Timeouts, Log: n.log,

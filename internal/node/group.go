@@ -11,7 +11,7 @@ import (
 type group struct {
 	ctx    context.Context
 	stop   context.CancelFunc
-	onExit func() // called when any goroutine returns
+	onExit func()
 	wg     sync.WaitGroup
 
 	mu   sync.Mutex
@@ -26,7 +26,8 @@ func newGroup(ctx context.Context, onExit func()) *group {
 	return g
 }
 
-// start runs a goroutine until the group stops. Its error is prefixed with name.
+// start calls run in a new goroutine. If run returns an error, it is recorded with name as a
+// prefix.
 func (g *group) start(name string, run func(ctx context.Context) error) {
 	g.wg.Go(func() {
 		if err := run(g.ctx); err != nil {
@@ -38,7 +39,6 @@ func (g *group) start(name string, run func(ctx context.Context) error) {
 	})
 }
 
-// failed reports whether any goroutine has returned an error.
 func (g *group) failed() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// P8: a master hands over before it shuts down, and logs that. Another node is already master by
-// the time it has stopped.
+// P8: a master hands over before it shuts down, and logs the handover. By the time it has stopped,
+// another node is already master.
 func TestStoppingMasterHandsOver(t *testing.T) {
 	t.Parallel()
 	always := t
@@ -27,7 +27,7 @@ func TestStoppingMasterHandsOver(t *testing.T) {
 		old := waitMaster(t, all...)
 		c := old.dial()
 		c.MustDo(t, "SET", "a", "1")
-		c.MustDo(t, "WATCH", "a") // keeps the connection open as long as possible
+		c.MustDo(t, "WATCH", "a") // a watched key delays the disconnect for as long as possible
 		old.halt()
 		rest := others(all, old)
 		next, err := (&testkit.Client{}), errors.New("no master")
@@ -89,9 +89,9 @@ func TestFailoverToSpecificNode(t *testing.T) {
 	})
 }
 
-// P8: a client disconnected by a handover is never directed back to the old master by any Sentinel
-// port, even while other clients are still served there. Its query blocks until the new master can
-// be reported.
+// P8: no Sentinel port directs a client that a handover has disconnected back to the old master,
+// even if the old master is still serving other clients. The client's query blocks until the new
+// master can be reported.
 func TestDisconnectedClientsAreNotSentToOldMaster(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
@@ -128,7 +128,8 @@ func TestDisconnectedClientsAreNotSentToOldMaster(t *testing.T) {
 	})
 }
 
-// Master queries are held only briefly, and not at all for a handover in an earlier term.
+// Queries for the master's address are delayed only briefly during a handover, and not at all if
+// the handover belongs to an earlier term.
 func TestHeldQueriesAreReleased(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
@@ -136,7 +137,7 @@ func TestHeldQueriesAreReleased(t *testing.T) {
 		old := waitMaster(t, all...)
 		m := others(all, old)[0]
 		term, long := m.node.raft.View().LeaderTerm, m.node.masterTimeout()*3/4
-		doAt := func(held uint64) (waited time.Duration) {
+		query := func(held uint64) (waited time.Duration) {
 			start := testkit.Now()
 			m.node.roles.HoldAnswers(held)
 			if addr, err := masterOf(m.sentinel()); err != nil || addr != old.data() {
@@ -144,12 +145,12 @@ func TestHeldQueriesAreReleased(t *testing.T) {
 			}
 			return testkit.Now() - start
 		}
-		if waited := doAt(term); waited < long {
+		if waited := query(term); waited < long {
 			t.Errorf("held for term %d: waited %v", term, waited)
 		}
-		waited := doAt(term - 1)
+		waited := query(term - 1)
 		for n := 1; n < 5 && waited >= long; n++ { // retry in case the machine stalled
-			waited = doAt(term - 1)
+			waited = query(term - 1)
 		}
 		if waited >= long {
 			t.Errorf("held for term %d, master of %d: waited %v", term-1, term, waited)
@@ -189,7 +190,7 @@ func TestMasterResumesAfterFailedHandover(t *testing.T) {
 		cancel()
 		done := make(chan error, 1)
 		var handing sync.WaitGroup
-		t.Cleanup(handing.Wait) // before the nodes are stopped
+		t.Cleanup(handing.Wait) // runs before the nodes are stopped
 		handing.Go(func() {
 			for range 5 {
 				_, err1 := n.roles.Report(mastership.Begin{To: to})
@@ -225,7 +226,7 @@ func TestMasterResumesAfterFailedHandover(t *testing.T) {
 	})
 }
 
-// Waiting for an unreachable successor does not affect clients, and respects the timeout.
+// A handover that waits for an unreachable successor times out without affecting clients.
 func TestHandoverWaitsForItsSuccessor(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
@@ -281,7 +282,8 @@ func TestOneHandoverAtATime(t *testing.T) {
 			t.Errorf("FAILOVER ABORT: %v, %v", err, ctx.Err())
 		}
 		step(old.node.roles.Report(mastership.Done{Result: mastership.Failed}))
-		step(old.node.roles.Report(mastership.Done{})) // still the master
+		// The node is still the master after the failed handover.
+		step(old.node.roles.Report(mastership.Done{}))
 		old.waitRole("master")
 	})
 }
@@ -369,7 +371,7 @@ func TestReplicaPriority(t *testing.T) {
 }
 
 // A master that is being demoted hands over first, and the new master performs the demotion. The
-// command returns when both are done. Without a successor, nothing changes.
+// command returns when both steps are done. A master without an eligible successor keeps serving.
 func TestMasterHandsOverBeforeDemotion(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {

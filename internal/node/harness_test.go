@@ -24,9 +24,8 @@ import (
 // soon is a generous timeout for anything that takes milliseconds on an idle machine.
 const soon = 20 * time.Second
 
-// TestMain fails the package if a test leaks a goroutine. It ignores those waiting for an entry
-// that was queued for the state machine when Raft shut down, because Raft never resolves such
-// entries.
+// TestMain fails the package if a test leaks a goroutine. It ignores goroutines that wait for an
+// entry that was still queued when Raft shut down, because Raft never resolves such entries.
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/holdfast/holdfast/raftfsm.(*Proposer).await"))
 }
@@ -42,8 +41,8 @@ type member struct {
 	ended chan error // receives the result of serve
 }
 
-// conf returns the configuration of node id, on four ports starting at first. directives holds
-// name-value pairs.
+// conf returns the configuration of the node with the given ID. The node uses four consecutive
+// ports, starting at first. directives holds name-value pairs.
 func conf(tb testing.TB, id string, first int, directives ...string) *config.Config {
 	tb.Helper()
 	return confWith(tb, "", id, first, directives...)
@@ -78,7 +77,7 @@ func single(tb testing.TB, directives ...string) *member {
 	return m
 }
 
-// trio starts a three-node cluster. own holds additional directives by node ID.
+// trio starts a three-node cluster. own maps node IDs to additional directives for those nodes.
 func trio(tb testing.TB, own map[string][]string, directives ...string) []*member {
 	tb.Helper()
 	const size, ports = 3, 4
@@ -100,8 +99,8 @@ func trio(tb testing.TB, own map[string][]string, directives ...string) []*membe
 }
 
 // withStableMaster runs a test that expects no unplanned elections. If the machine stalls for
-// longer than an election timeout, the nodes rightly elect a new master, so a failed test is
-// retried with a longer timeout. times holds the directive to pass to trio.
+// longer than an election timeout, the nodes elect a new master, so a failed test is retried with a
+// longer timeout. The test must pass times, which holds the election-timeout directive, to trio.
 func withStableMaster(t *testing.T, test func(t testing.TB, times []string)) {
 	t.Helper()
 	elections := []string{"250ms", "1s", "2s", "2s"}
@@ -208,7 +207,7 @@ func doAt(addr string, args ...string) (testkit.Reply, error) {
 	return c.Do(args...)
 }
 
-// masterOf returns the master's address according to a Sentinel port, waiting if the reply is held.
+// masterOf asks a Sentinel port for the master's address. It blocks if the port delays the reply.
 func masterOf(sentinel string) (addr string, err error) {
 	r, err := doAt(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName)
 	if fields := r.Strings(); len(fields) == 2 {
@@ -221,7 +220,7 @@ func masterOf(sentinel string) (addr string, err error) {
 func (m *member) info() map[string]string {
 	m.tb.Helper()
 	var r testkit.Reply
-	// A node closes its connections when it steps down.
+	// Retry, because a node closes its connections when it steps down.
 	testkit.Eventually(m.tb, soon, "INFO", func() (err error) {
 		r, err = m.do("INFO")
 		return err
@@ -282,7 +281,7 @@ func waitHealthy(tb testing.TB, all []*member) *member {
 	return master
 }
 
-// others returns all members except but.
+// others returns all members except the given one.
 func others(all []*member, but *member) []*member {
 	var rest []*member
 	for _, m := range all {

@@ -15,8 +15,9 @@ func (n *Node) newImporter(table *command.Table) *importer.Importer {
 	})
 }
 
-// importSource returns how to connect to the source server at addr. Nodes authenticate as Redis
-// replicas do, with credentials from their own configuration, so the log never holds the password.
+// importSource returns the connection settings for the source server at addr. Like a Redis replica,
+// each node takes the credentials from its own configuration, so the log never contains the
+// password.
 func (n *Node) importSource(addr string) *psyncclient.Server {
 	c := n.settings.Config()
 	return &psyncclient.Server{

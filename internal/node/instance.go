@@ -34,7 +34,7 @@ type Config struct {
 	// Version is reported in INFO and the metrics. It defaults to "embedded".
 	Version string
 	// OwnsProcess indicates that nothing else runs in the process. The node then paces the garbage
-	// collector, unless GOGC or GOMEMLIMIT override that.
+	// collector, unless GOGC or GOMEMLIMIT is set.
 	OwnsProcess bool
 	// Supervisor names the process supervisor for INFO, such as "systemd". It may be empty.
 	Supervisor string
@@ -77,7 +77,8 @@ type Instance struct {
 	node *Node
 	stop context.CancelFunc
 	done chan struct{} // closed when the node has stopped
-	err  error         // cause of the stop, nil after Close or SHUTDOWN; valid once done is closed
+	// Why the node stopped, or nil after Close or SHUTDOWN; set before done is closed.
+	err error
 }
 
 // Open starts a node that runs until Close. It returns once the node has locked its data directory
@@ -148,8 +149,8 @@ func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.statu
 // HasQuorum reports whether this node is in contact with a quorum.
 func (i *Instance) HasQuorum() bool { return i.node.raft.View().Quorum }
 
-// Alive returns nil if the node has refreshed its role within the given time and its store can be
-// locked, or is held by a long script. It does not require a master.
+// Alive returns nil if the node has refreshed its role within the given time and its store is not
+// deadlocked. A long script may hold the store's lock. Alive does not require a master.
 func (i *Instance) Alive(within time.Duration) error { return i.node.status.Alive(within) }
 
 // Dial opens an in-process connection to the data port, which counts as a local client. It returns
@@ -164,7 +165,8 @@ func (i *Instance) Handler() http.Handler { return adminhttp.Handler(i.node.http
 // Importer returns the node's importer, for the tests of that package.
 func (i *Instance) Importer() *importer.Importer { return i.node.importer }
 
-// DataAddr returns the first address of the data port, or else of tls-port, or nil.
+// DataAddr returns the first address of the data port, falling back to tls-port. It returns nil if
+// both are disabled.
 func (i *Instance) DataAddr() net.Addr { return first(i.node.sockets.data, i.node.sockets.dataTLS) }
 
 // SentinelAddr is like DataAddr for the Sentinel port.
@@ -175,7 +177,7 @@ func (i *Instance) SentinelAddr() net.Addr {
 // MetricsAddr returns the first address of the metrics port, or nil.
 func (i *Instance) MetricsAddr() net.Addr { return first(i.node.sockets.metrics) }
 
-// RaftAddr returns the address to which other nodes connect, or nil in a single-node cluster.
+// RaftAddr returns the address to which other nodes connect, or nil if the Raft port is not open.
 func (i *Instance) RaftAddr() net.Addr { return i.node.raft.Addr() }
 
 func first(lists ...[]net.Listener) net.Addr {

@@ -81,33 +81,34 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 	return false, nil
 }
 
-// followAsMember handles REPLICAOF on a member of a multi-node cluster, which never leaves its
-// cluster. An empty target may be a wiped member that a Kubernetes operator has just promoted, so
-// it is invited into this cluster before it can bootstrap another one. For a target in another
-// cluster, it returns rejection.
+// followAsMember handles REPLICAOF on a member of a multi-node cluster. Such a node never leaves
+// its cluster, so a target in another cluster results in the rejection error. An empty target may
+// be a wiped member that a Kubernetes operator has just promoted. It is invited into this cluster
+// before it can bootstrap a new one.
 func (j joiner) followAsMember(ctx context.Context, f *join.Finder, rejection error) (bool, error) {
-	place, err := f.Find(ctx)
+	target, err := f.Find(ctx)
 	v := j.n.raft.View()
-	if err == nil && place.Cluster == v.Cluster {
-		// If all members have moved, this is the only way for them to find each other.
-		if err := j.n.raft.Advertise(ctx, place.Addrs[0]); err != nil {
+	if err == nil && target.Cluster == v.Cluster {
+		// If all members have changed their addresses, this is the only way for them to find each
+		// other.
+		if err := j.n.raft.Advertise(ctx, target.Addrs[0]); err != nil {
 			j.n.log.Warn("cannot reach the REPLICAOF target",
-				"addr", place.Addrs[0], "err", err)
+				"addr", target.Addrs[0], "err", err)
 		}
 	}
 	switch {
 	case err != nil:
-	case place.Cluster == v.Cluster && v.Leader != v.Self:
+	case target.Cluster == v.Cluster && v.Leader != v.Self:
 		return true, nil
-	case place.Cluster == "" && j.n.raft.Invite(ctx, place.Addrs[0]) == nil:
+	case target.Cluster == "" && j.n.raft.Invite(ctx, target.Addrs[0]) == nil:
 		return false, fmt.Errorf("this node stays in its cluster: the node at %s is empty "+
 			"and was invited to join this cluster instead", f.Target())
 	}
 	return false, rejection
 }
 
-// retarget changes replicaof on a node that was started with it and has no cluster yet, and reports
-// whether this is such a node. An empty target makes the node bootstrap a cluster.
+// retarget changes the replicaof directive if the node was started with it and has no cluster yet.
+// It reports whether it made the change. An empty target makes the node bootstrap a cluster.
 func (n *Node) retarget(target string) bool {
 	if n.replicaOf == "" || n.raft.View().Cluster != "" {
 		return false
@@ -145,12 +146,12 @@ func (j joiner) Lead() error {
 	case v.Cluster == "":
 		return errors.New("this node has not joined a cluster yet; RAFT STATUS shows what it is waiting for")
 	case v.Leader == "" && n.operatorManaged():
-		// After an error the operator would promote the next pod, which may be a wiped one. After
-		// OK it points the other pods at this one, which has the data.
+		// If this failed, the Kubernetes operator would promote the next pod, which may have been
+		// wiped. Replying OK makes it point the other pods at this one, which has the data.
 		n.log.Warn("REPLICAOF NO ONE cannot promote a member: the master must be elected by a quorum")
 		return nil
 	}
-	return errors.New("this node remains a replica; use FAILOVER on the master to promote it, or RAFT REMOVE to remove it from the cluster")
+	return errors.New("this node remains a replica. Use FAILOVER on the master to promote it, or RAFT REMOVE to remove it from the cluster")
 }
 
 // directives returns a copy of the current configuration, with node-id only if it was set
@@ -165,20 +166,20 @@ func (n *Node) directives() *config.Config {
 func (n *Node) checkLeave() error {
 	v := n.raft.View()
 	if others := len(v.Members) - 1; others > 0 {
-		return fmt.Errorf("this node belongs to a cluster with %d other nodes, so nothing was changed; to move it, run RAFT REMOVE on the master "+
+		return fmt.Errorf("this node belongs to a cluster with %d other nodes, so nothing was changed. To move it, run RAFT REMOVE on the master "+
 			"and restart it with an empty data directory and replicaof", others)
 	}
 	if v.Cluster != "" && !v.Ready && !n.raft.Bootstrapping() {
-		return errors.New("this node is still loading its data, so nothing was changed; retry when RAFT STATUS shows that it is ready")
+		return errors.New("this node is still loading its data, so nothing was changed. Retry when RAFT STATUS shows that it is ready")
 	}
 	for _, db := range n.state.Stats(0).Databases {
 		if db.Keys > 0 {
-			return errors.New("this node is not empty, so nothing was changed; to discard its data and join another cluster, run FLUSHALL first")
+			return errors.New("this node is not empty, so nothing was changed. To discard its data and join another cluster, run FLUSHALL first")
 		}
 	}
 	if names := n.users.Unsaved(); len(names) > 0 {
-		return fmt.Errorf("this node has users that are not in its configuration (%s), so nothing was changed; "+
-			"to discard them and join another cluster, run ACL DELUSER first", strings.Join(names, " "))
+		return fmt.Errorf("this node has users that are not in its configuration (%s), so nothing was changed. "+
+			"To discard them and join another cluster, run ACL DELUSER first", strings.Join(names, " "))
 	}
 	return nil
 }
@@ -197,7 +198,6 @@ func (n *Node) restart(next *config.Config) error {
 	return &RestartError{next}
 }
 
-// newFinder returns a Finder for the replicaof directive in c.
 func newFinder(c *config.Config, dial join.DialFunc) *join.Finder {
 	host, port, _ := strings.Cut(c.ReplicaOf, " ")
 	return join.NewFinder(c, dial, followCommand(c, net.JoinHostPort(host, port)))

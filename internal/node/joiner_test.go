@@ -46,7 +46,8 @@ func TestProbeAuthenticates(t *testing.T) {
 	}
 }
 
-// A probe recognizes a Sentinel port, so that this mistake in replicaof can be reported.
+// A probe recognizes a Sentinel port, so that a replicaof directive with the wrong port can be
+// reported.
 func TestProbeRecognizesSentinelPort(t *testing.T) {
 	t.Parallel()
 	real1 := testkit.StartSentinel(t, testkit.StartRedis(t), testkit.MasterName)

@@ -78,8 +78,8 @@ func TestShutdownAnswersCommandsInFlight(t *testing.T) {
 	})
 }
 
-// partial describes a partly answered pipeline. It returns "" if there were no replies or all of
-// them.
+// partial describes a partly answered pipeline. It returns "" if all of the commands or none of
+// them were answered.
 func partial(replies, depth int) string {
 	if replies == 0 || replies == depth {
 		return ""
@@ -102,7 +102,7 @@ func TestMasterReturnsInTheSameTerm(t *testing.T) {
 	if err := idle.WaitClosed(soon); err != nil {
 		t.Error(err)
 	}
-	// Connections are closed before the role changes.
+	// Retry, because the connections are closed before the role changes.
 	testkit.Eventually(t, soon, "writes succeed", func() error {
 		_, err := m.do("SET", "k", "v")
 		return err
@@ -126,8 +126,8 @@ func TestClosedGateIsReopened(t *testing.T) {
 	}
 }
 
-// Entries of the maximum size are committed even while expirations, which may share an entry with
-// them, are proposed continuously.
+// Entries of the maximum size are committed even while key expirations are proposed continuously.
+// The expirations may be batched into the same entry.
 func TestLargestEntriesCommitAlongsideTicks(t *testing.T) {
 	t.Parallel()
 	m := single(t, "max-entry-bytes", "2mb", "proto-max-bulk-len", "2mb")
@@ -140,7 +140,8 @@ func TestLargestEntriesCommitAlongsideTicks(t *testing.T) {
 	defer wg.Wait()
 	defer stop()
 	wg.Go(func() {
-		for m.node.proposer.Expire(ctx, keys) == nil { // the keys do not exist
+		// These keys do not exist, so nothing is deleted.
+		for m.node.proposer.Expire(ctx, keys) == nil {
 		}
 	})
 	c := m.dial()
@@ -155,7 +156,7 @@ func TestLargestEntriesCommitAlongsideTicks(t *testing.T) {
 	}
 }
 
-// An error that a component reports from its own goroutine stops the node with that error.
+// If a component reports an error from its own goroutine, the node stops with that error.
 func TestComponentFailureStopsNode(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -190,20 +191,20 @@ func TestComponentExitStopsNode(t *testing.T) {
 
 // holdState blocks the state machine until free is called or the test finishes.
 func (m *member) holdState() (free func()) {
-	mustFind, release, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	locked, release, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
 		m.node.state.View(0, 0, func(*store.Reader) {
-			close(mustFind)
+			close(locked)
 			<-release
 		})
 	}()
-	<-mustFind
+	<-locked
 	free = sync.OnceFunc(func() {
 		close(release)
 		<-done
 	})
-	m.tb.Cleanup(free) // before the node is stopped
+	m.tb.Cleanup(free) // runs before the node is stopped
 	return free
 }
 
@@ -224,8 +225,8 @@ func TestSettingInDoubt(t *testing.T) {
 	})
 }
 
-// A submitted change of cluster-wide settings takes effect even if its client disconnects, and
-// CONFIG SET stops waiting for it.
+// If a client disconnects during a CONFIG SET of cluster-wide settings, the command stops waiting,
+// but the change still takes effect.
 func TestSettingOutlivesItsClient(t *testing.T) {
 	t.Parallel()
 	m := single(t, "election-timeout", "1s") // CONFIG SET may wait for 20 s
@@ -345,15 +346,15 @@ func TestSnapshotsOnDemand(t *testing.T) {
 		t.Errorf("SHUTDOWN ABORT returned %v", err)
 	}
 	m.halt()
-	m.start() // from the snapshot and the log after it
+	m.start() // restores the snapshot and replays the subsequent log
 	m.waitRole("master")
 	if r, err := m.do("GET", "k"); err != nil || string(r.Text) != "w" {
 		t.Errorf("GET returned %v, %v after a restart", r, err)
 	}
 }
 
-// Like the other ports, the Raft port listens on every bind address in any order. Optional
-// addresses may be unavailable.
+// Like the other ports, the Raft port listens on every bind address, regardless of their order.
+// Optional addresses may be unavailable.
 func TestRaftPortFollowsBind(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil, "bind", "-192.0.2.1 127.0.0.2 127.0.0.1", "protected-mode", "no")

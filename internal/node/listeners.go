@@ -55,8 +55,9 @@ type sockets struct {
 	cluster, clusterTLS []net.Listener
 	unix                net.Listener // nil without unixsocket
 	inProcess           *listen.InProcess
-	outage              *listen.InProcess // Sentinel connections accepted without a quorum
-	supplied            []net.Listener    // supplied by the caller, for any port
+	// Receives the local Sentinel connections that arrive while there is no quorum.
+	outage   *listen.InProcess
+	supplied []net.Listener // supplied by the caller, for any port
 }
 
 func (s *sockets) all() []net.Listener {
@@ -70,7 +71,8 @@ func (s *sockets) all() []net.Listener {
 	return list
 }
 
-// clientPort is a TCP port for clients, and the field of sockets that holds its listeners.
+// clientPort describes a TCP port for clients. open points to the field of sockets that holds the
+// port's listeners.
 type clientPort struct {
 	name  string
 	addrs []config.BindAddress
@@ -123,7 +125,8 @@ func (n *Node) listen(cfg *Config) error {
 	}
 	if c.UnixSocket != "" {
 		var err error
-		if s.unix, err = listen.Unix(c.UnixSocket, fs.FileMode(c.UnixSocketPerm)); err != nil { // 0777 at most
+		// The configuration limits the mode to 0777.
+		if s.unix, err = listen.Unix(c.UnixSocket, fs.FileMode(c.UnixSocketPerm)); err != nil {
 			return fmt.Errorf("unixsocket: %w", err)
 		}
 	}
@@ -131,7 +134,7 @@ func (n *Node) listen(cfg *Config) error {
 	n.settings.Adopt(func(c *config.Config) {
 		c.Port, c.SentinelPort, c.MetricsPort = listen.PortOf(s.data), listen.PortOf(s.sentinel), listen.PortOf(s.metrics)
 		if c.ReplicaAnnounceIP != "" {
-			return // applies to both ports
+			return // replica-announce-ip applies to both the data and the Sentinel port
 		}
 		c.ReplicaAnnounceIP = hostOf(&cfg.Data)
 		c.SentinelAnnounceIP = cmp.Or(c.SentinelAnnounceIP, hostOf(&cfg.Sentinel))
@@ -176,7 +179,6 @@ func (s *sockets) failedHandshakes() (n int64) {
 	return n
 }
 
-// listener is a listening socket and the function that serves it.
 type listener struct {
 	net.Listener
 	name  string
@@ -212,7 +214,6 @@ func (n *Node) servedListeners() []listener {
 	return list
 }
 
-// httpConfig returns the configuration of the metrics port's handler.
 func (n *Node) httpConfig() adminhttp.Config {
 	return adminhttp.Config{
 		Metrics: n.status.Registry(), Status: n.status.Page, TLS: n.metricsTLS(), Ready: n.status.Ready, Leader: n.status.VerifyMaster, Log: n.log,
@@ -236,11 +237,10 @@ type quorumListener struct {
 	net.Listener
 	quorum   func() bool
 	accepted func(conn net.Conn) // called for each connection to serve
-	// Receives local connections while there is no quorum; if nil, they are closed.
+	// outage receives local connections while there is no quorum. If it is nil, they are closed.
 	outage func(conn net.Conn)
 }
 
-// Accept returns the next connection to serve.
 func (l quorumListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
@@ -255,6 +255,6 @@ func (l quorumListener) Accept() (net.Conn, error) {
 			l.outage(conn)
 			continue
 		}
-		_ = conn.Close() // rejected
+		_ = conn.Close()
 	}
 }

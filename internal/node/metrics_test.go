@@ -55,7 +55,8 @@ func (m *member) scrape() map[string]*dto.MetricFamily {
 	return families
 }
 
-// find returns the value of the metric with the given label values, in exposition order.
+// find returns the value of the metric with the given label values, which must be in the order of
+// the /metrics output.
 func find(page map[string]*dto.MetricFamily, name string, labels ...string) (float64, error) {
 	for _, m := range page[name].GetMetric() {
 		var got []string
@@ -79,7 +80,7 @@ func mustFind(tb testing.TB, page map[string]*dto.MetricFamily, name string, lab
 	return got
 }
 
-// onlyOn lists the metrics that are present only for one role, or only with TLS or backups.
+// onlyOn lists the metrics that are present only for one role or with one feature enabled.
 var onlyOn = map[string]string{
 	"holdfast_certificate_expiry_seconds": "TLS", "holdfast_backup_age_seconds": "backup-to", "holdfast_backup_gap_seconds": "backup-to",
 	"redis_slave_info": "slave", "redis_master_link_up": "slave", "redis_master_last_io_seconds_ago": "slave",
@@ -96,11 +97,11 @@ func TestMetricsPage(t *testing.T) {
 		for _, m := range all {
 			c := m.dial()
 			for _, args := range [][]string{{"SET", "k", "v", "EX", "100"}, {"GET", "k"}, {"GET", "none"}, {"NOSUCH"}, {"GET"}} {
-				_, _ = c.Do(args...) // some of these fail
+				_, _ = c.Do(args...) // some of these commands are meant to fail
 			}
 			c.MustDo(t, "CONFIG", "SET", "latency-monitor-threshold", "1")
 			for len(c.MustDo(t, "LATENCY", "LATEST").Elems) == 0 {
-				c.MustDo(t, "SAVE") // may take less than 1 ms on a fast machine
+				c.MustDo(t, "SAVE") // repeat until a SAVE exceeds the 1 ms threshold
 			}
 		}
 		list := describeMetrics(t)
@@ -138,8 +139,8 @@ func TestMetricsPage(t *testing.T) {
 				}
 			}
 			for name := range page {
-				_, listBackups := list[name]
-				if !listBackups && !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
+				_, listed := list[name]
+				if !listed && !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
 					t.Errorf("%s is exposed but not documented", name)
 				}
 			}
@@ -202,7 +203,8 @@ func TestMetricValues(t *testing.T) {
 	})
 }
 
-// checkCurrentGauges checks the gauges that fluctuate, retrying if they are briefly off.
+// checkCurrentGauges checks the gauges that fluctuate. It retries until they have the expected
+// values.
 func checkCurrentGauges(t testing.TB, all []*member, master *member) {
 	t.Helper()
 	testkit.Eventually(t, soon, "the master's metrics are correct", func() error {

@@ -2,7 +2,7 @@ package node
 
 import "github.com/holdfast/holdfast/internal/ops/monitor"
 
-// openMonitor builds the source of metrics, INFO and status.
+// openMonitor builds the Monitor, which provides the metrics, INFO and the status page.
 func (n *Node) openMonitor() error {
 	n.status = monitor.New(monitor.Config{
 		Settings: n.settings, Clock: n.clock, Log: n.log, Started: n.started, Timings: n.timings,

@@ -47,7 +47,8 @@ type Node struct {
 	version      string
 	settings     *config.Settings
 	configuredID string // configured node-id; "" if the ID was stored or generated
-	// replicaOf is the replicaof directive at startup. REPLICAOF later changes the one in settings.
+	// replicaOf is the value of the replicaof directive at startup. REPLICAOF only changes the
+	// value in settings.
 	replicaOf string
 	clock     clock.Clock
 	started   time.Duration // clock.Boot at startup
@@ -61,7 +62,7 @@ type Node struct {
 	membership *membership.Manager
 	events     *discovery.Events
 	timings    *monitor.Timings
-	latency    *latency.Events // for LATENCY
+	latency    *latency.Events // events for the LATENCY command
 	tickDue    chan struct{}   // wakes the proposer to check for expired keys
 	reapDue    chan struct{}   // wakes reapWaiters
 	stopper    *stopper
@@ -107,10 +108,10 @@ type Node struct {
 	discovery *discovery.Source
 	sockets   sockets
 
-	supervisor string // process supervisor, for INFO
+	supervisor string // name of the process supervisor, reported in INFO
 	memory     *limits.Memory
-	files      int          // file descriptors available for clients
-	clients    atomic.Int64 // last logged client limit of the data port
+	files      int          // number of file descriptors available for clients
+	clients    atomic.Int64 // current client limit of the data port, used to log only changes
 }
 
 // serve runs the node until ctx is canceled or a component fails, and then closes it. After
@@ -169,7 +170,7 @@ func (n *Node) build(cfg *Config) error {
 	if n.certs, err = certs.OpenPorts(n.settings, n.clock, n.log); err != nil {
 		return err
 	}
-	var admin adminapi.Config // filled in below, because its components need the table
+	var admin adminapi.Config // filled in below, because the admin components depend on the table
 	table, err := dataTable(&n.cluster, &admin)
 	if err != nil {
 		return fmt.Errorf("command table: %w", err)
@@ -198,7 +199,7 @@ func (n *Node) build(cfg *Config) error {
 	if err := n.openMonitor(); err != nil {
 		return err
 	}
-	// The settings now contain the bound ports.
+	// Read the settings again, because they now contain the bound ports.
 	if err := n.openServers(n.settings.Config(), table); err != nil {
 		return err
 	}
@@ -256,7 +257,8 @@ func (n *Node) close() error {
 		err = n.backupFeed.Close()
 	}
 	err = errors.Join(err, n.raft.Close())
-	if err != nil || n.crashLoop.Guard == nil { // the state machine may still be running
+	// After an error, the state machine may still be running.
+	if err != nil || n.crashLoop.Guard == nil {
 		return err
 	}
 	return n.crashLoop.Close()
@@ -265,8 +267,8 @@ func (n *Node) close() error {
 // commitTimeout returns how long the node waits for its own proposals to commit.
 func (n *Node) commitTimeout() time.Duration { return n.settings.Config().CommitTimeout() }
 
-// withTimeout is like context.WithTimeout for waits that depend on a state machine. The timeout is
-// paused while a script runs on any node.
+// withTimeout is like context.WithTimeout, but the timeout is paused while a script runs on any
+// node. It is for operations that wait for a state machine.
 func (n *Node) withTimeout(
 	ctx context.Context, d time.Duration,
 ) (context.Context, context.CancelFunc) {

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A single node is master as soon as it serves, reports that consistently, and keeps its data
-// across a restart.
+// A single node becomes master, reports that role consistently, and keeps its data across a
+// restart.
 func TestSingleNodeServesAndRestarts(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -98,7 +98,7 @@ func TestStartFailsWithAReason(t *testing.T) {
 // A node starts even if a Redis exporter occupies the default metrics port.
 func TestOccupiedDefaultMetricsPortIsTolerated(t *testing.T) {
 	port := config.Default().MetricsPort
-	// On error, the port is already occupied.
+	// If Listen fails, the port is already occupied, which works just as well.
 	if l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", testkit.Loopback(port)); err == nil {
 		defer l.Close()
 	}

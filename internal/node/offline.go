@@ -37,7 +37,8 @@ func Recover(cfg *config.Config, log *slog.Logger, accept string) (report string
 	return pitr.Recover(c, accept)
 }
 
-// Export writes the keys of a point in time as Redis commands. See [pitr.Offline.Export].
+// Export writes the keys as they were at the target time, as Redis commands. See
+// [pitr.Offline.Export].
 func Export(
 	ctx context.Context, cfg *config.Config, log *slog.Logger, t pitr.Target, to io.Writer,
 ) (keys int64, report string, err error) {
@@ -48,7 +49,8 @@ func Export(
 	return o.Export(ctx, t, to)
 }
 
-// Restore creates the data directory of cfg from a point in time. See [pitr.Offline.Restore].
+// Restore creates the data directory in cfg with the state at the target time. See
+// [pitr.Offline.Restore].
 func Restore(
 	ctx context.Context, cfg *config.Config, log *slog.Logger, t pitr.Target, withSystem bool,
 ) (report string, err error) {
@@ -106,7 +108,7 @@ func stoppedOptions(cfg *config.Config, log *slog.Logger) (*datadir.Options, err
 		NodeID: id, Dir: cfg.Dir, Advertise: cfg.AdvertisedRaft(), Secret: cfg.ClusterSecret, Password: cfg.NodePassword(), Join: cfg.Join,
 		ElectionTimeout: cfg.ElectionTimeout, Logger: log, EncryptionKeyFile: cfg.EncryptionKeyFile,
 		Log: cluster.LogConfig{Store: cfg.LogStore, MaxEntryBytes: limits.MaxEntryBytes, Check: raftfsm.CheckEntry},
-		// Used only to verify that the snapshot can be restored.
+		// The FSM is used only to verify that the snapshot can be restored.
 		FSM: raftfsm.New(raftfsm.Config{Store: store.New(cfg.Databases), Lookup: table.ByName, Clock: clock.System{}, Log: log}),
 	}
 	for _, p := range cfg.Peers {

@@ -14,7 +14,7 @@ func TestPortsHaveTheirOwnPasswords(t *testing.T) {
 	m.dial().MustDo(t, "CONFIG", "SET", "requirepass", "of-data", "sentinel-requirepass", "of-sentinel")
 	for _, port := range []struct {
 		addr, own, other string
-		asks             []string
+		query            []string
 	}{
 		{m.data(), "of-data", "of-sentinel", []string{"GET", "a"}},
 		{m.sentinel(), "of-sentinel", "of-data", []string{"SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"}},
@@ -25,7 +25,7 @@ func TestPortsHaveTheirOwnPasswords(t *testing.T) {
 			want string
 		}{
 			{[]string{"PING"}, "-NOAUTH Authentication required."},
-			{port.asks, "-NOAUTH Authentication required."},
+			{port.query, "-NOAUTH Authentication required."},
 			{[]string{"HELLO", "3"}, "-NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"},
 			{[]string{"AUTH", port.other}, "-WRONGPASS invalid username-password pair or user is disabled."},
 			{[]string{"AUTH", "somebody", port.own}, "-WRONGPASS invalid username-password pair or user is disabled."},
@@ -41,6 +41,6 @@ func TestPortsHaveTheirOwnPasswords(t *testing.T) {
 		if r := fresh.MustDo(t, "HELLO", "3", "AUTH", "default", port.own, "SETNAME", "me"); r.Type != '%' {
 			t.Errorf("%s: HELLO returned %v", port.addr, r)
 		}
-		fresh.MustDo(t, port.asks...)
+		fresh.MustDo(t, port.query...)
 	}
 }

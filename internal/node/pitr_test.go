@@ -76,9 +76,9 @@ func corruptNewestSnapshot(tb testing.TB, dir string) {
 	}
 }
 
-// The state before a FLUSHALL can be recovered from a stopped node's files, with either log store
-// and with encryption, both as commands and as the data directory of a new cluster. The source
-// files are not modified.
+// The state before a FLUSHALL can be recovered from a stopped node's files, both as commands and as
+// the data directory of a new cluster. This also works with the BoltDB log store and with
+// encryption. The source files are not modified.
 func TestPointInTimeRecovery(t *testing.T) {
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "key")
@@ -98,7 +98,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 			at := m.markTime()
 			m.must("DEL", "sess:2")
 			m.must("FLUSHALL")
-			for i := range 3 { // snapshots with log retention enabled
+			for i := range 3 { // log retention must preserve the old entries across these snapshots
 				m.must("SET", "later", itoa(i))
 				m.must("SAVE")
 			}
@@ -106,14 +106,15 @@ func TestPointInTimeRecovery(t *testing.T) {
 				t.Errorf("export from a running node: %v", err)
 			}
 			m.halt()
-			corruptNewestSnapshot(t, m.cfg.Dir) // this recovery does not need it
+			// The recovery must not depend on the newest snapshot.
+			corruptNewestSnapshot(t, m.cfg.Dir)
 			before := listFiles(t, m.cfg.Dir)
 			var out bytes.Buffer
 			_, report, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Match: []string{"sess:*"}, Removed: []string{"DEL:default"}}, &out)
 			if err != nil || !strings.Contains(out.String(), "ann") || strings.Contains(out.String(), "bob") || strings.Contains(out.String(), "list") {
 				t.Errorf("got %q, %v", out.String(), err)
 			}
-			for _, line := range []string{"1 keys", "FLUSHALL by default: 3, the first", "DEL by default: 1, the first"} {
+			for _, line := range []string{"1 keys", "FLUSHALL by default: 3 keys, first deleted", "DEL by default: 1 keys, first deleted"} {
 				if !strings.Contains(report, line) {
 					t.Errorf("%q is not in the report:\n%s", line, report)
 				}
@@ -123,9 +124,9 @@ func TestPointInTimeRecovery(t *testing.T) {
 			}
 			again := &member{tb: t, cfg: m.cfg}
 			again.cfg.Dir = filepath.Join(t.TempDir(), "new")
-			listBackups, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, false)
-			if err == nil || !strings.Contains(err.Error(), "--keep-removed DEL:default") || !strings.Contains(listBackups, "DEL by default: 1") {
-				t.Errorf("restore without --keep-removed: %v, %s", err, listBackups)
+			report, err = Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, false)
+			if err == nil || !strings.Contains(err.Error(), "--keep-removed DEL:default") || !strings.Contains(report, "DEL by default: 1") {
+				t.Errorf("restore without --keep-removed: %v, %s", err, report)
 			}
 			if _, err = Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"DEL:app"}}, false); err == nil || !strings.Contains(err.Error(), "DEL:app matches none") {
 				t.Errorf("restore with a misspelled --keep-removed: %v", err)
@@ -146,17 +147,18 @@ func TestPointInTimeRecovery(t *testing.T) {
 			}
 			again.start()
 			again.waitRole("master")
-			for _, c := range []struct{ doAt, want string }{{"DBSIZE", "3"}, {"GET sess:1", "ann"}, {"HGET sess:2 user", "bob"}, {"LINDEX list 1", "b"}, {"SET more v", "OK"}, {"FCALL f 0", "called"}, {"SWAPDB 0 3", "OK"}, {"LINDEX elsewhere 1", "b"}} {
-				if r, err := again.do(strings.Fields(c.doAt)...); err != nil || strings.Trim(r.String(), `:+$"`) != c.want {
-					t.Errorf("%s: got %v, %v, want %s", c.doAt, r, err, c.want)
+			for _, c := range []struct{ cmd, want string }{{"DBSIZE", "3"}, {"GET sess:1", "ann"}, {"HGET sess:2 user", "bob"}, {"LINDEX list 1", "b"}, {"SET more v", "OK"}, {"FCALL f 0", "called"}, {"SWAPDB 0 3", "OK"}, {"LINDEX elsewhere 1", "b"}} {
+				if r, err := again.do(strings.Fields(c.cmd)...); err != nil || strings.Trim(r.String(), `:+$"`) != c.want {
+					t.Errorf("%s: got %v, %v, want %s", c.cmd, r, err, c.want)
 				}
 			}
 		})
 	}
 }
 
-// P4: a standby receives the primary cluster's deletions (logouts) without their user names. A
-// restore from its files does not undo them unless told to.
+// P4: deletions (logouts) reach a standby without the name of the user who made them. A restore
+// from the standby's files still detects them, and does not undo them without the operator's
+// consent.
 func TestStandbyRestoreDetectsReplicatedDeletions(t *testing.T) {
 	t.Parallel()
 	source, m := single(t), single(t)

@@ -13,15 +13,16 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// The requests that a node can send to the master, with their arguments.
+// The requests that a node can send to the master.
 const (
-	requestSettings = "settings" // name value ..., for replicated directives
-	requestRemove   = "remove"   // id
-	requestDemote   = "demote"   // id
-	requestReplace  = "replace"  // old new
-	requestUsers    = "users"    // ACL command
-	requestEndWait  = "endwait"  // process and sequence number of a waiter
-	requestOnBehalf = "for"      // user, client command, and the request to execute on their behalf
+	requestSettings = "settings" // arguments: name-value pairs of replicated directives
+	requestRemove   = "remove"   // argument: node ID
+	requestDemote   = "demote"   // argument: node ID
+	requestReplace  = "replace"  // arguments: old and new node ID
+	requestUsers    = "users"    // arguments: an ACL command
+	requestEndWait  = "endwait"  // arguments: the waiter's process ID and sequence number
+	// Arguments: user name, client command name, and the nested request.
+	requestOnBehalf = "for"
 )
 
 // serveRequest executes a peer's request and returns a log index that covers its effect. It returns
@@ -78,7 +79,7 @@ func (n *Node) serveSettings(ctx context.Context, args []string) error {
 	}
 	var list []config.Setting
 	for pair := range slices.Chunk(args[1:], 2) {
-		// Requirepass is sent as requestUsers.
+		// A change of requirepass is sent as requestUsers instead.
 		if !config.IsReplicated(pair[0]) || pair[0] == requirePass {
 			return forward.ErrUnsupported
 		}
@@ -88,9 +89,11 @@ func (n *Node) serveSettings(ctx context.Context, args []string) error {
 }
 
 // callMaster executes a request on the master and returns a log index that covers its effect. It
-// retries only if the request was definitely not executed. A client's request includes the user, so
-// that the master can check the current permissions; a node that is still loading rejects it,
-// because its users may be stale.
+// retries only if the request was definitely not executed.
+//
+// A request on behalf of a client includes the user name, so that the master can check the current
+// permissions. Such a request is rejected while this node is loading, because the local users may
+// be stale.
 func (n *Node) callMaster(ctx context.Context, args ...string) (index uint64, err error) {
 	if by, known := respserver.CallerFromContext(ctx); known {
 		if n.roles.Role().Loading {

@@ -23,7 +23,7 @@ func (c configCommand) Rewrite() error {
 	defer c.n.rewriteMu.Unlock()
 	users := c.n.state.Users()
 	if c.n.roles.Role().Loading {
-		users = nil // they may be stale
+		users = nil // the users may be stale while the node is loading
 	}
 	err := durable.UpdateFile(directives.File, func(text []byte) []byte { return c.Settings.Rewrite(text, c.n.replicatedConfig(users)) })
 	if err == nil && users != nil && directives.ACLFile == "" {

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// openUsers builds the manager of the ACL users.
 func (n *Node) openUsers(table *command.Table, configured users.Configured) {
 	for _, warning := range users.Warnings(n.settings.Config()) {
 		n.log.Warn(warning)
@@ -28,7 +27,6 @@ func (n *Node) openUsers(table *command.Table, configured users.Configured) {
 	})
 }
 
-// openDiscovery builds the cluster views for Sentinel and Redis Cluster clients.
 func (n *Node) openDiscovery() {
 	n.discovery = discovery.NewSource(discovery.Config{
 		Settings: n.settings, Clock: n.clock, Members: n.members, Options: n.options, Raft: n.raft,
@@ -73,7 +71,6 @@ func (n *Node) openFailover() {
 	})
 }
 
-// openMembership builds the implementation of the RAFT subcommands.
 func (n *Node) openMembership() {
 	n.membership = membership.New(membership.Config{
 		Settings: n.settings, Raft: n.raft, FSM: n.fsm, Members: n.members, Roles: n.roles,
@@ -83,8 +80,8 @@ func (n *Node) openMembership() {
 	})
 }
 
-// runRoles runs the failover controller. Afterwards the peers' scripts are no longer tracked, so
-// they must not keep the timeouts paused.
+// runRoles runs the failover controller. Once it stops, scripts on other nodes are no longer
+// tracked, so runRoles resumes the timeouts that they have paused.
 func (n *Node) runRoles(ctx context.Context) error {
 	defer n.scripts.SetRemote(false)
 	return n.controller.Run(ctx)
@@ -104,7 +101,7 @@ func (n *Node) closeStaleConns(prev, cur *failover.State) {
 	switch had, has := prev.View.Quorum, cur.View.Quorum; {
 	case has && !had:
 		n.log.Info("quorum reached")
-		n.outage.CloseClients() // so that they reconnect to the full Sentinel server
+		n.outage.CloseClients() // make these clients reconnect to the full Sentinel server
 	case had && !has:
 		n.log.Warn("quorum lost; disconnecting Sentinel clients so that they try another node")
 	}

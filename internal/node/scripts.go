@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// openScripts checks the script limits and starts monitoring the scripts of table.
+// openScripts starts monitoring script execution and checks the script memory limit.
 func (n *Node) openScripts(table *command.Table) error {
 	n.table, n.restored = table, make(chan struct{}, 1)
 	table.MonitorScripts(n.scripts)
@@ -22,7 +22,8 @@ func (n *Node) followScriptLimits(old, now *config.Config) {
 		return
 	}
 	n.scripts.Unthrottle()
-	if err := n.memory.CheckScripts(now); err != nil { // the master has more memory
+	// The master accepted the limit, but may have more memory than this node.
+	if err := n.memory.CheckScripts(now); err != nil {
 		n.log.Warn("a script can exhaust this node's memory", "err", err)
 	}
 }

@@ -96,7 +96,8 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 	return nil
 }
 
-// scriptableRenamed returns the renamed commands that scripts can still call, unlike in Redis.
+// scriptableRenamed returns the renamed commands that scripts can still call by their original
+// names. Redis does not allow that.
 func scriptableRenamed(table *command.Table, renamed []config.Rename) (names []string) {
 	for _, r := range renamed {
 		if s := table.ByName(r.From); s != nil && s.Scriptable() {
@@ -106,7 +107,6 @@ func scriptableRenamed(table *command.Table, renamed []config.Rename) (names []s
 	return names
 }
 
-// adminConfig returns the components behind the operator commands.
 func (n *Node) adminConfig() adminapi.Config {
 	return adminapi.Config{
 		Members:    n.membership,
@@ -120,7 +120,6 @@ func (n *Node) adminConfig() adminapi.Config {
 	}
 }
 
-// dataPortConfig returns the configuration of the data port's server.
 func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self respserver.Identity, tuning respserver.RuntimeConfig) respserver.Config {
 	return respserver.Config{
 		Table:       table,
@@ -164,9 +163,9 @@ func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self res
 	}
 }
 
-// sentinelBudget limits the memory, in bytes, that all Sentinel clients together may use for each
-// of requests, subscriptions and tracking. Unread replies get a quarter of it. The limit is low
-// because the port is often unauthenticated.
+// sentinelBudget limits the total memory of all Sentinel clients, in bytes. It applies separately
+// to requests, subscriptions and tracking, and a quarter of it applies to unread replies. The limit
+// is low because the port is often unauthenticated.
 const sentinelBudget = 32 << 20
 
 // dataSource is the data port's view of the state machine.
@@ -185,7 +184,6 @@ func (s dataSource) ViewFrozen(fn func(*store.Frozen)) { s.fsm.ViewFrozen(fn) }
 func (s dataSource) Time() int64                       { return s.fsm.Time() }
 func (s dataSource) Freeze() *store.Frozen             { return s.fsm.Freeze() }
 
-// Expire commits the deletion of expired keys.
 func (s dataSource) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	return s.relay.Expire(ctx, keys)
 }

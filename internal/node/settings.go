@@ -98,8 +98,8 @@ func adoptSettings(settings *config.Settings, s store.Settings) {
 
 var errSettingOnReplica = errors.New("only the master can change a cluster-wide setting")
 
-// errPasswordNotAlone keeps CONFIG SET atomic: the password and other replicated settings are
-// separate log entries.
+// errPasswordNotAlone keeps CONFIG SET atomic, because the password and the other replicated
+// settings would be committed in separate log entries.
 var errPasswordNotAlone = errors.New("requirepass cannot be changed together with other cluster-wide settings")
 
 // requirePass is the directive that sets the default user's password.
@@ -155,7 +155,7 @@ func (n *Node) putSettings(ctx context.Context, list []config.Setting) error {
 	return forward.InDoubt(err)
 }
 
-// tuneServers passes the changeable directives to the servers.
+// tuneServers applies the directives that can change at run time to the servers.
 func (n *Node) tuneServers(c *config.Config) {
 	data, sentinel := n.tunings(c)
 	n.data.Reconfigure(data)
@@ -173,7 +173,8 @@ func (n *Node) tunings(c *config.Config) (data, sentinel respserver.RuntimeConfi
 	data.MaxClients, sentinel.MaxClients = limits.SplitClients(c.MaxClients, n.files)
 	data.Protected, sentinel.Protected = c.ProtectedMode, c.SentinelProtected
 	sentinel.Requests = sentinelRequests
-	sentinel.Diagnostics = config.Monitoring{} // the Sentinel port has no commands to show this data
+	// The Sentinel port has no commands that show diagnostics.
+	sentinel.Diagnostics = config.Monitoring{}
 	if limit := int64(data.MaxClients); n.clients.Swap(limit) != limit && data.MaxClients < c.MaxClients {
 		n.log.Warn("open file limit is too low for maxclients; reducing the client limit", "maxclients", c.MaxClients,
 			"data_port", data.MaxClients, "sentinel_port", sentinel.MaxClients)

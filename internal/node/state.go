@@ -108,7 +108,8 @@ func (n *Node) newProposer(cfg *config.Config) *raftfsm.Proposer {
 	})
 }
 
-// deniedInScript passes an ACL denial to the data port, which is built after its callers.
+// deniedInScript reports an ACL denial to the data port's server. It looks up the server on each
+// call, because the server is built after the components that use this callback.
 func (n *Node) deniedInScript(origin int64, c *command.Call, why acl.Denial, object []byte) {
 	n.data.RecordScriptDenial(origin, c, why, object)
 }
@@ -121,8 +122,8 @@ func (n *Node) clusterID() string {
 	return datadir.BaseID(n.raft.View().Cluster)
 }
 
-// bootstrapConfig returns the part of the cluster configuration that decides whether a node may
-// start. It does not use the node's state, so Check can call it without opening one.
+// bootstrapConfig returns the part of the cluster configuration that determines whether the node
+// may start. It does not use the node's state, so Check can call it on a zero Node.
 func (n *Node) bootstrapConfig(cfg *config.Config) cluster.Config {
 	c := cluster.Config{
 		NodeID:            cfg.NodeID,
@@ -152,9 +153,10 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	}
 	c.Lease = cfg.ReadMode == config.ReadLease
 	c.Log.Retention, c.Log.Times = cfg.LogRetention, storedTimes{}
-	c.Log.MaxEntryBytes = limits.MaxEntryBytes // the cluster may set any lower value
+	// The upper bound, since the cluster can change max-entry-bytes.
+	c.Log.MaxEntryBytes = limits.MaxEntryBytes
 	c.Log.Check = raftfsm.CheckEntry
-	c.Log.DatasetBytes = n.state.Used // pings to peers block on this call
+	c.Log.DatasetBytes = n.state.Used // must be fast, because pings to peers wait for it
 	c.Log.Work = func() uint64 { return n.fsm.Stats().Work }
 	c.Space = datadir.SpaceConfig{Threshold: lowDisk, Reserve: diskReserve}
 	c.FSM, c.Source, c.Clock, c.Logger = n.fsm, clusterSource{n}, n.clock, n.log
@@ -181,8 +183,9 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 }
 
 const (
-	lowDisk     = 256 << 20 // free space, excluding the reserve, below which the disk is low
-	diskReserve = 128 << 20 // two log segments
+	// The disk counts as low below this much free space, excluding the reserve.
+	lowDisk     = 256 << 20
+	diskReserve = 128 << 20 // enough for two log segments
 )
 
 // clusterSource reports this node's state to package cluster.
@@ -194,7 +197,6 @@ var _ cluster.Source = clusterSource{}
 // serving must not be reported as master.
 func (s clusterSource) Established() uint64 { return s.n.roles.ServingTerm() }
 
-// Applied returns the index of the last applied entry.
 func (s clusterSource) Applied() uint64 { return s.n.fsm.Applied() }
 
 // Info returns this node's encoded member record.
@@ -203,7 +205,6 @@ func (s clusterSource) Info() []byte { return s.n.members.Encode(s.n.settingsChe
 // Time returns the current cluster time in ms, and whether it is known.
 func (s clusterSource) Time() (now int64, known bool) { return s.n.fsm.Now(), s.n.fsm.TimeKnown() }
 
-// LowMemory reports whether this node is low on memory.
 func (s clusterSource) LowMemory() bool { return s.n.state.AboveCeiling() }
 
 // storedTimes reads cluster time from entries and snapshots.
@@ -221,7 +222,7 @@ var _ raftfsm.Sink = (*Node)(nil)
 func (n *Node) Applied(u raftfsm.Update) {
 	n.crashLoop.Reached(u.Term, u.Index)
 	if u.Restored {
-		n.closeTracking() // clients that connected during the restore
+		n.closeTracking() // disconnect the clients that connected during the restore
 		wake.Notify(n.restored)
 	}
 	if !u.SystemChanged {

@@ -20,7 +20,7 @@ type stopper struct {
 	save      func(ctx context.Context) error // takes a snapshot
 	failed    chan error
 	requested chan struct{}
-	now       atomic.Bool                   // SHUTDOWN NOW: skip the handover
+	now       atomic.Bool                   // set by SHUTDOWN NOW, which skips the handover
 	next      atomic.Pointer[config.Config] // configuration to restart with after REPLICAOF, or nil
 }
 
@@ -30,15 +30,15 @@ func newStopper(log *slog.Logger) *stopper {
 
 var errState = errors.New("the state machine cannot continue")
 
-// fail stops the node.
+// fail stops the node because of a fatal error.
 func (s *stopper) fail(err error) {
 	select {
 	case s.failed <- fmt.Errorf("%w: %w", errState, err):
-	default: // already stopping
+	default: // an earlier error is already pending
 	}
 }
 
-// wait blocks until the node must stop. It returns the cause if that is a failure.
+// wait blocks until the node must stop. It returns an error only if the cause is a failure.
 func (s *stopper) wait(ctx context.Context) error {
 	select {
 	case err := <-s.failed:

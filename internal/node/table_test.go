@@ -54,8 +54,8 @@ func specs(tb testing.TB) map[string]*command.Spec {
 	return all
 }
 
-// The renamed commands that scripts can still call are identified, so that the node can warn about
-// them.
+// scriptableRenamed finds the renamed commands that scripts can still call, so that the node can
+// warn about them.
 func TestScriptsCallRenamedCommands(t *testing.T) {
 	var renamed []config.Rename
 	for _, name := range []string{"flushall", "config", "keys", "shutdown", "object", "acl", "debug", "nonsense"} {
@@ -66,8 +66,8 @@ func TestScriptsCallRenamedCommands(t *testing.T) {
 	}
 }
 
-// Each command has exactly one route, and only the handlers for that route. A pure container has
-// none.
+// Each command has exactly one route, and only the handlers for that route. A command that only
+// groups subcommands has no route.
 func TestEveryCommandHasExactlyOneRoute(t *testing.T) {
 	type parts struct{ check, read, frozen, apply, local bool }
 	want := map[command.Route]parts{
@@ -81,10 +81,10 @@ func TestEveryCommandHasExactlyOneRoute(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := &s.Do
 			w, known := want[d.Route]
-			// Optional, in addition to Read.
+			// A read command may have a Frozen handler in addition to Read.
 			w.frozen = d.Route == command.RouteRead && d.Frozen != nil
 			got := parts{d.Check != nil, d.Read != nil, d.Frozen != nil, d.Apply != nil, d.Local != nil}
-			if d.Script != nil { // scripts can take either route
+			if d.Script != nil { // scripts can run as either reads or writes
 				w.read, w.apply = false, false
 			}
 			if !known || got != w {
@@ -100,7 +100,7 @@ func TestEveryCommandHasExactlyOneRoute(t *testing.T) {
 	}
 }
 
-// Arity includes the command name, and for a subcommand its container. A positive arity is exact,
+// Arity counts the command name, which is two words for a subcommand. A positive arity is exact,
 // and a negative one is a minimum.
 func TestArityAgreesWithAccepts(t *testing.T) {
 	const limit = 40

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
-// tlsPort is a port with TLS, a request for it, and the first line of the reply.
+// tlsPort describes a TLS port, a request to send to it, and the expected first line of the reply.
 type tlsPort struct {
 	name           string
 	port           int
@@ -38,7 +38,7 @@ func openTLSNode(t *testing.T, dir string, directives ...string) []tlsPort {
 	}
 }
 
-// selfSigned has openssl write a certificate that is its own CA, and returns the directory.
+// selfSigned uses openssl to create a self-signed certificate, and returns its directory.
 func selfSigned(t *testing.T, newKey string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", fmt.Sprintf(
@@ -92,7 +92,7 @@ func TestOpenSSLWithEveryKeyTypeVersionAndPort(t *testing.T) {
 		{"P-256", "ec -pkeyopt ec_paramgen_curve:P-256", all},
 		{"P-384", "ec -pkeyopt ec_paramgen_curve:P-384", all},
 		{"P-521", "ec -pkeyopt ec_paramgen_curve:P-521", all},
-		{"Ed25519", "ed25519", modern}, // not defined before TLS 1.2
+		{"Ed25519", "ed25519", modern}, // Ed25519 requires TLS 1.2 or later
 	} {
 		t.Run(key.name, func(t *testing.T) {
 			t.Parallel()
@@ -118,7 +118,7 @@ func TestOpenSSLWithRSAKeyExchange(t *testing.T) {
 	}
 }
 
-// P7: with 1,000 stalled handshakes, valid clients do not wait for any of them to be dropped.
+// P7: 1,000 stalled handshakes do not delay valid clients.
 func TestStalledHandshakesDoNotDelayClients(t *testing.T) {
 	ca, dir := authority.New(t), t.TempDir()
 	ca.Write(t, dir, authority.CertSpec{Names: []string{"127.0.0.1"}})
@@ -126,7 +126,8 @@ func TestStalledHandshakesDoNotDelayClients(t *testing.T) {
 	first := testkit.Ports(t)
 	i := openReady(t, Config{Directives: localConfig(t, securePorts(first, dir)...)})
 	failed := func() int64 { return i.node.sockets.failedHandshakes() }
-	// On a very slow machine, handshakes time out before the last one is open.
+	// Retry, because on a very slow machine the first handshakes time out before the last one has
+	// started.
 	testkit.Retry(t, 3, func(try testing.TB) {
 		before := failed()
 		for range 1000 {

@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// Installing a snapshot on a running node disconnects tracking and subscribed clients, because the
-// changes are unknown. That includes clients that connect during the installation. Other clients
-// stay connected.
+// Installing a snapshot on a running node disconnects tracking clients and subscribers, because the
+// node cannot tell them what has changed. That includes clients that connect during the
+// installation. Other clients stay connected.
 func TestSnapshotClosesTrackingClients(t *testing.T) {
 	t.Parallel()
 	m := single(t)

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// The Unix socket serves like the data port, even in protected mode. It has the configured
-// permissions and is removed at shutdown.
+// The Unix socket serves the same commands as the data port, even in protected mode. It has the
+// configured permissions and is removed at shutdown.
 func TestUnixSocketServes(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "s")

@@ -51,12 +51,12 @@ func TestClusterReplicatesFromNode(t *testing.T) {
 	if want := "2: [SET a 1] [HPEXPIREAT h 4000000000001 FIELDS 1 f]"; effects != want {
 		t.Errorf("got %s, want %s", effects, want)
 	}
-	asks, err := s.Connect(t.Context())
+	conn, err := s.Connect(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer asks.Close()
-	if end, err := asks.End(t.Context()); err != nil || end.History != link.Position().History || end.Offset != link.Position().Offset {
+	defer conn.Close()
+	if end, err := conn.End(t.Context()); err != nil || end.History != link.Position().History || end.Offset != link.Position().Offset {
 		t.Errorf("the stream ends at %+v (%v), and the follower is at %+v", end, err, link.Position())
 	}
 }

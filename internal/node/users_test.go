@@ -41,8 +41,8 @@ func singleWith(tb testing.TB, change func(c *config.Config)) *member {
 	return m
 }
 
-// P7: configured users apply from the first client on. They survive a restart together with any
-// later changes, even if the configuration then disagrees.
+// P7: configured users are in effect before the first client is served. Later changes to them
+// survive a restart, even if they conflict with the configuration.
 func TestConfiguredUsersApply(t *testing.T) {
 	t.Parallel()
 	m := singleWith(t, withUsers("default off", "app on >secret ~s:* +@all -@admin", "root on >toor ~* &* +@all"))
@@ -108,7 +108,7 @@ func TestNodesAddTheirUsers(t *testing.T) {
 	replica := others(all, waitMaster(t, all...))[0]
 	admin := replica.dial()
 	admin.MustDo(t, "ACL", "SETUSER", "c", "on", ">c", "+@all", "~*")
-	// Effective immediately on the node that made the change.
+	// The change takes effect immediately on the node that received the command.
 	replica.login("c", "c").MustDo(t, "GET", "k")
 	if r := admin.MustDo(t, "ACL", "DELUSER", "c", "nobody"); r.String() != ":1" {
 		t.Errorf("DELUSER returned %v", r)
@@ -199,7 +199,7 @@ func TestSentinelPortHasItsOwnUsers(t *testing.T) {
 		c.SentinelUsers = [][]string{{"default", "off"}, {"app", "on", ">sentinel", "+@all", "&*", "-acl"}}
 		c.Users = [][]string{{"app", "on", ">data", "+@all", "~*"}}
 	})
-	doAt := []string{"SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName}
+	query := []string{"SENTINEL", "GET-MASTER-ADDR-BY-NAME", testkit.MasterName}
 	c := testkit.MustDial(t, m.sentinel())
 	for _, step := range []struct{ line, want string }{
 		{"PING", "-NOAUTH Authentication required."},
@@ -212,7 +212,7 @@ func TestSentinelPortHasItsOwnUsers(t *testing.T) {
 			t.Errorf("%s: %v, want %s", step.line, r, step.want)
 		}
 	}
-	c.MustDo(t, doAt...)
+	c.MustDo(t, query...)
 	if r, _ := m.do("AUTH", "app", "sentinel"); r.String() != wrongPass {
 		t.Errorf("the data port: %v", r)
 	}

@@ -38,9 +38,9 @@ func (n *Node) serveEndWait(ctx context.Context, process, seq string) error {
 	return forward.InDoubt(err)
 }
 
-// endWaitsOf removes the waiters of a peer whose forwarding connection has closed. Its clients are
-// probably gone, and elements popped for them would be lost. If the peer is alive, it closes their
-// connections.
+// endWaitsOf removes the waiters of a peer whose forwarding connection has closed. The peer's
+// clients are probably gone, and elements popped for them would be lost. If the peer is still
+// alive, it disconnects those clients.
 func (n *Node) endWaitsOf(peer string) {
 	v := n.raft.View()
 	p := v.Peer(peer)
@@ -78,12 +78,13 @@ func (n *Node) reapWaiters(ctx context.Context) error {
 	}
 }
 
-// endOrphanedWaits removes orphaned waiters, which would otherwise pop elements that no client
-// receives. Each node removes those of its own clients that disconnected while the log was
-// unavailable. The master also removes those of dead processes.
+// endOrphanedWaits removes waiters that no longer have a client, because elements popped for them
+// would be lost. Each node removes the waiters of its own clients that disconnected while the log
+// was unavailable. The master also removes the waiters of dead processes.
 func (n *Node) endOrphanedWaits(ctx context.Context) {
 	v := n.raft.View()
-	ctx, cancel := context.WithTimeout(ctx, n.masterTimeout()) // the next run handles the rest
+	// On timeout, the next run handles the remaining waiters.
+	ctx, cancel := context.WithTimeout(ctx, n.masterTimeout())
 	defer cancel()
 	gone := map[uint64]bool{}
 	for _, id := range n.state.WaitIDs() {

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P5: a waiter left without a client is soon removed, while waiters with clients remain. No element
-// is lost, even if a node failed to remove the waiter in time.
+// P5: a waiter without a client is soon removed, so that no element is lost even if its node failed
+// to remove it in time. Waiters with clients remain.
 func TestOrphanedWaitersAreRemoved(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {

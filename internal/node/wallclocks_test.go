@@ -8,9 +8,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A single-node cluster follows its wall clock from the first entry on.
+// In a single-node cluster, cluster time follows the wall clock, starting with the first entry.
 func TestSingleNodeFollowsWallClock(t *testing.T) {
-	testkit.Retry(t, 5, func(t testing.TB) { // the two clocks are not read at the same time
+	// Retry in case the machine stalls between the two clock readings.
+	testkit.Retry(t, 5, func(t testing.TB) {
 		m := single(t)
 		off := m.node.fsm.Now() - clock.System{}.WallMilli()
 		if off < -250 || off > 250 {

@@ -45,11 +45,12 @@ func (s *ClusterSource) describe(v *cluster.View) clusterapi.View {
 	for _, id := range v.Voters {
 		m, ok := cfg.Members.Lookup(v, id)
 		if !ok {
-			continue // its address is not known yet
+			continue // the node's address is not known yet
 		}
 		p := v.Peer(id)
 		if !m.HasClusterPort() && p != nil && !p.Contact {
-			// No contact since startup: assume that it uses the same ports.
+			// This peer has not been reached since startup, so assume that it uses the same ports
+			// as this node.
 			local := cfg.Members.Local()
 			m.ClusterHost, m.ClusterName, m.ClusterPort, m.ClusterTLS = "", "", local.ClusterPort, local.ClusterTLS
 		}

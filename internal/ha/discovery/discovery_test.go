@@ -61,8 +61,8 @@ func (n *fixture) applyEntry(master string, term uint64, down ...string) {
 	n.events.Applied(&raftfsm.Update{Establishing: master != "", Master: master, Term: term}, &sys)
 }
 
-// P3: replies name a new master shortly before it is published, and repeated checks do not restart
-// the delay. The first master that a node sees is not published.
+// P3: queries return a new master shortly before the event is published, and repeated checks do not
+// restart that delay. No event is published for the first master that a node sees.
 func TestRepliesComeBeforeEvents(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -135,9 +135,9 @@ func TestQueriesWaitForElection(t *testing.T) {
 	check("hold expired", &known, 0)
 }
 
-// Before any health is recorded, a new master is published once, as soon as replies name it, with
-// one +slave per replica. The master at startup is not published, and nothing is published before
-// the node has caught up.
+// If no health has been recorded yet, a new master is published once, as soon as queries return it,
+// with one +slave event per replica. The master at startup is not published, and nothing is
+// published before the node has caught up.
 func TestNewMasterIsPublishedOnce(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -205,8 +205,8 @@ func TestMasterIsPublishedAfterCatchUp(t *testing.T) {
 	}
 }
 
-// P3: changes are published in log order, and only once replies name their master. Changes under a
-// master that has since been replaced are dropped.
+// P3: changes are published in log order, and only once queries return the master that made them.
+// Changes made by a master that has since been replaced are dropped.
 func TestEventsFollowTheLog(t *testing.T) {
 	const failover = "+new-epoch +try-failover +elected-leader +selected-slave -role-change +promoted-slave +slave-reconf-done"
 	const switched = "+failover-end +switch-master +slave +slave switch-master failover-end selected-slave"
@@ -266,8 +266,9 @@ func TestMasterIsPublishedWithoutLogEntry(t *testing.T) {
 	}
 }
 
-// P8: a node whose snapshot includes the current master's establishing entry publishes that
-// master's later records, and knows which master was lost if it is elected itself.
+// P8: if a node restores a snapshot that includes the current master's establishing entry, it still
+// publishes that master's later health records. It also knows which master it replaces if it is
+// elected.
 func TestEventsContinueAfterASnapshot(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -307,8 +308,8 @@ func TestEventsContinueAfterASnapshot(t *testing.T) {
 	}
 }
 
-// P3, P8: a node's new address is published once for each master name, when replies reflect it.
-// That can be later than the log entry.
+// P3, P8: a node's new address is published once for each master name. The event is sent when
+// queries return the new address, which can be later than the log entry.
 func TestAddressChangeIsPublished(t *testing.T) {
 	n := newFixture(t, "one", "two")
 	l := subscribe(t, n)
@@ -354,9 +355,9 @@ func TestEventQueueIsBounded(t *testing.T) {
 	}
 }
 
-// P3, P8: replies are consistent with events. A replica recorded as down is reported as down. One
-// recorded as up again is reported as up for a short time, after which this node must be in contact
-// with it. The master and the local node are reported from the local view.
+// P3, P8: replies are consistent with events. A replica that the log records as down is reported as
+// down. Once the log records it as up, it is reported as up for a short time, and after that only
+// if this node can reach it. The state of the master and of this node comes from the local view.
 func TestRepliesMatchRecordedHealth(t *testing.T) {
 	n := newFixture(t)
 	v := viewWithMaster("n2", 5)

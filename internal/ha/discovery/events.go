@@ -30,15 +30,15 @@ type Events struct {
 
 	mu struct {
 		sync.Mutex
-		queue []logState // not published yet
+		queue []logState // states that have not been published yet
 		last  logState   // the newest state, published or not
 	}
 
 	// Owned by the Run goroutine.
 	published sentinelapi.View // the view that subscribers were last told about
 	caughtUp  bool             // all entries from before this node's start have been applied
-	candidate sighting         // the unpublished master that replies name
-	// When replies started to name a master that is not in the log, or 0.
+	candidate sighting         // a master that queries return but that has not been published yet
+	// behindSince is when queries started to return a master that is not in the local log, or 0.
 	behindSince time.Duration
 }
 
@@ -50,7 +50,7 @@ func NewEvents(settings *config.Settings, members *registry.Registry, hub *pubsu
 // Notify tells Run that replies may have changed. Call it after every role refresh.
 func (e *Events) Notify() { wake.Notify(e.pending) }
 
-// sighting records when replies first named a master.
+// sighting records when queries first returned a master.
 type sighting struct {
 	id string
 	at time.Duration // clock.Boot
@@ -58,7 +58,7 @@ type sighting struct {
 
 // logState is the state of the cluster after a log entry.
 type logState struct {
-	master string // author of the last establishing entry, or "" if unknown
+	master string // node that proposed the last establishing entry, or "" if unknown
 	term   uint64 // term of that entry, or of a snapshot that includes it
 	health map[string]store.Health
 }
@@ -67,7 +67,8 @@ type logState struct {
 // because each state is complete, not a delta.
 const maxQueued = 256
 
-// LastMaster returns the author of the last applied establishing entry, or "" if it is unknown.
+// LastMaster returns the node that proposed the last applied establishing entry, or "" if it is
+// unknown.
 func (e *Events) LastMaster() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -81,7 +82,7 @@ func (e *Events) Applied(u *raftfsm.Update, sys *store.System) {
 	next := logState{e.mu.last.master, e.mu.last.term, sys.Health}
 	switch {
 	case u.Restored:
-		next.master, next.term = "", u.Term // see identifyMaster
+		next.master, next.term = "", u.Term // identifyMaster fills in the master later
 	case u.Establishing:
 		next.master, next.term = u.Master, u.Term
 	}
@@ -123,8 +124,8 @@ func (e *Events) latest() (r logState, waiting bool) {
 	return e.mu.last, len(e.mu.queue) > 0
 }
 
-// take dequeues the states to publish while replies name leader as master. It drops the states of
-// earlier masters, and leaves those of later masters queued until replies name them.
+// take dequeues the states to publish while leader is reported as master. It drops the states of
+// earlier masters. The states of later masters stay queued until those masters are reported.
 func (e *Events) take(leader string) []logState {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -142,8 +143,9 @@ func (e *Events) take(leader string) []logState {
 	return list
 }
 
-// Run publishes events until ctx is canceled. view returns the view that replies are based on, or
-// nil if it is about to change. Notify is called on every beat, which bounds the delay of an event.
+// Run publishes events until ctx is canceled. The view function returns the view that replies are
+// based on, or nil if that view is about to change. Notify is called on every heartbeat, which
+// limits how long an event can be delayed.
 func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
 	for {
 		select {
@@ -164,17 +166,17 @@ func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
 	}
 }
 
-// publishDelay is how long replies name a new master before the event is published. A client that
-// both queries and subscribes must receive the reply first: ioredis with failoverDetector stalls
-// permanently if the event arrives during its query. It queries 50 ms after it is disconnected,
-// which in a handover is just before replies name the new master.
+// publishDelay is the time between the first reply that reports a new master and the corresponding
+// event. A client that both queries and subscribes must receive the reply first, because ioredis
+// with failoverDetector hangs forever if the event arrives during its query. ioredis queries 50 ms
+// after a disconnect, which in a handover is just before the new master is reported.
 const publishDelay = 100 * time.Millisecond
 
-// delay returns how much longer publication of the master in v must be postponed.
+// delay returns how much longer to wait before publishing the master in v.
 func (e *Events) delay(v *cluster.View) time.Duration {
 	if known := e.published.Master; v.Leader == "" || known == "" || known == v.Leader {
 		if v.Leader != "" {
-			e.candidate = sighting{} // forget an intermediate master
+			e.candidate = sighting{} // the unpublished candidate is no longer the master
 		}
 		return 0
 	}
@@ -235,10 +237,10 @@ func (e *Events) addressChanged(v *cluster.View) bool {
 	return false
 }
 
-// publishUnlogged publishes a master that replies name but the local log does not, because the log
-// is behind or the establishing entry is in a snapshot. The log is usually only slightly late, so
-// it first waits two election timeouts, unless no health has been recorded yet and events therefore
-// do not follow the log.
+// publishUnlogged publishes a master that queries return but that the local log does not record,
+// either because the log is behind or because the establishing entry is in a snapshot. The log
+// usually catches up quickly, so publishUnlogged first waits two election timeouts. It does not
+// wait if no health has been recorded yet, because events do not follow the log until then.
 func (e *Events) publishUnlogged(v *cluster.View) {
 	if e.published.Master == v.Leader {
 		e.behindSince = 0

@@ -40,7 +40,7 @@ func NewOptions(settings *config.Settings, hub *pubsub.Hub) *Options {
 	return o
 }
 
-// SetOptions changes a master's options and publishes the messages.
+// SetOptions changes a master's options and publishes the given messages on the Sentinel port.
 func (o *Options) SetOptions(name string, change func(o *sentinelapi.Options), messages []sentinelapi.Message) {
 	o.mu.Lock()
 	next := maps.Clone(o.all())
@@ -95,5 +95,6 @@ func (o *Options) SetParams(params []sentinelapi.Param) error {
 			}
 		}
 	}
-	return o.settings.Set(context.Background(), list) // none of these directives is replicated
+	// Cannot block, because none of these directives is replicated.
+	return o.settings.Set(context.Background(), list)
 }

@@ -93,7 +93,8 @@ func (s *Source) confirmedView() cluster.View {
 // Failover asks the master to hand over to another node.
 func (s *Source) Failover() error { return s.cfg.Failover() }
 
-// maxWait returns how long a query waits while no master is known. A normal election is faster.
+// maxWait returns how long a query waits while no master is known. A normal election finishes
+// sooner.
 func (s *Source) maxWait() time.Duration { return 2 * s.masterTimeout() }
 
 // awaitView returns the cluster view, waiting briefly if a new master is expected. Without the
@@ -196,8 +197,8 @@ func (s *Source) describeNode(v *cluster.View, m registry.Entry) sentinelapi.Nod
 }
 
 // reconcileHealth makes a replica's state consistent with the published events. A replica is down
-// as long as the master records it as down. Once the master records it as up, this node trusts that
-// for a short time, after which it must be in contact with the replica itself.
+// as long as the master records it as down. Once the master records it as up, this node reports it
+// as up for a short time, and after that only if it can reach the replica itself.
 func (s *Source) reconcileHealth(node *sentinelapi.Node) {
 	h, ok := s.cfg.Members.Health()[node.ID]
 	if !ok || h.Down == node.Down {

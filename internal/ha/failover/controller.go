@@ -43,7 +43,7 @@ type ControllerConfig struct {
 	Timeouts *clock.Pausable
 	Log      *slog.Logger
 
-	SetRoute   func(forward.Route) // redirects client commands
+	SetRoute   func(forward.Route) // changes where client commands are sent
 	GateClosed func()              // called after a step-down has closed the gate
 	Stop       func(error)         // stops the node
 
@@ -60,7 +60,7 @@ type ControllerConfig struct {
 type Controller struct {
 	cfg   ControllerConfig
 	roles *Roles
-	terms chan uint64 // the term whose establishing entry must be committed
+	terms chan uint64 // passes RunEstablisher the term that needs an establishing entry
 
 	// Owned by the Run goroutine.
 	cancelHandover context.CancelFunc
@@ -72,19 +72,20 @@ func NewController(cfg ControllerConfig) *Controller {
 	return &Controller{cfg: cfg, roles: cfg.Roles, terms: make(chan uint64, 1)}
 }
 
-// beatsPerTick is the number of beats between calls to the OnTick functions.
+// beatsPerTick is the number of heartbeats between calls to the OnTick functions.
 const beatsPerTick = 4
 
-// Run tracks the cluster view until ctx is canceled. Timeouts expire without a notification, so Run
-// also refreshes on every beat; sharing the cluster's timer lets an idle node sleep. If the beats
-// stop, it refreshes once per election timeout.
+// Run tracks the cluster view until ctx is canceled. Because timeouts expire without a
+// notification, Run also refreshes the role on every heartbeat. It uses the cluster's timer for
+// that, so that an idle node wakes up less often. If the heartbeats stop, it refreshes once per
+// election timeout.
 func (c *Controller) Run(ctx context.Context) error {
 	r := c.roles
 	interval := r.cfg.Settings.Config().ElectionTimeout
 	fallback := time.NewTimer(interval)
 	defer fallback.Stop()
 	defer close(r.stopped)
-	defer c.cfg.Gate.StepDown() // unsent commands are rejected, the rest are in doubt
+	defer c.cfg.Gate.StepDown() // rejects unsent commands and leaves the others in doubt
 	c.Refresh(c.cfg.Raft.View())
 	for beats := 1; ; {
 		select {
@@ -110,8 +111,8 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 }
 
-// Refresh updates the role from v and then notifies the subscribers, so a step-down never waits for
-// them. It must not be called concurrently with Run.
+// Refresh updates the role from v. It notifies the subscribers afterward, so that they cannot delay
+// a step-down. It must not be called concurrently with Run.
 func (c *Controller) Refresh(v cluster.View) {
 	r, prev := c.roles, c.roles.State()
 	_ = c.apply(c.observe(&v), v) // observations are never rejected

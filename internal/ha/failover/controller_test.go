@@ -19,8 +19,8 @@ func elected(term uint64) cluster.View {
 	return cluster.View{Self: "n1", Term: term, Local: cluster.LocalView{RaftLeader: true}, Quorum: true, Voters: []string{"n1", "n2", "n3"}}
 }
 
-// A node becomes master once it is the Raft leader and its establishing entry is applied, and only
-// then reports the term. It steps down when any of the conditions stops holding.
+// A node becomes master once it is the Raft leader and its establishing entry is applied. Only then
+// does it report a serving term. It steps down when either condition no longer holds.
 func TestRoleFollowsView(t *testing.T) {
 	follower := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}
 	established := elected(5)
@@ -111,8 +111,8 @@ func TestReplicaReportsMasterAddress(t *testing.T) {
 	}
 }
 
-// P8: for 15 s after a node steps down or restarts, clients are assumed to be looking for the
-// master there.
+// P8: for 15 s after a node steps down or restarts, it assumes that clients may mistake it for the
+// master.
 func TestFormerMasterExpectsClients(t *testing.T) {
 	t.Parallel()
 	n := newFixture(t)
@@ -131,11 +131,11 @@ func TestFormerMasterExpectsClients(t *testing.T) {
 		}
 	}
 	if n.follow(replica); n.roles.Role().MistakenForMaster {
-		t.Error("Sought is set on a new node")
+		t.Error("MistakenForMaster is set on a new node")
 	}
 	n.roles.Reset(true)
 	if !n.roles.Role().MistakenForMaster {
-		t.Error("Sought is not set on a restarted node")
+		t.Error("MistakenForMaster is not set on a restarted node")
 	}
 	expires("a restart")
 	n.openTerm = 6
@@ -208,7 +208,7 @@ func TestCurrentHealth(t *testing.T) {
 	if got := n.sync.currentHealth(&v, ""); !maps.Equal(got, want) {
 		t.Errorf("with a fresh ping: %v, want %v", got, want)
 	}
-	v.Voters = append(v.Voters, "n4") // its address is unknown
+	v.Voters = append(v.Voters, "n4") // add a voter whose address is unknown
 	if got := n.sync.currentHealth(&v, ""); len(got) != 3 {
 		t.Errorf("a node without an address is recorded: %v", got)
 	}

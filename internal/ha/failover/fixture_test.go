@@ -26,7 +26,7 @@ type fixture struct {
 	sync       *MemberSync
 
 	openTerm uint64 // the term for which the gate is open
-	proposed int    // establishing entries
+	proposed int    // number of establishing entries proposed
 	route    forward.Route
 	calls    []string
 }

@@ -18,8 +18,8 @@ import (
 const (
 	// idleThreshold is how long a client must be idle before it is disconnected after a handover.
 	idleThreshold = 20 * time.Millisecond
-	// settleTimeout limits the time spent determining the master after a failed handover. Raft's
-	// Settle has its own, shorter timeout.
+	// settleTimeout limits the time spent determining the master after a failed handover.
+	// AwaitTransferEnd has its own, shorter timeout.
 	settleTimeout = 10 * time.Second
 )
 
@@ -34,7 +34,7 @@ type handover struct {
 	moved chan<- error
 
 	release  func()               // allows membership changes again
-	conn     *forward.Conn        // to the successor
+	conn     *forward.Conn        // connection to the successor
 	term     uint64               // the term in which this node is master
 	idle     respserver.IdleTimes // client idle times before commands were parked
 	pausedAt time.Duration        // clock.Mono at which commands were parked
@@ -145,7 +145,8 @@ func (h *handover) elect(ctx context.Context) (term uint64, err error) {
 		term, err = h.awaitMaster(ctx)
 	}
 	if err != nil {
-		_ = h.conn.Announce(ctx) // on error, the concealment times out shortly
+		// If this fails, the successor announces itself after a short timeout.
+		_ = h.conn.Announce(ctx)
 		s.cfg.Raft.EndStayVisible()
 	}
 	return term, err
@@ -170,7 +171,7 @@ func (h *handover) awaitMaster(ctx context.Context) (term uint64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan struct{})
-	s.wg.Go(func() { // exits when ctx is canceled
+	s.wg.Go(func() { // this goroutine exits when ctx is canceled
 		defer close(done)
 		term, err = h.conn.AwaitMaster(ctx)
 	})
@@ -194,8 +195,8 @@ func (h *handover) awaitMaster(ctx context.Context) (term uint64, err error) {
 	}
 }
 
-// settle determines whether this node is still the master after a failed handover. That requires a
-// quorum to confirm it and Raft to accept entries again.
+// settle determines whether this node is still the master after a failed handover. It is the master
+// only if a quorum confirms its leadership and Raft accepts entries again.
 func (h *handover) settle() mastership.Result {
 	s := h.owner
 	s.cfg.Log.Warn("handover failed", "to", h.to, "err", h.err)
@@ -205,7 +206,7 @@ func (h *handover) settle() mastership.Result {
 	if err == nil {
 		err = s.cfg.Raft.Probe(ctx)
 	}
-	s.cfg.Proposer.Resume() // accepts commands only if this node is still the leader
+	s.cfg.Proposer.Resume() // commands are accepted again only if this node is still the leader
 	switch {
 	case errors.Is(err, cluster.ErrStuck):
 		h.notify(err)
@@ -230,11 +231,11 @@ func (h *handover) notify(err error) {
 // ones after HandoverHold.
 //
 // Some libraries close all connections to the old master as soon as they learn of the new one, and
-// resend the commands in flight (go-redis does, and fails transactions). Clients must therefore
-// learn of the new master only when no command is in flight. Until then, master queries and new
-// connections to this node are held, but no longer than a former master may still be reported as
-// master. Clients that stay busy that long probably use libraries that wait for outstanding
-// replies.
+// resend the commands in flight. In go-redis, this makes transactions fail. Clients must therefore
+// learn of the new master only when no command is in flight. Until then, queries for the master and
+// new connections to this node are delayed. The delay never exceeds the time for which a former
+// master may still be reported as master. Clients that stay busy for that long probably use
+// libraries that wait for outstanding replies.
 func (h *handover) moveClients(ctx context.Context) {
 	s := h.owner
 	if h.err == nil {
@@ -249,7 +250,8 @@ func (h *handover) moveClients(ctx context.Context) {
 	s.cfg.Clients.StartDrain()
 	gone := s.cfg.Clients.WaitDrained(concealed, idleThreshold, h.idle)
 	clock.Sleep(ctx, idleThreshold/2) // let the last replies arrive
-	s.cfg.Clients.CloseHeld()         // these clients now query for the master, and block there
+	// These clients will query for the master, and that query blocks.
+	s.cfg.Clients.CloseHeld()
 	h.announce(ctx)
 	if !gone {
 		s.cfg.Clients.WaitDrained(ctx, idleThreshold, nil)
@@ -261,7 +263,7 @@ func (h *handover) moveClients(ctx context.Context) {
 // peer that is not reached in time briefly continues to report this node as master.
 func (h *handover) holdAnswers(ctx context.Context) {
 	s := h.owner
-	// Shorter than the successor's concealment.
+	// This timeout is shorter than the time for which the successor conceals its role.
 	ctx, cancel := context.WithTimeout(ctx, s.roles.masterTimeout()/4)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -282,10 +284,11 @@ func (h *handover) holdAnswers(ctx context.Context) {
 func (h *handover) announce(ctx context.Context) {
 	s := h.owner
 	if conn := s.cfg.Relay.Connect(ctx, h.to); conn != nil {
-		_ = conn.Announce(ctx) // on error, the concealment times out shortly
+		// If this fails, the successor announces itself after a short timeout.
+		_ = conn.Announce(ctx)
 	}
 	s.cfg.Raft.Notify()
-	// Peers report this node as master until then.
+	// Peers keep reporting this node as master until it knows the new one.
 	for s.cfg.Raft.View().Leader == "" && clock.Sleep(ctx, pollInterval) {
 	}
 	clock.Sleep(ctx, idleThreshold/2) // give the peers time to notice as well

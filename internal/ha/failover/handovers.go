@@ -24,7 +24,8 @@ import (
 )
 
 const (
-	// yieldInterval is the minimum time between handover attempts by an unfit master.
+	// yieldInterval is the minimum time between two attempts to hand over because this node is
+	// unfit to be master.
 	yieldInterval = 2 * time.Second
 	// sentinelGrace is how long the Sentinel port stays open after a handover at shutdown, because
 	// the disconnected clients query it first.
@@ -67,7 +68,8 @@ type Handovers struct {
 
 	completed, failed atomic.Uint64
 	wg                sync.WaitGroup
-	nextYield         time.Duration // clock.Boot; owned by the MemberSync goroutine
+	// Earliest clock.Boot time of the next attempt; owned by the MemberSync goroutine.
+	nextYield time.Duration
 }
 
 // NewHandovers returns a Handovers with no handover in progress.
@@ -84,9 +86,9 @@ func (s *Handovers) Failed() uint64 { return s.failed.Load() }
 // Close waits for the background goroutines to exit.
 func (s *Handovers) Close() { s.wg.Wait() }
 
-// Start starts a handover in the background, to the node with ID to or, if to is empty, to the best
+// Start starts a handover in the background. to is the successor's ID, or "" to choose the best
 // candidate. The successor must be elected within timeout. moved receives nil once another node is
-// master, or the cause of the failure.
+// master, or an error if the handover fails.
 func (s *Handovers) Start(to string, timeout time.Duration) (moved <-chan error, err error) {
 	to, err = s.Successor(to)
 	if err != nil {
@@ -107,8 +109,8 @@ func (s *Handovers) Start(to string, timeout time.Duration) (moved <-chan error,
 	return outcome, nil
 }
 
-// Successor checks that node id can become the next master, and returns id. If id is empty, it
-// returns the best candidate.
+// Successor returns id if that node can become the next master. If id is empty, it returns the best
+// candidate.
 func (s *Handovers) Successor(id string) (string, error) {
 	if err := s.roles.State().CanHandOver(); err != nil {
 		return "", err
@@ -169,7 +171,7 @@ func (s *Handovers) BeforeShutdown() {
 	ctx, cancel := s.cfg.Timeouts.WithTimeout(context.Background(), s.settings.Config().HandoverHold+s.roles.masterTimeout())
 	defer cancel()
 	if s.roles.State().Handover.Step == mastership.Preparing {
-		// If it is too late to abort, wait for the handover below.
+		// If the abort comes too late, AwaitIdle waits for the handover to finish.
 		_, _ = s.roles.Report(mastership.Abort{})
 	}
 	s.AwaitIdle(ctx)

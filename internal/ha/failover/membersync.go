@@ -30,7 +30,8 @@ type MemberSyncConfig struct {
 
 	View  func() cluster.View
 	Level func() int // the cluster's apply level
-	// LastMaster returns the author of the last applied establishing entry, or "" if it is unknown.
+	// LastMaster returns the node that proposed the last applied establishing entry, or "" if it is
+	// unknown.
 	LastMaster func() string
 }
 
@@ -149,8 +150,8 @@ func (s *MemberSync) healthOf(v *cluster.View, id string, last store.Health) sto
 }
 
 // HealthAtElection returns the health records for this node's establishing entry. The previous
-// master is marked down unless it handed over. If it is still reachable, the next record corrects
-// that.
+// master is marked down unless it handed over. If it is in fact still reachable, the next health
+// record marks it up again.
 func (s *MemberSync) HealthAtElection() map[string]store.Health {
 	v, deposed := s.cfg.View(), s.cfg.LastMaster()
 	if deposed == v.Self || v.Local.Transferred {

@@ -1,6 +1,6 @@
 // Package failover turns Raft leadership into the Redis role that clients see, and performs planned
-// handovers. Package mastership makes the decisions; this package supplies its events, executes its
-// actions and publishes the result. It does not know its subscribers.
+// handovers. Package mastership makes the decisions. This package feeds it events, executes the
+// resulting actions and publishes the role to subscribers.
 package failover
 
 import (
@@ -48,15 +48,15 @@ type RolesConfig struct {
 	Members  *registry.Registry
 }
 
-// Roles publishes the node's current role and queues events for the Controller, which is its only
-// writer. It is safe for concurrent use, except where noted.
+// Roles publishes the node's current role and queues events for the Controller. Only the Controller
+// changes the role. Roles is safe for concurrent use, except where noted.
 type Roles struct {
 	cfg       RolesConfig
 	current   atomic.Pointer[State] // never nil
 	refreshed atomic.Int64          // clock.Boot of the last refresh
 
 	events  chan queuedEvent
-	changed chan struct{} // an input other than the cluster view may have changed
+	changed chan struct{} // signals that an input other than the cluster view may have changed
 	beat    chan struct{}
 	stopped chan struct{} // closed when Controller.Run returns
 
@@ -97,7 +97,7 @@ func (r *Roles) Reset(wasMember bool) {
 // effect, and must not block or call Report. Subscribe before starting the Controller.
 func (r *Roles) Subscribe(fns ...func(prev, cur *State)) { r.onRefresh = append(r.onRefresh, fns...) }
 
-// OnTick registers a function to call once every few beats, under the same rules as Subscribe.
+// OnTick registers a function to call once every few heartbeats. The rules of Subscribe apply.
 func (r *Roles) OnTick(fn func()) { r.onTick = append(r.onTick, fn) }
 
 // State returns the current state.
@@ -131,11 +131,11 @@ func (r *Roles) LastRefresh() time.Duration { return time.Duration(r.refreshed.L
 // Notify requests a refresh. It does not block.
 func (r *Roles) Notify() { wake.Notify(r.changed) }
 
-// Beat must be called on every beat of the cluster's timer. It does not block.
+// Beat must be called on every cluster heartbeat. It does not block.
 func (r *Roles) Beat() { wake.Notify(r.beat) }
 
-// HoldAnswers delays replies to master queries while the master of term is handing over, for at
-// most two election timeouts.
+// HoldAnswers delays replies to queries for the master's address while the master of the given term
+// is handing over. The delay lasts at most two election timeouts.
 func (r *Roles) HoldAnswers(term uint64) {
 	_, _ = r.Report(mastership.HoldAnswers{Term: term, Until: r.cfg.Clock.Boot() + r.masterTimeout()})
 }
@@ -181,7 +181,8 @@ func (r *Roles) derive(s mastership.State, v cluster.View) *State {
 		role.MasterHost, role.MasterPort, role.MasterTLSPort, role.LinkUp = m.DataHost, m.DataPort, m.DataTLS, true
 		role.MasterCluster, role.MasterValidUntil = m.ClusterAddr(), v.LeaderUntil()
 	}
-	if v.Cluster == "" { // Kubernetes operators recognize a first start by master_host:127.0.0.1
+	// Kubernetes operators detect a first start from master_host:127.0.0.1 in INFO.
+	if v.Cluster == "" {
 		role.MasterHost, role.MasterPort = SplitReplicaOf(r.cfg.Settings.Config().ReplicaOf)
 	}
 	return &State{State: s, View: v, Role: role}

@@ -42,13 +42,13 @@ func (f *Finder) Find(ctx context.Context) (cluster.JoinTarget, error) {
 			err = fmt.Errorf("it rejected this node's certificate or TLS settings: %w", err)
 		}
 	}
-	self, _ := registry.RunID(f.dir) // an error here has already prevented startup
+	self, _ := registry.RunID(f.dir) // a node that cannot read its run ID does not start
 	switch {
 	case err != nil:
 		return cluster.JoinTarget{}, fmt.Errorf("cannot query the replicaof target at %s: %w", at, err)
 	case target.Kind == KindRedis:
-		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is a Redis server, which Holdfast cannot join; it was not modified; "+
-			"to migrate from it, start this node without replicaof and run: %s", at, f.importHint)
+		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is a Redis server, which Holdfast cannot join. The server was not modified. "+
+			"To migrate from it, start this node without replicaof and run: %s", at, f.importHint)
 	case target.Kind == KindSentinel:
 		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is a Sentinel port; use the node's data port", at)
 	case target.RunID == self:
@@ -57,17 +57,17 @@ func (f *Finder) Find(ctx context.Context) (cluster.JoinTarget, error) {
 	case target.Addr == "":
 		return cluster.JoinTarget{}, fmt.Errorf("the node at %s has no Raft port; set cluster-secret, masterauth or requirepass on it", at)
 	}
-	place := cluster.JoinTarget{Addrs: append([]string{target.Addr}, target.Members...), Cluster: target.Cluster}
+	found := cluster.JoinTarget{Addrs: append([]string{target.Addr}, target.Members...), Cluster: target.Cluster}
 	switch {
 	case target.Cluster != "":
 	case target.ReplicaOf == "":
-		place.Wait = "the node at " + at + " must bootstrap its cluster first"
+		found.Wait = "the node at " + at + " must bootstrap its cluster first"
 	default:
-		place.Wait = fmt.Sprintf("the node at %s has no cluster either and is waiting for "+
+		found.Wait = fmt.Sprintf("the node at %s has no cluster either and is waiting for "+
 			"the node at %s; one node must start without replicaof "+
 			"or receive REPLICAOF NO ONE", at, target.ReplicaOf)
 	}
-	return place, nil
+	return found, nil
 }
 
 // Target returns the address to query, formatted for messages.

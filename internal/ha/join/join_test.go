@@ -21,7 +21,7 @@ func probe(t *testing.T, addr, user, password string) (Server, error) {
 	return s.Probe(t.Context(), host, port)
 }
 
-// A Redis server is identified with only a replica's permissions, and is not modified.
+// A probe identifies a Redis server using only a replica's permissions, and does not modify it.
 func TestProbeDoesNotModifyRedis(t *testing.T) {
 	t.Parallel()
 	r := testkit.StartRedis(t)
@@ -62,7 +62,7 @@ func TestProbeFailsPromptly(t *testing.T) {
 	})
 }
 
-// An advertised loopback address is replaced with the address that responded.
+// An advertised loopback address is replaced with the address at which the node was reached.
 func TestReachableAddrReplacesLoopback(t *testing.T) {
 	remote := &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 6379}
 	for advertised, want := range map[string]string{

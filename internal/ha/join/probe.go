@@ -16,8 +16,8 @@ import (
 )
 
 // Prober identifies the server behind a data port. Like a Redis replica, it authenticates as
-// masteruser and sends REPLCONF, which such a user may run. Other servers reject the option, and no
-// command that modifies a server is ever sent.
+// masteruser and sends REPLCONF, which that user is allowed to run. Servers other than Holdfast
+// reject the REPLCONF option. Prober never sends a command that modifies the server.
 type Prober struct {
 	Dial DialFunc // must set up TLS if the port requires it
 	// User and Password are the data port's credentials. AUTH is skipped if Password is empty.
@@ -42,7 +42,7 @@ type Server struct {
 
 const (
 	probeTimeout = 2 * time.Second // for the whole probe, including the dial
-	maxReply     = 16 << 10        // bytes
+	maxReply     = 16 << 10        // maximum reply size in bytes
 )
 
 // Probe identifies the server at host and port. It is safe for concurrent use.
@@ -85,7 +85,7 @@ func (p *Prober) exchange(conn net.Conn) (Server, error) {
 	if err != nil {
 		return Server{}, err
 	}
-	// Works after a failed AUTH if the port has no password.
+	// Continue after a failed AUTH, because the port may have no password.
 	reply, err := call("REPLCONF", respserver.ContactOption, "1")
 	if err != nil {
 		return Server{}, err

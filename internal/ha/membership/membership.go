@@ -49,7 +49,7 @@ func New(cfg Config) *Manager { return &Manager{cfg} }
 
 var _ adminapi.Members = (*Manager)(nil)
 
-// Timeouts for membership changes. A replacement includes waiting for the new node to catch up.
+// Timeouts for membership changes. A replacement takes longer because the new node must catch up.
 const (
 	changeTimeout  = 30 * time.Second
 	replaceTimeout = 2 * time.Minute
@@ -136,7 +136,7 @@ func (m *Manager) Change(ctx context.Context, c adminapi.MemberChange) error {
 	return err
 }
 
-// change hands over first if c would remove the master's own vote.
+// change applies c. If c would remove the master's own vote, the master hands over first.
 func (m *Manager) change(ctx context.Context, c *adminapi.MemberChange) error {
 	dropsVote := c.Kind == adminapi.RemoveMember || c.Kind == adminapi.ReplaceMember || c.Kind == adminapi.DemoteMember
 	if dropsVote && c.ID == m.cfg.Members.Self().ID && m.cfg.Roles.Role().Master {
@@ -172,10 +172,10 @@ func (m *Manager) NotMaster(op string) error {
 	return fmt.Errorf("only the master can %s, and no master is known", op)
 }
 
-// Transfer implements RAFT TRANSFER. It returns nil once node id, or the best candidate if id is
-// empty, is master.
+// Transfer implements RAFT TRANSFER. It returns nil once the node with the given ID is master. An
+// empty ID selects the best candidate.
 func (m *Manager) Transfer(ctx context.Context, id string) error {
-	moved, err := m.cfg.Handovers.Start(id, m.cfg.Settings.Config().CommitTimeout()) //nolint:contextcheck // clients may disconnect
+	moved, err := m.cfg.Handovers.Start(id, m.cfg.Settings.Config().CommitTimeout()) //nolint:contextcheck // the handover must continue if the client disconnects
 	switch {
 	case errors.Is(err, mastership.ErrNotMaster):
 		return m.NotMaster("transfer leadership")
@@ -202,5 +202,6 @@ func (m *Manager) changeSelf(ctx context.Context, c *adminapi.MemberChange) erro
 	if m.cfg.Handovers.AwaitIdle(ctx); ctx.Err() != nil {
 		return fmt.Errorf("nothing was changed: %w", ctx.Err())
 	}
-	return m.cfg.CallMaster(ctx, c) // do not wait for the entry: this node may never receive it
+	// Do not wait for the entry, because this node may never receive it.
+	return m.cfg.CallMaster(ctx, c)
 }

@@ -24,12 +24,12 @@ type Advertiser struct {
 	settings *config.Settings
 	self     store.Member                 // identity, without addresses
 	current  atomic.Pointer[store.Member] // nil before the first refresh
-	changed  chan struct{}                // a directive may have changed
+	changed  chan struct{}                // signals that a directive may have changed
 	raftAddr func() string                // address at which peers reach this node, or ""
 	lookup   func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
 	unreachable atomic.Bool                  // a remote client may have received a local address
-	warned      atomic.Pointer[store.Member] // the record in the last warning
+	warned      atomic.Pointer[store.Member] // the member record that the last warning was about
 
 	// Owned by the goroutine that calls refresh.
 	resolved map[string]string // last address of each host name
@@ -120,8 +120,9 @@ func (a *Advertiser) replaceLocal(c *config.Config, m *store.Member) {
 	}
 }
 
-// monitoredName returns the host name by which sentinel.conf monitors this node, if clients should
-// receive host names and none is configured. Certificates are often valid only for that name.
+// monitoredName returns this node's host name from the "sentinel monitor" directive, if clients
+// should receive host names and replica-announce-ip is not set. Otherwise it returns "".
+// Certificates are often valid only for that name.
 func (a *Advertiser) monitoredName(ctx context.Context, c *config.Config, m *store.Member) string {
 	name, _, err := net.SplitHostPort(c.Monitor.Addr)
 	own, notIP := netip.ParseAddr(m.DataHost)
@@ -160,7 +161,8 @@ func (a *Advertiser) resolve(ctx context.Context, name string) string {
 	return a.resolved[name]
 }
 
-// preferredAddr picks the address that clients are most likely to reach: routable first, then IPv4.
+// preferredAddr picks the address that clients are most likely to reach. It prefers routable
+// addresses, and among those IPv4.
 func preferredAddr(addrs []netip.Addr) netip.Addr {
 	score := func(ip netip.Addr) (s int) {
 		if !ip.IsLoopback() && !ip.IsLinkLocalUnicast() {
@@ -226,8 +228,8 @@ func hasRemotePeers(c *config.Config) bool {
 	})
 }
 
-// warnLocal warns, once per record, if m has an address that would direct remote clients to their
-// own machine. It is safe for concurrent use.
+// warnLocal logs a warning if m has an address that would direct remote clients to their own
+// machine. It does not repeat the warning for an unchanged record, and is safe for concurrent use.
 func (a *Advertiser) warnLocal(m *store.Member, why string) {
 	if !IsLocalHost(m.DataHost) && !IsLocalHost(m.SentinelHost) {
 		return

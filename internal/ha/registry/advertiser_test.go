@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// newTestAdvertiser returns an Advertiser with a fake resolver for names, and its log.
+// newTestAdvertiser returns an Advertiser and the buffer that it logs to. The Advertiser resolves
+// host names from the names map.
 func newTestAdvertiser(t *testing.T, names map[string][]string, directives ...string) (*Advertiser, *bytes.Buffer) {
 	t.Helper()
 	var src config.Sources
@@ -72,8 +73,8 @@ func TestHostnamesAreAdvertisedAsConfigured(t *testing.T) {
 	}
 }
 
-// With announce-hostnames, the node that sentinel.conf monitors by name is advertised by that name,
-// as in Redis Sentinel. Other nodes with the same file keep their IP addresses.
+// With announce-hostnames, a node advertises the host name under which sentinel.conf monitors it,
+// as in Redis Sentinel. Other nodes with the same file keep advertising their IP addresses.
 func TestMonitoredHostnameIsAdvertised(t *testing.T) {
 	names := map[string][]string{"first.example": {"192.0.2.1"}}
 	for _, tt := range []struct{ bind, hostnames, want string }{

@@ -30,7 +30,7 @@ type Registry struct {
 	clock    clock.Clock
 	system   atomic.Pointer[store.System]
 	// received caches parsed records by node ID, because they are read often and rarely change.
-	received  sync.Map                      // string to *record
+	received  sync.Map                      // maps node ID to *record
 	promotion atomic.Pointer[status.Change] // this node's last promotion to master, or nil
 
 	mu struct {
@@ -87,7 +87,8 @@ func (e *Entry) ClusterAddr() respserver.Endpoint {
 	}
 }
 
-// HasAddr reports whether the node advertises the address to any kind of data client.
+// HasAddr reports whether the node advertises the given address for its data port or its Redis
+// Cluster port, with or without TLS.
 func (e *Entry) HasAddr(host string, port int) bool {
 	if e.DataHost == host && (e.DataPort == port || e.DataTLS == port) {
 		return true
@@ -179,7 +180,8 @@ func (r *Registry) Lookup(v *cluster.View, id string) (Entry, bool) {
 	return Entry{Member: m}, ok
 }
 
-// Priority returns a node's replica-priority. Lower values are preferred, and 0 means never.
+// Priority returns a node's replica-priority. Lower values are preferred, and a node with priority
+// 0 is never chosen as successor.
 func (r *Registry) Priority(v *cluster.View, id string) int {
 	if id == r.local.self.ID {
 		return r.settings.Config().ReplicaPriority

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The common level is known only if all voters are reachable and their records are in the log. Any
-// reachable node with a lower level, voter or not, holds it down.
+// The common level is known only if all voters are reachable and their records are in the log. It
+// is the lowest level of any reachable node, including non-voters.
 func TestCommonLevel(t *testing.T) {
 	member := func(id string, level int) store.Member {
 		return store.Member{ID: id, RunID: fmt.Sprintf("%040d", 1), Level: level}

@@ -28,7 +28,8 @@ func (r Replication) Index() uint64 { return r.fsm.RepliedIndex() }
 
 // History returns the replication ID, which is derived from the cluster ID.
 func (r Replication) History() string {
-	id := r.raft.View().Cluster // includes the incarnation, so a recovery starts a new history
+	// The ID includes the incarnation, so a recovery starts a new history.
+	id := r.raft.View().Cluster
 	if id == "" {
 		return ""
 	}

@@ -22,18 +22,18 @@ import (
 type SettingsCheck struct {
 	log        *slog.Logger
 	registry   *Registry
-	secret     func() string  // the cluster secret, or ""
+	secret     func() string  // returns the cluster secret, or ""
 	configured store.Settings // the replicated settings this node was started with
 
 	lastHashes atomic.Pointer[hashCache]
 	// mismatches maps setting names to the peers that have a different value. Only Compare writes
 	// it.
 	mismatches atomic.Pointer[map[string][]string]
-	compared   bool // Compare has checked configured against the cluster's settings
+	compared   bool // whether Compare has already checked for overridden settings
 }
 
-// NewSettingsCheck returns a SettingsCheck for a node that was started with the configured
-// replicated settings.
+// NewSettingsCheck returns a SettingsCheck. configured holds the replicated settings from the
+// node's own configuration.
 func NewSettingsCheck(log *slog.Logger, r *Registry, configured store.Settings, secret func() string) *SettingsCheck {
 	return &SettingsCheck{log: log, registry: r, configured: configured, secret: secret}
 }
@@ -56,8 +56,9 @@ func (s *SettingsCheck) Hashes() map[string]string {
 	return h.byName
 }
 
-// hashCommon hashes the common settings, keyed with the cluster secret so that an eavesdropper
-// cannot brute-force passwords. It returns nil if there is no secret.
+// hashCommon hashes the settings that should be equal on all nodes. The hashes are keyed with the
+// cluster secret, so that an eavesdropper cannot brute-force passwords. It returns nil if there is
+// no secret.
 func hashCommon(c *config.Config, secret string) map[string]string {
 	if secret == "" {
 		return nil
@@ -75,8 +76,8 @@ func hashCommon(c *config.Config, secret string) map[string]string {
 	return byName
 }
 
-// secretKey is the map key of a hash that depends only on the secret. It reveals peers that use a
-// different secret during a rotation, whose hashes are not comparable.
+// secretKey is the map key of a hash that depends only on the cluster secret. During a rotation, it
+// identifies the peers that use a different secret, because their hashes cannot be compared.
 const secretKey = ""
 
 // Mismatched returns the sorted names of the settings that differ on at least one peer.

@@ -49,7 +49,8 @@ func TestMissingHashesAreNotCompared(t *testing.T) {
 	}
 }
 
-// Applications enable keyspace notifications at startup, which is not a configuration error.
+// Applications enable keyspace notifications at startup, so that change does not count as an
+// override.
 func TestNotifyEventsIsNotAnOverride(t *testing.T) {
 	check := NewSettingsCheck(nil, New(nil, nil, nil), store.Settings{Databases: 16}, nil)
 	s := check.configured

@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// maxSkew is the largest difference between a wall clock and cluster time that is not logged.
-	// Expire times that applications compute from their own clocks are off by the same amount.
+	// maxSkew is the largest difference between a wall clock and cluster time that causes no
+	// warning. If an application computes expire times from a skewed clock, they are off by the
+	// same amount.
 	maxSkew = time.Second
 	// skewWarnInterval is the minimum time between warnings about the same clock.
 	skewWarnInterval = time.Minute
@@ -45,10 +46,10 @@ func (w *WallClocks) Beat() { wake.Notify(w.beat) }
 
 // Voters returns the voters' latest wall clock readings.
 func (w *WallClocks) Voters() raftfsm.Clocks {
-	heard := w.peers()
-	c := raftfsm.Clocks{Voters: heard.Voters, Walls: make([]time.Duration, len(heard.Reported))}
-	for i := range heard.Reported {
-		c.Walls[i] = heard.Reported[i].Wall
+	readings := w.peers()
+	c := raftfsm.Clocks{Voters: readings.Voters, Walls: make([]time.Duration, len(readings.Reported))}
+	for i := range readings.Reported {
+		c.Walls[i] = readings.Reported[i].Wall
 	}
 	return c
 }
@@ -64,9 +65,9 @@ func (w *WallClocks) Skews() []Skew {
 	if !w.fsm.TimeKnown() {
 		return nil
 	}
-	heard, now := w.peers().Reported, w.fsm.ClusterClock()
-	list := make([]Skew, len(heard))
-	for i, c := range heard {
+	readings, now := w.peers().Reported, w.fsm.ClusterClock()
+	list := make([]Skew, len(readings))
+	for i, c := range readings {
 		list[i] = Skew{c.ID, c.Wall - now}
 	}
 	return list
@@ -85,8 +86,7 @@ func (w *WallClocks) Run(ctx context.Context, isMaster func() bool) error {
 	}
 }
 
-// warn logs skewed clocks. A replica reports only its own clock, while the master reports all of
-// them.
+// warn logs skewed clocks. A replica reports only its own clock, and the master reports all clocks.
 func (w *WallClocks) warn(list []Skew, master bool) {
 	now := w.clock.Boot()
 	for _, s := range list {
@@ -109,8 +109,8 @@ func (w *WallClocks) warn(list []Skew, master bool) {
 
 // Await waits until cluster time is known well enough to timestamp an establishing entry, and
 // returns false if ctx is done first. A node that has followed a master already knows the time.
-// After a full cluster restart, it needs the wall clocks of all voters, of a quorum that agrees, or
-// of the voters that respond within four election timeouts.
+// After a full cluster restart, the node needs clock readings from all voters or from a quorum
+// whose clocks agree. After four election timeouts, any quorum is enough.
 func (w *WallClocks) Await(ctx context.Context, election time.Duration) bool {
 	if all, _ := w.fsm.ClockReadiness(); all {
 		return true

@@ -28,7 +28,7 @@ func newTestWallClocks(out io.Writer) (*WallClocks, *clock.Fake) {
 }
 
 // P4: a node that knows neither cluster time nor the wall clocks must wait before it establishes a
-// term. A node that knows cluster time need not.
+// term. A node that knows cluster time does not wait.
 func TestAwaitRequiresClusterTime(t *testing.T) {
 	w, _ := newTestWallClocks(t.Output())
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
@@ -40,13 +40,13 @@ func TestAwaitRequiresClusterTime(t *testing.T) {
 		t.Error("got skews although cluster time is unknown")
 	}
 	w.fsm.ObserveMasterTime(1_800_000_000_000, w.clock.Boot())
-	if !w.Await(ctx, time.Second) { // even though ctx is done
+	if !w.Await(ctx, time.Second) { // must succeed although ctx has expired
 		t.Error("Await failed although cluster time is known")
 	}
 }
 
-// A skewed clock is reported immediately and then once a minute until it is corrected, both by its
-// own node and by the master.
+// A skewed clock is reported immediately and then once a minute until it is corrected. Both the
+// affected node and the master report it.
 func TestClockSkewWarning(t *testing.T) {
 	var logged bytes.Buffer
 	w, fake := newTestWallClocks(&logged)

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/acl"
 )
 
-// userList holds the configured users of one port. It omits "default" if only its password is set.
+// userList holds the configured users of one port. It omits the "default" user if the configuration
+// sets only its password.
 type userList []*acl.User
 
 var errTwoSources = errors.New("users can be defined by user directives or in an ACL file, but not both")
@@ -43,8 +44,8 @@ func sentinelUsers(c *config.Config) (userList, error) {
 	return list, nil
 }
 
-// Warnings returns warnings about configured users that had all channels in Redis 6 but have none
-// here.
+// Warnings returns warnings about configured users that could access all pub/sub channels in Redis
+// 6 but cannot access any here.
 func Warnings(c *config.Config) (warnings []string) {
 	warn := func(port string, names []string, remedy string) {
 		if len(names) > 0 {
@@ -100,7 +101,7 @@ func readUsers(lines [][]string, path string, allChannels bool) (list userList, 
 	if err != nil || len(list) == 0 {
 		return nil, err
 	}
-	// List[0] is already a member, so this checks the whole set.
+	// list[0] is already in the set, so CheckAdd validates the whole set.
 	return list, acl.NewUsers(list...).CheckAdd(list[0])
 }
 
@@ -116,7 +117,8 @@ func parseUsers(lines [][]string, allChannels bool) (userList, error) {
 	return list, nil
 }
 
-// with returns the port's users. password applies to "default" unless the list defines that user.
+// with returns the port's users. The "default" user gets the given password, unless the list
+// defines that user.
 func (p userList) with(password string) *acl.Users {
 	u, err := acl.Default().With(passwordRules(password)...)
 	if err != nil {
@@ -126,7 +128,8 @@ func (p userList) with(password string) *acl.Users {
 	return acl.NewUsers(append(userList{u}, p...)...)
 }
 
-// passwordRules returns ACL rules that make password the only one, or set nopass if it is empty.
+// passwordRules returns ACL rules that replace all of a user's passwords with the given one. An
+// empty password results in nopass.
 func passwordRules(password string) []string {
 	if password == "" {
 		return []string{"resetpass", "nopass"}

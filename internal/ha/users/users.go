@@ -94,8 +94,7 @@ func (u *Manager) Seed(ctx context.Context) error {
 	return u.Execute(ctx, u.addMissingCommand())
 }
 
-// Notify triggers the merge of the configured users if it is still outstanding and the node has
-// caught up.
+// Notify wakes Run if the node has caught up and its configured users have not been merged yet.
 func (u *Manager) Notify() {
 	if !u.merged.Load() && !u.cfg.Loading() {
 		wake.Notify(u.pending)
@@ -118,7 +117,7 @@ func (u *Manager) Run(ctx context.Context) error {
 				if u.File() != nil {
 					remedy = "run ACL SAVE to update the ACL file, or ACL LOAD to apply it"
 				}
-				u.cfg.Log.Warn("the cluster's rules or passwords override those of configured users; "+remedy,
+				u.cfg.Log.Warn("some configured users have different rules or passwords in the cluster, which take precedence; "+remedy,
 					"users", strings.Join(names, " "))
 			}
 		}
@@ -142,8 +141,9 @@ func (u *Manager) merge(ctx context.Context) bool {
 	return err == nil
 }
 
-// addMissingCommand returns the command that adds the configured users unknown to the cluster. It
-// omits an unmodified "default", so that a node that does configure that user can add it.
+// addMissingCommand returns the command that adds the configured users that the cluster has never
+// had. It omits an unmodified "default" user, so that another node can still add its own
+// definition.
 func (u *Manager) addMissingCommand() []string {
 	var shared *store.SharedRecords
 	u.cfg.FSM.View(0, func(r *store.Reader) { shared = r.System().Shared })

@@ -46,13 +46,13 @@ type TLS struct {
 }
 
 const (
-	checkTimeout    = 2 * time.Second // a slower check fails
+	checkTimeout    = 2 * time.Second // a health check that takes longer fails
 	readTimeout     = 5 * time.Second
 	writeTimeout    = 30 * time.Second // sized for /metrics, the largest response
 	idleTimeout     = 90 * time.Second // longer than a typical scrape interval
 	shutdownTimeout = 2 * time.Second
 	maxHeaderBytes  = 16 << 10
-	maxScrapes      = 4 // concurrent /metrics requests; more get 503
+	maxScrapes      = 4 // concurrent /metrics requests; additional ones get status 503
 )
 
 // checks lists the health check paths, which never require a client certificate.
@@ -92,7 +92,6 @@ func requireCertificate(pages http.Handler, private func() bool) http.Handler {
 	})
 }
 
-// checkHandler serves the result of a check.
 func checkHandler(check Check) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), checkTimeout)

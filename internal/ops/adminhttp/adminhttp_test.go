@@ -36,7 +36,7 @@ func get(cfg adminhttp.Config, method, path string) *httptest.ResponseRecorder {
 	return w
 }
 
-// A failed check returns 503 and its reason on its own path only.
+// A failed check returns 503 with the reason, and does not affect the other checks.
 func TestChecksAnswerByStatus(t *testing.T) {
 	loading, replica := errors.New("loading"), errors.New("the master is n2")
 	tests := []struct {
@@ -104,7 +104,8 @@ func TestMetricsSurviveAFailingCollector(t *testing.T) {
 	var log strings.Builder
 	cfg := config()
 	cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
-	cfg.Metrics = prometheus.Gatherers{cfg.Metrics, config().Metrics} // the same metric twice
+	// Gathering the same metric twice is an error.
+	cfg.Metrics = prometheus.Gatherers{cfg.Metrics, config().Metrics}
 	w := get(cfg, http.MethodGet, "/metrics")
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "redis_up 1") {
 		t.Errorf("%d %q, want redis_up", w.Code, w.Body)
@@ -214,7 +215,8 @@ type remoteConn struct{ net.Conn }
 
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
 
-// mixedListener makes each connection appear local or remote, as directed through own.
+// mixedListener makes each connection appear local or remote, depending on the next value received
+// from own.
 type mixedListener struct {
 	net.Listener
 	own chan bool
@@ -234,7 +236,7 @@ func (c mixedListener) Accept() (net.Conn, error) {
 // P7: idle connections use a bounded number of file descriptors and cannot lock out other clients.
 // The least recently active one is evicted, and remote connections never evict local ones.
 func TestIdleConnectionsAreEvicted(t *testing.T) {
-	const bound, tries = 256, 600
+	const limit, tries = 256, 600
 	c := mixedListener{own: make(chan bool, tries+2)}
 	addr := serve(t, func(l net.Listener) net.Listener {
 		c.Listener = l
@@ -266,7 +268,7 @@ func TestIdleConnectionsAreEvicted(t *testing.T) {
 			open++
 		}
 	}
-	if open == 0 || open > bound {
-		t.Errorf("%d of %d idle connections are open, want at most %d", open, tries, bound)
+	if open == 0 || open > limit {
+		t.Errorf("%d of %d idle connections are open, want at most %d", open, tries, limit)
 	}
 }

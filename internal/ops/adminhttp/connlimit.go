@@ -18,7 +18,7 @@ const (
 type connLimiter struct {
 	mu     sync.Mutex
 	remote []*trackedConn // guarded by mu; least recently active first
-	local  []*trackedConn // likewise, for local connections
+	local  []*trackedConn // same as remote, but for local connections
 }
 
 // trackedConn is a connection that removes itself from its connLimiter on Close.
@@ -34,7 +34,6 @@ type listener struct {
 	conns *connLimiter
 }
 
-// Accept returns the next connection.
 func (l listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
@@ -84,7 +83,6 @@ func without(list []*trackedConn, c *trackedConn) []*trackedConn {
 	return slices.DeleteFunc(list, func(o *trackedConn) bool { return o == c })
 }
 
-// Close closes the connection.
 func (c *trackedConn) Close() error {
 	c.all.remove(c)
 	return c.Conn.Close()

@@ -24,7 +24,7 @@ const statusJSON = `{
 func TestThePageInABrowser(t *testing.T) {
 	const browser = "chromium-headless-shell"
 	if _, err := exec.LookPath(browser); err != nil || testing.Short() {
-		t.Skip("this needs " + browser + ", which deploy/test-deps.sh installs")
+		t.Skip("this test needs " + browser + ", which deploy/test-deps.sh installs")
 	}
 	cfg := config()
 	cfg.Status = func(context.Context) []byte { return []byte(statusJSON) }

@@ -23,7 +23,7 @@ type Entry struct {
 
 // Snapshot is a complete copy of the replicated state.
 type Snapshot struct {
-	Index, Term uint64 // of the last included entry; 0 for the empty initial state
+	Index, Term uint64 // position of the last included entry; 0 for the empty initial state
 	At          int64  // cluster time in ms
 	Contents    io.ReadCloser
 }
@@ -35,12 +35,12 @@ type Source interface {
 	// Entry reads a committed entry. It returns ErrGone if the log does not contain it.
 	Entry(index uint64) (Entry, error)
 	// Snapshot opens a snapshot that is as recent as possible. The caller must close its contents.
-	// If again is set, the previous snapshot could not be saved and may be reused, since taking a
-	// new one is expensive.
+	// If again is set, the previous snapshot could not be saved. The source may then return it
+	// again, since taking a new one is expensive.
 	Snapshot(ctx context.Context, again bool) (*Snapshot, error)
 	// SnapshotBefore opens the last retained snapshot before index, or else the first one after it.
-	// The caller must close its contents. It returns ErrGone if the log continues from none of
-	// them.
+	// The caller must close its contents. It returns ErrGone if the log does not reach back to any
+	// retained snapshot.
 	SnapshotBefore(index uint64) (*Snapshot, error)
 }
 

@@ -33,9 +33,9 @@ type history struct {
 	first, last uint64
 	term        uint64
 	large       int
-	low         bool     // taking a snapshot fails for lack of disk space
+	low         bool     // if set, taking a snapshot fails for lack of disk space
 	made        int      // number of new snapshots taken
-	broken      bool     // reading entries fails
+	broken      bool     // if set, reading entries fails
 	kept        []uint64 // indexes of the retained snapshots, ascending
 }
 
@@ -75,7 +75,8 @@ func (h *history) SnapshotBefore(index uint64) (*backup.Snapshot, error) {
 
 func (h *history) state(index uint64) string { return fmt.Sprint(index, strings.Repeat("s", h.large)) }
 
-// check compares the last backed-up snapshot before at, and the subsequent log, with h.
+// check verifies that the last backed-up snapshot before the given time and the subsequent log
+// match h.
 func (h *history) check(target backup.Store, keys backup.Keys, at int64) error {
 	all, err := backup.List(context.Background(), target)
 	if err != nil {
@@ -146,8 +147,8 @@ func writer(target backup.Store, logs io.Writer) *backup.Writer {
 	return &backup.Writer{Store: target, Cluster: "c1", Release: "test", Every: 50 * time.Second, Log: slog.New(slog.NewTextHandler(logs, nil))}
 }
 
-// The backup has no gap, no matter when writers crash, replace each other or run concurrently, and
-// how often the store fails.
+// The backup has no gap, even if writers crash, replace each other or run concurrently, and the
+// store fails at random.
 func TestWritersLeaveNoGap(t *testing.T) {
 	for seed := range uint64(8) {
 		rng := rand.New(rand.NewPCG(seed, 47))
@@ -296,7 +297,8 @@ func TestPartsAreSavedOnce(t *testing.T) {
 func TestLogContinuesAfterSnapshot(t *testing.T) {
 	target := open(t, testkit.MemoryDir(t))
 	h := &history{first: 1, last: 10, term: 1}
-	const day = 24 * 3600                                             // entries
+	// Log entries per day, at one entry per second.
+	const day = 24 * 3600
 	for _, last := range []uint64{10, 10 + day, 20 + day, 30 + day} { // one snapshot per day
 		h.last = last
 		w := writer(target, io.Discard)
@@ -359,7 +361,7 @@ func TestBackupResumesAfterReadError(t *testing.T) {
 	}
 }
 
-// Forged file names cannot send a reader into a cycle.
+// Forged file names cannot make a reader loop forever.
 func TestForgedNamesCauseNoCycle(t *testing.T) {
 	dir := testkit.MemoryDir(t)
 	a, b, none := strings.Repeat("a", 32), strings.Repeat("b", 32), strings.Repeat("0", 32)

@@ -25,7 +25,7 @@ type bucket struct {
 }
 
 const (
-	// requestTimeout applies to one file, and listTimeout to a whole listing.
+	// requestTimeout applies to a request for a single file, and listTimeout to a whole listing.
 	requestTimeout = 2 * time.Minute
 	listTimeout    = 10 * time.Minute
 	// roleTimeout applies to fetching IAM role credentials.
@@ -37,7 +37,7 @@ const (
 func openBucket(target string) (Store, error) {
 	u, err := url.Parse(target)
 	if err != nil {
-		return nil, errors.New("invalid bucket URL") // err may contain a password
+		return nil, errors.New("invalid bucket URL") // omit err, which may contain a password
 	}
 	name, prefix, _ := strings.Cut(strings.Trim(u.Path, "/"), "/")
 	switch {
@@ -62,12 +62,10 @@ func openBucket(target string) (Store, error) {
 	return &bucket{client, name, prefix}, nil
 }
 
-// List implements Store.
 func (b *bucket) List(ctx context.Context, dir string, found func(name string, size int64)) error {
 	return b.list(ctx, dir, true, func(o *minio.ObjectInfo) { found(strings.TrimPrefix(o.Key, b.prefix), o.Size) })
 }
 
-// Dirs implements Store.
 func (b *bucket) Dirs(ctx context.Context, dir string) (names []string, err error) {
 	err = b.list(ctx, dir, false, func(o *minio.ObjectInfo) {
 		if below, is := strings.CutSuffix(o.Key, "/"); is {
@@ -129,7 +127,6 @@ func (b *bucket) Write(ctx context.Context, name string, contents []byte) error 
 	return err
 }
 
-// Remove implements Store.
 func (b *bucket) Remove(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

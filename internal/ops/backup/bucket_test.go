@@ -25,7 +25,7 @@ func serveTruncated(w http.ResponseWriter, r *http.Request, handler http.Handler
 	maps.Copy(w.Header(), whole.Header())
 	w.Header().Set("Content-Length", strconv.Itoa(whole.Body.Len()))
 	w.WriteHeader(whole.Code)
-	_, _ = w.Write(whole.Body.Bytes()[:whole.Body.Len()/2]) // the client sees the error
+	_, _ = w.Write(whole.Body.Bytes()[:whole.Body.Len()/2]) // the client detects the truncated body
 }
 
 // seen records path and reports whether it was already recorded.
@@ -44,17 +44,17 @@ func fakeStore(t *testing.T, name string) (url string, down *atomic.Bool) {
 	}
 	store := gofakes3.New(backend).Server()
 	down = new(atomic.Bool)
-	var asked atomic.Int64
-	var cut sync.Map // by path
+	var requests atomic.Int64
+	var truncated sync.Map // paths whose first read has been truncated
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case down.Load():
 			http.Error(w, "down", http.StatusForbidden)
 		case !strings.Contains(r.Header.Get("Authorization"), "Credential=backups/"):
 			http.Error(w, "unknown credentials", http.StatusForbidden)
-		case asked.Add(1) == 16:
+		case requests.Add(1) == 16:
 			http.Error(w, "busy", http.StatusServiceUnavailable)
-		case r.Method == http.MethodGet && r.URL.RawQuery == "" && !seen(&cut, r.URL.Path):
+		case r.Method == http.MethodGet && r.URL.RawQuery == "" && !seen(&truncated, r.URL.Path):
 			serveTruncated(w, r, store)
 		default:
 			if q := r.URL.Query(); q.Has("list-type") { // force pagination

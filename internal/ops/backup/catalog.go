@@ -64,7 +64,7 @@ type Gap struct {
 
 // Gaps returns the gaps between backups, oldest first. The list must be sorted as List returns it.
 func Gaps(list []Backup) (gaps []Gap) {
-	end := map[string]int64{} // by cluster
+	end := map[string]int64{} // end time of the latest backup so far, by cluster ID
 	for i := range list {
 		b := &list[i]
 		if before := end[b.Cluster]; before != 0 && before < b.From {
@@ -80,7 +80,7 @@ func Gaps(list []Backup) (gaps []Gap) {
 func listTails(ctx context.Context, s Store, cluster string, copied bool) (all []*Backup, err error) {
 	clusters, err := s.Dirs(ctx, "")
 	for _, id := range clusters {
-		if id != cluster && !strings.HasPrefix(id, cluster+apartMark) {
+		if id != cluster && !strings.HasPrefix(id, cluster+cloneMark) {
 			continue
 		}
 		dirs, bad := backupDirs(ctx, s, id, copied)
@@ -171,9 +171,10 @@ type chains struct {
 	snapshots []file
 	parts     map[sum]file
 	log       []file
-	next      map[sum]int    // position in log of a file's successor
-	fresh     map[uint64]int // position in log of a file without predecessor, by first entry
-	reach     []uint64       // by position in log: the last index reachable through successors
+	next      map[sum]int // maps a file's checksum to the position of its successor in log
+	// Maps a first entry index to the position in log of a file without a predecessor.
+	fresh map[uint64]int
+	reach []uint64 // reach[i] is the last entry index of the chain that starts at log[i]
 }
 
 func (c *chains) add(f file) {
@@ -192,7 +193,7 @@ func (c *chains) add(f file) {
 func (c *chains) link() {
 	slices.SortFunc(c.log, func(a, b file) int { return cmp.Or(cmp.Compare(b.first, a.first), bytes.Compare(a.sum[:], b.sum[:])) })
 	c.next, c.fresh, c.reach = map[sum]int{}, map[uint64]int{}, make([]uint64, len(c.log))
-	for i := range c.log { // successors come first
+	for i := range c.log { // the sort order puts each successor before its predecessor
 		f := &c.log[i]
 		c.reach[i] = f.last
 		if next, ok := c.successor(f); ok {
@@ -214,8 +215,8 @@ func keepLongest[K comparable](c *chains, i int, among map[K]int, key K) {
 }
 
 // successor returns the position of the log file after f. A successor normally names f as its
-// predecessor. If its writer found a snapshot at the end of the log, it names none and follows the
-// snapshot instead.
+// predecessor. But if a writer resumed from a snapshot at the end of the log, its first log file
+// names no predecessor and follows that snapshot instead.
 func (c *chains) successor(f *file) (at int, ok bool) {
 	at, ok = c.next[f.sum]
 	ok = ok && c.log[at].first == f.last+1
@@ -259,9 +260,9 @@ func (c *chains) complete(f file) (s storedSnapshot, ok bool) {
 	return s, true
 }
 
-// leadsTo reports whether snapshot s is consistent with the backup's log. It is not if a clone of
-// the cluster saved it; see Writer.detectClone.
-func (b *Backup) leadsTo(s *file) bool {
+// isConsistent reports whether snapshot s is consistent with the backup's log. A snapshot saved by
+// a clone of the cluster is not; see Writer.detectClone.
+func (b *Backup) isConsistent(s *file) bool {
 	at, _ := slices.BinarySearchFunc(b.log, s.last, func(f file, last uint64) int { return cmp.Compare(f.last, last) })
 	return !slices.ContainsFunc(b.log[max(at-1, 0):min(at+1, len(b.log))], func(f file) bool { return f.contradicts(s) })
 }
@@ -282,7 +283,7 @@ func (c *chains) backups() (all []Backup) {
 			all = append(all, b)
 		}
 		b := &all[len(all)-1]
-		if !b.leadsTo(&f) {
+		if !b.isConsistent(&f) {
 			continue
 		}
 		b.snapshots = append(b.snapshots, s)

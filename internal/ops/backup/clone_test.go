@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// The files of a partitioned master contain uncommitted entries. Backing them up to the same
-// location does not affect the cluster's own backups.
+// A partitioned master's files contain uncommitted entries. Backing up those files to the cluster's
+// backup location does not affect the cluster's own backups.
 func TestOfflineBackupIsKeptSeparate(t *testing.T) {
 	target := open(t, testkit.MemoryDir(t))
 	var logs bytes.Buffer
@@ -61,7 +61,7 @@ func TestDiskRollbackHidesNoBackup(t *testing.T) {
 	}
 	h.last -= 10
 	back := jumped(&history{first: 1, last: 12, term: 2}, 13)
-	for range 3 { // a new master each time
+	for range 3 { // each new writer simulates a new master
 		if _, err := writer(target, io.Discard).Save(t.Context(), back); err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +79,7 @@ func TestDiskRollbackHidesNoBackup(t *testing.T) {
 }
 
 // After all disks are rolled back, the log may regain its old length with the same terms before the
-// new master saves anything. It must not continue the old backup.
+// new master saves anything. The new master must not append to the old backup.
 func TestRolledBackLogStartsNewBackup(t *testing.T) {
 	target := open(t, testkit.MemoryDir(t))
 	h := &history{first: 1, last: 10, term: 1}
@@ -98,7 +98,8 @@ func TestRolledBackLogStartsNewBackup(t *testing.T) {
 	}
 }
 
-// slowed returns a log whose entries from index from on are every ms apart.
+// slowed returns a log whose entries are spaced by the given number of milliseconds, starting at
+// index from.
 func slowed(h *history, from uint64, every int64) *retimed {
 	return &retimed{h, func(index uint64) int64 {
 		return timeOf(min(index, from)) + int64(index-min(index, from))*every
@@ -140,7 +141,7 @@ func TestCloneSwitchesBackupID(t *testing.T) {
 			}
 			logs.Reset()
 			copied.Reset()
-			for range 2 { // new masters
+			for range 2 { // new writers simulate new masters in both clusters
 				h.last, twin.last = h.last+700, twin.last+c.more
 				save(writer(target, &copied), twin)
 				save(writer(target, &logs), h)
@@ -170,7 +171,7 @@ func TestCloneSwitchesBackupID(t *testing.T) {
 	}
 }
 
-// spliced is a log whose entries up to index to belong to term 1.
+// spliced is a log whose entries belong to term 1 up to the index in the to field.
 type spliced struct {
 	*history
 	to uint64

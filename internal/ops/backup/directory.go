@@ -87,7 +87,6 @@ func (f directory) Dirs(_ context.Context, dir string) (names []string, err erro
 	return names, err
 }
 
-// Read implements Store.
 func (f directory) Read(_ context.Context, name string) ([]byte, error) {
 	info, err := os.Stat(f.path(name))
 	if err != nil {
@@ -100,7 +99,8 @@ func (f directory) Read(_ context.Context, name string) ([]byte, error) {
 }
 
 // minFreeBytes is the space that backups leave free on their volume, which may also hold a node's
-// files. The node rejects writes at a quarter of this. Both thresholds are lower on small volumes.
+// files. A node rejects writes when a quarter of this amount is left. Both thresholds are lower on
+// small volumes.
 const minFreeBytes = 1 << 30
 
 // Write implements Store. It fails rather than fill the volume.

@@ -59,7 +59,6 @@ func pack(f *file, payload []byte, to []age.Recipient) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// check verifies a file's checksum.
 func check(f *file, contents []byte) error {
 	if sumOf(contents) != f.sum {
 		return fmt.Errorf("%w: checksum mismatch in %s", ErrCorrupt, f.name())
@@ -112,7 +111,7 @@ func Recipients(fields string) ([]age.Recipient, error) {
 	return age.ParseRecipients(strings.NewReader(strings.Join(strings.Fields(fields), "\n")))
 }
 
-// Keys decrypt backups.
+// Keys holds the age identities that decrypt backups.
 type Keys []age.Identity
 
 // Identities reads the age keys in a file. It returns nil if path is empty.

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A log that no longer reaches back to the backup, or that has diverged, starts a new backup. The
-// gap is as short as the log allows, and is also reported by the next master.
+// If the log no longer reaches back to the backup or has diverged from it, the writer starts a new
+// backup. The gap is as short as the log allows, and the next master reports it too.
 func TestGapsAreReported(t *testing.T) {
 	for name, change := range map[string]func(h *history) (logged string, gap int64){
 		"compacted log": func(h *history) (string, int64) {
@@ -48,7 +48,7 @@ func TestGapsAreReported(t *testing.T) {
 			if end != 0 {
 				gap = backup.Gap{Cluster: "c1", From: timeOf(12), To: end}
 			}
-			for range 2 { // masters
+			for range 2 { // the second writer simulates the next master
 				w := writer(target, &logs)
 				if _, err := w.Save(t.Context(), h); err != nil || w.Gap() != gap {
 					t.Errorf("%v, the gap is %+v, want %+v", err, w.Gap(), gap)

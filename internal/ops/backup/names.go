@@ -59,8 +59,8 @@ func isCopied(backup string) bool { return strings.HasSuffix(backup, copiedMark)
 // data.
 const aloneMark = "-alone"
 
-// precedes reports whether the writer of dir keeps the cluster ID when it and the writer of other
-// are both active under that ID.
+// precedes reports whether the writer of dir takes precedence over the writer of other. If both use
+// the same cluster ID, the writer with precedence keeps it.
 func precedes(dir, other string) bool {
 	if alone := strings.HasSuffix(dir, aloneMark); alone != strings.HasSuffix(other, aloneMark) {
 		return alone
@@ -68,7 +68,8 @@ func precedes(dir, other string) bool {
 	return dir < other
 }
 
-// parseBackupDir returns the time, in ms, and the index of the first snapshot of the backup in dir.
+// parseBackupDir returns the time (in ms) and the log index of the first snapshot of the backup in
+// dir.
 func parseBackupDir(dir string) (at int64, index uint64) {
 	fields := strings.Split(path.Base(dir), "-")
 	when, err := time.Parse(timeInNames, fields[0])
@@ -79,9 +80,9 @@ func parseBackupDir(dir string) (at int64, index uint64) {
 	return when.UnixMilli(), index
 }
 
-// apartMark separates a cluster ID from the time at which a clone switched to its own backup ID;
-// see Writer.detectClone.
-const apartMark = ".apart-"
+// cloneMark is part of a clone's backup ID. It separates the original cluster ID from the time at
+// which the clone switched to the new ID; see Writer.detectClone.
+const cloneMark = ".apart-"
 
 // sum is a truncated SHA-256 hash.
 type sum [16]byte
@@ -94,15 +95,15 @@ func sumOf(contents []byte) sum {
 	return sum(whole[:])
 }
 
-func nameOf(at int64) string { return time.UnixMilli(at).UTC().Format(timeInNames) }
-func dayOf(at int64) string  { return nameOf(at)[:dayInNames] }
+func formatTime(at int64) string { return time.UnixMilli(at).UTC().Format(timeInNames) }
+func dayOf(at int64) string      { return formatTime(at)[:dayInNames] }
 
 // day returns the file's directory.
 func (f *file) day() string { return f.dir + "/" + dayOf(f.at) }
 
 // head returns the name without the checksum, which is also the file's first line.
 func (f *file) head() string {
-	return fmt.Sprintf("%s/%s-%012d-%012d-%d-%s-%x", f.day(), f.kind, f.first, f.last, f.term, nameOf(f.at), f.before)
+	return fmt.Sprintf("%s/%s-%012d-%012d-%d-%s-%x", f.day(), f.kind, f.first, f.last, f.term, formatTime(f.at), f.before)
 }
 
 func (f *file) name() string {
@@ -134,7 +135,7 @@ func parse(name string) (f file, ok bool) {
 		text, _ := hex.DecodeString(fields[5+i])
 		copy(s[:], text)
 	}
-	// Prevents cycles among log files.
+	// Rejecting reversed index ranges prevents cycles among log files.
 	forward := f.kind != kindLog || 0 < f.first && f.first <= f.last
 	return f, forward && strings.Count(f.dir, "/") == 1 && f.name() == name
 }

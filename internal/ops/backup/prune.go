@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Prune deletes the files of a cluster that are not needed to restore the retention period keep,
-// and returns their number. The period is measured back from the newest backup, so nothing is lost
-// when backups stop. Other clusters are never affected, even a trial restore that shares this
-// cluster's history. Prune can be interrupted and called again.
+// Prune deletes a cluster's files that are not needed to restore any time within the retention
+// period keep, and returns how many it deleted. The period is measured back from the newest backup,
+// so nothing is lost when backups stop. Other clusters are never affected, not even a trial restore
+// that shares this cluster's history. Prune can be interrupted and called again.
 func Prune(ctx context.Context, s Store, cluster string, keep time.Duration) (removed int, err error) {
 	backups, err := takeInventory(ctx, s, cluster, keep)
 	if err != nil {
@@ -84,12 +84,14 @@ type inventory struct {
 	snapshots []file // manifests and parts
 	last      int64  // time of the latest file, in ms
 	// base is the index of the oldest snapshot to retain: 0 to retain everything, and
-	// math.MaxUint64 to retain nothing. No obsolete file is later than until, in ms.
+	// math.MaxUint64 to retain nothing. until is the latest time, in ms, that an obsolete file can
+	// have.
 	base  uint64
 	until int64
 }
 
-// takeInventory lists a cluster's backups and determines what the retention period keep requires.
+// takeInventory lists a cluster's backups and determines which files are needed for the retention
+// period keep.
 func takeInventory(ctx context.Context, s Store, cluster string, keep time.Duration) (all []*inventory, err error) {
 	var times []int64
 	byDir := map[string]*inventory{}
@@ -120,11 +122,12 @@ func takeInventory(ctx context.Context, s Store, cluster string, keep time.Durat
 	return all, nil
 }
 
-// plan determines what is needed to restore any time from since on. If a part is temporarily
-// missing from the listing, its snapshot counts as incomplete and everything from the previous
-// snapshot on is retained.
+// plan determines which files are needed to restore the time since or any later time. If a part is
+// temporarily missing from the listing, its snapshot counts as incomplete, so the previous snapshot
+// and all later files are retained.
 func (b *inventory) plan(since, leftover int64) {
-	whole := backupsOf(b.snapshots) // one per snapshot, since no log connects them
+	// Yields one backup per snapshot, since no log files connect them.
+	whole := backupsOf(b.snapshots)
 	if len(whole) == 0 {
 		since = min(since, leftover)
 	}
@@ -162,8 +165,8 @@ func (b *inventory) prune(ctx context.Context, s Store) (removed int, err error)
 		}
 		old := slices.DeleteFunc(files, b.needs)
 		// Delete manifests first, so that readers never see a snapshot with missing parts.
-		for _, states := range []bool{true, false} {
-			some := slices.DeleteFunc(slices.Clone(old), func(f file) bool { return (f.kind == kindManifest) != states })
+		for _, manifests := range []bool{true, false} {
+			some := slices.DeleteFunc(slices.Clone(old), func(f file) bool { return (f.kind == kindManifest) != manifests })
 			n, err := remove(ctx, s, some)
 			removed += n
 			if err != nil {

@@ -58,10 +58,10 @@ func TestClockJumpPrunesNothing(t *testing.T) {
 		}
 	}
 	if n, err := backup.Prune(t.Context(), target, "c1", time.Hour); n != 0 || err != nil {
-		t.Errorf("%d files, %v", n, err)
+		t.Errorf("pruned %d files, %v", n, err)
 	}
 	if n, err := backup.Prune(t.Context(), target, "c1", 20*time.Minute); n == 0 || err != nil {
-		t.Errorf("%d files, %v", n, err)
+		t.Errorf("pruned %d files, %v", n, err)
 	}
 	if err := h.check(target, nil, timeOf(1500)); err != nil {
 		t.Error(err)
@@ -94,7 +94,7 @@ func (r *retimed) SnapshotBefore(index uint64) (*backup.Snapshot, error) {
 	return s, err
 }
 
-// jumped returns a log whose clock is a year ahead from index from on.
+// jumped returns a log whose clock jumps a year ahead at the given index.
 func jumped(h *history, from uint64) *retimed {
 	return &retimed{h, func(index uint64) int64 {
 		if index < from {
@@ -107,7 +107,7 @@ func jumped(h *history, from uint64) *retimed {
 // Pruning preserves the retention period, and at most one older snapshot with its log. Leftovers of
 // an interrupted writer are deleted after a day.
 func TestPrunePreservesRetentionPeriod(t *testing.T) {
-	const day = 24 * 3600 // entries
+	const day = 24 * 3600 // log entries per day, at one entry per second
 	dir := testkit.MemoryDir(t)
 	target := open(t, dir)
 	w := writer(target, io.Discard)
@@ -141,7 +141,7 @@ func TestPrunePreservesRetentionPeriod(t *testing.T) {
 		t.Errorf("new master listed %d of %d files, want only those of the last day", n, len(files))
 	}
 	part := files[slices.IndexFunc(files, func(path string) bool { return strings.Contains(path, "part-") })]
-	left := part[:len(part)-4] + "0000" // different checksum
+	left := part[:len(part)-4] + "0000" // a leftover part with a different checksum
 	for _, path := range []string{left, part + ".tmp"} {
 		if err := os.WriteFile(path, nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -156,14 +156,14 @@ func TestPrunePreservesRetentionPeriod(t *testing.T) {
 		}
 	}
 	for _, path := range files {
-		if strings.Contains(path, "part-") { // temporarily missing from the listing
+		if strings.Contains(path, "part-") { // simulate a listing that temporarily omits this part
 			if _, err := backup.Prune(t.Context(), &faultyStore{Store: target, hides: filepath.Base(path), removes: 1}, "c1", 24*time.Hour); err != nil && !errors.Is(err, errStore) {
 				t.Error(err)
 			}
 			whole()
 		}
 	}
-	for removed := 1; removed > 0; whole() { // interrupted after each file
+	for removed := 1; removed > 0; whole() { // each run is interrupted after deleting one file
 		var err error
 		if removed, err = backup.Prune(t.Context(), &faultyStore{Store: target, removes: 1}, "c1", 24*time.Hour); err != nil && !errors.Is(err, errStore) {
 			t.Fatal(err)

@@ -26,9 +26,10 @@ type RestorePoint struct {
 	log   []file
 }
 
-// Choose returns the backup from which time at can be restored. A time after the last backup
-// selects that backup. Choose prefers a backup that covers the time and is not Copied, and then the
-// one that ends last, because it records the most subsequent changes. See also Backup.continues.
+// Choose returns the backup from which to restore the given time. A time after the last backup
+// selects that backup. Choose prefers backups that cover the time and are not Copied. Among those
+// it picks the one that ends last, because that one records the most subsequent changes. See also
+// Backup.continues.
 func Choose(list []Backup, at int64) (*Backup, error) {
 	var best *Backup
 	next := int64(0) // start of the first later backup
@@ -53,7 +54,8 @@ func Choose(list []Backup, at int64) (*Backup, error) {
 	return nil, errors.New("there are no backups")
 }
 
-// better reports whether b is preferable to other for restoring time at. Both must start before at.
+// better reports whether b is preferable to other for restoring the given time. Both backups must
+// start before that time.
 func (b *Backup) better(other *Backup, at int64) bool {
 	switch sure := b.covers(at); {
 	case sure != other.covers(at):
@@ -67,12 +69,13 @@ func (b *Backup) better(other *Backup, at int64) bool {
 	return b.To > other.To
 }
 
-// covers reports whether the backup extends to time at and contains only committed entries.
+// covers reports whether the backup extends to the given time and contains only committed entries.
 func (b *Backup) covers(at int64) bool { return b.To >= at && !b.Copied }
 
-// continues reports whether b can belong to the same log as an earlier backup. It cannot if all
-// disks were rolled back, because the same indexes then recur at later times. Cluster time resumes
-// from the rollback point, so the new backup appears to cover a period whose writes it lacks.
+// continues reports whether b can belong to the same log as an earlier backup. That is not the case
+// if all disks were rolled back, because the same indexes then recur at later times. Cluster time
+// resumes from the rollback point, so the new backup appears to cover a period although it lacks
+// that period's writes.
 func (b *Backup) continues(ended *Backup) bool {
 	end := ended.last()
 	return b.To >= ended.To && !slices.ContainsFunc(b.files(), func(f file) bool { return f.contradicts(end) })
@@ -92,7 +95,8 @@ func (b *Backup) RestorePoints(s Store, keys Keys) []RestorePoint {
 	return list
 }
 
-// Before returns the last restore point at or before time at, or the first one if all are later.
+// Before returns the last restore point at or before the given time, or the first one if all are
+// later.
 func (b *Backup) Before(at int64, s Store, keys Keys) *RestorePoint {
 	list := b.RestorePoints(s, keys)
 	for len(list) > 1 && list[len(list)-1].At > at {
@@ -142,7 +146,6 @@ type partReader struct {
 	err  error
 }
 
-// Read implements io.Reader.
 func (c *partReader) Read(to []byte) (int, error) {
 	for len(c.rest) == 0 && c.err == nil {
 		part, err, more := c.next()

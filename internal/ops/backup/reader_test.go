@@ -42,7 +42,7 @@ func (s *countingStore) Read(ctx context.Context, name string) ([]byte, error) {
 func TestCheckReadsConcurrently(t *testing.T) {
 	target := open(t, testkit.MemoryDir(t))
 	h := &history{first: 1, last: 10, term: 1}
-	for range 7 { // an even number of files, including the manifest and its part
+	for range 7 { // produces an even number of files, counting the manifest and its part
 		if _, err := writer(target, io.Discard).Save(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}

@@ -40,7 +40,6 @@ func withTimeout[T any](ctx context.Context, w *timeoutStore, timeout time.Durat
 	}
 }
 
-// List implements Store.
 func (w *timeoutStore) List(ctx context.Context, dir string, found func(name string, size int64)) error {
 	type file struct {
 		name string
@@ -56,12 +55,10 @@ func (w *timeoutStore) List(ctx context.Context, dir string, found func(name str
 	return err
 }
 
-// Dirs implements Store.
 func (w *timeoutStore) Dirs(ctx context.Context, dir string) ([]string, error) {
 	return withTimeout(ctx, w, listTimeout, func(ctx context.Context) ([]string, error) { return w.directory.Dirs(ctx, dir) })
 }
 
-// Read implements Store.
 func (w *timeoutStore) Read(ctx context.Context, name string) ([]byte, error) {
 	return withTimeout(ctx, w, requestTimeout, func(ctx context.Context) ([]byte, error) { return w.directory.Read(ctx, name) })
 }
@@ -71,7 +68,6 @@ func (w *timeoutStore) Write(ctx context.Context, name string, contents []byte) 
 	return w.change(ctx, func(ctx context.Context) error { return w.directory.Write(ctx, name, contents) })
 }
 
-// Remove implements Store.
 func (w *timeoutStore) Remove(ctx context.Context, name string) error {
 	return w.change(ctx, func(ctx context.Context) error { return w.directory.Remove(ctx, name) })
 }

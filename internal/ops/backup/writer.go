@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// ChunkBytes is the uncompressed size of a snapshot part, and the amount of log that justifies
-// writing a file early.
+// ChunkBytes is the uncompressed size of a snapshot part. It is also the amount of unsaved log that
+// triggers an early save.
 const ChunkBytes = 8 << 20
 
 // logBytes is the target size of a log file, unless a single entry is larger. It exceeds ChunkBytes
@@ -39,12 +39,13 @@ type Writer struct {
 	Copied bool
 	Log    *slog.Logger
 
-	known    bool   // the store has been listed and the backup still exists
+	known    bool   // whether the store has been listed and the backup still exists
 	dir      string // directory of the current backup, or ""
-	tip      file   // its last log file or snapshot
-	snapshot file   // its last snapshot
-	ended    file   // end of a backup that this log does not continue, until a new one starts
-	gap      Gap    // most recent gap, or zero
+	tip      file   // last log file or snapshot of the current backup
+	snapshot file   // last snapshot of the current backup
+	// Last file of a backup that this log does not continue; reset when a new backup starts.
+	ended file
+	gap   Gap // most recent gap, or zero
 
 	retry retryState
 	clone cloneState
@@ -54,15 +55,16 @@ type Writer struct {
 type retryState struct {
 	notBefore int64  // cluster time of the next attempt, in ms
 	again     bool   // the last snapshot could not be saved
-	parts     []part // its parts that were saved
+	parts     []part // parts of that snapshot that were saved
 }
 
 // cloneState is used to detect another cluster that saves under the same ID.
 type cloneState struct {
-	resumedAt uint64 // last entry saved by the previous writer; 0 if this one started the backup
-	split     uint64 // first entry at which the clone diverged, until a new backup starts
+	// Index of the last entry saved by the previous writer; 0 if this writer started the backup.
+	resumedAt uint64
+	split     uint64 // index at which the clone diverged; reset when a new backup starts
 	nextCheck int64  // cluster time of the next check, in ms
-	latest    int64  // time in ms up to which no file belongs to a clone
+	latest    int64  // files up to this time, in ms, are known not to belong to a clone
 	sightings int    // consecutive checks that found a clone
 }
 
@@ -76,10 +78,10 @@ type part struct {
 // than Every. It resumes where this or another writer stopped. If the log no longer reaches back
 // that far, it logs the gap and starts a new backup. Save reports whether it saved a snapshot, and
 // may be called again after an error.
-func (w *Writer) Save(ctx context.Context, from Source) (whole bool, err error) {
+func (w *Writer) Save(ctx context.Context, from Source) (saved bool, err error) {
 	if w.dir != "" {
 		_, err := w.Store.Read(ctx, w.snapshot.name())
-		// The backup may have been deleted; the log is useless without a snapshot.
+		// Check that the snapshot still exists, because the log is useless without it.
 		w.known = err == nil
 	}
 	if !w.known {
@@ -105,9 +107,9 @@ func (w *Writer) Save(ctx context.Context, from Source) (whole bool, err error) 
 	if w.dir != "" && (w.tip.at-w.snapshot.at < w.Every.Milliseconds() || w.tip.at < w.retry.notBefore) {
 		return false, nil
 	}
-	whole, err = w.saveSnapshot(ctx, from)
-	if w.dir == "" || whole || err == nil || errors.Is(err, ErrGone) || ctx.Err() != nil {
-		return whole, err
+	saved, err = w.saveSnapshot(ctx, from)
+	if w.dir == "" || saved || err == nil || errors.Is(err, ErrGone) || ctx.Err() != nil {
+		return saved, err
 	}
 	w.Log.Warn("cannot back up a snapshot; the log is still being saved", "err", err)
 	w.retry.notBefore = w.tip.at + snapshotRetry.Milliseconds()
@@ -121,10 +123,10 @@ const snapshotRetry = 10 * time.Minute
 // cloneCheckMilli is the interval between checks for a clone. Each check lists a day's files.
 const cloneCheckMilli = 60_000
 
-// detectClone checks whether another cluster with the same ID saves to the same location, and
-// separates from it if so. This happens when all disks are copied and both clusters run. A master
-// that was just deposed may lack the newest entries, so two consecutive checks must agree. Backups
-// that do not precede this one are ignored, because their writer is the one that must move.
+// detectClone checks whether another cluster with the same ID saves to the same location, and calls
+// separate if so. This happens when all disks are copied and both clusters run. A master that was
+// just deposed may lack the newest entries, so two consecutive checks must agree. Backups with
+// lower precedence are ignored, because it is their writer that must switch to a new ID.
 func (w *Writer) detectClone(ctx context.Context, from Source) error {
 	if w.tip.at < w.clone.nextCheck {
 		return nil
@@ -157,7 +159,8 @@ func (w *Writer) detectClone(ctx context.Context, from Source) error {
 	return w.separate(ctx, from)
 }
 
-// isForeign reports whether f belongs to a different log or extends past the end of from.
+// isForeign reports whether f belongs to a different log than the source's, or extends past its
+// end.
 func isForeign(from Source, f *file) bool {
 	if f.last > from.Last() {
 		return true
@@ -190,18 +193,18 @@ func (w *Writer) separate(ctx context.Context, from Source) error {
 		}
 	}
 	w.dir, w.clone.sightings = "", 0
-	const both = "a cluster with the same ID and history saves to this backup location, so one is a clone of the other; "
+	const both = "another cluster with the same ID and history saves to this backup location, so one is a clone of the other. "
 	if shared && w.clone.split-1 > w.clone.resumedAt {
-		w.Log.Warn(both + "starting a new backup, and the other cluster will change its backup ID")
+		w.Log.Warn(both + "Starting a new backup; the other cluster will change its backup ID")
 		return nil
 	}
-	w.Cluster += apartMark + nameOf(w.tip.at)
-	w.Log.Warn(both+"continuing under a new backup ID, which later restores must pass as --cluster", "cluster", w.Cluster)
+	w.Cluster += cloneMark + formatTime(w.tip.at)
+	w.Log.Warn(both+"This cluster is continuing under a new backup ID; pass it as --cluster when restoring", "cluster", w.Cluster)
 	return nil
 }
 
-// resume finds the backup that this log continues. It need not be the latest one: after a disk
-// rollback, the earlier backup temporarily ends later.
+// resume finds the backup that this log continues. That need not be the backup that ends last,
+// because after a disk rollback the old backup temporarily extends further than the new one.
 func (w *Writer) resume(ctx context.Context, from Source) error {
 	all, err := listTails(ctx, w.Store, w.Cluster, w.Copied)
 	if err != nil {
@@ -273,9 +276,9 @@ func (w *Writer) startBackup(snap *file) {
 	}
 }
 
-// maxBehind is the number of entries that a new master may write before its clock catches up with
-// its predecessor's.
-const maxBehind = 100
+// maxClockLagEntries is the maximum number of entries that a new master may write before its clock
+// catches up with the previous master's clock.
+const maxClockLagEntries = 100
 
 // containsFile reports whether the log contains the last entry of f, which implies, as in Raft,
 // that all earlier entries match. Comparing terms is not enough, because terms recur at different
@@ -290,7 +293,7 @@ func containsFile(from Source, f *file) (bool, error) {
 		return false, err
 	}
 	// A file's time is the maximum over all entries so far, and some entries have no time.
-	for index := f.last - 1; e.At < f.at && index > 0 && f.last-index <= maxBehind; index-- {
+	for index := f.last - 1; e.At < f.at && index > 0 && f.last-index <= maxClockLagEntries; index-- {
 		e, err = from.Entry(index)
 		if errors.Is(err, ErrGone) {
 			return true, nil // no evidence of divergence
@@ -331,7 +334,7 @@ func (w *Writer) saveLog(ctx context.Context, from Source) error {
 
 // saveSnapshot saves a snapshot that is newer than the last one: first its parts, then its
 // manifest. It reports whether it saved one.
-func (w *Writer) saveSnapshot(ctx context.Context, from Source) (whole bool, err error) {
+func (w *Writer) saveSnapshot(ctx context.Context, from Source) (saved bool, err error) {
 	s, err := w.open(ctx, from)
 	if err != nil {
 		return false, fmt.Errorf("open snapshot for backup: %w", err)
@@ -348,7 +351,7 @@ func (w *Writer) saveSnapshot(ctx context.Context, from Source) (whole bool, err
 	}
 	snap := file{dir: w.dir, kind: kindManifest, last: s.Index, term: s.Term, at: s.At, before: noSum}
 	if w.dir == "" {
-		snap.dir = fmt.Sprintf("%s/%s-%d", w.Cluster, nameOf(s.At), s.Index)
+		snap.dir = fmt.Sprintf("%s/%s-%d", w.Cluster, formatTime(s.At), s.Index)
 		switch {
 		case w.Copied:
 			snap.dir += copiedMark

@@ -38,7 +38,7 @@ type Memory struct {
 	cycle    uint64 // most recent GC cycle observed
 	dataAtGC int64  // lower bound of the dataset size at that cycle
 	lastData int64  // dataset size at the previous measurement
-	low      bool   // low memory has been logged
+	low      bool   // whether the low-memory error has been logged
 }
 
 // NewMemory returns a Memory that has taken its first measurement. If ownsProcess is set, it also
@@ -64,10 +64,10 @@ const (
 	// memoryBeats is the number of heartbeats between measurements, about 250 ms.
 	memoryBeats = 3
 	// fullPercent is the share of the limit above which memory is low. The rest is headroom for
-	// garbage and for allocations that only the next GC cycle reveals.
+	// garbage and for allocations that are not measured until the next GC cycle.
 	fullPercent = 75
-	// unsurePercent is the share of the limit that may be double-counted before a GC is forced.
-	unsurePercent = 5
+	// overcountPercent is the share of the limit that may be double-counted before a GC is forced.
+	overcountPercent = 5
 	// recoveredPercent is the share of the limit below which recovery is logged.
 	recoveredPercent = 70
 )
@@ -109,15 +109,15 @@ func (m *Memory) measure() {
 		return
 	}
 	full := limit / 100 * fullPercent
-	if inUse > full && data-m.dataAtGC > limit/100*unsurePercent {
-		runtime.GC() // much is double-counted after a snapshot restore, for example
+	if inUse > full && data-m.dataAtGC > limit/100*overcountPercent {
+		runtime.GC() // data may be counted twice, for example after a snapshot restore
 		inUse, data = m.inUse()
 	}
 	m.state.SetCeiling(data + full - inUse)
 	switch attrs := []any{"in_use", inUse, "limit", limit}; {
 	case !m.low && inUse > full:
 		m.low = true
-		m.log.Error("memory is low: the master accepts only writes that delete data while it or too many other nodes are low on memory", attrs...)
+		m.log.Error("memory is low. While the master or too many other nodes are low on memory, only writes that delete data are accepted", attrs...)
 	case m.low && inUse < limit/100*recoveredPercent:
 		m.low = false
 		m.log.Info("memory usage is back to normal", attrs...)
@@ -130,7 +130,7 @@ func (m *Memory) measure() {
 func (m *Memory) inUse() (all, data int64) {
 	need := m.meter.Read()
 	data = m.state.Used()
-	if need.Cycle != m.cycle { // the cycle ran since the previous measurement
+	if need.Cycle != m.cycle { // a GC cycle has run since the previous measurement
 		m.cycle, m.dataAtGC = need.Cycle, min(m.lastData, data)
 	}
 	m.lastData = data
@@ -159,6 +159,6 @@ func (m *Memory) ReplyBudget() int64 {
 	return maxBytes
 }
 
-// Budget returns the maximum total size of all clients' requests. It counts toward memory-limit,
-// but is never smaller than the largest allowed request.
+// Budget returns the maximum total size of all clients' requests. This memory counts toward
+// memory-limit. The budget is never smaller than the largest allowed request.
 func (m *Memory) Budget() int64 { return max(MaxEntryBytes, m.ReplyBudget()) }

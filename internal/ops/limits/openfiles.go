@@ -11,13 +11,12 @@ import (
 // and the metrics port.
 const reservedFiles = 768
 
-// fileLimit returns the process's limit on open files.
 func fileLimit() int {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil || limit.Cur > math.MaxInt32 {
 		return math.MaxInt32
 	}
-	return int(limit.Cur) // checked above
+	return int(limit.Cur) // cannot overflow, because of the check above
 }
 
 // MaxHandshakes returns the maximum number of concurrent TLS handshakes.
@@ -32,9 +31,9 @@ func ClientFiles() int {
 	return all - min(reservedFiles+handshakeLimit(all), all/2)
 }
 
-// SplitClients divides the available file descriptors between the data port and the Sentinel port,
-// up to wanted for each. The data port takes precedence but leaves a quarter to the Sentinel port.
-// Each port gets at least one.
+// SplitClients divides the available file descriptors between the data port and the Sentinel port.
+// Each port gets at least one descriptor and at most wanted. The data port takes precedence, but
+// leaves a quarter to the Sentinel port.
 func SplitClients(wanted, files int) (data, sentinel int) {
 	data = min(wanted, files-min(wanted, files/4))
 	return max(1, data), max(1, min(wanted, files-data))

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// The ports never exceed the available descriptors, get what they want if it fits, and get at least
-// one each.
+// Each port gets the requested number of descriptors if enough are available, and always at least
+// one. Apart from that minimum, the total never exceeds the available number.
 func TestSplitClients(t *testing.T) {
 	for _, tc := range []struct{ wanted, files, data, sentinel int }{
 		{10_000, math.MaxInt32, 10_000, 10_000},

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// throttleFactor limits a script that keeps being aborted to one tenth of the elapsed time.
+	// throttleFactor limits a repeatedly aborted script to running for one tenth of the time.
 	throttleFactor = 10
 	// abortLogInterval is the minimum time between two log lines about aborted scripts.
 	abortLogInterval = 10 * time.Second
 	// longScript is the running time after which health checks stop waiting for a script.
 	longScript = 100 * time.Millisecond
-	// hungScript is ten times the highest script-time-limit. A script that runs longer has escaped
-	// its limit, so the node no longer reports that it is alive.
+	// hungScript is ten times the highest script-time-limit. If a script runs this long, the limit
+	// has failed to stop it, and the node fails its liveness check.
 	hungScript = 10 * time.Minute
 )
 
@@ -30,23 +30,24 @@ type ScriptMonitor struct {
 	log    *slog.Logger
 	master func() bool // reports whether this node is the master
 
-	// Timeouts is the clock of all timeouts that wait for a state machine. It is paused while a
+	// Timeouts is the clock for all timeouts that depend on a state machine. It is paused while a
 	// script runs on any node.
 	Timeouts clock.Pausable
-	remote   bool // Timeouts is paused for another node; owned by the caller of SetRemote
+	// Whether a script on another node has paused Timeouts; owned by the caller of SetRemote.
+	remote bool
 
 	active    atomic.Int32 // scripts that are running on this node
-	lastStart atomic.Int64 // clock.Mono
+	lastStart atomic.Int64 // clock.Mono time at which the last script started
 
 	timeAborts, memoryAborts atomic.Uint64
 
 	throttleEnd atomic.Int64 // clock.Mono after which no script is throttled
 	mu          struct {
 		sync.Mutex
-		// until is the clock.Mono at which each aborted script may run again, by name. An entry
-		// lives for a multiple of the time that it took to create, so the map stays small.
+		// until maps script names to the clock.Mono time at which they may run again. The map stays
+		// small, because each entry lives only for a fixed multiple of its script's running time.
 		until      map[string]time.Duration
-		nextLog    time.Duration // clock.Mono
+		nextLog    time.Duration // earliest clock.Mono time of the next log line
 		suppressed int           // aborts since the last log line
 	}
 }
@@ -83,7 +84,6 @@ func (m *ScriptMonitor) ScriptEnded(run command.ScriptRun) {
 	}
 }
 
-// recordAbort counts, throttles and logs an aborted script.
 func (m *ScriptMonitor) recordAbort(run command.ScriptRun) {
 	limit, count := "script-time-limit", &m.timeAborts
 	switch run.Abort {
@@ -102,7 +102,7 @@ func (m *ScriptMonitor) recordAbort(run command.ScriptRun) {
 	if m.mu.until == nil {
 		m.mu.until = map[string]time.Duration{}
 	}
-	// Runs that were admitted before the first of them was aborted add up.
+	// If several runs started before the first one was aborted, their penalties add up.
 	until := max(m.mu.until[name], run.Started) + throttleFactor*took
 	maps.DeleteFunc(m.mu.until, func(_ string, end time.Duration) bool { return end <= now })
 	m.mu.until[name] = until
@@ -152,8 +152,8 @@ func (m *ScriptMonitor) SetRemote(running bool) {
 	m.remote = running
 }
 
-// holdsStore reports whether a long script may keep others from locking the store. While new
-// scripts keep starting, the lock is available to readers.
+// holdsStore reports whether a long script may be holding the store's lock. A stream of short
+// scripts does not count, because readers can take the lock between them.
 func (m *ScriptMonitor) holdsStore() bool {
 	if !m.Running() {
 		return false
@@ -171,7 +171,7 @@ type Bypassable[T any] struct{ last atomic.Pointer[T] }
 func (b *Bypassable[T]) Get(m *ScriptMonitor, read func() T) (value T) {
 	fresh := make(chan T, 1)
 	if !m.holdsStore() {
-		go func() { // exits once the lock is available
+		go func() { // this goroutine exits once it has acquired the lock
 			v := read()
 			b.last.Store(&v)
 			fresh <- v

@@ -26,14 +26,15 @@ func scriptCall(t *testing.T, name, arg string) *command.Call {
 	return &command.Call{Spec: table.ByName(name), Args: args, User: "app"}
 }
 
-// An aborted script is throttled for nine times its running time, under all its names. Runs that
-// overlap add up. The log has one line for several aborts, without the text of the script.
+// An aborted script is throttled for nine times its running time, whether it is called by source or
+// by hash. The penalties of overlapping runs add up. Several aborts share one log line, which omits
+// the script's source.
 func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
 	const text = "while true do end"
 	eval, other := scriptCall(t, "eval", text), scriptCall(t, "eval", "return 1")
 	bySHA := scriptCall(t, "evalsha_ro", strings.ToUpper(script.SHA1(text)))
 	synctest.Test(t, func(t *testing.T) {
-		for clock.Mono() < 0 { // the fake time starts before the process did
+		for clock.Mono() < 0 { // the fake clock starts before the process start time
 			testkit.Pause(t.Context(), -clock.Mono())
 		}
 		var log bytes.Buffer
@@ -83,7 +84,7 @@ func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
 	})
 }
 
-// Health checks no longer bypass a script that has escaped its time limit.
+// Health checks stop bypassing a script that has run far beyond its time limit.
 func TestHungScriptIsNotBypassed(t *testing.T) {
 	var m ScriptMonitor
 	m.ScriptStarted()

@@ -13,21 +13,21 @@ import (
 type absence struct {
 	master string        // the last master, or ""
 	seen   time.Duration // clock.Boot of the last contact with it
-	absent bool          // no master has been known since then
+	absent bool          // whether there has been no known master since then
 }
 
-// observe records a latency event when a period without a master is over.
+// observe records a latency event at the end of each period without a master.
 func (a *absence) observe(v *cluster.View, now time.Duration, delays *latency.Events) {
 	if v.Leader == "" {
 		a.absent = true
 		return
 	}
-	sign := now
+	lastContact := now
 	if p := v.Peer(v.Leader); p != nil {
-		sign -= p.Age
+		lastContact -= p.Age
 	}
 	if a.master != "" && (a.absent || a.master != v.Leader) {
 		delays.Record(respserver.EventNoMaster, now-a.seen)
 	}
-	a.master, a.seen, a.absent = v.Leader, sign, false
+	a.master, a.seen, a.absent = v.Leader, lastContact, false
 }

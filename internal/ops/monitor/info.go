@@ -82,13 +82,13 @@ func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) 
 // tlsInfo returns the TLS section of INFO, with the field names that Valkey uses.
 func tlsInfo(p *certs.Ports) (lines []respserver.Pair) {
 	for _, port := range []struct {
-		prefix string
-		keeper *certs.Reloader
+		prefix   string
+		reloader *certs.Reloader
 	}{{"tls_", p.Data}, {"tls_sentinel_", p.Sentinel}} {
-		if port.keeper == nil {
+		if port.reloader == nil {
 			continue
 		}
-		for _, e := range port.keeper.Expiries() {
+		for _, e := range port.reloader.Expiries() {
 			name := port.prefix + e.Kind + "_cert_"
 			lines = append(lines,
 				respserver.Pair{Name: name + "serial", Value: e.Serial},

@@ -44,9 +44,9 @@ var metrics = []metric{
 	{"holdfast_clock_skew_seconds", "This node's wall clock minus cluster time; 0 until cluster time is known.", gauge, func(s *sample) float64 { return s.skew() }},
 	{"holdfast_clock_agreement", "1 while the wall clocks of a majority of voters agree within one second. Otherwise cluster time follows none of them.", gauge, func(s *sample) float64 { return boolValue(s.steering.Agreed) }},
 	{"holdfast_clock_correction_seconds", "Median of the voters' wall clocks minus cluster time; 0 while too few clocks are known.", gauge, func(s *sample) float64 { return s.steering.Ahead.Seconds() }},
-	{"holdfast_clock_steps_total", "Times that cluster time was stepped by more than one second to match a majority of wall clocks while this node was master.", counter, func(s *sample) float64 { return float64(s.fsm.Steps) }},
+	{"holdfast_clock_steps_total", "Number of times that this node, as master, adjusted cluster time by more than one second to match a majority of wall clocks.", counter, func(s *sample) float64 { return float64(s.fsm.Steps) }},
 
-	{"holdfast_standby_behind_seconds", "Replication lag of this standby behind its primary cluster; -1 during the initial sync, and 0 if this cluster is not a standby.", gauge, func(s *sample) float64 { return s.behind() }},
+	{"holdfast_standby_behind_seconds", "Replication lag of this standby behind its primary cluster; -1 during the initial sync, and 0 if this cluster is not a standby.", gauge, func(s *sample) float64 { return s.standbyLag() }},
 	{"holdfast_fenced", "1 while this cluster rejects writes because another cluster has taken over.", gauge, func(s *sample) float64 { return boolValue(s.m.cfg.Store.Fence().IsActive()) }},
 
 	{"holdfast_raft_term", "Current Raft term of this node.", gauge, func(s *sample) float64 { return float64(s.raft.Term) }},
@@ -66,11 +66,11 @@ var metrics = []metric{
 	{"holdfast_fsync_p999_seconds", "99.9th percentile duration of the last 2,000 log appends, including fsync. Should stay below a quarter of the election timeout.", gauge, func(s *sample) float64 { return s.raft.Log.P999.Seconds() }},
 	{"holdfast_disk_free_bytes", "Free bytes on the data directory's volume, excluding the reserve.", gauge, func(s *sample) float64 { return float64(s.raft.Disk.Free) }},
 	{"holdfast_disk_low", "1 while this node is low on disk space.", gauge, func(s *sample) float64 { return boolValue(s.raft.Disk.Low) }},
-	{"holdfast_disk_reserve", "1 while this node holds its disk space reserve; 0 after it had to release it.", gauge, func(s *sample) float64 { return boolValue(s.raft.Disk.Reserve) }},
+	{"holdfast_disk_reserve", "1 while this node holds its disk space reserve; 0 if it had to release the reserve.", gauge, func(s *sample) float64 { return boolValue(s.raft.Disk.Reserve) }},
 	{"holdfast_writes_refused", "1 while this master rejects writes because disk space is low.", gauge, func(s *sample) float64 { return boolValue(s.role.DiskLow) }},
 	{"holdfast_memory_limit_bytes", "Memory limit of the process (memory-limit), or 0 if there is none.", gauge, func(s *sample) float64 { return float64(s.m.cfg.Memory.Limit()) }},
 	{"holdfast_memory_short", "1 while this node is close to memory-limit.", gauge, func(s *sample) float64 { return boolValue(s.m.cfg.Store.AboveCeiling()) }},
-	{"holdfast_data_refused", "1 while this master rejects writes that add data, because maxmemory is reached or because it or too many peers are low on memory.", gauge, func(s *sample) float64 {
+	{"holdfast_data_refused", "1 while this master rejects writes that add data, because maxmemory is reached or because the master or too many peers are low on memory.", gauge, func(s *sample) float64 {
 		return boolValue(s.role.Master && s.m.cfg.Memory.Refusal() != nil)
 	}},
 	{"holdfast_probe_rounds_total", "Probe rounds started to confirm this node as master.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Started) }},
@@ -85,7 +85,7 @@ var metrics = []metric{
 	{"holdfast_snapshot_errors_total", "Snapshots that failed on this node.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Failed) }},
 
 	{"holdfast_apply_level", "Apply level of the cluster, according to this node's state.", gauge, func(s *sample) float64 { return float64(s.m.cfg.FSM.Level()) }},
-	{"holdfast_apply_level_spoken", "Highest apply level that this node's release supports. The cluster is raised to the minimum across all nodes.", gauge, func(s *sample) float64 { return float64(s.m.cfg.Members.Self().Level) }},
+	{"holdfast_apply_level_spoken", "Highest apply level that this node's release supports. The cluster's level is raised to the lowest value among all nodes.", gauge, func(s *sample) float64 { return float64(s.m.cfg.Members.Self().Level) }},
 	{"holdfast_entries_applied_total", "Log entries applied since startup.", counter, func(s *sample) float64 { return float64(s.fsm.Entries) }},
 	{"holdfast_commands_applied_total", "Commands applied since startup, including those in transactions.", counter, func(s *sample) float64 { return float64(s.fsm.Commands) }},
 	{"holdfast_riding_reads_total", "Reads executed inline with a log entry.", counter, func(s *sample) float64 { return float64(s.fsm.Reads) }},
@@ -201,7 +201,7 @@ var families = []family{
 			}
 		}
 	}},
-	{"holdfast_lease_off", "1 for the reason that the lease is currently off; absent while the lease is valid.", []string{"reason"}, func(s *sample, send func(float64, ...string)) {
+	{"holdfast_lease_off", "1 while the lease is off, labeled with the reason. Absent while the lease is valid.", []string{"reason"}, func(s *sample, send func(float64, ...string)) {
 		if why := s.raft.Lease.Reason; why != "" {
 			send(1, why)
 		}
@@ -216,7 +216,7 @@ var families = []family{
 			send(s.view.Peers[i].Age.Seconds(), s.view.Peers[i].ID)
 		}
 	}},
-	{"holdfast_peer_lag_entries", "Number of log entries by which a peer's state lagged this node's at its last response.", []string{"peer"}, func(s *sample, send func(float64, ...string)) {
+	{"holdfast_peer_lag_entries", "Number of log entries by which a peer lagged behind this node, as of the peer's last response.", []string{"peer"}, func(s *sample, send func(float64, ...string)) {
 		for i := range s.view.Peers {
 			p := &s.view.Peers[i]
 			send(float64(s.applied-min(s.applied, p.Applied)), p.ID)
@@ -274,7 +274,6 @@ func (s *sample) slaves() (up []respserver.ReplicaState) {
 	return up
 }
 
-// cpuSeconds returns the CPU time that the process has used.
 func cpuSeconds() (sys, user float64) {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {

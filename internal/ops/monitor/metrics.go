@@ -61,8 +61,8 @@ func (s *sample) skew() float64 {
 	return (clock.WallMinusBoot(s.m.cfg.Clock) - s.m.cfg.FSM.ClusterClock()).Seconds()
 }
 
-// behind returns the standby's replication lag in seconds.
-func (s *sample) behind() float64 {
+// standbyLag returns the standby's replication lag in seconds.
+func (s *sample) standbyLag() float64 {
 	switch at := s.m.cfg.Importer.Role(); {
 	case at == nil || at.Role != status.Follower:
 		return 0
@@ -94,8 +94,8 @@ const (
 
 type collector struct {
 	monitor  *Monitor
-	metrics  []*prometheus.Desc // parallel to metrics
-	families []*prometheus.Desc // parallel to families
+	metrics  []*prometheus.Desc // one for each element of the global metrics list
+	families []*prometheus.Desc // one for each element of the global families list
 }
 
 var _ prometheus.Collector = (*collector)(nil)
@@ -112,7 +112,6 @@ func newCollector(m *Monitor) *collector {
 	return c
 }
 
-// Describe implements prometheus.Collector.
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range c.metrics {
 		ch <- d
@@ -122,7 +121,6 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	s := c.monitor.sample()
 	for i := range metrics {

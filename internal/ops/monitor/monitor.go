@@ -128,8 +128,9 @@ func (m *Monitor) VerifyMaster(ctx context.Context) error {
 // ErrStuck means that the node has failed its liveness check.
 var ErrStuck = errors.New("the node has stopped refreshing its cluster view")
 
-// Alive returns nil if the role was refreshed within the given time, which happens continuously on
-// masters and replicas alike. It blocks while the store is locked, except by a long script.
+// Alive returns nil if the role was refreshed within the given time. Both masters and replicas
+// refresh it continuously. Alive blocks while the store is locked, unless a long script holds the
+// lock.
 func (m *Monitor) Alive(within time.Duration) error {
 	if m.cfg.Clock.Boot()-m.cfg.Roles.LastRefresh() > within {
 		return ErrStuck

@@ -21,7 +21,8 @@ import (
 const Kind = "status"
 
 const (
-	queryTimeout     = 500 * time.Millisecond // for the responses of all peers
+	// Time limit for collecting the responses of all peers.
+	queryTimeout     = 500 * time.Millisecond
 	cacheTTL         = 500 * time.Millisecond
 	maxResponseBytes = 64 << 10
 )
@@ -71,18 +72,20 @@ func (m *Monitor) trackMaster(v *cluster.View) {
 }
 
 const (
-	warnAfter    = 5 * time.Second // without a master; longer than a normal election
+	// Time without a master before a warning; longer than a normal election.
+	warnAfter    = 5 * time.Second
 	warnInterval = time.Minute
 )
 
 // alarm rate-limits the warning that there is no master.
 type alarm struct {
-	outside time.Duration // clock.Boot at which the node was last outside a cluster
+	outside time.Duration // last clock.Boot time at which the node had no cluster
 	warned  time.Duration // clock.Boot of the last warning
 }
 
-// shouldWarn reports whether to warn after elapsed without a master. The time before the node
-// joined a cluster does not count, because package cluster logs what it is waiting for.
+// shouldWarn reports whether to log a warning, given the time elapsed without a master. The time
+// before the node joined a cluster does not count, because package cluster logs its own messages
+// then.
 func (a *alarm) shouldWarn(v *cluster.View, elapsed, now time.Duration) bool {
 	if v.Cluster == "" {
 		a.outside = now
@@ -136,7 +139,7 @@ func (m *Monitor) Page(ctx context.Context) []byte {
 		Trend   Trend           `json:"trend"`
 	}{c, c.Table(), c.Changes(), m.trend.export()})
 	if err != nil {
-		return nil // unreachable, as in JSON
+		return nil // unreachable: strings and numbers always encode
 	}
 	return text
 }
@@ -152,7 +155,7 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 	v := m.cfg.Raft.View()
 	c := m.localView(&v)
 	responses := make([]*response, len(c.Nodes))
-	// Other callers share the result.
+	// Ignore this caller's cancellation, because other callers share the result.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), queryTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -245,8 +248,8 @@ func (m *Monitor) selfStatus() *response {
 		s.Node.Health.Clock = &ahead
 	}
 	if reach, known := m.cfg.Raft.RecoveryHorizon(); known {
-		past := max(0, m.cfg.FSM.Time()-reach)
-		s.Node.Health.Restorable = &past
+		window := max(0, m.cfg.FSM.Time()-reach)
+		s.Node.Health.Restorable = &window
 	}
 	for _, k := range m.cfg.Certs.All() {
 		for _, e := range k.Expiries() {

@@ -56,7 +56,7 @@ func (t *trend) add(s totals, data store.Stats) {
 	for i := range data.Databases {
 		p.keys += int64(data.Databases[i].Keys)
 	}
-	// Skip if the counters were reset.
+	// Leave the latency at zero if the counters were reset.
 	if calls := s.commands - t.last.commands; calls > 0 && s.took > t.last.took {
 		p.latency = float64((s.took - t.last.took).Microseconds()) / float64(calls)
 	}

@@ -27,7 +27,7 @@ func TestTrendCoversLastHour(t *testing.T) {
 	}
 	for i := range trendLen {
 		latency := 2.0
-		if i == trendLen-5 { // after the reset
+		if i == trendLen-5 { // the first point after the counter reset
 			latency = 0
 		}
 		if got.Latency[i] != latency || got.Writes[i] != 5 || got.Memory[i] != 7 || got.Keys[i] != 5 {

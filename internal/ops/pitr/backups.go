@@ -37,7 +37,7 @@ func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
 	}
 	if index := record.Blocked(); index != 0 && record.Fatal() {
 		last = min(last, index-1)
-		o.Log.Warn("backup ends before a request that has crashed the node twice", "request", record.Suspect.String())
+		o.Log.Warn("the backup stops before a request that has crashed the node twice", "request", record.Suspect.String())
 	}
 	w.Cluster, w.Copied = h.Cluster, true
 	_, err = w.Save(ctx, &logSource{
@@ -100,7 +100,8 @@ func openBackup(ctx context.Context, p *Target) (history, error) {
 }
 
 // choose returns the backup from which p.At can be restored. A trial restore may have saved backups
-// alongside those of the original cluster; p.Cluster must then be the full ID of one of them.
+// alongside those of the original cluster. In that case, p.Cluster must be the full ID of one of
+// the two clusters.
 func (p *Target) choose(all []backup.Backup) (*backup.Backup, error) {
 	at := p.At.UnixMilli()
 	b, err := backup.Choose(all, at)
@@ -119,7 +120,7 @@ func (p *Target) choose(all []backup.Backup) (*backup.Backup, error) {
 		if other.From > b.From {
 			other, b = b, other
 		}
-		return nil, fmt.Errorf("two clusters with a common history saved backups at the same time, so one is a copy of the other: use --cluster to select %s (%s to %s) "+
+		return nil, fmt.Errorf("two clusters with a common history saved backups at the same time, so one is a copy of the other. Use --cluster to select %s (%s to %s) "+
 			"or %s (%s to %s)",
 			other.Cluster, clock.FormatMilli(other.From), clock.FormatMilli(other.To), b.Cluster, clock.FormatMilli(b.From), clock.FormatMilli(b.To))
 	}
@@ -149,7 +150,6 @@ func (b backupHistory) restore(_ *Target, r *raftfsm.Replay) (next uint64, err e
 	return b.point.Index + 1, r.Begin(contents, b.point.Index, b.point.Term)
 }
 
-// Each calls fn for each entry after the snapshot.
 func (b backupHistory) Each(_ uint64, fn func(e *raft.Log) error) error {
 	return b.point.Each(b.ctx, func(e *backup.Entry) error {
 		return fn(&raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Type), Data: e.Data})

@@ -20,7 +20,7 @@ type Feed struct {
 	mu       sync.Mutex // held while a chunk is read
 	from     *logSource
 	snapshot *backup.Snapshot // snapshot being read, or nil
-	offset   int64            // bytes of it read so far
+	offset   int64            // number of snapshot bytes read so far
 	idle     *time.Timer      // closes an abandoned snapshot
 }
 
@@ -94,7 +94,8 @@ func (p *Feed) open(ctx context.Context) error {
 		p.snapshot = nil
 		return err
 	}
-	p.offset, p.idle = 0, time.AfterFunc(idleTimeout, func() { _ = p.Close() }) // read-only
+	// The snapshot is read-only, so errors do not matter.
+	p.offset, p.idle = 0, time.AfterFunc(idleTimeout, func() { _ = p.Close() })
 	return nil
 }
 

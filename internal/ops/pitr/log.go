@@ -25,8 +25,8 @@ type Log struct {
 	Skipped func(term, index uint64) []int // returns the units of an entry that RAFT SKIP has skipped
 }
 
-// source returns a reader of the log up to the last applied entry. A later entry may contain a
-// fatal request that has yet to be skipped.
+// source returns a reader that stops at the last applied entry, because a later entry may contain a
+// request that crashes the node and has not been skipped yet.
 func (l *Log) source() *logSource {
 	return &logSource{
 		last: func() uint64 {
@@ -43,16 +43,14 @@ func (l *Log) source() *logSource {
 type logSource struct {
 	last  func() uint64
 	entry readEntry
-	// Nil metadata if there is no snapshot.
-	newest func(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error)
-	// Likewise.
+	// newest and before return nil metadata if there is no snapshot.
+	newest   func(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error)
 	before   func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error)
 	redactor *raftfsm.Redactor
 }
 
 var _ backup.Source = (*logSource)(nil)
 
-// Last returns the index of the last committed entry.
 func (s *logSource) Last() uint64 { return s.last() }
 
 // Entry reads an entry and redacts the payloads of published messages.
@@ -80,7 +78,6 @@ func (s *logSource) Snapshot(ctx context.Context, again bool) (*backup.Snapshot,
 	return s.wrap(s.newest(ctx, again))
 }
 
-// SnapshotBefore opens a retained snapshot; see backup.Source.
 func (s *logSource) SnapshotBefore(index uint64) (*backup.Snapshot, error) {
 	return s.wrap(s.before(index))
 }
@@ -119,7 +116,7 @@ func (s *logSource) initialState() (*backup.Snapshot, error) {
 // readEntry reads the log entry with the given index.
 type readEntry func(index uint64, into *raft.Log) error
 
-// withSkips returns a reader that marks the skipped requests in the entries of read.
+// withSkips wraps read so that skipped requests are marked in the returned entries.
 func withSkips(
 	read readEntry, skipped func(term, index uint64) []int, table *command.Table,
 ) readEntry {

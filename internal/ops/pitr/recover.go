@@ -25,7 +25,6 @@ with peers do not join automatically: add each with RAFT ADD ID HOST:PORT, using
 `, c.NodeID, found.Cluster, found.Index, found.Term), nil
 }
 
-// dryRunReport describes the consequences of a recovery.
 func dryRunReport(dir, id string, found *datadir.Recovery) string {
 	var members []string
 	for _, m := range found.Members {

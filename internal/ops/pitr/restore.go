@@ -36,7 +36,7 @@ type Offline struct {
 type Target struct {
 	// Dir is the source: the data directory of a stopped node, a copy of one, or a backup location.
 	Dir string
-	// Cluster selects whose backups to use, and may be empty if there is only one cluster. A
+	// Cluster selects the cluster whose backups to use. It may be empty if there is only one. A
 	// bootstrap ID also matches all IDs derived from it.
 	Cluster  string
 	Identity string    // age key file for encrypted backups, or ""
@@ -52,7 +52,7 @@ type Target struct {
 	// Into is set if the keys are restored into a running cluster.
 	Into *LiveCluster
 
-	stopAt       uint64 // see raftfsm.Wanted
+	stopAt       uint64 // see raftfsm.ReplayOptions.StopAt
 	laterBackups bool   // later backups exist but do not continue the chosen one
 }
 
@@ -61,14 +61,14 @@ type LiveCluster struct {
 	Now       time.Time // current cluster time
 	MaxBytes  int64     // maximum size of a command argument
 	Databases int
-	// All includes keys that still existed at the end of the log, although their users may have
-	// logged out since.
+	// All also restores keys that still existed at the end of the log, although those sessions may
+	// have been logged out since then.
 	All bool
 }
 
-// Export writes the keys at the target time as Redis commands, without modifying the source.
-// Commands for a running cluster never overwrite existing keys. Export returns the number of keys,
-// and a report for the operator that lists the deletions since the target time.
+// Export writes the keys as they were at the target time, as Redis commands. It does not modify the
+// source. Commands for a running cluster never overwrite existing keys. Export returns the number
+// of keys, and a report for the operator that lists the deletions since the target time.
 func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64, report string, err error) {
 	h, r, err := o.replay(ctx, &p)
 	if err != nil {
@@ -99,9 +99,9 @@ func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64
 	return n.Keys, report, nil
 }
 
-// Restore creates a single-node cluster with the state at the target time in c.Dir, which must be
-// new. Users, settings and scripts are the latest ones, unless withSystem is set, in which case
-// they are restored as well. The report is for the operator.
+// Restore creates a single-node cluster in c.Dir, which must be new, with the keys as they were at
+// the target time. If withSystem is set, users, settings and scripts are also restored to that
+// time. Otherwise their latest versions are used. The report is for the operator.
 func (o Offline) Restore(ctx context.Context, c *datadir.Options, p Target, withSystem bool) (report string, err error) {
 	h, r, err := o.replay(ctx, &p)
 	if err != nil {
@@ -322,7 +322,7 @@ func (p *Target) checkRemovals(r *raftfsm.Replay) error {
 			if x.User != "" {
 				pattern += ":" + x.User
 			}
-			return fmt.Errorf("nothing was written: specify which of these deletions were intentional, for example --keep-removed %s. "+
+			return fmt.Errorf("nothing was written. Specify which of these deletions were intentional, for example --keep-removed %s. "+
 				"Those keys stay deleted. Use --keep-removed none to undo all deletions", pattern)
 		}
 	}
@@ -366,7 +366,7 @@ func (p *Target) deletionReport(r *raftfsm.Replay) string {
 	}
 	fmt.Fprintf(&b, "Deletions since %s, which are undone unless noted otherwise:\n", clock.FormatMilli(p.At.UnixMilli()))
 	for _, x := range removals {
-		fmt.Fprintf(&b, "  %s: %s, the first at %s", describeRemoval(&x), humanize.Comma(x.Keys), clock.FormatMilli(x.First))
+		fmt.Fprintf(&b, "  %s: %s keys, first deleted at %s", describeRemoval(&x), humanize.Comma(x.Keys), clock.FormatMilli(x.First))
 		if x.Stays {
 			b.WriteString("; they stay deleted")
 		}

@@ -23,14 +23,15 @@ type Scheduler struct {
 
 	mu struct {
 		sync.Mutex
-		saved   time.Duration      // clock.Boot before which all commits are saved; 0 unless master
+		// All commits before this clock.Boot time are saved; 0 on a replica.
+		saved   time.Duration
 		started time.Duration      // start of the last attempt
-		bytes   uint64             // log size at that time
+		bytes   uint64             // log size at the start of the last attempt
 		first   bool               // the next attempt is this master's first
 		gap     backup.Gap         // most recent gap known to this master
 		failed  bool               // the last attempt failed
 		warned  time.Duration      // time of the last warning, or 0
-		term    context.Context    // lasts for the current or last mastership
+		term    context.Context    // canceled when this node stops being master
 		end     context.CancelFunc // cancels term
 	}
 }
@@ -44,7 +45,7 @@ const (
 // SchedulerConfig configures a Scheduler.
 type SchedulerConfig struct {
 	Source   *Log
-	Writer   backup.Writer // template for each term's writer; backups are disabled if it has no Store
+	Writer   backup.Writer // template for each term's writer; without a Store, backups are disabled
 	Settings *config.Settings
 	IsMaster func() bool
 	Clock    clock.Clock
@@ -116,9 +117,9 @@ func (s *Scheduler) Run(ctx context.Context) error {
 			w = s.cfg.Writer
 			w.Cluster = s.cfg.Source.Raft.View().Cluster
 		}
-		whole, err := w.Save(term, from)
-		// A failure may mean that the store is full.
-		if warned := s.finishAttempt(term, err, w.Gap()); whole || warned {
+		savedSnapshot, err := w.Save(term, from)
+		// Also prune after a persistent failure, because the store may be full.
+		if warned := s.finishAttempt(term, err, w.Gap()); savedSnapshot || warned {
 			s.prune(term, &w)
 		}
 	}
@@ -166,7 +167,7 @@ func (s *Scheduler) startAttempt(ctx context.Context) (term context.Context, fir
 // it did.
 func (s *Scheduler) finishAttempt(term context.Context, err error, gap backup.Gap) (warned bool) {
 	if term.Err() != nil {
-		return false // another node takes over
+		return false // this node is no longer master, so the outcome is irrelevant
 	}
 	now := s.cfg.Clock.Boot()
 	s.mu.Lock()
@@ -204,9 +205,8 @@ func (s *Scheduler) Gap() (gap backup.Gap) {
 	return gap
 }
 
-// Age returns the age of the most recent point up to which everything is backed up. It is known
-// only on the master, and only if backups are enabled. Until its first save, a new master counts
-// from its promotion.
+// Age returns the time since the backup was last fully up to date. It is known only on the master,
+// and only if backups are enabled. Until its first save, a new master counts from its promotion.
 func (s *Scheduler) Age() (age time.Duration, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,7 +19,7 @@ type Snapshots struct {
 
 	mu      sync.Mutex
 	running int                   // calls to Save in progress
-	last    respserver.SaveStatus // without Running and Changes
+	last    respserver.SaveStatus // Status fills in the Running and Changes fields
 	applied uint64                // number of applied commands at the last snapshot
 }
 
