@@ -140,6 +140,7 @@ func open(cfg *Config) (*Node, error) {
 	n := &Node{
 		log:          cfg.logger(),
 		version:      cfg.Version,
+		supervisor:   cfg.Supervisor,
 		settings:     config.NewSettings(c),
 		configuredID: given,
 		replicaOf:    c.ReplicaOf,
@@ -151,7 +152,6 @@ func open(cfg *Config) (*Node, error) {
 		n.log.Info("ignoring Redis data files in the data directory; "+
 			"to import their keys, run: "+importCommand(c, files[0]), "dir", c.Dir, "files", files)
 	}
-	n.supervisor = cfg.Supervisor
 	n.sockets.supplied = cfg.listeners()
 	if err := n.build(cfg); err != nil {
 		return nil, errors.Join(err, n.close())

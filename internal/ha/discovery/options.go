@@ -17,7 +17,7 @@ type Options struct {
 	hub      *pubsub.Hub // the Sentinel port's hub
 
 	mu       sync.Mutex                                     // serializes updates of byMaster
-	byMaster atomic.Pointer[map[string]sentinelapi.Options] // copy-on-write
+	byMaster atomic.Pointer[map[string]sentinelapi.Options] // copy-on-write; never nil
 }
 
 var _ sentinelapi.Settings = (*Options)(nil)
@@ -44,9 +44,6 @@ func NewOptions(settings *config.Settings, hub *pubsub.Hub) *Options {
 func (o *Options) SetOptions(name string, change func(o *sentinelapi.Options), messages []sentinelapi.Message) {
 	o.mu.Lock()
 	next := maps.Clone(o.all())
-	if next == nil {
-		next = map[string]sentinelapi.Options{}
-	}
 	changed := next[name]
 	change(&changed)
 	next[name] = changed
@@ -58,12 +55,7 @@ func (o *Options) SetOptions(name string, change func(o *sentinelapi.Options), m
 }
 
 // all returns the options by master name. The caller must not modify the map.
-func (o *Options) all() map[string]sentinelapi.Options {
-	if m := o.byMaster.Load(); m != nil {
-		return *m
-	}
-	return nil
-}
+func (o *Options) all() map[string]sentinelapi.Options { return *o.byMaster.Load() }
 
 // sentinelParams maps SENTINEL CONFIG parameters to directives.
 var sentinelParams = []struct{ name, directive string }{

@@ -41,9 +41,7 @@ func RunID(dir string) (string, error) {
 		return id, err
 	}
 	raw := make([]byte, 20)
-	if _, err := rand.Read(raw); err != nil {
-		return "", fmt.Errorf("generate run id: %w", err)
-	}
+	_, _ = rand.Read(raw) // never fails
 	id := hex.EncodeToString(raw)
 	if err := durable.WriteFile(filepath.Join(dir, runIDFile), []byte(id+"\n")); err != nil {
 		return "", fmt.Errorf("store run id: %w", err)

@@ -405,7 +405,7 @@ func (w *Writer) open(ctx context.Context, from Source) (*Snapshot, error) {
 func (w *Writer) verify(ctx context.Context, snap *file) error {
 	files, err := appendFiles(ctx, w.Store, snap.day(), nil)
 	if err != nil {
-		return fmt.Errorf("list backups: %w", err)
+		return err
 	}
 	for _, b := range backupsOf(files) {
 		if slices.ContainsFunc(b.snapshots, func(s storedSnapshot) bool { return s.sum == snap.sum }) {

@@ -1,6 +1,8 @@
 package monitor
 
 import (
+	"slices"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
@@ -93,9 +95,9 @@ const (
 )
 
 type collector struct {
-	monitor  *Monitor
-	metrics  []*prometheus.Desc // one for each element of the global metrics list
-	families []*prometheus.Desc // one for each element of the global families list
+	monitor *Monitor
+	// One description for each element of the global metrics and families lists.
+	metrics, families []*prometheus.Desc
 }
 
 var _ prometheus.Collector = (*collector)(nil)
@@ -113,10 +115,7 @@ func newCollector(m *Monitor) *collector {
 }
 
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range c.metrics {
-		ch <- d
-	}
-	for _, d := range c.families {
+	for _, d := range slices.Concat(c.metrics, c.families) {
 		ch <- d
 	}
 }

@@ -99,10 +99,8 @@ func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 // SetServers completes the Monitor's construction.
 func (m *Monitor) SetServers(s Servers) { m.servers = s }
 
-// Errors reported by the health checks.
-var (
-	ErrNotReady = errors.New("the node has not caught up with the cluster")
-)
+// ErrNotReady means that the node has failed its readiness check.
+var ErrNotReady = errors.New("the node has not caught up with the cluster")
 
 // Ready returns nil if this node can serve clients.
 func (m *Monitor) Ready(context.Context) error {
