@@ -42,7 +42,6 @@ func checkCluster(c config.Config) error {
 	return err
 }
 
-// checkListeners checks that the configured addresses can be bound.
 func checkListeners(c *config.Config) error {
 	for _, p := range new(sockets).ports(c, &Config{}) {
 		if p.port == 0 {

@@ -135,7 +135,6 @@ func followCommand(c *config.Config, redis string) string {
 	return "holdfast import start --from " + redis + serverFlags(c)
 }
 
-// serverFlags returns the flags that point "holdfast import" at this node.
 func serverFlags(c *config.Config) string {
 	port, secure := c.Port, ""
 	if port == 0 {

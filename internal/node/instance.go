@@ -64,7 +64,6 @@ func (c *Config) logger() *slog.Logger {
 	return c.Log
 }
 
-// listeners returns all listeners supplied by the caller.
 func (c *Config) listeners() []net.Listener {
 	return slices.Concat(c.Data.listeners, c.Sentinel.listeners, c.Metrics.listeners, c.Raft)
 }

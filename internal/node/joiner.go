@@ -23,7 +23,6 @@ type joiner struct{ n *Node }
 
 var _ respserver.Joiner = joiner{}
 
-// Contact returns the information that another node needs to join this node's cluster.
 func (j joiner) Contact() respserver.Contact {
 	v, own := j.n.raft.View(), j.n.settings.Config()
 	c := respserver.Contact{ID: v.Self, RunID: j.n.members.Self().RunID, Cluster: v.Cluster}
@@ -119,7 +118,7 @@ func (n *Node) retarget(target string) bool {
 	return true
 }
 
-// findCluster implements cluster.Config.Find with the current value of replicaof.
+// findCluster implements cluster.Config.Discover with the current value of replicaof.
 func (n *Node) findCluster(ctx context.Context) (cluster.JoinTarget, error) {
 	c := n.settings.Config()
 	if c.ReplicaOf == "" {

@@ -171,7 +171,6 @@ func hostOf(e *Endpoint) string {
 	return ""
 }
 
-// failedHandshakes returns the number of failed client TLS handshakes.
 func (s *sockets) failedHandshakes() (n int64) {
 	for _, l := range slices.Concat(s.dataTLS, s.sentinelTLS, s.clusterTLS) {
 		n += l.(*listen.TLS).Failed.Load()
@@ -185,7 +184,6 @@ type listener struct {
 	serve func(ctx context.Context, l net.Listener) error
 }
 
-// servedListeners pairs each open listener with the function that serves it.
 func (n *Node) servedListeners() []listener {
 	var list []listener
 	add := func(name string, serve func(ctx context.Context, l net.Listener) error, socks ...net.Listener) {

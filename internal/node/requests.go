@@ -59,7 +59,6 @@ func (n *Node) serveRequest(ctx context.Context, args []string) (uint64, error) 
 	return n.fsm.RepliedIndex(), err
 }
 
-// parseMemberChange parses a membership request. ok is false for any other request.
 func parseMemberChange(args []string) (c adminapi.MemberChange, ok bool) {
 	switch {
 	case len(args) == 2 && args[0] == requestRemove:
@@ -72,7 +71,6 @@ func parseMemberChange(args []string) (c adminapi.MemberChange, ok bool) {
 	return c, false
 }
 
-// serveSettings executes a request to change replicated directives.
 func (n *Node) serveSettings(ctx context.Context, args []string) error {
 	if len(args) < 3 || len(args)%2 == 0 || args[0] != requestSettings {
 		return forward.ErrUnsupported
@@ -111,7 +109,6 @@ func (n *Node) callMaster(ctx context.Context, args ...string) (index uint64, er
 	return index, err
 }
 
-// requestMemberChange asks the master to remove, demote or replace a member.
 func (n *Node) requestMemberChange(ctx context.Context, c *adminapi.MemberChange) error {
 	args := []string{requestReplace, c.ID, c.With}
 	switch c.Kind {

@@ -9,14 +9,12 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// openScripts starts monitoring script execution and checks the script memory limit.
 func (n *Node) openScripts(table *command.Table) error {
 	n.table, n.restored = table, make(chan struct{}, 1)
 	table.MonitorScripts(n.scripts)
 	return n.memory.CheckScripts(n.settings.Config())
 }
 
-// followScriptLimits applies a change to the cluster's script limits.
 func (n *Node) followScriptLimits(old, now *config.Config) {
 	if old.ScriptTimeLimit == now.ScriptTimeLimit && old.ScriptMemoryLimit == now.ScriptMemoryLimit {
 		return

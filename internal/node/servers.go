@@ -47,7 +47,6 @@ func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, e
 	return table, err
 }
 
-// sentinelTable returns the command table of the Sentinel port.
 func sentinelTable(src sentinelapi.Source, settings sentinelapi.Settings) (*command.Table, error) {
 	var table *command.Table
 	table, err := command.Join(
@@ -169,7 +168,6 @@ func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self res
 // is low because the port is often unauthenticated.
 const sentinelBudget = 32 << 20
 
-// dataSource is the data port's view of the state machine.
 type dataSource struct {
 	fsm   *raftfsm.FSM
 	relay *forward.Relay
@@ -189,7 +187,6 @@ func (s dataSource) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	return s.relay.Expire(ctx, keys)
 }
 
-// openMonitor builds the Monitor, which provides the metrics, INFO and the status page.
 func (n *Node) openMonitor() error {
 	n.status = monitor.New(monitor.Config{
 		Settings: n.settings, Clock: n.clock, Log: n.log, Started: n.started, Timings: n.timings,

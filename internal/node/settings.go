@@ -67,7 +67,6 @@ func (n *Node) checkScriptMemory(next *config.Config) error {
 	return nil
 }
 
-// replicatedSettings extracts the cluster-wide settings from c.
 func replicatedSettings(c *config.Config) store.Settings {
 	return store.Settings{
 		Databases:     c.Databases,
@@ -102,7 +101,6 @@ var errSettingOnReplica = errors.New("only the master can change a cluster-wide 
 // settings would be committed in separate log entries.
 var errPasswordNotAlone = errors.New("requirepass cannot be changed together with other cluster-wide settings")
 
-// requirePass is the directive that sets the default user's password.
 const requirePass = "requirepass"
 
 // submitSettings commits replicated settings, through the master if necessary, and returns nil once
@@ -166,7 +164,6 @@ func (n *Node) tuneServers(c *config.Config) {
 	n.roles.Notify() // replica-mode may have changed
 }
 
-// tunings derives the settings of the data and Sentinel servers from c.
 func (n *Node) tunings(c *config.Config) (data, sentinel respserver.RuntimeConfig) {
 	data, sentinel = tuning(c), tuning(c)
 	sentinel.Users = n.users.Sentinel(c.SentinelRequirePass)

@@ -80,7 +80,6 @@ func (n *Node) openState(cfg *config.Config, listeners []net.Listener, table *co
 	return nil
 }
 
-// openBackups builds the components that read the log for backups.
 func (n *Node) openBackups(table *command.Table, w backup.Writer) {
 	log := &pitr.Log{Raft: n.raft, FSM: n.fsm, Table: table, Skipped: n.crashLoop.Skipped}
 	w.Release, w.Log = n.version, n.log
@@ -188,7 +187,6 @@ const (
 	diskReserve = 128 << 20 // enough for two log segments
 )
 
-// clusterSource reports this node's state to package cluster.
 type clusterSource struct{ n *Node }
 
 var _ cluster.Source = clusterSource{}
@@ -199,7 +197,6 @@ func (s clusterSource) Established() uint64 { return s.n.roles.ServingTerm() }
 
 func (s clusterSource) Applied() uint64 { return s.n.fsm.Applied() }
 
-// Info returns this node's encoded member record.
 func (s clusterSource) Info() []byte { return s.n.members.Encode(s.n.settingsCheck.Hashes()) }
 
 // Time returns the current cluster time in ms, and whether it is known.
@@ -207,7 +204,6 @@ func (s clusterSource) Time() (now int64, known bool) { return s.n.fsm.Now(), s.
 
 func (s clusterSource) LowMemory() bool { return s.n.state.AboveCeiling() }
 
-// storedTimes reads cluster time from entries and snapshots.
 type storedTimes struct{}
 
 var _ cluster.TimeReader = storedTimes{}

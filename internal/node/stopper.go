@@ -55,13 +55,11 @@ func (s *stopper) wait(ctx context.Context) error {
 	}
 }
 
-// restart stops the node so that it can be reopened with next.
 func (s *stopper) restart(next *config.Config) {
 	s.next.Store(next)
 	wake.Notify(s.requested)
 }
 
-// saveTimeout limits the snapshot taken by SHUTDOWN SAVE.
 const saveTimeout = 5 * time.Minute
 
 // shutdown implements SHUTDOWN, which acts like SIGTERM. It takes a snapshot only on request,

@@ -24,7 +24,6 @@ func (n *Node) endWait(ctx context.Context, id store.WaitID) error {
 	return err
 }
 
-// serveEndWait handles an endWait request on the master.
 func (n *Node) serveEndWait(ctx context.Context, process, seq string) error {
 	p, err := strconv.ParseUint(process, 10, 64)
 	s, err2 := strconv.ParseUint(seq, 10, 64)
@@ -66,7 +65,6 @@ func (n *Node) reapOnPeerLoss(prev, cur *failover.State) {
 
 func (n *Node) isDown(p *cluster.PeerView) bool { return !p.Contact && p.Age >= n.masterTimeout() }
 
-// reapWaiters calls endOrphanedWaits on demand until ctx is canceled.
 func (n *Node) reapWaiters(ctx context.Context) error {
 	for {
 		select {

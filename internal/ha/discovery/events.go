@@ -109,7 +109,6 @@ func (e *Events) identifyMaster(master string, term uint64) {
 	}
 }
 
-// drain discards the queue and returns the newest state.
 func (e *Events) drain() logState {
 	e.mu.Lock()
 	defer e.mu.Unlock()

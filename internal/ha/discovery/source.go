@@ -77,7 +77,6 @@ func (s *Source) View() sentinelapi.View {
 	return s.Describe(&v)
 }
 
-// confirmedView returns the cluster view that View is based on.
 func (s *Source) confirmedView() cluster.View {
 	v := s.awaitView()
 	if v.Leader == v.Self && v.Leader != "" {

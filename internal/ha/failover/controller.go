@@ -138,7 +138,6 @@ func (c *Controller) observe(v *cluster.View) mastership.Observed {
 	return o
 }
 
-// apply feeds an event to the state machine and executes the resulting actions.
 func (c *Controller) apply(e mastership.Event, v cluster.View) error {
 	state, actions, err := mastership.Next(c.roles.State().State, e)
 	if err != nil {

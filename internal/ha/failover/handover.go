@@ -220,7 +220,6 @@ func (h *handover) settle() mastership.Result {
 	return mastership.OK
 }
 
-// notify reports the outcome to the requester of the handover.
 func (h *handover) notify(err error) {
 	if h.moved != nil {
 		h.moved <- err

@@ -214,7 +214,6 @@ func (s *Handovers) Failover(r adminapi.FailoverRequest) error {
 	return s.Request(to, cmp.Or(r.Timeout, s.settings.Config().CommitTimeout()))
 }
 
-// replicaAt returns the ID of the replica that serves clients at the given address.
 func (s *Handovers) replicaAt(host string, port int) (string, error) {
 	if !s.roles.IsMaster() {
 		return "", resp.ErrFailoverReplica

@@ -184,7 +184,6 @@ func (s *MemberSync) commitHealth(ctx context.Context, v *cluster.View) {
 	}
 }
 
-// healthChanged reports whether any node's health differs from the log.
 func (s *MemberSync) healthChanged(v *cluster.View) bool {
 	recorded := s.members.Health()
 	for _, id := range v.Voters {

@@ -64,7 +64,6 @@ func (p *Prober) Probe(ctx context.Context, host, port string) (Server, error) {
 	return f, nil
 }
 
-// exchange authenticates and sends the query.
 func (p *Prober) exchange(conn net.Conn) (Server, error) {
 	rd := bufio.NewReader(conn)
 	call := func(args ...string) (resp.Value, error) {

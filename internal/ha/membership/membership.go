@@ -86,7 +86,6 @@ func (m *Manager) Status() []adminapi.Pair {
 	}
 }
 
-// leaseText formats the lease state, including the reason if the lease is off.
 func leaseText(s *cluster.LeaseStats) string {
 	if s.Reason == "" {
 		return "on"

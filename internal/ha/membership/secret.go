@@ -34,7 +34,6 @@ func (m *Manager) ChangeSecret(ctx context.Context, secret string) (pending []st
 	return pending, err
 }
 
-// secretText formats the state of the cluster secret for RAFT STATUS.
 func secretText(n *cluster.Node) string {
 	changing, pending := n.SecretChange()
 	switch {

@@ -38,7 +38,6 @@ func NewSettingsCheck(log *slog.Logger, r *Registry, configured store.Settings, 
 	return &SettingsCheck{log: log, registry: r, configured: configured, secret: secret}
 }
 
-// hashCache holds the hashes for one configuration and secret.
 type hashCache struct {
 	config *config.Config
 	secret string

@@ -106,7 +106,6 @@ func checkHandler(check Check) http.Handler {
 	})
 }
 
-// setHeaders sets the headers common to all responses.
 func setHeaders(w http.ResponseWriter, contentType string) {
 	h := w.Header()
 	h.Set("Content-Type", contentType)
@@ -114,7 +113,6 @@ func setHeaders(w http.ResponseWriter, contentType string) {
 	h.Set("X-Content-Type-Options", "nosniff")
 }
 
-// gatherLog logs the errors of promhttp.
 type gatherLog struct{ log *slog.Logger }
 
 func (g gatherLog) Println(v ...any) {
@@ -158,7 +156,6 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// listener wraps l with the connection limit and, if configured, with TLS.
 func (s *Server) listener(l net.Listener) net.Listener {
 	l = listener{l, &s.conns}
 	if s.tls == nil {

@@ -28,7 +28,6 @@ type trackedConn struct {
 	local bool
 }
 
-// listener registers each accepted connection with a connLimiter.
 type listener struct {
 	net.Listener
 	conns *connLimiter
@@ -88,7 +87,6 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// isLocal reports whether the peer of conn is on this host.
 func isLocal(conn net.Conn) bool {
 	remote, ok := conn.RemoteAddr().(*net.TCPAddr)
 	local, also := conn.LocalAddr().(*net.TCPAddr)

@@ -18,7 +18,6 @@ var statusPage string
 var pagePolicy = "default-src 'none'; style-src 'unsafe-inline'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 	"script-src 'sha256-" + hashOfScript(statusPage) + "'"
 
-// hashOfScript returns the CSP hash of the page's single inline script.
 func hashOfScript(page string) string {
 	_, rest, _ := strings.Cut(page, "<script>")
 	script, _, _ := strings.Cut(rest, "</script>")

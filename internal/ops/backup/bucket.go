@@ -76,7 +76,6 @@ func (b *bucket) Dirs(ctx context.Context, dir string) (names []string, err erro
 	return names, err
 }
 
-// list calls found for each object in dir and, if recursive is set, in its subdirectories.
 func (b *bucket) list(ctx context.Context, dir string, recursive bool, found func(o *minio.ObjectInfo)) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()

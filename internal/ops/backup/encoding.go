@@ -20,7 +20,6 @@ import (
 // payload is JSON. Other payloads are compressed, and the whole file is then encrypted with age if
 // there are recipients.
 
-// ageHeader is the prefix of age-encrypted files.
 const ageHeader = "age-encryption.org/"
 
 // The codecs are shared because creating one costs more than processing a typical file. They are
@@ -137,7 +136,6 @@ func appendEntry(dst []byte, e *Entry) []byte {
 	return codec.AppendBytes(binary.AppendUvarint(append(dst, e.Type), e.Term), e.Data)
 }
 
-// entries calls fn with the entries of a log file.
 func entries(f *file, payload []byte, fn func(e *Entry) error) error {
 	r := codec.Reader{Rest: payload}
 	for index := f.first; index <= f.last; index++ {

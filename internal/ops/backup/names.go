@@ -12,7 +12,6 @@ import (
 	"unique"
 )
 
-// kind is the type of a backup file.
 type kind string
 
 const (
@@ -147,5 +146,4 @@ func (f *file) contradicts(other *file) bool {
 		f.last >= other.last && (f.at < other.at || f.term < other.term)
 }
 
-// cluster returns the ID of the cluster that wrote the file.
 func (f *file) cluster() string { return path.Dir(f.dir) }

@@ -14,7 +14,6 @@ type timeoutStore struct {
 	calls chan struct{} // semaphore for calls in flight
 }
 
-// withTimeout returns the result of do, or an error if do takes longer than timeout.
 func withTimeout[T any](ctx context.Context, w *timeoutStore, timeout time.Duration, do func(ctx context.Context) (T, error)) (value T, err error) {
 	type result struct {
 		value T

@@ -305,7 +305,6 @@ func containsFile(from Source, f *file) (bool, error) {
 	return e.At == f.at, nil
 }
 
-// saveLog saves the entries after the tip.
 func (w *Writer) saveLog(ctx context.Context, from Source) error {
 	for end := from.Last(); w.tip.last < end; {
 		next := file{dir: w.dir, kind: kindLog, first: w.tip.last + 1, last: w.tip.last, at: w.tip.at, before: noSum}

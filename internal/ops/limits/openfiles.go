@@ -22,7 +22,6 @@ func fileLimit() int {
 // MaxHandshakes returns the maximum number of concurrent TLS handshakes.
 func MaxHandshakes() int { return handshakeLimit(fileLimit()) }
 
-// handshakeLimit returns how many concurrent TLS handshakes a process with this file limit allows.
 func handshakeLimit(files int) int { return max(1, min(listen.MaxHandshakes, files/8)) }
 
 // ClientFiles returns the number of file descriptors available for client connections.

@@ -250,7 +250,6 @@ func (s *sample) masters(show func(name string, m *sentinelapi.Summary)) {
 	}
 }
 
-// votersReached returns the number of reachable voters, including this node.
 func (s *sample) votersReached() int {
 	n := 0
 	for _, id := range s.view.Voters {

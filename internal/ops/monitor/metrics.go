@@ -75,7 +75,6 @@ func (s *sample) standbyLag() float64 {
 	}
 }
 
-// metric is a metric without labels.
 type metric struct {
 	name, help string
 	kind       prometheus.ValueType

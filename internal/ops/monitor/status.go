@@ -39,7 +39,6 @@ type response struct {
 	Masters []status.Change
 }
 
-// recentMasters returns the latest master changes that this node has seen.
 func (m *Monitor) recentMasters() []status.Change {
 	if list := m.masters.Load(); list != nil {
 		return *list
@@ -232,7 +231,6 @@ func (m *Monitor) localView(v *cluster.View) *status.Cluster {
 	return c
 }
 
-// selfStatus returns this node's own status.
 func (m *Monitor) selfStatus() *response {
 	v, disk := m.cfg.Raft.View(), m.cfg.Raft.Stats().Disk
 	s := &response{Masters: m.recentMasters(), Node: status.Node{

@@ -82,7 +82,6 @@ func (s *logSource) SnapshotBefore(index uint64) (*backup.Snapshot, error) {
 	return s.wrap(s.before(index))
 }
 
-// wrap converts an open Raft snapshot to the backup representation.
 func (s *logSource) wrap(m *raft.SnapshotMeta, contents io.ReadCloser, err error) (*backup.Snapshot, error) {
 	if err != nil {
 		return nil, err
@@ -113,10 +112,8 @@ func (s *logSource) initialState() (*backup.Snapshot, error) {
 	}
 }
 
-// readEntry reads the log entry with the given index.
 type readEntry func(index uint64, into *raft.Log) error
 
-// withSkips wraps read so that skipped requests are marked in the returned entries.
 func withSkips(
 	read readEntry, skipped func(term, index uint64) []int, table *command.Table,
 ) readEntry {

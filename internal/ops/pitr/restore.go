@@ -289,7 +289,6 @@ func (p *Target) matchesKey(key string) bool {
 	return len(p.Match) == 0 || slices.ContainsFunc(p.Match, func(pattern string) bool { return glob.Match(pattern, key) })
 }
 
-// keepsRemoved reports whether the deletions that user made with cmd are preserved.
 func (p *Target) keepsRemoved(user, cmd string) bool {
 	return slices.ContainsFunc(p.Removed, func(pattern string) bool { return matchesRemoval(pattern, user, cmd) })
 }
@@ -297,7 +296,6 @@ func (p *Target) keepsRemoved(user, cmd string) bool {
 // keepNone is the value of Removed that undoes all deletions.
 const keepNone = "none"
 
-// matchesRemoval reports whether an element of Removed matches the deletions by user with cmd.
 func matchesRemoval(pattern, user, cmd string) bool {
 	name, who, one := strings.Cut(pattern, ":")
 	return strings.EqualFold(name, cmd) && (!one || who == user)
@@ -375,7 +373,6 @@ func (p *Target) deletionReport(r *raftfsm.Replay) string {
 	return b.String()
 }
 
-// describeRemoval names the command and the user that deleted keys.
 func describeRemoval(x *raftfsm.Removal) string {
 	switch {
 	case x.Command == raftfsm.Imported:
