@@ -18,7 +18,7 @@ const (
 	deniedKey
 	deniedChannel
 	deniedLogin
-	numDenialReasons // number of reasons
+	numDenialReasons
 )
 
 func (r denialReason) String() string {
@@ -40,14 +40,14 @@ type aclDenial struct {
 	reason     denialReason
 	object     []byte // the command, key or channel
 	user       string
-	userExists bool // the user exists
+	userExists bool
 }
 
 // aclLog records denied commands and logins for ACL LOG. It stores no values, and only a prefix of
 // long keys. It is safe for concurrent use.
 type aclLog struct {
-	counts     [numDenialReasons]atomic.Int64    // since startup
-	lastClient atomic.Pointer[clientDescription] // cached for denials in scripts
+	counts     [numDenialReasons]atomic.Int64    // denials since startup
+	lastClient atomic.Pointer[clientDescription] // the last client described for a script denial
 
 	mu struct {
 		sync.Mutex
@@ -60,7 +60,7 @@ type aclLog struct {
 type aclLogEntry struct {
 	aclLogKey
 	id, count        int64
-	client           string // CLIENT LIST line of the latest client
+	client           string // CLIENT LIST line of the most recently denied client
 	created, updated int64  // Unix milliseconds
 }
 
@@ -71,8 +71,8 @@ type aclLogKey struct {
 }
 
 const (
-	// As in Redis, a denial is merged into a matching entry among the newest aclLogSearchDepth, if
-	// that entry was updated within aclLogGroupMillis.
+	// As in Redis, a denial is merged into a matching entry if that entry is one of the
+	// aclLogSearchDepth newest and was updated within the last aclLogGroupMillis.
 	aclLogGroupMillis = 60_000
 	aclLogSearchDepth = 10
 )
@@ -112,7 +112,8 @@ func (l *aclLog) add(s *Server, c *client, context string, a *aclDenial) {
 	}
 	kind := aclLogKey{reason: a.reason, context: context, object: string(object), user: a.user}
 	if !a.userExists {
-		kind.user = string(resp.Redact([]byte(a.user))) // may be a misplaced password
+		// The client may have sent a password as the user name.
+		kind.user = string(resp.Redact([]byte(a.user)))
 	}
 	now := s.cfg.Clock.WallMilli()
 	info := l.describe(c, context, now)
@@ -138,8 +139,8 @@ type clientDescription struct {
 	text   string
 }
 
-// describe returns the client-info field of a denial. A script can be denied a million times while
-// it blocks other clients, so its client is described at most once per millisecond.
+// describe returns the client-info field of a denial. A script can cause millions of denials while
+// it blocks other clients, so its description is rebuilt at most once per millisecond.
 func (l *aclLog) describe(c *client, context string, now int64) string {
 	if c == nil {
 		return ""

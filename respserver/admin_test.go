@@ -63,7 +63,7 @@ func TestAbortedHandoverIsNotInDoubt(t *testing.T) {
 	p.want("RAFT TRANSFER", "!ERR nothing was changed: context canceled")
 }
 
-// P5: A membership change that is in doubt gets the same reply as such a write, and closes the
+// P5: An in-doubt membership change gets the same reply as an in-doubt write, and closes the
 // connection.
 func TestUnknownChangeIsInDoubt(t *testing.T) {
 	f := &fakeMembers{err: resp.ErrInDoubt}

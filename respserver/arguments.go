@@ -16,8 +16,8 @@ type argLayout struct {
 	options    map[string][]string // upper-case keywords and the arguments that follow each
 }
 
-// Arguments with these names are numbers or keywords rather than user data. A client may still send
-// anything in place of a keyword.
+// Arguments with these names are numbers or keywords rather than user data. They still need
+// checking, because a client can send anything in their place.
 var (
 	numericArgs = []string{
 		"bit", "count", "cursor", "db", "destination-db", "end", "index", "index1", "index2", "len", "limit", "milliseconds", "num-matches", "numfields",
@@ -26,7 +26,7 @@ var (
 	keywordArgs = []string{"category", "command", "command-name", "encoding", "event", "function", "operation", "parameter", "section"}
 )
 
-// channelArgs are arguments that may contain a key name.
+// channelArgs lists the channel arguments, which may contain a key name.
 var channelArgs = []string{"channel", "pattern", "shardchannel"}
 
 func parseLayout(s *command.Spec) argLayout {
@@ -49,7 +49,7 @@ func parseLayout(s *command.Spec) argLayout {
 // redacted replaces passwords, as in Redis.
 const redacted = "(redacted)"
 
-// Pseudo argument names that do not occur in any syntax.
+// Placeholder argument names that do not occur in any command's syntax.
 const (
 	argCommand    = "NAME"   // command or subcommand name
 	argKeyword    = "OPTION" // keyword
@@ -72,7 +72,7 @@ func (e *entry) formatArgs(args [][]byte, n, maxBytes int, mode string) []string
 		switch {
 		case name != argCommand && e.spec.Secret != nil && e.spec.Secret(args, i):
 			text = []byte(redacted)
-		// Shown verbatim.
+		// These arguments are shown verbatim.
 		case mode == config.ArgumentsAll, mode == config.ArgumentsKeys && name == argKey, isHarmless(name, text):
 		case name == argKey, slices.Contains(channelArgs, name):
 			text = resp.Redact(text)

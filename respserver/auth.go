@@ -28,8 +28,8 @@ type login struct {
 	name   string
 	hash   string // password hash; empty if no password was given
 	userID uint64 // creation ID of the acl.User
-	// upToDate is true if the node had the latest users at login. They may be stale while the node
-	// is starting or has no contact with the master.
+	// upToDate is true if the node's ACL users were current at login. They can be stale while the
+	// node is starting or has no contact with the master.
 	upToDate bool
 }
 
@@ -46,7 +46,7 @@ func (l *login) isValid(users *acl.Users) bool {
 
 type identity struct {
 	*login
-	users *acl.Users // set in which user was looked up
+	users *acl.Users // the user set in which user was looked up
 	user  *acl.User  // nil once the user is deleted
 }
 
@@ -60,7 +60,8 @@ func (c *client) setUser(users *acl.Users, name, hash string) {
 	c.info.login.Store(l)
 }
 
-// hasLatestUsers reports whether users is up to date. It must have been loaded after the role.
+// hasLatestUsers reports whether users is up to date. The caller must load users after loading the
+// client's role.
 func (c *client) hasLatestUsers(users *acl.Users) bool {
 	r := &c.state.role
 	return !users.IsInterim() && (c.srv.cfg.Roles == nil || !r.Loading && (r.Master || r.LinkUp))
@@ -69,30 +70,30 @@ func (c *client) hasLatestUsers(users *acl.Users) bool {
 // refreshUser looks up the client's user again if the users have changed, and closes the connection
 // if the login is no longer valid.
 func (c *client) refreshUser() {
-	clientID, users := &c.sess.identity, c.srv.users()
-	if users == clientID.users && (clientID.upToDate || !c.hasLatestUsers(users)) {
+	id, users := &c.sess.identity, c.srv.users()
+	if users == id.users && (id.upToDate || !c.hasLatestUsers(users)) {
 		return
 	}
-	if c.sess.authorized && !clientID.isValid(users) {
-		clientID.user, c.sess.authorized, c.lc.closing = nil, false, true
+	if c.sess.authorized && !id.isValid(users) {
+		id.user, c.sess.authorized, c.lc.closing = nil, false, true
 		c.info.authorized.Store(false)
 		return
 	}
-	c.setUser(users, clientID.name, clientID.hash)
+	c.setUser(users, id.name, id.hash)
 	if !c.sess.authorized && isPasswordless(users) {
 		c.applyLimits()
 	}
 }
 
-// authenticate logs the client in. On failure it returns an error after a delay.
+// authenticate logs the client in. A failed login returns its error after a delay.
 func (c *client) authenticate(name, password []byte) error {
-	c.runSegment() // earlier commands run as the old user, and may modify the new one
+	c.runSegment() // earlier commands must run as the previous user, and may change the ACL rules
 	users, user, hash := c.srv.users(), string(name), acl.Hash(string(password))
 	if !checkPassword(users, user, hash) {
 		c.srv.diag.aclLog.record(c, &aclDenial{reason: deniedLogin, object: c.current.call.Args[0], user: user, userExists: users.Find(user) != nil})
 		c.delayAuthFailure()
 		now := c.srv.users()
-		// The user may have been replicated during the delay.
+		// The user may have arrived from the master during the delay.
 		if now == users || !checkPassword(now, user, hash) {
 			return resp.ErrWrongPass
 		}
@@ -106,11 +107,9 @@ func (c *client) authenticate(name, password []byte) error {
 	return nil
 }
 
-// dummyUser has a password so that rejecting an unknown user takes as long as rejecting a known
-// one.
+// dummyUser makes rejecting an unknown user take as long as rejecting a wrong password.
 var dummyUser, _ = acl.Default().With(acl.HashRule(">nobody"))
 
-// checkPassword reports whether the named user is enabled and has the given password hash.
 func checkPassword(users *acl.Users, name, hash string) bool {
 	u := users.Find(name)
 	if u == nil {
@@ -142,8 +141,9 @@ func (c *client) delayAuthFailure() {
 	}
 }
 
-// Trusted reports whether the client may stop the node, or block or redirect other clients. That
-// requires a password or a local connection, because the Sentinel port often has no password.
+// Trusted reports whether the client may stop the node, or block or redirect other clients. The
+// client must have logged in with a password or be local, because the Sentinel port is often left
+// without a password.
 func (c *client) Trusted() bool {
 	u := c.sess.identity.user
 	return c.sess.authorized && u != nil && !u.NoPass() || c.sock.IsLocal()

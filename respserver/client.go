@@ -24,14 +24,14 @@ type client struct {
 	id      int64
 	cluster bool // connected through a Redis Cluster port
 
-	lc      lifecycle         // controls when the connection closes
-	in      input             // reads requests
-	replies replyWriter       // encodes replies
+	lc      lifecycle
+	in      input
+	replies replyWriter
 	out     clientconn.Output // sends encoded replies
-	pushes  pushes            // delivers push messages
-	state   localState        // read access to the node's state
-	record  recorder          // records command statistics
-	info    clientInfo        // state visible to other goroutines
+	pushes  pushes
+	state   localState // read access to the node's state
+	record  recorder   // records command statistics
+	info    clientInfo // state visible to other goroutines
 
 	sess    session
 	seg     segment      // commands awaiting execution
@@ -40,11 +40,12 @@ type client struct {
 
 	replica psyncserver.Request // REPLCONF and PSYNC parameters of a Redis replica
 
-	current    step          // running local command; its entry is nil if the segment will count it
+	// The running local command; its entry is nil if the segment records it instead.
+	current    step
 	blockedFor time.Duration // time that the running command has spent blocked
 
-	misrouted    bool  // connected while the node was mistaken for the master; see Role
-	disconnect   bool  // such a client got READONLY and must be disconnected
+	misrouted    bool  // the client connected while Role.MistakenForMaster was set
+	disconnect   bool  // a misrouted client received READONLY and must be disconnected
 	authFailures uint8 // consecutive failed logins; see delayAuthFailure
 }
 
@@ -58,7 +59,7 @@ type session struct {
 	muted      muteMode
 	track      tracker        // CLIENT TRACKING state
 	noTouch    bool           // reads do not update key access statistics
-	runtime    *RuntimeConfig // source of the reader's current limits
+	runtime    *RuntimeConfig // the configuration whose request limits are in effect
 }
 
 // muteMode is the CLIENT REPLY mode.
@@ -167,7 +168,7 @@ func (c *client) serve() {
 	}
 }
 
-// handleReadError replies to a protocol error. Other read errors get no reply.
+// handleReadError sends an error reply if err is a protocol error.
 func (c *client) handleReadError(err error) {
 	broken, ok := errors.AsType[resp.Error](err)
 	if !ok {
@@ -189,7 +190,7 @@ func (c *client) runPipeline(cmds []resp.Command) error {
 	if c.sess.runtime != c.srv.runtimeConfig() {
 		c.applyLimits()
 	}
-	c.pushes.sendInvalidations() // invalidations for earlier reads precede the replies
+	c.pushes.sendInvalidations() // send pending invalidations ahead of this pipeline's replies
 	for i := range cmds {
 		c.handle(cmds[i].Args)
 		if c.sess.track.caching && c.tx == nil {

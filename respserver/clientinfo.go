@@ -7,8 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
-// clientInfo is the client state that other goroutines may read, for example for CLIENT
-// LIST.
+// clientInfo is the client state that other goroutines may read, as for CLIENT LIST.
 type clientInfo struct {
 	db, proto       atomic.Int32
 	last            atomic.Pointer[entry] // most recent command
@@ -63,7 +62,8 @@ func (k *clientInfo) subscribed() bool {
 // isListening reports whether the client is subscribed or in MONITOR mode.
 func (k *clientInfo) isListening() bool { return k.subscribed() || k.monitors.Load() != nil }
 
-// inTransaction reports whether the client has sent MULTI or WATCH, so more commands will follow.
+// inTransaction reports whether the client has sent MULTI or WATCH, and is thus about to send more
+// commands.
 func (k *clientInfo) inTransaction() bool { return k.tx.multi.Load() >= 0 || k.tx.watched.Load() > 0 }
 
 // inHandshake reports whether the last command was a connection command such as AUTH or PING.

@@ -13,13 +13,13 @@ import (
 
 // Shard locates the master for Redis Cluster clients.
 type Shard interface {
-	// MasterAddr returns the master's host:port, or "" if it is unknown. It waits for a limited
-	// time while a master is being elected or advertised. secure selects the TLS port.
+	// MasterAddr returns the master's host:port, or "" if it is unknown. It waits briefly for an
+	// election to finish and for the winner to advertise its address. secure selects the TLS port.
 	MasterAddr(secure bool) string
 }
 
-// checkSlot rejects a Redis Cluster client's command if its keys span several slots, and redirects
-// it if it must run on the master.
+// checkSlot checks a Redis Cluster client's command. It returns an error if the keys span several
+// slots, or a redirection if the command must run on the master.
 func checkSlot(c *client, e *entry, args [][]byte) error {
 	if !c.cluster {
 		return nil
@@ -28,7 +28,7 @@ func checkSlot(c *client, e *entry, args [][]byte) error {
 	if err != nil || slot == command.NoSlot || c.state.role.actsAsMaster() && !c.seg.inDoubt || c.replicaMayServe(e) {
 		return err
 	}
-	c.runSegment() // earlier replies must not wait for a master to be found
+	c.runSegment() // finish earlier commands first, because finding the master may block
 	err = c.movedError(slot)
 	if c.state.role = c.srv.cfg.Roles.Role(); c.state.role.actsAsMaster() {
 		return nil // this node became master in the meantime
@@ -87,8 +87,8 @@ func (c *client) movedError(slot int) error {
 	return resp.ErrClusterDown
 }
 
-// redirectReply returns the reply of s for a Redis Cluster client. If the command was rejected
-// without being executed because the node is no longer master, the error becomes a redirection.
+// redirectReply returns the step's reply for a Redis Cluster client. If the command was rejected
+// because the node is no longer master, the error becomes a redirection.
 func (c *client) redirectReply(s *step) resp.Value {
 	if !s.rejected {
 		return s.reply
@@ -117,12 +117,14 @@ func isRedirect(err error) bool {
 	return false
 }
 
-// survivesStepDown reports whether the connection may stay open when the node stops being master,
-// because MOVED will redirect the client. There are three exceptions. A READONLY client could see
-// an older state after a newer one. A blocked command might never return. A caching client would
-// miss invalidations on a partitioned node, although it still receives them after a handover.
+// survivesStepDown reports whether the connection may stay open when the node stops being master.
+// Redis Cluster clients may, because MOVED redirects them, with three exceptions:
+//   - A READONLY client could read older data than it has already seen.
+//   - A blocked command might never return.
+//   - A caching client would miss invalidations if the node is partitioned. It may stay during a
+//     handover.
 func (c *client) survivesStepDown() bool {
-	if c.info.psync.Load() != nil { // Redis replicas do not need the master
+	if c.info.psync.Load() != nil { // Redis replicas can replicate from any node
 		return true
 	}
 	if !c.cluster || c.info.readOnly.Load() || c.lc.is(stateBlocked) {

@@ -250,13 +250,13 @@ func TestClusterClientsStayConnectedOnStepDown(t *testing.T) {
 	stays.want("GET foo", movedFoo)
 }
 
-// A stopping node redirects clients for as long as they send commands and only then closes them,
-// because libraries switch masters shortly after the first MOVED.
+// A stopping node keeps redirecting clients until they stop sending commands, and only then closes
+// them. Libraries switch to the new master shortly after the first MOVED.
 func TestClusterClientsAreRedirectedBeforeShutdown(t *testing.T) {
 	clients, _, _ := startCluster(t)
 	clients.node.setRole(respserver.Role{LinkUp: true})
 	p := clients.dial(t)
-	p.want("GET foo", movedFoo) // the drain waits only for connected clients
+	p.want("GET foo", movedFoo) // ensure that the client is connected before the drain starts
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	gone := make(chan struct{})

@@ -55,9 +55,9 @@ func fixedUserSpecs() []*command.Spec {
 	sub := func(name, syntax string, do handler) *command.Spec {
 		return withDocs(serverSpec(name, -3, flagsAdmin, "6.0.0", do), syntax, "Not supported: this port's users are defined in the configuration.")
 	}
-	refuse := func(command.Conn, [][]byte) resp.Value { return resp.Err(resp.ErrFixedUsers) }
+	reject := func(command.Conn, [][]byte) resp.Value { return resp.Err(resp.ErrFixedUsers) }
 	return []*command.Spec{
-		sub("setuser", "username [rule [rule ...]]", refuse),
+		sub("setuser", "username [rule [rule ...]]", reject),
 		sub("deluser", "username [username ...]", rejectDelUser),
 	}
 }
@@ -168,7 +168,7 @@ func aclGenPass(_ command.Conn, args [][]byte) resp.Value {
 	}
 	digits := (bits + 3) / 4
 	random := make([]byte, (digits+1)/2)
-	_, _ = rand.Read(random) // never returns an error
+	_, _ = rand.Read(random) // never fails
 	return resp.BulkString(hex.EncodeToString(random)[:digits])
 }
 

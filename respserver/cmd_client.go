@@ -28,18 +28,17 @@ func clientSetName(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// maxLabel limits the bytes in a client or library name, which is stored for the connection's
-// lifetime.
+// maxLabel limits the bytes in a client or library name, which the connection retains.
 const maxLabel = 1 << 10
 
-// checkLabel checks that b can appear in a CLIENT LIST line. It returns special if b contains
+// checkLabel checks that b can appear in a CLIENT LIST line. It returns errBadChars if b contains
 // spaces or non-printable characters.
-func checkLabel(b []byte, special error) error {
+func checkLabel(b []byte, errBadChars error) error {
 	switch {
 	case len(b) > maxLabel:
 		return resp.ErrClientAttrTooLong
 	case slices.ContainsFunc(b, func(ch byte) bool { return ch < '!' || ch > '~' }):
-		return special
+		return errBadChars
 	}
 	return nil
 }
@@ -72,12 +71,14 @@ func parseOnOff(arg []byte) (on bool, err error) {
 	return false, resp.ErrSyntax
 }
 
-// noEvict only sets a flag in CLIENT LIST, because the shared memory limits apply to all clients.
+// noEvict implements CLIENT NO-EVICT. It only sets the flag shown by CLIENT LIST, because no client
+// is exempt from the shared memory limits.
 func noEvict(conn command.Conn, args [][]byte) resp.Value {
 	return switchFlag(conn, args[2], func(p *clientAttrs) *bool { return &p.noEvict })
 }
 
-// noTouch affects only reads. Writes update a key's access statistics on every node.
+// noTouch implements CLIENT NO-TOUCH. It affects only reads, because writes update a key's access
+// statistics on every node.
 func noTouch(conn command.Conn, args [][]byte) resp.Value {
 	conn.(*client).sess.noTouch = isKeyword(args[2], "ON")
 	return switchFlag(conn, args[2], func(p *clientAttrs) *bool { return &p.noTouch })
@@ -92,7 +93,7 @@ func switchFlag(conn command.Conn, arg []byte, flag func(p *clientAttrs) *bool) 
 	return resp.OK
 }
 
-// clientReply implements CLIENT REPLY. Only ON gets a reply, even if replies were off.
+// clientReply implements CLIENT REPLY. ON is always answered; OFF and SKIP never are.
 func clientReply(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	switch {

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// clientClass is a client type, as in CLIENT LIST TYPE.
 type clientClass uint8
 
 const (
@@ -101,8 +100,8 @@ func (s *Server) secondsSince(since int64) int64 {
 	return (s.tick.Load() - since) * int64(clientconn.TickPeriod) / int64(time.Second)
 }
 
-// describeClient writes c's CLIENT LIST line. u is its memory usage, and buffered the size of its
-// unflushed replies. It may be called from any goroutine.
+// describeClient writes c's CLIENT LIST line. u is the client's memory usage, and buffered is the
+// size of its unflushed replies. It may be called from any goroutine.
 func describeClient(w *strings.Builder, c *client, u usage, buffered int) {
 	last := "NULL"
 	if e := c.info.last.Load(); e != nil {
@@ -206,8 +205,8 @@ func clientKill(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Int(k.apply(c))
 }
 
-// apply closes the matching connections and returns their number. The caller's own connection is
-// closed after the reply.
+// apply closes the matching connections and returns how many there were. The caller's own
+// connection is closed after the reply.
 func (k *killFilter) apply(caller *client) (n int64) {
 	for _, c := range caller.srv.clients() {
 		if !k.matches(c, caller) {

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// clusterGroup is the group of commands reserved for Redis Cluster clients. Other clients also send
-// them to detect the server type.
+// clusterGroup is the group of commands reserved for Redis Cluster clients. Other clients may send
+// these commands to detect the server type.
 const clusterGroup = "cluster"
 
 func asking(command.Conn, [][]byte) resp.Value { return resp.OK } // slots never migrate
@@ -74,15 +74,15 @@ func getKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 	})
 }
 
-// slotCounts caches the number of keys in each slot. Counting scans the whole keyspace, so only one
-// client scans at a time, and the result is reused until the state changes, because tools query
-// slot after slot. Scans are rate limited so that a client that writes between queries cannot keep
-// a CPU busy.
+// slotCounts caches the number of keys in each slot. Counting requires a full keyspace scan, and
+// tools query one slot after another, so the result is reused until the data changes. Scans run one
+// at a time and are rate limited, so that a client cannot keep a CPU busy by writing between
+// queries.
 type slotCounts struct {
 	sem      chan struct{} // held during a scan
 	nextScan time.Duration // earliest start of the next scan, by clock.Mono
-	index    uint64        // log index that keys reflects
-	keys     []int         // by slot; immutable; nil before the first scan
+	index    uint64        // log index at which the keys were counted
+	keys     []int         // key count per slot; immutable; nil before the first scan
 }
 
 const scanPauseFactor = 4
@@ -141,10 +141,11 @@ func eachKey(f *store.Frozen, fn func(key string) error) {
 			return nil
 		}
 		return fn(rec.Key)
-	}) // can only be errStopScan
+	}) // the only possible error is errStopScan
 }
 
-// ClusterSpecs returns the Redis Cluster commands, with more as additional CLUSTER subcommands.
+// ClusterSpecs returns the Redis Cluster commands. The given specs are added to the CLUSTER
+// subcommands.
 func ClusterSpecs(more ...*command.Spec) []*command.Spec {
 	spec := func(name string, flags command.Flags, do handler, summary string) *command.Spec {
 		s := withDocs(serverSpec(name, 1, flags, "3.0.0", do), "", summary)
@@ -168,7 +169,7 @@ func ClusterSpecs(more ...*command.Spec) []*command.Spec {
 	help.Group = clusterGroup
 	cluster.Sub = append([]*command.Spec{
 		sub("keyslot", "key", "O(N) where N is the number of bytes in the key", keySlot, "Returns the hash slot of a key."),
-		sub("countkeysinslot", "slot", "O(N) in the number of keys, O(1) until one changes", countKeysInSlot, "Returns the number of keys in a hash slot."),
+		sub("countkeysinslot", "slot", "O(N) in the number of keys, or O(1) if none changed since the last call", countKeysInSlot, "Returns the number of keys in a hash slot."),
 		get, help,
 	}, more...)
 	return []*command.Spec{

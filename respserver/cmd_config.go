@@ -26,7 +26,8 @@ func configSpec() *command.Spec {
 }
 
 func configGet(conn command.Conn, args [][]byte) resp.Value {
-	// Each pattern is matched against every directive. Listing all directives takes about 10 KiB.
+	// Limit the patterns, because each is matched against every directive. The limits are large
+	// enough to name all directives, which takes about 10 KiB.
 	const maxPatterns, maxPatternBytes = 1024, 16 << 10
 	size := 0
 	for _, pattern := range args[2:] {
@@ -54,7 +55,7 @@ func configGet(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Map(pairs...)
 }
 
-// configSet changes either all of the named parameters or none.
+// configSet implements CONFIG SET. It changes either all of the named parameters or none.
 func configSet(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	if len(args)%2 != 0 {

@@ -40,7 +40,7 @@ func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case <-time.After(100 * time.Millisecond): // a slow commit
+			case <-time.After(100 * time.Millisecond): // simulate a slow commit
 				return nil
 			}
 		}}

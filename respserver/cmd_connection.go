@@ -50,7 +50,8 @@ func quit(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.OK
 }
 
-// resetConn replies even if replies were off, because RESET turns them back on.
+// resetConn implements RESET. It replies even after CLIENT REPLY OFF, because RESET turns replies
+// back on.
 func resetConn(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	c.runSegment()
@@ -148,8 +149,8 @@ func parseHello(args [][]byte) (helloArgs, error) {
 	return g, nil
 }
 
-// hello replies in the newly selected protocol. It runs the pending segment first, because earlier
-// replies must use the old protocol.
+// hello implements HELLO, which replies in the newly selected protocol. It runs the pending segment
+// first, because earlier replies must use the old protocol.
 func hello(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	c.runSegment()

@@ -176,8 +176,7 @@ func TestClientListDescribesConnections(t *testing.T) {
 	}
 }
 
-// CLIENT KILL closes the clients that match every filter, and spares the caller unless SKIPME is
-// no.
+// CLIENT KILL closes the clients that match every filter. It spares the caller by default.
 func TestClientKillFilters(t *testing.T) {
 	for _, test := range []struct{ filter, reply string }{
 		{"ID 2", ":1"},

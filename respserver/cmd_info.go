@@ -49,7 +49,7 @@ func (r *infoReport) node() *Info {
 	return &r.info
 }
 
-// info returns the node's part of INFO, which is empty without Config.Info.
+// info returns the node's part of INFO, which is empty if Config.Info is nil.
 func (s *Server) info() *Info {
 	if s.cfg.Info == nil {
 		return &Info{}
@@ -94,8 +94,8 @@ func isRequested(s infoSection, args [][]byte) bool {
 	})
 }
 
-// info replies with a verbatim string on the data port. On the Sentinel port it uses a bulk string
-// in both protocols, as Redis Sentinel does.
+// info implements INFO. The reply is a verbatim string on the data port, and always a bulk string
+// on the Sentinel port, as in Redis Sentinel.
 func info(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	r := infoReport{c: c}
@@ -273,9 +273,9 @@ func residentBytes() int64 {
 }
 
 func (r *infoReport) cpu() {
-	seconds := func(clientID int) (sys, user string) {
+	seconds := func(who int) (sys, user string) {
 		var u unix.Rusage
-		if err := unix.Getrusage(clientID, &u); err != nil {
+		if err := unix.Getrusage(who, &u); err != nil {
 			return "0", "0"
 		}
 		text := func(t unix.Timeval) string { return fmt.Sprintf("%d.%06d", t.Sec, t.Usec) }

@@ -96,7 +96,8 @@ func (r *infoReport) stats() {
 // noReplID is the placeholder for an absent replication ID, as in Redis.
 var noReplID = strings.Repeat("0", 40)
 
-// replication reports the master role only if leadership was confirmed after the request arrived.
+// replication writes the Replication section. It reports the master role only if leadership was
+// confirmed after the request arrived.
 func (r *infoReport) replication() {
 	s := r.c.srv
 	role := r.c.state.confirmedRole()

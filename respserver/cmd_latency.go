@@ -70,8 +70,8 @@ func latencyHistogram(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Map(list...)
 }
 
-// redisBucketBound converts a bucket bound to the value that Redis reports. Its histograms have 128
-// sub-buckets per power of two.
+// redisBucketBound converts a bucket bound to the value reported by Redis, whose histograms have
+// 128 sub-buckets per power of two.
 func redisBucketBound(limit time.Duration) time.Duration { return limit + limit/128 - 1 }
 
 // selectEntries returns the named commands and their subcommands, or all if names is empty.

@@ -21,8 +21,8 @@ type MemoryLimits struct {
 
 // footprint is the memory usage of the process and the dataset, in bytes.
 type footprint struct {
-	heap     int64 // allocated, including garbage
-	used     int64 // live as of the last GC; reported as used_memory
+	heap     int64 // allocated heap, including garbage
+	used     int64 // live heap after the last GC; reported as used_memory
 	peak     int64 // peak heap memory obtained from the OS
 	resident int64 // resident set size
 	data     int64 // keys and values
@@ -53,7 +53,6 @@ func (s *Server) footprint(info *Info) footprint {
 	return f
 }
 
-// liveHeap returns the bytes that survived the last garbage collection.
 func liveHeap() int64 {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(samples)
@@ -114,7 +113,7 @@ func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
 
 func memoryDoctor(conn command.Conn, _ [][]byte) resp.Value {
 	const (
-		near      = 90 // percent of a limit
+		near      = 90 // usage above this percentage counts as close to a limit
 		smallHeap = 64 << 20
 		doubled   = 2
 	)
@@ -143,9 +142,8 @@ func memoryDoctor(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.Verbatim("Possible memory issues:\n\n" + strings.Join(advice, "\n") + "\n")
 }
 
-// memoryPurge runs a garbage collection and returns free memory to the OS. That does not block
-// other clients, but costs seconds of CPU time with a large dataset, so it runs at most once a
-// minute.
+// memoryPurge runs a garbage collection and returns free memory to the OS. It does so at most once
+// a minute, because a large dataset takes seconds of CPU time. Other clients are not blocked.
 func memoryPurge(conn command.Conn, _ [][]byte) resp.Value {
 	if srv := conn.(*client).srv; srv.limits.purge.allow(srv.tick.Load()) {
 		debug.FreeOSMemory()

@@ -76,11 +76,10 @@ func (p *pauseGate) wait(writes bool, woken <-chan wakeup, result <-chan struct{
 	return true
 }
 
-// awaitPause blocks while commands like e are paused. It returns false if the connection is
-// closing.
+// awaitPause blocks while CLIENT PAUSE applies to e. It returns false if the connection is closing.
 func (c *client) awaitPause(e *entry) bool {
 	at := c.srv.pause.current.Load()
-	if at == nil { // fast path
+	if at == nil {
 		return true
 	}
 	writes := c.mayWrite(e)
@@ -102,7 +101,7 @@ func (c *client) awaitPause(e *entry) bool {
 
 func pauseSpec() *command.Spec {
 	return withDocs(clientSub("pause", -3, command.FlagAdmin, "2.9.50", clientPause),
-		"timeout [WRITE | ALL]", "Suspends command processing for all clients for the given milliseconds.")
+		"timeout [WRITE | ALL]", "Suspends command processing for all clients. The timeout is in milliseconds.")
 }
 
 func unpauseSpec() *command.Spec {

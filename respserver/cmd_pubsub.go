@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// publishReply replaces the message sequence number that the log returns for a publish command with
-// the number of local receivers. Other replies are returned unchanged. A publisher that is also
-// subscribed receives the message before the reply.
+// publishReply converts the result of a publish command, a message sequence number, into the number
+// of local receivers. Other replies are returned unchanged. A publisher that is also subscribed
+// receives the message before the reply.
 func (c *client) publishReply(q *call, reply resp.Value) resp.Value {
 	if !q.Spec.Publishes() || reply.Kind() != resp.KindInt {
 		return reply

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// PUBLISH returns the number of receiving subscriptions, also in pipelines and transactions.
+// PUBLISH returns the number of receiving subscriptions, including in pipelines and transactions.
 // Messages are delivered in command order.
 func TestPublishReturnsReceiverCount(t *testing.T) {
 	w := startFullStack(t)

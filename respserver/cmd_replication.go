@@ -16,9 +16,9 @@ import (
 // replicate over the Raft port instead. The commands let a node started with replicaof discover
 // that port, and let Redis servers replicate from this node; see package psyncserver.
 
-// ContactOption is the REPLCONF option with which a node requests another node's Contact. Its value
-// is the reply version that the requester understands. Redis rejects unknown options without side
-// effects.
+// ContactOption is the REPLCONF option that requests a node's Contact. Its value is the reply
+// version that the requester understands. It is safe to send to Redis, which rejects unknown
+// options without side effects.
 const ContactOption = "holdfast-node"
 
 // Contact holds the information that other nodes need to reach a node and its cluster.
@@ -28,7 +28,7 @@ type Contact struct {
 	Cluster   string   // cluster ID; empty if the node has not joined one
 	Addr      string   // Raft address; empty if there is none
 	Members   []string // Raft addresses of the other members
-	ReplicaOf string   // "host port" from the node's replicaof, until it joins a cluster
+	ReplicaOf string   // "host port" of the replicaof directive; cleared once the node has joined
 }
 
 // reply encodes the contact as name-value pairs. Later releases may add fields.
@@ -98,7 +98,7 @@ func replconf(conn command.Conn, args [][]byte) resp.Value {
 			if err != nil {
 				return resp.Err(err)
 			}
-			c.replica.Port = strconv.FormatInt(port, 10) // reported by INFO
+			c.replica.Port = strconv.FormatInt(port, 10)
 		case "holdfast-since":
 			c.replica.Since = c.srv.parseStreamMark(value)
 		case "holdfast-clock":
@@ -119,7 +119,7 @@ func replconf(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// streamMark returns the mark of the state after operation op, for standby clusters.
+// streamMark returns the token that a standby cluster uses to resume after operation op.
 func streamMark(r Replication, op uint64) string {
 	if r == nil {
 		return ""
@@ -127,7 +127,8 @@ func streamMark(r Replication, op uint64) string {
 	return adminapi.StreamMark(r.History(), op)
 }
 
-// parseStreamMark returns the operation in a mark, or 0 if it belongs to another history.
+// parseStreamMark returns the operation number in a mark, or 0 if the mark belongs to another
+// replication history.
 func (s *Server) parseStreamMark(mark string) uint64 {
 	_, number, _ := strings.Cut(mark, "-")
 	op, err := strconv.ParseUint(number, 10, 64)
@@ -137,7 +138,8 @@ func (s *Server) parseStreamMark(mark string) uint64 {
 	return op
 }
 
-// replicaOf joins another node's cluster, like the replicaof directive on first start.
+// replicaOf implements REPLICAOF. It joins another node's cluster, as the replicaof directive does
+// on first start.
 func replicaOf(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	joiner := c.srv.cfg.Joiner
@@ -164,8 +166,7 @@ func replicaOf(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// psync implements PSYNC and SYNC. Replication takes over the connection once earlier replies are
-// sent.
+// psync implements PSYNC and SYNC. The replication stream starts after earlier replies are sent.
 func psync(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	role := &c.state.role
@@ -199,7 +200,7 @@ func (c *client) serveReplica() {
 	c.srv.mu.Unlock()
 	defer context.AfterFunc(serveCtx, cancel)()
 	c.lc.beginBlocked()
-	go func() { // handles CLIENT KILL and ACL changes
+	go func() { // stop streaming on CLIENT KILL or when permissions are revoked
 		for {
 			select {
 			case why := <-c.lc.wake:
@@ -225,7 +226,7 @@ func replicationSpecs() []*command.Spec {
 	sync := withDocs(serverSpec("sync", 1, syncing, "1.0.0", psync), "", "Sends the dataset to a Redis replica, then streams changes.")
 	const syntax = "<host port | NO ONE>"
 	const summary = "Makes an empty node join another node's cluster, or bootstrap a new one."
-	// Allowed while the node has no cluster yet.
+	// These commands are allowed while loading, because the node has not joined a cluster yet.
 	of := withDocs(serverSpec("replicaof", 3, flagsAdmin, "5.0.0", replicaOf), syntax, summary)
 	slave := withDocs(serverSpec("slaveof", 3, flagsAdmin, "1.0.0", replicaOf), syntax, summary)
 	slave.Deprecated, slave.ReplacedBy = "5.0.0", "`REPLICAOF`"

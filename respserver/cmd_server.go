@@ -53,7 +53,7 @@ func lastSave(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.Int(conn.(*client).srv.cfg.Persist.Status().LastUnix)
 }
 
-// bgSave starts a snapshot. SCHEDULE is ignored, because no other background job can defer one.
+// bgSave starts a snapshot. SCHEDULE is ignored, because snapshots never wait for other jobs.
 func bgSave(conn command.Conn, args [][]byte) resp.Value {
 	s := conn.(*client).srv
 	switch {
@@ -164,7 +164,7 @@ func debugCommand(conn command.Conn, args [][]byte) resp.Value {
 
 const maxSleep = time.Hour
 
-// Outcome implements adminapi.Conn. As with writes, an outcome in doubt closes the connection.
+// Outcome implements adminapi.Conn. As with writes, an in-doubt outcome closes the connection.
 func (c *client) Outcome(ctx context.Context, err error) resp.Value {
 	switch {
 	case err == nil:

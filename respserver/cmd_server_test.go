@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// twoReplicas sets up two reachable replicas, one of which has acknowledged index acked.
+// twoReplicas sets up two reachable replicas, one of which has acknowledged the given index.
 func (n *fakeNode) twoReplicas(acked uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -74,7 +74,7 @@ func TestInfoSections(t *testing.T) {
 			if name, ok := strings.CutPrefix(strings.TrimSpace(line), "# "); ok {
 				list = append(list, name)
 			} else if l := strings.TrimSuffix(line, "\r\n"); l != "" && !strings.Contains(l, ":") {
-				t.Errorf("line %q", line)
+				t.Errorf("malformed INFO line %q", line)
 			}
 		}
 		return list

@@ -9,7 +9,7 @@ import (
 type topicKind struct {
 	pubsub.Kind
 
-	add, drop, message string // first element of confirmations and messages
+	add, drop, message string // message type of subscribe replies, unsubscribe replies and messages
 }
 
 var topicKinds = [pubsub.Kinds]topicKind{
@@ -42,8 +42,8 @@ func (p *pushes) onOverflow(s *pubsub.Subscriber) {
 	p.replies.closeSlow()
 }
 
-// deliver encodes the queued messages ahead of any later reply. If the client's user may no longer
-// read them, it closes the connection instead.
+// deliver encodes the queued messages ahead of any later reply. If the client has lost permission
+// to read them, it closes the connection instead.
 func (p *pushes) deliver(s *pubsub.Subscriber, spare []pubsub.Message) []pubsub.Message {
 	messages := s.Take(spare)
 	if !p.isAuthorized() {
@@ -61,16 +61,16 @@ func (p *pushes) deliver(s *pubsub.Subscriber, spare []pubsub.Message) []pubsub.
 	return messages
 }
 
-// subscribe sends one confirmation per channel. The client receives only messages that the node has
-// not applied yet.
+// subscribe subscribes to the given names and sends one confirmation for each. Messages that the
+// node applied before the call are not delivered.
 func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	switch {
 	case k.Kind == pubsub.ToShard && c.inExec():
 		return resp.Err(resp.ErrShardInExec)
 	case c.state.role.Loading:
-		// Messages from before the restart are still being applied. Close the connection, because
-		// many libraries would not retry the subscription on it.
+		// The node is still replaying messages from before its restart. Close the connection,
+		// because many libraries resubscribe only after reconnecting.
 		c.CloseUnanswered()
 		return resp.Err(resp.ErrLoading)
 	case !c.syncMessages():
@@ -127,8 +127,8 @@ func (c *client) syncMessages() bool {
 	return true
 }
 
-// confirm sends the confirmation for one name, even if replies are off, as in Redis. It includes
-// the client's subscription count: channels plus patterns, or shard channels.
+// confirm sends the confirmation for one name. As in Redis, it does so even if replies are off. The
+// count in the confirmation covers either shard channels, or channels and patterns together.
 func (k *topicKind) confirm(c *client, what string, name resp.Value) {
 	if c.pushes.sub != nil {
 		c.info.subs[k.Kind].Store(int32(c.pushes.sub.Len(k.Kind)))
@@ -145,7 +145,6 @@ func (k *topicKind) confirm(c *client, what string, name resp.Value) {
 	c.replies.write(v, false)
 }
 
-// unsubscribeAll removes all subscriptions without sending confirmations.
 func (p *pushes) unsubscribeAll() {
 	if p.sub == nil {
 		return

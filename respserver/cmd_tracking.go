@@ -50,14 +50,14 @@ func clientTracking(conn command.Conn, args [][]byte) resp.Value {
 			return resp.Err(resp.ErrRedirectNone)
 		}
 	}
-	c.pushes.openInbox() // a failure means the connection is closed and needs no inbox
+	c.pushes.openInbox() // fails only if the connection is closed, and then no inbox is needed
 	c.sess.track.start(call.want, call.prefixes)
 	return resp.OK
 }
 
 // redirectTarget returns the connection with the given ID, or nil if it may not receive c's
-// invalidations. A flood of unexpected invalidations gets a connection closed, so a restricted user
-// must not redirect them to another user.
+// invalidations. A restricted user must not redirect them to another user, because a flood of
+// invalidations could disconnect that user's client.
 func (c *client) redirectTarget(id int64) *client {
 	target, u := c.srv.client(id), c.sess.identity.user
 	if target == nil || target.info.login.Load().name != c.User() && (u == nil || !u.Unrestricted()) {

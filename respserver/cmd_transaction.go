@@ -33,8 +33,8 @@ func discard(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.OK
 }
 
-// exec adds the transaction to the segment as a single step, which is answered when the segment
-// runs. It replies directly if the transaction neither reads nor writes the state.
+// exec implements EXEC. It adds the transaction to the segment as a single step, and the segment
+// sends the reply. A transaction that does not access the store is answered directly.
 func exec(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	t := c.tx
@@ -70,7 +70,7 @@ func exec(conn command.Conn, _ [][]byte) resp.Value {
 		s.reply = resp.Array()
 		return c.finishExec(&s, 0, nil)
 	}
-	c.current.call.entry = nil // the segment counts the command
+	c.current.call.entry = nil // the segment records this command's statistics
 	c.addStep(&s, s.kind == stepExec)
 	if t.hasLocals { // local commands may affect the commands after EXEC
 		c.runSegment()
@@ -90,7 +90,7 @@ func watch(conn command.Conn, args [][]byte) resp.Value {
 		return resp.Err(resp.ErrTooManyWatched)
 	}
 	names = copyArgs(names, size)
-	var versions []uint64 // identical on all nodes
+	var versions []uint64 // key versions are the same on all nodes
 	var known bool
 	if c.forwardsReads() {
 		known = c.state.wait(func(ctx context.Context) (err error) {

@@ -29,7 +29,7 @@ const (
 	minPollInterval  = 200 * time.Microsecond
 	waitPoll         = 5 * time.Millisecond
 	maxPollInterval  = time.Second
-	pollDelayDivisor = 16 // polling delays a reply by at most this fraction (1/n) of the wait
+	pollDelayDivisor = 16 // the poll interval may grow to the time waited so far divided by this
 )
 
 // nextPoll returns the next poll interval, given the previous one and the time waited so far.
@@ -49,8 +49,8 @@ func parseTimeout(arg []byte) (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
-// waitCommand returns the number of replicas that have acknowledged all of the connection's writes.
-// It waits for the node's applied index, which covers those writes because all have completed.
+// waitCommand implements WAIT. The connection's writes have all completed by now, so it is enough
+// to wait for replicas to acknowledge the node's applied index.
 func waitCommand(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	want, err := resp.ParseInt(args[1])
@@ -88,7 +88,8 @@ func waitAOF(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Array(resp.One, resp.Int(n))
 }
 
-// writtenIndex returns a log index that covers all completed writes of a client served in role.
+// writtenIndex returns a log index that covers all of a client's completed writes, given the node's
+// role.
 func (s *Server) writtenIndex(role *Role) (index uint64) {
 	if s.cfg.Replication != nil {
 		index = s.cfg.Replication.Index()
@@ -117,7 +118,6 @@ func (s *Server) ackCount(ctx context.Context, role *Role, index uint64) (n int6
 	return n
 }
 
-// waitFor parses the timeout and calls awaitReplicas. On a replica it returns notMaster.
 func waitFor(c *client, want int64, timeout []byte, notMaster error) (n int64, rejection error) {
 	d, err := parseTimeout(timeout)
 	switch {
@@ -132,7 +132,7 @@ func waitFor(c *client, want int64, timeout []byte, notMaster error) (n int64, r
 // awaitReplicas waits until want replicas have acknowledged the connection's writes, or until a
 // nonzero timeout expires. Inside EXEC it does not block.
 func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, rejection error) {
-	index := uint64(0) // nothing written
+	index := uint64(0) // stays 0 if the client has not written
 	if c.seg.wrote {
 		index = c.srv.writtenIndex(&c.state.role)
 	}
@@ -176,7 +176,8 @@ func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, rejec
 	return n, nil
 }
 
-// reply returns the error for a woken command, or nil if it should reply as on a timeout.
+// reply returns the error for a command that was woken early, or nil if the command should reply as
+// if it had timed out.
 func (w wakeup) reply() error {
 	switch w {
 	case wakeTimeout:

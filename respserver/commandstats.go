@@ -10,7 +10,7 @@ import (
 )
 
 // statShard holds the counters that nearly every command updates. Connections are spread over
-// several shards to reduce contention, and readers sum them.
+// several shards to reduce contention, and the shards are summed on read.
 type statShard struct {
 	calls        []atomic.Pointer[callCounts] // by entry.index; nil before the first call
 	hits, misses atomic.Int64
@@ -42,7 +42,7 @@ type callRun struct {
 	hits, misses int64
 }
 
-// add adds a run to the counters and resets it.
+// add adds a run of calls to the counters, and resets the run.
 func (t *statShard) add(s *callRun) {
 	if s.entry == nil {
 		return

@@ -19,7 +19,7 @@ func TestSizeLimitsBeforeAuthMatchRedis(t *testing.T) {
 	redis := testkit.StartRedis(t)
 	dialPeer(t, redis.Addr()).want("CONFIG SET requirepass secret", "OK")
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
-		// The default.
+		// 32 MiB is the default limit on the size of an argument.
 		c.Users, c.Runtime.Users, c.Runtime.Requests.MaxBulk = nil, respserver.PortUsers("secret"), 32<<20
 	})
 	for _, header := range []string{
@@ -118,7 +118,7 @@ func TestClientMemoryMatchesRedis(t *testing.T) {
 			t.Errorf("obl does not include the buffered reply: %s", own)
 		}
 	}
-	// Not compared: Redis samples these once a second.
+	// These are not compared with Redis, which samples them only once a second.
 	if st := w.Stats(); st.Buffers.MaxInput < 700_000 || st.Buffers.MaxOutput < 10_000_000 {
 		t.Errorf("INFO shows buffers of %d and %d bytes", st.Buffers.MaxInput, st.Buffers.MaxOutput)
 	}

@@ -52,8 +52,8 @@ type Config struct {
 	Info        InfoSource
 	Hub         *pubsub.Hub // required for SUBSCRIBE
 	Messages    Messages    // required for PUBLISH; nil if the log does not feed Hub
-	// Tracking is the table that an Invalidator updates. If nil, the server creates one that is
-	// never updated.
+	// Tracking is the table that an Invalidator updates. If nil, the server creates its own table,
+	// which receives no updates.
 	Tracking *tracking.Table
 	// Latency holds the events that LATENCY reports. If nil, only command events are recorded. The
 	// server sets the threshold.
@@ -66,11 +66,11 @@ type Config struct {
 	// Waiters tracks blocked commands such as BLPOP. If nil, they never block.
 	Waiters *Waiters
 
-	// WriteGuard returns an error while clients must not write because another server is the
-	// primary. It is called for every write and must be cheap. It may be nil.
+	// WriteGuard returns an error if writes must be rejected because another server is the primary.
+	// It is called for every write and must be cheap. It may be nil.
 	WriteGuard func() error
-	// Outage returns the reason why no master is known, or "". The reason is appended to errors
-	// caused by the outage. It may be called for every command, and may be nil.
+	// Outage explains why no master is known, or returns "". The explanation is appended to errors
+	// caused by the outage. Outage can be called as often as once per command. It may be nil.
 	Outage func() string
 	// CheckMemory returns an error if the master has no memory for more data. It is called for
 	// every command that adds data and must be cheap. It may be nil.
@@ -84,20 +84,20 @@ type Config struct {
 	// limit is not enforced.
 	SizeOf func(r *command.Request) int
 
-	// CommandTimeout limits how long a connection waits for the log or a confirmation before it is
-	// closed. It is a backstop: both have their own timeouts, which should be shorter. The default
-	// is 15s.
+	// CommandTimeout limits how long a command waits for the log or for leadership confirmation
+	// before its connection is closed. It is a backstop, and should exceed the timeouts of those
+	// operations. The default is 15s.
 	CommandTimeout time.Duration
 	// Timeouts is the clock for CommandTimeout and other waits for the log. Nil means real time.
 	Timeouts *clock.Pausable
-	// Throttled, if set, reports whether a read must not run yet. The connection retries it.
+	// Throttled, if set, reports whether a read must be delayed. The connection retries such reads.
 	Throttled func(c *command.Call) bool
-	// WriteTimeout is how long a client with pending replies may read nothing before it is
-	// disconnected. The default is 60s.
+	// WriteTimeout is how long a client may leave pending replies unread before it is disconnected.
+	// The default is 60s.
 	WriteTimeout time.Duration
-	// PendingBudget limits the total memory of replies queued for slow readers; beyond it, their
-	// connections stall. If the stalled connections hold as much again, some are closed; see
-	// evictStalled. The default is 512 MiB.
+	// PendingBudget limits the total memory of replies queued for slow readers. Above the limit,
+	// their connections stall. The memory that stalled connections hold has a separate limit of the
+	// same size; see evictStalled. The default is 512 MiB.
 	PendingBudget int64
 	// RequestBudget limits the total memory of unexecuted requests: partial commands, queued
 	// transactions and watched keys. Beyond it, the largest consumers are disconnected. The default

@@ -13,7 +13,7 @@ func (c *client) handle(args [][]byte) {
 	muted := c.sess.muted.next()
 	e, err := c.lookup(args)
 	if err == nil && e.spec.Do.Prepare != nil {
-		// Hashes passwords, so later code never sees them.
+		// Prepare hashes any passwords, so that later code never sees them in plaintext.
 		args = e.spec.Do.Prepare(args, c.srv.runtimeConfig().AllChannels)
 	}
 	if err == nil {
@@ -40,8 +40,8 @@ func (c *client) handle(args [][]byte) {
 	c.route(&s)
 }
 
-// lookup returns the command's entry, or nil if it is unknown, and any name or arity error. Most
-// commands repeat the previous one, which avoids the table lookup.
+// lookup returns the command's entry and any name or arity error. The entry is nil for an unknown
+// command. Clients usually repeat their previous command, so that entry is tried first.
 func (c *client) lookup(args [][]byte) (*entry, error) {
 	if e := c.info.last.Load(); e != nil && c.srv.renames == nil && e.spec.Matches(args) {
 		return e, nil
@@ -59,7 +59,8 @@ func (c *client) route(s *step) {
 		c.runLocal(s)
 	case command.RouteRead:
 		s.kind, s.tracked = stepRead, c.sess.track.tracksReads()
-		alone := c.state.role.Forward && c.sess.track.on // see forwardsReads
+		// A tracked read must not be forwarded with writes.
+		alone := c.state.role.Forward && c.sess.track.on
 		c.addStep(s, !s.call.Spec.Has(command.FlagFast) || len(s.call.Args) > maxInlineArgs || alone)
 	default:
 		c.addLogStep(s)
@@ -81,8 +82,8 @@ func (c *client) checkArgs(s *step) bool {
 	return false
 }
 
-// routeOf returns the route of a command outside a transaction. A replica runs scripts as reads,
-// which fail if they try to write.
+// routeOf returns the route of a command outside a transaction. On a replica, scripts are routed as
+// reads and fail if they try to write.
 func (c *client) routeOf(s *command.Spec) command.Route {
 	if s.Do.Script != nil && !c.state.role.actsAsMaster() {
 		return command.RouteRead
@@ -177,9 +178,9 @@ func (c *client) runLocal(s *step) {
 	c.replies.sendDeferred()
 }
 
-// Local commands are not metered, so these limits bound the replies that they build.
+// Local commands do not count against the work limit, so these limits bound their replies instead.
 const (
-	// maxLocalArgs limits the arguments of a command whose reply grows with each of them.
+	// maxLocalArgs limits the argument count of a command that builds one reply per argument.
 	maxLocalArgs = 16 << 10
 	// maxLocalReplies limits the reply memory of all local commands in a transaction.
 	maxLocalReplies = 4 << 20
@@ -192,8 +193,8 @@ func (c *client) collectsReplies(s *command.Spec) bool {
 	return !s.Has(command.FlagNoQueue) && (!s.Has(command.FlagSubscribed) || c.inExec())
 }
 
-// callLocal calls the handler of a local command, inside or outside a transaction. A panic closes
-// the connection, because its state may be inconsistent.
+// callLocal calls the handler of a local command, inside or outside a transaction. If the handler
+// panics, the connection is closed because its state may be inconsistent.
 func (c *client) callLocal(s *step) resp.Value {
 	c.record.flush() // the command may report statistics
 	outer, blockedFor := c.current, c.blockedFor

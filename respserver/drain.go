@@ -11,14 +11,14 @@ import (
 
 // During a handover, clients must reconnect to the new master. To avoid losing commands, the node
 // closes each connection right after a reply. Most clients wait for a reply before they send the
-// next command, so none is in flight at that point.
+// next command, so no command is in flight at that point.
 
 const drainPolls = 4
 
-// StartDrain starts draining connections. Each is closed as soon as all its commands are answered,
-// unless it has an open transaction or watched keys, or has just sent a connection command. New
-// connections are accepted but held. Redis Cluster clients are still served where possible; see
-// DrainClusterClients.
+// StartDrain starts draining connections. A connection is closed as soon as all its commands are
+// answered, unless it has an open transaction or watched keys, or has just sent a handshake command
+// such as AUTH. New connections are accepted but held. Redis Cluster clients are still served where
+// possible; see DrainClusterClients.
 func (s *Server) StartDrain() {
 	s.mu.Lock()
 	s.mu.hold = true
@@ -26,10 +26,10 @@ func (s *Server) StartDrain() {
 	s.drain.active.Store(true)
 }
 
-// WaitDrained closes connections that have been idle for the quiet period. It returns true when
-// none is left, or false if ctx is canceled. It ignores held connections, and those running a
-// membership change, which itself waits for the handover. seen is an earlier result of IdleTimes,
-// or nil.
+// WaitDrained closes connections that have been idle for the quiet period. It returns true once all
+// connections are closed, or false if ctx is canceled. It does not wait for held connections, or
+// for those running a membership change, because such a change waits for the handover. seen is an
+// earlier result of IdleTimes, or nil.
 func (s *Server) WaitDrained(ctx context.Context, quiet time.Duration, seen IdleTimes) bool {
 	for {
 		var left int
@@ -46,9 +46,10 @@ func (s *Server) WaitDrained(ctx context.Context, quiet time.Duration, seen Idle
 // master. Most clients switch shortly after the first MOVED and keep sending commands until then.
 const clusterQuietPeriod = 300 * time.Millisecond
 
-// DrainClusterClients drains the Redis Cluster clients that StartDrain leaves connected, before the
-// node stops. Their commands get MOVED, and a connection is closed once it has sent a command and
-// then gone idle. It returns when all are closed or ctx is canceled.
+// DrainClusterClients is called before the node stops, to drain the Redis Cluster clients that
+// StartDrain leaves connected. Their commands are answered with MOVED, and a connection is closed
+// once it has sent a command and then gone idle. The call returns when all connections are closed
+// or ctx is canceled.
 func (s *Server) DrainClusterClients(ctx context.Context) {
 	seen := s.IdleTimes()
 	for c, t := range seen {
@@ -78,9 +79,9 @@ func (s *Server) IdleTimes() IdleTimes {
 	return seen
 }
 
-// closeIdle closes the connections that have been idle for long enough. It returns those to check
-// again, and the number still open, excluding those running a membership change. A connection with
-// unsent replies is not idle, because closing it would make the client repeat the command.
+// closeIdle closes the connections that have been idle for long enough. It returns the connections
+// to check again, and the number that the drain must still wait for. A connection with unsent
+// replies is not idle, because closing it would make the client repeat the command.
 func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes, left int) {
 	next = make(IdleTimes)
 	at := now()
@@ -94,7 +95,7 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 		before, known := seen[c]
 		pipelines := c.lc.pipelines.Load()
 		switch {
-		case c.lc.asleep.Load(): // blocked, possibly forever; no element has been consumed for it
+		case c.lc.asleep.Load(): // may block forever, and has not popped an element yet
 			next[c] = idleTime{pipelines, at}
 			c.lc.closeAfterReply()
 		case !known || pipelines != before.pipelines || c.lc.is(stateBusy) || c.info.inTransaction() || c.out.Busy():
@@ -155,5 +156,5 @@ func (s *Server) linger(sock *clientconn.Socket) {
 	s.mu.Unlock()
 	defer context.AfterFunc(serveCtx, sock.Close)()
 	defer time.AfterFunc(closeTimeout, sock.Close).Stop()
-	sock.Discard() // returns on Close
+	sock.Discard() // returns once the socket is closed
 }

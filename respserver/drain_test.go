@@ -154,7 +154,7 @@ func TestDrainHoldsNewConnections(t *testing.T) {
 	late := r.dial(t)
 	late.want("PING", "PONG")
 	late.want("SET a 1", "OK")
-	late.wantClosed() // after its reply
+	late.wantClosed() // the connection closes after its reply
 	r.StopDrain()
 	p = r.dial(t)
 	p.want("SET a 1", "OK")
@@ -212,7 +212,7 @@ func TestDrainedClientsSeeNoReset(t *testing.T) {
 			}
 		}
 		if n := len(r.node.batchSizes()); n != 0 {
-			t.Errorf("%d batches were carried out", n)
+			t.Errorf("%d batches were executed", n)
 		}
 		if elapsed := time.Since(started); elapsed > prompt {
 			try.Fatalf("inconclusive after %v; errors: %v", elapsed, faults)
@@ -316,7 +316,7 @@ func TestForwardingNodeForwardsReadsAndWrites(t *testing.T) {
 		t.Errorf("INFO returned %s", got)
 	}
 	for _, unit := range []struct{ first, reply string }{{"PING", "[1 PONG 1]"}, {"WATCH a b", "null[]"}} {
-		p.do(unit.first) // a has been written, so the fake master's version is stale
+		p.do(unit.first) // key a was written above, so the version from the fake master is stale
 		p.want("MULTI", "OK")
 		p.want("GET a", "QUEUED")
 		p.want("PING", "QUEUED")
@@ -341,9 +341,9 @@ func TestForwardingNodeWithoutMaster(t *testing.T) {
 	}
 }
 
-// P8: A proxy that has not noticed a failover routes clients to the former master. They are closed
-// after the first READONLY error, so that they rediscover the master. All commands already sent are
-// answered.
+// P8: A proxy that has not noticed a failover routes clients to the former master. The node closes
+// those clients after their first READONLY error, so that they rediscover the master. All commands
+// already sent are answered.
 func TestClientsOfTheFormerMasterAreClosed(t *testing.T) {
 	r := start(t)
 	r.node.setRole(respserver.Role{MistakenForMaster: true})

@@ -14,10 +14,11 @@ const (
 	// smallRequest is the request memory that any client may use regardless of the budget. It is
 	// enough to authenticate or to query the master's address.
 	smallRequest = 2 << 10
-	// Eviction works in batches to avoid scanning all clients each time: it frees an extra
-	// 1/freedFraction of the request budget, or up to evictBatch connection slots.
+	// Clients are evicted in batches, to avoid scanning all clients for each eviction. A batch
+	// frees the excess memory plus the request budget divided by freedFraction, or up to evictBatch
+	// connection slots.
 	freedFraction, evictBatch = 16, 16
-	// rateLimitTicks is the minimum interval between two events of a rateLimiter.
+	// rateLimitTicks is the minimum interval between two events that a rateLimiter allows.
 	rateLimitTicks = int64(time.Minute / clientconn.TickPeriod)
 )
 
@@ -73,10 +74,10 @@ func (s *Server) evictForRequests() {
 	}
 }
 
-// evictStalled closes clients that do not read their replies until the memory held by the rest is
-// within the budget. Clients that have read nothing for a second go first, and among those the
-// largest. Clients that are still reading may hold three times the budget. The last client is
-// always spared, so that a single reply of any size can be delivered.
+// evictStalled closes stalled clients until the memory held by the rest is within the budget.
+// Clients that have read nothing for a second are closed first, largest first. Clients that are
+// still reading may together hold three times the budget. The last stalled client is always spared,
+// so that a single reply of any size can be delivered.
 func (s *Server) evictStalled() {
 	const readingFactor, idleRank = 3, -1 << 60
 	s.limits.evicting.Lock()
@@ -111,8 +112,8 @@ func (s *Server) evictStalled() {
 }
 
 // evictIdle closes the longest-idle connections to admit a new one, and reports whether it closed
-// any. Only unauthenticated clients are eligible, and on a passwordless Sentinel port also clients
-// without subscriptions.
+// any. It normally evicts only unauthenticated clients. On a Sentinel port without a password, it
+// may evict any client that has no subscriptions.
 func (s *Server) evictIdle() bool {
 	open := s.cfg.Sentinel && isPasswordless(s.users())
 	idle := rankCandidates(s.clients(), func(c *client) (rank int64, may bool) {
@@ -135,9 +136,9 @@ type candidate struct {
 	rank   int64
 }
 
-// rankCandidates returns the eligible clients, lowest rank first. Clients that are executing
-// commands are skipped because they will soon release their memory, unless they are only waiting
-// out a failed login.
+// rankCandidates returns the eligible clients, lowest rank first. It skips clients that are
+// executing commands, because they will soon release their memory. Clients that are being delayed
+// after a failed login remain eligible.
 func rankCandidates(all []*client, rankOf func(c *client) (rank int64, may bool)) []candidate {
 	var list []candidate
 	for _, c := range all {

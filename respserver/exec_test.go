@@ -19,7 +19,7 @@ func TestExecWithWritesIsOneEntry(t *testing.T) {
 	p.send("MULTI", "SET a 1", "GET a", "KEYS *", "INCR a", "EXEC", "GET a")
 	p.wantAll("OK", "QUEUED", "QUEUED", "QUEUED", "QUEUED", "[OK 1 :1 :2]", "2")
 	if got := r.node.batchSizes(); !slices.Equal(got, []int{2}) {
-		t.Errorf("batches of %v, want one with EXEC and GET", got)
+		t.Errorf("got batch sizes %v, want one with EXEC and GET", got)
 	}
 }
 
@@ -30,7 +30,7 @@ func TestPipelinedTransactionsShareABatch(t *testing.T) {
 	p.send("MULTI", "INCR a", "EXEC", "MULTI", "INCR a", "INCR a", "EXEC", "GET a")
 	p.wantAll("OK", "QUEUED", "[:1]", "OK", "QUEUED", "QUEUED", "[:2 :3]", "3")
 	if got := r.node.batchSizes(); !slices.Equal(got, []int{3}) {
-		t.Errorf("batches of %v", got)
+		t.Errorf("got batch sizes %v", got)
 	}
 }
 
@@ -87,7 +87,7 @@ func TestMultiOnReplica(t *testing.T) {
 	p.wantAll("OK", readOnly, "QUEUED", execAbort, "null")
 }
 
-// Checks the transaction state after EXEC, DISCARD and errors.
+// EXEC, DISCARD and errors leave the transaction in the expected state.
 func TestMultiBookkeeping(t *testing.T) {
 	p := start(t).dial(t)
 	runExchanges(t, p, []exchange{
@@ -122,7 +122,7 @@ func TestMultiBookkeeping(t *testing.T) {
 	})
 }
 
-// WATCH detects changes by any client and by expiration. EXEC and UNWATCH clear it.
+// WATCH detects changes by any client and by expiration. EXEC and UNWATCH clear the watched keys.
 func TestWatch(t *testing.T) {
 	for _, test := range []struct {
 		name   string

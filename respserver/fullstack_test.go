@@ -43,7 +43,7 @@ func (w *fullStack) Role() respserver.Role { return *w.role.Load() }
 
 func (w *fullStack) Users() *acl.Users { return w.store.Users() }
 
-// Confirm succeeds while the node is established in the current Raft term.
+// Confirm succeeds while the node is the established master of the current Raft term.
 func (w *fullStack) Confirm(context.Context) error {
 	if term := w.proposer.Established(); term == 0 || term != w.loop.Term() {
 		return errNotMaster

@@ -417,8 +417,8 @@ func (p *peer) read() resp.Value {
 	return v
 }
 
-func (p *peer) tryRead(bound time.Duration) (resp.Value, error) {
-	_ = p.conn.SetReadDeadline(time.Now().Add(bound))
+func (p *peer) tryRead(timeout time.Duration) (resp.Value, error) {
+	_ = p.conn.SetReadDeadline(time.Now().Add(timeout))
 	chunk := make([]byte, 64<<10)
 	for {
 		if v, n, err := decode.Reply(p.buf); err == nil {

@@ -12,7 +12,7 @@ type input struct {
 	sock *clientconn.Socket
 	lc   *lifecycle
 	info *clientInfo
-	rd   *resp.Reader // reads from this input
+	rd   *resp.Reader // parses the bytes that Read returns
 
 	requests  clientconn.Account // memory of unexecuted requests; safe for concurrent use
 	published usage              // last value published to info
@@ -53,8 +53,8 @@ type usage struct {
 // input returns the memory of the request buffers alone.
 func (u *usage) input() int64 { return int64(u.Query + u.Args + u.Free) }
 
-// publish makes u visible to other connections. It runs on every read and u rarely changes, so it
-// avoids taking the lock when it can.
+// publish makes u visible to other connections. It runs on every read, so it takes the lock only if
+// u has changed.
 func (in *input) publish(u usage) {
 	if u == in.published {
 		return
@@ -63,7 +63,7 @@ func (in *input) publish(u usage) {
 	in.info.update(func(p *clientAttrs) { p.usage = u })
 }
 
-// currentUsage returns the usage while the client runs the command args.
+// currentUsage returns the client's memory usage while it runs the command in args.
 func (in *input) currentUsage(args [][]byte) usage {
 	u := usage{Usage: in.rd.Usage(), memory: in.memory()}
 	u.Args = 0

@@ -22,7 +22,7 @@ type Confirmer interface {
 	Confirm(ctx context.Context) error
 }
 
-// Forwarder provides the state of commands that the node has forwarded to the master.
+// Forwarder supports WAIT and WATCH on a node that forwards commands to the master.
 type Forwarder interface {
 	// Written returns a log index that covers every completed forwarded command.
 	Written() uint64
@@ -35,11 +35,12 @@ type Forwarder interface {
 // Data provides access to the node's state.
 type Data interface {
 	// View runs fn at the current read time with database db selected, and returns the expired keys
-	// that fn encountered. It may call fn twice, and may wait for other expensive reads.
+	// that fn encountered. It may call fn twice, and may wait for expensive reads by other clients.
 	View(db int, fn func(r *store.Reader)) []store.ExpiredKey
 	// ViewFrozen runs fn with a frozen view of the current state. It may wait for other such calls.
 	ViewFrozen(fn func(view *store.Frozen))
-	// Time returns the cluster time in milliseconds, or the wall clock time until that is known.
+	// Time returns the cluster time in milliseconds, or the wall clock time if the cluster time is
+	// not known yet.
 	Time() int64
 	// Freeze returns a frozen view of the current state, which the caller must release.
 	Freeze() *store.Frozen
@@ -79,14 +80,14 @@ type UserFile interface {
 	Save(ctx context.Context) error
 }
 
-// Caller identifies the user and command behind a request to the master. The master needs it
-// because this node may not know yet that the permission was revoked.
+// Caller identifies the user and command behind a request to the master. The master uses it to
+// check permissions again, because this node may not have learned of a revocation yet.
 type Caller struct{ User, Command string }
 
 type callerKey struct{}
 
-// CallerFromContext returns the Caller of a context passed to Settings or UserFile. There is none
-// for operations that the node initiates itself.
+// CallerFromContext returns the Caller of a context passed to Settings or UserFile. Operations that
+// the node initiates itself have no Caller.
 func CallerFromContext(ctx context.Context) (c Caller, known bool) {
 	c, known = ctx.Value(callerKey{}).(Caller)
 	return c, known
@@ -106,7 +107,7 @@ type SaveStatus struct {
 type Persister interface {
 	// Save takes a snapshot and waits for it to complete.
 	Save(ctx context.Context) error
-	// Status must be cheap.
+	// Status returns the snapshot statistics. It must be cheap.
 	Status() SaveStatus
 }
 
@@ -147,11 +148,11 @@ type Joiner interface {
 	// Contact returns the node's contact information. It must be cheap.
 	Contact() Contact
 	// Follow joins the cluster of the node at the given data port, provided that no data is lost.
-	// On success the node may be about to close its clients and restart. already is true if both
-	// nodes were in the same cluster, so nothing was done. Errors are sent to the client with the
-	// prefix "ERR ".
+	// On success the node may be about to close its clients and restart. The first result is true
+	// if the nodes were already in the same cluster. Errors are sent to the client with the prefix
+	// "ERR ".
 	Follow(ctx context.Context, host string, port int) (already bool, err error)
-	// Lead implements REPLICAOF NO ONE. It returns nil if the node is the master or is waiting for
-	// the peers that it needs to become master, and otherwise the reason why it remains a replica.
+	// Lead implements REPLICAOF NO ONE. It returns nil if the node is the master, or will become
+	// master once enough peers join. Otherwise the error explains why the node remains a replica.
 	Lead() error
 }

@@ -94,7 +94,7 @@ func TestHumanBytes(t *testing.T) {
 		0: "0B", 1023: "1023B", 1024: "1.00K", 1536: "1.50K", 1 << 20: "1.00M", 5 << 30: "5.00G", 3 << 40: "3.00T", 1 << 52: "4096.00T",
 	} {
 		if got := humanBytes(n); got != want {
-			t.Errorf("human(%d) = %s, want %s", n, got, want)
+			t.Errorf("humanBytes(%d) = %s, want %s", n, got, want)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func TestHumanBytes(t *testing.T) {
 func TestRates(t *testing.T) {
 	var n serverStats
 	if c, _, _ := n.rate.perSecond(); c != 0 {
-		t.Errorf("%v before the first sample", c)
+		t.Errorf("got rate %v before the first sample", c)
 	}
 	for tick := range int64(100) {
 		n.commands.Add(7)
@@ -200,16 +200,16 @@ func TestUnblock(t *testing.T) {
 	l, _ := newLifecycle(t)
 	l.begin(1)
 	if l.unblock(wakeTimeout) {
-		t.Error("woken while not blocked")
+		t.Error("unblock succeeded on a connection that is not blocked")
 	}
 	woken, unblocked := l.block()
 	if !l.unblock(wakeError) {
-		t.Error("not blocked")
+		t.Error("unblock found no blocked command")
 	}
 	if why := <-woken; why != wakeError {
 		t.Errorf("woken by %v", why)
 	}
-	l.unblock(wakeTimeout) // never received
+	l.unblock(wakeTimeout) // this wakeup is never consumed
 	unblocked()
 	woken, unblocked = l.block()
 	select {
@@ -234,18 +234,18 @@ func TestLifecycleTimers(t *testing.T) {
 	l, _ := newLifecycle(t)
 	l.begin(10)
 	if l.idleFor(100) != -1 {
-		t.Error("idle while busy")
+		t.Error("a busy connection counts as idle")
 	}
 	l.end(20)
 	if got := l.idleFor(25); got != 5 {
-		t.Errorf("idle for %d", got)
+		t.Errorf("idleFor returned %d", got)
 	}
 	if got := l.waitingFor(25); got != 0 {
-		t.Errorf("waiting for %d", got)
+		t.Errorf("waitingFor returned %d", got)
 	}
 	l.waitStart.Store(21)
 	if got := l.waitingFor(25); got != 4 {
-		t.Errorf("waiting for %d", got)
+		t.Errorf("waitingFor returned %d", got)
 	}
 }
 

@@ -63,7 +63,7 @@ func latencyReport(events *latency.Events) string {
 	for i, name := range names {
 		samples, worst := events.History(name)
 		if len(samples) == 0 {
-			continue // reset concurrently
+			continue // the event was reset concurrently
 		}
 		sum, last := time.Duration(0), samples[len(samples)-1]
 		for _, s := range samples {

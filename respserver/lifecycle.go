@@ -27,27 +27,27 @@ type lifecycle struct {
 	bits       atomic.Uint32
 	lastActive atomic.Int64 // tick of the last read or idle/busy transition
 	pipelines  atomic.Int64 // number of pipelines started
-	waitStart  atomic.Int64 // waitTick at which a wait for the log or a confirmation started, or 0
+	waitStart  atomic.Int64 // waitTick when the current wait for the log or the cluster began, or 0
 	ctx        context.Context
 	cancel     context.CancelFunc
 	wake       chan wakeup // wakes a blocked command
-	asleep     atomic.Bool // see sleep
-	sleepMu    sync.Mutex  // guards changes of asleep and interrupting the sleep
+	asleep     atomic.Bool // the connection's goroutine is in sleep
+	sleepMu    sync.Mutex  // serializes setAsleep and interruptSleep
 
 	// closing means that no further command runs and the connection will close. It is owned by the
 	// connection's goroutine.
 	closing bool
 }
 
-// wakeup is the reason why a blocked command is woken.
 type wakeup uint8
 
 const (
-	wakeTimeout      wakeup = iota // CLIENT UNBLOCK … TIMEOUT: reply as on a timeout
-	wakeError                      // CLIENT UNBLOCK … ERROR
-	wakeClosing                    // the server is closing the connection
-	wakeDisconnected               // the client has disconnected
-	wakeNone                       // the command completed without being woken
+	// CLIENT UNBLOCK … TIMEOUT: reply as if the command had timed out.
+	wakeTimeout      wakeup = iota
+	wakeError               // CLIENT UNBLOCK … ERROR
+	wakeClosing             // the server is closing the connection
+	wakeDisconnected        // the client has disconnected
+	wakeNone                // the command completed without being woken
 )
 
 func (w wakeup) closes() bool { return w == wakeClosing || w == wakeDisconnected }
@@ -87,8 +87,8 @@ func (l *lifecycle) closeAfterReply() {
 	}
 }
 
-// closeGracefully makes the connection's own goroutine close it, which allows a lingering close. A
-// busy connection replies first.
+// closeGracefully asks the connection's own goroutine to close it, so that the goroutine can call
+// linger. A busy connection sends its replies first.
 func (l *lifecycle) closeGracefully() {
 	if l.bits.Or(stateClosing)&stateBusy == 0 {
 		l.sock.Interrupt()
@@ -103,7 +103,7 @@ func (l *lifecycle) close() {
 	l.sock.Close()
 }
 
-// block starts a wait without a timeout. woken receives a value when the wait is interrupted or the
+// block marks the connection as blocked. woken receives a value when the wait is interrupted or the
 // client disconnects. The caller must call unblocked when the wait is over.
 //
 // A goroutine reads ahead in the meantime, so that a disconnected client cannot leave a command
@@ -138,13 +138,13 @@ func (l *lifecycle) beginBlocked() {
 // sleep is like block, but reads ahead on the calling goroutine. It returns when interruptSleep or
 // unblock is called, a nonzero timeout expires, or the client disconnects, and may also return
 // spuriously. done reports whether the awaited event has already happened.
-func (l *lifecycle) sleep(timeout time.Duration, over func() bool) (woken <-chan wakeup, unblocked func()) {
+func (l *lifecycle) sleep(timeout time.Duration, done func() bool) (woken <-chan wakeup, unblocked func()) {
 	if timeout > 0 {
 		l.sock.SetReadDeadline(clock.Deadline(timeout))
 	}
 	l.setAsleep(true)
 	l.beginBlocked()
-	if !over() && len(l.wake) == 0 && l.sock.ReadAhead() {
+	if !done() && len(l.wake) == 0 && l.sock.ReadAhead() {
 		l.unblock(wakeDisconnected)
 	}
 	l.setAsleep(false)

@@ -139,10 +139,10 @@ func TestIdleTimeout(t *testing.T) {
 	p, sub := r.dial(t), r.dial(t)
 	sub.want("SUBSCRIBE a", "[subscribe a :1]")
 	p.want("PING", "PONG")
-	// Only after the subscription is in place.
+	// Set the timeout only after subscribing, so that it cannot close the client first.
 	r.Reconfigure(respserver.RuntimeConfig{Timeout: 200 * time.Millisecond})
 	p.wantClosed()
-	r.dial(t).wantClosed() // so the subscriber has been idle for longer than the timeout
+	r.dial(t).wantClosed() // by now the subscriber has been idle for longer than the timeout
 	sub.want("PING", "[pong ]")
 }
 
@@ -172,7 +172,7 @@ func TestPipelineBeforeTheFirstRead(t *testing.T) {
 		}
 	}
 	p.wantAll("PONG")
-	// Updated after the write.
+	// Poll, because the counter is updated after the write.
 	eventually(t, "nothing is pending", func() bool { return r.Stats().Buffers.Pending == 0 })
 }
 
@@ -213,7 +213,7 @@ func TestSlowReaders(t *testing.T) {
 				t.Errorf("%d MiB were pending", limit>>20)
 			}
 			if name == "small budget" && limit > 8<<20 {
-				t.Errorf("%d MiB were pending beyond a budget of 4", limit>>20)
+				t.Errorf("%d MiB were pending with a budget of 4 MiB", limit>>20)
 			}
 			st := r.Stats()
 			if st.Closed.TooSlow != 1 || st.Buffers.Pending != 0 {

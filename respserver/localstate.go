@@ -27,8 +27,8 @@ func (l *localState) awaitReadBarrier() bool {
 const maxExpireRounds = 16
 
 // view runs the reads in fn and reports whether their results may be returned. If fn encounters
-// expired keys, their deletion is committed first and fn runs again, because a later master might
-// otherwise still return them.
+// expired keys, view commits their deletion and runs fn again. Otherwise a later master might still
+// return those keys.
 func (l *localState) view(db int, fn func(r *store.Reader)) bool {
 	expired := l.srv.cfg.Data.View(db, fn)
 	for round := 0; len(expired) > 0 && l.isLinearizable(); round++ {
@@ -41,8 +41,8 @@ func (l *localState) view(db int, fn func(r *store.Reader)) bool {
 	return true
 }
 
-// wait calls fn, which waits for the log or another node, and reports whether it succeeded. If it
-// takes too long, housekeep cancels it and the connection closes.
+// wait calls fn, which waits for the log or another node, and reports whether fn succeeded. If fn
+// takes too long, housekeep cancels its context and the connection closes.
 func (l *localState) wait(fn func(ctx context.Context) error) bool {
 	l.lc.waitStart.Store(l.srv.waitTick.Load())
 	err := fn(l.lc.ctx)

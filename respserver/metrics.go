@@ -47,7 +47,7 @@ func (s *Server) Collector() prometheus.Collector {
 		spikeDuration: perEvent("redis_latency_spike_duration_seconds", "Duration of the event's latest latency spike."),
 		metrics:       serverMetrics(),
 		calls:         perCommand("redis_commands_total", "Calls per command."),
-		seconds:       perCommand("redis_commands_duration_seconds_total", "Total time from dispatch to reply per command, including log waits. Commands executed together share the time."),
+		seconds:       perCommand("redis_commands_duration_seconds_total", "Total time from dispatch to reply per command, including time spent waiting for the log. The time of a batch is split among its commands."),
 		histogram:     perCommand("redis_commands_latencies_usec", "Histogram of the time from dispatch to reply per command, in microseconds."),
 		failed:        perCommand("redis_commands_failed_calls_total", "Commands that were executed and returned an error."),
 		rejected:      perCommand("redis_commands_rejected_calls_total", "Commands that were rejected before execution."),

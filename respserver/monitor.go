@@ -13,7 +13,6 @@ import (
 // disconnected like slow subscribers, and there is no cost while no client is monitoring.
 const monitorChannel = "commands"
 
-// MONITOR limits.
 const (
 	maxMonitorArgs       = 1 << 10 // arguments per command
 	maxMonitorArgBytes   = 4 << 10 // bytes per argument
@@ -34,7 +33,7 @@ func monitorCommand(conn command.Conn, _ [][]byte) resp.Value {
 		return resp.None
 	}
 	c.pushes.startMonitor(c.current.call.entry)
-	return resp.OK // precedes the first line, which needs the reply lock
+	return resp.OK // sent before any MONITOR line, because the reply lock is held
 }
 
 // startMonitor subscribes the client to executed commands. cmd is the MONITOR command, for later

@@ -12,10 +12,10 @@ import (
 // includes the command name.
 type precheck func(c *client, e *entry, args [][]byte) error
 
-// prechecks lists the checks in order, each with the commands that it applies to. Lookup has
-// already rejected unknown commands and arity errors. A rejection after MULTI makes EXEC fail.
+// prechecks lists the checks in order, each with the commands that it applies to. Unknown commands
+// and arity errors have already been rejected by lookup. A rejection after MULTI makes EXEC fail.
 var prechecks = [...]struct {
-	refuse    precheck
+	check     precheck
 	appliesTo func(*command.Spec) bool // nil for all commands
 }{
 	{checkAuth, nil},
@@ -45,7 +45,7 @@ func prechecksFor(s *command.Spec) []precheck {
 	var of []precheck
 	for _, r := range prechecks {
 		if r.appliesTo == nil || r.appliesTo(s) {
-			of = append(of, r.refuse)
+			of = append(of, r.check)
 		}
 	}
 	return of
@@ -84,8 +84,8 @@ func checkNotInMulti(c *client, _ *entry, _ [][]byte) error {
 	return resp.ErrNotInMulti
 }
 
-// checkPermission enforces the user's ACL rules. The executing node checks again, against the users
-// at the command's position in the log.
+// checkPermission enforces the user's ACL rules. The node that executes the command checks again,
+// using the rules in effect at the command's log position.
 func checkPermission(c *client, e *entry, args [][]byte) error {
 	u := c.sess.identity.user
 	if u == nil || u.Permits(e.spec.ACL()) {
@@ -111,8 +111,8 @@ func checkLoading(c *client, _ *entry, _ [][]byte) error {
 	return resp.ErrLoading
 }
 
-// checkInDoubt rejects every command that follows one with an INDOUBT outcome. The error tells the
-// client that this command was not executed.
+// checkInDoubt rejects every command that follows an in-doubt command. The error tells the client
+// that the later command was not executed.
 func checkInDoubt(c *client, _ *entry, _ [][]byte) error {
 	if !c.seg.inDoubt {
 		return nil
@@ -120,10 +120,9 @@ func checkInDoubt(c *client, _ *entry, _ [][]byte) error {
 	return resp.ErrReadOnly
 }
 
-// checkReplica rejects writes unless the node is the master or forwards to it. ACL changes are
-// accepted everywhere, because Redis keeps users per server and tools update every node. Scripts in
-// a transaction are rejected, because the transaction would run on the master, where they could
-// write.
+// checkReplica rejects writes unless the node is the master or forwards to it. Every node accepts
+// ACL changes, because tools written for Redis send them to each server. Scripts in a transaction
+// are rejected, because the transaction would run on the master, where the scripts could write.
 func checkReplica(c *client, e *entry, _ [][]byte) error {
 	if c.state.role.actsAsMaster() || e.spec.Do.Route != command.RouteWrite && c.tx == nil {
 		return nil
@@ -138,8 +137,8 @@ func checkWriteGuard(c *client, _ *entry, _ [][]byte) error {
 	return c.srv.cfg.WriteGuard()
 }
 
-// checkLevel rejects commands that an older release in the cluster does not support. Otherwise the
-// log, or a master running that release, would reject the adjacent commands too.
+// checkLevel rejects commands that an older release in the cluster does not support. If such a
+// command were submitted, the log or an older master would reject its whole batch.
 func checkLevel(c *client, e *entry, _ [][]byte) error {
 	if c.srv.cfg.Level == nil || e.spec.Level <= c.srv.cfg.Level() {
 		return nil
@@ -147,8 +146,8 @@ func checkLevel(c *client, e *entry, _ [][]byte) error {
 	return resp.ErrLevel
 }
 
-// checkMemory rejects commands that add data when memory is exhausted. As in Redis, no command can
-// be queued in a transaction then, because the queue uses memory too.
+// checkMemory rejects commands that add data when memory is exhausted. As in Redis, it then also
+// rejects any command after MULTI, because the transaction queue uses memory too.
 func checkMemory(c *client, e *entry, args [][]byte) error {
 	if !e.spec.Has(command.FlagDenyOOM) && (c.tx == nil || e.spec.Has(command.FlagNoQueue)) {
 		return nil

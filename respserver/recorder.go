@@ -21,9 +21,9 @@ type recorder struct {
 	slowThreshold time.Duration // copied from RuntimeConfig at the start of the pipeline
 }
 
-// count records an executed command, given its reply and its share of the segment's time. Every
-// executed command passes through here, including those in transactions. The caller then passes
-// potentially slow ones to recordSlow.
+// count records an executed command, given its reply and its share of the segment's time. It is
+// called for every command, including those in transactions. The caller must also pass the command
+// to recordSlow if it may have been slow.
 func (r *recorder) count(q *call, reply resp.Value, share time.Duration) {
 	r.executed++
 	if q.entry != r.run.entry || share != r.run.elapsed {
@@ -61,8 +61,8 @@ func (r *recorder) recordSlow(q *call, w *timeBreakdown) {
 	w.waited, w.running = 0, 0
 }
 
-// monitorEarly feeds scripts and blocking commands to MONITOR before they run. Other commands are
-// fed after they have run.
+// monitorEarly reports scripts and blocking commands to MONITOR before they run. Other commands are
+// reported after they have run.
 func (r *recorder) monitorEarly(q *call) {
 	if r.srv.diag.monitors.Active() && (q.Spec.Do.Wait != nil || q.Spec.Has(command.FlagSkipMonitor)) {
 		r.monitor(q)

@@ -44,7 +44,8 @@ func (d *pipelineGen) line() string {
 		"CLIENT LIST ID x", "AUTH x", "AUTH default x", "AUTH nobody x", "AUTH a b c", "WAIT 0 0", "WAIT x 0", "READONLY", "NOSUCH a b", "post-office",
 		"CONFIG WHAT", "SHUTDOWN what", "BGSAVE what", "DEBUG", "LASTSAVE x")
 	if d.multi && strings.HasPrefix(line, "HELLO") {
-		// Unlike in Redis, HELLO would change the encoding of earlier elements of the EXEC reply.
+		// Avoid HELLO in a transaction. Unlike in Redis, it would change the encoding of earlier
+		// elements of the EXEC reply.
 		return "PING"
 	}
 	return line
@@ -126,7 +127,8 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 		for i := range holdfast {
 			holdfast[i], reference[i], gens[i] = w.dial(t), dialPeer(t, redis.Addr()), &pipelineGen{Rand: rnd}
 		}
-		// Kept out of the pipelines, because it aborts EXEC more often than in Redis.
+		// This command is kept out of the pipelines, because it aborts EXEC more often than in
+		// Redis.
 		for _, addr := range []string{w.addr, redis.Addr()} {
 			dialPeer(t, addr).want("FLUSHALL", "OK")
 		}

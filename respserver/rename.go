@@ -8,8 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// renameMap maps the lower-case name that clients use to a command's real name. Disabled names map
-// to "".
+// renameMap maps the lower-case names that clients use to real command names, or to "" if disabled.
 type renameMap map[string]string
 
 // newRenameMap returns nil if no command is renamed.

@@ -31,7 +31,7 @@ func (r *replyWriter) write(v resp.Value, muted bool) {
 	}
 }
 
-// zeroCopyThreshold is the size from which stored values are sent without being copied.
+// zeroCopyThreshold is the minimum size of a stored value that is sent without being copied.
 const zeroCopyThreshold = 64 << 10
 
 // framingBytes approximates the wire overhead of a reply: the type byte, a digit and line endings.
@@ -40,9 +40,9 @@ const framingBytes = 5
 // staticBufferSize is the part of a reply that Redis does not count toward the output limits.
 const staticBufferSize = 16 << 10
 
-// put encodes a reply. As in Redis, a reply that exceeds the hard output limit on its own closes
-// the connection without being sent. shared means that the reply's bytes are immutable, as stored
-// values are; request bytes are overwritten by the next request.
+// put encodes a reply. As in Redis, a reply that alone exceeds the hard output limit is dropped and
+// the connection is closed. shared must be true only if the reply's bytes are immutable. That holds
+// for stored values, but not for request bytes, which the next request overwrites.
 func (r *replyWriter) put(v resp.Value, shared bool) {
 	if (len(v.Bytes()) > staticBufferSize || v.Len() > 0) && r.err == nil {
 		hard := r.limit().Hard
@@ -56,8 +56,7 @@ func (r *replyWriter) put(v resp.Value, shared bool) {
 	r.out.Unsent = others
 }
 
-// encode encodes a reply or an element, and flushes once the buffer is large. It does nothing after
-// an error.
+// encode encodes a reply or an element, flushing large buffers. It does nothing after an error.
 func (r *replyWriter) encode(v resp.Value, shared bool) {
 	if r.err != nil {
 		return
@@ -66,7 +65,8 @@ func (r *replyWriter) encode(v resp.Value, shared bool) {
 	case shared && v.Kind() == resp.KindBulk && len(v.Bytes()) >= zeroCopyThreshold:
 		r.writeZeroCopy(v.Bytes())
 	case v.Len() > 0 && v.Size(framingBytes, clientconn.FlushThreshold) > clientconn.FlushThreshold:
-		// Elements may share memory, so the encoding can be arbitrarily larger than the reply.
+		// Encode one element at a time. Elements may share memory, so the encoded reply can be much
+		// larger than the reply in memory.
 		r.out.Buf = v.AppendHeader(r.out.Buf, r.proto)
 		i := 0
 		for e := range v.All() {
@@ -89,7 +89,7 @@ func (r *replyWriter) writeZeroCopy(b []byte) {
 	}
 	own := r.out.Buf
 	r.out.Buf = b
-	_ = r.flush() // never reuses b as its buffer, even on failure
+	_ = r.flush() // Flush does not keep b for reuse, even on failure
 	r.out.Buf = append(own, '\r', '\n')
 }
 
@@ -137,8 +137,7 @@ func (r *replyWriter) overflow() {
 	r.closeSlow()
 }
 
-// closeSlow closes a client that reads too slowly. It does not block and is safe for concurrent
-// use.
+// closeSlow closes a slow reader. It does not block and is safe for concurrent use.
 func (r *replyWriter) closeSlow() {
 	r.srv.stats.tooSlow.Add(1)
 	r.lc.close()

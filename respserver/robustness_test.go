@@ -129,12 +129,12 @@ func TestLargeRepliesDoNotAccumulate(t *testing.T) {
 	defer mu.Unlock()
 	for i, n := range live {
 		if n > times/2 {
-			t.Fatalf("at read %d there were %d earlier replies", i, n)
+			t.Fatalf("at read %d, %d earlier replies were still in memory", i, n)
 		}
 	}
 }
 
-// As in Redis, removing the password admits clients that are already connected.
+// As in Redis, removing the password also authenticates clients that are already connected.
 func TestRemovingPasswordAdmitsConnectedClients(t *testing.T) {
 	r := start(t, withPassword)
 	p := r.dial(t)

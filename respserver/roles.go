@@ -15,8 +15,8 @@ type Endpoint struct {
 
 // Role is a snapshot of the node's view of its own role.
 type Role struct {
-	// Master is true if the node believes it is the established leader. Clients are told so only
-	// after a confirmation.
+	// Master is true if the node believes it is the established leader. Leadership must still be
+	// confirmed before this role is reported to a client.
 	Master bool
 	// Loading is true while the state catches up after startup or a snapshot is being installed.
 	Loading bool
@@ -26,8 +26,8 @@ type Role struct {
 	MasterPort, MasterTLSPort int
 	// MasterCluster is the master's address for Redis Cluster clients.
 	MasterCluster Endpoint
-	// MasterValidUntil is the clock.Boot time until which the master's address may be reported.
-	// Zero means no limit.
+	// MasterValidUntil is the clock.Boot time after which the master's address is too stale to
+	// report. Zero means no limit.
 	MasterValidUntil time.Duration
 	// Alone is true if no other node can become master. Commands then wait for the log
 	// indefinitely.
@@ -68,8 +68,8 @@ func (r *Role) masterAddr(c *client) (host string, port int) {
 // actsAsMaster reports whether clients can write and read the latest state through this node.
 func (r *Role) actsAsMaster() bool { return r.Master || r.Forward }
 
-// LacksDiskSpace reports whether there is too little disk space for a command. Commands that Redis
-// rejects when out of memory are rejected first; the others remain available for longer, so that
+// LacksDiskSpace reports whether there is too little disk space for a command. As the disk fills
+// up, commands that add data are rejected first. Other writes remain available for longer, so that
 // clients can free space.
 func (r *Role) LacksDiskSpace(s *command.Spec) bool {
 	if s.Do.Route != command.RouteWrite && s.Do.Route != command.RouteReplicated {
@@ -78,7 +78,7 @@ func (r *Role) LacksDiskSpace(s *command.Spec) bool {
 	return r.DiskFull || r.DiskLow && s.Has(command.FlagDenyOOM)
 }
 
-// checkMemory returns the result of check on the master, and nil on other nodes or if check is nil.
+// checkMemory calls fn if the node is the master and fn is not nil. Otherwise it returns nil.
 func (r *Role) checkMemory(fn func() error) error {
 	if !r.Master || fn == nil {
 		return nil

@@ -15,12 +15,11 @@ type stepKind uint8
 const (
 	stepAnswered stepKind = iota // already has its reply
 	stepLog                      // goes through the log as a request of the batch
-	stepRead                     // reads the state, in a view or inline
+	stepRead                     // reads the state, either in a view or inline with a log entry
 	stepFrozen                   // reads a frozen view
 	stepExec                     // read-only transaction
 )
 
-// call is a client's command together with its table entry.
 type call struct {
 	command.Call
 	entry     *entry
@@ -33,7 +32,7 @@ type step struct {
 	reply    resp.Value
 	kind     stepKind
 	muted    bool          // the reply is suppressed
-	rejected bool          // the node replied with an error in place of the command's result
+	rejected bool          // the command was not executed, and reply holds the error
 	runTime  time.Duration // execution time; 0 if too short to measure
 
 	tracked bool    // the keys that the step reads are tracked for invalidation
@@ -52,7 +51,6 @@ func (s *step) request() command.Request {
 	return r
 }
 
-// isTracked reports whether the keys that the step or its transaction reads are tracked.
 func (s *step) isTracked() bool { return s.tracked || s.tx != nil && s.tx.tracked }
 
 // segment collects consecutive commands that execute together. If it contains writes, its reads are
@@ -76,11 +74,11 @@ type segment struct {
 	executing   bool
 
 	timing struct {
-		started  time.Duration // when the first step was added, or replies were last encoded
-		running  time.Duration // when reads started running after that; 0 if they did not
-		measured time.Duration // sum of the execution times that steps have reported since
+		started  time.Duration // when the first step was added or replies were last encoded
+		running  time.Duration // when reads began to run after started; 0 if none ran
+		measured time.Duration // total execution time that steps have reported since started
 		reason   waitReason    // what the steps wait for before they run
-		laps     latency.Laps  // times the reads
+		laps     latency.Laps  // measures the execution time of reads
 	}
 	cursor struct {
 		view     func(*store.Reader) // runs steps[from:to]; bound once to avoid allocations
@@ -98,11 +96,10 @@ const (
 	maxViewArgs  = 4096
 	// maxRetainedSteps limits the step capacity that a connection retains.
 	maxRetainedSteps = 128
-	// minPrefetchReads is the number of reads in a view from which prefetching keys pays off.
+	// minPrefetchReads is the minimum number of reads in a view for prefetching to pay off.
 	minPrefetchReads = 4
 )
 
-// Preallocated replies.
 var (
 	errInDoubtReply    = resp.Err(resp.ErrInDoubt)
 	errMasterDownReply = resp.Err(resp.ErrMasterDown)
@@ -122,7 +119,7 @@ func (g *segment) add(s *step) {
 }
 
 func (g *segment) clear() {
-	if cap(g.steps) > 2*maxRetainedSteps { // append overallocates
+	if cap(g.steps) > 2*maxRetainedSteps { // the factor allows for overallocation by append
 		g.steps = nil
 	} else {
 		clear(g.steps)
@@ -140,8 +137,8 @@ func (g *segment) fail(from, to int, reply resp.Value) {
 	}
 }
 
-// chunkEnd returns the end of the run of steps that share a view with steps[from]. A read that is
-// not known to be fast gets its own view.
+// chunkEnd returns the index just past the last step that shares a view with steps[from]. A read
+// that is not known to be fast gets its own view.
 func (g *segment) chunkEnd(from int) int {
 	args := 0
 	for i := from; i < len(g.steps); i++ {
@@ -156,8 +153,8 @@ func (g *segment) chunkEnd(from int) int {
 	return len(g.steps)
 }
 
-// run runs the reads among steps[from:to] under the store's shared lock. It may be called again for
-// the same steps.
+// run executes the reads in the cursor's range under the store's shared lock. It may be called
+// again for the same steps.
 func (g *segment) run(r *store.Reader) {
 	g.timing.running, g.timing.measured = g.timing.laps.Begin(), 0
 	if r.Unloaded() { // the keyspace was unloaded after the pipeline started
@@ -190,7 +187,7 @@ func (g *segment) run(r *store.Reader) {
 
 var _ command.Observer = (*segment)(nil)
 
-// Panicked is called by a read that panics.
+// Panicked records a panic in a read command.
 func (g *segment) Panicked(c *command.Call) { g.srv.recordPanic(c) }
 
 // Called records a command called by a read-only script.
@@ -209,7 +206,7 @@ func (g *segment) Ran(x *command.Exec, i int, work int64) {
 	g.timing.measured += x.Duration(i)
 }
 
-// prefetch prefetches the keys that steps[from:to] read from r's selected database.
+// prefetch prefetches the keys that the cursor's steps read from r's selected database.
 func (g *segment) prefetch(r *store.Reader) {
 	keys := g.cursor.keys[:0]
 	for i := g.cursor.from; i < g.cursor.to; i++ {
@@ -287,9 +284,9 @@ func (g *segment) submit(from int) {
 	}
 }
 
-// firstRetry returns the index of the first step after from that must be resubmitted, because it
-// was throttled or earlier replies left no memory for its own. It returns len(steps) if there is
-// none.
+// firstRetry returns the index of the first step after steps[from] that must be resubmitted, or
+// len(steps) if there is none. A step is resubmitted if it was throttled, or if earlier replies
+// used up the batch's reply memory.
 func (g *segment) firstRetry(from int) int {
 	for i := from + 1; i < len(g.steps); i++ {
 		s := &g.steps[i]
@@ -303,8 +300,8 @@ func (g *segment) firstRetry(from int) int {
 	return len(g.steps)
 }
 
-// addStep adds a step to the segment. A long read would block the log, so it never shares a segment
-// with writes; the pending steps run first instead. long is true if s is such a read.
+// addStep adds s to the segment; long is true if s is a long read. A long read would block the log,
+// so it never shares a segment with writes. If necessary, the pending steps run first.
 func (c *client) addStep(s *step, long bool) {
 	g := &c.seg
 	if (long && g.logSteps > 0 || g.hasLongRead && s.kind == stepLog) && !c.runSegmentBefore(s.call.entry, s.muted) {
@@ -314,8 +311,8 @@ func (c *client) addStep(s *step, long bool) {
 	g.hasLongRead = g.hasLongRead || long
 }
 
-// runSegmentBefore runs the segment for a command that must wait for its predecessors. If one of
-// them ends in doubt, it rejects the command and returns false.
+// runSegmentBefore runs the pending segment ahead of command e. If an earlier command's outcome is
+// in doubt, it rejects e and returns false.
 func (c *client) runSegmentBefore(e *entry, muted bool) bool {
 	c.runSegment()
 	if err := checkInDoubt(c, e, nil); err != nil {
@@ -346,8 +343,8 @@ func (c *client) runSegment() {
 	g.executing = false
 }
 
-// forwardsReads reports whether reads are forwarded to the master like writes, which is faster than
-// a local read barrier.
+// forwardsReads reports whether reads are forwarded to the master like writes. Forwarding is faster
+// than waiting for a read barrier and reading locally.
 //
 // Tracking clients are always served locally. The master may have applied fewer entries than this
 // node, so it could return a value whose invalidation has already been sent.
@@ -407,8 +404,8 @@ func (c *client) readChunk() {
 }
 
 // splitElapsed divides the time since replies were last encoded among n steps. If the total reaches
-// slowThreshold, slow breaks it down, excluding individually measured execution times; otherwise
-// slow is nil.
+// slowThreshold, it also returns a breakdown, which excludes the execution times that steps
+// measured individually.
 func (g *segment) splitElapsed(n int, slowThreshold time.Duration) (each time.Duration, slow *timeBreakdown) {
 	if n == 0 {
 		return 0, nil
@@ -433,8 +430,9 @@ func (g *segment) replyMemory(from, to int) (bytes int64) {
 	return bytes
 }
 
-// encode writes the replies of steps[from:to] and records the commands, which share the time since
-// replies were last encoded. Their common wait is attributed only to the first.
+// encode writes the replies of steps[from:to] and records their statistics. The time since replies
+// were last encoded is split among the commands. The slow log attributes their shared wait only to
+// the first command.
 func (c *client) encode(from, to int) {
 	g := &c.seg
 	share, slow := g.splitElapsed(min(g.logSteps+g.readSteps, to-from), c.record.slowThreshold)

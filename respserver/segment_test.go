@@ -32,7 +32,7 @@ func TestPipelineIsBatched(t *testing.T) {
 	p.send("SET a 1", "GET a", "INCR a", "PING", "SELECT 1", "SET a 9", "GET a", "SELECT 0", "GET a")
 	p.wantAll("OK", "1", ":2", "PONG", "OK", "OK", "9", "OK", "2")
 	if got := r.node.batchSizes(); !slices.Equal(got, []int{6}) {
-		t.Errorf("batches of %v requests, want one of 6", got)
+		t.Errorf("got batch sizes %v, want one batch of 6", got)
 	}
 	if n := r.node.confirms.Load(); n != 0 {
 		t.Errorf("%d confirmations for inline reads", n)
@@ -51,7 +51,7 @@ func TestLongReadsDoNotRunInline(t *testing.T) {
 	p.send("SET a 1", "MGET a"+strings.Repeat(" b", 100), "SET a 2")
 	p.wantAll("OK", "[1"+strings.Repeat(" null", 100)+"]", "OK")
 	if got := r.node.batchSizes(); !slices.Equal(got, []int{1, 1}) {
-		t.Errorf("batches of %v", got)
+		t.Errorf("got batch sizes %v", got)
 	}
 }
 
@@ -289,7 +289,7 @@ func TestCloseClientsAnswersInFlightCommands(t *testing.T) {
 	busy.wantAll(inDoubt, inDoubt)
 	busy.wantClosed()
 	if got := r.node.batchSizes(); len(got) != 1 {
-		t.Errorf("batches %v after the close", got)
+		t.Errorf("got batch sizes %v after the close", got)
 	}
 	r.node.setHold(false)
 	eventually(t, "no connection is left", func() bool { return r.Stats().Connected == 0 })
@@ -323,31 +323,31 @@ func TestStuckCommandsTimeOut(t *testing.T) {
 
 // If no other node can become master, a command waits for the log indefinitely, as in Redis.
 func TestSoleMasterHasNoCommandTimeout(t *testing.T) {
-	const bound = 100 * time.Millisecond
-	r := start(t, func(c *respserver.Config) { c.CommandTimeout, c.Runtime.Timeout = bound, 2*bound })
+	const timeout = 100 * time.Millisecond
+	r := start(t, func(c *respserver.Config) { c.CommandTimeout, c.Runtime.Timeout = timeout, 2*timeout })
 	r.node.setRole(respserver.Role{Master: true, Alone: true})
 	p := r.dial(t)
 	r.node.setHold(true)
 	p.send("SET a 1")
 	r.node.awaitHeld(t)
-	r.dial(t).wantClosed() // the idle timeout exceeds the command timeout
+	r.dial(t).wantClosed() // takes an idle timeout, which is longer than the command timeout
 	r.node.release(command.Pending)
 	p.wantAll("OK")
 }
 
 // A command does not time out while the timeout clock is paused.
 func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
-	const bound = 100 * time.Millisecond
+	const timeout = 100 * time.Millisecond
 	var timeouts clock.Pausable
 	timeouts.Pause()
 	r := start(t, func(c *respserver.Config) {
-		c.CommandTimeout, c.Runtime.Timeout, c.Timeouts = bound, 4*bound, &timeouts
+		c.CommandTimeout, c.Runtime.Timeout, c.Timeouts = timeout, 4*timeout, &timeouts
 	})
 	p := r.dial(t)
 	r.node.setHold(true)
 	p.send("SET a 1")
 	r.node.awaitHeld(t)
-	r.dial(t).wantClosed() // the idle timeout exceeds the command timeout
+	r.dial(t).wantClosed() // takes an idle timeout, which is longer than the command timeout
 	r.node.release(command.Pending)
 	p.wantAll("OK")
 }

@@ -136,8 +136,8 @@ func TestUntrustedClientsCannotStopOrPause(t *testing.T) {
 	}
 }
 
-// P7: Any client can enable tracking on the Sentinel port, although it has no keys. The memory for
-// that is limited to the reply budget.
+// P7: Any client can enable tracking on the Sentinel port, although the port has no keys. Tracking
+// memory is limited to the reply budget there.
 func TestSentinelPortLimitsTrackingMemory(t *testing.T) {
 	r, _ := startSentinelPort(t, func(c *respserver.Config) { c.PendingBudget = 64 << 10 })
 	var lines []string
@@ -148,7 +148,7 @@ func TestSentinelPortLimitsTrackingMemory(t *testing.T) {
 	eventually(t, "the connection is closed", func() bool { return r.Stats().Connected == 0 })
 }
 
-// As in Redis, ACL reports the password hash instead of "nopass", and only to authenticated
+// As in Redis, ACL reports the password hash once a password is set, and only to authenticated
 // clients.
 func TestACLShowsTheOnlyUser(t *testing.T) {
 	r, _ := startSentinelPort(t, withPassword)

@@ -32,12 +32,12 @@ type Server struct {
 	outputs  *clientconn.Pool
 	limits   sharedLimits
 	tracking *tracking.Table
-	pause    pauseGate // CLIENT PAUSE
+	pause    pauseGate
 	stats    serverStats
 
 	diag struct {
 		slow     slowLog
-		aclLog   aclLog      // ACL LOG
+		aclLog   aclLog
 		monitors *pubsub.Hub // see monitorChannel
 	}
 	tasks struct {
@@ -56,10 +56,12 @@ type Server struct {
 		hold    bool // new connections are held; see StartDrain
 		held    []*clientconn.Socket
 		serving int // number of active Serve calls
-		// Non-nil while the server is stopping; closed when it has stopped.
-		ending                  chan struct{}
-		serveCtx                context.Context // canceled when the last Serve call starts to stop
-		jobs                    context.Context // canceled once the connections have closed too
+		// ending is non-nil while the server is stopping, and is closed once it has stopped.
+		ending chan struct{}
+		// Canceled when the last Serve call begins shutting down.
+		serveCtx context.Context
+		// Canceled after serveCtx, once all connections have closed.
+		jobs                    context.Context
 		cancelServe, cancelJobs context.CancelFunc
 	}
 }
@@ -90,7 +92,7 @@ func (s *Server) Reconfigure(t RuntimeConfig) {
 	s.diag.slow.trim(t.Diagnostics.SlowMaxLen)
 	s.cfg.Latency.SetThreshold(t.Diagnostics.Threshold)
 	limit := int64(maxTrackingBytes)
-	if s.cfg.Sentinel { // has no keys to track, but anyone can enable tracking
+	if s.cfg.Sentinel { // the port has no keys, but any client can enable tracking
 		limit = s.cfg.PendingBudget
 	}
 	s.tracking.SetLimits(tracking.Limits{
@@ -208,8 +210,9 @@ func (s *Server) accept(ctx context.Context, ln net.Listener, cluster bool) erro
 func (s *Server) admit(ctx context.Context, sock *clientconn.Socket, cluster bool) {
 	s.stats.received.Add(1)
 	if rejection := s.checkAdmission(sock); rejection != nil {
-		s.stats.refused.Add(1)
-		_, _ = sock.Write(resp.Err(rejection).Append(nil, 2)) // fits into an empty socket buffer
+		s.stats.rejected.Add(1)
+		// Does not block, as the socket buffer is empty.
+		_, _ = sock.Write(resp.Err(rejection).Append(nil, 2))
 		sock.Close()
 		return
 	}
@@ -270,7 +273,6 @@ func (s *Server) client(id int64) *client {
 	return s.mu.clients[id]
 }
 
-// clients returns the connected clients in no particular order.
 func (s *Server) clients() []*client { return s.appendClients(nil) }
 
 func (s *Server) appendClients(dst []*client) []*client {
@@ -283,9 +285,10 @@ func (s *Server) appendClients(dst []*client) []*client {
 	return dst
 }
 
-// CloseClients closes the connections after the node has stopped being master: idle ones
-// immediately, busy ones after their in-flight commands are answered. It does not wait. Input that
-// arrives later is never executed. Redis Cluster clients stay connected where possible.
+// CloseClients closes the connections after the node has stopped being master. Idle connections are
+// closed immediately, and busy ones after their in-flight commands are answered. Input that arrives
+// later is never executed. Redis Cluster clients stay connected where possible. CloseClients does
+// not block.
 func (s *Server) CloseClients() {
 	for _, c := range s.clients() {
 		if !c.survivesStepDown() {
@@ -297,7 +300,7 @@ func (s *Server) CloseClients() {
 // quietTicks is how long a server without clients keeps ticking, so that its rates decay to 0.
 const quietTicks = 2 * ratePoints
 
-// housekeep enforces the timeouts of all connections. It sleeps while there are none.
+// housekeep enforces the timeouts of all connections. It sleeps while no client is connected.
 func (s *Server) housekeep(ctx context.Context) {
 	t := time.NewTicker(clientconn.TickPeriod)
 	defer t.Stop()
@@ -354,12 +357,12 @@ func (s *Server) enforceTimeouts(c *client, tick int64, t *RuntimeConfig) {
 	if idle > 0 && !c.info.isListening() && c.lc.idleFor(tick) > idle && c.out.LastProgress() < tick-idle {
 		c.lc.closeAfterReply()
 	}
-	bound := s.cfg.WriteTimeout
+	timeout := s.cfg.WriteTimeout
 	if c.lc.is(stateClosing) {
-		bound = min(bound, closeTimeout)
+		timeout = min(timeout, closeTimeout)
 	}
 	// Skip closed connections whose goroutine has not exited yet, to avoid counting them twice.
-	if !c.lc.is(stateClosed) && c.out.Busy() && c.out.TooSlow(tick, c.replies.limit(), clientconn.Ticks(bound)) {
+	if !c.lc.is(stateClosed) && c.out.Busy() && c.out.TooSlow(tick, c.replies.limit(), clientconn.Ticks(timeout)) {
 		s.cfg.Log.Info("closing client: replies not read in time", "client", c.id)
 		c.replies.closeSlow()
 	}

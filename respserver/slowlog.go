@@ -20,9 +20,9 @@ type timeBreakdown struct {
 type waitReason uint8
 
 const (
-	waitLog          waitReason = iota // the entry to be committed and applied locally
-	waitConfirmation                   // leadership confirmation
-	waitMaster                         // the master's response to a forwarded request
+	waitLog          waitReason = iota // waiting for the entry to be committed and applied locally
+	waitConfirmation                   // waiting for leadership confirmation
+	waitMaster                         // waiting for the master's response to a forwarded request
 )
 
 func (r waitReason) String() string { return [...]string{"log", "confirmation", "master"}[r] }
@@ -67,8 +67,8 @@ func minSlowThreshold(w *config.Monitoring) time.Duration {
 	return threshold
 }
 
-// recordSlow records a command if it was slow. clientID returns the client's address and name.
-func (s *Server) recordSlow(q *call, w *timeBreakdown, clientID func() (from, name string)) {
+// recordSlow records a command if it was slow. describe returns the client's address and name.
+func (s *Server) recordSlow(q *call, w *timeBreakdown, describe func() (from, name string)) {
 	event := "command"
 	if q.Spec.Has(command.FlagFast) {
 		event = "fast-command"
@@ -79,13 +79,13 @@ func (s *Server) recordSlow(q *call, w *timeBreakdown, clientID func() (from, na
 		return
 	}
 	e := slowEntry{second: s.cfg.Clock.WallMilli() / 1000, elapsed: w.total(), args: append(q.entry.slowArgs(q.Args, t), w.String())}
-	e.client, e.name = clientID()
+	e.client, e.name = describe()
 	s.diag.slow.add(t.SlowMaxLen, e)
 }
 
-// Scripts block all writes, and formatting a command can take longer than running it. MONITOR and
-// SLOWLOG therefore see a script's commands only up to about maxScriptArgs arguments in total, plus
-// any command that takes at least slowScriptCall.
+// Scripts block all writes, and formatting a command can take longer than running it. A script's
+// commands are therefore reported to MONITOR and SLOWLOG only until they total about maxScriptArgs
+// arguments. After that, only commands that take at least slowScriptCall are reported.
 const (
 	maxScriptArgs  = 1000
 	slowScriptCall = time.Millisecond
@@ -113,7 +113,8 @@ func (s *Server) RecordScriptCall(reader int64, c *command.Call, reply resp.Valu
 		s.feedMonitors(c.DB, "lua", &q)
 	}
 	if w := (timeBreakdown{running: time.Duration(work)}); w.running >= s.runtimeConfig().slowThreshold {
-		s.recordSlow(&q, &w, func() (from, name string) { return "?:0", "" }) // as in Redis
+		// The same placeholder address as in Redis.
+		s.recordSlow(&q, &w, func() (from, name string) { return "?:0", "" })
 	}
 }
 

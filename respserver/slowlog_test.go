@@ -23,8 +23,8 @@ func withDiagnostics(change func(w *config.Monitoring)) func(*respserver.Config,
 	}
 }
 
-// slowCommands returns the SLOWLOG entries, oldest first. If own is set, it strips the time
-// breakdown that Holdfast appends.
+// slowCommands returns the SLOWLOG entries, oldest first. If own is true, the server is Holdfast,
+// and the time breakdown that it appends is stripped.
 func slowCommands(p *peer, own bool) (lines []string) {
 	p.tb.Helper()
 	p.send("SLOWLOG GET -1")

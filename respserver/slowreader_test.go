@@ -44,7 +44,8 @@ func TestSlowClientIsCountedOnce(t *testing.T) {
 	})
 }
 
-// A client that reads a long reply for longer than the idle timeout is not idle.
+// A client is not idle while it reads a long reply, even if that takes longer than the idle
+// timeout.
 func TestReadingIsNotIdling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		serverEnd, clientEnd := net.Pipe()

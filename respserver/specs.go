@@ -8,7 +8,6 @@ import (
 // handler implements a local command.
 type handler = func(command.Conn, [][]byte) resp.Value
 
-// Common flag combinations.
 const (
 	flagsAnytime = command.FlagLoading | command.FlagStale
 	flagsAdmin   = command.FlagAdmin | command.FlagNoScript | flagsAnytime

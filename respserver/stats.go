@@ -17,7 +17,7 @@ import (
 // Stats holds the server's statistics since startup or the last CONFIG RESETSTAT.
 type Stats struct {
 	Connected, Blocked, PubSub int
-	Received, Rejected         int64 // connections
+	Received, Rejected         int64 // number of connections
 	Commands                   int64
 	Net                        struct{ In, Out int64 } // bytes
 	Keyspace                   struct{ Hits, Misses int64 }
@@ -38,7 +38,7 @@ type BufferStats struct {
 
 // DisconnectStats counts the connections that the server closed to limit resource usage.
 type DisconnectStats struct {
-	TooSlow int64 // did not read their replies
+	TooSlow int64 // the client did not read its replies in time
 	Evicted int64 // closed to free memory or a connection slot
 }
 
@@ -47,7 +47,7 @@ func (s *Server) Stats() Stats {
 	all := s.clientStats()
 	st := Stats{
 		Connected: all.connected, Blocked: all.blocked, PubSub: all.pubSub, MaxClients: s.runtimeConfig().MaxClients,
-		Received: s.stats.received.Load(), Rejected: s.stats.refused.Load(),
+		Received: s.stats.received.Load(), Rejected: s.stats.rejected.Load(),
 		Commands: s.stats.commands.Load(), Errors: s.stats.errors.sum.Load(), Panics: s.stats.panics.Load(),
 		Buffers:  BufferStats{Pending: s.outputs.Pending(), MaxInput: all.input, MaxOutput: all.output},
 		Closed:   DisconnectStats{TooSlow: s.stats.tooSlow.Load(), Evicted: s.stats.evicted.Load()},
@@ -59,13 +59,13 @@ func (s *Server) Stats() Stats {
 }
 
 type clientStats struct {
-	tick                       int64 // when they were collected
+	tick                       int64 // tick at which the statistics were collected
 	connected, blocked, pubSub int
 	input, output              int64
 }
 
-// minClientsForCache is the number of clients from which clientStats is cached for a tick. After a
-// failover all clients reconnect together, and some libraries start by sending INFO.
+// minClientsForCache is the minimum number of clients at which clientStats is cached for a tick.
+// After a failover all clients reconnect together, and some libraries start by sending INFO.
 const minClientsForCache = 500
 
 // clientStats aggregates over all clients. With many clients, the result may be one tick old.
@@ -76,7 +76,7 @@ func (s *Server) clientStats() *clientStats {
 	}
 	for _, c := range s.clients() {
 		if c.info.psync.Load() != nil {
-			continue // as in Redis
+			continue // like Redis, do not count replicas as clients
 		}
 		all.connected++
 		if c.lc.is(stateBlocked) {
@@ -93,14 +93,14 @@ func (s *Server) clientStats() *clientStats {
 }
 
 type serverStats struct {
-	started time.Duration // clock.Mono
+	started time.Duration // clock.Mono time
 	lastID  atomic.Int64  // most recently assigned client ID
 
-	received, refused atomic.Int64 // connections
-	commands          atomic.Int64
-	netIn             atomic.Int64
-	tooSlow, panics   atomic.Int64
-	evicted           atomic.Int64 // clients
+	received, rejected atomic.Int64 // number of connections
+	commands           atomic.Int64
+	netIn              atomic.Int64
+	tooSlow, panics    atomic.Int64
+	evicted            atomic.Int64 // number of evicted clients
 
 	rate    rates
 	errors  errorCounts
@@ -110,7 +110,7 @@ type serverStats struct {
 }
 
 func (n *serverStats) reset() {
-	for _, v := range []*atomic.Int64{&n.received, &n.refused, &n.commands, &n.netIn, &n.tooSlow, &n.evicted} {
+	for _, v := range []*atomic.Int64{&n.received, &n.rejected, &n.commands, &n.netIn, &n.tooSlow, &n.evicted} {
 		v.Store(0)
 	}
 }
@@ -135,7 +135,6 @@ func (n *serverStats) sample(tick, out int64) {
 	r.next++
 }
 
-// perSecond returns the rates of commands, input bytes and output bytes.
 func (r *rates) perSecond() (commands, in, out float64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -158,9 +157,9 @@ const (
 	maxErrorCodeLen = 16
 )
 
-// errorCode returns the first word of an error. Scripts can return arbitrary errors, containing
-// user data or bytes that are invalid in a metric label, so anything that does not look like a code
-// counts as ERR.
+// errorCode returns the first word of an error, or ERR if that word does not look like an error
+// code. Scripts can return arbitrary errors, which may contain user data or bytes that are invalid
+// in a metric label.
 func errorCode(err resp.Error) string {
 	code, _, _ := strings.Cut(string(err), " ")
 	if code == "" || len(code) > maxErrorCodeLen || strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {

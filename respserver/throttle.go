@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// The executing node rejects a recently aborted script with resp.ErrScriptThrottled. The client's
-// connection then retries it, so the wait occupies no queue and counts toward no timeout.
+// A script that was recently aborted is rejected with resp.ErrScriptThrottled. The client's own
+// connection retries it, so that the delay holds up no queue and does not count toward any timeout.
 
 // The pause between two attempts doubles from minThrottlePause to maxThrottlePause.
 const (
@@ -23,8 +23,9 @@ func (s *step) throttled() bool {
 	return s.rejected && s.reply.IsError() && resp.Error(s.reply.Bytes()) == resp.ErrScriptThrottled
 }
 
-// rejectThrottled reports whether the read s must not run now, and sets its reply if so. An aborted
-// script that is being rerun because it encountered expired keys keeps its original error.
+// rejectThrottled reports whether the read s is throttled, and sets its reply if so. If the script
+// was just aborted and is being rerun because it encountered expired keys, it keeps its original
+// error.
 func (g *segment) rejectThrottled(s *step) bool {
 	if g.srv.cfg.Throttled == nil || s.tx == nil && !s.call.RunsScript() {
 		return false

@@ -22,7 +22,7 @@ type tracker struct {
 
 type trackOptions struct {
 	on, broadcast, optIn, optOut, noLoop bool
-	// Recipient of invalidations; 0 for the connection itself.
+	// redirect is the ID of the client that receives the invalidations, or 0 for this client.
 	redirect int64
 }
 
@@ -81,8 +81,8 @@ func rememberCall(table *tracking.Table, id int64, q *command.Call) {
 	}
 }
 
-// invalidate invalidates the keys read by a transaction's command if tracking was enabled within
-// that transaction, because the command ran before tracking took effect.
+// invalidate handles a transaction that enables tracking. Its reads run before tracking takes
+// effect, so the keys that q read are invalidated immediately.
 func (t *tracker) invalidate(tx *transaction, q *command.Call) {
 	if tx.covered || !t.covers() {
 		return
@@ -123,16 +123,16 @@ func (p *pushes) openInbox() bool {
 	}
 	p.inbox.Store(in)
 	p.start(in.Ready(), p.sendInvalidations)
-	if p.lc.is(stateClosed) { // finish may have run before the inbox existed
+	if p.lc.is(stateClosed) { // client.finish may have run before the inbox existed
 		p.srv.tracking.Remove(p.id)
 		return false
 	}
 	return true
 }
 
-// sendInvalidations encodes the queued invalidations. The caller must hold the reply lock, and no
-// read may be awaiting its reply, because an invalidation must follow any reply that predates the
-// change.
+// sendInvalidations encodes the queued invalidations. The caller must hold the reply lock. No read
+// may be waiting for its reply to be encoded, because the client could then receive a stale value
+// after its invalidation.
 func (p *pushes) sendInvalidations() {
 	in := p.inbox.Load()
 	if in == nil {
@@ -176,8 +176,8 @@ func invalidation(m *tracking.Message, proto int, subscribed bool) resp.Value {
 	return resp.None
 }
 
-// CloseTracking closes, like CloseClients, the connections that have ever subscribed or may receive
-// invalidations. Use it after state changes that cannot be reported key by key.
+// CloseTracking is like CloseClients, but closes only the connections that have ever subscribed or
+// may receive invalidations. Use it after state changes that cannot be reported key by key.
 func (s *Server) CloseTracking() {
 	for _, c := range s.clients() {
 		if c.pushes.inbox.Load() != nil || c.info.topics.Load() != nil {
@@ -224,7 +224,7 @@ func (w *Invalidator) Changed(origin int64, events []store.Event) {
 			continue
 		case store.ClassMessage, store.ClassShardMessage:
 			continue
-		// Not attributed to a client, even if its command triggered it.
+		// Expiry and eviction are not attributed to a client, even if its command triggered them.
 		case store.ClassExpired, store.ClassEvicted:
 			w.pending = append(w.pending, tracking.Change{Key: e.Key})
 		default:
@@ -235,7 +235,6 @@ func (w *Invalidator) Changed(origin int64, events []store.Event) {
 	w.send()
 }
 
-// maxRetainedChanges limits the capacity of the reused buffer.
 const maxRetainedChanges = 1024
 
 func (w *Invalidator) send() {

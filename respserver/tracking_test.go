@@ -64,8 +64,8 @@ func TestKeysReadByScriptsAreInvalidated(t *testing.T) {
 	}
 }
 
-// A queued invalidation is sent before the replies to the next pipeline. A client that learns of a
-// change from another client therefore has the invalidation before its next reply.
+// A queued invalidation is sent before the replies to the next pipeline. So if a client learns of a
+// change from another client, it receives the invalidation before its own next reply.
 func TestAcknowledgedChangesAreInvalidated(t *testing.T) {
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dial(t)
@@ -198,8 +198,8 @@ func TestPrefixesAreBounded(t *testing.T) {
 	a.want("CLIENT GETREDIR", ":-1")
 }
 
-// CLIENT TRACKING inside a transaction applies to the commands after it, although it runs last. The
-// keys that they read are therefore invalidated immediately.
+// CLIENT TRACKING inside a transaction applies to the commands queued after it, but is executed
+// last. The keys that those commands read are therefore invalidated immediately.
 func TestTrackingSwitchedOnInATransaction(t *testing.T) {
 	w := startFullStack(t)
 	a := w.dialRESP3(t)

@@ -13,9 +13,9 @@ import (
 // transaction holds the commands queued since MULTI. If any of them goes through the log, they all
 // form one log entry. Otherwise EXEC is a read, and they all run in one view.
 //
-// Local commands run in order after the others have completed, and their replies are merged into
-// place. They do not run if the transaction is aborted. A queued SELECT determines the database of
-// the following commands as soon as it is queued.
+// Local commands run in order after the other commands have completed, and their replies are
+// inserted at the original positions. They do not run if the transaction is aborted. A queued
+// SELECT determines the database of the following commands as soon as it is queued.
 type transaction struct {
 	queue     []call       // owns copies of the arguments
 	exec      command.Exec // the non-local commands, as run by EXEC
@@ -27,7 +27,7 @@ type transaction struct {
 	hasLocals bool         // some command is local
 	covered   bool         // the client receives invalidations for the keys that it reads
 	tracked   bool         // those keys must be added to the tracking table
-	// Hash slot of all keys, for Redis Cluster clients; command.NoSlot without keys.
+	// slot is the hash slot shared by a Redis Cluster client's keys, or command.NoSlot.
 	slot    int
 	slotErr error // set if the keys span several slots
 }
@@ -168,7 +168,7 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *timeBreakdown)
 // localInExec runs a local command of a transaction and returns its reply. budget is the memory
 // left for local replies; once it is exhausted, further local commands are rejected.
 func (c *client) localInExec(q *call, muted bool, budget *int64) resp.Value {
-	// The user's rules may have changed since MULTI, possibly by this transaction.
+	// The user's ACL rules may have changed since MULTI, even within this transaction.
 	err := cmp.Or(checkAuth(c, q.entry, q.Args), checkPermission(c, q.entry, q.Args))
 	if err == nil && *budget < 0 {
 		err = resp.ErrWork
@@ -207,8 +207,9 @@ type watchList struct {
 	size int // memory of the keys, in bytes
 }
 
-// missing returns the keys that a bounded search does not find in the list, and their memory size.
-// The version from the first WATCH of a key is the one that counts.
+// missing returns the keys that are not watched yet, and their memory size. It searches only the
+// first watchSearchDepth entries. Duplicates are harmless, because the version recorded by the
+// first WATCH is still checked.
 func (w *watchList) missing(db int, keys [][]byte) (names [][]byte, size int) {
 	for _, k := range keys {
 		known := slices.ContainsFunc(w.keys[:min(len(w.keys), watchSearchDepth)], func(w command.Watched) bool {

@@ -96,12 +96,12 @@ func TestIdleTimeoutAfterQuietPeriod(t *testing.T) {
 				<-time.After(limit - time.Second)
 			}
 			if got := srv.Stats().Connected; got != 1 {
-				t.Fatalf("%d clients before the limit", got)
+				t.Fatalf("%d clients are connected before the idle timeout", got)
 			}
 			<-time.After(2 * time.Second)
 			synctest.Wait()
 			if got := srv.Stats().Connected; got != 0 {
-				t.Fatalf("%d clients after the limit", got)
+				t.Fatalf("%d clients are connected after the idle timeout", got)
 			}
 			p.wantClosed()
 		}

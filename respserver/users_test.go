@@ -24,7 +24,7 @@ import (
 
 const wrongPass = "!WRONGPASS invalid username-password pair or user is disabled."
 
-// Runs the ACL script that is also checked against redis-server.
+// The ACL test script, which is also run against redis-server, passes.
 func TestACLScript(t *testing.T) {
 	s, err := script.Parse("../integration/testdata/acl.txt")
 	if err != nil {
@@ -259,7 +259,7 @@ func FuzzBeforeLogin(f *testing.F) {
 				if err != nil {
 					t.Fatalf("%q is not a valid reply: %v", replies, err)
 				}
-				// Replies to QUIT and RESET.
+				// Only QUIT and RESET may succeed.
 				if got := formatReply(v); got != "OK" && got != "RESET" && !v.IsError() {
 					t.Fatalf("a client without a password got %s", got)
 				}
@@ -289,8 +289,8 @@ type swappableUsers struct{ atomic.Pointer[acl.Users] }
 
 func (c *swappableUsers) Users() *acl.Users { return c.Load() }
 
-// P7: A starting node uses its configured users until it has the cluster's. A login from that
-// period survives only if the cluster has the same user and password.
+// P7: A starting node uses its configured users until it has loaded the cluster's users. A login
+// from that period stays valid only if the cluster has the same user and password.
 func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 	interim, secret := respserver.PortUsers("").Interim(), respserver.PortUsers("secret")
 	users := new(swappableUsers)

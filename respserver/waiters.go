@@ -28,8 +28,8 @@ type Waiters struct {
 type WaitersConfig struct {
 	// Process returns the random, nonzero ID of this process.
 	Process func() uint64
-	// End cancels a waiter through the log. The waiter may already have completed. After an error
-	// it may still be blocked.
+	// End cancels a waiter through the log. The waiter may already have completed. If End fails,
+	// the waiter may still be blocked.
 	End func(ctx context.Context, id store.WaitID) error
 	// Timeouts is the clock that limits cancellation attempts. Nil means real time.
 	Timeouts *clock.Pausable
@@ -42,17 +42,16 @@ func NewWaiters(cfg WaitersConfig) *Waiters {
 	return w
 }
 
-// waiter is one blocking command.
 type waiter struct {
 	id      store.WaitID
-	result  chan waitResult // buffered for the single result
+	result  chan waitResult // has capacity for the single result
 	wake    func()          // called after the result is sent
 	blocked bool            // known to be blocked; guarded by Waiters.mu
 	stop    func()          // stops cancellation attempts; nil if there are none
 }
 
-// waitResult is the result of a blocking command. The outcome is Replied, InDoubt, or Refused if
-// the command has not consumed an element and never will.
+// waitResult is the result of a blocking command. The outcome is Replied, InDoubt or Rejected.
+// Rejected means that the command has not consumed an element and never will.
 type waitResult struct {
 	outcome command.Outcome
 	reply   resp.Value
@@ -120,7 +119,7 @@ func (w *Waiters) markBlocked(x *waiter) {
 	x.blocked = true
 }
 
-// complete must be called once, after x has been unregistered.
+// complete delivers the result. It must be called once, after x has been unregistered.
 func (x *waiter) complete(e waitResult) {
 	x.result <- e
 	x.wake()
@@ -145,7 +144,6 @@ func (w *Waiters) cancel(x *waiter) {
 }
 
 const (
-	// cancelTimeout limits how long canceling a waiter may take.
 	cancelTimeout       = 2 * time.Second
 	cancelRetryInterval = 20 * time.Millisecond
 )
@@ -167,7 +165,7 @@ func (c *client) await(s *step) {
 	x := s.waiter
 	defer c.srv.cfg.Waiters.unregister(x)
 	switch {
-	case c.seg.inDoubt: // the waiter may have been registered anyway
+	case c.seg.inDoubt: // the command may still have been committed, and be waiting
 		c.srv.cancelWaiter(x)
 		return
 	case s.reply.Kind() != resp.KindNone:
@@ -191,7 +189,7 @@ func (c *client) await(s *step) {
 	default: // the client has disconnected, or must retry on the new master
 		c.lc.closing = true
 	}
-	// A former master's waiters are canceled by its successor.
+	// If this node was the master, the next master cancels the waiter instead.
 	if e.outcome == command.InDoubt && !c.state.role.Master {
 		c.srv.cancelWaiter(x)
 	}
@@ -209,7 +207,7 @@ func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wake
 	until := now() + timeout
 	woken, unblocked := c.lc.sleep(timeout, func() bool {
 		if role := c.srv.cfg.Roles.Role(); !role.actsAsMaster() {
-			// The client was not blocked yet at the role change; see survivesStepDown.
+			// The role changed before the client blocked, so CloseClients may have spared it.
 			c.lc.unblock(wakeClosing)
 		}
 		return len(x.result) > 0
@@ -231,11 +229,11 @@ func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wake
 		why = wakeDisconnected
 	}
 	c.srv.cancelWaiter(x)
-	bound, cancel := c.srv.cfg.Timeouts.WithTimeout(context.Background(), cancelTimeout)
+	ctx, cancel := c.srv.cfg.Timeouts.WithTimeout(context.Background(), cancelTimeout)
 	defer cancel()
 	select {
 	case e = <-x.result: // an element may have arrived first
-	case <-bound.Done():
+	case <-ctx.Done():
 		e.outcome = command.InDoubt
 	}
 	return e, why

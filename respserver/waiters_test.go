@@ -105,8 +105,7 @@ func (s *blockingCase) run(t *testing.T, addr, proto string) (seen []string) {
 	return seen
 }
 
-// A blocking command returns on timeout or CLIENT UNBLOCK. Later commands of the client wait for
-// it.
+// A blocking command returns on timeout or CLIENT UNBLOCK. The client's later commands wait for it.
 func TestBlockingCommandTimeoutAndUnblock(t *testing.T) {
 	w := startFullStack(t)
 	p, q := w.dial(t), w.dial(t)
@@ -117,7 +116,7 @@ func TestBlockingCommandTimeoutAndUnblock(t *testing.T) {
 		{"", "null[]"}, {" TIMEOUT", "null[]"}, {" ERROR", "!UNBLOCKED client unblocked via CLIENT UNBLOCK"},
 	} {
 		p.send("SET before 1", "BLMOVE k m LEFT LEFT 0", "INCR behind")
-		p.wantAll("OK") // sent while still blocked
+		p.wantAll("OK") // this reply arrives while the client is still blocked
 		eventually(t, "the client is blocked", func() bool { return w.Stats().Blocked == 1 })
 		if list := q.do("CLIENT LIST ID 1"); !strings.Contains(list, "flags=b ") || !strings.Contains(list, "cmd=blmove ") {
 			t.Errorf("CLIENT LIST shows %s", list)
@@ -271,7 +270,7 @@ func TestElementsGoToOneClientEach(t *testing.T) {
 			continue
 		}
 		if taken += n; n != 1 {
-			t.Errorf("%s was taken %d times", v, n)
+			t.Errorf("%s was popped %d times", v, n)
 		}
 	}
 	for _, key := range []string{"a0", "a1", "a2", "b"} {

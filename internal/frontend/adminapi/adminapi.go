@@ -27,7 +27,7 @@ type Config struct {
 	// StatusJSON returns the reply to RAFT STATUS JSON. It may block to query other nodes. It must
 	// be set if Members is.
 	StatusJSON func(ctx context.Context) []byte
-	// Skip implements RAFT SKIP. The members listed in without need not respond.
+	// Skip implements RAFT SKIP. It does not wait for the members whose IDs are in without.
 	Skip func(ctx context.Context, request string, without []string) error
 }
 
@@ -36,8 +36,8 @@ type Conn interface {
 	command.Conn
 	// Context is canceled when the connection closes.
 	Context() context.Context
-	// Outcome returns the reply to a change that finished with err. If the change is in doubt, or
-	// ctx interrupted it, the connection is closed after the reply.
+	// Outcome converts the result of a change into a reply. If the change is in doubt, or was
+	// interrupted by ctx, the connection is closed after the reply.
 	Outcome(ctx context.Context, err error) resp.Value
 	// KeepDuringHandover lets a handover complete without draining this connection, until release
 	// is called.

@@ -8,7 +8,8 @@ import (
 
 // BackupSource serves the node's log and snapshots to backup tools, in chunks of about 1 MiB.
 type BackupSource interface {
-	// ReadLog returns the entries starting at index from, or none if the log lacks that index.
+	// ReadLog returns the entries that start at the given index, or none if the log lacks that
+	// index.
 	ReadLog(from uint64) (LogChunk, error)
 	// ReadSnapshot returns the snapshot data at offset. Offset 0 starts a new snapshot, and an
 	// empty chunk marks the end. Only one client at a time can read a snapshot.

@@ -13,7 +13,7 @@ type DigestStatus struct {
 	Index   uint64       // index of the latest local checkpoint; 0 before the first
 	Verdict string       // one of the Verdict constants
 	Agreed  uint64       // latest index at which a majority agreed with the local node
-	Nodes   []NodeDigest // known digests at Index, the local node's first
+	Nodes   []NodeDigest // the nodes' digests at Index, where known; the local node comes first
 }
 
 // NodeDigest holds the digests of one node, as 16 hex digits each.
@@ -27,7 +27,7 @@ type NodeDigest struct {
 const (
 	VerdictNone    = "none"    // no checkpoint yet
 	VerdictWaiting = "waiting" // too few nodes have reported
-	VerdictAgree   = "agree"   // a majority has the local digest, and no node differs
+	VerdictAgree   = "agree"   // a majority matches the local digest, and no node differs
 	VerdictDiffer  = "differ"  // at least one node has a different digest
 )
 

@@ -12,7 +12,7 @@ import (
 type FailoverRequest struct {
 	Host    string // data port address of the target node; empty for any node
 	Port    int
-	Timeout time.Duration // time limit for the target to start its election; 0 for the default
+	Timeout time.Duration // how long the target may take to start its election; 0 for the default
 	Abort   bool
 }
 

@@ -30,7 +30,7 @@ type ImportSource struct {
 // CutoverOptions are the options of IMPORT CUTOVER.
 type CutoverOptions struct {
 	Stopped    bool // applications have stopped writing to the source
-	AcceptLoss bool // the source is gone, and writes that it did not replicate may be lost
+	AcceptLoss bool // the source is gone, and losing its unreplicated writes is acceptable
 }
 
 func (a api) importSpec() *command.Spec {

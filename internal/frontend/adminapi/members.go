@@ -14,8 +14,8 @@ type Members interface {
 	// Transfer hands leadership to the given node, or to any node if id is empty, and waits until
 	// that node is master.
 	Transfer(ctx context.Context, id string) error
-	// ChangeSecret rotates the cluster secret. An empty secret selects the configured one. The old
-	// secret remains valid until the pending nodes have received the new one.
+	// ChangeSecret rotates the cluster secret. If secret is empty, the configured secret is used.
+	// The old secret remains valid until the nodes in pending have received the new one.
 	ChangeSecret(ctx context.Context, secret string) (pending []string, err error)
 }
 
@@ -25,8 +25,8 @@ type MemberState struct {
 	Role     string // leader, voter or learner
 	Self     bool
 	Contact  bool   // the member is reachable, or is the local node
-	Age      int64  // milliseconds since the last response
-	Applied  uint64 // applied index in the last response
+	Age      int64  // milliseconds since the member last responded
+	Applied  uint64 // applied index that the member last reported
 	Acked    uint64 // highest acknowledged log index; 0 unless the local node is the leader
 }
 
@@ -37,7 +37,7 @@ type ChangeKind int
 const (
 	AddMember     ChangeKind = iota + 1 // add ID at Addr, as a learner until it has caught up
 	RemoveMember                        // remove ID
-	ReplaceMember                       // replace ID with the node With
+	ReplaceMember                       // replace node ID with the node named by With
 	DemoteMember                        // make ID a learner
 	PromoteMember                       // make ID a voter
 )

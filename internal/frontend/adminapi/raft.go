@@ -31,7 +31,7 @@ func (a api) raftSpec() *command.Spec {
 		nodeSpec("promote", 3, "id", "Promotes an up-to-date learner to a voter.", change(PromoteMember)),
 		nodeSpec("transfer", -2, "[id]", "Transfers the master role to another node.", a.withMembers(a.raftTransfer)),
 		nodeSpec("read", -3, "<index | STATE offset>", "Reads a chunk of the log or of a new snapshot, for backups.", a.raftRead),
-		nodeSpec("skip", -3, "request [WITHOUT id [id ...]]", "Skips a request that crashes all nodes.", a.raftSkip),
+		nodeSpec("skip", -3, "request [WITHOUT id [id ...]]", "Skips a request that causes every node to crash.", a.raftSkip),
 		secret, snapshot, digest,
 	)
 }
@@ -83,7 +83,8 @@ func (a api) changeMember(c Conn, kind ChangeKind, args [][]byte) resp.Value {
 		change.With = string(args[3])
 	default:
 	}
-	release := c.KeepDuringHandover() // a master hands over before it is removed or demoted
+	// A master hands over leadership before it is removed or demoted.
+	release := c.KeepDuringHandover()
 	defer release()
 	return changeReply(c, a.cfg.Members.Change(c.Context(), change))
 }
@@ -99,8 +100,8 @@ func optionalArg(name string, args [][]byte) (string, error) {
 	return "", nil
 }
 
-// raftTransfer transfers leadership. Like all connections to the old master, this one is closed
-// after the reply.
+// raftTransfer implements RAFT TRANSFER. The caller's connection is closed after the reply, like
+// all other connections to the old master.
 func (a api) raftTransfer(c Conn, args [][]byte) resp.Value {
 	id, err := optionalArg("raft|transfer", args)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // that it can take over if the primary is lost.
 type Standby interface {
 	// Follow starts replicating from the cluster at the given addresses. If that cluster has taken
-	// over from this one, discard permits dropping the writes that only this cluster has.
+	// over from this one, discard allows this cluster's unreplicated writes to be dropped.
 	Follow(ctx context.Context, from []string, discard bool) error
 	// Status reports the cluster's standby state. It must be cheap.
 	Status() []Pair
@@ -27,10 +27,10 @@ type Standby interface {
 	Fence(ctx context.Context, r FenceRequest) error
 }
 
-// PromoteOptions are the risks that the operator accepts with STANDBY PROMOTE.
+// PromoteOptions describes the risks that the operator accepts with STANDBY PROMOTE.
 type PromoteOptions struct {
-	// Since is the cluster time, in milliseconds, from which writes may be lost if the primary is
-	// unreachable. Zero permits no loss.
+	// If the primary is unreachable, writes made after Since may be lost. It is a cluster time in
+	// milliseconds; zero permits no loss.
 	Since int64
 	Early bool // keys may expire early because of clock skew between the clusters
 }
@@ -39,11 +39,12 @@ type PromoteOptions struct {
 type FenceRequest struct {
 	Addrs   []string // host:port addresses of the new primary; empty to lift the fence
 	Cluster string   // ID of the new primary; empty if unknown
-	After   *uint64  // expected number of the previous fence; nil accepts any
+	After   *uint64  // required number of the previous fence; nil skips the check
 	Moves   uint64   // takeover count, if the new primary did not take over from this cluster
 	Mark    string   // see store.Fence
 	Forked  bool     // the new primary may lack writes that this cluster has
-	Since   int64    // cluster time of the divergence, in milliseconds; 0 if none or unknown
+	// Cluster time in ms at which the clusters diverged; 0 if unknown or not forked.
+	Since int64
 }
 
 // StreamMark returns the token that identifies the state after operation op of a replication
@@ -158,7 +159,7 @@ func fence(c Conn, s Standby, args [][]byte) resp.Value {
 
 // isID reports whether arg is a well-formed cluster ID or stream mark.
 func isID(arg []byte) bool {
-	const maxLen = 64 // bytes
+	const maxLen = 64
 	return len(arg) <= maxLen && !strings.ContainsFunc(string(arg), invalidInHost)
 }
 

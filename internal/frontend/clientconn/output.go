@@ -13,10 +13,10 @@ import (
 // ErrOutputLimit means that a client's pending output exceeds its hard limit.
 var ErrOutputLimit = errors.New("client-output-buffer-limit exceeded")
 
-// OutputLimit is one class of client-output-buffer-limit.
+// OutputLimit holds the client-output-buffer-limit settings of one client class.
 type OutputLimit = config.OutputLimit
 
-// TickPeriod is the resolution of connection timeouts, which are counted in ticks of the server.
+// TickPeriod is the length of a server tick, the unit in which connection timeouts are counted.
 const TickPeriod = 100 * time.Millisecond
 
 // Ticks converts d to ticks, rounding up.
@@ -26,9 +26,10 @@ const (
 	maxRetainedBuffer = 16 << 10  // largest buffer that an idle connection retains
 	FlushThreshold    = 256 << 10 // buffer size at which the caller should flush mid-pipeline
 	writeChunk        = 256 << 10 // bytes that a slow reader must consume to count as progress
-	MaxPending        = 128 << 20 // pending bytes per client above which Flush should block
-	maxInlineWrite    = 16 << 10  // largest inline write if non-blocking writes are unsupported
-	MinPending        = 64 << 10  // pending bytes allowed per client regardless of the pool's budget
+	MaxPending        = 128 << 20 // pending bytes at which a client's Flush should block
+	// Largest direct write on a socket that only supports blocking writes.
+	maxInlineWrite = 16 << 10
+	MinPending     = 64 << 10 // pending bytes allowed per client regardless of the pool's budget
 )
 
 // Output sends the replies of a connection. The caller appends to Buf; Flush writes as much as it
@@ -43,12 +44,13 @@ type Output struct {
 	// Unsent is the memory held by replies that are built but not yet encoded.
 	Unsent int64
 
-	inlineWrite   atomic.Bool   // Flush is in a write that may block
-	writing       atomic.Bool   // the writer goroutine is running
-	pending       Account       // bytes queued for the writer
-	stalled       Account       // memory held while Flush is blocked; otherwise 0
-	progress      atomic.Int64  // tick of the last write progress
-	overSoftSince atomic.Int64  // tick at which pending exceeded the soft limit; 0 if below
+	inlineWrite atomic.Bool  // Flush is in a write that may block
+	writing     atomic.Bool  // the writer goroutine is running
+	pending     Account      // bytes queued for the writer
+	stalled     Account      // memory held while Flush is blocked; otherwise 0
+	progress    atomic.Int64 // tick of the last write progress
+	// Tick at which pending rose above the soft limit; 0 while it is below.
+	overSoftSince atomic.Int64
 	progressed    chan struct{} // signaled when the writer makes progress or fails
 	pool          *Pool
 
@@ -65,12 +67,12 @@ type Pool struct {
 	pending atomic.Int64  // bytes queued for slow readers
 	sent    atomic.Int64  // bytes written
 	stalled atomic.Int64  // memory held by connections blocked in Flush
-	budget  int64         // applies separately to pending and to stalled
+	budget  int64         // memory limit in bytes, for pending and stalled separately
 	evict   func()        // called when stalled exceeds the budget
 }
 
-// NewPool returns a Pool that reads the current tick from tick. The budget applies separately to
-// pending bytes and to the memory of stalled outputs. When the latter exceeds it, evict is called.
+// NewPool returns a Pool that reads the current time from tick. The budget limits pending bytes
+// and, separately, the memory of stalled outputs. evict is called when stalled outputs exceed it.
 func NewPool(tick *atomic.Int64, budget int64, evict func()) *Pool {
 	return &Pool{tick: tick, budget: budget, evict: evict}
 }
@@ -99,7 +101,6 @@ func (a *Account) Init(sum *atomic.Int64) { a.sum = sum }
 // Load returns the client's share.
 func (a *Account) Load() int64 { return a.own.Load() }
 
-// add adds n and returns the client's new share and the new total.
 func (a *Account) add(n int64) (own, sum int64) { return a.own.Add(n), a.sum.Add(n) }
 
 // Set sets the client's share to n and returns the change.
@@ -115,8 +116,8 @@ func (o *Output) Init(sock *Socket, pool *Pool) {
 	o.pending.sum, o.stalled.sum = &pool.pending, &pool.stalled
 }
 
-// Flush sends Buf, and reuses it only if it is small. It returns ErrOutputLimit if the pending
-// output exceeds limit.Hard, and blocks while more than maxPending bytes are pending.
+// Flush sends Buf, and keeps it for reuse only if it is small. It returns ErrOutputLimit if the
+// pending output exceeds limit.Hard, and blocks while more than maxPending bytes are pending.
 func (o *Output) Flush(limit OutputLimit, maxPending int64) error {
 	if len(o.Buf) == 0 {
 		return nil
@@ -155,7 +156,8 @@ func (o *Output) sendNow() (n int, err error) {
 
 // enqueue hands Buf to the writer goroutine and blocks while too much output is pending.
 func (o *Output) enqueue(limit OutputLimit, maxPending int64) error {
-	// A larger buffer is a zero-copy value. If a reply owns it, Unsent already counts it.
+	// The capacity is capped because a larger Buf is a stored value that is sent without copying.
+	// If a reply owns that value, Unsent already includes it.
 	n, held := int64(len(o.Buf)), int64(min(cap(o.Buf), 2*FlushThreshold))+o.Unsent
 	o.mu.Lock()
 	if err := o.mu.err; err != nil {
@@ -184,7 +186,8 @@ func (o *Output) enqueue(limit OutputLimit, maxPending int64) error {
 	return o.stall(held, maxPending)
 }
 
-// isFull reports whether Flush must block, given the client's and the total pending bytes.
+// isFull reports whether Flush must block, given the pending bytes of this client and of all
+// clients.
 func (o *Output) isFull(own, total, maxPending int64) bool {
 	return own > maxPending || total > o.pool.budget && own > MinPending
 }
@@ -199,7 +202,7 @@ func (o *Output) stall(held, maxPending int64) error {
 	}
 	for {
 		<-o.progressed
-		// Load before err: abandon sets err first, then clears pending.
+		// Read pending before err, because abandon sets err before it clears pending.
 		own, total := o.pending.add(0)
 		if err := o.err(); err != nil || !o.isFull(own, total, maxPending) {
 			return err
@@ -215,7 +218,7 @@ func (o *Output) Queued() (buffers int, bytes int64) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.mu.queue) + 1, bytes // plus the buffer being written
+	return len(o.mu.queue) + 1, bytes // +1 for the buffer being written
 }
 
 // Pending returns the number of queued bytes.

@@ -32,7 +32,7 @@ func (o *Output) flushBytes(t *testing.T, n int) {
 	}
 }
 
-// The soft limit applies to continuous excess only, so separate slow periods do not add up.
+// The soft limit timer restarts whenever the output drains, so separate slow periods do not add up.
 func TestSoftLimitTimerResetsWhenDrained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, pool, client := newOutput(t)
@@ -42,7 +42,7 @@ func TestSoftLimitTimerResetsWhenDrained(t *testing.T) {
 			o.flushBytes(t, 200<<10)
 			for range 5 { // half a second
 				if pool.tick.Add(1); o.TooSlow(pool.tick.Load(), limit, never) {
-					t.Fatal("too slow before the soft limit period elapsed")
+					t.Fatal("TooSlow is true before the soft limit period has elapsed")
 				}
 			}
 			if _, err := io.ReadFull(client, make([]byte, 200<<10)); err != nil {
@@ -50,18 +50,18 @@ func TestSoftLimitTimerResetsWhenDrained(t *testing.T) {
 			}
 			synctest.Wait()
 			if o.Busy() {
-				t.Fatal("still busy after everything was read")
+				t.Fatal("Busy is true after everything was read")
 			}
 			pool.tick.Add(1000)
 		}
 		o.flushBytes(t, 200<<10)
 		for range Ticks(limit.SoftFor) + 1 {
 			if pool.tick.Add(1); o.TooSlow(pool.tick.Load(), limit, never) {
-				t.Fatal("too slow before the soft limit period elapsed")
+				t.Fatal("TooSlow is true before the soft limit period has elapsed")
 			}
 		}
 		if pool.tick.Add(1); !o.TooSlow(pool.tick.Load(), limit, never) {
-			t.Error("not too slow after the soft limit period elapsed")
+			t.Error("TooSlow is false after the soft limit period has elapsed")
 		}
 	})
 }

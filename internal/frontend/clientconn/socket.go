@@ -24,7 +24,7 @@ type Socket struct {
 	inner    net.Conn      // innermost connection; conn itself if not wrapped
 	kernel   *rawio.Socket // raw access to inner; nil for in-memory connections
 	wrapped  bool
-	secure   bool         // uses TLS
+	secure   bool
 	writeBuf bufferedConn // write buffer underneath TLS; nil if writes to conn may block
 
 	ahead   []byte // buffered by ReadAhead, not yet returned by Read
@@ -56,7 +56,7 @@ func NewSocket(conn net.Conn) *Socket {
 		s.inner, s.wrapped = w.NetConn(), true
 	}
 	if sc, ok := s.inner.(syscall.Conn); ok {
-		s.kernel, _ = rawio.NewSocket(sc) // fails if the connection is closed
+		s.kernel, _ = rawio.NewSocket(sc) // on error the connection is already closed
 	}
 	return s
 }
@@ -125,7 +125,7 @@ func (s *Socket) tryWrite(p []byte) (n int, err error) {
 func (s *Socket) hasBuffered() bool { return s.writeBuf != nil && s.writeBuf.Held() }
 
 const (
-	maxReadAhead   = 4 << 10 // bytes that ReadAhead buffers
+	maxReadAhead   = 4 << 10 // limit on the bytes that ReadAhead buffers
 	readAheadChunk = 256     // bytes per read; small because many clients may be blocked
 )
 
@@ -147,11 +147,11 @@ func (s *Socket) ReadAhead() (closed bool) {
 	return false
 }
 
-// Interrupt makes reads non-blocking until Resume: they return a wrapper's buffered data or a
-// timeout error.
+// Interrupt makes reads non-blocking until Resume is called. Such a read returns any data that a
+// wrapper has buffered, or else a timeout error.
 func (s *Socket) Interrupt() { _ = s.conn.SetReadDeadline(time.Unix(1, 0)) } // fails only if closed
 
-// SetReadDeadline makes reads fail from time t until Resume.
+// SetReadDeadline makes reads fail after time t, until Resume is called.
 func (s *Socket) SetReadDeadline(t time.Time) { _ = s.conn.SetReadDeadline(t) } // fails only if closed
 
 // Resume clears the read deadline.
@@ -232,8 +232,8 @@ func (s *Socket) Discard() {
 // Close closes the connection and interrupts blocked I/O. It is idempotent.
 func (s *Socket) Close() { _ = s.conn.Close() } // the caller cannot act on an error
 
-// KeepAlive configures TCP keepalive as Redis does: probing starts after period, with three probes
-// within another period. Zero disables it.
+// KeepAlive configures TCP keepalive as Redis does: after the connection has been idle for period,
+// three probes are sent over another period. Zero disables keepalive.
 func (s *Socket) KeepAlive(period time.Duration) {
 	if tcp, ok := s.inner.(*net.TCPConn); ok {
 		interval := max(period/3, time.Second)

@@ -31,7 +31,7 @@ func text(v resp.Value) string {
 func TestRepliesShowReachableAddresses(t *testing.T) {
 	top := Renew(nil, threeNodes())
 	if got := top.MasterAddr(false) + " " + top.MasterAddr(true); got != "10.0.0.1:7000 10.0.0.1:7001" {
-		t.Errorf("the master is at %s", got)
+		t.Errorf("unexpected master address %s", got)
 	}
 	for tls, want := range map[bool]string{
 		false: a + " 10.0.0.1:7000@17000 master - 0 4990 7 connected 0-16383\n" +
@@ -45,11 +45,11 @@ func TestRepliesShowReachableAddresses(t *testing.T) {
 			t.Errorf("TLS %t: got\n%swant\n%s", tls, got, want)
 		}
 		if slots := text(top.of(tls).slots); !strings.Contains(slots, b) || strings.Contains(slots, c) {
-			t.Errorf("TLS %t: SLOTS has %s", tls, slots)
+			t.Errorf("TLS %t: CLUSTER SLOTS returned %s", tls, slots)
 		}
 	}
 	if shards := text(top.plain.shards); !strings.Contains(shards, "fail") || strings.Count(shards, "online") != 2 {
-		t.Errorf("SHARDS has %s", shards)
+		t.Errorf("CLUSTER SHARDS returned %s", shards)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestUnknownMasterIsClusterDown(t *testing.T) {
 	}
 	info := string(api{fixed{top}}.info(nil, nil).Bytes())
 	if top.MasterAddr(false) != "" || !strings.Contains(info, "cluster_state:fail\r\n") || !strings.Contains(info, "cluster_slots_ok:0\r\n") {
-		t.Errorf("the master is at %q, INFO has\n%s", top.MasterAddr(false), info)
+		t.Errorf("got master address %q and CLUSTER INFO\n%s", top.MasterAddr(false), info)
 	}
 }
 
@@ -114,12 +114,12 @@ func TestEndpoints(t *testing.T) {
 			t.Errorf("%s: MOVED to %s, want %s", endpoint, got, want[0])
 		}
 		if slots := text(top.plain.slots); !strings.Contains(slots, want[1]) {
-			t.Errorf("%s: SLOTS has %s, want %s", endpoint, slots, want[1])
+			t.Errorf("%s: CLUSTER SLOTS returned %s, want %s", endpoint, slots, want[1])
 		}
 	}
 }
 
-// A link's create-time is the time since which the peer has been reachable.
+// A link's create-time is the time at which the peer last became reachable.
 func TestLinksKeepTheirAge(t *testing.T) {
 	v := threeNodes()
 	first := Renew(nil, v)
@@ -132,9 +132,9 @@ func TestLinksKeepTheirAge(t *testing.T) {
 		got = append(got, n.since)
 	}
 	if want := []int64{5000, 5000, 15000}; !slices.Equal(got, want) {
-		t.Errorf("since %v, want %v", got, want)
+		t.Errorf("got create times %v, want %v", got, want)
 	}
 	if links := text(api{fixed{second}}.links(nil, nil)); strings.Count(links, "direction") != 4 || strings.Contains(links, b) {
-		t.Errorf("LINKS has %s", links)
+		t.Errorf("CLUSTER LINKS returned %s", links)
 	}
 }

@@ -71,7 +71,6 @@ func Commands(src Source) []*command.Spec {
 
 type api struct{ src Source }
 
-// usesTLS reports whether the client is connected over TLS.
 func usesTLS(c command.Conn) bool {
 	s, ok := c.(interface{ Secure() bool })
 	return ok && s.Secure()
@@ -161,8 +160,7 @@ func (a api) replicas(c command.Conn, args [][]byte) resp.Value {
 	return resp.Array(list...)
 }
 
-// failureReports implements CLUSTER COUNT-FAILURE-REPORTS. With a single master, the count is 0 or
-// 1.
+// failureReports implements CLUSTER COUNT-FAILURE-REPORTS. The only master reports at most once.
 func (a api) failureReports(_ command.Conn, args [][]byte) resp.Value {
 	v := &a.src.Topology().view
 	n := v.node(string(args[2]))

@@ -9,12 +9,12 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Topology is an immutable View with precomputed replies. They are cached because all clients
-// request them at the same time after a failover.
+// Topology is an immutable View with precomputed replies. The replies are cached because all
+// clients request them at the same time after a failover.
 type Topology struct {
 	view  View
 	plain replies
-	tls   replies // for TLS clients
+	tls   replies
 }
 
 // replies holds the replies for plaintext or for TLS clients. All are errors if the master is
@@ -109,7 +109,6 @@ func (v *View) shards() resp.Value {
 	))
 }
 
-// shardsEntry returns a node's entry in CLUSTER SHARDS.
 func (v *View) shardsEntry(n *Node) resp.Value {
 	fields := []resp.Value{resp.BulkString("id"), resp.BulkString(n.ID)}
 	add := func(name string, value resp.Value) { fields = append(fields, resp.BulkString(name), value) }
@@ -140,12 +139,12 @@ func (v *View) shardsEntry(n *Node) resp.Value {
 	return resp.Map(fields...)
 }
 
-// lines returns the CLUSTER NODES lines of the nodes that which selects.
-func (v *View) lines(tls bool, which func(n *Node) bool) (list []string) {
+// lines returns the CLUSTER NODES line of each node that matches the filter.
+func (v *View) lines(tls bool, filter func(n *Node) bool) (list []string) {
 	epoch := strconv.FormatUint(v.Epoch, 10)
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
-		if !which(n) {
+		if !filter(n) {
 			continue
 		}
 		at := address(n.Host, n.port(tls)) + "@" + strconv.Itoa(n.BusPort)

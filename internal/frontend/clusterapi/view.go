@@ -35,12 +35,11 @@ type Node struct {
 
 // Live holds statistics that change constantly. Replies may show values up to a second old.
 type Live struct {
-	Seen   int64  // last response in Unix milliseconds; 0 for the local node
+	Seen   int64  // time of the last response, in Unix milliseconds; 0 for the local node
 	Offset uint64 // applied log index
-	since  int64  // reachable since, in Unix milliseconds
+	since  int64  // when the node became reachable, in Unix milliseconds
 }
 
-// node returns the node with the given ID, or nil.
 func (v *View) node(id string) *Node {
 	i := slices.IndexFunc(v.Nodes, func(n Node) bool { return n.ID == id })
 	if i < 0 || id == "" {
@@ -49,10 +48,8 @@ func (v *View) node(id string) *Node {
 	return &v.Nodes[i]
 }
 
-// master returns the master, or nil if it is unknown.
 func (v *View) master() *Node { return v.node(v.Master) }
 
-// masterFirst returns the master followed by its replicas.
 func (v *View) masterFirst() []*Node {
 	list := make([]*Node, 0, len(v.Nodes))
 	for i := range v.Nodes {
@@ -74,8 +71,7 @@ func (v *View) same(o *View) bool {
 		})
 }
 
-// port returns the TLS or plaintext port, falling back to the other if the requested one is
-// disabled.
+// port returns the TLS or plaintext port, or the other one if the requested port is disabled.
 func (n *Node) port(tls bool) int {
 	if tls && n.TLSPort != 0 || n.Port == 0 {
 		return n.TLSPort

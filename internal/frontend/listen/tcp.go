@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// Port listens on port at every address. On error it leaves no listener open. Optional addresses
-// that this host lacks are skipped, but at least one address must be available. If port is 0, the
-// kernel chooses one on the first address.
+// Port listens on the port at every address. On error it leaves no listener open. Optional
+// addresses that this host lacks are skipped, but at least one address must be available. If port
+// is 0, the kernel picks a port for the first address, and the other addresses use the same port.
 func Port(ctx context.Context, addrs []config.BindAddress, port int) ([]net.Listener, error) {
 	var open []net.Listener
 	var missing error

@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// MaxHandshakes is the upper limit for NewHandshakes. Together with maxHandshakeBytes it bounds
-	// the memory that anonymous peers can hold.
+	// MaxHandshakes is the largest limit that may be passed to NewHandshakes. Together with
+	// maxHandshakeBytes, it bounds the memory that unauthenticated peers can consume.
 	MaxHandshakes = 1024
 	// maxHandshakeBytes is how much a client may send during its handshake. A hello and a chain of
 	// four RSA-4096 certificates take about 9 KiB; crypto/tls alone would buffer over 256 KiB.
 	maxHandshakeBytes = 24 << 10
-	// handshakeTimeout limits the duration of a handshake. When the pool is full, a handshake older
-	// than handshakeGrace is evicted, or one older than silentGrace if the client has sent nothing.
+	// handshakeTimeout limits the duration of a handshake. When the pool is full, a handshake can
+	// be evicted after handshakeGrace, or after silentGrace if the client has sent nothing.
 	handshakeTimeout = 5 * time.Second
 	handshakeGrace   = time.Second
 	silentGrace      = 100 * time.Millisecond
@@ -45,7 +45,7 @@ type TLS struct {
 	done      chan accepted
 	closed    chan struct{}
 	closeOnce sync.Once
-	reported  atomic.Int64 // clock.Mono of the last logged failure, or 0
+	reported  atomic.Int64 // clock.Mono time of the last logged failure, or 0
 }
 
 // Handshakes limits the number of TLS handshakes in progress. All listeners share one pool because
@@ -66,16 +66,14 @@ func NewHandshakes(limit int) *Handshakes {
 	return &Handshakes{limit: limit, freed: make(chan struct{}, 1)}
 }
 
-// accepted is a result of Accept.
 type accepted struct {
 	conn net.Conn
 	err  error
 }
 
-// handshake is a TLS handshake in progress.
 type handshake struct {
 	net.Conn               // a *Wire if the connection has a file descriptor
-	started  time.Duration // clock.Mono
+	started  time.Duration // clock.Mono time
 	listener *TLS
 }
 
@@ -105,7 +103,7 @@ func (l *TLS) Accept() (net.Conn, error) {
 func (l *TLS) Close() error {
 	l.closeOnce.Do(func() { close(l.closed) })
 	err := l.Listener.Close() // unblocks accept
-	l.startOnce.Do(func() {}) // prevents accept from starting later
+	l.startOnce.Do(func() {}) // keeps the accept goroutine from starting later
 	l.loop.Wait()             // the socket is not released until accept returns
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
@@ -117,7 +115,6 @@ func (l *TLS) Close() error {
 	return err
 }
 
-// accept starts a handshake for each incoming connection until the listener is closed.
 func (l *TLS) accept() {
 	for {
 		conn, err := l.Listener.Accept()
@@ -198,7 +195,6 @@ func (p *Handshakes) tryAdd(next *handshake) (wait time.Duration) {
 	return 0
 }
 
-// leave releases the pool slot of h.
 func (p *Handshakes) leave(h *handshake) {
 	p.mu.Lock()
 	p.mu.pending = slices.DeleteFunc(p.mu.pending, func(other *handshake) bool { return other == h })
@@ -209,7 +205,6 @@ func (p *Handshakes) leave(h *handshake) {
 	}
 }
 
-// handshake completes the handshake and delivers the connection to Accept.
 func (l *TLS) handshake(h *handshake) {
 	defer l.pool.leave(h)
 	select {

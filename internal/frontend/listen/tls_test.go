@@ -109,8 +109,8 @@ func TestSilentClientsDoNotBlockHandshakes(t *testing.T) {
 	}
 }
 
-// P7: a client cannot make the server buffer a handshake message of the size that crypto/tls
-// allows.
+// P7: the server rejects an oversized handshake message long before reaching the limit of
+// crypto/tls.
 func TestOversizedHandshakeIsRejected(t *testing.T) {
 	client, w := wirePair(t)
 	// Two full records of a ClientHello that announces 65,535 bytes.
@@ -138,7 +138,7 @@ func TestCloseAbortsHandshakes(t *testing.T) {
 		ended <- err
 	}()
 	waiting := dial(t, l)
-	// Implies that waiting was accepted.
+	// Once this later connection is accepted, the waiting one must have been accepted too.
 	if err := tls.Client(dial(t, l), clientConfig).HandshakeContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}

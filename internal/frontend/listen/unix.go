@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	lockTimeout = 2 * time.Second // wait for another node that is binding in the same directory
+	lockTimeout = 2 * time.Second // how long to wait while another node locks the directory
 	lockPause   = 10 * time.Millisecond
-	dialTimeout = time.Second // probe for a process listening on an existing socket
+	dialTimeout = time.Second // for checking whether an existing socket is in use
 )
 
 // Unix listens on a Unix socket with permissions perm, or the umask default if perm is 0. The
@@ -138,7 +138,7 @@ type unixListener struct {
 func (l *unixListener) Close() error {
 	l.once.Do(func() {
 		if now, err := os.Lstat(l.path); err == nil && os.SameFile(now, l.created) {
-			_ = os.Remove(l.path) // on failure, the next node replaces it
+			_ = os.Remove(l.path) // if this fails, the next node removes the stale socket
 		}
 	})
 	return l.Listener.Close()

@@ -137,6 +137,6 @@ func TestPermissionsAreSetBeforeBind(t *testing.T) {
 	}
 	defer l.Close()
 	if info, err := os.Lstat(path); err != nil || info.Mode().Perm()&^0o600 != 0 {
-		t.Errorf("the socket is %v, %v", info.Mode(), err)
+		t.Errorf("got socket mode %v, error %v", info.Mode(), err)
 	}
 }

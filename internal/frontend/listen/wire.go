@@ -28,8 +28,8 @@ type Wire struct {
 	}
 }
 
-// maxBuffered limits the buffer of a Wire. Writers pause while it is non-empty, so only TLS
-// protocol messages add to it.
+// maxBuffered limits the size of a Wire's buffer. The server stops writing replies while the buffer
+// is non-empty, so only TLS control messages can grow it further.
 const maxBuffered = 64 << 10
 
 var (

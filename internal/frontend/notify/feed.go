@@ -55,7 +55,6 @@ type selection struct {
 	keyevent bool        // E: publish on the __keyevent channel
 }
 
-// item is a queued message or event.
 type item struct {
 	store.Event
 	selection *selection
@@ -67,8 +66,8 @@ type count struct {
 	receivers int
 }
 
-// New returns a Feed for hub; the caller must call Run. lost is called after items were dropped. By
-// then all subscriptions have been removed, and lost must close the subscribers' connections.
+// New returns a Feed for hub; the caller must call Run. If the Feed drops items, it removes all
+// subscriptions and then calls lost, which must close the subscribers' connections.
 func New(hub *pubsub.Hub, lost func()) *Feed {
 	f := &Feed{hub: hub, lost: lost, ready: make(chan struct{}, 1)}
 	f.selected.Store(&selection{})
@@ -120,7 +119,7 @@ func (f *Feed) Changed(_ int64, events []store.Event) {
 }
 
 // Skip disconnects all subscribers. Call it when a snapshot replaces the state, because the events
-// that it covers are never delivered.
+// of the skipped log entries are never delivered.
 func (f *Feed) Skip() {
 	f.mu.Lock()
 	f.skipLocked()
@@ -172,7 +171,6 @@ func (f *Feed) deliver(x *item) {
 	}
 }
 
-// count records how many subscribers received a message.
 func (f *Feed) count(number uint64, receivers int) {
 	if receivers == 0 {
 		return
@@ -203,8 +201,8 @@ func (f *Feed) Settle(ctx context.Context) error {
 	return nil
 }
 
-// Receivers returns how many subscriptions on this node received a message, which must already be
-// applied here. Counts are retained for the last 65,536 messages.
+// Receivers returns how many subscriptions on this node received a message. The node must already
+// have applied the message. Counts are retained for the last 65,536 messages.
 func (f *Feed) Receivers(ctx context.Context, number uint64) (int, error) {
 	if err := f.Settle(ctx); err != nil {
 		return 0, err

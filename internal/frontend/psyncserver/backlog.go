@@ -18,9 +18,8 @@ type chunk struct {
 	bytes []byte
 }
 
-const chunkSize = 256 << 10 // bytes
+const chunkSize = 256 << 10
 
-// start returns the offset of the oldest retained byte.
 func (b *backlog) start() int64 {
 	if len(b.chunks) == 0 {
 		return b.end
@@ -42,7 +41,8 @@ func (b *backlog) append(p []byte) {
 	}
 }
 
-// from returns the next run of bytes at a retained offset, or nil at the end of the backlog.
+// from returns the bytes from the given offset to the end of its chunk, or nil if the offset is
+// outside the backlog.
 func (b *backlog) from(at int64) []byte {
 	i := sort.Search(len(b.chunks), func(i int) bool { return b.chunks[i].at > at }) - 1
 	if i < 0 || at >= b.end {
@@ -51,7 +51,7 @@ func (b *backlog) from(at int64) []byte {
 	return slices.Clip(b.chunks[i].bytes[at-b.chunks[i].at:])
 }
 
-// trim discards the chunks that end at or before offset to.
+// trim discards the chunks that end at or before the given offset.
 func (b *backlog) trim(to int64) {
 	n := 0
 	for n < len(b.chunks) && b.chunks[n].at+int64(len(b.chunks[n].bytes)) <= to {

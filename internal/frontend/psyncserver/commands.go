@@ -145,7 +145,8 @@ func (w *writer) libraries(before, after *store.Scripts) {
 	}
 }
 
-// key emits the commands that change a key in the selected database from before to after.
+// key emits the commands that turn a key's old content into its new content. The key's database
+// must already be selected.
 func (w *writer) key(key []byte, before, after *store.Content) {
 	was, is := before.Value.Type(), after.Value.Type()
 	switch {
@@ -205,8 +206,8 @@ func (w *writer) updateString(key []byte, before, after *store.Content) (whole b
 	return true
 }
 
-// difference returns a non-empty range that covers all differences between two equal-length
-// strings.
+// difference returns a non-empty range that covers all differences between a and b, which must have
+// the same length.
 func difference(a, b []byte) (from, to int) {
 	const step = 64 // bytes per comparison
 	to = len(a)
@@ -219,8 +220,8 @@ func difference(a, b []byte) (from, to int) {
 	return from, to
 }
 
-// collection emits the update of a collection, which may have been empty. It returns false if the
-// update cleared the key's TTL.
+// collection emits the commands that update or create a collection. It returns false if they clear
+// the key's TTL.
 func (w *writer) collection(key []byte, t store.Type, before, after collection.Body) (kept bool) {
 	switch t {
 	case store.TypeHash:
@@ -236,8 +237,7 @@ func (w *writer) collection(key []byte, t store.Type, before, after collection.B
 	return true
 }
 
-// add appends an element's arguments to the pending command, emitting the command first if it is
-// full.
+// add appends an element's arguments to the pending command. A full command is emitted first.
 func (w *writer) add(name string, key []byte, args ...[]byte) {
 	if len(w.args)+len(args) > maxArgs || w.size > maxArgBytes {
 		w.end(name, key)

@@ -138,8 +138,8 @@ func (s *testStore) contents(tb testing.TB) []string {
 	return list
 }
 
-// differs executes commands on one store and the translated changes on another. It describes the
-// first difference, or returns "".
+// differs executes commands on one store and replays the translated changes on another. It returns
+// a description of the first difference, or "".
 func differs(t *testing.T, commands [][]string) string {
 	t.Helper()
 	a, b := newTestStore(t), newTestStore(t)
@@ -191,7 +191,8 @@ func searchForDifference(t *testing.T, differs func(commands [][]string) string)
 	}
 }
 
-// P1: the same holds when one script makes all changes, so that the journal merges them per key.
+// P1: replay also yields the same data when one script makes all changes, and the journal merges
+// them per key.
 func TestTranslatedMergedChangesAreEquivalent(t *testing.T) {
 	const run = `local at = 1
 		while at <= #ARGV do redis.pcall(unpack(ARGV, at + 1, at + ARGV[at])) at = at + ARGV[at] + 1 end`
@@ -232,7 +233,7 @@ func TestChangesOfAnAbortedScriptAreNotMerged(t *testing.T) {
 		}
 	})
 	if changes := s.changes[0]; len(changes) != 1 || string(changes[0].After.Value.Bytes()) != "2" {
-		t.Errorf("the journal has %d changes, the first one to %s", len(changes), changes[0].After.Value.Bytes())
+		t.Errorf("the journal has %d changes, and the first sets the value to %s", len(changes), changes[0].After.Value.Bytes())
 	}
 }
 
@@ -284,7 +285,7 @@ func TestSmallChangesAreShort(t *testing.T) {
 			got = append(got, string(bytes.Join(args, []byte(" "))))
 		}
 		if text := strings.Join(got, ";"); !slices.Contains(strings.Split(c.want, "|"), strings.TrimPrefix(text, "SELECT 0;")) {
-			t.Errorf("%s became %.200s, want %s", c.line, text, c.want)
+			t.Errorf("%s was translated to %.200s, want %s", c.line, text, c.want)
 		}
 	}
 }

@@ -26,12 +26,11 @@ func (u *Server) sendAll(to io.Writer, view *store.Frozen, r *Request) (lost boo
 // maxNames is the number of key hashes per batch of unchanged keys.
 const maxNames = 4096
 
-// expiryMargin is the window, in milliseconds, in which an expiring key is resent even if
-// unchanged, because the standby may already have expired it by its own clock (Request.Clock).
+// expiryMargin is a safety margin in milliseconds. A key that expires within it is resent even if
+// unchanged, because the standby's clock (Request.Clock) may already have expired the key.
 const expiryMargin = 10_000
 
-// firstExpiry returns the earliest expire time of a key or its fields in cluster time, or 0 if
-// none.
+// firstExpiry returns the earliest expire time of a key and its fields, or 0 if none is set.
 func firstExpiry(rec *store.Record) int64 {
 	end := rec.ExpireTime
 	if rec.Value.Type() == store.TypeHash {
@@ -43,7 +42,7 @@ func firstExpiry(rec *store.Record) int64 {
 	return end
 }
 
-// writeFile writes view as an RDB file. seed keys the hashes that identify unchanged keys.
+// writeFile writes view as an RDB file. Unchanged keys are identified by hashes derived from seed.
 func (u *Server) writeFile(to io.Writer, view *store.Frozen, r *Request, seed string) (lost bool, err error) {
 	sys := view.System()
 	horizon := max(view.Now(), r.Clock) + expiryMargin

@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
-// list emits the update of a list, which may have been empty. It returns false if the list was
-// deleted and recreated, which clears its TTL.
+// list emits the commands that update or create a list. It returns false if they delete and
+// recreate the list, which clears its TTL.
 func (w *writer) list(key []byte, before, after collection.Body) (kept bool) {
 	a, b := w.items(before), w.items(after)
 	if a.Len() == 0 {
@@ -38,7 +38,7 @@ func (w *writer) list(key []byte, before, after collection.Body) (kept bool) {
 
 func (w *writer) items(body collection.Body) collection.List { return collection.ListOf(body, w.seed) }
 
-// push emits RPUSH for the elements [from, to) of l.
+// push emits RPUSH for the elements of l in the index range [from, to).
 func (w *writer) push(key []byte, l *collection.List, from, to int) {
 	if from == to {
 		return
@@ -52,8 +52,8 @@ func (w *writer) push(key []byte, l *collection.List, from, to int) {
 	w.end("RPUSH", key)
 }
 
-// insert emits the insertion of n elements of the new list l at index at. n may exceed 1 only at
-// either end of the list.
+// insert emits commands that insert n elements of the new list l, starting at the given index. n
+// may exceed 1 only at the head or tail of the list.
 func (w *writer) insert(key []byte, l *collection.List, at, n int) {
 	switch after := l.Len() - at - n; {
 	case n == 0:
@@ -71,7 +71,7 @@ func (w *writer) insert(key []byte, l *collection.List, at, n int) {
 	}
 }
 
-// remove emits LREM if that command explains the new list l, and reports whether it did.
+// remove emits LREM if that command produces the new list l, and reports whether it did.
 func (w *writer) remove(key []byte, before collection.Body, l *collection.List, first, last int) bool {
 	a := w.items(before)
 	removed := a.Len() - l.Len()
@@ -93,7 +93,8 @@ func (w *writer) remove(key []byte, before collection.Body, l *collection.List, 
 	return false
 }
 
-// without returns list with n elements equal to one removed, skipping the first spare matches.
+// without returns a copy of list with n occurrences of an element removed. The first spare
+// occurrences are kept.
 func (w *writer) without(list collection.Body, one []byte, spare, n int) collection.List {
 	rest := w.items(list)
 	rest.DeleteFunc(0, func(item []byte) (removed, more bool) {

@@ -1,11 +1,11 @@
 // Package psyncserver implements the master side of Redis replication (PSYNC). A replica receives a
-// full copy, followed by every change as Redis 7.0 commands. Standby Holdfast clusters use the same
-// protocol. The package is independent of the Raft log and of other clients.
+// full copy of the data, and then each change in the form of Redis 7.0 commands. Standby Holdfast
+// clusters use the same protocol. The package is independent of the Raft log and of other clients.
 //
-// It costs nothing while no replica is connected. Otherwise the store reports each change with its
-// old and new value, which share most of their memory, and a separate goroutine translates the
-// difference into commands. The translation is therefore the same whether a command, a script or
-// expiry changed the key.
+// There is no overhead while no replica is connected. Otherwise the store reports the old and new
+// value of each changed key, and a separate goroutine translates the difference into commands. The
+// two values share most of their memory. The translation is the same whether the key was changed by
+// a command, by a script or by expiry.
 package psyncserver
 
 import (
@@ -105,7 +105,7 @@ type Status struct {
 	FieldTTLs bool // the stream carries field TTLs, for standby clusters
 	ID        string
 	Offset    int64  // end of the stream
-	Op        uint64 // Offset covers all changes up to this operation; see Request.Since
+	Op        uint64 // last store operation that Offset covers; see Request.Since
 	Backlog   int64  // backlog size in bytes
 	Lost      bool   // some field TTLs could not be replicated
 	Followers []Follower

@@ -16,8 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// CapaFieldTTLs is the REPLCONF capa value by which a replica announces support for hash field
-// TTLs.
+// CapaFieldTTLs is the REPLCONF capa value that announces support for hash field TTLs.
 const CapaFieldTTLs = "holdfast-lives"
 
 // Request holds the arguments of a replica's PSYNC or SYNC and of its preceding REPLCONF commands.
@@ -28,14 +27,14 @@ type Request struct {
 	// ID requests a full sync.
 	ID        string
 	Offset    int64
-	Plain     bool // SYNC: no +FULLRESYNC line, and only the full sync is acknowledged
+	Plain     bool // the replica sent SYNC, so it expects no +FULLRESYNC and sends no ongoing ACKs
 	Marked    bool // supports EOF-marked RDB transfer
 	FieldTTLs bool // supports hash field TTLs
 	// Since is the last operation that a standby cluster has applied. If a partial sync is
 	// impossible, only keys changed after it are sent. 0 requests all keys.
 	Since uint64
 	Clock int64 // the standby's cluster time in ms, sent with Since; see expiryMargin
-	// Once requests only an RDB file, without the stream. Functions limits it to function
+	// Once requests an RDB file without the stream. With Functions, the file contains only function
 	// libraries.
 	Once, Functions bool
 }
@@ -49,7 +48,7 @@ type follower struct {
 	overSince time.Duration
 	online    atomic.Bool
 	acked     atomic.Int64
-	lastAck   atomic.Int64  // clock.Mono of the last acknowledgment
+	lastAck   atomic.Int64  // clock.Mono time of the last acknowledgment
 	ready     chan struct{} // signaled after an acknowledgment
 }
 
@@ -112,12 +111,11 @@ func (u *Server) Serve(ctx context.Context, conn Conn, r *Request) error {
 	defer func() { conn.Close(); <-done }()
 	out := io.Writer(conn)
 	if r.Plain {
-		out = watch // a SYNC replica never acknowledges, so only its reads show that it is alive
+		out = watch // a SYNC replica sends no ACKs, so successful writes must reset the idle timer
 	}
 	return s.send(ctx, out, f)
 }
 
-// sendFile sends an RDB file without the subsequent stream.
 func (u *Server) sendFile(watch *idleConn, r *Request) error {
 	view := u.cfg.Store.Freeze()
 	defer view.Release()
@@ -134,7 +132,7 @@ func (u *Server) sendFile(watch *idleConn, r *Request) error {
 	return err
 }
 
-// resume attaches f at the requested offset, and reports whether that is still in the backlog.
+// resume attaches f at the requested offset. It returns false if the backlog lacks that offset.
 func (s *stream) resume(f *follower, r *Request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -167,7 +165,7 @@ func (u *Server) fullSync(to *idleConn, s *stream, f *follower, r *Request) erro
 		}}, 0)
 	})
 	defer view.Release()
-	select { // ignore ctx here: f must be attached before leave can detach it
+	select { // ignore ctx, so that the deferred leave cannot run before f is attached
 	case <-s.done:
 		u.cfg.Store.StopJournal(s) // run may already have returned
 		return context.Canceled
@@ -202,7 +200,7 @@ func (u *Server) fullSync(to *idleConn, s *stream, f *follower, r *Request) erro
 }
 
 // send streams changes to the replica. After a full sync it first waits for an acknowledgment,
-// because the replica detects the EOF mark only at the end of the data received so far.
+// because the replica recognizes the EOF mark only if no other data follows it.
 func (s *stream) send(ctx context.Context, to io.Writer, f *follower) error {
 	if !f.online.Load() {
 		select {
@@ -256,14 +254,12 @@ func (f *follower) readAcks(from *idleConn, ended func()) {
 	}
 }
 
-// ack records that the replica has acknowledged all bytes before offset.
 func (f *follower) ack(offset int64) {
 	f.acked.Store(offset)
 	f.lastAck.Store(int64(clock.Mono()))
 }
 
-// slow reports whether the replica exceeds its output buffer limit. It is called about once a
-// second.
+// slow reports whether the replica exceeds its output buffer limit. It runs about once a second.
 func (f *follower) slow(waiting int64, limit config.OutputLimit, now time.Duration) bool {
 	if limit.Soft == 0 || waiting <= limit.Soft {
 		f.overSince = 0

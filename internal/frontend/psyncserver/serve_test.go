@@ -68,7 +68,7 @@ func (s *testReplica) keys(t *testing.T) (keys []string) {
 	}
 	end := make([]byte, len(mark))
 	if _, err := io.ReadFull(s.in, end); err != nil || string(end) != mark {
-		t.Fatalf("the copy ends with %q (%v), not with %q", end, err, mark)
+		t.Fatalf("the full sync ends with %q (%v), want %q", end, err, mark)
 	}
 	if _, err := s.Write(resp.AppendRequest(nil, "REPLCONF", "ACK", "1")); err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func (s *testReplica) keys(t *testing.T) (keys []string) {
 	return keys
 }
 
-// stream expects the given commands, and returns their size in bytes.
+// stream checks that the given commands arrive next, and returns their size in bytes.
 func (s *testReplica) stream(t *testing.T, want ...string) int {
 	t.Helper()
 	text := ""
@@ -143,8 +143,8 @@ func TestReplicasReceiveEachChangeOnce(t *testing.T) {
 	}
 }
 
-// P1: a standby that cannot resume receives the changed keys and the hashes of all others, from any
-// node. If the node is behind the standby, it sends all keys.
+// P1: a standby that cannot resume receives only the changed keys, plus hashes of the unchanged
+// ones. Any node can serve it. A node that is behind the standby sends all keys.
 func TestStandbyReceivesOnlyChangedKeys(t *testing.T) {
 	u, here := newServer(t, config.OutputLimit{})
 	for _, line := range []string{"SET a 1", "SET b 1", "SET gone 1", "SET timed 1", "SELECT 1", "SET swapped 1", "SELECT 0"} {

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// stream is a replication stream. It exists from the first replica's sync until keepStream after
-// the last replica has left. The state machine only enqueues changes; run translates them into
-// commands.
+// stream is a replication stream. It is created when the first replica syncs, and closed once it
+// has had no replicas for keepStream. The state machine only enqueues changes; the run goroutine
+// translates them into commands.
 type stream struct {
 	server    *Server
 	fieldTTLs bool   // see Request
@@ -29,7 +29,7 @@ type stream struct {
 		sync.Mutex
 		queue     []queued
 		waiting   int64 // approximate memory of queue, in bytes
-		ended     bool  // over is closed
+		ended     bool  // done is closed
 		uses      int   // active Serve calls
 		unused    time.Duration
 		followers []*follower
@@ -53,7 +53,7 @@ type queued struct {
 const (
 	changeBytes   = 256       // approximate memory of a change, excluding its value
 	treeBytes     = 4 << 10   // approximate memory replaced by a small change to a large collection
-	maxWaiting    = 256 << 20 // bytes of untranslated changes
+	maxWaiting    = 256 << 20 // limit on the memory of untranslated changes, in bytes
 	keepBacklog   = 16 << 20  // bytes retained for partial resynchronization
 	keepStream    = time.Minute
 	pingEvery     = 10 * time.Second
@@ -168,7 +168,6 @@ func (s *stream) forget() {
 	s.mu.backlog.chunks = nil
 }
 
-// encode translates the queued changes into commands.
 func (s *stream) encode() {
 	s.mu.Lock()
 	queue := s.mu.queue
@@ -202,7 +201,6 @@ func (s *stream) warnLostTTLs() {
 	}
 }
 
-// flush adds the commands to the backlog.
 func (s *stream) flush() {
 	if len(s.out) == 0 {
 		return
@@ -248,11 +246,11 @@ func (s *stream) maintain(now time.Duration) {
 	}
 }
 
-// next advances f by the got bytes just sent, and returns the following bytes.
-func (s *stream) next(f *follower, got int) []byte {
+// next advances f past the bytes that were just sent, and returns the next bytes to send.
+func (s *stream) next(f *follower, sent int) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.at += int64(got)
+	f.at += int64(sent)
 	return s.mu.backlog.from(f.at)
 }
 

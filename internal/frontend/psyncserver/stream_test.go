@@ -16,8 +16,8 @@ func idle(s *testStore) (*Server, *stream) {
 	return u, newStream(u, false)
 }
 
-// Repeated appends to a large string count its memory once. Otherwise they would overflow the queue
-// and force replicas into repeated full syncs.
+// The memory of a large string is counted once, however often it is appended to. Otherwise appends
+// would overflow the queue and force replicas into repeated full syncs.
 func TestAppendsToALargeStringDoNotCloseTheStream(t *testing.T) {
 	a := newTestStore(t)
 	a.line(t, "SET str "+strings.Repeat("x", 8<<20))
