@@ -127,7 +127,7 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 		for i := range holdfast {
 			holdfast[i], reference[i], gens[i] = w.dial(t), dialPeer(t, redis.Addr()), &pipelineGen{Rand: rnd}
 		}
-		// This command is kept out of the pipelines, because it aborts EXEC more often than in
+		// FLUSHALL is kept out of the pipelines, because it aborts EXEC more often than in
 		// Redis.
 		for _, addr := range []string{w.addr, redis.Addr()} {
 			dialPeer(t, addr).want("FLUSHALL", "OK")
