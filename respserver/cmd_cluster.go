@@ -158,8 +158,8 @@ func ClusterSpecs(more ...*command.Spec) []*command.Spec {
 		Summary: "A container for Redis Cluster commands.",
 	}
 	sub := func(name, syntax, complexity string, do handler, summary string) *command.Spec {
-		s := withDocs(spec(name, command.FlagStale, do, summary), syntax, summary)
-		s.Arity, s.Complexity = 3, complexity
+		s := spec(name, command.FlagStale, do, summary)
+		s.Arity, s.Syntax, s.Complexity = 3, syntax, complexity
 		return s
 	}
 	get := sub("getkeysinslot", "slot count", "O(N) in the number of keys", getKeysInSlot, "Returns up to count key names from a hash slot.")

@@ -45,11 +45,7 @@ func listTopics(kind pubsub.Kind) handler {
 		if u := c.sess.identity.user; u != nil && !u.Unrestricted() {
 			names = slices.DeleteFunc(names, func(name string) bool { return !u.CanSubscribe(name, false) })
 		}
-		list := make([]resp.Value, len(names))
-		for i, name := range names {
-			list[i] = resp.BulkString(name)
-		}
-		return resp.Array(list...)
+		return resp.Array(bulks(names)...)
 	}
 }
 

@@ -33,16 +33,12 @@ type Contact struct {
 
 // reply encodes the contact as name-value pairs. Later releases may add fields.
 func (c *Contact) reply() resp.Value {
-	members := make([]resp.Value, len(c.Members))
-	for i, m := range c.Members {
-		members[i] = resp.BulkString(m)
-	}
 	return resp.Array(
 		resp.BulkString("node"), resp.BulkString(c.ID),
 		resp.BulkString("run-id"), resp.BulkString(c.RunID),
 		resp.BulkString("cluster"), resp.BulkString(c.Cluster),
 		resp.BulkString("raft"), resp.BulkString(c.Addr),
-		resp.BulkString("members"), resp.Array(members...),
+		resp.BulkString("members"), resp.Array(bulks(c.Members)...),
 		resp.BulkString("follows"), resp.BulkString(c.ReplicaOf),
 	)
 }

@@ -3,6 +3,7 @@ package respserver
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -194,12 +195,9 @@ func ServerSpecs() []*command.Spec {
 	debugSpec.Complexity = dependsOnSubcommand
 	list := []*command.Spec{
 		info, role, clock, lastSave, bgSave, save, shutdownSpec(), debugSpec, configSpec(),
-		aclSpec(command.ACLSetUser(), command.ACLDelUser()),
+		aclSpec(command.ACLSetUser(), command.ACLDelUser()), slowLogSpec(), latencySpec(), monitorSpec(),
 	}
-	list = append(list, slowLogSpec(), latencySpec(), monitorSpec())
-	list = append(list, waitSpecs()...)
-	list = append(list, replicationSpecs()...)
-	return list
+	return slices.Concat(list, waitSpecs(), replicationSpecs())
 }
 
 func shutdownSpec() *command.Spec {

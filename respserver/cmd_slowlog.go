@@ -26,11 +26,7 @@ func slowLogGet(conn command.Conn, args [][]byte) resp.Value {
 	entries, _ := conn.(*client).srv.diag.slow.latest(int(limit))
 	list := make([]resp.Value, len(entries))
 	for i, e := range entries {
-		args := make([]resp.Value, len(e.args))
-		for k, a := range e.args {
-			args[k] = resp.BulkString(a)
-		}
-		list[i] = resp.Array(resp.Int(e.id), resp.Int(e.second), resp.Int(e.elapsed.Microseconds()), resp.Array(args...),
+		list[i] = resp.Array(resp.Int(e.id), resp.Int(e.second), resp.Int(e.elapsed.Microseconds()), resp.Array(bulks(e.args)...),
 			resp.BulkString(e.client), resp.BulkString(e.name))
 	}
 	return resp.Array(list...)

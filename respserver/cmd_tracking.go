@@ -182,7 +182,7 @@ func clientTrackingInfo(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	t := &c.sess.track
 	have, broken, _ := c.srv.tracking.Tracking(c.id)
-	var flags, prefixes []resp.Value
+	var flags []resp.Value
 	add := func(is bool, name string) {
 		if is {
 			flags = append(flags, resp.BulkString(name))
@@ -197,13 +197,10 @@ func clientTrackingInfo(conn command.Conn, _ [][]byte) resp.Value {
 	add(t.optOut && t.caching, "caching-no")
 	add(t.noLoop, "noloop")
 	add(broken, "broken_redirect")
-	for _, p := range have.Prefixes {
-		prefixes = append(prefixes, resp.BulkString(p))
-	}
 	return resp.Map(
 		resp.BulkString("flags"), resp.Set(flags...),
 		resp.BulkString("redirect"), clientGetRedir(c, nil),
-		resp.BulkString("prefixes"), resp.Array(prefixes...),
+		resp.BulkString("prefixes"), resp.Array(bulks(have.Prefixes)...),
 	)
 }
 

@@ -290,8 +290,12 @@ func (s *Server) appendClients(dst []*client) []*client {
 // later is never executed. Redis Cluster clients stay connected where possible. CloseClients does
 // not block.
 func (s *Server) CloseClients() {
+	s.closeIf(func(c *client) bool { return !c.survivesStepDown() })
+}
+
+func (s *Server) closeIf(match func(c *client) bool) {
 	for _, c := range s.clients() {
-		if !c.survivesStepDown() {
+		if match(c) {
 			c.lc.closeAfterReply()
 		}
 	}

@@ -1,7 +1,7 @@
 package respserver
 
 import (
-	"slices"
+	"strings"
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
@@ -161,11 +161,7 @@ func invalidation(m *tracking.Message, proto int, subscribed bool) resp.Value {
 	}
 	keys := resp.Null
 	if !m.All {
-		names := make([]resp.Value, len(m.Keys))
-		for i, k := range m.Keys {
-			names[i] = resp.BulkString(k)
-		}
-		keys = resp.Array(names...)
+		keys = resp.Array(bulks(m.Keys)...)
 	}
 	switch {
 	case proto >= 3:
@@ -179,21 +175,13 @@ func invalidation(m *tracking.Message, proto int, subscribed bool) resp.Value {
 // CloseTracking is like CloseClients, but closes only the connections that have ever subscribed or
 // may receive invalidations. Use it after state changes that cannot be reported key by key.
 func (s *Server) CloseTracking() {
-	for _, c := range s.clients() {
-		if c.pushes.inbox.Load() != nil || c.info.topics.Load() != nil {
-			c.lc.closeAfterReply()
-		}
-	}
+	s.closeIf(func(c *client) bool { return c.pushes.inbox.Load() != nil || c.info.topics.Load() != nil })
 }
 
 // CloseCaching closes the clients that receive invalidations, so that they drop their caches.
 // Unlike CloseTracking it leaves other subscribers connected.
 func (s *Server) CloseCaching() {
-	for _, c := range s.clients() {
-		if c.pushes.inbox.Load() != nil {
-			c.lc.closeAfterReply()
-		}
-	}
+	s.closeIf(func(c *client) bool { return c.pushes.inbox.Load() != nil })
 }
 
 // Invalidator reports the log's key changes to a tracking table. Only Watching is safe for
@@ -249,12 +237,10 @@ func (w *Invalidator) send() {
 
 // findOverlap returns the first of prefixes that is a prefix of p or starts with p.
 func findOverlap(p string, prefixes []string) (other string, found bool) {
-	at := slices.IndexFunc(prefixes, func(q string) bool {
-		n := min(len(p), len(q))
-		return p[:n] == q[:n]
-	})
-	if at < 0 {
-		return "", false
+	for _, q := range prefixes {
+		if strings.HasPrefix(p, q) || strings.HasPrefix(q, p) {
+			return q, true
+		}
 	}
-	return prefixes[at], true
+	return "", false
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 const (
@@ -199,10 +200,7 @@ func (p *Handshakes) leave(h *handshake) {
 	p.mu.Lock()
 	p.mu.pending = slices.DeleteFunc(p.mu.pending, func(other *handshake) bool { return other == h })
 	p.mu.Unlock()
-	select {
-	case p.freed <- struct{}{}:
-	default:
-	}
+	wake.Notify(p.freed)
 }
 
 func (l *TLS) handshake(h *handshake) {

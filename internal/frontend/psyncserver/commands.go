@@ -253,8 +253,7 @@ func (w *writer) end(name string, key []byte) {
 	if len(w.args) == 0 {
 		return
 	}
-	w.append(name, append([][]byte{key}, w.args...)...)
-	w.commands++
+	w.command(name, append([][]byte{key}, w.args...)...)
 	clear(w.args)
 	w.args, w.size = w.args[:0], 0
 }

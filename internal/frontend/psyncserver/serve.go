@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/sys/clock"
+	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
 // CapaFieldTTLs is the REPLCONF capa value that announces support for hash field TTLs.
@@ -77,8 +78,8 @@ func (u *Server) Serve(ctx context.Context, conn Conn, r *Request) error {
 		_, err := conn.Write(resp.Err(errNoMark).Append(nil, 2))
 		return errors.Join(errNoMark, err)
 	}
-	watch := newIdleConn(conn, cancel)
-	defer watch.end()
+	watch := &idleConn{conn, time.AfterFunc(idleTimeout, cancel)}
+	defer watch.timer.Stop()
 	if r.Once {
 		return u.sendFile(watch, r)
 	}
@@ -245,10 +246,7 @@ func (f *follower) readAcks(from *idleConn, ended func()) {
 			}
 			if offset, ok := decimal.Parse(args[2]); ok {
 				f.ack(offset)
-				select {
-				case f.ready <- struct{}{}:
-				default:
-				}
+				wake.Notify(f.ready)
 			}
 		}
 	}
@@ -275,10 +273,6 @@ type idleConn struct {
 	timer *time.Timer
 }
 
-func newIdleConn(conn io.ReadWriter, end func()) *idleConn {
-	return &idleConn{conn, time.AfterFunc(idleTimeout, end)}
-}
-
 func (w *idleConn) Read(p []byte) (int, error) {
 	n, err := w.ReadWriter.Read(p)
 	w.timer.Reset(idleTimeout)
@@ -295,5 +289,3 @@ func (w *idleConn) Write(p []byte) (n int, err error) {
 	}
 	return n, err
 }
-
-func (w *idleConn) end() { w.timer.Stop() }

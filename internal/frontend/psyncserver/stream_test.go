@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
 )
@@ -36,12 +37,12 @@ func TestAppendsToALargeStringDoNotCloseTheStream(t *testing.T) {
 func TestEarlyDisconnectDetachesTheReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u, s := idle(newTestStore(t))
-		removed := newIdleConn(closedConn{}, func() {})
-		defer removed.end()
+		conn := &idleConn{closedConn{}, time.AfterFunc(idleTimeout, func() {})}
+		defer conn.timer.Stop()
 		f := &follower{stop: func() {}}
 		go func() {
 			defer s.leave(f)
-			if err := u.fullSync(removed, s, f, &Request{}); err == nil {
+			if err := u.fullSync(conn, s, f, &Request{}); err == nil {
 				t.Error("a full sync to a closed connection succeeded")
 			}
 		}()
