@@ -18,21 +18,21 @@ type applier struct {
 	onPanic func(c *command.Call)
 	// onCall is called for each command that a script runs.
 	onCall func(c *command.Call, reply resp.Value, work int64)
-	// onDenied is set only while applying the requests of an entry that this node proposed.
+	// onDenied is set only while this node applies requests that it proposed itself.
 	onDenied func(c *command.Call, why acl.Denial, object []byte)
 
 	level int   // apply level of the current entry
 	work  int64 // work used by the current entry so far
-	// readWork is the work used by reads in transactions, which run only on this node.
+	// readWork is the work spent on reads inside transactions. Only this node runs those reads.
 	readWork int64
 	counts   struct{ commands, reads, expired, evicted uint64 }
 	ended    []endedWait  // waiters released by the current unit; reused
-	laps     latency.Laps // times the commands of an entry that this node proposed
+	laps     latency.Laps // measures command latency in this node's own entries
 
 	tracker *changeTracker // nil except in a Replay
 
-	// cb holds the store callbacks with their arguments and result. They are bound once, so that
-	// executing a command does not allocate a closure.
+	// cb holds the store callbacks with their arguments and result. The callbacks are created once,
+	// so that executing a command does not allocate a closure.
 	cb struct {
 		update   func(tx *store.Tx)    // applies unit
 		view     func(r *store.Reader) // runs read
@@ -81,13 +81,13 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 	}
 }
 
-// maxEntryWork is the work after which the rest of an entry is deferred: about 16,000 keys or one
-// large value. Few entries reach it.
+// maxEntryWork is an entry's work budget, enough for about 16,000 keys or one large value. Once it
+// is spent, the entry's remaining requests are deferred. Few entries reach it.
 const maxEntryWork = 16 << 20
 
-// Reads in transactions cannot cut an entry short, because the other nodes do not run them.
-// Instead, once they have used entryReadWork, each further transaction in the entry may use only
-// minReadWork for reads.
+// Reads in transactions do not count toward maxEntryWork, because the other nodes do not run them.
+// They have a separate budget per entry, entryReadWork. Once that is spent, each further
+// transaction may use only minReadWork for its reads.
 const (
 	entryReadWork = 2 * store.MaxWork
 	minReadWork   = 200_000
@@ -97,7 +97,7 @@ const (
 func (a *applier) begin(level uint64) { a.level, a.work, a.readWork = int(level), 0, 0 }
 
 // exhausted reports whether the entry has used up its work budget. The result is the same on all
-// nodes; the proposing node proposes the remaining requests again.
+// nodes. The master puts the remaining requests into a later entry.
 func (a *applier) exhausted() bool { return a.work > maxEntryWork }
 
 // Keys are prefetched for prefetchUnits units at a time, if there are at least minPrefetchKeys.
@@ -106,7 +106,8 @@ const (
 	minPrefetchKeys = 4
 )
 
-// prefetch loads into the CPU cache the keys of the commands that use the first unit's database.
+// prefetch warms the CPU cache with each command's first key. It skips commands that use a
+// different database than the first unit.
 func (a *applier) prefetch(units []unit, timestamp int64) {
 	a.cb.keys = a.cb.keys[:0]
 	for i := range units {
@@ -124,9 +125,9 @@ func (a *applier) prefetch(units []unit, timestamp int64) {
 	clear(a.cb.keys)
 }
 
-// removalsPerLock is the number of keys that a tick or eviction removes per acquisition of the
-// store lock. Each removal may be the first write to its shard after a freeze, which copies the
-// shard. The value affects the operation count, so changing it requires a new apply level.
+// removalsPerLock is how many keys a tick or eviction removes before it releases the store lock. It
+// is small because the first write to a shard after a freeze copies the whole shard. The value
+// affects the operation count, so changing it requires a new apply level.
 const removalsPerLock = 16
 
 // applyUnit applies one unit at timestamp (ms) and returns its reply and events. Ticks and
@@ -150,7 +151,6 @@ func (a *applier) applyUnit(u *unit, timestamp int64, seed uint64) (resp.Value, 
 	return resp.None, events
 }
 
-// applyAtomically applies a unit in a single store update.
 func (a *applier) applyAtomically(u *unit, timestamp int64, seed uint64) (resp.Value, []store.Event) {
 	a.cb.unit = u
 	events := a.store.Update(timestamp, seed, a.cb.update)

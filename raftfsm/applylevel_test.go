@@ -23,8 +23,8 @@ func (l *levelRecorder) Apply(e *raft.Log) any {
 	return l.FSM.Apply(e)
 }
 
-// Entries use level 1 until an entry raises the cluster's level; that entry and all later ones use
-// the new level. A level that is not higher, or is unsupported, is rejected.
+// Entries use level 1 until an entry raises the cluster's level. That entry and all later ones use
+// the new level. RaiseLevel rejects a level that is unsupported or not above the current one.
 func TestEntriesUseClusterLevel(t *testing.T) {
 	r := newFSM(t)
 	l := &levelRecorder{FSM: r.fsm}

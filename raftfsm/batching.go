@@ -7,10 +7,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Every entry costs each node an fsync, several messages and wakeups regardless of its size, so it
-// pays to put many requests into one entry. Small batches accumulate while an entry is in flight.
-// After it is applied, the Proposer lingers briefly so that the clients that just received replies
-// can send their next requests. See docs/adr/0010-group-commit.md.
+// Every entry costs each node an fsync, several messages and several wakeups, regardless of its
+// size, so it pays to put many requests into one entry. Small batches accumulate while an entry is
+// in flight. After that entry is applied, the Proposer lingers briefly, so that the clients that
+// just received replies can send their next requests. See docs/adr/0010-group-commit.md.
 
 const (
 	// flushBytes is the queue size at which requests are sent without waiting for the entry in
@@ -18,7 +18,7 @@ const (
 	flushBytes = 128 << 10
 	// maxLinger limits the wait for clients that just received replies.
 	maxLinger = 2 * time.Millisecond
-	// maxSkips caps the backoff, in entries sent without lingering, after lingering has timed out.
+	// maxSkips caps the number of entries that are sent without lingering after a linger times out.
 	maxSkips = 64
 )
 
@@ -26,7 +26,7 @@ const (
 type batching struct {
 	expected int           // number of batches to linger for; 0 if not lingering
 	until    time.Duration // clock.Mono at which lingering ends
-	timer    *time.Timer   // wakes Run at until
+	timer    *time.Timer   // wakes Run when lingering ends
 	skips    int           // remaining entries to send without lingering
 	backoff  int           // value of skips after the last timeout
 }
@@ -56,8 +56,9 @@ func (c *batching) ready(q *partQueue, inFlight int) bool {
 
 func (c *batching) stop() { c.expected = 0 }
 
-// linger starts waiting for the given number of batches once no entry is in flight. batches counts
-// those that were just replied to or queued meanwhile; took is the latency of the last entry.
+// linger delays the next entry until the given number of batches is queued or a short timeout
+// expires. batches is the number of batches that just received replies or were queued in the
+// meantime. took is the latency of the last entry.
 func (c *batching) linger(batches int, took time.Duration, wake func()) {
 	if c.skips > 0 {
 		c.skips--
@@ -72,8 +73,8 @@ func (c *batching) linger(batches int, took time.Duration, wake func()) {
 	c.timer.Reset(wait)
 }
 
-// partQueue holds client requests in arrival order. Parts that are known to be expensive (heavy)
-// are queued behind all others (light) and alternate with them.
+// partQueue holds client requests in arrival order, in two sections: light parts first, then heavy
+// parts, which are known to be expensive. Entries are filled from the two sections in turn.
 type partQueue struct {
 	parts []queued
 	heavy int // number of heavy parts
@@ -84,7 +85,7 @@ type partQueue struct {
 type queued struct {
 	part
 	size int
-	rank int // scratch space for giveTurnLocked
+	rank int // sort key, used only by giveTurnLocked
 }
 
 // push appends a part to the light or heavy section of the queue.

@@ -44,8 +44,8 @@ func TestSmallBatchesAccumulateWhileEntryInFlight(t *testing.T) {
 	}
 }
 
-// After an entry is applied, the next one waits for the same number of batches, unless it is large
-// or the linger time has passed.
+// After an entry is applied, the Proposer waits for as many batches as that entry held, unless the
+// queue is already large or the linger time has passed.
 func TestNextEntryLingersForRepliedClients(t *testing.T) {
 	c := lingering(&batching{})
 	if c.ready(queueOf(1, 1), 0) {
@@ -87,8 +87,8 @@ func TestLingerIsBounded(t *testing.T) {
 	}
 }
 
-// After timeouts, lingering backs off to once in 65 entries; one success resets the backoff.
-// Repeated calls to ready before a send make no difference.
+// After repeated timeouts, the Proposer lingers only once in 65 entries, and one successful linger
+// resets the backoff. Calling ready several times before a send does not change this.
 func TestLingerBacksOffAfterTimeouts(t *testing.T) {
 	var c batching
 	send := func(q *partQueue) {

@@ -19,7 +19,7 @@ import (
 // block is one block of a snapshot.
 type block struct {
 	kind    byte
-	sum     uint32 // as written
+	sum     uint32 // checksum from the original snapshot
 	payload []byte
 }
 
@@ -77,7 +77,7 @@ func manyBlocks(t *testing.T) ([]byte, uint64) {
 	return buf.Bytes(), f.Digest()
 }
 
-// Garbage collection is expensive with a large data set.
+// Writing a snapshot must create little garbage, because collection is slow with a large data set.
 func TestSnapshotDoesNotAllocatePerKey(t *testing.T) {
 	const keys = 5000
 	st := store.New(1)
@@ -140,7 +140,7 @@ func TestBlockSequenceIsVerified(t *testing.T) {
 			swapped[i-1], swapped[i] = swapped[i], swapped[i-1]
 			mustFail(fmt.Sprint("swapped with its predecessor: block ", i), swapped)
 		}
-		for _, kind := range []byte{blockHeader, blockSystem, blockSide, blockData, blockTrailer, 0} {
+		for _, kind := range []byte{blockHeader, blockSystem, blockDBMeta, blockData, blockTrailer, 0} {
 			if kind != list[i].kind {
 				renamed := slices.Clone(list)
 				renamed[i].kind = kind
@@ -150,7 +150,8 @@ func TestBlockSequenceIsVerified(t *testing.T) {
 	}
 }
 
-// Corrupt contents with valid checksums either restore the original state or are rejected (P6).
+// A snapshot whose contents were changed and whose checksums were recomputed is rejected, unless it
+// still restores the original state (P6).
 func TestValidChecksumsCannotHideCorruption(t *testing.T) {
 	testkit.SkipIfRace(t)
 	encoded, digest := manyBlocks(t)
@@ -221,7 +222,8 @@ func TestInvalidBlockLengthIsRejected(t *testing.T) {
 			t.Fatalf("length %d: %d bytes were read", length, read)
 		}
 		runtime.ReadMemStats(&after)
-		if got := after.TotalAlloc - before.TotalAlloc; got > maxPayload/2 { // process-wide
+		// Includes other goroutines' allocations.
+		if got := after.TotalAlloc - before.TotalAlloc; got > maxPayload/2 {
 			t.Errorf("length %d: %d bytes were allocated", length, got)
 		}
 	}

@@ -18,7 +18,6 @@ type changeTracker struct {
 	report  func(authors []author, events []store.Event)
 }
 
-// begin resets the tracker for a new update.
 func (w *changeTracker) begin(tx *store.Tx) { w.tx, w.authors = tx, w.authors[:0] }
 
 // ran is called after each command. Commands run by a script are reported before the script itself.
@@ -36,7 +35,6 @@ func (w *changeTracker) ran(c *command.Call) {
 	}
 }
 
-// end reports the events of the finished update.
 func (w *changeTracker) end(events []store.Event) {
 	if len(events) > 0 {
 		w.report(w.authors, events)

@@ -3,15 +3,15 @@ package raftfsm
 import "github.com/holdfast/holdfast/store"
 
 // Checkpoints configures when the state is compared across nodes. All nodes pick the same entries
-// without coordination: those at which the index crosses a multiple of Every. The interval is
-// doubled until the data set is at most checkpointBytes per Every entries, so digests never cost
-// more than a fixed share of the work of applying the log.
+// without coordination: those at which the index crosses a multiple of Every. The interval doubles
+// each time the data set doubles beyond checkpointBytes, so that computing digests never takes more
+// than a fixed share of the time spent applying the log.
 type Checkpoints struct {
 	// Every is the interval in log entries; 0 disables checkpoints.
 	Every uint64
-	// Take is called on the FSM goroutine after the entry at index, and must return quickly. To use
-	// the state, it calls freeze before returning and releases the view later. It is also called
-	// after an entry in which a command panicked.
+	// Take is called on the FSM goroutine after the entry at index is applied, and must return
+	// quickly. If it needs the state, it must call freeze before returning and release the view
+	// later. Take is also called after any entry in which a command panicked.
 	Take func(index uint64, freeze func() *store.Frozen)
 }
 

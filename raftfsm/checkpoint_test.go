@@ -49,7 +49,8 @@ func randomLog(rnd *rand.Rand, n int) []logged {
 }
 
 // Nodes that apply the same log take the same checkpoints with the same digests, however often they
-// restore snapshots. A node with a multiple of the interval takes a subset of them.
+// restore snapshots. A node whose interval is a multiple of theirs takes a subset of the
+// checkpoints.
 func TestCheckpointsAgreeAcrossNodes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 8))
 	log := randomLog(rnd, 900)

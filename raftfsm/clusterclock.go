@@ -26,7 +26,7 @@ import (
 type clusterClock struct {
 	clock  clock.Clock
 	offset atomic.Int64 // ns; cluster time minus clock.Boot
-	floor  atomic.Int64 // ms; the highest time returned or applied
+	floor  atomic.Int64 // ms; the highest time returned by now or seen in an entry
 	// leading is set while this node is the established master and assigns timestamps.
 	leading atomic.Bool
 
@@ -39,17 +39,18 @@ type clusterClock struct {
 		establishOffset int64 // offset used for the last establishing entry
 
 		steering steering
-		reading  reading // most recent reading
+		reading  reading // last comparison with the voters' wall clocks
 		// provisional is set if this node became the master with neither a trusted estimate nor a
-		// majority of agreeing wall clocks. It then follows the first such majority immediately.
+		// majority of agreeing wall clocks. Once a majority agrees, it is followed without
+		// stepDelay.
 		provisional bool
 		steps       uint64 // number of corrections larger than tolerance
 	}
 }
 
 const (
-	// masterShift limits slewing back to the master's time to 1/8 (2^-3) of the elapsed time, which
-	// is faster than slewDivisor lets the master itself slew.
+	// A replica that is ahead of the master slews back by at most 1/8 (2^-masterShift) of the
+	// elapsed time. That is faster than the master can slew, so the replica keeps up.
 	masterShift = 3
 	// maxBackStep limits how far one response from the master moves the estimate back.
 	maxBackStep = 50 * time.Millisecond
@@ -88,7 +89,7 @@ func (s *clusterClock) applied(timestamp int64) {
 	s.notBeforeLocked(timestamp, s.clock.Boot())
 }
 
-// notBeforeLocked advances the estimate so that it is at least timestamp at clock.Boot time boot.
+// notBeforeLocked advances the estimate so that it is at least timestamp when clock.Boot is boot.
 func (s *clusterClock) notBeforeLocked(timestamp int64, boot time.Duration) {
 	if s.leading.Load() {
 		return // this node assigned the timestamp and may have steered its estimate since
@@ -141,8 +142,8 @@ func (s *clusterClock) establishingTime(c Clocks) int64 {
 	return max(s.now(), (int64(s.clock.Boot())+s.mu.establishOffset)/int64(time.Millisecond))
 }
 
-// established records that an establishing entry of this node was applied. It adopts the offset
-// behind that entry's timestamp, so the time spent committing the entry is not lost.
+// established records that this node's establishing entry was applied. It adopts the offset from
+// which the entry's timestamp was computed, so the time spent committing the entry is not lost.
 func (s *clusterClock) established() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,8 +151,8 @@ func (s *clusterClock) established() {
 	s.offset.Store(max(s.offset.Load(), s.mu.establishOffset))
 }
 
-// readiness reports whether establishingTime has all possible inputs, and whether it has enough. It
-// lacks enough only before a cluster's first entry, while a majority of clocks is unknown.
+// readiness implements FSM.ClockReadiness. enough is false only before the cluster's first entry,
+// as long as no majority of the wall clocks is known.
 func (s *clusterClock) readiness(c Clocks) (all, enough bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -193,7 +194,6 @@ func (s *clusterClock) stats() (reading, uint64) {
 	return s.mu.reading, s.mu.steps
 }
 
-// isTrusted reports whether the estimate is trusted.
 func (s *clusterClock) isTrusted() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

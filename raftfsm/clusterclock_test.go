@@ -98,7 +98,7 @@ func TestReplicaClockDoesNotDrift(t *testing.T) {
 func TestDelayedMessagesDoNotSlowClock(t *testing.T) {
 	c, s := newTestClock()
 	s.observeMaster(baseTime, c.Boot())
-	c.Advance(time.Hour) // partitioned
+	c.Advance(time.Hour) // no contact with the master for an hour
 	start := s.now()
 	for i := range int64(10_000) {
 		s.applied(baseTime + i)
@@ -109,10 +109,10 @@ func TestDelayedMessagesDoNotSlowClock(t *testing.T) {
 }
 
 // A node that has only replayed old entries adopts the median wall clock when it becomes the
-// master, unless that is behind the state.
+// master, unless the median is earlier than the last applied timestamp.
 func TestUntrustedClockUsesMedian(t *testing.T) {
 	c, s := newTestClock()
-	for i := range int64(1000) { // a day's entries in a second
+	for i := range int64(1000) { // replay a day's entries in one second
 		s.applied(baseTime - 86_400_000 + i*86_400)
 		c.Advance(time.Millisecond)
 	}
@@ -144,7 +144,7 @@ func TestUntrustedClockUsesMedian(t *testing.T) {
 // Replayed entries are never mistaken for live ones, even if the replay runs at the original pace,
 // so downtime counts after a full cluster restart (P4).
 func TestReplayIsNotTrusted(t *testing.T) {
-	// Delay after the first entry or a snapshot.
+	// election is the delay between the first entry or snapshot and the rest of the replay.
 	for _, election := range []time.Duration{0, 20 * time.Second} {
 		for _, every := range []time.Duration{time.Millisecond, 100 * time.Millisecond, 200 * time.Millisecond} {
 			c, s := newTestClock()
@@ -161,8 +161,8 @@ func TestReplayIsNotTrusted(t *testing.T) {
 	}
 }
 
-// The time between creating and applying an establishing entry, spent replaying the log and writing
-// the entry, counts toward cluster time, even after abandoned attempts (P4).
+// Cluster time includes the time between creating and applying an establishing entry, which is
+// spent replaying the log and writing the entry. This holds even after abandoned attempts (P4).
 func TestEstablishLatencyCountsTowardClusterTime(t *testing.T) {
 	c, s := newTestClock()
 	for range 3 {

@@ -106,7 +106,6 @@ func (d *decoder) member() store.Member {
 	}
 }
 
-// Health flags.
 const (
 	healthDown    = 1
 	healthDeposed = 2

@@ -146,7 +146,8 @@ func TestCommandsCopyRetainedArguments(t *testing.T) {
 	}
 }
 
-// Entries identify commands by canonical name, so every read and write command must resolve by it.
+// Entries identify commands by canonical name, so lookup by that name must work for every read and
+// write command.
 func TestCommandsAreFoundByCanonicalName(t *testing.T) {
 	table := dataTable(t)
 	n := 0
@@ -203,28 +204,29 @@ func (o *overwriting) Apply(l *raft.Log) any {
 // regardless of the reads that the node served before (P6).
 func TestReadsInTransactionsAreDeterministic(t *testing.T) {
 	table := dataTable(t)
-	requestedAt, idle := newFSMWithTable(t, table), newFSMWithTable(t, table)
+	reader, idle := newFSMWithTable(t, table), newFSMWithTable(t, table)
 	random := command.Request{Call: command.Call{Spec: table.ByName("randomkey"), Args: [][]byte{[]byte("randomkey")}}}
 	var reqs []command.Request
 	for i := range 200 {
 		reqs = append(reqs, requestWithNumber(t, table, fmt.Sprintf("set k%d v pxat", i), wall+1000+int64(i)%2*100_000))
 	}
-	for _, r := range []*rig{requestedAt, idle} {
+	for _, r := range []*rig{reader, idle} {
 		r.apply(1, raftfsm.Entry(wall, 1, reqs...))
 	}
 	for range 5 { // only one node serves reads
-		requestedAt.fsm.View(0, func(rd *store.Reader) { random.Spec.Do.Read(rd, random.Args) })
+		reader.fsm.View(0, func(rd *store.Reader) { random.Spec.Do.Read(rd, random.Args) })
 	}
-	for _, r := range []*rig{requestedAt, idle} {
+	for _, r := range []*rig{reader, idle} {
 		r.apply(2, raftfsm.Entry(wall+2000, 7, transaction(nil, random, random, random, random)))
 	}
-	if requestedAt.fsm.Digest() != idle.fsm.Digest() {
+	if reader.fsm.Digest() != idle.fsm.Digest() {
 		t.Fatal("RANDOMKEY removed different keys on a node that had served reads")
 	}
 }
 
-// KEYS does not list a key that a read on the same node has hidden as expired (P4). A replica hides
-// it by cluster time; the master, whose reads wait for the removal, once that is committed.
+// KEYS does not list a key that a read on the same node has reported as expired (P4). A replica
+// hides the key as soon as it expires by cluster time. The master hides it once the removal is
+// committed, because its reads wait for that.
 func TestKeysOmitsKeysHiddenAsExpired(t *testing.T) {
 	table := dataTable(t)
 	keys := table.ByName("keys")

@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/testkit"
-	drawn "github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
@@ -82,7 +82,7 @@ type scenario struct {
 // randomScenario generates real commands on all data types, some of which set short TTLs.
 func randomScenario(tb testing.TB, seed uint64, phases int) scenario {
 	tb.Helper()
-	table, d := fullTable(tb), drawn.New(seed)
+	table, d := fullTable(tb), dice.New(seed)
 	s := scenario{lookup: table.ByName}
 	for range phases {
 		c := phase{after: time.Duration(d.IntN(400)) * time.Millisecond}
@@ -127,9 +127,9 @@ func usesRandomness(argv []string) bool {
 	})
 }
 
-// play runs the scenario on a master. cut splits each phase's requests into batches, and pause is
+// play runs the scenario on a master. split splits each phase's requests into batches, and pause is
 // called between batches. seen holds the replies and the sorted events of each phase.
-func (s *scenario) play(t *testing.T, cut func(reqs []command.Request) [][]command.Request, pause func(r *rig)) (r *rig, seen []string) {
+func (s *scenario) play(t *testing.T, split func(reqs []command.Request) [][]command.Request, pause func(r *rig)) (r *rig, seen []string) {
 	t.Helper()
 	r = newFSMWith(t, s.lookup)
 	r.run()
@@ -138,7 +138,7 @@ func (s *scenario) play(t *testing.T, cut func(reqs []command.Request) [][]comma
 	before := 0
 	for _, c := range s.phases {
 		r.clock.Advance(c.after)
-		for _, reqs := range cut(c.reqs) {
+		for _, reqs := range split(c.reqs) {
 			seen = append(seen, outcomes(r.submit(slices.Clone(reqs)...))...)
 			pause(r)
 		}
@@ -180,17 +180,17 @@ func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 			s.phases = randomPhases(rnd, 30)
 		}
 		full := func(reqs []command.Request) [][]command.Request { return [][]command.Request{reqs} }
-		chunks := func(reqs []command.Request) (cuts [][]command.Request) {
+		chunks := func(reqs []command.Request) (batches [][]command.Request) {
 			for len(reqs) > 0 {
 				n := 1 + rnd.IntN(len(reqs))
-				cuts = append(cuts, reqs[:n])
+				batches = append(batches, reqs[:n])
 				reqs = reqs[n:]
 			}
-			return cuts
+			return batches
 		}
 		straight, want := s.play(t, full, func(*rig) {})
 		for name, pause := range map[string]func(r *rig){
-			"cut": func(*rig) {},
+			"split": func(*rig) {},
 			"restored": func(r *rig) {
 				if rnd.IntN(4) == 0 {
 					if err := r.restore(r.snapshot()); err != nil {

@@ -51,8 +51,8 @@ var (
 		"is no longer supported; export the data with that version and load it into a new cluster")
 )
 
-// proposalID identifies a proposal by a random process ID and a per-process sequence number. The
-// proposing process's FSM uses it to find the requests that are waiting for the entry.
+// proposalID identifies a proposal by a random process ID and a per-process sequence number. On the
+// proposing node, the FSM uses it to find the requests that are waiting for the entry.
 type proposalID struct{ process, seq uint64 }
 
 // entryHeader holds the fields shared by all units of an entry.
@@ -74,7 +74,8 @@ type establishment struct {
 	settings  store.Settings
 }
 
-// unitPayload holds the payloads of all units other than plain commands, to keep unit small.
+// unitPayload holds the data of every unit kind except unitCommand. It is a separate struct so that
+// unit stays small.
 type unitPayload struct {
 	watch     []command.Watched
 	queue     []command.Call
@@ -85,14 +86,15 @@ type unitPayload struct {
 	member    store.Member
 	settings  store.Settings
 	health    map[string]store.Health
-	// For unitWait and unitEndWaits; a zero Seq means all waiters of the process.
+	// wait identifies the waiter of a unitWait or unitEndWaits. A zero Seq means all waiters of the
+	// process.
 	wait store.WaitID
 }
 
-// unit is one decoded unit. Its bytes alias the entry.
+// unit is one decoded unit. Its byte slices point into the entry's data.
 type unit struct {
 	kind    unitKind
-	skipped bool         // see unitSkipped
+	skipped bool         // the unit must not be executed; see unitSkipped
 	offset  int32        // position of the unit's first byte in the entry
 	cmd     command.Call // for unitCommand and unitWait
 	*unitPayload
@@ -103,7 +105,7 @@ func (u *unit) isRequest() bool {
 	return u.kind == unitCommand || u.kind == unitWait || u.kind == unitExec
 }
 
-// maxUserVarint is the maximum encoded size of a user number or a user name's length.
+// maxUserVarint is the maximum size of the varint for a user number or a user name's length.
 const maxUserVarint = 2
 
 // maxHeaderSize is the maximum encoded size of an entry header, excluding user names.
@@ -144,7 +146,6 @@ func callSize(c *command.Call) int {
 // isLogged reports whether a queued command of a transaction is written to the log.
 func isLogged(q *command.Call) bool { return q.Spec.Do.Route != command.RouteRead }
 
-// countLogged returns the number of commands in x that are written to the log.
 func countLogged(x *command.Exec) (n int) {
 	for i := range x.Queue {
 		if isLogged(&x.Queue[i]) {
@@ -182,7 +183,7 @@ func appendHeader(dst []byte, h entryHeader, units int) []byte {
 	return binary.AppendUvarint(dst, uint64(units))
 }
 
-// appendRequest appends r as one unit. r must not be a read, and h must already list its users.
+// appendRequest appends r as one unit. r must not be a read, and its users must already be in h.
 func appendRequest(dst []byte, r *command.Request, h *entryHeader) []byte {
 	if r.MayWait() {
 		return appendCall(appendWait(dst, unitWait, r.Wait), &r.Call, h)
@@ -205,7 +206,7 @@ func appendRequest(dst []byte, r *command.Request, h *entryHeader) []byte {
 // noUser is the user number of commands issued by the server itself.
 const noUser = 0
 
-// addUsers adds the users of r that the header does not list yet.
+// addUsers adds r's users to the header, skipping duplicates.
 func (h *entryHeader) addUsers(r *command.Request) {
 	h.addUser(r.User)
 	if r.Exec != nil {
@@ -319,14 +320,14 @@ func appendEstablish(dst []byte, e establishment) []byte {
 // decode. It is not safe for concurrent use.
 type entryDecoder struct {
 	lookup  func(name string) *command.Spec
-	names   map[string]cachedSpec // caches lookup, so that known names cost no allocation
+	names   map[string]cachedSpec // results of lookup, cached to avoid allocations
 	users   map[string]string     // interned user names
 	callers []string              // users of the current entry
 	units   []unit
 	args    [][]byte // arena for all argument lists
 }
 
-// cachedSpec is a command spec with its Args[0].
+// cachedSpec is a command spec together with the name to use as Args[0].
 type cachedSpec struct {
 	spec *command.Spec
 	name []byte
@@ -414,8 +415,8 @@ func (u *unit) allowed(level uint64) bool {
 	}
 }
 
-// CheckEntry checks from an entry's format and level whether this release can apply it. It returns
-// nil or an error that wraps ErrNewerEntry, ErrObsolete or ErrBadEntry.
+// CheckEntry reports an error if this release does not support an entry's format or apply level.
+// The error wraps ErrNewerEntry, ErrObsolete or ErrBadEntry.
 func CheckEntry(data []byte) error {
 	d := decode(data)
 	_, err := d.version()
@@ -494,7 +495,6 @@ func (x *entryDecoder) unit(d *decoder) (unit, error) {
 	return u, nil
 }
 
-// wait decodes a unitWait or unitEndWaits.
 func (x *entryDecoder) wait(d *decoder, u *unit) (err error) {
 	u.wait = store.WaitID{Process: d.Fixed64(), Seq: d.Fixed64()}
 	if d.Bad || u.wait.Process == 0 {
@@ -555,7 +555,7 @@ func (x *entryDecoder) call(d *decoder) (command.Call, error) {
 	return c, nil
 }
 
-// find returns the command with the given canonical name, which must be applicable.
+// find returns the command with the given canonical name, or an error if the FSM cannot execute it.
 func (x *entryDecoder) find(name []byte) (cachedSpec, error) {
 	if k, ok := x.names[string(name)]; ok {
 		return k, nil

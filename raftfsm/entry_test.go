@@ -158,7 +158,7 @@ func TestTruncatedEntryIsRejected(t *testing.T) {
 	}
 }
 
-// Counts that exceed the available data do not cause allocations.
+// An element count that exceeds the remaining data does not cause an allocation.
 func TestHugeCountsAllocateNothing(t *testing.T) {
 	x := newEntryDecoder(Lookup)
 	huge := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}

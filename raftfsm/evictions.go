@@ -13,8 +13,8 @@ import (
 // See docs/adr/0042-memory.md.
 
 const (
-	// maxEvicted is the most keys that one entry evicts: enough to make space for its requests,
-	// unless they are large. Choosing and removing that many takes about 10 ms.
+	// maxEvicted is the maximum number of keys that one entry evicts. That frees enough memory for
+	// the entry's requests unless they are large, and takes about 10 ms.
 	maxEvicted = 4096
 	// defaultSamples is the default value of maxmemory-samples.
 	defaultSamples = 5
@@ -22,13 +22,14 @@ const (
 
 // evictionProgress tracks how close eviction has brought the data set to maxmemory.
 type evictionProgress struct {
-	limit  int64 // maxmemory
+	limit  int64 // current value of maxmemory
 	excess int64 // smallest excess over limit seen so far, in bytes
 }
 
-// evict chooses the keys for f to evict; if they are not enough, later entries evict more. If the
-// excess comes from lowering maxmemory, requests continue meanwhile, because catching up may take
-// minutes. If it comes from growth, requests wait, because writes could outpace eviction.
+// evict chooses the keys that f will evict. If they do not free enough memory, later entries evict
+// more. If the excess comes from lowering maxmemory, requests continue in the meantime, because
+// catching up may take minutes. If it comes from new data, requests wait, because writes could
+// otherwise outpace eviction.
 func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 	if f.establishes() {
 		p.eviction = evictionProgress{}

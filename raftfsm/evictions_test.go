@@ -34,8 +34,8 @@ func (r *rig) limit(policy string, limit int64) {
 	}
 }
 
-// The data set never exceeds maxmemory by more than two entries add, regardless of write volume and
-// value size, and followers evict the same keys.
+// The data set never exceeds maxmemory by more than the size of two entries, regardless of write
+// volume and value size. Followers evict the same keys as the master.
 func TestWritesEvictToMakeSpace(t *testing.T) {
 	testkit.SkipIfRace(t)
 	const limit = 4 << 20
@@ -69,8 +69,8 @@ func TestWritesEvictToMakeSpace(t *testing.T) {
 	eventually(t, "the master reports the same eviction count", func() bool { return r.fsm.Stats().Evicted == evicted })
 }
 
-// After a value that displaces more keys than one entry can evict, requests wait until there is
-// space again. The first request is already in flight by the time that is known.
+// If a large value requires more evictions than fit into one entry, later requests wait until there
+// is space again. Only the first of them gets through, because it is already in flight.
 func TestRequestsWaitForEvictions(t *testing.T) {
 	const limit = 8 << 20
 	r := newLimited(t, "allkeys-random", limit)
@@ -149,7 +149,8 @@ func TestPauseDoesNotWaitForEvictions(t *testing.T) {
 	}
 }
 
-// A new master may not yet have applied its predecessor's evictions, or a higher limit.
+// The establishing entry evicts nothing, because the new master may not have applied its
+// predecessor's evictions or a raised limit yet.
 func TestEstablishingEntryEvictsNothing(t *testing.T) {
 	r := newLimited(t, "", 0)
 	r.shrink()
@@ -162,8 +163,8 @@ func TestEstablishingEntryEvictsNothing(t *testing.T) {
 	eventually(t, "the next entry evicts", func() bool { return r.fsm.Stats().Evicted > 0 })
 }
 
-// An entry whose tick exhausts the work budget defers its requests but not its evictions, because
-// the proposing node executes those (P6).
+// If a tick exhausts an entry's work budget, the requests are deferred but the evictions are not.
+// The proposing node always executes the evictions, so the other nodes must too (P6).
 func TestEvictionsAreNeverDeferred(t *testing.T) {
 	const expiring = 60_000
 	r := newFSM(t)
@@ -193,13 +194,13 @@ func TestEvictionsAreNeverDeferred(t *testing.T) {
 		entry(index, raftfsm.Entry(wall, 1, chunk...))
 		index++
 	}
-	entry(index, raftfsm.SweepEntry(wall+1, expired, chosen...))
+	entry(index, raftfsm.TickAndEvictionEntry(wall+1, expired, chosen...))
 	if n := r.fsm.Stats(); n.Expired != expiring || n.Evicted != 1 {
 		t.Errorf("%d keys expired and %d were evicted", n.Expired, n.Evicted)
 	}
 }
 
-// A lowered limit is reached without any writes.
+// After maxmemory is lowered, the master evicts keys even if no writes arrive.
 func TestIdleMasterEvicts(t *testing.T) {
 	r := newLimited(t, "", 0)
 	var reqs []command.Request

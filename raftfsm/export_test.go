@@ -141,8 +141,8 @@ func TickEntry(timestamp int64, expired ...store.ExpiredKey) []byte {
 	return appendTick(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 1), expired)
 }
 
-// SweepEntry encodes an entry with a tick and an eviction.
-func SweepEntry(timestamp int64, expired []store.ExpiredKey, keys ...store.EvictedKey) []byte {
+// TickAndEvictionEntry encodes an entry with a tick and an eviction.
+func TickAndEvictionEntry(timestamp int64, expired []store.ExpiredKey, keys ...store.EvictedKey) []byte {
 	return appendEviction(appendTick(appendHeader(nil, entryHeader{level: 1, timestamp: timestamp}, 2), expired), keys)
 }
 

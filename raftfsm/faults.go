@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// faultKey, if set, is a key whose modification kills the process.
+// If faultKey is set, any write to that key kills the process.
 var faultKey = os.Getenv("FAULT_CRASH_KEY")
 
 // crashFault kills the process in the middle of a request, as the OOM killer would.

@@ -48,8 +48,8 @@ func TestFenceRejectsClientWrites(t *testing.T) {
 	r.replay(r.table)
 }
 
-// A fenced cluster can follow the cluster that replaced it even though it has keys. That lifts the
-// fence, and a fence update issued earlier has no effect.
+// A fenced cluster can become the standby of the cluster that replaced it, even though it is not
+// empty. Doing so lifts the fence and invalidates fence updates that were issued earlier.
 func TestFencedClusterCanBecomeStandby(t *testing.T) {
 	r := newImportRig(t)
 	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)
@@ -66,6 +66,7 @@ func TestFencedClusterCanBecomeStandby(t *testing.T) {
 		t.Errorf("fenced: %v, k is %s", r.store.Fence().IsActive(), r.value("k"))
 	}
 	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
-	wantOutcomes(t, r.submit(write), "-"+string(resp.Fenced("b:1"))+"\r\n") // no longer a standby
+	// The fence applies again after the standby role ends.
+	wantOutcomes(t, r.submit(write), "-"+string(resp.Fenced("b:1"))+"\r\n")
 	r.replay(r.table)
 }

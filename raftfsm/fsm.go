@@ -1,7 +1,7 @@
 // Package raftfsm implements the replicated state machine: the log entry encoding, the FSM that
 // applies entries to the store, the Proposer that batches client requests into entries, key
-// expiration ticks, and the snapshot format. It calls Raft only through Applier and does not deal
-// with sockets, membership or files.
+// expiration, and the snapshot format. It calls Raft only through Applier and does not deal with
+// sockets, membership or files.
 package raftfsm
 
 import (
@@ -44,17 +44,17 @@ type Watcher interface {
 	// Watching reports whether events are currently needed. It is called without locks after each
 	// unit that changed something, and must cost no more than an atomic load.
 	Watching() bool
-	// Changed receives the events of a unit, then those of the waiters that it unblocked. It is
-	// called in order on the FSM goroutine, after the store lock is released and before the request
-	// is completed. origin is the batch's Origin, or 0 if the request did not come from this node.
-	// events is valid only during the call.
+	// Changed receives a unit's events, followed by the events of any waiters that the unit
+	// unblocked. It is called in log order on the FSM goroutine, after the store lock is released
+	// and before the request completes. origin is the batch's Origin, or 0 if the request did not
+	// come from this node. events is valid only during the call.
 	Changed(origin int64, events []store.Event)
 }
 
 // Waits is notified when waiters (blocked commands such as BLPOP) complete. Its methods are called
 // on the FSM goroutine, after the events of the unit that released the waiter.
 type Waits interface {
-	// Ended reports the outcome of a waiter, which may belong to any node: Replied, or Refused if
+	// Ended reports the outcome of a waiter, which may belong to any node: Replied, or Rejected if
 	// it consumed nothing and never will.
 	Ended(id store.WaitID, o command.Outcome, reply resp.Value)
 	// Lost reports that waiters may have completed without a call to Ended.
@@ -77,8 +77,8 @@ type Config struct {
 	// on the FSM goroutine under the store lock and must return quickly. reader is the connection
 	// ID if the client caches what the script reads, and 0 otherwise.
 	Called func(reader int64, c *command.Call, reply resp.Value, work int64)
-	// Denied receives the ACL denials of scripts in the entries that this node proposed, under the
-	// same conditions as Called. origin is the connection ID, or 0 if another node forwarded the
+	// Denied is called for each ACL denial inside a script that this node proposed. Like Called, it
+	// runs under the store lock. origin is the connection ID, or 0 if another node forwarded the
 	// script.
 	Denied func(origin int64, c *command.Call, why acl.Denial, object []byte)
 	// Fatal is called once, on the FSM goroutine, if the FSM halts. The node must then stop.
@@ -105,7 +105,7 @@ type FSM struct {
 	level     atomic.Uint64 // the cluster's apply level
 	stats     fsmStats
 
-	reads struct{ expensive, frozen sync.Mutex } // see View and ViewFrozen
+	reads struct{ expensive, frozen sync.Mutex } // serialize reads; see View and ViewFrozen
 
 	// The remaining fields are owned by Raft's FSM goroutine.
 	decoder   *entryDecoder
@@ -114,14 +114,14 @@ type FSM struct {
 	term      uint64 // term of the last applied entry
 	halted    error  // if set, no further entries are applied
 
-	// onDenied is f.denied, bound once; nil without Config.Denied.
+	// onDenied caches the method value f.denied. It is nil if Config.Denied is nil.
 	onDenied func(c *command.Call, why acl.Denial, object []byte)
 
 	// cur describes the entry being applied.
 	cur struct {
 		index      uint64
 		origin     int64 // connection that sent the current request
-		reader     int64 // origin if that request is Cached, otherwise 0
+		reader     int64 // same as origin if the client caches its reads, otherwise 0
 		panicked   bool  // a command in the entry panicked
 		sawExpired bool  // an inline read saw an expired key whose removal is not committed yet
 	}
@@ -199,7 +199,6 @@ func (f *FSM) Apply(l *raft.Log) any {
 	return nil
 }
 
-// halt stops the FSM permanently.
 func (f *FSM) halt(err error) error {
 	f.halted = err
 	f.cfg.Log.Error("state machine stopped", "err", err)
@@ -212,7 +211,7 @@ func (f *FSM) halt(err error) error {
 // run applies the units of one entry until its work budget is exhausted. If this process proposed
 // the entry, run also completes each request as it is applied and executes the inline reads.
 func (f *FSM) run(h *entryHeader, units []unit, p *proposal, u *Update) {
-	if len(units) == 0 { // still advance cluster time
+	if len(units) == 0 { // an empty entry still advances cluster time
 		f.cfg.Store.Update(f.timestamp, h.seed, func(*store.Tx) {})
 	}
 	next := 0
@@ -238,7 +237,8 @@ func (f *FSM) run(h *entryHeader, units []unit, p *proposal, u *Update) {
 			f.deliver(p, &p.parts[i], step)
 		}
 	}
-	// Other nodes do not know opUnits, so they recognize the units that may be deferred by kind.
+	// Only the proposing node knows opUnits, so the others use the unit kind to decide what can be
+	// deferred.
 	for next < len(units) && (!f.applier.exhausted() || !units[next].isRequest()) {
 		step(nil)
 	}
@@ -278,10 +278,10 @@ func (f *FSM) deliver(p *proposal, t *part, step func(full *command.Exec) resp.V
 	f.cur.origin, f.applier.onDenied = 0, nil
 }
 
-// step applies one unit.
 func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	if x.skipped {
-		f.cfg.Store.Update(f.timestamp, seed, func(*store.Tx) {}) // still advance cluster time
+		// A skipped unit still advances cluster time.
+		f.cfg.Store.Update(f.timestamp, seed, func(*store.Tx) {})
 		return resp.Err(resp.ErrSkipped)
 	}
 	switch x.kind {
@@ -376,8 +376,8 @@ func (f *FSM) updateStats() {
 	f.stats.work.Add(uint64(f.applier.work))
 }
 
-// called reports a command run by a local client's script. It recovers from panics, because rolling
-// back the script on this node alone would make the replicas diverge.
+// called passes a script's command to Config.Called if the client is local. It recovers from
+// panics, because rolling back the script on this node alone would make the replicas diverge.
 func (f *FSM) called(c *command.Call, reply resp.Value, work int64) {
 	if f.cur.origin == 0 {
 		return
@@ -386,13 +386,13 @@ func (f *FSM) called(c *command.Call, reply resp.Value, work int64) {
 	f.cfg.Called(f.cur.reader, c, reply, work)
 }
 
-// denied reports an ACL denial inside a script. As in called, a panic must not affect the script.
+// denied reports an ACL denial inside a script. It recovers from panics, as FSM.called does.
 func (f *FSM) denied(c *command.Call, why acl.Denial, object []byte) {
 	defer f.recoverAccounting(c)
 	f.cfg.Denied(f.cur.origin, c, why, object)
 }
 
-// recoverAccounting logs a panic in the accounting for a script's command. It must be deferred.
+// recoverAccounting recovers from a panic in Config.Called or Config.Denied. It must be deferred.
 func (f *FSM) recoverAccounting(c *command.Call) {
 	if recover() != nil {
 		f.stats.panics.Add(1)
@@ -417,7 +417,7 @@ func (f *FSM) RepliedIndex() uint64 { return max(f.applying.Load(), f.applied.in
 // WaitApplied blocks until the entry at index has been applied or ctx is done.
 func (f *FSM) WaitApplied(ctx context.Context, index uint64) error { return f.applied.wait(ctx, index) }
 
-// Now returns the current cluster time in ms, at which reads execute. It never decreases.
+// Now returns the cluster time in ms that reads currently use. It never decreases.
 func (f *FSM) Now() int64 { return f.time.now() }
 
 // View runs fn with a reader for database db at the current cluster time and returns the expired
@@ -447,8 +447,8 @@ func (f *FSM) ViewFrozen(fn func(view *store.Frozen)) {
 
 // Freeze returns a frozen view of the current state, which the caller must release. On a replica
 // the view uses the current cluster time, like View, so it never lists a key that a read has
-// hidden. On the master it uses the last applied timestamp: keys expired by then are expired for
-// every later master too, while others disappear only once their removal is committed.
+// reported as expired. On the master it uses the last applied timestamp, because no later master
+// can go back before that time. Keys that expired later stay listed until their removal commits.
 func (f *FSM) Freeze() *store.Frozen {
 	view := f.cfg.Store.Freeze()
 	if f.time.leading.Load() {
@@ -457,7 +457,7 @@ func (f *FSM) Freeze() *store.Frozen {
 	return view.AdvanceTo(f.time.now())
 }
 
-// Digest returns a checksum of the logical state, equal on nodes that applied the same entries.
+// Digest returns a checksum of the state. Nodes that applied the same entries have equal digests.
 func (f *FSM) Digest() uint64 { return f.cfg.Store.Digest() }
 
 func (f *FSM) system() (sys store.System) {
@@ -479,7 +479,7 @@ type Stats struct {
 	Evicted  uint64 // keys evicted
 	Panics   uint64 // recovered panics in commands
 	Steps    uint64 // large corrections of cluster time toward the majority of wall clocks
-	Work     uint64 // work spent applying entries; a million is about 1 ms
+	Work     uint64 // work units spent applying entries; a million take about 1 ms
 }
 
 // Stats returns the FSM's counters.
@@ -512,7 +512,6 @@ type indexWaiter struct {
 	done  chan struct{}
 }
 
-// advance sets the index and wakes the goroutines waiting for it.
 func (m *watermark) advance(index uint64) {
 	m.mu.Lock()
 	m.index.Store(index)

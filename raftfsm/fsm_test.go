@@ -160,7 +160,7 @@ func TestUndecodableEntryHaltsFSM(t *testing.T) {
 	}{
 		"format": {newer, raftfsm.ErrNewerEntry}, "level": {level, raftfsm.ErrNewerEntry},
 		"command": {unknown, raftfsm.ErrNewerEntry}, "unit": {kind, raftfsm.ErrNewerEntry},
-		"cut": {good[:len(good)-1], raftfsm.ErrBadEntry}, "long": {append(slices.Clone(good), 0), raftfsm.ErrBadEntry},
+		"truncated": {good[:len(good)-1], raftfsm.ErrBadEntry}, "long": {append(slices.Clone(good), 0), raftfsm.ErrBadEntry},
 		"obsolete": {obsolete, raftfsm.ErrObsolete},
 		"empty":    {nil, raftfsm.ErrBadEntry},
 	} {

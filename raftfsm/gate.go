@@ -53,15 +53,16 @@ func (p *Proposer) opened(f *proposal, term uint64) {
 	wake.Notify(p.expireNow)
 }
 
-// StepDown closes the gate immediately. Queued requests are rejected; those already handed to Raft
-// and not yet being applied are in doubt. The next Establish reopens the gate.
+// StepDown closes the gate immediately. Queued requests are rejected. Requests that were handed to
+// Raft are completed as in doubt, unless the FSM has started applying them. The next Establish
+// reopens the gate.
 func (p *Proposer) StepDown() {
 	p.mu.Lock()
 	left := p.closeGateLocked()
 	var inFlight []*proposal
 	for _, f := range p.mu.inFlight {
 		switch {
-		case !f.sched.sent: // Run will see the new epoch before sending it
+		case !f.sched.sent: // Run will notice the new epoch and reject it
 			inFlight = append(inFlight, f)
 		case f.abandon():
 			f.sched.timer.Stop()
@@ -73,8 +74,8 @@ func (p *Proposer) StepDown() {
 	p.failLeftovers(left)
 }
 
-// closeGate closes the gate and rejects queued requests, unless the gate was already closed since
-// epoch. Raft determines the outcome of proposals in flight.
+// closeGate closes the gate and rejects queued requests. It does nothing if epoch is no longer
+// current. Proposals in flight are left for Raft to resolve.
 func (p *Proposer) closeGate(epoch uint64) {
 	p.mu.Lock()
 	var left leftovers
@@ -85,7 +86,7 @@ func (p *Proposer) closeGate(epoch uint64) {
 	p.failLeftovers(left)
 }
 
-// leftovers holds the work that must be failed after the gate closes.
+// leftovers holds the requests and operations to fail after the gate closes.
 type leftovers struct {
 	queue    []queued
 	ops      []*op
@@ -142,24 +143,24 @@ func (p *Proposer) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	return nil
 }
 
-// PutMember records m for node m.ID and waits until that is applied locally.
+// PutMember stores the member record of node m.ID and waits until the change is applied locally.
 func (p *Proposer) PutMember(ctx context.Context, m store.Member) error {
 	return p.put(ctx, appendMember([]byte{byte(unitMember)}, m))
 }
 
-// PutSettings replaces the replicated settings, except for the database count, and waits until that
-// is applied locally. The settings must be valid.
+// PutSettings replaces the replicated settings, except for the database count, and waits until the
+// change is applied locally. The settings must be valid.
 func (p *Proposer) PutSettings(ctx context.Context, s store.Settings) error {
 	return p.put(ctx, appendSettings([]byte{byte(unitSettings)}, s))
 }
 
-// PutHealth records the health of all nodes and waits until that is applied locally.
+// PutHealth records the health of all nodes and waits until the change is applied locally.
 func (p *Proposer) PutHealth(ctx context.Context, health map[string]store.Health) error {
 	return p.put(ctx, appendHealth([]byte{byte(unitHealth)}, health))
 }
 
-// RaiseLevel raises the cluster's apply level and waits until that is applied locally. Every node
-// must support the level; a node that does not will stop before applying the entry.
+// RaiseLevel raises the cluster's apply level and waits until the change is applied locally. A node
+// that does not support the new level stops before applying the entry.
 func (p *Proposer) RaiseLevel(ctx context.Context, level int) error {
 	if level > Level || level <= p.cfg.FSM.Level() {
 		return fmt.Errorf("apply level %d is not between %d and %d", level, p.cfg.FSM.Level()+1, Level)

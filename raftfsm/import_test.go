@@ -92,9 +92,9 @@ func TestImportStepsApplyExactlyOnce(t *testing.T) {
 	r.replay(r.table)
 }
 
-// The source has already executed the transaction, so the cluster cannot reject it as too expensive
-// (P1). A single RENAME of a large set on the source arrives as a transaction that adds all its
-// members.
+// A transaction from the source is never rejected as too expensive, because the source has already
+// executed it (P1). For example, renaming a large set on the source arrives as one transaction that
+// adds all its members.
 func TestImportStepsAreExemptFromWorkLimit(t *testing.T) {
 	testkit.SkipIfRace(t)
 	r := newImportRig(t)
@@ -111,8 +111,8 @@ func TestImportStepsAreExemptFromWorkLimit(t *testing.T) {
 	r.replay(r.table)
 }
 
-// Redis replicates a script's expire time before 1970 unchanged. The key expires, and snapshots
-// remain readable (P4, P6).
+// If a script sets an expire time before 1970, Redis replicates it unchanged. The key must expire,
+// and snapshots must remain readable (P4, P6).
 func TestImportAcceptsExpireTimesBefore1970(t *testing.T) {
 	r := newImportRig(t)
 	wantOutcomes(t, r.submit(r.step(1, "set a v", "pexpireat a -5", "set b v", "expireat b 0", "set c v", "expire c -1", "copy a d")), ok)
@@ -209,8 +209,8 @@ func TestImportCannotCreateUsers(t *testing.T) {
 	}
 }
 
-// A master with a newer release rejects a source command that the other nodes do not support, until
-// the cluster reaches that command's apply level (P6).
+// If the source sends a command that requires a higher apply level than the cluster's, the master
+// rejects it, because the other nodes may not support it yet (P6).
 func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 	r := newImportRig(t)
 	got := outcomes(r.submit(r.step(1, "set k v", "next")))
@@ -219,8 +219,8 @@ func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 	}
 }
 
-// A restored cluster is a new cluster: it accepts writes and must not cut over from the original's
-// source or disconnect its clients (P1).
+// A restored cluster does not inherit the original's import. It accepts writes, and it must not
+// start a cutover on the import source or disconnect the source's clients (P1).
 func TestRestoredClusterHasNoImport(t *testing.T) {
 	r := newImportRig(t)
 	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// snapshotFile is a snapshot that can be reopened. second is what the second pass reads.
+// snapshotFile is a snapshot that can be reopened. Reopen returns the reader in second.
 type snapshotFile struct {
 	io.Reader
 	second io.Reader
@@ -49,8 +49,8 @@ func putWideHash(s *store.Store, n int, expireTime int64) {
 	})
 }
 
-// The old keys are gone before the first new one is loaded, for values of all types and for
-// collections that are too large to be built in the first pass.
+// The old keys are dropped before the first new key is loaded. This holds for all value types,
+// including collections that are too large to build in the verification pass.
 func TestInstallDropsTheOldKeysBeforeLoading(t *testing.T) {
 	for name, fields := range map[string]int{"small": 1, "oversized": 300} {
 		t.Run(name, func(t *testing.T) {

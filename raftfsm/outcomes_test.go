@@ -149,8 +149,8 @@ func (s *stuck) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	return s.loop.Apply(cmd, timeout)
 }
 
-// StepDown completes everything even while Raft accepts nothing, including a queued establishing
-// entry. Nothing carries over into the next term (P5, P8).
+// StepDown completes all requests and any queued establishing entry, even while Raft is blocked.
+// Nothing carries over into the next term (P5, P8).
 func TestStepDownWhileRaftIsBlocked(t *testing.T) {
 	r, jam := newFSM(t), &stuck{resume: make(chan struct{})}
 	r.run(func(c *raftfsm.ProposerConfig) {
@@ -183,7 +183,7 @@ func TestStepDownWhileRaftIsBlocked(t *testing.T) {
 	close(jam.resume)
 	r.establish(r.loop.Elect())
 	wantOutcomes(t, r.submit(get("a"), get("b"), incr("n")), "$1\r\n1\r\n", null, ":1\r\n")
-	// Two establishing entries, the in-doubt one, and this one.
+	// Expect two establishing entries, the in-doubt entry, and the last write.
 	if entries := r.prop.Stats().Entries; entries != 4 {
 		t.Fatalf("%d entries were proposed", entries)
 	}
@@ -205,7 +205,7 @@ func TestQueuedRequestsProceedAfterLostEntries(t *testing.T) {
 		for _, b := range append(lost, waiting) {
 			waitDone(t, b)
 		}
-		if took := time.Since(began); took > 6*time.Second { // the limit is 5 s
+		if took := time.Since(began); took > 6*time.Second { // the proposal timeout is 5 s
 			t.Errorf("requests waited for %v", took)
 		}
 		wantOutcomes(t, lost[0], late)
@@ -214,8 +214,8 @@ func TestQueuedRequestsProceedAfterLostEntries(t *testing.T) {
 	})
 }
 
-// An entry applied long after its requests timed out executes the original commands. It touches
-// neither the batch nor its argument memory, which the submitter may have reused.
+// An entry that is applied long after its requests timed out still executes the original commands.
+// The FSM touches neither the batch nor its arguments, which the submitter may have reused.
 func TestLateEntryDoesNotTouchBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newMaster(t)
@@ -242,8 +242,8 @@ func TestLateEntryDoesNotTouchBatch(t *testing.T) {
 	})
 }
 
-// Whenever leadership ends, a batch consists of executed, then in-doubt, then rejected requests. At
-// most one of its entries is in doubt, and the state matches the outcomes (P2, P5).
+// No matter when leadership is lost, a batch's outcomes are in the order executed, in doubt,
+// rejected. At most one of its entries is in doubt, and the state matches the outcomes (P2, P5).
 func TestBatchOutcomesAreOrdered(t *testing.T) {
 	rnd := newRand(t)
 	r := newMaster(t)
@@ -297,7 +297,7 @@ type flaky struct {
 	rnd  *rand.Rand // guarded by mu
 }
 
-// swallowed is a future that falsely reports that an entry was applied.
+// swallowed is a future that reports success for an entry that was never applied.
 type swallowed struct{}
 
 func (swallowed) Error() error  { return nil }

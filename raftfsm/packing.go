@@ -6,14 +6,14 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// An entry holds the server's own operations, followed by as many whole request batches as fit.
-// Anything too large to share an entry is sent alone, so no entry exceeds max-entry-bytes, which
-// limits each request and each key.
+// An entry holds the server's own operations, followed by as many whole request batches as fit. A
+// request or operation that is too large to share an entry is sent alone. Because max-entry-bytes
+// limits each request and each key, no entry exceeds that size.
 
-// fillLocked moves queued work into f. Operations are few and go first, so normally neither they
-// nor requests delay the other. If both do not fit, they alternate.
+// fillLocked moves queued work into f. Operations go first; there are so few that they rarely delay
+// requests. If operations and requests do not both fit, they take turns.
 func (p *Proposer) fillLocked(f *proposal) {
-	// See evict; a pause must drain the requests.
+	// Hold back requests while eviction catches up, unless a pause needs to drain them.
 	if p.mu.evictBehind && p.mu.pause == nil || p.awaitsTurnLocked() {
 		f.ops, _ = p.takeOpsLocked(maxOpBytes, true)
 		return
@@ -55,9 +55,9 @@ func (p *Proposer) takeOpsLocked(space int, force bool) (ops []*op, size int) {
 	return ops, size
 }
 
-// takePartsLocked dequeues up to space bytes of client requests. It takes whole batches while they
-// fit, or else a prefix of the first batch, which has at least one request if force is set. Heavy
-// parts alternate with light ones, one chunk at a time.
+// takePartsLocked dequeues up to space bytes of client requests. It takes as many whole batches as
+// fit, or a prefix of the first batch if none does. If force is set, it takes at least one request.
+// Entries alternate between light parts and one chunk of a heavy part.
 func (p *Proposer) takePartsLocked(space int, force bool) (parts []part, size int) {
 	light := p.mu.queue.light()
 	if owed := p.mu.turns.owed; owed > 0 {
@@ -89,7 +89,7 @@ func (p *Proposer) takePartsLocked(space int, force bool) (parts []part, size in
 	return parts, size
 }
 
-// takeChunkLocked dequeues as much as fits of the part at the given queue index.
+// takeChunkLocked dequeues the longest prefix that fits from the part at the given queue index.
 func (p *Proposer) takeChunkLocked(at, space int, force bool) ([]part, int) {
 	head, size := prefix(p.mu.queue.parts[at].part, space, force)
 	if head.from == head.to {
@@ -150,7 +150,8 @@ func (p *Proposer) dropDisconnected(f *proposal) {
 	}
 }
 
-// newTicks splits keys into ticks that can share an entry, unless a single key is too large.
+// newTicks splits keys into ticks that are small enough to share an entry with requests. A key that
+// is too large for that gets its own tick.
 func newTicks(keys []store.ExpiredKey) []*op {
 	var ticks []*op
 	for len(keys) > 0 {

@@ -56,7 +56,6 @@ func (x *pause) end() {
 	}
 }
 
-// acceptsLocked reports whether new requests and operations are accepted.
 func (p *Proposer) acceptsLocked() bool { return p.mu.open && p.mu.pause == nil }
 
 // checkDrainedLocked unblocks Pause if no work remains.

@@ -57,16 +57,16 @@ func TestPauseDrainsProposer(t *testing.T) {
 }
 
 func TestSoleVoterNeverTimesOutWrites(t *testing.T) {
-	var requestedAt atomic.Int64
+	var aloneCalls atomic.Int64
 	r := newMaster(t, func(c *raftfsm.ProposerConfig) {
 		c.Timeout = 5 * time.Millisecond
-		c.Alone = func() bool { requestedAt.Add(1); return true }
+		c.Alone = func() bool { aloneCalls.Add(1); return true }
 	})
 	r.loop.Hold()
 	b := r.send(incr("a"))
 	eventually(t, "the entry is in flight", func() bool { return r.loop.Pending() == 1 })
-	before := requestedAt.Load()
-	eventually(t, "the timeout fires repeatedly", func() bool { return requestedAt.Load() > before+3 })
+	before := aloneCalls.Load()
+	eventually(t, "the timeout fires repeatedly", func() bool { return aloneCalls.Load() > before+3 })
 	wantOutcomes(t, b, "pending")
 	r.loop.Release()
 	waitDone(t, b)

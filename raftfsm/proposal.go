@@ -32,7 +32,7 @@ type part struct {
 	// truncated is set if the entry's work budget ran out within the part; to is then the index of
 	// the first request that was not applied.
 	truncated bool
-	// held is the memory used by the batch's replies so far, which are retained until it completes.
+	// held is the memory, in bytes, that the batch's replies occupy until the batch completes.
 	held int64
 }
 
@@ -42,7 +42,7 @@ type op struct {
 	kind unitKind
 	keys []store.ExpiredKey // keys of a tick
 	unit []byte             // encoded unit, except for ticks and establishing entries
-	// Maximum encoded size; 0 for an establishing entry, which is sent alone.
+	// size is the maximum encoded size. It is 0 for an establishing entry, which is sent alone.
 	size  int
 	term  uint64     // term of an establishing entry
 	level uint64     // new apply level of the cluster; 0 if unchanged
@@ -51,13 +51,13 @@ type op struct {
 
 func newOp(kind unitKind) *op { return &op{kind: kind, done: make(chan error, 1)} }
 
-// proposal is an entry in flight together with the requests and operations waiting for it. Either
-// the FSM claims it or the Proposer abandons it; whichever is first completes its requests, and the
-// other must not touch them.
+// proposal is an entry in flight together with the requests and operations waiting for it. The FSM
+// can claim a proposal and the Proposer can abandon it. Whichever does so first completes the
+// requests, and the other must not touch them.
 type proposal struct {
 	id      proposalID
 	ops     []*op
-	opUnits int // number of leading units that belong to ops or evict keys
+	opUnits int // number of leading units that hold operations or evictions
 	parts   []part
 	// hasRequests records whether parts was initially non-empty. Unlike parts, it may be read under
 	// the Proposer's lock while the proposal is being sent.
@@ -77,7 +77,7 @@ type proposal struct {
 		claimedAt time.Duration // clock.Mono when the FSM started applying the entry
 		queued    int           // batches queued when the FSM claimed the proposal
 		evicts    bool          // the entry evicts keys
-		turn      bool          // the entry holds the parts that were owed a turn
+		turn      bool          // the entry holds the parts counted in turns.owed
 	}
 }
 
@@ -93,10 +93,9 @@ func (p *proposal) claim() bool { return p.state.CompareAndSwap(flightOpen, flig
 // abandon reports whether the caller won the right to fail the proposal.
 func (p *proposal) abandon() bool { return p.state.CompareAndSwap(flightOpen, flightEnded) }
 
-// establishes reports whether the proposal is an establishing entry.
 func (p *proposal) establishes() bool { return len(p.ops) > 0 && p.ops[0].kind == unitEstablish }
 
-// end completes an abandoned proposal with outcome o, which is Refused or InDoubt. The caller must
+// end completes an abandoned proposal with outcome o, which is Rejected or InDoubt. The caller must
 // reject the remainder of any split batch.
 func (p *proposal) end(o command.Outcome) {
 	reply, err := outcomeReply(o), ErrRefused
@@ -114,7 +113,6 @@ func (p *proposal) end(o command.Outcome) {
 	}
 }
 
-// end completes the part's requests.
 func (t *part) end(o command.Outcome, reply resp.Value) {
 	for i := t.from; i < t.to; i++ {
 		t.batch.Complete(i, o, reply)
@@ -149,9 +147,8 @@ func outcomeReply(o command.Outcome) resp.Value {
 type proposalTable struct {
 	mu   sync.Mutex
 	open map[proposalID]*proposal // guarded by mu
-	// claimed and applied are called before and after a proposal is applied, and opened in between
-	// for an establishing entry. All run on the FSM goroutine. NewProposer sets them once, under
-	// mu.
+	// The FSM goroutine calls claimed before it applies a proposal, and applied afterward. For an
+	// establishing entry it calls opened in between. NewProposer sets all three once, under mu.
 	claimed func(p *proposal)
 	applied func(p *proposal)
 	opened  func(p *proposal, term uint64)

@@ -31,14 +31,14 @@ type Applier interface {
 // Limits on the size and number of entries in flight.
 const (
 	maxRequests = 1024      // client requests per entry, including inline reads
-	maxBytes    = 512 << 10 // encoded size; a larger request is sent alone
+	maxBytes    = 512 << 10 // encoded bytes per entry; a larger request is sent alone
 	maxTickKeys = 512       // keys removed per tick
 	maxOps      = 64        // operations per entry, excluding ticks
-	maxOpBytes  = 128 << 10 // encoded size of the operations; a larger one is sent alone
-	maxInFlight = 2         // more would shrink batches without speeding up commits
+	maxOpBytes  = 128 << 10 // bytes of operations per entry; a larger operation is sent alone
+	maxInFlight = 2         // entries in flight; more would only make them smaller
 
-	// hardMaxBytes is the largest entry that the log store can read back. Requests above
-	// max-entry-bytes, which is lower, should have been rejected before Submit.
+	// hardMaxBytes is the largest entry that the log store can read back. It is a safety net:
+	// callers reject requests above the lower max-entry-bytes limit before they call Submit.
 	hardMaxBytes = 61 << 20
 )
 
@@ -53,8 +53,8 @@ type ProposerConfig struct {
 	Timeout time.Duration
 	// Timeouts is the clock that measures Timeout; nil means real time.
 	Timeouts *clock.Pausable
-	// Throttled, if set, reports whether a call must not run yet. The unexecuted requests of its
-	// batch then fail with resp.ErrScriptThrottled. It must be cheap.
+	// Throttled, if set, reports whether a call must not run yet. If so, all unexecuted requests in
+	// the call's batch fail with resp.ErrScriptThrottled. It must be cheap.
 	Throttled func(c *command.Call) bool
 	// Alone, if set, reports whether no other node can become the master. In that case proposals do
 	// not time out, however slow the disk is.
@@ -68,8 +68,8 @@ type ProposerConfig struct {
 	// Health, if set, returns this node's view of the health of all nodes, for the establishing
 	// entry. It must not block.
 	Health func() map[string]store.Health
-	// Short, if set, reports whether memory or disk space is low. Scripts may not add data in
-	// either case, and no client command may if memory is low. It must be cheap.
+	// Short, if set, reports whether memory or disk space is low. If either is low, scripts may not
+	// add data. If memory is low, the same applies to all client commands. It must be cheap.
 	Short     func() (memory, disk bool)
 	TickEvery time.Duration // maximum interval between checks in RunTicks; default 100 ms
 	Samples   func() int    // returns maxmemory-samples; default 5
@@ -107,7 +107,7 @@ type Proposer struct {
 		pause     *pause // nil unless paused
 
 		requestsFirst bool // the last entry had no space for the next request
-		heavyNext     bool // the next entry belongs to the heavy parts
+		heavyNext     bool // the next entry is filled from the heavy parts
 		turns         turns
 
 		evict       bool // send an entry to evict keys even if nothing is queued
@@ -142,8 +142,10 @@ func random64() uint64 {
 }
 
 // Submit queues the requests of b, which must not be empty, without waiting for Raft. Each request
-// is completed exactly once: as Replied; as Refused if this node is not the established master or
-// loses leadership before sending the request; or as InDoubt if it loses leadership afterward.
+// is completed exactly once, with one of these outcomes:
+//   - Replied, if it was executed.
+//   - Rejected, if this node is not the established master or loses leadership before sending it.
+//   - InDoubt, if this node loses leadership after sending it.
 func (p *Proposer) Submit(b *command.Batch) {
 	b.Start()
 	all := part{batch: b, to: len(b.Requests), total: len(b.Requests)}
@@ -301,7 +303,7 @@ func (p *Proposer) propose(f *proposal) {
 	go p.await(f, future)
 }
 
-// encode returns the entry for f, with an eviction of keys. Raft takes ownership of the slice.
+// encode returns the log entry for f, which also evicts the given keys. Raft takes ownership of it.
 func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
 	h := entryHeader{level: p.levelOf(f.ops), proposal: f.id, seed: rand.Uint64()} //nolint:gosec // need not be unpredictable
 	if f.establishes() {
@@ -390,7 +392,8 @@ func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
 	return data, units
 }
 
-// launch marks f as sent and starts its timeout, or returns false if the gate has since closed.
+// launch marks f as sent and starts its timeout. It returns false if the gate closed after f was
+// built.
 func (p *Proposer) launch(f *proposal) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -429,7 +432,8 @@ func (p *Proposer) removeLocked(f *proposal) {
 	}
 }
 
-// await fails f if the FSM does not apply it. It outlives Run if Raft never resolves the future.
+// await waits for Raft's result and fails f if the FSM did not apply it. If Raft never resolves the
+// future, this goroutine outlives Run.
 func (p *Proposer) await(f *proposal, future raft.ApplyFuture) {
 	err := future.Error()
 	if err == nil {
@@ -518,7 +522,7 @@ func (p *Proposer) applied(f *proposal) {
 	}
 	open := p.mu.open && f.epoch == p.mu.epoch
 	var rejected, deferred []part
-	waiting := 0 // number of parts that did not run at all; they return to the head of the queue
+	waiting := 0 // parts that did not run at all, reinserted at the head of the queue
 	for i := range f.parts {
 		rest := f.parts[i].rest()
 		if rest.from == rest.to {
@@ -559,11 +563,11 @@ func (p *Proposer) applied(f *proposal) {
 
 // ProposerStats holds counters since startup and the current load.
 type ProposerStats struct {
-	Entries, Bytes   uint64 // proposed
+	Entries, Bytes   uint64 // entries proposed, and their total size
 	Requests         uint64 // client requests applied
 	Refused, InDoubt uint64 // client requests with these outcomes
 	Timeouts         uint64 // proposals that Raft did not resolve in time
-	Ticks            uint64 // proposed
+	Ticks            uint64 // ticks proposed
 	Queued, InFlight int    // batches queued, entries in flight
 }
 

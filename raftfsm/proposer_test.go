@@ -126,7 +126,7 @@ func TestUnresolvedEntryTimesOutInDoubt(t *testing.T) {
 			wantOutcomes(t, r.submit(set("k", "v")), late)
 		}
 		wantOutcomes(t, r.submit(set("k", "v")), ok)
-		// The reply precedes the bookkeeping.
+		// The reply is sent before the statistics are updated.
 		eventually(t, "no entry is in flight", func() bool { return r.prop.Stats().InFlight == 0 })
 		if s := r.prop.Stats(); s.Timeouts != 3 || s.InDoubt != 3 {
 			t.Fatalf("%+v", s)
@@ -136,7 +136,7 @@ func TestUnresolvedEntryTimesOutInDoubt(t *testing.T) {
 
 func TestHaltedFSMLeavesRequestsInDoubt(t *testing.T) {
 	r := newMaster(t)
-	// As if from a newer release.
+	// Apply an unknown command, as if a newer release had written it.
 	r.loop.Apply(raftfsm.Entry(1, 1, req(&command.Spec{Name: "future"}, "k")), 0)
 	wantOutcomes(t, r.submit(set("k", "v")), doubt)
 	eventually(t, "the gate is closed", func() bool { return outcomes(r.submit(set("k", "v")))[0] == rejected })
@@ -177,7 +177,7 @@ func TestTwoEntriesInFlight(t *testing.T) {
 		}
 	}
 	waitDone(t, fatter)
-	// The establishing entry, two large ones, and one for the rest.
+	// Expect the establishing entry, two large entries, and one entry for the remaining requests.
 	if s := r.prop.Stats(); s.Entries != 4 {
 		t.Fatalf("%+v", s)
 	}
@@ -290,7 +290,7 @@ func TestEntriesStayWithinTheirLimits(t *testing.T) {
 	for _, reqs := range [][]command.Request{
 		{set("x", fat)}, {set("x", fat)}, // occupy both in-flight slots
 		{set("a", big)}, {set("b", big)}, {set("c", big)}, // two fit into one entry
-		{set("d", strings.Repeat(big, 5))}, // alone
+		{set("d", strings.Repeat(big, 5))}, // too large to share an entry
 		{set("e", big), set("f", big), set("g", big), set("h", "1")}, {incr("n")},
 	} {
 		b := batch(reqs...)
@@ -386,7 +386,7 @@ func TestOutcomesAreAccurateUnderRaces(t *testing.T) {
 func TestEverythingIsRejectedAfterRunReturns(t *testing.T) {
 	r := newFSM(t)
 	var prop *raftfsm.Proposer
-	t.Run("life", func(t *testing.T) {
+	t.Run("run", func(t *testing.T) {
 		r.t = t
 		r.run()
 		r.establish(1)
@@ -453,8 +453,8 @@ func TestMembersAndSettingsAreReplicated(t *testing.T) {
 	})
 }
 
-// Established is nonzero exactly while the gate is open, so clients are not routed to a master that
-// rejects every write, and the node knows when to reestablish the term (P8).
+// Established is nonzero exactly while the gate is open. The node relies on this to know when to
+// reestablish the term, and to keep clients away from a master that rejects every write (P8).
 func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 	r := cancelEstablish(t)
 	r.updatesThrough(1)
@@ -476,8 +476,8 @@ func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 	eventually(t, "the gate is closed", func() bool { return r.prop.Established() == 0 })
 }
 
-// Neither expiring long keys nor combining a tick with a large request produces an entry too large
-// for the log store, which would halt every node. Ticks and requests do not starve each other (P7).
+// An entry too large for the log store would halt every node. Ticks must not produce one, even with
+// very long keys or next to a large request. Ticks and requests do not starve each other (P7).
 func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	r := newMaster(t)
 	end := r.fsm.Now() + 1000

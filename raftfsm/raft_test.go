@@ -189,7 +189,7 @@ func TestOutcomesAreAccurateOnRealRaft(t *testing.T) {
 		a, b, c := peers[0].fsm, peers[1].fsm, peers[2].fsm
 		return a.Applied() == b.Applied() && b.Applied() == c.Applied() && a.Digest() == b.Digest() && b.Digest() == c.Digest()
 	})
-	// A late establishing entry may intervene.
+	// Retry, because a late establishing entry may still change the state.
 	eventually(t, "a snapshot matches the idle state", func() bool {
 		return snapshotMatches(t, m)
 	})

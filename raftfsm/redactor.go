@@ -10,7 +10,7 @@ import (
 // Redactor removes Pub/Sub message payloads from log entries. It is not safe for concurrent use.
 type Redactor struct{ decoder *entryDecoder }
 
-// NewRedactor returns a Redactor. lookup is as in Config.
+// NewRedactor returns a Redactor that uses lookup to find commands by canonical name.
 func NewRedactor(lookup func(name string) *command.Spec) *Redactor {
 	return &Redactor{newEntryDecoder(lookup)}
 }
@@ -30,7 +30,7 @@ func (b *Redactor) Redact(data []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("redacting log entry: %w", err)
 	}
-	for i := range units { // the arguments alias data
+	for i := range units { // the arguments point into data, so it is redacted in place
 		switch u := &units[i]; u.kind {
 		case unitCommand:
 			redact(&u.cmd)

@@ -33,21 +33,21 @@ type Replay struct {
 
 	keys    []int // key count per database before the current update
 	sums    map[removalKind]*Removal
-	removed map[dbKey]bool // keys that stay removed
+	removed map[dbKey]bool // keys to omit because of opts.Stays
 }
 
 // ReplayOptions selects the point in time and the keys to recover. The functions may be nil.
 type ReplayOptions struct {
 	At  int64                 // target time: cluster time in ms
 	Key func(key string) bool // reports whether to recover key
-	// Stays reports whether keys that user removed with cmd after At stay removed. It does not
-	// apply to flushed databases.
+	// Stays reports whether to omit the keys that user removed with cmd after At. It does not apply
+	// to flushed databases.
 	Stays func(user, cmd string) bool
-	// Missing omits keys that still exist at the end of the log.
+	// Missing limits the recovery to keys that no longer exist at the end of the log.
 	Missing bool
 	// Later is added to all expire times, in ms.
 	Later int64
-	// Now, if nonzero, omits keys that have expired by that time (ms), after adding Later.
+	// If Now is nonzero, keys whose expire time plus Later has passed by Now (ms) are omitted.
 	Now int64
 	// StopAt, if nonzero, is the index of an entry that may crash the process. That entry and later
 	// ones are executed only if the state at At depends on them.
@@ -63,20 +63,20 @@ type dbKey struct {
 
 // Removal counts the selected keys that one user removed with one command.
 type Removal struct {
-	User    string // "" for the server itself and for Imported
+	User    string // "" if the server or an import removed the keys
 	Command string // such as "DEL", even inside a transaction or script; "EVICTION" for evictions
 	Keys    int64
 	First   int64 // cluster time of the first removal, in ms
 	Whole   bool  // entire databases were flushed
-	Stays   bool  // the keys are omitted from the recovered state
+	Stays   bool  // the removal is not undone, so the keys stay deleted
 }
 
-// Imported is the Command of removals replicated from an import source or primary cluster. The
-// source does not report who removed a key, so these include its logouts, expirations and
-// evictions.
+// Imported is the Removal.Command of keys that were removed on an import source or primary cluster.
+// The source does not report why a key was removed, so this covers logouts, expirations and
+// evictions alike.
 const Imported = "IMPORT"
 
-// NewReplay returns a Replay with an empty state. lookup is as in Config.
+// NewReplay returns a Replay with an empty state. lookup finds commands by canonical name.
 func NewReplay(lookup func(name string) *command.Spec, log *slog.Logger, opts ReplayOptions) *Replay {
 	if opts.Key == nil {
 		opts.Key = func(string) bool { return true }
@@ -99,8 +99,8 @@ func SnapshotTime(from io.Reader) (int64, error) {
 	return h.clock, err
 }
 
-// EntryTime returns the timestamp of a log entry, in ms of cluster time. Its commands executed at
-// that time, or at the timestamp of an earlier entry if that is later.
+// EntryTime returns the timestamp of a log entry, in ms of cluster time. The entry's commands ran
+// at that time, unless an earlier entry had a higher timestamp.
 func EntryTime(data []byte) (int64, error) {
 	d := decode(data)
 	if _, err := d.version(); err != nil {
@@ -124,7 +124,7 @@ func (r *Replay) Begin(from io.ReadCloser, index, term uint64) error {
 	return nil
 }
 
-// Apply applies the next entry, of any type.
+// Apply applies the next log entry. Raft's internal entries only advance the position.
 func (r *Replay) Apply(e *raft.Log) error {
 	r.index, r.term = e.Index, e.Term
 	if e.Type != raft.LogCommand {
@@ -165,7 +165,6 @@ func (r *Replay) End() int64 { return r.fsm.timestamp }
 // Ignored returns the number of trailing entries skipped because of ReplayOptions.StopAt.
 func (r *Replay) Ignored() int64 { return r.ignored }
 
-// appendKeyCounts appends the number of keys in each database to list.
 func (r *Replay) appendKeyCounts(list []int) []int {
 	r.state.View(0, 0, func(rd *store.Reader) {
 		for db := range rd.Databases() {
@@ -289,9 +288,9 @@ type RestoreStats struct {
 	Present   int64 // omitted because of ReplayOptions.Missing
 }
 
-// WriteRestores is like WriteCommands but writes one RESTORE per key, which never overwrites an
-// existing key. databases and maxArgBytes are the limits of the target server. Each write to the
-// writer is self-contained, so it can be sent on any connection.
+// WriteRestores is like WriteCommands but writes one RESTORE per key, so existing keys are never
+// overwritten. databases and maxArgBytes are the limits of the target server. Each Write call
+// receives a self-contained chunk, which can be sent on any connection.
 func (r *Replay) WriteRestores(to io.Writer, databases int, maxArgBytes int64) (n RestoreStats, err error) {
 	n.Elsewhere, err = r.write(to, databases, func(w *keyWriter, rec *store.Record) {
 		payload := command.DumpPayload(rec.Value, 0)
@@ -311,9 +310,9 @@ const (
 	keyBytes   = 4 << 20  // flush threshold within a large key
 )
 
-// write calls put for every selected key in the first databases and returns the number of keys in
-// higher-numbered ones. Each write holds whole commands and starts with a SELECT, unless it
-// continues a large key.
+// write calls put for every selected key whose database number is below databases, and returns how
+// many selected keys were in other databases. Each chunk that it writes holds whole commands and
+// starts with a SELECT, unless the chunk continues a large key.
 func (r *Replay) write(to io.Writer, databases int, put func(w *keyWriter, rec *store.Record)) (elsewhere int64, err error) {
 	var out []byte
 	last := -1 // the selected database
@@ -364,7 +363,7 @@ func (r *Replay) WriteSnapshot(to io.Writer, withSystem bool) (keys int64, err e
 	if target := r.target.System(); withSystem {
 		sys.Settings, sys.Shared, sys.Users, sys.Scripts = target.Settings, target.Shared, target.Users, target.Scripts
 	}
-	sys.Import, sys.Fence = nil, nil // these apply only to the original cluster
+	sys.Import, sys.Fence = nil, nil // the import and fence belong to the original cluster
 	built := store.New(r.fsm.databases())
 	built.LoadSystem(sys)
 	for db := range r.fsm.databases() {

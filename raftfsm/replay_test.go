@@ -200,7 +200,7 @@ func TestReplayCountsRemovals(t *testing.T) {
 		Stays: func(user, cmd string) bool { return user == "admin" && cmd == "UNLINK" },
 	})
 	want := []raftfsm.Removal{
-		// Includes the expired key.
+		// The count for FLUSHALL includes the expired key.
 		{User: "app", Command: "FLUSHALL", Keys: 5, First: 4000, Whole: true},
 		{User: "app", Command: "DEL", Keys: 2, First: 2000},
 		{User: "admin", Command: "UNLINK", Keys: 2, First: 3000, Stays: true},
@@ -216,8 +216,8 @@ func TestReplayCountsRemovals(t *testing.T) {
 }
 
 // When restoring into a running cluster, a replay omits keys that still exist at the end of the
-// log: if the cluster lacks them, they were removed deliberately since. Key and field TTLs can be
-// extended by the elapsed time; otherwise expired keys are omitted.
+// log. If the cluster lacks such a key, it was deleted on purpose later. Expired keys are omitted
+// too, unless key and field TTLs are extended by the elapsed time.
 func TestReplayForRunningCluster(t *testing.T) {
 	lookup, call := dataCommands(t)
 	l := &recorded{}

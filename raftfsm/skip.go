@@ -16,7 +16,8 @@ type Guard interface {
 	// Admit is called before an entry is applied, and may block. It returns the data to apply in
 	// place of l.Data. An error halts the FSM.
 	Admit(l *raft.Log) ([]byte, error)
-	// Executing and Executed bracket each unit of the entry. Units are numbered from 0.
+	// Executing is called before each unit of the entry, and Executed after it. Units are numbered
+	// from 0.
 	Executing(unit int)
 	Executed()
 }
@@ -32,12 +33,12 @@ func (noGuard) Executing(int) {}
 // Executed does nothing.
 func (noGuard) Executed() {}
 
-// unitSkipped is set in the kind of a request that must not be executed. It is never in Raft's log:
-// MarkSkipped sets it on the way to the state machine and to backups.
+// unitSkipped is a flag in the unit kind that marks a request that must not be executed. It never
+// appears in Raft's log. MarkSkipped sets it in the copy that goes to the FSM or to a backup.
 const unitSkipped = 0x80
 
-// MarkSkipped returns the entry with the given requests marked, so that applying them has no
-// effect. data is not modified, and is returned if there are no units.
+// MarkSkipped returns a copy of the entry in which the given units are marked as skipped, so that
+// applying them has no effect. If units is empty, it returns data itself.
 func MarkSkipped(lookup func(name string) *command.Spec, data []byte, units []int) ([]byte, error) {
 	if len(units) == 0 {
 		return data, nil
@@ -58,7 +59,7 @@ func MarkSkipped(lookup func(name string) *command.Spec, data []byte, units []in
 
 // RequestInfo describes a request in the log without its keys and values.
 type RequestInfo struct {
-	Command string // for a transaction "exec", followed by the distinct commands in it
+	Command string // for a transaction, "exec" followed by its distinct commands
 	User    string // "" for the server itself
 }
 

@@ -45,7 +45,6 @@ func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	}, nil
 }
 
-// snapshot implements raft.FSMSnapshot for a frozen view.
 type snapshot struct {
 	frozen *store.Frozen
 	head   snapshotHeader
@@ -69,8 +68,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 func (s *snapshot) Release() { s.frozen.Release() }
 
 // Restore replaces the current state with the snapshot in r, which is verified first: a corrupt or
-// stale snapshot is rejected and changes nothing. A snapshot from a newer release stops the node,
-// as an entry from a newer release does.
+// stale snapshot is rejected and changes nothing. A snapshot from a newer release stops the node.
 //
 // If r can be reopened, as snapshot files can, the current keys are dropped between verifying and
 // loading, so that memory never holds two data sets. An error after that point stops the node.
@@ -138,12 +136,12 @@ func (f *FSM) load(r io.ReadCloser) (snapshotHeader, *store.Store, error) {
 }
 
 const (
-	// maxVerifiedValue is the total element size, in bytes, of the largest collection that is built
-	// just to verify a snapshot. If there is a larger one, the digest is checked only while
-	// loading.
+	// maxVerifiedValue limits the size, in bytes, of a collection that is built just to verify a
+	// snapshot. If the snapshot has a larger collection, its digest is not checked until the
+	// loading pass.
 	maxVerifiedValue = 16 << 20
-	// unpinTimeout limits the wait for frozen views of the old keys, such as a snapshot that this
-	// node is still writing.
+	// unpinTimeout limits how long unload waits for frozen views of the old keys to be released. A
+	// snapshot that is still being written holds such a view.
 	unpinTimeout = 30 * time.Second
 	unpinPoll    = 10 * time.Millisecond
 )
@@ -155,7 +153,7 @@ func (f *FSM) unload() {
 	giveUpAt := clock.Mono() + unpinTimeout
 	for pinned := f.cfg.Store.Unload(); pinned(); <-poll.C {
 		if clock.Mono() > giveUpAt {
-			f.cfg.Log.Warn("the old keys are still being read; loading the snapshot needs extra memory")
+			f.cfg.Log.Warn("loading the snapshot needs extra memory because the old keys are still in use")
 			break
 		}
 	}
@@ -183,7 +181,7 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (snapshotHeader, *store.Stor
 				return fmt.Errorf("%w: cluster IDs in header and system state differ", ErrBadSnapshot)
 			}
 			if head.level > firstLevel {
-				sys.Level = int(head.level) // at most Level
+				sys.Level = int(head.level) // readHeader has rejected levels above Level
 			}
 			built = store.New(head.databases)
 			built.LoadSystem(sys)
@@ -201,7 +199,7 @@ func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (snapshotHeader, *store.Stor
 			}
 			return nil
 		},
-		side: func(db int, s store.DBMeta) error {
+		dbMeta: func(db int, s store.DBMeta) error {
 			built.LoadDBMeta(db, s)
 			return nil
 		},

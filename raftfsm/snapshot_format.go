@@ -19,7 +19,7 @@ import (
 //	block R: shared records
 //	blocks L: scripts and functions
 //	blocks W: waiters
-//	blocks V: side state of each database (epoch, removals)
+//	blocks V: metadata of each database (epoch, removals)
 //	blocks D: keys, as RESP commands with their versions
 //	block E: key counts and digest
 //
@@ -36,9 +36,9 @@ const (
 	snapshotFormat = 2
 
 	blockHeadSize = 9       // kind, length, CRC
-	maxPayload    = 1 << 20 // bytes per block; the writer counts the header too
+	maxPayload    = 1 << 20 // maximum payload bytes per block; written blocks are slightly smaller
 	maxRecord     = 1 << 30 // bytes per command; values are far smaller
-	maxRemovals   = 1 << 24 // buckets in a side state
+	maxRemovals   = 1 << 24 // maximum removal buckets per database
 	maxMembers    = 1 << 12
 )
 
@@ -49,7 +49,7 @@ const (
 	blockShared  byte = 'R'
 	blockScripts byte = 'L'
 	blockWaits   byte = 'W'
-	blockSide    byte = 'V'
+	blockDBMeta  byte = 'V'
 	blockData    byte = 'D'
 	blockTrailer byte = 'E'
 )
@@ -73,7 +73,7 @@ var (
 type snapshotHeader struct {
 	clusterID   string
 	incarnation uint64 // reserved for clusters restarted from a backup; always 0
-	index, term uint64 // last applied entry
+	index, term uint64 // position of the last applied entry
 	level       uint64 // the cluster's apply level
 	clock       int64  // cluster time, ms
 	databases   int
@@ -142,7 +142,6 @@ func (b *blockWriter) write(p []byte) {
 	}
 }
 
-// record writes a data record.
 func (b *blockWriter) record(kind byte, version uint64, cmd []byte) {
 	head := binary.AppendUvarint(append(make([]byte, 0, 1+2*binary.MaxVarintLen64), kind), version)
 	b.write(binary.AppendUvarint(head, uint64(len(cmd))))
@@ -159,9 +158,9 @@ func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error
 	writeShared(b, f.System().Shared)
 	writeScripts(b, f.System().Scripts)
 	writeWaiters(b, f.Waiters())
-	b.begin(blockSide)
+	b.begin(blockDBMeta)
 	for db := range h.databases {
-		b.write(appendSide(nil, db, f.DBMeta(db)))
+		b.write(appendDBMeta(nil, db, f.DBMeta(db)))
 	}
 	b.begin(blockData)
 	counts := make([]uint64, h.databases)
@@ -178,10 +177,11 @@ func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error
 	return b.bytes, b.err
 }
 
-// writeShared writes nothing if the cluster does not store users yet. Otherwise it writes the
-// number of shared records and, for each,
+// writeShared writes the number of shared records, followed by each record as
 //
 //	kind, deleted, version, name, contents
+//
+// The block is omitted if the cluster does not store users yet.
 func writeShared(b *blockWriter, list *store.SharedRecords) {
 	b.begin(blockShared)
 	if list == nil {
@@ -214,7 +214,6 @@ func writeScripts(b *blockWriter, list *store.Scripts) {
 	}
 }
 
-// writeKeys writes the keys of one database.
 func writeKeys(b *blockWriter, f *store.Frozen, db int) (n uint64, err error) {
 	w := keyWriter{put: b.record}
 	err = f.Each(db, func(rec store.Record) error {
@@ -260,7 +259,7 @@ func encodeSystem(sys store.System) []byte {
 	return codec.AppendBytes(codec.AppendBytes(dst, sys.Import.Encode()), sys.Fence.Encode())
 }
 
-func appendSide(dst []byte, db int, s store.DBMeta) []byte {
+func appendDBMeta(dst []byte, db int, s store.DBMeta) []byte {
 	dst = appendInt(dst, db)
 	dst = binary.AppendUvarint(dst, s.Epoch)
 	dst = binary.AppendUvarint(dst, uint64(len(s.Removals)))

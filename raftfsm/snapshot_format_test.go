@@ -57,9 +57,9 @@ func TestSnapshotContentsAreInOrder(t *testing.T) {
 			parts = append(parts, "system")
 			return nil
 		},
-		side: func(db int, s store.DBMeta) error {
+		dbMeta: func(db int, s store.DBMeta) error {
 			if (db == 2) != (len(s.Removals) > 0) {
-				t.Errorf("side %d: %d removals", db, len(s.Removals))
+				t.Errorf("database %d: %d removals", db, len(s.Removals))
 			}
 			parts = append(parts, "side")
 			return nil
@@ -92,7 +92,7 @@ func TestVisitorErrorStopsReading(t *testing.T) {
 	for i, v := range []visitor{
 		{head: func(snapshotHeader) error { return enough }},
 		{system: func(store.System) error { return enough }},
-		{side: func(int, store.DBMeta) error { return enough }},
+		{dbMeta: func(int, store.DBMeta) error { return enough }},
 		{command: func([]byte) error { return enough }},
 		{key: func(store.Record) error { return enough }},
 		{trailer: func(uint64) error { return enough }},
@@ -122,7 +122,7 @@ func TestMalformedSnapshotIsRejected(t *testing.T) {
 	system := encodeSystem(store.System{})
 	// Offset of the member count, which precedes health, import and fence.
 	members := len(system) - 4
-	side := appendSide(nil, 0, store.DBMeta{})
+	side := appendDBMeta(nil, 0, store.DBMeta{})
 	end := encodeTrailer([]uint64{0}, 0)
 	one := encodeTrailer([]uint64{1}, 0)
 	record := func(kind byte, cmd string) []byte {
@@ -134,44 +134,44 @@ func TestMalformedSnapshotIsRejected(t *testing.T) {
 		return append(data(recordKey, encodeCommand(first)), record(recordMore, encodeCommand(second))...)
 	}
 	valid := more("HSET k f v", "HPEXPIREAT k 5 FIELDS 1 f")
-	if err := readSnapshot(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, valid, blockTrailer, one)), visitor{}); err != nil {
+	if err := readSnapshot(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, valid, blockTrailer, one)), visitor{}); err != nil {
 		t.Fatalf("valid snapshot with a hash: %v", err)
 	}
-	if err := readSnapshot(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockSide, side, blockTrailer, end)), visitor{}); err != nil {
+	if err := readSnapshot(bytes.NewReader(forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockTrailer, end)), visitor{}); err != nil {
 		t.Fatalf("valid snapshot: %v", err)
 	}
 	for name, encoded := range map[string][]byte{
-		"no head":               forge(blockSystem, system, blockSide, side, blockTrailer, end),
-		"no system":             forge(blockHeader, head, blockSide, side, blockTrailer, end),
-		"no side":               forge(blockHeader, head, blockSystem, system, blockTrailer, end),
-		"no trailer":            forge(blockHeader, head, blockSystem, system, blockSide, side),
-		"long head":             forge(blockHeader, append(bytes.Clone(head), 0), blockSystem, system, blockSide, side, blockTrailer, end),
+		"no head":               forge(blockSystem, system, blockDBMeta, side, blockTrailer, end),
+		"no system":             forge(blockHeader, head, blockDBMeta, side, blockTrailer, end),
+		"no metadata":           forge(blockHeader, head, blockSystem, system, blockTrailer, end),
+		"no trailer":            forge(blockHeader, head, blockSystem, system, blockDBMeta, side),
+		"long head":             forge(blockHeader, append(bytes.Clone(head), 0), blockSystem, system, blockDBMeta, side, blockTrailer, end),
 		"no databases":          forge(blockHeader, encodeSnapshotHeader(snapshotHeader{level: 1}), blockSystem, system, blockTrailer, end),
-		"two sides":             forge(blockHeader, head, blockSystem, system, blockSide, append(bytes.Clone(side), side...), blockTrailer, end),
-		"wrong side":            forge(blockHeader, head, blockSystem, system, blockSide, appendSide(nil, 1, store.DBMeta{}), blockTrailer, end),
-		"many removals":         forge(blockHeader, head, blockSystem, system, blockSide, []byte{0, 0, 0xff, 0xff, 0xff, 7}, blockTrailer, end),
-		"wrong count":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockTrailer, one),
-		"other block":           forge(blockHeader, head, blockSystem, system, blockSide, side, byte('?'), end, blockTrailer, end),
-		"no select":             forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, record(recordKey, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
-		"no such db":            forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, record(recordSelect, "*2\r\n$6\r\nSELECT\r\n$1\r\n1\r\n"), blockTrailer, end),
-		"other command":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*3\r\n$4\r\nHSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
-		"other record":          forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(9, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
-		"short command":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9\r\nv\r\n"), blockTrailer, one),
-		"odd hash":              forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, encodeCommand("HSET k f v g")), blockTrailer, one),
-		"field twice":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, encodeCommand("HSET k f v f v")), blockTrailer, one),
-		"member twice":          forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, encodeCommand("SADD k a a")), blockTrailer, one),
-		"no score":              forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, encodeCommand("ZADD k nan a")), blockTrailer, one),
-		"no member":             forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, encodeCommand("ZADD k 1 a 2")), blockTrailer, one),
-		"orphan continuation":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordMore, encodeCommand("SADD k a")), blockTrailer, end),
-		"continued SET":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SET k v", "PEXPIREAT k 5"), blockTrailer, one),
-		"another key":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SADD k a", "SADD l b"), blockTrailer, one),
-		"another type":          forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("SADD k a", "RPUSH k b"), blockTrailer, one),
-		"no such field":         forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("HSET k f v", "HPEXPIREAT k 5 FIELDS 1 g"), blockTrailer, one),
-		"bad field expire time": forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("HSET k f v", "HPEXPIREAT k 0 FIELDS 1 f"), blockTrailer, one),
-		"bad key expire time":   forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, more("HSET k f v", "PEXPIREAT k -5"), blockTrailer, one),
-		"bad PXAT":              forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data(recordKey, "*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$2\r\n-1\r\n"), blockTrailer, one),
-		"huge record":           forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, []byte{recordKey, 1, 0xff, 0xff, 0xff, 0xff, 3}, blockTrailer, one),
-		"many members":          forge(blockHeader, head, blockSystem, append(system[:members:members], 0xff, 0xff, 3), blockSide, side, blockTrailer, end),
+		"metadata twice":        forge(blockHeader, head, blockSystem, system, blockDBMeta, append(bytes.Clone(side), side...), blockTrailer, end),
+		"wrong metadata":        forge(blockHeader, head, blockSystem, system, blockDBMeta, appendDBMeta(nil, 1, store.DBMeta{}), blockTrailer, end),
+		"many removals":         forge(blockHeader, head, blockSystem, system, blockDBMeta, []byte{0, 0, 0xff, 0xff, 0xff, 7}, blockTrailer, end),
+		"wrong count":           forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockTrailer, one),
+		"other block":           forge(blockHeader, head, blockSystem, system, blockDBMeta, side, byte('?'), end, blockTrailer, end),
+		"no select":             forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, record(recordKey, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
+		"no such db":            forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, record(recordSelect, "*2\r\n$6\r\nSELECT\r\n$1\r\n1\r\n"), blockTrailer, end),
+		"other command":         forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data(recordKey, "*3\r\n$4\r\nHSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
+		"other record":          forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data(9, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"), blockTrailer, one),
+		"short command":         forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data(recordKey, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9\r\nv\r\n"), blockTrailer, one),
+		"odd hash":              forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data(recordKey, encodeCommand("HSET k f v g")), blockTrailer, one),
+		"field twice":           forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data(recordKey, encodeCommand("HSET k f v f v")), blockTrailer, one),
+		"member twice":          forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data(recordKey, encodeCommand("SADD k a a")), blockTrailer, one),
+		"no score":              forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data(recordKey, encodeCommand("ZADD k nan a")), blockTrailer, one),
+		"no member":             forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data(recordKey, encodeCommand("ZADD k 1 a 2")), blockTrailer, one),
+		"orphan continuation":   forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data(recordMore, encodeCommand("SADD k a")), blockTrailer, end),
+		"continued SET":         forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, more("SET k v", "PEXPIREAT k 5"), blockTrailer, one),
+		"another key":           forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, more("SADD k a", "SADD l b"), blockTrailer, one),
+		"another type":          forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, more("SADD k a", "RPUSH k b"), blockTrailer, one),
+		"no such field":         forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, more("HSET k f v", "HPEXPIREAT k 5 FIELDS 1 g"), blockTrailer, one),
+		"bad field expire time": forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, more("HSET k f v", "HPEXPIREAT k 0 FIELDS 1 f"), blockTrailer, one),
+		"bad key expire time":   forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, more("HSET k f v", "PEXPIREAT k -5"), blockTrailer, one),
+		"bad PXAT":              forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data(recordKey, "*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$2\r\n-1\r\n"), blockTrailer, one),
+		"huge record":           forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, []byte{recordKey, 1, 0xff, 0xff, 0xff, 0xff, 3}, blockTrailer, one),
+		"many members":          forge(blockHeader, head, blockSystem, append(system[:members:members], 0xff, 0xff, 3), blockDBMeta, side, blockTrailer, end),
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
@@ -239,7 +239,7 @@ func FuzzSnapshot(f *testing.F) {
 // FuzzSnapshotContents fuzzes block contents, with valid checksums.
 func FuzzSnapshotContents(f *testing.F) {
 	head := encodeSnapshotHeader(snapshotHeader{level: 1, databases: 2})
-	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.DBMeta{}), 1, store.DBMeta{Removals: []uint64{0, 5}}),
+	f.Add(head, encodeSystem(store.System{}), appendDBMeta(appendDBMeta(nil, 0, store.DBMeta{}), 1, store.DBMeta{Removals: []uint64{0, 5}}),
 		append([]byte{recordSelect, 0, 23}, "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"...), encodeTrailer([]uint64{0, 0}, 1))
 	var data []byte
 	for i, line := range []string{
@@ -249,9 +249,9 @@ func FuzzSnapshotContents(f *testing.F) {
 		data = append(data, appendInt([]byte{[]byte{recordSelect, recordKey, recordMore, recordKey, recordMore, recordKey, recordKey, recordMore}[i], 1}, len(cmd))...)
 		data = append(data, cmd...)
 	}
-	f.Add(head, encodeSystem(store.System{}), appendSide(appendSide(nil, 0, store.DBMeta{}), 1, store.DBMeta{}), data, encodeTrailer([]uint64{4, 0}, 1))
+	f.Add(head, encodeSystem(store.System{}), appendDBMeta(appendDBMeta(nil, 0, store.DBMeta{}), 1, store.DBMeta{}), data, encodeTrailer([]uint64{4, 0}, 1))
 	f.Fuzz(func(t *testing.T, head, system, side, data, end []byte) {
-		encoded := forge(blockHeader, head, blockSystem, system, blockSide, side, blockData, data, blockTrailer, end)
+		encoded := forge(blockHeader, head, blockSystem, system, blockDBMeta, side, blockData, data, blockTrailer, end)
 		err := readSnapshot(bytes.NewReader(encoded), visitor{})
 		if err != nil && !errors.Is(err, ErrBadSnapshot) && !errors.Is(err, ErrNewerSnapshot) && !errors.Is(err, ErrObsolete) {
 			t.Fatal(err)

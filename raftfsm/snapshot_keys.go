@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A string key is one record; a collection uses as many as its elements need:
+// A string is stored as one record, and a collection as one or more, depending on its size:
 //
 //	SET key value [PXAT time]
 //	HSET key field value …       HPEXPIREAT key time FIELDS 1 field
@@ -20,7 +20,7 @@ import (
 //	ZADD key score member …
 //	PEXPIREAT key time
 //
-// The first record of a key has kind recordKey and the others recordMore.
+// The first record of a key has kind recordKey, and the others have kind recordMore.
 
 // Per-command limits, so that neither writer nor reader has to buffer an entire collection.
 const (
@@ -66,7 +66,7 @@ func (w *keyWriter) command(name string, args ...[]byte) {
 	w.kind = recordMore
 }
 
-// add appends an element's arguments to the pending command, flushing that first if it is full.
+// add appends an element's arguments to the pending command. A full command is written out first.
 func (w *keyWriter) add(name string, args ...[]byte) {
 	if len(w.args)+len(args) > maxArgs || w.size > maxArgBytes {
 		w.end(name)
@@ -83,7 +83,6 @@ func (w *keyWriter) end(name string) {
 	w.args, w.size = w.args[:0], 0
 }
 
-// key writes the records of a key.
 func (w *keyWriter) key(rec *store.Record) {
 	w.name, w.version, w.kind = rec.Key, rec.Version, recordKey
 	expireTime := strconv.AppendInt(make([]byte, 0, 20), rec.ExpireTime, 10)
@@ -140,16 +139,15 @@ func (w *keyWriter) hash(h collection.Hash) {
 
 // keyReader rebuilds keys from their records.
 type keyReader struct {
-	seed uint64 // hash seed for values
-	done func(rec store.Record) error
-	// see visitor.oversized
+	seed      uint64 // hash seed for values
+	done      func(rec store.Record) error
 	oversized func()
 
 	size int // total size of the current key's commands; tracked only if oversized is set
 	rec  store.Record
 	open bool // rec is being built; it is complete when the next key starts
 	typ  store.Type
-	hash collection.Hash // typ selects the collection being built
+	hash collection.Hash // only the collection that matches typ is in use
 	list collection.List
 	set  collection.Set
 	zset collection.SortedSet
@@ -184,7 +182,6 @@ func (k *keyReader) begin(db int, version uint64, args [][]byte) error {
 	return k.extend(args)
 }
 
-// parseSet fills the current record from a SET command.
 func (k *keyReader) parseSet(args [][]byte) (err error) {
 	if len(args) == 5 && string(args[3]) == "PXAT" {
 		k.rec.ExpireTime, err = strconv.ParseInt(string(args[4]), 10, 64)
@@ -235,7 +232,8 @@ func (k *keyReader) extend(args [][]byte) (err error) {
 	return nil
 }
 
-// skipOversized counts a command's size and reports whether the key is too large to verify.
+// skipOversized adds a command's size to the key's total and reports whether the key is too large
+// to verify.
 func (k *keyReader) skipOversized(args [][]byte) bool {
 	if k.oversized == nil {
 		return false

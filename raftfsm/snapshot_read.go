@@ -169,8 +169,8 @@ type visitor struct {
 	// blocked. It requires lookup. If it is nil, waiters are skipped.
 	waiter func(id store.WaitID, c *command.Call, since uint64) error
 	lookup func(name string) *command.Spec
-	side   func(db int, s store.DBMeta) error
-	// command receives each raw command, valid only during the call, and key each rebuilt key.
+	dbMeta func(db int, s store.DBMeta) error
+	// command receives each raw command, which is valid only during the call.
 	command func(cmd []byte) error
 	key     func(rec store.Record) error
 	// oversized, if set, is called instead of key for a collection whose elements exceed
@@ -179,7 +179,8 @@ type visitor struct {
 	trailer   func(digest uint64) error
 }
 
-// readSnapshot verifies a snapshot and passes its contents to v. On error they are incomplete.
+// readSnapshot verifies a snapshot and passes its contents to v. If it returns an error, v may have
+// seen only part of them.
 func readSnapshot(r io.Reader, v visitor) error {
 	b, err := openSnapshot(r)
 	if err != nil {
@@ -200,7 +201,7 @@ func readSnapshot(r io.Reader, v visitor) error {
 		func() error { return b.readShared(v.shared) },
 		func() error { return b.readScripts(v.scripts) },
 		func() error { return b.readWaiters(h.databases, &v) },
-		func() error { return b.readSides(h.databases, v.side) },
+		func() error { return b.readDBMetas(h.databases, v.dbMeta) },
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -365,15 +366,14 @@ func (b *blockReader) readString(limit uint64) (string, error) {
 	return string(p), err
 }
 
-// readSides reads the side state of every database.
-func (b *blockReader) readSides(databases int, visit func(db int, s store.DBMeta) error) error {
+func (b *blockReader) readDBMetas(databases int, visit func(db int, s store.DBMeta) error) error {
 	for db := range databases {
-		if ok, err := b.more(blockSide); err != nil {
+		if ok, err := b.more(blockDBMeta); err != nil {
 			return err
 		} else if !ok {
-			return fmt.Errorf("%w: missing side state", ErrBadSnapshot)
+			return fmt.Errorf("%w: missing database metadata", ErrBadSnapshot)
 		}
-		s, err := b.readSide(db)
+		s, err := b.readDBMeta(db)
 		if err != nil {
 			return err
 		}
@@ -386,11 +386,11 @@ func (b *blockReader) readSides(databases int, visit func(db int, s store.DBMeta
 	return nil
 }
 
-func (b *blockReader) readSide(db int) (store.DBMeta, error) {
+func (b *blockReader) readDBMeta(db int) (store.DBMeta, error) {
 	var s store.DBMeta
 	got, err := b.uvarint(maxDatabases)
 	if err == nil && got != uint64(db) {
-		err = fmt.Errorf("%w: side state out of order", ErrBadSnapshot)
+		err = fmt.Errorf("%w: database metadata out of order", ErrBadSnapshot)
 	}
 	if err != nil {
 		return s, err
@@ -496,7 +496,7 @@ func parseCommand(cmd []byte, args [][]byte) ([][]byte, error) {
 	return args, nil
 }
 
-// parseLength parses a RESP length line that starts with prefix.
+// parseLength parses a RESP length line that starts with marker.
 func parseLength(in []byte, marker byte) (n int, rest []byte, ok bool) {
 	if len(in) == 0 || in[0] != marker {
 		return 0, nil, false
@@ -522,7 +522,7 @@ func parseSelect(args [][]byte, databases int) (int, error) {
 	return int(db), nil
 }
 
-// readTrailer verifies the key counts and returns the digest. The input must end there.
+// readTrailer verifies the key counts and returns the digest. No data may follow the trailer.
 func (b *blockReader) readTrailer(counts []uint64) (uint64, error) {
 	d, err := b.single(blockTrailer)
 	if err != nil {

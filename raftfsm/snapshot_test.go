@@ -131,8 +131,8 @@ func TestNewerSnapshotIsRejected(t *testing.T) {
 }
 
 // A snapshot from a newer release halts the FSM, because Raft would otherwise fall back to the
-// previous snapshot or receive this one repeatedly. A corrupt snapshot does not, since falling back
-// is correct then (P7).
+// previous snapshot or receive this one repeatedly. A corrupt snapshot does not halt the FSM,
+// because falling back is the right response to corruption (P7).
 func TestNewerSnapshotHaltsFSM(t *testing.T) {
 	old := filled(t)
 	before := old.snapshot()

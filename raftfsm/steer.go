@@ -14,10 +14,12 @@ type Clocks struct {
 }
 
 const (
-	// tolerance is the largest difference between clocks that agree. Cluster time starts correcting
-	// such a difference immediately. A larger one means that a clock is wrong or has stepped.
+	// tolerance is the largest difference at which two clocks are considered to agree. Differences
+	// up to this size are corrected without delay. A larger one means that a clock is wrong or has
+	// jumped.
 	tolerance = time.Second
-	// slewDivisor limits slewing to 10% of the elapsed time, which bounds the effect on TTLs.
+	// Slewing is limited to the elapsed time divided by slewDivisor, which bounds the effect on
+	// TTLs.
 	slewDivisor = 10
 	// slewPeriod is the time over which a small difference is corrected. It is long so that noise
 	// in individual readings barely moves cluster time.
@@ -25,9 +27,9 @@ const (
 	// maxSlewInterval caps the time counted between two readings, so that cluster time does not
 	// jump after the process was paused.
 	maxSlewInterval = time.Second
-	// stepDelay is how long a majority must agree on the same difference beyond tolerance before
-	// cluster time follows. It keeps sessions from expiring while clocks are set one after another
-	// or are briefly wrong.
+	// stepDelay is how long a majority must agree on a difference larger than tolerance before
+	// cluster time is corrected. The delay keeps sessions from expiring when clocks are set one
+	// after another or are briefly wrong.
 	stepDelay = time.Minute
 )
 
@@ -72,22 +74,24 @@ func (c Clocks) read(offset time.Duration) reading {
 
 // steering decides how cluster time follows the wall clocks. It does not read any clock.
 type steering struct {
-	at        time.Duration // clock.Boot of the last reading
-	far       bool          // a majority agrees that cluster time is off by more than tolerance
-	since     time.Duration // clock.Boot when that agreement started
-	median    time.Duration // median wall clock minus clock.Boot in the last such reading
-	following bool          // cluster time is following that median
+	at    time.Duration // clock.Boot of the last reading
+	far   bool          // a majority agrees that cluster time is off by more than tolerance
+	since time.Duration // clock.Boot when that agreement started
+	// Median wall clock minus clock.Boot, as of the last reading with far set.
+	median    time.Duration
+	following bool // cluster time is following that median
 }
 
 // correction is the adjustment that results from a reading.
 type correction struct {
 	move    time.Duration // amount to add to the estimate
 	waiting bool          // a majority just started to agree on a difference beyond tolerance
-	step    bool          // cluster time starts following such a difference
+	step    bool          // the correction of a difference beyond tolerance starts now
 }
 
-// next returns the correction for a reading of the estimate boot plus offset. A difference beyond
-// tolerance is followed only after a majority has agreed on it for the duration wait.
+// next returns the correction for reading r, taken when the estimate was boot plus offset. A
+// difference beyond tolerance is corrected only after a majority has agreed on it for at least
+// wait.
 func (s *steering) next(boot, offset time.Duration, r reading, wait time.Duration) correction {
 	elapsed := max(0, min(boot-s.at, maxSlewInterval))
 	s.at = boot
@@ -115,7 +119,7 @@ func (s *steering) next(boot, offset time.Duration, r reading, wait time.Duratio
 	return c
 }
 
-// slew returns how far to move an estimate toward a clock that is ahead, given the elapsed time.
+// slew returns how far to move an estimate that is off by ahead, given the elapsed time.
 func slew(ahead, elapsed time.Duration) time.Duration {
 	limit := elapsed / slewDivisor
 	// Cannot overflow: both factors are bounded.

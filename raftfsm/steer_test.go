@@ -93,7 +93,7 @@ func (c Clocks) sorted() []time.Duration {
 	return list
 }
 
-// One wrong clock never moves cluster time, whichever node it belongs to and whichever node is
+// One wrong clock never moves cluster time, no matter which node has it or which node is
 // unreachable (P4).
 func TestSingleClockCannotMoveClusterTime(t *testing.T) {
 	for _, off := range []time.Duration{
@@ -168,7 +168,7 @@ func TestSlewIsBoundedAndTimeNeverGoesBack(t *testing.T) {
 	}
 }
 
-// If a majority agrees for a minute that it is more than a second ahead, cluster time steps forward
+// If a majority of clocks stays more than a second ahead for a minute, cluster time steps forward
 // once.
 func TestLargeForwardDifferenceStepsAfterDelay(t *testing.T) {
 	for name, seen := range map[string][]time.Duration{
@@ -216,8 +216,8 @@ func TestLargeBackwardDifferenceIsSlewed(t *testing.T) {
 	}
 }
 
-// A master that started without a reliable time follows the first majority immediately, and applies
-// the usual delay to later ones.
+// A master that started without a reliable time adopts the time of the first majority of agreeing
+// clocks immediately. Later corrections wait for stepDelay as usual.
 func TestProvisionalMasterFollowsFirstMajority(t *testing.T) {
 	c, s := newTestClock()
 	s.applied(baseTime)
@@ -245,7 +245,7 @@ func TestReplicaFollowsASlowingMaster(t *testing.T) {
 			c, m := master(t)
 			replica := newClusterClock(c)
 			replica.observeMaster(m.now(), c.Boot())
-			for range 2000 { // two minutes, slewing during the second
+			for range 2000 { // two minutes; the master slews during the second one
 				for range 6 {
 					timestamp := m.now()
 					c.Advance(beat / 6)

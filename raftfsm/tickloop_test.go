@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// removals returns how often each key expired.
+// removals returns the number of expiration events for each key.
 func (r *rig) removals() map[string]int {
 	count := map[string]int{}
 	r.sink.mu.Lock()
@@ -52,8 +52,8 @@ func TestTicksResumeAfterRaftStall(t *testing.T) {
 	})
 }
 
-// Ticks lost with leadership are proposed again as soon as there is a new master, and not before
-// (P4).
+// Ticks that were lost in a leadership change are proposed again as soon as there is a new master,
+// but no earlier (P4).
 func TestTicksResumeAfterLeadershipChange(t *testing.T) {
 	for _, committed := range []bool{false, true} {
 		inBubble(t, 0, func(t *testing.T, r *rig) {
@@ -139,9 +139,9 @@ func TestRunTicksReturnsWhileRaftIsStalled(t *testing.T) {
 	})
 }
 
-// Once an inline read has seen a key as expired, no node that applied the entry brings it back,
-// even before its removal is logged: not a replica whose clock is hours behind, not a restored
-// node, and not a command with an older timestamp (P4).
+// Once an inline read has seen a key as expired, the key stays hidden on every node that applied
+// the entry, even before its removal is logged. This holds for a replica whose clock is hours
+// behind, for a restored node, and for a later command with an older timestamp (P4).
 func TestKeyHiddenFromInlineReadStaysHidden(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Record()

@@ -16,9 +16,10 @@ const (
 	maxWheelSteps = 64
 )
 
-// RunTicks removes expired keys until ctx is done. It checks on every beat, or after TickEvery
-// without one. The master proposes removals until no expired keys remain; other nodes only advance
-// the timing wheel. beats, which may be nil, saves an idle node a separate timer wakeup.
+// RunTicks removes expired keys until ctx is done. It checks for them whenever it receives from
+// beats, and at least every TickEvery. The master proposes removals until no expired keys remain;
+// other nodes only advance the timing wheel. beats may be nil; sharing the caller's ticker saves an
+// idle node one wakeup.
 func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 	timer := time.NewTimer(p.cfg.TickEvery)
 	defer timer.Stop()
@@ -36,7 +37,6 @@ func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 	}
 }
 
-// expireCycle removes the keys that have expired by now.
 func (p *Proposer) expireCycle(ctx context.Context, buf []store.ExpiredKey) {
 	now, st := p.cfg.FSM.Now(), p.cfg.FSM.cfg.Store
 	if p.Established() == 0 {

@@ -6,7 +6,6 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// clocks returns the voters' wall clocks.
 func (f *FSM) clocks() Clocks {
 	if f.cfg.Clocks != nil {
 		return f.cfg.Clocks()
@@ -14,15 +13,15 @@ func (f *FSM) clocks() Clocks {
 	return Clocks{Voters: 1, Walls: []time.Duration{clock.WallMinusBoot(f.cfg.Clock)}}
 }
 
-// ObserveMasterTime records a cluster time (ms) from the confirmed master, requested at clock.Boot
-// time requestedAt. This node's estimate is trusted from then on, so it does not need wall clocks
-// if it becomes the master.
+// ObserveMasterTime records a cluster time (ms) received from the confirmed master. requestedAt is
+// the clock.Boot time of the request. This node's estimate is trusted from then on, so the node
+// does not need wall clocks if it becomes the master.
 func (f *FSM) ObserveMasterTime(clusterTime int64, requestedAt time.Duration) {
 	f.time.observeMaster(clusterTime, requestedAt)
 }
 
-// ObservePeerTime records a cluster time (ms) from a replica whose TimeKnown is true, requested at
-// clock.Boot time requestedAt. It is ignored once this node's TimeKnown is true.
+// ObservePeerTime is like ObserveMasterTime, but for a time received from a replica whose TimeKnown
+// is true. It does nothing once this node's TimeKnown is true.
 func (f *FSM) ObservePeerTime(clusterTime int64, requestedAt time.Duration) {
 	f.time.observePeer(clusterTime, requestedAt)
 }
@@ -42,9 +41,9 @@ func (f *FSM) Time() int64 {
 // ClusterClock returns cluster time minus clock.Boot, for comparison with wall clocks.
 func (f *FSM) ClusterClock() time.Duration { return time.Duration(f.time.offset.Load()) }
 
-// ClockReadiness reports whether this node has all possible inputs for an establishing entry's
-// timestamp, and whether it has enough of them. Waiting briefly for more clocks is worthwhile,
-// because a wrong timestamp forces cluster time to step later.
+// ClockReadiness reports whether this node can choose a timestamp for an establishing entry
+// (enough), and whether waiting for more wall clocks could not improve the choice (all). A brief
+// wait is worthwhile, because a wrong timestamp forces cluster time to step later.
 func (f *FSM) ClockReadiness() (all, enough bool) { return f.time.readiness(f.clocks()) }
 
 // Steering is a comparison of cluster time with the voters' wall clocks.

@@ -18,8 +18,8 @@ const slowApply = 10 * time.Millisecond
 
 // turns is the scheduling state for expensive requests. It is guarded by the Proposer's lock.
 type turns struct {
-	congested bool // the last entry, not counting a turn, exhausted its work budget
-	owed      int  // parts at the head of the queue that get the next entry to themselves
+	congested bool // the last entry exhausted its work budget; owed turns do not clear this
+	owed      int  // number of parts at the head of the queue that get the next entry to themselves
 }
 
 // requestKind identifies requests that are likely to have a similar cost.
@@ -81,15 +81,15 @@ func (p *Proposer) giveTurnLocked(f *proposal) {
 	}
 	slices.SortStableFunc(light, func(a, b queued) int { return cmp.Compare(a.rank, b.rank) })
 	p.mu.turns = turns{congested: true}
-	// Otherwise the next entry starts with these parts anyway. A turn that proved expensive earns
-	// no further turn, so that the heavy parts cannot starve.
+	// A turn is needed only if the next entry would go to the heavy parts. A turn that proved
+	// expensive is not followed by another, so that the heavy parts cannot starve.
 	if p.mu.queue.heavy > 0 && p.mu.heavyNext && !f.sched.turn {
 		p.mu.turns.owed = unrelated
 	}
 }
 
-// awaitsTurnLocked reports whether queued requests must wait for the entry in flight, because it
-// may be expensive. A second entry would fix their order before giveTurnLocked can change it.
+// awaitsTurnLocked reports whether queued requests must wait because the entry in flight may be
+// expensive. Sending them now would commit to an order before giveTurnLocked can change it.
 func (p *Proposer) awaitsTurnLocked() bool {
 	return slices.ContainsFunc(p.mu.inFlight, func(f *proposal) bool {
 		slow := f.sched.claimedAt != 0 && clock.Mono()-f.sched.claimedAt > slowApply

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// endlessScript calls one command, which the rig reports, and then exceeds its time limit.
+// endlessScript calls one command, which triggers rig.called, and then exceeds its time limit.
 const endlessScript = "redis.call('get', 'k') while true do end"
 
 // newWithShortScripts returns a master on which endlessScript exhausts the budget of an entry.
@@ -35,8 +35,8 @@ func (r *rig) fromClient(requests ...command.Request) *command.Batch {
 	return b
 }
 
-// A cheap request that arrives during an expensive script runs before the next expensive one, even
-// though that was queued earlier (P7).
+// A cheap request that arrives during an expensive script runs before the next expensive script,
+// even if that script was queued earlier (P7).
 func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 	testkit.SkipIfRace(t)
 	table := dataTable(t)
@@ -48,7 +48,7 @@ func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		expensive func(i int) command.Request
-		pipelined int // runs sent in one pipeline; the others use a connection each
+		pipelined int // scripts sent in one pipeline; each of the others has its own connection
 		cheap     command.Request
 	}{
 		"many connections":      {same, 0, set},

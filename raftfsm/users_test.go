@@ -66,8 +66,8 @@ const (
 	noUsers = denied + "acl|setuser' command\r\n"
 )
 
-// The FSM checks each command against the users at its position in the log. Commands after a user
-// change in the same entry follow the new rules, including transactions and inline reads (P7).
+// The FSM checks each command against the ACL rules in effect at its position in the log. A rule
+// change applies to later commands in the same entry, including transactions and inline reads (P7).
 func TestACLIsCheckedAtApplyTime(t *testing.T) {
 	r := newUsersRig(t)
 	wantOutcomes(t, r.submit(

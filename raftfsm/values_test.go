@@ -14,7 +14,7 @@ import (
 )
 
 // putValues stores a value of each type with n elements in database 0. If until is nonzero, the
-// list expires at that time and every fifth hash field at or shortly after it.
+// list expires at that time, and every fifth hash field expires then or shortly afterward.
 func putValues(s *store.Store, n int, until int64) {
 	s.Update(0, 0, func(tx *store.Tx) {
 		tx.Begin(0)

@@ -14,8 +14,8 @@ import (
 
 // A blocked command such as BLPOP (a waiter) becomes part of the replicated state when its entry is
 // applied. The unit that adds an element also serves the waiter, identically on every node, so no
-// later command can take the element first. A timeout is another entry; whichever comes first in
-// the log wins.
+// later command can take the element first. Timeouts are log entries too, so the log order decides
+// whether a waiter is served or times out.
 
 // endedWait is the outcome of a released waiter.
 type endedWait struct {
@@ -107,8 +107,8 @@ func (f *FSM) endWaits() {
 	f.applier.ended = ended[:0]
 }
 
-// EndWaits cancels a waiter, or all waiters of a process if id.Seq is 0, and waits until that is
-// applied locally. Waiters that were served first keep their replies.
+// EndWaits cancels a waiter, or all waiters of a process if id.Seq is 0, and waits until the
+// cancellation is applied locally. Waiters that were already served keep their replies.
 func (p *Proposer) EndWaits(ctx context.Context, id store.WaitID) error {
 	return p.put(ctx, appendWait(nil, unitEndWaits, id))
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/internal/testkit"
-	drawn "github.com/holdfast/holdfast/internal/testkit/dice"
+	"github.com/holdfast/holdfast/internal/testkit/dice"
 	"github.com/holdfast/holdfast/raftfsm"
 	"github.com/holdfast/holdfast/store"
 )
@@ -148,7 +148,8 @@ func TestWaitersAreReplicated(t *testing.T) {
 	if got := r.store.WaitIDs(); len(got) != 6 || !slices.Contains(got, store.WaitID{Process: 2, Seq: 7}) {
 		t.Errorf("waiters are %v, want 6", got)
 	}
-	if err := r.prop.EndWaits(t.Context(), store.WaitID{Process: 2}); err != nil { // 4 and 7
+	// Cancels waiters 4 and 7.
+	if err := r.prop.EndWaits(t.Context(), store.WaitID{Process: 2}); err != nil {
 		t.Fatal(err)
 	}
 	if got := r.waits.take(); len(got) != 2 || r.store.WaiterCount() != 4 {
@@ -238,7 +239,7 @@ func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
 	testkit.SkipIfRace(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
-	r, d := newWaitRig(t), drawn.New(seed)
+	r, d := newWaitRig(t), dice.New(seed)
 	waited := 0
 	for seq := uint64(1); seq <= 4000; seq++ {
 		line := d.Command()
@@ -310,7 +311,7 @@ func randomActions(rnd *rand.Rand, length int) (actions []action) {
 	return actions
 }
 
-// play runs a scenario. whole reports whether an action's requests are sent as one batch.
+// play runs a scenario. full reports whether to send an action's requests as one batch.
 func (r *waitRig) play(actions []action, full func() bool, pause func()) (seen []string) {
 	r.t.Helper()
 	for _, a := range actions {
@@ -420,7 +421,7 @@ func TestSnapshotWithInvalidWaiterIsRejected(t *testing.T) {
 		twin := newFSMWith(t, r.table.ByName)
 		err := twin.restore(raftfsm.FixChecksums(bytes.Replace(good, []byte("\x05blpop\x03"), []byte("\x05"+name+"\x03"), 1)))
 		if err == nil {
-			// Brpop is a valid waiter, but changes the digest.
+			// BRPOP is a valid blocking command, so only the digest check catches it.
 			t.Errorf("restored a waiter for %s", name)
 		}
 		if twin.store.WaiterCount() != 0 {

@@ -158,8 +158,8 @@ func TestCommandWorkIsLimited(t *testing.T) {
 	r.replay(table)
 }
 
-// Arithmetic on numbers with thousands of digits and reinitializing flushed databases are slow, and
-// are charged accordingly (P7).
+// Some short commands are slow and are charged extra work: arithmetic on numbers with thousands of
+// digits, and writes to a database that was just flushed (P7).
 func TestShortButSlowCommandsCountAsWork(t *testing.T) {
 	table := dataTable(t)
 	for _, lines := range [][]string{
@@ -244,9 +244,9 @@ func TestReadWorkPerTransactionIsLimited(t *testing.T) {
 	}
 }
 
-// Each entry does a bounded amount of work and defers the rest to the next, without rejecting or
-// repeating anything. A client with one small command waits for one expensive command of other
-// clients, not for all of them (P7).
+// Each entry does a bounded amount of work and defers the rest to the next entry, without rejecting
+// or repeating anything. A cheap command waits for at most one expensive command per other client,
+// not for their whole pipelines (P7).
 func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 	testkit.SkipIfRace(t)
 	table := dataTable(t)

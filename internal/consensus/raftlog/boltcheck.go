@@ -54,8 +54,8 @@ const (
 	boltBucketHead = 16
 )
 
-// boltBuckets lists every bucket that the stores create. Names are checked because a store would
-// silently replace a missing bucket with an empty one.
+// boltBuckets lists every bucket that the stores create. Any other name indicates corruption, which
+// a store would hide by creating the missing bucket again, empty.
 var boltBuckets = []string{"conf", "logs", metadb.MetaBucket, metadb.StableBucket}
 
 // boltMeta is the content of a meta page.

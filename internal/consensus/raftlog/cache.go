@@ -10,7 +10,7 @@ import (
 // disk reads. It is limited by both entry count and bytes.
 type cache struct {
 	mu       sync.RWMutex
-	slots    []*raft.Log // indexed by log index modulo length
+	slots    []*raft.Log // ring buffer, indexed by log index modulo its length
 	oldest   uint64      // lowest index that may be cached
 	next     uint64      // index after the newest entry; 0 if empty
 	bytes    int64
@@ -28,7 +28,7 @@ func newCache(entries int, maxBytes int64) *cache {
 
 func (c *cache) slot(index uint64) **raft.Log { return &c.slots[index%uint64(len(c.slots))] }
 
-// get copies the entry at index to into and reports whether it was cached.
+// get looks up the entry at index. If it is cached, get stores a copy in *into and returns true.
 func (c *cache) get(index uint64, into *raft.Log) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

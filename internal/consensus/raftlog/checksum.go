@@ -16,7 +16,6 @@ import (
 // every node verifies it on each read. An entry that was corrupted in memory, on the network or on
 // disk is therefore never applied, replicated or served.
 
-// sumSize is the size of a checksum in bytes.
 const sumSize = 4
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -24,7 +23,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ErrCorrupt means that stored data failed verification. See "Damaged data" in docs/runbook.md.
 var ErrCorrupt = errors.New("corrupt data")
 
-// encodeHeader returns the fields, other than the data, that Raft and the state machine depend on.
+// encodeHeader encodes the entry's index, term and type, which are verified along with its data.
 func encodeHeader(e *raft.Log) (head [17]byte) {
 	binary.BigEndian.PutUint64(head[:], e.Index)
 	binary.BigEndian.PutUint64(head[8:], e.Term)
@@ -37,7 +36,7 @@ func checksum(e *raft.Log) uint32 {
 	return crc32.Update(crc32.Checksum(head[:], castagnoli), castagnoli, e.Data)
 }
 
-// Check verifies the checksum of an entry that was read or received for index.
+// Check verifies that e has the expected index and a valid checksum.
 func Check(e *raft.Log, index uint64) error {
 	switch {
 	case e.Index != index:
@@ -50,7 +49,7 @@ func Check(e *raft.Log, index uint64) error {
 	return nil
 }
 
-// checkSigned verifies an entry to be appended. The leader's new entries have no checksum yet.
+// checkSigned verifies an entry's checksum, if it has one. A leader's new entries have none yet.
 func checkSigned(e *raft.Log) error {
 	if len(e.Extensions) == 0 {
 		return nil
@@ -82,8 +81,8 @@ func (l diskLog) IsMonotonic() bool {
 	return ok && m.IsMonotonic()
 }
 
-// read reads an entry as stored. A decoding failure or wrong index is reported as corruption, but a
-// system call error is not.
+// read reads an entry without verifying its checksum. A decoding failure or a wrong index is
+// reported as ErrCorrupt. System call errors are returned unchanged.
 func (l diskLog) read(index uint64, into *raft.Log) error {
 	err := recoverCorrupt(func() error { return l.GetLog(index, into) })
 	var errno syscall.Errno

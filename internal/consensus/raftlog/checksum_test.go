@@ -57,7 +57,7 @@ func eachChange(t *testing.T, dir string, step int, check func(change string)) {
 // (P1). The only exception is the byte that ends the last write, whose loss is indistinguishable
 // from a torn write.
 func TestLogCorruptionIsDetected(t *testing.T) {
-	// The WAL is slower to open.
+	// Test fewer bytes of the WAL, because it is slower to open.
 	for kind, step := range map[string]int{WAL: 13, Bolt: 1, WAL + encrypted: 31} {
 		t.Run(kind, func(t *testing.T) {
 			dir := testkit.MemoryDir(t)

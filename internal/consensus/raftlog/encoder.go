@@ -35,7 +35,8 @@ func (e *encoder) stage(entries []*raft.Log) []*raft.Log {
 	return e.stubs[:len(entries)]
 }
 
-// encode replaces the data in list with the staged entries. It stays valid until done is called.
+// encode replaces the stubs in list with the encodings of the staged entries. The encodings stay
+// valid until done is called.
 func (e *encoder) encode(list []types.LogEntry) error {
 	if len(list) != len(e.staged) { // stubs must never reach the disk
 		return fmt.Errorf("raft-wal appended %d entries, want %d", len(list), len(e.staged))
@@ -59,7 +60,7 @@ func (e *encoder) encode(list []types.LogEntry) error {
 func (e *encoder) done() {
 	e.staged = nil
 	if e.buf.Reset(); e.buf.Cap() > maxIdleBuffer {
-		*e = encoder{} // also drops stubs, which many small entries make large
+		*e = encoder{} // also frees stubs, which grows large when there are many small entries
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 )
 
-// File names in the Raft directory. Other log store kinds may use other names.
+// File names in the Raft directory. Other kinds of log store may add their own.
 const (
 	stableFile  = "stable.db"
 	snapshotDir = "snapshots" // chosen by hashicorp/raft
@@ -18,8 +18,8 @@ const (
 	unfinishedSuffix = ".tmp"
 )
 
-// leftovers matches the temporary files that a killed process can leave behind, other than
-// unfinished snapshots. Package walfs removes its own preallocated segment.
+// leftovers holds glob patterns for the temporary files that a killed process can leave behind,
+// other than unfinished snapshots. Package walfs removes its own preallocated segment.
 var leftovers = []string{
 	"*" + unfinishedSuffix, // the bbolt and stable files
 	snapshotDir + "/*/*" + unfinishedSuffix,

@@ -17,15 +17,15 @@ import (
 	"github.com/holdfast/holdfast/internal/security/seal"
 )
 
-// History gives read-only access to the snapshots and log of a stopped node. Because the stores
-// write to their directory when opened, it opens them in a temporary directory with symlinks to the
-// immutable files and a copy of the tail segment, leaving the node's directory untouched. It is not
-// safe for concurrent use.
+// History gives read-only access to the snapshots and log of a stopped node. The stores write to
+// their directory when they are opened, so History opens them in a temporary directory instead.
+// That directory holds symlinks to the immutable files and a copy of the tail segment. A History is
+// not safe for concurrent use.
 type History struct {
 	snapshots   *Snapshots
 	log         Store
 	first, last uint64 // range of usable entries; see findRange
-	tmpDir      string // the temporary directory
+	tmpDir      string
 }
 
 // OpenHistory opens the Raft directory dir, whose log has the given kind. master is the master key,
@@ -68,9 +68,9 @@ func (h *History) open(kind, dir string, master *seal.Key, log hclog.Logger) err
 	return h.findRange()
 }
 
-// findRange determines which entries lead to the newest state. There are none if the node stopped
-// while installing a snapshot from the leader, because the log then ends before the snapshot or
-// conflicts with it.
+// findRange sets the range of entries that can be replayed to reach the newest state. The range is
+// empty if the node stopped while installing a snapshot from the leader, because the log then ends
+// before the snapshot or conflicts with it.
 func (h *History) findRange() error {
 	list, err := h.snapshots.List()
 	if err != nil {
@@ -141,8 +141,8 @@ func (h *History) openLog(kind, dir string, log hclog.Logger) (Store, error) {
 	return openWAL(to, copyBytes, log)
 }
 
-// linkSegments copies the segment list and the tail segment, which a store may modify, and symlinks
-// the sealed segments.
+// linkSegments symlinks the sealed segments. It copies the segment list and the tail segment
+// instead, because the store may modify them.
 func linkSegments(from, to string) error {
 	err := errors.Join(os.Mkdir(to, 0o700), copyFile(filepath.Join(to, metadb.FileName), filepath.Join(from, metadb.FileName)))
 	if err != nil {
@@ -178,8 +178,8 @@ func copyFile(to, from string) error {
 // Snapshots returns the snapshot store, for listing and opening snapshots.
 func (h *History) Snapshots() *Snapshots { return h.snapshots }
 
-// First returns the first index of the contiguous entries that lead to the newest state, or 0 if
-// there are neither entries nor snapshots.
+// First returns the index of the oldest entry that can be replayed to reach the newest state, or 0
+// if there are neither entries nor snapshots.
 func (h *History) First() uint64 { return h.first }
 
 // Last returns the index of the last log entry, or 0 if the log is empty.
@@ -200,7 +200,7 @@ func readEntry(disk Store, index uint64, into *raft.Log) error {
 	return nil
 }
 
-// Each calls fn for each entry from index first on, in order, and stops at the first error.
+// Each calls fn for each entry in order, starting at index first, and stops at the first error.
 func (h *History) Each(first uint64, fn func(e *raft.Log) error) error {
 	for i := first; i <= h.last; i++ {
 		e := new(raft.Log)

@@ -21,10 +21,8 @@ const (
 	forVotes     = "votes"
 )
 
-// keyFormat is the format version of keyFile.
 const keyFormat = 1
 
-// wrappedKey is the content of keyFile.
 type wrappedKey struct {
 	Format int    `json:"format"`
 	Key    []byte `json:"key"` // the data key, encrypted with the master key
@@ -95,7 +93,6 @@ func (w *wrappedKey) open(dir string, master *seal.Key) (*seal.Key, error) {
 	return key, nil
 }
 
-// writeKey stores key, wrapped with the master key.
 func writeKey(dir string, master, key *seal.Key) error {
 	return WriteObject(filepath.Join(dir, keyFile), wrappedKey{keyFormat, master.Wrap(key, []byte(keyFile))})
 }

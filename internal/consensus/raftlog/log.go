@@ -28,30 +28,31 @@ type Config struct {
 	SlowAfter time.Duration // latency above which an append counts as slow
 	Clock     clock.Clock
 
-	Fail     func(error)            // stops the node; may be called a few times
+	Fail     func(error)            // stops the node; may be called more than once
 	Check    func(cmd []byte) error // returns an error if this release cannot apply cmd
 	Appended func(took time.Duration)
 	// Slow is called if more than one append in a thousand is slow.
 	Slow func(took time.Duration)
 	// Configuration is called before Raft adopts a configuration.
 	Configuration func(index uint64, c raft.Configuration)
-	// Cut is called before the entries from first on are removed.
+	// Cut is called before the end of the log is truncated, starting at index first.
 	Cut func(first uint64)
 	// Oldest returns the first entry to retain on disk even if Raft no longer needs it; see
 	// retention.go. If it is nil, no extra entries are retained.
 	Oldest func() uint64
-	// TrimBatch is the number of entries removed at a time (0 for all). Each batch blocks appends.
+	// TrimBatch limits how many entries are removed at a time, because appends wait for each
+	// removal. Zero means no limit.
 	TrimBatch uint64
 
-	// A leader that cannot commit alone replicates entries before they reach its own disk. Without
-	// these callbacks, every append waits for the disk.
+	// These callbacks let a leader replicate entries before they reach its own disk, provided that
+	// it cannot commit alone. If they are nil, every append waits for the disk.
 	Leads       func() bool // reports whether this node is the Raft leader
 	NeedsOthers func() bool // reports whether every quorum includes another node
 }
 
-// Log implements raft.LogStore. It measures appends, caches recent entries and writes behind where
-// that is safe (see writebehind.go). The first error stops the node, because the disk's contents
-// are unknown after a failed fsync. It is safe for concurrent use.
+// Log implements raft.LogStore. It records append statistics, caches recent entries, and writes
+// asynchronously where that is safe (see writebehind.go). The first error stops the node, because
+// the disk's contents are unknown after a failed fsync. A Log is safe for concurrent use.
 type Log struct {
 	cfg    Config
 	disk   Store
@@ -158,15 +159,16 @@ func (l *Log) GetLog(index uint64, into *raft.Log) error {
 	return l.replay(into)
 }
 
-// mustExist reports whether a missing entry indicates corruption. That is certain only during
-// startup, when the log is not being truncated.
+// mustExist reports whether the entry at index must be in the log, so that its absence means
+// corruption. This can be decided only during startup, when nothing truncates the log.
 func (l *Log) mustExist(index uint64) bool {
 	first, err := l.disk.FirstIndex()
 	last, otherErr := l.disk.LastIndex()
 	return err == nil && otherErr == nil && first <= index && index <= last && !l.started.Load()
 }
 
-// replay checks and accounts for an entry after the last snapshot, which Raft reads at startup.
+// replay handles an entry that Raft reads at startup. It checks that this release can apply the
+// entry and adds its size to SinceSnapshot.
 func (l *Log) replay(e *raft.Log) error {
 	if e.Type == raft.LogCommand && l.cfg.Check != nil {
 		if err := l.cfg.Check(e.Data); err != nil {
@@ -213,7 +215,8 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		return errBroken
 	}
 	for _, e := range entries {
-		if err := checkSigned(e); err != nil { // it was intact when it arrived
+		// Verified on receipt, so a failure means corrupt memory.
+		if err := checkSigned(e); err != nil {
 			return l.fail(fmt.Errorf("append log entry %d: %w", e.Index, err))
 		}
 		if n := int64(len(e.Data)); n > l.cfg.MaxBytes+entryOverhead {
@@ -236,13 +239,13 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if err := l.write(entries, size); err != nil {
 		return err
 	}
-	if !async { // adding them twice would flush the cache
+	if !async { // async entries are already cached, and adding them again would clear the cache
 		l.cache.add(entries)
 	}
 	return nil
 }
 
-// write appends entries, holding size bytes of commands, to the store.
+// write appends entries to the store. size is the total length of their data.
 func (l *Log) write(entries []*raft.Log, size int64) error {
 	if l.failed.Load() {
 		return errBroken
@@ -265,8 +268,8 @@ func (l *Log) write(entries []*raft.Log, size int64) error {
 	return nil
 }
 
-// record updates the statistics for an append. It reports whether the append was slow and was not
-// the only slow one among the last thousand.
+// record updates the statistics for an append. It reports whether this is at least the second slow
+// append among the last thousand.
 func (l *Log) record(entries int, size int64, took time.Duration) (slow bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -308,7 +311,6 @@ func (l *Log) DeleteRange(first, last uint64) error {
 	return l.remove(first, last)
 }
 
-// remove deletes entries from the store.
 func (l *Log) remove(first, last uint64) error {
 	if err := l.disk.DeleteRange(first, last); err != nil {
 		return l.fail(fmt.Errorf("delete log entries %d to %d: %w", first, last, err))
@@ -316,7 +318,6 @@ func (l *Log) remove(first, last uint64) error {
 	return nil
 }
 
-// errBroken is returned for all writes after a failure.
 var errBroken = errors.New("an earlier write failed")
 
 // fail stops the node and returns err. Nothing is written afterward, because an fsync that follows
@@ -336,8 +337,8 @@ func (l *Log) Outstanding() time.Duration {
 	return l.cfg.Clock.Boot() - time.Duration(since)
 }
 
-// Stalled reports whether the append in progress has exceeded limit plus the time that a slow disk
-// needs for its size.
+// Stalled reports whether the append in progress has taken longer than limit, after allowing for
+// the time that a slow disk needs to write its data.
 func (l *Log) Stalled(limit time.Duration) bool {
 	const slowDisk = 32 << 20 // bytes per second
 	return l.Outstanding() > limit+time.Duration(l.size.Load())*time.Second/slowDisk
@@ -371,7 +372,7 @@ func (l *Log) Snapshotted(bytes int64) {
 // latencies is a ring buffer of recent append latencies.
 type latencies struct {
 	ring [2000]time.Duration
-	n    uint64 // total number added
+	n    uint64 // total number of samples added
 }
 
 func (l *latencies) add(d time.Duration) {

@@ -116,7 +116,7 @@ func TestEntriesRoundTrip(t *testing.T) {
 	}
 }
 
-// Garbage collection is expensive with a large heap.
+// Appends must create little garbage, because collection is slow with a large heap.
 func TestAppendDoesNotAllocateForData(t *testing.T) {
 	const size, times = 10_000, 50
 	s := mustOpen(t, WAL, t.TempDir(), new(error)).disk
@@ -279,7 +279,8 @@ func TestOutstandingGrowsWhileAppendHangs(t *testing.T) {
 	}
 }
 
-// Every slow append is counted, but it is reported only if it is the second within a thousand.
+// Every slow append is counted, but Config.Slow is called only if another one occurred within the
+// last thousand appends.
 func TestSlowAppendsAreReported(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)

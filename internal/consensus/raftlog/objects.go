@@ -79,7 +79,6 @@ func signObject(data []byte) []byte {
 	return fmt.Appendf(data, `%s%08x"`+"\n}\n", sumMember, crc32.Checksum(data, castagnoli))
 }
 
-// checkObject verifies an object's checksum.
 func checkObject(data []byte) error {
 	at := bytes.LastIndex(data, []byte(sumMember))
 	if at >= 0 && bytes.HasPrefix(data[at+len(sumMember):], fmt.Appendf(nil, "%08x", crc32.Checksum(data[:at], castagnoli))) {

@@ -22,8 +22,8 @@ type RekeyOptions struct {
 	SegmentBytes int    // see OpenStore
 	Log          hclog.Logger
 
-	// Lean omits the data retained only for point-in-time recovery. All files are rewritten
-	// alongside the old ones, and the disk may be too small for a full copy.
+	// Lean omits the data that is retained only for point-in-time recovery. This saves space,
+	// because the old and new files exist side by side during the rewrite.
 	Lean bool
 
 	Old *seal.Key // current master key; nil if unknown
@@ -121,7 +121,7 @@ func CompleteRekey(dir string) error {
 	fresh, old := dir+rewrittenSuffix, dir+replacedSuffix
 	if exists(old) && !exists(dir) {
 		next := fresh
-		if !exists(fresh) { // a machine crash can only lose both renames together
+		if !exists(fresh) { // fall back to the old files; a crash should not cause this
 			next = old
 		}
 		if err := errors.Join(durable.Sync(filepath.Dir(dir)), os.Rename(next, dir)); err != nil {
@@ -146,7 +146,7 @@ func copyStable(fresh, dir string, to, from *seal.Key) (err error) {
 	if !exists(filepath.Join(dir, stableFile)) {
 		return nil
 	}
-	ignore := func(error) {} // errors are also returned
+	ignore := func(error) {} // the methods return the same errors
 	old, err := OpenStable(dir, from, ignore)
 	if err != nil {
 		return err
@@ -160,7 +160,6 @@ func copyStable(fresh, dir string, to, from *seal.Key) (err error) {
 	return next.update(func(h *hardState) { *h = old.state() })
 }
 
-// copyLog copies the log, if there is one.
 func (r *RekeyOptions) copyLog(fresh string, from, to *seal.Key) (err error) {
 	if _, log, err := DetectFiles(r.Dir); err != nil || !log {
 		return err
@@ -192,7 +191,7 @@ func (r *RekeyOptions) copyLog(fresh string, from, to *seal.Key) (err error) {
 	return copyStore(disk, old, needed)
 }
 
-// copyStore appends the entries from index needed on from one store to another.
+// copyStore copies log entries from one store to another, starting at index needed.
 func copyStore(to, from Store, needed uint64) error {
 	first, err := from.FirstIndex()
 	if err != nil {
@@ -254,7 +253,8 @@ func copySnapshot(to, from *Snapshots, id string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, data.Close()) }()
-	_, trans := raft.NewInmemTransport("") // encodes addresses like the real transport
+	// Only used to encode addresses, as the real transport does.
+	_, trans := raft.NewInmemTransport("")
 	sink, err := to.Create(m.Version, m.Index, m.Term, m.Configuration, m.ConfigurationIndex, trans)
 	if err != nil {
 		return err

@@ -151,8 +151,8 @@ func TestRekeyChangesHowFilesAreEncrypted(t *testing.T) {
 	}
 }
 
-// A wrong key, a missing key and a key for plaintext files are all rejected without changing any
-// file.
+// OpenKey rejects a wrong key, a missing key, and any key if the files are plaintext. No file is
+// changed.
 func TestWrongKeyIsRejected(t *testing.T) {
 	key := seal.NewKey()
 	for name, c := range map[string]struct {
@@ -215,7 +215,7 @@ func TestInterruptedRekeyIsCompleted(t *testing.T) {
 
 func TestFailedRekeyChangesNothing(t *testing.T) {
 	dir := filled(t, WAL, nil)
-	// The pattern is valid.
+	// Glob fails only on a malformed pattern.
 	states, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", "state.bin"))
 	must(t, os.WriteFile(states[0], []byte("corrupt"), 0o600))
 	before := mustFiles(t, filepath.Dir(dir))
@@ -267,7 +267,7 @@ func TestEncryptedSnapshotIsBoundToMetadata(t *testing.T) {
 	dir := filled(t, WAL, testKey)
 	key, err := OpenKey(dir, testKey)
 	must(t, err)
-	// The pattern is valid.
+	// Glob fails only on a malformed pattern.
 	metas, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*", metaFile))
 	data, err := os.ReadFile(metas[1])
 	must(t, err)

@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Outdated reports whether the log predates the installation of snapshot s, that is, whether it
-// ends before the snapshot's index or has a different term there.
+// Outdated reports whether the log is left over from before snapshot s was installed. Such a log
+// ends before the snapshot's index or has a different term at that index.
 func (l *Log) Outdated(s *raft.SnapshotMeta) (bool, error) {
 	last, err := l.disk.LastIndex()
 	if err != nil || last < s.Index {

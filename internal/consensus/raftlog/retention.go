@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/walfs"
 )
 
-// The log on disk can start earlier than the log that Raft sees. The earlier entries are hidden
-// from Raft, which has a snapshot that covers them and sends it to lagging followers because that
-// is faster. They are retained for point-in-time recovery, which rebuilds any earlier state from an
-// old snapshot and the entries after it. See docs/adr/0046-point-in-time-recovery.md.
+// The log on disk can start earlier than the log that Raft sees. Raft does not need the earlier
+// entries, because a snapshot covers them and catches up a lagging follower faster. They are
+// retained for point-in-time recovery, which rebuilds any earlier state from an old snapshot and
+// the entries after it. See docs/adr/0046-point-in-time-recovery.md.
 
 // hide hides the entries up to last from Raft and removes those outside the retention window.
 func (l *Log) hide(last uint64) error {
@@ -50,10 +50,9 @@ func (l *Log) Trim() error {
 }
 
 // DropLostSegments removes missing or corrupt WAL segments, and all earlier ones, from the segment
-// list, provided that they end before index needed. It returns the number removed. Old segments are
-// large, so an operator may have deleted them to free space, which would otherwise prevent opening
-// the log although only point-in-time recovery needs them. dir is the Raft directory, whose log
-// must not be open.
+// list, provided that they end before index needed. It returns the number removed. An operator may
+// have deleted old segments to free space. Only point-in-time recovery needs them, but the log
+// cannot be opened while they are listed. dir is the Raft directory; the log must not be open.
 func DropLostSegments(dir string, needed uint64) (lost int, err error) {
 	dir = filepath.Join(dir, walDir)
 	if !exists(dir) {

@@ -9,8 +9,8 @@ import (
 )
 
 // sealedLog is a store that encrypts each entry. Index, term and type stay readable but are
-// authenticated. The files' framing is not encrypted, because their last block is rewritten
-// repeatedly.
+// authenticated. Entries are encrypted instead of whole files, because a file's last block is
+// rewritten repeatedly.
 type sealedLog struct {
 	diskLog
 	key *seal.Key

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// segmentList is a raft-wal MetaStore with a checksum. raft-wal deletes segments that are missing
-// from the list, but its own implementation has no checksum. The file format is compatible.
+// segmentList is a raft-wal MetaStore that adds a checksum to the default file format. The checksum
+// matters because raft-wal deletes any segment that is missing from the list.
 type segmentList struct{ db *bbolt.DB }
 
 var _ types.MetaStore = (*segmentList)(nil)

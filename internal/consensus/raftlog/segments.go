@@ -22,10 +22,9 @@ type segments struct {
 	*segment.Filer
 	dir     string
 	failed  firstError // first failure to create the next segment
-	entries encoder    // encodes appended entries
+	entries encoder
 }
 
-// firstError records the first non-nil error.
 type firstError struct{ err atomic.Pointer[error] }
 
 func (f *firstError) note(err error) error {
@@ -42,7 +41,8 @@ func (s *segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	return tail{w, &s.entries}, s.failed.note(err)
 }
 
-// watchedList records errors from updating the segment list, which precedes creating a segment.
+// watchedList records errors from updating the segment list, which is the first step in creating a
+// segment.
 type watchedList struct {
 	types.MetaStore
 	failed *firstError
@@ -99,7 +99,8 @@ func (s *segments) unseal(info types.SegmentInfo) (err error) {
 	}
 	// Include truncated entries, so that offsets stay the same.
 	info.MinIndex = info.BaseIndex
-	info.SizeLimit = uint32(old.Size()) + copyBytes // large enough not to be sealed
+	// Large enough that the copy does not get sealed.
+	info.SizeLimit = uint32(old.Size()) + copyBytes
 	if err := errors.Join(os.RemoveAll(s.copies()), os.Mkdir(s.copies(), 0o700)); err != nil {
 		return err
 	}
@@ -137,7 +138,7 @@ func (s *segments) copyTail(info types.SegmentInfo) (err error) {
 	return copyEntries(to, from, info.BaseIndex)
 }
 
-// copyEntries appends the entries from index first on from one segment to another.
+// copyEntries copies entries from one segment to another, starting at index first.
 func copyEntries(to, from types.SegmentWriter, first uint64) error {
 	var batch []types.LogEntry
 	size := 0

@@ -97,7 +97,7 @@ func TestSealedTailIsOpenedForAppends(t *testing.T) {
 		name   string
 		before uint64 // entries in the segment
 		torn   func(from, to int64) (at int64, bytes int)
-		kept   bool // the sealing entry survives
+		kept   bool // the entry that sealed the segment survives
 	}{
 		{"complete", 5, nil, true},
 		{"complete, single entry", 0, nil, true},
@@ -159,7 +159,7 @@ func TestSegmentCreationErrorIsReported(t *testing.T) {
 	dir := t.TempDir()
 	w := mustWAL(t, dir)
 	next := types.SegmentInfo{ID: 1, BaseIndex: fill + 1}
-	// Blocks the file's creation.
+	// A directory in its place prevents the segment file from being created.
 	must(t, os.Mkdir(filepath.Join(dir, segment.FileName(next)), 0o750))
 	for i := uint64(1); i <= fill; i++ {
 		must(t, w.StoreLog(big(i)))

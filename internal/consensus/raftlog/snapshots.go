@@ -27,8 +27,9 @@ import (
 // concurrent use.
 type Snapshots struct {
 	*raft.FileSnapshotStore
-	// Keep returns how many snapshots to retain, given the list sorted newest first; nil retains
-	// two. It must be set before the first snapshot is created, and is called after each one.
+	// Keep returns how many snapshots to retain, given the list sorted newest first. It is called
+	// after each snapshot and must be set before the first. If it is nil, MinSnapshots are
+	// retained.
 	Keep func(list []*raft.SnapshotMeta) int
 
 	dir     string
@@ -46,7 +47,7 @@ const MinSnapshots = 2
 
 // OpenSnapshots opens the snapshot store in the Raft directory. key is the data key from OpenKey.
 func OpenSnapshots(raftDir string, key *seal.Key, log hclog.Logger) (*Snapshots, error) {
-	// Retention is handled by prune.
+	// Disable Raft's own retention limit; prune removes old snapshots instead.
 	store, err := raft.NewFileSnapshotStoreWithLogger(raftDir, math.MaxInt, log)
 	if err != nil {
 		return nil, fmt.Errorf("snapshots: %w", err)
@@ -71,9 +72,9 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //n
 	}
 	s.inUse[sink.ID()]++
 	wrapper := &snapshotSink{SnapshotSink: sink, store: s}
-	wrapper.release = sync.OnceValue(func() error { return errors.Join(wrapper.steady.Close(), s.release(sink.ID())) })
+	wrapper.release = sync.OnceValue(func() error { return errors.Join(wrapper.writeback.Close(), s.release(sink.ID())) })
 	path := filepath.Join(s.dir, sink.ID()+unfinishedSuffix)
-	wrapper.steady.Path = filepath.Join(path, contentsFile)
+	wrapper.writeback.Path = filepath.Join(path, contentsFile)
 	if _, err := durable.Restrict(path); err != nil {
 		delete(s.inUse, sink.ID())
 		return nil, errors.Join(err, sink.Cancel())
@@ -88,7 +89,8 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, //n
 
 var errStopped = errors.New("the node is shutting down")
 
-// Stop fails the snapshots in progress at their next write, because Raft's shutdown waits for them.
+// Stop makes the next write to any unfinished snapshot fail, so that Raft's shutdown does not have
+// to wait for the snapshot.
 func (s *Snapshots) Stop() { s.stopped.Store(true) }
 
 // cleanLocked removes incomplete and deleted snapshots that are no longer in use.
@@ -123,7 +125,6 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return m, &reader{ReadCloser: from, store: s, meta: m, release: sync.OnceValue(func() error { return s.release(id) })}, nil
 }
 
-// reader reads a snapshot.
 type reader struct {
 	io.ReadCloser
 	store   *Snapshots
@@ -134,10 +135,9 @@ type reader struct {
 // Reopen returns a new reader for the same snapshot. The caller must close it.
 func (r *reader) Reopen() (io.ReadCloser, error) { return r.store.Peek(r.meta) }
 
-// Close closes the reader. Raft calls it again after the FSM, which harmlessly returns an error.
+// Close closes the reader. Both the FSM and Raft call it; the second call returns a harmless error.
 func (r *reader) Close() error { return errors.Join(r.ReadCloser.Close(), r.release()) }
 
-// decrypt returns a reader for the plaintext of a snapshot.
 func (s *Snapshots) decrypt(m *raft.SnapshotMeta, from io.ReadCloser) io.ReadCloser {
 	return struct {
 		io.Reader
@@ -146,7 +146,7 @@ func (s *Snapshots) decrypt(m *raft.SnapshotMeta, from io.ReadCloser) io.ReadClo
 }
 
 // Peek returns the contents of a listed snapshot. Unlike Open, it does not verify the whole file
-// first, so it suits callers that read only the beginning and verify it themselves.
+// first, so it suits callers that read only the beginning and do their own verification.
 func (s *Snapshots) Peek(m *raft.SnapshotMeta) (io.ReadCloser, error) {
 	f, err := os.Open(filepath.Join(s.dir, m.ID, contentsFile))
 	if err != nil || s.key == nil {
@@ -164,9 +164,9 @@ func (s *Snapshots) OpenNewest() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return s.Open(list[0].ID)
 }
 
-// OpenBefore opens the newest snapshot that precedes index, or else the oldest one, considering
-// only snapshots that a log starting at first can continue from. The metadata is nil if there is
-// none; if first is 1, the log can then be replayed from an empty state.
+// OpenBefore opens the newest snapshot that precedes index, or else the oldest one. first is the
+// log's first index; snapshots that would leave a gap before it are ignored. The metadata is nil if
+// no snapshot qualifies. In that case, if first is 1, the log can be replayed from an empty state.
 func (s *Snapshots) OpenBefore(index, first uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	list, err := s.List()
 	if err != nil {
@@ -201,7 +201,7 @@ func (s *Snapshots) RemoveOld() error {
 func (s *Snapshots) retain(keep func(list []*raft.SnapshotMeta) int) error {
 	list, err := s.List()
 	if err != nil {
-		return nil //nolint:nilerr // reported when Raft needs a snapshot
+		return nil //nolint:nilerr // Raft reports the error when it needs a snapshot
 	}
 	return s.remove(list[min(keep(list), len(list)):])
 }
@@ -213,7 +213,7 @@ func (s *Snapshots) remove(list []*raft.SnapshotMeta) (err error) {
 	defer s.mu.Unlock()
 	for _, m := range list {
 		path := filepath.Join(s.dir, m.ID)
-		// Raft ignores this suffix.
+		// Raft does not list directories with this suffix.
 		if otherErr := os.Rename(path, path+unfinishedSuffix); !errors.Is(otherErr, fs.ErrNotExist) {
 			err = errors.Join(err, otherErr)
 		}
@@ -254,14 +254,13 @@ func (s *Snapshots) prune() error {
 	return s.retain(func([]*raft.SnapshotMeta) int { return MinSnapshots })
 }
 
-// snapshotSink is a snapshot that is being written.
 type snapshotSink struct {
 	raft.SnapshotSink
-	store   *Snapshots
-	sealed  *seal.Writer // nil for plaintext
-	steady  durable.Writeback
-	pruned  bool         // Close has already pruned older snapshots
-	release func() error // idempotent
+	store     *Snapshots
+	sealed    *seal.Writer // nil for plaintext
+	writeback durable.Writeback
+	pruned    bool         // Close has already pruned older snapshots
+	release   func() error // idempotent
 }
 
 // Write appends to the snapshot.
@@ -269,7 +268,7 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 	if s.store.stopped.Load() {
 		return 0, errStopped
 	}
-	defer s.steady.Wrote(len(p))
+	defer s.writeback.Wrote(len(p))
 	if s.sealed != nil {
 		return s.sealed.Write(p)
 	}

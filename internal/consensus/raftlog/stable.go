@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Stable is a raft.StableStore for the term and vote. Raft stores a vote in two steps, and a crash
-// between them would pair the new term with the old candidate, so Stable buffers the first step and
-// writes both with the second. Every change is durable on return and costs one sync. It is safe for
-// concurrent use.
+// Stable is a raft.StableStore for the term and vote. Raft stores a vote's term and candidate in
+// two calls, and a crash between them would pair the new term with the old candidate. Stable
+// therefore buffers the term and writes both values in the second call. Every change is durable on
+// return and costs one sync. A Stable is safe for concurrent use.
 type Stable struct {
 	// MayVote, if set, can veto a vote by returning an error. It must be set before Raft starts.
 	MayVote func(term uint64, candidate string) error

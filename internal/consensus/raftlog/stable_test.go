@@ -110,7 +110,7 @@ func TestTermAndVoteCostOneSyncEach(t *testing.T) {
 	}
 }
 
-// A truncated file is not mistaken for that of a node that has never voted (P1).
+// A truncated stable file is an error. It must not make the node believe that it never voted (P1).
 func TestTruncatedStableFileIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	must(t, mustStable(t, dir).Close())

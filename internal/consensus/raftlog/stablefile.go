@@ -74,7 +74,6 @@ func (f recordFile) encode(h hardState) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// load reads and verifies the record.
 func (f recordFile) load() (hardState, error) {
 	b, err := io.ReadAll(io.NewSectionReader(f, 0, sectorBytes))
 	if err != nil {
@@ -101,7 +100,6 @@ func (f recordFile) load() (hardState, error) {
 	}, nil
 }
 
-// store overwrites the record and syncs it.
 func (f recordFile) store(h hardState) error {
 	if _, err := f.WriteAt(f.encode(h), 0); err != nil {
 		return err

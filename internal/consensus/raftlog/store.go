@@ -93,7 +93,8 @@ func (s *walStore) StoreLogs(entries []*raft.Log) error {
 	return s.cause(s.WAL.StoreLogs(s.segments.entries.stage(entries)))
 }
 
-// cause replaces an ErrSealed with the error that prevented creating the next segment.
+// cause replaces ErrSealed with the underlying failure to create the next segment, if there was
+// one.
 func (s *walStore) cause(err error) error {
 	if first := s.segments.failed.err.Load(); errors.Is(err, wal.ErrSealed) && first != nil {
 		return fmt.Errorf("create next WAL segment: %w", *first)
@@ -133,8 +134,8 @@ func boltAt(path string) (*raftboltdb.BoltStore, error) {
 	})
 }
 
-// boltOptions disables syncing the freelist, which would otherwise be written on every commit.
-// bbolt rebuilds it when it opens the file.
+// boltOptions returns options that stop bbolt from writing the freelist on every commit. bbolt
+// rebuilds the freelist when it opens the file.
 func boltOptions() *bbolt.Options {
 	return &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: time.Second}
 }

@@ -53,8 +53,8 @@ func (s *segments) checkTail(info types.SegmentInfo) error {
 	return clearRange(path, int64(good), len(rest))
 }
 
-// nextCommit returns the end of the write that starts at from, or 0 if there is none, and reports
-// whether its checksum matches.
+// nextCommit returns the end offset of the write that starts at offset from, or 0 if there is none.
+// ok reports whether the write's checksum matches.
 func nextCommit(data []byte, from int) (end int, ok bool) {
 	at := cmp.Or(from, walHeader)
 	for at+frameAlign <= len(data) {
@@ -87,8 +87,8 @@ func isTorn(data []byte, from, to int) bool {
 	return false
 }
 
-// hasLaterCommit reports whether a later write completed, which implies that the one at from did
-// too. Values can resemble commit frames, so the amount of scanning is limited.
+// hasLaterCommit reports whether a complete write follows the one at offset from, which proves that
+// the earlier write completed too. User data can resemble commit frames, so the scan is limited.
 func hasLaterCommit(data []byte, from int) bool {
 	for at, left := from, 1<<30; at+frameAlign <= len(data) && left > 0; at += frameAlign {
 		if data[at] != segment.FrameCommit {

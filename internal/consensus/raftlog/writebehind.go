@@ -22,7 +22,7 @@ type writeBehind struct {
 	first atomic.Uint64 // lowest pending index; 0 if none
 
 	mu      sync.Mutex
-	moved   sync.Cond   // signals a change of first or a failure; initialized by enqueue
+	moved   sync.Cond   // broadcast when first changes or a write fails; initialized by enqueue
 	waiting []*raft.Log // next entries to write, in order
 	bytes   int64       // command bytes queued or being written
 	last    uint64      // highest index ever enqueued
@@ -30,8 +30,8 @@ type writeBehind struct {
 	broken  bool        // a write failed; first no longer advances
 }
 
-// enqueue queues entries for writing, starting write in a goroutine if none is running. It returns
-// false if the queue is full or a write has failed.
+// enqueue queues entries and starts the write function in a goroutine, unless it is already
+// running. It returns false if the queue is full or a write has failed.
 func (b *writeBehind) enqueue(entries []*raft.Log, size int64, write func()) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -77,8 +77,8 @@ func (b *writeBehind) abandon() {
 	b.moved.Broadcast()
 }
 
-// wait blocks until no previously enqueued entry up to index is pending, and reports whether all of
-// them reached the disk.
+// wait blocks until the queued entries up to index have been written or have failed, and reports
+// whether all of them reached the disk.
 func (b *writeBehind) wait(index uint64) bool {
 	if first := b.first.Load(); first == 0 || first > index {
 		return true

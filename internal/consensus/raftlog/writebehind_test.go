@@ -29,7 +29,8 @@ func (g *gatedStore) StoreLogs(entries []*raft.Log) error {
 	return nil
 }
 
-// leading returns a gated log, containing entry 1, of a leader that cannot commit alone.
+// leading returns the log of a leader that cannot commit alone, and the gatedStore beneath it. The
+// log contains entry 1.
 func leading(t *testing.T, failed *error) (*Log, *gatedStore) {
 	t.Helper()
 	s := mustOpen(t, WAL, t.TempDir(), failed)
@@ -57,8 +58,8 @@ func (g *gatedStore) waits(t *testing.T, what string, f func() error) {
 	must(t, <-done)
 }
 
-// A leader proceeds before its commands are on disk and can read them, while operations that need
-// them to be durable wait (P1).
+// A leader can continue, and can read its commands, before they are on disk. Operations that need
+// the commands to be durable still wait (P1).
 func TestLeaderWritesBehind(t *testing.T) {
 	for name, wait := range map[string]func(s *Log) error{
 		"settle":        func(s *Log) error { return s.Await(2) },
@@ -158,7 +159,7 @@ func TestEnqueueAfterFailureIsRejected(t *testing.T) {
 	if b.enqueue(entries(4, 4), 1, none) {
 		t.Error("an entry was accepted after the failure")
 		b.next(0)
-		b.abandon() // its write would fail too
+		b.abandon() // the writer would fail on this entry too
 	}
 	for index, want := range map[uint64]bool{1: true, 2: false, 3: false, 4: false} {
 		if b.wait(index) != want {

@@ -118,7 +118,6 @@ func (a *Checker) close() {
 	}
 }
 
-// examine computes and records the digest of a checkpoint.
 func (a *Checker) examine(ctx context.Context, c checkpoint) {
 	defer a.busy.Store(false)
 	defer c.view.Release()
@@ -135,7 +134,7 @@ func (a *Checker) examine(ctx context.Context, c checkpoint) {
 	a.compare()
 }
 
-// ErrCorrupt stops a node whose state differs from the majority's.
+// ErrCorrupt is passed to Config.Stop if this node's state differs from the majority's.
 var ErrCorrupt = errors.New("this node's state is corrupt: its digest differs from the majority's")
 
 // compare compares the digests of all recent checkpoints. It logs new mismatches, and stops this
@@ -150,8 +149,9 @@ func (a *Checker) compare() {
 	}
 }
 
-// evaluate returns any mismatch not yet logged and any reason why this node must stop; each is ""
-// if there is none. Only the latest checkpoint with something to compare can raise an alarm.
+// evaluate returns a description of any mismatch that has not been logged yet, and the reason if
+// this node must stop. Either may be "". Only the latest checkpoint that could be compared
+// determines the alarm.
 func (a *Checker) evaluate(voters []string) (differences, outvoted string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -179,7 +179,6 @@ func (a *Checker) evaluate(voters []string) (differences, outvoted string) {
 	return differences, outvoted
 }
 
-// othersAtLocked returns the peers' digests at a log index.
 func (a *Checker) othersAtLocked(index uint64) map[string]digests {
 	others := map[string]digests{}
 	for id, list := range a.mu.others {

@@ -64,8 +64,8 @@ func (a *Checker) Serve(conn net.Conn, id string) {
 	}
 }
 
-// format versions both the protocol and the digest algorithm, because digests from different
-// algorithms cannot be compared.
+// format is the version of both the protocol and the digest algorithm, because digests from
+// different algorithms cannot be compared.
 const format = 1
 
 const digestSize = 3 * 8
@@ -73,7 +73,7 @@ const digestSize = 3 * 8
 // send writes the format, the number of digests, and the digests.
 func (a *Checker) send(w io.Writer) error {
 	a.mu.Lock()
-	b := []byte{format, byte(len(a.mu.own))} // at most maxRecent
+	b := []byte{format, byte(len(a.mu.own))} // the count is at most maxRecent
 	for _, d := range a.mu.own {
 		for _, word := range []uint64{d.index, d.running, d.computed} {
 			b = binary.BigEndian.AppendUint64(b, word)
@@ -84,7 +84,6 @@ func (a *Checker) send(w io.Writer) error {
 	return err
 }
 
-// receive reads and stores a peer's digests.
 func (a *Checker) receive(r io.Reader, id string) error {
 	list, err := readDigests(r)
 	if err != nil {

@@ -55,7 +55,8 @@ func judge(self string, own digests, others map[string]digests, voters []string)
 // recent holds one node's digests at its last checkpoints, oldest first.
 type recent []digests
 
-// maxRecent is the number of checkpoints stored per node, and so the largest comparable lag.
+// maxRecent is the number of checkpoints stored per node. A node that lags further behind cannot be
+// compared.
 const maxRecent = 8
 
 // add inserts d, replacing any entry with the same index.
@@ -66,7 +67,6 @@ func (r recent) add(d digests) recent {
 	return r[max(0, len(r)-maxRecent):]
 }
 
-// at returns the digests at index.
 func (r recent) at(index uint64) (digests, bool) {
 	i := slices.IndexFunc(r, func(d digests) bool { return d.index == index })
 	if i < 0 {

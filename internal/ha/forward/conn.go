@@ -52,8 +52,9 @@ type Conn struct {
 		sent      map[uint64]*request // awaiting a response
 		bytes     int                 // total size of the requests in sent
 		responses uint64              // number of responses received
-		writing   bool                // a request has left queue and may not be in sent yet
-		idle      chan struct{}       // closed when no requests remain; nil unless Retire is waiting
+		// The writer has dequeued a request that may not be in sent yet.
+		writing bool
+		idle    chan struct{} // closed when no requests remain; nil unless Retire is waiting
 	}
 }
 
@@ -63,7 +64,7 @@ type request struct {
 	encode    func(dst []byte) []byte
 	id        uint64
 	size      int    // encoded size; set before sending
-	responses uint64 // the Conn's response count at send time; guarded by its lock
+	responses uint64 // value of Conn.mu.responses when the request was sent; guarded by Conn.mu
 	done      chan struct{}
 	response  frame
 	err       error
@@ -105,7 +106,6 @@ func (c *Conn) Retire(timeout time.Duration) {
 	c.Close()
 }
 
-// checkIdleLocked notifies Retire if no requests remain.
 func (c *Conn) checkIdleLocked() {
 	if c.mu.idle != nil && !c.mu.writing && len(c.mu.queue) == 0 && len(c.mu.sent) == 0 {
 		close(c.mu.idle)
@@ -158,7 +158,6 @@ func (c *Conn) enqueue(kind byte, encode func(dst []byte) []byte) *request {
 	return x
 }
 
-// next dequeues the next request to send, or returns nil.
 func (c *Conn) next() *request {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,7 +186,7 @@ func (c *Conn) markSent(x *request) bool {
 }
 
 // overtaken reports whether x is still awaiting its response although other responses have arrived
-// since it was sent, which shows that the connection works. Its batch is no longer being read.
+// since it was sent. If so, the connection works and the writer is done reading x's batch.
 func (c *Conn) overtaken(x *request) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -220,9 +219,9 @@ func (c *Conn) write() {
 	}
 }
 
-// post sends an encoded request, which starts with space for its header. It returns false if the
-// connection is closed. An oversized request is rejected locally, because the peer would close the
-// connection and fail all other requests.
+// post sends the request in buf, whose first headLen bytes are reserved for the header. It returns
+// false if the connection is closed. An oversized request is rejected locally, because the peer
+// would close the connection and fail all other requests.
 func (c *Conn) post(w *bufio.Writer, x *request, buf []byte) bool {
 	x.size = len(buf) - headLen
 	switch {
@@ -375,8 +374,8 @@ func (c *Conn) Acked(ctx context.Context, index uint64) (uint64, error) {
 	return c.number(ctx, reqAcked, func(dst []byte) []byte { return binary.AppendUvarint(dst, index) })
 }
 
-// HandOver asks the master to start a handover, to target if that is not empty. An error of type
-// resp.Error is meant for the client.
+// HandOver asks the master to start a handover. target is the successor, or "" to let the master
+// choose. An error of type resp.Error is meant for the client.
 func (c *Conn) HandOver(ctx context.Context, target string) error {
 	_, err := c.number(ctx, reqHandover, func(dst []byte) []byte { return append(dst, target...) })
 	return err
@@ -394,8 +393,8 @@ func (c *Conn) Announce(ctx context.Context) error {
 	return err
 }
 
-// HoldAnswers asks the peer to briefly delay its replies to master queries until it learns of a
-// master with a later term.
+// HoldAnswers asks the peer to briefly delay its replies when clients ask for the master's address,
+// until it learns of a master in a term after the given one.
 func (c *Conn) HoldAnswers(ctx context.Context, term uint64) error {
 	_, err := c.number(ctx, reqHold, func(dst []byte) []byte { return binary.AppendUvarint(dst, term) })
 	return err
@@ -433,9 +432,9 @@ func (c *Conn) Send(b *command.Batch, from int) *Part {
 	return p
 }
 
-// Wait returns the result of each request in the part, and the master's log index at that point.
-// The error is ErrRefused or a resp.Error if none of the requests was or will be executed, and
-// ErrUnknown otherwise. Wait times out eventually.
+// Wait returns the result of each request in the part, and a log index that covers them. It returns
+// ErrRefused or a resp.Error if none of the requests was or will be executed, and ErrUnknown after
+// any other failure, including a timeout.
 func (p *Part) Wait(c *Conn) (index uint64, list []Result, err error) {
 	ctx, cancel := c.timeouts.WithTimeout(context.Background(), responseTimeout)
 	defer cancel()

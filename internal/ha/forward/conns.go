@@ -22,8 +22,8 @@ func (l *conns) get(id string) *Conn {
 	return nil
 }
 
-// add stores c as the connection to a peer and returns it. If a live one already exists, add closes
-// c and returns that one instead. It returns nil after close.
+// add stores c as the connection to a peer and returns it. If the peer already has a live
+// connection, add closes c and returns the existing one. It returns nil if l is closed.
 func (l *conns) add(id string, c *Conn) *Conn {
 	l.mu.Lock()
 	old := l.open[id]
@@ -43,8 +43,8 @@ func (l *conns) add(id string, c *Conn) *Conn {
 	return c
 }
 
-// retire switches later requests to new connections and waits for the old ones to close, each after
-// its last response or after timeout. It calls replace for each peer before closing its connection.
+// retire moves later requests to new connections and waits for the old connections to close. Each
+// closes after its last response or after timeout. Before that, retire calls replace for its peer.
 func (l *conns) retire(timeout time.Duration, replace func(id string)) {
 	l.mu.Lock()
 	old := l.open

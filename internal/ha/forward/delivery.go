@@ -26,9 +26,9 @@ type delivery struct {
 	shares bool
 }
 
-// late reports whether the client may have given up, because it has waited a while or is being told
-// about a new master. Only then does a half-closed connection mean that the client is gone; other
-// clients half-close after sending everything and still read the replies.
+// late reports whether the client may have given up, because it has waited a while or a handover is
+// redirecting it. Only then is a half-closed connection taken to mean that the client is gone. Some
+// clients half-close after sending their commands and still read the replies.
 func (d *delivery) late() bool {
 	return d.relay.cfg.HandingOver() || clock.Mono() > d.since+lateAfter
 }
@@ -100,8 +100,8 @@ func (d *delivery) backoff() {
 	clock.Sleep(d.relay.ctx, d.wait)
 }
 
-// send sends the remaining requests, or rejects them if no master is reachable in time. It returns
-// false if nothing was sent over a connection.
+// send sends the remaining requests to the master, or rejects them if none is reachable in time. It
+// returns false if the batch was rejected, abandoned or submitted locally instead.
 func (d *delivery) send() bool {
 	r := d.relay
 	ctx, cancel := context.WithTimeout(r.ctx, max(0, d.until-clock.Mono()))
@@ -139,7 +139,7 @@ func (d *delivery) complete(list []Result) {
 			return
 		}
 		if e.Outcome == command.Rejected && resubmitted(resp.Error(e.Reply.Bytes())) {
-			// Include the unsent requests, which must not overtake it.
+			// Reject the unsent requests too, so that they cannot overtake this one.
 			d.end(d.total, e.Outcome, e.Reply)
 			return
 		}
@@ -152,7 +152,7 @@ func (d *delivery) complete(list []Result) {
 	}
 }
 
-// resubmitted reports whether the client connection resubmits a request after this error.
+// resubmitted reports whether the server retries a client's request after this error.
 func resubmitted(why resp.Error) bool {
 	return why == resp.ErrDeferred || why == resp.ErrScriptThrottled
 }
@@ -167,7 +167,6 @@ func notMaster(list []Result) bool {
 	return true
 }
 
-// reject rejects the remaining requests.
 func (d *delivery) reject() {
 	for d.from < d.total {
 		why := resp.ErrReadOnly

@@ -12,6 +12,6 @@
 //
 // A request has one of three outcomes:
 //   - Replied: it was executed, and its reply is returned.
-//   - Refused: it was not and will not be executed, so it can be retried on any node.
+//   - Rejected: it was not and will not be executed, so it can be retried on any node.
 //   - InDoubt: it was sent but no response arrived, so it may have been executed.
 package forward

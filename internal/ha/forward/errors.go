@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// ErrUnsupported rejects a request from a node that runs a newer release.
+// ErrUnsupported is returned for a request that only a newer release understands.
 var ErrUnsupported = errors.New("the master's release does not support this request")
 
 // InDoubt converts the error of a proposed change into a client error. Any error other than a

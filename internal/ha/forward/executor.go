@@ -42,9 +42,9 @@ var _ Master = (*Executor)(nil)
 // NewExecutor returns an Executor.
 func NewExecutor(cfg ExecutorConfig) *Executor { return &Executor{cfg} }
 
-// Submit proposes a batch, which the Proposer rejects if this node is not the master. Read-only
-// batches bypass the log. A write that lacks memory or disk space is rejected individually, as it
-// would be for a local client.
+// Submit proposes a batch. The Proposer rejects it if this node is not the master. Read-only
+// batches bypass the log. If memory or disk space is low, the affected writes are rejected
+// individually, as they are for local clients.
 func (e *Executor) Submit(b *command.Batch) {
 	role := e.cfg.Role()
 	rejected := make([]error, len(b.Requests))
@@ -115,7 +115,8 @@ func (e *Executor) read(b *command.Batch) {
 			continue
 		}
 		reply, err := e.readOne(ctx, &b.Requests[i])
-		if errors.Is(err, resp.ErrScriptThrottled) { // later reads must not overtake it
+		// Reject the rest too, so that they cannot overtake this read.
+		if errors.Is(err, resp.ErrScriptThrottled) {
 			for ; i < n; i++ {
 				b.Complete(i, command.Rejected, resp.Err(err))
 			}
@@ -144,7 +145,8 @@ func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.
 			reply = q.Read(r, e)
 		}
 	})
-	// An error means that the script was aborted, and found expired keys.
+	// If reply is an error, an earlier attempt already ran the script and aborted it, and the read
+	// was retried only because it found expired keys. Keep that reply.
 	if throttled && !reply.IsError() {
 		return resp.None, resp.ErrScriptThrottled
 	}
@@ -204,8 +206,8 @@ func (e *Executor) Index(ctx context.Context) (uint64, error) {
 	return readIndex(e.cfg.ServingTerm, e.cfg.FSM.RepliedIndex, func() error { return e.cfg.Confirm(ctx) })
 }
 
-// readIndex returns the result of replied if confirm succeeds and the serving term has not changed
-// meanwhile. An index read before that term could miss writes acknowledged by the previous master.
+// readIndex returns the index from replied, provided that confirm succeeds and the serving term
+// stays the same. An index from an earlier term could miss writes acknowledged by another master.
 func readIndex(serving, replied func() uint64, confirm func() error) (uint64, error) {
 	term := serving()
 	index := replied()

@@ -189,8 +189,8 @@ func batch(reqs ...command.Request) *command.Batch {
 	return b
 }
 
-// Units arrive unchanged, including the watched keys of transactions, and replies come back with
-// their type and a covering index.
+// Units arrive unchanged, including the watched keys of transactions. Replies keep their RESP type
+// and come with a log index that covers them.
 func TestUnitsAndRepliesRoundTrip(t *testing.T) {
 	r := connect(t)
 	queued := call(t, "SET k w")
@@ -274,8 +274,8 @@ func TestBrokenConnectionLeavesWhatWasSentInDoubt(t *testing.T) {
 	}
 }
 
-// A request that times out, such as a very large read, is in doubt on its own; other requests on
-// the connection still succeed (P5, P7).
+// If one request times out, such as a very large read, only that request is in doubt. Other
+// requests on the connection still succeed (P5, P7).
 func TestSlowResponseDoesNotAffectOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := connect(t)
@@ -426,8 +426,8 @@ func serve(t *testing.T, m *fakeMaster) (near net.Conn, done <-chan struct{}) {
 	return near, ended
 }
 
-// When many clients read the same large value, the master copies it for one reply at a time as it
-// sends them, because it has no memory for all the copies (P7).
+// When many clients read the same large value, the master encodes one reply at a time, because it
+// may not have enough memory for all the copies (P7).
 func TestLargeResponsesAreEncodedIncrementally(t *testing.T) {
 	const requests, units = 10, 6
 	value := make([]byte, 8<<20)
@@ -453,8 +453,8 @@ func TestLargeResponsesAreEncodedIncrementally(t *testing.T) {
 	<-done
 }
 
-// A command too large for a frame, which a read can be, is rejected before it is sent, so other
-// requests on the connection are unaffected (P7).
+// A read command can be too large for a frame. It is rejected before it is sent, so other requests
+// on the connection are unaffected (P7).
 func TestOversizedCommandIsRejectedLocally(t *testing.T) {
 	r := connect(t)
 	r.master.hold = true

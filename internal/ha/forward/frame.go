@@ -19,14 +19,14 @@ const (
 	reqVersions = 'K' // get key versions for WATCH
 	reqConceal  = 'V' // temporarily hide the new master from clients
 	reqAnnounce = 'W' // reveal the new master to clients
-	reqHold     = 'S' // delay master queries until a later term's master is known
+	reqHold     = 'S' // hold client queries for the master's address during a handover
 	reqAdmin    = 'O' // execute an administrative request
 
 	respResults  = 'u' // one result per unit
 	respNumber   = 'n' // success, with a number
 	respNumbers  = 'v' // success, with a list of numbers
 	respRejected = 'r' // not executed: this node is not the master
-	respError    = 'e' // not executed and not worth retrying; has an error message
+	respError    = 'e' // not executed and not worth retrying; the body is an error message
 )
 
 const (
@@ -36,7 +36,7 @@ const (
 	maxRequest = 64 << 20
 	// maxResponse limits the size of a response. A read whose reply does not fit is rejected.
 	maxResponse = 128 << 20
-	// firstRead is the most memory allocated for a body before any of it arrives.
+	// firstRead limits the memory allocated for a body before any of its data arrives.
 	firstRead = 64 << 10
 )
 

@@ -16,11 +16,11 @@ import (
 // Route is the destination to which a Relay sends client commands.
 type Route uint8
 
-// Routes.
+// Possible routes.
 const (
-	Here     Route = iota // the local Proposer, which rejects them unless this node is the master
-	Parked                // hold them until the handover ends
-	ToMaster              // the current master
+	Here     Route = iota // submit to the local Proposer, which accepts commands only on the master
+	Parked                // hold commands until the handover ends
+	ToMaster              // forward to the current master
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 	// retryPause is the initial delay between attempts. It doubles up to maxRetryPause.
 	retryPause    = 2 * time.Millisecond
 	maxRetryPause = 16 * time.Millisecond
-	// lateAfter is the earliest that a client is assumed to give up; few have a shorter timeout.
+	// lateAfter is the shortest client timeout that the Relay expects. Few clients give up sooner.
 	lateAfter = 100 * time.Millisecond
 	// renewTimeout is how long Renew waits for outstanding responses.
 	renewTimeout = time.Second
@@ -51,11 +51,12 @@ type RelayConfig struct {
 	Applied func(ctx context.Context, index uint64) error
 	// Master returns the master's ID, or "" if unknown.
 	Master func() string
-	// HandingOver reports an ongoing or recent handover from this node.
+	// HandingOver reports whether this node is handing over leadership or did so recently.
 	HandingOver func() bool
 	Dial        func(ctx context.Context, id string) (net.Conn, error)
-	DialTimeout time.Duration   // a master unreachable for this long will soon be replaced
-	Timeouts    *clock.Pausable // clock for waits on a state machine; nil means real time
+	DialTimeout time.Duration // short, because an unreachable master is soon replaced
+	// Measures timeouts that depend on an FSM's progress; nil means real time.
+	Timeouts *clock.Pausable
 }
 
 // Relay routes the commands of data port clients. On the master they go to the log, and during a
@@ -83,7 +84,7 @@ type Relay struct {
 	conns conns
 }
 
-// NewRelay returns a Relay with the route Here. The caller must close it.
+// NewRelay returns a Relay whose initial route is Here. The caller must close it.
 func NewRelay(cfg RelayConfig) *Relay {
 	r := &Relay{cfg: cfg}
 	r.ctx, r.stop = context.WithCancel(context.Background())
@@ -105,7 +106,7 @@ func (r *Relay) Close() {
 // RelayStats holds counters since startup.
 type RelayStats struct {
 	Forwarded uint64 // batches forwarded
-	Retries   uint64 // retries after a rejection by a non-master
+	Retries   uint64 // retries because the peer was not the master
 }
 
 // Stats returns the Relay's counters.
@@ -310,9 +311,9 @@ func (r *Relay) retry(ctx context.Context, try func(ctx context.Context) error) 
 	}
 }
 
-// Reach returns a connection to the master, or self if this node is the master, or neither if ctx
-// is done first. It polls with backoff, because during an outage every client may be waiting here
-// while the nodes need CPU for the election.
+// Reach returns a connection to the master. If this node is the master, it returns nil and true. If
+// ctx is done first, it returns nil and false. It polls with backoff, because during an outage
+// every client may be waiting here, and the election needs the CPU.
 func (r *Relay) Reach(ctx context.Context) (conn *Conn, self bool) {
 	for wait := retryPause; ; wait = min(2*wait, maxRetryPause) {
 		switch id := r.cfg.Master(); id {
@@ -348,8 +349,9 @@ func (r *Relay) Connect(ctx context.Context, id string) *Conn {
 // are unaffected if their responses arrive within a second.
 func (r *Relay) Renew() { r.conns.retire(renewTimeout, r.reconnect) }
 
-// reconnect opens a connection to a peer and waits until the peer serves it. A master unblocks the
-// clients of a node that has no connection left, so the old one must not close earlier.
+// reconnect opens a connection to a peer and waits for a first response on it. The old connection
+// must stay open until then, because the master cancels a node's blocked commands when the node's
+// last connection closes.
 func (r *Relay) reconnect(id string) {
 	ctx, cancel := context.WithTimeout(r.ctx, renewTimeout)
 	defer cancel()
@@ -358,12 +360,12 @@ func (r *Relay) reconnect(id string) {
 	}
 }
 
-// Disconnect closes any connection to a peer that has stopped responding to pings. Requests in
-// flight are in doubt immediately; the network would report the loss only seconds later, when there
-// is already a new master.
+// Disconnect closes the connection to a peer that has stopped responding to pings. Requests in
+// flight fail as in doubt immediately. TCP would report the loss only seconds later, long after a
+// new master has been elected.
 func (r *Relay) Disconnect(id string) {
 	r.conns.mu.Lock()
-	defer r.conns.mu.Unlock() // orders wg.Go before the wait in Close
+	defer r.conns.mu.Unlock() // the lock ensures that wg.Go happens before Close waits
 	if c := r.conns.open[id]; c != nil {
 		delete(r.conns.open, id)
 		r.wg.Go(c.Close)

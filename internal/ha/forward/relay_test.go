@@ -87,17 +87,17 @@ func (f *fakePeer) Submit(b *command.Batch) {
 		f.pending = append(f.pending, b)
 		return
 	}
-	putOff := false // defer everything after the key "long"
+	deferred := false // defer everything after the key "long"
 	for i, n := 0, len(b.Requests); i < n; i++ {
-		if f.outcome == command.Rejected || putOff {
+		if f.outcome == command.Rejected || deferred {
 			why := resp.ErrReadOnly
-			if putOff {
+			if deferred {
 				why = resp.ErrDeferred
 			}
 			b.Complete(i, command.Rejected, resp.Err(why))
 			continue
 		}
-		putOff = string(b.Requests[i].Args[1]) == "long"
+		deferred = string(b.Requests[i].Args[1]) == "long"
 		f.got = append(f.got, string(b.Requests[i].Args[1]))
 		b.Complete(i, f.outcome, resp.OK)
 	}
@@ -159,7 +159,7 @@ func newRelayRig(tb testing.TB) *relayRig {
 		Master:      func() string { return *r.master.Load() },
 		HandingOver: r.handsOver.Load,
 		Dial: func(ctx context.Context, id string) (net.Conn, error) {
-			if _, cut := r.unreachable.Load(id); cut {
+			if _, down := r.unreachable.Load(id); down {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
@@ -277,7 +277,7 @@ func TestRejectedCommandsAreRetried(t *testing.T) {
 	}
 }
 
-// A command that was sent without a response is in doubt, and no part of its batch is sent to
+// A command that was sent but got no response is in doubt, and no part of its batch is sent to
 // another node (P5).
 func TestCommandsWithoutResponseAreInDoubt(t *testing.T) {
 	r := newRelayRig(t)
@@ -424,7 +424,8 @@ func maxAttempts(since time.Duration) int64 {
 	return 20 + int64((testkit.Now()-since)/(maxRetryPause*2/3))
 }
 
-// Commands that wait for a master leave the CPU to the election (P8).
+// Commands poll for a master with backoff, so that they do not take CPU time from the election
+// (P8).
 func TestWaitingForMasterBacksOff(t *testing.T) {
 	testkit.Retry(t, 3, func(t testing.TB) { // the command waits at most masterTimeout
 		r := newRelayRig(t)
@@ -519,9 +520,9 @@ func TestAbandonedCommandsAreDropped(t *testing.T) {
 	}
 }
 
-// A client may half-close its connection after sending everything, and its commands still execute.
-// The exceptions are a handover, when it may have moved to the new master, and blocking commands,
-// which must not pop an element for a client that is gone.
+// A client may half-close its connection after sending its commands, and they still execute. There
+// are two exceptions. During a handover, the client may have moved to the new master. And a
+// blocking command must not pop an element for a client that may be gone.
 func TestHalfClosedClientsAreServed(t *testing.T) {
 	scenario := func(t testing.TB, handingOver bool, wait store.WaitID, want command.Outcome) {
 		r := newRelayRig(t)

@@ -38,13 +38,15 @@ type Config struct {
 	Databases    func() int               // returns the number of databases
 	RepliedIndex func() uint64            // returns a log index that covers this node's replies
 	Acked        func(index uint64) int64 // counts the replicas that have the log up to index
-	// HandOver starts a handover, to target if that is not empty. An error of type resp.Error is
-	// meant for the client.
+	// HandOver starts a handover. target is the successor, or "" to choose one. An error of type
+	// resp.Error is meant for the client.
 	HandOver func(target string) error
 	Conceal  func(on bool) // hides or reveals that this node is the master
-	// HoldAnswers briefly delays master queries until the master of a later term is known.
+	// HoldAnswers briefly delays client queries for the master's address, until the master of a
+	// later term is known.
 	HoldAnswers func(term uint64)
-	// Execute runs an administrative request and returns its log index. Errors are as for HandOver.
+	// Execute runs an administrative request and returns its log index. An error of type resp.Error
+	// is meant for the client.
 	Execute func(ctx context.Context, args []string) (uint64, error)
 	// Disconnected is called when the last connection from a node has closed, and again once the
 	// requests from that connection have finished. It may block.
@@ -71,7 +73,6 @@ func NewServer(cfg Config) *Server {
 	return s
 }
 
-// addConns adds delta to the number of open connections from peer and returns the result.
 func (s *Server) addConns(peer string, delta int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,13 +97,13 @@ func (s *Server) Serve(conn net.Conn, peer string) {
 	s.addConns(peer, 1)
 	err := p.read(bufio.NewReader(conn))
 	if s.addConns(peer, -1) == 0 {
-		s.cfg.Disconnected(peer) // call it promptly, because it races with the next push
+		s.cfg.Disconnected(peer) // promptly, before a push can serve one of the peer's waiters
 	}
 	_ = conn.Close() // the peer no longer reads responses
 	cancel()
 	p.wg.Wait()
 	if s.addConns(peer, 0) == 0 {
-		s.cfg.Disconnected(peer) // a request in flight may have blocked since
+		s.cfg.Disconnected(peer) // a command that was in flight may have become a waiter
 	}
 	if errors.Is(err, errFrame) || errors.Is(err, errUnit) {
 		s.cfg.Log.Warn("malformed request from another node", "node", peer)
@@ -124,7 +125,7 @@ type peerConn struct {
 	}
 }
 
-// hasCapacity reports whether a request of n bytes may join the open ones, which total openBytes.
+// hasCapacity reports whether another request of n bytes fits within maxOpen and maxOpenBytes.
 func hasCapacity(open, openBytes, n int) bool {
 	return open == 0 || open < maxOpen && openBytes+n <= maxOpenBytes
 }
@@ -167,7 +168,6 @@ func (p *peerConn) read(r *bufio.Reader) error {
 	}
 }
 
-// response is the response to a request.
 type response struct {
 	kind  byte
 	body  []byte
@@ -211,8 +211,8 @@ func (p *peerConn) begin(f *frame) (finish func() response, err error) {
 	return nil, errFrame
 }
 
-// units submits a batch. If this node would reject one of the units from a client, it rejects all
-// of them permanently, because the sender must have a different release or a bug.
+// units decodes and submits a batch. If any unit fails validation, the whole batch is rejected
+// permanently, because the sender must be running a different release or have a bug.
 func (p *peerConn) units(d *decoder) (finish func() response, err error) {
 	b, err := d.units()
 	if coded, ok := errors.AsType[resp.Error](err); ok {
@@ -232,7 +232,6 @@ func (p *peerConn) units(d *decoder) (finish func() response, err error) {
 	}, nil
 }
 
-// versions handles a request for key versions.
 func (p *peerConn) versions(d *decoder) (finish func() response, err error) {
 	db, keys, err := d.keys()
 	if err != nil {
@@ -274,7 +273,7 @@ func (p *peerConn) reply(id uint64, a response) {
 	p.write.Lock()
 	defer p.write.Unlock()
 	if err := p.send(id, &a); err != nil {
-		_ = p.out.Close() // also stops read
+		_ = p.out.Close() // also ends the read loop
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// A frame that takes long to transmit does not close the connection, and with it other clients'
-// requests, as long as the peer keeps reading (P7).
+// A slow transfer of a large frame does not close the connection as long as the peer keeps reading.
+// Closing it would fail other clients' requests (P7).
 func TestLargeFrameSurvivesSlowNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		local, there := net.Pipe()

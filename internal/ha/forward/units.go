@@ -47,7 +47,6 @@ func clustered(r *command.Request) bool {
 	return r.Any(func(c *command.Call) bool { return c.ClusterMode })
 }
 
-// appendUnit appends a request, with its user.
 func appendUnit(dst []byte, r *command.Request) []byte {
 	kind := byte(unitCall)
 	if r.Exec != nil {
@@ -138,7 +137,6 @@ type decoder struct {
 
 func decode(b []byte) decoder { return decoder{Reader: codec.Reader{Rest: b}} }
 
-// reject stops decoding and records the reason.
 func (d *decoder) reject(why error) {
 	if !d.Bad {
 		d.why = why
@@ -146,7 +144,6 @@ func (d *decoder) reject(why error) {
 	d.Fail()
 }
 
-// err returns the decoding error, if any.
 func (d *decoder) err() error {
 	if !d.Bad {
 		return nil
@@ -171,7 +168,7 @@ func (d *decoder) db() int {
 	return int(n)
 }
 
-// units decodes the requests of a frame. They alias its body.
+// units decodes the requests of a frame. Their arguments point into the frame's body.
 func (d *decoder) units() (*command.Batch, error) {
 	n := d.Count()
 	if n == 0 || n > maxUnits {
@@ -197,7 +194,7 @@ func (d *decoder) unit() (r command.Request) {
 	d.clustered = kind&unitClustered != 0
 	kind &^= unitWait | unitClustered
 	if user == "" || len(user) > acl.MaxName {
-		d.Fail() // an empty name denotes the server, which sends administrative requests instead
+		d.Fail() // the empty name is reserved for the server, which never forwards units
 	}
 	if waits {
 		r.Wait = store.WaitID{Process: d.Uvarint(), Seq: d.Uvarint()}
@@ -294,9 +291,9 @@ type results struct {
 	size  int // encoded size in bytes
 }
 
-// resultsOf returns the results of the completed batch b. A reply that does not fit is dropped: a
-// read is then rejected, and anything else is in doubt. Size is measured as the memory that the
-// receiver needs for the decoded replies, which exceeds the frame size.
+// resultsOf returns the results of the completed batch b. If a reply does not fit into the
+// response, it is replaced by the result of oversized. The limit applies to the memory that the
+// receiver needs for the decoded replies, which is more than their size on the wire.
 func resultsOf(index uint64, b *command.Batch) results {
 	const rest = 256      // bytes reserved for each remaining request
 	const valueBytes = 64 // memory per decoded value, excluding its payload
@@ -318,7 +315,6 @@ func resultsOf(index uint64, b *command.Batch) results {
 	return e
 }
 
-// appendHead appends the index and the result count.
 func (e *results) appendHead(dst []byte) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(dst, e.index), uint64(len(e.list)))
 }
@@ -334,8 +330,8 @@ func (e *results) encode() []byte {
 	return dst
 }
 
-// write encodes and writes the results one at a time. The replies share memory with the store, so
-// encoding them all at once could use many times as much.
+// write encodes and writes the results one at a time. Many replies can refer to the same stored
+// value, so encoding them all at once could take far more memory than the data itself.
 func (e *results) write(w *bufio.Writer) error {
 	buf := e.appendHead(nil)
 	_, err := w.Write(buf)

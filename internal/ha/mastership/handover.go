@@ -37,17 +37,17 @@ func (Abort) apply(m *machine) {
 // Result is the outcome of a handover step.
 type Result uint8
 
-// Results.
+// Possible results.
 const (
-	OK     Result = iota // success; in Settling: this node is still the master
-	Failed               // failure; in Settling: another node may be the master
+	OK     Result = iota // the step succeeded; for Settling, this node is still the master
+	Failed               // the step failed; for Settling, another node may be the master
 	Stuck                // only in Settling: Raft no longer accepts entries
 )
 
 // Done reports that the current handover step has finished.
 type Done struct {
 	Result Result
-	Term   uint64 // in Electing: the new master's term
+	Term   uint64 // the new master's term; set only for the Electing step
 }
 
 func (e Done) apply(m *machine) {

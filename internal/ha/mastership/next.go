@@ -11,7 +11,7 @@ import (
 // PublishRole.
 type Action uint8
 
-// Actions.
+// Possible actions.
 const (
 	// CloseClients closes all connections to the data port.
 	CloseClients Action = iota
@@ -22,7 +22,7 @@ const (
 	// Establish starts committing the term's establishing entry. A serving master also does this if
 	// the Proposer has closed its own gate.
 	Establish
-	// InformCluster makes package cluster check whether this node is the established leader.
+	// InformCluster makes the cluster package recheck whether this node is the established leader.
 	InformCluster
 	// CancelHandover cancels the job of the current handover step.
 	CancelHandover
@@ -73,16 +73,17 @@ const staleRouteTime = 15 * time.Second
 // level-triggered, so missing one is harmless.
 type Observed struct {
 	Now         time.Duration
-	Window      time.Duration // two election timeouts
+	Window      time.Duration // length of the quorum check window: two election timeouts
 	Term        uint64
-	Elected     bool          // Raft elected this node in Term
-	Transferred bool          // the election was a leadership transfer
-	Quorum      bool          // a quorum responded within Window
-	Open        uint64        // term for which the Proposer's gate is open; 0 if closed
-	Agreed      bool          // package cluster considers this node the established leader of Term
-	Ready       bool          // the node has caught up since it started
-	Master      string        // master to report to clients; "" if none
-	Silence     time.Duration // time since State.LastMaster last responded
+	Elected     bool   // Raft elected this node in Term
+	Transferred bool   // the election was a leadership transfer
+	Quorum      bool   // a quorum responded within Window
+	Open        uint64 // term for which the Proposer's gate is open; 0 if closed
+	// The cluster package considers this node the established leader of Term.
+	Agreed  bool
+	Ready   bool          // the node has caught up since it started
+	Master  string        // master to report to clients; "" if none
+	Silence time.Duration // time since State.LastMaster last responded
 }
 
 func (o Observed) apply(m *machine) {
@@ -112,8 +113,8 @@ func (o Observed) apply(m *machine) {
 	}
 }
 
-// stepDownReason returns why the node must step down, or "" if it need not or is not the master.
-// Package cluster must confirm the master by AgreeBy and continuously from then on.
+// stepDownReason returns why the master must step down, or "" if there is no reason. The cluster
+// package must confirm the master by AgreeBy and keep confirming it afterward.
 func (o *Observed) stepDownReason(s *State) string {
 	switch {
 	case !s.Master():
@@ -137,7 +138,7 @@ func (m *machine) stepDown(why string) {
 		m.do(CloseGate, PublishRole)
 		return
 	}
-	// Close again for clients that connected in between.
+	// CloseClients runs twice, to catch clients that connect before the new role is published.
 	m.do(CloseClients, CloseGate, PublishRole, CloseClients)
 }
 
@@ -201,8 +202,8 @@ func (e Attempted) apply(m *machine) {
 	}
 }
 
-// HoldAnswers reports that the master of Term, or of an earlier term, is handing over. Clients that
-// it turns away must not be directed back to it.
+// HoldAnswers reports that the master of Term, or of an earlier term, is handing over. This node
+// must not direct clients to that master, which is turning them away.
 type HoldAnswers struct {
 	Term  uint64
 	Until time.Duration

@@ -23,8 +23,8 @@ const (
 	Follower     Phase = iota // not the Raft leader
 	Elected                   // leader, with no establishing entry in flight
 	Establishing              // leader, with the term's establishing entry in flight
-	Promoted                  // the entry is applied and clients are served
-	// Package cluster has also confirmed this node as the established leader.
+	Promoted                  // the establishing entry is applied, and clients are served
+	// Serving is like Promoted, but the cluster package has also confirmed the leadership.
 	Serving
 )
 
@@ -62,21 +62,21 @@ type State struct {
 	Self     string
 	Phase    Phase
 	Term     uint64        // term that Phase refers to
-	AgreeBy  time.Duration // deadline for package cluster to confirm this node as master
+	AgreeBy  time.Duration // deadline for the cluster package to confirm this node as master
 	Why      string        // human-readable reason for the last promotion or step-down
 	Handover Handover
 
 	Successor Successor   // target of this node's last handover
 	Held      HoldAnswers // handover in progress on another node
 
-	LastMaster      string        // last master that could be reported to clients
-	LastReported    time.Duration // when LastMaster was last reportable
-	MasterlessSince time.Duration // 0 while a master is known
+	LastMaster      string        // most recent master that this node reported to clients
+	LastReported    time.Duration // last time at which LastMaster was still current
+	MasterlessSince time.Duration // when the master became unknown; 0 while one is known
 
 	// Restarted is set from a restart until the node has caught up. The node may have been the
 	// master before, so clients may still be routed to it.
 	Restarted     bool
-	MistakenUntil time.Duration // clients may mistake this node for the master until then
+	MistakenUntil time.Duration // until this time, clients may mistake this node for the master
 }
 
 // Start returns a node's initial state. restarted is true if it was already a cluster member.

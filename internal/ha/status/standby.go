@@ -7,17 +7,17 @@ import "fmt"
 type Standby struct {
 	Role  string `json:"part"`  // one of the role constants below
 	Other string `json:"other"` // addresses of the other cluster or the Redis server
-	// Behind is a follower's replication lag in ms; nil during the initial sync.
+	// Behind is this cluster's replication lag in ms. It is nil during the initial sync.
 	Behind  *int64 `json:"behind-ms"`
 	Copying bool   `json:"copying"` // the initial sync is running, so promotion is not possible
-	Stopped bool   `json:"stopped"` // replication stopped on data that it cannot apply
+	Stopped bool   `json:"stopped"` // replication stopped because some data could not be applied
 	// Ahead is how far cluster time is ahead of the other cluster's, in ms; 0 if it is behind.
 	Ahead int64 `json:"clock-ahead-ms"`
 }
 
-// MaxAhead is how far, in ms, a standby's cluster time may be ahead of the primary's at promotion;
-// each may be off by a second. Expire times use the primary's clock, so sessions expire early by
-// the difference.
+// MaxAhead is how far, in ms, a standby's cluster time may be ahead of the primary's at promotion.
+// It allows each cluster to be off by a second. Expire times were set by the primary's clock, so
+// sessions expire early by the difference.
 const MaxAhead = 2 * maxClockSkew
 
 // Values of Standby.Role.
@@ -92,7 +92,7 @@ func standbyClockAhead(c *Cluster) string {
 	return fmt.Sprintf("This standby's clock is %s of the primary at %s, so sessions would expire early after a promotion. Correct the clocks of both clusters.", formatSkew(c.Standby.Ahead), c.Standby.Other)
 }
 
-// healthyAdvice describes a healthy cluster, mentioning first whether it is read-only.
+// healthyAdvice describes a healthy cluster. If the cluster is read-only, it says so first.
 func (c *Cluster) healthyAdvice() string {
 	text := "Healthy: "
 	if c.Standby != nil {

@@ -32,13 +32,14 @@ type Node struct {
 	Role       string `json:"role"` // Master, Replica, Learner or Down
 	Votes      bool   `json:"votes"`
 	Responding bool   `json:"answers"`
-	// SilentMillis is the time since its last response, or since the reporting node started.
+	// SilentMillis is the time since the node last responded or, if it never has, since the
+	// reporting node started.
 	SilentMillis int64  `json:"silent-ms"`
 	Address      string `json:"address"` // data port address; "" if unknown
 	Version      string `json:"version"` // "" if unknown
 	Ready        bool   `json:"ready"`   // has caught up since it started
 	Applied      uint64 `json:"applied"` // last applied log index
-	Behind       uint64 `json:"behind"`  // entries behind the most advanced node
+	Behind       uint64 `json:"behind"`  // log entries behind the most advanced node
 
 	Health Health `json:"-"` // flattened into the node's JSON object
 }
@@ -63,7 +64,8 @@ type Health struct {
 	Free  *int64 `json:"disk-free"`      // free bytes for the data directory; nil if unknown
 	Low   bool   `json:"disk-low"`       // free space is below the threshold
 	Clock *int64 `json:"clock-ahead-ms"` // wall clock minus cluster time; nil if unknown
-	// Cert is the time until its first certificate expires; nil if unknown or without TLS.
+	// Cert is the number of seconds until the node's earliest certificate expiry. It is nil if that
+	// is unknown or TLS is off.
 	Cert *int64 `json:"certificate-ends-s"`
 
 	// SlowSync is the sync latency in ms if the disk is too slow for election-timeout, otherwise 0.
@@ -78,9 +80,10 @@ type Health struct {
 	Gap *Gap `json:"backup-gap"`
 
 	Refuses string `json:"refuses"` // a Refuses constant, or "" if all writes are accepted
-	Blocked bool   `json:"blocked"` // entries reach no quorum, although small messages do
+	Blocked bool   `json:"blocked"` // log entries do not reach a quorum, although heartbeats do
 	Differs bool   `json:"differs"` // a digest mismatch was detected
-	// Paused is the ID of a request that crashed the node twice and before which it is paused.
+	// Paused is the ID of a request that crashed the node twice. The node has stopped applying the
+	// log just before that request.
 	Paused string `json:"paused-before,omitempty"`
 
 	Standbys []StandbyLink `json:"standbys"` // standby clusters that replicate from this node
@@ -102,10 +105,10 @@ const (
 
 // Values of Health.Refuses: which writes the master rejects, and why.
 const (
-	RefusesData   = "data: disk"      // writes that add data; disk space is low
-	RefusesWrites = "writes: disk"    // all writes; the disk is full
-	RefusesMemory = "data: memory"    // writes that add data; close to memory-limit
-	RefusesKeys   = "data: maxmemory" // writes that add data; maxmemory is reached
+	RefusesData   = "data: disk"      // writes that add data, because disk space is low
+	RefusesWrites = "writes: disk"    // all writes, because the disk is full
+	RefusesMemory = "data: memory"    // writes that add data, because memory-limit is near
+	RefusesKeys   = "data: maxmemory" // writes that add data, because maxmemory is reached
 )
 
 // Change records a change of master.
@@ -124,7 +127,6 @@ func (c Change) String() string {
 	return c.Master + " is master: " + c.Why
 }
 
-// maxChanges is the number of master changes to retain.
 const maxChanges = 8
 
 // Merge combines the change lists of several nodes into one change per term, newest first. A change
@@ -161,7 +163,6 @@ func (c *Cluster) voters() (all, up, needed int) {
 	return all, up, all/2 + 1
 }
 
-// nodeIDs returns the IDs of the nodes that satisfy match.
 func (c *Cluster) nodeIDs(match func(n *Node) bool) (ids []string) {
 	for i := range c.Nodes {
 		if match(&c.Nodes[i]) {

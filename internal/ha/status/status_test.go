@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/status"
 )
 
-// cluster returns a healthy cluster of nodes n1, n2, …, as seen by n1 and with the last node as
-// master, after applying change.
+// cluster returns n1's view of a healthy cluster of nodes n1, n2, …, modified by change. The last
+// node is the master.
 func cluster(size int, change func(c *status.Cluster)) *status.Cluster {
 	c := &status.Cluster{ReportedBy: "n1", ID: "c", Quorum: true, Master: "n" + string(rune('0'+size))}
 	for i := range size {
@@ -78,7 +78,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 		},
 		{
 			"endless elections", 3, func(c *status.Cluster) { c.Master, c.NoMasterMillis = "", 90_000 },
-			status.NoService, "NO MASTER for 90 s, despite 3 of 3 nodes responding. Check each node's log for the reason that elections fail. No acknowledged writes are lost.",
+			status.NoService, "NO MASTER for 90 s, despite 3 of 3 nodes responding. Check the node logs to find out why elections are failing. No acknowledged writes are lost.",
 		},
 		{
 			"an election on slow disks", 3, func(c *status.Cluster) {
@@ -132,11 +132,11 @@ func TestAdviceForEachProblem(t *testing.T) {
 			"two of three clocks are wrong", 3, func(c *status.Cluster) {
 				c.Nodes[0].Health.Clock, c.Nodes[2].Health.Clock = new(int64(3600_100)), new(int64(3600_000))
 			},
-			status.Degraded, "The clocks of n1 and n3 are 60 min ahead, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, ",
+			status.Degraded, "The clocks on n1 and n3 are 60 min ahead, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, ",
 		},
 		{
 			"expired certificate, one node down", 3, func(c *status.Cluster) { markDown(c, 8000, 2); c.Nodes[0].Health.Cert = new(int64(-8)) },
-			status.Degraded, "n2 has not responded for 8 s. A certificate of n1 has expired, so the nodes cannot connect to each other. Renew it: ",
+			status.Degraded, "n2 has not responded for 8 s. A certificate on n1 has expired, so the nodes cannot connect to each other. Renew it: ",
 		},
 		{
 			"expired certificate, no quorum", 3, func(c *status.Cluster) {
@@ -144,12 +144,12 @@ func TestAdviceForEachProblem(t *testing.T) {
 				markDown(c, 8000, 2, 3)
 				c.Nodes[0].Health.Cert = new(int64(-8))
 			},
-			status.NoService, "NO MASTER for 8 s: 1 of 3 nodes responding, 2 required. A certificate of n1 has expired, so the nodes cannot connect to each other. Renew it: ",
+			status.NoService, "NO MASTER for 8 s: 1 of 3 nodes responding, 2 required. A certificate on n1 has expired, so the nodes cannot connect to each other. Renew it: ",
 		},
-		{"a clock is wrong by an hour", 3, func(c *status.Cluster) { c.Nodes[1].Health.Clock = new(int64(7_199_995)) }, status.Degraded, "The clock of n2 is 2 h ahead. "},
-		{"a clock is wrong", 3, func(c *status.Cluster) { c.Nodes[1].Health.Clock = new(int64(-3200)) }, status.Degraded, "The clock of n2 is 3 s behind. "},
-		{"a certificate expires soon", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(6*86400 + 5)) }, status.Degraded, "A certificate of n2 expires in 6 days. "},
-		{"a certificate has expired", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(-5)) }, status.Degraded, "A certificate of n2 has expired. "},
+		{"a clock is wrong by an hour", 3, func(c *status.Cluster) { c.Nodes[1].Health.Clock = new(int64(7_199_995)) }, status.Degraded, "The clock on n2 is 2 h ahead. "},
+		{"a clock is wrong", 3, func(c *status.Cluster) { c.Nodes[1].Health.Clock = new(int64(-3200)) }, status.Degraded, "The clock on n2 is 3 s behind. "},
+		{"a certificate expires soon", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(6*86400 + 5)) }, status.Degraded, "A certificate on n2 expires in 6 days. "},
+		{"a certificate has expired", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(-5)) }, status.Degraded, "A certificate on n2 has expired. "},
 		{
 			"a standby", 3, func(c *status.Cluster) {
 				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Behind: new(int64(1200))}
@@ -207,7 +207,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 		{"aborted import", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Aborted, Other: "old:1"} }, status.NoService, "WRITES REJECTED: the import from Redis at old:1 was aborted"},
 		{"fenced", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Fenced, Other: "b:1, b:2"} }, status.NoService, "WRITES REJECTED: the sessions have moved to the cluster at b:1, b:2. "},
 		{"a gap", 3, func(c *status.Cluster) { c.Nodes[2].Health.Gap = &status.Gap{From: 0, To: 7_200_000} }, status.Degraded, "The backups have a gap of 2 h, from 1970-01-01 00:00:00Z to 1970-01-01 02:00:00Z"},
-		{"backups fail", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(720_000)) }, status.Degraded, "The last backup is 12 min old. Check the log of n3"},
+		{"backups fail", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(720_000)) }, status.Degraded, "The last backup is 12 min old. Check the log on n3"},
 		{"backups work", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(9_000)) }, status.Healthy, "Healthy"},
 		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(80 * 86400)) }, status.Healthy, "Healthy"},
 	} {
@@ -267,12 +267,13 @@ func TestMergeKeepsTheReasons(t *testing.T) {
 	}
 }
 
-// The remedy for a fatal request depends on which nodes have applied it, not on having a master.
+// The remedy for a request that crashes nodes depends on which nodes have applied it, not on
+// whether there is a master.
 func TestRemedyForFatalRequest(t *testing.T) {
 	for _, tc := range []struct {
 		nodes string // p: paused, a: has applied the request, d: down
 		want  string
-		level status.Level // while there is a master
+		level status.Level // expected level if there is a master
 	}{
 		{"ppp", "send RAFT SKIP 7-100-2", status.NoService},
 		{"ppd", "send RAFT SKIP 7-100-2", status.NoService},

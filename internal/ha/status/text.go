@@ -59,7 +59,7 @@ func (c *Cluster) Table() []Row {
 	return rows
 }
 
-// largeSkew is the clock skew from which larger units are shown.
+// largeSkew is the clock skew at which the table switches from seconds to larger units.
 const largeSkew = 100 * second
 
 // row returns the node's table row, with "-" for unknown values.

@@ -28,12 +28,12 @@ type Verdict struct {
 }
 
 const (
-	second = int64(1000) // ms
+	second = int64(1000) // in milliseconds
 	day    = int64(24 * 60 * 60)
 
 	longElection    = 10 * second // an election that takes longer needs attention
 	maxBackupAge    = 300 * second
-	maxClockSkew    = second   // same threshold as the nodes' log warning
+	maxClockSkew    = second   // nodes log a warning at the same threshold
 	certWarnSeconds = 14 * day // seconds before expiry to start warning
 )
 
@@ -123,8 +123,8 @@ func noQuorum(c *Cluster) string {
 	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all), needed, c.remedy("Start "+start+"."))
 }
 
-// ifCertExpired limits a check for unresponsive nodes to the case that a certificate has expired,
-// in which the nodes may be running but unable to connect.
+// ifCertExpired wraps a check for unresponsive nodes so that it applies only if a certificate has
+// expired. The nodes may then be running but unable to connect.
 func ifCertExpired(advise func(c *Cluster) string) func(c *Cluster) string {
 	return func(c *Cluster) string {
 		if len(c.expiredCerts()) == 0 {
@@ -134,21 +134,18 @@ func ifCertExpired(advise func(c *Cluster) string) func(c *Cluster) string {
 	}
 }
 
-// expiredCerts returns the IDs of the nodes with an expired certificate.
 func (c *Cluster) expiredCerts() []string {
 	return c.nodeIDs(func(n *Node) bool { return n.Health.Cert != nil && *n.Health.Cert <= 0 })
 }
 
-// remedy returns the given advice to start nodes, unless an expired certificate is the likely
-// cause.
+// remedy returns the advice to renew a certificate if one has expired, and start otherwise.
 func (c *Cluster) remedy(start string) string {
 	if expired := c.expiredCerts(); len(expired) > 0 {
-		return "A certificate of " + joinNames(expired, "and") + " has expired, so the nodes cannot connect to each other. " + renewAdvice
+		return "A certificate on " + joinNames(expired, "and") + " has expired, so the nodes cannot connect to each other. " + renewAdvice
 	}
 	return start
 }
 
-// renewAdvice explains how to renew certificates.
 const renewAdvice = "Renew it: see \"holdfast certs --help\"."
 
 func noMaster(c *Cluster) string {
@@ -159,7 +156,7 @@ func noMaster(c *Cluster) string {
 	case c.NoMasterMillis < longElection:
 		return fmt.Sprintf("NO MASTER%s: %s, enough to elect one. Wait a few seconds. No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all))
 	}
-	return fmt.Sprintf("NO MASTER%s, despite %s. Check each node's log for the reason that elections fail. No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all))
+	return fmt.Sprintf("NO MASTER%s, despite %s. Check the node logs to find out why elections are failing. No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all))
 }
 
 func writesStalled(c *Cluster) string {
@@ -169,7 +166,6 @@ func writesStalled(c *Cluster) string {
 	return "WRITES STALLED: log entries are not reaching a quorum, although small messages are. Check the MTU of the network between the nodes."
 }
 
-// masterRejects returns the master's Health.Refuses.
 func (c *Cluster) masterRejects() string {
 	if master := c.Find(c.Master); master != nil {
 		return master.Health.Refuses
@@ -197,7 +193,6 @@ func memoryRejection(c *Cluster) string {
 	return ""
 }
 
-// describeLowDisks lists the nodes that are low on disk space.
 func (c *Cluster) describeLowDisks() string {
 	var parts []string
 	for i := range c.Nodes {
@@ -211,7 +206,7 @@ func (c *Cluster) describeLowDisks() string {
 	return joinNames(parts, "and")
 }
 
-// fatalRequest returns the advice of paused if the request causes an outage.
+// fatalRequest is like paused, but applies only if the paused nodes cause an outage.
 func fatalRequest(c *Cluster) string {
 	_, _, needed := c.voters()
 	if c.pausesMajority() || c.Master == "" && c.votersPast(c.pausedBefore()) < needed {
@@ -220,9 +215,9 @@ func fatalRequest(c *Cluster) string {
 	return ""
 }
 
-// paused names the nodes that crashed twice on the same request, and the remedy. The remedy does
-// not depend on whether there is a master, because paused nodes still vote and acknowledge entries
-// for a while.
+// paused reports the nodes that crashed twice on the same request, and what to do about it. The
+// remedy does not depend on whether there is a master, because paused nodes still vote and
+// acknowledge entries for a while.
 func paused(c *Cluster) string {
 	request := c.pausedBefore()
 	if request == "" {
@@ -237,19 +232,19 @@ func paused(c *Cluster) string {
 	case c.votersPast(request) >= needed:
 		remedy = "A majority has applied it, so rebuild the paused node."
 	case c.pausesMajority():
-		remedy = "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped, and " +
-			"too few nodes are left to rebuild the others. Stop all nodes, run \"holdfast " +
+		remedy = "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped. " +
+			"Too few nodes are left to rebuild the others. Stop all nodes, run \"holdfast " +
 			"recover\" on " + joinNames(survivors, "or") + ", start that node, and send it " +
 			"RAFT SNAPSHOT before you add the others. Writes missing from its log are lost, even " +
 			"acknowledged ones: read the runbook first."
 	default:
 		remedy = "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped. " +
-			"Start any node that is down, and wait until each has applied it or is paused."
+			"Start any node that is down, and wait until every node has applied it or is paused."
 	}
 	return fmt.Sprintf("Request %s has crashed %s twice. %s", request, strings.Join(ids, ", "), remedy)
 }
 
-// pausedBefore returns the request before which a node is paused, or "" if none is.
+// pausedBefore returns the ID of the request that a node is paused at, or "" if no node is paused.
 func (c *Cluster) pausedBefore() string {
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Health.Paused != "" }); i >= 0 {
 		return c.Nodes[i].Health.Paused
@@ -268,7 +263,7 @@ func (c *Cluster) votersPast(request string) int {
 	return len(c.nodeIDs(func(n *Node) bool { return n.Votes && n.Responding && n.hasApplied(request) }))
 }
 
-// hasApplied reports whether the node has applied the entry of a request with ID TERM-INDEX-UNIT.
+// hasApplied reports whether the node has applied a request. Request IDs are TERM-INDEX-UNIT.
 func (n *Node) hasApplied(request string) bool {
 	var term, index uint64
 	_, err := fmt.Sscanf(request, "%d-%d-", &term, &index)
@@ -321,7 +316,6 @@ func lowDisk(c *Cluster) string {
 	return sentence(c.describeLowDisks()) + ". Free up space or enlarge the disk before writes are rejected."
 }
 
-// slowDisk names the nodes whose disks are too slow for the election timeout.
 func slowDisk(c *Cluster) string {
 	var parts []string
 	for i := range c.Nodes {
@@ -344,7 +338,8 @@ func slowElection(c *Cluster) string {
 	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes are lost.", forDuration(c.NoMasterMillis), advice)
 }
 
-// majoritySkew reports a majority of clocks that differ from cluster time, which will follow them.
+// majoritySkew reports when a majority of clocks agree with each other but not with cluster time,
+// which is then about to be corrected to match them.
 func majoritySkew(c *Cluster) string {
 	_, _, needed := c.voters()
 	for i := range c.Nodes {
@@ -356,7 +351,7 @@ func majoritySkew(c *Cluster) string {
 			return n.Votes && n.Health.Clock != nil && *n.Health.Clock-*first <= maxClockSkew && *first-*n.Health.Clock <= maxClockSkew
 		})
 		if len(alike) >= max(needed, 2) {
-			return fmt.Sprintf("The clocks of %s are %s, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, because sessions expire by cluster time.", joinNames(alike, "and"), formatSkew(*first))
+			return fmt.Sprintf("The clocks on %s are %s, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, because sessions expire by cluster time.", joinNames(alike, "and"), formatSkew(*first))
 		}
 	}
 	return ""
@@ -368,7 +363,7 @@ func clockSkew(c *Cluster) string {
 		if n.Health.Clock == nil || *n.Health.Clock >= -maxClockSkew && *n.Health.Clock <= maxClockSkew {
 			continue
 		}
-		return fmt.Sprintf("The clock of %s is %s. Correct it and keep it synchronized with NTP.", n.ID, formatSkew(*n.Health.Clock))
+		return fmt.Sprintf("The clock on %s is %s. Correct it and keep it synchronized with NTP.", n.ID, formatSkew(*n.Health.Clock))
 	}
 	return ""
 }
@@ -378,9 +373,9 @@ func certExpiry(c *Cluster) string {
 		switch n := &c.Nodes[i]; {
 		case n.Health.Cert == nil || *n.Health.Cert > certWarnSeconds:
 		case *n.Health.Cert <= 0:
-			return fmt.Sprintf("A certificate of %s has expired. %s", n.ID, renewAdvice)
+			return fmt.Sprintf("A certificate on %s has expired. %s", n.ID, renewAdvice)
 		default:
-			return fmt.Sprintf("A certificate of %s expires in %s. %s", n.ID, formatDuration(*n.Health.Cert*second), renewAdvice)
+			return fmt.Sprintf("A certificate on %s expires in %s. %s", n.ID, formatDuration(*n.Health.Cert*second), renewAdvice)
 		}
 	}
 	return ""
@@ -391,7 +386,7 @@ func oldBackup(c *Cluster) string {
 	if master == nil || master.Health.Backup == nil || *master.Health.Backup < maxBackupAge {
 		return ""
 	}
-	return fmt.Sprintf("The last backup is %s old. Check the log of %s for the reason that backups fail.", formatDuration(*master.Health.Backup), master.ID)
+	return fmt.Sprintf("The last backup is %s old. Check the log on %s to find out why backups are failing.", formatDuration(*master.Health.Backup), master.ID)
 }
 
 func backupGap(c *Cluster) string {
@@ -404,7 +399,6 @@ func backupGap(c *Cluster) string {
 		formatDuration(gap.To-gap.From), formatTime(gap.From), formatTime(gap.To))
 }
 
-// responding describes how many voters respond.
 func responding(up, all int) string {
 	return fmt.Sprintf("%d of %d nodes responding", up, all)
 }
