@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -576,10 +577,6 @@ func isApplicable(spec *command.Spec) bool {
 
 // baseName returns a copy of a canonical name without its "|subcommand" suffix.
 func baseName(name []byte) []byte {
-	for i, c := range name {
-		if c == '|' {
-			return append([]byte(nil), name[:i]...)
-		}
-	}
-	return append([]byte(nil), name...)
+	base, _, _ := bytes.Cut(name, []byte("|"))
+	return bytes.Clone(base)
 }

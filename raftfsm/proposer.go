@@ -8,6 +8,7 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -208,8 +209,7 @@ func (p *Proposer) isKnown(spec *command.Spec) bool {
 // flight as in doubt, and closes the gate permanently.
 func (p *Proposer) Run(ctx context.Context) error {
 	for {
-		next := p.next()
-		if next != nil {
+		if next := p.next(); next != nil {
 			p.propose(next)
 			continue
 		}
@@ -424,12 +424,7 @@ func (p *Proposer) onTimeout(f *proposal) {
 }
 
 func (p *Proposer) removeLocked(f *proposal) {
-	for i, x := range p.mu.inFlight {
-		if x == f {
-			p.mu.inFlight = append(p.mu.inFlight[:i], p.mu.inFlight[i+1:]...)
-			return
-		}
-	}
+	p.mu.inFlight = slices.DeleteFunc(p.mu.inFlight, func(x *proposal) bool { return x == f })
 }
 
 // await waits for Raft's result and fails f if the FSM did not apply it. If Raft never resolves the

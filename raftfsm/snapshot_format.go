@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"maps"
 	"slices"
 
 	"github.com/holdfast/holdfast/internal/sys/codec"
@@ -245,11 +246,7 @@ func encodeSystem(sys store.System) []byte {
 	dst = appendInt(dst, sys.Timestamp)
 	dst = binary.AppendUvarint(dst, sys.Ops)
 	dst = appendSettings(dst, sys.Settings)
-	ids := make([]string, 0, len(sys.Members))
-	for id := range sys.Members {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
+	ids := slices.Sorted(maps.Keys(sys.Members))
 	dst = binary.AppendUvarint(dst, uint64(len(ids)))
 	for _, id := range ids {
 		dst = codec.AppendBytes(dst, id)

@@ -28,7 +28,6 @@ import (
 const (
 	maxCandidate   = 128
 	hardStateBytes = 3*8 + maxCandidate
-	sectorBytes    = 512
 )
 
 // hardState is what a node must remember across a crash to vote safely.
@@ -75,7 +74,7 @@ func (f recordFile) encode(h hardState) []byte {
 }
 
 func (f recordFile) load() (hardState, error) {
-	b, err := io.ReadAll(io.NewSectionReader(f, 0, sectorBytes))
+	b, err := io.ReadAll(io.NewSectionReader(f, 0, sectorSize))
 	if err != nil {
 		return hardState{}, err
 	}

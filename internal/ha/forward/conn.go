@@ -24,7 +24,21 @@ var (
 	ErrRefused = errors.New("forward: request rejected and not executed")
 	// ErrUnknown means that the request was sent but no response arrived.
 	ErrUnknown = errors.New("forward: no response, outcome unknown")
+	// ErrUnsupported is returned for a request that only a newer release understands.
+	ErrUnsupported = errors.New("the master's release does not support this request")
 )
+
+// InDoubt converts the error of a proposed change into a client error. Any error other than a
+// resp.Error becomes resp.ErrInDoubt, because the change may still be committed.
+func InDoubt(err error) error {
+	if coded, ok := errors.AsType[resp.Error](err); ok {
+		return coded
+	}
+	if err != nil {
+		return resp.ErrInDoubt
+	}
+	return nil
+}
 
 const (
 	writeBuffer = 64 << 10
