@@ -81,7 +81,6 @@ type partQueue struct {
 	bytes int // total encoded size
 }
 
-// queued is a queued part with the encoded size of its requests.
 type queued struct {
 	part
 	size int
@@ -108,7 +107,6 @@ func (q *partQueue) insert(at int, t part, size int) {
 // light returns the parts that may share an entry.
 func (q *partQueue) light() []queued { return q.parts[:len(q.parts)-q.heavy] }
 
-// drop removes n parts starting at index from.
 func (q *partQueue) drop(from, n int) {
 	for _, t := range q.parts[from : from+n] {
 		q.bytes -= t.size

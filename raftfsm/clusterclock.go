@@ -187,7 +187,6 @@ func (s *clusterClock) steer(c Clocks) (reading, correction) {
 	return r, move
 }
 
-// stats returns the last reading and the number of steps.
 func (s *clusterClock) stats() (reading, uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,7 +14,6 @@ func appendInt[T ~int | ~int64](dst []byte, n T) []byte {
 	return binary.AppendUvarint(dst, uint64(n))
 }
 
-// decoder reads the fields of entries and snapshots.
 type decoder struct{ codec.Reader }
 
 func decode(b []byte) decoder { return decoder{codec.Reader{Rest: b}} }

@@ -87,8 +87,7 @@ type unitPayload struct {
 	member    store.Member
 	settings  store.Settings
 	health    map[string]store.Health
-	// wait identifies the waiter of a unitWait or unitEndWaits. A zero Seq means all waiters of the
-	// process.
+	// wait is the waiter of a unitWait or unitEndWaits. Seq 0 means all waiters of the process.
 	wait store.WaitID
 }
 
@@ -207,7 +206,6 @@ func appendRequest(dst []byte, r *command.Request, h *entryHeader) []byte {
 // noUser is the user number of commands issued by the server itself.
 const noUser = 0
 
-// addUsers adds r's users to the header, skipping duplicates.
 func (h *entryHeader) addUsers(r *command.Request) {
 	h.addUser(r.User)
 	if r.Exec != nil {
@@ -570,7 +568,6 @@ func (x *entryDecoder) find(name []byte) (cachedSpec, error) {
 	return k, nil
 }
 
-// isApplicable reports whether the FSM can execute the command.
 func isApplicable(spec *command.Spec) bool {
 	return spec != nil && (spec.Do.Logged() || spec.Do.Route == command.RouteRead)
 }

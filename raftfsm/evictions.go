@@ -57,7 +57,6 @@ func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 	return keys
 }
 
-// evicting reports whether an entry in flight evicts keys.
 func (p *Proposer) evicting() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

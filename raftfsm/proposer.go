@@ -228,7 +228,6 @@ func (p *Proposer) Run(ctx context.Context) error {
 // notify wakes Run. Notifications are coalesced.
 func (p *Proposer) notify() { wake.Notify(p.wake) }
 
-// readyLocked reports whether any queued work can be sent now.
 func (p *Proposer) readyLocked() bool {
 	switch {
 	case len(p.mu.inFlight) >= maxInFlight:
@@ -392,8 +391,7 @@ func (p *Proposer) encodeOps(ops []*op) (data []byte, units int) {
 	return data, units
 }
 
-// launch marks f as sent and starts its timeout. It returns false if the gate closed after f was
-// built.
+// launch marks f as sent and starts its timeout. It returns false if the gate has closed.
 func (p *Proposer) launch(f *proposal) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -264,7 +264,6 @@ func (r *Replay) each(fn func(rec *store.Record) error) error {
 	return nil
 }
 
-// stillExists reports whether the key exists at the end of the log.
 func (r *Replay) stillExists(rec *store.Record) (found bool) {
 	r.state.View(r.fsm.timestamp, rec.DB, func(rd *store.Reader) { found = rd.Peek([]byte(rec.Key)) != nil })
 	return found

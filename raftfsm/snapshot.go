@@ -102,7 +102,6 @@ func (f *FSM) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// reopener is a snapshot that can be read a second time.
 type reopener interface {
 	Reopen() (io.ReadCloser, error)
 }

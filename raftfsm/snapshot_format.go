@@ -70,7 +70,6 @@ var (
 	ErrBadSnapshot = errors.New("raftfsm: corrupt snapshot")
 )
 
-// snapshotHeader identifies the state in a snapshot.
 type snapshotHeader struct {
 	clusterID   string
 	incarnation uint64 // reserved for clusters restarted from a backup; always 0

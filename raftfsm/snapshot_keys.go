@@ -153,7 +153,6 @@ type keyReader struct {
 	zset collection.SortedSet
 }
 
-// begin starts a key with its first command.
 func (k *keyReader) begin(db int, version uint64, args [][]byte) error {
 	if err := k.end(); err != nil {
 		return err
@@ -232,8 +231,7 @@ func (k *keyReader) extend(args [][]byte) (err error) {
 	return nil
 }
 
-// skipOversized adds a command's size to the key's total and reports whether the key is too large
-// to verify.
+// skipOversized counts the command's bytes and reports whether the key is too large to verify.
 func (k *keyReader) skipOversized(args [][]byte) bool {
 	if k.oversized == nil {
 		return false

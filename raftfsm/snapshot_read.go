@@ -117,7 +117,6 @@ func (b *blockReader) take(n int) ([]byte, error) {
 	}
 }
 
-// uvarint reads a varint that must not exceed limit.
 func (b *blockReader) uvarint(limit uint64) (uint64, error) {
 	var n uint64
 	for shift := uint(0); shift < 64; shift += 7 {
@@ -356,7 +355,6 @@ func (b *blockReader) readScript() (x store.Script, err error) {
 	return x, err
 }
 
-// readString reads a string of at most limit bytes.
 func (b *blockReader) readString(limit uint64) (string, error) {
 	n, err := b.uvarint(limit)
 	if err != nil {

@@ -82,7 +82,6 @@ type steering struct {
 	following bool // cluster time is following that median
 }
 
-// correction is the adjustment that results from a reading.
 type correction struct {
 	move    time.Duration // amount to add to the estimate
 	waiting bool          // a majority just started to agree on a difference beyond tolerance

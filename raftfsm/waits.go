@@ -17,7 +17,6 @@ import (
 // later command can take the element first. Timeouts are log entries too, so the log order decides
 // whether a waiter is served or times out.
 
-// endedWait is the outcome of a released waiter.
 type endedWait struct {
 	id      store.WaitID
 	outcome command.Outcome

@@ -58,7 +58,6 @@ const (
 // a store would hide by creating the missing bucket again, empty.
 var boltBuckets = []string{"conf", "logs", metadb.MetaBucket, metadb.StableBucket}
 
-// boltMeta is the content of a meta page.
 type boltMeta struct {
 	Magic, Version, PageSize, Flags uint32
 	Root, Sequence, Freelist, Pages uint64

@@ -56,7 +56,6 @@ func (e *encoder) encode(list []types.LogEntry) error {
 	return nil
 }
 
-// done releases the staged entries.
 func (e *encoder) done() {
 	e.staged = nil
 	if e.buf.Reset(); e.buf.Cap() > maxIdleBuffer {

@@ -97,7 +97,6 @@ func signMeta(dir string) error {
 	return durable.WriteFile(path, signObject(data))
 }
 
-// checkMetas verifies the metadata checksums of all snapshots in dir.
 func checkMetas(dir string) error {
 	names, err := fs.Glob(os.DirFS(dir), "*/"+metaFile)
 	for _, name := range names {

@@ -41,8 +41,7 @@ func (s *segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	return tail{w, &s.entries}, s.failed.note(err)
 }
 
-// watchedList records errors from updating the segment list, which is the first step in creating a
-// segment.
+// watchedList records failures to update the segment list, the first step in creating a segment.
 type watchedList struct {
 	types.MetaStore
 	failed *firstError
@@ -118,7 +117,6 @@ func (s *segments) unseal(info types.SegmentInfo) (err error) {
 	return durable.Sync(s.dir)
 }
 
-// copyTail writes the entries of a segment to a file in copyDir.
 func (s *segments) copyTail(info types.SegmentInfo) (err error) {
 	from, err := s.Filer.RecoverTail(info)
 	if err != nil {

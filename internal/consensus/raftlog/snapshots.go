@@ -246,7 +246,6 @@ func (s *Snapshots) RemoveFrom(index uint64) error {
 	return s.remove(slices.DeleteFunc(list, func(m *raft.SnapshotMeta) bool { return m.Index < index }))
 }
 
-// prune applies the retention policy.
 func (s *Snapshots) prune() error {
 	if s.Keep != nil {
 		return s.retain(s.Keep)

@@ -60,7 +60,6 @@ func openDisk(kind, dir string, segmentBytes int, log hclog.Logger) (Store, erro
 	return openWAL(path, segmentBytes, log)
 }
 
-// walStore is a raft-wal log together with its file system.
 type walStore struct {
 	*wal.WAL
 	files    *walfs.FS
@@ -93,8 +92,7 @@ func (s *walStore) StoreLogs(entries []*raft.Log) error {
 	return s.cause(s.WAL.StoreLogs(s.segments.entries.stage(entries)))
 }
 
-// cause replaces ErrSealed with the underlying failure to create the next segment, if there was
-// one.
+// cause replaces ErrSealed with the earlier error from creating the next segment, if any.
 func (s *walStore) cause(err error) error {
 	if first := s.segments.failed.err.Load(); errors.Is(err, wal.ErrSealed) && first != nil {
 		return fmt.Errorf("create next WAL segment: %w", *first)

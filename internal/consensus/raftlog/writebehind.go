@@ -104,7 +104,6 @@ func (l *Log) Await(index uint64) error {
 	return nil
 }
 
-// flush writes queued entries until the queue is empty.
 func (l *Log) flush() {
 	var written int64
 	for {

@@ -56,7 +56,6 @@ type Stats struct {
 	Differs     bool          // the last comparison found a mismatch
 }
 
-// checkpoint is a frozen state whose digest is to be computed.
 type checkpoint struct {
 	index uint64
 	view  *store.Frozen
@@ -189,7 +188,6 @@ func (a *Checker) othersAtLocked(index uint64) map[string]digests {
 	return others
 }
 
-// describe formats the digests at one index for a log message.
 func describe(self string, own digests, others map[string]digests) string {
 	parts := []string{fmt.Sprintf("at log index %d this node (%s) has %s", own.index, self, own)}
 	for _, id := range slices.Sorted(maps.Keys(others)) {

@@ -5,7 +5,6 @@ import (
 	"slices"
 )
 
-// digests holds one node's digests at one log index.
 type digests struct {
 	index    uint64
 	running  uint64 // maintained incrementally on every change

@@ -207,7 +207,6 @@ func (c *Conn) overtaken(x *request) bool {
 	return c.mu.sent[x.id] == x && c.mu.responses > x.responses
 }
 
-// write sends requests until the connection is closed.
 func (c *Conn) write() {
 	defer c.fail()
 	w := bufio.NewWriterSize(timeoutConn{c.conn, writeTimeout}, writeBuffer)
@@ -289,7 +288,6 @@ func (b timeoutConn) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// read receives responses until the connection is closed.
 func (c *Conn) read() {
 	defer c.fail()
 	r := bufio.NewReader(c.conn)

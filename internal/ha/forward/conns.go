@@ -12,7 +12,6 @@ type conns struct {
 	closed bool
 }
 
-// get returns the live connection to a peer, or nil.
 func (l *conns) get(id string) *Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()

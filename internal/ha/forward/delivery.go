@@ -48,7 +48,6 @@ func (d *delivery) abandoned() bool {
 	return true
 }
 
-// run forwards the batch until every request has completed.
 func (d *delivery) run() {
 	for d.from < d.total {
 		if d.part == nil && !d.send() {

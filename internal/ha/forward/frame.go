@@ -49,7 +49,6 @@ type frame struct {
 	body []byte
 }
 
-// appendHead appends the header of a frame with an n-byte body.
 func appendHead(dst []byte, kind byte, id uint64, n int) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(n)) // at most maxResponse
 	return binary.BigEndian.AppendUint64(append(dst, kind), id)

@@ -130,7 +130,6 @@ func hasCapacity(open, openBytes, n int) bool {
 	return open == 0 || open < maxOpen && openBytes+n <= maxOpenBytes
 }
 
-// acquire waits until there is capacity for a request of n bytes.
 func (p *peerConn) acquire(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -252,7 +251,7 @@ func (p *peerConn) versions(d *decoder) (finish func() response, err error) {
 	}, nil
 }
 
-// number responds with the result of get.
+// number returns a function that calls get and responds with its result.
 func (p *peerConn) number(timeout time.Duration, get func(ctx context.Context) (uint64, error)) func() response {
 	return func() response {
 		ctx, cancel := p.srv.cfg.Timeouts.WithTimeout(p.ctx, timeout)

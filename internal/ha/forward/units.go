@@ -126,7 +126,6 @@ func frameEnd(requests []command.Request, from int) int {
 
 var errUnit = errors.New("malformed units")
 
-// decoder reads the fields of a frame.
 type decoder struct {
 	codec.Reader
 	why       error // more specific error than errUnit, if any
@@ -238,7 +237,6 @@ func (d *decoder) exec(user string) *command.Exec {
 	return x
 }
 
-// keys decodes a database number and a list of keys.
 func (d *decoder) keys() (db int, keys [][]byte, err error) {
 	db = d.db()
 	for range d.Count() {
@@ -321,7 +319,6 @@ func (e *results) appendHead(dst []byte) []byte {
 
 func (e *Result) append(dst []byte) []byte { return e.Reply.AppendWire(append(dst, byte(e.Outcome))) }
 
-// encode returns the encoding in a single buffer.
 func (e *results) encode() []byte {
 	dst := e.appendHead(make([]byte, 0, e.size))
 	for i := range e.list {
@@ -385,7 +382,6 @@ func appendExpiredKeys(dst []byte, keys []store.ExpiredKey) []byte {
 	return dst
 }
 
-// expiredKeys decodes the output of appendExpiredKeys.
 func (d *decoder) expiredKeys() ([]store.ExpiredKey, error) {
 	var list []store.ExpiredKey
 	for range d.Count() {

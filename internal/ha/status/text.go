@@ -97,7 +97,6 @@ func (n *Node) row() Row {
 	return cells
 }
 
-// formatTime formats a cluster time in UTC.
 func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05Z") }
 
 // printable replaces unprintable characters, so that text cannot control a terminal.
