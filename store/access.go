@@ -13,10 +13,10 @@ const (
 	// eviction.
 	initialFrequency = 5
 
-	// accessInterval is the minimum time in ms between recorded accesses to a key. Each write
-	// invalidates the entry's cache line on other CPUs.
+	// accessInterval is the minimum time in ms between recorded accesses to a key. Recording every
+	// access would keep invalidating the entry's cache line on other CPUs.
 	accessInterval = 1000
-	minute         = 60_000 // ms
+	minute         = 60_000 // one minute in ms
 )
 
 func newAccessInfo(at int64, frequency int) accessInfo {
@@ -30,7 +30,7 @@ func (u accessInfo) at() int64 { return int64(u) >> frequencyBits }
 // decremented for each period without an access.
 type lfuParams struct {
 	logFactor    atomic.Int32 // higher values slow the counter's growth
-	decayMinutes atomic.Int32 // period in minutes; 0 disables decay
+	decayMinutes atomic.Int32 // idle minutes per decrement; 0 disables decay
 }
 
 // Defaults for SetLFUParams.

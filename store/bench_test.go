@@ -80,7 +80,6 @@ func BenchmarkSetExpireTime(b *testing.B) {
 	updateKeys(b, func(tx *store.Tx, key []byte) { tx.SetExpireTime(tx.Find(key), benchTTL*2) })
 }
 
-// BenchmarkAppend grows values a little at a time.
 func BenchmarkAppend(b *testing.B) {
 	updateKeys(b, func(tx *store.Tx, key []byte) { tx.Append(tx.Find(key), []byte("more")) })
 }
@@ -154,7 +153,7 @@ func TestOverwritingAllocatesNothing(t *testing.T) {
 		}
 	}
 	find := func(r *store.Reader) { r.Find(key) }
-	// A GC may empty the pool.
+	// Allow for the occasional allocation after a GC has emptied the reader pool.
 	if n := testing.AllocsPerRun(100, func() { s.View(1, 0, find) }); n > 0.5 {
 		t.Errorf("View: %v allocations, want 0", n)
 	}

@@ -45,8 +45,8 @@ func (m elements) withoutExpired(now int64) elements {
 // modelKey models a key.
 type modelKey struct {
 	typ        store.Type
-	value      string   // for a string
-	elements   elements // for a collection
+	value      string   // contents of a string key
+	elements   elements // contents of a collection key
 	expireTime int64
 }
 
@@ -297,8 +297,8 @@ func TestUndoToRestoresSavepoint(t *testing.T) {
 	}
 }
 
-// P7: expired fields of a large hash are filtered out once, not by every read that precedes their
-// removal.
+// P7: the expired fields of a large hash are filtered out only once, however many reads happen
+// before the fields are removed.
 func TestExpiredFieldsAreFilteredOnce(t *testing.T) {
 	const fields = 10_000
 	s := store.New(1)
@@ -327,11 +327,11 @@ func TestExpiredFieldsAreFilteredOnce(t *testing.T) {
 		work bool
 	}{{999, fields, false}, {1000, fields / 2, true}, {1001, fields / 2, false}, {2000, 0, true}, {2001, 0, false}, {1500, fields / 2, true}} {
 		if left, work := read(c.now); left != c.left || work > 0 != c.work {
-			t.Errorf("at %d: %d fields for %d units of work, want %d", c.now, left, work, c.left)
+			t.Errorf("at time %d: read %d fields and was charged %d units of work, want %d fields", c.now, left, work, c.left)
 		}
 	}
 	set(5000)
 	if left, _ := read(2000); left != fields/2 {
-		t.Errorf("after a change: %d fields", left)
+		t.Errorf("read %d fields after the hash changed, want half of them", left)
 	}
 }

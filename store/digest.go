@@ -3,7 +3,6 @@ package store
 // The digest is a multiset hash: the sum, modulo 2^64, of one hash per key. It can therefore be
 // updated incrementally, and does not depend on the order of changes.
 
-// digest returns the hash of the key and its state.
 func (e *Entry) digest() uint64 {
 	return mixAll(e.hash, e.sum, uint64(e.value.typ), uint64(e.expireTime), e.version)
 }
@@ -16,7 +15,6 @@ func removalDigest(shard int, op uint64) uint64 {
 	return mixAll(uint64(shard), op)
 }
 
-// digest returns the hash of the database at index db.
 func (d *database) digest(db int) uint64 {
 	return mixAll(uint64(db), d.epoch, d.keys.digest, d.keys.removalsDigest, uint64(d.keys.len))
 }
@@ -42,8 +40,8 @@ func (s *Store) digestLocked() uint64 {
 const recomputeStep = 4096
 
 // Recompute computes the view's digest from scratch. The result differs from Digest if memory is
-// corrupt or the incremental sums are wrong. Recompute calls check periodically and stops if it
-// returns an error. It consumes the view, as Each does, so only one of the two may be called.
+// corrupt or the incremental sums are wrong. Recompute calls check periodically and stops if check
+// returns an error. Like Each, it consumes the view, so the two cannot both be called.
 func (f *Frozen) Recompute(check func() error) (uint64, error) {
 	system := f.system
 	if system.Shared != nil {

@@ -19,18 +19,18 @@ func base() store.System {
 	}
 }
 
-// loaded returns a store loaded with the base state, some records and database metadata, after edit
-// has modified them.
-func loaded(edit func(sys *store.System, records []store.Record, sides []store.DBMeta)) *store.Store {
+// loaded returns a store loaded with the base state, some records and database metadata. If edit is
+// not nil, it can modify these before they are loaded.
+func loaded(edit func(sys *store.System, records []store.Record, metas []store.DBMeta)) *store.Store {
 	sys := base()
 	records := []store.Record{
 		{DB: 0, Key: "a", Value: text("1"), ExpireTime: 5000, Version: 7},
 		{DB: 1, Key: "a", Value: text("2"), Version: 8},
 		{DB: 0, Key: "b", Value: text(""), Version: 9},
 	}
-	sides := []store.DBMeta{{Epoch: 3, Removals: []uint64{0, 5}}, {Epoch: 0}}
+	metas := []store.DBMeta{{Epoch: 3, Removals: []uint64{0, 5}}, {Epoch: 0}}
 	if edit != nil {
-		edit(&sys, records, sides)
+		edit(&sys, records, metas)
 	}
 	s := store.New(2)
 	s.LoadSystem(sys)
@@ -38,8 +38,8 @@ func loaded(edit func(sys *store.System, records []store.Record, sides []store.D
 		if rec.DB >= 0 {
 			s.LoadRecord(rec)
 		}
-		if i < len(sides) {
-			s.LoadDBMeta(i, sides[i])
+		if i < len(metas) {
+			s.LoadDBMeta(i, metas[i])
 		}
 	}
 	return s
@@ -47,7 +47,7 @@ func loaded(edit func(sys *store.System, records []store.Record, sides []store.D
 
 // The digest changes with every part of the logical state.
 func TestDigestCoversAllState(t *testing.T) {
-	type edit = func(sys *store.System, rs []store.Record, sides []store.DBMeta)
+	type edit = func(sys *store.System, rs []store.Record, metas []store.DBMeta)
 	edits := map[string]edit{
 		"value":       func(_ *store.System, rs []store.Record, _ []store.DBMeta) { rs[0].Value = text("x") },
 		"key":         func(_ *store.System, rs []store.Record, _ []store.DBMeta) { rs[0].Key = "c" },
@@ -76,7 +76,7 @@ func TestDigestCoversAllState(t *testing.T) {
 		"health": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Health = map[string]store.Health{"n1": {}}
 		},
-		"whose": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
+		"health of another node": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
 			s.Health = map[string]store.Health{"n2": {}}
 		},
 		"down": func(s *store.System, _ []store.Record, _ []store.DBMeta) {
@@ -121,8 +121,8 @@ func TestDigestCoversAllState(t *testing.T) {
 	}
 }
 
-// The checksum of a value does not depend on how it was appended, for sizes around block
-// boundaries.
+// The checksum of a string is the same whether it was set at once or built by appending. The test
+// uses sizes around block boundaries.
 func TestDigestIsIndependentOfAppendHistory(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, size := range []int{0, 1, 4095, 4096, 4097, 8192, 20_000} {
@@ -181,7 +181,7 @@ func TestReplicasWithSameChangesStayEqual(t *testing.T) {
 	}
 }
 
-// Of two records with the same key, LoadRecord keeps the last.
+// If two records have the same key, the one loaded last wins.
 func TestLoadRecordReplaces(t *testing.T) {
 	s := store.New(1)
 	s.LoadRecord(store.Record{Key: "k", Value: text("old"), ExpireTime: 5, Version: 1})
@@ -193,7 +193,6 @@ func TestLoadRecordReplaces(t *testing.T) {
 	}
 }
 
-// neverStop is a Recompute callback that never fails.
 func neverStop() error { return nil }
 
 // The recomputed digest equals the incremental one after any changes, even if the store is modified

@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/ttl"
 )
 
-// entryOverhead is the memory used per key in addition to the key and value bytes: the size class
-// of Entry (144), a bucket, and allocation rounding. It is calibrated to within 3% of the heap
+// entryOverhead is the memory used per key in addition to the key and value bytes. It covers the
+// Entry (144 bytes), a bucket, and allocation rounding. It is calibrated to within 3% of the heap
 // growth for 33-byte keys with values of 10 to 512 bytes; see TestSizeTracksHeapGrowth.
 const entryOverhead = 176
 
@@ -54,9 +54,9 @@ func (e *Entry) Size() int64 {
 	return entryOverhead + int64(len(e.key)) + e.value.memory()
 }
 
-// nextExpiry returns the time at which the key or its first field expires, or 0 if nothing does.
+// nextExpiry returns the earliest expire time of the key and its fields, or 0 if none has a TTL.
 func (e *Entry) nextExpiry() int64 {
-	if !e.value.hasTTLs { // the common case
+	if !e.value.hasTTLs {
 		return e.expireTime
 	}
 	return e.nextHashExpiry()
@@ -76,5 +76,4 @@ func (e *Entry) anyExpired(now int64) bool {
 	return expiry != 0 && expiry <= now
 }
 
-// expired reports whether the key has expired at now.
 func (e *Entry) expired(now int64) bool { return e.expireTime != 0 && e.expireTime <= now }

@@ -21,8 +21,8 @@ const (
 	ClassSet                         // s
 	ClassHash                        // h
 	ClassSortedSet                   // z
-	ClassNew                         // n; recorded only if enabled
-	ClassKeyMiss                     // m; recorded only if enabled
+	ClassNew                         // n; recorded only if notify-keyspace-events enables it
+	ClassKeyMiss                     // m; recorded only if notify-keyspace-events enables it
 	// ClassFlushed signals that any key in the database may have changed. It carries no key, and
 	// clients cannot subscribe to it.
 	ClassFlushed
@@ -36,5 +36,5 @@ const (
 type ExpiredKey struct {
 	DB         int
 	Key        string
-	ExpireTime int64 // the earliest one that has passed, in ms of cluster time
+	ExpireTime int64 // earliest expire time of the key or its fields, in ms of cluster time
 }

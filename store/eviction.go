@@ -31,7 +31,6 @@ type policy struct {
 	order    order
 }
 
-// order determines which keys are evicted first.
 type order uint8
 
 const (
@@ -67,8 +66,8 @@ const (
 // Pressure returns the memory pressure as of the last Update. It is lock-free.
 func (s *Store) Pressure() Pressure { return Pressure(s.memory.pressure.Load()) }
 
-// MaxMemory returns Settings.MaxMemory as of the last Update. It is lock-free. A caller that
-// observes a new limit also observes the resulting Pressure.
+// MaxMemory returns Settings.MaxMemory as of the last Update. It is lock-free. If it returns a new
+// limit, Pressure already reflects that limit.
 func (s *Store) MaxMemory() int64 { return s.memory.limit.Load() }
 
 // Used returns the sum of Entry.Size as of the last Update. It is lock-free, so it does not block
@@ -87,15 +86,15 @@ func (s *Store) SetCeiling(bytes int64) {
 // AboveCeiling reports whether the dataset size exceeds the ceiling. It is lock-free.
 func (s *Store) AboveCeiling() bool { return s.memory.aboveCeiling.Load() }
 
-// updatePressure refreshes Used, Pressure and AboveCeiling. The latter two are written only when
-// they change, because connections read them from every CPU.
+// updatePressure refreshes Used, Pressure and AboveCeiling. Pressure and AboveCeiling are written
+// only when they change, because connections read them from every CPU.
 func (s *Store) updatePressure() {
 	s.used.Store(*s.total)
 	if above := *s.total > s.memory.ceiling.Load(); s.memory.aboveCeiling.Load() != above {
 		s.memory.aboveCeiling.Store(above)
 	}
 	pressure, maxMemory := NoPressure, s.sys.Settings.MaxMemory
-	// During an import, the source evicts.
+	// During an import, eviction is left to the source.
 	if maxMemory > 0 && *s.total > maxMemory && !s.sys.Import.IsFollowing() {
 		pressure = OutOfMemory
 		if p, evicts := policies[s.sys.Settings.Policy]; evicts &&
@@ -111,7 +110,6 @@ func (s *Store) updatePressure() {
 	}
 }
 
-// recountTotal recomputes total from the keyspaces.
 func (s *Store) recountTotal() {
 	*s.total = 0
 	for i := range s.dbs {
@@ -145,7 +143,6 @@ type Evictor struct {
 	steps  int // buckets visited by the current call of Choose
 }
 
-// candidate is a sampled key.
 type candidate struct {
 	EvictedKey
 	size  int64
@@ -156,10 +153,11 @@ const (
 	poolSize = 16
 	// maxSamples limits the number of keys sampled per eviction.
 	maxSamples = 64
-	// chooseTries limits how often sampling is repeated when it finds only keys already chosen.
+	// chooseTries limits the sampling rounds per eviction. A round may find only keys that were
+	// already chosen.
 	chooseTries = 8
-	// stepsPerLock is the number of buckets visited per lock acquisition (about 50 µs), and
-	// maxSteps the number per call of Choose.
+	// stepsPerLock is the number of buckets visited per lock acquisition, which takes about 50 µs.
+	// maxSteps is the number of buckets visited per call of Choose.
 	stepsPerLock = 256
 	maxSteps     = 1 << 15
 )
@@ -180,10 +178,10 @@ func (v *Evictor) Excess() int64 {
 	return max(0, *s.total-s.sys.Settings.MaxMemory)
 }
 
-// Choose selects up to limit keys that total need bytes, and returns them with their total size. It
-// may fall short of need, but returns at least one key if the policy allows any eviction. now is
-// the cluster time in ms, and samples is maxmemory-samples. Choose takes the shared lock
-// repeatedly, each time only briefly.
+// Choose selects keys to evict until their total size reaches need bytes or their number reaches
+// limit. It returns the keys and their total size. The size may fall short of need, but there is at
+// least one key if the policy allows any eviction. now is the cluster time in ms, and samples is
+// maxmemory-samples. Choose takes the shared lock repeatedly, each time only briefly.
 func (v *Evictor) Choose(now, need int64, limit, samples int) (list []EvictedKey, size int64) {
 	clear(v.chosen)
 	v.steps = 0
@@ -203,7 +201,6 @@ func (v *Evictor) Choose(now, need int64, limit, samples int) (list []EvictedKey
 	return list, size
 }
 
-// next selects one key.
 func (v *Evictor) next(now int64, samples int) (best candidate, found bool) {
 	p, evicts := policies[v.store.sys.Settings.Policy]
 	if !evicts {
@@ -266,8 +263,8 @@ func (v *Evictor) sample(now int64, n int) bool {
 	return true
 }
 
-// consider adds a key to the pool unless it is already chosen or worse than all keys in a full
-// pool.
+// consider adds a key to the pool, unless the key was already chosen or the pool is full of better
+// candidates.
 func (v *Evictor) consider(db int, e *Entry, now int64) {
 	id := EvictedKey{DB: db, Hash: e.hash, Version: e.version}
 	if _, again := v.chosen[id]; again || slices.ContainsFunc(v.pool, func(s candidate) bool { return s.EvictedKey == id }) {
@@ -300,7 +297,6 @@ func (v *Evictor) score(e *Entry, now int64) int64 {
 	return 0
 }
 
-// random returns the next pseudorandom number.
 func (v *Evictor) random() uint64 {
 	v.rng += golden
 	return mix(v.rng)

@@ -96,12 +96,12 @@ func TestPoliciesEvictTheirTargetKeys(t *testing.T) {
 	}
 }
 
-// A few keys with a TTL are found among many without one, and among hashes that have only field
-// TTLs.
+// The evictor finds the few keys with a TTL among many keys without one. Hashes that have only
+// field TTLs do not count as keys with a TTL.
 func TestEvictorFindsRareVolatileKeys(t *testing.T) {
 	s := limited("volatile-lru", 1)
 	for i := range 5000 {
-		write(s, evictNow, 0, fmt.Sprint("lasting", i), 0)
+		write(s, evictNow, 0, fmt.Sprint("permanent", i), 0)
 	}
 	for i := range 200 {
 		s.Update(evictNow, 1, func(tx *store.Tx) {
@@ -132,7 +132,7 @@ func TestKeysAccessedAfterSamplingAreNotEvicted(t *testing.T) {
 		write(s, evictNow-hour, 0, fmt.Sprint("old", i), 0)
 	}
 	evictor := store.NewEvictor(s, 1)
-	evictor.Choose(evictNow, 1, 1, 64) // samples all of them
+	evictor.Choose(evictNow, 1, 1, 64) // puts all the old keys in the candidate pool
 	for i := range 1000 {
 		write(s, evictNow, 0, fmt.Sprint("new", i), 0)
 	}
@@ -220,8 +220,8 @@ func TestPressureTracksDatasetSize(t *testing.T) {
 	}
 }
 
-// The LFU counter grows ever more slowly with each second in which a key is accessed, and decays
-// while the key is idle.
+// The LFU counter grows logarithmically with the number of seconds in which a key is accessed, and
+// decays while the key is idle.
 func TestLFUCounterGrowsAndDecays(t *testing.T) {
 	s := store.New(1)
 	write(s, evictNow, 0, "k", 0)

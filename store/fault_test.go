@@ -36,6 +36,6 @@ func TestFlipIsDetectedOnlyByRecomputing(t *testing.T) {
 	view := s.Freeze()
 	defer view.Release()
 	if s.Digest() != digest || rebuild(t, view, 2, rand.New(rand.NewPCG(1, 2))).Digest() == digest {
-		t.Error("the flip must change the rebuilt digest, and only that")
+		t.Error("the flip must change the rebuilt store's digest but not the incremental digest")
 	}
 }

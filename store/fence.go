@@ -10,19 +10,19 @@ import (
 // Fence blocks client writes to a cluster whose sessions have moved to another cluster. It is
 // immutable: every change creates a new Fence.
 type Fence struct {
-	// Number is incremented by every change. A change names the number it is based on, so a stale
-	// change has no effect.
+	// Number is incremented by every change. A change specifies the number that it expects, so a
+	// stale change has no effect.
 	Number uint64
 	Addrs  string // human-readable addresses of the other cluster; "" if the fence is lifted
 	// Cluster is the ID of the other cluster, or "" if an operator set the fence.
 	Cluster string
-	// Mark identifies a state of the other cluster that had the same keys as this one, or is empty.
-	// See StandbyState.Mark.
+	// Mark, if not empty, identifies a point at which the other cluster had the same keys as this
+	// one. See StandbyState.Mark.
 	Mark string
 	// CompleteUntil is the cluster time (ms) up to which this cluster has all session writes, or 0
 	// if unknown.
 	CompleteUntil int64
-	ClockSkew     int64 // of a stopped standby; see StandbyState.ClockSkew
+	ClockSkew     int64 // StandbyState.ClockSkew, if this cluster is a stopped standby
 	// Forked is set if the other cluster took over unilaterally and may lack writes accepted here.
 	Forked bool
 	Moves  uint64 // the other cluster's StandbyState.Moves

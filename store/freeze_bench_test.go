@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// latencies is a sample of durations.
 type latencies []time.Duration
 
 func (l latencies) String() string {
@@ -80,8 +79,8 @@ func freezeLoad(tb testing.TB, keys, rounds int) (freezes, firstTouches, updates
 }
 
 // With 1,000,000 keys of 512 bytes, a freeze and the first write to each chunk take at most 1 ms
-// (p99.9). Set FREEZE_KEYS=1000000 to check this. By default the test uses fewer keys and checks no
-// limit, because the machine may be busy.
+// (p99.9). Set FREEZE_KEYS=1000000 to check this. By default the test uses fewer keys and does not
+// enforce the limit, because the machine may be busy.
 func TestFreezeCost(t *testing.T) {
 	keys, err := strconv.Atoi(os.Getenv("FREEZE_KEYS"))
 	enforce := err == nil

@@ -19,8 +19,8 @@ type Record struct {
 	Version    uint64
 }
 
-// Live reports whether the key exists at now (ms): neither the key nor all of its fields have
-// expired.
+// Live reports whether the key exists at now (ms). It does not if the key has expired, or if all of
+// its fields have.
 func (r *Record) Live(now int64) bool {
 	if r.ExpireTime != 0 && r.ExpireTime <= now {
 		return false
@@ -57,7 +57,8 @@ func (r Record) ExtendTTLs(now, by int64, seed uint64) Record {
 // DBMeta is the state of a database other than its keys. Snapshots must include it.
 type DBMeta struct {
 	Epoch uint64
-	// Removals holds the highest removed version of each shard, without trailing zeros.
+	// Removals holds, for each shard, the highest version of any removed key. Trailing zeros are
+	// omitted.
 	Removals []uint64
 }
 
@@ -71,20 +72,21 @@ type Frozen struct {
 	now     int64
 	waiters []*Waiter
 	dbs     []*frozenDB // indexed by database
-	user    *acl.User   // the last result of User
+	user    *acl.User   // the user that User last returned
 
 	unloaded bool
 }
 
-// frozenDB is the frozen view of one database. The store's lock guards next and copies: the view's
-// goroutine modifies them under the shared lock, and keyspace writes under the exclusive lock.
+// frozenDB is the frozen view of one database. The store's lock guards next and copies. The view's
+// goroutine modifies them while holding the shared lock, and writers modify them while holding the
+// exclusive lock.
 type frozenDB struct {
 	number   uint64 // sequence number of the freeze
 	keys     *keyspace
 	len      int
 	epoch    uint64
-	removals []uint64 // read-only
-	used     bool     // Each was called
+	removals []uint64 // shared with the keyspace, so it must not be modified
+	used     bool     // Each has been called
 
 	next   int              // first chunk that Each has not read
 	copies map[int][]record // old contents of chunks that changed before Each read them
@@ -94,25 +96,22 @@ type frozenDB struct {
 // works one chunk at a time, so the cost of a write barely depends on the number of keys.
 type chunks struct {
 	bits int // number of hash bits that select a chunk
-	// copiedAt holds, for each chunk, the number of the latest freeze that has already been served:
-	// the chunk changed after that freeze and was copied for all views that needed it.
+	// copiedAt holds, for each chunk, the number of the latest freeze after which the chunk
+	// changed. Views up to that number already have a copy of the chunk if they need one.
 	copiedAt []uint64
 }
 
 // chunkLen is the maximum average number of keys per chunk, for up to 16 million keys.
 const chunkLen = 256
 
-// newChunks returns the chunks for a keyspace of n keys.
 func newChunks(n int) chunks {
 	p := chunks{bits: shardBits + min(bits.Len(uint(n/(shardCount*chunkLen))), 4)}
 	p.copiedAt = make([]uint64, 1<<p.bits)
 	return p
 }
 
-// of returns the index of the chunk that contains hash.
 func (p *chunks) of(hash uint64) int { return int(hash >> (64 - p.bits)) }
 
-// record is a copy of an entry.
 type record struct {
 	key        string
 	value      Value
@@ -152,8 +151,8 @@ func (s *Store) freeze() *Frozen {
 // System returns the system state as of the freeze.
 func (f *Frozen) System() System { return f.system }
 
-// Now returns the cluster time (ms) that listings use to filter out expired keys: the latest
-// applied timestamp, unless AdvanceTo has set a later one.
+// Now returns the cluster time (ms) that readers of the view use to filter out expired keys. It is
+// the latest applied timestamp, unless AdvanceTo has set a later time.
 func (f *Frozen) Now() int64 { return f.now }
 
 // AdvanceTo moves Now forward to now, if that is later, and returns f.

@@ -34,7 +34,7 @@ func TestEachMatchesScanOrder(t *testing.T) {
 			r.Scan(0, 10_000, func(e *store.Entry) { want = append(want, e.Key()) })
 		})
 		view := s.FreezeInChunks(bits)
-		setKeys(s, 4000, 9000) // some keys are read from copies
+		setKeys(s, 4000, 9000) // makes Each read some chunks from copies
 		deleteKeys(s, 0, 2000)
 		var got []string
 		for _, rec := range readAll(t, view, 0) {
@@ -106,8 +106,8 @@ func TestMultipleViewsAreIndependent(t *testing.T) {
 	}
 }
 
-// Views are complete after Replace, even if the new contents were frozen more often than the old
-// ones.
+// Views are complete after Replace, even if the new store had a higher freeze count than the old
+// one.
 func TestViewsAfterReplace(t *testing.T) {
 	s, built := filled(t, 10), filled(t, 100)
 	for range 5 {
@@ -162,7 +162,7 @@ func TestDBMetaPreservesVersionsOfRemovedKeys(t *testing.T) {
 	if slices.Contains(want[0], 0) || slices.Contains(want[1], 0) {
 		t.Error("a removed key has version 0")
 	}
-	deleteKeys(s, 1000, 2000) // in the same buckets
+	deleteKeys(s, 1000, 2000) // modifies the removals that the view shares
 	built := rebuild(t, view, 2, rand.New(rand.NewPCG(1, 2)))
 	for db := range 2 {
 		if !slices.Equal(versions(built, db), want[db]) {
@@ -170,8 +170,8 @@ func TestDBMetaPreservesVersionsOfRemovedKeys(t *testing.T) {
 		}
 	}
 	for db := range 2 {
-		side := view.DBMeta(db)
-		if n := len(side.Removals); n > 0 && side.Removals[n-1] == 0 {
+		meta := view.DBMeta(db)
+		if n := len(meta.Removals); n > 0 && meta.Removals[n-1] == 0 {
 			t.Error("trailing zeros were not trimmed")
 		}
 	}

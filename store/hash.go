@@ -15,12 +15,12 @@ func newSeeds(hashSeed [2]uint64) seeds {
 // hash returns the keyed hash of a key, which determines its position in any keyspace.
 func (s *seeds) hash(key []byte) uint64 { return siphash.Hash(s.key[0], s.key[1], key) }
 
-// golden is 2^64 divided by the golden ratio, the usual odd increment of a Weyl sequence.
+// golden is 2^64 divided by the golden ratio. It is the usual increment for a Weyl sequence.
 const golden = 0x9e3779b97f4a7c15
 
-// mix is a bijection in which each bit of x affects about half the bits of the result: the
-// splitmix64 finalizer (Steele, Lea and Flood, "Fast splittable pseudorandom number generators",
-// 2014), Stafford's variant 13.
+// mix is the splitmix64 finalizer, Stafford's variant 13 (Steele, Lea and Flood, "Fast splittable
+// pseudorandom number generators", 2014). It is a bijection in which each bit of x affects about
+// half the bits of the result.
 func mix(x uint64) uint64 {
 	x += golden
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

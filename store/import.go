@@ -10,15 +10,15 @@ import (
 // Import records the source and the progress of a data import. It is immutable: every change
 // creates a new Import and replaces slices instead of modifying them.
 type Import struct {
-	// Version is incremented by every change. A change names the version it is based on, so it is
-	// applied at most once even if its log entry is proposed again.
+	// Version is incremented by every change. A change specifies the version that it expects, so it
+	// is applied at most once even if its log entry is proposed again.
 	Version uint64
 	Phase   ImportPhase
 	Mode    ImportMode
 	Source  string // host:port of the source's master
-	// Sentinel and Name are the addresses of the source's Sentinels and the master name they use.
-	// Both are empty if the operator specified Source directly. On a standby, Sentinel lists nodes
-	// of the other cluster until that cluster has learned of the promotion.
+	// Sentinel holds the addresses of the source's Sentinels, and Name is the master name they use.
+	// Both are empty if the operator specified Source directly. On a standby, Sentinel lists the
+	// source cluster's nodes until that cluster has learned of the standby's promotion.
 	Sentinel []string
 	Name     string
 	Cluster  string // on a standby, the ID of the source cluster
@@ -27,7 +27,7 @@ type Import struct {
 	ReplicationID string
 	Offset        int64
 	DB            int
-	Keys          int64 // keys copied so far, or by the last full copy
+	Keys          int64 // number of keys copied by the current or last full copy
 	// CompleteUntil is the cluster time (ms) up to which all writes of the source have been
 	// applied, or 0 until the initial copy is complete. It is a lower bound.
 	CompleteUntil int64
@@ -40,12 +40,12 @@ type Import struct {
 
 // StandbyState is the part of an Import that applies only if the source is a Holdfast cluster.
 type StandbyState struct {
-	// Mark identifies, in the source cluster's terms, a state that has been fully applied here.
+	// Mark identifies a position in the source cluster's history that has been fully applied here.
 	// Later writes may have been applied too.
 	Mark string
-	// Moves counts how often the sessions have moved between clusters, up to the move to the source
-	// or, after a promotion, to this cluster. If two clusters have taken over from each other, it
-	// shows which did so last.
+	// Moves counts how often the sessions have moved between clusters. The last move counted is the
+	// one to the source or, after a promotion, to this cluster. If two clusters have each taken
+	// over from the other, the one with the higher count did so last.
 	Moves uint64
 	// ClockSkew is how far (ms) the local cluster time was ahead of the source's, or 0 if it was
 	// behind. Keys written at the source expire that much earlier here.
@@ -62,7 +62,8 @@ type FencedServer struct {
 	// Addr is the address of a Redis server or, because a cluster's master may change, a
 	// comma-separated list of its node addresses.
 	Addr string
-	// Replicas and Lag are a Redis server's previous min-slaves-to-write and min-slaves-max-lag.
+	// Replicas and Lag hold a Redis server's previous min-slaves-to-write and min-slaves-max-lag
+	// settings.
 	Replicas, Lag string
 	Cluster       string // cluster ID; "" for a Redis server
 	Number        uint64 // number of the cluster's previous fence
@@ -72,11 +73,11 @@ type FencedServer struct {
 // back, it accepts writes until it is fenced.
 type UnfencedCluster struct {
 	ID    string
-	Nodes []string // some of its addresses
-	Since int64    // it may lack writes after this cluster time (ms)
+	Nodes []string // addresses of some of its nodes
+	Since int64    // cluster time (ms) after which the cluster may lack writes
 }
 
-// ImportMode is how keys are transferred. The values are part of the log format.
+// ImportMode specifies how keys are transferred. The values are part of the log format.
 type ImportMode uint8
 
 // Import modes.
@@ -98,20 +99,20 @@ const (
 	ImportStopped   ImportPhase = 4 // stopped by data that cannot be imported
 	ImportTakenOver ImportPhase = 5 // this cluster accepts writes; Source may still have clients
 	ImportDone      ImportPhase = 6
-	ImportAborted   ImportPhase = 7 // see IsOver
+	ImportAborted   ImportPhase = 7 // canceled before completion; see IsOver
 )
 
 // IsFollowing reports whether the source owns the keys. While it does, clients cannot write here,
 // and keys expire or are evicted only when the source removes them. It is false for a nil Import.
 func (i *Import) IsFollowing() bool { return i != nil && i.Phase < ImportTakenOver }
 
-// IsOver reports whether an aborted import needs no further action. An import from Redis is never
-// over: Redis still has the sessions but applications may already point here, so writes stay
-// blocked until an operator allows them.
+// IsOver reports whether the import was aborted and needs no further action. An aborted import from
+// Redis is never over. Redis still has the sessions, but applications may already point to this
+// cluster, so writes stay blocked until an operator allows them.
 func (i *Import) IsOver() bool { return i.Phase == ImportAborted && len(i.Fence) == 0 && i.IsStandby() }
 
-// Reclaims reports whether this import takes the sessions back from the cluster that set f. It is
-// false for a nil Import.
+// Reclaims reports whether this import takes the sessions back from the cluster that set fence f.
+// It is false for a nil Import.
 func (i *Import) Reclaims(f *Fence) bool {
 	return i.IsStandby() && i.Phase == ImportTakenOver && i.Cluster == f.Cluster && i.Standby.Moves == f.Moves+1
 }
@@ -123,9 +124,9 @@ func (i *Import) Streams() bool { return i.Mode == ImportStream || i.Mode == Imp
 // false for a nil Import.
 func (i *Import) IsStandby() bool { return i != nil && i.Mode == ImportStandby }
 
-// MaxImportBytes limits the encoded strings and lists of an Import. The counters are excluded
-// because they grow with every step, and a record that was once accepted must stay parsable for
-// snapshots to be restorable.
+// MaxImportBytes limits the encoded size of an Import's strings and lists. It excludes the
+// counters, which grow with every step. Otherwise an accepted record could outgrow the limit, and
+// snapshots containing it could not be restored.
 const MaxImportBytes = 16 << 10
 
 var errImport = errors.New("malformed import record")
@@ -215,8 +216,9 @@ func (tx *Tx) SetImport(next *Import) {
 	tx.store.sys.Import = next
 }
 
-// HasPassed reports whether writes must treat an expire time (ms) as passed. It is always false
-// during an import, because the source removes the key itself and may extend its TTL first.
+// HasPassed reports whether a write must treat an expire time (ms) as being in the past. During an
+// import it is always false, because the source removes expired keys and may still extend their
+// TTLs.
 func (r *Reader) HasPassed(expireTime int64) bool { return expireTime <= r.now && !r.defersExpiry() }
 
 // defersExpiry reports whether expired keys are kept until the import source deletes them. Reads

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P1: the counters of an import keep growing after its strings were accepted. The record must
-// remain parsable, or no node could restore its snapshot.
+// P1: an import record that was accepted stays parsable however large its counters grow. Otherwise
+// no node could restore its snapshot.
 func TestImportWithLargeCountersIsParsable(t *testing.T) {
 	i := store.Import{Phase: store.ImportStopped, Source: "old:6379", StopReason: strings.Repeat("x", store.MaxImportBytes-18)}
 	if _, err := store.ParseImport(i.Encode()); err != nil {

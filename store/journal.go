@@ -7,8 +7,8 @@ type Journal interface {
 	// Changed receives the changes of one Update, in order, and takes ownership of the slice. It is
 	// called under the exclusive lock, so it must be fast and must not use the store.
 	Changed(changes []Change)
-	// Lost signals that Replace or Unload has discarded the state that the changes applied to. It
-	// is called under the same conditions as Changed.
+	// Lost signals that Replace or Unload has discarded the state that earlier changes applied to.
+	// Like Changed, it is called under the exclusive lock.
 	Lost()
 }
 
@@ -20,12 +20,13 @@ const (
 	ChangedKey ChangeKind = iota // Key in database DB changed from Before to After
 	FlushedDB                    // database DB was flushed
 	SwappedDBs                   // databases DB and Other were swapped
-	// Function libraries changed from Libraries[0] to Libraries[1].
+	// ChangedLibraries means that the function libraries changed from Libraries[0] to Libraries[1].
 	ChangedLibraries
 	Published // Text was published to channel Key as a message of Class
 )
 
-// Change is one modification of the data, or a pub/sub message in order with the modifications.
+// Change is one modification of the data, or a pub/sub message that is ordered with the
+// modifications.
 type Change struct {
 	Kind          ChangeKind
 	Class         Class
@@ -41,9 +42,9 @@ type Content struct {
 	ExpireTime int64 // in ms of cluster time; 0 for none
 }
 
-// StartJournal returns a frozen view and sends every later change to j until StopJournal. begin is
-// called under the exclusive lock at the time of the freeze. StartJournal may be called repeatedly
-// for the same journal.
+// StartJournal returns a frozen view and sends every later change to j until StopJournal is called.
+// It calls begin under the exclusive lock at the time of the freeze. StartJournal may be called
+// repeatedly for the same journal.
 func (s *Store) StartJournal(j Journal, begin func()) *Frozen {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +62,6 @@ func (s *Store) StopJournal(j Journal) {
 	s.journals = slices.DeleteFunc(s.journals, func(other Journal) bool { return other == j })
 }
 
-// flushJournals delivers the changes of an Update to the journals.
 func (tx *Tx) flushJournals() {
 	if len(tx.changes) == 0 {
 		return
@@ -79,10 +79,10 @@ func (tx *Tx) flushJournals() {
 // would retain every intermediate value.
 type merges struct {
 	last        map[*Entry]int // index in Tx.changes of each entry's last change
-	overwritten []overwritten  // for UndoTo
+	overwritten []overwritten  // values that UndoTo must restore
 }
 
-// overwritten is the value of Change.After at a savepoint.
+// overwritten records the value that a merged change's After had at a savepoint.
 type overwritten struct {
 	at    int
 	after Content

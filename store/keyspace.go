@@ -12,7 +12,7 @@ const (
 	shardBits  = 12
 	shardCount = 1 << shardBits
 	shardShift = 64 - shardBits
-	groupSize  = 64 // shards per occupancy word and per key count used by Random
+	groupSize  = 64 // shards per group; a group has one occupancy word and one key count
 )
 
 // keyspace holds the keys of one database. It refers to neither the database index nor the store,
@@ -26,15 +26,15 @@ type keyspace struct {
 	total    *int64 // sum of bytes over all keyspaces of the store
 	digest   uint64 // sum of the entry digests
 
-	// maxVersion is the highest version of any key or removal. It is derived from data that
-	// snapshots contain, so it is the same after a restore.
+	// maxVersion is the highest version of any existing or removed key. It is derived from data
+	// that snapshots contain, so it is the same after a restore.
 	maxVersion uint64
 
-	// removals holds the highest removed version of each shard, and is nil until the first removal.
-	// It is copied on write while a frozen view shares it.
+	// removals holds, for each shard, the highest version of any removed key. It is nil until the
+	// first removal, and is copied on write while a frozen view shares it.
 	removals       []uint64
 	removalsShared bool
-	removalsDigest uint64 // sum over all shards
+	removalsDigest uint64 // sum of removalDigest over all shards
 
 	views  []*frozenDB // unreleased frozen views of this keyspace
 	chunks chunks      // set only while there are frozen views
@@ -68,7 +68,6 @@ func (sh *shard) bucketOf(hash uint64) int {
 	return int(hash << shardBits >> (64 - sh.bucketBits()))
 }
 
-// find returns the entry of a key, or nil.
 func (ks *keyspace) find(hash uint64, key []byte) *Entry {
 	if ks.len == 0 {
 		return nil
@@ -84,7 +83,6 @@ func (ks *keyspace) find(hash uint64, key []byte) *Entry {
 	return e
 }
 
-// findVersion returns the entry with the given hash and version, or nil.
 func (ks *keyspace) findVersion(hash, version uint64) *Entry {
 	if ks.len == 0 {
 		return nil
@@ -134,7 +132,6 @@ func (ks *keyspace) unlink(e *Entry) {
 	ks.len--
 }
 
-// assign replaces the state of an entry in the keyspace.
 func (ks *keyspace) assign(e *Entry, st state) {
 	ks.beforeChange(e.hash)
 	ks.uncount(e)
@@ -190,7 +187,7 @@ func (ks *keyspace) countExpiring(e *Entry, n int) {
 	ks.table.groupExpiring[i/groupSize] += n
 }
 
-// removal returns the highest removed version of a shard, or 0.
+// removal returns the highest version of any key removed from a shard, or 0.
 func (ks *keyspace) removal(shard int) uint64 {
 	if ks.removals == nil {
 		return 0
@@ -198,7 +195,7 @@ func (ks *keyspace) removal(shard int) uint64 {
 	return ks.removals[shard]
 }
 
-// setRemoval records a removal, or undoes one.
+// setRemoval sets the value that removal returns for a shard.
 func (ks *keyspace) setRemoval(shard int, op uint64) {
 	switch {
 	case ks.removals == nil:
@@ -250,7 +247,6 @@ func (sh *shard) remove(e *Entry) {
 	}
 }
 
-// resize rehashes the entries into n buckets.
 func (sh *shard) resize(n int) {
 	old := sh.buckets
 	sh.buckets = make([]*Entry, n)

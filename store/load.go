@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// LoadSystem sets the system state of a new store and takes ownership of the maps in sys. A restore
-// calls it first, then LoadDBMeta and LoadRecord in any order, before sharing the store.
+// LoadSystem sets the system state of a new store and takes ownership of the maps in sys. To
+// restore a store, call LoadSystem first, then LoadDBMeta and LoadRecord in any order. The store
+// must not be shared until they are done.
 func (s *Store) LoadSystem(sys System) {
 	s.sys = sys
 	s.seeds = newSeeds(sys.HashSeed)
@@ -38,9 +39,9 @@ func (s *Store) LoadShared(list iter.Seq2[SharedID, Shared]) error {
 }
 
 // LoadDBMeta sets the metadata of database db, which must be valid.
-func (s *Store) LoadDBMeta(db int, side DBMeta) {
-	s.dbs[db].epoch = side.Epoch
-	for shard, op := range side.Removals[:min(len(side.Removals), shardCount)] {
+func (s *Store) LoadDBMeta(db int, meta DBMeta) {
+	s.dbs[db].epoch = meta.Epoch
+	for shard, op := range meta.Removals[:min(len(meta.Removals), shardCount)] {
 		if op != 0 {
 			s.dbs[db].keys.setRemoval(shard, op)
 		}
@@ -74,11 +75,11 @@ func (s *Store) entryOf(rec *Record) *Entry {
 }
 
 // Unload drops all keys to free memory for the state that Replace will install. Users and the rest
-// of the system state remain in effect. Until Replace, Unloaded returns true and Update must not be
-// called.
+// of the system state remain in effect. Until Replace is called, Unloaded returns true and Update
+// must not be called.
 //
-// The returned function reports whether a frozen view still holds the old keys. It also references
-// them itself, so the caller should not retain it.
+// The returned function reports whether a frozen view still holds the old keys. The function keeps
+// those keys alive, so the caller should not retain it for long.
 func (s *Store) Unload() (pinned func() bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,6 +103,6 @@ func (s *Store) Unloaded() bool { return s.published.unloaded.Load() }
 // Unloaded reports whether the store is unloaded, in which case the reader's results are invalid.
 func (r *Reader) Unloaded() bool { return r.store.Unloaded() }
 
-// Unloaded reports whether the view is of an unloaded store, in which case its contents are
-// invalid.
+// Unloaded reports whether the store was unloaded when it was frozen, in which case the view's
+// contents are invalid.
 func (f *Frozen) Unloaded() bool { return f.unloaded }

@@ -1,29 +1,30 @@
 package store
 
-// Meter counts the work of a request: a command or a transaction. Work depends only on the state
-// and the arguments, so it is the same on every node. Its unit is a nominal nanosecond, and
-// allocating a byte costs about one unit, so a limit on work also limits memory.
+// Meter counts the work of a request, which is a command or a transaction. Work depends only on the
+// state and the arguments, so it is the same on every node. Its unit is a nominal nanosecond.
+// Allocating a byte costs about one unit, so a limit on work also limits memory.
 //
-// The commands of a request share MaxWork. Its scripts share a separate limit, within which each
-// command of a script may again use MaxWork.
+// The commands of a request share a limit of MaxWork. The request's scripts share a separate limit,
+// and each command that a script calls is again limited to MaxWork.
 type Meter struct {
-	work    int64 // charged so far
+	work    int64 // total work charged so far
 	limit   int64 // value of work at which the running command must stop
-	outer   int64 // the same limit for the request or the running script
+	outer   int64 // value of work at which the request or running script must stop
 	started int64 // value of work when the script's current command started
-	// scriptWork is the work of finished scripts, and scriptReplies the memory of their replies.
+	// scriptWork is the work done by finished scripts. scriptReplies is the size of their replies
+	// in bytes.
 	scriptWork, scriptReplies int64
-	trial                     bool // see Store.TryView
+	trial                     bool // the request runs with the reduced limit of Store.TryView
 }
 
-// newMeter returns a meter for a request with the given work limit.
 func newMeter(limit int64) Meter { return Meter{limit: limit, outer: limit} }
 
 // Spend charges work. Call it before doing the work, and stop if Left is negative.
 func (m *Meter) Spend(work int64) { m.work += work }
 
-// SpendTime is Spend for work that allocates nothing. Within a script it counts only toward the
-// script's limit, so that a script with enough time can scan a database of any size.
+// SpendTime is like Spend, for work that allocates nothing. Within a script, such work counts
+// toward the script's limit but not the current command's, so a script with enough time can scan a
+// database of any size.
 func (m *Meter) SpendTime(work int64) {
 	m.work += work
 	m.limit = min(m.limit+work, m.outer)
@@ -36,13 +37,13 @@ func (m *Meter) Left() int64 { return m.limit - m.work }
 // work was never done.
 func (m *Meter) Work() int64 { return min(m.work, m.outer) }
 
-// IsTrial reports whether the request runs with a reduced limit and is retried if it exceeds it.
-// See Store.TryView.
+// IsTrial reports whether the request runs with a reduced limit. A trial that exceeds the limit is
+// retried with the full one. See Store.TryView.
 func (m *Meter) IsTrial() bool { return m.trial }
 
-// RunScript calls run with Left set to limit minus the work of the request's earlier scripts. The
-// script's work is not charged to the request's other commands. run receives the size in bytes of
-// the earlier scripts' replies, and returns the size of its own reply.
+// RunScript calls run with a work budget of limit, less the work of the request's earlier scripts.
+// The script's work is not charged to the request's other commands. run receives the size in bytes
+// of the earlier scripts' replies, and returns the size of its own reply.
 func (m *Meter) RunScript(limit int64, run func(earlierReplies int64) (reply int64)) {
 	left, start := m.Left(), m.work
 	m.outer = start + limit - m.scriptWork
@@ -56,7 +57,7 @@ func (m *Meter) RunScript(limit int64, run func(earlierReplies int64) (reply int
 	m.scriptReplies += run(m.scriptReplies)
 }
 
-// BeginCommand limits a command of a script to MaxWork until EndCommand.
+// BeginCommand starts a command called by a script, and limits it to MaxWork until EndCommand.
 func (m *Meter) BeginCommand() {
 	m.started, m.limit = m.work, min(m.outer, m.work+MaxWork)
 }

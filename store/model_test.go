@@ -18,8 +18,8 @@ const modelDBs = 3
 // model behaves like a Store but uses plain maps.
 type model struct {
 	dbs [modelDBs]map[string]modelKey
-	// changes counts the changes to every key that ever existed, and epochs the changes to each
-	// database as a whole. Unchanged must detect all of them.
+	// changes counts the changes to every key that ever existed. epochs counts the changes to each
+	// database as a whole. Unchanged must detect both kinds.
 	changes [modelDBs]map[string]int
 	epochs  [modelDBs]int
 	members map[string]store.Member
@@ -180,7 +180,6 @@ func (p *pair) steps(tx *store.Tx, db, depth int) {
 	}
 }
 
-// step performs one random write or read.
 func (p *pair) step(tx *store.Tx, db int) {
 	key := p.randomKey()
 	switch p.rnd.IntN(40) {
@@ -241,7 +240,7 @@ func (p *pair) flush(db int) {
 	p.flushed("flush", db)
 }
 
-// flushed expects a ClassFlushed event for database db.
+// flushed adds a ClassFlushed event for database db to the model.
 func (p *pair) flushed(name string, db int) {
 	p.model.events = append(p.model.events, store.Event{Class: store.ClassFlushed, Name: name, DB: db})
 }
@@ -298,7 +297,7 @@ func (p *pair) change(tx *store.Tx, db int, key string) {
 	e := tx.Find([]byte(key))
 	k, live := p.model.touch(db, key, p.now)
 	if (e != nil) != live {
-		p.t.Fatalf("Find(%s) found %v, want %v", key, e != nil, live)
+		p.t.Fatalf("Find(%s): found = %v, want %v", key, e != nil, live)
 	}
 	if e == nil {
 		return
@@ -435,8 +434,8 @@ func (p *pair) checkExpired() {
 	}
 }
 
-// thaw reads a frozen view while modifying the store.
-func (p *pair) thaw(f frozenPair) {
+// checkView reads a frozen view while modifying the store.
+func (p *pair) checkView(f frozenPair) {
 	p.t.Helper()
 	defer f.view.Release()
 	for db := range modelDBs {
@@ -485,14 +484,14 @@ func TestStoreMatchesModel(t *testing.T) {
 							i := p.rnd.IntN(n)
 							f := p.frozen[i]
 							p.frozen = slices.Delete(p.frozen, i, i+1)
-							p.thaw(f)
+							p.checkView(f)
 						}
 					case 2:
 						p.restore()
 					}
 				}
 				for _, f := range p.frozen {
-					p.thaw(f)
+					p.checkView(f)
 				}
 				p.check()
 			})

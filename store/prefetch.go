@@ -1,6 +1,5 @@
 package store
 
-// prefetchBatch is the number of keys prefetched together.
 const prefetchBatch = 64
 
 // Prefetch loads the memory needed to look up keys into the CPU caches. A lookup is a chain of four
@@ -25,7 +24,7 @@ func (r *Reader) Prefetch(keys [][]byte) {
 	}
 }
 
-// heads stores the first entry of each hash's bucket in into.
+// heads sets into[i] to the first entry in the bucket for hashes[i].
 func (ks *keyspace) heads(hashes []uint64, into []*Entry) {
 	for i, hash := range hashes {
 		into[i] = nil
@@ -42,7 +41,7 @@ func (ks *keyspace) heads(hashes []uint64, into []*Entry) {
 func touchEntries(entries []*Entry) (sum uint64) {
 	for _, e := range entries {
 		if e != nil {
-			sum += e.hash + uint64(e.value.size) // spans two cache lines
+			sum += e.hash + uint64(e.value.size) // the two fields are in different cache lines
 		}
 	}
 	for _, e := range entries {

@@ -23,11 +23,11 @@ func TestPrefetchHasNoSideEffects(t *testing.T) {
 			t.Fatalf("Prefetch reported %d expired keys", len(visited))
 		}
 	}
-	warm() // an empty keyspace
+	warm() // prefetch on an empty keyspace
 	s.Update(1, 1, func(tx *Tx) {
 		tx.Set([]byte(""), StringValue([]byte("empty key")), 0)
 		for i, key := range keys {
-			// Half of them have expired.
+			// Every other key expires at time 40, before the read.
 			tx.Set(key, StringValue(make([]byte, i%3*100)), int64(i%2)*40)
 		}
 	})

@@ -7,7 +7,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
-// maxExpiredPerView limits the expired keys that one View reports to a few ticks' worth.
+// maxExpiredPerView limits the number of expired keys that one View reports. It is about as many as
+// a few ticks remove.
 const maxExpiredPerView = 1024
 
 // Reader reads the store. It is valid only inside View or Update. Keys that have expired at Now
@@ -20,17 +21,17 @@ type Reader struct {
 	db       int
 	seen     lookups  // collected only inside View
 	noTouch  bool     // see SetNoTouch
-	scratch  []*Entry // for Scan
+	scratch  []*Entry // buffer reused by Scan
 	lastUser userCache
 }
 
-// lookups collects what a View reports once its reads are done.
+// lookups collects the expired and missing keys that a View reports when it returns.
 type lookups struct {
 	expired []ExpiredKey
-	misses  []Event // see OnMiss
+	misses  []Event // key miss events for the OnMiss callback
 }
 
-// userCache holds the last result of Reader.User and the set it was looked up in.
+// userCache holds the last result of Reader.User and the user set that it came from.
 type userCache struct {
 	users *acl.Users
 	user  *acl.User
@@ -67,7 +68,6 @@ func (r *Reader) Find(key []byte) *Entry {
 // Peek is like Find but does not count as an access.
 func (r *Reader) Peek(key []byte) *Entry { return r.lookup(r.store.seeds.hash(key), key) }
 
-// lookup is like Peek with a precomputed hash.
 func (r *Reader) lookup(hash uint64, key []byte) *Entry {
 	e := r.keys().find(hash, key)
 	if e != nil && r.expired(e) {
@@ -96,7 +96,6 @@ func (r *Reader) System() System { return r.store.sys }
 // Level returns the apply level of the cluster.
 func (r *Reader) Level() int { return max(r.store.sys.Level, 1) }
 
-// keys returns the keyspace of the selected database.
 func (r *Reader) keys() *keyspace { return r.store.dbs[r.db].keys }
 
 // handleExpired is called when a read finds a key that has expired or has expired fields. It
@@ -114,10 +113,10 @@ func (r *Reader) handleExpired(e *Entry) *Entry {
 	return r.withoutExpired(e)
 }
 
-// prunedHash caches a hash without the fields that had expired at now. Pruning a large hash takes
-// milliseconds, so reads share the result until the removal is committed.
+// prunedHash caches a copy of a hash without the fields that had expired at now. Pruning a large
+// hash takes milliseconds, so reads share the copy until the removal of the fields is committed.
 type prunedHash struct {
-	version, sum uint64 // of the original hash
+	version, sum uint64 // identify the original hash
 	now          int64
 	entry        *Entry
 }

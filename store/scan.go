@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// Keys are ordered by hash, then bytewise. Scan and Random depend only on this order and not on
-// table sizes, because table sizes reflect a node's insertion history and all nodes must get the
-// same result inside Update.
+// Keys are ordered by hash, then bytewise. Scan and Random depend only on this order, so all nodes
+// get the same results inside Update. They must not depend on table sizes, which reflect a node's
+// insertion history.
 
-// A cursor is the top bits of the smallest hash that has not been visited yet.
+// A cursor consists of the top cursorBits bits of the smallest hash that has not been visited yet.
 const (
 	cursorBits = 44
 	cursorEnd  = uint64(1) << cursorBits
@@ -29,7 +29,7 @@ func (e *Entry) position() uint64 { return e.hash >> (64 - cursorBits) }
 func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 	count = max(count, 1)
 	bucket := r.scratch[:0]
-	r.scratch = nil // fn may call Scan too
+	r.scratch = nil // take the buffer, because fn may call Scan recursively
 	defer func() {
 		clear(bucket[:cap(bucket)]) // do not retain entries
 		r.scratch = bucket[:0]
@@ -99,8 +99,8 @@ func compareEntries(a, b *Entry) int {
 }
 
 const (
-	randomTries = 100 // expired keys that Random picks before it falls back to a scan
-	randomScan  = 512 // entries visited by that scan
+	randomTries = 100 // number of expired keys that Random picks before it falls back to a scan
+	randomScan  = 512 // number of entries visited by that scan
 )
 
 // Random returns a live entry selected by rnd, or nil if there is none. The distribution is roughly
@@ -136,7 +136,8 @@ func (ks *keyspace) random(rnd uint64) *Entry {
 }
 
 // randomShard selects a shard with probability proportional to its key count. total is the overall
-// count, groups holds the count per group of shards, and count returns the count of one shard.
+// key count, and groups holds the key count of each group of shards. The count callback returns the
+// key count of one shard.
 func (t *table) randomShard(rnd uint64, total int, groups *[shardCount / groupSize]int, count func(sh *shard) int) *shard {
 	rank, _ := bits.Mul64(rnd, uint64(total))
 	left, group := int(rank), 0
@@ -152,13 +153,14 @@ func (t *table) randomShard(rnd uint64, total int, groups *[shardCount / groupSi
 	return &t.shards[i]
 }
 
-// randomDepth is the number of entries per stripe that can be selected. One stripe in a million has
-// more.
+// randomDepth is the number of entries in a stripe that shard.random can select. Only one stripe in
+// a million has more entries.
 const randomDepth = 8
 
-// random uses rejection sampling: it picks a stripe of hashes and an index within the stripe until
-// it hits an entry. The number of stripes is the number of keys rounded up to a power of two, so a
-// stripe consists of whole buckets.
+// random selects an entry by rejection sampling. It divides the shard into stripes, which are equal
+// hash ranges, and picks a stripe and an index within it until it hits an entry. The number of
+// stripes is the number of keys rounded up to a power of two, so a stripe consists of whole
+// buckets.
 func (sh *shard) random(rnd uint64) *Entry {
 	var stripe [2 * randomDepth]*Entry
 	perStripe := len(sh.buckets) >> bits.Len(uint(sh.len-1))
@@ -173,9 +175,9 @@ func (sh *shard) random(rnd uint64) *Entry {
 	}
 }
 
-// randomExpiring selects a key with a TTL, roughly uniformly; there must be at least one. Unlike
-// random, the result depends on table sizes. steps is the number of buckets visited, which is at
-// most the size of one shard.
+// randomExpiring selects a key with a TTL, roughly uniformly. The keyspace must have at least one.
+// Unlike that of random, the result depends on table sizes. steps is the number of buckets visited,
+// all of which are in one shard.
 func (ks *keyspace) randomExpiring(rnd uint64) (e *Entry, steps int) {
 	sh := ks.table.randomShard(rnd, ks.expiring, &ks.table.groupExpiring, func(sh *shard) int { return sh.expiring })
 	return sh.randomExpiring(mix(rnd))

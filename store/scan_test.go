@@ -145,8 +145,8 @@ func TestScanRespectsCount(t *testing.T) {
 	}
 }
 
-// The callback may remove the current and the next key, and may call Scan. Only removed keys are
-// skipped.
+// The Scan callback may remove the current key and the next key, and may call Scan recursively.
+// Scan skips only the removed keys.
 func TestScanCallbackMayModifyStore(t *testing.T) {
 	s := filled(t, 5000)
 	s.Update(1, 0, func(tx *store.Tx) {
@@ -190,7 +190,7 @@ func TestRandomIsUniform(t *testing.T) {
 			minimum = min(minimum, chosen[fmt.Sprintf("key:%d", i)])
 		}
 		if limit := 50 - 6*bits.Len(uint(keys)); minimum < max(limit, 10) {
-			t.Errorf("%d keys, 50 picks per key: one was chosen only %d times", keys, minimum)
+			t.Errorf("%d keys: one key was chosen only %d times, want about 50", keys, minimum)
 		}
 	}
 }

@@ -1,33 +1,34 @@
 package store
 
 // A script can run much longer than a command, so its work limit does not bound its memory. This
-// file accounts for the memory that a script's changes hold until it finishes: new values, undo
+// file tracks the memory that a script's changes hold until the script finishes: new values, undo
 // records, journal records and events. Old values are not counted because they were already in
-// memory. Like work, the result is the same on every node.
+// memory. Like work, the total is the same on every node.
 
-// Nominal sizes in bytes, including the spare capacity of the slices.
+// Nominal sizes in bytes. They allow for the spare capacity of the slices that hold the records.
 const (
-	recordBytes = 320 // an undo record and a journal record
+	recordBytes = 320 // one undo record plus one journal record
 	eventBytes  = 80
-	// trackedBytes is the minimum size of a value that is credited back when the script replaces
-	// it.
+	// trackedBytes is the size from which a value is tracked individually, so that its memory is
+	// credited back when the script replaces it.
 	trackedBytes = 128
 )
 
-// listEndWork is less than the work of adding or removing an element far from both ends of a list.
+// listEndWork separates changes at the ends of a list, which cost less work, from insertions and
+// removals in the middle, which cost more.
 const listEndWork = 10_000
 
 // heldMemory tracks the memory held by the scripts of one Update.
 type heldMemory struct {
 	active bool  // the running command has nested commands; see Tx.BeginNested
-	bytes  int64 // values, keys and messages
+	bytes  int64 // total size of the values, keys and messages held
 	values map[*Entry]heldValue
 }
 
-// heldValue splits the size of an entry's current value.
+// heldValue divides the size of an entry's current value into an owned and a shared part.
 type heldValue struct {
-	owned  int64 // counted in heldMemory.bytes
-	shared int64 // still shared with the collection that Undo would restore
+	owned  int64 // bytes counted in heldMemory.bytes
+	shared int64 // bytes shared with the collection that Undo would restore
 }
 
 // HeldBytes returns the memory held by the changes of this Update's scripts.
@@ -42,7 +43,7 @@ func (tx *Tx) hold(bytes int) {
 	}
 }
 
-// holdNew accounts for a value of e that shares no memory with the previous one.
+// holdNew accounts for a new value of e that shares no memory with the old value.
 func (tx *Tx) holdNew(e *Entry, v Value) {
 	if tx.held.active {
 		tx.held.set(e, heldValue{owned: v.memory()})
@@ -50,7 +51,8 @@ func (tx *Tx) holdNew(e *Entry, v Value) {
 }
 
 // holdChanged accounts for a value derived from the current value of e. Modifying a large
-// collection copies only some blocks, whose size is estimated from the command's work.
+// collection copies only some of its blocks. The number of bytes copied is estimated from the
+// command's work.
 func (tx *Tx) holdChanged(e *Entry, v Value) {
 	if !tx.held.active {
 		return

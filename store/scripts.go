@@ -10,7 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// ScriptKind is the kind of an item in Scripts.
+// ScriptKind distinguishes the kinds of scripts and functions that Scripts holds.
 type ScriptKind uint8
 
 // Script kinds. The values are part of the snapshot format.
@@ -26,19 +26,20 @@ const (
 	scriptKinds
 )
 
-// Script limits.
+// Limits on the stored scripts.
 const (
 	// MaxRecentScripts is the maximum number of scripts cached by EVAL.
 	MaxRecentScripts = 500
-	// MaxScriptBytes limits the total size of the scripts of one kind, and therefore of each name
-	// and source. Every node must be able to cache all of them in compiled form.
+	// MaxScriptBytes limits the total size of the scripts of one kind, and therefore also the size
+	// of any single script. It is small enough for every node to cache all scripts in compiled
+	// form.
 	MaxScriptBytes = 4 << 20
 	// scriptOverhead is the approximate memory used per script in addition to its name and source.
 	scriptOverhead = 128
-	pointerSize    = 8 // bytes per list element; every change copies the list
-	// refreshAfterUses is the number of uses of other scripts after which using a recent script
-	// updates its LRU position. Most uses of a hot script therefore change no state, yet it never
-	// becomes the oldest.
+	pointerSize    = 8 // cost per list element, because every change copies the list
+	// refreshAfterUses is how far the LRU clock must advance before using a recent script updates
+	// its LRU timestamp again. Most uses of a hot script therefore change no state, but the script
+	// still never becomes the oldest.
 	refreshAfterUses = MaxRecentScripts / 2
 )
 
@@ -75,7 +76,6 @@ func (t *scriptText) digest(kind ScriptKind) uint64 {
 
 func (t *scriptText) size() int { return len(t.name) + len(t.text) + scriptOverhead }
 
-// search returns the index of name, or its insertion point, and whether it was found.
 func (l *scriptList) search(name string) (at int, found bool) {
 	return slices.BinarySearchFunc(l.texts, name, func(t *scriptText, name string) int { return cmp.Compare(t.name, name) })
 }
@@ -92,7 +92,6 @@ func (l scriptList) with(at int, t *scriptText, replaces bool) scriptList {
 	return l.count(t, 1)
 }
 
-// filter returns a list of the scripts for which keep returns true.
 func (l *scriptList) filter(keep func(t *scriptText) bool) (kept scriptList) {
 	kept.texts = make([]*scriptText, 0, len(l.texts))
 	for _, t := range l.texts {
@@ -153,10 +152,10 @@ func (s *Scripts) Bytes(kind ScriptKind) int64 {
 	return int64(s.kinds[kind].bytes)
 }
 
-// digest returns a hash of all scripts.
 func (s *Scripts) digest(seed uint64) (sum uint64) {
 	for kind := range s.kinds {
-		if l := &s.kinds[kind]; len(l.texts) > 0 { // an empty list must hash like nil
+		// Skip empty lists, so that they hash like a nil Scripts.
+		if l := &s.kinds[kind]; len(l.texts) > 0 {
 			sum += mixAll(seed, uint64(kind), l.digest, uint64(len(l.texts)))
 		}
 	}
@@ -233,7 +232,6 @@ func (s *Scripts) libraryDigest() uint64 {
 	return s.kinds[ScriptLibrary].digest
 }
 
-// copyScripts returns a copy of the scripts that the caller may modify.
 func (tx *Tx) copyScripts() (s Scripts) {
 	if current := tx.store.sys.Scripts; current != nil {
 		s = *current
@@ -315,7 +313,7 @@ func (tx *Tx) DropScripts(kinds ...ScriptKind) {
 		s.kinds[kind] = scriptList{}
 	}
 	if len(s.kinds[ScriptRecent].texts) == 0 {
-		s.uses = 0 // match a state restored from a snapshot
+		s.uses = 0 // reset the LRU clock, as restoring a snapshot would
 	}
 	tx.setScripts(s)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// useScripts records a use of each named script.
 func useScripts(s *store.Store, names ...string) {
 	s.Update(1, 1, func(tx *store.Tx) {
 		tx.Begin(0)
@@ -41,7 +40,7 @@ func TestRecentScriptsAreRetained(t *testing.T) {
 	}
 	for name, want := range map[string]bool{"hot": true, number(1999): true, number(1600): true, number(1400): false, number(0): false} {
 		if _, found := known.Get(store.ScriptRecent, name); found != want {
-			t.Errorf("%s is cached: %v", name, found)
+			t.Errorf("script %s: cached = %v, want the opposite", name, found)
 		}
 	}
 }
@@ -54,7 +53,7 @@ func TestScriptMemoryIsLimited(t *testing.T) {
 		for i := range 10 {
 			text := strings.Repeat("x", large)
 			if fits := tx.PutScript(store.ScriptLoaded, number(i), text); fits != (i < 3) {
-				t.Errorf("script %d fits: %v", i, fits)
+				t.Errorf("PutScript(script %d) = %v, want true only for the first three", i, fits)
 			}
 			tx.UseScript(number(i), text)
 		}
@@ -70,7 +69,7 @@ func TestScriptMemoryIsLimited(t *testing.T) {
 }
 
 // Every change to the scripts can be undone. A store loaded with the same scripts has the same
-// digest and evolves identically.
+// digest, and still does after further uses.
 func TestScriptsAreUndoneAndRestored(t *testing.T) {
 	s := store.New(1)
 	useScripts(s, "a", "b")

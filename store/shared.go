@@ -27,16 +27,17 @@ type SharedID struct {
 
 // Shared is a replicated record stored outside the keyspace, such as a user.
 type Shared struct {
-	Version  uint64 // the operation that wrote it
+	Version  uint64 // number of the operation that wrote the record
 	Contents string // the format depends on the kind
-	// Deleted marks a tombstone, which prevents a stale file from resurrecting the record.
+	// Deleted marks a tombstone, which keeps an outdated config or ACL file from recreating the
+	// record.
 	Deleted bool
 }
 
 // Limits on shared records. A change that exceeds them is rejected.
 const (
-	MaxShared         = 10_000   // records
-	MaxSharedBytes    = 64 << 20 // total size of names and contents
+	MaxShared         = 10_000   // maximum number of records, excluding tombstones
+	MaxSharedBytes    = 64 << 20 // maximum total size of names and contents
 	MaxSharedName     = 1 << 10
 	MaxSharedContents = 4 << 20
 	// maxSharedDeleted is the number of tombstones retained. The oldest are dropped first.
@@ -124,7 +125,6 @@ func (s *SharedRecords) put(id SharedID, rec Shared) error {
 	return nil
 }
 
-// overLimit reports whether the records exceed MaxShared or MaxSharedBytes.
 func (s *SharedRecords) overLimit() bool {
 	return len(s.byID)-s.deleted > MaxShared || s.bytes > MaxSharedBytes
 }
@@ -164,7 +164,6 @@ func (r *Shared) digest(id SharedID) uint64 {
 	return mix(xxh3.Hash(appendString(b, r.Contents)))
 }
 
-// recompute computes the digest from scratch.
 func (s *SharedRecords) recompute() (sum uint64) {
 	for id, rec := range s.All() {
 		sum += rec.digest(id)

@@ -22,8 +22,8 @@ func userNames(s *store.Store) string {
 	return strings.Join(names, " ")
 }
 
-// Shared records are written atomically. The first call initializes the users unless it fails or is
-// undone. Other goroutines see the users once the Update completes.
+// PutShared writes its records atomically. The first call also initializes the users, unless it
+// fails or is undone. Other goroutines see the users once the Update completes.
 func TestSharedRecordsAreWrittenAtomically(t *testing.T) {
 	s := store.New(1)
 	a, b := store.UserRecord(acl.New("a")), store.UserRecord(acl.New("b"))
@@ -31,18 +31,18 @@ func TestSharedRecordsAreWrittenAtomically(t *testing.T) {
 	wrong := store.SharedChange{ID: store.SharedID{Kind: store.SharedUser, Name: "c"}, Contents: "\x05+nosu"}
 	command(s, func(tx *store.Tx) {
 		if err := tx.PutShared(a, huge); !errors.Is(err, store.ErrSharedSize) {
-			t.Errorf("a record that is too large: %v", err)
+			t.Errorf("PutShared with an oversized record: got %v, want ErrSharedSize", err)
 		}
 		if err := tx.PutShared(a, wrong); err == nil || tx.HasUsers() {
-			t.Errorf("a malformed record: %v", err)
+			t.Errorf("PutShared with a malformed record: got %v, want an error and no users", err)
 		}
 		if err := tx.PutShared(a); err != nil || tx.User("a") == nil || userNames(s) != "uninitialized" {
-			t.Errorf("%v; published users: %s", err, userNames(s))
+			t.Errorf("PutShared = %v; users visible outside the Update: %s", err, userNames(s))
 		}
 		tx.Undo()
 	})
 	if got := userNames(s); got != "uninitialized" {
-		t.Errorf("after an undone command: %s", got)
+		t.Errorf("users after Undo: %s, want uninitialized", got)
 	}
 	before := s.Digest()
 	command(s, func(tx *store.Tx) {
@@ -51,15 +51,15 @@ func TestSharedRecordsAreWrittenAtomically(t *testing.T) {
 		}
 	})
 	if got := userNames(s); got != "a b default" || s.Digest() == before {
-		t.Errorf("%s, the digest was %x and is %x", got, before, s.Digest())
+		t.Errorf("users after PutShared: %s; digest %x before, %x after", got, before, s.Digest())
 	}
 	command(s, func(tx *store.Tx) {
 		if err := tx.PutShared(store.UserTombstone("a"), store.UserTombstone(acl.DefaultName)); err != nil || tx.User("a") != nil {
-			t.Errorf("a deletion: %v", err)
+			t.Errorf("PutShared with tombstones did not delete the user: %v", err)
 		}
 	})
 	if got := userNames(s); got != "b default" {
-		t.Errorf("after deletions: %s", got)
+		t.Errorf("users after the deletions: %s", got)
 	}
 }
 
@@ -87,13 +87,13 @@ func TestSharedRecordsHaveLimits(t *testing.T) {
 		})
 		return known
 	}
-	for _, part := range []int{0, 600} { // the first ones are the oldest
+	for _, part := range []int{0, 600} { // two rounds, so the first 600 tombstones are older
 		if err := share(part, part+600, store.UserTombstone); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if known("u00000") || !known("u01199") || !known("u00200") {
-		t.Errorf("of 1,200 tombstones, retained the first: %v, a later one: %v, the last: %v", known("u00000"), known("u00200"), known("u01199"))
+		t.Errorf("tombstones retained: u00000 %v, u00200 %v, u01199 %v; want false, true, true", known("u00000"), known("u00200"), known("u01199"))
 	}
 	f := s.Freeze()
 	defer f.Release()

@@ -31,7 +31,8 @@ func (s *Store) Stats(now int64) Stats {
 	return st
 }
 
-// averageTTL estimates the mean TTL from a sample whose start position is derived from now.
+// averageTTL estimates the mean TTL from a sample of keys. now also determines where the sample
+// starts.
 func (ks *keyspace) averageTTL(now int64) int64 {
 	if ks.expiring == 0 {
 		return 0

@@ -17,10 +17,10 @@ import (
 )
 
 // Store holds the databases and the system state. It is safe for concurrent use. View, Update and
-// Freeze take its lock, as do the methods that are documented to.
+// Freeze take the store's lock; other methods that take it say so.
 type Store struct {
 	mu   sync.RWMutex
-	used atomic.Int64 // see Used; adjacent to mu because every Update writes both
+	used atomic.Int64 // total entry size; next to mu because every Update writes both
 
 	// Guarded by mu.
 	content
@@ -36,7 +36,7 @@ type Store struct {
 
 // expiryScan is the state that Expired carries from one call to the next.
 type expiryScan struct {
-	turn   int           // rotates the first database to scan
+	turn   int           // counts calls, so that each starts with a different database
 	timers []*entryTimer // scratch buffer
 }
 
@@ -53,15 +53,15 @@ type published struct {
 // viewState is shared by concurrent calls of View.
 type viewState struct {
 	readers sync.Pool
-	randoms atomic.Uint64        // counts calls of Random64
-	onMiss  func(events []Event) // see OnMiss
+	randoms atomic.Uint64        // counts calls of Random64 inside View
+	onMiss  func(events []Event) // callback registered by OnMiss
 	pruned  [8]atomic.Pointer[prunedHash]
 }
 
 // memoryState holds the memory limits and the eviction state.
 type memoryState struct {
-	pressure     atomic.Int32 // see Pressure
-	limit        atomic.Int64 // see MaxMemory
+	pressure     atomic.Int32 // holds a Pressure
+	limit        atomic.Int64 // mirrors Settings.MaxMemory
 	ceiling      atomic.Int64
 	aboveCeiling atomic.Bool
 	lfu          lfuParams
@@ -79,8 +79,8 @@ type content struct {
 // database is the numbered slot that holds a keyspace.
 type database struct {
 	keys *keyspace
-	// epoch is the operation that last swapped the database, or the highest version removed by a
-	// flush.
+	// epoch is the number of the operation that last swapped the database or, after a flush, the
+	// highest version that the flush removed.
 	epoch uint64
 }
 
@@ -104,17 +104,17 @@ func New(databases int) *Store {
 // goroutine with no lock held. OnMiss must be called before the store is shared.
 func (s *Store) OnMiss(fn func(events []Event)) { s.views.onMiss = fn }
 
-// View calls fn under the shared lock with a Reader at time now (ms) and database db selected. fn
-// must not block. View returns the expired keys that the reads encountered: they appeared absent,
-// but their removal is not committed yet. The result has at most 1024 keys and may contain
+// View calls fn under the shared lock, passing a Reader at time now (ms) with database db selected.
+// fn must not block. View returns the expired keys that the reads encountered. These keys appeared
+// absent, but their removal is not committed yet. The result has at most 1024 keys and may contain
 // duplicates.
 func (s *Store) View(now int64, db int, fn func(r *Reader)) []ExpiredKey {
 	expired, _ := s.view(now, db, newMeter(MaxWork), fn)
 	return expired
 }
 
-// TryView is View with a work limit of about two milliseconds. If fn exceeds it, ok is false and
-// the caller must discard what fn has computed.
+// TryView is like View, with a work limit of about two milliseconds. If fn exceeds the limit, ok is
+// false and the caller must discard fn's results.
 func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (expired []ExpiredKey, ok bool) {
 	return s.view(now, db, Meter{limit: trialWork, outer: trialWork, trial: true}, fn)
 }
@@ -171,7 +171,7 @@ func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []Expir
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sys.Import.IsFollowing() {
-		return dst, true // during an import, the source expires keys
+		return dst, true // during an import, expiration is left to the source
 	}
 	s.expiry.turn++
 	done = true
@@ -196,7 +196,7 @@ func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []Expir
 	return dst, done
 }
 
-// stepsPerIndex divides the budget of a call among the databases that have keys with TTLs.
+// stepsPerIndex divides stepsPerCall among the databases that have keys with TTLs.
 func (s *Store) stepsPerIndex() int {
 	sharing := 0
 	for i := range s.dbs {
@@ -207,9 +207,9 @@ func (s *Store) stepsPerIndex() int {
 	return stepsPerCall / max(sharing, 1)
 }
 
-// Advance moves the TTL indexes toward now (ms), as Expired does on the master, so that a follower
-// is ready to take over. It holds the exclusive lock only briefly, and reports whether the indexes
-// have reached now. If not, the caller should retry soon.
+// Advance moves the TTL indexes toward now (ms). A follower calls it to be ready to take over; on
+// the master, Expired has the same effect. Advance holds the exclusive lock only briefly, and
+// reports whether the indexes have reached now. If they have not, the caller should retry soon.
 func (s *Store) Advance(now int64) (done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,23 +13,21 @@ import (
 // System is the replicated state other than the keys. Its maps are copied on write, so a copy of
 // the struct is a stable snapshot. Callers must not modify the maps.
 type System struct {
-	ClusterID string            // chosen at bootstrap
-	HashSeed  [2]uint64         // seeds the keyed hash; set once, while there are no keys
-	Timestamp int64             // latest applied timestamp, in ms
-	Ops       uint64            // operation counter: the last version used
-	Settings  Settings          // replicated settings
-	Members   map[string]Member // by node ID
-	// Level is the apply level of the cluster. Zero means that it was never raised, and counts as
-	// 1.
+	ClusterID string    // chosen at bootstrap
+	HashSeed  [2]uint64 // seeds the keyed hash; set once, while there are no keys
+	Timestamp int64     // latest applied timestamp, in ms
+	Ops       uint64    // operation counter: the last version used
+	Settings  Settings
+	Members   map[string]Member // indexed by node ID
+	// Level is the cluster's apply level. Zero means that it was never raised, and is treated as 1.
 	Level int
 	// Health is the state of each node as reported to Sentinel clients, by node ID. It is empty
 	// until a master records it.
 	Health map[string]Health
 	// Shared holds the shared records. It is nil until the first master has added its users.
 	Shared *SharedRecords
-	// Users is derived from Shared, and is nil if Shared is.
-	Users *acl.Users
-	// Scripts holds the scripts and functions.
+	// Users is derived from Shared. It is nil if Shared is nil.
+	Users   *acl.Users
 	Scripts *Scripts
 	// Import is the current or most recent import, or nil.
 	Import *Import
@@ -45,7 +43,8 @@ type Health struct {
 	Process uint64 // random ID of the node's process; 0 if the node was never seen
 }
 
-// Settings holds the settings that affect how entries are applied. They are equal on all nodes.
+// Settings holds the settings that affect how log entries are applied. They are the same on all
+// nodes.
 type Settings struct {
 	Databases     int
 	MaxEntryBytes int64 // maximum size of a value
@@ -121,7 +120,7 @@ func (s *System) digest(seed uint64) uint64 {
 		for _, n := range []int{m.DataPort, m.SentinelPort, m.Level} {
 			b = binary.LittleEndian.AppendUint64(b, uint64(n))
 		}
-		sum += mix(xxh3.HashSeed(b, seed)) // a sum, because maps are unordered
+		sum += mix(xxh3.HashSeed(b, seed)) // add the hashes, so that map order does not matter
 	}
 	for id, h := range s.Health {
 		b = appendString(append(b[:0], "health"...), id)

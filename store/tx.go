@@ -8,19 +8,17 @@ const KeepTTL = -1
 // Tx modifies the store. It is valid only inside Update.
 type Tx struct {
 	Reader
-	op     uint64 // version of the changes; 0 until Begin or the first change
-	rng    uint64 // state of Random64
-	events []Event
-	last   *Entry // most recently changed entry; likely the subject of the next event
-	undo   undo
-	held   heldMemory
-	// journaling is set if any journal is registered.
+	op         uint64 // version given to changed keys; 0 until Begin or the first change
+	rng        uint64 // generator state for Random64
+	events     []Event
+	last       *Entry // most recently changed entry; likely the subject of the next event
+	undo       undo
+	held       heldMemory
 	journaling bool
 	changes    []Change
 	merges     merges
 }
 
-// open prepares tx for one Update.
 func (tx *Tx) open(now int64, seed uint64) {
 	tx.Meter, tx.now, tx.rng = newMeter(MaxWork), now, seed
 	clear(tx.events) // release the key strings
@@ -29,7 +27,8 @@ func (tx *Tx) open(now int64, seed uint64) {
 	tx.start(0)
 }
 
-// maxRetainedEvents is the largest event buffer (56 KB) that is reused by the next Update.
+// maxRetainedEvents is the capacity of the largest event buffer (56 KB) that the next Update
+// reuses.
 const maxRetainedEvents = 1024
 
 // close releases the memory used during the Update. The events stay valid for the caller.
@@ -63,7 +62,7 @@ func (tx *Tx) BeginNested(db int) {
 	tx.version()
 }
 
-// version returns the version of the changes, allocating one if there was no Begin.
+// version returns the version for the current command's changes, allocating one if necessary.
 func (tx *Tx) version() uint64 {
 	if tx.op == 0 {
 		tx.store.sys.Ops++
@@ -134,8 +133,8 @@ func (tx *Tx) Append(e *Entry, suffix []byte) {
 }
 
 // Replace sets the value of e and preserves its TTL. An empty collection removes the key instead.
-// Replace charges the work of a small value; a caller that changes much of a collection must charge
-// the rest.
+// Replace charges only for a small change, so a caller that changes much of a collection must
+// charge for the rest.
 func (tx *Tx) Replace(e *Entry, v Value) {
 	if v.typ != TypeString && v.elements == 0 {
 		tx.remove(e)
@@ -225,13 +224,12 @@ func (tx *Tx) Swap(a, b int) {
 	tx.notifyFlushed("swap", b)
 }
 
-// saveDatabases saves the databases for Undo before one of them is replaced.
 func (tx *Tx) saveDatabases() {
 	if tx.undo.saveDatabases(tx.store.dbs) {
 		tx.work += databaseWork * int64(len(tx.store.dbs))
 	}
-	// Later changes must not be merged into earlier ones, so the journal retains the current
-	// values.
+	// Stop merging later changes into earlier ones. The journal then retains the current values, so
+	// their memory can no longer be credited back.
 	tx.merges.last, tx.held.values = nil, nil
 }
 
@@ -286,9 +284,9 @@ func (tx *Tx) ChangeSystem(fn func(s *System)) {
 	s.sys = next
 }
 
-// reseed changes the hash seed and reports whether it succeeded, which requires that there are no
-// keys. Per-shard removals are meaningless under the new seed, so databases that have any get a new
-// epoch instead.
+// reseed changes the hash seed and reports whether it succeeded. It fails if the store has any
+// keys. The per-shard removal versions are meaningless under a new seed, so reseed flushes the
+// databases that have any, which folds those versions into the epoch.
 func (tx *Tx) reseed(seed [2]uint64) bool {
 	s := tx.store
 	for i := range s.dbs {
@@ -338,13 +336,13 @@ func (tx *Tx) insert(keys *keyspace, e *Entry) {
 	}
 }
 
-// assign replaces the state of an entry.
 func (tx *Tx) assign(e *Entry, st state) {
 	if tx.journaling {
 		tx.journalChange(e.keyspace, e, e.content(), st.content())
 	}
 	tx.store.dropPruned(e)
-	if e.version <= tx.undo.ops { // otherwise an undo record since the savepoint covers the entry
+	// Only the entry's first change since the savepoint needs an undo record.
+	if e.version <= tx.undo.ops {
 		tx.undo.add(change{kind: assigned, entry: e, keys: e.keyspace, state: e.state})
 	}
 	e.keyspace.assign(e, st)

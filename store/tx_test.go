@@ -125,7 +125,7 @@ func TestSetWithPastExpireTimeRemovesKey(t *testing.T) {
 	}
 }
 
-// KeepTTL preserves the expire time of an existing key, and gives a new key none.
+// KeepTTL preserves the expire time of an existing key. A new key gets no TTL.
 func TestSetWithKeepTTL(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) {
@@ -216,7 +216,7 @@ func TestTimestampNeverDecreases(t *testing.T) {
 	s.Update(2000, 0, func(*store.Tx) {})
 	s.Update(1500, 0, func(tx *store.Tx) {
 		if tx.Now() != 2000 || tx.System().Timestamp != 2000 {
-			t.Errorf("Now() = %d, Stamp = %d, want 2000", tx.Now(), tx.System().Timestamp)
+			t.Errorf("Now() = %d, Timestamp = %d, want 2000", tx.Now(), tx.System().Timestamp)
 		}
 	})
 }
@@ -241,7 +241,7 @@ func TestPanicUndoesTheCommand(t *testing.T) {
 	}()
 	command(s, func(tx *store.Tx) {
 		if got := get(&tx.Reader, "first") + get(&tx.Reader, "second"); got != "v<none>" {
-			t.Errorf("the keys are %q", got)
+			t.Errorf("values after the panic are %q, want only the first key set", got)
 		}
 	})
 	digest = s.Digest()
@@ -299,7 +299,7 @@ func TestUndoLeavesNoTrace(t *testing.T) {
 	d1, u1, e1, r1 := run(false)
 	d2, u2, e2, r2 := run(true)
 	if d1 != d2 || u1 != u2 || len(e1) != len(e2) || r1 != r2 {
-		t.Errorf("digests %x %x, bytes %d %d, events %v %v, random %d %d", d1, d2, u1, u2, e1, e2, r1, r2)
+		t.Errorf("without and with an undone command: digests %x %x, bytes %d %d, events %v %v, random numbers %d %d", d1, d2, u1, u2, e1, e2, r1, r2)
 	}
 }
 
@@ -375,7 +375,7 @@ func TestHashSeedChangesOnlyWhileEmpty(t *testing.T) {
 	}
 	command(s, func(tx *store.Tx) { tx.Set([]byte("k"), text("v"), 0) })
 	if got := seed(1); got != [2]uint64{} {
-		t.Errorf("with a key the seed became %v", got)
+		t.Errorf("the seed changed to %v although the store has a key", got)
 	}
 	command(s, func(tx *store.Tx) { tx.Delete([]byte("k")) })
 	version := func() (v uint64) {
@@ -384,7 +384,7 @@ func TestHashSeedChangesOnlyWhileEmpty(t *testing.T) {
 	}
 	removed := version()
 	if got := seed(2); got != [2]uint64{2, 2} {
-		t.Errorf("without keys the seed became %v", got)
+		t.Errorf("the seed of the empty store is %v, want [2 2]", got)
 	}
 	if got := version(); got < removed {
 		t.Errorf("the version of a removed key went from %d back to %d", removed, got)
@@ -401,11 +401,12 @@ func TestRandom64IsDeterministic(t *testing.T) {
 	a2, b2 := generate(5)
 	a3, _ := generate(6)
 	if a1 != a2 || b1 != b2 || a1 == b1 || a1 == a3 {
-		t.Errorf("got %d %d, %d %d, and %d with another seed", a1, b1, a2, b2, a3)
+		t.Errorf("seed 5 gave %d, %d and then %d, %d; seed 6 gave %d", a1, b1, a2, b2, a3)
 	}
 }
 
-// Find records an access at most once per second. Peek does not, and an earlier time is ignored.
+// Find records an access at most once per second, and never moves the access time backward. Peek
+// does not record an access.
 func TestAccessIsRecorded(t *testing.T) {
 	s := store.New(1)
 	command(s, func(tx *store.Tx) { tx.Set([]byte("k"), text("v"), 0) })

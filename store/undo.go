@@ -6,10 +6,10 @@ import "slices"
 type undo struct {
 	changes []change // in order
 	start   Savepoint
-	// The length of changes after the last copy of the databases and of the system state. One copy
-	// of each suffices between two savepoints.
+	// databases and system hold len(changes) as of the last saved copy of the databases and of the
+	// system state, respectively. One copy of each suffices between two savepoints.
 	databases, system int
-	last              int    // length of changes at the last savepoint
+	last              int    // len(changes) at the last savepoint
 	ops               uint64 // operation counter at the last savepoint
 }
 
@@ -18,11 +18,11 @@ type change struct {
 	kind  changeKind
 	entry *Entry
 	keys  *keyspace
-	// Previous values:
-	state      state      // for an assigned entry
-	removal    uint64     // for the shard of a removed entry
-	maxVersion uint64     // for keys
-	saved      *savedCopy // for the databases or the system state
+	// The remaining fields hold the values to restore.
+	state      state      // previous state of an assigned entry
+	removal    uint64     // previous removal version of a removed entry's shard
+	maxVersion uint64     // previous keys.maxVersion
+	saved      *savedCopy // previous databases or system state
 }
 
 // savedCopy holds state that is copied in full before its first change.
@@ -37,10 +37,11 @@ const (
 	inserted changeKind = iota
 	assigned
 	removed
-	replaced // the databases or the system state
+	replaced // the databases or the system state were replaced
 )
 
-// maxRetainedChanges is the largest undo buffer (100 KB) that is reused by the next command.
+// maxRetainedChanges is the capacity of the largest undo buffer (100 KB) that the next command
+// reuses.
 const maxRetainedChanges = 1024
 
 func (u *undo) add(c change) {
@@ -50,7 +51,6 @@ func (u *undo) add(c change) {
 	u.changes = append(u.changes, c)
 }
 
-// saveSystem saves the system state before it changes.
 func (u *undo) saveSystem(sys System) {
 	if u.system <= u.last {
 		u.add(change{kind: replaced, saved: &savedCopy{system: &sys}})
@@ -69,7 +69,6 @@ func (u *undo) saveDatabases(dbs []database) bool {
 	return true
 }
 
-// reset discards all undo records.
 func (u *undo) reset() {
 	if len(u.changes) == 0 {
 		return
@@ -143,7 +142,8 @@ func (tx *Tx) revert(c *change) {
 	case inserted:
 		c.keys.unlink(c.entry)
 	case assigned:
-		// A reader may still hold the longer value, so its tail must not be reused.
+		// A reader may still hold the appended value, so a later Append must not overwrite its
+		// bytes.
 		c.state.value = c.state.value.clipped()
 		c.keys.assign(c.entry, c.state)
 	case removed:

@@ -46,7 +46,7 @@ func parseUser(name, contents string) (*acl.User, error) {
 // initialUsers returns the users of a cluster before any have been changed.
 func initialUsers() *acl.Users { return acl.NewUsers(acl.Default()) }
 
-// users returns the users that result from applying changes to before.
+// users returns a copy of before in which the changed users are updated from s.
 func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.Users, error) {
 	after := make([]*acl.User, 0, before.Len()+len(changes))
 	changed := make(map[string]bool, len(changes))

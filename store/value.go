@@ -29,12 +29,12 @@ func (t Type) String() string { return typeNames[t] }
 // Value is the immutable value of a key. Copies share memory. The zero Value has TypeNone.
 type Value struct {
 	// data points to the bytes of a string or of a single-block collection. capacity exceeds size
-	// only inside an Entry, where Append grows into the spare bytes, so values are clipped when
-	// they leave an Entry. Using two 32-bit numbers instead of a slice keeps Entry in its size
+	// only inside an Entry, where Append uses the spare bytes; a value is clipped when it leaves
+	// the Entry. Two 32-bit lengths take less space than a slice, which keeps Entry in its size
 	// class.
 	data           *byte
 	size, capacity uint32
-	tree           *collection.Tree // for a multi-block collection
+	tree           *collection.Tree // set only for a multi-block collection
 	elements       uint32           // number of elements in a collection
 	typ            Type
 	hasTTLs        bool // the hash has fields with TTLs
@@ -60,7 +60,6 @@ func (v Value) Type() Type { return v.typ }
 // Bytes returns the bytes of a string value. They alias the value and must not be modified.
 func (v Value) Bytes() []byte { return unsafe.Slice(v.data, v.size)[:v.size:v.size] } //nolint:gosec // data has size bytes
 
-// withCapacity returns the bytes including their spare capacity.
 func (v Value) withCapacity() []byte { return unsafe.Slice(v.data, v.capacity)[:v.size] } //nolint:gosec // data has capacity bytes
 
 // Body returns the contents of a collection value.
@@ -97,7 +96,8 @@ func (v *Value) treeMemory() int64 {
 	return b.Size()
 }
 
-// storeWork returns the work of storing the value. Most of a tree is already in memory.
+// storeWork returns the cost of storing the value. A tree has a fixed cost, because a change copies
+// only a small part of it.
 func (v Value) storeWork() int64 {
 	if v.tree == nil {
 		return int64(v.size) / 2

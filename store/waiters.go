@@ -21,12 +21,12 @@ type WaitID struct{ Process, Seq uint64 }
 // immutable.
 type Waiter struct {
 	ID      WaitID
-	Since   uint64 // operation at which it blocked, set by Tx.Wait; lowest is served first
+	Since   uint64 // operation number set by Tx.Wait; the lowest is served first
 	DB      int
 	Type    Type
 	Keys    []string // without duplicates
 	User    string
-	Command string // canonical name
+	Command string // canonical command name
 	Args    [][]byte
 }
 
@@ -40,13 +40,13 @@ type WaitKey struct {
 // Cluster-wide limits on waiters.
 const (
 	MaxWaiters     = 100_000
-	MaxWaiterBytes = 32 << 20 // keys and arguments, plus estimated overhead
+	MaxWaiterBytes = 32 << 20 // total size of keys and arguments, plus estimated overhead
 	// WaiterAllowance is the size up to which a waiter is exempt from MaxWaiterBytes, so that large
 	// waiters cannot lock out small ones.
 	WaiterAllowance = 1 << 10
 
 	waiterOverhead = 300
-	argOverhead    = 100 // per key or argument
+	argOverhead    = 100 // overhead per key or argument, in bytes
 )
 
 // ErrTooManyWaiters is returned for a waiter that would exceed the limits.
@@ -109,7 +109,7 @@ func (ws *waiters) remove(w *Waiter) {
 		switch {
 		case len(queue) == 1:
 			delete(ws.byKey, p)
-		case at == 0: // the common case, in O(1)
+		case at == 0: // the common case; reslicing is O(1)
 			queue[0] = nil
 			ws.byKey[p] = queue[1:]
 		default:
@@ -132,8 +132,9 @@ func (ws *waiters) list() []*Waiter {
 	return all
 }
 
-// Wait registers w as of the current operation, and takes ownership of the memory it references.
-// Undo does not revert this, so nothing that can fail may follow in the same operation.
+// Wait registers w as of the current operation, and takes ownership of the memory that w
+// references. Undo does not remove the waiter, so Wait must be the last step of the operation that
+// can fail.
 func (tx *Tx) Wait(w Waiter) error {
 	ws := &tx.store.waiters
 	size := w.size()
@@ -159,16 +160,16 @@ func (tx *Tx) RemoveWaiter(id WaitID) bool {
 
 // RemoveWaiters removes the waiters of a process, or all waiters if process is 0. It returns their
 // IDs in unspecified order.
-func (tx *Tx) RemoveWaiters(process uint64) (ended []WaitID) {
+func (tx *Tx) RemoveWaiters(process uint64) (removed []WaitID) {
 	for id := range tx.store.waiters.byID {
 		if process == 0 || id.Process == process {
-			ended = append(ended, id)
+			removed = append(removed, id)
 		}
 	}
-	for _, id := range ended {
+	for _, id := range removed {
 		tx.RemoveWaiter(id)
 	}
-	return ended
+	return removed
 }
 
 // NextWaiter returns the first waiter queued at p, or nil if there is none or the key holds no
@@ -201,8 +202,8 @@ func (s *Store) WaitIDs() []WaitID {
 }
 
 // ReadyKeys returns the keys in events whose waiters can now be served, in event order and without
-// duplicates. It is lock-free if there are no waiters. work is the cost beyond one lookup per
-// event, which can be large after SWAPDB.
+// duplicates. It is lock-free if there are no waiters. work is the additional cost of scanning the
+// waiters after SWAPDB, which can be large.
 func (s *Store) ReadyKeys(events []Event) (ready []WaitKey, work int64) {
 	if s.WaiterCount() == 0 {
 		return nil, 0

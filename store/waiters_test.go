@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// waiter returns a waiter for lists.
+// waiter returns a BLPOP waiter for the given keys.
 func waiter(seq uint64, db int, keys ...string) store.Waiter {
 	return store.Waiter{ID: store.WaitID{Process: 1, Seq: seq}, DB: db, Type: store.TypeList, Keys: keys, Command: "blpop"}
 }
@@ -84,7 +84,7 @@ func TestReadyKeysAreDerivedFromEvents(t *testing.T) {
 	}
 	for i, want := range []uint64{1, 2, 0} {
 		if got := next("a"); got != want {
-			t.Errorf("turn %d at a: call %d, want %d", i, got, want)
+			t.Errorf("pop %d from key a served waiter %d, want %d", i, got, want)
 		}
 	}
 	if got := next("b"); got != 0 {

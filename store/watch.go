@@ -1,7 +1,7 @@
 package store
 
-// absent flags the version of an absent key. The remaining bits hold the number of the last
-// operation before WATCH.
+// absent is the bit that marks the version of a key that does not exist. The remaining bits hold
+// the number of the last operation before WATCH.
 const absent = 1 << 63
 
 // Version returns the version that WATCH records for a key. See Unchanged.
@@ -26,8 +26,9 @@ func (r *Reader) Versions(keys [][]byte) []uint64 {
 }
 
 // Unchanged reports whether the key is unmodified, and its database has not been swapped, since
-// Version returned version. For an absent key it may report a spurious change: if another key in
-// the same shard was written and removed, or if the database was written to and then flushed.
+// Version returned version. For an absent key it may report a spurious change. That happens if
+// another key in the same shard was written and removed, or if the database was written to and then
+// flushed.
 func (r *Reader) Unchanged(key []byte, version uint64) bool {
 	hash := r.store.seeds.hash(key)
 	if e := r.lookup(hash, key); e != nil {

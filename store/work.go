@@ -4,17 +4,18 @@ package store
 const (
 	// trialWork is the limit within TryView.
 	trialWork = 2 << 20
-	// MaxWork is the limit for one command or transaction: 100 MiB, or 100,000 keys.
+	// MaxWork is the limit for one command or transaction. It allows writing about 100 MiB or
+	// 100,000 keys.
 	MaxWork = 100 << 20
 	// KeyWork is the cost of setting a key, and LookupWork the cost of looking one up.
 	KeyWork    = 1000
 	LookupWork = 100
 
-	// treeWork covers the blocks and nodes copied by a change to a large collection.
+	// treeWork is the cost of the blocks and nodes copied by a change to a large collection.
 	treeWork = 4 << 10
 
-	fieldWork        = 20        // per field of a hash in which most fields expire
-	expiredFieldWork = 1000      // per expired field, if there are few
+	fieldWork        = 20        // per field, to rebuild a hash in which most fields have expired
+	expiredFieldWork = 1000      // per expired field, to remove a few fields individually
 	scanWork         = 200       // per key visited by Scan
 	removeWork       = 300       // per key removed
 	tableWork        = 256 << 10 // for the new tables of a flushed database

@@ -73,15 +73,15 @@ func TestExpiringFewFieldsIsCheap(t *testing.T) {
 			t.Errorf("%s finds %d fields", who, n)
 		}
 		if cost := store.MaxWork - r.Left(); cost > fields {
-			t.Errorf("%s costs %d", who, cost)
+			t.Errorf("%s was charged %d units of work, want less than one per field", who, cost)
 		}
 	}
 	s.View(2000, 0, func(r *store.Reader) { read("a read", r) })
 	s.Update(2000, 1, func(tx *store.Tx) { read("a command", &tx.Reader) })
 }
 
-// P6: an inline reader sees the transaction's changes so far and has no effect on it: it removes no
-// expired keys and consumes neither its random numbers nor its work.
+// P6: an inline reader sees the transaction's changes so far, but does not affect the transaction.
+// It does not remove expired keys, consume random numbers or use up the work budget.
 func TestInlineReadsHaveNoSideEffects(t *testing.T) {
 	run := func(inline bool) (uint64, uint64, int64, int) {
 		s := store.New(2)

@@ -11,8 +11,8 @@ import "math/bits"
 
 const (
 	slotBits  = 8             // a slot of level n spans 2^(8n) ms
-	slots     = 1 << slotBits // per level
-	levels    = 64 / slotBits // enough for every int64
+	slots     = 1 << slotBits // slots per level
+	levels    = 64 / slotBits // enough levels for any int64 deadline
 	wordSlots = 64            // slots per word of an occupancy bitmap
 )
 
@@ -23,8 +23,8 @@ type Timer[T any] struct {
 
 	next *Timer[T]
 	link **Timer[T] // the list head or next field that points to this timer; nil if not armed
-	// at is the start of the timer's slot in ms, or 0 in the due list. at <= deadline, so the slot
-	// is never reached too late.
+	// at is the start time (ms) of the timer's slot, or 0 if the timer is in the due list. It never
+	// exceeds deadline, so the wheel never reaches the slot too late.
 	at       int64
 	deadline int64 // in ms; 0 if not armed
 }
@@ -33,16 +33,18 @@ type Timer[T any] struct {
 func (t *Timer[T]) Deadline() int64 { return t.deadline }
 
 // Index is a set of armed timers, coarsely ordered by deadline. Arming, re-arming and disarming are
-// O(1) and allocate only when a level is first used. Extending a deadline is a single store. Create
-// an Index with New. It is not safe for concurrent use.
+// O(1) and allocate only when a level is first used. Extending a deadline only writes one field.
+// Create an Index with New. It is not safe for concurrent use.
 //
-// Invariants: every timer whose slot starts at or before now is in cascading or in due. Every slot
-// of level n whose bit is set is after now and agrees with now in all bytes above n, so the lowest
-// level with a bit set holds the earliest slot. A bit may stay set after its slot has become empty.
+// Invariants:
+//   - Every timer whose slot starts at or before now is in the cascading or the due list.
+//   - A slot of level n whose bit is set starts after now, and its start time equals now in all
+//     bytes above n. The earliest slot is therefore in the lowest level that has a bit set.
+//   - A bit may stay set after its slot has become empty.
 type Index[T any] struct {
 	now       int64 // position of the wheel in ms; at most target
 	target    int64 // latest time passed by a caller, in ms
-	armed     int   // number of armed timers
+	armed     int
 	wheel     [levels]*level[T]
 	cascading *Timer[T]  // timers of the most recently reached slot, not yet redistributed
 	due       *Timer[T]  // expired timers, oldest first; some may have been re-armed since
@@ -91,8 +93,8 @@ func (x *Index[T]) Disarm(t *Timer[T]) {
 }
 
 // Advance moves the wheel toward now (ms) in at most budget steps. A step visits an occupied slot
-// or moves one timer. Advance returns the unused steps; a positive result means that the wheel has
-// reached now. The wheel never moves backward.
+// or moves one timer. Advance returns the number of unused steps, which is positive if the wheel
+// has reached now. The wheel never moves backward.
 func (x *Index[T]) Advance(now int64, budget int) (left int) {
 	x.target = max(x.target, now)
 	if x.armed == 0 {
@@ -115,12 +117,12 @@ func (x *Index[T]) Advance(now int64, budget int) (left int) {
 	return budget
 }
 
-// Due advances the wheel like Advance, and appends to dst up to limit timers whose deadline is at
-// or before the position reached, oldest first. It takes at most budget steps, counting one per
-// returned timer. The timers stay armed and are returned again until they are disarmed. The second
-// result reports whether the wheel has reached now and all due timers were returned.
+// Due advances the wheel like Advance, then appends up to limit expired timers to dst, oldest
+// first. It takes at most budget steps, and each returned timer counts as one step. The timers stay
+// armed, so later calls return them again until they are disarmed. The second result reports
+// whether the wheel has reached now and all expired timers were returned.
 func (x *Index[T]) Due(dst []*Timer[T], now int64, limit, budget int) ([]*Timer[T], bool) {
-	reserved := min(limit, budget/2) // reserved for returning timers
+	reserved := min(limit, budget/2) // steps set aside for returning timers
 	left := x.Advance(now, budget-reserved)
 	reached := left > 0
 	left += reserved
@@ -160,7 +162,6 @@ func (x *Index[T]) insert(t *Timer[T]) {
 	push(&l.slot[slot], t)
 }
 
-// unlink removes t from its list.
 func (x *Index[T]) unlink(t *Timer[T]) {
 	*t.link = t.next
 	if t.next != nil {
@@ -209,7 +210,6 @@ func (x *Index[T]) clear() {
 	}
 }
 
-// push adds t to the front of a list.
 func push[T any](head **Timer[T], t *Timer[T]) {
 	t.next, t.link = *head, head
 	if t.next != nil {

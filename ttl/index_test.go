@@ -51,7 +51,7 @@ func (w *wheel) due(now int64, limit, budget int) ([]*ttl.Timer[int], bool) {
 	for _, timer := range due {
 		deadline, armed := w.model[timer.Item]
 		if !armed || deadline > w.now || seen[timer.Item] || timer.Deadline() != deadline {
-			w.t.Fatalf("got timer %d for %d at %d; model: %d armed %v, returned before %v",
+			w.t.Fatalf("got timer %d with deadline %d at time %d; model has deadline %d, armed %v, duplicate %v",
 				timer.Item, timer.Deadline(), w.now, deadline, armed, seen[timer.Item])
 		}
 		seen[timer.Item] = true
@@ -166,10 +166,10 @@ func TestDueIsExactToTheMillisecond(t *testing.T) {
 		w.due(start, unlimited, unlimited)
 		w.arm(0, start+distance)
 		if due, done := w.due(start+distance-1, unlimited, unlimited); len(due) != 0 || !done {
-			t.Errorf("distance %d: got %d one ms early, done %v", distance, len(due), done)
+			t.Errorf("distance %d: %d timers due 1 ms before the deadline, done %v", distance, len(due), done)
 		}
 		if due, done := w.due(start+distance, unlimited, unlimited); len(due) != 1 || !done {
-			t.Errorf("distance %d: got %d at the deadline, done %v", distance, len(due), done)
+			t.Errorf("distance %d: %d timers due at the deadline, done %v", distance, len(due), done)
 		}
 	}
 }
@@ -194,10 +194,10 @@ func TestEmptySlotsAreSkipped(t *testing.T) {
 	w.due(start, 0, 1)
 	w.arm(0, start+year)
 	if left := w.index.Advance(start+year, 64); left < 64-16 {
-		t.Errorf("a year with one timer took %d steps", 64-left)
+		t.Errorf("advancing by a year with one timer took %d steps", 64-left)
 	}
 	w.arm(0, start+2*year)
-	w.disarm(0) // its occupancy bit stays set
+	w.disarm(0) // the slot's occupancy bit stays set
 	if left := w.index.Advance(start+3*year, 1); left != 1 {
 		t.Errorf("advancing an empty index consumed budget")
 	}
@@ -216,7 +216,7 @@ func TestSlidingDeadlineCostsFewSteps(t *testing.T) {
 		now += 1000
 	}
 	if slots := 1_000_000_000 / ttlMillis; steps > 6*slots {
-		t.Errorf("%d steps for %d TTL periods", steps, slots)
+		t.Errorf("the wheel took %d steps over %d TTL periods", steps, slots)
 	}
 }
 
@@ -249,7 +249,7 @@ func TestDueTimerMayBeRearmed(t *testing.T) {
 	w.due(200, unlimited, unlimited)
 	w.arm(0, 300)
 	if due, _ := w.due(200, unlimited, unlimited); len(due) != 1 || due[0].Item != 1 {
-		t.Errorf("after re-arming one of two: got %d", len(due))
+		t.Errorf("after re-arming timer 0: %d timers due, want only timer 1", len(due))
 	}
 	if due, _ := w.due(300, unlimited, unlimited); len(due) != 2 {
 		t.Errorf("at the later deadline: got %d, want 2", len(due))

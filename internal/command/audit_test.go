@@ -16,14 +16,14 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The cost audit runs every command that uses the store with huge arguments, huge values and huge
-// collections, and compares what it uses with the work that it is charged. The short form checks
-// allocated bytes; the long form also checks CPU time. Package script audits the Lua builtins, and
-// package node the commands of a connection or server.
+// The cost audit runs every command that uses the store with huge arguments, values and
+// collections, and compares its resource usage with the work charged for it. With -short it checks
+// only allocated bytes; otherwise it also checks CPU time. Lua builtins are audited in package
+// script, and connection and server commands in package node.
 
 const (
-	auditMany     = 500  // repetitions of an argument; Lua's unpack handles 8,000 values
-	auditElements = 5000 // of a huge collection
+	auditMany     = 500  // times a repeatable argument is repeated; Lua's unpack allows 8,000
+	auditElements = 5000 // number of elements in a huge collection
 	auditRepeats  = 2    // executions within one transaction or script
 
 	auditLibrary = "#!lua name=audit\nredis.register_function{function_name='f', callback=function(k, a) return a end, flags={'no-writes'}}"
@@ -58,7 +58,7 @@ type audit struct {
 	system    store.System
 }
 
-// fixtureKeys returns the keys that commands of a group are run on.
+// fixtureKeys returns the keys to run a command on, depending on its group.
 func (a *audit) fixtureKeys(spec *command.Spec) []string {
 	keys := []string{"missing"}
 	if !spec.HasKeys() || spec.Group == "scripting" {
@@ -111,7 +111,7 @@ func newAudit(t *testing.T) *audit {
 	return a
 }
 
-// numbered repeats args n times, replacing %d with the repetition number.
+// numbered repeats argv n times, replacing %d with the repetition number.
 func numbered(n int, argv ...string) (list []string) {
 	for i := range n {
 		for _, w := range argv {
@@ -164,7 +164,8 @@ func (a *audit) load(t *testing.T) {
 	})
 }
 
-// reset restores the fixtures. It also allocates the tables that a database needs only once.
+// reset restores the fixtures. It also triggers each database's one-time table allocation, so that
+// no command is measured with it.
 func (a *audit) reset() {
 	a.update(func(tx *store.Tx) {
 		missing := maps.Clone(a.fixtures)
@@ -193,7 +194,7 @@ func (a *audit) execute(args []string, times int) (cost testkit.Cost, work int64
 	c := command.Call{Args: byteArgs(args)}
 	c.Spec, _ = a.table.Lookup(c.Args)
 	if slices.Contains(args, "append") {
-		// APPEND takes amortized constant time: only the first one reallocates the string.
+		// APPEND takes amortized constant time, so let an unmeasured call reallocate the string.
 		a.run("audit", byteArgs([]string{"APPEND", args[len(args)-2], "x"}))
 	}
 	a.update(func(tx *store.Tx) {
@@ -257,7 +258,7 @@ func (a *audit) command(t *testing.T, spec *command.Spec) {
 		}
 	}
 	if !succeeded {
-		t.Error("the audit does not cover this command, because no generated call succeeds: add values for its arguments")
+		t.Error("no generated call succeeds; add argument values so that the audit covers this command")
 	}
 }
 

@@ -8,11 +8,11 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// sink keeps results alive.
+// sink keeps the compiler from optimizing away benchmarked calls.
 var sink resp.Value
 
-// Looking up, checking and executing a common command allocates at most a copy of the value and the
-// event list, which grows for a second event.
+// Common commands allocate only a copy of the value and, if they emit a second event, a larger
+// event list. This includes lookup and argument checking.
 func TestCommonCommandAllocations(t *testing.T) {
 	table := dataTable(t)
 	for _, c := range []struct {

@@ -51,7 +51,6 @@ func bitSpecs() []*Spec {
 	}
 }
 
-// bitOp addresses one bit of the string at key.
 type bitOp struct {
 	key    []byte
 	offset int64
@@ -85,7 +84,7 @@ func parseSetBit(args [][]byte) (bitOp, error) {
 	return op, nil
 }
 
-// bitAt returns bit i of b. Bits past the end are 0.
+// bitAt returns bit i of b, or 0 if i is past the end.
 func bitAt(b []byte, i int64) byte {
 	if i/8 >= int64(len(b)) {
 		return 0
@@ -93,7 +92,6 @@ func bitAt(b []byte, i int64) byte {
 	return b[i/8] >> (7 - i%8) & 1
 }
 
-// putBit sets bit i of b.
 func putBit(b []byte, i int64, bit byte) {
 	shift := 7 - i%8
 	b[i/8] = b[i/8]&^(1<<shift) | bit<<shift
@@ -127,9 +125,9 @@ func getBit(r *store.Reader, op bitOp) resp.Value {
 
 // bitsOp is a BITCOUNT or BITPOS over a range of the string at key.
 type bitsOp struct {
-	rangeOp       // in multiples of unit
+	rangeOp       // measured in bytes or bits, depending on unit
 	unit    int64 // bits per range unit: 8 or 1
-	noEnd   bool  // no end was specified
+	noEnd   bool  // the call has no end argument
 	bit     byte  // the bit that BITPOS searches for
 }
 
@@ -221,8 +219,8 @@ func parseBitPos(args [][]byte) (bitsOp, error) {
 	return op, err
 }
 
-// bitPos replies -1 if the bit is not found. If no end is specified, the string is treated as
-// padded with zeros.
+// bitPos replies -1 if the bit is not found. If the call has no end argument, the string is treated
+// as padded with zeros.
 func bitPos(r *store.Reader, op bitsOp) resp.Value {
 	e, err := findString(r, op.key)
 	if err != nil || e == nil {
@@ -231,7 +229,7 @@ func bitPos(r *store.Reader, op bitsOp) resp.Value {
 	b := e.Value().Bytes()
 	from, to := op.bits(b)
 	r.Spend((to - from) / 8)
-	none := uint64(0) // a word that lacks the wanted bit
+	none := uint64(0) // a 64-bit word that does not contain the wanted bit
 	if op.bit == 0 {
 		none = math.MaxUint64
 	}
@@ -251,13 +249,13 @@ func bitPos(r *store.Reader, op bitsOp) resp.Value {
 	return resp.Int(-1)
 }
 
-// bitwiseOp combines the strings at keys and stores the result in the key named by to.
+// bitwiseOp is a call of BITOP. It combines the strings at keys into the destination key.
 type bitwiseOp struct {
 	to      []byte
 	keys    [][]byte
-	combine func(dst, b []byte) // len(dst) >= len(b)
+	combine func(dst, b []byte) // merges b into dst, which is at least as long
 	last    func(dst, b []byte) // if not nil, replaces combine for the last key
-	one     bool                // keep the bits set in exactly one string
+	one     bool                // ONE: keep the bits that are set in exactly one string
 }
 
 func parseBitwise(args [][]byte) (bitwiseOp, error) {
@@ -282,7 +280,7 @@ func parseBitwise(args [][]byte) (bitwiseOp, error) {
 		if len(op.keys) < 2 {
 			return op, resp.BitOpTooFewKeys(strings.ToUpper(kind))
 		}
-		if kind != "diff" { // process the first string last
+		if kind != "diff" { // DIFF1 and ANDOR process the first string last
 			op.keys = append(slices.Clone(op.keys[1:]), op.keys[0])
 			op.combine, op.last = orBits, diffBits
 		}

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// bitFieldSpecs returns the commands that treat a string as integers of arbitrary width.
 func bitFieldSpecs() []*Spec {
 	const perField = "O(N) in the number of operations"
 	return []*Spec{
@@ -41,7 +40,7 @@ type bitFieldOp struct {
 type bitNumber struct {
 	offset int64 // in bits
 	value  int64 // new value or increment
-	bits   uint8 // up to 64 if signed, 63 if unsigned
+	bits   uint8 // width: up to 64 if signed, 63 if unsigned
 	signed bool
 	do     bitFieldAction
 	flow   overflow
@@ -55,7 +54,7 @@ const (
 	fieldAdd
 )
 
-// overflow is the OVERFLOW mode.
+// overflow is the mode selected by BITFIELD's OVERFLOW option.
 type overflow uint8
 
 const (

@@ -111,7 +111,6 @@ func waitForSource(args [][]byte, op lmoveOp) Wait {
 	return Wait{Type: store.TypeList, Keys: [][]byte{op.from}, ForKey: func([]byte) [][]byte { return args }}
 }
 
-// popWithKey pops one item and replies with the key and the item.
 func popWithKey(tx *store.Tx, op mpopOp) resp.Value {
 	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeList)
 	if err != nil || e == nil {
@@ -120,7 +119,6 @@ func popWithKey(tx *store.Tx, op mpopOp) resp.Value {
 	return resp.Array(resp.Bulk(clone(key)), popItem(tx, e, key, op.from))
 }
 
-// popMemberWithKey pops one member and replies with the key, the member and its score.
 func popMemberWithKey(tx *store.Tx, op mpopOp) resp.Value {
 	key, popped, err := popMembers(tx, op)
 	if err != nil || key == nil {

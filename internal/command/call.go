@@ -8,10 +8,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Call is a command with its arguments, as sent or queued by a client, forwarded by another node,
-// or stored in the log.
+// Call is a command with its arguments. It may come from a client, another node or the log.
 //
-// Every command that accesses the state runs through Read, ReadFrozen or Write.
+// Every command that accesses the store runs through Read, ReadFrozen or Write.
 type Call struct {
 	Spec *Spec
 	DB   int      // selected database
@@ -27,8 +26,8 @@ type Call struct {
 	ClusterMode bool
 	// NoTouch keeps reads from updating access times. It is not forwarded to other nodes.
 	NoTouch bool
-	// PriorArgs is, for a command called by a script, the total argument count of the script's
-	// earlier commands.
+	// PriorArgs is set for a command called by a script. It is the total number of arguments in the
+	// script's earlier commands.
 	PriorArgs int32
 }
 
@@ -37,11 +36,10 @@ type Call struct {
 type Observer interface {
 	// Panicked is called while recovering from a panic in c. The call then replies with an error.
 	Panicked(c *Call)
-	// Ran is called after command i of a transaction, with the work that it cost (see store.Meter).
-	// The observer may record the elapsed time with Exec.SetDuration.
+	// Ran is called after command i of a transaction has run, with the work charged for it (see
+	// store.Meter). The observer may record the elapsed time with Exec.SetDuration.
 	Ran(x *Exec, i int, work int64)
-	// Called is called after each command that a script calls. work is as for Ran. It must not
-	// retain c.
+	// Called is like Ran, for each command that a script calls. It must not retain c.
 	Called(c *Call, reply resp.Value, work int64)
 	// Denied is called when a script calls a command that its user may not run. why and object are
 	// the results of Spec.Denies. It must not retain c or object.
@@ -84,11 +82,11 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 	return reply
 }
 
-// run executes the command's handler. tx is nil for a read; otherwise r is its Reader.
+// run executes the command's handler. For a read, tx is nil; for a write, r is tx.Reader.
 //
-// Every command passes through here and is charged for its arguments and for the data that it adds.
-// The store charges for keys and values. A handler only has to charge for work that grows with
-// something else; the cost audit (audit_test.go) finds omissions.
+// run charges every command for its arguments and for the data that it adds, and the store charges
+// for keys and values. A handler only has to charge for other work that grows with its input. The
+// cost audit (audit_test.go) finds missing charges.
 func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	before, used := r.Work(), r.Used()
 	if r.Spend(c.Spec.Work(c.Args)); r.Left() < 0 {
@@ -96,13 +94,15 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	}
 	var reply resp.Value
 	switch do := &c.Spec.Do; {
-	case do.Script != nil && r.IsTrial(): // its commands are observed, so it must not run twice
+	// Abort the trial, or the retry would report the script's commands twice.
+	case do.Script != nil && r.IsTrial():
 		r.Spend(store.MaxWork)
 	case do.Script != nil:
 		return do.Script(newScriptContext(c, r, tx, o), c.Args)
 	case do.Apply != nil:
 		reply = do.Apply(tx, c.Args)
-		// A copy of a value can share memory with the original, but not after a restart.
+		// Charge for all added data. A copied value may share memory with the original now, but
+		// will not after a restart.
 		r.Spend(max(r.Used()-used-(r.Work()-before), 0))
 	case do.Read != nil:
 		reply = do.Read(r, c.Args)
@@ -112,7 +112,8 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	if r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
-	return reply.AtMost(r.Work() - before) // the remainder is shared with the store
+	// Any memory beyond the charged work is shared with the store.
+	return reply.AtMost(r.Work() - before)
 }
 
 // WantsFrozen reports whether the call must be executed with ReadFrozen instead of Read.
@@ -170,7 +171,7 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 }
 
 // CheckMemory returns an error if the command adds data and memory was low when it was proposed.
-// The connection checks this too, but possibly before earlier commands had consumed the memory.
+// The connection makes the same check, but earlier commands may have used up the memory since then.
 func (c *Call) CheckMemory(r *store.Reader) error {
 	if !c.LowMemory || !c.Spec.Has(FlagDenyOOM) {
 		return nil
@@ -181,7 +182,6 @@ func (c *Call) CheckMemory(r *store.Reader) error {
 	return resp.ErrMemoryLimit
 }
 
-// panicked reports a recovered panic and returns the error reply.
 func (c *Call) panicked(o Observer) resp.Value {
 	o.Panicked(c)
 	return resp.Err(resp.ErrInternal)
@@ -192,12 +192,12 @@ func (c *Call) panicked(o Observer) resp.Value {
 type Exec struct {
 	Queue []Call
 	Watch []Watched
-	// Durations holds the execution time of each queued command on the replying node. An element is
-	// 0 if the command was too fast to measure, and the slice is nil if all were.
+	// Durations holds the execution time of each queued command on the node that replies. A command
+	// that was too fast to measure has duration 0. The slice is nil if all durations are 0.
 	Durations []time.Duration
 }
 
-// SetDuration records the execution time of command i, unless it is 0.
+// SetDuration records the execution time of command i.
 func (x *Exec) SetDuration(i int, took time.Duration) {
 	if took == 0 {
 		return
@@ -232,7 +232,7 @@ func (x *Exec) Read(r *store.Reader, o Observer) resp.Value {
 			return resp.NullArray
 		}
 		r.Select(w.DB)
-		r.Peek(w.Key) // an expired key counts as changed once its removal is committed
+		r.Peek(w.Key) // reports the key if it has expired, so that its removal is committed first
 		if !r.Unchanged(w.Key, w.Version) {
 			return resp.NullArray
 		}

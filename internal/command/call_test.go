@@ -29,8 +29,8 @@ func (w *recorder) Denied(*command.Call, acl.Denial, []byte) {}
 
 func panics(args [][]byte) resp.Value { return resp.Bulk(args[len(args)]) }
 
-// On every route, a call that panics replies with an error and its source location is reported. A
-// write leaves no changes behind.
+// On every route, a call that panics replies with an error, and the panic's source location is
+// reported. A write that panics is rolled back.
 func TestCallsRecoverFromPanics(t *testing.T) {
 	args := func(args [][]byte) ([][]byte, error) { return args, nil }
 	read := &command.Spec{Name: "read", Do: command.Reads(args, func(_ *store.Reader, a [][]byte) resp.Value { return panics(a) })}
@@ -54,7 +54,7 @@ func TestCallsRecoverFromPanics(t *testing.T) {
 		}
 	}
 	if len(w) != len(got) {
-		t.Fatalf("%d calls panicked, but the reports are %q", len(got), []string(w))
+		t.Fatalf("%d calls panicked, but the observer recorded %q", len(got), []string(w))
 	}
 	for i, name := range []string{"read", "read", "write"} {
 		if !strings.HasPrefix(w[i], name+" ") || !strings.Contains(w[i], "command_test.panics") || !strings.Contains(w[i], "call_test.go:") {
@@ -75,10 +75,10 @@ func TestCallsRejectNonexistentDatabases(t *testing.T) {
 	x := command.Exec{Queue: []command.Call{c}, Watch: []command.Watched{{DB: 99, Key: []byte("k")}}}
 	st.View(1, 0, func(r *store.Reader) {
 		if v := c.Read(r, nil); string(v.Bytes()) != string(resp.ErrDBIndex) {
-			t.Errorf("a read: %q", v.Bytes())
+			t.Errorf("read replied %q, want a database index error", v.Bytes())
 		}
 		if v := x.Read(r, nil); v.Kind() != resp.KindNullArray {
-			t.Errorf("a watched key: %v", v)
+			t.Errorf("transaction with a watched key replied %v, want a null array", v)
 		}
 	})
 	c.Spec = table.ByName("keys")
@@ -89,8 +89,8 @@ func TestCallsRejectNonexistentDatabases(t *testing.T) {
 	})
 }
 
-// FUNCTION LIST may have to compile all libraries, so it runs on a frozen view, with the same
-// result.
+// FUNCTION LIST may have to compile all libraries, so it runs on a frozen view. The reply is the
+// same as under the lock.
 func TestFunctionsAreListedOutsideTheLock(t *testing.T) {
 	m := newMemory(t, 2)
 	ask(t, m, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() end)")
@@ -134,7 +134,7 @@ func TestRestoredScriptsArePrecompiled(t *testing.T) {
 		m.table = dataTable(t)
 		m.table.CompileScripts(f.System().Scripts, func() bool { return true })
 		if runs := allocates(); runs > compiles/4 {
-			t.Errorf("%s allocates %d bytes, and %d if it has to compile", call[0], runs, compiles)
+			t.Errorf("%s allocated %d bytes when precompiled, %d when not; want at most a quarter", call[0], runs, compiles)
 		}
 	}
 }

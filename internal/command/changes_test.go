@@ -13,7 +13,7 @@ import (
 // content is the client-visible state of a key, except for its idle time.
 type content struct {
 	typ        store.Type
-	hash       uint64 // of the value
+	hash       uint64 // hash of the value
 	expireTime int64
 }
 

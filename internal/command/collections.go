@@ -9,8 +9,8 @@ import (
 // Work charged for collection elements. See store.Meter.
 const (
 	changeWork = 2000 // writing, or finding and removing, a single element
-	manyWork   = 400  // changing one element of a batch
-	blockWork  = 2500 // copying a block for a batch
+	manyWork   = 400  // changing one element as part of a batch
+	blockWork  = 2500 // copying one block during a batch
 	readWork   = 50   // reading an element sequentially
 	searchWork = 700  // searching for an element
 	valueWork  = 200  // building the reply for an element, including its memory
@@ -23,19 +23,20 @@ func changesWork(e *store.Entry, n int) int64 {
 	if e != nil && e.Value().Len() > blockElements {
 		blocks = e.Value().Len()/(blockElements/2) + int(e.Size()/blockBytes)
 	}
-	if e != nil && e.Value().Len() == 1 { // a large sorted set element may get indexed
+	// Adding a second member makes a sorted set index its first, which may be large.
+	if e != nil && e.Value().Len() == 1 {
 		return manyWork*int64(n) + copyWork(int(e.Size()))
 	}
 	return manyWork*int64(n) + blockWork*int64(min(n, blocks))
 }
 
-// Block limits, as in package collection.
+// Maximum size of a block. These mirror the limits in package collection.
 const (
 	blockElements = 64
 	blockBytes    = 4096
 )
 
-// namesOp names elements of the collection at key.
+// namesOp is a call that takes a key and a list of fields, members or other elements.
 type namesOp struct {
 	key   []byte
 	names [][]byte
@@ -43,8 +44,8 @@ type namesOp struct {
 
 func parseNames(args [][]byte) (namesOp, error) { return namesOp{key: args[1], names: args[2:]}, nil }
 
-// eachName returns an array with the result of reply for each name. It charges for the searches;
-// reply must charge for anything else.
+// eachName calls reply for each name and returns the results as an array. It charges for looking up
+// the names; reply must charge for any other work.
 func eachName(r *store.Reader, names [][]byte, reply func(name []byte) resp.Value) resp.Value {
 	if r.Spend(searchWork * int64(len(names))); r.Left() < 0 {
 		return resp.Err(resp.ErrWork)

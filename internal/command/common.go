@@ -5,7 +5,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// grouped sets the group of the specs and their subcommands.
 func grouped(group string, specs ...*Spec) []*Spec {
 	for _, s := range specs {
 		s.Group = group
@@ -16,8 +15,8 @@ func grouped(group string, specs ...*Spec) []*Spec {
 	return specs
 }
 
-// oneKey, everyKey and twoKeys return the common key specifications: the first argument, all
-// arguments, and the first two arguments with separate flags.
+// oneKey, everyKey and twoKeys return the specifications for commands whose keys are the first
+// argument, all arguments, and the first two arguments, respectively.
 func oneKey(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 1, Step: 1}} }
 
 func everyKey(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 1, Last: -1, Step: 1}} }
@@ -26,7 +25,7 @@ func twoKeys(first, second KeyFlags) []Keys {
 	return []Keys{{Flags: first, First: 1, Step: 1}, {Flags: second, First: 2, Step: 1}}
 }
 
-// perShard, allShards and nondeterministic return common command tips.
+// perShard, allShards and nondeterministic return common tips for COMMAND INFO.
 func perShard(response string) []string {
 	return []string{"request_policy:multi_shard", "response_policy:" + response}
 }
@@ -42,12 +41,10 @@ type none struct{}
 
 func parseNone([][]byte) (none, error) { return none{}, nil }
 
-// parseKey parses a command whose only argument is a key.
 func parseKey(args [][]byte) ([]byte, error) { return args[1], nil }
 
 func parseSubKey(args [][]byte) ([]byte, error) { return args[2], nil }
 
-// parseKeys parses a command whose arguments are all keys.
 func parseKeys(args [][]byte) ([][]byte, error) { return args[1:], nil }
 
 // find returns the entry for key, or nil if it does not exist. It fails if the value is not of type
@@ -92,10 +89,11 @@ func bulk(e *store.Entry) resp.Value {
 	return bulkBytes(e.Value().Bytes())
 }
 
-// emptyBulk is the empty bulk string. resp.Bulk would turn nil into null.
+// emptyBulk is the empty bulk string. It is built from a non-nil slice, because resp.Bulk(nil) is
+// the null reply.
 var emptyBulk = resp.Bulk([]byte{})
 
-// bulkBytes returns b as a bulk string, even if b is nil.
+// bulkBytes returns b as a bulk string. A nil b yields the empty string, not null.
 func bulkBytes(b []byte) resp.Value {
 	if len(b) == 0 {
 		return emptyBulk

@@ -27,7 +27,7 @@ type expiry struct {
 	milli    int64
 	relative bool
 	given    bool
-	command  string // named in the error if the expire time overflows
+	command  string // command name for the error message if the expire time overflows
 }
 
 // parseExpiry parses a TTL or expire time. Zero and negative values are accepted only if lenient is
@@ -63,8 +63,8 @@ func (m *expiry) resolve(now int64) (int64, error) {
 	return m.milli + now, nil
 }
 
-// notifyExpire records the event for a new TTL. If the expire time has already passed, the key was
-// removed, which counts as an expiration.
+// notifyExpire records the event for a new TTL. If the expire time has already passed, the key has
+// been removed, so it also records an "expired" event.
 func notifyExpire(tx *store.Tx, key []byte, expireTime int64) {
 	tx.Notify(store.ClassGeneric, "expire", key)
 	if tx.HasPassed(expireTime) {

@@ -9,8 +9,7 @@ import (
 
 const fenceSetName = "fenceset"
 
-// CheckWritable returns the error for client writes if an import or a fence blocks them, and nil
-// otherwise.
+// CheckWritable returns an error if an import or a fence blocks client writes.
 func CheckWritable(i *store.Import, f *store.Fence) error {
 	switch {
 	case i.IsFollowing() && i.IsStandby():
@@ -25,9 +24,10 @@ func CheckWritable(i *store.Import, f *store.Fence) error {
 	return nil
 }
 
-// FenceSet returns the arguments of the internal operation that replaces the fence with next,
-// provided that the current fence has the given number (0 if none was ever set). next.Number is
-// ignored, as is next.CompleteUntil unless next.Forked is set. next.Moves is a lower bound.
+// FenceSet returns the arguments of the internal operation that replaces the fence with next. The
+// operation succeeds only if the current fence has the given number (0 if none was ever set). It
+// ignores next.Number, uses next.CompleteUntil only if next.Forked is set, and may raise
+// next.Moves.
 func FenceSet(number uint64, next *store.Fence) [][]byte {
 	return [][]byte{[]byte(fenceSetName), strconv.AppendUint(nil, number, 10), []byte(next.Encode())}
 }
@@ -55,9 +55,9 @@ func fenceSet(sc *ScriptContext, args [][]byte) resp.Value {
 	}
 	next.Moves = max(next.Moves, moves)
 	switch {
-	case next.Forked: // the time comes from another clock or from an operator
+	case next.Forked: // cap the time, which comes from another clock or from an operator
 		next.CompleteUntil = min(next.CompleteUntil, sc.r.Now())
-	case current.IsActive(): // no writes have been accepted since then
+	case current.IsActive(): // no writes have been accepted since the current fence was set
 		next.CompleteUntil = current.CompleteUntil
 	default:
 		next.CompleteUntil = sc.r.Now()
@@ -66,7 +66,7 @@ func fenceSet(sc *ScriptContext, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// setFence installs next with the next fence number.
+// setFence installs next and assigns it a new fence number.
 func (sc *ScriptContext) setFence(next *store.Fence) {
 	if current := sc.r.Fence(); current != nil {
 		next.Number = current.Number

@@ -2,8 +2,8 @@ package command
 
 import "math"
 
-// flagNames lists the flags shown by COMMAND INFO, in its order. "write" and "readonly" precede
-// them and are derived from the route.
+// flagNames lists the flags in the order in which COMMAND INFO shows them. "write" and "readonly"
+// come first in that reply, but are derived from the route.
 var flagNames = [...]struct {
 	flag Flags
 	name string

@@ -91,7 +91,7 @@ func (x *scripting) callFunction(sc *ScriptContext, c scriptCall) resp.Value {
 	}
 	sc.Spend(cachedWork(l.Size()))
 	f := l.Find(name)
-	if f == nil { // some non-ASCII letters lowercase to ASCII
+	if f == nil { // ToLower maps some non-ASCII letters to ASCII, but Find does not
 		return resp.Err(resp.ErrNoFunction)
 	}
 	if err := sc.applyFlags(f.Flags); err != nil {
@@ -100,7 +100,7 @@ func (x *scripting) callFunction(sc *ScriptContext, c scriptCall) resp.Value {
 	return sc.runLimited(func() (resp.Value, error) { return x.engine.Call(sc, l, f, c.keys, c.args) })
 }
 
-// librariesOp holds libraries to be stored.
+// librariesOp is a call of FUNCTION LOAD or FUNCTION RESTORE.
 type librariesOp struct {
 	codes   []string
 	replace bool // overwrite existing libraries
@@ -211,7 +211,7 @@ func deleteLibrary(tx *store.Tx, name []byte) resp.Value {
 }
 
 type functionListOp struct {
-	pattern  []byte // nil for all
+	pattern  []byte // nil matches all libraries
 	withCode bool
 }
 
@@ -272,7 +272,6 @@ func (x *scripting) listFunctions(stored *store.Scripts, m matcher, op functionL
 
 const describeWork = 1000
 
-// engineName is Redis's name for the Lua engine.
 const engineName = "LUA"
 
 func describe(functions []script.Function) resp.Value {

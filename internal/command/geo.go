@@ -17,7 +17,6 @@ func GeoSpecs() []*Spec {
 	return grouped("geo", slices.Concat(positionSpecs(), geoSearchSpecs())...)
 }
 
-// positionSpecs returns the commands that operate on individual members.
 func positionSpecs() []*Spec {
 	const perMember = "O(log(N)) for each member"
 	return []*Spec{
@@ -72,7 +71,6 @@ func parseGeoAdd(args [][]byte) (zaddOp, error) {
 	return op, nil
 }
 
-// parsePoint parses coordinates and checks that they can be encoded.
 func parsePoint(lon, lat []byte) (p geohash.Point, err error) {
 	var okLon, okLat bool
 	p.Lon, okLon = parseDouble(lon)
@@ -86,8 +84,8 @@ func parsePoint(lon, lat []byte) (p geohash.Point, err error) {
 	return p, nil
 }
 
-// pointOf decodes a score into a position. Any score is accepted, and is converted to an integer as
-// in C on amd64.
+// pointOf decodes a score into a position. It accepts any score, and converts out-of-range values
+// to an integer the way C does on amd64.
 func pointOf(score float64) geohash.Point {
 	switch {
 	case score >= 1<<64:
@@ -109,8 +107,8 @@ func coordinates(p geohash.Point) resp.Value {
 	return resp.Array(number(p.Lon), number(p.Lat))
 }
 
-// geoOf returns a handler that replies with format applied to each member's position, or with
-// missing if the member does not exist.
+// geoOf returns a handler that replies with each member's position, formatted by format. missing is
+// the reply for a member that does not exist.
 func geoOf(missing resp.Value, format func(p geohash.Point) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
 	return func(r *store.Reader, op namesOp) resp.Value {
 		e, err := find(r, op.key, store.TypeSortedSet)
@@ -129,7 +127,7 @@ func geoOf(missing resp.Value, format func(p geohash.Point) resp.Value) func(r *
 
 type geoDistOp struct {
 	key, from, to []byte
-	unit          float64 // in meters
+	unit          float64 // meters per unit of the reply
 }
 
 func parseGeoDist(args [][]byte) (geoDistOp, error) {

@@ -76,39 +76,37 @@ func geoSearchSpecs() []*Spec {
 
 // geoForm describes the argument syntax of one search command.
 type geoForm struct {
-	area   bool // options describe the area; otherwise a circle follows the key
+	area   bool // the area is given by options, instead of as a circle after the key
 	member bool // the circle is centered on a member
 	store  storeMode
 }
 
-// storeMode specifies whether a search stores its results.
 type storeMode uint8
 
 const (
 	noStore     storeMode = iota
-	mayStore              // with STORE key or STOREDIST key
-	alwaysStore           // STOREDIST stores distances as scores
+	mayStore              // only if the call has STORE or STOREDIST
+	alwaysStore           // always, to the destination argument
 )
 
 type geoSearchOp struct {
 	key    []byte
 	area   geohash.Area
-	unit   float64 // of distances in the reply, in meters
+	unit   float64 // meters per distance unit in the reply
 	member []byte  // the center, if fromMember is set
-	// Whether the center was given as a member or as coordinates, and whether a shape was given.
+	// These record which kind of center the call specified, and whether it specified a shape.
 	fromMember, fromLonLat, hasShape bool
 
 	order order
 	count int64 // maximum number of results; 0 for all
-	any   bool  // the results need not be the nearest
+	any   bool  // ANY: the results need not be the nearest members
 
 	withDist, withHash, withCoord bool
 
-	destination   []byte // nil if the results are returned
+	destination   []byte // nil if the results are returned instead of stored
 	storeDistance bool   // store distances as scores
 }
 
-// order is the sort order of the results.
 type order uint8
 
 const (
@@ -117,7 +115,6 @@ const (
 	farthestFirst
 )
 
-// parse parses the key, the circle unless options describe the area, and the options.
 func (f geoForm) parse(args [][]byte) (geoSearchOp, error) {
 	op := geoSearchOp{key: args[1], unit: 1}
 	options := args[2:]
@@ -250,8 +247,8 @@ func (op *geoSearchOp) parseAreaOption(options [][]byte) (consumed int, err erro
 	return 0, nil
 }
 
-// parseStoreOption is like parseOption, for STORE and STOREDIST. Any other option is an error. So
-// is a second destination, because the key specifications would not find it.
+// parseStoreOption is like parseOption, for STORE and STOREDIST, but rejects unrecognized options.
+// It also rejects a second destination, because the key specifications would not cover that key.
 func (op *geoSearchOp) parseStoreOption(options [][]byte, mode storeMode) (consumed int, err error) {
 	distances := is(options[0], "storedist")
 	switch {
@@ -265,12 +262,11 @@ func (op *geoSearchOp) parseStoreOption(options [][]byte, mode storeMode) (consu
 	return 0, resp.ErrSyntax
 }
 
-// geoResult is a member found by a search.
 type geoResult struct {
 	collection.Member
 	at       geohash.Point
-	distance float64 // from the center, in meters
-	order    int     // order of discovery
+	distance float64 // distance from the center, in meters
+	order    int     // position in the unsorted results; breaks ties
 }
 
 // search returns the matching members. Their names alias immutable memory.
@@ -308,7 +304,6 @@ func (op *geoSearchOp) search(r *store.Reader) ([]geoResult, error) {
 	return found, nil
 }
 
-// membersInArea returns the members in the area.
 func (op *geoSearchOp) membersInArea(r *store.Reader, z *collection.SortedSet) (found []geoResult) {
 	cost := int64(geoWork)
 	if op.area.Box {
@@ -345,7 +340,6 @@ func geoSearch(r *store.Reader, op geoSearchOp) resp.Value {
 	})
 }
 
-// reply formats a result with the requested attributes.
 func (op *geoSearchOp) reply(n *geoResult) resp.Value {
 	name := bulkBytes(n.Name)
 	if !op.withDist && !op.withHash && !op.withCoord {
@@ -364,7 +358,8 @@ func (op *geoSearchOp) reply(n *geoResult) resp.Value {
 	return resp.Array(parts...)
 }
 
-// geoSearchStore stores the members if there is a destination, and otherwise returns them.
+// geoSearchStore returns a handler that stores the results if the call has a destination, and
+// otherwise replies with them.
 func geoSearchStore(event string) func(tx *store.Tx, op geoSearchOp) resp.Value {
 	return func(tx *store.Tx, op geoSearchOp) resp.Value {
 		if op.destination == nil {

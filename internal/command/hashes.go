@@ -15,7 +15,6 @@ func HashSpecs() []*Spec {
 	)...)
 }
 
-// perField is the complexity of commands that take a list of fields.
 const perField = "O(N) in the number of fields"
 
 func hashWrites() []*Spec {
@@ -88,7 +87,6 @@ func hashReads() []*Spec {
 	}
 }
 
-// fieldsOp sets fields of the hash at key.
 type fieldsOp struct {
 	key   []byte
 	pairs [][]byte // alternating fields and values
@@ -157,7 +155,6 @@ func ofField(reply func(f collection.Field, found bool) resp.Value) func(r *stor
 	}
 }
 
-// valueOf returns the value of a field, or null if it does not exist.
 func valueOf(f collection.Field, found bool) resp.Value {
 	if !found {
 		return resp.Null

@@ -11,9 +11,9 @@ import (
 const (
 	noField        = -2
 	noFieldTTL     = -1
-	fieldUnchanged = 0 // a condition was not met
+	fieldUnchanged = 0 // an NX, XX, GT or LT condition was not met
 	fieldChanged   = 1
-	fieldRemoved   = 2 // the new expire time is in the past
+	fieldRemoved   = 2 // the field was removed because its new expire time has passed
 )
 
 // maxFieldExpireTime is the latest field expire time that Redis supports, in ms.
@@ -87,8 +87,9 @@ func hpersist(tx *store.Tx, op namesOp) resp.Value {
 	})
 }
 
-// changeFields replies with the result of change for each field that exists, and with missing for
-// the others. It then stores the modified hash. event is the event name for changed TTLs.
+// changeFields calls change for each named field that exists, stores the modified hash, and replies
+// with the results. missing is the result for a nonexistent field. event is the event to record if
+// a TTL changed.
 func changeFields(
 	tx *store.Tx, op namesOp, event string, missing resp.Value, change func(c *fieldChange, name []byte, f collection.Field) resp.Value,
 ) resp.Value {
@@ -134,7 +135,8 @@ func (c *fieldChange) delete(name []byte) {
 	c.removed = true
 }
 
-// commit stores the hash if it has changed. event is the event name for changed TTLs.
+// commit stores the hash if it has changed. It records "hdel" if a field was removed, and the given
+// event otherwise.
 func (c *fieldChange) commit(e *store.Entry, key []byte, event string) {
 	switch {
 	case c.removed:
@@ -186,7 +188,6 @@ func parseFieldExpire(command string, u timeUnit) func(args [][]byte) (fieldExpi
 	}
 }
 
-// parseFieldExpiry parses the TTL or expire time for hash fields.
 func parseFieldExpiry(command string, text []byte, u timeUnit) (expiry, error) {
 	if n, ok := decimal.Parse(text); ok && n < 0 {
 		return expiry{}, resp.ErrNegativeExpire
@@ -206,9 +207,10 @@ func (m *expiry) resolveForField(now int64) (int64, error) {
 	return max(expireTime, 1), nil
 }
 
-// parseFieldOptions parses options in any order, including "FIELDS numfields" followed by fields of
-// width arguments each. option parses one option from the start of args and returns the number of
-// arguments consumed, or 0 if it is unknown. badNumber is the error for an invalid numfields.
+// parseFieldOptions parses a command's options, in any order, and returns the arguments that follow
+// "FIELDS numfields". Each field takes width arguments. The option callback parses any other option
+// and returns the number of arguments consumed, or 0 if the option is unknown. badNumber is the
+// error for an invalid numfields.
 func parseFieldOptions(
 	args [][]byte, width int, badNumber error, option func(args [][]byte) (consumed int, err error),
 ) (fields [][]byte, err error) {
@@ -236,7 +238,6 @@ func parseFieldOptions(
 	return fields, nil
 }
 
-// parseFieldList parses numfields followed by that many fields.
 func parseFieldList(args [][]byte, width int, badNumber error) ([][]byte, error) {
 	if len(args) == 0 {
 		return nil, resp.ErrArguments

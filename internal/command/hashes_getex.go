@@ -8,8 +8,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// fieldGetExSpecs returns the commands that read or set fields while changing their TTLs or
-// deleting them.
 func fieldGetExSpecs() []*Spec {
 	const ttlOptions = "EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds"
 	return []*Spec{
@@ -44,14 +42,13 @@ func hgetdel(tx *store.Tx, op namesOp) resp.Value {
 	})
 }
 
-// fieldTTLOption is the TTL option of HGETEX or HSETEX.
 type fieldTTLOption struct {
 	expiry  expiry
-	keyword bool // PERSIST for HGETEX, KEEPTTL for HSETEX
+	keyword bool // set by PERSIST (HGETEX) or KEEPTTL (HSETEX)
 }
 
-// parseOption parses EX, PX, EXAT, PXAT or keyword, as a callback of parseFieldOptions. errTwice is
-// the error for a second TTL option.
+// parseOption parses EX, PX, EXAT, PXAT or the given keyword on behalf of parseFieldOptions.
+// errTwice is the error for a second TTL option.
 func (l *fieldTTLOption) parseOption(command string, args [][]byte, keyword string, errTwice error) (consumed int, err error) {
 	u := expiryUnit(args[0])
 	switch {
@@ -106,7 +103,7 @@ func hgetex(tx *store.Tx, op fieldGetExOp) resp.Value {
 type fieldSetExOp struct {
 	fieldsOp
 	fieldTTLOption
-	flags setFlags // setNew: only if no field exists; setExisting: only if all do
+	flags setFlags // setNew for FNX, setExisting for FXX
 }
 
 func parseFieldSetEx(args [][]byte) (op fieldSetExOp, err error) {
@@ -150,7 +147,7 @@ func hsetex(tx *store.Tx, op fieldSetExOp) resp.Value {
 	}
 	for pair := range slices.Chunk(op.pairs, 2) {
 		if tx.Left() < 0 {
-			break // the command will be undone
+			break // work limit exceeded; the command will be rolled back
 		}
 		if op.keyword {
 			f, _ := c.hash.Get(pair[0])

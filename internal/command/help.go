@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Help returns the reply to a container's HELP subcommand in Redis's format: a heading, then the
-// syntax and the indented summary of each subcommand.
+// Help returns the reply to the HELP subcommand of a container command. As in Redis, it has a
+// heading followed by the syntax and summary of each subcommand.
 func Help(container *Spec) resp.Value {
 	lines := []resp.Value{resp.Simple(strings.ToUpper(container.Name) + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")}
 	if container.Do.Route != 0 {

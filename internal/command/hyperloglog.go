@@ -31,7 +31,7 @@ func HyperLogLogSpecs() []*Spec {
 	}...)
 }
 
-// Work charged for sketches. See store.Meter.
+// Work charged for operations on HyperLogLog sketches. See store.Meter.
 const (
 	sketchWork      = 40_000  // reading all registers
 	sketchMergeWork = 400_000 // updating all registers
@@ -102,7 +102,7 @@ func unionOf(r *store.Reader, keys [][]byte) (*hyperloglog.Union, error) {
 	return u, nil
 }
 
-// pfcount never modifies a key, whereas Redis caches the estimate in it.
+// pfcount is read-only. Redis, by contrast, writes the estimate back to the key as a cache.
 func pfcount(r *store.Reader, keys [][]byte) resp.Value {
 	if len(keys) > 1 {
 		u, err := unionOf(r, keys)

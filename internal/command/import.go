@@ -24,15 +24,14 @@ type Progress struct {
 	CompleteUntil int64
 }
 
-// Names of internal operations.
 const (
 	importStepName = "importstep"
 	importSetName  = "importset"
 )
 
-// importSpecs returns the internal operations for imports and fences. The import operations apply
-// their effects and update the import record atomically. Their first argument is the
-// store.Import.Version that they are based on.
+// importSpecs returns the internal operations for imports and fences. An import operation
+// atomically applies its effects and updates the import record. Its first argument is the expected
+// store.Import.Version of that record.
 func importSpecs() []*Spec {
 	spec := func(name string, arity int, summary, syntax string, run func(sc *ScriptContext, args [][]byte) resp.Value) *Spec {
 		return &Spec{
@@ -51,16 +50,16 @@ func importSpecs() []*Spec {
 
 // ImportStep returns the arguments of the operation that applies effects and records the resulting
 // progress.
-func ImportStep(change uint64, p Progress, effects ...Effect) [][]byte {
+func ImportStep(version uint64, p Progress, effects ...Effect) [][]byte {
 	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
-	args := [][]byte{[]byte(importStepName), strconv.AppendUint(nil, change, 10), number(p.Offset), number(int64(p.DB)), number(p.Keys), number(p.CompleteUntil)}
+	args := [][]byte{[]byte(importStepName), strconv.AppendUint(nil, version, 10), number(p.Offset), number(int64(p.DB)), number(p.Keys), number(p.CompleteUntil)}
 	return appendEffects(args, effects)
 }
 
 // ImportSet returns the arguments of the operation that applies effects and replaces the import
 // record with next. next.Version is ignored. A nil next clears the import.
-func ImportSet(change uint64, next *store.Import, effects ...Effect) [][]byte {
-	args := [][]byte{[]byte(importSetName), strconv.AppendUint(nil, change, 10), []byte(next.Encode())}
+func ImportSet(version uint64, next *store.Import, effects ...Effect) [][]byte {
+	args := [][]byte{[]byte(importSetName), strconv.AppendUint(nil, version, 10), []byte(next.Encode())}
 	return appendEffects(args, effects)
 }
 
@@ -105,7 +104,8 @@ func importSet(sc *ScriptContext, args [][]byte) resp.Value {
 	if !isCurrentVersion(args[1], current) {
 		return resp.Err(resp.ErrImportChanged)
 	}
-	fenced := sc.r.Fence().IsActive() // the sessions have moved, so the local keys are stale
+	// If fenced, the sessions have moved away and the local keys are stale.
+	fenced := sc.r.Fence().IsActive()
 	if !current.IsFollowing() && next.IsFollowing() && !fenced && sc.hasData() {
 		return resp.Err(resp.ErrImportNotEmpty)
 	}
@@ -116,13 +116,13 @@ func importSet(sc *ScriptContext, args [][]byte) resp.Value {
 	case fenced && (next.IsFollowing() || next.Reclaims(sc.r.Fence())):
 		sc.setFence(&store.Fence{})
 	case current.IsStandby() && current.IsFollowing() && (next == nil || next.Phase == store.ImportAborted):
-		// The keys become stale from now on. Fence the cluster so that applications that still
-		// write here get errors instead of losing data.
+		// The standby stops following its source, so its keys will go stale. Fence the cluster so
+		// that applications that still write here get errors instead of losing data.
 		sc.setFence(&store.Fence{Addrs: cmp.Or(strings.Join(current.Sentinel, " "), current.Source), Cluster: current.Cluster, Mark: current.Standby.Mark, CompleteUntil: current.CompleteUntil, ClockSkew: current.Standby.ClockSkew, Moves: current.Standby.Moves})
 	}
 	switch {
 	case next == nil:
-	case current == nil: // exceed the version of any in-flight step of an earlier import
+	case current == nil: // start high, so that in-flight steps of an earlier import cannot match
 		next.Version = sc.r.System().Ops
 	default:
 		next.Version = current.Version + 1
@@ -131,10 +131,9 @@ func importSet(sc *ScriptContext, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// isCurrentVersion reports whether arg is the version of the current import record.
 func isCurrentVersion(arg []byte, current *store.Import) bool {
-	change, err := strconv.ParseUint(string(arg), 10, 64)
-	return err == nil && (current == nil && change == 0 || current != nil && change == current.Version)
+	version, err := strconv.ParseUint(string(arg), 10, 64)
+	return err == nil && (current == nil && version == 0 || current != nil && version == current.Version)
 }
 
 // hasData reports whether the store has any keys or function libraries.
@@ -147,15 +146,16 @@ func (sc *ScriptContext) hasData() bool {
 	return sc.r.Scripts().Len(store.ScriptLibrary) > 0
 }
 
-// effectsWork is the work limit for all effects of one operation. The source has already executed
-// them, so the importer must transfer more expensive changes some other way.
+// effectsWork is the work limit for all effects of one operation. An effect that exceeds it cannot
+// simply be rejected, because the source has already executed it, so the importer must transfer
+// that change another way.
 const effectsWork = 2 * store.MaxWork
 
 // applyEffects applies encoded effects. If one fails, all are undone.
 func (sc *ScriptContext) applyEffects(args [][]byte) error {
 	const more = effectsWork - store.MaxWork
 	sc.r.Spend(-more)
-	// Keep the operation as a whole within its limit.
+	// On return, take back the extra budget without pushing the operation over its limit.
 	defer func() { sc.r.Spend(min(more, sc.r.Left())) }()
 	for len(args) > 0 {
 		e, rest, err := cutEffect(args)
@@ -171,14 +171,14 @@ func (sc *ScriptContext) applyEffects(args [][]byte) error {
 	return nil
 }
 
-// cutEffect decodes the first effect in args.
+// cutEffect decodes the first effect in args and returns the remaining arguments.
 func cutEffect(args [][]byte) (e Effect, rest [][]byte, err error) {
 	if len(args) < 3 {
 		return e, nil, resp.ErrSyntax
 	}
 	db, ok := decimal.Parse(args[0])
-	n, also := decimal.Parse(args[1])
-	if !ok || !also || db < 0 || n < 1 || n > int64(len(args)-2) {
+	n, okCount := decimal.Parse(args[1])
+	if !ok || !okCount || db < 0 || n < 1 || n > int64(len(args)-2) {
 		return e, nil, resp.ErrSyntax
 	}
 	return Effect{DB: int(min(db, maxEffectDB)), Args: args[2 : 2+n]}, args[2+n:], nil
@@ -187,8 +187,9 @@ func cutEffect(args [][]byte) (e Effect, rest [][]byte, err error) {
 // maxEffectDB exceeds every valid database index.
 const maxEffectDB = 1 << 20
 
-// applyEffect executes a command from the source without permission checks. Commands that are reads
-// here are ignored: Redis replicates PFCOUNT, for example, because it updates the cached estimate.
+// applyEffect executes a command from the source without permission checks. It ignores commands
+// that Holdfast treats as reads. One example is PFCOUNT, which Redis replicates because it updates
+// a cached estimate.
 func (sc *ScriptContext) applyEffect(e *Effect) error {
 	if e.DB >= sc.r.Databases() {
 		return resp.ErrDBIndex
@@ -201,7 +202,7 @@ func (sc *ScriptContext) applyEffect(e *Effect) error {
 		return err
 	case !spec.Do.Logged():
 		return nil
-	case spec.Has(FlagAdmin): // Redis never replicates these, and they could create users here
+	case spec.Has(FlagAdmin): // Redis never replicates admin commands, and they could create users
 		return resp.ImportUnknown.With(spec.FullName())
 	}
 	if err := spec.Do.Check(e.Args); err != nil {

@@ -7,8 +7,8 @@ import (
 // This file builds the replies of COMMAND and its subcommands, in the format documented at
 // redis.io/commands/command. Where Redis's order is unspecified, commands are sorted by name.
 
-// info returns the reply to COMMAND INFO for the named commands, with null for unknown names, or
-// for all commands if names is empty.
+// info returns the reply to COMMAND INFO. An unknown name yields null. If names is empty, the reply
+// covers all commands.
 func (t *Table) info(names [][]byte) resp.Value {
 	list := make([]resp.Value, 0, max(len(names), t.Len()))
 	for _, name := range names {
@@ -27,7 +27,6 @@ func (t *Table) info(names [][]byte) resp.Value {
 	return resp.Array(list...)
 }
 
-// info returns the COMMAND INFO entry of the command.
 func (s *Spec) info() resp.Value {
 	keys := make([]resp.Value, len(s.Keys))
 	for i := range s.Keys {
@@ -65,7 +64,6 @@ func (s *Spec) subInfo() resp.Value {
 	return resp.Array(subs...)
 }
 
-// info returns the COMMAND INFO entry of the key specification.
 func (k *Keys) info() resp.Value {
 	begin := typed("index", field{"index", int64(k.First)})
 	if k.Keyword != "" {
@@ -85,8 +83,8 @@ func (k *Keys) info() resp.Value {
 	)
 }
 
-// docs returns the reply to COMMAND DOCS for the named commands, omitting unknown names, or for all
-// commands if names is empty.
+// docs returns the reply to COMMAND DOCS. Unknown names are omitted. If names is empty, the reply
+// covers all commands.
 func (t *Table) docs(names [][]byte) resp.Value {
 	var pairs []resp.Value
 	add := func(s *Spec) {
@@ -106,7 +104,6 @@ func (t *Table) docs(names [][]byte) resp.Value {
 	return resp.Map(pairs...)
 }
 
-// docs returns the COMMAND DOCS entry of the command.
 func (s *Spec) docs() resp.Value {
 	list := []field{{"summary", s.Summary}, {"since", s.Since}, {"group", s.Group}}
 	if s.Complexity != "" {
@@ -142,7 +139,6 @@ func argumentList(args []Argument) resp.Value {
 	return resp.Array(list...)
 }
 
-// docs returns the COMMAND DOCS entry of the argument.
 func (a *Argument) docs() resp.Value {
 	list := []field{{"name", a.Name}, {"type", a.Type}}
 	if a.Key >= 0 {
@@ -182,8 +178,7 @@ func (t *Table) list(keep func(s *Spec) bool) resp.Value {
 	return resp.Array(names...)
 }
 
-// keys returns the reply to COMMAND GETKEYS for a call or, if flags is set, to COMMAND
-// GETKEYSANDFLAGS.
+// keys returns the reply to COMMAND GETKEYS, or to COMMAND GETKEYSANDFLAGS if flags is set.
 func (t *Table) keys(call [][]byte, flags bool) resp.Value {
 	s := t.find(call)
 	if s != nil && s.subs != nil && len(call) > 1 {
@@ -237,7 +232,6 @@ func typed(kind string, spec ...field) resp.Value {
 	return fields(field{"type", kind}, field{"spec", fields(spec...)})
 }
 
-// stringSet returns a set reply with each string encoded by encode.
 func stringSet(names []string, encode func(name string) resp.Value) resp.Value {
 	list := make([]resp.Value, len(names))
 	for i, name := range names {

@@ -5,8 +5,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// TableSpecs returns COMMAND and its subcommands. They obtain the table lazily by calling table,
-// because it contains them too.
+// TableSpecs returns COMMAND and its subcommands. They take the table as a function, because they
+// are part of the table and must be created before it.
 func TableSpecs(table func() *Table) []*Spec {
 	sub := func(s Spec, run func(args [][]byte) resp.Value) *Spec {
 		s.Flags |= FlagLoading | FlagStale
@@ -50,7 +50,6 @@ func TableSpecs(table func() *Table) []*Spec {
 	return []*Spec{root}
 }
 
-// listReply returns the reply to COMMAND LIST.
 func listReply(t *Table, options [][]byte) resp.Value {
 	if len(options) == 0 {
 		return t.list(func(*Spec) bool { return true })
@@ -58,7 +57,8 @@ func listReply(t *Table, options [][]byte) resp.Value {
 	if len(options) != 3 || !is(options[0], "filterby") {
 		return resp.Err(resp.ErrSyntax)
 	}
-	const commandListWork = 1 << 20 // a few ms, because the Sentinel port often has no password
+	// Only a few ms, because the Sentinel port is often open to anyone.
+	const commandListWork = 1 << 20
 	switch kind, arg := options[1], options[2]; {
 	case is(kind, "aclcat"):
 		category := string(arg)

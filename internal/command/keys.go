@@ -26,7 +26,6 @@ func KeySpecs(memorySubs ...*Spec) []*Spec {
 	)
 }
 
-// existenceSpecs returns the commands that check for or delete keys.
 func existenceSpecs() []*Spec {
 	const perKey = "O(N) in the number of keys"
 	return []*Spec{
@@ -63,7 +62,7 @@ func del(tx *store.Tx, keys [][]byte) resp.Value {
 	removed := int64(0)
 	for _, key := range keys {
 		if tx.Left() < 0 {
-			break // the command will be undone
+			break // work limit exceeded; the command will be rolled back
 		}
 		if remove(tx, key) {
 			removed++
@@ -72,7 +71,6 @@ func del(tx *store.Tx, keys [][]byte) resp.Value {
 	return resp.Int(removed)
 }
 
-// countKeys returns a handler that counts the keys found by lookup.
 func countKeys(lookup func(r *store.Reader, key []byte) *store.Entry) func(r *store.Reader, keys [][]byte) resp.Value {
 	return func(r *store.Reader, keys [][]byte) resp.Value {
 		found := int64(0)

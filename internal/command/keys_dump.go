@@ -28,7 +28,6 @@ func dumpSpecs() []*Spec {
 	}
 }
 
-// dumpKinds maps value types to RDB kinds.
 var dumpKinds = [...]rdb.Kind{
 	store.TypeString: rdb.String, store.TypeHash: rdb.Hash, store.TypeList: rdb.List, store.TypeSet: rdb.Set,
 	store.TypeSortedSet: rdb.SortedSet,
@@ -162,36 +161,36 @@ func restore(tx *store.Tx, op restoreOp) resp.Value {
 	return resp.OK
 }
 
-// decodePayload returns the value in a payload, which is an empty hash if all its fields have
-// expired. Compressed data may expand up to proto-max-bulk-len.
+// decodePayload returns the value in a DUMP payload. A hash whose fields have all expired decodes
+// as an empty hash. Compressed data may expand to at most proto-max-bulk-len bytes.
 func decodePayload(tx *store.Tx, payload []byte) (store.Value, error) {
 	limit := min(tx.Left(), tx.System().Settings.MaxBulkBytes)
 	r, err := rdb.NewReader(payload, limit)
 	if err != nil {
 		return store.Value{}, resp.ErrPayloadData
 	}
-	var fault error
+	var loadErr error
 	v, unique := loadValue(tx, r.Kind(), func(yield func(*rdb.Element) bool) {
 		for e := range r.Elements() {
 			size := int64(len(e.Name) + len(e.Value))
 			tx.Spend(loadWork[r.Kind()] + size)
 			switch {
 			case e.ExpireTime > maxFieldExpireTime:
-				fault = resp.ErrPayloadData
+				loadErr = resp.ErrPayloadData
 			case !fits(tx, size):
-				fault = resp.ErrTooBig
+				loadErr = resp.ErrTooBig
 			case tx.Left() < 0:
-				fault = resp.ErrWork
+				loadErr = resp.ErrWork
 			}
-			if fault != nil || !yield(e) {
+			if loadErr != nil || !yield(e) {
 				return
 			}
 		}
 	})
 	tx.Spend(limit - r.Budget()) // charge for decompression even if decoding failed
 	switch {
-	case fault != nil:
-		return store.Value{}, fault
+	case loadErr != nil:
+		return store.Value{}, loadErr
 	case errors.Is(r.Err(), rdb.ErrTooLarge):
 		return store.Value{}, resp.ErrTooBig
 	case r.Err() != nil || !unique:
@@ -239,7 +238,6 @@ func loadValue(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v 
 	return v, true
 }
 
-// mapped returns a sequence that applies fn to each element of seq.
 func mapped[A, B any](seq iter.Seq[A], fn func(A) B) iter.Seq[B] {
 	return func(yield func(B) bool) {
 		for a := range seq {

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Values of all types, sizes and Redis encodings survive DUMP and RESTORE from Redis to the store
-// and back, and from the store to Redis.
+// Values of all types, sizes and Redis encodings survive DUMP and RESTORE in both directions
+// between Redis and the store.
 func TestDumpRoundTripsThroughRedis(t *testing.T) {
 	server := startOracle(t)
 	client := testkit.MustDial(t, server.Addr())
@@ -54,7 +54,7 @@ func TestDumpRoundTripsThroughRedis(t *testing.T) {
 // a command may write.
 func TestRestoreRejectsOversizedPayloads(t *testing.T) {
 	m := newMemory(t, 2)
-	// Every 3 compressed bytes of an item expand to 264 a's.
+	// Build an LZF-compressed list item in which every 3 bytes expand to 264.
 	const copies = 8000
 	packed := append([]byte{0, 'a'}, bytes.Repeat([]byte{0xe0, 0xff, 0x00}, copies)...)
 	size := 1 + 264*copies
@@ -68,9 +68,9 @@ func TestRestoreRejectsOversizedPayloads(t *testing.T) {
 			t.Errorf("%d bytes expanding to %d: got %s, want %s", len(body), items*size, got, want)
 		}
 	}
-	// Decompression is charged even if the result is invalid: here a listpack is expected.
+	// Decompression is charged even if the result is invalid. Type 16 requires a listpack.
 	if reply, work := workOf(t, m, "RESTORE", "hash", "0", string(withFooter(append([]byte{16}, item...)))); !reply.IsError() || work < int64(size) {
-		t.Errorf("corrupt payload: work %d, want at least %d, %s", work, size, reply.Bytes())
+		t.Errorf("corrupt payload: charged %d work, want at least %d; reply: %s", work, size, reply.Bytes())
 	}
 	body := binary.BigEndian.AppendUint32([]byte{2, 0x80}, 1<<20)
 	for i := range 1 << 20 {

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Limits of Redis's compact encodings in its default configuration.
+// Size limits of Redis's compact encodings, in its default configuration.
 const (
 	embeddedMax      = 44  // bytes in an embstr string
 	packedElement    = 64  // bytes per listpack element

@@ -31,7 +31,8 @@ func ttlSpecs() []*Spec {
 	}
 }
 
-// ttlOf replies with the TTL or expire time of a key. Seconds are rounded to the nearest.
+// ttlOf replies with the TTL or expire time of a key. Values in seconds are rounded to the nearest
+// second.
 func ttlOf(r *store.Reader, key []byte, u timeUnit) resp.Value {
 	e := r.Peek(key)
 	if e == nil {
@@ -72,7 +73,8 @@ func expireEntry(tx *store.Tx, e *store.Entry, key []byte, expireTime int64) {
 		remove(tx, key)
 		return
 	}
-	tx.SetExpireTime(e, max(expireTime, 1)) // during an import, even times before 1970 get here
+	// An import may pass times before 1970, and 0 would mean no TTL.
+	tx.SetExpireTime(e, max(expireTime, 1))
 	tx.Notify(store.ClassGeneric, "expire", key)
 }
 
@@ -95,10 +97,11 @@ func expireSpecs() []*Spec {
 type expireFlags uint8
 
 const (
-	expireNew     expireFlags = 1 << iota // NX: only if the key has no TTL
-	expireOld                             // XX: only if it has one
-	expireLater                           // GT: only if later; no TTL counts as infinite
-	expireEarlier                         // LT: only if earlier
+	expireNew expireFlags = 1 << iota // NX: only if the key has no TTL
+	expireOld                         // XX: only if the key has a TTL
+	// GT: only if the new time is later; no TTL counts as infinite.
+	expireLater
+	expireEarlier // LT: only if the new time is earlier
 )
 
 // expireFlag returns the named condition, or 0 if the name is unknown.
@@ -158,8 +161,8 @@ func expire(tx *store.Tx, op expireOp) resp.Value {
 	return resp.One
 }
 
-// allow reports whether the conditions permit changing an expire time from old, which is 0 if there
-// is none, to expireTime.
+// allow reports whether the conditions permit changing the expire time from old to expireTime. old
+// is 0 if there is no TTL.
 func (f expireFlags) allow(old, expireTime int64) bool {
 	switch {
 	case f&expireNew != 0 && old != 0,

@@ -122,15 +122,15 @@ func parseDB(text []byte) (int64, error) {
 }
 
 func copyKey(tx *store.Tx, op copyOp) resp.Value {
-	here := tx.DB()
-	there := here
+	srcDB := tx.DB()
+	dstDB := srcDB
 	if op.db != sameDB {
 		if op.db >= int64(tx.Databases()) {
 			return resp.Err(resp.ErrDBIndex)
 		}
-		there = int(op.db)
+		dstDB = int(op.db)
 	}
-	if here == there && string(op.from) == string(op.to) {
+	if srcDB == dstDB && string(op.from) == string(op.to) {
 		return resp.Err(resp.ErrSameObject)
 	}
 	e := tx.Find(op.from)
@@ -138,8 +138,8 @@ func copyKey(tx *store.Tx, op copyOp) resp.Value {
 		return resp.Zero
 	}
 	value, expireTime := e.Value(), e.ExpireTime()
-	tx.Select(there)
-	defer tx.Select(here)
+	tx.Select(dstDB)
+	defer tx.Select(srcDB)
 	if !op.replace && tx.Find(op.to) != nil {
 		return resp.Zero
 	}
@@ -159,26 +159,26 @@ func parseMove(args [][]byte) (moveOp, error) {
 }
 
 func move(tx *store.Tx, op moveOp) resp.Value {
-	here, there := tx.DB(), int(op.db)
+	srcDB, dstDB := tx.DB(), int(op.db)
 	switch {
-	case there >= tx.Databases():
+	case dstDB >= tx.Databases():
 		return resp.Err(resp.ErrDBIndex)
-	case there == here:
+	case dstDB == srcDB:
 		return resp.Err(resp.ErrSameObject)
 	}
 	e := tx.Find(op.key)
 	if e == nil {
 		return resp.Zero
 	}
-	tx.Select(there)
-	defer tx.Select(here)
+	tx.Select(dstDB)
+	defer tx.Select(srcDB)
 	if tx.Find(op.key) != nil {
 		return resp.Zero
 	}
-	tx.Select(here)
-	tx.Move(e, there, op.key)
+	tx.Select(srcDB)
+	tx.Move(e, dstDB, op.key)
 	tx.Notify(store.ClassGeneric, "move_from", op.key)
-	tx.Select(there)
+	tx.Select(dstDB)
 	tx.Notify(store.ClassGeneric, "move_to", op.key)
 	return resp.One
 }

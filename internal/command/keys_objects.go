@@ -6,7 +6,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// introspectionSpecs returns OBJECT, and MEMORY with the given additional subcommands.
 func introspectionSpecs(memorySubs []*Spec) []*Spec {
 	object := &Spec{
 		Name: "object", Arity: -2, Group: "generic", Since: "2.2.3", Complexity: "Depends on subcommand.",
@@ -58,7 +57,7 @@ func HelpSpec(container *Spec, since string) *Spec {
 }
 
 // atEntry returns a handler that calls inspect on a key's entry, or replies null if the key does
-// not exist. It does not count as an access.
+// not exist. The lookup does not update the key's access time.
 func atEntry(inspect func(r *store.Reader, e *store.Entry) resp.Value) func(r *store.Reader, key []byte) resp.Value {
 	return func(r *store.Reader, key []byte) resp.Value {
 		e := r.Peek(key)
@@ -69,8 +68,8 @@ func atEntry(inspect func(r *store.Reader, e *store.Entry) resp.Value) func(r *s
 	}
 }
 
-// idleTime and frequencyOf report node-local statistics. As in Redis, only the one that the
-// eviction policy uses is available.
+// idleTime and frequencyOf report node-local statistics. As in Redis, the frequency is available
+// only under an LFU eviction policy, and the idle time only under the other policies.
 func idleTime(r *store.Reader, e *store.Entry) resp.Value {
 	if byFrequency(r) {
 		return resp.Err(resp.ErrLFU)

@@ -44,11 +44,10 @@ func keysHandler() Handler {
 	parse := func(args [][]byte) ([]byte, error) { return args[1], nil }
 	h := Reads(parse, keys)
 	h.Frozen = func(f *store.Frozen, db int, args [][]byte) resp.Value { return frozenKeys(f, db, args[1]) }
-	h.FrozenMinKeys = 1000 // smaller databases do not block writes for long
+	h.FrozenMinKeys = 1000 // listing a smaller database under the lock is fast enough
 	return alwaysHeavy(h)
 }
 
-// alwaysHeavy marks a handler whose calls visit many keys.
 func alwaysHeavy(h Handler) Handler {
 	h.Heavy = func([][]byte) bool { return true }
 	return h
@@ -78,7 +77,6 @@ func keys(r *store.Reader, pattern []byte) resp.Value {
 	}
 }
 
-// frozenKeys returns the matching live keys of a frozen view.
 func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	now := f.Now()
 	var list []string
@@ -98,8 +96,8 @@ func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	return nameList(list)
 }
 
-// Limits on pattern matching, which keep long patterns and keys from holding the lock for too long.
-// A call may take about 100 ms, plus a per-key allowance that typical keys never exhaust.
+// These limits keep pattern matching on long patterns and keys from holding the lock for too long.
+// A call may spend about 100 ms, plus a per-key allowance that typical keys never exhaust.
 const (
 	matchWork   = 1 << 24
 	matchPerKey = 1 << 12
@@ -111,7 +109,7 @@ const (
 type matcher struct {
 	pattern []byte
 	left    glob.Work
-	reader  *store.Reader // charged for the work; nil if unmetered
+	reader  *store.Reader // is charged for the matching; nil if unmetered
 }
 
 func (m *matcher) matches(name string) bool {
@@ -127,7 +125,7 @@ func (m *matcher) matches(name string) bool {
 	return matched
 }
 
-// exhausted reports whether a limit was reached, after which nothing matches.
+// exhausted reports whether a work limit has been reached. From then on, no name matches.
 func (m *matcher) exhausted() bool { return m.left <= 0 || m.reader != nil && m.reader.Left() < 0 }
 
 // reply returns v, or an error if v is incomplete because a limit was reached.
@@ -143,11 +141,11 @@ func (m *matcher) reply(v resp.Value) resp.Value {
 
 // scanOp is a call of SCAN, HSCAN, SSCAN or ZSCAN.
 type scanOp struct {
-	key      []byte // the collection, except for SCAN
+	key      []byte // key of the collection; nil for SCAN
 	cursor   uint64
 	count    int
-	pattern  []byte // nil for any name
-	typ      []byte // nil for any type
+	pattern  []byte // nil matches any name
+	typ      []byte // nil matches any type
 	noValues bool
 }
 
@@ -160,7 +158,8 @@ const (
 
 func parseScan(args [][]byte) (scanOp, error) { return parseScanOptions(args[1:], "type") }
 
-// parseElementScan parses HSCAN, SSCAN or ZSCAN. extra is an option specific to the command.
+// parseElementScan returns a parser for HSCAN, SSCAN or ZSCAN. extra names an additional option
+// that the command accepts, if any.
 func parseElementScan(extra string) func(args [][]byte) (scanOp, error) {
 	return func(args [][]byte) (scanOp, error) {
 		op, err := parseScanOptions(args[2:], extra)
@@ -169,7 +168,6 @@ func parseElementScan(extra string) func(args [][]byte) (scanOp, error) {
 	}
 }
 
-// parseScanOptions parses a cursor and the options that follow it.
 func parseScanOptions(args [][]byte, extra string) (scanOp, error) {
 	cursor, ok := parseCursor(args[0])
 	if !ok {
@@ -189,7 +187,7 @@ func parseScanOptions(args [][]byte, extra string) (scanOp, error) {
 		switch arg := args[i]; {
 		case is(option, "match"):
 			if op.pattern = arg; string(arg) == "*" {
-				// Unlike other patterns with a star, it also matches the empty name.
+				// As in Redis, "*" skips matching, so it also accepts the empty name.
 				op.pattern = nil
 			}
 		case extra == "type" && is(option, extra):
@@ -251,7 +249,7 @@ func (op *scanOp) page(r *store.Reader) page {
 	return page{matcher: matcher{pattern: op.pattern, left: matchWork, reader: r}}
 }
 
-// includes reports whether the named element belongs in the reply, and charges for it.
+// includes reports whether the named element belongs in the reply, and charges for examining it.
 func (p *page) includes(name []byte) bool {
 	if p.reader.Spend(readWork); p.pattern != nil {
 		if p.reader.Spend(copyWork(len(name))); !p.matches(string(name)) {
@@ -262,7 +260,6 @@ func (p *page) includes(name []byte) bool {
 	return true
 }
 
-// reply returns the page with the next cursor.
 func (p *page) reply(next uint64) resp.Value {
 	return p.matcher.reply(resp.Array(resp.Bulk(strconv.AppendUint(nil, next, 10)), resp.Array(p.list...)))
 }
@@ -271,7 +268,7 @@ func (op *scanOp) ofType(e *store.Entry) bool {
 	return op.typ == nil || equalFold(op.typ, e.Value().Type().String())
 }
 
-// randomKeyTries is the number of keys that RANDOMKEY tries to find one that the user may see.
+// randomKeyTries limits how many keys RANDOMKEY samples to find one that the user may see.
 const randomKeyTries = 1000
 
 func randomKey(r *store.Reader, _ none) resp.Value {

@@ -44,8 +44,9 @@ func sortOptionArgs(option []byte) int {
 	return 0
 }
 
-// sortOption returns a function that locates the value of one of the options: the first pattern
-// that can refer to multiple keys, or the last STORE destination.
+// sortOption returns a function that finds the argument index of an option's value, or 0. For BY
+// and GET it finds the first pattern that can refer to other keys. For STORE it finds the last
+// destination.
 func sortOption(options ...string) func(args [][]byte) int {
 	return func(args [][]byte) (found int) {
 		for i := 2; i < len(args); i += 1 + sortOptionArgs(args[i]) {
@@ -77,11 +78,11 @@ func checkSortCluster(args [][]byte) error {
 type sortOp struct {
 	key           []byte
 	by            []byte   // BY pattern; nil sorts by the elements themselves
-	unsorted      bool     // skip sorting
+	unsorted      bool     // set by a BY pattern without "*", which disables sorting
 	gets          [][]byte // GET patterns; if empty, the elements are returned
 	offset, count int64    // LIMIT; a negative count means all
 	desc, alpha   bool
-	store         []byte // destination key; nil if the result is returned
+	store         []byte // destination key; nil without STORE
 }
 
 func parseSort(args [][]byte) (sortOp, error) {
@@ -100,7 +101,6 @@ func parseSort(args [][]byte) (sortOp, error) {
 	return op, nil
 }
 
-// set applies one option.
 func (op *sortOp) set(option []byte, values [][]byte) error {
 	switch {
 	case is(option, "asc"):
@@ -179,7 +179,8 @@ func (op *sortOp) result(r *store.Reader) ([][]byte, error) {
 	case store.TypeString, store.TypeHash, store.TypeNone:
 		return nil, resp.ErrWrongType
 	case store.TypeSet:
-		if op.unsorted && op.store != nil { // the stored order must not depend on the hash seed
+		// Sort anyway, so that the stored order does not depend on the hash seed.
+		if op.unsorted && op.store != nil {
 			op.unsorted, op.alpha, op.by = false, true, nil
 		}
 	case store.TypeList, store.TypeSortedSet:
@@ -259,11 +260,10 @@ func (op *sortOp) elements(r *store.Reader, e *store.Entry, from int) iter.Seq[[
 type sortItem struct {
 	element []byte
 	number  float64
-	text    []byte // nil if missing
-	index   int    // before sorting
+	text    []byte // nil if the BY key does not exist
+	index   int    // position before sorting; breaks ties
 }
 
-// sorted returns all elements of the value at e in sorted order.
 func (op *sortOp) sorted(r *store.Reader, e *store.Entry) ([][]byte, error) {
 	if r.Spend(sortWork*int64(e.Value().Len()) + e.Size()); r.Left() < 0 {
 		return nil, resp.ErrWork
@@ -293,7 +293,6 @@ func (op *sortOp) sorted(r *store.Reader, e *store.Entry) ([][]byte, error) {
 	return op.sortItems(list), nil
 }
 
-// sortItems sorts the items and returns their elements.
 func (op *sortOp) sortItems(list []sortItem) [][]byte {
 	order, sign := compareNumbers, 1
 	if op.alpha {

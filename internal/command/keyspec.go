@@ -30,7 +30,6 @@ func (s *Spec) KeysOf(dst []KeyAt, args [][]byte) []KeyAt {
 	return dst
 }
 
-// hasValidNumKeys reports whether every numkeys argument is consistent with the arguments.
 func (s *Spec) hasValidNumKeys(args [][]byte) bool {
 	for i := range s.Keys {
 		if k := &s.Keys[i]; k.KeyNum > 0 {
@@ -42,8 +41,8 @@ func (s *Spec) hasValidNumKeys(args [][]byte) bool {
 	return true
 }
 
-// NamesAllKeys reports whether a call accesses keys, and only those returned by KeysOf. It is false
-// for FLUSHALL, scripts, and SORT with patterns, for example.
+// NamesAllKeys reports whether a call accesses keys and KeysOf returns all of them. It is false for
+// FLUSHALL, scripts, and SORT with patterns, for example.
 func (s *Spec) NamesAllKeys(args [][]byte) bool {
 	for i := range s.Keys {
 		if k := &s.Keys[i]; k.Derived && k.Search(args) > 0 {
@@ -63,8 +62,8 @@ func (s *Spec) HasKeys() bool {
 	return false
 }
 
-// span locates the keys of a call: every step-th argument from first to last. last < first if there
-// are none.
+// span locates the keys of a call. They are every step-th argument from first to last. If there are
+// none, last is less than first.
 func (k *Keys) span(args [][]byte) (first, last, step int) {
 	if k.Search != nil {
 		if pos := k.Search(args); pos > 0 && !k.Derived {

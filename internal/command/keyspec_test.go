@@ -54,7 +54,7 @@ func TestKeysOfSupportsEverySpecification(t *testing.T) {
 	}
 }
 
-// Per-call flags replace the specification's flags if those are variable.
+// The key flags of SET depend on whether the call has the GET option.
 func TestKeysOfVariesTheFlagsOfSet(t *testing.T) {
 	set := dataTable(t).ByName("set")
 	for line, want := range map[string]command.KeyFlags{
@@ -125,7 +125,6 @@ func TestArgumentsAreDerivedFromSyntax(t *testing.T) {
 	}
 }
 
-// formatArguments formats arguments on one line.
 func formatArguments(args []command.Argument) string {
 	parts := make([]string, len(args))
 	for i, a := range args {

@@ -77,7 +77,7 @@ func TestElementAccessInLargeValuesIsFast(t *testing.T) {
 		}) / batch
 		t.Logf("%s: %v", name, took)
 		if took > limit {
-			t.Errorf("%s takes %v with %d elements", name, took, n)
+			t.Errorf("%s took %v on a collection of %d elements", name, took, n)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestLargeValuesDoNotBlockOtherCommands(t *testing.T) {
 			}
 		}
 		if took := minCPUTime(t, 5, func() { m.store.Freeze().Release() }); took > limit {
-			t.Errorf("a freeze takes %v", took)
+			t.Errorf("Freeze took %v", took)
 		}
 		ask(t, m, "COPY", key, "copy", "REPLACE")
 		ask(t, m, "PEXPIRE", "copy", "10")

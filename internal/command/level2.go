@@ -11,11 +11,11 @@ import (
 )
 
 // Level is the highest apply level that this build supports. Level 2 exists only to test rolling
-// upgrades: the tag level2 turns the current code into a stand-in for the next release.
+// upgrades: a build with the level2 tag stands in for the next release.
 const Level = 2
 
-// withTestLevel makes the two kinds of change that need a new level. It adds a command, NEWAPPEND,
-// and it changes the result of an existing one: APPEND converts its argument to upper case.
+// withTestLevel makes both kinds of change that require a new level. It adds a command, NEWAPPEND,
+// and it changes an existing one by making APPEND convert its argument to upper case.
 func withTestLevel(specs []*Spec) []*Spec {
 	changed := specs[slices.IndexFunc(specs, func(s *Spec) bool { return s.Name == "append" })]
 	added := *changed

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A string can grow exactly up to the smaller of the two size limits.
+// A string can grow to exactly the smaller of MaxBulkBytes and MaxEntryBytes.
 func TestStringsGrowUpToTheLimits(t *testing.T) {
 	m := newMemory(t, 2)
 	const limit = 3 << 20
@@ -71,17 +71,17 @@ func TestValuesAreCopies(t *testing.T) {
 	}
 }
 
-// A full scan terminates and returns every permanent key at least once, despite concurrent inserts
-// and deletes.
+// A full scan terminates despite interleaved inserts and deletes, and returns every key that exists
+// throughout at least once.
 func TestScanReturnsEveryPermanentKey(t *testing.T) {
 	m := newMemory(t, 2)
 	for i := range 3_000 {
-		ask(t, m, "SET", "stays:"+strconv.Itoa(i), "v")
+		ask(t, m, "SET", "permanent:"+strconv.Itoa(i), "v")
 	}
 	seen := map[string]bool{}
 	cursor, calls := "0", 0
 	for {
-		r := ask(t, m, "SCAN", cursor, "COUNT", "50", "MATCH", "stays:*")
+		r := ask(t, m, "SCAN", cursor, "COUNT", "50", "MATCH", "permanent:*")
 		for _, key := range r.Elems[1].Strings() {
 			seen[key] = true
 		}
@@ -92,8 +92,8 @@ func TestScanReturnsEveryPermanentKey(t *testing.T) {
 		if calls++; cursor == "0" {
 			break
 		}
-		ask(t, m, "SET", "comes:"+strconv.Itoa(calls), "v")
-		ask(t, m, "DEL", "comes:"+strconv.Itoa(calls/2))
+		ask(t, m, "SET", "temp:"+strconv.Itoa(calls), "v")
+		ask(t, m, "DEL", "temp:"+strconv.Itoa(calls/2))
 		if calls > 3_000 {
 			t.Fatal("the scan does not terminate")
 		}
@@ -122,10 +122,10 @@ func TestKeysOnFrozenViewMatchesStore(t *testing.T) {
 	defer frozen.Release()
 	got, want := names(spec.Do.Frozen(frozen, 0, args)), names(m.run("c1", args))
 	if !slices.Equal(got, want) || !slices.Contains(want, "k-late") || slices.Contains(want, "k-soon") {
-		t.Errorf("frozen %d keys %q, read %d keys %q", len(got), got, len(want), want)
+		t.Errorf("the frozen view returned %d keys %q, the store returned %d keys %q", len(got), got, len(want), want)
 	}
 	if got := names(spec.Do.Frozen(frozen, 1, args)); len(got) != 0 {
-		t.Errorf("another database has %q", got)
+		t.Errorf("KEYS on an empty database returned %q", got)
 	}
 }
 
@@ -158,7 +158,7 @@ func TestScanCapsCount(t *testing.T) {
 		calls++
 	}
 	if seen != keys || calls > 4 {
-		t.Errorf("%d of %d keys in %d calls", seen, keys, calls)
+		t.Errorf("SCAN returned %d of %d keys in %d calls", seen, keys, calls)
 	}
 }
 
@@ -181,13 +181,13 @@ func TestPathologicalPatternsAreRejected(t *testing.T) {
 	}
 	easy := strings.Repeat("a", 1<<15) + "*"
 	if got := ask(t, m, "KEYS", easy); len(got.Elems) != 1 {
-		t.Errorf("a long pattern found %d keys", len(got.Elems))
+		t.Errorf("a long pattern matched %d keys, want 1", len(got.Elems))
 	}
 	for i := range 20_000 {
 		ask(t, m, "SET", fmt.Sprintf("%0100d", i), "v")
 	}
 	if got := ask(t, m, "KEYS", "*0*0*0*0*0*1?[0-9]"); len(got.Elems) != 2_000 {
-		t.Errorf("%d of 2000 keys match", len(got.Elems))
+		t.Errorf("%d keys matched, want 2000", len(got.Elems))
 	}
 	frozen := m.store.Freeze()
 	defer frozen.Release()

@@ -99,7 +99,7 @@ func lrange(r *store.Reader, op rangeOp) resp.Value {
 type indexOp struct {
 	key   []byte
 	index int64
-	item  []byte // nil if the command has none
+	item  []byte // the element argument, if the command takes one
 }
 
 // parseIndex rejects an invalid index even if the key does not exist, whereas Redis looks up the
@@ -152,7 +152,6 @@ func lset(tx *store.Tx, op indexOp) resp.Value {
 	return resp.OK
 }
 
-// linsertOp inserts item next to the first occurrence of pivot in the list at key.
 type linsertOp struct {
 	key, pivot, item []byte
 	after            bool
@@ -187,8 +186,8 @@ func linsert(tx *store.Tx, op linsertOp) resp.Value {
 	return resp.Int(int64(l.Len()))
 }
 
-// lrem removes the first op.index occurrences of op.item, the last ones if op.index is negative, or
-// all if it is 0.
+// lrem removes occurrences of op.item. It removes the first op.index occurrences if op.index is
+// positive, the last -op.index if it is negative, and all of them if it is 0.
 func lrem(tx *store.Tx, op indexOp) resp.Value {
 	e, err := find(&tx.Reader, op.key, store.TypeList)
 	if err != nil || e == nil {
@@ -206,7 +205,8 @@ func lrem(tx *store.Tx, op indexOp) resp.Value {
 		}
 	}
 	l.DeleteFunc(from, func(item []byte) (remove, more bool) {
-		tx.Spend(readWork + int64(len(item))) // the remaining items may be copied
+		// Charge for the bytes too, because retained items may be copied.
+		tx.Spend(readWork + int64(len(item)))
 		remove = bytes.Equal(item, op.item)
 		if remove {
 			removed++
@@ -233,8 +233,8 @@ func ltrim(tx *store.Tx, op rangeOp) resp.Value {
 	return resp.OK
 }
 
-// occurrences iterates over the indexes of want among the first limit items from one end of the
-// list.
+// occurrences iterates over the indexes of the items equal to want. It starts at the given end of
+// the list and examines at most limit items.
 func occurrences(r *store.Reader, l *collection.List, want []byte, from end, limit int) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		examined := 0
@@ -261,10 +261,10 @@ func occurrences(r *store.Reader, l *collection.List, want []byte, from end, lim
 type lposOp struct {
 	key, item []byte
 	from      end
-	rank      int64 // first match to return, counting from 1
-	many      bool  // the reply is an array
-	count     int64 // matches to return; 0 for all
-	maxLen    int64 // items to examine
+	rank      int64 // RANK: the first match to return, counting from 1
+	many      bool  // COUNT was given, so the reply is an array
+	count     int64 // maximum number of matches to return; 0 for all
+	maxLen    int64 // maximum number of items to examine
 }
 
 func parseLPos(args [][]byte) (lposOp, error) {
@@ -304,7 +304,7 @@ func (op *lposOp) parseOption(name, number []byte) (err error) {
 }
 
 func lpos(r *store.Reader, op lposOp) resp.Value {
-	if op.rank == math.MinInt64 { // its negation overflows
+	if op.rank == math.MinInt64 { // negating this rank overflows
 		return resp.Err(resp.ErrCountRange)
 	}
 	e, err := find(r, op.key, store.TypeList)

@@ -62,7 +62,6 @@ const (
 	lastEnd             // the tail of a list, or the highest score
 )
 
-// parseEnd parses one of the two keywords that name the first and the last end.
 func parseEnd(arg []byte, first, last string) (end, error) {
 	switch {
 	case is(arg, first):
@@ -73,12 +72,10 @@ func parseEnd(arg []byte, first, last string) (end, error) {
 	return 0, resp.ErrSyntax
 }
 
-// pushEvent and popEvent return the event names for this end of a list.
 func (at end) pushEvent() string { return [...]string{"lpush", "rpush"}[at] }
 
 func (at end) popEvent() string { return [...]string{"lpop", "rpop"}[at] }
 
-// item returns the item at this end of a list.
 func (at end) item(l *collection.List) []byte {
 	if at == firstEnd {
 		return l.At(0)
@@ -86,7 +83,6 @@ func (at end) item(l *collection.List) []byte {
 	return l.At(l.Len() - 1)
 }
 
-// items iterates over a list starting at this end.
 func (at end) items(l *collection.List) iter.Seq[[]byte] {
 	if at == firstEnd {
 		return l.From(0)
@@ -94,7 +90,8 @@ func (at end) items(l *collection.List) iter.Seq[[]byte] {
 	return l.Back(l.Len() - 1)
 }
 
-// pushedInOrder returns the contents of an empty list after pushing items onto this end in order.
+// pushedInOrder iterates over items in the order they would have if pushed one by one onto this end
+// of an empty list.
 func (at end) pushedInOrder(items [][]byte) iter.Seq[[]byte] {
 	if at == lastEnd {
 		return slices.Values(items)
@@ -108,7 +105,6 @@ func (at end) pushedInOrder(items [][]byte) iter.Seq[[]byte] {
 	}
 }
 
-// push adds a copy of item at this end.
 func (at end) push(l *collection.List, item []byte) {
 	if at == firstEnd {
 		l.Insert(0, item)
@@ -117,7 +113,6 @@ func (at end) push(l *collection.List, item []byte) {
 	}
 }
 
-// drop removes n items from this end.
 func (at end) drop(l *collection.List, n int) {
 	if at == firstEnd {
 		l.Delete(0, n)
@@ -152,7 +147,8 @@ func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
 	}
 }
 
-// popOp pops one element from the collection at key or, if many is set, up to count as an array.
+// popOp pops from the collection at key. If many is set, it pops up to count elements and replies
+// with an array; otherwise it pops one.
 type popOp struct {
 	key   []byte
 	many  bool
@@ -192,7 +188,6 @@ func pop(from end) func(tx *store.Tx, op popOp) resp.Value {
 	}
 }
 
-// popItem pops one item from the list at e.
 func popItem(tx *store.Tx, e *store.Entry, key []byte, from end) resp.Value {
 	before := from.pop(tx, e, key, 1)
 	return bulkBytes(from.item(&before))
@@ -234,8 +229,8 @@ type mpopOp struct {
 	count int64
 }
 
-// parseMPop parses "numkeys key [key ...] end [COUNT count]", where end is the keyword first or
-// last.
+// parseMPop parses "numkeys key [key ...] end [COUNT count]". first and last are the two keywords
+// allowed for end.
 func parseMPop(args [][]byte, first, last string) (mpopOp, error) {
 	n, err := parseAtLeast(1, args[0], resp.ErrNumKeys)
 	if err != nil {
@@ -272,7 +267,6 @@ func lmpop(tx *store.Tx, op mpopOp) resp.Value {
 	return resp.Array(resp.Bulk(clone(key)), popItems(tx, e, key, op.from, op.count))
 }
 
-// lmoveOp pops an item from one list and pushes it onto the same or another list.
 type lmoveOp struct {
 	from, to  []byte
 	take, put end

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P7: commands are charged for the elements and bytes that they process, so a transaction of such
-// commands has a limited running time.
+// P7: commands are charged for the elements and bytes that they process, which limits the running
+// time of a transaction.
 func TestSearchesAreCharged(t *testing.T) {
 	const items, size = 20_000, 1 << 20
 	m := newMemory(t, 2)
@@ -110,7 +110,7 @@ func TestLargeOffsetsAreHeavy(t *testing.T) {
 			t.Fatal(err)
 		}
 		if spec.Do.Heavy(args) != heavy {
-			t.Errorf("%s: heavy is %v", line, !heavy)
+			t.Errorf("%s: Heavy = %v, want the opposite", line, !heavy)
 		}
 	}
 }

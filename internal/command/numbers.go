@@ -13,18 +13,17 @@ import (
 )
 
 // This file parses two kinds of floating-point numbers. Scores and coordinates are doubles.
-// INCRBYFLOAT uses the 80-bit x87 format, like Redis on amd64: a 64-bit mantissa, rounding to even,
-// and binary exponents up to 2^14. Its result has at most 17 decimals.
+// INCRBYFLOAT uses the 80-bit x87 format, like Redis on amd64, which has a 64-bit mantissa, rounds
+// to even, and allows binary exponents up to 2^14. INCRBYFLOAT results have at most 17 decimals.
 const (
 	floatMantissa = 64
-	floatMaxExp   = 1 << 14        // for a mantissa in [0.5, 1)
+	floatMaxExp   = 1 << 14        // largest exponent, for a mantissa in [0.5, 1)
 	floatMinExp   = 4 - 64 - 1<<14 // exponent of the smallest subnormal number
 	floatDecimals = 17
 	floatMaxText  = 5*1024 - 1 // longer strings are rejected
 	floatWork     = 100        // cost per byte parsed or formatted
 )
 
-// parseStoredFloat parses the value of a key or field, and charges for it.
 func parseStoredFloat(tx *store.Tx, text []byte) (*big.Float, bool) {
 	tx.Spend(floatWork * int64(min(len(text), floatMaxText)))
 	return parseFloat(text)
@@ -128,10 +127,10 @@ func readDouble(text []byte) (f float64, exact, ok bool) {
 	return f, err == nil && (f != 0 || onlyZeros(digits, base)), true
 }
 
-// formatInt returns n in decimal form.
 func formatInt(n int64) []byte { return strconv.AppendInt(make([]byte, 0, 20), n, 10) }
 
-// parseAtLeast parses an integer of at least minValue, and returns err for any other input.
+// parseAtLeast parses an integer of at least minValue. It returns err if text is smaller or is not
+// an integer.
 func parseAtLeast(minValue int64, text []byte, err error) (int64, error) {
 	n, ok := decimal.Parse(text)
 	if !ok || n < minValue {
@@ -140,7 +139,7 @@ func parseAtLeast(minValue int64, text []byte, err error) (int64, error) {
 	return n, nil
 }
 
-// parseUpTo parses an integer from 0 to maxValue, and returns err for any other integer.
+// parseUpTo parses an integer from 0 to maxValue. It returns err if the integer is out of range.
 func parseUpTo(maxValue int64, text []byte, err error) (int64, error) {
 	n, notInteger := resp.ParseInt(text)
 	if notInteger != nil {

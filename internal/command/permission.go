@@ -7,9 +7,11 @@ import (
 )
 
 // permit returns an error if u, the call's user, may not make the call. Nothing is checked unless
-// hasUsers is set. An unrestricted user costs a few nanoseconds; pattern matching is charged to m.
-// Callers must look up u even for the server itself, because the lookup also resets which keys the
-// reader may see.
+// hasUsers is set. Checking an unrestricted user takes a few nanoseconds; pattern matching is
+// charged to m.
+//
+// Callers must look up u even for the server's own calls, because Reader.User also selects the user
+// that Reader.CanSeeKey checks.
 func (c *Call) permit(u *acl.User, hasUsers bool, m *store.Meter) error {
 	if c.User == "" || !hasUsers || u != nil && u.Permits(c.Spec.acl) {
 		return nil
@@ -20,8 +22,8 @@ func (c *Call) permit(u *acl.User, hasUsers bool, m *store.Meter) error {
 	return c.Spec.DenialError(c.Spec.denies(u, c.Args, m))
 }
 
-// Permit returns nil if u may call the command with these arguments, which must have a valid arity,
-// and otherwise the error reply. A nil u is a deleted user and has no permissions.
+// Permit returns the error reply if u may not call the command with args, which must have a valid
+// arity. A nil u is a deleted user and has no permissions.
 func (s *Spec) Permit(u *acl.User, args [][]byte) error {
 	return s.DenialError(s.Denies(u, args))
 }
@@ -42,8 +44,8 @@ func (s *Spec) DenialError(d acl.Denial, object []byte) error {
 	return resp.CommandDenied(s.FullName())
 }
 
-// Denies returns why u may not make a call, and the key, channel or option responsible. object
-// aliases args.
+// Denies returns the reason why u may not make a call, and the offending key, channel or option.
+// object aliases args.
 func (s *Spec) Denies(u *acl.User, args [][]byte) (denial acl.Denial, object []byte) {
 	return s.denies(u, args, new(store.Meter))
 }

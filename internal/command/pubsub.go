@@ -27,8 +27,8 @@ func PublishSpecs() []*Spec {
 }
 
 // Publishes reports whether the command sends a message through the log. Subscribers are not part
-// of the replicated state, so applying the command yields the message number. The client's node
-// then replies with the number of its own subscribers that received that message.
+// of the replicated state, so applying the command only yields a message number. The client's node
+// replaces that number with the count of its local subscribers that received the message.
 func (s *Spec) Publishes() bool { return s.Channels == OneChannel && s.Do.Route == RouteReplicated }
 
 type messageOp struct {

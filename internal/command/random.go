@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// randomWork is the cost of picking one random index.
 const randomWork = 200
 
 // randomOp is a call of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
@@ -20,8 +19,8 @@ type randomOp struct {
 	pairs  bool  // include each element's value or score
 }
 
-// reply returns the reply for a collection of n elements. at returns the name of the element at an
-// index and its value or score. Both must be immutable.
+// reply returns the reply for a collection of n elements. The at callback returns the name of
+// element i and its value or score, both of which must be immutable.
 func (op *randomOp) reply(r *store.Reader, n int, at func(i int) (name []byte, with resp.Value)) resp.Value {
 	if op.single {
 		if n == 0 {

@@ -31,7 +31,7 @@ func TestRandomFieldsAreDistinctAndUniform(t *testing.T) {
 	}
 	want := float64(rounds * 50 / fields)
 	for name, n := range picked {
-		if math.Abs(float64(n)-want) > want/2 { // five standard deviations
+		if math.Abs(float64(n)-want) > want/2 { // allow five standard deviations
 			t.Errorf("%s was returned %d times, want about %v", name, n, want)
 		}
 	}

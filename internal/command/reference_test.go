@@ -67,7 +67,6 @@ func TestLookupErrorsMatchRedis(t *testing.T) {
 	}
 }
 
-// ask sends a command to a session.
 func ask(tb testing.TB, s script.Session, args ...string) testkit.Reply {
 	tb.Helper()
 	r, err := s.Do("c1", args)

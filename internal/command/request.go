@@ -23,11 +23,11 @@ const (
 	Waiting
 )
 
-// Request is one unit submitted to the log: a command with RouteWrite or RouteReplicated, an EXEC,
-// or an inline read between such requests.
+// Request is one unit submitted to the log. It is a command with RouteWrite or RouteReplicated, an
+// EXEC, or a read that is executed inline between such requests.
 //
-// The submitter must not modify Args, Exec or the memory they reference until the batch is done. If
-// it stops waiting earlier, it must never reuse that memory.
+// The submitter must not modify Args, Exec or the memory they reference until the batch is done. A
+// submitter that stops waiting before then must never reuse that memory.
 type Request struct {
 	Call       // for a transaction, the EXEC command itself
 	Exec *Exec // set only for a transaction
@@ -60,26 +60,27 @@ func (r *Request) Any(pred func(c *Call) bool) bool {
 	return false
 }
 
-// Heavy reports whether the arguments indicate that the request may delay others by milliseconds.
-// Inline reads never do.
+// Heavy reports whether the request, judging by its arguments, may delay other requests by
+// milliseconds. An inline read is never heavy.
 func (r *Request) Heavy() bool {
 	if r.Exec == nil {
 		return r.Spec.Do.Route != RouteRead && r.Spec.Do.Heavy != nil && r.Spec.Do.Heavy(r.Args)
 	}
 	return slices.ContainsFunc(r.Exec.Queue, func(q Call) bool {
-		// Only the master runs a read-only script, so its work cannot be used to cut the entry
-		// short.
+		// A read-only script runs only on the master, so the other nodes cannot measure its work
+		// and end the entry early. Treat it as heavy up front.
 		readScript := q.RunsScript() && q.Spec.Do.Route == RouteRead
 		return readScript || q.Spec.Do.Heavy != nil && q.Spec.Do.Heavy(q.Args)
 	})
 }
 
-// MaxBatchReplyBytes limits the memory held by the replies of a batch. Beyond it, the remaining
-// requests are rejected, and the connection resubmits them after sending the replies.
+// MaxBatchReplyBytes limits the memory held by the replies of a batch. Once the limit is reached,
+// the remaining requests are rejected. The connection resubmits them after sending the replies.
 const MaxBatchReplyBytes = 16 << 20
 
 // Batch is a sequence of requests that one connection submits together: the writes of a pipeline
-// and the reads between them. It has one submitter at a time, which may reuse it after Done fires.
+// and the reads between them. A batch has one submitter at a time, and may be reused after Done
+// fires.
 type Batch struct {
 	Requests []Request
 	// Abandoned, if not nil, reports whether the client has disconnected, in which case a delayed
@@ -88,8 +89,8 @@ type Batch struct {
 	Abandoned func() bool
 	// Origin is the ID of the local connection that submits the batch, or 0.
 	Origin int64
-	// ToMaster is set if this node is a read-only replica and the batch, which changes users, must
-	// be forwarded to the master.
+	// ToMaster is set if the batch changes users and this node is a read-only replica, so the batch
+	// must be forwarded to the master.
 	ToMaster bool
 
 	left atomic.Int32
@@ -106,7 +107,7 @@ func (b *Batch) Reset() {
 }
 
 // ChangesShared reports whether any request changes replicated state other than keys, such as
-// users. Scripts cannot.
+// users. Scripts never change such state.
 func (b *Batch) ChangesShared() bool {
 	shares := func(c *Call) bool { return c.Spec.Do.Route == RouteReplicated && c.Spec.Do.Script == nil }
 	return slices.ContainsFunc(b.Requests, func(r Request) bool { return r.Any(shares) })

@@ -11,15 +11,15 @@ import (
 // the command has already succeeded at the source.
 func RewriteNewer(args [][]byte) [][][]byte {
 	switch strings.ToLower(string(args[0])) {
-	case "delex": // key [condition]
+	case "delex": // DELEX key [condition]
 		if len(args) > 1 {
 			return [][][]byte{{[]byte("DEL"), args[1]}}
 		}
-	case "set": // key value [condition] [options]
+	case "set": // SET key value [condition] [options]
 		if len(args) > 3 {
 			return [][][]byte{append(args[:3:3], withoutConditions(args[3:])...)}
 		}
-	case "msetex": // numkeys key value [key value ...] [condition] [options]
+	case "msetex": // MSETEX numkeys key value [key value ...] [condition] [options]
 		n, err := strconv.Atoi(string(args[min(1, len(args)-1)]))
 		if err != nil || n < 1 || n > (len(args)-2)/2 {
 			break
@@ -34,7 +34,6 @@ func RewriteNewer(args [][]byte) [][][]byte {
 	return [][][]byte{args}
 }
 
-// withoutConditions returns the options of a SET-like command without its conditions.
 func withoutConditions(options [][]byte) (rest [][]byte) {
 	for i := 0; i < len(options); i++ {
 		switch strings.ToLower(string(options[i])) {

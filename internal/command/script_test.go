@@ -121,7 +121,6 @@ func byteArgs(args []string) [][]byte {
 	return out
 }
 
-// limits holds the settings of the stores under test.
 var limits = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, ScriptTimeLimitMilli: 21}
 
 // newStore returns a store configured with limits.
@@ -162,7 +161,7 @@ func (m *memory) Do(conn string, args []string) (testkit.Reply, error) {
 }
 
 func (m *memory) run(conn string, args [][]byte) resp.Value {
-	// Normally handled by the connection.
+	// SELECT is normally handled by the connection.
 	if len(args) == 2 && strings.EqualFold(string(args[0]), "select") {
 		db, _ := strconv.Atoi(string(args[1]))
 		m.db[conn] = db
@@ -178,20 +177,19 @@ func (m *memory) run(conn string, args [][]byte) resp.Value {
 	return m.dispatch(spec, m.db[conn], args)
 }
 
-// dispatch executes a command according to its route.
 func (m *memory) dispatch(spec *command.Spec, db int, args [][]byte) resp.Value {
 	switch spec.Do.Route {
 	case command.RouteRead:
 		return m.read(spec, db, args)
 	case command.RouteLocal:
 		return spec.Do.Local(nil, args)
-	default: // writes
+	default: // RouteWrite and RouteReplicated
 	}
 	var reply resp.Value
 	c := command.Call{Spec: spec, DB: db, Args: args}
 	m.update(func(tx *store.Tx) { reply = c.Write(tx, m) })
 	if spec.Do.Wait != nil && reply.Kind() == resp.KindNull {
-		return resp.NullArray // as if it had timed out
+		return resp.NullArray // a blocking command with no data times out immediately
 	}
 	return reply
 }

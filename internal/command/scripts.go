@@ -22,7 +22,6 @@ func ScriptSpecs() []*Spec {
 // scripting implements the scripting commands.
 type scripting struct{ engine *script.Engine }
 
-// scriptFlags holds the flags common to all commands that run scripts.
 const scriptFlags = FlagNoScript | FlagStale | FlagSkipMonitor | FlagNoMandatoryKeys | FlagMovableKeys
 
 func scriptKeys(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 2, KeyNum: 1, Step: 1}} }
@@ -54,7 +53,6 @@ func (x *scripting) runSpecs() []*Spec {
 	}
 }
 
-// scriptRunner is the body of a command that runs a script.
 type scriptRunner func(sc *ScriptContext, c scriptCall) resp.Value
 
 // scriptHandler returns the handler for a command that runs a script.
@@ -68,9 +66,8 @@ func scriptHandler(route Route, parse func(args [][]byte) (scriptCall, error), r
 	}}
 }
 
-// scriptCall holds the arguments of a script or function call.
 type scriptCall struct {
-	script     []byte // source code, SHA-1, or function name
+	script     []byte // the source code, SHA-1 or function name, depending on the command
 	keys, args [][]byte
 }
 
@@ -101,11 +98,10 @@ func parseShaCall(args [][]byte) (scriptCall, error) {
 // compileWork is the cost of compiling one byte of a script.
 const compileWork = 100
 
-// cachedWork returns the cost of using compiled code of the given size. It limits how often a
-// request can force a node to recompile code that was evicted from its cache.
+// cachedWork returns the cost of using compiled code of the given size. The charge limits how often
+// a request can force a node to recompile code that was evicted from the node's cache.
 func cachedWork(size int) int64 { return int64(size) / 2 }
 
-// eval runs a script given as source code.
 func (x *scripting) eval(sc *ScriptContext, c scriptCall) resp.Value {
 	name := script.SHA1(c.script)
 	sc.Spend(int64(len(c.script)))
@@ -117,7 +113,6 @@ func (x *scripting) eval(sc *ScriptContext, c scriptCall) resp.Value {
 	return x.run(sc, name, text, loaded, c)
 }
 
-// evalSha runs a script identified by its SHA-1.
 func (x *scripting) evalSha(sc *ScriptContext, c scriptCall) resp.Value {
 	var buf [maxName]byte
 	name := string(fold(&buf, c.script))
@@ -138,9 +133,9 @@ func lookupScript(s *store.Scripts, name string) (text string, loaded, known boo
 	return text, false, known
 }
 
-// CompileScripts precompiles the scripts and libraries of a restored state for as long as proceed
-// returns true, which may take seconds. This is optional, but otherwise the first call of each
-// script blocks other commands while it compiles.
+// CompileScripts precompiles the scripts and libraries of a restored state, which may take seconds.
+// It stops early if proceed returns false. Precompiling is optional, but without it the first call
+// of each script blocks other commands while the script compiles.
 func (t *Table) CompileScripts(stored *store.Scripts, proceed func() bool) {
 	if eval := t.ByName("eval"); eval != nil {
 		eval.Do.compile(stored, proceed)
@@ -154,7 +149,7 @@ func (x *scripting) compile(stored *store.Scripts, proceed func() bool) {
 		}
 		switch s.Kind {
 		case store.ScriptLoaded, store.ScriptRecent:
-			// The error is reported when the script is called.
+			// A compile error is reported later, when the script is called.
 			_, _ = x.engine.Compile(s.Name, s.Text)
 		case store.ScriptLibrary:
 			_, _ = x.engine.Library(s.Text)

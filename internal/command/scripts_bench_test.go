@@ -15,8 +15,7 @@ else
     return 0
 end`
 
-// BenchmarkRelease acquires a lock and releases it, with DEL and with the script that lock
-// libraries use.
+// BenchmarkRelease compares releasing a lock with DEL and with the script that lock libraries use.
 func BenchmarkRelease(b *testing.B) {
 	for _, c := range []struct {
 		name string

@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// allNodesTips returns the command tips for commands that affect the scripts of all nodes.
 func allNodesTips() []string {
 	return []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 }
@@ -59,17 +58,17 @@ func killSpec(since, summary string) *Spec {
 }
 
 // parseFlushMode accepts and ignores [ASYNC | SYNC].
-func parseFlushMode(wrong error) func(args [][]byte) (none, error) {
+func parseFlushMode(errSyntax error) func(args [][]byte) (none, error) {
 	return func(args [][]byte) (none, error) {
 		if len(args) > 3 || len(args) == 3 && !is(args[2], "async") && !is(args[2], "sync") {
-			return none{}, wrong
+			return none{}, errSyntax
 		}
 		return none{}, nil
 	}
 }
 
-// load stores a script. If loaded scripts are at their memory limit, it goes into the evictable
-// EVAL cache instead.
+// load implements SCRIPT LOAD. If the loaded scripts have reached their memory limit, it puts the
+// script in the evictable EVAL cache instead.
 func (x *scripting) load(tx *store.Tx, text []byte) resp.Value {
 	name := script.SHA1(text)
 	tx.Spend(int64(len(text)))

@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// scriptCallWork is the overhead of each command that a script calls.
 const scriptCallWork = 500
 
 // ScriptContext executes the commands that a script calls, all of which go through its Call method.
@@ -25,11 +24,11 @@ type ScriptContext struct {
 	wrote    bool  // the script has called a write command
 	readOnly bool  // write commands are rejected
 	allowOOM bool  // commands are allowed even when out of memory
-	slot     int   // slot of the keys so far, in cluster mode
+	slot     int   // in cluster mode, the slot of the keys accessed so far
 	anySlot  bool  // in cluster mode, each command may use a different slot
 	overrun  bool  // a command has exceeded store.MaxWork
 	memory   int64 // memory limit in bytes
-	argCount int32 // total arguments of the commands so far
+	argCount int32 // total number of arguments in the commands called so far
 
 	abort resp.Error // why the script was aborted, for the ScriptMonitor
 }
@@ -56,7 +55,7 @@ func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 		return resp.Err(err)
 	}
 	if err := c.Spec.Do.Check(args); err != nil {
-		// Fail before allocating a version, so that all nodes agree on later versions.
+		// Fail before allocating a version number, so that all nodes agree on later versions.
 		return resp.Err(err)
 	}
 	before := sc.r.Work()
@@ -67,7 +66,6 @@ func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 	return reply
 }
 
-// execute runs a command that has passed all checks.
 func (sc *ScriptContext) execute(c *Call) resp.Value {
 	if sc.tx != nil {
 		sc.tx.BeginNested(sc.db)
@@ -78,7 +76,7 @@ func (sc *ScriptContext) execute(c *Call) resp.Value {
 	reply := c.run(sc.r, sc.tx, sc.observer)
 	sc.db = sc.r.DB()
 	if c.Spec.Publishes() && !reply.IsError() {
-		return resp.Zero // the receiver count depends on the node
+		return resp.Zero // the real number of receivers differs between nodes
 	}
 	return reply
 }
@@ -200,17 +198,17 @@ func (sc *ScriptContext) applyFlags(f script.Flags) error {
 // Spend charges work to the script.
 func (sc *ScriptContext) Spend(work int64) { sc.r.Spend(work) }
 
-// Left returns the script's remaining work.
+// Left returns the script's remaining work budget.
 func (sc *ScriptContext) Left() int64 { return sc.r.Left() }
 
 // Random64 returns the seed for the script's random numbers.
 func (sc *ScriptContext) Random64() uint64 { return sc.r.Random64() }
 
-// MemoryLeft returns the script's memory limit minus what its changes hold.
+// MemoryLeft returns the script's memory limit minus the memory held by its changes.
 func (sc *ScriptContext) MemoryLeft() int64 {
 	switch {
 	case sc.overrun:
-		return -1 // aborts the script
+		return -1 // a negative result aborts the script
 	case sc.tx == nil:
 		return sc.memory
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/script"
 )
 
-// ScriptMonitor is notified of every script and function that runs, in the log or as a read. It
-// cannot influence the result. Its methods are called under the store's lock, possibly
-// concurrently, and must be fast.
+// ScriptMonitor is notified of every script and function that runs, whether replicated or
+// read-only. It cannot influence the result. Its methods are called under the store's lock,
+// possibly concurrently, and must be fast.
 type ScriptMonitor interface {
 	// ScriptStarted returns the current time, which is passed back in ScriptRun.Started.
 	ScriptStarted() time.Duration
@@ -22,15 +22,14 @@ type ScriptMonitor interface {
 type ScriptRun struct {
 	Call       *Call // valid only during ScriptEnded
 	Started    time.Duration
-	Replicated bool // every node runs the script; otherwise it is a read on this node
-	// Abort is the reply to a script that exceeded a limit, and otherwise empty.
+	Replicated bool // true if every node runs the script, false for a local read
+	// Abort is the error reply if the script exceeded a limit, and is otherwise empty.
 	Abort resp.Error
 }
 
-// MonitorScripts reports the scripts of t's commands to m. Call it before t is used.
+// MonitorScripts makes the table report every script run to m. Call it before t is used.
 func (t *Table) MonitorScripts(m ScriptMonitor) { t.monitor = m }
 
-// runMonitored runs a script and reports it to the table's ScriptMonitor.
 func (sc *ScriptContext) runMonitored(run scriptRunner, c scriptCall) resp.Value {
 	if m := sc.outer.Spec.table.monitor; m != nil {
 		started := m.ScriptStarted()

@@ -63,7 +63,7 @@ func (m *memory) evalInt(t *testing.T, want int64, text string, args ...string) 
 	}
 }
 
-// setScriptLimits sets script-time-limit and script-memory-limit. Zero is the default.
+// setScriptLimits sets script-time-limit and script-memory-limit. Zero selects the default.
 func (m *memory) setScriptLimits(milli, bytes int64) {
 	m.update(func(tx *store.Tx) {
 		tx.ChangeSystem(func(s *store.System) { s.Settings.ScriptTimeLimitMilli, s.Settings.ScriptMemoryBytes = milli, bytes })
@@ -84,7 +84,7 @@ func TestScriptsDeleteByPatternInLargeDatabasesWithDefaultSettings(t *testing.T)
 }
 
 // P7: the data that a script adds counts toward its memory limit, as do its undo records and
-// events. Values that it replaces, moves or modifies slightly do not.
+// events. Replacing, moving or slightly modifying a value does not count.
 func TestChangesCountTowardTheScriptMemoryLimit(t *testing.T) {
 	const limit = 8 << 20
 	m := withJobs(t, 3*limit/600)
@@ -115,8 +115,8 @@ func TestChangesCountTowardTheScriptMemoryLimit(t *testing.T) {
 	}
 }
 
-// P7: the scripts of a transaction share both limits, and a command within a script has the same
-// limit as any other command.
+// P7: the scripts of a transaction share the time and memory limits. A command called by a script
+// has the same work limit as any other command.
 func TestScriptLimitsApplyToTheWholeRequest(t *testing.T) {
 	m := newMemory(t, 2)
 	m.setScriptLimits(200, 8<<20)
@@ -137,13 +137,13 @@ func TestScriptLimitsApplyToTheWholeRequest(t *testing.T) {
 			after = (&command.Call{Spec: m.table.ByName("set"), Args: byteArgs([]string{"SET", "k", "v"})}).Write(tx, m)
 		})
 		if string(last.Bytes()) != string(want) || after.IsError() {
-			t.Errorf("%s: got %.80s, and then %s", text, last.Append(nil, 2), after.Append(nil, 2))
+			t.Errorf("%s: the script replied %.80s, and the following SET replied %s", text, last.Append(nil, 2), after.Append(nil, 2))
 		}
 	}
 }
 
-// The memory that a script no longer holds is available to the next one, so that a transaction can
-// add many jobs with one script each. Changes at the ends of a large list hold little memory.
+// Memory that one script has released is available to the next, so a transaction can add many jobs
+// with one script call per job. Pushing to and popping from a large list holds little memory.
 func TestSmallChangesFitTheScriptMemoryLimit(t *testing.T) {
 	const addJob = `local id = redis.call('incr', 'id') redis.call('hset', id, 'data', ('x'):rep(100))
 		redis.call('lpush', 'wait', id) return redis.call('zadd', 'priority', 1, id)`
@@ -162,8 +162,8 @@ func TestSmallChangesFitTheScriptMemoryLimit(t *testing.T) {
 	m.evalInt(t, 0, `for i = 1, 15000 do redis.call('rpush', 'wait', i) redis.call('rpop', 'wait') end return 0`)
 }
 
-// BenchmarkScriptCalibration reports the CPU time of typical scripts per nominal time, which should
-// be between 1/3 and 3.
+// BenchmarkScriptCalibration reports the ratio of real CPU time to nominal time for typical
+// scripts. The ratio should be between 1/3 and 3.
 func BenchmarkScriptCalibration(b *testing.B) {
 	jobs, sessions := withJobs(b, 20_000), withSessions(b, 500_000)
 	for _, c := range []struct {
@@ -218,7 +218,7 @@ func TestPermissionChecksAreCharged(t *testing.T) {
 		m.update(func(tx *store.Tx) {
 			c := command.Call{Spec: table.ByName(args[0]), Args: byteArgs(args), User: "app"}
 			if reply := c.Write(tx, m); reply.IsError() || tx.Work() < 100*int64(len(key))/16 {
-				t.Errorf("%s: got %s for %d work", args[0], reply.Append(nil, 2), tx.Work())
+				t.Errorf("%s replied %s and was charged %d units of work", args[0], reply.Append(nil, 2), tx.Work())
 			}
 		})
 	}

@@ -68,7 +68,7 @@ func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], err
 		}
 		sets[i] = r.Set(e)
 	}
-	limit, size := int64(0), int64(0) // upper bounds on the result's members and bytes
+	limit, size := int64(0), int64(0) // upper bounds on the result's member count and size in bytes
 	for _, s := range m.superset(sets) {
 		b := s.Body()
 		limit += int64(b.Len)
@@ -107,7 +107,7 @@ func (m setMerge) write(event string) func(tx *store.Tx, keys [][]byte) resp.Val
 	}
 }
 
-// interCardOp counts the members of an intersection, up to limit unless that is 0.
+// interCardOp is a call of SINTERCARD. A limit of 0 means no limit.
 type interCardOp struct {
 	keys  [][]byte
 	limit int64

@@ -28,8 +28,8 @@ func fill(t *testing.T, m *memory, command, text string, n int) {
 	}
 }
 
-// P7: slow merges and sorts are rejected based on their size, before they hold the lock for long.
-// Similar but fast ones are accepted.
+// P7: merges and sorts that would be slow are rejected up front, based on their input size, so they
+// never hold the lock for long. Similar commands that are fast are accepted.
 func TestSlowMergesAndSortsAreRejected(t *testing.T) {
 	const large = 300_000
 	m := newMemory(t, 2)
@@ -59,7 +59,7 @@ func TestSlowMergesAndSortsAreRejected(t *testing.T) {
 	} {
 		got := script.Render(ask(t, m, strings.Fields(c.line)...))
 		if done := got != rejected; done != c.done || done && strings.HasPrefix(got, "-") {
-			t.Errorf("%.60s: %.100s, done %t", c.line, got, c.done)
+			t.Errorf("%.60s replied %.100s; want accepted = %t", c.line, got, c.done)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func TestSPopRemovesOnlyReturnedMembers(t *testing.T) {
 		left := ask(t, m, "SMEMBERS", "set").Strings()
 		all := slices.Sorted(slices.Values(slices.Concat(popped, left)))
 		if len(popped) != c.popped || len(slices.Compact(all)) != c.members {
-			t.Errorf("%d of %d: %d popped, %d left, %d in total", c.popped, c.members, len(popped), len(left), len(all))
+			t.Errorf("SPOP of %d from %d members: %d popped, %d left, %d in total", c.popped, c.members, len(popped), len(left), len(all))
 		}
 	}
 }

@@ -45,8 +45,8 @@ var crc16Table = func() (table [256]uint16) {
 	return table
 }()
 
-// SameSlot returns the common slot of two parts of a request, either of which may be NoSlot, or an
-// error if they differ.
+// SameSlot returns the slot that a and b have in common, or an error if they differ. NoSlot is
+// compatible with any slot.
 func SameSlot(a, b int) (slot int, err error) {
 	switch {
 	case a == NoSlot:

@@ -67,8 +67,8 @@ func memberReads() []*Spec {
 // zaddOp sets or increments the scores of members of the sorted set at key.
 type zaddOp struct {
 	key []byte
-	// nx only adds new members, and xx only updates existing ones. gt and lt update a score only if
-	// it increases or decreases, respectively.
+	// nx only adds new members, and xx only updates existing ones. gt only raises a score, and lt
+	// only lowers it.
 	nx, xx, gt, lt bool
 	changed        bool // CH: the reply also counts updated members
 	increment      bool // INCR: add to the score of the single member
@@ -127,7 +127,8 @@ func parseZIncrBy(args [][]byte) (zaddOp, error) {
 	return zaddOp{key: args[1], increment: true, members: []collection.Member{{Name: args[3], Score: by}}}, nil
 }
 
-// permits reports whether the options allow setting score. old is the current score, if found.
+// permits reports whether the options allow setting a member's score. If the member exists, found
+// is true and old is its current score.
 func (op *zaddOp) permits(score, old float64, found bool) bool {
 	if !found {
 		return !op.xx
@@ -168,7 +169,7 @@ func zincr(tx *store.Tx, e *store.Entry, op *zaddOp) resp.Value {
 	old, found := z.Score(m.Name)
 	m.Score += old
 	switch {
-	case found && op.nx: // even if the sum is NaN
+	case found && op.nx: // NX skips an existing member even if the sum is NaN
 		return resp.Null
 	case math.IsNaN(m.Score):
 		return resp.Err(resp.ErrScoreNaN)
@@ -178,7 +179,7 @@ func zincr(tx *store.Tx, e *store.Entry, op *zaddOp) resp.Value {
 		z.Set(m)
 		storeCollection(tx, e, op.key, store.TypeSortedSet, z.Body(), "zincr")
 	}
-	return resp.Double(m.Score + 0) // normalize -0
+	return resp.Double(m.Score + 0) // adding 0 turns -0 into 0
 }
 
 func zrem(tx *store.Tx, op namesOp) resp.Value {
@@ -215,7 +216,6 @@ func zmscore(r *store.Reader, op namesOp) resp.Value {
 	return eachName(r, op.names, func(name []byte) resp.Value { return scoreOf(&z, name) })
 }
 
-// scoreOf returns the score of a member as a reply, or null if it does not exist.
 func scoreOf(z *collection.SortedSet, name []byte) resp.Value {
 	score, found := z.Score(name)
 	if !found {

@@ -18,8 +18,8 @@ func lowest(*collection.SortedSet) int { return 0 }
 
 func highest(z *collection.SortedSet) int { return z.Len() }
 
-// boundParser parses one end of a range. The bound lies after the matching members if upper is set,
-// and before them otherwise.
+// boundParser parses one end of a range. An upper bound lies after the members in the range, and a
+// lower bound lies before them.
 type boundParser func(text []byte, upper bool) (rangeBound, error)
 
 // parseRankBound parses a rank, which counts from the end if negative.
@@ -48,7 +48,7 @@ func parseScoreBound(text []byte, upper bool) (rangeBound, error) {
 			return nil, resp.ErrScoreRange
 		}
 	}
-	if exclusive != upper { // the bound lies before the next higher score
+	if exclusive != upper { // the bound lies after the members with this score
 		if math.IsInf(score, 1) {
 			return highest, nil
 		}
@@ -57,9 +57,9 @@ func parseScoreBound(text []byte, upper bool) (rangeBound, error) {
 	return func(z *collection.SortedSet) int { return z.Search(score, nil) }, nil
 }
 
-// parseLexBound parses a name prefixed with "[" (inclusive) or "(" (exclusive), or "-" or "+" for
-// the ends. All members are assumed to have the same score. Otherwise Redis's result is
-// unspecified, and here the range applies to the members with the lowest score.
+// parseLexBound parses a name prefixed with "[" (inclusive) or "(" (exclusive). "-" and "+" denote
+// the ends of the set. All members are assumed to have the same score. If they do not, Redis's
+// result is unspecified; Holdfast applies the range to the members with the lowest score.
 func parseLexBound(text []byte, upper bool) (rangeBound, error) {
 	switch {
 	case string(text) == "-":
@@ -70,7 +70,7 @@ func parseLexBound(text []byte, upper bool) (rangeBound, error) {
 		return nil, resp.ErrLexRange
 	}
 	name, exclusive := text[1:], text[0] == '('
-	if exclusive != upper { // the bound lies before the next name
+	if exclusive != upper { // the bound lies after the member with this name
 		name = append(bytes.Clone(name), 0)
 	}
 	return func(z *collection.SortedSet) int {
@@ -90,8 +90,8 @@ func mirrored(c rangeBound) rangeBound {
 type selection struct {
 	from, to rangeBound // from is the low end, even if reverse is set
 	reverse  bool
-	offset   int64 // members to skip; if negative, all
-	count    int64 // maximum number of members; if negative, unlimited
+	offset   int64 // number of members to skip; a negative offset skips all
+	count    int64 // maximum number of members; negative for no limit
 }
 
 // members returns the selected members of z, which must not be modified afterward.
@@ -150,8 +150,8 @@ func memberNames(n int, all iter.Seq[collection.Member]) resp.Value {
 	})
 }
 
-// memberPairs returns n members and their scores as a reply, as pairs for KindPairs or flat for
-// KindArray. The members must be immutable.
+// memberPairs returns n members and their scores as a reply. KindPairs groups them in pairs, and
+// KindArray returns a flat list. The members must be immutable.
 func memberPairs(kind resp.Kind, n int, all iter.Seq[collection.Member]) resp.Value {
 	return resp.Lazy(kind, 2*n, func(yield func(resp.Value) bool) {
 		for m := range all {

@@ -74,7 +74,7 @@ func combineSpecs() []*Spec {
 // combineOp is a union, intersection or difference of sorted sets.
 type combineOp struct {
 	combination
-	destination []byte // nil if the result is returned
+	destination []byte // nil if the result is returned instead of stored
 	keys        [][]byte
 	weights     []float64 // one per key; nil if all are 1
 	aggregate   aggregate // combines a member's scores from several sets
@@ -83,7 +83,7 @@ type combineOp struct {
 	limit       int64 // LIMIT of ZINTERCARD; 0 for none
 }
 
-// combination computes the members of the result. It may reorder in.
+// combination computes the members of the result. It may reorder its inputs.
 type combination func(r *store.Reader, in []source, a aggregate) []collection.Member
 
 // combineForm describes the argument syntax of one command.
@@ -92,10 +92,9 @@ type combineForm struct {
 	combination
 	weighted bool // accepts WEIGHTS and AGGREGATE
 	store    bool // the first key is the destination
-	count    bool // only counts the members
+	count    bool // the reply is only the number of members
 }
 
-// parse parses "numkeys key [key ...]" and the options that follow.
 func (f combineForm) parse(args [][]byte) (combineOp, error) {
 	op := combineOp{combination: f.combination, aggregate: addScores}
 	args = args[1:]
@@ -122,7 +121,6 @@ func (f combineForm) parse(args [][]byte) (combineOp, error) {
 	return op, nil
 }
 
-// parseOption parses the first option and returns the number of arguments consumed.
 func (f combineForm) parseOption(op *combineOp, options [][]byte) (consumed int, err error) {
 	switch arg := options[0]; {
 	case f.weighted && is(arg, "weights") && len(options) > len(op.keys):
@@ -151,7 +149,6 @@ func (f combineForm) parseOption(op *combineOp, options [][]byte) (consumed int,
 	return 0, resp.ErrSyntax
 }
 
-// aggregate combines two scores.
 type aggregate func(a, b float64) float64
 
 func parseAggregate(arg []byte) (aggregate, error) {
@@ -193,7 +190,7 @@ type source struct {
 	sorted  collection.SortedSet // used if plain is nil
 	plain   *collection.Set
 	weight  float64
-	counted bool // every score is treated as 1
+	counted bool // AGGREGATE COUNT: every score is treated as 1
 }
 
 // sources looks up the inputs of op. A missing key is an empty set.
@@ -261,7 +258,7 @@ const uniteWork = 400
 func unite(r *store.Reader, in []source, a aggregate) []collection.Member {
 	smallestFirst(in)
 	var all []collection.Member
-	indexes := map[string]int{} // indexes into all
+	indexes := map[string]int{} // maps a member's name to its index in all
 	for i := range in {
 		for m := range in[i].all() {
 			if r.Spend(uniteWork + int64(len(m.Name))); r.Left() < 0 {
@@ -295,8 +292,8 @@ func intersect(r *store.Reader, in []source, a aggregate) []collection.Member {
 	return common
 }
 
-// eachCommon sorts the inputs by size and calls fn for each member of the smallest that is in all
-// others, until fn returns false.
+// eachCommon calls fn for each member that is in all inputs, until fn returns false. It sorts the
+// inputs by size, and passes the member as stored in the smallest one.
 func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool) {
 	smallestFirst(in)
 	for m := range in[0].all() {

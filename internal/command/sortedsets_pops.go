@@ -50,8 +50,8 @@ func zmpop(tx *store.Tx, op mpopOp) resp.Value {
 	return resp.Array(resp.Bulk(clone(key)), memberArrays(popped.n, popped.all()))
 }
 
-// popMembers executes op. It returns the key that it popped from, or nil if none exists, and the
-// popped members.
+// popMembers pops members from the first non-empty sorted set in op.keys. It returns that key and
+// the popped members. key is nil if none of the keys exists.
 func popMembers(tx *store.Tx, op mpopOp) (key []byte, popped memberSpan, err error) {
 	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeSortedSet)
 	if err != nil || e == nil {

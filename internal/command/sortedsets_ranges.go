@@ -82,17 +82,15 @@ func rangeWrites() []*Spec {
 	}
 }
 
-// rangeKind specifies how the bounds of a range are interpreted.
 type rangeKind uint8
 
 const (
-	anyRange rangeKind = iota // determined by the options; ranks by default
+	anyRange rangeKind = iota // ZRANGE: by rank unless an option says otherwise
 	rankRange
 	scoreRange
-	lexRange // names of members with equal scores
+	lexRange // by name, among members with equal scores
 )
 
-// boundParser returns the parser for the bounds of this kind of range.
 func (k rangeKind) boundParser() boundParser {
 	switch k {
 	case scoreRange:
@@ -108,17 +106,15 @@ func (k rangeKind) boundParser() boundParser {
 type rangeForm struct {
 	kind    rangeKind
 	reverse bool // descending order
-	store   bool // the result is stored
+	store   bool // the result is stored instead of returned
 }
 
-// zrangeOp selects a range of the sorted set at key.
 type zrangeOp struct {
 	key []byte
 	selection
 	withScores bool
 }
 
-// parse parses the key, the two bounds, and the options.
 func (f rangeForm) parse(args [][]byte) (zrangeOp, error) {
 	op := zrangeOp{key: args[1], selection: selection{count: -1}}
 	free := f.kind == anyRange
@@ -156,8 +152,8 @@ func (f rangeForm) parse(args [][]byte) (zrangeOp, error) {
 	return op, op.parseBounds(args[2], args[3], f)
 }
 
-// parseBounds parses the two bounds. In a reversed range the upper bound comes first, except for
-// ranks, which instead count from the highest score.
+// parseBounds parses the two bounds. A reversed score or lexicographic range has its upper bound
+// first. A reversed rank range keeps the order, but counts from the highest score.
 func (s *selection) parseBounds(first, last []byte, f rangeForm) (err error) {
 	at := f.kind.boundParser()
 	s.reverse = f.reverse
@@ -197,7 +193,6 @@ func zcount(r *store.Reader, op zrangeOp) resp.Value {
 	return resp.Int(int64(op.members(r.SortedSet(e)).n))
 }
 
-// removeRange returns a handler that removes the members in a range.
 func removeRange(event string) func(tx *store.Tx, op zrangeOp) resp.Value {
 	return func(tx *store.Tx, op zrangeOp) resp.Value {
 		e, err := find(&tx.Reader, op.key, store.TypeSortedSet)
@@ -210,11 +205,11 @@ func removeRange(event string) func(tx *store.Tx, op zrangeOp) resp.Value {
 	}
 }
 
-// pruneWork is the cost per member of a sorted set when a large range is removed from it.
+// pruneWork is the cost per member of scanning a whole sorted set to remove a large range.
 const pruneWork = 45
 
-// remove removes the span's members from the sorted set at e, from which the span was taken. The
-// span remains valid.
+// remove deletes the span's members from the sorted set at e, which must be the set that the span
+// refers to. The span remains valid.
 func (r memberSpan) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
 	if r.n == 0 {
 		return
@@ -223,11 +218,11 @@ func (r memberSpan) remove(tx *store.Tx, e *store.Entry, key []byte, event strin
 	if r.reverse {
 		from -= r.n - 1
 	}
-	// DeleteRange picks the cheapest strategy: per removed member, per remaining member, or a full
-	// scan.
+	// Charge for the cheapest of DeleteRange's strategies: deleting each member in the range,
+	// copying the remaining members, or scanning the whole set.
 	all, removed := int64(r.set.Len()), int64(r.n)
 	if tx.Spend(min(changesWork(e, r.n), changeWork*(all-removed+1), pruneWork*all)); tx.Left() < 0 {
-		return // the command will be undone
+		return // work limit exceeded; the command will be rolled back
 	}
 	z := tx.SortedSet(e)
 	z.DeleteRange(from, from+r.n)
@@ -238,7 +233,6 @@ func (r memberSpan) remove(tx *store.Tx, e *store.Entry, key []byte, event strin
 	storeCollection(tx, e, key, store.TypeSortedSet, rest, event)
 }
 
-// zrangeStoreOp stores a range of members in another key.
 type zrangeStoreOp struct {
 	destination []byte
 	zrangeOp
@@ -263,7 +257,7 @@ func storeMembers(tx *store.Tx, key []byte, members iter.Seq[collection.Member],
 	z.Load(func(yield func(collection.Member) bool) {
 		for m := range members {
 			if tx.Spend(loadWork[rdb.SortedSet] + 3*int64(len(m.Name))); tx.Left() < 0 || !yield(m) {
-				return // the command will be undone
+				return // if the work limit is exceeded, the command will be rolled back
 			}
 		}
 	})

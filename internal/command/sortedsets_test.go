@@ -40,12 +40,12 @@ func TestParseDoubleAcceptsCSyntax(t *testing.T) {
 		"1": 1, "+1.5": 1.5, "-.5": -0.5, "5.": 5, "1e3": 1000, "0x10": 16, "0X1p4": 16, "0x.8": 0.5, "1e-320": 1e-320, "0e999": 0, "-0x0": 0,
 	} {
 		if got, ok := command.ParseDouble([]byte(text)); !ok || got != want {
-			t.Errorf("%q is %v, %v", text, got, ok)
+			t.Errorf("ParseDouble(%q) = %v, %v", text, got, ok)
 		}
 	}
 	for _, text := range []string{"", " 1", "1 ", "nan", "1e999", "-1e999", "1e-999", "0x", "0x1p-9999", "1_0", "0x_1", "1e", "--1", "+-1", ".", "1,5", "inf1"} {
 		if got, ok := command.ParseDouble([]byte(text)); ok {
-			t.Errorf("%q is %v", text, got)
+			t.Errorf("ParseDouble(%q) = %v, want an error", text, got)
 		}
 	}
 }

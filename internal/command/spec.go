@@ -1,6 +1,6 @@
-// Package command defines and executes commands. A Spec is the single description of a command,
-// from which dispatch, validation, the COMMAND replies, metrics, documentation and tests are
-// derived. The package also implements the data commands, with files named by command group, and
+// Package command defines and executes commands. A Spec is the single description of a command;
+// dispatch, validation, the COMMAND replies, metrics, documentation and tests are all derived from
+// it. The package also implements the data commands, in files named after their command group, and
 // executes them through Call. It is deterministic: it uses no clock, network or goroutines, and the
 // result of a command depends only on the store and the arguments.
 package command
@@ -39,11 +39,11 @@ const (
 	FlagBlocking                      // may block
 	FlagLoading                       // allowed while the node is loading
 	FlagStale                         // allowed on a replica without a master
-	FlagFast                          // O(1) or O(log N); such reads can run inline
+	FlagFast                          // O(1) or O(log N); a fast read can run inline
 	FlagNoAuth                        // allowed before AUTH
 	FlagNoMulti                       // not allowed inside MULTI
 	FlagMovableKeys                   // keys cannot be found by position alone
-	FlagSkipMonitor                   // MONITOR shows it before it runs instead of after
+	FlagSkipMonitor                   // MONITOR shows the command before it runs, not after
 	FlagSkipSlowlog                   // not recorded by SLOWLOG
 	FlagNoAsyncLoading
 	FlagNoMandatoryKeys
@@ -91,11 +91,11 @@ type Keys struct {
 	// Search, if not nil, returns the index of the single key, or 0 if there is none. COMMAND INFO
 	// reports such a specification as "unknown".
 	Search func(args [][]byte) int
-	// Derived means that Search finds a pattern from which key names are derived. The user then
-	// needs permission for all keys.
+	// Derived means that Search finds a pattern, not a key. The pattern can expand to any key name,
+	// so the user needs permission for all keys.
 	Derived bool
-	// Vary must be set together with KeyVariableFlags. It returns the flags for a specific call,
-	// and Flags is then the superset for all calls.
+	// Vary returns the flags for a specific call, in which case Flags is the union over all calls.
+	// It must be set if and only if Flags has KeyVariableFlags.
 	Vary func(args [][]byte) KeyFlags
 }
 
@@ -114,7 +114,7 @@ const (
 // are immutable.
 type Spec struct {
 	Name       string // lower case; for a subcommand, without the container's name
-	Arity      int    // as in Redis: includes the name; negative for a minimum
+	Arity      int    // argument count including the name; -n means at least n
 	Flags      Flags
 	Keys       []Keys
 	Channels   Channels
@@ -122,15 +122,15 @@ type Spec struct {
 	Group      string   // "string", "generic", "connection", "server", ...
 	Since      string   // the Redis version that introduced the command
 	Complexity string
-	Summary    string // original text, not copied from Redis
+	Summary    string // one-line description; must not be copied from Redis
 	Syntax     string // the arguments after the name, as shown in the documentation
 	LexBounds  bool   // range bounds may be strings instead of numbers
 	PerNode    bool   // the reply depends on the node, so scripts cannot call it
-	Newer      bool   // not in redis-server 7.0.15; tested against documented replies
+	Newer      bool   // missing from Redis 7.0.15, so tested against the documented replies
 	Deprecated string // the Redis version that deprecated it, if any
-	ReplacedBy string // the replacement that Redis recommends if deprecated
+	ReplacedBy string // if deprecated, the replacement that Redis recommends
 	Sub        []*Spec
-	Do         Handler // zero for a pure container of subcommands
+	Do         Handler // zero if the command is only a container for subcommands
 	// ClusterCheck, if not nil, returns an error for calls that Redis Cluster clients may not make
 	// even though their keys are in one slot.
 	ClusterCheck func(args [][]byte) error
@@ -155,10 +155,10 @@ type Spec struct {
 // Conn is the connection as seen by a RouteLocal handler.
 type Conn interface {
 	ID() int64        // unique for the lifetime of the process
-	Proto() int       // 2 or 3
+	Proto() int       // RESP version: 2 or 3
 	DB() int          // selected database
 	User() string     // authenticated user; "default" unless changed by AUTH
-	CloseUnanswered() // close after flushing the current batch, without a further reply
+	CloseUnanswered() // closes the connection after the current batch, without a further reply
 }
 
 // Handler implements a command for its route. Create one with Reads, Writes, Replicates or Locally.
@@ -168,16 +168,18 @@ type Handler struct {
 	// Check rejects malformed arguments before anything is submitted. The arity has already been
 	// checked. Check is pure and never panics.
 	Check func(args [][]byte) error
-	// Prepare, if not nil, returns the arguments to queue, forward and execute: it hashes passwords
-	// and makes node-local settings explicit. It returns a new slice if anything changes.
+	// Prepare, if not nil, rewrites the arguments before they are queued, forwarded or executed. It
+	// hashes passwords and makes node-local settings explicit. It returns a new slice if anything
+	// changes.
 	Prepare func(args [][]byte, allChannels bool) [][]byte
-	// Heavy, if not nil, reports whether the arguments indicate that a call may delay others by
+	// Heavy, if not nil, reports whether a call, judging by its arguments, may delay other calls by
 	// milliseconds.
 	Heavy func(args [][]byte) bool
 	// Read computes the reply from the state. It is set for RouteRead.
 	Read func(r *store.Reader, args [][]byte) resp.Value
-	// Frozen computes the reply from a frozen view, without holding the lock. Potentially slow
-	// reads set it in addition to Read. It is used if the database has at least FrozenMinKeys keys.
+	// Frozen computes the reply from a frozen view, without holding the lock. A read that may be
+	// slow sets both Frozen and Read. Frozen is used if the database has at least FrozenMinKeys
+	// keys.
 	Frozen        func(f *store.Frozen, db int, args [][]byte) resp.Value
 	FrozenMinKeys int
 	// Apply modifies the state and returns the reply. It is set for RouteWrite and RouteReplicated.

@@ -107,7 +107,7 @@ func (op *rangeOp) resolve(n int64) (from, to int64) {
 }
 
 // reversed reports whether both indexes are negative and in the wrong order. GETRANGE and BITCOUNT
-// then return an empty result, even where resolve would yield the first byte.
+// treat such a range as empty, even if resolve would clamp it to the first byte.
 func (op *rangeOp) reversed() bool { return op.start < 0 && op.end < 0 && op.start > op.end }
 
 func getRange(r *store.Reader, op rangeOp) resp.Value {

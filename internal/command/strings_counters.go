@@ -79,7 +79,6 @@ func add(tx *store.Tx, op addOp) resp.Value {
 	return resp.Int(n)
 }
 
-// checkedAdd returns a + b, or an error on overflow.
 func checkedAdd(a, b int64) (int64, error) {
 	if (b > 0 && a > math.MaxInt64-b) || (b < 0 && a < math.MinInt64-b) {
 		return 0, resp.ErrOverflow

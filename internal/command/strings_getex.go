@@ -5,7 +5,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// getExSpecs returns the commands that read a string and then change its TTL or delete it.
 func getExSpecs() []*Spec {
 	return []*Spec{
 		{
@@ -34,7 +33,7 @@ func getDel(tx *store.Tx, key []byte) resp.Value {
 	return reply
 }
 
-// getExOp is a call of GETEX. Without expiry and persist, it only reads.
+// getExOp is a call of GETEX. If neither expiry nor persist is set, the call is a plain read.
 type getExOp struct {
 	key     []byte
 	expiry  expiry

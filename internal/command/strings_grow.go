@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// growSpecs returns the commands that modify part of a string.
 func growSpecs() []*Spec {
 	return []*Spec{
 		{
@@ -88,11 +87,11 @@ func parseSetRange(args [][]byte) (setRangeOp, error) {
 	return setRangeOp{keyValueOp: keyValueOp{key: args[1], value: value}, offset: offset}, nil
 }
 
-// heavyOffset is the byte offset above which a short command creates an expensive string.
+// heavyOffset is the length above which padding a string makes a command heavy.
 const heavyOffset = 1 << 20
 
-// paddingWrites is like Writes, for a command that may zero-pad a string up to the byte offset
-// returned by offset.
+// paddingWrites is like Writes, for a command that may pad a string with zeros. The offset callback
+// returns the length that the string is padded to.
 func paddingWrites[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value, offset func(op T) int64) Handler {
 	h := Writes(parse, apply)
 	h.Heavy = func(args [][]byte) bool {
@@ -124,8 +123,9 @@ func setRange(tx *store.Tx, op setRangeOp) resp.Value {
 	return resp.Int(length)
 }
 
-// resized returns a copy of b padded to length, which must be at least len(b). Cloning avoids
-// zeroing the new memory first, which matters for long values.
+// resized returns a copy of b padded with zeros to length, which must be at least len(b). If no
+// padding is needed it uses bytes.Clone, which is faster for long values because it does not zero
+// the new memory.
 func resized(tx *store.Tx, b []byte, length int64) []byte {
 	tx.Spend(copyWork(int(length)))
 	if length == int64(len(b)) {

@@ -17,11 +17,11 @@ func lcsSpecs() []*Spec {
 }
 
 type lcsOp struct {
-	a, b        []byte // the keys
+	a, b        []byte // keys of the two strings
 	onlyLength  bool
 	indexes     bool  // IDX: reply with the positions of the matches
-	minMatchLen int64 // MINMATCHLEN
-	lengths     bool  // WITHMATCHLEN
+	minMatchLen int64 // MINMATCHLEN: omit shorter matches
+	lengths     bool  // WITHMATCHLEN: include the length of each match
 }
 
 func parseLCS(args [][]byte) (lcsOp, error) {
@@ -51,8 +51,9 @@ func parseLCS(args [][]byte) (lcsOp, error) {
 }
 
 const (
-	// lcsMaxCells limits the product of the lengths. It matches Redis, which uses 4 bytes per cell
-	// and allows 512 MB. Here a cell uses one bit, and a table row at least one word.
+	// lcsMaxCells limits the product of the two string lengths. The limit matches Redis, which uses
+	// 4 bytes per table cell and allows 512 MB. Our table uses one bit per cell, and at least one
+	// word per row.
 	lcsMaxCells = 512 << 20 / 4
 
 	// Work charged by LCS. See store.Meter.

@@ -5,7 +5,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// setSpecs returns the commands that set strings, overwriting any existing value.
 func setSpecs() []*Spec {
 	const perKey = "O(N) in the number of keys"
 	return []*Spec{
@@ -66,7 +65,6 @@ const (
 	setKeep                          // KEEPTTL
 )
 
-// setOp is a call of SET or one of its variants.
 type setOp struct {
 	key, value []byte
 	expiry     expiry
@@ -171,7 +169,6 @@ func set(tx *store.Tx, op setOp) resp.Value {
 	return reply
 }
 
-// setNX is like set, but replies with an integer.
 func setNX(tx *store.Tx, op setOp) resp.Value {
 	if tx.Find(op.key) != nil {
 		return resp.Zero
@@ -180,8 +177,8 @@ func setNX(tx *store.Tx, op setOp) resp.Value {
 	return resp.One
 }
 
-// checkExisting looks up the key for GET, NX and XX. It returns the reply, and whether the command
-// is done without writing.
+// checkExisting looks up the key for the GET, NX and XX options and returns the command's reply.
+// done is true if the command must not write the key.
 func (op *setOp) checkExisting(tx *store.Tx) (reply resp.Value, done bool) {
 	old := tx.Find(op.key)
 	if op.flags&setGet == 0 {
@@ -209,7 +206,6 @@ func (op *setOp) expireTime(now int64) (int64, error) {
 	return op.expiry.resolve(now)
 }
 
-// parsePairs parses alternating keys and values.
 func parsePairs(command string) func(args [][]byte) ([][]byte, error) {
 	return func(args [][]byte) ([][]byte, error) {
 		if len(args)%2 == 0 {

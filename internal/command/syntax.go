@@ -12,12 +12,12 @@ import (
 type Argument struct {
 	Name     string
 	Type     string // string, integer, double, key, pattern, unix-time, pure-token, oneof or block
-	Token    string // the keyword that precedes or constitutes the argument, if any
+	Token    string // keyword before the value, or the whole argument for a pure-token
 	Key      int    // index of its key specification, or -1
 	Optional bool
 	Multiple bool
 	Tokens   bool       // the keyword is repeated with each value
-	Args     []Argument // for oneof and block
+	Args     []Argument // nested arguments of a oneof or block
 }
 
 var errUnbalanced = errors.New("syntax has unbalanced brackets")
@@ -38,8 +38,9 @@ var argumentTypes = map[string]string{
 }
 
 // Arguments parses Spec.Syntax. Upper-case words are keywords, and other words are argument names.
-// [a] is optional, and <a | b> and [a | b] are alternatives. A bracket that ends in "..." repeats
-// its contents, and is merged with the preceding arguments if those are the same.
+// [a] is optional, and <a | b> and [a | b] are alternatives. A bracket that ends in "..." is
+// repeatable. If it repeats the preceding arguments, as in "key [key ...]", they are merged into
+// one argument.
 func (s *Spec) Arguments() ([]Argument, error) {
 	p := syntaxParser{tokens: tokenize(s.Syntax), lexBounds: s.LexBounds}
 	args := p.sequence()
@@ -59,8 +60,8 @@ func (s *Spec) Arguments() ([]Argument, error) {
 	return args, nil
 }
 
-// markKeys links arguments to their key specifications. args[0] is at index pos. Indexes are
-// unknown after an optional argument.
+// markKeys links arguments to their key specifications. pos is the position of args[0] in a call.
+// Positions after an optional argument are unknown, so they match no specification.
 func (s *Spec) markKeys(args []Argument, pos int) {
 	for i := range args {
 		a := &args[i]
@@ -99,7 +100,6 @@ func (s *Spec) markOption(a *Argument) {
 	}
 }
 
-// tokenize splits a syntax string into words and brackets.
 func tokenize(text string) []string {
 	for _, mark := range []string{"[", "]", "<", ">", "|"} {
 		text = strings.ReplaceAll(text, mark, " "+mark+" ")
@@ -109,9 +109,8 @@ func tokenize(text string) []string {
 
 // syntaxParser is a recursive descent parser for Spec.Syntax.
 type syntaxParser struct {
-	tokens []string // remaining input
-	bad    bool     // a bracket was not closed
-	// lexBounds is Spec.LexBounds.
+	tokens    []string // remaining input
+	bad       bool     // a bracket was not closed
 	lexBounds bool
 }
 
@@ -182,7 +181,6 @@ func (p *syntaxParser) hasValue() bool {
 	return len(p.tokens) > 0 && (p.tokens[0] == "<" || !slices.Contains([]string{"[", "]", ">", "|", "..."}, p.tokens[0]) && !isLiteral(p.tokens[0]))
 }
 
-// value parses the value of a keyword.
 func (p *syntaxParser) value() Argument {
 	word := p.tokens[0]
 	p.tokens = p.tokens[1:]

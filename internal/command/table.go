@@ -39,7 +39,6 @@ func Join(lists ...[]*Spec) (*Table, error) {
 
 func byName(a, b *Spec) int { return cmp.Compare(a.Name, b.Name) }
 
-// add adds a spec with its subcommands, and returns their validation errors.
 func (t *Table) add(s *Spec) []error {
 	errs := t.register(s)
 	if !s.Has(FlagInternal) {
@@ -60,7 +59,6 @@ func (t *Table) add(s *Spec) []error {
 	return errs
 }
 
-// register adds one spec under its canonical name.
 func (t *Table) register(s *Spec) []error {
 	name := s.FullName()
 	var errs []error
@@ -77,7 +75,6 @@ func (t *Table) register(s *Spec) []error {
 	return errs
 }
 
-// validate checks the spec for internal consistency.
 func (s *Spec) validate() error {
 	switch {
 	case s.Name == "" || len(s.Name) > maxName:
@@ -123,7 +120,6 @@ func (h *Handler) validate(container bool) error {
 	return nil
 }
 
-// validate checks the key specification for internal consistency.
 func (k *Keys) validate() error {
 	if k.Search == nil && (k.Step < 1 || k.First == 0 || (k.First < 0 && k.Keyword == "")) {
 		return errors.New("key specification has an invalid start or step")
@@ -134,9 +130,9 @@ func (k *Keys) validate() error {
 	return nil
 }
 
-// Lookup returns the command or subcommand called by args, which must start with the command name,
-// and checks its arity. The error is the reply for the client. The spec is nil on error unless only
-// the arity is wrong. Lookup allocates only on error.
+// Lookup returns the command or subcommand that args calls, and checks its arity. args must start
+// with the command name. The error is the reply for the client. For an arity error the spec is
+// returned too; for other errors it is nil. Lookup allocates only on error.
 func (t *Table) Lookup(args [][]byte) (*Spec, error) {
 	s := t.find(args)
 	if s == nil {
@@ -162,7 +158,6 @@ func (t *Table) find(args [][]byte) *Spec {
 	return t.top[string(fold(&buf, args[0]))]
 }
 
-// sub returns the named subcommand, ignoring case, or nil.
 func (s *Spec) sub(name []byte) *Spec {
 	var buf [maxName]byte
 	return s.subs[string(fold(&buf, name))]
@@ -207,8 +202,8 @@ func (s *Spec) Matches(args [][]byte) bool {
 	return true
 }
 
-// ByName returns the command with a canonical name such as "get" or "client|list", including
-// internal operations, or nil.
+// ByName returns the command with a canonical name such as "get" or "client|list", or nil if there
+// is none. It also finds internal operations.
 func (t *Table) ByName(canonical string) *Spec { return t.full[canonical] }
 
 // All iterates over the top-level commands that clients can call, sorted by name.

@@ -115,7 +115,7 @@ func TestLookupFindsClientCommands(t *testing.T) {
 		got := ""
 		switch {
 		case err != nil && (spec != nil) != strings.Contains(want, "wrong number"):
-			t.Errorf("%q: the command is %v", line, spec)
+			t.Errorf("%q: spec = %v, want a spec only for an arity error", line, spec)
 		case err != nil:
 			got = err.Error()
 			if _, ok := errors.AsType[resp.Error](err); !ok {
@@ -135,12 +135,12 @@ func TestByNameFindsEverythingByCanonicalName(t *testing.T) {
 	table := containerTable(t)
 	for _, name := range []string{"box", "box|zeta", "box|alpha", "both|sub", "hidden", "plain"} {
 		if s := table.ByName(name); s == nil || s.FullName() != name {
-			t.Errorf("%s is not found", name)
+			t.Errorf("ByName(%q) did not find the command", name)
 		}
 	}
 	for _, name := range []string{"", "Plain", "alpha", "box|", "box|nosuch"} {
 		if table.ByName(name) != nil {
-			t.Errorf("%q is found", name)
+			t.Errorf("ByName(%q) found a command, want nil", name)
 		}
 	}
 }

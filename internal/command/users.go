@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// userSpec returns an ACL subcommand that modifies users.
 func userSpec(name, syntax, summary, complexity string, do Handler) *Spec {
 	return &Spec{
 		Name: name, Arity: -3, Flags: FlagAdmin | FlagNoScript | FlagLoading | FlagStale, Group: "server", Since: "6.0.0",
@@ -36,12 +35,12 @@ func ACLDelUser() *Spec {
 		Replicates(parseDelUser, delUser))
 }
 
-// allChannelsIfNew is an internal first rule of SETUSER that grants access to all channels if the
-// user is being created.
+// allChannelsIfNew is an internal SETUSER rule that grants access to all channels, but only if the
+// user is being created. It must be the first rule.
 const allChannelsIfNew = "allchannels-if-new"
 
-// prepareRules replaces the passwords in a SETUSER call with hashes. allChannels is
-// acl-pubsub-default.
+// prepareRules replaces the passwords in a SETUSER call with hashes. allChannels is true if
+// acl-pubsub-default is allchannels.
 func prepareRules(args [][]byte, allChannels bool) [][]byte {
 	rules := make([]string, len(args)-3)
 	for i, rule := range args[3:] {
@@ -60,7 +59,7 @@ func prepareRules(args [][]byte, allChannels bool) [][]byte {
 type userRules struct {
 	name        string
 	rules       []string
-	allChannels bool // applies only to a new user
+	allChannels bool // grant all channels if the user is being created
 }
 
 // parseUserRules validates the rules as far as possible without the user's current state.
@@ -76,7 +75,8 @@ func parseUserRules(name []byte, rules [][]byte) (userRules, error) {
 			return op, resp.ErrPlainPassword
 		}
 		op.rules = append(op.rules, rule)
-		if !strings.HasPrefix(rule, "!") { // password removal depends on the current state
+		// Skip password removals, whose validity depends on the existing user.
+		if !strings.HasPrefix(rule, "!") {
 			stateless = append(stateless, rule)
 		}
 	}
@@ -118,7 +118,6 @@ func setUser(tx *store.Tx, op userRules) resp.Value {
 	return putUsers(tx, store.UserRecord(u))
 }
 
-// putUsers writes user records atomically.
 func putUsers(tx *store.Tx, records ...store.SharedChange) resp.Value {
 	switch err := tx.PutShared(records...); {
 	case errors.Is(err, store.ErrSharedFull), errors.Is(err, store.ErrSharedSize):
@@ -160,7 +159,7 @@ func delUser(tx *store.Tx, names []string) resp.Value {
 
 // Modes of ShareUsers.
 const (
-	// UsersAddMissing adds only users that have no record, that is, were never set or deleted.
+	// UsersAddMissing adds only the users that have no record. A deleted user still has one.
 	UsersAddMissing = "missing"
 	// UsersReplace replaces all users. If "default" is not given, it is reset to its initial rules.
 	UsersReplace = "only"
@@ -177,9 +176,9 @@ func InternalSpecs() []*Spec {
 	})
 }
 
-// ShareUsers returns the arguments of the operation that adds users to the cluster. Only the first
-// such operation, which may have no users, initializes the cluster's users, so permissions are
-// never enforced before the first master's users exist.
+// ShareUsers returns the arguments of the operation that adds users to the cluster. The first such
+// operation initializes the cluster's users, even if its list is empty. No other operation does so,
+// which means that permissions are not enforced until the first master has added its users.
 func ShareUsers(mode string, users []*acl.User) []string {
 	args := []string{shareUsersName, mode}
 	for _, u := range users {
@@ -224,7 +223,7 @@ func shareUsers(tx *store.Tx, op sharedUsers) resp.Value {
 	var records []store.SharedChange
 	shared, given := tx.System().Shared, map[string]bool{}
 	if op.only {
-		// An explicit default user comes later and wins.
+		// Start with the initial default user. A default user in op.users overrides it.
 		op.users = append([]*acl.User{acl.Default()}, op.users...)
 	}
 	for _, u := range op.users {

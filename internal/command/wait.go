@@ -10,8 +10,8 @@ import (
 
 // Wait describes what a blocked call is waiting for.
 type Wait struct {
-	Type store.Type // value type to pop from
-	Keys [][]byte   // keys to watch
+	Type store.Type // type of value that the call pops
+	Keys [][]byte   // keys that the call waits on
 	// Timeout is the maximum time to block, or 0 for no limit. The client's node enforces it.
 	Timeout time.Duration
 	// ForKey returns the same call restricted to one of the keys.
@@ -20,10 +20,10 @@ type Wait struct {
 
 // Waits is like Writes, for a command that blocks until one of its keys has data. apply pops the
 // data, or replies null if there is none. timeout is the index of the timeout argument, counted
-// from the end if negative. wait describes the rest of a call that parse has accepted.
+// from the end if negative. wait returns the Wait for a parsed call, without its Timeout.
 //
 // The client's node decides whether a call may block; see Request.Wait. Calls in a transaction
-// never do.
+// never block.
 func Waits[T any](timeout int, parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value, wait func(args [][]byte, op T) Wait) Handler {
 	timeoutOf := func(args [][]byte) (time.Duration, error) { return parseTimeout(args[(timeout+len(args))%len(args)]) }
 	h := Writes(func(args [][]byte) (T, error) {
@@ -34,7 +34,7 @@ func Waits[T any](timeout int, parse func(args [][]byte) (T, error), apply func(
 		return op, err
 	}, apply)
 	h.Wait = func(args [][]byte) Wait {
-		op, _ := parse(args) // already validated
+		op, _ := parse(args) // Check has already validated args
 		w := wait(args, op)
 		w.Timeout, _ = timeoutOf(args)
 		return w

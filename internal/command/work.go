@@ -8,8 +8,8 @@ const argumentWork = 8
 // copyWork returns the cost of copying, hashing or comparing n bytes.
 func copyWork(n int) int64 { return int64(n) / 2 }
 
-// Work returns the minimum cost of a call in store.Meter units, based on its arguments, their
-// bytes, and its keys. More is charged while the command runs.
+// Work returns the minimum cost of a call in store.Meter units, based on the number and size of its
+// arguments and the number of its keys. The handler may charge more while it runs.
 func (s *Spec) Work(args [][]byte) int64 {
 	bytes := 0
 	for _, arg := range args {
@@ -18,7 +18,7 @@ func (s *Spec) Work(args [][]byte) int64 {
 	return argumentWork*int64(len(args)) + int64(bytes) + s.keyWork(args)
 }
 
-// keyWork returns the cost of the keys in a call, counting at least one.
+// keyWork returns the cost of a call's keys. A call without keys is charged for one.
 func (s *Spec) keyWork(args [][]byte) int64 {
 	keys, cost := 0, int64(store.KeyWork)
 	if s.Do.Route == RouteRead || len(s.Keys) > 0 && s.Keys[0].Flags&KeyRM != 0 {

@@ -37,7 +37,7 @@ func BenchmarkWork(b *testing.B) {
 		}
 	}
 	name := func(i int) string { return fmt.Sprintf("%016x", uint64(i)*0x9e3779b97f4a7c15) }
-	// with appends the arguments that more returns for n consecutive indexes.
+	// with returns args followed by more(i) for n consecutive values of i, starting at from.
 	with := func(from, n int, more func(i int) []string, args ...string) []string {
 		args = slices.Clip(args)
 		for i := from; i < from+n; i++ {
