@@ -125,11 +125,7 @@ func (ws *waiters) list() []*Waiter {
 	if len(ws.byID) == 0 {
 		return nil
 	}
-	all := make([]*Waiter, 0, len(ws.byID))
-	for _, w := range ws.byID {
-		all = append(all, w)
-	}
-	return all
+	return slices.AppendSeq(make([]*Waiter, 0, len(ws.byID)), maps.Values(ws.byID))
 }
 
 // Wait registers w as of the current operation, and takes ownership of the memory that w

@@ -6,7 +6,7 @@ const absent = 1 << 63
 
 // Version returns the version that WATCH records for a key. See Unchanged.
 func (r *Reader) Version(key []byte) uint64 {
-	if e := r.lookup(r.store.seeds.hash(key), key); e != nil {
+	if e := r.Peek(key); e != nil {
 		return max(r.store.dbs[r.db].epoch, e.version)
 	}
 	return absent | r.store.sys.Ops

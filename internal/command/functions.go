@@ -35,7 +35,7 @@ func (x *scripting) functionSpecs() []*Spec {
 	writes := func(name string, arity int, flags Flags, summary, syntax string, do Handler) *Spec {
 		return &Spec{
 			Name: name, Arity: arity, Flags: flags | FlagNoScript, Since: "7.0.0", Complexity: "O(N) in the number of functions",
-			Tips:    []string{"request_policy:all_shards", "response_policy:all_succeeded"},
+			Tips:    allShards("all_succeeded"),
 			Summary: summary, Syntax: syntax, Do: do,
 		}
 	}

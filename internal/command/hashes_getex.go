@@ -109,13 +109,13 @@ type fieldSetExOp struct {
 func parseFieldSetEx(args [][]byte) (op fieldSetExOp, err error) {
 	op.key = args[1]
 	op.pairs, err = parseFieldOptions(args[2:], 2, resp.ErrFieldsNumber, func(args [][]byte) (int, error) {
-		fresh := is(args[0], "fnx")
+		fnx := is(args[0], "fnx")
 		switch {
-		case !fresh && !is(args[0], "fxx"):
+		case !fnx && !is(args[0], "fxx"):
 			return op.parseOption("hsetex", args, "keepttl", resp.ErrSetExpireConflict)
 		case op.flags != 0:
 			return 0, resp.ErrFieldExists
-		case fresh:
+		case fnx:
 			op.flags = setNew
 		default:
 			op.flags = setExisting

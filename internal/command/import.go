@@ -158,7 +158,7 @@ func (sc *ScriptContext) applyEffects(args [][]byte) error {
 	// On return, take back the extra budget without pushing the operation over its limit.
 	defer func() { sc.r.Spend(min(more, sc.r.Left())) }()
 	for len(args) > 0 {
-		e, rest, err := cutEffect(args)
+		e, rest, err := decodeEffect(args)
 		if err == nil {
 			err = sc.applyEffect(&e)
 		}
@@ -171,8 +171,8 @@ func (sc *ScriptContext) applyEffects(args [][]byte) error {
 	return nil
 }
 
-// cutEffect decodes the first effect in args and returns the remaining arguments.
-func cutEffect(args [][]byte) (e Effect, rest [][]byte, err error) {
+// decodeEffect decodes the first effect in args and returns the remaining arguments.
+func decodeEffect(args [][]byte) (e Effect, rest [][]byte, err error) {
 	if len(args) < 3 {
 		return e, nil, resp.ErrSyntax
 	}

@@ -41,8 +41,7 @@ const keysPerStep = 1024
 
 // keysHandler returns the handler for KEYS, which uses a frozen view for large databases.
 func keysHandler() Handler {
-	parse := func(args [][]byte) ([]byte, error) { return args[1], nil }
-	h := Reads(parse, keys)
+	h := Reads(parseKey, keys)
 	h.Frozen = func(f *store.Frozen, db int, args [][]byte) resp.Value { return frozenKeys(f, db, args[1]) }
 	h.FrozenMinKeys = 1000 // listing a smaller database under the lock is fast enough
 	return alwaysHeavy(h)

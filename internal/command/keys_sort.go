@@ -140,13 +140,7 @@ func sortRead(r *store.Reader, op sortOp) resp.Value {
 	if err != nil {
 		return resp.Err(err)
 	}
-	return resp.Lazy(resp.KindArray, len(list), func(yield func(resp.Value) bool) {
-		for _, b := range list {
-			if !yield(resp.Bulk(b)) {
-				return
-			}
-		}
-	})
+	return resp.Lazy(resp.KindArray, len(list), mapped(slices.Values(list), resp.Bulk))
 }
 
 func sortInto(tx *store.Tx, op sortOp) resp.Value {
@@ -251,9 +245,7 @@ func (op *sortOp) elements(r *store.Reader, e *store.Entry, from int) iter.Seq[[
 	if reversed {
 		members = z.Back(z.Len() - 1 - from)
 	}
-	return func(yield func([]byte) bool) {
-		members(func(m collection.Member) bool { return yield(m.Name) })
-	}
+	return mapped(members, func(m collection.Member) []byte { return m.Name })
 }
 
 // sortItem is an element with its sort key.

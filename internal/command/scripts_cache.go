@@ -25,7 +25,7 @@ func (x *scripting) cacheSpecs() []*Spec {
 		},
 		{
 			Name: "exists", Arity: -3, Flags: FlagNoScript | FlagNotReadOnly, Since: "2.6.0", Complexity: "O(N) in the number of scripts specified",
-			Tips:    []string{"request_policy:all_shards", "response_policy:agg_logical_and"},
+			Tips:    allShards("agg_logical_and"),
 			Summary: "Checks which of the specified scripts are in the script cache.", Syntax: "sha1 [sha1 ...]", Do: exists,
 		},
 		{
@@ -52,7 +52,7 @@ func (x *scripting) cacheSpecs() []*Spec {
 func killSpec(since, summary string) *Spec {
 	return &Spec{
 		Name: "kill", Arity: 2, Flags: FlagNoScript | FlagAllowBusy, Since: since, Complexity: "O(1)",
-		Tips: []string{"request_policy:all_shards", "response_policy:one_succeeded"}, Summary: summary,
+		Tips: allShards("one_succeeded"), Summary: summary,
 		Do: Locally(func(Conn, [][]byte) resp.Value { return resp.Err(resp.ErrNotBusy) }),
 	}
 }

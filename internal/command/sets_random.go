@@ -55,13 +55,8 @@ func spop(tx *store.Tx, op popOp) resp.Value {
 	if !op.many {
 		return bulkBytes(before.At(positions[0]))
 	}
-	return resp.Lazy(resp.KindSet, n, func(yield func(resp.Value) bool) {
-		for _, i := range positions {
-			if !yield(bulkBytes(before.At(i))) {
-				return
-			}
-		}
-	})
+	member := func(i int) resp.Value { return bulkBytes(before.At(i)) }
+	return resp.Lazy(resp.KindSet, n, mapped(slices.Values(positions), member))
 }
 
 // withoutAt returns the set at e without the members at the given indexes.

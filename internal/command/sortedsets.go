@@ -266,3 +266,105 @@ func zrank(reverse bool) func(r *store.Reader, op zrankOp) resp.Value {
 		return resp.Int(int64(rank))
 	}
 }
+
+func memberScanSpecs() []*Spec {
+	return []*Spec{
+		{
+			Name: "zscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: nondeterministic(), Complexity: "O(COUNT) per call",
+			Summary: "Iterates over the members and scores of a sorted set with a cursor.",
+			Syntax:  "key cursor [MATCH pattern] [COUNT count]",
+			Do:      Reads(parseElementScan(""), zscan),
+		},
+		{
+			Name: "zrandmember", Arity: -2, Keys: oneKey(KeyRO | KeyAccess), Since: "6.2.0", Tips: nondeterministic(),
+			Complexity: "O(M*log(N)) with M members returned",
+			Summary:    "Returns random members of a sorted set, optionally with their scores.", Syntax: "key [count [WITHSCORES]]",
+			Do: Reads(parseRandom("withscores"), zrandMember),
+		},
+	}
+}
+
+func zscan(r *store.Reader, op scanOp) resp.Value {
+	e, err := find(r, op.key, store.TypeSortedSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	z := r.SortedSet(e)
+	p := op.page(r)
+	next := z.Scan(op.cursor, op.count, func(m collection.Member) {
+		if p.includes(m.Name) {
+			p.list = append(p.list, bulkBytes(m.Name), resp.Bulk(resp.AppendDouble(nil, m.Score)))
+		}
+	})
+	return p.reply(next)
+}
+
+func zrandMember(r *store.Reader, op randomOp) resp.Value {
+	e, err := find(r, op.key, store.TypeSortedSet)
+	if err != nil {
+		return resp.Err(err)
+	}
+	z := r.SortedSet(e)
+	return op.reply(r, z.Len(), func(i int) ([]byte, resp.Value) {
+		m := z.At(i)
+		return m.Name, resp.Double(m.Score)
+	})
+}
+
+func memberPops() []*Spec {
+	pop := func(name, summary string, from end) *Spec {
+		return &Spec{
+			Name: name, Arity: -2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyDelete), Since: "5.0.0",
+			Complexity: "O(log(N)+M) with M members removed", Summary: summary, Syntax: "key [count]",
+			Do: Writes(parsePop(resp.ErrSyntax), zpop(from)),
+		}
+	}
+	return []*Spec{
+		pop("zpopmin", "Pops the members with the lowest scores from a sorted set.", firstEnd),
+		pop("zpopmax", "Pops the members with the highest scores from a sorted set.", lastEnd),
+		{
+			Name: "zmpop", Arity: -4, Flags: FlagMovableKeys, Keys: []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 1, KeyNum: 1, Step: 1}},
+			Since: "7.0.0", Complexity: "O(K)+O(log(N)+M) with K keys and M members removed",
+			Summary: "Pops the lowest- or highest-scoring members of the first non-empty sorted set.",
+			Syntax:  "numkeys key [key ...] <MIN | MAX> [COUNT count]",
+			Do:      Writes(func(args [][]byte) (mpopOp, error) { return parseMPop(args[1:], "min", "max") }, zmpop),
+		},
+	}
+}
+
+// zpop returns a handler that pops members from one end of a sorted set. With a count, the RESP3
+// reply consists of [member, score] pairs.
+func zpop(from end) func(tx *store.Tx, op popOp) resp.Value {
+	return func(tx *store.Tx, op popOp) resp.Value {
+		_, popped, err := popMembers(tx, mpopOp{keys: [][]byte{op.key}, from: from, count: op.count})
+		if err != nil {
+			return resp.Err(err)
+		}
+		kind := resp.KindArray
+		if op.many {
+			kind = resp.KindPairs
+		}
+		return memberPairs(kind, popped.n, popped.all())
+	}
+}
+
+func zmpop(tx *store.Tx, op mpopOp) resp.Value {
+	key, popped, err := popMembers(tx, op)
+	if err != nil || key == nil {
+		return errOr(err, resp.NullArray)
+	}
+	return resp.Array(resp.Bulk(clone(key)), memberArrays(popped.n, popped.all()))
+}
+
+// popMembers pops members from the first non-empty sorted set in op.keys. It returns that key and
+// the popped members. key is nil if none of the keys exists.
+func popMembers(tx *store.Tx, op mpopOp) (key []byte, popped memberSpan, err error) {
+	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeSortedSet)
+	if err != nil || e == nil {
+		return nil, memberSpan{}, err
+	}
+	whole := selection{from: lowest, to: highest, reverse: op.from == lastEnd, count: op.count}
+	popped = whole.members(tx.SortedSet(e))
+	popped.remove(tx, e, key, [...]string{"zpopmin", "zpopmax"}[op.from])
+	return key, popped, nil
+}

@@ -165,11 +165,7 @@ func memberPairs(kind resp.Kind, n int, all iter.Seq[collection.Member]) resp.Va
 // memberArrays returns n members as [member, score] arrays in both RESP2 and RESP3. The members
 // must be immutable.
 func memberArrays(n int, all iter.Seq[collection.Member]) resp.Value {
-	return resp.Lazy(resp.KindArray, n, func(yield func(resp.Value) bool) {
-		for m := range all {
-			if !yield(resp.Array(bulkBytes(m.Name), resp.Double(m.Score))) {
-				return
-			}
-		}
-	})
+	return resp.Lazy(resp.KindArray, n, mapped(all, func(m collection.Member) resp.Value {
+		return resp.Array(bulkBytes(m.Name), resp.Double(m.Score))
+	}))
 }

@@ -225,13 +225,7 @@ func (s *source) all() iter.Seq[collection.Member] {
 	if s.plain == nil {
 		return s.sorted.From(0)
 	}
-	return func(yield func(collection.Member) bool) {
-		for name := range s.plain.All() {
-			if !yield(collection.Member{Name: name, Score: 1}) {
-				return
-			}
-		}
-	}
+	return mapped(s.plain.All(), func(name []byte) collection.Member { return collection.Member{Name: name, Score: 1} })
 }
 
 // score returns the weighted score of a member, which may be NaN.

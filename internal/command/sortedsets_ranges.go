@@ -219,7 +219,7 @@ func (r memberSpan) remove(tx *store.Tx, e *store.Entry, key []byte, event strin
 		from -= r.n - 1
 	}
 	// Charge for the cheapest of DeleteRange's strategies: deleting each member in the range,
-	// copying the remaining members, or scanning the whole set.
+	// reindexing the remaining members, or scanning the whole set.
 	all, removed := int64(r.set.Len()), int64(r.n)
 	if tx.Spend(min(changesWork(e, r.n), changeWork*(all-removed+1), pruneWork*all)); tx.Left() < 0 {
 		return // work limit exceeded; the command will be rolled back

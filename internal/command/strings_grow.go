@@ -13,7 +13,7 @@ func growSpecs() []*Spec {
 			Name: "append", Arity: 3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyInsert), Since: "2.0.0",
 			Complexity: "O(N) in the number of bytes appended, amortized",
 			Summary:    "Appends a value to a string, creating the key if needed.", Syntax: "key value",
-			Do: Writes(parseAppend, appendString),
+			Do: Writes(parseKeyValue, appendString),
 		},
 		{
 			Name: "setrange", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.2.0",
@@ -39,7 +39,7 @@ func fits(tx *store.Tx, n int64) bool {
 
 type keyValueOp struct{ key, value []byte }
 
-func parseAppend(args [][]byte) (keyValueOp, error) {
+func parseKeyValue(args [][]byte) (keyValueOp, error) {
 	return keyValueOp{key: args[1], value: args[2]}, nil
 }
 
@@ -102,13 +102,9 @@ func paddingWrites[T any](parse func(args [][]byte) (T, error), apply func(tx *s
 }
 
 func setRange(tx *store.Tx, op setRangeOp) resp.Value {
-	e, err := findString(&tx.Reader, op.key)
+	old, err := stringAt(&tx.Reader, op.key)
 	if err != nil {
 		return resp.Err(err)
-	}
-	var old []byte
-	if e != nil {
-		old = e.Value().Bytes()
 	}
 	if len(op.value) == 0 {
 		return resp.Int(int64(len(old)))

@@ -19,7 +19,7 @@ func setSpecs() []*Spec {
 		{
 			Name: "setnx", Arity: 3, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyOW | KeyInsert), Since: "1.0.0", Complexity: "O(1)",
 			Summary: "Stores a string at a key unless the key already exists.", Syntax: "key value",
-			Do: Writes(parseSetNX, setNX),
+			Do: Writes(parseKeyValue, setNX),
 		},
 		{
 			Name: "setex", Arity: 4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.0.0", Complexity: "O(1)",
@@ -144,10 +144,6 @@ func parseGetSet(args [][]byte) (setOp, error) {
 	return setOp{key: args[1], value: args[2], flags: setGet}, nil
 }
 
-func parseSetNX(args [][]byte) (setOp, error) {
-	return setOp{key: args[1], value: args[2], flags: setNew}, nil
-}
-
 // set executes SET, SETEX, PSETEX and GETSET. An expire time that overflows is an error even if the
 // conditions are not met.
 func set(tx *store.Tx, op setOp) resp.Value {
@@ -169,7 +165,7 @@ func set(tx *store.Tx, op setOp) resp.Value {
 	return reply
 }
 
-func setNX(tx *store.Tx, op setOp) resp.Value {
+func setNX(tx *store.Tx, op keyValueOp) resp.Value {
 	if tx.Find(op.key) != nil {
 		return resp.Zero
 	}

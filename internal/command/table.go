@@ -190,16 +190,7 @@ func (s *Spec) Accepts(n int) bool {
 // Matches reports whether Lookup would return this command for args without error. It is always
 // false for containers and subcommands.
 func (s *Spec) Matches(args [][]byte) bool {
-	name := args[0]
-	if len(name) != len(s.Name) || s.parent != nil || s.subs != nil || s.Do.Route == 0 || !s.Accepts(len(args)) {
-		return false
-	}
-	for i, c := range name {
-		if lower(c) != s.Name[i] {
-			return false
-		}
-	}
-	return true
+	return is(args[0], s.Name) && s.parent == nil && s.subs == nil && s.Do.Route != 0 && s.Accepts(len(args))
 }
 
 // ByName returns the command with a canonical name such as "get" or "client|list", or nil if there
