@@ -98,8 +98,9 @@ func (g *Guard) storeRecord() {
 }
 
 // Admit is called before an entry is applied, and returns the units to skip. If the entry contains
-// a request that has crashed the node twice, Admit calls fatal. If fatal returns true, Admit blocks
-// until the request is skipped, the pause expires, or Stop is called, which yields ErrStopped.
+// a request on which the node has crashed twice, Admit calls fatal. If fatal returns true, Admit
+// blocks until the request is skipped, the pause expires, or Stop is called. After Stop, it returns
+// ErrStopped.
 func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([]int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -113,7 +114,7 @@ func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([
 		}
 		g.retry = nil
 		if g.stopped {
-			if !g.record.pinned { // an operator requests a retry by restarting cleanly
+			if !g.record.pinned { // a clean restart lets the operator retry the request
 				g.words[wordCrashes].Store(min(g.record.Crashes, 1))
 			}
 			return nil, ErrStopped
@@ -124,7 +125,8 @@ func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([
 	return g.record.Skipped(term, index), nil
 }
 
-// waitLocked releases the lock until it is woken or the pause expires, and reports which occurred.
+// waitLocked releases the lock, waits for a wakeup or for the pause to expire, and reacquires the
+// lock.
 func (g *Guard) waitLocked() (expired bool) {
 	retry := g.retry.C
 	g.mu.Unlock()
@@ -137,7 +139,8 @@ func (g *Guard) waitLocked() (expired bool) {
 	}
 }
 
-// advance stores the position before the term: a crash in between must not overstate the progress.
+// advance stores the position before the term, so that a crash between the two stores cannot
+// overstate the progress.
 func (g *Guard) advance(term, pos uint64) {
 	g.words[wordPos].Store(pos)
 	g.words[wordTerm].Store(term)
@@ -155,7 +158,7 @@ func (g *Guard) Reached(term, index uint64) { g.advance(term, index<<indexShift|
 // Sync makes the position durable.
 func (g *Guard) Sync() error { return durable.Sync(filepath.Join(g.dir, markerFile)) }
 
-// Paused returns the request before which the state machine is paused, if any.
+// Paused reports whether the state machine is paused, and if so, before which request.
 func (g *Guard) Paused() (r Request, paused bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -177,9 +180,10 @@ func (g *Guard) appliedLocked(r Request) bool {
 	return now.compare(r) > 0 || g.record.furthest.compare(r) > 0
 }
 
-// Prepare returns nil if this node agrees to skip r or has already skipped it. It agrees only if it
-// has never applied r and is paused before it; otherwise the error is ErrApplied or ErrNotPaused.
-// Agreeing restarts the pause. With pin, the pause lasts until r is skipped, even across restarts.
+// Prepare returns nil if this node agrees to skip r or has already skipped it. The node agrees only
+// if it has never applied r and is paused before it. Otherwise the error is ErrApplied or
+// ErrNotPaused. Agreeing restarts the pause. If pin is set, the pause lasts until r is skipped,
+// even across restarts.
 func (g *Guard) Prepare(r Request, pin bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -231,7 +235,7 @@ func (g *Guard) Skip(r Request) (added bool, err error) {
 
 const (
 	requestBytes  = 16
-	maxAdvertised = 128 // limits the decisions sent in a handshake
+	maxAdvertised = 128 // maximum number of decisions sent in a handshake
 )
 
 // Decisions encodes the latest decisions for other nodes, in at most 2 KiB.

@@ -56,7 +56,7 @@ func admitInBackground(g *applyguard.Guard, r applyguard.Request) <-chan admissi
 	return done
 }
 
-// crash simulates one process per request that crashes while executing it.
+// crash simulates a series of processes, each of which crashes while executing one of the requests.
 func crash(t *testing.T, dir string, requests ...applyguard.Request) {
 	t.Helper()
 	for _, r := range requests {
@@ -68,7 +68,8 @@ func crash(t *testing.T, dir string, requests ...applyguard.Request) {
 	}
 }
 
-// Two kills during a harmless request only delay the node, and only once.
+// If the process is killed twice while executing a harmless request, the node pauses once and then
+// continues.
 func TestPauseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, r := t.TempDir(), request(t, "3-10-2")
@@ -104,7 +105,7 @@ func TestPinnedNodeWaitsForTheDecision(t *testing.T) {
 		if a := <-done; !errors.Is(a.err, applyguard.ErrStopped) {
 			t.Fatalf("after Stop: %+v", a)
 		}
-		crash(t, dir, request(t, "3-9-0")) // crashes before reaching r
+		crash(t, dir, request(t, "3-9-0")) // this process crashes before it reaches r
 
 		g = start(t, dir)
 		done = admitInBackground(g, r)

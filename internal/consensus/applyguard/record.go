@@ -55,7 +55,7 @@ func (r Request) String() string { return fmt.Sprintf("%d-%d-%d", r.Term, r.Inde
 func ParseRequest(text string) (Request, error) {
 	var n []uint64
 	for _, part := range strings.SplitN(text, "-", 3) {
-		v, _ := strconv.ParseUint(part, 10, 64) // checked by the comparison below
+		v, _ := strconv.ParseUint(part, 10, 64) // errors are caught by the round-trip check below
 		n = append(n, v)
 	}
 	if len(n) == 3 {
@@ -129,7 +129,7 @@ func Read(dir string) (*Record, error) {
 	return r, nil
 }
 
-// addProcess accounts for a process that exited at the given position.
+// addProcess updates the record for a process that exited at the given position.
 func (r *Record) addProcess(last Request) {
 	if last.compare(r.furthest) > 0 {
 		r.furthest = last
@@ -141,7 +141,7 @@ func (r *Record) addProcess(last Request) {
 	case !executing:
 	case last == r.Suspect:
 		r.Crashes++
-	case !r.Fatal(): // a crash before reaching a fatal request does not clear it
+	case !r.Fatal(): // a fatal suspect is not replaced by a crash on an earlier request
 		r.Suspect, r.Crashes = last, 1
 	}
 }
@@ -149,7 +149,8 @@ func (r *Record) addProcess(last Request) {
 // Fatal reports whether the node has crashed at least twice on Suspect.
 func (r *Record) Fatal() bool { return r.Crashes >= 2 }
 
-// Blocked returns the index of an entry that crashed the node and that it never got past, or 0.
+// Blocked returns the index of an entry on which the node crashed and that it has never applied, or
+// 0.
 func (r *Record) Blocked() uint64 {
 	if r.furthest.compare(r.Suspect) > 0 {
 		return 0

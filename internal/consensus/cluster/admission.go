@@ -13,8 +13,8 @@ import (
 
 // ErrForeignCluster stops a node whose data directory belongs to a different cluster than its
 // peers.
-var ErrForeignCluster = errors.New("the data directory belongs to a different cluster than the peers; if the peers have lost their disks, keep it, because it may be the only copy of the data; " +
-	"if \"holdfast recover\" was run by mistake, empty this directory and restart the node (see docs/runbook.md)")
+var ErrForeignCluster = errors.New("the data directory belongs to a different cluster than this node's peers. If the peers have lost their disks, keep this directory, because it may be the only copy of the data. " +
+	"If \"holdfast recover\" was run by mistake, empty this directory and restart the node (see docs/runbook.md)")
 
 // ErrDuplicate stops a node whose ID is in use by another running process.
 var ErrDuplicate = errors.New("another process with this node's ID is running")
@@ -30,9 +30,10 @@ const gracePeriod = 3 * time.Second
 // admission tracks which peers reject this node's connections. Only authenticated rejections count.
 // It is safe for concurrent use.
 type admission struct {
-	mu         sync.Mutex
-	clusters   map[string]string        // by rejecting peer: the different cluster it belongs to
-	duplicates map[string]time.Duration // by peer: clock.Mono of its first rejection as a duplicate
+	mu sync.Mutex
+	// ID of the different cluster that each rejecting peer is in.
+	clusters   map[string]string
+	duplicates map[string]time.Duration // when each peer first reported a duplicate ID (clock.Mono)
 }
 
 func newAdmission() admission {
@@ -46,8 +47,9 @@ func (a *admission) accepted(peer string) {
 	delete(a.duplicates, peer)
 }
 
-// rejected records a rejection. It returns an error if this node must stop, because a majority of
-// the nodes belongs to one other cluster or a peer still sees another process with this node's ID.
+// rejected records a rejection. It returns an error if this node must stop: either a majority of
+// the nodes belong to the same foreign cluster, or a peer still sees another process with this
+// node's ID.
 func (a *admission) rejected(peer string, r *peerconn.RejectedError, nodes int) error {
 	now := clock.Mono()
 	a.mu.Lock()
@@ -81,7 +83,8 @@ func (n *network) dialFailed(p *peer, addr string, err error) {
 	var r *peerconn.RejectedError
 	own := n.store.ClusterID()
 	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated && r.Cluster != "" && r.Cluster == own {
-		// This node was removed or the peer is behind; only the leader can tell.
+		// Either this node was removed, or the peer's configuration is stale. Only the leader
+		// knows.
 		n.maybeRemoved.Store(true)
 		n.host.log.Debug("peer does not know this node", "node", p.id, "addr", addr)
 		return
@@ -90,7 +93,7 @@ func (n *network) dialFailed(p *peer, addr string, err error) {
 		n.host.log.Debug("cannot connect to peer", "node", p.id, "addr", addr, "err", err)
 		return
 	}
-	// Otherwise the peer was just added and has no configuration yet.
+	// A newly added peer has no configuration yet, so its rejection is not worth a warning.
 	if r.Verdict != peerconn.UnknownNode || r.Cluster != "" {
 		n.host.limited.Log("dial "+p.id, slog.LevelWarn, "connection rejected by peer", "node", p.id, "addr", addr, "reason", r.Error())
 	}

@@ -7,8 +7,8 @@ import (
 	"strconv"
 )
 
-// advertisedAddr returns this node's configured address, or else its local address on peer
-// connections. It returns "" until either is known.
+// advertisedAddr returns this node's configured address, or else the address learned from peer
+// connections. It returns "" if neither is known.
 func (h *host) advertisedAddr() string {
 	if addr := h.cfg.advertisedAddr(); addr != "" {
 		return addr
@@ -48,8 +48,8 @@ func (n *network) learnAddr(conn net.Conn) {
 	}
 }
 
-// keepAddr reports whether the learned address should be kept although a connection has a different
-// local IP.
+// keepAddr reports whether to keep the learned address last after seeing a connection with a
+// different local IP.
 func keepAddr(last string, seen net.IP) bool {
 	host, _, err := net.SplitHostPort(last)
 	ip := net.ParseIP(host)

@@ -13,7 +13,7 @@ func TestLearnedAddressIsStable(t *testing.T) {
 	}{
 		{"127.0.0.1:7", "127.0.0.1", true},
 		{"127.0.0.1:7", "192.0.2.7", false},
-		{"192.0.2.7:7", "127.0.0.1", false}, // documentation address; not local
+		{"192.0.2.7:7", "127.0.0.1", false}, // reserved for documentation, so never local
 		{"name:7", "127.0.0.1", false},
 	} {
 		if got := keepAddr(tt.last, net.ParseIP(tt.seen)); got != tt.want {

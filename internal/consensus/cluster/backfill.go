@@ -16,15 +16,14 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
-// The log of a node that was added, or was down for a long time, starts after the snapshot that it
-// received. If that node becomes master, backups may still lack earlier entries because the backup
-// target was unavailable. Those entries are fetched from a peer.
+// If a node was added later or was down for a long time, its log starts after the snapshot that it
+// received. If it becomes master, it may need earlier entries for a backup that fell behind while
+// the backup target was unavailable. It fetches those entries from a peer.
 
-// kindEntries is the connection kind for fetching old entries.
 const kindEntries = "entries"
 
 const (
-	entriesBytes   = 8 << 20 // per response, unless a single entry is larger
+	entriesBytes   = 8 << 20 // response size limit; a larger entry is sent alone
 	entriesTimeout = 30 * time.Second
 )
 

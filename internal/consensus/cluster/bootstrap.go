@@ -80,15 +80,16 @@ type bootstrapper struct {
 	roster *roster
 
 	waiting    atomic.Pointer[string] // human-readable reason for waiting, or ""
-	since      time.Duration          // clock.Mono since when notices could arrive
+	since      time.Duration          // when this node began listening for notices (clock.Mono)
 	lastNotice atomic.Pointer[notice] // the last notice received while empty, or nil
-	// A notice received after bootstrapping a separate cluster, or nil.
+	// rival is a notice received after this node bootstrapped a separate cluster, or nil.
 	rival   atomic.Pointer[notice]
 	foreign foreignCluster
 
-	promoted bool // Config.Discover last requested a bootstrap; owned by run
+	promoted bool // the last Config.Discover call requested a bootstrap; owned by run
 
-	// clock.Mono since when the committed configuration omits this node, or 0.
+	// missingSince is when this node was first missing from the committed configuration
+	// (clock.Mono), or 0.
 	missingSince time.Duration
 }
 
@@ -126,7 +127,7 @@ func requestState(ctx context.Context, c *peerconn.Conn, request []byte) (bootst
 	return parseState(response)
 }
 
-// run blocks until this node may start Raft, or returns the reason why it never can.
+// run blocks until this node may start Raft. It returns an error if the node must not start.
 func (f *bootstrapper) run(ctx context.Context) error {
 	f.since = clock.Mono()
 	if id := f.store.Identity(); id.Stage == datadir.StageEmpty && len(id.Peers) > 0 {
@@ -134,7 +135,7 @@ func (f *bootstrapper) run(ctx context.Context) error {
 	}
 	pause := f.host.cfg.ElectionTimeout / 2
 	if f.host.cfg.Discover != nil {
-		pause = 4 * f.host.cfg.ElectionTimeout // discovery queries client ports
+		pause = 4 * f.host.cfg.ElectionTimeout // poll less often: discovery uses client ports
 		if f.store.Identity().HasCluster() {
 			f.host.wg.Go(func() { f.checkDiscovered(ctx) })
 		}
@@ -220,8 +221,8 @@ func rejectingCluster(err error) string {
 	return ""
 }
 
-// formedPeer returns a peer that already belongs to a cluster, and the resulting reason for an
-// empty node to wait.
+// formedPeer returns a peer that already belongs to a cluster, and a message that explains why an
+// empty node must wait.
 func formedPeer(states map[string]bootstrapState) (id, wait string) {
 	for _, id := range slices.Sorted(maps.Keys(states)) {
 		if s := states[id]; s.stage == datadir.StageFormed || s.stage == datadir.StageJoining {
@@ -313,8 +314,8 @@ func (f *bootstrapper) bootstrap() error {
 	return f.advance(datadir.StageFormed, id.ClusterID)
 }
 
-// setWaiting reports in the View and the log why there is no cluster yet. An empty reason clears
-// it.
+// setWaiting publishes the reason why there is no cluster yet, in the View and the log. An empty
+// string clears the reason.
 func (f *bootstrapper) setWaiting(reason string) { f.wait("cluster is not bootstrapped yet", reason) }
 
 // setJoining is like setWaiting for a node that is not a voter yet.

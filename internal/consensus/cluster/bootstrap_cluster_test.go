@@ -34,7 +34,7 @@ func TestBootstrapSurvivesCrashesInAnyOrder(t *testing.T) {
 				c.kill(order[0])
 				c.start(order[0])
 			}
-			for _, id := range order { // whatever stage each has reached
+			for _, id := range order { // restart each node at whichever stage it has reached
 				c.kill(id)
 				c.start(id)
 			}
@@ -52,10 +52,10 @@ func TestBootstrapReportsMissingPeers(t *testing.T) {
 		return v.Local.Waiting == "waiting for n2, n3" && !v.Ready && v.Leader == "" && v.Local.State == "forming"
 	})
 	if err := m.node.Apply([]byte("a=b"), time.Second).Error(); !errors.Is(err, raft.ErrNotLeader) {
-		t.Errorf("a write before raft runs: %v", err)
+		t.Errorf("Apply before Raft starts: got %v, want ErrNotLeader", err)
 	}
 	if err := confirm(m, time.Second); !errors.Is(err, cluster.ErrNotMaster) {
-		t.Errorf("a confirmation before raft runs: %v", err)
+		t.Errorf("Confirm before Raft starts: got %v, want ErrNotMaster", err)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestWipedNodeIsInactiveUntilReadmitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(wiped.id)
-	c.start(gone.id) // intact, but alone with the wiped node
+	c.start(gone.id) // has its data, but cannot form a quorum with the wiped node
 	c.eventually("the wiped node reports why it waits", func() bool {
 		w := wiped.node.View().Local.Waiting
 		return strings.Contains(w, "data directory is empty") && strings.Contains(w, "no confirmed master") &&
@@ -153,7 +153,8 @@ func TestIdleConnectionsDoNotBlockPeers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, id := range []string{"n1", "n2"} { // the cluster may have started without one of them
+	// Wait for both, since a quorum may have formed without one of them.
+	for _, id := range []string{"n1", "n2"} {
 		c.eventually(id+" is ready", func() bool { v := c.members[id].node.View(); return v.Ready && v.Leader != "" })
 	}
 	target := c.members["n2"].node
@@ -177,7 +178,7 @@ func TestIdleConnectionsDoNotBlockPeers(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("n2 was reached %d times of 30: %v", reached, last)
+	t.Errorf("only %d of 30 dials to n2 succeeded: %v", reached, last)
 }
 
 // A node whose directory belongs to another cluster stops with an error, and the cluster it

@@ -25,20 +25,20 @@ import (
 // is a voter. Every write is therefore on two disks, and a node that has lost its disk cannot serve
 // alone. See docs/adr/0032-growing.md.
 
-// soloState is the input of decideSolo.
 type soloState struct {
 	stage    datadir.Stage
 	together bool          // Config.Together
 	open     bool          // other nodes can connect
-	waited   time.Duration // time since notices could arrive
-	minWait  time.Duration // time in which any connected member would have sent one
+	waited   time.Duration // how long this node has been listening for notices
+	minWait  time.Duration // how long a connected member may take to send a notice
 	second   string        // an empty node that wants to join, or ""
 }
 
 // decideSolo returns the next stage of a node without a static peer list, or the reason to wait.
 func decideSolo(o *soloState) (next datadir.Stage, wait string) {
 	switch {
-	case o.stage == datadir.StageReady: // already decided
+	// The decision was made before a restart or in the last step.
+	case o.stage == datadir.StageReady:
 		return datadir.StageFormed, ""
 	case o.together && !o.open:
 		return "", "this node needs a second node to bootstrap, but no node can connect without a cluster secret"
@@ -50,11 +50,11 @@ func decideSolo(o *soloState) (next datadir.Stage, wait string) {
 	return datadir.StageReady, ""
 }
 
-// noticeWait returns how long a node waits for notices before it bootstraps alone. A member redials
-// half an election timeout after a failure, which it may detect late.
+// noticeWait returns how long a node waits for notices before it bootstraps alone. It allows time
+// for a member's pending dial to time out, and for the delay before that member dials again.
 func (h *host) noticeWait() time.Duration { return peerconn.DialTimeout + 2*h.cfg.ElectionTimeout }
 
-// applicant is an empty node that has asked this node to join.
+// applicant is an empty node that has sent this node a join request.
 type applicant struct {
 	id   string
 	seen time.Duration // clock.Mono
@@ -73,7 +73,7 @@ func (a *lastApplicant) recent(maxAge time.Duration) string {
 	return ""
 }
 
-// needsSecond reports whether this node may bootstrap a cluster only with a second empty node.
+// needsSecond reports whether this node needs a second empty node in order to bootstrap a cluster.
 func (f *bootstrapper) needsSecond() bool { return f.host.cfg.Together || f.promoted }
 
 // stepSolo advances a node without a static peer list by one stage.
@@ -111,14 +111,14 @@ func (f *bootstrapper) stepJoin(ctx context.Context) error {
 	}
 	target, err := f.host.cfg.Discover(ctx)
 	if target.Bootstrap && !f.promoted {
-		f.since = clock.Mono() // existing members may learn this node's address only now
+		f.since = clock.Mono() // restart the wait: members may only now learn this address
 	}
 	if f.promoted = target.Bootstrap; f.promoted {
 		return f.stepSolo(ctx)
 	}
 	addrs := target.Addrs
-	// Members that expect a node at this address are more reliable than the configuration, which
-	// may name a node that is gone or has also lost its disk.
+	// Prefer the members that sent a notice over the configured addresses, which may point to a
+	// node that is gone or has also lost its disk.
 	switch c := f.lastNotice.Load(); {
 	case c == nil:
 	case target.Cluster == "":
@@ -141,13 +141,13 @@ func (f *bootstrapper) stepJoin(ctx context.Context) error {
 func (f *bootstrapper) checkDiscovered(ctx context.Context) {
 	target, err := f.host.cfg.Discover(ctx)
 	if own := f.store.ClusterID(); err == nil && target.Cluster != "" && datadir.BaseID(target.Cluster) != datadir.BaseID(own) {
-		f.host.log.Warn("replicaof points to a node of a different cluster; this node stays in its own cluster and keeps its data; "+
-			"to move it, run RAFT REMOVE on its master and empty its data directory", "cluster", own, "other", target.Cluster)
+		f.host.log.Warn("replicaof points to a node of a different cluster, but this node stays in its current cluster and keeps its data. "+
+			"To move this node, run RAFT REMOVE on its master and empty its data directory", "cluster", own, "other", target.Cluster)
 	}
 }
 
 // awaitsSecond reports whether this node has bootstrapped a cluster and is waiting for a second
-// voter. Until then it leads and adds nodes, but serves no clients.
+// voter. While waiting, it acts as leader and adds nodes, but serves no clients.
 func (r *roster) awaitsSecond() bool {
 	return r.store.Identity().AwaitsSecond && r.quorum.Load().latest().voters < 2
 }

@@ -19,10 +19,10 @@ func TestDecideSolo(t *testing.T) {
 	}{
 		"unreachable node bootstraps immediately":   {soloState{stage: datadir.StageEmpty}, datadir.StageReady, ""},
 		"reachable node waits for notices":          {soloState{stage: datadir.StageEmpty, open: true, waited: minWait - 1}, "", "existing cluster"},
-		"and bootstraps if none arrives":            {soloState{stage: datadir.StageEmpty, open: true, waited: minWait}, datadir.StageReady, ""},
+		"node bootstraps if no notice arrives":      {soloState{stage: datadir.StageEmpty, open: true, waited: minWait}, datadir.StageReady, ""},
 		"initial master waits for a second node":    {soloState{stage: datadir.StageEmpty, open: true, waited: time.Hour, together: true}, "", "second node"},
-		"and bootstraps with it":                    {soloState{stage: datadir.StageEmpty, open: true, waited: minWait, together: true, second: "n2"}, datadir.StageReady, ""},
-		"but waits for notices first":               {soloState{stage: datadir.StageEmpty, open: true, together: true, second: "n2"}, "", "existing cluster"},
+		"initial master bootstraps with a second":   {soloState{stage: datadir.StageEmpty, open: true, waited: minWait, together: true, second: "n2"}, datadir.StageReady, ""},
+		"initial master waits for notices first":    {soloState{stage: datadir.StageEmpty, open: true, together: true, second: "n2"}, "", "existing cluster"},
 		"missing secret is reported":                {soloState{stage: datadir.StageEmpty, together: true}, "", "without a cluster secret"},
 		"bootstrap resumes after a kill":            {soloState{stage: datadir.StageReady, open: true, together: true}, datadir.StageFormed, ""},
 		"standalone bootstrap resumes after a kill": {soloState{stage: datadir.StageReady}, datadir.StageFormed, ""},

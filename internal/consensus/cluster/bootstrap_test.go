@@ -20,7 +20,7 @@ func TestDecide(t *testing.T) {
 	for name, tc := range map[string]struct {
 		own     bootstrapState
 		self    string
-		n2, n3  *bootstrapState // responses; nil for none
+		n2, n3  *bootstrapState // the peers' responses; nil if a peer does not respond
 		next    datadir.Stage
 		cluster string
 		wait    string // substring of the reason to wait
@@ -30,13 +30,13 @@ func TestDecide(t *testing.T) {
 		"other nodes wait for the cluster ID":                 {empty, "n0x", &empty, &empty, "", "", "n1 to generate"},
 		"other nodes copy it from a ready node":               {empty, "n0x", &ready, &empty, datadir.StageReady, "C", ""},
 		"empty node waits for a silent peer":                  {empty, "n1", &empty, nil, "", "", "waiting for n3"},
-		"even if another peer is ready":                       {empty, "n0x", &ready, nil, "", "", "waiting for n3"},
+		"empty node waits even if another peer is ready":      {empty, "n0x", &ready, nil, "", "", "waiting for n3"},
 		"empty node does not bootstrap into a formed cluster": {empty, "n1", &formed, &ready, "", "", "master to add this node"},
-		"even if only one peer responds":                      {empty, "n1", nil, &formed, "", "", "master to add this node"},
+		"one formed peer is enough to prevent a bootstrap":    {empty, "n1", nil, &formed, "", "", "master to add this node"},
 		"two cluster IDs are reported":                        {empty, "n1", &ready, &other, "", "", "different cluster"},
 		"different peer list is reported":                     {empty, "n1", &empty, &list, "", "", "different peer list"},
 		"ready node bootstraps when all are ready":            {ready, "n1", &ready, &ready, datadir.StageFormed, "C", ""},
-		"or when some are formed":                             {ready, "n1", &formed, &ready, datadir.StageFormed, "C", ""},
+		"ready node bootstraps when some are formed":          {ready, "n1", &formed, &ready, datadir.StageFormed, "C", ""},
 		"ready node waits for an empty peer":                  {ready, "n1", &empty, &ready, "", "", "n2 to become ready"},
 		"ready node waits for a silent peer":                  {ready, "n1", nil, &formed, "", "", "waiting for n2"},
 		"ready node does not join a different cluster":        {ready, "n1", &ready, &otherFormed, "", "", "different cluster"},
@@ -64,8 +64,8 @@ func TestDecide(t *testing.T) {
 // (which lose nothing) and wiped disks.
 type bootstrapModel struct {
 	nodes [3]bootstrapState
-	// Two nodes have been formed at the same time. A vote or entry counts toward a quorum only
-	// while both its sender and receiver are formed, so nothing is promised before that.
+	// promised is set once two nodes are formed at the same time. A vote or entry counts toward a
+	// quorum only if both its sender and receiver are formed, so nothing can be committed earlier.
 	promised bool
 }
 
@@ -107,19 +107,20 @@ func (m *bootstrapModel) formed() (count int) {
 	return count
 }
 
-// For any order of events: once two nodes have been formed together, and so may have committed
-// something, a wiped node never bootstraps again. All formed nodes share one cluster.
+// For any order of events, a wiped node never bootstraps again once two nodes have been formed at
+// the same time, because they may have committed entries. All formed nodes are in the same cluster.
 func FuzzBootstrapIsSafe(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 0, 1, 2, 0, 1, 2})
 	f.Add([]byte{0, 1, 2, 0, 9, 1, 2, 0})
-	f.Add([]byte{48, 50, 49, 48, 21, 48, 50, 215, 50, 50}) // a node formed alone is wiped, then another
+	// Wipes the only formed node, then another.
+	f.Add([]byte{48, 50, 49, 48, 21, 48, 50, 215, 50, 50})
 	f.Fuzz(func(t *testing.T, events []byte) {
 		var m bootstrapModel
 		names := 0
 		for i := range m.nodes {
 			m.nodes[i] = bootstrapState{stage: datadir.StageEmpty, peers: three}
 		}
-		var wipedAfter [3]bool // wiped after something may have been promised
+		var wipedAfter [3]bool // the node was wiped after entries may have been committed
 		for _, e := range events {
 			i := int(e) % 3
 			switch op := int(e) / 3 % 8; op {

@@ -15,12 +15,12 @@ import (
 type change struct {
 	*Membership
 	raft    *raft.Raft
-	term    uint64 // in which leadership was confirmed
-	index   uint64 // of the current configuration
+	term    uint64 // term in which leadership was confirmed
+	index   uint64 // log index of the current configuration
 	members []Member
 }
 
-// load reads the current configuration. It fails if that is not committed yet.
+// load reads the current configuration. It fails if the configuration is not committed yet.
 func (c *change) load() error {
 	s := c.roster.quorum.Load().latest()
 	if s.index > c.raft.CommitIndex() || !s.usedBy(c.raft) {
@@ -77,8 +77,9 @@ func (c *change) addNonvoter(ctx context.Context, id, addr string) error {
 	})
 }
 
-// promote makes a member a voter once it has caught up and has reached StageFormed. Before that
-// stage it could restart without its files, so it must not count toward a quorum.
+// promote makes a member a voter once it has caught up and has reached StageFormed. In an earlier
+// stage, the member would start even if its Raft files were lost, so it must not count toward a
+// quorum.
 func (c *change) promote(ctx context.Context, id string) error {
 	m, member := find(c.members, id)
 	p := c.roster.peer(id)

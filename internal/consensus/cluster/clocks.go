@@ -10,13 +10,13 @@ import (
 
 // Clocks holds the voters' wall clocks.
 type Clocks struct {
-	Voters int // in the latest configuration
+	Voters int // number of voters in the latest configuration
 	// Reported holds the clocks reported within the last two election timeouts, including this
 	// node's if it is a voter.
 	Reported []WallClock
 }
 
-// WallClock is the wall clock of one voter.
+// WallClock is a voter's wall clock reading.
 type WallClock struct {
 	ID string
 	// Wall is the time since the Unix epoch minus this node's CLOCK_BOOTTIME. For a peer, the error
@@ -24,19 +24,19 @@ type WallClock struct {
 	Wall time.Duration
 }
 
-// maxWall is the latest plausible wall clock time in Unix milliseconds (the year 2116). Differences
-// up to it fit in 63 bits of nanoseconds.
+// maxWall is the latest plausible wall clock time in Unix milliseconds (the year 2116). The limit
+// keeps the difference between any two readings within the range of a time.Duration.
 const maxWall = math.MaxInt64 / int64(time.Millisecond) / 2
 
 // clockSample is a wall clock reading from a ping response.
 type clockSample struct {
-	wall time.Duration // minus the local CLOCK_BOOTTIME
-	sent time.Duration // local CLOCK_BOOTTIME of the ping; 0 if there is no sample
-	rtt  time.Duration // round-trip time
+	wall time.Duration // the peer's wall clock minus the local CLOCK_BOOTTIME
+	sent time.Duration // when the ping was sent (CLOCK_BOOTTIME); 0 if there is no sample
+	rtt  time.Duration
 }
 
-// replaces reports whether the newer sample s is preferable to old. A shorter round trip is more
-// accurate, so it wins until it is older than maxAge.
+// replaces reports whether the newer sample s should replace old. A sample with a shorter round
+// trip is more accurate, so it is kept until it is older than maxAge.
 func (s clockSample) replaces(old clockSample, maxAge time.Duration) bool {
 	return old.sent == 0 || s.rtt <= old.rtt || s.sent-old.sent > maxAge
 }
@@ -59,7 +59,7 @@ func (p *peer) recordClock(s clockSample, maxAge time.Duration) {
 func (s *probes) recordTime(p *peer, r *report, sent, now time.Duration) {
 	took, maxAge := now-sent, s.host.cfg.ElectionTimeout
 	if r.wall != 0 && took < maxAge {
-		// Assumed to be read halfway through the round trip.
+		// Assume that the peer read its clock halfway through the round trip.
 		wall := time.Duration(r.wall) * time.Millisecond
 		p.recordClock(clockSample{wall: wall - sent - took/2, sent: sent, rtt: took}, maxAge)
 	}

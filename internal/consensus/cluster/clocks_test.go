@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// skewed is the system clock with a wall clock offset.
+// skewed is the system clock with an offset added to the wall time.
 type skewed struct {
 	clock.System
 	ahead time.Duration

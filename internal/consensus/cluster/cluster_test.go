@@ -183,7 +183,7 @@ func TestLeaderThatCannotReceiveStepsDown(t *testing.T) {
 	})
 }
 
-// Appends resume promptly after an outage long enough for Raft to back off for seconds.
+// Replication resumes promptly even after an outage that made Raft back off for several seconds.
 func TestAppendsResumeAfterOutage(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {

@@ -15,9 +15,8 @@ import (
 // CommitTimeout, so replicas would be slow to show the last of a series of writes. The leader
 // therefore sends that empty append immediately if no entry follows.
 
-// entryWait is how long the leader waits for another entry before sending an empty append, if
-// entries have been arriving in quick succession. The next entry carries the commit index and saves
-// a message.
+// entryWait is how long a busy leader waits for another entry before sending an empty append. If an
+// entry arrives in time, it carries the commit index, which saves a message.
 const entryWait = 3 * time.Millisecond
 
 // commitNotifier decides when to send the commit index to followers. It is safe for concurrent use.
@@ -25,7 +24,7 @@ type commitNotifier struct {
 	signal   wake.Signal // broadcast when the commit index must be sent
 	timer    *time.Timer
 	last     atomic.Int64 // clock.Mono of the last commit
-	isolated atomic.Bool  // no other commit shortly preceded it
+	isolated atomic.Bool  // the last commit came more than entryWait after the previous one
 }
 
 func newCommitNotifier() *commitNotifier {

@@ -20,27 +20,27 @@ import (
 const (
 	minTrailing = 8
 	maxTrailing = 1 << 20
-	scarceShare = 4 // divides the trailing log size while space is scarce
+	scarceShare = 4 // the trailing log shrinks by this factor while space is scarce
 )
 
 const (
-	snapshotRetry   = 10 * time.Second // after a failure
+	snapshotRetry   = 10 * time.Second // delay before retrying a failed snapshot
 	snapshotTimeout = 10 * time.Minute
 )
 
-// reclaimShare is the fraction of the space threshold that a snapshot must free to be taken just to
-// reclaim space.
+// A snapshot is taken just to reclaim space only if it would free at least 1/reclaimShare of the
+// low-space threshold.
 const reclaimShare = 8
 
 var errBusy = errors.New("a snapshot is already in progress")
 
 var errNoSpace = errors.New("not enough disk space for a snapshot")
 
-// A snapshot is triggered once replaying the log would take about 10 s, and ten times as long as
-// the snapshot itself.
+// A snapshot is triggered once replaying the log would take about 10 s, or ten times as long as
+// taking the snapshot if that is longer.
 const (
 	snapshotWork = 10_000_000_000
-	workPerByte  = 10 // of the dataset
+	workPerByte  = 10 // work units per byte of the dataset
 )
 
 // compaction takes the snapshots that let Raft truncate the log: when the log has grown large or
@@ -58,7 +58,7 @@ type compaction struct {
 
 	shortTrail atomic.Bool   // the last snapshot retained a shortened trailing log
 	lastWork   atomic.Uint64 // LogConfig.Work at the last snapshot
-	lastStats  raftlog.Stats // at the last snapshot; owned by the goroutine that set busy
+	lastStats  raftlog.Stats // log stats at the last snapshot; owned by the goroutine that set busy
 }
 
 func (c *compaction) statistics() SnapshotStats {
@@ -80,9 +80,9 @@ func (c *compaction) tryStart(now time.Duration) bool {
 	return true
 }
 
-// staggered returns the snapshot threshold for the node at a position in the configuration.
-// Different thresholds make simultaneous snapshots unlikely, so the other nodes form a quorum while
-// one is slowed down.
+// staggered returns the snapshot threshold for the node at the given position in the configuration.
+// Different thresholds make simultaneous snapshots unlikely, so that the other nodes can form a
+// quorum without the one that is slowed down.
 func staggered(limit int64, position int) int64 { return limit - limit/8*int64(position%3) }
 
 // positionOf returns a node's position in the Raft configuration, or 0 if it is absent. It does not
@@ -129,8 +129,8 @@ func (c *compaction) needed(r *raft.Raft) bool {
 		c.host.cfg.Log.Work()-c.lastWork.Load() >= uint64(max(snapshotWork, workPerByte*dataset))
 }
 
-// reclaim frees disk space. It removes the older snapshot, and takes a new one if that would free
-// enough of the log or of the last snapshot. It must be called from Space.Run.
+// reclaim frees disk space. It removes the older snapshot, and takes a new one if truncating the
+// log and replacing the last snapshot would free enough space. It must be called from Space.Run.
 func (c *compaction) reclaim() {
 	r := c.leader.raftNode()
 	if r == nil {
@@ -145,7 +145,7 @@ func (c *compaction) reclaim() {
 	need := c.host.cfg.Log.DatasetBytes()
 	minGain := c.space.Threshold() / reclaimShare
 	if c.space.Level() == datadir.SpaceOK {
-		minGain = max(minGain, need/4) // not urgent
+		minGain = max(minGain, need/4) // space is not low yet, so require a larger gain
 	}
 	if c.reclaimable(need) < minGain || !c.tryStart(clock.Mono()) {
 		return
@@ -199,8 +199,8 @@ func (c *compaction) request(ctx context.Context) error {
 		return errBusy
 	}
 	done := make(chan error, 1)
-	// Truncating at least the first entry forces an empty node to start from this snapshot. That is
-	// how an operator gets a rebuilt node past an entry that crashes it.
+	// Truncate at least the first entry, so that an empty node must start from this snapshot. This
+	// lets an operator rebuild a node without replaying an entry that makes the process crash.
 	limit := int64(min(r.AppliedIndex(), maxTrailing)) - 1
 	c.snapshot(r, limit, func(err error) { done <- err })
 	select {

@@ -33,11 +33,12 @@ type Config struct {
 	NodeID    string   // up to 64 letters, digits and ._-
 	Dir       string   // data directory; created if missing
 	Peers     []Peer   // static list of initial members, including this node; may be empty
-	Join      []string // Raft addresses of a cluster to join; excludes Peers
+	Join      []string // Raft addresses of a cluster to join; mutually exclusive with Peers
 	Bind      string   // listen address; unused without a secret, or if Listen is set
 	Advertise string   // advertised address; if empty, taken from Peers or learned from connections
 	Secret    string   // cluster secret; a stored one takes precedence
-	// Derives the initial secret if Secret is empty; without either, no node can connect.
+	// Password is used to derive the initial secret if Secret is empty. If both are empty, no other
+	// node can connect.
 	Password string
 
 	// Discover locates the cluster to join, as an alternative to Join. Its error describes what the
@@ -50,28 +51,28 @@ type Config struct {
 	EncryptionKeyFile string // master key file; "" for no encryption at rest
 
 	ElectionTimeout time.Duration // default 250 ms
-	Lease           bool          // let Confirm use leader leases
+	Lease           bool          // allows Confirm to use leader leases
 	Log             LogConfig
 	Space           datadir.SpaceConfig
 	FSM             raft.FSM
 	Source          Source
-	// ScriptRunning reports whether a script is running on this node, so that the state machine
-	// may be blocked without being faulty. It must be cheap, and may be nil.
+	// ScriptRunning reports whether a script is running on this node, in which case a blocked state
+	// machine is not a fault. It must be cheap, and may be nil.
 	ScriptRunning func() bool
 	Clock         clock.Clock // default: the system clock
 	Logger        *slog.Logger
 	Observe       Observe
 
-	// Listen opens the peer listeners; the default is TCP at Bind. Along with an error it may
-	// return listeners that it has already opened.
+	// Listen opens the peer listeners; the default is TCP at Bind. If it fails, it may still return
+	// the listeners that it has already opened.
 	Listen func() ([]net.Listener, error)
 	// Dial opens connections to peers; the default is TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// TLS secures peer connections if it is not nil. It must be enabled on all nodes or none.
 	TLS peerconn.TLS
-	// Reconnect replaces the connections opened with Node.Dial. It is called when this node starts
-	// dialing with a new secret, and must return within a second. Connections that use the old
-	// secret are closed once it has returned on all members. It may be nil.
+	// Reconnect is called when this node starts dialing with a new secret. It must reopen the
+	// connections obtained from Node.Dial and return within a second. Once it has returned on all
+	// members, connections that use the old secret are closed. It may be nil.
 	Reconnect func()
 	// Gossip is exchanged whenever two nodes of the cluster connect. It may be nil.
 	Gossip Gossip
@@ -113,12 +114,12 @@ type LogConfig struct {
 	// every command after the last snapshot, and an error prevents the start. It may be nil.
 	Check func(cmd []byte) error
 	// DatasetBytes returns the approximate snapshot size. The log must grow by at least that much
-	// to trigger a snapshot. It is called from a goroutine of the node and may be nil.
+	// to trigger a snapshot. It is called from a background goroutine and may be nil.
 	DatasetBytes func() int64
 	// Work returns the total cost of the entries applied so far, including those replayed at
-	// startup; a million units take about a millisecond. Enough work triggers a snapshot however
-	// short the log is, because a restart would repeat it. It is called from a goroutine of the
-	// node and may be nil.
+	// startup. A million units take about a millisecond. A large amount of work triggers a snapshot
+	// even if the log is short, because a restart would have to repeat that work. Work is called
+	// from a background goroutine and may be nil.
 	Work func() uint64
 }
 
@@ -139,13 +140,13 @@ type Source interface {
 	LowMemory() bool
 }
 
-// Observe holds optional event callbacks. They must be fast and safe for concurrent use.
+// Observe holds optional callbacks for events. They must be fast and safe for concurrent use.
 type Observe struct {
-	StoreLogs   func(time.Duration) // after each log append, including fsync
-	Round       func(time.Duration) // after each successful probe round
+	StoreLogs   func(time.Duration) // called after each log append, including its fsync
+	Round       func(time.Duration) // called after each successful probe round
 	Snapshot    func(took time.Duration, err error)
-	Tick        func() // after each periodic view update
-	AddrLearned func() // after this node's address was learned from a connection
+	Tick        func() // called after each periodic view update
+	AddrLearned func() // called when this node learns its address from a connection
 	// MasterTime receives the cluster time, in milliseconds, reported by the confirmed master, and
 	// the clock.Boot time of the ping.
 	MasterTime func(ms int64, sent time.Duration)
@@ -260,7 +261,7 @@ func (c *Config) checkJoin() error {
 	}
 	switch {
 	case len(c.Peers) > 0:
-		return errors.New("peers and join are mutually exclusive: peers bootstraps a new cluster, and join enters an existing one")
+		return errors.New("peers and join are mutually exclusive: peers bootstraps a new cluster, and join adds the node to an existing one")
 	}
 	return nil
 }

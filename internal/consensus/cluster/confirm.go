@@ -16,19 +16,19 @@ var ErrNotMaster = errors.New("this node is not the established leader")
 // ErrUnconfirmed indicates that a probe round timed out without a quorum.
 var ErrUnconfirmed = errors.New("a quorum of voters did not respond in time")
 
-// A round probes a minimal quorum first, and the remaining voters after a delay within these
-// limits.
+// A round first probes just enough voters for a quorum. It probes the rest after a delay between
+// these limits.
 const (
 	minWidenDelay = time.Millisecond
 	maxWidenDelay = 20 * time.Millisecond
 )
 
-// confirmer runs probe rounds. A round queries voters for their current term. If a majority,
+// confirmer runs probe rounds, which ask the voters for their current term. If a majority,
 // including this node, is still in the term that this node leads, then no other leader was elected
-// before the round started: its voters would have stored a higher term, and any two majorities
-// overlap (Raft thesis, section 6.4, with term probes instead of heartbeats). This does not depend
-// on clocks. A response counts only if it carries the round's nonce and arrives on an authenticated
-// connection.
+// before the round started. That leader's voters would have stored a higher term, and any two
+// majorities overlap (Raft thesis, section 6.4, with term probes instead of heartbeats). This does
+// not depend on clocks. A response counts only if it carries the round's nonce and arrives on an
+// authenticated connection.
 //
 // One round is in flight at a time. Callers that arrive during a round share the next one, which is
 // started by the goroutine that reads the last response of the current round.
@@ -41,9 +41,9 @@ type confirmer struct {
 	current *round // the round in flight
 	next    *round // collects callers for the next round; nil if there are none
 	nonce   uint64
-	first   *link         // the voter to probe first: the last one that completed a round
+	first   *link         // the voter to probe first, because it completed the last round
 	average time.Duration // smoothed round duration
-	timer   *time.Timer   // widens the round, and later times it out
+	timer   *time.Timer   // fires to probe the remaining voters, then to time out the round
 
 	last  confirmation
 	stats RoundStats
@@ -133,8 +133,8 @@ func (c *confirmer) join() *round {
 	return r
 }
 
-// start starts a round, which may complete immediately. No round may be in flight. It returns the
-// voters to probe once the lock is released.
+// start begins round r, which may complete immediately. No other round may be in flight. It returns
+// the voters that the caller must probe after releasing the lock.
 func (c *confirmer) start(r *round) []*link {
 	c.nonce++
 	r.nonce = c.nonce
@@ -271,8 +271,8 @@ func (c *confirmer) finish(r *round, err error) {
 	}
 }
 
-// expire is called when the first voters are late, and again when the round times out after two
-// election timeouts.
+// expire runs on the round's timer. It probes the remaining voters if the first ones are late, and
+// fails the round after two election timeouts.
 func (c *confirmer) expire() {
 	c.mu.Lock()
 	r := c.current
@@ -337,7 +337,8 @@ func (c *confirmer) refresh(now, recent time.Duration) {
 	}
 }
 
-// age returns the time since the last confirmation, and whether that was in term.
+// age returns the time since the last successful round started, and whether that round confirmed
+// the given term.
 func (c *confirmer) age(term uint64, now time.Duration) (time.Duration, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// confirm calls Confirm with a timeout.
 func confirm(m *member, d time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
@@ -60,7 +59,8 @@ func TestCallersShareRounds(t *testing.T) {
 	})
 }
 
-// One voter is probed first. If it is silent, the other one confirms the leader.
+// One voter is probed first. If it does not respond, the other voter's response confirms
+// leadership.
 func TestOtherVoterConfirmsWhenTheFirstIsSilent(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
@@ -82,8 +82,8 @@ func TestOtherVoterConfirmsWhenTheFirstIsSilent(t *testing.T) {
 	})
 }
 
-// An isolated leader is never confirmed again, neither while it believes it leads nor by delayed
-// responses that arrive after a new leader was elected.
+// An isolated leader is never confirmed again, even if it still believes that it leads, and even if
+// delayed responses arrive after a new leader was elected.
 func TestStaleResponsesNeverConfirmDeposedLeader(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, checkStaleResponses)
@@ -140,7 +140,7 @@ func checkStaleResponses(t testing.TB, c *testCluster) {
 	}
 }
 
-// A round that started before a partition does not confirm later callers, and a round without a
+// A round that started before a partition cannot satisfy later Confirm calls, and a round without a
 // quorum fails after two election timeouts.
 func TestRoundWithoutQuorumFails(t *testing.T) {
 	t.Parallel()

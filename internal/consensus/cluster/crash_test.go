@@ -31,7 +31,7 @@ func TestSingleNodeSurvivesKillAtAnyStep(t *testing.T) {
 			forEachState(t, crashStates(t, o, never), func(dir string) error {
 				o := o
 				o.Dir = dir
-				// Missing before the first round.
+				// The progress file does not exist before the first round.
 				acked, _ := os.ReadFile(filepath.Join(dir, progressFile))
 				return (&member{id: o.ID, cfg: o.config()}).checkServes("round", string(acked))
 			})
@@ -61,8 +61,8 @@ func forEachState(t *testing.T, dirs []string, f func(dir string) error) {
 	wg.Wait()
 }
 
-// checkServes starts a standalone node and checks that it leads, has key set to want (unless that
-// is empty) and accepts a write.
+// checkServes starts a standalone node and checks that it becomes leader and accepts a write.
+// Unless want is empty, it also checks that key has that value.
 func (m *member) checkServes(key, want string) (err error) {
 	if err := m.start(); err != nil {
 		return err
@@ -131,7 +131,8 @@ func TestSnapshotInstallSurvivesKillAtAnyStep(t *testing.T) {
 			}
 			old := c.leader().node.View().Cluster
 			c.close()
-			for i, dir := range dirs { // without a leader, which would resend its snapshot
+			// Restart with no leader running, since a leader would resend its snapshot.
+			for i, dir := range dirs {
 				m.cfg.Dir = dir + "-alone"
 				copyDir(t, dir, m.cfg.Dir)
 				c.start(m.id)
@@ -154,17 +155,17 @@ func TestSnapshotInstallSurvivesKillAtAnyStep(t *testing.T) {
 
 // installed reports whether a directory has a complete snapshot.
 func installed(dir string) bool {
-	// The pattern is valid.
+	// Glob cannot fail with this pattern.
 	complete, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*-*[0-9]"))
 	return len(complete) > 0
 }
 
-// laggingNode starts a cluster and stops its last node until only a snapshot can catch it up. It
-// returns the task that starts that node.
+// laggingNode starts a cluster, stops n3, and writes until n3 can only catch up from a snapshot. It
+// returns a task that restarts n3.
 func laggingNode(t *testing.T, store string) (*testCluster, childTask) {
 	t.Helper()
 	c := startCluster(t, func(cfg *cluster.Config) {
-		// Bolt never returns truncated entries.
+		// Use bolt, which never serves entries that were truncated.
 		cfg.Log.Store, cfg.Log.TrailingBytes = cluster.LogStoreBolt, 1
 		if cfg.NodeID == "n3" {
 			cfg.Log.Store = store
@@ -200,21 +201,21 @@ func checkFailedRecovery(t *testing.T, o childTask, old string) {
 	cfg, before := o.config(), scanDir(t, corrupt)["node.json"]
 	cfg.FSM = &machine{data: map[string]string{}}
 	if _, err := datadir.Recover(dirOptions(cfg), old); err == nil || !strings.Contains(err.Error(), "CRC mismatch") {
-		t.Errorf("from a corrupt snapshot: %v", err)
+		t.Errorf("Recover with a corrupt snapshot: got %v, want a CRC mismatch", err)
 	}
 	if scanDir(t, corrupt)["node.json"] != before {
 		t.Error("a failed recovery changed the node's identity")
 	}
 }
 
-// checkRecovery recovers the node of o from cluster old, and checks that it serves after a kill at
-// any step.
+// checkRecovery recovers o's node from the cluster old, and checks that the node can serve requests
+// no matter at which step the recovery is killed.
 func checkRecovery(t *testing.T, o childTask, old string) {
 	t.Helper()
 	o.Recover = old
 	forEachState(t, crashStates(t, o, never), func(dir string) error {
 		o := o
-		o.Dir, o.Rounds = dir, 1 // Rounds selects the short election timeout
+		o.Dir, o.Rounds = dir, 1 // a nonzero Rounds selects the short election timeout
 		m := &member{id: o.ID, cfg: o.config()}
 		m.cfg.FSM = &machine{data: map[string]string{}}
 		m.cfg.Listen = func() ([]net.Listener, error) {
@@ -265,7 +266,7 @@ func TestEarlierSnapshotNeedsSubsequentLog(t *testing.T) {
 
 // corruptSnapshot corrupts the newest snapshot of a stopped node.
 func corruptSnapshot(dir string) error {
-	// The pattern is valid.
+	// Glob cannot fail with this pattern.
 	files, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*", "state.bin"))
 	if len(files) == 0 {
 		return errors.New("no snapshot")

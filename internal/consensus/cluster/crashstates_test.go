@@ -33,18 +33,19 @@ type childTask struct {
 	Peers                []cluster.Peer
 	Join                 []string
 	Together             bool
-	Key                  string // key file
+	Key                  string // path of the encryption key file
 	Rekey                bool   // encrypt the files with Key instead of running the node
 	Leave                bool   // leave the cluster instead of running the node
 	Recover              string // recover this cluster instead of running the node
-	// Rounds of writes and a snapshot before exiting; 0 to run until killed.
+	// Rounds is how many times to write entries and take a snapshot before exiting. If it is 0, the
+	// node runs until it is killed.
 	Rounds int
 }
 
 func (o *childTask) config() cluster.Config {
 	cfg := cluster.Config{
 		NodeID: o.ID, Dir: o.Dir, Bind: o.Bind, Peers: o.Peers, Join: o.Join, Secret: "open sesame", Together: o.Together,
-		ElectionTimeout:   2 * time.Second, // the process is stopped repeatedly
+		ElectionTimeout:   2 * time.Second, // long, because the process is paused repeatedly
 		EncryptionKeyFile: o.Key,
 	}
 	if len(o.Join) > 0 {
@@ -91,7 +92,7 @@ func runChild(text string) int {
 // progressFile records the last acknowledged round.
 const progressFile = "progress"
 
-// round writes enough for a snapshot to truncate the log, and takes one.
+// round writes enough entries for a snapshot to truncate the log, and then takes a snapshot.
 func (m *member) round(i int) error {
 	for m.node.Confirm(context.Background()) != nil {
 		pause(time.Millisecond)
@@ -109,8 +110,8 @@ func (m *member) round(i int) error {
 		m.node.Snapshot(context.Background()))
 }
 
-// steps lists the system calls that change what the next process finds. Files written with other
-// calls are complete when they are synced.
+// steps lists the system calls that change the on-disk state seen after a restart. Files written
+// with other calls are captured when they are synced.
 const steps = "mkdirat,renameat,unlinkat,pwrite64,ftruncate,fallocate,io_submit,fsync"
 
 // crashStates runs a task in a child process, stops it after each step and copies its data
@@ -172,8 +173,9 @@ func crashStates(t testing.TB, o childTask, done func() bool) (dirs []string) {
 	return dirs
 }
 
-// stopped reports whether all threads of a process are stopped until the next signal. Threads also
-// stop briefly for strace at each system call, but strace is not asleep then.
+// stopped reports whether all threads of a process are stopped by a signal. Threads also stop
+// briefly for strace at each system call; those stops are ruled out by checking that strace is
+// idle.
 func stopped(pid int) bool {
 	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
 	for _, task := range tasks {
@@ -229,8 +231,8 @@ func halve(t testing.TB, path string) {
 	}
 }
 
-// scanDir returns a fingerprint of each file below dir. For a bolt database, that is its meta
-// pages.
+// scanDir returns a fingerprint of each file below dir. The fingerprint of a bolt database is its
+// meta pages.
 func scanDir(t testing.TB, dir string) map[string]string {
 	t.Helper()
 	seen := map[string]string{}

@@ -15,8 +15,8 @@ import (
 // elect a leader without the undelivered entries.
 
 const (
-	// abstainTimeouts is the number of election timeouts for which such a leader does not campaign.
-	// It has the longest log, so it would win again.
+	// abstainTimeouts is the number of election timeouts for which a leader that stepped down does
+	// not campaign. It has the longest log, so it would otherwise win again.
 	abstainTimeouts = 16
 	// If the network is just as bad for the next leader, stepping down helps only briefly, so a
 	// node backs off exponentially within these limits.
@@ -36,7 +36,7 @@ type delivery struct {
 	leader *leadership
 	roster *roster
 
-	failures     atomic.Uint64 // appends lost while heartbeats arrived
+	failures     atomic.Uint64 // number of appends lost even though heartbeats got through
 	blocked      atomic.Bool   // this node leads, but its entries do not reach a quorum
 	abstainUntil atomic.Int64  // clock.Mono until which this node does not campaign
 
@@ -46,7 +46,7 @@ type delivery struct {
 // stepDownBackoff limits how often a node steps down.
 type stepDownBackoff struct{ until, last time.Duration } // until is a clock.Mono time
 
-// failed records that entries to p hit the TCP user timeout while heartbeats got through.
+// failed records that an append to p hit the TCP user timeout even though heartbeats got through.
 func (d *delivery) failed(p *peer, term uint64) {
 	p.recordDelivery(false, term, clock.Mono())
 	d.failures.Add(1)
@@ -64,7 +64,8 @@ func (d *delivery) watch(now time.Duration) {
 			continue
 		}
 		responding |= p.bit
-		if p.undeliveredFor(term, now) < d.host.contactWindow() { // entries are retried on another connection
+		// Allow time for a retry on a new connection.
+		if p.undeliveredFor(term, now) < d.host.contactWindow() {
 			reached |= p.bit
 		}
 	}

@@ -27,29 +27,29 @@ func TestLogErrorStopsTheNode(t *testing.T) {
 			c := startCluster(t, nil)
 			var broken atomic.Bool
 			l := c.leader()
-			victim := l
+			faulty := l
 			if who == "follower" {
-				victim = c.others(l)[0]
+				faulty = c.others(l)[0]
 			}
-			c.kill(victim.id)
-			victim = c.startBroken(victim.id, func() error {
+			c.kill(faulty.id)
+			faulty = c.startBroken(faulty.id, func() error {
 				if broken.Load() {
 					return syscall.EIO
 				}
 				return nil
 			})
 			if who == "leader" {
-				c.makeLeader(victim)
+				c.makeLeader(faulty)
 			} else {
-				c.eventually("the node is ready", func() bool { return victim.node.View().Ready })
+				c.eventually("the node is ready", func() bool { return faulty.node.View().Ready })
 			}
 			broken.Store(true)
-			go victim.node.Apply([]byte("a=b"), time.Second)
-			for _, m := range c.others(victim) {
+			go faulty.node.Apply([]byte("a=b"), time.Second)
+			for _, m := range c.others(faulty) {
 				m.node.Apply([]byte("a=b"), time.Second)
 			}
-			victim.stopsWith(t, syscall.EIO)
-			c.kill(victim.id)
+			faulty.stopsWith(t, syscall.EIO)
+			c.kill(faulty.id)
 			c.put("k", "v")
 		})
 	}
@@ -78,7 +78,7 @@ func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
 	c.eventually("the leader steps down", func() bool { return !m.node.View().IsLeader })
 	c.leaderAmong(rest[0].id, rest[1].id)
 	if err := confirm(m, testElection); err == nil {
-		t.Error("confirmed with a hanging disk")
+		t.Error("leadership was confirmed although the disk hangs")
 	}
 	hanging.Store(false)
 }
@@ -86,7 +86,7 @@ func TestLeaderWithHangingDiskIsReplaced(t *testing.T) {
 // jumping is the system clock with an adjustable offset.
 type jumping struct {
 	clock.System
-	ahead *atomic.Int64 // ns
+	ahead *atomic.Int64 // offset in nanoseconds
 }
 
 func (j jumping) Boot() time.Duration { return j.System.Boot() + time.Duration(j.ahead.Load()) }
@@ -110,7 +110,7 @@ func TestSoleVoterWaitsForItsDisk(t *testing.T) {
 			return nil
 		})
 	})
-	t.Cleanup(end) // before the node is stopped
+	t.Cleanup(end) // unblock the disk before the node is stopped
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })
 	hanging.Store(true)
 	write := m.node.Apply([]byte("a=b"), 0)
@@ -130,8 +130,8 @@ func TestSoleVoterWaitsForItsDisk(t *testing.T) {
 	}
 }
 
-// P1: entries may reach followers before the leader's disk, but are not committed until they are on
-// it.
+// P1: entries may reach the followers before they reach the leader's disk, but are not committed
+// until the leader has stored them.
 func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
@@ -160,7 +160,7 @@ func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
 		}
 		pause(50 * time.Millisecond) // long enough for both to respond
 		if s := m.node.Stats(); s.CommitIndex != before || m.fsm.get("a") != "" {
-			t.Errorf("committed up to %d, before %d", s.CommitIndex, before)
+			t.Errorf("commit index = %d, want it to stay at %d", s.CommitIndex, before)
 		}
 		open()
 		if err := future.Error(); err != nil {
@@ -205,8 +205,8 @@ func TestStallingFollowerDoesNotCostTheLeadership(t *testing.T) {
 	}
 }
 
-// P8: if both followers take two election timeouts to write an entry, as for a large one, the
-// leader keeps its term and commits the entry.
+// P8: if both followers take two election timeouts to write an entry, as they may for a large
+// entry, the leader keeps its term and commits the entry.
 func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
@@ -237,7 +237,7 @@ func TestLeaderStaysWhileAllFollowersWrite(t *testing.T) {
 		}
 		open()
 		if err := write.Error(); err != nil || l.node.Stats().Term != term {
-			t.Errorf("in term %d, before %d: %v", l.node.Stats().Term, term, err)
+			t.Errorf("term = %d, want %d; write error: %v", l.node.Stats().Term, term, err)
 		}
 	})
 }
@@ -256,7 +256,7 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	})
 	away := c.others(c.leader())[0]
 	c.kill(away.id)
-	const count = 100 // more than Raft retains
+	const count = 100 // more entries than Raft retains after a snapshot
 	value := strings.Repeat("x", 4<<10)
 	l := c.leader()
 	for i := range count {
@@ -275,7 +275,7 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	}
 }
 
-// A short log of expensive commands would slow down every start, so their work triggers one
+// A short log of expensive commands would slow down every restart, so their total cost triggers a
 // snapshot.
 func TestWorkTriggersSnapshot(t *testing.T) {
 	t.Parallel()
@@ -311,7 +311,7 @@ func TestSnapshotOnDemand(t *testing.T) {
 		if err := m.node.Snapshot(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		pause(2 * time.Millisecond) // Raft distinguishes snapshots of one index by the millisecond
+		pause(2 * time.Millisecond) // snapshot names need distinct millisecond timestamps
 	}
 	m.stop()
 	<-m.ended
@@ -342,7 +342,7 @@ func TestBigEntriesReachLaggingFollower(t *testing.T) {
 	if testkit.RaceEnabled {
 		t.Skip("too slow with the race detector; make test runs this without it")
 	}
-	const count, size = 4, 3 << 20 // more than one request
+	const count, size = 4, 3 << 20 // too much data for a single request
 	retry(t, nil, func(t testing.TB, c *testCluster) {
 		m := c.others(c.leader())[0]
 		c.kill(m.id)
@@ -357,8 +357,8 @@ func TestBigEntriesReachLaggingFollower(t *testing.T) {
 	})
 }
 
-// P8: a follower accepts a resent append, for example after a slow disk lost the response, even if
-// a snapshot has replaced the preceding entries.
+// P8: a follower accepts a resent append even if a snapshot has replaced the preceding entries. A
+// leader resends an append when, for example, a slow disk delayed the response past its timeout.
 func TestResentAppendIsAcceptedAfterSnapshot(t *testing.T) {
 	t.Parallel()
 	tweak := func(cfg *cluster.Config) { cfg.Log.TrailingBytes = 1 }

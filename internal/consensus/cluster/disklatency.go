@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// A disk is slow after this many consecutive slow syncs. An election performs two. Appends need
-	// a longer run, because a large entry is slow on any disk.
+	// A disk counts as slow after this many consecutive slow syncs. An election performs two syncs.
+	// Appends need a longer run, because a large entry is slow on any disk.
 	slowVoteRun   = 2
 	slowAppendRun = 5
-	// slowDiskExpiry is how long a disk counts as slow without another sync.
+	// slowDiskExpiry is how long a disk still counts as slow after its last sync.
 	slowDiskExpiry = 5 * time.Minute
 )
 
@@ -30,7 +30,7 @@ type diskLatency struct {
 type slowRun struct {
 	count int
 	last  time.Duration // duration of the last sync, slow or not
-	at    time.Duration // clock.Mono when it finished
+	at    time.Duration // when that sync finished (clock.Mono)
 }
 
 func (r *slowRun) add(took, threshold, now time.Duration) {
@@ -50,7 +50,7 @@ func (r *slowRun) latency(minCount int, now time.Duration) time.Duration {
 	return r.last
 }
 
-// threshold is the longest sync that is not slow.
+// threshold returns the duration above which a sync counts as slow.
 func (d *diskLatency) threshold() time.Duration { return d.host.cfg.ElectionTimeout / 4 }
 
 func (d *diskLatency) voteSynced(took time.Duration) {

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// electionSyncs is the maximum number of sequential syncs in an election: term and vote on the
-	// candidate, then on a voter.
+	// electionSyncs is the maximum number of sequential syncs in an election: the candidate stores
+	// its term and vote, and then a voter does the same.
 	electionSyncs = 4
 	// maxBackoff limits a candidate's wait for votes to election-timeout << maxBackoff.
 	maxBackoff = 5
@@ -25,8 +25,8 @@ type electionTimer struct {
 
 	mu struct {
 		sync.Mutex
-		term      uint64 // of this node's last campaign
-		campaigns int    // since a leader was last known
+		term      uint64 // term of this node's last campaign
+		campaigns int    // campaigns started since a leader was last known
 	}
 }
 
@@ -36,8 +36,8 @@ func voteTimeout(base, sync time.Duration, failed int) time.Duration {
 	return min((base+electionSyncs*sync)<<min(failed, maxBackoff), base<<maxBackoff)
 }
 
-// extend sets the timeout for a campaign that is about to start. It is not called before a pre-vote
-// is granted, so a node that cannot win retries at the normal rate.
+// extend sets the timeout for a campaign that is about to start. It is called only after a pre-vote
+// is granted, so a node that cannot win keeps retrying at the normal rate.
 func (e *electionTimer) extend() {
 	base := e.host.cfg.ElectionTimeout
 	e.mu.Lock()
@@ -59,7 +59,7 @@ func (e *electionTimer) campaigning(term uint64) {
 	}
 }
 
-// resetIfLed restores the configured timeout once raft knows a leader.
+// resetIfLed restores the configured timeout once there is a known leader.
 func (e *electionTimer) resetIfLed(r *raft.Raft) {
 	base := e.host.cfg.ElectionTimeout
 	if _, id := r.LeaderWithID(); id == "" {

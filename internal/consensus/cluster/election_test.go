@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A candidate allows for the syncs of an election, and doubles its wait after each failure up to a
-// limit.
+// A candidate's timeout includes the time for an election's disk syncs, and doubles after each
+// failed election, up to a limit.
 func TestVoteTimeoutBacksOff(t *testing.T) {
 	const ms = time.Millisecond
 	for _, tc := range []struct {

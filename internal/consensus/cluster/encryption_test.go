@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// plainText appears in the log and the snapshots that a childTask's rounds write.
+// plainText is a string that appears in the log and snapshots written by a childTask.
 const plainText = "round"
 
 // mustKey writes a key file and returns its path.
@@ -53,7 +53,7 @@ func TestEncryptedNodeLeaksNothingAtAnyStep(t *testing.T) {
 
 // restartEncrypted restarts a killed node and checks that no plaintext is on disk before or after.
 func restartEncrypted(o childTask, dir string) error {
-	// Rounds selects the short election timeout.
+	// A nonzero Rounds selects the short election timeout.
 	o.Dir, o.Rounds = dir, 1
 	acked, _ := os.ReadFile(filepath.Join(dir, progressFile)) // missing before the first round
 	found, err := filesContaining(dir, plainText)
@@ -65,8 +65,8 @@ func restartEncrypted(o childTask, dir string) error {
 	return errors.Join(err, bad)
 }
 
-// P1: "holdfast rekey" can be killed at any step. The node then starts with the key or asks for the
-// command to be repeated, after which no file reveals the data.
+// P1: "holdfast rekey" can be killed at any step. The node then either starts with the new key or
+// tells the operator to rerun the command. In the end, no file contains plaintext.
 func TestRekeySurvivesKillAtAnyStep(t *testing.T) {
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		t.Run(store, func(t *testing.T) {
@@ -179,7 +179,7 @@ func TestSnapshotReachesNodeWithAnotherKey(t *testing.T) {
 	t.Parallel()
 	keys := map[string]string{"n1": mustKey(t, "\x01"), "n2": mustKey(t, "\x02"), "n3": mustKey(t, "\x03")}
 	c := startCluster(t, func(cfg *cluster.Config) {
-		// Bolt never returns truncated entries.
+		// Use bolt, which never serves entries that were truncated.
 		cfg.Log.Store, cfg.Log.TrailingBytes = cluster.LogStoreBolt, 1
 		cfg.EncryptionKeyFile = keys[cfg.NodeID]
 	})

@@ -18,7 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// BreakLog makes log appends fail with the result of err. It must be called before Run.
+// BreakLog makes each log append call err first, and fail if it returns an error. It must be called
+// before Run.
 func (n *Node) BreakLog(err func() error) {
 	disk := n.store.Disk.(*hookedStore)
 	disk.Store = failingStore{disk.Store, err}
@@ -177,7 +178,7 @@ type outsider struct {
 
 func (o outsider) Keys() [][]byte { return [][]byte{peerconn.DeriveKey(o.secret)} }
 func (outsider) Hello() peerconn.Hello {
-	return peerconn.Hello{From: "stranger", ElectionTimeout: time.Second}
+	return peerconn.Hello{From: "outsider", ElectionTimeout: time.Second}
 }
 
 // pausedConn blocks its second write, the dialer's proof, until resume is closed.

@@ -28,20 +28,21 @@ type faultPlan struct {
 	WallOffset int64 `json:"wall_offset_ms"` // added to the wall clock
 	BootOffset int64 `json:"boot_offset_ms"` // added to CLOCK_BOOTTIME
 
-	// "", "hang", "eio", "enospc", or "fsync" to fail after writing.
+	// Store selects how appends fail: "hang", "eio", "enospc", or "fsync" (an error after the data
+	// is written). If it is empty, appends succeed.
 	Store      string `json:"store"`
 	StoreDelay int64  `json:"store_delay_ms"` // delay before a log append
 	StoreEvery int64  `json:"store_every_ms"` // minimum interval between delayed appends
 
 	Free *int64 `json:"free_bytes"` // overrides the free disk space
 
-	Cut   []string         `json:"cut"`      // nodes to partition this node from
-	Delay map[string]int64 `json:"delay_ms"` // send delay by node
+	Cut   []string         `json:"cut"`      // nodes that this node cannot reach
+	Delay map[string]int64 `json:"delay_ms"` // send delay for each node
 
 	Flip *struct {
 		DB  int    `json:"db"`
 		Key string `json:"key"`
-	} `json:"flip"` // applied once per change of the file
+	} `json:"flip"` // value to corrupt, once per change of the file
 }
 
 // hooks injects faults in builds with the "faults" tag.

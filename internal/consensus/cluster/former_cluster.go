@@ -14,19 +14,19 @@ import (
 
 // "holdfast recover" turns a node into a single-node cluster on the assumption that the other
 // members are lost. If that was a mistake, they still have a quorum and a master, and two clusters
-// would serve the same clients. So the node queries them before Raft starts, and serves only after
-// several attempts have found no quorum. Slow attempts do not count, because this machine may be
-// too overloaded to receive the responses.
+// would serve the same clients. So the recovered node queries its former peers before starting
+// Raft, and continues only after several attempts have found no quorum. Slow attempts do not count,
+// because this machine may be too overloaded to receive the responses.
 
 const (
 	formerTries   = 3               // attempts that must find no quorum
-	formerTimeout = 2 * time.Minute // for nodes that accept connections but do not respond
+	formerTimeout = 2 * time.Minute // overall limit, in case nodes accept but never respond
 )
 
 // checkFormerCluster returns an error if a quorum of the node's former cluster is still running.
 func (f *bootstrapper) checkFormerCluster(ctx context.Context) error {
 	start := clock.Mono()
-	for gone := 0; ; {
+	for attempts := 0; ; {
 		former := f.store.Identity().FormerVoters
 		if len(former) == 0 || f.net.closed() {
 			return nil
@@ -38,9 +38,9 @@ func (f *bootstrapper) checkFormerCluster(ctx context.Context) error {
 			return fmt.Errorf("%w (%s are still running without this node)", ErrForeignCluster, strings.Join(running, " and "))
 		}
 		if now-attemptStart < 2*peerconn.DialTimeout {
-			gone++
+			attempts++
 		}
-		if gone >= formerTries || now-start > formerTimeout {
+		if attempts >= formerTries || now-start > formerTimeout {
 			return f.store.Update(func(id *datadir.Identity) { id.FormerVoters = nil })
 		}
 		f.setWaiting("checking whether the former cluster is still running without this node")
@@ -50,7 +50,7 @@ func (f *bootstrapper) checkFormerCluster(ctx context.Context) error {
 	}
 }
 
-// stillRunning returns the nodes that are running in this node's former cluster.
+// stillRunning returns the IDs of the former voters that are still running in the old cluster.
 func (f *bootstrapper) stillRunning(ctx context.Context, former []Peer) (running []string) {
 	states := make([]bootstrapState, len(former))
 	var wg sync.WaitGroup
@@ -67,8 +67,8 @@ func (f *bootstrapper) stillRunning(ctx context.Context, former []Peer) (running
 	return running
 }
 
-// queryAnyCluster returns the state of a node in any cluster, or a zero state if it does not
-// respond.
+// queryAnyCluster returns a node's state regardless of which cluster it belongs to, or the zero
+// state if it does not respond.
 func (f *bootstrapper) queryAnyCluster(ctx context.Context, p Peer) bootstrapState {
 	if f.host.hooks.partitioned(p.ID) != nil {
 		return bootstrapState{}

@@ -45,7 +45,7 @@ func (c *testCluster) unlisted(id string) *member {
 	return m
 }
 
-// wipe empties the directory of a stopped node and gives the node the ID next.
+// wipe empties a stopped node's directory and changes its ID to next.
 func (c *testCluster) wipe(id, next string) *member {
 	c.t.Helper()
 	m := c.members[id]
@@ -63,8 +63,8 @@ func (c *testCluster) wipe(id, next string) *member {
 	return m
 }
 
-// P1: a single node's writes reach two nodes that join it. Any node may then fail, and restarts
-// need no configured peers.
+// P1: a single node's writes are replicated to two nodes that join it. After that, any one node may
+// fail, and the nodes can restart without a configured peer list.
 func TestSingleNodeGrows(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false, "n2", "n3")
@@ -88,7 +88,8 @@ func TestSingleNodeGrows(t *testing.T) {
 	c.awaitValue(c.members["n1"], "after", "v")
 }
 
-// Three nodes that start in any order form one cluster, which serves nothing until two are present.
+// Three nodes that start in any order form one cluster, which serves no requests until two of them
+// are running.
 func TestNodesWithoutPeerListFormOneCluster(t *testing.T) {
 	t.Parallel()
 	for _, order := range [][]string{{"n3", "n2", "n1"}, {"n1", "n2", "n3"}, {"n2", "n1", "n3"}}[:rounds(2, 3)] {
@@ -116,7 +117,8 @@ func TestNodesWithoutPeerListFormOneCluster(t *testing.T) {
 }
 
 // P1, P3: an initial master that loses its disk and restarts with the same configuration rejoins as
-// a voter instead of bootstrapping a second cluster. A standalone node gets the same ID as before.
+// a voter instead of bootstrapping a second cluster. This also holds if it restarts with its old
+// ID, as a standalone node does.
 func TestWipedInitialMasterRejoins(t *testing.T) {
 	t.Parallel()
 	for id, together := range map[string]bool{"n4": true, "n1": false} {
@@ -135,7 +137,7 @@ func TestWipedInitialMasterRejoins(t *testing.T) {
 			c.start(id)
 			c.eventually("the node is a member again", func() bool {
 				if now := first.node.View().Cluster; now != "" && now != old {
-					t.Fatalf("a second cluster: %s", now)
+					t.Fatalf("the node bootstrapped a second cluster: %s", now)
 				}
 				return first.node.View().Cluster == old
 			})
@@ -163,7 +165,7 @@ func TestWipedInitialMasterWaitsForQuorum(t *testing.T) {
 	c.start("n4")
 	pause(5 * testElection)
 	if v := first.node.View(); first.node.RaftStarted() || !strings.Contains(v.Local.Waiting, "second node") {
-		t.Fatalf("alone: %+v", v)
+		t.Fatalf("the wiped node is not waiting for a second node: %+v", v)
 	}
 	c.start("n2")
 	c.eventually("the node detects that it was wiped", func() bool {
@@ -178,7 +180,8 @@ func TestWipedInitialMasterWaitsForQuorum(t *testing.T) {
 	c.awaitValue(first, "k", "v")
 }
 
-// A joined node that has lost its disk and its ID replaces its former self.
+// A node that joined and then lost its disk returns with a new ID and replaces its old member
+// entry.
 func TestWipedJoinerRejoins(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, true, "n2", "n3")
@@ -214,8 +217,9 @@ func TestLostSecondNodeIsReplaced(t *testing.T) {
 	c.awaitValue(c.members["n5"], "k", "v")
 }
 
-// P3: a wiped node that bootstrapped a new cluster while unreachable stops when its old cluster's
-// master finds it, and keeps its files. It may have the same ID as before.
+// P3: a wiped node that bootstrapped a new cluster while it was unreachable stops as soon as its
+// old cluster's master finds it, and keeps its files. This holds with a new ID and with the old
+// one.
 func TestSecondClusterStopsWhenOriginalReturns(t *testing.T) {
 	t.Parallel()
 	for _, id := range []string{"n1", "n4"} {
@@ -258,8 +262,8 @@ func TestSecondClusterStopsWhenOriginalReturns(t *testing.T) {
 	}
 }
 
-// P3: a wiped member that bootstrapped alone may have its old master's ID, because all standalone
-// nodes use the same one. It stops when that master finds it.
+// P3: a wiped member that bootstrapped alone may have the same ID as its old master, because all
+// standalone nodes share a default ID. It still stops when that master finds it.
 func TestSecondClusterWithMastersIDStops(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false, "n2", "n3")
@@ -296,17 +300,17 @@ func TestSecondClusterWithMastersIDStops(t *testing.T) {
 	stray.stopsWith(t, cluster.ErrSecondCluster)
 }
 
-// P3: a wiped initial master does not bootstrap a second cluster while a member can reach it but
-// the master cannot.
+// P3: a wiped initial master does not bootstrap a second cluster as long as some member can reach
+// it, even if the current master cannot.
 func TestWipedInitialMasterWaitsWhileUnreachable(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false, "n2", "n3")
-	var cut atomic.Bool
+	var partitioned atomic.Bool
 	at := c.members["n1"].cfg.Bind
 	for _, id := range []string{"n2", "n3"} {
 		m := c.members[id]
 		m.cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if cut.Load() && addr == at && m.node.View().Local.RaftLeader {
+			if partitioned.Load() && addr == at && m.node.View().Local.RaftLeader {
 				return nil, syscall.EHOSTUNREACH
 			}
 			return new(net.Dialer).DialContext(ctx, network, addr)
@@ -319,7 +323,7 @@ func TestWipedInitialMasterWaitsWhileUnreachable(t *testing.T) {
 	old := c.leader().node.View().Cluster
 	c.kill("n1")
 	c.leaderAmong("n2", "n3")
-	cut.Store(true)
+	partitioned.Store(true)
 	first := c.wipe("n1", "n4")
 	c.start("n4")
 	c.eventually("the node detects that it was wiped", func() bool {
@@ -327,9 +331,9 @@ func TestWipedInitialMasterWaitsWhileUnreachable(t *testing.T) {
 	})
 	pause(5 * testElection)
 	if id := first.node.View().Cluster; id != "" && id != old {
-		t.Fatalf("a second cluster: %s", id)
+		t.Fatalf("the node bootstrapped a second cluster: %s", id)
 	}
-	cut.Store(false)
+	partitioned.Store(false)
 	c.awaitVoters("n2", "n3", "n4")
 }
 
@@ -371,8 +375,8 @@ func TestNodeWithoutSecretCannotBeJoined(t *testing.T) {
 	}
 }
 
-// A node whose Raft port the master cannot reach would receive no entries, so it is not added and
-// reports why.
+// If the master cannot reach a node's Raft port, the node would receive no entries. It is therefore
+// not added, and reports the reason.
 func TestUnreachableNodeIsNotAdded(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false, "n2")
@@ -424,10 +428,10 @@ func TestPartitionsDuringBootstrap(t *testing.T) {
 	}
 	var acked []string
 	for i := range rounds(5, 10) {
-		cut := rng.IntN(len(c.ids))
-		c.wires.isolate(c.ids[cut], c.ids[(cut+1)%len(c.ids)])
+		pick := rng.IntN(len(c.ids))
+		c.wires.isolate(c.ids[pick], c.ids[(pick+1)%len(c.ids)])
 		if rng.IntN(2) == 0 {
-			c.wires.isolate(c.ids[cut], c.ids[(cut+2)%len(c.ids)])
+			c.wires.isolate(c.ids[pick], c.ids[(pick+2)%len(c.ids)])
 		}
 		pause(time.Duration(rng.Int64N(int64(4 * testElection))))
 		for _, m := range c.live() {

@@ -96,13 +96,13 @@ func (i image) Persist(sink raft.SnapshotSink) error {
 
 func (image) Release() {}
 
-// machine also provides most of cluster.Source.
+// The following methods implement most of cluster.Source.
 func (m *machine) Established() uint64 { return m.established.Load() }
 func (m *machine) Applied() uint64     { return m.applied.Load() }
 func (m *machine) Time() (int64, bool) { return int64(m.applied.Load()), true }
 func (m *machine) LowMemory() bool     { return m.lowMemory.Load() }
 
-// source adds a node's info record.
+// source implements cluster.Source by adding an info record to a machine.
 type source struct {
 	*machine
 	id string
@@ -124,7 +124,7 @@ type member struct {
 	result error         // result of Run, valid once ended is closed
 }
 
-// testCluster is a cluster under test, initially of three nodes by default.
+// testCluster is a cluster under test. By default it starts with three nodes.
 type testCluster struct {
 	t       testing.TB // the test or the current attempt; see retry
 	test    testing.TB // for safety violations, which are never retried
@@ -134,17 +134,17 @@ type testCluster struct {
 	tweak   func(*cluster.Config)
 	dir     string // parent of the data directories
 
-	election time.Duration // unless tweak overrides it
+	election time.Duration // election timeout, unless tweak overrides it
 }
 
 const testElection = 300 * time.Millisecond
 
-// waitTimeout limits waiting for an expected event. Only a bug takes this long, even on a busy
-// machine.
+// waitTimeout is how long tests wait for an expected event. Even on a busy machine, reaching it
+// indicates a bug.
 const waitTimeout = time.Minute
 
-// emptyCluster returns a cluster without members. They are stopped before their directory is
-// removed.
+// emptyCluster returns a cluster without members. Members added later are stopped before their
+// directories are removed.
 func emptyCluster(tb testing.TB) *testCluster {
 	tb.Helper()
 	c := &testCluster{t: tb, test: tb, wires: newWires(), members: map[string]*member{}, dir: testkit.MemoryDir(tb), election: testElection}
@@ -191,8 +191,8 @@ func (c *testCluster) startAll() {
 	}
 }
 
-// tries limits the attempts of a test that an unplanned election can spoil. Such elections are
-// common after the machine stalls, because all timers expire at once.
+// tries is the maximum number of attempts for a test that can fail because of an unplanned
+// election. Such elections are common after the machine stalls, because all timers expire together.
 const tries = 5
 
 // retry runs a scenario on a new cluster until it passes. The election timeout doubles with each
@@ -232,7 +232,7 @@ func (c *testCluster) start(id string) *member {
 	return m
 }
 
-// startBroken starts a node whose log appends fail with the result of err.
+// startBroken starts a node whose log appends call err first, and fail if it returns an error.
 func (c *testCluster) startBroken(id string, err func() error) *member {
 	c.t.Helper()
 	m := c.members[id]
@@ -258,7 +258,7 @@ func (c *testCluster) makeLeader(m *member) {
 	}
 }
 
-// smallVolume selects small log segments, which speeds up startup.
+// smallVolume reports a small disk, which leads to small log segments and a faster startup.
 func smallVolume() (datadir.Volume, error) { return datadir.Volume{Size: 256 << 20}, nil }
 
 func (m *member) start() error {
@@ -380,7 +380,7 @@ func (c *testCluster) others(m *member) (list []*member) {
 	return list
 }
 
-// join prepares a node that joins through the given ones, without starting it.
+// join prepares, but does not start, a node that joins the cluster through the given members.
 func (c *testCluster) join(id string, through ...string) *member {
 	c.t.Helper()
 	addr := freeAddr(c.t)
@@ -410,8 +410,9 @@ func (c *testCluster) awaitVoters(ids ...string) {
 	})
 }
 
-// change retries a membership change on the leader until it succeeds. A response may be lost along
-// with the leader, so on a retry, an error that contains applied also counts as success.
+// change retries a membership change on the leader until it succeeds. A leader may fail after
+// applying the change, so on a retry, an error whose text contains the applied argument also counts
+// as success.
 func (c *testCluster) change(what, applied string, f func(ctx context.Context, n *cluster.Node) error) {
 	c.t.Helper()
 	var last error
@@ -472,7 +473,7 @@ func rounds(short, full int) int {
 	return full
 }
 
-// pause waits for a period in which something must not happen.
+// pause sleeps for d. Tests use it to check that something does not happen.
 func pause(d time.Duration) { <-time.After(d) }
 
 // freeAddr returns an address that is reserved until the end of the test.

@@ -8,18 +8,18 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A follower does not answer heartbeats while it writes an entry to disk. If all followers take
-// longer than an election timeout at once, as with a large entry, the Raft leader considers them
-// lost and steps down. That gains nothing, because the next leader needs the same nodes and must
-// send the same entry. So a follower that misses a heartbeat but answers later pings is reported to
-// Raft as reachable.
+// A follower does not answer heartbeats while it writes an entry to disk. If all followers are busy
+// for longer than an election timeout, as can happen with a large entry, the Raft leader considers
+// them lost and steps down. That gains nothing, because the next leader needs the same nodes and
+// must send the same entry. So a follower that misses a heartbeat but answers later pings is
+// reported to Raft as reachable.
 //
 // This affects only Raft's decision to step down. Leadership confirmation, commits and leases
 // depend on other responses.
 
-// busyLimit is how long a follower may answer only pings without applying anything. It equals
-// Raft's RPC timeout. After a full cluster restart, followers may spend much longer applying
-// entries.
+// busyLimit is how long a follower that answers pings may miss heartbeats without applying any
+// entries. It equals Raft's RPC timeout. Applying an entry restarts the period, because followers
+// may spend much longer catching up after a full cluster restart.
 const busyLimit = rpcTimeout
 
 // heartbeat is a heartbeat request sent to a peer.
@@ -30,13 +30,13 @@ type heartbeat struct {
 	err  error
 
 	// Owned by Raft's heartbeat goroutine:
-	lastProgress time.Duration // clock.Mono of the first unanswered heartbeat or the last progress
+	lastProgress time.Duration // when the first heartbeat was missed or the peer last progressed
 	applied      uint64        // the peer's applied index at its last ping
 }
 
-// excuses reports whether a peer at the given applied index may still leave the heartbeat
-// unanswered. A running script counts as progress, because it blocks the peer's Raft loop once the
-// state machine's queue is full.
+// excuses reports whether a peer at the given applied index should still count as reachable
+// although it has not answered the heartbeat. A running script counts as progress, because it
+// blocks the peer's Raft loop once the state machine's queue is full.
 func (h *heartbeat) excuses(now time.Duration, applied uint64, script bool) bool {
 	if applied > h.applied || script {
 		h.applied, h.lastProgress = applied, now
@@ -49,7 +49,7 @@ func (h *heartbeat) excuses(now time.Duration, applied uint64, script bool) bool
 func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	start, h := t.host.cfg.Clock.Boot(), t.inFlightHeartbeat(p, target, args)
 	tick := t.host.cfg.ElectionTimeout / 8
-	// Even on a busy node, most responses arrive sooner and need no ping.
+	// Even a busy peer usually responds before this timer fires, so no extra ping is needed.
 	late := time.NewTimer(3 * tick)
 	defer late.Stop()
 	for {

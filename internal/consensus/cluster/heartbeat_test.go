@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A follower that answers only pings is excused for busyLimit, which restarts whenever it applies
-// more entries.
+// A follower that answers only pings counts as reachable for busyLimit. The period restarts
+// whenever the follower applies more entries.
 func TestBusyFollowersAreExcused(t *testing.T) {
 	h := &heartbeat{lastProgress: time.Hour, applied: 7}
 	for _, c := range []struct {
@@ -16,7 +16,7 @@ func TestBusyFollowersAreExcused(t *testing.T) {
 	}{
 		{busyLimit - 1, 7, true},
 		{busyLimit, 7, false},
-		{busyLimit, 8, true}, // progress
+		{busyLimit, 8, true}, // a higher applied index restarts the period
 		{2*busyLimit - 1, 8, true},
 		{2 * busyLimit, 8, false},
 	} {
@@ -26,7 +26,7 @@ func TestBusyFollowersAreExcused(t *testing.T) {
 	}
 }
 
-// A follower is excused for as long as it runs a script, and for busyLimit after that.
+// A follower counts as reachable while it runs a script, and for busyLimit afterward.
 func TestFollowersThatRunAScriptAreExcused(t *testing.T) {
 	h := &heartbeat{lastProgress: time.Hour, applied: 7}
 	const end = time.Hour + time.Minute

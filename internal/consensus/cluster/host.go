@@ -20,16 +20,18 @@ import (
 type host struct {
 	cfg     Config
 	log     *slog.Logger
-	hclog   hclog.Logger     // for Raft
-	limited *loglimit.Logger // for messages that repeat
+	hclog   hclog.Logger     // logger for hashicorp/raft
+	limited *loglimit.Logger // rate-limited logger for repeated messages
 	hooks   hooks
 
 	refreshWanted chan struct{} // requests a view update
 	pingTick      wake.Signal   // broadcast every pingInterval
 	ctx           context.Context
-	stop          context.CancelCauseFunc // the first cause wins
-	wg            sync.WaitGroup          // goroutines of the node and of its connections
-	unfinished    atomic.Int32            // components whose shutdown timed out and is still pending
+	stop          context.CancelCauseFunc // cancels ctx; only the first cause is recorded
+	// Tracks the node's goroutines, including connection handlers.
+	wg sync.WaitGroup
+	// Number of components that have not finished shutting down.
+	unfinished atomic.Int32
 
 	learnedAddr atomic.Pointer[string] // this node's address as learned from connections
 }
@@ -69,7 +71,7 @@ func (h *host) cause() error {
 // leaks.
 func (h *host) background(timeout time.Duration, f func() error, done func(error)) {
 	result := make(chan error, 1)
-	go func() { result <- f() }() // exits when f returns
+	go func() { result <- f() }()
 	h.wg.Go(func() {
 		t := time.NewTimer(timeout)
 		defer t.Stop()

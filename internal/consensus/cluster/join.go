@@ -26,8 +26,8 @@ import (
 //   - A node that a peer rejects as unknown asks the leader whether it is still a member, and stops
 //     if it is not.
 
-// join asks the nodes at addrs to add this empty node. On failure, the View shows wait and the
-// error.
+// join asks the nodes at addrs to add this empty node. If that fails, the View shows the wait
+// message together with the error.
 func (f *bootstrapper) join(ctx context.Context, addrs []string, wait string) error {
 	request := []byte{reqJoin, 0}
 	lastNotice := f.lastNotice.Load()
@@ -47,7 +47,7 @@ func (f *bootstrapper) join(ctx context.Context, addrs []string, wait string) er
 	}
 	switch {
 	case err == nil:
-	// Wait already explains it.
+	// The wait message already explains this error.
 	case wait != "" && strings.HasSuffix(err.Error(), (&peerconn.RejectedError{Verdict: peerconn.NoCluster}).Error()):
 		f.setJoining(wait)
 	default:
@@ -66,7 +66,8 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 		return f.store.Update(func(id *datadir.Identity) {
 			id.FormerCluster = claim
 			if c := f.lastNotice.Load(); c != nil {
-				id.Peers = c.members // notices stop once the old member is removed
+				// Remember them, because notices stop once the old member is removed.
+				id.Peers = c.members
 			}
 		})
 	case respNotMember:
@@ -82,7 +83,8 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 	if err != nil {
 		return err
 	}
-	// Store the term first. With an earlier term, this node could be mistaken for the former voter.
+	// Store the term first. If this node ran with an older term, it could be mistaken for the voter
+	// that it replaces.
 	if err := f.store.Stable.SetTerm(e.term); err != nil {
 		return &datadir.WriteError{Err: err}
 	}
@@ -97,8 +99,8 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 	return err
 }
 
-// maintain runs until the node stops. It requests promotion for a newly added node, and checks
-// whether a node has been removed.
+// maintain runs until the node stops. It requests promotion if this node was recently added, and
+// checks whether this node has been removed.
 func (f *bootstrapper) maintain(ctx context.Context) {
 	for clock.Sleep(ctx, f.host.cfg.ElectionTimeout) {
 		if err := f.maintainOnce(ctx); err != nil {
@@ -125,7 +127,7 @@ func (f *bootstrapper) maintainOnce(ctx context.Context) error {
 	case f.membersChanged(&latest):
 		return f.store.Update(func(id *datadir.Identity) { id.Peers = peersOf(latest.members) })
 	case id.Stage == datadir.StageJoining && f.net.leader.raftNode().LastIndex() > 0:
-		// From now on, the node refuses to start without its files.
+		// From this stage on, the node does not start if its Raft files are missing.
 		return f.store.Update(func(id *datadir.Identity) { id.Stage = datadir.StageFormed })
 	case id.WantsVote && member && self.Voter && latest.index > id.JoinIndex:
 		f.host.log.Info("this node is now a voter")
@@ -144,8 +146,8 @@ func (f *bootstrapper) maintainOnce(ctx context.Context) error {
 	return nil
 }
 
-// membersChanged reports whether a node without a static peer list must persist a committed
-// membership change. Later starts need the members regardless of the configuration.
+// membersChanged reports whether a committed membership change must be saved in the identity. A
+// node without a static peer list relies on the saved members when it restarts.
 func (f *bootstrapper) membersChanged(latest *voterSet) bool {
 	id := f.store.Identity()
 	return !f.host.cfg.listed() && id.Stage == datadir.StageFormed && latest.index > id.JoinIndex && latest.index <= f.net.leader.raftNode().CommitIndex() &&

@@ -20,17 +20,18 @@ import (
 // those nodes. Clocks need only run at about the same rate; see leaseNumerator. The proof is in
 // docs/adr/0022-leases.md.
 
-// The lease lasts for this fraction of an election timeout. The kernel adjusts clock rates by at
-// most 10 % plus 500 ppm (tick and freq in adjtimex(2)). If the leader's clock is that slow and the
-// others are that fast, their election timeout expires after (1−0.1005)/(1+0.1005) = 81.7 % of one
-// by the leader's clock.
+// The lease lasts 80 % of an election timeout. The kernel adjusts clock rates by at most 10 % plus
+// 500 ppm (tick and freq in adjtimex(2)). In the worst case, the leader's clock is slow and the
+// other clocks are fast by that much. The other nodes' election timeout then expires after
+// (1−0.1005)/(1+0.1005) = 81.7 % of its length, as measured by the leader.
 const (
 	leaseNumerator   = 8
 	leaseDenominator = 10
 )
 
-// timestamp is a reading of two clocks. A lease must be valid by both, so either may be wrong: the
-// monotonic clock stops while the machine is suspended, and fault injection shifts Config.Clock.
+// timestamp is a reading of two clocks. A lease must be valid according to both, because either one
+// can be wrong: the monotonic clock stops while the machine is suspended, and fault injection
+// shifts Config.Clock.
 type timestamp struct {
 	boot time.Duration // Config.Clock
 	mono time.Duration // clock.Mono
@@ -47,11 +48,12 @@ type lease struct {
 	grant    atomic.Pointer[grant]
 	released atomic.Uint64 // last term whose lease was released
 
-	used, missed atomic.Uint64 // confirmations by lease, and fallbacks to a probe round
+	// Counts of Confirm calls that used the lease or fell back to a probe round.
+	used, missed atomic.Uint64
 
 	mu struct {
 		sync.Mutex
-		term uint64              // of sent
+		term uint64              // the term that sent refers to
 		sent map[*peer]timestamp // send time of the newest append that each peer acknowledged
 	}
 }
@@ -109,8 +111,8 @@ func (l *lease) release(term uint64) {
 	l.released.Store(max(l.released.Load(), term))
 }
 
-// validAt reports whether the lease of term, which this node leads, was valid at now. The caller
-// must read now before term, so that a lease released in between does not count.
+// validAt reports whether this node's lease for term was valid at the time now. The caller must
+// read the clock before reading the term, so that a lease released in between does not count.
 func (l *lease) validAt(now timestamp, term uint64, q *quorum) bool {
 	if l.length == 0 || l.released.Load() >= term {
 		return false
@@ -141,12 +143,13 @@ func (l *lease) confirms() bool {
 
 // claim is an in-flight append whose send time may start a lease.
 type claim struct {
-	peer    *peer
-	process [16]byte // the process bound by the lease promise; zero if the append does not count
+	peer *peer
+	// The peer process that made the lease promise; zero if the append does not count.
+	process [16]byte
 	sent    timestamp
 }
 
-// claim must be called before an append is sent.
+// claim records the send time of an append to p. It must be called before the append is sent.
 func (l *lease) claim(p *peer) claim {
 	if l.length == 0 {
 		return claim{}
@@ -154,10 +157,10 @@ func (l *lease) claim(p *peer) claim {
 	return claim{p, p.promisingProcess(l.host.cfg.ElectionTimeout), l.now()}
 }
 
-// acknowledged renews the lease after a successful append of term. The acknowledgment counts only
-// if it came from a process that makes the lease promise. That holds if the known process is the
-// same before and after the append, because a connection to a new process is recorded before
-// anything is sent on it.
+// acknowledged renews the lease after a successful append in term. The acknowledgment counts only
+// if it came from a process that makes the lease promise. It is enough to check that the peer's
+// process is the same before and after the append, because a new process is recorded before
+// anything is sent to it.
 func (l *lease) acknowledged(c claim, term uint64) {
 	if c.process == [16]byte{} || c.peer.promisingProcess(l.host.cfg.ElectionTimeout) != c.process {
 		return
@@ -224,7 +227,7 @@ const (
 // is valid. Detail is its human-readable form.
 type LeaseStats struct {
 	Reason, Detail string
-	Used, Missed   uint64 // confirmations by lease, and fallbacks to a probe round
+	Used, Missed   uint64 // Confirm calls that used the lease or fell back to a probe round
 	Withheld       uint64 // votes withheld because of the lease promise
 }
 

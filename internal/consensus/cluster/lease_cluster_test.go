@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// withLeases enables leases.
 func withLeases(cfg *cluster.Config) { cfg.Lease = true }
 
 // awaitLease waits until the leader has a lease.
@@ -61,8 +60,8 @@ func TestNoLeaseUnlessEnabled(t *testing.T) {
 	}
 }
 
-// P2: once a new leader is confirmed, the isolated old leader never is, because its lease expired
-// before.
+// P2: once a new leader is confirmed, Confirm always fails on the isolated old leader, because its
+// lease expired before the election.
 func TestIsolatedLeadersLeaseExpiresBeforeElection(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, withLeases)
@@ -78,8 +77,8 @@ func TestIsolatedLeadersLeaseExpiresBeforeElection(t *testing.T) {
 	t.Errorf("the leader was confirmed before its isolation in only %d of 20 rounds", found)
 }
 
-// isolatedLeaseExpires isolates the leader while two callers keep confirming it. It reports whether
-// any call succeeded.
+// isolatedLeaseExpires isolates the leader while two goroutines call Confirm on it in a loop. It
+// reports whether any call succeeded.
 func (c *testCluster) isolatedLeaseExpires(t *testing.T) bool {
 	t.Helper()
 	old := c.awaitLease()
@@ -148,8 +147,8 @@ func TestLeaseIsOffWhileElectionTimeoutsDiffer(t *testing.T) {
 	c.awaitLease()
 }
 
-// The lease stays valid with one of three nodes down, but a leader that has never heard from that
-// node has no lease until it does.
+// The lease stays valid with one of three nodes down. However, a leader that has never heard from
+// that node has no lease until the node responds.
 func TestLeaseWithOneNodeDown(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, withLeases)
@@ -173,8 +172,8 @@ func TestLeaseWithOneNodeDown(t *testing.T) {
 	c.awaitLease()
 }
 
-// A leader whose quorum is silent reports that reason, in the short time between lease expiry and
-// stepping down.
+// Between the expiry of its lease and stepping down, a leader reports that no quorum has
+// acknowledged its appends.
 func TestLeaseExpiresWithoutAcks(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, withLeases)
@@ -237,23 +236,23 @@ func TestFailedHandoverLeavesNoLease(t *testing.T) {
 		}
 		c.wires.heal()
 		if s := l.node.Stats().Lease; s.Reason != cluster.LeaseReleased {
-			t.Fatalf("after the handover: %+v", s) // or TimeoutNow was never reached
+			t.Fatalf("after the handover: %+v", s) // or the handover failed before TimeoutNow
 		}
 		for range 20 {
 			s := l.node.Stats().Lease
-			same := l.node.Stats().Term == term // so the lease state belongs to that term
+			same := l.node.Stats().Term == term // if so, s describes the original term
 			if same && s.Reason != cluster.LeaseReleased && s.Reason != cluster.LeaseReplica {
 				c.test.Errorf("in the same term: %+v", s)
 				return
 			}
-			c.leader() // confirmed by a round
+			c.leader() // Confirm succeeds through a probe round
 			pause(c.election / 20)
 		}
 	})
 }
 
-// P2: a delayed TimeoutNow that arrives in a later leader's term does not waive the voters'
-// promises.
+// P2: a delayed TimeoutNow that arrives in a later leader's term does not free the voters from
+// their lease promises.
 func TestDelayedTimeoutNowWinsNoElection(t *testing.T) {
 	t.Parallel()
 	retry(t, withLeases, func(t testing.TB, c *testCluster) {
@@ -261,7 +260,7 @@ func TestDelayedTimeoutNowWinsNoElection(t *testing.T) {
 		target := c.others(l)[0]
 		c.eventually("the target has the whole log", func() bool { return l.node.Acked(target.id) == l.node.Stats().LastIndex })
 		before := target.node.Stats()
-		// Without the preceding lease release.
+		// Send TimeoutNow without releasing the lease first.
 		if err := l.node.SendTimeoutNow(target.id); err != nil {
 			t.Fatal(err)
 		}
@@ -354,8 +353,8 @@ func TestSingleNodeHasLease(t *testing.T) {
 	eventually(t, "a lease", func() bool { return m.node.Stats().Lease.Reason == "" && confirm(m, time.Second) == nil })
 }
 
-// P2: a restarted voter that knows no leader withholds its vote while a lease may still rest on its
-// last acknowledgment.
+// P2: a restarted voter that has not heard from a leader withholds its vote for as long as a lease
+// may depend on its last acknowledgment.
 func TestRestartedVoterKeepsLeasePromise(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, func(cfg *cluster.Config) {
@@ -386,17 +385,17 @@ func TestRestartedVoterKeepsLeasePromise(t *testing.T) {
 		c.wires.heal()
 	}
 	if found == 0 {
-		// Possible on a very busy machine.
+		// This can happen on a very busy machine.
 		t.Skip("the voter took longer to start than the lease lasted")
 	}
 }
 
-// P2: a delayed TimeoutNow wins no votes even if its recipient has lost contact with the leader, as
-// long as the others have not.
+// P2: a delayed TimeoutNow wins no votes from nodes that are in contact with the leader, even if
+// its recipient has lost contact.
 func TestDelayedTimeoutNowWinsNoPeerVotes(t *testing.T) {
 	t.Parallel()
 	retry(t, withLeases, func(t testing.TB, c *testCluster) {
-		for range 20 { // TimeoutNow has no effect on a candidate
+		for range 20 { // retry, because TimeoutNow has no effect on a candidate
 			l := c.awaitLease()
 			target, other := c.others(l)[0], c.others(l)[1]
 			c.eventually("the target is in contact", func() bool {

@@ -24,7 +24,7 @@ func newLeaseFixture() *leaseFixture {
 	return l
 }
 
-// acked records an acknowledgment from peer n (2 for n2).
+// acked records an acknowledgment from the node with number n, such as 2 for n2.
 func (l *leaseFixture) acked(n int, term uint64, sent timestamp) {
 	l.recordAck(l.peers[n-2], term, sent)
 }
@@ -46,8 +46,8 @@ func voters(masks ...uint64) *quorum {
 func TestLeaseStartsAtQuorumSendTime(t *testing.T) {
 	for name, c := range map[string]struct {
 		q     *quorum
-		acks  map[int]int // ms, by node
-		until int         // ms, 0 for no lease
+		acks  map[int]int // send time in ms of the append that each node acknowledged
+		until int         // expiry time in ms; 0 if there is no lease
 	}{
 		"none of three":                      {voters(7), nil, 0},
 		"one of three":                       {voters(7), map[int]int{2: 10}, 90},
@@ -79,7 +79,7 @@ func TestLeaseStartsAtQuorumSendTime(t *testing.T) {
 	}
 }
 
-// P2: a lease must be valid by both clocks, so the one that is ahead expires it.
+// P2: a lease expires as soon as either clock reaches its end.
 func TestLeaseExpiresByEitherClock(t *testing.T) {
 	l, q := newLeaseFixture(), voters(7)
 	l.acked(2, 3, at(10*ms))
@@ -152,7 +152,7 @@ func TestAcksCountOnlyInTheirTerm(t *testing.T) {
 	if l.validAt(at(20*ms), 3, q) || !l.validAt(at(91*ms), 4, q) || l.validAt(at(92*ms), 4, q) {
 		t.Error("acknowledgments of different terms were mixed")
 	}
-	l.release(3) // an earlier term
+	l.release(3) // releasing an earlier term has no effect
 	if !l.validAt(at(20*ms), 4, q) {
 		t.Error("releasing one term's lease released the next one's")
 	}
@@ -193,7 +193,8 @@ func TestLeaseToleratesClockDrift(t *testing.T) {
 	}
 }
 
-// leaseNode returns n1 of three nodes with an 80 ms lease, for which n2 and n3 make the promise.
+// leaseNode returns n1 of a three-node cluster with an 80 ms lease. Both n2 and n3 have made the
+// lease promise.
 func leaseNode(t *testing.T) *Node {
 	t.Helper()
 	n, _ := idleNode(t)
@@ -205,8 +206,8 @@ func leaseNode(t *testing.T) *Node {
 	return n
 }
 
-// renewed reports whether n1 has a lease in term 3 after n2 acknowledges an append. meanwhile runs
-// while the append is in flight.
+// renewed reports whether n1 has a lease in term 3 after n2 acknowledges an append. It calls the
+// meanwhile function while the append is in flight.
 func renewed(n *Node, meanwhile func(n2 *peer)) bool {
 	p := n.roster.peer("n2")
 	c := n.lease.claim(p)
@@ -215,8 +216,8 @@ func renewed(n *Node, meanwhile func(n2 *peer)) bool {
 	return n.lease.validAt(n.lease.now(), 3, n.roster.quorum.Load())
 }
 
-// P2: an acknowledgment counts only if its process is known to make the promise with the same
-// election timeout.
+// P2: an acknowledgment counts only if the process that sent it is known to make the lease promise
+// with the same election timeout.
 func TestAcksFromUnknownProcessesDoNotCount(t *testing.T) {
 	if n := leaseNode(t); !renewed(n, func(*peer) {}) {
 		t.Fatal("no lease in the normal case")

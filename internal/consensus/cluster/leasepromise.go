@@ -37,7 +37,7 @@ type leasePromise struct {
 	leader *leadership
 
 	opened   time.Duration // clock.Mono when this process opened the data directory
-	withheld atomic.Uint64 // votes
+	withheld atomic.Uint64 // number of votes withheld
 
 	mu struct {
 		sync.Mutex
@@ -52,7 +52,7 @@ type leasePromise struct {
 func (p *leasePromise) load(stable *raftlog.Stable) error {
 	p.stable, p.opened = stable, clock.Mono()
 	before := p.stable.LeasePromise()
-	own := uint64(p.host.cfg.ElectionTimeout.Milliseconds()) // positive
+	own := uint64(p.host.cfg.ElectionTimeout.Milliseconds()) // the timeout is always positive
 	first := max(p.host.cfg.ElectionTimeout, time.Duration(min(before, uint64(time.Hour.Milliseconds())))*time.Millisecond)
 	p.mu.Lock()
 	p.mu.startup = first
@@ -71,7 +71,7 @@ type vote struct {
 	candidate string
 }
 
-var errPromised = errors.New("vote withheld: this node recently heard from a leader, or may have before it started")
+var errPromised = errors.New("vote withheld: this node has just started or recently heard from a leader")
 
 // mayVote returns an error if a vote must not be granted now. Raft calls it on its main loop, which
 // also records contacts.
@@ -87,7 +87,8 @@ func (p *leasePromise) mayVote(v vote) error {
 	if !p.dropInherited(p.host.cfg.ElectionTimeout) {
 		return nil
 	}
-	return p.stable.SetLeasePromise(uint64(p.host.cfg.ElectionTimeout.Milliseconds())) // positive
+	// The timeout is always positive.
+	return p.stable.SetLeasePromise(uint64(p.host.cfg.ElectionTimeout.Milliseconds()))
 }
 
 // forbids reports whether this node must not vote at now (clock.Mono), given the time since it last
@@ -98,8 +99,8 @@ func (p *leasePromise) forbids(now, silent, election time.Duration) bool {
 	return silent < election || now-p.opened < p.mu.startup
 }
 
-// dropInherited reports, once, whether a previous process may have made a longer promise than this
-// one. It must be called after that promise has expired.
+// dropInherited forgets a longer promise inherited from a previous process, and reports whether
+// there was one. It must be called only after that promise has expired.
 func (p *leasePromise) dropInherited(election time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -118,7 +119,7 @@ func (p *leasePromise) waived(v vote, self string) bool {
 	return p.mu.transfer == v
 }
 
-// mayCampaign reports whether the leader of the term before the given one has released its lease.
+// mayCampaign reports whether the leader of term-1 has released its lease.
 func (p *leasePromise) mayCampaign(term uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -162,8 +163,8 @@ type peerPromise struct {
 	election time.Duration
 }
 
-// missingPromise describes why the peer's promise does not support a lease with the given election
-// timeout. It returns "" if it does.
+// missingPromise explains why the peer's promise cannot support a lease with the given election
+// timeout. It returns "" if the promise is sufficient.
 func (p *peer) missingPromise(election time.Duration) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -176,8 +177,8 @@ func (p *peer) missingPromise(election time.Duration) string {
 	return ""
 }
 
-// promisingProcess returns the process that receives Raft RPCs if it is known to make the promise
-// for the given election timeout, and zero otherwise.
+// promisingProcess returns the ID of the peer process that receives Raft RPCs, provided that it has
+// made the promise for the given election timeout. Otherwise it returns zero.
 func (p *peer) promisingProcess(election time.Duration) [16]byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// P2: no vote is granted within an election timeout of the last leader contact or of startup, or
-// while a previous process's promise may still run.
+// P2: no vote is granted within an election timeout of startup or of the last leader contact, or
+// while a previous process's promise may still be in effect.
 func TestLeasePromiseForbidsVotes(t *testing.T) {
 	const election = 100 * ms
 	for name, c := range map[string]struct {
@@ -86,7 +86,7 @@ func TestWithheldVoteIsNotStored(t *testing.T) {
 		}
 		return nil
 	}
-	stores := func(want error, v vote) { // as Raft does
+	stores := func(want error, v vote) { // stores a vote with the same calls as Raft
 		t.Helper()
 		must(t, s.SetUint64([]byte("LastVoteTerm"), v.term))
 		if err := s.Set([]byte("LastVoteCand"), []byte(v.candidate)); !errors.Is(err, want) {
@@ -108,7 +108,8 @@ func TestWithheldVoteIsNotStored(t *testing.T) {
 	}
 }
 
-// withReopened opens one of three nodes with the given election timeout, calls f and closes it.
+// withReopened opens n1 of a three-node cluster with the given election timeout, calls f and closes
+// the node.
 func withReopened(t *testing.T, dir string, election time.Duration, f func(n *Node)) {
 	t.Helper()
 	n, err := Open(Config{
@@ -146,11 +147,11 @@ func TestNewElectionTimeoutDoesNotShortenPromise(t *testing.T) {
 	withReopened(t, dir, 100*ms, first(100*ms))
 }
 
-// P2: the startup promise runs from when the directory was locked, because a previous process may
-// have heard from a leader until then.
+// P2: the startup promise is measured from the time the directory was locked, because a previous
+// process may have heard from a leader until then.
 func TestPromiseStartsAtDirectoryLock(t *testing.T) {
 	withReopened(t, t.TempDir(), 100*ms, func(n *Node) {
-		n.promise.opened = 0 // as if acquiring the lock had taken that long
+		n.promise.opened = 0 // simulate a long wait for the lock
 		before := clock.Mono()
 		must(t, n.promise.load(n.store.Stable))
 		if n.promise.opened < before || !n.promise.forbids(before+99*ms, time.Hour, 100*ms) {

@@ -23,13 +23,12 @@ type link struct {
 
 	mu struct {
 		sync.Mutex
-		pings      [16]ping // by nonce
+		pings      [16]ping // outstanding pings, indexed by nonce
 		nonce      uint64
 		unanswered int // periodic pings since the last response on this connection
 	}
 }
 
-// ping is an outstanding ping.
 type ping struct {
 	nonce uint64
 	sent  time.Duration

@@ -23,10 +23,10 @@ type sink struct {
 func (s *sink) Write(b []byte) (int, error) { return len(b), nil }
 func (s *sink) Close() error                { s.closed = true; return nil }
 
-// P3: a connection whose pings go unanswered is closed so that it is redialed. One that responds,
-// however late, is kept.
+// P3: a connection whose pings go unanswered is closed so that it can be redialed. A connection
+// that gets responses stays open, even if they are late.
 func TestSilentProbeConnectionIsClosed(t *testing.T) {
-	for name, members := range map[string]bool{"silent": false, "late": true} {
+	for name, responds := range map[string]bool{"silent": false, "late": true} {
 		t.Run(name, func(t *testing.T) {
 			const election, limit, late = 200 * time.Millisecond, 40, 12
 			p := &peer{id: "n2"}
@@ -38,11 +38,11 @@ func TestSilentProbeConnectionIsClosed(t *testing.T) {
 			for i := range 10 * limit {
 				l.ping(time.Duration(i+1) * election / 4)
 				l.closeIfSilent(limit)
-				if members && l.mu.nonce > late {
+				if responds && l.mu.nonce > late {
 					l.handlePingResponse(c, l.mu.nonce-late, &report{election: election})
 				}
 			}
-			if conn.closed == members {
+			if conn.closed == responds {
 				t.Errorf("closed: %v", conn.closed)
 			}
 		})
@@ -79,10 +79,10 @@ func TestPeerWallClockSamples(t *testing.T) {
 		c.Advance(took - took/2)
 		respond(t, l, &r)
 	}
-	want := func(what string, want time.Duration, states bool) {
+	want := func(what string, want time.Duration, reported bool) {
 		t.Helper()
 		got, ok := l.peer.wallClock(c.Boot(), l.probes.host.contactWindow())
-		if ok != states || ok && got != 1_000_000*time.Millisecond+want {
+		if ok != reported || ok && got != 1_000_000*time.Millisecond+want {
 			t.Errorf("%s: offset %v, reported %v", what, got-1_000_000*time.Millisecond, ok)
 		}
 	}

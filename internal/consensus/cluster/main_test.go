@@ -18,7 +18,8 @@ import (
 // clock offsets.
 const parallelTests = 4
 
-// TestMain also checks for leaked goroutines.
+// TestMain runs a child task if one is requested. Otherwise it runs the tests and checks for leaked
+// goroutines.
 func TestMain(m *testing.M) {
 	if scenario := os.Getenv(childEnv); scenario != "" {
 		os.Exit(runChild(scenario))

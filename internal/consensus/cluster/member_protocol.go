@@ -14,11 +14,11 @@ import (
 )
 
 // Membership requests may be sent to any node. A follower only redirects to the leader. The leader
-// responds after a fresh probe round has confirmed it.
+// confirms its leadership with a fresh probe round before it responds.
 
 // Request types.
 const (
-	reqJoin        = 'E' // see joinRequest; the member is optional
+	reqJoin        = 'E' // followed by a joinRequest, whose member field is optional
 	reqPromote     = 'V'
 	reqCheckMember = 'M'
 	reqReachable   = 'S' // checks that the node is reachable
@@ -26,18 +26,18 @@ const (
 
 // Response types.
 const (
-	respRedirect  = 'e' // the leader's ID and address, or two empty strings
-	respAdded     = 'a' // see joinResponse
+	respRedirect  = 'e' // followed by the leader's ID and address, or two empty strings
+	respAdded     = 'a' // followed by a joinResponse
 	respOK        = 'k'
 	respRejected  = 'r' // followed by the reason
 	respNotMember = 's'
-	respRejoin    = 'c' // the cluster ID; the node used to be a member and may ask to rejoin
+	respRejoin    = 'c' // followed by the cluster ID; the former member may ask to rejoin
 )
 
 // joinResponse is the leader's response to a node that it has added.
 type joinResponse struct {
 	cluster     string
-	term, index uint64 // the leader's term; the configuration that added the node
+	term, index uint64 // the leader's term, and the index of the configuration that added the node
 	members     []Member
 }
 
@@ -86,11 +86,11 @@ func (n *network) request(ctx context.Context, addr, id string, request []byte) 
 	return peerconn.NewDecoder(response), err
 }
 
-// checkReachable returns an error if this node cannot connect back to the sender of a request,
-// which would then never receive any entries.
+// checkReachable returns an error if this node cannot connect back to the sender of a request. An
+// unreachable node would never receive any entries.
 func (n *network) checkReachable(ctx context.Context, hello *peerconn.Hello) error {
 	_, err := n.request(ctx, hello.Addr, hello.From, []byte{reqReachable})
-	// An empty node rejects the request.
+	// An empty node rejects the request, which still proves that it is reachable.
 	if r := (*peerconn.RejectedError)(nil); err == nil || errors.As(err, &r) && r.Verdict != peerconn.WrongNode {
 		return nil
 	}

@@ -48,8 +48,8 @@ func (a *memberServer) handle(hello *peerconn.Hello, request []byte) []byte {
 // joinRequest is an empty node's request to be added.
 type joinRequest struct {
 	joins         bool   // the node is configured or was invited to join
-	formerCluster string // the cluster in which, according to a master, it was a member
-	member        string // the member that notices reported missing at the node's address
+	formerCluster string // the cluster that, according to its master, the node used to belong to
+	member        string // the member that a notice said was expected at the node's address
 }
 
 // handleJoin adds an empty node that wants to join, or that used to be a member of this cluster.
@@ -61,8 +61,9 @@ func (a *memberServer) handleJoin(ctx context.Context, hello *peerconn.Hello, e 
 	switch {
 	case e.joins || e.formerCluster == own:
 	case former != "":
-		// The node persists this before its old membership is removed, because a new leader would
-		// find no trace of that membership if this one failed in between.
+		// Have the node persist the cluster ID before its old membership is removed. If this leader
+		// failed between the removal and the re-add, its successor could not otherwise tell that
+		// the node was a member.
 		return peerconn.AppendString([]byte{respRejoin}, own)
 	case e.member != "":
 		return a.handleUnverified(ctx, e.member)
@@ -79,9 +80,10 @@ func (a *memberServer) handleJoin(ctx context.Context, hello *peerconn.Hello, e 
 	return added.encode()
 }
 
-// handleUnverified responds to an empty node that was notified at a member's address, but that the
-// leader did not find there. If the member is reachable elsewhere, the notice was stale. Otherwise
-// the node may be that member with a wiped disk, and must not bootstrap a cluster.
+// handleUnverified responds to an empty node that received a notice for a member, although the
+// leader did not find the node at that member's address. If the member is reachable elsewhere, the
+// notice was stale. Otherwise the node may be that member with a wiped disk, and must not bootstrap
+// a cluster.
 func (a *memberServer) handleUnverified(ctx context.Context, former string) []byte {
 	if p := a.roster.peer(former); p != nil {
 		if _, err := a.bootstrap.query(ctx, p); err != nil {

@@ -72,12 +72,12 @@ func (m *Membership) Remove(ctx context.Context, id string) error {
 	return m.change(ctx, func(c *change) error { return c.remove(ctx, id) })
 }
 
-// Replace waits until with has caught up, promotes it and removes old.
+// Replace waits until the new node has caught up, promotes it and removes the old one.
 func (m *Membership) Replace(ctx context.Context, old, with string) error {
 	for {
 		err := m.change(ctx, func(c *change) error {
 			if _, member := find(c.members, old); !member || old == with {
-				return fmt.Errorf("%s is not a member, or is the replacement itself", old)
+				return fmt.Errorf("%s is not a member, or is the same node as its replacement", old)
 			}
 			if next, _ := find(c.members, with); !next.Voter {
 				if err := c.promote(ctx, with); err != nil {
@@ -127,9 +127,9 @@ func (m *Membership) Hold(ctx context.Context) (release func(), err error) {
 	}
 }
 
-// formerMember returns the member that an empty node used to be, matched by ID or address, or "".
-// hint is the member named in the notice that the node received. An address match is verified by
-// sending a notice there.
+// formerMember returns the ID of the member that an empty node used to be, or "". It matches by ID
+// or by address, and verifies an address match by sending a notice to that address. noticed is the
+// member named in the notice that the node received.
 func (m *Membership) formerMember(ctx context.Context, hello *peerconn.Hello, noticed string) string {
 	members := m.roster.members()
 	if _, member := find(members, hello.From); member {
@@ -158,9 +158,10 @@ func idHost(id string) string {
 	return ""
 }
 
-// predecessor returns the unreachable voter that has the host name and Raft port of an empty node,
-// or "". A recreated pod keeps only these, and each dead voter left behind would count against the
-// quorum. A host name that several members share identifies none of them.
+// predecessor returns the ID of an unreachable voter with the same host name and Raft port as the
+// empty node, or "". A recreated pod keeps only its host name and port, and every dead voter that
+// it left behind would make a quorum harder to reach. A host name that several members share never
+// matches.
 func (m *Membership) predecessor(members []Member, hello *peerconn.Hello) string {
 	host := idHost(hello.From)
 	same := slices.DeleteFunc(slices.Clone(members), func(old Member) bool {
@@ -238,8 +239,9 @@ func (m *Membership) confirmedTerm(ctx context.Context) (term uint64, err error)
 	return m.confirm.confirmedTerm(ctx)
 }
 
-// watchAddresses makes the leader commit members' new addresses. The transport itself dials the
-// addresses that nodes advertise.
+// watchAddresses commits a member's changed address to the configuration if this node is the
+// leader. The transport does not depend on this, because it dials the addresses that nodes
+// advertise.
 func (m *Membership) watchAddresses(r *raft.Raft) {
 	if _, ok := m.leader.establishedTerm(); !ok || m.net.closed() {
 		return
@@ -264,7 +266,7 @@ func (m *Membership) watchAddresses(r *raft.Raft) {
 			addr = p.advertisedAddr()
 		}
 		if addr != old.Addr {
-			if old.Addr != old.ID { // a formerly single node had no address
+			if old.Addr != old.ID { // a node that started alone has its ID as a placeholder address
 				m.host.log.Info("member address changed", "node", old.ID, "old", old.Addr, "new", addr)
 			}
 			old.Addr = addr

@@ -97,8 +97,8 @@ func hasMember(n *cluster.Node, id string) bool {
 	return false
 }
 
-// A node that was removed while down stops at every start. With an empty directory it waits, tells
-// the operator what to do, and rejoins once it is added.
+// A node that was removed while it was down stops every time it is started. With an empty
+// directory, it waits, tells the operator what to do, and rejoins once it is added.
 func TestNodeRemovedWhileDownStops(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -163,7 +163,7 @@ func TestChangesPreserveQuorum(t *testing.T) {
 		}
 		ctx := t.Context()
 		if err := rest[0].node.Membership().Remove(ctx, "n1"); !errors.Is(err, cluster.ErrNotMaster) {
-			t.Errorf("a follower: %v", err)
+			t.Errorf("Remove on a follower: got %v, want ErrNotMaster", err)
 		}
 		expectError("not a member", l.node.Membership().Remove(ctx, "n9"))
 		expectError("not a member", l.node.Membership().Promote(ctx, "n9"))

@@ -32,10 +32,10 @@ type network struct {
 	leader   *leadership
 	endpoint *peerconn.Endpoint
 
-	instance     [16]byte // random; identifies this process
+	instance     [16]byte // random ID of this process
 	admission    admission
 	maybeRemoved atomic.Bool   // a peer has rejected this node as unknown
-	applicants   lastApplicant // an empty node that asked to join this empty one
+	applicants   lastApplicant // the last empty node that asked to join while this node was empty
 }
 
 var _ peerconn.Node = (*network)(nil)
@@ -76,10 +76,11 @@ func (n *network) closed() bool { return n.endpoint.Addr() == nil }
 // Rejected logs a rejected inbound connection.
 func (n *network) Rejected(from net.Addr, hello *peerconn.Hello, r *peerconn.RejectedError) {
 	if r.Transient() || r.Verdict == peerconn.UnknownNode && n.store.ClusterID() == "" {
-		return // in the second case, the dialer is adding this node to its cluster
+		return // UnknownNode is expected while the dialer adds this node to its cluster
 	}
 	key := r.Error() + peerconn.HostOf(from.String())
-	if n.roster.peer(hello.From) != nil { // other IDs could be forged to flood the log
+	// Include only known IDs, since forged ones could flood the log.
+	if n.roster.peer(hello.From) != nil {
 		key += hello.From
 	}
 	n.host.limited.LogAttempt(key, slog.LevelWarn, "rejected peer connection",
@@ -142,8 +143,8 @@ func (n *network) Admit(h peerconn.Hello) peerconn.Verdict {
 
 // acceptsUnknown reports whether a node that is not in the roster may connect. Any authenticated
 // node may send membership requests and notices. Raft RPCs are accepted from any node of the
-// cluster, because a lagging node learns only from the leader that the leader is a member. Raft
-// itself ignores candidates that are not members.
+// cluster, because a lagging node may not have the configuration that added the current leader.
+// Raft itself ignores candidates that are not members.
 func acceptsUnknown(h *peerconn.Hello, own string) bool {
 	return h.Kind == kindMember || h.Kind == kindNotice || h.Kind == kindRaft && own != "" && h.Cluster == own
 }
@@ -159,7 +160,7 @@ func (n *network) connect(ctx context.Context, addr, id, kind string) (*peerconn
 	if err != nil {
 		return nil, err
 	}
-	// From the acceptor's point of view.
+	// Repeat the acceptor's check, so its cluster ID comes first.
 	if v := checkClusters(c.Remote.Cluster, n.store.ClusterID(), kind); v != peerconn.Accepted {
 		err = &peerconn.RejectedError{Verdict: v, Authenticated: true, Cluster: c.Remote.Cluster}
 	} else {
@@ -203,8 +204,8 @@ func (n *network) responder(response func(hello *peerconn.Hello, request []byte)
 }
 
 // checkClusters returns the verdict based on the cluster IDs alone, where "" means no cluster. A
-// bootstrapping node may send no ID and have one by the time it decides, so a missing ID is never a
-// mismatch. A node without a cluster may send membership requests to a node that has one.
+// missing ID is never a mismatch, because a bootstrapping node may acquire its ID during the
+// handshake. A node without a cluster may send membership requests to a node that has one.
 func checkClusters(own, other, kind string) peerconn.Verdict {
 	switch {
 	case kind == kindNotice:
@@ -216,5 +217,5 @@ func checkClusters(own, other, kind string) peerconn.Verdict {
 	return peerconn.Accepted
 }
 
-// closeConn closes a connection that is no longer needed, so the error is irrelevant.
+// closeConn closes c and ignores the error, because the connection is no longer needed.
 func closeConn(c net.Conn) { _ = c.Close() }

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Only two different cluster IDs are a mismatch. A bootstrapping node may have sent no ID before it
-// gets one.
+// Cluster IDs mismatch only if both are set and differ, because a bootstrapping node may not have
+// an ID yet.
 func TestClustersAreCompared(t *testing.T) {
 	for _, c := range []struct {
 		own, other, kind string

@@ -96,7 +96,7 @@ func (n *Node) openStore() (err error) {
 	return nil
 }
 
-// open wires up the components of the node and opens the Raft port.
+// open connects the node's components and opens the Raft port.
 func (n *Node) open() error {
 	var volume datadir.Volume
 	n.space, volume = n.store.OpenSpace()
@@ -150,7 +150,7 @@ func (n *Node) registerHandlers() error {
 	)
 }
 
-// listen opens the Raft port if there is a cluster secret. Failure is not fatal for a node that has
+// listen opens the Raft port if there is a cluster secret. A failure is not fatal if the node has
 // never had peers.
 func (n *Node) listen() error {
 	if n.Secret() == "" {
@@ -242,7 +242,7 @@ func (n *Node) shutdown() error {
 		if r == nil {
 			return nil
 		}
-		return n.awaitStop("raft", func() { _ = r.Shutdown().Error() }) // always nil
+		return n.awaitStop("raft", func() { _ = r.Shutdown().Error() }) // Shutdown never fails
 	}
 	n.store.Snapshots.Stop()
 	err := stopRaft()
@@ -251,7 +251,7 @@ func (n *Node) shutdown() error {
 	err = errors.Join(err, n.awaitStop("startup or a peer connection", n.wg.Wait))
 	// Raft may have started in the meantime.
 	err = errors.Join(err, stopRaft())
-	// Run reports any failure.
+	// Ignore the write error here, because Run reports it.
 	return errors.Join(err, n.awaitStop("the log writer", func() { _ = n.store.Logs.Await(math.MaxUint64) }))
 }
 
@@ -309,9 +309,9 @@ func (failedFuture) Response() any { return nil }
 // Index implements raft.IndexFuture.
 func (failedFuture) Index() uint64 { return 0 }
 
-// Handle registers h for connections of a kind of at most 16 bytes. Each connection is served in
-// its own goroutine, and is closed when h returns or the node stops. peerID is authenticated. Each
-// kind can be registered once.
+// Handle registers h for connections of the given kind, a name of at most 16 bytes. Each connection
+// is served in its own goroutine, and is closed when h returns or the node stops. peerID is
+// authenticated. Each kind can be registered once.
 func (n *Node) Handle(kind string, h func(conn net.Conn, peerID string)) error {
 	return n.net.handle(kind, func(c *peerconn.Conn) {
 		defer closeConn(c)
@@ -338,8 +338,8 @@ func (n *Node) Membership() *Membership { return n.membership }
 // View returns the current view, with expired leader and quorum information cleared.
 func (n *Node) View() View { return n.views.current() }
 
-// Changed returns a channel that is signaled when the view changes in more than ages and indexes.
-// It supports a single receiver, which should then call View.
+// Changed returns a channel that is signaled when the view changes, ignoring changes to ages and
+// indexes. It supports a single receiver, which should then call View.
 func (n *Node) Changed() <-chan struct{} { return n.views.changed }
 
 // Notify triggers a view update after a change that the cluster cannot observe, such as the state

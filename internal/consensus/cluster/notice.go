@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A member that finds an unexpected node at another member's address sends it a notice, which names
-// the cluster that expects a member there. The node may be that member with a wiped disk, and has
-// no other way to learn about the cluster: if its ID has changed, neither Raft connections nor
-// probes reach it.
+// If a member finds an unexpected node at another member's address, it sends that node a notice,
+// which says that the cluster expects a member there. The recipient may be that member with a wiped
+// disk. It has no other way to learn about the cluster, because Raft connections and probes do not
+// reach a node whose ID has changed.
 
 // kindNotice is the connection kind for notices. It is accepted from nodes of any cluster.
 const kindNotice = "call"
@@ -61,7 +61,6 @@ func parseNotice(b []byte) (notice, error) {
 	return c, nil
 }
 
-// isInvitation reports whether the notice comes from Node.Invite.
 func (c *notice) isInvitation() bool { return c.member == peerconn.AnyNode }
 
 func (c *notice) addrs() (list []string) {
@@ -73,8 +72,8 @@ func (c *notice) addrs() (list []string) {
 
 // ErrSecondCluster stops a node that bootstrapped a new cluster although it was a member of
 // another.
-var ErrSecondCluster = errors.New("another cluster with a master has a member at this node's address, so this node lost its disk and bootstrapped a new cluster; " +
-	"to rejoin that cluster, empty the data directory; to keep the new data, run RAFT REMOVE for that member on the other cluster's master")
+var ErrSecondCluster = errors.New("another cluster with a master has a member at this node's address, so this node must have lost its disk and bootstrapped a new cluster. " +
+	"To rejoin that cluster, empty the data directory. To keep the new data, run RAFT REMOVE for that member on the other cluster's master")
 
 // notifier sends and receives notices. It is safe for concurrent use.
 type notifier struct {
@@ -86,8 +85,9 @@ type notifier struct {
 }
 
 // dialFailed sends a notice to a peer's address if the dial failed because the node there has a
-// different ID or does not know this node. It sends at most one per election timeout, and none to
-// nodes of this cluster, where the cause is just a stale configuration or a removal.
+// different ID or does not know this node. It sends at most one notice per election timeout. Nodes
+// of this cluster get no notice, because they reject a dial only after a removal or with a stale
+// configuration.
 func (s *notifier) dialFailed(ctx context.Context, p *peer, err error) {
 	own := datadir.BaseID(s.net.store.ClusterID())
 	var r *peerconn.RejectedError
@@ -109,8 +109,8 @@ func (s *notifier) dialFailed(ctx context.Context, p *peer, err error) {
 	}
 }
 
-// notify tells the node at p's address, which must have the given ID unless that is AnyNode, that
-// this cluster expects p there. It returns that node's bootstrap state.
+// notify tells the node at p's address that this cluster expects p there, and returns that node's
+// bootstrap state. The node must have the given ID, unless id is AnyNode.
 func (s *notifier) notify(ctx context.Context, p *peer, id string) (bootstrapState, error) {
 	if err := s.host.hooks.partitioned(p.id); err != nil {
 		return bootstrapState{}, err
@@ -126,14 +126,15 @@ func (n *Node) Invite(ctx context.Context, addr string) error {
 	return err
 }
 
-// Advertise sends this node's address to the member at a Raft address. The member then dials this
-// node, which learns the member's address in turn. A nil error means that the address was
-// delivered.
+// Advertise sends this node's address to the member at the Raft address addr. The member then dials
+// this node, and so this node learns the member's address too. A nil error means that the address
+// was delivered.
 func (n *Node) Advertise(ctx context.Context, addr string) error {
 	return n.Invite(ctx, addr) // a member ignores the invitation; the handshake carries the address
 }
 
-// send sends a notice about a member to the node with the given ID, or AnyNode, at addr.
+// send sends a notice about member to the node at addr. The node must have the given ID, unless id
+// is AnyNode.
 func (s *notifier) send(ctx context.Context, addr, id, member string) (bootstrapState, error) {
 	conn, err := s.net.connect(ctx, addr, id, kindNotice)
 	if err != nil {
@@ -168,7 +169,7 @@ func (f *bootstrapper) handleNotice(by string, c *notice) {
 	case f.host.cfg.listed() || datadir.BaseID(id.ClusterID) == datadir.BaseID(c.cluster) || f.foreign.is(c.cluster):
 	case id.Stage == datadir.StageEmpty:
 		old := f.lastNotice.Swap(c)
-		// A member with this node's ID is this node, which was just added.
+		// A notice that names this node's own ID only means that the node was just added.
 		if (old == nil || old.cluster != c.cluster) && c.member != f.host.cfg.NodeID && !c.isInvitation() {
 			f.host.log.Warn("data directory is empty, but a cluster has a member at this node's address", "cluster", c.cluster, "member", c.member, "caller", by)
 		}
@@ -196,8 +197,8 @@ func (f *bootstrapper) checkRival() error {
 	return fmt.Errorf("%w (local cluster %s, other cluster %s)", ErrSecondCluster, own, c.cluster)
 }
 
-// waitOutRival makes a node that was stopped by a rival cluster wait until it is clear that no more
-// notices arrive.
+// waitOutRival delays the start of a node that was previously stopped by a rival cluster, until it
+// is clear that the rival has stopped sending notices.
 func (f *bootstrapper) waitOutRival(ctx context.Context) error {
 	for f.store.Identity().Rival != "" {
 		if err := f.checkRival(); err != nil {

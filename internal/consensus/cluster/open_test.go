@@ -136,8 +136,8 @@ func (s blockingRestore) Restore(r io.ReadCloser) error {
 	return s.machine.Restore(r)
 }
 
-// A node that is stopped while restoring its snapshot does not wait forever, leaves the files in
-// use open, and never starts Raft.
+// A node that is stopped while restoring its snapshot gives up waiting after a timeout, does not
+// close files that are still in use, and never starts Raft.
 func TestStopWhileASnapshotIsRestored(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for the shutdown timeout")
@@ -220,15 +220,15 @@ func TestStopDuringASnapshot(t *testing.T) {
 	}
 }
 
-// P1: a node that has lost its vote or its log does not start. It could vote twice, or for a
-// candidate that lacks entries it acknowledged.
+// P1: a node that has lost its vote or its log does not start. Otherwise it could vote twice, or
+// vote for a candidate that lacks entries that the node has acknowledged.
 func TestOpenRejectsMissingRaftState(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		snapshot bool
 		path     string
-		// Fresh is the same path of a node that never bootstrapped.
-		change func(path, maxAge string) error
+		// change damages path. fresh is the same file on a node that has never bootstrapped.
+		change func(path, fresh string) error
 		want   string
 	}{
 		"no vote":                     {false, "raft/stable.db", remove, "its term and vote in"},
@@ -250,13 +250,13 @@ func TestOpenRejectsMissingRaftState(t *testing.T) {
 			}
 			m.stop()
 			<-m.ended
-			maxAge := m.cfg
-			maxAge.Dir = testkit.MemoryDir(t)
-			n, err := cluster.Open(maxAge)
+			fresh := m.cfg
+			fresh.Dir = testkit.MemoryDir(t)
+			n, err := cluster.Open(fresh)
 			if err = errors.Join(err, m.node.Close()); err != nil {
 				t.Fatal(err)
 			}
-			err = errors.Join(n.Close(), tc.change(filepath.Join(m.cfg.Dir, tc.path), filepath.Join(maxAge.Dir, tc.path)))
+			err = errors.Join(n.Close(), tc.change(filepath.Join(m.cfg.Dir, tc.path), filepath.Join(fresh.Dir, tc.path)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -275,8 +275,8 @@ func remove(path, _ string) error { return os.RemoveAll(path) }
 
 func vacate(path, _ string) error { return errors.Join(os.RemoveAll(path), os.Mkdir(path, 0o700)) }
 
-func replace(path, maxAge string) error {
-	return errors.Join(os.RemoveAll(path), os.Rename(maxAge, path))
+func replace(path, fresh string) error {
+	return errors.Join(os.RemoveAll(path), os.Rename(fresh, path))
 }
 
 // editIdentity modifies node.json of a closed node.

@@ -23,7 +23,7 @@ type peer struct {
 	lastNotice  atomic.Int64 // clock.Mono of the last notice sent to its address
 	lastEntries atomic.Int64 // clock.Mono when entries were last sent to it
 
-	heartbeat atomic.Pointer[heartbeat] // the last one sent, or nil
+	heartbeat atomic.Pointer[heartbeat] // the last heartbeat sent, or nil
 
 	mu struct {
 		sync.Mutex
@@ -32,13 +32,13 @@ type peer struct {
 		alive              process
 		report             report        // last ping response
 		reportSent         time.Duration // clock.Boot when that ping was sent, or 0
-		nonce              uint64        // of that ping
+		nonce              uint64        // nonce of that ping
 		wall               clockSample
 		success            termEvent   // last successful Raft RPC
-		progress           progress    // in replicating this node's log
+		progress           progress    // how well the peer keeps up with this node's log
 		progressTerm       uint64      // the term that progress refers to
 		promise            peerPromise // last reported lease promise
-		// The process that receives Raft RPCs; zero before the first dial.
+		// raft is the process that receives Raft RPCs. It is zero before the first dial.
 		raft [16]byte
 
 		matchedAppend raft.AppendEntriesRequest // an empty append that follows all acknowledged entries
@@ -50,7 +50,7 @@ type peer struct {
 // process is the process last seen with a peer's ID.
 type process struct {
 	instance [16]byte
-	seen     time.Duration // clock.Boot; 0 after it disconnected
+	seen     time.Duration // last contact (clock.Boot); 0 after the process disconnected
 }
 
 // number returns a numeric process ID, or 0 if no process was seen.
@@ -68,8 +68,8 @@ func (p *peer) process() uint64 {
 	return p.mu.alive.number()
 }
 
-// address returns the address to dial next. The advertised address is preferred, and after a
-// failure it alternates with the configured one.
+// address returns the address to dial next. It prefers the advertised address, but alternates
+// between that and the configured address after failed dials.
 func (p *peer) address() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

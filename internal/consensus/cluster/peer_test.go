@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Acknowledgments from an earlier term never appear in a view, even if no view was built while
-// another node led.
+// Acknowledgments from an earlier term never appear in a view, even if no view was built during the
+// terms in between.
 func TestAcksAreResetWithTheTerm(t *testing.T) {
 	p := &peer{id: "n2"}
 	n, _ := idleNode(t)
@@ -39,7 +39,8 @@ func TestCommitIsSentUpToAckedIndex(t *testing.T) {
 		Term: 2, PrevLogEntry: 6, PrevLogTerm: 1, LeaderCommitIndex: 6,
 		Entries: []*raft.Log{{Index: 7, Term: 2}, {Index: 8, Term: 2}},
 	})
-	p.matched(&raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 5, PrevLogTerm: 1, LeaderCommitIndex: 5}) // late
+	// A delayed response.
+	p.matched(&raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 5, PrevLogTerm: 1, LeaderCommitIndex: 5})
 	for _, c := range []struct{ commit, sent uint64 }{{6, 0}, {7, 7}, {9, 8}} {
 		a, needed := p.commitUpdate(c.commit)
 		switch {

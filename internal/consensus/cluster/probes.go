@@ -23,16 +23,16 @@ type probes struct {
 	promise *leasePromise
 	seed    maphash.Seed
 
-	dialFailed func(ctx context.Context, p *peer, err error) // called after a failed dial
-	// Sends commit indexes to a peer until canceled.
+	dialFailed func(ctx context.Context, p *peer, err error)
+	// sendCommits sends commit indexes to a peer until the context is canceled.
 	sendCommits func(context.Context, *peer)
 
 	linked *peerSet // the peers that have running links
 	stops  map[*peer]context.CancelFunc
 }
 
-// syncLinks starts a link to every peer in the roster and stops the others. Only the watch
-// goroutine may call it.
+// syncLinks starts a link to every peer in the roster and stops the links to removed peers. Only
+// the watch goroutine may call it.
 func (s *probes) syncLinks(ctx context.Context) {
 	now := s.net.roster.peers.Load()
 	if now == s.linked || s.net.leader.raftNode() == nil {
@@ -95,7 +95,7 @@ func (s *probes) serve(c *peerconn.Conn) {
 			return
 		}
 		if s.net.roster.peer(p.id) != p {
-			return // the peer was removed, which its next handshake reports
+			return // the peer was removed; its next handshake will tell it so
 		}
 		out = out[:0]
 		switch head[0] {
@@ -123,16 +123,16 @@ func (s *probes) serve(c *peerconn.Conn) {
 	}
 }
 
-// report builds the response to a ping from a node that has the info record with the given hash.
+// report builds a ping response. has is the hash of the info record that the requester already has.
 func (s *probes) report(has uint64) report {
-	lowMemory := s.views.space.Level()
+	level := s.views.space.Level()
 	r := report{
 		term:     s.net.leader.raftNode().CurrentTerm(),
 		election: s.host.cfg.ElectionTimeout,
 		applied:  s.host.cfg.Source.Applied(),
-		low:      lowMemory >= datadir.SpaceLow,
+		low:      level >= datadir.SpaceLow,
 	}
-	r.full, r.lowMemory = lowMemory >= datadir.SpaceFull, s.host.cfg.Source.LowMemory()
+	r.full, r.lowMemory = level >= datadir.SpaceFull, s.host.cfg.Source.LowMemory()
 	r.clusterTime, r.timeKnown = s.host.cfg.Source.Time()
 	r.wall, r.script = s.host.cfg.Clock.WallMilli(), s.host.cfg.ScriptRunning()
 	now := s.host.cfg.Clock.Boot()

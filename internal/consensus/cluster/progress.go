@@ -9,10 +9,11 @@ import (
 
 // A node may be promoted once it keeps up with the log, meaning that committed entries reach its
 // disk within an election timeout (Raft thesis, section 4.2.1). The leader samples this at every
-// ping interval, three times per election timeout. Any node lags occasionally under load, so it
-// qualifies if it is up to date now and was in three quarters of the last trialSamples samples.
+// ping interval, three times per election timeout. Every node lags occasionally under load, so a
+// node qualifies if it is up to date in the latest sample and in three quarters of the last
+// trialSamples.
 const (
-	lagSamples   = 3  // one election timeout
+	lagSamples   = 3  // samples per election timeout
 	trialSamples = 24 // 2 s with the default election timeout
 )
 

@@ -6,17 +6,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A node is promoted soon despite occasional lag, as under load, but never while it cannot keep up.
-// behind returns the node's lag, in samples, at a given sample.
+// A node that lags occasionally, as it does under load, is promoted soon. A node that cannot keep
+// up is never promoted.
 func TestPromotionRequiresKeepingUp(t *testing.T) {
 	const rate, limit = 1000, 2000 // entries per sample; number of samples
 	steady := func(lag int) func(int) int { return func(int) int { return lag } }
-	stalls := func(long, every int) func(int) int { // stalls for long out of every samples
+	// Stalls for the last long samples of each period.
+	stalls := func(long, every int) func(int) int {
 		return func(b int) int { return max(0, b%every-every+long+1) }
 	}
 	for name, tc := range map[string]struct {
-		behind func(sample int) int
-		within int // samples; 0 if never promoted
+		lag    func(sample int) int
+		within int // samples until promotion; 0 if the node is never promoted
 	}{
 		"always up to date":             {steady(0), trialSamples},
 		"late, but within the timeout":  {steady(lagSamples), trialSamples},
@@ -33,10 +34,10 @@ func TestPromotionRequiresKeepingUp(t *testing.T) {
 			got := 0
 			for sample := 1; sample <= limit && got == 0; sample++ {
 				committed := uint64(sample+100) * rate
-				if tc.behind != nil {
-					p.matched(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: committed - uint64(tc.behind(sample))*rate})
+				if tc.lag != nil {
+					p.matched(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: committed - uint64(tc.lag(sample))*rate})
 				}
-				p.sampleProgress(1, c.push(committed), tc.behind != nil)
+				p.sampleProgress(1, c.push(committed), tc.lag != nil)
 				if p.caughtUp() {
 					got = sample
 				}

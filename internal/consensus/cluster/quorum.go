@@ -14,9 +14,9 @@ type quorum struct {
 
 // voterSet is one Raft configuration.
 type voterSet struct {
-	index   uint64   // of its log entry
+	index   uint64   // log index of the configuration
 	ids     []string // voters, sorted
-	mask    uint64   // bits of the voters that have one
+	mask    uint64   // quorum bits of the voters, excluding any voter without a bit
 	members []Member // voters and nonvoters, sorted
 	voters  int
 }
@@ -45,8 +45,8 @@ func (q *quorum) latest() voterSet {
 	return q.sets[len(q.sets)-1]
 }
 
-// with returns a quorum that includes s. It drops configurations at or after the index of s, which
-// were truncated, and those before the newest committed one.
+// with returns a quorum that includes s. It drops the configurations at or after s.index, which
+// were truncated, and those that precede the newest committed configuration.
 func (q *quorum) with(s voterSet, commit uint64) *quorum {
 	next := &quorum{}
 	if q != nil {
@@ -71,8 +71,8 @@ func newVoterSet(index uint64, c *raft.Configuration) voterSet {
 	return s
 }
 
-// usedBy reports whether Raft's latest configuration has the members of s. If not, Raft is about to
-// switch to s or has taken a different configuration from a snapshot.
+// usedBy reports whether Raft's latest configuration has the same members as s. If not, Raft is
+// about to switch to s or has taken a different configuration from a snapshot.
 func (s *voterSet) usedBy(r *raft.Raft) bool {
 	f := r.GetConfiguration() // does not block
 	if f.Error() != nil {

@@ -20,7 +20,7 @@ func raftConfig(h *host) *raft.Config {
 	c.CommitTimeout = h.cfg.ElectionTimeout / 3
 	c.MaxAppendEntries = 64
 	c.ShutdownOnRemove = false
-	c.SnapshotThreshold = math.MaxUint64 // compaction triggers snapshots
+	c.SnapshotThreshold = math.MaxUint64 // never reached; the compaction type triggers snapshots
 	c.SnapshotInterval = time.Hour
 	c.TrailingLogs = minTrailing
 	c.NoLegacyTelemetry = true
@@ -60,7 +60,7 @@ func (n *Node) startRaft() error {
 	if n.ctx.Err() != nil { // startup may have outlasted shutdownTimeout
 		return r.Shutdown().Error()
 	}
-	// Blocks Raft while it runs.
+	// The callback blocks Raft while it runs, so it must be fast.
 	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch data := o.Data.(type) {
 		case raft.RaftState, raft.LeaderObservation:

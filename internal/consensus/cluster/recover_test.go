@@ -43,8 +43,9 @@ func belongsTo(t *testing.T, dir string, user uint32) (check func()) {
 	}
 }
 
-// With consent, a node whose cluster has lost its quorum becomes a single-node cluster with its own
-// data. Old nodes cannot connect to it, and empty ones can join.
+// Given the consent token, Recover turns a node whose cluster has lost its quorum into a
+// single-node cluster with that node's data. Old members cannot connect to it, but empty nodes can
+// join.
 func TestRecoverStartsNewIncarnation(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt}[:rounds(1, 2)] {
@@ -71,7 +72,7 @@ func TestRecoverStartsNewIncarnation(t *testing.T) {
 			}
 			owned()
 			c.start("n1")
-			c.start("n2") // of the old cluster
+			c.start("n2") // n2 still belongs to the old cluster
 			c.put("alone", "v")
 			c.awaitValue(m, "k", "v")
 			pause(4 * testElection)
@@ -133,8 +134,8 @@ func TestRecoverRejectsUnusableDirectory(t *testing.T) {
 	}
 }
 
-// P3: a node that was recovered by mistake while the others had a quorum never serves alongside
-// them, however slow its machine is. It stops and reports the remedy.
+// P3: a node that was recovered by mistake while the other nodes still had a quorum never serves
+// clients, however slow its machine is. It stops and reports the remedy.
 func TestMistakenRecoveryReportsRemedy(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -178,7 +179,7 @@ func TestMistakenRecoveryReportsRemedy(t *testing.T) {
 // recovery loses acknowledged writes and requires a different consent token.
 func TestLossyRecoveryNeedsExplicitConsent(t *testing.T) {
 	t.Parallel()
-	for name, behind := range map[string]int{"empty log": 0, "log starts after the corrupt snapshot": 3} {
+	for name, extra := range map[string]int{"empty log": 0, "log starts after the corrupt snapshot": 3} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			m := single(t, func(cfg *cluster.Config) { cfg.Log.TrailingBytes = 1 })
@@ -187,7 +188,7 @@ func TestLossyRecoveryNeedsExplicitConsent(t *testing.T) {
 				eventually(t, "a write", func() bool { return m.node.Apply([]byte(k+"="+v), waitTimeout).Error() == nil })
 			}
 			for _, value := range []string{"early", "late"} {
-				for range 20 { // more than Raft retains
+				for range 20 { // more entries than Raft retains
 					write("k", value)
 				}
 				if err := m.node.Snapshot(t.Context()); err != nil {
@@ -195,7 +196,7 @@ func TestLossyRecoveryNeedsExplicitConsent(t *testing.T) {
 				}
 			}
 			reached := m.fsm.Applied()
-			for range behind {
+			for range extra {
 				write("k", "latest")
 			}
 			m.halt(t)
@@ -204,7 +205,7 @@ func TestLossyRecoveryNeedsExplicitConsent(t *testing.T) {
 			}
 			id := ""
 			found, err := datadir.Recover(dirOptions(m.cfg), id)
-			if id = found.Cluster; !errors.Is(err, datadir.ErrNoConsent) || found.Index >= reached || found.HighestIndex != reached+uint64(behind) {
+			if id = found.Cluster; !errors.Is(err, datadir.ErrNoConsent) || found.Index >= reached || found.HighestIndex != reached+uint64(extra) {
 				t.Fatalf("applied index was %d; found %+v, %v", reached, found, err)
 			}
 			if _, err := datadir.Recover(dirOptions(m.cfg), id); !errors.Is(err, datadir.ErrNoConsent) {

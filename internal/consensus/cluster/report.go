@@ -30,13 +30,14 @@ const (
 
 // report is a node's status in a ping response.
 type report struct {
-	term        uint64
-	master      bool          // is the established leader
-	low         bool          // disk space is low; never set by a master
-	full        bool          // disk is almost full
-	lowMemory   bool          // memory is low
-	script      bool          // a script is running and may block the state machine
-	age         time.Duration // since its last successful round started; valid if master
+	term      uint64
+	master    bool // the node is the established leader
+	low       bool // disk space is low; never set by a master
+	full      bool // disk is almost full
+	lowMemory bool
+	script    bool // a script is running and may block the state machine
+	// Time since its last successful round started; valid if master is set.
+	age         time.Duration
 	election    time.Duration
 	applied     uint64
 	clusterTime int64 // in milliseconds
@@ -85,7 +86,7 @@ func (r *report) append(b []byte) []byte {
 	}
 	b = append(b, flags)
 	b = binary.BigEndian.AppendUint32(b, age)
-	// Bounded by config validation.
+	// Config validation ensures that the timeout fits.
 	b = binary.BigEndian.AppendUint32(b, uint32(r.election.Milliseconds()))
 	b = binary.BigEndian.AppendUint64(b, r.applied)
 	b = binary.BigEndian.AppendUint64(b, uint64(r.clusterTime))

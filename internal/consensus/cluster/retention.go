@@ -15,8 +15,9 @@ import (
 // A node retains old snapshots, and the log since the oldest of them, for LogConfig.Retention. They
 // allow point-in-time recovery to any state in that period.
 
-// canRetainMore reports whether the retained history may grow. There must be space for the log
-// until the next snapshot and for that snapshot, without which the log cannot be truncated.
+// canRetainMore reports whether the retained history may grow. There must be space for the log to
+// grow until the next snapshot, and for the snapshot itself, because the log cannot be truncated
+// without it.
 func (c *compaction) canRetainMore() bool {
 	dataset := c.host.cfg.Log.DatasetBytes()
 	return c.space.AllowsRetention(max(c.host.cfg.Log.SnapshotBytes, dataset) + dataset)
@@ -36,7 +37,7 @@ type TimeReader interface {
 func (n *Node) RecoveryHorizon() (at int64, known bool) { return n.compaction.horizon() }
 
 func (c *compaction) horizon() (at int64, known bool) {
-	const maxLeading = 8 // a new cluster's first command is among this many entries
+	const maxLeading = 8 // a new cluster's first command is within this many entries of the start
 	first, err := c.store.Disk.FirstIndex()
 	if err != nil {
 		return 0, false
@@ -76,8 +77,9 @@ func (c *compaction) snapshotTime(m *raft.SnapshotMeta) (int64, error) {
 	return at, errors.Join(err, from.Close())
 }
 
-// countRecent returns the number of snapshots in list, newest first, that are within the retention
-// period. An unreadable snapshot is treated as being as old as the next newer one.
+// countRecent returns how many snapshots in list are within the retention period. The list is
+// sorted newest first. An unreadable snapshot is assumed to have the same time as the next newer
+// one.
 func (c *compaction) countRecent(list []*raft.SnapshotMeta) int {
 	times := make([]int64, len(list))
 	for i, m := range list {
@@ -90,8 +92,8 @@ func (c *compaction) countRecent(list []*raft.SnapshotMeta) int {
 	return clock.CountRecent(times, c.host.cfg.Log.Retention.Milliseconds())
 }
 
-// countRetained returns the number of snapshots in list, newest first, to retain. If space is short
-// it halves that number, so the history shrinks with each snapshot.
+// countRetained returns how many snapshots in list to retain. The list is sorted newest first. If
+// space is short, the count is halved, so the history shrinks with each snapshot.
 func (c *compaction) countRetained(list []*raft.SnapshotMeta) int {
 	first, err := c.store.Disk.FirstIndex()
 	if err != nil {
@@ -132,10 +134,12 @@ func (c *compaction) initRetention() error {
 		return fmt.Errorf("snapshots: %w", err)
 	}
 	last, err := c.store.Disk.LastIndex()
-	if err != nil || len(list) == 0 || last < list[0].Index { // see CompleteInstall
+	// An outdated log is handled by CompleteInstall.
+	if err != nil || len(list) == 0 || last < list[0].Index {
 		return err
 	}
-	// Raft sees the log after the second snapshot, which is its fallback if the newest is corrupt.
+	// Expose to Raft only the log after the second-newest snapshot, which Raft falls back to if the
+	// newest one is corrupt.
 	if len(list) > 1 {
 		c.store.Logs.Hide(list[1].Index)
 	} else {

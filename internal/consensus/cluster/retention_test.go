@@ -60,7 +60,7 @@ func TestLogRetention(t *testing.T) {
 			if err := m.node.Apply(fmt.Appendf(nil, "time=%d", now.Milliseconds()), waitTimeout).Error(); err != nil {
 				t.Fatal(err)
 			}
-			for j := range 20 { // more than Raft retains
+			for j := range 20 { // more entries than Raft retains
 				if err := m.node.Apply(fmt.Appendf(nil, "k%d=%d", j, i), waitTimeout).Error(); err != nil {
 					t.Fatal(err)
 				}
@@ -122,11 +122,11 @@ func TestLogRetention(t *testing.T) {
 	dataset.Store(60 * threshold) // retention must leave space for the next snapshot
 	write(1, time.Minute)
 	dataset.Store(0)
-	d.free.Store(40 * threshold) // the history must not grow
+	d.free.Store(40 * threshold) // too little space for the history to grow
 	checkRetained(6, false)
 	write(1, time.Minute)
 	checkRetained(3, false)
-	d.free.Store(3 * threshold / 2) // the history must be dropped
+	d.free.Store(3 * threshold / 2) // too little space to keep any history
 	eventually(t, "the history is dropped", func() bool {
 		list, err := filepath.Glob(filepath.Join(m.cfg.Dir, "raft", "snapshots", "*"))
 		return err == nil && len(list) == 1
@@ -156,7 +156,7 @@ func TestOlderSnapshotsReplaceCorruptOnes(t *testing.T) {
 		t.Errorf("recovery horizon = %v, %v", reach, known)
 	}
 	for i := range 3 {
-		for j := range 20 { // more than Raft retains
+		for j := range 20 { // more entries than Raft retains
 			if err := m.node.Apply(fmt.Appendf(nil, "k%d=%d", j, i), waitTimeout).Error(); err != nil {
 				t.Fatal(err)
 			}
@@ -165,7 +165,7 @@ func TestOlderSnapshotsReplaceCorruptOnes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	pause(2 * time.Millisecond) // Raft distinguishes snapshots of one index by the millisecond
+	pause(2 * time.Millisecond) // snapshot names need distinct millisecond timestamps
 	if err := m.node.Snapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +221,7 @@ func TestOldEntriesAreFetchedFromPeers(t *testing.T) {
 	m := c.members["n3"]
 	c.put("first", "v")
 	c.kill(m.id)
-	for i := range 20 { // more than Raft retains
+	for i := range 20 { // more entries than Raft retains
 		c.put("k", strconv.Itoa(i))
 	}
 	for _, m := range c.live() {

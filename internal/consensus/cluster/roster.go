@@ -62,16 +62,16 @@ func (r *roster) addresses() (addrs []string) {
 // members returns the latest configuration sorted by ID.
 func (r *roster) members() []Member { return r.quorum.Load().latest().members }
 
-// needsOthers reports whether every quorum of the latest configuration, which Raft uses, includes
-// another node.
+// needsOthers reports whether the latest configuration has more than one voter, so that this node
+// cannot form a quorum alone.
 func (r *roster) needsOthers() bool { return r.quorum.Load().latest().voters >= 2 }
 
 // diskHangs reports whether a log append is taking so long that another node should lead. A sole
 // voter waits for its disk, as Redis does, because no node could take over.
 func (r *roster) diskHangs() bool { return r.store.Logs.Stalled(stallLimit) && r.needsOthers() }
 
-// bitAllocator assigns the bits of quorum masks round-robin. A bit is reused only after all others,
-// by which time no round refers to its previous owner.
+// bitAllocator assigns quorum mask bits round-robin. A bit is reused only after all other bits have
+// been assigned, by which time no probe round refers to its previous owner.
 type bitAllocator struct{ last int }
 
 const maskBits = 64
@@ -90,7 +90,7 @@ func (p *bitAllocator) next(used uint64) uint64 {
 	}
 }
 
-// setPeers makes members the nodes to connect to. The caller holds r.mu.
+// setPeers replaces the set of nodes to connect to. The caller must hold r.mu.
 func (r *roster) setPeers(members []Member) {
 	old, next := r.peers.Load(), &peerSet{byID: map[string]*peer{}}
 	var used uint64
@@ -147,7 +147,7 @@ func asMembers(list []Peer) []Member {
 	return members
 }
 
-// adopt updates the quorum and the peers with a configuration. The caller holds r.mu.
+// adopt updates the quorum and the peers from a configuration. The caller must hold r.mu.
 func (r *roster) adopt(set voterSet, commit uint64) {
 	old := r.quorum.Load()
 	next := old.with(set, commit)
@@ -171,8 +171,8 @@ func (r *roster) adopt(set voterSet, commit uint64) {
 	r.host.refreshView()
 }
 
-// replaced reports whether another node has taken over this node's ID: the log has a configuration
-// without the ID and then one with it, both newer than this node's membership.
+// replaced reports whether another node has taken over this node's ID. That is the case if, after
+// this node joined, one configuration removed the ID and a later one added it again.
 func (r *roster) replaced(before, after voterSet) bool {
 	_, was := find(before.members, r.host.cfg.NodeID)
 	_, is := find(after.members, r.host.cfg.NodeID)
@@ -201,7 +201,7 @@ func (r *roster) onConfiguration(index uint64, c raft.Configuration) {
 	r.adopt(newVoterSet(index, &c), commit)
 }
 
-// onTruncate drops the configurations from index first on, which are about to be truncated.
+// onTruncate drops the configurations at index first or later, which are about to be truncated.
 func (r *roster) onTruncate(first uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

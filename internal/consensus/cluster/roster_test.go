@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// Bits are unique, never selfBit, and reused only after all others. If none is left, a node gets 0
-// and never counts.
+// Bits are unique, never equal selfBit, and are reused only after all other bits. If no bit is
+// left, a node gets 0 and never counts toward a quorum.
 func TestBitsAreAllocatedRoundRobin(t *testing.T) {
 	var p bitAllocator
 	var used uint64
@@ -61,7 +61,7 @@ func TestRosterFollowsTheConfiguration(t *testing.T) {
 	}
 	r.adopt(set(1, "n1", "n2", "n3"), 1)
 	kept := r.peer("n2")
-	r.adopt(set(5, "n1", "n2", "n4"), 4) // uncommitted, so both apply
+	r.adopt(set(5, "n1", "n2", "n4"), 4) // not committed yet, so both configurations apply
 	if got := names(); !slices.Equal(got, []string{"n2", "n3", "n4"}) || r.peer("n2") != kept {
 		t.Errorf("before the commit: %v", got)
 	}
@@ -109,7 +109,8 @@ func FuzzJoinResponse(f *testing.F) {
 	})
 }
 
-// P7: no membership request from an authenticated node breaks a follower.
+// P7: a follower handles any membership request from an authenticated node without panicking or
+// acting as the leader.
 func FuzzMemberRequests(f *testing.F) {
 	for _, seed := range [][]byte{{reqReachable}, {reqJoin, 1, 0}, {reqPromote}, {reqCheckMember}, {}, {'x', 255}} {
 		f.Add(seed)

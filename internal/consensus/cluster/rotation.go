@@ -38,8 +38,8 @@ type secretRotation struct {
 	busy chan struct{} // held while sets are being sent
 
 	mu     sync.Mutex
-	stored map[string]setVersion // by member
-	next   time.Duration         // clock.Mono of the next attempt by watch
+	stored map[string]setVersion // the set that each member has stored
+	next   time.Duration         // when watch may make its next attempt (clock.Mono)
 }
 
 // setVersion identifies the secret set that a process has stored.
@@ -48,9 +48,9 @@ type setVersion struct {
 }
 
 const (
-	rotationRetry      = time.Second     // between attempts to reach a member
-	rotationTimeout    = 5 * time.Second // for a rotation while all members respond
-	sendSecretsTimeout = 2 * time.Second // for sending one set
+	rotationRetry      = time.Second     // delay between attempts to reach a member
+	rotationTimeout    = 5 * time.Second // limit for a whole rotation
+	sendSecretsTimeout = 2 * time.Second // limit for sending one set
 )
 
 func newSecretRotation(m *Membership) *secretRotation {
@@ -136,8 +136,8 @@ func (s *secretRotation) step(ctx context.Context) error {
 	})
 }
 
-// replace switches the leader to the set returned by successor, which may be the current one.
-// Membership changes are blocked meanwhile.
+// replace switches the leader to the set that successor returns, which may be the current set. It
+// blocks membership changes while it runs.
 func (s *secretRotation) replace(ctx context.Context, successor func(old *datadir.SecretSet, term uint64) (datadir.SecretSet, error)) error {
 	release, err := s.membership.Hold(ctx)
 	if err != nil {

@@ -31,7 +31,8 @@ func (c *testCluster) awaitSecret(secret string) {
 	})
 }
 
-// changeSecret rotates the secret on the leader and returns the members that it waits for.
+// changeSecret rotates the secret on the leader and returns the members that have not stored it
+// yet.
 func (c *testCluster) changeSecret(secret string) (waits []string) {
 	c.t.Helper()
 	c.eventually("the secret changes to "+secret, func() bool {
@@ -199,8 +200,8 @@ func TestTwoLeadersChangeTheSecret(t *testing.T) {
 	})
 }
 
-// P7: an absent member keeps the old secret valid until it is removed. The secret can then be
-// rotated further, and the member can return only as a new node.
+// P7: the old secret stays valid until an absent member is removed. After the removal, the secret
+// can be rotated again, and the member can return only as a new node.
 func TestRemovingMemberRetiresOldSecret(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -245,8 +246,8 @@ func (l *logBuffer) has(text string) bool {
 	return bytes.Contains(l.text.Bytes(), []byte(text))
 }
 
-// Without a configured secret, nodes derive one from their password once. Changing the password
-// only logs a warning.
+// Without a configured secret, nodes derive one from their password on first start. If the password
+// changes later, they only log a warning.
 func TestSecretIsDerivedOnce(t *testing.T) {
 	t.Parallel()
 	log := new(logBuffer)

@@ -39,10 +39,10 @@ func reserved(m *member) int64 {
 	return st.Blocks * 512
 }
 
-// The disk is low below the threshold until twice that is free, and full below half the threshold
-// until the threshold is free. In between, the level persists, even across restarts. The reserve
-// does not count as free. It is released at a quarter of the threshold, and recreated when it fits
-// in addition to twice the threshold.
+// The disk becomes low when free space drops below the threshold, and stays low until twice the
+// threshold is free. It becomes full below half the threshold, and stays full until the threshold
+// is free. The level persists across restarts. The reserve does not count as free space. It is
+// released at a quarter of the threshold, and recreated once twice the threshold would remain free.
 func TestSpaceLevelHysteresis(t *testing.T) {
 	t.Parallel()
 	var d disk
@@ -123,8 +123,8 @@ func TestInodeShortageCountsAsLowSpace(t *testing.T) {
 	}
 }
 
-// A node starts on a low disk, reports that immediately, and leaves the reserve file as it finds
-// it.
+// A node can start when disk space is low. It reports the shortage immediately and leaves the
+// reserve file unchanged.
 func TestStartOnALowDisk(t *testing.T) {
 	t.Parallel()
 	var d disk
@@ -146,8 +146,8 @@ func TestStartOnALowDisk(t *testing.T) {
 	eventually(t, "a write", func() bool { return m.node.Apply([]byte("k=v"), time.Second).Error() == nil })
 }
 
-// The master restricts writes if its own disk is low, or if every quorum includes a low disk. The
-// cluster's own entries are always accepted.
+// The master restricts writes if its own disk space is low, or if every quorum includes a node with
+// low disk space. Internal entries are always accepted.
 func TestLowDisksInEveryQuorumRestrictWrites(t *testing.T) {
 	t.Parallel()
 	disks := map[string]*disk{"n1": {}, "n2": {}, "n3": {}}
@@ -219,8 +219,8 @@ func TestSnapshotNeedsSpace(t *testing.T) {
 	}
 }
 
-// While space is scarce, the log is compacted whenever that frees space, but not more often. The
-// older snapshot is removed, and little is retained for slow followers.
+// While space is scarce, the log is compacted whenever compaction would free space, and only then.
+// The older snapshot is removed, and fewer entries are retained for slow followers.
 func TestLowSpaceCompactsLog(t *testing.T) {
 	t.Parallel()
 	var d disk

@@ -11,8 +11,8 @@ import (
 type Stats struct {
 	Term, LastIndex, CommitIndex, AppliedIndex, SnapshotIndex uint64
 
-	Elections   uint64 // won by this node
-	LostAppends uint64 // appends lost while heartbeats arrived
+	Elections   uint64 // elections won by this node
+	LostAppends uint64 // appends lost even though heartbeats got through
 	Log         LogStats
 	Rounds      RoundStats
 	Snapshots   SnapshotStats
@@ -24,7 +24,7 @@ type Stats struct {
 // timeout.
 type LogStats struct {
 	raftlog.Stats
-	P999 time.Duration // 99.9th percentile of the last 2,000 appends
+	P999 time.Duration // 99.9th percentile latency of the last 2,000 appends
 }
 
 // DiskStats describes the disk of the data directory.
@@ -32,15 +32,15 @@ type DiskStats struct {
 	Free    int64 // bytes, excluding the reserve; 0 if not monitored
 	Low     bool
 	Reserve bool // the reserve file exists
-	// SlowSync is how long a sync takes if the last few all took more than a quarter of the
-	// election timeout, and 0 otherwise.
+	// SlowSync is the duration of the last sync if the last few syncs were all slow, and 0
+	// otherwise.
 	SlowSync time.Duration
 }
 
 // RoundStats describes probe rounds.
 type RoundStats struct {
 	Started, Confirmed, Failed uint64
-	Widened                    uint64        // probed more than a minimal quorum
+	Widened                    uint64        // rounds that probed more than a minimal quorum
 	Time                       time.Duration // total duration of the confirmed rounds
 }
 

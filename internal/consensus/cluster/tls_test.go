@@ -144,8 +144,7 @@ func TestForeignCertificatesAreRejected(t *testing.T) {
 	c.awaitValue(out, "k", "3")
 }
 
-// P8: a peer that accepts a connection but never responds does not block the dialer's TLS
-// handshake.
+// P8: a dialer's TLS handshake times out if the peer accepts the connection but never responds.
 func TestSilentPeersTimeOutWithTLS(t *testing.T) {
 	t.Parallel()
 	ca := authority.New(t)

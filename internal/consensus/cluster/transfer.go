@@ -23,9 +23,10 @@ var (
 
 const transferPoll = time.Millisecond
 
-// Successor returns the reachable voter that should lead next, or "", and whether it has all
-// committed entries. Voters that do are preferred, then those with the lowest rank, then those with
-// the longest log. A voter of rank 0 is never chosen. If rank is nil, all ranks are equal.
+// Successor returns the ID of the reachable voter that should lead next, or "", and whether that
+// voter has all committed entries. Up-to-date voters are preferred, then those with the lowest
+// rank, then those with the longest log. A voter of rank 0 is never chosen. If rank is nil, all
+// ranks are equal.
 func (n *Node) Successor(rank func(id string) int) (id string, ready bool) {
 	r := n.raftNode()
 	if r == nil {
@@ -101,7 +102,7 @@ func (n *Node) awaitAcked(ctx context.Context, r *raft.Raft, id string, index ui
 	for {
 		switch {
 		case n.roster.peer(id) == nil:
-			return ErrNoSuccessor // removed
+			return ErrNoSuccessor // the node was removed from the cluster
 		case n.Acked(id) >= index, r.State() != raft.Leader:
 			return nil
 		}
@@ -112,9 +113,9 @@ func (n *Node) awaitAcked(ctx context.Context, r *raft.Raft, id string, index ui
 }
 
 // Transfer hands leadership to the given voter, and returns nil once this node is no longer the
-// leader. The log must not grow meanwhile. If Transfer fails, the voter may still be elected
-// shortly afterward. Only a probe round can then tell who leads, and Raft may reject entries until
-// AwaitTransferEnd returns.
+// leader. The log must not grow during the call. If Transfer fails, the voter may still be elected
+// shortly afterward. In that case only a probe round can determine the leader, and Raft may reject
+// entries until AwaitTransferEnd returns.
 //
 // The voter is asked to campaign only once it has the whole log, because Raft's own catch-up may
 // never finish (hashicorp/raft#696).

@@ -46,20 +46,19 @@ func (c *testCluster) successor(l *member) *member {
 	return c.members[to]
 }
 
-// transfer calls Transfer with a timeout.
 func transfer(l *member, to string, d time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	return l.node.Transfer(ctx, to)
 }
 
-// Only a voter is asked to campaign. The leader waits for an unreachable voter until the caller's
-// deadline, and then continues to lead and accept entries.
+// Transfer rejects any target that is not another voter. If the voter is unreachable, the leader
+// waits until the caller's deadline and then continues to lead and accept entries.
 func TestFailedTransferKeepsLeader(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
 		l := c.leader()
-		for _, id := range []string{"", l.id, "stranger"} {
+		for _, id := range []string{"", l.id, "outsider"} {
 			if err := transfer(l, id, 5*time.Second); !errors.Is(err, cluster.ErrNoSuccessor) {
 				t.Errorf("to %q: %v", id, err)
 			}
@@ -112,7 +111,7 @@ func TestSuccessorIsChosen(t *testing.T) {
 		c.put("b", "2")
 		c.eventually("an unreachable voter is excluded", func() bool { return l.node.CheckSuccessor(a.id) != nil && chosen() == b.id })
 		for id, want := range map[string]string{
-			a.id: "is unreachable", l.id: "is already the master", "stranger": "is not a member",
+			a.id: "is unreachable", l.id: "is already the master", "outsider": "is not a member",
 		} {
 			if err := l.node.CheckSuccessor(id); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: got %v, want %q", id, err, want)
@@ -122,8 +121,8 @@ func TestSuccessorIsChosen(t *testing.T) {
 	})
 }
 
-// checkAwaitFollower waits for a live and a stopped follower, and attempts a membership change
-// during a Hold.
+// checkAwaitFollower calls AwaitFollower for a live and a stopped follower, and checks that Hold
+// blocks membership changes.
 func (c *testCluster) checkAwaitFollower(l, stopped, live *member) {
 	t := c.t
 	t.Helper()
@@ -149,8 +148,8 @@ func (c *testCluster) checkAwaitFollower(l, stopped, live *member) {
 	}
 }
 
-// P3: no node reports a concealed leader. Meanwhile the other nodes report the old leader, for no
-// longer than they would a failed one, and the old leader does not report itself.
+// P3: no node reports a concealed leader as master. The other nodes keep reporting the old leader,
+// but no longer than they would after a failure. The old leader does not report itself.
 func TestOldLeaderIsReportedWhileSuccessorIsConcealed(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
@@ -185,7 +184,7 @@ func TestOldLeaderIsReportedWhileSuccessorIsConcealed(t *testing.T) {
 	})
 }
 
-// A concealed leader is reported after a timeout.
+// Concealment expires, after which the leader is reported as master.
 func TestConcealmentExpires(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -204,14 +203,14 @@ func TestConcealmentExpires(t *testing.T) {
 func TestVotesSurviveStaleConnections(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {
-		a := c.leader() // has connections to both peers
+		a := c.leader() // the first leader has pooled connections to both peers
 		b, d := c.others(a)[0], c.others(a)[1]
 		move := func(to *member) {
 			t.Helper()
 			c.eventually(to.id+" follows", func() bool { return to.node.View().Ready })
 			from := c.leader()
 			if from == to {
-				return // after an unplanned election
+				return // an unplanned election already made it the leader
 			}
 			was := from.node.Stats().Term
 			if err := transfer(from, to.id, 5*time.Second); err != nil {

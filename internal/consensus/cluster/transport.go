@@ -25,7 +25,7 @@ const (
 	resumeWait  = 10 * time.Second
 	resumeTries = rpcPool + 1 // every pooled connection may have gone stale
 	stallLimit  = 2 * time.Second
-	heartbeats  = 2               // per election timeout from an idle leader
+	heartbeats  = 2               // heartbeats per election timeout when the leader is idle
 	idleAfter   = 2 * time.Second // time without entries before a peer's heartbeats are delayed
 )
 
@@ -136,7 +136,8 @@ func newTransport(n *Node) *transport {
 			Logger:                n.hclog,
 			Stream:                s,
 			MaxPool:               rpcPool,
-			// With more, a follower may never resume after an error (hashicorp/raft#612).
+			// With more than one RPC in flight, replication may never resume after an error
+			// (hashicorp/raft#612).
 			MaxRPCsInFlight:         1,
 			Timeout:                 rpcTimeout,
 			MsgpackUseNewTimeFormat: true,
@@ -159,9 +160,9 @@ func newTransport(n *Node) *transport {
 // and before starting its goroutines, which is when the stores must be started.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) { t.store.Start() }
 
-// Consumer returns the inbound RPCs. It rejects appends with an entry that was corrupted in
-// transit, and the leader resends them. Raft would otherwise trust the entry's term and truncate
-// its own log.
+// Consumer returns the channel of inbound RPCs. It rejects an append if one of its entries was
+// corrupted in transit, and the leader resends that append. Raft would otherwise trust the corrupt
+// entry's term and truncate its own log.
 func (t *transport) Consumer() <-chan raft.RPC {
 	checked := make(chan raft.RPC)
 	t.host.wg.Go(func() {
@@ -190,7 +191,8 @@ func (t *transport) Consumer() <-chan raft.RPC {
 	return checked
 }
 
-// intercept prepares Raft for an RPC, and reports whether it has responded to the RPC itself.
+// intercept inspects an inbound RPC before Raft receives it. It returns true if it has already
+// responded, in which case Raft must not see the RPC.
 func (t *transport) intercept(rpc raft.RPC) (responded bool) {
 	switch request := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -221,11 +223,11 @@ func checkRequest(command any) error {
 	return nil
 }
 
-// skipCompacted removes from an append the entries that a local snapshot has replaced. A leader
-// resends an append whose response was lost, for example because of a slow disk. If the log has
-// since been truncated, or started with that append, Raft would not find the previous entry and
-// would reject it. The leader would then send its snapshot, which is older than this node's state,
-// and the node would receive nothing until the next snapshot.
+// skipCompacted removes the entries that are covered by a local snapshot from an append. A leader
+// resends an append if the response was lost, for example because of a slow disk. If the local log
+// has since been truncated, or starts with that append, Raft would not find the previous entry and
+// would reject the append. The leader would then send its snapshot, which is older than this node's
+// state, and this node would receive nothing until the next snapshot.
 func (t *transport) skipCompacted(a *raft.AppendEntriesRequest) {
 	if r := t.leader.raftNode(); a.PrevLogEntry == 0 || r != nil && a.PrevLogEntry == r.LastIndex() {
 		return // the common case
@@ -235,8 +237,8 @@ func (t *transport) skipCompacted(a *raft.AppendEntriesRequest) {
 	}
 }
 
-// trimBefore removes the entries before first, the start of the local log (0 if it is empty). They
-// are committed and so identical on every leader, and Raft need not compare them.
+// trimBefore removes the entries before first, the start of the local log (0 if it is empty). Those
+// entries are committed, so they are identical on every leader and Raft need not compare them.
 func trimBefore(a *raft.AppendEntriesRequest, first uint64) {
 	if a.PrevLogEntry >= first {
 		return
@@ -247,8 +249,9 @@ func trimBefore(a *raft.AppendEntriesRequest, first uint64) {
 	a.PrevLogEntry, a.PrevLogTerm = 0, 0
 }
 
-// errStalled stops a leader whose disk hangs from sending. Raft would continue to send heartbeats
-// and empty appends (hashicorp/raft#503), so the leader would appear healthy.
+// errStalled is returned instead of sending an append while the leader's disk hangs. Raft would
+// continue to send heartbeats and empty appends (hashicorp/raft#503), so the leader would appear
+// healthy.
 var errStalled = errors.New("append not sent: a write to the local log is hung")
 
 // AppendEntries sends entries or a heartbeat.
@@ -273,8 +276,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		err = t.resume(p, target, args, resp, err)
 	}
 	if err == nil && resp.Success && len(args.Entries) > 0 {
-		// Raft counts this node for entries that may not be on its disk yet, so the peer must not
-		// be counted until they are.
+		// Raft counts the leader toward the quorum even before the entries are on its disk. Hold
+		// back the peer's acknowledgment until the local write has finished.
 		err = t.store.Logs.Await(args.Entries[len(args.Entries)-1].Index)
 	}
 	if err == nil && resp.Success {
@@ -283,8 +286,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-// checkMaySend returns an error if this node must not send appends or heartbeats to p, which makes
-// p start an election.
+// checkMaySend returns an error if this node must not send appends or heartbeats to p. Without
+// them, p eventually starts an election.
 func (t *transport) checkMaySend(p *peer) error {
 	if err := t.host.hooks.partitioned(p.id); err != nil {
 		return err
@@ -299,12 +302,12 @@ func (t *transport) checkMaySend(p *peer) error {
 }
 
 // delayHeartbeat postpones a heartbeat that p does not need because it has just accepted an append.
-// Heartbeats to peers that recently received entries are not delayed: such a peer responds to
-// nothing while it writes to disk, so its previous response should be fresh. The wait ends on the
-// node's ping tick, because a separate timer firing would cost more than the heartbeat.
+// Heartbeats are not delayed for a peer that recently received entries: the peer cannot respond
+// while it writes to disk, so its last response should be as recent as possible. The wait ends on
+// the node's ping tick, because an extra timer wakeup would cost more than the heartbeat.
 func (t *transport) delayHeartbeat(p *peer, term uint64) {
 	limit := t.host.cfg.ElectionTimeout / heartbeats
-	timer := time.NewTimer(limit) // each ping tick resets it while the peer responds
+	timer := time.NewTimer(limit) // rarely fires, because it is reset on every ping tick
 	defer timer.Stop()
 	for {
 		now := clock.Mono()
@@ -325,10 +328,10 @@ func (t *transport) delayHeartbeat(p *peer, term uint64) {
 	}
 }
 
-// send performs one AppendEntries RPC. Success renews the lease and counts as contact, as it does
-// for Raft on the peer. The kernel closes a connection that makes no progress for
-// peerconn.UserTimeout. If that fails an append with entries while smaller requests succeeded, the
-// append was too large for the network.
+// send performs one AppendEntries RPC. A success renews the lease and counts as contact with the
+// peer, matching what Raft records on the peer's side. The kernel closes a connection that makes no
+// progress for peerconn.UserTimeout. If that happens to an append with entries although smaller
+// requests succeed, send assumes that the network drops large packets.
 func (t *transport) send(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	c, start := t.lease.claim(p), clock.Mono()
 	err := t.NetworkTransport.AppendEntries(raft.ServerID(p.id), target, args, resp)
@@ -351,9 +354,10 @@ func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 }
 
 // limitAppend truncates an append to rpcBytes, because Raft limits only the number of entries. Raft
-// reads back from the request what was sent and continues from there. The commit index is also
-// capped at the last entry: Raft reads it after choosing the entries, and a follower would apply it
-// to unverified entries from an earlier leader.
+// inspects the request afterward to see which entries were sent, and continues from there.
+// limitAppend also caps the commit index at the last entry. Raft reads the commit index after
+// choosing the entries, so a follower could otherwise commit unverified entries from an earlier
+// leader.
 func limitAppend(a *raft.AppendEntriesRequest) {
 	size := 0
 	for i, e := range a.Entries {
@@ -366,8 +370,8 @@ func limitAppend(a *raft.AppendEntriesRequest) {
 	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
 }
 
-// resume retries a failed append as soon as heartbeats reach the peer. Raft backs off for up to 10
-// s, during which a returning peer would receive nothing.
+// resume retries a failed append as soon as heartbeats reach the peer. Raft would back off for up
+// to ten seconds, during which a returning peer would receive nothing.
 func (t *transport) resume(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) error {
 	ctx, cancel := context.WithTimeout(t.host.ctx, resumeWait)
 	defer cancel()
@@ -406,7 +410,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	t.election.campaigning(args.Term)
 	if args.LeadershipTransfer {
-		t.handoverTerm.Store(args.Term) // before this node can win
+		t.handoverTerm.Store(args.Term) // record this before the election can be won
 	}
 	if err := t.host.hooks.partitioned(string(id)); err != nil {
 		return err
@@ -422,8 +426,8 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	return retryStale(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
 
-// TimeoutNow asks a peer to campaign. It first releases the lease for this term, whether or not the
-// peer receives the request.
+// TimeoutNow asks a peer to campaign. It first releases the lease for this term, and the lease
+// stays released even if the request is lost.
 func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	if err := t.host.hooks.partitioned(string(id)); err != nil {
 		return err
@@ -454,7 +458,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 }
 
 // retryStale retries a request that fails immediately. Pooled connections to a restarted node are
-// stale, and losing votes to them could fail an election.
+// stale, and vote requests lost on them could make an election fail.
 func retryStale(send func() error) error {
 	start := clock.Mono()
 	for try := 1; ; try++ {

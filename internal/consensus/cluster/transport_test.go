@@ -22,11 +22,11 @@ func TestRejectedAppendIsNotContact(t *testing.T) {
 		t.Cleanup(func() { _ = n.Close() })
 		return n
 	}
-	running := open()
+	remote := open()
 	success := make(chan bool, 2)
 	go func() { // exits after the last response
 		for range cap(success) {
-			rpc := <-running.Consumer()
+			rpc := <-remote.Consumer()
 			rpc.Respond(&raft.AppendEntriesResponse{Term: 3, Success: <-success}, nil)
 		}
 	}()
@@ -35,7 +35,7 @@ func TestRejectedAppendIsNotContact(t *testing.T) {
 	for _, ok := range []bool{false, true} {
 		success <- ok
 		args := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, PrevLogTerm: 2}
-		if err := tr.send(p, running.LocalAddr(), args, &raft.AppendEntriesResponse{}); err != nil {
+		if err := tr.send(p, remote.LocalAddr(), args, &raft.AppendEntriesResponse{}); err != nil {
 			t.Fatal(err)
 		}
 		if got := p.lastSuccess(3) != 0; got != ok {
@@ -55,7 +55,7 @@ func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 		"nothing new":                          {prev: 7, commit: 7, want: 7},
 		"part of the committed entries":        {prev: 7, entries: entries(8, 9), commit: 12, want: 9},
 		"not committed yet":                    {prev: 7, entries: entries(8, 9), commit: 7, want: 7},
-		"cut":                                  {prev: 7, entries: []*raft.Log{{Index: 8}, {Index: 9, Data: make([]byte, rpcBytes+1)}}, commit: 9, want: 8},
+		"truncated by size":                    {prev: 7, entries: []*raft.Log{{Index: 8}, {Index: 9, Data: make([]byte, rpcBytes+1)}}, commit: 9, want: 8},
 	} {
 		a := &raft.AppendEntriesRequest{PrevLogEntry: c.prev, Entries: c.entries, LeaderCommitIndex: c.commit}
 		limitAppend(a)
@@ -69,7 +69,7 @@ func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 func TestAppendIsTrimmedToLocalLog(t *testing.T) {
 	for name, c := range map[string]struct {
 		first                uint64
-		prev, commit, number uint64 // after trimming
+		prev, commit, number uint64 // expected values after trimming
 	}{
 		"empty log":                         {first: 0, prev: 7, commit: 12, number: 3},
 		"log has the previous entry":        {first: 7, prev: 7, commit: 12, number: 3},

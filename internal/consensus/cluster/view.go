@@ -24,8 +24,8 @@ type View struct {
 	// has seen no higher term, is in contact with a quorum and has no hung append. A new leader may
 	// still have been elected; only Confirm rules that out.
 	IsLeader bool
-	// Leader is the node to report as master, because it was confirmed within two election
-	// timeouts, or "".
+	// Leader is the ID of the node to report as master, or "". It is set only if that node's
+	// leadership was confirmed within the last two election timeouts.
 	Leader     string
 	LeaderTerm uint64 // the term in which Leader is master
 
@@ -36,7 +36,7 @@ type View struct {
 	Ready    bool // the state machine has caught up since startup; never reset
 	Pressure Pressure
 
-	expiry struct{ leader, quorum time.Duration } // clock.Boot
+	expiry struct{ leader, quorum time.Duration } // when Leader and Quorum expire (clock.Boot)
 }
 
 // LocalView is this node's own Raft state in a View.
@@ -46,15 +46,16 @@ type LocalView struct {
 	TermAge     time.Duration // time spent in the current term
 	RaftLeader  bool          // Raft has elected this node in the current term
 	Transferred bool          // that election was a handover
-	Blocked     bool          // this node leads, but only small messages reach a quorum, not entries
+	// This node leads, but its entries cannot reach a quorum (see delivery).
+	Blocked bool
 }
 
-// Pressure describes resource shortages. The master rejects writes that add data under DiskShort or
-// LowMemory, and all client writes under DiskFull.
+// Pressure describes resource shortages. If DiskShort or LowMemory is set, the master rejects
+// writes that add data. If DiskFull is set, it rejects all client writes.
 type Pressure struct {
 	DiskLow   bool // this node's disk space is low
-	DiskShort bool // this disk or too many others are low
-	DiskFull  bool // this disk or too many others are almost full
+	DiskShort bool // disk space is low on this node or on too many peers
+	DiskFull  bool // the disk is almost full on this node or on too many peers
 	LowMemory bool // too many peers are low on memory
 }
 
@@ -65,17 +66,17 @@ func (v *View) LeaderUntil() time.Duration { return v.expiry.leader }
 type PeerView struct {
 	ID      string
 	Addr    string        // Raft address
-	DiskLow bool          // reported low disk space; a master never does
-	Voter   bool          // in the latest configuration
-	Contact bool          // answered a ping within two election timeouts
+	DiskLow bool          // the peer reported low disk space, which a master never does
+	Voter   bool          // the peer is a voter in the latest configuration
+	Contact bool          // the peer answered a ping within two election timeouts
 	Linked  bool          // the probe connection is up
-	Age     time.Duration // since the last answered ping, or since this node started
+	Age     time.Duration // time since the last answered ping, or since this node started
 	Process uint64        // View.Process of the process last seen, or 0
-	Info    []byte        // its Source.Info; must not be modified
+	Info    []byte        // the peer's Source.Info; must not be modified
 	Term    uint64
-	Applied uint64 // its applied index
-	Script  bool   // was running a script
-	Acked   uint64 // last index it acknowledged; 0 unless this node leads
+	Applied uint64 // the peer's applied index
+	Script  bool   // the peer was running a script at its last ping
+	Acked   uint64 // last index that the peer acknowledged; 0 unless this node leads
 }
 
 // Peer returns the peer with the given ID, or nil.
@@ -101,13 +102,13 @@ type views struct {
 	visibility *visibility
 
 	latest      atomic.Pointer[View]
-	changed     chan struct{} // signaled when latest changes in more than ages and indexes
+	changed     chan struct{} // signaled when the view changes, ignoring ages and indexes
 	ready       atomic.Bool
-	elections   atomic.Uint64 // won by this node
+	elections   atomic.Uint64 // number of elections won by this node
 	transferred atomic.Uint64 // last term in which this node campaigned because of a handover
 	started     time.Duration // clock.Boot
 
-	owned struct { // by the goroutine that calls publish
+	owned struct { // accessed only by the goroutine that calls publish
 		termSince time.Duration // clock.Boot
 		lastTerm  uint64
 		wasLeader bool
@@ -241,8 +242,8 @@ func (s *views) quorumUntil() time.Duration {
 	if q.met(selfBit) {
 		return 1<<63 - 1
 	}
-	// Sort the contacts by expiry, latest first. The quorum lasts until the earliest one it needs
-	// expires.
+	// Sort the contacts by expiry time, latest first, and add peers until they form a quorum. The
+	// quorum expires together with the last contact added.
 	type end struct {
 		at  time.Duration
 		bit uint64
@@ -263,7 +264,8 @@ func (s *views) quorumUntil() time.Duration {
 	return 0
 }
 
-// visibleMaster returns the node to report as master, its term, and when that expires.
+// visibleMaster returns the node to report as master, its term, and the time at which this
+// information expires.
 func (s *views) visibleMaster(v *View, now time.Duration) (id string, best uint64, until time.Duration) {
 	concealed := s.visibility.conceals(now)
 	if v.IsLeader && !concealed {
@@ -273,7 +275,7 @@ func (s *views) visibleMaster(v *View, now time.Duration) (id string, best uint6
 	}
 	for _, p := range s.roster.others() {
 		rep, sent := p.lastReport()
-		// Its last successful round started at or after asked - rep.age.
+		// The peer's last successful round started no earlier than sent - rep.age.
 		end := sent - rep.age + s.host.contactWindow()
 		if rep.master && sent != 0 && now < end && rep.term > best {
 			best, id, until = rep.term, p.id, end
@@ -317,8 +319,9 @@ func (s *views) caughtUp(v *View) bool {
 	return s.ready.Load()
 }
 
-// spaceLevel returns the level that restricts client writes if this node is the master: that of its
-// own disk, or of a set of disks that every quorum includes one of.
+// spaceLevel returns the space level that restricts client writes while this node is the master. A
+// level applies if this node's disk has reached it, or if every quorum includes a peer whose disk
+// has.
 func (s *views) spaceLevel(now time.Duration) datadir.SpaceLevel {
 	for level := datadir.SpaceFull; level > datadir.SpaceOK; level-- {
 		if s.space.Level() >= level || s.quorumNeedsAny(now, func(r *report) bool { return r.spaceLevel() >= level }) {
@@ -345,7 +348,7 @@ func (s *views) quorumNeedsAny(now time.Duration, isShort func(r *report) bool) 
 	return some && !s.roster.quorum.Load().met(mask)
 }
 
-// differs reports whether v differs from old in more than ages and indexes.
+// differs reports whether v differs from old, ignoring ages and indexes.
 func differs(old, v *View) bool {
 	if old.Term != v.Term || old.Local.RaftLeader != v.Local.RaftLeader || old.IsLeader != v.IsLeader || old.Leader != v.Leader ||
 		old.Pressure != v.Pressure || old.Quorum != v.Quorum || old.Ready != v.Ready ||

@@ -20,8 +20,8 @@ func (nopSource) Applied() uint64     { return 0 }
 func (nopSource) Time() (int64, bool) { return 0, false }
 func (nopSource) LowMemory() bool     { return false }
 
-// idleNode returns one of three nodes, opened but not started, with a fake clock and a 100 ms
-// election timeout.
+// idleNode returns n1 of a three-node cluster, opened but not started, with a fake clock and a 100
+// ms election timeout.
 func idleNode(t *testing.T) (*Node, *clock.Fake) {
 	t.Helper()
 	now := &clock.Fake{}
@@ -39,8 +39,8 @@ func idleNode(t *testing.T) (*Node, *clock.Fake) {
 	return n, now
 }
 
-// A peer is reported as master for two election timeouts from the start of its last successful
-// round, including the response delay and regardless of the view's age.
+// A peer is reported as master for two election timeouts after its last successful round started.
+// The time that the response spent in transit counts, and so does the age of the view.
 func TestMasterIsReportedForTwoElectionTimeouts(t *testing.T) {
 	n, now := idleNode(t)
 	sent := now.Boot()
@@ -64,8 +64,8 @@ func TestMasterIsReportedForTwoElectionTimeouts(t *testing.T) {
 	}
 }
 
-// Of two nodes that claim to be master, the one with the higher term is reported. An unconfirmed
-// one never is.
+// If two nodes claim to be master, the one with the higher term is reported. An unconfirmed leader
+// is never reported.
 func TestMasterWithHighestTermIsReported(t *testing.T) {
 	n, now := idleNode(t)
 	n.roster.peer("n2").recordReport(report{term: 3, master: true}, 1, now.Boot())
@@ -94,8 +94,8 @@ func TestLateResponsesDoNotReplaceNewerOnes(t *testing.T) {
 	}
 }
 
-// A node of three has a quorum while either peer has answered a ping sent within two election
-// timeouts.
+// A node in a three-node cluster has a quorum as long as either peer has answered a ping sent
+// within the last two election timeouts.
 func TestQuorumLastsTwoElectionTimeouts(t *testing.T) {
 	n, now := idleNode(t)
 	n.views.publish()
@@ -182,8 +182,8 @@ func TestQuorumNeedsEveryActiveConfiguration(t *testing.T) {
 	if later := both.with(other, 9); len(later.sets) != 2 || later.sets[0].index != 9 {
 		t.Errorf("after the commit: %+v", later.sets)
 	}
-	if cut := both.with(abc, 5); len(cut.sets) != 1 || cut.sets[0].index != 1 {
-		t.Errorf("after truncating the new configuration: %+v", cut.sets)
+	if got := both.with(abc, 5); len(got.sets) != 1 || got.sets[0].index != 1 {
+		t.Errorf("after truncating the new configuration: %+v", got.sets)
 	}
 	if (*quorum)(nil).met(0b111) {
 		t.Error("met without any configuration")
@@ -195,8 +195,8 @@ func TestQuorumNeedsEveryActiveConfiguration(t *testing.T) {
 	}
 }
 
-// A process keeps its node ID while it is being seen. Another may take over once the first has
-// disconnected or been silent for a while.
+// A process keeps its node ID as long as it stays in contact. Another process may take over the ID
+// once the first has disconnected or been silent for a while.
 func TestOneProcessPerNodeID(t *testing.T) {
 	const maxAge = 100 * time.Millisecond
 	a, b := &peerconn.Hello{Instance: [16]byte{1}, Addr: "a:1"}, &peerconn.Hello{Instance: [16]byte{2}, Addr: "b:1"}

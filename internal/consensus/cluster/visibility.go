@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// visibility delays when other nodes start reporting the new master after a handover, until the old
-// master's clients are ready. In the meantime they report the old master, for as long as its last
-// confirmation is within the contact window.
+// visibility delays the announcement of the new master after a handover until the old master's
+// clients are ready. In the meantime, the other nodes keep reporting the old master, as long as its
+// last confirmation is within the contact window.
 type visibility struct {
 	concealedUntil atomic.Int64  // clock.Boot before which this node is not reported as master
 	visibleTerm    atomic.Uint64 // the term for which this node is still reported as master, or 0
@@ -15,8 +15,8 @@ type visibility struct {
 
 func (m *visibility) conceals(now time.Duration) bool { return int64(now) < m.concealedUntil.Load() }
 
-// Conceal prevents this node from being reported as master until it is called with false, for at
-// most two election timeouts. The node may still become master and serve clients.
+// Conceal(true) prevents this node from being reported as master until Conceal(false) is called or
+// two election timeouts have passed. The node may still become master and serve clients.
 func (n *Node) Conceal(on bool) {
 	var until time.Duration
 	if on {

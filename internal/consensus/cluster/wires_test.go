@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 )
 
-// wires is the simulated network between test nodes. Each direction between two nodes can be held,
-// so that bytes wait as in a partition and arrive once it heals.
+// wires is the simulated network between test nodes. Traffic between two nodes can be held in
+// either direction to simulate a partition. Held bytes arrive once the partition heals.
 type wires struct {
 	mu    sync.Mutex
 	held  map[[2]string]bool
@@ -98,9 +98,9 @@ func (w *wires) dialer(id string, peers []cluster.Peer) func(context.Context, st
 			_ = mine.Close()
 			_ = far.Close()
 		})
-		running := &wire{wires: w, from: id, to: to, ended: ended, end: end}
+		forth := &wire{wires: w, from: id, to: to, ended: ended, end: end}
 		back := &wire{wires: w, from: to, to: id, ended: ended, end: end}
-		go running.carry(far, mine)
+		go forth.carry(far, mine)
 		go back.carry(mine, far)
 		return near, nil
 	}

@@ -25,12 +25,12 @@ import (
 )
 
 const (
-	// fatalPause is how long a node waits for RAFT SKIP before it tries a fatal request again. The
-	// crashes may have had another cause.
+	// fatalPause is how long a node waits for RAFT SKIP before it retries a fatal request, in case
+	// the crashes had another cause.
 	fatalPause = 5 * time.Minute
 
 	skipKind     = "skip"          // connection kind for RAFT SKIP requests
-	skipTimeout  = 5 * time.Second // per round of requests
+	skipTimeout  = 5 * time.Second // limit for one round of requests
 	maxSkipBytes = 4 << 10         // maximum size of a request or response
 )
 
@@ -57,7 +57,7 @@ func New(lookup func(name string) *command.Spec, log *slog.Logger, stop func(err
 // Open opens the guard in dir, the data directory that node has locked.
 func (h *Handler) Open(node *cluster.Node, dir string) (err error) {
 	h.raft = node
-	if node.View().Cluster == "" { // any record refers to a former cluster's log
+	if node.View().Cluster == "" { // the node has no cluster, so any record is from a former one
 		if err := applyguard.Remove(dir); err != nil {
 			return err
 		}
@@ -68,8 +68,9 @@ func (h *Handler) Open(node *cluster.Node, dir string) (err error) {
 	return node.Handle(skipKind, h.serve)
 }
 
-// Run keeps a paused node from blocking the cluster. When ctx is canceled it ends the pause,
-// because Raft cannot shut down while the state machine is blocked.
+// Run transfers leadership away while this node is paused, so that it does not block the cluster.
+// When ctx is canceled, Run ends the pause, because Raft cannot shut down while the state machine
+// is blocked.
 func (h *Handler) Run(ctx context.Context) error {
 	for clock.Sleep(ctx, time.Second) {
 		if r, paused := h.Paused(); paused {
@@ -92,12 +93,13 @@ func (h *Handler) transferLeadership(ctx context.Context, r applyguard.Request) 
 			if err == nil {
 				return
 			}
-			h.log.Warn("paused node cannot transfer the leadership", "to", id, "err", err)
+			h.log.Warn("paused node cannot transfer leadership", "to", id, "err", err)
 		}
 	}
 }
 
-// SnapshotTaken syncs the apply marker, because entries covered by a snapshot cannot be undone.
+// SnapshotTaken syncs the apply marker, because entries covered by a snapshot can no longer be
+// skipped.
 func (h *Handler) SnapshotTaken() {
 	if err := h.Sync(); err != nil {
 		h.log.Warn("cannot sync the apply marker", "err", err)
@@ -120,7 +122,8 @@ func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
 	return data, err
 }
 
-// report logs a unit that has crashed this node twice, and reports whether it can be skipped.
+// report logs a request on which this node has crashed twice, and reports whether it can be
+// skipped.
 func (h *Handler) report(l *raft.Log, r applyguard.Request) bool {
 	at, _ := raftfsm.EntryTime(l.Data) // the entry has been decoded before
 	info, ok := raftfsm.DescribeRequest(h.lookup, l.Data, r.Unit())
@@ -147,7 +150,8 @@ func (h *Handler) PausedBefore() string {
 // Local returns the skip decisions that this node gossips to its peers.
 func (h *Handler) Local() []byte { return h.Decisions() }
 
-// Merge stores the decisions of another node. A node that has applied a skipped request stops.
+// Merge stores another node's skip decisions. It stops this node if the node has already applied
+// one of the skipped requests.
 func (h *Handler) Merge(remote []byte) (changed bool, err error) {
 	for _, r := range applyguard.ParseDecisions(remote) {
 		added, err := h.decide(r)
@@ -178,7 +182,7 @@ type skipRequest struct {
 
 type skipResponse struct {
 	Applied bool   // the node has applied the request
-	Refusal string // reason for disagreeing; "" if the node agrees
+	Refusal string // why the node disagrees; "" if it agrees
 }
 
 // SkipRequest implements RAFT SKIP. Every member must agree, except those that the operator has
@@ -276,7 +280,8 @@ func (h *Handler) serve(conn net.Conn, _ string) {
 	defer time.AfterFunc(skipTimeout, func() { _ = conn.Close() }).Stop()
 	var q skipRequest
 	if json.NewDecoder(io.LimitReader(conn, maxSkipBytes)).Decode(&q) == nil {
-		_ = json.NewEncoder(conn).Encode(h.respond(q)) // the peer reports a missing response
+		// If this fails, the peer reports the missing response.
+		_ = json.NewEncoder(conn).Encode(h.respond(q))
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Check performs the validation of Open without locking or modifying the directory, and without
+// Check validates a data directory as Open does, but without locking or modifying it, and without
 // reading the log or snapshots. It is safe to call while a node is running.
 func Check(opts *Options) error {
 	if err := durable.CheckDir(opts.Dir); err != nil {
@@ -41,7 +41,7 @@ func Check(opts *Options) error {
 	return errors.Join(err, s.checkPeers(), s.checkFiles())
 }
 
-// checkSecret validates the configured secret of a node that has no stored one.
+// checkSecret validates the configured secret of a node that has no stored secret.
 func (c *Options) checkSecret(id *Identity) error {
 	switch {
 	case len(c.Secret) > MaxSecretBytes:

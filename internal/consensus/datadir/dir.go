@@ -41,7 +41,7 @@ type Options struct {
 	LogStore   string // raftlog.WAL or raftlog.Bolt
 	Space      SpaceConfig
 	FSM        raft.FSM               // used only to restore snapshots
-	CheckEntry func(cmd []byte) error // raftlog.Config.Check for Recover; may be nil
+	CheckEntry func(cmd []byte) error // used by Recover as raftlog.Config.Check; may be nil
 	Logger     *slog.Logger
 
 	// WrapStore and AdjustFree inject faults into the log store and the measured free space. Both
@@ -224,8 +224,8 @@ func (s *Dir) ClusterID() string {
 }
 
 // checkPeers compares the configured peers with those that bootstrapped the cluster. Editing the
-// list does not change the membership, so a single-node cluster with peers is rejected: it would
-// appear replicated while storing every write only once.
+// list does not change the membership. Adding peers to a single-node cluster is therefore an error,
+// because the cluster would appear replicated but store every write only once.
 func (s *Dir) checkPeers() error {
 	id := s.identity.Load()
 	if id.Stage != StageFormed || id.JoinIndex > 0 || !s.opts.listed() {
@@ -243,8 +243,9 @@ func (s *Dir) checkPeers() error {
 	return nil
 }
 
-// checkFiles fails if a member's vote or log is missing, before new files are created. The node
-// could otherwise vote twice in a term, or for a candidate that lacks entries it has acknowledged.
+// checkFiles returns an error if a member's vote or log is missing. It must run before new files
+// are created. The node could otherwise vote twice in a term, or vote for a candidate that lacks
+// entries that the node has acknowledged.
 func (s *Dir) checkFiles() error {
 	if s.identity.Load().Stage != StageFormed {
 		return nil
@@ -290,8 +291,8 @@ func (s *Dir) checkState() error {
 	return nil
 }
 
-// dropLostSegments discards the retained history up to missing log segments, provided that the
-// newest snapshot covers them. It reports whether any were dropped.
+// dropLostSegments discards the retained history up to and including any missing log segments,
+// provided that the newest snapshot covers them. It reports whether it discarded anything.
 func (s *Dir) dropLostSegments() bool {
 	list, err := s.Snapshots.List()
 	if err != nil || len(list) == 0 {

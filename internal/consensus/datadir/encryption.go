@@ -37,10 +37,10 @@ func readKey(path string) (*seal.Key, error) {
 	return key, nil
 }
 
-// Rekey encrypts the files of a stopped node with the key in cfg.EncryptionKeyFile, or decrypts
-// them if that is empty. oldKeyFile holds the current key, or is "" if the files are not encrypted.
-// Only Dir, EncryptionKeyFile and Logger of cfg are used. The operation is crash-safe. The report
-// describes what was done.
+// Rekey encrypts a stopped node's files with the key in opts.EncryptionKeyFile, or decrypts them if
+// that field is empty. oldKeyFile holds the current key, or is "" if the files are not encrypted.
+// Only the Dir, EncryptionKeyFile and Logger options are used. Rekey is crash-safe, and returns a
+// summary of what it did.
 func Rekey(opts *Options, oldKeyFile string) (report string, err error) {
 	old, err := readKey(oldKeyFile)
 	if err != nil {
@@ -58,11 +58,11 @@ func Rekey(opts *Options, oldKeyFile string) (report string, err error) {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, dir.release()) }()
-	// For example, a newer format.
+	// Fail early if the identity is unreadable, for example because it has a newer format.
 	if _, err := dir.loadIdentity(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	if next == nil { // the data key is about to be deleted
+	if next == nil { // decrypt the secrets first, because the data key is about to be deleted
 		if err := dir.rewriteSecrets(old, false); err != nil {
 			return "", err
 		}

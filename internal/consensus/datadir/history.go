@@ -21,7 +21,7 @@ import (
 // data directory.
 type History struct {
 	*raftlog.History
-	Cluster string // cluster ID
+	Cluster string
 
 	lock *os.File // nil if the directory has no lock file
 }
@@ -65,7 +65,7 @@ func lockForReading(dir string) (*os.File, error) {
 		return nil, err
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB); err != nil {
-		_ = f.Close() // the lock error is returned
+		_ = f.Close() // the lock error matters more
 		return nil, fmt.Errorf("%s is in use by a running node: stop the node or use a copy of the directory", dir)
 	}
 	return f, nil
@@ -84,7 +84,7 @@ func (h *History) Close() error { return errors.Join(h.History.Close(), h.unlock
 // InitialState is the snapshot from which a restored cluster starts.
 type InitialState struct {
 	Cluster     string // ID of the original cluster
-	Index, Term uint64 // of the last entry included in the snapshot
+	Index, Term uint64 // index and term of the last entry in the snapshot
 	Write       func(to io.Writer) error
 }
 
@@ -100,7 +100,7 @@ func Create(opts *Options, b *InitialState) (err error) {
 	if err := s.lock(); err != nil {
 		return err
 	}
-	// Errors are also returned.
+	// Fail can be a no-op, because the stores also return their errors.
 	if err := s.openFiles(&raftlog.Config{Fail: func(error) {}}, nil); err != nil {
 		return err
 	}

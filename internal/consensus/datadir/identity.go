@@ -37,7 +37,7 @@ type Peer struct {
 // formatVersion is the data directory format. Directories of any other version are rejected.
 const formatVersion = 2
 
-// Stage is a node's progress in bootstrapping or joining a cluster. It never goes back.
+// Stage is a node's progress in bootstrapping or joining a cluster. It only ever advances.
 type Stage string
 
 // The stages, as stored in node.json.
@@ -57,31 +57,32 @@ type Identity struct {
 	NodeID    string `json:"node_id"`
 	ClusterID string `json:"cluster_id,omitempty"` // set from StageReady on
 	Stage     Stage  `json:"stage"`
-	// Bootstrap peers; without a static list, later the members.
+	// Peers lists the nodes that bootstrapped the cluster. Without a static peer list, it is
+	// updated to follow the membership.
 	Peers    []Peer `json:"peers,omitempty"`
 	LogStore string `json:"log_store"`
 
-	// FormerCluster is the cluster in which, according to its leader, this empty node used to be a
-	// member. The node may ask to rejoin it, and Peers may list members to contact.
+	// FormerCluster is the cluster whose leader has recognized this empty node as a former member.
+	// The node may ask to rejoin it, and Peers may list members to contact.
 	FormerCluster string `json:"claim,omitempty"`
 	// JoinIndex is the index of the configuration that added this node, or 0 if the node
 	// bootstrapped the cluster. Peers holds the members as of that index or later.
 	JoinIndex uint64 `json:"joined,omitempty"`
 	// WantsVote is set from when the node is added until it first becomes a voter.
 	WantsVote bool `json:"seeking,omitempty"`
-	// AwaitsSecond is set while a cluster bootstrapped for two or more nodes must not serve clients
-	// because it has no second voter yet.
+	// AwaitsSecond is set until a cluster that was bootstrapped for two or more nodes has its
+	// second voter. The cluster serves no clients until then.
 	AwaitsSecond bool `json:"together,omitempty"`
-	// Promoted is set if the node bootstrapped its cluster on request, so that it starts even
-	// though it is still configured to join one.
+	// Promoted is set if the node was told to bootstrap its own cluster. It allows the node to
+	// start even though it is still configured to join another cluster.
 	Promoted bool `json:"promoted,omitempty"`
 	// Rival is the cluster whose master found this node at a member's address after this node had
 	// bootstrapped its own cluster.
 	Rival string `json:"rival,omitempty"`
 	// Left is set while Leave is clearing the directory.
 	Left bool `json:"left,omitempty"`
-	// RecoveryTerm is the term in which Recover made this node a single-node cluster, starting at
-	// JoinIndex. It is cleared once the log contains that configuration.
+	// RecoveryTerm is the term of the single-node configuration that Recover writes at JoinIndex.
+	// It is cleared once the log contains that configuration.
 	RecoveryTerm uint64 `json:"begun,omitempty"`
 	// FormerVoters are the other voters of the node's cluster before Recover. The node checks that
 	// they no longer have a quorum before it serves clients.
@@ -99,8 +100,9 @@ type directory struct {
 	lock *os.File
 }
 
-// openDirectory creates the data directory if necessary and locks it. It syncs whatever a killed
-// process left unsynced, because Raft treats the entries and the vote that it reads as durable.
+// openDirectory creates the data directory if necessary and locks it. It syncs any files that a
+// killed process left unsynced, because Raft assumes that the entries and the vote it reads at
+// startup are durable.
 func openDirectory(path string) (*directory, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -110,7 +112,7 @@ func openDirectory(path string) (*directory, error) {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		_ = f.Close() // the lock error is returned
+		_ = f.Close() // the lock error matters more
 		if errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, fmt.Errorf("data directory %s is in use by another process", path)
 		}
@@ -214,10 +216,10 @@ func (id *Identity) check(path string, c *Options) error {
 	case id.Stage == StageReady && joins:
 		return fmt.Errorf("%s: this node has started to bootstrap its own cluster; empty the data directory to join another one", path)
 	case id.Stage == StageFormed && id.JoinIndex == 0 && len(id.Peers) == 1 && joins:
-		return fmt.Errorf("%s belongs to a single-node cluster that has its own data; nothing was changed: "+
-			"to keep that data, start the node without join and replicaof; to join another cluster, empty the directory", path)
+		return fmt.Errorf("%s belongs to a single-node cluster that has its own data, so nothing was changed. "+
+			"To keep that data, start the node without join and replicaof. To join another cluster, empty the directory", path)
 	case id.Stage == StageReady && (c.listed() || len(id.Peers) > 1) && !slices.Equal(id.Peers, c.Peers):
-		return fmt.Errorf("%s: bootstrap was started with a different peer list; restore that list or, if no node has served clients yet, empty all data directories", path)
+		return fmt.Errorf("%s: bootstrap was started with a different peer list. Restore that list, or empty all data directories if no node has served clients yet", path)
 	}
 	return nil
 }

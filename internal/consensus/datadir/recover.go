@@ -19,8 +19,8 @@ import (
 // Recovery describes the state from which a cluster that has lost its quorum can be restarted.
 type Recovery struct {
 	Cluster     string // cluster ID, including the incarnation
-	Index, Term uint64 // of the last entry
-	Members     []Peer // of the latest configuration
+	Index, Term uint64 // index and term of the last entry
+	Members     []Peer // members of the latest configuration
 	// HighestIndex is the last index that the directory is known to have held. If it exceeds Index,
 	// a snapshot is corrupt and the entries in between are lost.
 	HighestIndex uint64
@@ -65,7 +65,8 @@ func Recover(opts *Options, accept string) (found Recovery, err error) {
 	if err := s.checkFiles(); err != nil {
 		return Recovery{}, err
 	}
-	log := &raftlog.Config{Check: opts.CheckEntry, Fail: func(error) {}} // errors are also returned
+	// The stores also return their errors.
+	log := &raftlog.Config{Check: opts.CheckEntry, Fail: func(error) {}}
 	if err := s.openFiles(log, nil); err != nil {
 		return Recovery{}, err
 	}
@@ -89,7 +90,7 @@ func (s *Dir) inspect() (Recovery, error) {
 	if err != nil {
 		return r, fmt.Errorf("snapshots: %w", err)
 	}
-	corrupt := false // the newest snapshot
+	corrupt := false // whether the newest snapshot is corrupt
 	if len(list) > 0 {
 		base, err := s.firstRestorable(list)
 		if err != nil {
@@ -109,7 +110,7 @@ func (s *Dir) inspect() (Recovery, error) {
 	for i := r.Index + 1; i <= last; i++ {
 		var e raft.Log
 		err := s.Logs.GetLog(i, &e)
-		// The log starts after the corrupt snapshot.
+		// The log starts after the corrupt snapshot, so it cannot extend the older one.
 		if corrupt && errors.Is(err, raft.ErrLogNotFound) {
 			r.HighestIndex = last
 			return r, nil
@@ -139,7 +140,8 @@ func (s *Dir) firstRestorable(list []*raft.SnapshotMeta) (*raft.SnapshotMeta, er
 	return nil, err
 }
 
-// startIncarnation commits the node to a new single-node cluster and writes its Raft state.
+// startIncarnation durably switches the node to a new single-node cluster and writes its Raft
+// state.
 func (s *Dir) startIncarnation(found *Recovery) (Recovery, error) {
 	var suffix [8]byte
 	rand.Read(suffix[:])
@@ -179,7 +181,7 @@ func (s *Dir) completeRecovery() error {
 	if id.RecoveryTerm == 0 {
 		return nil
 	}
-	if err := s.Snapshots.RemoveFrom(id.JoinIndex); err != nil { // these are corrupt
+	if err := s.Snapshots.RemoveFrom(id.JoinIndex); err != nil { // any such snapshots are corrupt
 		return fmt.Errorf("snapshots: %w", err)
 	}
 	if err := s.Stable.SetTerm(id.RecoveryTerm); err != nil {

@@ -34,7 +34,7 @@ var errNoSecret = errors.New("no cluster secret is configured: set cluster-secre
 // ordered by Term and Step, and a node replaces its set only with a newer one.
 type SecretSet struct {
 	Format int `json:"format"`
-	// Of the leader that created the set; 0 if it came from a config file.
+	// Term is the term of the leader that created the set, or 0 if it came from a config file.
 	Term uint64 `json:"term"`
 	Step uint64 `json:"step"`
 	// Secrets are the accepted secrets. The first is used for dialing. There are two during a
@@ -96,8 +96,8 @@ func (r *SecretSet) NextStep(term uint64) SecretSet {
 	return next
 }
 
-// supersededBy reports whether a node should replace r with to. Sets from different config files
-// are unordered, so the leader's wins.
+// supersededBy reports whether a node should replace r with the set to. Sets from different config
+// files have no order, so the leader's set wins.
 func (r *SecretSet) supersededBy(to *SecretSet, fromLeader bool) bool {
 	return to.newer(r) || fromLeader && !r.newer(to) && !r.equal(to)
 }
@@ -117,11 +117,11 @@ func (r *SecretSet) check() error {
 	return nil
 }
 
-// DeriveSecret derives a cluster secret from a password. It takes a few hundred milliseconds and 64
-// MiB to slow down brute-force attacks. The salt is fixed because new nodes share nothing but the
-// password.
+// DeriveSecret derives a cluster secret from a password. To slow down brute-force attacks, it takes
+// a few hundred milliseconds and uses 64 MiB of memory. The salt is fixed because new nodes share
+// nothing but the password.
 func DeriveSecret(password string) string {
-	// Second recommended option of RFC 9106.
+	// These Argon2id parameters are the second recommended option in RFC 9106.
 	const passes, kibibytes, lanes, size = 3, 64 << 10, 4, 32
 	salt := sha256.Sum256([]byte("holdfast secret between nodes"))
 	return hex.EncodeToString(argon2.IDKey([]byte(password), salt[:16], passes, kibibytes, lanes, size))
@@ -145,7 +145,7 @@ type Keyring struct {
 type keys struct {
 	SecretSet
 	configured []byte   // the configured cluster-secret, if it is not in the set
-	accepted   [][]byte // handshake keys, the one to dial with first
+	accepted   [][]byte // handshake keys; the first is used for dialing
 }
 
 func openKeyring(s *Dir) (*Keyring, error) {
@@ -210,7 +210,8 @@ func (k *keys) derive() {
 	}
 }
 
-// replace atomically stores r and activates it. The caller holds k.mu or has not shared k yet.
+// replace atomically stores r and activates it. The caller must hold k.mu unless k is not shared
+// yet.
 func (k *Keyring) replace(r SecretSet) error {
 	if err := k.store.dir.writeSecrets(&r, k.store.key); err != nil {
 		return &WriteError{err}
@@ -251,8 +252,8 @@ func (k *Keyring) checkConfigured(configured []byte) {
 		k.log.Warn("this node's cluster-secret was retired by RAFT SECRET: " +
 			"configure the current secret, or the node will be rejected if it loses its disk")
 	default:
-		k.log.Warn("this node's cluster-secret differs from the cluster's secret; accepting both: " +
-			"once all nodes have the new secret, run RAFT SECRET on the master to activate it and retire the old one")
+		k.log.Warn("this node's cluster-secret differs from the cluster's secret; accepting both. " +
+			"Once all nodes have the new secret, run RAFT SECRET on the master to activate it and retire the old one")
 		next := &keys{SecretSet: now.SecretSet, configured: configured}
 		next.derive()
 		k.keys.Store(next)
@@ -268,6 +269,6 @@ func (k *Keyring) CheckPassword(ctx context.Context) {
 	derived := DeriveSecret(k.opts.Password)
 	if ctx.Err() == nil && !k.keys.Load().has([]byte(derived)) {
 		k.log.Warn("the cluster secret was not derived from the current masterauth or requirepass, so this node would be rejected " +
-			"if it lost its disk; once all nodes have the new password, run RAFT SECRET on the master")
+			"if it lost its disk. Once all nodes have the new password, run RAFT SECRET on the master")
 	}
 }

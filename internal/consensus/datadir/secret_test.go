@@ -9,8 +9,8 @@ import (
 // modelNode is a node's secret set and the state it tracks as leader.
 type modelNode struct {
 	SecretSet
-	term   uint64             // last term it led
-	stored map[int]setVersion // by node, as acknowledged in that term
+	term   uint64             // last term in which the node was leader
+	stored map[int]setVersion // the set that each node acknowledged in that term
 }
 
 // rotationModel simulates the members of a cluster during secret rotations.
@@ -51,8 +51,8 @@ func (m *rotationModel) exchange(id int) {
 	}
 }
 
-// act makes a node start a rotation or take the next step. The node may have lost leadership since
-// it confirmed it.
+// act makes a node start a rotation or take the next step. The node may have been deposed since it
+// last confirmed its leadership.
 func (m *rotationModel) act(id int) {
 	n := m.nodes[id]
 	var next SecretSet

@@ -21,11 +21,12 @@ import (
 // SpaceConfig configures disk space monitoring. The zero value disables it. The limits are lowered
 // on small volumes.
 type SpaceConfig struct {
-	// Threshold is the number of free bytes below which the disk is low, until twice as much is
-	// free. Below half the threshold the disk is full, until the threshold is reached again.
+	// Threshold is the number of free bytes below which disk space is low. It stays low until twice
+	// the threshold is free. Below half the threshold, the disk is full, and stays full until the
+	// threshold is free.
 	Threshold int64
 	// Reserve is the size of a file that is deleted when free space falls to a quarter of the
-	// threshold, to leave space for the cluster's own writes. It does not count as free.
+	// threshold, to leave space for internal writes. The reserve does not count as free space.
 	Reserve int64
 	// Volume overrides the file system statistics if it is not nil.
 	Volume func() (Volume, error)
@@ -61,7 +62,7 @@ func (s SpaceLevel) next(free, threshold int64) SpaceLevel {
 	return SpaceOK
 }
 
-// boltShare limits log retention to this fraction of the volume for a bolt file, which never
+// With log retention, a bolt file may use at most 1/boltShare of the volume, because it never
 // shrinks.
 const boltShare = 8
 
@@ -87,11 +88,11 @@ type Space struct {
 	level        atomic.Int32  // a SpaceLevel
 	scarce       atomic.Bool   // free space is below twice the threshold
 	canRetain    atomic.Bool   // there is enough free space for log retention
-	maxBoltBytes atomic.Int64  // boltShare of the volume, in bytes
+	maxBoltBytes atomic.Int64  // the volume size divided by boltShare
 	available    atomic.Int64  // free bytes excluding the reserve; negative if the reserve does not fit
 	reserved     atomic.Bool   // the reserve file exists
 	unknown      atomic.Bool   // the last check failed
-	volume       Volume        // at the last check
+	volume       Volume        // result of the last check
 	retryAt      time.Duration // clock.Mono of the next attempt to create the reserve
 }
 
@@ -185,9 +186,9 @@ func (s *Space) logChange(old, now SpaceLevel) {
 	case now == SpaceOK:
 		s.log.Info("disk space has recovered", attrs...)
 	case now == SpaceFull:
-		s.log.Error("disk is almost full; the master rejects all writes while its disk or too many others are almost full", attrs...)
+		s.log.Error("disk is almost full; the master rejects all writes if its own disk or too many replicas' disks are almost full", attrs...)
 	case old == SpaceOK:
-		s.log.Error("disk space is low; the master accepts only writes that remove data while its disk or too many others are low", attrs...)
+		s.log.Error("disk space is low; if it is low on the master or on too many replicas, only writes that remove data are accepted", attrs...)
 	default:
 		s.log.Warn("disk is no longer almost full, but space is still low; the master accepts writes that remove data", attrs...)
 	}
@@ -239,8 +240,8 @@ func (s *Space) Free() (bytes int64, reserved bool) {
 // maxSegments limits the number of retained log segments, each of which is an open file.
 const maxSegments = 256
 
-// AllowsRetention reports whether the retained history may grow, given that another need bytes must
-// still fit.
+// AllowsRetention reports whether the retained history may grow while leaving space for need more
+// bytes.
 func (s *Space) AllowsRetention(need int64) bool {
 	dir := filepath.Join(s.dir, raftDir)
 	return s.canRetain.Load() && s.Fits(need) && raftlog.Segments(dir) <= maxSegments && raftlog.BoltSize(dir) <= s.maxBoltBytes.Load()
@@ -273,7 +274,7 @@ func (s *Space) createReserve() {
 		return
 	}
 	s.retryAt = now + reserveRetry
-	_ = os.Remove(s.reservePath()) // a partial file
+	_ = os.Remove(s.reservePath()) // remove any partial file
 	s.log.Warn("cannot reserve disk space", "bytes", s.cfg.Reserve, "err", err)
 }
 
@@ -287,8 +288,9 @@ func (s *Space) releaseReserve() {
 		"free", s.volume.Free, "reserve", s.cfg.Reserve)
 }
 
-// Borrow reports whether bytes may be written in order to reclaim space. It is more permissive than
-// Fits and releases the reserve if necessary. The reserve is recreated once there is space.
+// Borrow reports whether there is space to write the given number of bytes for an operation that
+// will reclaim space. It is more permissive than Fits and releases the reserve if necessary. The
+// reserve is recreated once there is enough space.
 func (s *Space) Borrow(bytes int64) bool {
 	s.refresh()
 	if s.Fits(bytes) {

@@ -28,18 +28,18 @@ func volumeOf(dir string) (Volume, error) {
 	}, nil
 }
 
-// The maximum fractions of a volume for a log segment, the log between snapshots, the trailing log
-// for slow followers, and the low-space threshold. They do not limit the defaults on volumes of 4
-// GiB or more.
+// These divisors of the volume size limit a log segment, the log between snapshots, the trailing
+// log for slow followers, and the low-space threshold. They do not lower the defaults on volumes of
+// 4 GiB or more.
 const (
 	segmentShare   = 64
 	logShare       = 8
 	trailShare     = 32
 	thresholdShare = 8
 
-	// segmentBytes is the default log segment size. The first segment of a new log is slow to write
-	// because it is not preallocated (see walfs). Half of raft-wal's default shortens that phase
-	// and halves the space taken by a preallocated segment.
+	// segmentBytes is the default log segment size, half of raft-wal's default. The first segment
+	// of a new log is slow to write because it is not preallocated (see walfs). A smaller segment
+	// shortens that phase and reduces the space taken by the preallocated segment.
 	segmentBytes = 32 << 20
 	minSegment   = 4 << 20
 	minThreshold = 64 << 20 // holds two entries of the default maximum size
@@ -83,8 +83,8 @@ func (v *Volume) inodeBytes(threshold int64) int64 {
 	return v.FreeFiles * threshold / few
 }
 
-// Log retention leaves free a multiple of the threshold, and a fraction of the volume up to a
-// maximum number of bytes.
+// Log retention must leave free retentionThresholds times the low-space threshold. It must also
+// leave free 1/retentionShare of the volume, but no more than maxRetentionHeadroom bytes.
 const (
 	retentionThresholds  = 4
 	retentionShare       = 4

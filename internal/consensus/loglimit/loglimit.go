@@ -25,8 +25,8 @@ func (l *Logger) Log(key string, level slog.Level, msg string, args ...any) {
 	l.write(key, 0, level, msg, args)
 }
 
-// LogAttempt is like Log for failed connection attempts, but always uses the longest interval. The
-// message still recurs, because the cause may have changed.
+// LogAttempt is like Log, but always uses the longest interval. It is meant for failed connection
+// attempts, which are never silenced completely because their cause may change.
 func (l *Logger) LogAttempt(key string, level slog.Level, msg string, args ...any) {
 	l.write(key, maxInterval, level, msg, args)
 }
@@ -50,12 +50,12 @@ func (l *Logger) write(key string, atLeast time.Duration, level slog.Level, msg 
 // concurrent use.
 type limiter struct {
 	mu      sync.Mutex
-	entries map[string]entry // by key; stale entries are pruned
+	entries map[string]entry // stale entries are pruned when a key is added
 }
 
 // entry is the history of one message key.
 type entry struct {
-	seen, logged time.Duration // clock.Mono
+	seen, logged time.Duration // when the message last occurred and was last logged (clock.Mono)
 	interval     time.Duration // minimum time until it is logged again
 	suppressed   int           // occurrences since it was last logged
 }
@@ -71,15 +71,15 @@ const (
 func (r entry) stale(now time.Duration) bool { return now-r.seen > staleAfter }
 
 // allow reports whether the message with the given key may be logged, and how many occurrences were
-// suppressed since it last was. While the message keeps recurring, it is logged at most once per
-// atLeast.
+// suppressed since it was last logged. A message that keeps recurring is logged at intervals of
+// atLeast or longer.
 func (r *limiter) allow(key string, atLeast, now time.Duration) (suppressed int, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, known := r.entries[key]; !known {
 		maps.DeleteFunc(r.entries, func(_ string, old entry) bool { return old.stale(now) })
 		if len(r.entries) >= maxKeys {
-			key = "" // remote hosts can generate unlimited keys, so the overflow shares one
+			key = "" // remote hosts can generate unlimited keys, so excess keys share one entry
 		}
 	}
 	last, known := r.entries[key]

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// DialTimeout limits establishing a TCP connection, excluding the handshake.
+	// DialTimeout is the time limit for establishing a TCP connection, excluding the handshake.
 	DialTimeout = 500 * time.Millisecond
 	// UserTimeout is how long sent data may remain unacknowledged before the kernel closes the
 	// connection (TCP_USER_TIMEOUT).
@@ -57,7 +57,7 @@ type Endpoint struct {
 	listener listener
 
 	mu       sync.RWMutex
-	handlers map[string]func(*Conn) // by kind
+	handlers map[string]func(*Conn) // keyed by connection kind
 }
 
 // New returns an Endpoint that is not listening yet.
@@ -67,8 +67,8 @@ func New(cfg Config) *Endpoint {
 	return e
 }
 
-// Handle registers the handler for a connection kind of at most 16 bytes. The handler owns the
-// connection. Each kind can be registered once.
+// Handle registers the handler for a connection kind, a name of at most 16 bytes. The handler owns
+// the connection. Each kind can be registered once.
 func (e *Endpoint) Handle(kind string, h func(*Conn)) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -175,7 +175,7 @@ type Target struct {
 // Dial opens an authenticated connection, trying each key until the remote node accepts one. If
 // that node rejects the connection, the error is a *RejectedError.
 func (e *Endpoint) Dial(ctx context.Context, to Target) (c *Conn, err error) {
-	err = &RejectedError{Verdict: BadSecret} // if there are no keys
+	err = &RejectedError{Verdict: BadSecret} // returned if there are no keys
 	for _, key := range e.cfg.Node.Keys() {
 		c, err = e.dialWithKey(ctx, key, to)
 		if r, ok := errors.AsType[*RejectedError](err); !ok || r.Verdict != BadSecret {
@@ -194,7 +194,8 @@ func (e *Endpoint) dialWithKey(ctx context.Context, key []byte, to Target) (*Con
 	}
 	conn = tune(conn)
 	if to.ProgressTimeout > 0 {
-		conn = withProgress(conn, to.ProgressTimeout) // below TLS, where a partial write can be resumed
+		// Wrap below TLS, where a partial write can be resumed.
+		conn = withProgress(conn, to.ProgressTimeout)
 	}
 	conn = e.secureOutbound(conn, to.Addr)
 	local := e.cfg.Node.Hello()

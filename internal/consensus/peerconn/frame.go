@@ -58,7 +58,8 @@ func (f *Decoder) More() bool { return !f.failed && len(f.rest) > 0 }
 // Failed reports whether a read went past the end of the input.
 func (f *Decoder) Failed() bool { return f.failed }
 
-// take returns the next n bytes. If they are missing, it returns at most 8 zero bytes.
+// take returns the next n bytes. If fewer remain, it marks the decoder as failed and returns up to
+// 8 zero bytes.
 func (f *Decoder) take(n int) []byte {
 	if f.failed || len(f.rest) < n {
 		f.failed = true
@@ -93,5 +94,5 @@ func (f *Decoder) Uint64() uint64 { return binary.BigEndian.Uint64(f.take(8)) }
 // Done reports whether all reads succeeded and the input is exhausted.
 func (f *Decoder) Done() bool { return !f.failed && len(f.rest) == 0 }
 
-// closeConn closes a connection that is no longer needed, so the error is irrelevant.
+// closeConn closes c and ignores the error, because the connection is no longer needed.
 func closeConn(c net.Conn) { _ = c.Close() }

@@ -27,7 +27,8 @@ import (
 // unless TLS is enabled.
 
 const (
-	// HandshakeTimeout limits the handshake, and each network operation of Conn.Respond.
+	// HandshakeTimeout is the time limit for the handshake, and for each read or write in
+	// Conn.Respond.
 	HandshakeTimeout = 2 * time.Second
 	// AnyNode is the node ID that matches whichever node listens at the dialed address.
 	AnyNode = "-"
@@ -63,7 +64,7 @@ func (h *Hello) encode() []byte {
 	for _, s := range []string{h.Kind, h.From, h.To, h.Cluster, h.Addr} {
 		b = AppendString(b, s)
 	}
-	// Bounded by config validation.
+	// Config validation ensures that the timeout fits.
 	b = binary.BigEndian.AppendUint32(b, uint32(h.ElectionTimeout.Milliseconds()))
 	b = append(b, h.Instance[:]...)
 	b = append(b, h.nonce[:]...)
@@ -225,8 +226,8 @@ func dialHandshake(conn net.Conn, key []byte, local Hello) (peer Hello, err erro
 }
 
 // acceptHandshake performs the acceptor's side of the handshake. It fills in the nonce, Kind and To
-// of local, and calls admit if the dialer proves one of the keys. If the dialer is rejected, it
-// returns the dialer's hello together with a *RejectedError.
+// fields of local, and calls admit if the dialer proves that it knows one of the keys. If the
+// dialer is rejected, acceptHandshake returns the dialer's hello together with a *RejectedError.
 func acceptHandshake(conn net.Conn, keys [][]byte, local Hello, admit func(Hello) Verdict) (peer Hello, err error) {
 	defer stopTimeout(startTimeout(conn), &err)
 	received, peer, err := readHello(conn)
@@ -250,7 +251,7 @@ func acceptHandshake(conn net.Conn, keys [][]byte, local Hello, admit func(Hello
 		}
 	}
 	if peer.key == nil {
-		// Best effort.
+		// The dialer is rejected whether or not this write succeeds.
 		_ = writeFrame(conn, append([]byte{byte(BadSecret)}, make([]byte, sha256.Size)...))
 		return peer, &RejectedError{Verdict: BadSecret}
 	}

@@ -206,8 +206,8 @@ type remoteConn struct {
 func (g *remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(g.addr), Port: 1} }
 func (g *remoteConn) Close() error         { g.closed = true; return nil }
 
-// P7: excess handshakes are evicted from the busiest address first, so a flood from one host cannot
-// lock out other nodes.
+// P7: when there are too many handshakes, those from the busiest address are evicted first, so a
+// flood from one host cannot lock out other nodes.
 func TestFloodEvictsItsOwnHandshakes(t *testing.T) {
 	l, node := new(listener), &remoteConn{addr: "10.0.0.1"}
 	l.beginHandshake(node)

@@ -19,14 +19,14 @@ type listener struct {
 
 	mu struct {
 		sync.Mutex
-		conns       map[net.Conn][]byte // handshake key of each; nil until authenticated
+		conns       map[net.Conn][]byte // each connection's handshake key; nil until authenticated
 		handshaking []net.Conn          // connections still in the handshake, oldest first
 		closed      bool
 	}
 }
 
-// Listen opens the listening sockets with open. If that fails, any sockets it returned are closed.
-// Listen must be called before the endpoint is used concurrently.
+// Listen calls open to create the listening sockets. If open fails, any sockets that it returned
+// are closed. Listen must be called before the endpoint is used concurrently.
 func (e *Endpoint) Listen(open func() ([]net.Listener, error)) error {
 	sockets, err := open()
 	if err == nil && len(sockets) == 0 {
@@ -48,7 +48,7 @@ func (e *Endpoint) Addr() net.Addr {
 	return e.listener.sockets[0].Addr()
 }
 
-// Track returns a wrapper of an outbound connection that is closed when the endpoint closes.
+// Track wraps an outbound connection so that it is closed when the endpoint closes.
 func (e *Endpoint) Track(c net.Conn) (net.Conn, error) {
 	if !e.listener.track(c) {
 		return nil, net.ErrClosed
@@ -126,7 +126,8 @@ func (l *listener) beginHandshake(c net.Conn) (evicted bool) {
 	return evicted
 }
 
-// oldestOfBusiest returns the index of the first connection from the host that has the most.
+// oldestOfBusiest returns the index of the oldest connection from the host with the most
+// connections.
 func oldestOfBusiest(conns []net.Conn) int {
 	from, first := map[string]int{}, 0
 	for _, c := range conns {

@@ -12,8 +12,8 @@ import (
 // slowConn accepts a few bytes per deadline period, and delivers them over the following periods.
 type slowConn struct {
 	net.Conn
-	accepts  int // total bytes it accepts
-	inFlight int // bytes in flight
+	accepts  int // total number of bytes that Write accepts
+	inFlight int
 	delivers int // bytes delivered per period
 	responds bool
 }

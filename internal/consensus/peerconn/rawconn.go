@@ -25,12 +25,12 @@ func tune(conn net.Conn) net.Conn {
 	if !ok {
 		return conn
 	}
-	// Best effort.
+	// The connection also works without these options, so errors are ignored.
 	_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 3})
 	socket, err := rawio.NewSocket(tcp)
 	if err != nil {
 		return conn
 	}
-	_ = socket.Control(setUserTimeout) // best effort
+	_ = socket.Control(setUserTimeout)
 	return &rawConn{conn, socket}
 }

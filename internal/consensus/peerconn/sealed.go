@@ -10,9 +10,10 @@ import (
 	"slices"
 )
 
-// RequestSealed sends one encrypted request and returns the response. The key is derived from an
-// ephemeral X25519 exchange, so recorded traffic stays confidential if the cluster secret leaks
-// later, and from the handshake key, which prevents man-in-the-middle attacks.
+// RequestSealed sends one encrypted request and returns the response. The encryption key is derived
+// from an ephemeral X25519 exchange and the handshake key. The exchange keeps recorded traffic
+// confidential even if the cluster secret leaks later, and the handshake key prevents
+// man-in-the-middle attacks.
 func (c *Conn) RequestSealed(request []byte) ([]byte, error) {
 	aead, err := agreeKey(c, true)
 	if err != nil {

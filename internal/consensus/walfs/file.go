@@ -16,7 +16,7 @@ const (
 	block       = 4096 // direct I/O alignment; no disk has larger sectors
 	bufferBytes = 1 << 20
 
-	maxDeclined = 16 // consecutive declined writes before a file stops using asynchronous I/O
+	maxDeclined = 16 // a file stops using asynchronous I/O after this many declined writes in a row
 )
 
 // file is a segment file. One goroutine writes; any number may read synced data.
@@ -29,7 +29,7 @@ type file struct {
 	end      int64  // the file contains only zeros from this offset on
 	buf      []byte // page-aligned write buffer
 	tailAt   int64  // file offset of the block cached at the start of buf; -1 if none
-	readyAt  int64  // value of end at which the next segment is preallocated
+	readyAt  int64  // once end reaches this offset, the next segment is preallocated
 	declined int    // consecutive writes that could not be asynchronous
 	unsynced bool   // the directory entry has not been synced yet
 }
@@ -105,7 +105,7 @@ func (f *file) writeBlocks(p []byte, at int64) (int, error) {
 	return n, nil
 }
 
-// put writes whole blocks.
+// put writes whole blocks, asynchronously if possible.
 func (f *file) put(p []byte, at int64) error {
 	if f.dir.disk != nil && f.declined < maxDeclined {
 		n, err := f.dir.disk.Write(f.w.Fd(), p, at)
@@ -117,7 +117,8 @@ func (f *file) put(p []byte, at int64) error {
 			return f.failed("write", err)
 		}
 		f.declined++
-		// An asynchronous write would block on cached pages, such as those that findEnd has read.
+		// Drop cached pages, such as those read by findEnd, because they would block the next
+		// asynchronous write.
 		dropCache(f.r, at)
 	}
 	_, err := f.w.WriteAt(p, at)
@@ -162,7 +163,7 @@ func (f *file) keepTail(first, end int64) {
 	copy(f.buf[:block], f.buf[f.tailAt-first:])
 }
 
-// wrote updates end and triggers preallocation of the next segment.
+// wrote advances end, and starts preallocating the next segment once end reaches readyAt.
 func (f *file) wrote(end int64) {
 	f.end = max(f.end, end)
 	if f.readyAt > 0 && f.end >= f.readyAt {

@@ -18,7 +18,7 @@ const probeName = "try"
 // support, or returns "" if there are none. The log works without them, but more slowly.
 func (d *FS) Unavailable() string { return strings.Join(d.unavailable, "; ") }
 
-// probe detects unavailable features. It leaves reporting a full disk to the first log write.
+// probe detects unavailable features. It ignores a full disk, which the first log write reports.
 func (d *FS) probe() error {
 	path := filepath.Join(d.path, probeName)
 	if err := os.RemoveAll(path); err != nil {
@@ -89,7 +89,7 @@ func (d *FS) probeAsync(path string, p []byte) {
 		err = errors.Join(err, f.Close())
 	}
 	if d.noteUnavailable(what, err) {
-		_ = disk.Close() // never used
+		_ = disk.Close() // the context has no pending I/O
 		return
 	}
 	d.disk = disk

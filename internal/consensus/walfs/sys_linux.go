@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// directFlag is the open flag for direct I/O.
 const directFlag = unix.O_DIRECT
 
 // Datasync flushes the contents of f to disk, skipping metadata that is not needed to read them.
@@ -21,7 +20,7 @@ func Datasync(f *os.File) error {
 	}
 }
 
-// dropCache evicts f from the page cache from offset at on.
+// dropCache evicts f's pages at and after the given offset from the page cache.
 func dropCache(f *os.File, at int64) {
 	_ = unix.Fadvise(int(f.Fd()), at, 0, unix.FADV_DONTNEED) // a failure only slows down writes
 }

@@ -31,7 +31,7 @@ const (
 	readyName = "next.ready" // the preallocated segment
 	fileMode  = 0o600
 
-	zeroBytes = 256 << 10 // preallocation writes this much every zeroEvery
+	zeroBytes = 256 << 10 // preallocation writes zeroBytes at intervals of zeroEvery
 	zeroEvery = 2 * time.Millisecond
 )
 
@@ -61,7 +61,7 @@ var _ types.VFS = (*FS)(nil)
 // New returns the file system for the segments in dir, which must exist.
 func New(dir string) (*FS, error) {
 	d := &FS{plain: fs.New(), path: dir, stop: make(chan struct{})}
-	if err := d.removeReady(); err != nil { // it may be incomplete
+	if err := d.removeReady(); err != nil { // a leftover preallocated segment may be incomplete
 		return nil, err
 	}
 	return d, d.probe()
@@ -181,8 +181,8 @@ func (d *FS) Delete(dir, name string) error {
 }
 
 // removeQueued removes segments until the queue is empty. After Close it no longer throttles,
-// because there are no appends to protect. It exits while still holding the lock under which the
-// queue became empty, so that Delete reliably starts the next goroutine.
+// because there are no appends to protect. It holds the lock from emptying the queue until it
+// returns, so that the next Delete always starts a new goroutine.
 func (d *FS) removeQueued() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -228,9 +228,9 @@ func alignedBuffer(size int) ([]byte, error) {
 	return syscall.Mmap(-1, 0, size, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 }
 
-// prepare preallocates a segment in the background, unless one of that size is ready or a
-// preallocation is in progress. It replaces one of a different size. Errors are ignored, because
-// Create works without a preallocated segment.
+// prepare preallocates a segment in the background, unless a segment of that size is ready or a
+// preallocation is in progress. A ready segment of a different size is replaced. Errors are
+// ignored, because Create works without a preallocated segment.
 func (d *FS) prepare(size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

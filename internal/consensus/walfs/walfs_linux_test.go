@@ -71,7 +71,7 @@ func TestReopenedSegmentIsWrittenAsynchronously(t *testing.T) {
 			t.Skip("the disk does not accept asynchronous writes")
 		}
 		f = reopen(t, d, f)
-		// As raft-wal does to find the end.
+		// Read the segment, as raft-wal does to find its end.
 		if _, err := io.Copy(io.Discard, io.NewSectionReader(f, 0, before+block)); err != nil {
 			t.Fatal(err)
 		}

@@ -232,7 +232,7 @@ func TestNextSegmentIsPreallocated(t *testing.T) {
 
 func TestSegmentOfAnotherSizeIsReplaced(t *testing.T) {
 	d := newDirectory(t)
-	d.prepare(2 * size) // as after reopening a log whose last segment outgrew its size
+	d.prepare(2 * size) // happens after reopening a log whose last segment grew past its size
 	d.wg.Wait()
 	d.prepare(size)
 	d.wg.Wait()
@@ -262,7 +262,7 @@ func TestOldFilesAreLeftAlone(t *testing.T) {
 			d.wg.Wait()
 		}
 		if _, err := d.Create(dir, "1", size); !errors.Is(err, os.ErrExist) {
-			t.Errorf("with a ready segment %v: %v", ready, err)
+			t.Errorf("Create over an existing segment (preallocated: %v): %v", ready, err)
 		}
 	}
 	if _, err := d.Create(t.TempDir(), "2", size); err == nil {
@@ -341,7 +341,7 @@ func TestDeleteRacesWithPreviousRemoval(t *testing.T) {
 	}
 }
 
-// Whenever the process is killed, the log has every stored entry and accepts more (P1).
+// P1: no matter when the process is killed, the log keeps every stored entry and accepts new ones.
 func TestLogSurvivesKill(t *testing.T) {
 	dir := t.TempDir()
 	open := func(dir string) (*wal.WAL, *FS) {
@@ -403,7 +403,8 @@ func TestLogSurvivesKill(t *testing.T) {
 func copyLog(t *testing.T, dir string) string {
 	t.Helper()
 	to := t.TempDir()
-	files, err := filepath.Glob(filepath.Join(dir, "*wal*")) // segments and their list
+	// The segments and the metadata database.
+	files, err := filepath.Glob(filepath.Join(dir, "*wal*"))
 	if err != nil || len(files) < 2 {
 		t.Fatal(files, err)
 	}
