@@ -83,8 +83,10 @@ type bootstrapper struct {
 	since      time.Duration          // when this node began listening for notices (clock.Mono)
 	lastNotice atomic.Pointer[notice] // the last notice received while empty, or nil
 	// rival is a notice received after this node bootstrapped a separate cluster, or nil.
-	rival   atomic.Pointer[notice]
-	foreign foreignCluster
+	rival atomic.Pointer[notice]
+	// foreign is a cluster whose master has confirmed that this node is not a member, or "".
+	// Notices from that cluster are stale.
+	foreign atomic.Pointer[string]
 
 	promoted bool // the last Config.Discover call requested a bootstrap; owned by run
 
@@ -96,6 +98,7 @@ type bootstrapper struct {
 func newBootstrapper(net *network) *bootstrapper {
 	f := &bootstrapper{host: net.host, store: net.store, net: net, roster: net.roster}
 	f.waiting.Store(new(string))
+	f.foreign.Store(new(string))
 	return f
 }
 
@@ -104,7 +107,6 @@ func (f *bootstrapper) state() bootstrapState {
 	return bootstrapState{id.Stage, id.ClusterID, f.host.cfg.sortedPeers()}
 }
 
-// respond returns this node's state, regardless of the request.
 func (f *bootstrapper) respond(*peerconn.Hello, []byte) []byte {
 	own := f.state()
 	return own.encode()

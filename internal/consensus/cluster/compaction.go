@@ -182,9 +182,8 @@ func (c *compaction) snapshotUnless(r *raft.Raft, noSpace error) {
 
 // Snapshot takes a snapshot and truncates the log. It succeeds if nothing has changed since the
 // last one. Canceling ctx does not abort the snapshot.
-func (n *Node) Snapshot(ctx context.Context) error { return n.compaction.request(ctx) }
-
-func (c *compaction) request(ctx context.Context) error {
+func (n *Node) Snapshot(ctx context.Context) error {
+	c := n.compaction
 	r := c.leader.raftNode()
 	switch {
 	case c.host.ctx.Err() != nil:

@@ -259,8 +259,7 @@ func (c *Config) checkJoin() error {
 			return fmt.Errorf("join: address %q is not host:port", addr)
 		}
 	}
-	switch {
-	case len(c.Peers) > 0:
+	if len(c.Peers) > 0 {
 		return errors.New("peers and join are mutually exclusive: peers bootstraps a new cluster, and join adds the node to an existing one")
 	}
 	return nil

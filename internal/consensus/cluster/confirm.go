@@ -156,7 +156,6 @@ func (c *confirmer) start(r *round) []*link {
 	return c.minimalQuorum(r, q)
 }
 
-// widenDelay returns how long to wait for the first voters before probing the rest.
 func (c *confirmer) widenDelay() time.Duration {
 	return min(max(2*c.average, minWidenDelay), maxWidenDelay)
 }

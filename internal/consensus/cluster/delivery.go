@@ -43,7 +43,6 @@ type delivery struct {
 	backoff stepDownBackoff
 }
 
-// stepDownBackoff limits how often a node steps down.
 type stepDownBackoff struct{ until, last time.Duration } // until is a clock.Mono time
 
 // failed records that an append to p hit the TCP user timeout even though heartbeats got through.

@@ -109,7 +109,6 @@ func (h *hooks) wait(d time.Duration) {
 	}
 }
 
-// beforeAppend delays, hangs or fails an append.
 func (h *hooks) beforeAppend() error {
 	plan := h.plan.Load()
 	if plan == nil {

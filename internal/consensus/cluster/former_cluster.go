@@ -77,9 +77,7 @@ func (f *bootstrapper) queryAnyCluster(ctx context.Context, p Peer) bootstrapSta
 	if err != nil {
 		return bootstrapState{}
 	}
-	s, err := requestState(ctx, conn, (&notice{cluster: f.store.ClusterID(), member: p.ID}).encode())
-	if err != nil {
-		return bootstrapState{}
-	}
+	request := notice{cluster: f.store.ClusterID(), member: p.ID}
+	s, _ := requestState(ctx, conn, request.encode()) // s is zero after an error
 	return s
 }

@@ -72,7 +72,7 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 		})
 	case respNotMember:
 		if c := f.lastNotice.Swap(nil); c != nil {
-			f.foreign.cluster.Store(&c.cluster)
+			f.foreign.Store(&c.cluster)
 		}
 		return errors.New("that cluster's master does not know this node")
 	case respAdded:

@@ -104,7 +104,6 @@ func (l *lease) renew(q *quorum, others []*peer) {
 	l.grant.Store(nil)
 }
 
-// release permanently releases the lease of term.
 func (l *lease) release(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,7 +14,6 @@ type memberServer struct {
 	master func() string // returns the confirmed master, or ""
 }
 
-// handle returns the response to a request from an authenticated node.
 func (a *memberServer) handle(hello *peerconn.Hello, request []byte) []byte {
 	ctx, cancel := context.WithTimeout(a.host.ctx, memberTimeout)
 	defer cancel()
@@ -99,9 +98,9 @@ func rejection(err error) []byte {
 }
 
 func (a *memberServer) redirect() []byte {
-	p := a.roster.peer(a.master())
-	if p == nil {
-		return peerconn.AppendString(peerconn.AppendString([]byte{respRedirect}, ""), "")
+	var id, addr string
+	if p := a.roster.peer(a.master()); p != nil {
+		id, addr = p.id, p.advertisedAddr()
 	}
-	return peerconn.AppendString(peerconn.AppendString([]byte{respRedirect}, p.id), p.advertisedAddr())
+	return peerconn.AppendString(peerconn.AppendString([]byte{respRedirect}, id), addr)
 }

@@ -47,7 +47,6 @@ func newNetwork(r *roster) *network {
 	return n
 }
 
-// handle registers the handler for inbound connections of a kind.
 func (n *network) handle(kind string, h func(*peerconn.Conn)) error {
 	return n.endpoint.Handle(kind, func(c *peerconn.Conn) {
 		n.learnAddr(c)
@@ -58,7 +57,6 @@ func (n *network) handle(kind string, h func(*peerconn.Conn)) error {
 	})
 }
 
-// dialTCP opens a connection and learns this node's address from it.
 func (n *network) dialTCP(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := n.host.cfg.Dial(ctx, network, addr)
 	if err == nil {

@@ -96,7 +96,6 @@ func (n *Node) openStore() (err error) {
 	return nil
 }
 
-// open connects the node's components and opens the Raft port.
 func (n *Node) open() error {
 	var volume datadir.Volume
 	n.space, volume = n.store.OpenSpace()
@@ -176,9 +175,11 @@ func (n *Node) logConfig() *raftlog.Config {
 		Slow:          n.warnSlow,
 		Configuration: func(index uint64, c raft.Configuration) { n.roster.onConfiguration(index, c) },
 		Cut:           func(first uint64) { n.roster.onTruncate(first) },
-		Oldest:        n.firstRetainedFunc(),
 		Leads:         n.isRaftLeader,
 		NeedsOthers:   func() bool { return n.roster.needsOthers() },
+	}
+	if n.cfg.Log.Retention != 0 {
+		c.Oldest = func() uint64 { return n.compaction.firstRetained() }
 	}
 	if n.cfg.Log.Store == LogStoreBolt {
 		c.TrimBatch = boltDeleteBatch
@@ -189,14 +190,6 @@ func (n *Node) logConfig() *raftlog.Config {
 // boltDeleteBatch is the number of entries that bolt deletes in about 30 ms. The WAL store deletes
 // whole files instead.
 const boltDeleteBatch = 1 << 15
-
-// firstRetainedFunc returns the callback that limits log truncation, or nil without retention.
-func (n *Node) firstRetainedFunc() func() uint64 {
-	if n.cfg.Log.Retention == 0 {
-		return nil
-	}
-	return func() uint64 { return n.compaction.firstRetained() }
-}
 
 // Addr returns the first address of the Raft port, or nil if the node is not listening.
 func (n *Node) Addr() net.Addr { return n.net.endpoint.Addr() }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
@@ -153,7 +152,6 @@ func (s *notifier) send(ctx context.Context, addr, id, member string) (bootstrap
 	return requestState(ctx, conn, c.encode())
 }
 
-// handle processes a notice from an authenticated node and returns this node's bootstrap state.
 func (s *notifier) handle(hello *peerconn.Hello, request []byte) []byte {
 	if c, err := parseNotice(request); err == nil {
 		s.bootstrap.handleNotice(hello.From, &c)
@@ -166,7 +164,7 @@ func (s *notifier) handle(hello *peerconn.Hello, request []byte) []byte {
 func (f *bootstrapper) handleNotice(by string, c *notice) {
 	id := f.store.Identity()
 	switch {
-	case f.host.cfg.listed() || datadir.BaseID(id.ClusterID) == datadir.BaseID(c.cluster) || f.foreign.is(c.cluster):
+	case f.host.cfg.listed() || datadir.BaseID(id.ClusterID) == datadir.BaseID(c.cluster) || *f.foreign.Load() == c.cluster:
 	case id.Stage == datadir.StageEmpty:
 		old := f.lastNotice.Swap(c)
 		// A notice that names this node's own ID only means that the node was just added.
@@ -213,13 +211,4 @@ func (f *bootstrapper) waitOutRival(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// foreignCluster holds a cluster whose master has confirmed that this node is not a member. Notices
-// from that cluster are stale.
-type foreignCluster struct{ cluster atomic.Pointer[string] }
-
-func (f *foreignCluster) is(cluster string) bool {
-	known := f.cluster.Load()
-	return known != nil && *known == cluster
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/binary"
 	"sync"
 	"sync/atomic"
@@ -61,7 +62,6 @@ func (p process) number() uint64 {
 	return binary.BigEndian.Uint64(p.instance[:]) | 1
 }
 
-// process returns the number of the process last seen with the peer's ID.
 func (p *peer) process() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -103,10 +103,7 @@ func (p *peer) recordDial(err error) {
 func (p *peer) advertisedAddr() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.advertised != "" {
-		return p.mu.advertised
-	}
-	return p.mu.listed
+	return cmp.Or(p.mu.advertised, p.mu.listed)
 }
 
 // recordHello records an authenticated hello. It records nothing and returns false if another

@@ -109,7 +109,7 @@ func (s *probes) serve(c *peerconn.Conn) {
 			}
 			p.touch(c.Remote.Instance, s.host.cfg.Clock.Boot())
 			rep := s.report(binary.BigEndian.Uint64(hash[:]))
-			out = appendPingResponse(out, head[1:], &rep)
+			out = rep.append(append(append(out, respPing), head[1:]...))
 		default:
 			s.host.limited.Log("probe", slog.LevelInfo, "malformed probe from peer", "node", p.id)
 			return

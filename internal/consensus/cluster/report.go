@@ -131,7 +131,3 @@ func readReport(rd *bufio.Reader) (report, error) {
 	r.info = info
 	return r, err
 }
-
-func appendPingResponse(b, nonce []byte, r *report) []byte {
-	return r.append(append(append(b, respPing), nonce...))
-}

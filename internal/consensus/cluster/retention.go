@@ -34,9 +34,8 @@ type TimeReader interface {
 
 // RecoveryHorizon returns the earliest cluster time, in milliseconds, available for point-in-time
 // recovery, and whether it is known.
-func (n *Node) RecoveryHorizon() (at int64, known bool) { return n.compaction.horizon() }
-
-func (c *compaction) horizon() (at int64, known bool) {
+func (n *Node) RecoveryHorizon() (at int64, known bool) {
+	c := n.compaction
 	const maxLeading = 8 // a new cluster's first command is within this many entries of the start
 	first, err := c.store.Disk.FirstIndex()
 	if err != nil {

@@ -43,9 +43,7 @@ type secretRotation struct {
 }
 
 // setVersion identifies the secret set that a process has stored.
-type setVersion struct {
-	term, step, process uint64
-}
+type setVersion struct{ term, step, process uint64 }
 
 const (
 	rotationRetry      = time.Second     // delay between attempts to reach a member
@@ -65,11 +63,10 @@ func (s *secretRotation) missing() (ids []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range s.membership.roster.members() {
-		p := s.membership.roster.peer(m.ID)
 		if m.ID == s.host.cfg.NodeID {
 			continue
 		}
-		has := s.stored[m.ID]
+		p, has := s.membership.roster.peer(m.ID), s.stored[m.ID]
 		if p == nil || has.process == 0 || has.process != p.process() || has.term != now.Term || has.step != now.Step {
 			ids = append(ids, m.ID)
 		}
@@ -200,7 +197,6 @@ func (n *Node) SecretChange() (changing bool, waitsFor []string) {
 	return changing, waitsFor
 }
 
-// start takes the first step of a rotation.
 func (s *secretRotation) start(ctx context.Context, secret []byte) error {
 	return s.replace(ctx, func(old *datadir.SecretSet, term uint64) (next datadir.SecretSet, err error) {
 		switch {

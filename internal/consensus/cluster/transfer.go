@@ -51,7 +51,6 @@ func (n *Node) Successor(rank func(id string) int) (id string, ready bool) {
 	return best.id, best.upToDate
 }
 
-// successor is a handover candidate.
 type successor struct {
 	id       string
 	upToDate bool // has all committed entries

@@ -88,7 +88,6 @@ func (s *streamLayer) Dial(id raft.ServerAddress, _ time.Duration) (net.Conn, er
 	return s.net.endpoint.Track(c.Conn)
 }
 
-// nodeAddr is a node ID used as a Raft address.
 type nodeAddr string
 
 // Network implements net.Addr.

@@ -275,7 +275,6 @@ func (h *Handler) call(ctx context.Context, id string, q skipRequest, a *skipRes
 	return json.NewDecoder(io.LimitReader(conn, maxSkipBytes)).Decode(a)
 }
 
-// serve handles a skip request from another node.
 func (h *Handler) serve(conn net.Conn, _ string) {
 	defer time.AfterFunc(skipTimeout, func() { _ = conn.Close() }).Stop()
 	var q skipRequest

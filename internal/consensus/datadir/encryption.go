@@ -87,7 +87,6 @@ func Rekey(opts *Options, oldKeyFile string) (report string, err error) {
 	return done.String(), nil
 }
 
-// hasSpaceForCopy reports whether the volume has space for a copy of dir.
 func hasSpaceForCopy(dir string) bool {
 	v, err := volumeOf(dir)
 	size := int64(0)

@@ -173,7 +173,6 @@ func openKeyring(s *Dir) (*Keyring, error) {
 	return k, nil
 }
 
-// load activates the stored set, if there is one.
 func (k *Keyring) load() error {
 	stored, sealed, err := k.store.dir.readSecrets(k.store.key)
 	if err != nil || stored == nil {

@@ -53,7 +53,6 @@ type limiter struct {
 	entries map[string]entry // stale entries are pruned when a key is added
 }
 
-// entry is the history of one message key.
 type entry struct {
 	seen, logged time.Duration // when the message last occurred and was last logged (clock.Mono)
 	interval     time.Duration // minimum time until it is logged again

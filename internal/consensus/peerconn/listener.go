@@ -63,7 +63,16 @@ func (e *Endpoint) DisconnectAll() { e.listener.closeInvalid(func([]byte) bool {
 func (e *Endpoint) DisconnectRetired() { e.listener.closeInvalid(e.acceptsKey) }
 
 // Close closes the listening sockets and all inbound and tracked connections.
-func (e *Endpoint) Close() { e.listener.shutdown() }
+func (e *Endpoint) Close() {
+	l := &e.listener
+	closeSockets(l.sockets)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.closed = true
+	for c := range l.mu.conns {
+		closeConn(c)
+	}
+}
 
 func closeSockets(sockets []net.Listener) {
 	for _, s := range sockets {
@@ -96,7 +105,6 @@ func (l *listener) setKey(c net.Conn, key []byte) bool {
 	return open
 }
 
-// closeInvalid closes the authenticated connections whose key is not valid.
 func (l *listener) closeInvalid(valid func(key []byte) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,16 +153,6 @@ func (l *listener) endHandshake(c net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.handshaking = slices.DeleteFunc(l.mu.handshaking, func(other net.Conn) bool { return other == c })
-}
-
-func (l *listener) shutdown() {
-	closeSockets(l.sockets)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.closed = true
-	for c := range l.mu.conns {
-		closeConn(c)
-	}
 }
 
 // trackedConn removes itself from its listener when it is closed.

@@ -18,7 +18,6 @@ type progressConn struct {
 	unacked func() (int, error) // bytes that the remote host has not acknowledged
 }
 
-// withProgress wraps conn in a progressConn if it is a TCP socket.
 func withProgress(conn net.Conn, timeout time.Duration) net.Conn {
 	raw, ok := conn.(*rawConn)
 	if !ok {

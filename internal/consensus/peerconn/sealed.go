@@ -44,7 +44,6 @@ func (c *Conn) RespondSealed(handle func(request []byte) ([]byte, error)) error 
 	return writeSealed(c, aead, 1, response)
 }
 
-// agreeKey performs the key exchange and returns the cipher for the connection.
 func agreeKey(c *Conn, isDialer bool) (cipher.AEAD, error) {
 	private, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/rawio"
 )
 
-// probeName is the name of the temporary file used for feature probing.
 const probeName = "try"
 
 // Unavailable lists the I/O features that the kernel, a sandbox or the file system does not
@@ -47,7 +46,6 @@ func (d *FS) noteUnavailable(what string, err error) bool {
 	return true
 }
 
-// probeAllocation creates the probe file with one block.
 func (d *FS) probeAllocation(path string, p []byte) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode) //nolint:gosec // a fixed name in the data directory
 	if err != nil {
