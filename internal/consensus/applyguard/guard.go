@@ -125,8 +125,7 @@ func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([
 	return g.record.Skipped(term, index), nil
 }
 
-// waitLocked releases the lock, waits for a wakeup or for the pause to expire, and reacquires the
-// lock.
+// waitLocked temporarily releases the lock to wait for a wakeup or for the pause to expire.
 func (g *Guard) waitLocked() (expired bool) {
 	retry := g.retry.C
 	g.mu.Unlock()

@@ -149,8 +149,7 @@ func (r *Record) addProcess(last Request) {
 // Fatal reports whether the node has crashed at least twice on Suspect.
 func (r *Record) Fatal() bool { return r.Crashes >= 2 }
 
-// Blocked returns the index of an entry on which the node crashed and that it has never applied, or
-// 0.
+// Blocked returns the index of an entry that the node crashed on and has never applied, or 0.
 func (r *Record) Blocked() uint64 {
 	if r.furthest.compare(r.Suspect) > 0 {
 		return 0

@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// ErrForeignCluster stops a node whose data directory belongs to a different cluster than its
-// peers.
+// ErrForeignCluster stops a node whose data directory belongs to a different cluster.
 var ErrForeignCluster = errors.New("the data directory belongs to a different cluster than this node's peers. If the peers have lost their disks, keep this directory, because it may be the only copy of the data. " +
 	"If \"holdfast recover\" was run by mistake, empty this directory and restart the node (see docs/runbook.md)")
 
@@ -47,9 +46,8 @@ func (a *admission) accepted(peer string) {
 	delete(a.duplicates, peer)
 }
 
-// rejected records a rejection. It returns an error if this node must stop: either a majority of
-// the nodes belong to the same foreign cluster, or a peer still sees another process with this
-// node's ID.
+// rejected records a rejection. It returns an error if this node must stop, because most nodes
+// belong to one foreign cluster or a peer still sees another process with this node's ID.
 func (a *admission) rejected(peer string, r *peerconn.RejectedError, nodes int) error {
 	now := clock.Mono()
 	a.mu.Lock()
@@ -83,8 +81,7 @@ func (n *network) dialFailed(p *peer, addr string, err error) {
 	var r *peerconn.RejectedError
 	own := n.store.ClusterID()
 	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated && r.Cluster != "" && r.Cluster == own {
-		// Either this node was removed, or the peer's configuration is stale. Only the leader
-		// knows.
+		// Either this node was removed or the peer is out of date. Only the leader knows.
 		n.maybeRemoved.Store(true)
 		n.host.log.Debug("peer does not know this node", "node", p.id, "addr", addr)
 		return

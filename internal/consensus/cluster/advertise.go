@@ -48,8 +48,7 @@ func (n *network) learnAddr(conn net.Conn) {
 	}
 }
 
-// keepAddr reports whether to keep the learned address last after seeing a connection with a
-// different local IP.
+// keepAddr reports whether to keep the learned address when a connection has another local IP.
 func keepAddr(last string, seen net.IP) bool {
 	host, _, err := net.SplitHostPort(last)
 	ip := net.ParseIP(host)

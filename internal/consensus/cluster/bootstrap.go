@@ -34,7 +34,6 @@ import (
 // no empty node can find all its peers ready. So an empty node that finds a formed peer has lost
 // its disk or was never a member. It must not vote until it is added as a new member (see join.go).
 
-// bootstrapState is the state that nodes exchange while bootstrapping.
 type bootstrapState struct {
 	stage   datadir.Stage
 	cluster string
@@ -90,8 +89,7 @@ type bootstrapper struct {
 
 	promoted bool // the last Config.Discover call requested a bootstrap; owned by run
 
-	// missingSince is when this node was first missing from the committed configuration
-	// (clock.Mono), or 0.
+	// missingSince is when the committed configuration first omitted this node (clock.Mono), or 0.
 	missingSince time.Duration
 }
 
@@ -120,7 +118,6 @@ func (f *bootstrapper) query(ctx context.Context, p *peer) (bootstrapState, erro
 	return requestState(ctx, c, f.respond(nil, nil))
 }
 
-// requestState sends a request, parses the state in the response and closes the connection.
 func requestState(ctx context.Context, c *peerconn.Conn, request []byte) (bootstrapState, error) {
 	response, err := c.Request(ctx, peerconn.HandshakeTimeout, request)
 	if err != nil {
@@ -213,8 +210,7 @@ func (f *bootstrapper) queryAll(ctx context.Context) (states map[string]bootstra
 	return states, missing
 }
 
-// rejectingCluster returns the cluster of a node that rejected this one as unknown, or "" for any
-// other error.
+// rejectingCluster returns the cluster ID from an authenticated UnknownNode rejection, or "".
 func rejectingCluster(err error) string {
 	var r *peerconn.RejectedError
 	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated {
@@ -223,8 +219,7 @@ func rejectingCluster(err error) string {
 	return ""
 }
 
-// formedPeer returns a peer that already belongs to a cluster, and a message that explains why an
-// empty node must wait.
+// formedPeer returns a peer that already belongs to a cluster, and why an empty node must wait.
 func formedPeer(states map[string]bootstrapState) (id, wait string) {
 	for _, id := range slices.Sorted(maps.Keys(states)) {
 		if s := states[id]; s.stage == datadir.StageFormed || s.stage == datadir.StageJoining {

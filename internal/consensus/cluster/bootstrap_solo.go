@@ -73,7 +73,6 @@ func (a *lastApplicant) recent(maxAge time.Duration) string {
 	return ""
 }
 
-// needsSecond reports whether this node needs a second empty node in order to bootstrap a cluster.
 func (f *bootstrapper) needsSecond() bool { return f.host.cfg.Together || f.promoted }
 
 // stepSolo advances a node without a static peer list by one stage.

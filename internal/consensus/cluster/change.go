@@ -20,7 +20,6 @@ type change struct {
 	members []Member
 }
 
-// load reads the current configuration. It fails if the configuration is not committed yet.
 func (c *change) load() error {
 	s := c.roster.quorum.Load().latest()
 	if s.index > c.raft.CommitIndex() || !s.usedBy(c.raft) {
@@ -34,7 +33,6 @@ func without(members []Member, id string) []Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.ID == id })
 }
 
-// checkQuorum returns an error unless a majority of the given voters is reachable.
 func (c *change) checkQuorum(after []Member) error {
 	voters, live := 0, 0
 	for _, m := range after {
@@ -77,9 +75,8 @@ func (c *change) addNonvoter(ctx context.Context, id, addr string) error {
 	})
 }
 
-// promote makes a member a voter once it has caught up and has reached StageFormed. In an earlier
-// stage, the member would start even if its Raft files were lost, so it must not count toward a
-// quorum.
+// promote makes a member a voter once it has caught up and reached StageFormed. Before that stage,
+// a member starts even if its Raft files are lost, so it must not count toward a quorum.
 func (c *change) promote(ctx context.Context, id string) error {
 	m, member := find(c.members, id)
 	p := c.roster.peer(id)

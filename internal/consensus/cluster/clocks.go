@@ -28,7 +28,6 @@ type WallClock struct {
 // keeps the difference between any two readings within the range of a time.Duration.
 const maxWall = math.MaxInt64 / int64(time.Millisecond) / 2
 
-// clockSample is a wall clock reading from a ping response.
 type clockSample struct {
 	wall time.Duration // the peer's wall clock minus the local CLOCK_BOOTTIME
 	sent time.Duration // when the ping was sent (CLOCK_BOOTTIME); 0 if there is no sample

@@ -49,8 +49,7 @@ func (c *commitNotifier) notify() {
 	c.timer.Reset(entryWait)
 }
 
-// committedFSM wraps the state machine to detect commits, since Raft applies each entry as soon as
-// it is committed.
+// committedFSM detects commits, relying on Raft to apply each entry as soon as it is committed.
 type committedFSM struct {
 	raft.FSM
 	leader  *leadership
@@ -65,7 +64,6 @@ func (f committedFSM) Apply(l *raft.Log) any {
 	return f.FSM.Apply(l)
 }
 
-// sendCommits sends the commit index to p whenever it is signaled, until ctx is canceled.
 func (t *transport) sendCommits(ctx context.Context, p *peer) {
 	for {
 		signaled := t.commits.signal.Next()

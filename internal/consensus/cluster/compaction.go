@@ -85,8 +85,7 @@ func (c *compaction) tryStart(now time.Duration) bool {
 // quorum without the one that is slowed down.
 func staggered(limit int64, position int) int64 { return limit - limit/8*int64(position%3) }
 
-// positionOf returns a node's position in the Raft configuration, or 0 if it is absent. It does not
-// block.
+// positionOf returns a node's position in the Raft configuration, or 0. It does not block.
 func positionOf(id string, r *raft.Raft) int {
 	f := r.GetConfiguration()
 	if f.Error() != nil {
@@ -121,8 +120,7 @@ func (c *compaction) maybeSnapshot(r *raft.Raft) {
 	}
 }
 
-// needed reports whether the log since the last snapshot is large enough, or would be slow to
-// replay.
+// needed reports whether the log since the last snapshot is too large or too slow to replay.
 func (c *compaction) needed(r *raft.Raft) bool {
 	dataset := c.host.cfg.Log.DatasetBytes()
 	return c.store.Logs.Stats().SinceSnapshot >= staggered(max(c.host.cfg.Log.SnapshotBytes, dataset), positionOf(c.host.cfg.NodeID, r)) ||
@@ -169,8 +167,7 @@ func (c *compaction) reclaimable(need int64) int64 {
 	return free
 }
 
-// snapshotUnless starts a snapshot in the background unless noSpace is non-nil. tryStart must have
-// succeeded.
+// snapshotUnless starts a snapshot unless noSpace is non-nil. tryStart must have succeeded.
 func (c *compaction) snapshotUnless(r *raft.Raft, noSpace error) {
 	if noSpace != nil {
 		c.host.log.Warn("cannot compact the log", "err", noSpace)

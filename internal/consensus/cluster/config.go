@@ -123,8 +123,7 @@ type LogConfig struct {
 	Work func() uint64
 }
 
-// Source provides application state to the cluster. All methods must be cheap and safe for
-// concurrent use.
+// Source provides application state. Its methods must be cheap and safe for concurrent use.
 type Source interface {
 	// Info returns an opaque record of at most MaxInfo bytes for the other nodes. The result must
 	// not be modified afterward.
@@ -168,7 +167,6 @@ const (
 	defaultElection = 250 * time.Millisecond
 )
 
-// withDefaults fills in the defaults and validates the result.
 func (c Config) withDefaults() (Config, error) {
 	c.Clock = cmp.Or(c.Clock, clock.Clock(clock.System{}))
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
@@ -210,8 +208,7 @@ func (c *Config) dirOptions() *datadir.Options {
 	}
 }
 
-// Check validates the configuration and the data directory as datadir.Check does. FSM and Source
-// may be nil.
+// Check validates cfg and its data directory (see datadir.Check). FSM and Source may be nil.
 func Check(cfg Config) error {
 	opts, err := cfg.DirOptions()
 	if err != nil {
@@ -296,7 +293,6 @@ func (c *Config) listed() bool { return len(c.Peers) > 1 }
 
 func (c *Config) joins() bool { return len(c.Join) > 0 || c.Discover != nil }
 
-// advertisedAddr returns the configured address of this node, or "".
 func (c *Config) advertisedAddr() string {
 	if c.Advertise != "" {
 		return c.Advertise

@@ -16,8 +16,7 @@ var ErrNotMaster = errors.New("this node is not the established leader")
 // ErrUnconfirmed indicates that a probe round timed out without a quorum.
 var ErrUnconfirmed = errors.New("a quorum of voters did not respond in time")
 
-// A round first probes just enough voters for a quorum. It probes the rest after a delay between
-// these limits.
+// A round probes a minimal quorum first, and the other voters after a delay within these limits.
 const (
 	minWidenDelay = time.Millisecond
 	maxWidenDelay = 20 * time.Millisecond
@@ -87,8 +86,7 @@ func (n *Node) Confirm(ctx context.Context) error {
 // Probe is like Confirm but never relies on the lease. Concurrent callers share rounds.
 func (n *Node) Probe(ctx context.Context) error { return n.confirm.probe(ctx) }
 
-// confirmedTerm returns the term that this node leads, confirmed by a round that starts after the
-// call.
+// confirmedTerm returns the term that this node leads, confirmed by a new probe round.
 func (c *confirmer) confirmedTerm(ctx context.Context) (term uint64, err error) {
 	if err := c.probe(ctx); err != nil {
 		return 0, err
@@ -160,8 +158,7 @@ func (c *confirmer) widenDelay() time.Duration {
 	return min(max(2*c.average, minWidenDelay), maxWidenDelay)
 }
 
-// minimalQuorum picks just enough voters for a quorum, preferring the one that completed the last
-// round.
+// minimalQuorum picks just enough voters for a quorum, starting with c.first.
 func (c *confirmer) minimalQuorum(r *round, q *quorum) []*link {
 	targets := make([]*link, 0, 4)
 	take := func(l *link) {
@@ -240,8 +237,7 @@ func (c *confirmer) handleResponse(l *link, nonce, term uint64) {
 	}
 }
 
-// complete finishes a round that reached a quorum. The round succeeds if this node still leads the
-// term.
+// complete finishes a round that reached a quorum. It fails the round if leadership was lost.
 func (c *confirmer) complete(r *round) {
 	if term, ok := c.leader.establishedTerm(); !ok || term != r.term {
 		c.finish(r, ErrNotMaster)
@@ -336,8 +332,7 @@ func (c *confirmer) refresh(now, recent time.Duration) {
 	}
 }
 
-// age returns the time since the last successful round started, and whether that round confirmed
-// the given term.
+// age returns the time since the last successful round started, and whether it was in term.
 func (c *confirmer) age(term uint64, now time.Duration) (time.Duration, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

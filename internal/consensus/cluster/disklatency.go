@@ -79,7 +79,6 @@ func (d *diskLatency) lastVoteSync() time.Duration {
 	return d.mu.votes.last
 }
 
-// slowSync returns how long a sync takes if the disk is slow, and 0 otherwise.
 func (d *diskLatency) slowSync() time.Duration {
 	now := clock.Mono()
 	d.mu.Lock()

@@ -30,8 +30,7 @@ type electionTimer struct {
 	}
 }
 
-// voteTimeout returns how long to wait for votes, given the duration of a sync and the number of
-// failed campaigns.
+// voteTimeout returns how long to wait for votes, given the sync latency and failed campaigns.
 func voteTimeout(base, sync time.Duration, failed int) time.Duration {
 	return min((base+electionSyncs*sync)<<min(failed, maxBackoff), base<<maxBackoff)
 }

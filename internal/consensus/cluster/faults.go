@@ -18,8 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// faultFile is the file in the data directory that describes the faults to inject. It is polled for
-// changes.
+// faultFile is polled in the data directory for the faults to inject.
 const faultFile = "faults.json"
 
 const faultPoll = 20 * time.Millisecond
@@ -71,7 +70,6 @@ func (h *hooks) watch(n *host) {
 	})
 }
 
-// reload applies the file's content if it differs from last.
 func (h *hooks) reload(n *host, path string, last []byte) []byte {
 	text, err := os.ReadFile(path) //nolint:gosec // a fixed name in the data directory
 	if err != nil || bytes.Equal(text, last) {
@@ -149,8 +147,7 @@ func (h *hooks) afterAppend() error {
 	return nil
 }
 
-// partitioned applies the send delay for a peer, and returns an error if the peer is partitioned
-// from this node.
+// partitioned applies a peer's send delay, and returns an error if the peer is partitioned off.
 func (h *hooks) partitioned(peer string) error {
 	plan := h.plan.Load()
 	if plan == nil {

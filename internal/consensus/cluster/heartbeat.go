@@ -22,7 +22,6 @@ import (
 // may spend much longer catching up after a full cluster restart.
 const busyLimit = rpcTimeout
 
-// heartbeat is a heartbeat request sent to a peer.
 type heartbeat struct {
 	term uint64
 	done chan struct{} // closed once resp and err are set

@@ -67,8 +67,7 @@ func (h *host) cause() error {
 }
 
 // background runs f in a goroutine and calls done with its result, or with an error if the timeout
-// expires or the node stops first. If f waits for a Raft future that never resolves, its goroutine
-// leaks.
+// expires or the node stops first. The goroutine leaks if f never returns.
 func (h *host) background(timeout time.Duration, f func() error, done func(error)) {
 	result := make(chan error, 1)
 	go func() { result <- f() }()

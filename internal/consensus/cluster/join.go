@@ -83,8 +83,7 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 	if err != nil {
 		return err
 	}
-	// Store the term first. If this node ran with an older term, it could be mistaken for the voter
-	// that it replaces.
+	// Store the term first: with an older term, this node could be mistaken for the old voter.
 	if err := f.store.Stable.SetTerm(e.term); err != nil {
 		return &datadir.WriteError{Err: err}
 	}

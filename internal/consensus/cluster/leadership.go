@@ -49,8 +49,7 @@ func (l *leadership) electedTerm() (uint64, bool) {
 	if r == nil {
 		return 0, false
 	}
-	// Terms never decrease, so if the term is the same before and after, the state is from that
-	// term.
+	// Terms never decrease, so if the term is unchanged, the state was read in that term.
 	term := r.CurrentTerm()
 	return term, r.State() == raft.Leader && r.CurrentTerm() == term
 }

@@ -125,8 +125,7 @@ func (l *lease) validAt(now timestamp, term uint64, q *quorum) bool {
 
 func (l *lease) now() timestamp { return timestamp{l.host.cfg.Clock.Exact(), clock.Mono()} }
 
-// confirms reports whether the lease proves that this node was the established leader at some time
-// during the call.
+// confirms reports whether the lease proves leadership at some point during the call.
 func (l *lease) confirms() bool {
 	if l.length == 0 {
 		return false

@@ -157,7 +157,6 @@ func (p *leasePromise) handleRelease(from *peerconn.Hello, request []byte) []byt
 	return []byte{1}
 }
 
-// peerPromise is the lease promise that a peer has reported.
 type peerPromise struct {
 	process  [16]byte // the reporting process; zero if none
 	election time.Duration

@@ -40,7 +40,6 @@ func (s *probes) newLink(p *peer) *link {
 
 func (l *link) up() bool { return l.conn.Load() != nil }
 
-// send writes a frame if the link is up, and closes the connection on error.
 func (l *link) send(frame []byte) {
 	conn := l.conn.Load()
 	if conn == nil || l.probes.host.hooks.partitioned(l.peer.id) != nil {

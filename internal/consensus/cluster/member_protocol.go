@@ -71,8 +71,7 @@ func parseJoinResponse(f *peerconn.Decoder) (joinResponse, error) {
 
 const memberTimeout = 15 * time.Second
 
-// request sends a membership request to the node at addr, which must have the given ID unless that
-// is AnyNode.
+// request sends a membership request to the node with the given ID (or AnyNode) at addr.
 func (n *network) request(ctx context.Context, addr, id string, request []byte) (peerconn.Decoder, error) {
 	conn, err := n.connect(ctx, addr, id, kindMember)
 	if err != nil {

@@ -44,7 +44,6 @@ func (a *memberServer) handle(hello *peerconn.Hello, request []byte) []byte {
 	return []byte{respOK}
 }
 
-// joinRequest is an empty node's request to be added.
 type joinRequest struct {
 	joins         bool   // the node is configured or was invited to join
 	formerCluster string // the cluster that, according to its master, the node used to belong to
@@ -79,10 +78,9 @@ func (a *memberServer) handleJoin(ctx context.Context, hello *peerconn.Hello, e 
 	return added.encode()
 }
 
-// handleUnverified responds to an empty node that received a notice for a member, although the
-// leader did not find the node at that member's address. If the member is reachable elsewhere, the
-// notice was stale. Otherwise the node may be that member with a wiped disk, and must not bootstrap
-// a cluster.
+// handleUnverified responds to an empty node that received a notice for a member but was not found
+// at that member's address. If the member is reachable elsewhere, the notice was stale. Otherwise
+// the node may be that member with a wiped disk, and must not bootstrap a cluster.
 func (a *memberServer) handleUnverified(ctx context.Context, former string) []byte {
 	if p := a.roster.peer(former); p != nil {
 		if _, err := a.bootstrap.query(ctx, p); err != nil {

@@ -158,10 +158,9 @@ func idHost(id string) string {
 	return ""
 }
 
-// predecessor returns the ID of an unreachable voter with the same host name and Raft port as the
-// empty node, or "". A recreated pod keeps only its host name and port, and every dead voter that
-// it left behind would make a quorum harder to reach. A host name that several members share never
-// matches.
+// predecessor returns the unreachable voter with the same host name and Raft port as the empty
+// node, or "". A recreated pod keeps only its host name and port, and each dead voter would make a
+// quorum harder to reach. A host name that several members share never matches.
 func (m *Membership) predecessor(members []Member, hello *peerconn.Hello) string {
 	host := idHost(hello.From)
 	same := slices.DeleteFunc(slices.Clone(members), func(old Member) bool {
@@ -239,9 +238,8 @@ func (m *Membership) confirmedTerm(ctx context.Context) (term uint64, err error)
 	return m.confirm.confirmedTerm(ctx)
 }
 
-// watchAddresses commits a member's changed address to the configuration if this node is the
-// leader. The transport does not depend on this, because it dials the addresses that nodes
-// advertise.
+// watchAddresses makes the leader commit changed member addresses to the configuration. The
+// transport does not depend on this, because it dials the addresses that nodes advertise.
 func (m *Membership) watchAddresses(r *raft.Raft) {
 	if _, ok := m.leader.establishedTerm(); !ok || m.net.closed() {
 		return

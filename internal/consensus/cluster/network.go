@@ -23,8 +23,7 @@ const (
 	kindSecret    = "secret" // a leader sends its secret set
 )
 
-// network connects this node to its peers and decides which nodes may connect. It is safe for
-// concurrent use.
+// network dials peers and decides which nodes may connect. It is safe for concurrent use.
 type network struct {
 	host     *host
 	store    *datadir.Dir
@@ -215,5 +214,4 @@ func checkClusters(own, other, kind string) peerconn.Verdict {
 	return peerconn.Accepted
 }
 
-// closeConn closes c and ignores the error, because the connection is no longer needed.
 func closeConn(c net.Conn) { _ = c.Close() }

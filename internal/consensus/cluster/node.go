@@ -194,8 +194,7 @@ const boltDeleteBatch = 1 << 15
 // Addr returns the first address of the Raft port, or nil if the node is not listening.
 func (n *Node) Addr() net.Addr { return n.net.endpoint.Addr() }
 
-// Run runs the node until ctx is canceled or a fatal error occurs, which it returns. It may be
-// called only once.
+// Run runs the node until ctx is canceled or a fatal error occurs. It may be called only once.
 func (n *Node) Run(ctx context.Context) error {
 	n.lifecycle.mu.Lock()
 	if n.lifecycle.closed || n.lifecycle.running != nil {

@@ -69,8 +69,7 @@ func (c *notice) addrs() (list []string) {
 	return list
 }
 
-// ErrSecondCluster stops a node that bootstrapped a new cluster although it was a member of
-// another.
+// ErrSecondCluster stops a node that bootstrapped a new cluster while a member of another one.
 var ErrSecondCluster = errors.New("another cluster with a master has a member at this node's address, so this node must have lost its disk and bootstrapped a new cluster. " +
 	"To rejoin that cluster, empty the data directory. To keep the new data, run RAFT REMOVE for that member on the other cluster's master")
 
@@ -125,15 +124,13 @@ func (n *Node) Invite(ctx context.Context, addr string) error {
 	return err
 }
 
-// Advertise sends this node's address to the member at the Raft address addr. The member then dials
-// this node, and so this node learns the member's address too. A nil error means that the address
-// was delivered.
+// Advertise sends this node's address to the member at addr. The member dials back, which tells
+// this node the member's address. A nil error means that the address was delivered.
 func (n *Node) Advertise(ctx context.Context, addr string) error {
 	return n.Invite(ctx, addr) // a member ignores the invitation; the handshake carries the address
 }
 
-// send sends a notice about member to the node at addr. The node must have the given ID, unless id
-// is AnyNode.
+// send sends a notice about member to the node with the given ID (or AnyNode) at addr.
 func (s *notifier) send(ctx context.Context, addr, id, member string) (bootstrapState, error) {
 	conn, err := s.net.connect(ctx, addr, id, kindNotice)
 	if err != nil {

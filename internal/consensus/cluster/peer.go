@@ -79,8 +79,7 @@ func (p *peer) address() string {
 	return p.mu.advertised
 }
 
-// setConfiguredAddr records the address from the Raft configuration, unless the operator has listed
-// the peer statically.
+// setConfiguredAddr records the address from the Raft configuration, unless the peer is static.
 func (p *peer) setConfiguredAddr(addr string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -99,7 +98,6 @@ func (p *peer) recordDial(err error) {
 	p.mu.failed++
 }
 
-// advertisedAddr returns the peer's advertised address, or else its configured one.
 func (p *peer) advertisedAddr() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -201,8 +199,7 @@ func (p *peer) acked(term uint64) uint64 {
 	return p.mu.matchedAppend.PrevLogEntry
 }
 
-// commitUpdate returns an empty append that carries the commit index, and whether it would tell the
-// peer anything new.
+// commitUpdate returns an empty append with the commit index, and whether the peer needs it.
 func (p *peer) commitUpdate(commit uint64) (a raft.AppendEntriesRequest, needed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,8 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// probes sends and answers term probes and pings. It is safe for concurrent use, except for
-// syncLinks.
+// probes handles term probes and pings. It is safe for concurrent use, except for syncLinks.
 type probes struct {
 	host    *host
 	net     *network
@@ -59,7 +58,6 @@ func (s *probes) syncLinks(ctx context.Context) {
 	}
 }
 
-// ping requests a report from every peer, once Raft is running.
 func (s *probes) ping() {
 	if s.net.leader.raftNode() == nil {
 		return

@@ -17,8 +17,7 @@ const (
 	trialSamples = 24 // 2 s with the default election timeout
 )
 
-// progress is a bitmap of the samples in which a peer was up to date, with the newest in the lowest
-// bit.
+// progress is a bitmap of the samples in which a peer was up to date. Bit 0 is the newest.
 type progress uint32
 
 func (p progress) next(upToDate bool) progress {
@@ -36,7 +35,6 @@ func (p progress) caughtUp() bool {
 // commitHistory holds the commit indexes of the last samples, oldest first.
 type commitHistory [lagSamples]uint64
 
-// push appends index and returns the evicted oldest one.
 func (g *commitHistory) push(index uint64) (oldest uint64) {
 	oldest = g[0]
 	copy(g[:], g[1:])

@@ -37,7 +37,6 @@ func (q *quorum) met(acks uint64) bool {
 	return true
 }
 
-// latest returns the newest configuration, or an empty one.
 func (q *quorum) latest() voterSet {
 	if q == nil || len(q.sets) == 0 {
 		return voterSet{}

@@ -15,9 +15,8 @@ import (
 // A node retains old snapshots, and the log since the oldest of them, for LogConfig.Retention. They
 // allow point-in-time recovery to any state in that period.
 
-// canRetainMore reports whether the retained history may grow. There must be space for the log to
-// grow until the next snapshot, and for the snapshot itself, because the log cannot be truncated
-// without it.
+// canRetainMore reports whether the retained history may grow. There must be space for the log
+// until the next snapshot, and for that snapshot, because truncating the log requires it.
 func (c *compaction) canRetainMore() bool {
 	dataset := c.host.cfg.Log.DatasetBytes()
 	return c.space.AllowsRetention(max(c.host.cfg.Log.SnapshotBytes, dataset) + dataset)
@@ -76,9 +75,8 @@ func (c *compaction) snapshotTime(m *raft.SnapshotMeta) (int64, error) {
 	return at, errors.Join(err, from.Close())
 }
 
-// countRecent returns how many snapshots in list are within the retention period. The list is
-// sorted newest first. An unreadable snapshot is assumed to have the same time as the next newer
-// one.
+// countRecent returns how many snapshots in list (newest first) are within the retention period. An
+// unreadable snapshot is assumed to have the same time as the next newer one.
 func (c *compaction) countRecent(list []*raft.SnapshotMeta) int {
 	times := make([]int64, len(list))
 	for i, m := range list {

@@ -20,8 +20,7 @@ type Member struct {
 	Voter bool   // counts toward quorums
 }
 
-// roster tracks the peers and the quorum according to the Raft configurations. It is safe for
-// concurrent use.
+// roster derives the peers and the quorum from Raft configurations. It is safe for concurrent use.
 type roster struct {
 	host    *host
 	store   *datadir.Dir
@@ -126,8 +125,7 @@ func (r *roster) newPeer(m Member, bit uint64) *peer {
 	return p
 }
 
-// seed fills the roster from the static peer list or the identity, until the Raft configuration is
-// known.
+// seed fills the roster from the static peer list or the identity, for use until Raft starts.
 func (r *roster) seed() {
 	id := r.store.Identity()
 	list := r.host.cfg.sortedPeers()

@@ -27,8 +27,7 @@ import (
 // secrets stay valid. After a failover, the new leader continues from the newest set that any
 // member has.
 
-// secretRotation distributes the leader's secret set and advances a rotation. It is safe for
-// concurrent use.
+// secretRotation distributes and rotates the leader's secret set. It is safe for concurrent use.
 type secretRotation struct {
 	host       *host
 	net        *network
@@ -74,8 +73,7 @@ func (s *secretRotation) missing() (ids []string) {
 	return ids
 }
 
-// watch continues a rotation and sends the set to members that may lack it. It is called at every
-// ping interval.
+// watch runs at every ping interval. It continues a rotation and sends the set where it is missing.
 func (s *secretRotation) watch(ctx context.Context) {
 	now := clock.Mono()
 	if _, leads := s.net.leader.establishedTerm(); !leads || now < s.next || !s.keyring.Current().Rotating() && len(s.missing()) == 0 {
@@ -155,9 +153,8 @@ func (s *secretRotation) replace(ctx context.Context, successor func(old *datadi
 // ErrSecretUnknown indicates that a secret rotation may still take effect.
 var ErrSecretUnknown = errors.New("the new secret is not yet stored on a quorum; it may still take effect")
 
-// ChangeSecret rotates the cluster secret. It must be called on the leader. It returns the IDs of
-// unreachable members, which receive the new secret when they return. Both secrets are valid until
-// then.
+// ChangeSecret rotates the cluster secret and must be called on the leader. It returns the IDs of
+// unreachable members. Both secrets stay valid until those members return and get the new one.
 func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []string, err error) {
 	s := n.rotation
 	if secret == "" || len(secret) > datadir.MaxSecretBytes {

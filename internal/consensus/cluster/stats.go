@@ -20,7 +20,7 @@ type Stats struct {
 	Lease       LeaseStats
 }
 
-// LogStats describes log appends. An append is slow if it takes more than a quarter of the election
+// LogStats describes log appends. An append is slow if it exceeds a quarter of the election
 // timeout.
 type LogStats struct {
 	raftlog.Stats
@@ -32,8 +32,7 @@ type DiskStats struct {
 	Free    int64 // bytes, excluding the reserve; 0 if not monitored
 	Low     bool
 	Reserve bool // the reserve file exists
-	// SlowSync is the duration of the last sync if the last few syncs were all slow, and 0
-	// otherwise.
+	// SlowSync is the last sync's duration if the last few syncs were all slow, and 0 otherwise.
 	SlowSync time.Duration
 }
 

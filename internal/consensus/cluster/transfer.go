@@ -58,7 +58,6 @@ type successor struct {
 	acked    uint64
 }
 
-// betterThan reports whether h is preferred to best, which may be empty.
 func (h *successor) betterThan(best *successor) bool {
 	switch {
 	case best.id == "" || h.upToDate != best.upToDate:
@@ -158,7 +157,6 @@ func (n *Node) AwaitTransferEnd(ctx context.Context) error {
 	}
 }
 
-// awaitFuture returns the result of a Raft future, or ctx.Err() if ctx is done first.
 func awaitFuture(ctx context.Context, future func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- future() }() // leaks if the future never resolves

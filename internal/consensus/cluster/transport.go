@@ -248,9 +248,8 @@ func trimBefore(a *raft.AppendEntriesRequest, first uint64) {
 	a.PrevLogEntry, a.PrevLogTerm = 0, 0
 }
 
-// errStalled is returned instead of sending an append while the leader's disk hangs. Raft would
-// continue to send heartbeats and empty appends (hashicorp/raft#503), so the leader would appear
-// healthy.
+// errStalled fails appends while the leader's disk hangs. Raft would otherwise continue to send
+// heartbeats and empty appends (hashicorp/raft#503), so the leader would appear healthy.
 var errStalled = errors.New("append not sent: a write to the local log is hung")
 
 // AppendEntries sends entries or a heartbeat.
@@ -353,10 +352,9 @@ func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 }
 
 // limitAppend truncates an append to rpcBytes, because Raft limits only the number of entries. Raft
-// inspects the request afterward to see which entries were sent, and continues from there.
-// limitAppend also caps the commit index at the last entry. Raft reads the commit index after
-// choosing the entries, so a follower could otherwise commit unverified entries from an earlier
-// leader.
+// checks the request afterward to see which entries were sent. limitAppend also caps the commit
+// index at the last entry. Raft reads the commit index after choosing the entries, so a follower
+// could otherwise commit unverified entries from an earlier leader.
 func limitAppend(a *raft.AppendEntriesRequest) {
 	size := 0
 	for i, e := range a.Entries {

@@ -126,7 +126,6 @@ func newViews(f *bootstrapper, c *confirmer, d *delivery, visibility *visibility
 	return v
 }
 
-// current returns the latest view, with expired information cleared.
 func (s *views) current() View {
 	v := *s.latest.Load()
 	now := s.host.cfg.Clock.Boot()
@@ -264,8 +263,7 @@ func (s *views) quorumUntil() time.Duration {
 	return 0
 }
 
-// visibleMaster returns the node to report as master, its term, and the time at which this
-// information expires.
+// visibleMaster returns the node to report as master, its term, and when that report expires.
 func (s *views) visibleMaster(v *View, now time.Duration) (id string, best uint64, until time.Duration) {
 	concealed := s.visibility.conceals(now)
 	if v.IsLeader && !concealed {
@@ -319,9 +317,8 @@ func (s *views) caughtUp(v *View) bool {
 	return s.ready.Load()
 }
 
-// spaceLevel returns the space level that restricts client writes while this node is the master. A
-// level applies if this node's disk has reached it, or if every quorum includes a peer whose disk
-// has.
+// spaceLevel returns the space level that restricts client writes on the master. A level applies if
+// this node's disk has reached it, or if every quorum includes a peer at that level.
 func (s *views) spaceLevel(now time.Duration) datadir.SpaceLevel {
 	for level := datadir.SpaceFull; level > datadir.SpaceOK; level-- {
 		if s.space.Level() >= level || s.quorumNeedsAny(now, func(r *report) bool { return r.spaceLevel() >= level }) {

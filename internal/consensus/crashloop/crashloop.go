@@ -98,16 +98,14 @@ func (h *Handler) transferLeadership(ctx context.Context, r applyguard.Request) 
 	}
 }
 
-// SnapshotTaken syncs the apply marker, because entries covered by a snapshot can no longer be
-// skipped.
+// SnapshotTaken syncs the apply marker, because entries in a snapshot can no longer be skipped.
 func (h *Handler) SnapshotTaken() {
 	if err := h.Sync(); err != nil {
 		h.log.Warn("cannot sync the apply marker", "err", err)
 	}
 }
 
-// Admit pauses before a fatal request. It returns the entry's data with the skipped requests
-// marked.
+// Admit pauses before a fatal request. It returns the entry's data with skipped requests marked.
 func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
 	skipped, err := h.Guard.Admit(l.Term, l.Index, func(r applyguard.Request) bool {
 		return h.report(l, r)
@@ -122,8 +120,7 @@ func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
 	return data, err
 }
 
-// report logs a request on which this node has crashed twice, and reports whether it can be
-// skipped.
+// report logs a request that this node crashed on twice, and reports whether it can be skipped.
 func (h *Handler) report(l *raft.Log, r applyguard.Request) bool {
 	at, _ := raftfsm.EntryTime(l.Data) // the entry has been decoded before
 	info, ok := raftfsm.DescribeRequest(h.lookup, l.Data, r.Unit())

@@ -44,8 +44,7 @@ type Options struct {
 	CheckEntry func(cmd []byte) error // used by Recover as raftlog.Config.Check; may be nil
 	Logger     *slog.Logger
 
-	// WrapStore and AdjustFree inject faults into the log store and the measured free space. Both
-	// may be nil.
+	// WrapStore and AdjustFree are optional hooks that inject log store and free space faults.
 	WrapStore  func(raftlog.Store) raftlog.Store
 	AdjustFree func(bytes int64) int64
 }
@@ -203,8 +202,7 @@ func (e *WriteError) Error() string { return e.Err.Error() }
 // Unwrap returns the underlying error.
 func (e *WriteError) Unwrap() error { return e.Err }
 
-// Update applies change to a copy of the identity and persists the result. It must not be called
-// concurrently.
+// Update applies change to a copy of the identity and persists it. Calls must not overlap.
 func (s *Dir) Update(change func(id *Identity)) error {
 	id := *s.identity.Load()
 	change(&id)

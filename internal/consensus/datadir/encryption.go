@@ -25,7 +25,6 @@ func (s *Dir) openKey() error {
 	return err
 }
 
-// readKey reads a master key file. It returns nil if path is empty.
 func readKey(path string) (*seal.Key, error) {
 	if path == "" {
 		return nil, nil //nolint:nilnil // no encryption, no key

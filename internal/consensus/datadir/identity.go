@@ -148,9 +148,8 @@ var ownFiles = map[string]bool{
 	RunIDFile: true, ApplyMarkerFile: true, SkippedFile: true,
 }
 
-// restrict removes group and other permissions from the node's files, which a copied directory may
-// have. If the directory contains unrelated files, those and the directory itself are left
-// unchanged.
+// restrict removes group and other permissions from the node's files, which a copy may have. It
+// leaves unrelated files unchanged, and also the directory itself if it contains any.
 func (d *directory) restrict() (changed bool, err error) {
 	entries, err := os.ReadDir(d.path)
 	alone := true
@@ -186,8 +185,7 @@ func (d *directory) readIdentity(c *Options) (Identity, error) {
 	return id, id.check(filepath.Join(d.path, identityFile), c)
 }
 
-// loadIdentity reads the identity without validating it. The error is fs.ErrNotExist for a new
-// directory.
+// loadIdentity reads the identity without validating it. A new directory yields fs.ErrNotExist.
 func (d *directory) loadIdentity() (id Identity, err error) {
 	err = raftlog.ReadObject(filepath.Join(d.path, identityFile), formatVersion, &id)
 	return id, err

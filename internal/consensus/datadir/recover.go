@@ -82,8 +82,7 @@ func Recover(opts *Options, accept string) (found Recovery, err error) {
 	return s.startIncarnation(&found)
 }
 
-// inspect reads the newest restorable snapshot and the subsequent log, and returns the last entry
-// and the members.
+// inspect finds the last entry and the members from the newest restorable snapshot and the log.
 func (s *Dir) inspect() (Recovery, error) {
 	r := Recovery{Cluster: s.identity.Load().ClusterID}
 	list, err := s.Snapshots.List()
@@ -140,8 +139,7 @@ func (s *Dir) firstRestorable(list []*raft.SnapshotMeta) (*raft.SnapshotMeta, er
 	return nil, err
 }
 
-// startIncarnation durably switches the node to a new single-node cluster and writes its Raft
-// state.
+// startIncarnation durably switches the node to a new single-node cluster.
 func (s *Dir) startIncarnation(found *Recovery) (Recovery, error) {
 	var suffix [8]byte
 	rand.Read(suffix[:])

@@ -37,8 +37,7 @@ type SecretSet struct {
 	// Term is the term of the leader that created the set, or 0 if it came from a config file.
 	Term uint64 `json:"term"`
 	Step uint64 `json:"step"`
-	// Secrets are the accepted secrets. The first is used for dialing. There are two during a
-	// rotation.
+	// Secrets holds one accepted secret, or two during a rotation. The first is used for dialing.
 	Secrets [][]byte `json:"secrets"`
 	// Incoming is set if the second secret is about to replace the first. Otherwise the second is
 	// about to be retired.
@@ -209,8 +208,7 @@ func (k *keys) derive() {
 	}
 }
 
-// replace atomically stores r and activates it. The caller must hold k.mu unless k is not shared
-// yet.
+// replace atomically stores r and activates it. The caller must hold k.mu once k is shared.
 func (k *Keyring) replace(r SecretSet) error {
 	if err := k.store.dir.writeSecrets(&r, k.store.key); err != nil {
 		return &WriteError{err}

@@ -77,8 +77,7 @@ func (d *directory) writeSecrets(r *SecretSet, key *seal.Key) error {
 	return nil
 }
 
-// rewriteSecrets encrypts or decrypts the stored set for Rekey. It changes nothing if the master
-// key is wrong.
+// rewriteSecrets encrypts or decrypts the stored set, unless the master key is wrong.
 func (d *directory) rewriteSecrets(master *seal.Key, sealed bool) error {
 	if _, err := os.Stat(d.secretPath()); err != nil || master == nil {
 		return nil //nolint:nilerr // nothing to rewrite

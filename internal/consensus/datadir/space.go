@@ -62,8 +62,7 @@ func (s SpaceLevel) next(free, threshold int64) SpaceLevel {
 	return SpaceOK
 }
 
-// With log retention, a bolt file may use at most 1/boltShare of the volume, because it never
-// shrinks.
+// Log retention lets a bolt file grow to only 1/boltShare of the volume, because it never shrinks.
 const boltShare = 8
 
 // spaceInterval is how often free space is checked. At 500 MB/s, less than half of the default
@@ -141,8 +140,7 @@ func (s *Space) Run(ctx context.Context, changed, reclaim func()) {
 	}
 }
 
-// refresh measures free space and creates or deletes the reserve. It reports whether the level
-// changed.
+// refresh measures free space, updates the reserve and reports whether the level changed.
 func (s *Space) refresh() (changed bool) {
 	v, err := s.cfg.volumeOf(s.dir)
 	if s.unknown.Swap(err != nil) != (err != nil) && err != nil {
@@ -240,8 +238,7 @@ func (s *Space) Free() (bytes int64, reserved bool) {
 // maxSegments limits the number of retained log segments, each of which is an open file.
 const maxSegments = 256
 
-// AllowsRetention reports whether the retained history may grow while leaving space for need more
-// bytes.
+// AllowsRetention reports whether the retained history may grow and still leave need bytes free.
 func (s *Space) AllowsRetention(need int64) bool {
 	dir := filepath.Join(s.dir, raftDir)
 	return s.canRetain.Load() && s.Fits(need) && raftlog.Segments(dir) <= maxSegments && raftlog.BoltSize(dir) <= s.maxBoltBytes.Load()

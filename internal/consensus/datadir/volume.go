@@ -45,7 +45,6 @@ const (
 	minThreshold = 64 << 20 // holds two entries of the default maximum size
 )
 
-// segmentSize returns the log segment size, given the results of volumeOf.
 func segmentSize(v Volume, err error) int {
 	if err != nil {
 		return segmentBytes
@@ -91,7 +90,6 @@ const (
 	maxRetentionHeadroom = 16 << 30
 )
 
-// allowsRetention reports whether the retained history may grow with the given free space.
 func (v *Volume) allowsRetention(free, threshold int64) bool {
 	return free >= max(retentionThresholds*threshold, min(v.Size/retentionShare, maxRetentionHeadroom))
 }

@@ -57,7 +57,6 @@ func (c *rawConn) Read(b []byte) (int, error) { return c.socket.Read(b) }
 // Write implements net.Conn.
 func (c *rawConn) Write(b []byte) (int, error) { return c.socket.Write(b) }
 
-// tune sets the socket options of a TCP connection and wraps it in a rawConn.
 func tune(conn net.Conn) net.Conn {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {

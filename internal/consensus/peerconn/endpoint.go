@@ -36,8 +36,7 @@ type Node interface {
 	Hello() Hello
 	// Admit decides whether to accept an authenticated dialer.
 	Admit(Hello) Verdict
-	// MergeGossip is called for each admitted dialer before its handler runs. An error closes the
-	// connection.
+	// MergeGossip is called for an admitted dialer before its handler. An error disconnects it.
 	MergeGossip(*Hello) error
 	// Rejected is called for each rejected dialer. The hello may be unauthenticated.
 	Rejected(from net.Addr, h *Hello, err *RejectedError)

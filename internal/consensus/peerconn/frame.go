@@ -58,8 +58,7 @@ func (f *Decoder) More() bool { return !f.failed && len(f.rest) > 0 }
 // Failed reports whether a read went past the end of the input.
 func (f *Decoder) Failed() bool { return f.failed }
 
-// take returns the next n bytes. If fewer remain, it marks the decoder as failed and returns up to
-// 8 zero bytes.
+// take returns the next n bytes. If fewer remain, it sets failed and returns up to 8 zero bytes.
 func (f *Decoder) take(n int) []byte {
 	if f.failed || len(f.rest) < n {
 		f.failed = true
@@ -94,5 +93,4 @@ func (f *Decoder) Uint64() uint64 { return binary.BigEndian.Uint64(f.take(8)) }
 // Done reports whether all reads succeeded and the input is exhausted.
 func (f *Decoder) Done() bool { return !f.failed && len(f.rest) == 0 }
 
-// closeConn closes c and ignores the error, because the connection is no longer needed.
 func closeConn(c net.Conn) { _ = c.Close() }

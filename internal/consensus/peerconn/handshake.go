@@ -27,8 +27,7 @@ import (
 // unless TLS is enabled.
 
 const (
-	// HandshakeTimeout is the time limit for the handshake, and for each read or write in
-	// Conn.Respond.
+	// HandshakeTimeout is the time limit for the handshake, and for each I/O call in Conn.Respond.
 	HandshakeTimeout = 2 * time.Second
 	// AnyNode is the node ID that matches whichever node listens at the dialed address.
 	AnyNode = "-"
@@ -176,7 +175,6 @@ func startTimeout(conn net.Conn) (stop func() bool) {
 	return time.AfterFunc(HandshakeTimeout, func() { closeConn(conn) }).Stop
 }
 
-// stopTimeout calls stop and sets *err if the timeout had already expired.
 func stopTimeout(stop func() bool, err *error) {
 	if !stop() && *err == nil {
 		*err = errors.New("handshake timed out")

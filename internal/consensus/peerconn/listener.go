@@ -93,8 +93,7 @@ func (l *listener) track(c net.Conn) bool {
 	return true
 }
 
-// setKey records the key that authenticated a connection. It returns false if the connection has
-// been closed.
+// setKey records the key that authenticated c, and reports whether c is still open.
 func (l *listener) setKey(c net.Conn, key []byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -134,8 +133,7 @@ func (l *listener) beginHandshake(c net.Conn) (evicted bool) {
 	return evicted
 }
 
-// oldestOfBusiest returns the index of the oldest connection from the host with the most
-// connections.
+// oldestOfBusiest returns the index of the oldest connection from the busiest host.
 func oldestOfBusiest(conns []net.Conn) int {
 	from, first := map[string]int{}, 0
 	for _, c := range conns {
@@ -155,7 +153,6 @@ func (l *listener) endHandshake(c net.Conn) {
 	l.mu.handshaking = slices.DeleteFunc(l.mu.handshaking, func(other net.Conn) bool { return other == c })
 }
 
-// trackedConn removes itself from its listener when it is closed.
 type trackedConn struct {
 	net.Conn
 	owner *listener

@@ -105,7 +105,6 @@ func (f *file) writeBlocks(p []byte, at int64) (int, error) {
 	return n, nil
 }
 
-// put writes whole blocks, asynchronously if possible.
 func (f *file) put(p []byte, at int64) error {
 	if f.dir.disk != nil && f.declined < maxDeclined {
 		n, err := f.dir.disk.Write(f.w.Fd(), p, at)
@@ -163,7 +162,6 @@ func (f *file) keepTail(first, end int64) {
 	copy(f.buf[:block], f.buf[f.tailAt-first:])
 }
 
-// wrote advances end, and starts preallocating the next segment once end reaches readyAt.
 func (f *file) wrote(end int64) {
 	f.end = max(f.end, end)
 	if f.readyAt > 0 && f.end >= f.readyAt {

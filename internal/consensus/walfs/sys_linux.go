@@ -20,7 +20,6 @@ func Datasync(f *os.File) error {
 	}
 }
 
-// dropCache evicts f's pages at and after the given offset from the page cache.
 func dropCache(f *os.File, at int64) {
 	_ = unix.Fadvise(int(f.Fd()), at, 0, unix.FADV_DONTNEED) // a failure only slows down writes
 }

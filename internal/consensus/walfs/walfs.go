@@ -165,8 +165,7 @@ func (d *FS) OpenWriter(dir, name string) (types.WritableFile, error) {
 }
 
 // Delete removes a segment in the background, because raft-wal blocks appends during the call.
-// Errors are ignored: the segment is no longer listed, so it is removed when the log is next
-// opened.
+// Errors are ignored, since raft-wal removes unlisted segments when the log is next opened.
 func (d *FS) Delete(dir, name string) error {
 	path := filepath.Join(dir, name)
 	d.mu.Lock()
@@ -214,7 +213,6 @@ func (d *FS) open(path string, end int64) (*file, error) {
 	return f, nil
 }
 
-// openWriter opens a file for direct I/O if that is available, and for buffered writes otherwise.
 func (d *FS) openWriter(path string) (*os.File, error) {
 	flags := os.O_WRONLY
 	if !d.buffered {
