@@ -1,9 +1,9 @@
-// Package docs holds the document that the program prints.
+// Package docs embeds the documentation that the holdfast command prints.
 package docs
 
-import _ "embed" // fills Runbook
+import _ "embed" // for go:embed
 
-// Runbook says what to do when something is wrong. It is Markdown.
+// Runbook is the troubleshooting guide, in Markdown.
 //
 //go:embed runbook.md
 var Runbook string

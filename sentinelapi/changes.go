@@ -33,8 +33,8 @@ func (a api) changes() []*command.Spec {
 	}
 }
 
-// trustReporter is implemented by connections that may be allowed to make changes affecting other
-// clients. Any other connection is untrusted.
+// trustReporter is implemented by connections that can qualify to make changes that affect other
+// clients. Connections that do not implement it are untrusted.
 type trustReporter interface {
 	// Trusted reports whether the client is authenticated or local.
 	Trusted() bool

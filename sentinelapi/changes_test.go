@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/sentinelapi"
 )
 
-// memory implements Settings in memory, and a Source whose views include the options.
+// memory is an in-memory Settings. It is also a Source whose views include the stored options.
 type memory struct {
 	options map[string]sentinelapi.Options
 	params  []sentinelapi.Param
@@ -76,8 +76,8 @@ func text(v resp.Value) string {
 	return strings.TrimRight(string(v.Append(nil, 3)), "\r\n")
 }
 
-// Invalid arguments produce the same errors, in the same order, as in redis-sentinel 7.0.15 (or 7.2
-// where that accepts more). Unsupported changes are rejected only after validation.
+// Invalid arguments produce the same errors, in the same order, as in redis-sentinel 7.0.15.
+// Arguments added in 7.2 are accepted too. Unsupported changes are rejected only after validation.
 func TestArgumentErrorsMatchSentinel(t *testing.T) {
 	const fixed = "-ERR a node monitors only its own cluster; use the master-name directive to set the master names"
 	const config = "-ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET <param> <value> [<param> <value> ...] are supported."
@@ -159,7 +159,7 @@ func TestSetIsReportedBack(t *testing.T) {
 		t.Fatal(got)
 	}
 	if got := text(run(t, m, m, &conn{}, "SENTINEL CKQUORUM sessions")); !strings.HasPrefix(got, "-NOQUORUM 3 usable Sentinels. Not enough available Sentinels to reach the specified quorum") {
-		t.Errorf("CKQUORUM answers %s", got)
+		t.Errorf("CKQUORUM returned %s", got)
 	}
 	want := sentinelapi.Message{Channel: "+set", Payload: "master sessions 127.0.0.1 17101 down-after-milliseconds 5000"}
 	if len(m.events) != 9 || m.events[0] != want {
@@ -174,7 +174,7 @@ func TestSetIsReportedBack(t *testing.T) {
 
 // CONFIG GET lists each matching parameter once, in Redis 7.2 order, ignoring case, and reflects
 // CONFIG SET. Errors from SetParams reach the client.
-func TestConfigShowsWhatIsSet(t *testing.T) {
+func TestConfigGetReflectsConfigSet(t *testing.T) {
 	m := newMemory()
 	ask := func(line string) string { return text(run(t, m, m, &conn{}, "SENTINEL CONFIG "+line)) }
 	all := "['resolve-hostnames' 'no' 'announce-hostnames' 'no' 'announce-ip' '' 'announce-port' '0' 'sentinel-user' '' 'sentinel-pass' '' 'loglevel' 'notice']"
@@ -218,7 +218,7 @@ func TestUntrustedClientsChangeNothing(t *testing.T) {
 // applications to reconnect.
 func TestUntrustedFailoversAreRateLimited(t *testing.T) {
 	for _, tt := range []struct {
-		masterFor int64 // ms
+		masterFor int64 // how long n1 has been master, in ms
 		untrusted bool
 		want      string
 	}{
@@ -291,7 +291,7 @@ func TestInfoCache(t *testing.T) {
 	}
 	v.Master = ""
 	if reply, _ = ask(t, v, "SENTINEL INFO-CACHE mymaster"); text(reply.Elems()[1].Elems()[0]) != "[:0 _]" {
-		t.Errorf("no master ever: %s", text(reply))
+		t.Errorf("before the first master: %s", text(reply))
 	}
 }
 

@@ -38,7 +38,6 @@ func (a api) view(c command.Conn) View {
 	return v.ForClient(ok && s.Secure())
 }
 
-// handler executes a command.
 type handler = func(c command.Conn, args [][]byte) resp.Value
 
 // queries returns the read-only subcommands.

@@ -9,15 +9,15 @@ import (
 // Message is an event to publish on the Sentinel port.
 type Message struct{ Channel, Payload string }
 
-// Diff returns, in order, the events for a change from prev to next. prev is the previous call's
-// next, or the zero View initially. Publish the events only once the new master is serving and
-// SENTINEL replies reflect next. Channels and payloads follow redis.io/docs/management/sentinel,
-// section "Pub/Sub messages".
+// Diff returns, in order, the events for a change from prev to next. Pass the previous call's next
+// as prev, or the zero View on the first call. Publish the events only once the new master is
+// serving and SENTINEL replies reflect next. Channels and payloads follow
+// redis.io/docs/management/sentinel, section "Pub/Sub messages".
 //
 // A master change produces +switch-master, immediately followed by +slave for each replica,
-// including the old master. Recorded views also produce the other failover events. Some events are
-// repeated on channels without the plus sign, which some clients subscribe to by mistake. Per-node
-// events come last.
+// including the old master. If next.Recorded is set, the other failover events are included too.
+// Some events are repeated on channels without the plus sign, which some clients subscribe to by
+// mistake. Per-node events come last.
 func Diff(prev, next View) []Message {
 	was, is := prev.master(), next.master()
 	if !next.MasterKnown || is == nil || was == nil {
@@ -45,8 +45,8 @@ type diff struct {
 	list       []Message
 }
 
-func (d *diff) add(channel string, words ...string) {
-	d.list = append(d.list, Message{channel, strings.Join(words, " ")})
+func (d *diff) add(channel string, parts ...string) {
+	d.list = append(d.list, Message{channel, strings.Join(parts, " ")})
 }
 
 // failover adds the event sequence that Sentinel publishes for a failover.

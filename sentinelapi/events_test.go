@@ -36,7 +36,7 @@ func named(kind string, node, master int) string {
 
 // P8: Diff returns Sentinel's events for node changes and failovers, and lists all replicas
 // immediately after +switch-master.
-func TestDiffReportsChangesOfNodes(t *testing.T) {
+func TestDiffReportsNodeChanges(t *testing.T) {
 	down := func(v *sentinelapi.View) { v.Nodes[2].Down = true }
 	crashed := func(v *sentinelapi.View) {
 		elect(v)
@@ -110,24 +110,24 @@ func TestDiffsAreConsistent(t *testing.T) {
 		})
 		list := sentinelapi.Diff(prev, next)
 		for k, m := range list {
-			words := strings.Fields(m.Payload)
+			parts := strings.Fields(m.Payload)
 			switch {
 			case m.Channel == "+switch-master":
 				for _, s := range list[k+1 : k+3] {
-					if s.Channel != "+slave" || !strings.HasSuffix(s.Payload, words[3]+" "+words[4]) {
+					if s.Channel != "+slave" || !strings.HasSuffix(s.Payload, parts[3]+" "+parts[4]) {
 						t.Fatalf("%d: %v follows %v", i, s, m)
 					}
 				}
-			case m.Channel == "+sdown" && words[0] == "sentinel", m.Channel == "-sdown" && words[0] == "sentinel":
-				if down[words[1]] == (m.Channel == "+sdown") {
+			case m.Channel == "+sdown" && parts[0] == "sentinel", m.Channel == "-sdown" && parts[0] == "sentinel":
+				if down[parts[1]] == (m.Channel == "+sdown") {
 					t.Fatalf("%d: %v is repeated", i, m)
 				}
-				down[words[1]] = m.Channel == "+sdown"
+				down[parts[1]] = m.Channel == "+sdown"
 			}
 		}
 		for _, n := range next.Nodes {
 			if want := n.Down && n.ID != next.Master; down[n.RunID] != want {
-				t.Fatalf("%d: %s down is %t, the events say %t", i, n.ID, want, down[n.RunID])
+				t.Fatalf("step %d: %s has down=%t in the view but %t according to the events", i, n.ID, want, down[n.RunID])
 			}
 		}
 		prev = next

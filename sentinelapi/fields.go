@@ -30,23 +30,23 @@ type instance struct {
 	sDownFor, oDownFor         int64
 }
 
-// flags returns the flags field, which clients filter on. A healthy instance has only its kind.
+// flags returns the flags field, which clients filter on. A healthy instance's only flag is its
+// kind.
 func (i *instance) flags() string {
-	var words []string
+	var parts []string
 	if i.sDown {
-		words = append(words, "s_down")
+		parts = append(parts, "s_down")
 	}
 	if i.oDown {
-		words = append(words, "o_down")
+		parts = append(parts, "o_down")
 	}
-	words = append(words, i.kind)
+	parts = append(parts, i.kind)
 	if i.sDown || i.disconnected {
-		words = append(words, "disconnected")
+		parts = append(parts, "disconnected")
 	}
-	return strings.Join(words, ",")
+	return strings.Join(parts, ",")
 }
 
-// describe returns the common fields.
 func (i *instance) describe() fields {
 	f := make(fields, 0, 50)
 	f.text("name", i.name)

@@ -36,9 +36,9 @@ func recorded(t *testing.T) []exchange {
 	})
 	for pair := range slices.Chunk(lines, 2) {
 		var e exchange
-		words := strings.SplitN(pair[0], " ", 3)
-		e.state, e.command = words[0], words[2]
-		if e.proto, err = strconv.Atoi(words[1]); err != nil {
+		parts := strings.SplitN(pair[0], " ", 3)
+		e.state, e.command = parts[0], parts[2]
+		if e.proto, err = strconv.Atoi(parts[1]); err != nil {
 			t.Fatal(err)
 		}
 		if err := json.Unmarshal([]byte(pair[1]), &e.reply); err != nil {

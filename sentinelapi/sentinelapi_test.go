@@ -38,14 +38,14 @@ func TestGetMasterAddrClosesWithoutMaster(t *testing.T) {
 	v.MasterKnown = false
 	reply, c := ask(t, v, "SENTINEL get-master-addr-by-name mymaster")
 	if reply.Kind() != resp.KindNone || !c.closed {
-		t.Errorf("answered %v, closed %t, want nothing and closed", reply, c.closed)
+		t.Errorf("got reply %v, closed %t; want no reply and a closed connection", reply, c.closed)
 	}
 	if reply, c = ask(t, v, "SENTINEL GET-MASTER-ADDR-BY-NAME other"); reply.Kind() != resp.KindNullArray || c.closed {
-		t.Errorf("another name: answered %v, closed %t, want null", reply, c.closed)
+		t.Errorf("unknown name: got reply %v, closed %t; want null", reply, c.closed)
 	}
 	v.MasterKnown, v.Master = true, ""
 	if reply, c = ask(t, v, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"); reply.Kind() != resp.KindNone || !c.closed {
-		t.Errorf("a master that is not a member: answered %v, closed %t", reply, c.closed)
+		t.Errorf("master is not a member: got reply %v, closed %t", reply, c.closed)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestDescriptionsShowTheView(t *testing.T) {
 	})
 }
 
-// A confirmed master that only this node cannot reach is subjectively down.
+// If only this node cannot reach a confirmed master, it reports the master as subjectively down.
 func TestUnreachableMasterIsSubjectivelyDown(t *testing.T) {
 	v := setup()
 	v.Self = "n2"
@@ -113,12 +113,12 @@ func TestUnreachableMasterIsSubjectivelyDown(t *testing.T) {
 	reply, _ := ask(t, v, "SENTINEL MASTER mymaster")
 	expect(t, reply, map[string]string{"flags": "s_down,master,disconnected", "s-down-time": "10", "o-down-time": "<none>"})
 	if info := sentinelapi.InfoSection(v); !strings.Contains(info, ",status=sdown,") {
-		t.Errorf("INFO says %q", info)
+		t.Errorf("got INFO %q", info)
 	}
 }
 
 // CKQUORUM returns Redis's errors for a missing quorum and a missing majority.
-func TestCkquorumReportsWhatIsMissing(t *testing.T) {
+func TestCkquorumErrors(t *testing.T) {
 	tests := []struct {
 		down, quorum int
 		want         string
@@ -144,7 +144,7 @@ func TestCkquorumReportsWhatIsMissing(t *testing.T) {
 }
 
 // MYID returns the node's run ID, and SENTINELS omits the node itself.
-func TestMyIDIsTheRunIDOfTheNode(t *testing.T) {
+func TestMyIDReturnsRunID(t *testing.T) {
 	v := setup()
 	v.Self = "n3"
 	reply, _ := ask(t, v, "SENTINEL MYID")
@@ -235,7 +235,7 @@ func TestDiffAnnouncesChanges(t *testing.T) {
 }
 
 // For any sequence of views, the last +switch-master names the current master.
-func TestDiffsLeadToTheMaster(t *testing.T) {
+func TestLastSwitchNamesCurrentMaster(t *testing.T) {
 	steps := []struct {
 		master string
 		known  bool
@@ -265,7 +265,7 @@ func TestDiffsLeadToTheMaster(t *testing.T) {
 		if reply, _ := ask(t, next, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"); step.known {
 			got := string(reply.Elems()[0].Bytes()) + " " + string(reply.Elems()[1].Bytes())
 			if got != last {
-				t.Errorf("events lead to %s, the query to %s", last, got)
+				t.Errorf("the events name %s as master, but the query returned %s", last, got)
 			}
 		}
 		prev = next

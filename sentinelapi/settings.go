@@ -30,7 +30,8 @@ type Settings interface {
 type configParam struct {
 	name  string
 	valid func(value string) bool
-	// unused parameters are always empty, because peers authenticate with the cluster secret.
+	// unused marks a parameter that is always empty, because peers authenticate with the cluster
+	// secret instead.
 	unused bool
 }
 

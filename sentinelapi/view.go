@@ -39,11 +39,11 @@ type View struct {
 	Options map[string]Options
 }
 
-// Options holds the values set by SENTINEL SET; 0 means unset. They are reported back and CKQUORUM
+// Options holds the values set by SENTINEL SET; 0 means unset. They appear in replies, and CKQUORUM
 // uses Quorum, but they do not affect elections.
 type Options struct {
-	DownAfter       int64 // ms
-	FailoverTimeout int64 // ms
+	DownAfter       int64 // in milliseconds
+	FailoverTimeout int64 // in milliseconds
 	ParallelSyncs   int
 	Quorum          int
 }
@@ -78,13 +78,13 @@ type Node struct {
 	Sentinel     Addr   // advertised address of the Sentinel port
 	Contact      int64  // time since the last ping response; 0 for the local node
 	Down         bool   // no contact for longer than DownAfter, or known to be stopped
-	DownFor      int64  // how long it has been Down
-	Deposed      bool   // it was master when it went Down, and has not recovered since
+	DownFor      int64  // how long Down has been true
+	Deposed      bool   // the node was master when it went down and has not recovered
 	Process      uint64 // changes on every restart; 0 if unknown
-	RoleFor      int64  // how long it has had its current role
+	RoleFor      int64  // how long the node has had its current role
 	Offset       int64  // reported as slave-repl-offset
-	Disconnected bool   // its connection was lost; reported as disconnected
-	LinkUp       bool   // it is replicating from the master
+	Disconnected bool   // the connection to the node was lost
+	LinkUp       bool   // the node is replicating from the master
 	LinkDown     int64  // how long LinkUp has been false
 	Priority     int    // reported as slave-priority; 0 means never promote
 }
@@ -126,7 +126,6 @@ type Source interface {
 // master returns the current or last known master, or nil.
 func (v *View) master() *Node { return v.node(v.Master) }
 
-// node returns the node with the given ID, or nil.
 func (v *View) node(id string) *Node {
 	i := slices.IndexFunc(v.Nodes, func(n Node) bool { return n.ID == id })
 	if i < 0 || id == "" {

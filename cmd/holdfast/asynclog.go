@@ -13,14 +13,14 @@ import (
 // Write is safe for concurrent use.
 type asyncWriter struct {
 	out     io.Writer
-	queue   chan []byte // nil marks the end
+	queue   chan []byte // a nil line tells run to exit
 	dropped atomic.Int64
 	done    chan struct{}
 }
 
 const (
 	maxLines     = 4096            // queue capacity
-	flushTimeout = 2 * time.Second // for writing the queued lines on close
+	flushTimeout = 2 * time.Second // how long close waits for queued lines to be written
 )
 
 func newAsyncWriter(out io.Writer) *asyncWriter {

@@ -15,14 +15,15 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/backup"
 )
 
-// snapshotInterval is the time between the full snapshots that save adds.
+// snapshotInterval is how often "backup save" includes a full snapshot.
 const snapshotInterval = 24 * time.Hour
 
 // backupCall holds the arguments of a "holdfast backup" subcommand.
 type backupCall struct {
-	prog       program
-	store      backup.Store
-	cfg        *config.Config // of a stopped node; if Dir is empty, save reads from server
+	prog  program
+	store backup.Store
+	// Locates a stopped node's files; if Dir is empty, save reads from server.
+	cfg        *config.Config
 	server     server
 	recipients []string
 	identity   string
@@ -80,7 +81,7 @@ keep backups that no node can modify.` + connectionHelp,
 	return cmd
 }
 
-// subcommand completes cmd as a command that opens the backup location and then calls run.
+// subcommand configures cmd to open the backup location and then call run.
 func (c *backupCall) subcommand(run func(ctx context.Context) error, cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if len(args) != 1 {
@@ -112,7 +113,6 @@ func (c *backupCall) list(ctx context.Context) error {
 	return nil
 }
 
-// printGaps prints the time ranges that no backup covers.
 func (c *backupCall) printGaps(all []backup.Backup) {
 	for _, gap := range backup.Gaps(all) {
 		fmt.Fprintf(c.prog.stdout, "%s to %s: no backup of cluster %s\n", formatSeconds(gap.From), formatSeconds(gap.To), gap.Cluster)
@@ -180,12 +180,11 @@ func (c *backupCall) save(ctx context.Context) error {
 	return c.list(ctx)
 }
 
-// offlineBackupNote is printed after a backup from a stopped node's data directory.
 const offlineBackupNote = `This backup comes from a single node's files. If that node lost contact with the cluster before it
-stopped, its last entries were never acknowledged, so it is stored separately from the cluster's backups.
+stopped, its last entries were never acknowledged, so the backup is stored separately from the cluster's backups.
 `
 
-// saveRunning saves the log of a running node.
+// saveRunning updates the backup from a running node's log.
 func (c *backupCall) saveRunning(ctx context.Context, w *backup.Writer) error {
 	conn, err := c.server.dial(ctx, c.prog.environ)
 	if err != nil {

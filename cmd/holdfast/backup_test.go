@@ -17,7 +17,7 @@ type shortLog struct{}
 func (shortLog) Last() uint64 { return 1 }
 
 func (shortLog) Entry(uint64) (backup.Entry, error) {
-	// A Raft-internal entry.
+	// Type 1 is a Raft no-op entry.
 	return backup.Entry{Index: 1, Term: 1, Type: 1, At: 1_800_000_000_000}, nil
 }
 

@@ -22,7 +22,6 @@ const (
 	installDir = "/etc/holdfast"
 )
 
-// certsOptions holds the flags of "holdfast certs".
 type certsOptions struct {
 	dir                   string
 	nodes, clients        []string
@@ -97,7 +96,6 @@ func (o certsOptions) run(out io.Writer, now time.Time) error {
 	return nil
 }
 
-// requests returns the certificate requests for the --node and --client flags.
 func (o certsOptions) requests() (requests []pki.Request) {
 	for _, node := range o.nodes {
 		name, addresses, given := strings.Cut(node, "=")
@@ -113,7 +111,7 @@ func (o certsOptions) requests() (requests []pki.Request) {
 	return requests
 }
 
-// merge combines two lists of requests; named overrides entries of existing with the same name.
+// merge combines two lists of requests. If a name is in both, the request in named wins.
 func merge(existing, named []pki.Request) []pki.Request {
 	existing = slices.DeleteFunc(existing, func(p pki.Request) bool {
 		return slices.ContainsFunc(named, func(n pki.Request) bool { return n.Name == p.Name })
@@ -123,7 +121,7 @@ func merge(existing, named []pki.Request) []pki.Request {
 
 // printIssued lists the issued certificates and explains how to install them.
 func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fresh bool) {
-	short := false // validity was cut short by the CA's expiry
+	short := false // set if the CA's expiry shortened a certificate's validity
 	for _, c := range list {
 		kind := "client"
 		if c.Node {
@@ -155,7 +153,6 @@ func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fre
 	fmt.Fprint(out, "Running nodes reload the new files without a restart.\n")
 }
 
-// printTLSSetup explains how to configure nodes and clients for TLS.
 func printTLSSetup(out io.Writer, list []pki.Issued) {
 	fmt.Fprint(out, "\nAdd these lines to the configuration of every node:\n")
 	for _, line := range tlsOnlyDirectives {

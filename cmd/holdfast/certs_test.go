@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// One command issues all certificates and prints valid directives for them. Another renews them.
+// The first run issues all certificates and prints valid directives for them. Later runs renew
+// them.
 func TestCertsIssuesAndRenews(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	o := runProgram(t, nil, nil, "certs", "--dir", dir, "--node", "n1=10.0.0.1,n1.example", "--node", "n2=10.0.0.2", "--client", "app")
@@ -34,11 +35,11 @@ func TestCertsIssuesAndRenews(t *testing.T) {
 
 	o = runProgram(t, nil, nil, "certs", "--dir", dir)
 	if o.code != exitOK || strings.Count(o.stdout, "valid until") != 3 || !strings.Contains(o.stdout, "without a restart") {
-		t.Errorf("renewed with exit code %d: %s%s", o.code, o.stdout, o.stderr)
+		t.Errorf("renewal: exit code %d: %s%s", o.code, o.stdout, o.stderr)
 	}
 	o = runProgram(t, nil, nil, "certs", "--dir", dir, "--new-authority")
 	if o.code != exitOK || strings.Count(o.stdout, "valid until") != 3 || !strings.Contains(o.stdout, "previous.*") {
-		t.Errorf("replaced the authority with exit code %d: %s%s", o.code, o.stdout, o.stderr)
+		t.Errorf("--new-authority: exit code %d: %s%s", o.code, o.stdout, o.stderr)
 	}
 }
 

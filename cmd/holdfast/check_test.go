@@ -12,15 +12,15 @@ import (
 // without starting a node.
 func TestCheckConfig(t *testing.T) {
 	dir := t.TempDir()
-	location := func(name, text string) string {
+	writeConf := func(name, text string) string {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		return path
 	}
-	redis := location("redis.conf", "port 7000\nappendfsync everysec\nrequirepass s3cret\nsyslog-enabled yes\nreplicaof 10.0.0.1 7000\n")
-	sentinel := location("sentinel.conf", "port 27000\nsentinel monitor sessions 10.0.0.1 7000 2\nsentinel auth-pass sessions s3cret\n")
+	redis := writeConf("redis.conf", "port 7000\nappendfsync everysec\nrequirepass s3cret\nsyslog-enabled yes\nreplicaof 10.0.0.1 7000\n")
+	sentinel := writeConf("sentinel.conf", "port 27000\nsentinel monitor sessions 10.0.0.1 7000 2\nsentinel auth-pass sessions s3cret\n")
 	o := runProgram(t, nil, nil, "check-config", sentinel, redis, "--metrics-port", "0")
 	if o.code != exitOK || o.cfg != nil || o.stderr != "" {
 		t.Fatalf("got %+v", o)
@@ -37,13 +37,13 @@ func TestCheckConfig(t *testing.T) {
 	if strings.Contains(o.stdout, "s3cret") {
 		t.Errorf("output contains a password:\n%s", o.stdout)
 	}
-	wrong := location("wrong.conf", "port 7000\nprot 5\nloadmodule /a.so\n")
+	wrong := writeConf("wrong.conf", "port 7000\nprot 5\nloadmodule /a.so\n")
 	o = runProgram(t, nil, nil, "check-config", wrong)
 	if o.code == exitOK || !strings.Contains(o.stdout, "honored") || !strings.Contains(o.stderr, wrong+":2: unknown directive 'prot'") ||
 		!strings.Contains(o.stderr, wrong+":3: loadmodule") {
 		t.Errorf("got %+v", o)
 	}
-	invalid := location("unfit.conf", "user a on >s3cret db=1\ntls-port 6380\ntls-cert-file /nowhere.crt\ntls-key-file /nowhere.key\nbackup-to s3://bucket\n")
+	invalid := writeConf("unfit.conf", "user a on >s3cret db=1\ntls-port 6380\ntls-cert-file /nowhere.crt\ntls-key-file /nowhere.key\nbackup-to s3://bucket\n")
 	o = runProgram(t, nil, nil, "check-config", invalid)
 	if o.code == exitOK || !strings.Contains(o.stderr, "user a: rules about databases") || !strings.Contains(o.stderr, "/nowhere.crt") ||
 		!strings.Contains(o.stderr, "backup-to: the bucket URL must have the form") {

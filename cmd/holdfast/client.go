@@ -26,7 +26,7 @@ type server struct {
 	name              string // TLS server name; "" for the host in addr
 }
 
-// connectionHelp ends the help text of commands that connect to a node.
+// connectionHelp is appended to the help text of commands that connect to a node.
 const connectionHelp = `
 
 The password is read from REDISCLI_AUTH or, if that is unset, HOLDFAST_REQUIREPASS.`
@@ -41,7 +41,6 @@ const (
 // second lets commands run unchanged in a node's own environment.
 var passwordVars = [...]string{"REDISCLI_AUTH", config.EnvName("requirepass")}
 
-// addFlags registers the connection flags.
 func (s *server) addFlags(set *pflag.FlagSet) {
 	set.StringVar(&s.addr, "server", defaultServer, "data port of any node, as `HOST:PORT`")
 	set.StringVar(&s.user, "user", "", "authenticate as the ACL user `NAME`")
@@ -53,7 +52,7 @@ func (s *server) addFlags(set *pflag.FlagSet) {
 	set.BoolVar(&s.insecure, "insecure", false, "skip TLS certificate verification")
 }
 
-// attach completes cmd as a command that takes no arguments and connects to s.
+// attach adds the connection flags to cmd and makes it call run. The command takes no arguments.
 func (s *server) attach(cmd *cobra.Command, run func(ctx context.Context) error) *cobra.Command {
 	cmd.Long += connectionHelp
 	cmd.Args = noArgs
@@ -128,7 +127,7 @@ func (s *server) login(ctx context.Context, c *connection, environ []string) err
 	}
 	_, err := c.do(ctx, "AUTH", cmp.Or(s.user, "default"), password)
 	if err != nil && s.user == "" && strings.Contains(err.Error(), "without any password configured") {
-		return nil // the variable is meant for another server
+		return nil // the password must be meant for another server
 	}
 	return err
 }
@@ -137,7 +136,7 @@ func (s *server) login(ctx context.Context, c *connection, environ []string) err
 type connection struct {
 	net.Conn
 	in     *bufio.Reader
-	secure bool // uses TLS
+	secure bool // the connection uses TLS
 }
 
 // do sends a command and returns the reply, or a resp.Error for an error reply. Canceling ctx

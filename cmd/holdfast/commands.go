@@ -40,7 +40,7 @@ func normalizeArgs(root *cobra.Command, args []string) []string {
 	case args[0] == "-v" || args[0] == "--version":
 		return []string{"version"}
 	case strings.HasPrefix(args[0], "-"):
-		// Keep cobra from taking a directive's value for a subcommand, as in --bind a backup.
+		// Prevent cobra from mistaking a directive's value for a subcommand, as in --bind a backup.
 		return append([]string{"--"}, args...)
 	}
 	if cmd, rest, _ := root.Find(args); cmd != root && slices.Equal(rest, []string{"help"}) {
@@ -98,7 +98,7 @@ Run "holdfast COMMAND --help" for a command's flags and examples, and
 `)
 }
 
-// suggestCommand rejects a first argument that is not a file and resembles a command name.
+// suggestCommand rejects a first argument that looks like a misspelled command and is not a file.
 func suggestCommand(root *cobra.Command, args []string) error {
 	if len(args) == 0 || !namePattern.MatchString(args[0]) || strings.HasPrefix(args[0], "-") {
 		return nil
@@ -146,7 +146,7 @@ func completionCommand() *cobra.Command {
 // commandGroup makes cmd a parent that only dispatches to its subcommands.
 func commandGroup(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
 	cmd.AddCommand(subcommands...)
-	cmd.FParseErrWhitelist.UnknownFlags = true // report the subcommand, not its flags
+	cmd.FParseErrWhitelist.UnknownFlags = true // report an unknown subcommand rather than its flags
 	cmd.RunE = func(*cobra.Command, []string) error {
 		var names []string
 		for _, sub := range subcommands {

@@ -44,7 +44,7 @@ func TestEveryCommandAndFlagIsDocumented(t *testing.T) {
 
 func TestRootHelpFitsOnOneScreen(t *testing.T) {
 	help := runProgram(t, nil, nil, "--help").stdout
-	lines := strings.Split(help, "\n") // the last, empty one is the next prompt
+	lines := strings.Split(help, "\n") // the empty last element leaves a line for the shell prompt
 	if len(lines) > 24 || slices.ContainsFunc(lines, func(line string) bool { return len(line) > 80 }) {
 		t.Errorf("the help exceeds 80x24:\n%s", help)
 	}

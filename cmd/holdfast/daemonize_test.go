@@ -28,7 +28,7 @@ func TestDaemonize(t *testing.T) {
 		}, more...)
 		cmd := exec.CommandContext(t.Context(), os.Args[0], args...)
 		cmd.Env = append(os.Environ(), asProgram+"=1")
-		out, err := cmd.CombinedOutput() // returns once the node has detached from the output
+		out, err := cmd.CombinedOutput() // returns once the node has closed its stdout and stderr
 		return string(out), err
 	}
 	if out, err := run("--pidfile", pidfile); err != nil || !strings.Contains(out, "msg=starting") {
@@ -43,7 +43,7 @@ func TestDaemonize(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = syscall.Kill(pid, syscall.SIGKILL) })
-	testkit.MustDial(t, testkit.Loopback(port)) // already listening
+	testkit.MustDial(t, testkit.Loopback(port)) // must succeed without retries
 	if session, err := syscall.Getpgid(pid); err != nil || session != pid {
 		t.Errorf("process %d is in group %d, %v", pid, session, err)
 	}

@@ -19,7 +19,8 @@ import (
 const directiveArgs = "[FILE] [--DIRECTIVE VALUE]..."
 
 // withDirectives makes cmd accept directives in addition to its own flags. pflag cannot parse
-// redis-server's syntax (--bind a b), so run receives those arguments unparsed, for config.Args.
+// redis-server's syntax (--bind a b), so run receives the directives unparsed and passes them to
+// config.Args.
 func withDirectives(cmd *cobra.Command, run func(ctx context.Context, args []string) error) *cobra.Command {
 	cmd.DisableFlagParsing, cmd.DisableFlagsInUseLine = true, true
 	cmd.ValidArgsFunction = completeDirectives
@@ -33,7 +34,7 @@ func withDirectives(cmd *cobra.Command, run func(ctx context.Context, args []str
 	return cmd
 }
 
-// parseOwnFlags parses the arguments that flags defines and returns the others.
+// parseOwnFlags parses the arguments that belong to flags and returns the remaining ones.
 func parseOwnFlags(flags *pflag.FlagSet, args []string) (rest []string, err error) {
 	if slices.Contains(args, "--help") || slices.Contains(args, "-h") {
 		return nil, pflag.ErrHelp
@@ -71,7 +72,7 @@ func completeDirectives(_ *cobra.Command, _ []string, typed string) (list []cobr
 	return list, cobra.ShellCompDirectiveDefault
 }
 
-// loadConfig loads the configuration from the environment and arguments of the form directiveArgs.
+// loadConfig loads the configuration from the environment and from args; see directiveArgs.
 func (p program) loadConfig(args []string) (*config.Config, error) {
 	files, flags, err := config.Args(args)
 	if err != nil {
@@ -102,7 +103,8 @@ func localHosts() (hosts []string) {
 	if name, err := os.Hostname(); err == nil {
 		hosts = append(hosts, name)
 	}
-	addrs, _ := net.InterfaceAddrs() // on error, master-name must select the master
+	// Without addresses, the operator must set master-name explicitly.
+	addrs, _ := net.InterfaceAddrs()
 	for _, addr := range addrs {
 		if ip, ok := addr.(*net.IPNet); ok {
 			hosts = append(hosts, ip.IP.String())

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// healthTimeout applies to each endpoint.
+// healthTimeout is the timeout for each endpoint that healthcheck queries.
 const healthTimeout = 3 * time.Second
 
 func (p program) healthcheckCommand() *cobra.Command {

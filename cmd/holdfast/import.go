@@ -19,7 +19,6 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// importOptions holds the flags of "holdfast import".
 type importOptions struct {
 	path                string
 	replace, acceptLoss bool
@@ -58,7 +57,7 @@ success, 1 on failure and 2 for invalid arguments.`,
 	})
 }
 
-// run validates all records before it writes any.
+// run performs the import. It validates all records before writing any.
 func (o importOptions) run(ctx context.Context, p program) error {
 	preferOOMKill()
 	w := &writer{server: o.server, environ: p.environ, known: []string{o.server.addr}}
@@ -96,7 +95,7 @@ func (o importOptions) run(ctx context.Context, p program) error {
 	return nil
 }
 
-// Limits of a batch. After an error, the whole batch is retried.
+// Maximum size of a batch of records. After an error, the whole batch is retried.
 const (
 	maxBatchRecords = 10_000
 	maxBatchBytes   = 4 << 20
@@ -144,7 +143,7 @@ func (o importOptions) copy(ctx context.Context, p program, data *redisfiles.Dat
 // target holds the cluster's limits and state that affect an import.
 type target struct {
 	databases int
-	maxBytes  int64 // maximum size of an element
+	maxBytes  int64 // maximum size of a string or collection element
 	now       int64 // cluster time, in Unix ms
 	hasKeys   bool
 }
@@ -183,7 +182,7 @@ type recordStats struct {
 	target             target
 	kinds              [len(kindNames)]int
 	libraries, expired int
-	lost               map[string]int // by reason
+	lost               map[string]int // number of records that cannot be imported, by reason
 }
 
 func (c *recordStats) add(r *rdb.Record) error {
@@ -239,7 +238,8 @@ func (c *recordStats) report(out io.Writer, path string, data *redisfiles.Data) 
 
 // target queries the master for its limits and state.
 func (w *writer) target(ctx context.Context) (t target, err error) {
-	// Check the permission for SELECT up front; without it, keys would go to the wrong database.
+	// Check up front that the user may run SELECT. Otherwise keys would be written to the wrong
+	// database.
 	if _, err := w.conn.do(ctx, "SELECT", "0"); err != nil {
 		return t, err
 	}
@@ -286,6 +286,6 @@ func isRetryable(err error) bool {
 	if !errors.As(err, &replyErr) {
 		return true // connection error
 	}
-	word, _, _ := strings.Cut(string(replyErr), " ")
-	return slices.Contains(retryableCodes, word)
+	code, _, _ := strings.Cut(string(replyErr), " ")
+	return slices.Contains(retryableCodes, code)
 }

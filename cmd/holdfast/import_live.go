@@ -86,9 +86,9 @@ func (p program) importAbortCommand() *cobra.Command {
 	return p.sendToMaster(&cobra.Command{
 		Use:   "abort",
 		Short: "Cancel the import and empty the cluster",
-		Long: `Cancel an import before its cutover. The source keeps serving, and the cluster is
+		Long: `Cancel an import before its cutover. The source keeps running, and the cluster is
 emptied. The cluster keeps rejecting writes, because applications may already point
-to it. Start another import, or abort again to use it without the source's sessions.`,
+to it. Start another import, or abort a second time to use the empty cluster.`,
 		Example: "  holdfast import abort --server 10.0.0.4:6379",
 	}, fixedRequest("IMPORT", "abort"))
 }

@@ -60,7 +60,7 @@ func writes(commands []string) (list []string) {
 	return list
 }
 
-// Nothing is written unless everything can be imported or the operator has confirmed.
+// Nothing is written if the cluster has keys or some data would be lost, unless a flag allows it.
 func TestImportRequiresConfirmation(t *testing.T) {
 	all := writeAOF(t, "SET k v PXAT 1800000001000", "SET due v PXAT 1800000000000", "SELECT 1", "RPUSH l a")
 	some := writeAOF(t, "SET k v", "XADD s 1-1 f v", "SET long "+strings.Repeat("v", 101), "SELECT 4", "SET k v")
@@ -89,7 +89,8 @@ func TestImportRequiresConfirmation(t *testing.T) {
 				t.Errorf("%s: %q is not in\n%s", c.name, want, out)
 			}
 		}
-		want := append([]string{"SELECT 0"}, c.writes...) // the permission check
+		// The import first checks that SELECT is permitted.
+		want := append([]string{"SELECT 0"}, c.writes...)
 		if got := writes(received()); !slices.Equal(got, want) {
 			t.Errorf("%s: wrote %q, want %q", c.name, got, want)
 		}

@@ -12,8 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// sendToMaster completes cmd as a command that sends one request to the master and prints the
-// reply.
+// sendToMaster configures cmd to send one request to the master and print the reply.
 func (p program) sendToMaster(cmd *cobra.Command, build func() (request []string, err error)) *cobra.Command {
 	var s server
 	return s.attach(cmd, func(ctx context.Context) error {
@@ -36,8 +35,8 @@ func appendIf(request []string, cond bool, args ...string) []string {
 	return request
 }
 
-// printReply prints a string reply, or an array reply as name-value pairs. It passes err through
-// without the generic ERR prefix.
+// printReply prints a string reply, or an array reply as name-value pairs. If err is not nil,
+// printReply returns it without the generic ERR prefix instead.
 func (p program) printReply(reply resp.Value, err error) error {
 	if err != nil {
 		return errors.New(strings.TrimPrefix(err.Error(), "ERR "))
@@ -52,7 +51,7 @@ func (p program) printReply(reply resp.Value, err error) error {
 	return nil
 }
 
-// doOnMaster sends a command to the master of the server's cluster.
+// doOnMaster sends a command to the master, which it locates through s.
 func (s *server) doOnMaster(ctx context.Context, environ []string, args ...string) (resp.Value, error) {
 	c, err := s.dial(ctx, environ)
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 
 // pitrOptions holds the flags that export and restore share.
 type pitrOptions struct {
-	past          pitr.Target
-	timeFlag      string // name of the flag that sets at
+	target        pitr.Target
+	timeFlag      string // "at" for restore, "until" for export
 	at, deadlines string
 }
 
@@ -27,27 +27,27 @@ func (o *pitrOptions) flags(timeFlag string) *pflag.FlagSet {
 	o.timeFlag = timeFlag
 	set := newFlagSet()
 	set.StringVar(&o.at, timeFlag, "", "point in cluster `TIME`, such as 2026-12-17T20:14:03Z")
-	set.StringArrayVar(&o.past.Match, "match", nil, "only keys that match the glob `PATTERN` (repeatable)")
-	set.StringArrayVar(&o.past.Removed, "keep-removed", nil,
+	set.StringArrayVar(&o.target.Match, "match", nil, "only keys that match the glob `PATTERN` (repeatable)")
+	set.StringArrayVar(&o.target.Removed, "keep-removed", nil,
 		"omit keys deleted after TIME by `COMMAND[:USER]`, such\nas DEL:app (repeatable); \"none\" omits nothing")
 	set.StringVar(&o.deadlines, "deadlines", "keep",
 		"`MODE` for expire times: keep them, or shift them by\nthe time elapsed since TIME")
-	set.StringVar(&o.past.Identity, "identity", "", "age identity `FILE` for encrypted backups")
-	set.StringVar(&o.past.Cluster, "cluster", "", "cluster `ID`, if the backups cover several clusters")
+	set.StringVar(&o.target.Identity, "identity", "", "age identity `FILE` for encrypted backups")
+	set.StringVar(&o.target.Cluster, "cluster", "", "cluster `ID`, if the backups cover several clusters")
 	return set
 }
 
 func (o *pitrOptions) addIgnoreLater(set *pflag.FlagSet) {
-	set.BoolVar(&o.past.IgnoreLater, "ignore-later", false,
+	set.BoolVar(&o.target.IgnoreLater, "ignore-later", false,
 		"do not replay the log after TIME, in case it causes a\ncrash; later deletions are then not reported")
 }
 
-// validate checks the flags and completes o.past.
+// validate checks the flags and stores their parsed values in o.target.
 func (o *pitrOptions) validate() (err error) {
-	if o.past.At, err = time.Parse(time.RFC3339, o.at); err != nil {
+	if o.target.At, err = time.Parse(time.RFC3339, o.at); err != nil {
 		return usagef("--%s needs a time such as 2026-12-17T20:14:03Z", o.timeFlag)
 	}
-	if o.past.Shift = o.deadlines == "shift"; !o.past.Shift && o.deadlines != "keep" && o.deadlines != "" {
+	if o.target.Shift = o.deadlines == "shift"; !o.target.Shift && o.deadlines != "keep" && o.deadlines != "" {
 		return usagef("--deadlines must be keep or shift")
 	}
 	return nil
@@ -85,8 +85,8 @@ encrypted, also set --encryption-key-file.`,
 			return err
 		}
 		preferOOMKill()
-		o.past.Dir = cfg.Dir
-		_, report, err := p.export(ctx, cfg, p.warningLogger(), o.past, p.stdout)
+		o.target.Dir = cfg.Dir
+		_, report, err := p.export(ctx, cfg, p.warningLogger(), o.target, p.stdout)
 		fmt.Fprint(p.stderr, report)
 		return err
 	})
@@ -96,7 +96,6 @@ encrypted, also set --encryption-key-file.`,
 	return cmd
 }
 
-// restoreOptions holds the flags of "holdfast restore".
 type restoreOptions struct {
 	pitrOptions
 	server                  server
@@ -120,7 +119,7 @@ that ended after the copy was made are then restored too.`
 func (p program) restoreCommand() *cobra.Command {
 	var o restoreOptions
 	common, offline, online := newFlagSet(), newFlagSet(), newFlagSet()
-	common.StringVar(&o.past.Dir, "from", "", "data directory or backup location to use as the `SOURCE`")
+	common.StringVar(&o.target.Dir, "from", "", "data directory or backup location to use as the `SOURCE`")
 	common.AddFlagSet(o.flags("at"))
 	o.addIgnoreLater(offline)
 	offline.Lookup("ignore-later").Usage += " (--dir only)"
@@ -128,7 +127,7 @@ func (p program) restoreCommand() *cobra.Command {
 	online.BoolVar(&o.withPresent, "with-present", false, "include keys that SOURCE never deleted (--server only)")
 	online.StringVar(&o.keyFile, "encryption-key-file", "", "key `FILE` of an encrypted data directory")
 	o.server.addFlags(online)
-	online.Lookup("server").DefValue = "" // it selects the mode, so it has no default
+	online.Lookup("server").DefValue = "" // --server selects the mode, so do not show a default
 	cmd := withDirectives(&cobra.Command{
 		Use:   "restore --from SOURCE --at TIME (--server HOST:PORT | --dir NEW) [flags]",
 		Short: "Restore keys as of a point in time",
@@ -140,8 +139,8 @@ func (p program) restoreCommand() *cobra.Command {
 	}, nil)
 	cmd.Flags().SortFlags = false
 	cmd.Flags().AddFlagSet(newFlagSet(common, offline, online))
-	// Each mode parses only its own flags, because --user and --encryption-key-file are also
-	// directives.
+	// Each mode parses only its own flags, because --user and --encryption-key-file are flags with
+	// --server but directives with --dir.
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		flags, run := offline, p.restoreOffline
 		if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg+"=", "--server=") }) {
@@ -167,22 +166,22 @@ func (p program) restoreOffline(ctx context.Context, o *restoreOptions, args []s
 	if err != nil {
 		return "", err
 	}
-	if o.past.Dir == "" {
+	if o.target.Dir == "" {
 		return "", errMissingFrom
 	}
-	return p.restore(ctx, cfg, p.warningLogger(), o.past, o.withSystem)
+	return p.restore(ctx, cfg, p.warningLogger(), o.target, o.withSystem)
 }
 
 // restoreOnline writes keys to a running cluster over client connections.
 func (p program) restoreOnline(ctx context.Context, o *restoreOptions, args []string) (report string, err error) {
 	if len(args) > 0 {
-		return "", usagef("unknown flag or argument; --server excludes config files, directives, --with-system and --ignore-later")
+		return "", usagef("unknown flag or argument; --server cannot be combined with config files, directives, --with-system or --ignore-later")
 	}
-	if o.past.Dir == "" {
+	if o.target.Dir == "" {
 		return "", usageError{errMissingFrom}
 	}
 	cfg := config.Default()
 	cfg.EncryptionKeyFile = o.keyFile
-	o.past.Into = &pitr.LiveCluster{All: o.withPresent}
-	return p.restoreKeys(ctx, &o.server, cfg, o.past)
+	o.target.Into = &pitr.LiveCluster{All: o.withPresent}
+	return p.restoreKeys(ctx, &o.server, cfg, o.target)
 }

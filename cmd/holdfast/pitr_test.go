@@ -15,11 +15,11 @@ func TestPITRArguments(t *testing.T) {
 	at := time.Date(2026, 12, 17, 20, 14, 3, 0, time.UTC)
 	o := runProgram(t, nil, nil, "export", "--dir", "d", "--until", "2026-12-17T20:14:03Z", "--match", "a", "--match=b", "--keep-removed", "DEL:app")
 	want := pitr.Target{Dir: "d", At: at, Match: []string{"a", "b"}, Removed: []string{"DEL:app"}}
-	if o.code != exitOK || o.stdout != "keys" || o.stderr != "report" || fmt.Sprint(o.past) != fmt.Sprint(want) {
+	if o.code != exitOK || o.stdout != "keys" || o.stderr != "report" || fmt.Sprint(o.point) != fmt.Sprint(want) {
 		t.Errorf("export: got %+v", o)
 	}
 	o = runProgram(t, nil, nil, "restore", "--from", "d", "--at=2026-12-17T21:14:03+01:00", "--with-system", "--deadlines", "shift", "--dir", "new")
-	if o.code != exitOK || o.stdout != "new with system true" || o.past.Dir != "d" || !o.past.At.Equal(at) || !o.past.Shift {
+	if o.code != exitOK || o.stdout != "new with system true" || o.point.Dir != "d" || !o.point.At.Equal(at) || !o.point.Shift {
 		t.Errorf("restore: got %+v", o)
 	}
 	for _, wrong := range []struct {

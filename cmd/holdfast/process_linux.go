@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// disableCoreDumps keeps passwords and tokens in the process's memory off the disk. RLIMIT_CORE
-// alone does not stop dumps that are piped to a handler. Clearing the dumpable flag does, and also
-// stops other processes of the same user from reading the memory.
+// disableCoreDumps prevents a crash from writing passwords and tokens to disk. RLIMIT_CORE alone
+// does not stop dumps that are piped to a handler. Clearing the dumpable flag stops those too, and
+// also prevents the user's other processes from reading this process's memory.
 func disableCoreDumps() error {
 	return errors.Join(
 		unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{}),

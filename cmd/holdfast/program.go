@@ -28,7 +28,7 @@ type program struct {
 	stderr  io.Writer
 	// serve runs a node until ctx is done or the node fails.
 	serve func(ctx context.Context, cfg *config.Config, logger *slog.Logger, version string) error
-	// recover turns a node into a single-node cluster, provided that accept is its cluster ID.
+	// recover turns a node into a single-node cluster. accept must match the node's cluster ID.
 	recover func(cfg *config.Config, logger *slog.Logger, accept string) (report string, err error)
 	// rekey re-encrypts a node's files from the key in oldKeyFile to the one in cfg.
 	rekey func(cfg *config.Config, logger *slog.Logger, oldKeyFile string) (report string, err error)
@@ -76,7 +76,6 @@ func (p program) runForeground(ctx context.Context, cfg *config.Config) int {
 	return exitOK
 }
 
-// logUnused logs the directives that were accepted but have no effect.
 func logUnused(logger *slog.Logger, list []config.Unused) {
 	for _, u := range list {
 		names := strings.Join(u.Names, " ")

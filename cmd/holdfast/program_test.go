@@ -26,7 +26,7 @@ type outcome struct {
 	stdout, stderr string
 	cfg            *config.Config // passed to serve; nil if it was not called
 	accept, oldKey string         // passed to recover and rekey
-	past           pitr.Target    // passed to export and restore
+	point          pitr.Target    // passed to export and restore
 }
 
 // runProgram runs the command line with stubs that record their arguments and return err.
@@ -49,13 +49,13 @@ func runProgram(t *testing.T, environ []string, err error, args ...string) outco
 			o.oldKey = oldKeyFile
 			return "with " + cfg.EncryptionKeyFile, err
 		},
-		export: func(_ context.Context, _ *config.Config, _ *slog.Logger, past pitr.Target, to io.Writer) (int64, string, error) {
-			o.past = past
+		export: func(_ context.Context, _ *config.Config, _ *slog.Logger, point pitr.Target, to io.Writer) (int64, string, error) {
+			o.point = point
 			_, _ = io.WriteString(to, "keys")
 			return 1, "report", err
 		},
-		restore: func(_ context.Context, cfg *config.Config, _ *slog.Logger, past pitr.Target, withSystem bool) (string, error) {
-			o.past = past
+		restore: func(_ context.Context, cfg *config.Config, _ *slog.Logger, point pitr.Target, withSystem bool) (string, error) {
+			o.point = point
 			return fmt.Sprint(cfg.Dir, " with system ", withSystem), err
 		},
 	}
@@ -198,7 +198,7 @@ func TestHealthcheck(t *testing.T) {
 	for _, host := range []string{"127.0.0.1", "::1"} {
 		listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", net.JoinHostPort(host, "0"))
 		if err != nil {
-			t.Logf("no %s here: %v", host, err)
+			t.Logf("cannot listen on %s: %v", host, err)
 			continue
 		}
 		server := httptest.NewUnstartedServer(handler)

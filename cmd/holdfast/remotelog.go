@@ -15,7 +15,7 @@ type remoteLog struct {
 	ctx     context.Context // applies to all requests
 	conn    *connection
 	cluster string
-	last    uint64         // commit index in the first response
+	last    uint64         // last index to save; initially the node's commit index
 	batch   []backup.Entry // the most recently fetched batch
 }
 
@@ -78,7 +78,7 @@ func (r *remoteLog) Snapshot(context.Context, bool) (*backup.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The log has advanced in the meantime, and the backup must extend to the snapshot.
+	// The snapshot may be newer than r.last, and the saved log must reach the snapshot's index.
 	r.last = max(r.last, s.state.Index)
 	s.state.Contents = s
 	return &s.state, nil
@@ -96,7 +96,6 @@ type remoteSnapshot struct {
 	done   bool
 }
 
-// next fetches the next chunk.
 func (s *remoteSnapshot) next() error {
 	reply, err := s.log.conn.do(s.log.ctx, "RAFT", "READ", "STATE", strconv.FormatInt(s.offset, 10))
 	if err != nil {

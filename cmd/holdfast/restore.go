@@ -17,14 +17,14 @@ import (
 
 // replyCounts summarizes the replies to the exported commands.
 type replyCounts struct {
-	existing int64 // keys that already existed
+	existing int64 // number of keys that already existed
 	failed   int64
 	firstErr error // first error reply
-	connErr  error // why a connection closed before its last reply
+	connErr  error // set if a connection failed before its last reply
 }
 
 // restoreKeys streams the exported keys to the master and counts the replies.
-func (p program) restoreKeys(ctx context.Context, s *server, cfg *config.Config, past pitr.Target) (report string, err error) {
+func (p program) restoreKeys(ctx context.Context, s *server, cfg *config.Config, point pitr.Target) (report string, err error) {
 	w := &writer{server: *s, environ: p.environ, known: []string{s.addr}}
 	if err := w.connect(ctx); err != nil {
 		return "", err
@@ -34,9 +34,9 @@ func (p program) restoreKeys(ctx context.Context, s *server, cfg *config.Config,
 	if err != nil {
 		return "", err
 	}
-	past.Into.Now, past.Into.MaxBytes, past.Into.Databases = time.UnixMilli(t.now), t.maxBytes, t.databases
+	point.Into.Now, point.Into.MaxBytes, point.Into.Databases = time.UnixMilli(t.now), t.maxBytes, t.databases
 	pool := &connPool{ctx: ctx, to: w, chunks: make(chan []byte), broken: make(chan error, poolSize), done: make(chan replyCounts, poolSize)}
-	keys, report, err := p.export(ctx, cfg, p.warningLogger(), past, pool)
+	keys, report, err := p.export(ctx, cfg, p.warningLogger(), point, pool)
 	got := pool.finish(err)
 	if err == nil || !errors.Is(got.connErr, net.ErrClosed) {
 		err = errors.Join(err, got.connErr)
@@ -54,8 +54,8 @@ func (p program) restoreKeys(ctx context.Context, s *server, cfg *config.Config,
 	return report, nil
 }
 
-// poolSize is the number of parallel connections. The master logs each connection's commands before
-// reading more from it, so it takes several to keep the master busy.
+// poolSize is the number of parallel connections. The master commits a connection's commands before
+// it reads more from that connection, so several connections are needed to keep it busy.
 const poolSize = 8
 
 // connPool spreads exported commands over several connections, which close when ctx is done. It
@@ -104,7 +104,7 @@ func (p *connPool) send(c *connection) error {
 	return err
 }
 
-// Write sends a chunk of complete commands on any one connection.
+// Write sends a chunk of complete commands on the next free connection.
 func (p *connPool) Write(commands []byte) (int, error) {
 	if p.conns == nil {
 		if err := p.open(); err != nil {
@@ -139,7 +139,7 @@ func (p *connPool) finish(err error) (sum replyCounts) {
 
 func (p *connPool) close() {
 	for _, c := range p.conns {
-		_ = c.Close() // no replies of interest are outstanding
+		_ = c.Close() // no more replies are needed
 	}
 }
 

@@ -41,7 +41,7 @@ func TestOnlineRestoreCountsKeys(t *testing.T) {
 			return resp.None
 		}, "", "EOF|reset|broken pipe"},
 		{30, func(string) resp.Value {
-			runtime.Goexit() // after the last key was sent
+			runtime.Goexit() // closes the connection after all keys have been sent
 			return resp.None
 		}, "", "may be incomplete; run the command again"},
 		{0, func(string) resp.Value { return resp.OK }, "0 keys were written", ""},

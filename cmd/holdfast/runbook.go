@@ -73,8 +73,8 @@ type section struct {
 	text string
 }
 
-// matches reports whether the section contains wanted or quotes part of it. The latter finds log
-// lines, which also contain variable names and numbers.
+// matches reports whether the section contains wanted, or quotes a message that wanted contains.
+// The second case finds whole log lines, which include variable parts such as names and numbers.
 func (s *section) matches(wanted string) bool {
 	text := normalize(s.text)
 	return strings.Contains(text, wanted) || slices.ContainsFunc(quotation.FindAllStringSubmatch(text, -1), func(m []string) bool {

@@ -93,11 +93,10 @@ active cluster is lost.`,
 	})
 }
 
-// promoteOptions holds the flags of "holdfast standby promote".
 type promoteOptions struct {
 	server
 	early   bool
-	maxLoss int64 // in seconds; negative means prompt
+	maxLoss int64 // seconds of writes that may be lost; negative to prompt the operator
 }
 
 func (o *promoteOptions) request(args ...string) []string {

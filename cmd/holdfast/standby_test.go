@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// A promotion that may lose writes requires confirmation, and is then tied to the timestamp that
-// was shown.
+// A promotion that may lose writes requires confirmation. The forced request then includes the
+// timestamp that the operator saw.
 func TestPromoteConfirmsDataLoss(t *testing.T) {
 	l := listen(t)
 	requests := serveFake(t, l, func(line string) resp.Value {

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	statusTimeout     = 5 * time.Second // for the node in --server
-	peerStatusTimeout = time.Second     // for each of its peers
+	statusTimeout     = 5 * time.Second // timeout for querying the node in --server
+	peerStatusTimeout = time.Second     // timeout for querying each of that node's peers
 	watchInterval     = 2 * time.Second
 	clearScreen       = "\x1b[H\x1b[2J"
 )
@@ -84,8 +84,8 @@ func (p program) pollStatus(ctx context.Context, s *server, asJSON bool) (text s
 	return note + c.Text(), c.Verdict.Level
 }
 
-// statusFromPeers queries the nodes that the server cannot reach and returns the first status that
-// has a master, or nil.
+// statusFromPeers queries the nodes that the server cannot reach. It returns the status from the
+// first one that reports a master, or nil.
 func (p program) statusFromPeers(ctx context.Context, s *server, c *status.Cluster) *status.Cluster {
 	for i := range c.Nodes {
 		if c.Nodes[i].Responding || c.Nodes[i].Address == "" {

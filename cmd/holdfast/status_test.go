@@ -46,7 +46,7 @@ func TestStatusCommand(t *testing.T) {
 	}
 }
 
-// An unreachable or non-Holdfast server is reported as no service.
+// If the server is unreachable or is not a Holdfast node, status exits with code 2.
 func TestStatusOfUnavailableServer(t *testing.T) {
 	l := listen(t)
 	addr := l.Addr().String()
@@ -65,11 +65,11 @@ func TestStatusOfPartitionedNode(t *testing.T) {
 	well := status.Verdict{Advice: "All is well."}
 	other := statusServer(t, &status.Cluster{ID: "c", Quorum: true, ReportedBy: "n2", Master: "n2", Verdict: well})
 	foreign := statusServer(t, &status.Cluster{ID: "d", Quorum: true, ReportedBy: "n3", Master: "n3"})
-	cut := statusServer(t, &status.Cluster{
+	isolated := statusServer(t, &status.Cluster{
 		ID: "c", ReportedBy: "n1", Verdict: status.Verdict{Level: status.NoService, Advice: "NO MASTER"},
 		Nodes: []status.Node{{ID: "n1", Responding: true}, {ID: "n3", Address: foreign}, {ID: "n2", Address: other}},
 	})
-	o := runProgram(t, nil, nil, "status", "--server", cut)
+	o := runProgram(t, nil, nil, "status", "--server", isolated)
 	if want := "n1 has lost contact with the other nodes; showing another node's view.\nAll is well.\n"; o.code != 0 || !strings.HasPrefix(o.stdout, want) {
 		t.Errorf("got %+v, want %q", o, want)
 	}

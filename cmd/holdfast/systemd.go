@@ -46,8 +46,8 @@ type systemd struct {
 
 var errNoSystemd = errors.New("supervised is systemd, but " + socketVariable + " is not set: the service needs Type=notify")
 
-// newSystemd returns a notifier if the supervised directive and the environment call for one, and
-// requests time to load the data directory. Errors are not fatal to the node.
+// newSystemd returns a notifier, or nil if the process is not supervised by systemd. It extends the
+// startup timeout to allow for loading the data directory. Errors are not fatal to the node.
 func newSystemd(supervised string, log *slog.Logger) (*systemd, error) {
 	if supervised == config.SupervisedNo {
 		return nil, nil //nolint:nilnil // a nil notifier does nothing
@@ -115,8 +115,8 @@ func (s *systemd) monitor(ctx context.Context, n instance) {
 	}
 }
 
-// awaitReady extends the startup timeout until the node is ready or has waited quorumTimeout
-// without a quorum, then reports readiness.
+// awaitReady reports readiness once the node is ready or has had no quorum for quorumTimeout. Until
+// then, it keeps extending the startup timeout.
 func (s *systemd) awaitReady(ctx context.Context, n instance) {
 	check := time.NewTicker(s.checkEvery)
 	defer check.Stop()

@@ -29,8 +29,8 @@ const (
 	retryTimeout  = time.Minute // how long to retry without a master
 	retryInterval = 100 * time.Millisecond
 	dialTimeout   = 3 * time.Second
-	replyTimeout  = 30 * time.Second // for the replies to one pipeline
-	maxCommands   = 10_000           // per pipeline
+	replyTimeout  = 30 * time.Second // how long to wait for all replies to a pipeline
+	maxCommands   = 10_000           // maximum commands per pipeline
 )
 
 func (w *writer) close() {
@@ -96,8 +96,8 @@ func (w *writer) addNode(parts []resp.Value) {
 	}
 }
 
-// write stores the records. After a retryable error it starts over, which is safe because each
-// record's first command replaces the key. maxBytes is passed to rdb.Record.Commands.
+// write sends the records to the master. After a retryable error it starts over, which is safe
+// because each record's first command replaces the key. maxBytes is passed to rdb.Record.Commands.
 func (w *writer) write(ctx context.Context, records []rdb.Record, maxBytes int64) error {
 	end := clock.System{}.Boot() + retryTimeout
 	for {

@@ -9,19 +9,20 @@ import (
 	"testing/fstest"
 )
 
-// tree is this module's source.
+// tree returns the module's source tree.
 func tree() fs.FS { return os.DirFS("../..") }
 
-// report fails the test with all violations.
-func report(t *testing.T, wrong []string) {
+// report fails the test once for each violation.
+func report(t *testing.T, violations []string) {
 	t.Helper()
-	for _, line := range wrong {
+	for _, line := range violations {
 		t.Error(line)
 	}
 }
 
-// Every package and every import of the module, with all build tags, is in the list.
-func TestImportsFollowTheLayers(t *testing.T) {
+// Every package belongs to a layer, and every import respects the layering, regardless of build
+// tags.
+func TestImportsFollowLayers(t *testing.T) {
 	sources := parse(t, tree())
 	report(t, checkGraph(sources))
 	for _, dir := range append([]string{"cmd/holdfast"}, core...) {
@@ -31,38 +32,36 @@ func TestImportsFollowTheLayers(t *testing.T) {
 	}
 }
 
-// The deterministic core uses no clock, no random numbers, no files and no sockets, and starts no
-// goroutine.
-func TestTheCoreIsDeterministic(t *testing.T) { report(t, checkCore(parse(t, tree()))) }
+// The deterministic core does not use clocks, random numbers, files, sockets or goroutines.
+func TestCoreIsDeterministic(t *testing.T) { report(t, checkCore(parse(t, tree()))) }
 
-// No fault hook is in a release build.
 func TestReleaseBuildsHaveNoFaultHooks(t *testing.T) {
 	sources := parse(t, tree())
 	report(t, checkFaults(sources))
 	if !slices.ContainsFunc(sources, source.faultsOnly) || !slices.ContainsFunc(sources, source.releaseOnly) {
-		t.Error("no file with the tag faults, or none without, was found")
+		t.Error("expected at least one file tagged faults and one tagged !faults")
 	}
 }
 
-// main only assembles the program.
+// main only wires up dependencies, so it should stay short.
 func TestMainIsShort(t *testing.T) {
-	const most = 40 // lines
+	const maxLines = 40
 	text, err := fs.ReadFile(tree(), "cmd/holdfast/main.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := strings.Count(string(text), "\n"); n > most {
-		t.Errorf("cmd/holdfast/main.go has %d lines, more than %d", n, most)
+	if n := strings.Count(string(text), "\n"); n > maxLines {
+		t.Errorf("cmd/holdfast/main.go has %d lines, want at most %d", n, maxLines)
 	}
 }
 
-// Each rule finds its violations, and only those.
+// Each rule reports its violations and accepts valid code.
 func TestRulesFindViolations(t *testing.T) {
 	const own = `"` + module + `/`
 	for _, c := range []struct {
 		name, path, text string
 		check            func([]source) []string
-		want             string // "" for nothing wrong
+		want             string // substring of the expected violation; "" if none is expected
 	}{
 		{"a package outside the layers", "misc/a.go", "package misc", checkGraph, "package misc belongs to no layer"},
 		{"an upward import", "store/a.go", "package store; import " + own + `internal/command"`, checkGraph, "higher layer"},
@@ -70,7 +69,7 @@ func TestRulesFindViolations(t *testing.T) {
 		{"an import of the root package", "internal/node/a.go", `package node; import "` + module + `"`, checkGraph, "higher layer"},
 		{"an import within a layer", "internal/redis/a/a.go", "package a; import " + own + `internal/redis/resp"`, checkGraph, ""},
 		{"another package's dependency", "store/a.go", `package store; import "github.com/tidwall/redcon"`, checkGraph, "not an approved dependency"},
-		{"a module with an approved prefix", "raftfsm/a.go", `package raftfsm; import "github.com/hashicorp/raft-wal"`, checkGraph, "not an approved dependency"},
+		{"a module whose path extends an approved one", "raftfsm/a.go", `package raftfsm; import "github.com/hashicorp/raft-wal"`, checkGraph, "not an approved dependency"},
 		{"an upward import in a test", "store/a_test.go", "package store; import " + own + `internal/node"`, checkGraph, "higher layer"},
 		{"test support in product code", "store/a.go", "package store; import " + own + `internal/testkit"`, checkGraph, "only tests may import"},
 		{"test support in a test", "store/a_test.go", "package store; import " + own + `internal/testkit"`, checkGraph, ""},
@@ -80,24 +79,24 @@ func TestRulesFindViolations(t *testing.T) {
 		{"a goroutine in the core", "ttl/a.go", "package ttl; func f() { go f() }", checkCore, "ttl/a.go:1: starts a goroutine"},
 		{"a clock in the core", "store/a.go", "package store; import \"time\"; func f() { time.Now() }", checkCore, "reads the clock with time.Now"},
 		{"a duration in the core", "store/a.go", "package store; import \"time\"; const d = time.Second", checkCore, ""},
-		{"chance in the core", "internal/command/a.go", `package command; import "math/rand/v2"`, checkCore, "imports math/rand/v2"},
+		{"randomness in the core", "internal/command/a.go", `package command; import "math/rand/v2"`, checkCore, "imports math/rand/v2"},
 		{"a socket in the core", "internal/redis/resp/a.go", `package resp; import "net/http"`, checkCore, "imports net/http"},
-		{"a goroutine in a test of the core", "ttl/a_test.go", "package ttl; func f() { go f() }", checkCore, ""},
-		{"a goroutine elsewhere", "node/a.go", "package node; func f() { go f() }", checkCore, ""},
+		{"a goroutine in a core package's test", "ttl/a_test.go", "package ttl; func f() { go f() }", checkCore, ""},
+		{"a goroutine outside the core", "node/a.go", "package node; func f() { go f() }", checkCore, ""},
 		{"a hook without the tag", "cluster/a.go", "package cluster; func injectFault() {}", checkFaults, "injectFault is in release builds"},
 		{"a hook under the tag", "cluster/a.go", "//go:build faults\n\npackage cluster; func injectFault() {}", checkFaults, ""},
 		{"a hook under another tag", "cluster/a.go", "//go:build linux\n\npackage cluster; func injectFault() {}", checkFaults, "injectFault is in release builds"},
-		{"a replacement that does nothing", "cluster/a.go", "//go:build !faults\n\npackage cluster; func fault() error { return nil }", checkFaults, ""},
-		{"a replacement that does something", "cluster/a.go", "//go:build !faults\n\npackage cluster; func fault() { fault() }", checkFaults, "does something"},
-		{"a replacement that calls something", "cluster/a.go", "//go:build !faults\n\npackage cluster; func fault() error { return fault() }", checkFaults, "does something"},
+		{"an empty stub", "cluster/a.go", "//go:build !faults\n\npackage cluster; func fault() error { return nil }", checkFaults, ""},
+		{"a stub with a statement", "cluster/a.go", "//go:build !faults\n\npackage cluster; func fault() { fault() }", checkFaults, "must be a no-op"},
+		{"a stub that returns a call", "cluster/a.go", "//go:build !faults\n\npackage cluster; func fault() error { return fault() }", checkFaults, "must be a no-op"},
 		{"a field without the tag", "cluster/a.go", "package cluster; type t struct { onFault func() }", checkFaults, "onFault is in release builds"},
-		{"a local name", "cluster/a.go", "package cluster; func f() { faults := 1; _ = faults }", checkFaults, ""},
-		{"a default", "cluster/a.go", "package cluster; const DefaultSize = 1", checkFaults, ""},
+		{"a local variable", "cluster/a.go", "package cluster; func f() { faults := 1; _ = faults }", checkFaults, ""},
+		{"a name that contains default", "cluster/a.go", "package cluster; const DefaultSize = 1", checkFaults, ""},
 	} {
 		root := fstest.MapFS{c.path: {Data: []byte(c.text)}, "tools/go.mod": {Data: []byte("module tools")}}
-		wrong := strings.Join(c.check(parse(t, root)), "\n")
-		if c.want == "" && wrong != "" || !strings.Contains(wrong, c.want) {
-			t.Errorf("%s: got %q, want %q", c.name, wrong, c.want)
+		violations := strings.Join(c.check(parse(t, root)), "\n")
+		if c.want == "" && violations != "" || !strings.Contains(violations, c.want) {
+			t.Errorf("%s: got %q, want %q", c.name, violations, c.want)
 		}
 	}
 }

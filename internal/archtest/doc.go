@@ -1,4 +1,4 @@
-// Package archtest tests rules about the source of this module: imports are in a list and go
-// downwards, the deterministic core uses no clock and no goroutine, and release builds have no
-// fault hooks.
+// Package archtest enforces the module's architecture rules. For example, packages must not import
+// higher layers, the deterministic core must not use clocks or goroutines, and release builds must
+// not contain fault injection hooks.
 package archtest

@@ -14,7 +14,7 @@ import (
 	"testing/fstest"
 )
 
-// generated are the documents that other tests compare with their source.
+// generated lists the generated documents, which other tests keep up to date.
 var generated = []string{"docs/commands.md", "docs/configuration.md", "docs/metrics.md"}
 
 var (
@@ -27,14 +27,15 @@ var (
 	testedDir  = regexp.MustCompile(`\./([\w/]*\w)`)
 )
 
-// Documents have short lines, and what they name is there: files, links, tests, and the
-// messages by which an operator searches the runbook.
-func TestDocumentsNameWhatIsThere(t *testing.T) { report(t, checkDocuments(t, tree())) }
+// Documents must respect the line length limit, and the files, links and tests that they mention
+// must exist. Messages quoted in the runbook must occur in the source, because operators search for
+// them.
+func TestDocumentReferencesExist(t *testing.T) { report(t, checkDocuments(t, tree())) }
 
 func checkDocuments(t *testing.T, root fs.FS) []string {
 	t.Helper()
 	sources := parse(t, root)
-	var wrong []string
+	var violations []string
 	for _, pattern := range []string{"*.md", "docs/*.md", "docs/adr/*.md", "*/README.md", "*/*/README.md"} {
 		names, err := fs.Glob(root, pattern)
 		if err != nil {
@@ -46,20 +47,23 @@ func checkDocuments(t *testing.T, root fs.FS) []string {
 				t.Fatal(err)
 			}
 			if !slices.Contains(generated, name) {
-				wrong = append(wrong, checkDocument(root, sources, name, codeBlock.ReplaceAllString(string(text), ""))...)
+				violations = append(violations, checkDocument(root, sources, name, codeBlock.ReplaceAllString(string(text), ""))...)
 			}
 		}
 	}
-	return wrong
+	return violations
 }
 
-// checkDocument reports what is wrong with the text of a document, its code blocks left out.
-func checkDocument(root fs.FS, sources []source, name, text string) (wrong []string) {
-	say := func(format string, args ...any) { wrong = append(wrong, name+": "+fmt.Sprintf(format, args...)) }
+// checkDocument returns the violations in a document. The caller removes code blocks from text
+// first.
+func checkDocument(root fs.FS, sources []source, name, text string) (violations []string) {
+	addf := func(format string, args ...any) {
+		violations = append(violations, name+": "+fmt.Sprintf(format, args...))
+	}
 	for line := range strings.Lines(text) {
-		const most = 100 // characters
-		if n := len([]rune(strings.TrimSpace(line))); n > most && !strings.HasPrefix(line, "|") {
-			say("a line has %d characters: %s", n, line)
+		const maxLen = 100 // characters
+		if n := len([]rune(strings.TrimSpace(line))); n > maxLen && !strings.HasPrefix(line, "|") {
+			addf("line is too long (%d characters): %s", n, line)
 		}
 	}
 	files := goFile.FindAllString(text, -1)
@@ -68,28 +72,28 @@ func checkDocument(root fs.FS, sources []source, name, text string) (wrong []str
 	}
 	for _, file := range files {
 		if _, err := fs.Stat(root, file); err != nil {
-			say("there is no %s", file)
+			addf("file %s does not exist", file)
 		}
 	}
 	for _, span := range codeSpan.FindAllString(text, -1) {
 		if strings.Contains(span, "go test ") {
 			for _, missing := range missingTests(sources, span) {
-				say("no test matches %s in %s", missing, span)
+				addf("no test matches %s in %s", missing, span)
 			}
 		}
 	}
 	if path.Base(name) == "runbook.md" {
 		for _, m := range quotation.FindAllStringSubmatch(codeSpan.ReplaceAllString(text, ""), -1) {
-			if message := strings.Join(strings.Fields(m[1]), " "); !said(sources, message) {
-				say("the program does not say %q", message)
+			if message := strings.Join(strings.Fields(m[1]), " "); !hasMessage(sources, message) {
+				addf("message %q not found in the source", message)
 			}
 		}
 	}
-	return wrong
+	return violations
 }
 
-// missingTests are the alternatives of a command's -run that match no test or benchmark in
-// the directories that the command names.
+// missingTests returns the alternatives in a go test command's -run pattern that match no test or
+// benchmark in the command's packages.
 func missingTests(sources []source, command string) (missing []string) {
 	m := runPattern.FindStringSubmatch(command)
 	if m == nil {
@@ -100,7 +104,7 @@ func missingTests(sources []source, command string) (missing []string) {
 		dirs = append(dirs, d[1])
 	}
 	for alternative := range strings.SplitSeq(strings.ReplaceAll(m[1], `\|`, "|"), "|") {
-		name, _, _ := strings.Cut(alternative, "/") // the rest is a part of the test
+		name, _, _ := strings.Cut(alternative, "/") // ignore subtest names
 		if !slices.ContainsFunc(sources, func(s source) bool { return s.test && slices.Contains(dirs, s.dir) && declares(s, name) }) {
 			missing = append(missing, alternative)
 		}
@@ -108,7 +112,7 @@ func missingTests(sources []source, command string) (missing []string) {
 	return missing
 }
 
-// declares reports whether a file has a function whose name matches the pattern.
+// declares reports whether s declares a function whose name matches pattern.
 func declares(s source, pattern string) bool {
 	return slices.ContainsFunc(s.tree.Decls, func(d ast.Decl) bool {
 		f, ok := d.(*ast.FuncDecl)
@@ -120,8 +124,8 @@ func declares(s source, pattern string) bool {
 	})
 }
 
-// said reports whether a string of the program contains the message.
-func said(sources []source, message string) (found bool) {
+// hasMessage reports whether a string literal in non-test code contains message.
+func hasMessage(sources []source, message string) (found bool) {
 	for _, s := range sources {
 		if s.test {
 			continue
@@ -137,27 +141,27 @@ func said(sources []source, message string) (found bool) {
 	return found
 }
 
-// The check of documents finds what it is there to find.
-func TestDocumentsMayBeWrong(t *testing.T) {
+// checkDocuments reports each kind of violation and accepts valid documents.
+func TestDocumentCheckFindsViolations(t *testing.T) {
 	root := fstest.MapFS{
 		"node/a.go":      {Data: []byte(`package node; const s = "the disk is slow"`)},
 		"node/a_test.go": {Data: []byte("package node; func TestDisk() {}")},
 	}
 	for text, want := range map[string]string{
 		"See `node/a.go`, [this](../node/a.go#there) and [that](https://example.com/x).": "",
-		"See `node/b.go`.":                                "there is no node/b.go",
-		"See [this](b.md).":                               "there is no docs/b.md",
-		strings.Repeat("long ", 21):                       "a line has 104 characters",
+		"See `node/b.go`.":                                "file node/b.go does not exist",
+		"See [this](b.md).":                               "file docs/b.md does not exist",
+		strings.Repeat("long ", 21):                       "line is too long (104 characters)",
 		"| " + strings.Repeat("long ", 21) + " |":         "",
 		"Run `go test ./node -run 'Disk'`.":               "",
 		"| `go test -run 'Disk\\|Clock/slow' ./node/` |":  "no test matches Clock/slow",
 		"**\"disk is\nslow\"** is logged, by `say \"x\"`": "",
-		"**\"disk is fast\"** is logged":                  `the program does not say "disk is fast"`,
+		"**\"disk is fast\"** is logged":                  `message "disk is fast" not found`,
 	} {
 		root["docs/runbook.md"] = &fstest.MapFile{Data: []byte(text)}
-		wrong := strings.Join(checkDocuments(t, root), "\n")
-		if want == "" && wrong != "" || !strings.Contains(wrong, want) {
-			t.Errorf("%s: got %q, want %q", text, wrong, want)
+		violations := strings.Join(checkDocuments(t, root), "\n")
+		if want == "" && violations != "" || !strings.Contains(violations, want) {
+			t.Errorf("%s: got %q, want %q", text, violations, want)
 		}
 	}
 }

@@ -1,7 +1,7 @@
 package archtest_test
 
-// layers lists the layers from top to bottom. Each entry is a package or a folder of packages. A
-// package may import packages of its own layer and of the layers below it.
+// layers lists the layers from top to bottom. Each entry is a package or a directory of packages. A
+// package may import packages from its own layer and from lower layers.
 var layers = [][]string{
 	{"cmd/holdfast"},
 	{"."},
@@ -21,11 +21,12 @@ var layers = [][]string{
 	{"internal/sys", "docs"},
 }
 
-// testSupport lists the folders that only tests may import. They may import any layer.
+// testSupport lists the directories that only tests may import. Their packages may import any
+// layer.
 var testSupport = []string{"integration", "internal/testkit", "internal/archtest"}
 
-// dependencies maps each third-party module to the packages or folders that may import it.
-// Tests are not restricted.
+// dependencies maps each third-party module to the packages or directories that may import it.
+// Tests may import any module.
 var dependencies = map[string][]string{
 	"filippo.io/age":                        {"internal/ops/backup"},
 	"github.com/KimMachineGun/automemlimit": {"internal/sys/memlimit"},
@@ -48,7 +49,8 @@ var dependencies = map[string][]string{
 	"golang.org/x/sys":                      {"cmd", "respserver", "internal"},
 }
 
-// core is the deterministic core: its results depend only on the state and the log entry.
+// core lists the packages of the deterministic core, whose results must depend only on the
+// replicated state and the log entry being applied.
 var core = []string{
 	"internal/command", "internal/ha/mastership", "internal/redis/acl", "internal/redis/collection",
 	"internal/redis/lua", "internal/redis/resp", "internal/redis/script", "internal/sys/detmath",
@@ -58,5 +60,5 @@ var core = []string{
 // forbiddenInCore lists imports that would make results differ between nodes.
 var forbiddenInCore = []string{"net", "os", "math/rand", "math/rand/v2", "crypto/rand", "runtime", "syscall", "hash/maphash"}
 
-// clockFunctions lists the functions of package time that read the clock or wait for it.
+// clockFunctions lists the functions in package time that read the clock or start a timer.
 var clockFunctions = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}

@@ -43,11 +43,11 @@ func TestNodeStaysSmall(t *testing.T) {
 	lines := 0
 	for _, s := range parse(t, tree()) {
 		if s.dir == "internal/node" && !s.test {
-			lines += s.places.File(s.tree.Pos()).LineCount()
+			lines += s.fset.File(s.tree.Pos()).LineCount()
 		}
 	}
 	if lines > maxLines {
-		t.Errorf("internal/node has %d lines without tests, want at most %d", lines, maxLines)
+		t.Errorf("internal/node has %d lines of non-test code, want at most %d", lines, maxLines)
 	}
 }
 

@@ -15,27 +15,27 @@ func layerOf(dir string) int {
 
 func isTestSupport(dir string) bool { return within(dir, testSupport) }
 
-// checkGraph reports packages outside the layers and imports that violate them.
+// checkGraph reports packages that belong to no layer and imports that violate the layering.
 func checkGraph(sources []source) []string {
-	var wrong []string
+	var violations []string
 	for _, s := range sources {
 		if isTestSupport(s.dir) {
 			continue
 		}
 		if layerOf(s.dir) < 0 {
-			wrong = append(wrong, fmt.Sprintf("%s: package %s belongs to no layer", s.path, s.dir))
+			violations = append(violations, fmt.Sprintf("%s: package %s belongs to no layer", s.path, s.dir))
 			continue
 		}
 		for _, imported := range s.imports {
 			if problem := checkImport(s, imported); problem != "" {
-				wrong = append(wrong, fmt.Sprintf("%s: imports %s, %s", s.path, imported, problem))
+				violations = append(violations, fmt.Sprintf("%s: imports %s, %s", s.path, imported, problem))
 			}
 		}
 	}
-	return wrong
+	return violations
 }
 
-// checkImport returns the reason why s may not import a package, or "" if it may.
+// checkImport returns the reason that s may not import a package, or "" if the import is allowed.
 func checkImport(s source, imported string) string {
 	if external(imported) && !s.test {
 		for dependency, importers := range dependencies {
@@ -45,12 +45,12 @@ func checkImport(s source, imported string) string {
 		}
 		return "which is not an approved dependency of this package"
 	}
-	rest, ours := strings.CutPrefix(imported, module)
+	rest, inModule := strings.CutPrefix(imported, module)
 	switch dir := path.Join(".", rest); {
-	case !ours, s.test && isTestSupport(dir):
+	case !inModule, s.test && isTestSupport(dir):
 		return ""
 	case s.test && dir == "internal/node" && strings.HasSuffix(s.tree.Name.Name, "_test"):
-		return "" // an external test may run its package inside a complete node
+		return "" // external tests may start a complete node
 	case isTestSupport(dir):
 		return "which only tests may import"
 	case layerOf(dir) < layerOf(s.dir):
@@ -59,40 +59,40 @@ func checkImport(s source, imported string) string {
 	return ""
 }
 
-// checkCore reports code that would make the core depend on more than its arguments.
+// checkCore reports sources of nondeterminism in the core packages.
 func checkCore(sources []source) []string {
-	var wrong []string
+	var violations []string
 	for _, s := range sources {
 		if s.test || !slices.Contains(core, s.dir) {
 			continue
 		}
 		for _, imported := range s.imports {
 			if slices.Contains(forbiddenInCore, imported) || strings.HasPrefix(imported, "net/") || strings.HasPrefix(imported, "os/") {
-				wrong = append(wrong, fmt.Sprintf("%s: imports %s", s.path, imported))
+				violations = append(violations, fmt.Sprintf("%s: imports %s", s.path, imported))
 			}
 		}
 		ast.Inspect(s.tree, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.GoStmt:
-				wrong = append(wrong, s.at(n)+": starts a goroutine")
+				violations = append(violations, s.at(n)+": starts a goroutine")
 			case *ast.SelectStmt:
-				wrong = append(wrong, s.at(n)+": selects at random")
+				violations = append(violations, s.at(n)+": uses select, which is nondeterministic")
 			case *ast.SelectorExpr:
 				if pkg, ok := n.X.(*ast.Ident); ok && pkg.Name == "time" && slices.Contains(clockFunctions, n.Sel.Name) {
-					wrong = append(wrong, s.at(n)+": reads the clock with time."+n.Sel.Name)
+					violations = append(violations, s.at(n)+": reads the clock with time."+n.Sel.Name)
 				}
 			}
 			return true
 		})
 	}
-	return wrong
+	return violations
 }
 
-// checkFaults reports fault hooks in release builds. Names that contain "fault" may only be
-// declared in files with the tag "faults", or as empty functions in files for release builds.
+// checkFaults reports fault injection hooks in release builds. A name that contains "fault" may be
+// declared only in a file tagged faults, or as a no-op stub in a file tagged !faults.
 func checkFaults(sources []source) []string {
-	var wrong []string
-	empty := map[string]bool{} // directory and name of the replacements
+	var violations []string
+	stubs := map[string]bool{} // keyed by "dir.name"
 	for _, s := range sources {
 		if s.test || !s.releaseOnly() {
 			continue
@@ -102,9 +102,9 @@ func checkFaults(sources []source) []string {
 			if !ok {
 				continue
 			}
-			empty[s.dir+"."+f.Name.Name] = true
-			if !doesNothing(f) {
-				wrong = append(wrong, s.at(f)+": "+f.Name.Name+" replaces a fault hook in release builds and does something")
+			stubs[s.dir+"."+f.Name.Name] = true
+			if !isNoOp(f) {
+				violations = append(violations, s.at(f)+": "+f.Name.Name+" is a release stub for a fault hook and must be a no-op")
 			}
 		}
 	}
@@ -113,16 +113,16 @@ func checkFaults(sources []source) []string {
 			continue
 		}
 		for _, id := range declared(s.tree) {
-			if namesFault(id.Name) && !empty[s.dir+"."+id.Name] {
-				wrong = append(wrong, s.at(id)+": "+id.Name+" is in release builds")
+			if containsFault(id.Name) && !stubs[s.dir+"."+id.Name] {
+				violations = append(violations, s.at(id)+": "+id.Name+" is in release builds")
 			}
 		}
 	}
-	return wrong
+	return violations
 }
 
-// declared returns the names of functions, methods, types and fields that a file declares, and of
-// the package's variables and constants.
+// declared returns the names of the functions, methods, types, fields, and package-level variables
+// and constants in a file.
 func declared(tree *ast.File) []*ast.Ident {
 	var names []*ast.Ident
 	for _, decl := range tree.Decls {
@@ -147,8 +147,8 @@ func declared(tree *ast.File) []*ast.Ident {
 	return names
 }
 
-// doesNothing reports whether a function's body is empty or one plain return.
-func doesNothing(f *ast.FuncDecl) bool {
+// isNoOp reports whether a function's body is empty or only returns literals and identifiers.
+func isNoOp(f *ast.FuncDecl) bool {
 	if f.Body == nil || len(f.Body.List) == 0 {
 		return true
 	}
@@ -166,7 +166,7 @@ func doesNothing(f *ast.FuncDecl) bool {
 	return true
 }
 
-// namesFault reports whether a name contains "fault", other than in "default".
-func namesFault(name string) bool {
+// containsFault reports whether name contains "fault" other than as part of "default".
+func containsFault(name string) bool {
 	return strings.Contains(strings.ReplaceAll(strings.ToLower(name), "default", ""), "fault")
 }

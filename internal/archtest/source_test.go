@@ -14,39 +14,38 @@ import (
 	"testing"
 )
 
-// module is this module's path.
 const module = "github.com/holdfast/holdfast"
 
-// source is one Go file with any build constraints.
+// source is a parsed Go file.
 type source struct {
-	path    string // below the root
-	dir     string // its package's path below the module's
+	path    string // relative to the module root
+	dir     string // package directory, relative to the module root
 	test    bool
 	imports []string
 	tree    *ast.File
-	tags    constraint.Expr // nil without constraint
-	places  *token.FileSet
+	tags    constraint.Expr // build constraint; nil if the file has none
+	fset    *token.FileSet
 }
 
-// at returns the file and the line of a syntax node.
+// at returns the position of n as file:line.
 func (s source) at(n ast.Node) string {
-	return fmt.Sprintf("%s:%d", s.path, s.places.Position(n.Pos()).Line)
+	return fmt.Sprintf("%s:%d", s.path, s.fset.Position(n.Pos()).Line)
 }
 
-// faultsOnly reports whether the file is in builds with the tag "faults" only.
+// faultsOnly reports whether the file is compiled only with the faults tag.
 func (s source) faultsOnly() bool { return s.tags != nil && !s.builds(false) && s.builds(true) }
 
-// releaseOnly reports whether the file is in builds without the tag only.
+// releaseOnly reports whether the file is compiled only without the faults tag.
 func (s source) releaseOnly() bool { return s.tags != nil && s.builds(false) && !s.builds(true) }
 
-// builds reports whether the constraint holds with or without the tag "faults" and with all other
-// tags.
+// builds evaluates the file's build constraint with the faults tag set as given and all other tags
+// enabled.
 func (s source) builds(faults bool) bool {
 	return s.tags.Eval(func(tag string) bool { return tag != "faults" || faults })
 }
 
-// parse reads all Go files of the module below root, without other modules, test data and installed
-// packages.
+// parse parses all Go files under root, regardless of build constraints. It skips nested modules,
+// testdata and node_modules.
 func parse(t *testing.T, root fs.FS) []source {
 	t.Helper()
 	var list []source
@@ -70,7 +69,7 @@ func parse(t *testing.T, root fs.FS) []source {
 	return list
 }
 
-// skip skips directories without packages of this module.
+// skip returns fs.SkipDir for directories that cannot contain packages of this module.
 func skip(root fs.FS, name string, entry fs.DirEntry) error {
 	if name == "." {
 		return nil
@@ -90,8 +89,8 @@ func parseFile(root fs.FS, name string) (source, error) {
 	if err != nil {
 		return source{}, err
 	}
-	s := source{path: name, dir: path.Dir(name), test: strings.HasSuffix(name, "_test.go"), places: token.NewFileSet()}
-	s.tree, err = parser.ParseFile(s.places, name, text, parser.ParseComments|parser.SkipObjectResolution)
+	s := source{path: name, dir: path.Dir(name), test: strings.HasSuffix(name, "_test.go"), fset: token.NewFileSet()}
+	s.tree, err = parser.ParseFile(s.fset, name, text, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
 		return source{}, err
 	}
@@ -114,12 +113,12 @@ func parseFile(root fs.FS, name string) (source, error) {
 	return s, nil
 }
 
-// within reports whether the import path is one of the given modules or below it.
-func within(imported string, modules []string) bool {
-	return slices.ContainsFunc(modules, func(m string) bool { return imported == m || strings.HasPrefix(imported, m+"/") })
+// within reports whether a path equals one of the prefixes or is nested under one.
+func within(imported string, prefixes []string) bool {
+	return slices.ContainsFunc(prefixes, func(m string) bool { return imported == m || strings.HasPrefix(imported, m+"/") })
 }
 
-// external reports whether the import path is neither ours nor the standard library's.
+// external reports whether an import path belongs to a third-party module.
 func external(imported string) bool {
 	first, _, _ := strings.Cut(imported, "/")
 	return strings.Contains(first, ".") && !within(imported, []string{module})

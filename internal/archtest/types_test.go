@@ -11,18 +11,18 @@ import (
 	"testing"
 )
 
-// Size limits of a type, including the fields and methods promoted from embedded types.
+// Size limits for a type. Fields and methods promoted from embedded types count too.
 const (
 	maxFields  = 15
 	maxMethods = 60
 
-	maxOversized = 8 // entries in oversized
+	maxOversized = 8 // maximum number of entries in oversized
 )
 
-// configRecord matches the names of configuration records, which are exempt from the field limit.
+// configRecord matches the names of configuration structs, which are exempt from the field limit.
 var configRecord = regexp.MustCompile(`(Config|Options|Spec)$`)
 
-// oversized lists the types and packages that may exceed the limits, each with the reason.
+// oversized maps each type or package that may exceed the limits to the reason for the exception.
 var oversized = map[string]string{
 	"internal/consensus/cluster.Node": "wires up the components of a Raft node and is their single API",
 	"internal/migrate/importer":       "the package is to be redesigned",
@@ -30,7 +30,7 @@ var oversized = map[string]string{
 	"internal/redis/lua.State":        "all VM operations share one stack and one budget, on the hot path",
 	"internal/redis/lua.builder":      "a single-pass compiler: parsing and code generation update the same function state",
 	"respserver.client":               "pipelines, transactions and the CLIENT commands share the state of one connection",
-	"store.Tx":                        "a write transaction offers every read of the embedded Reader, on the hot path",
+	"store.Tx":                        "a write transaction exposes all methods of the embedded Reader, on the hot path",
 }
 
 func TestTypesStayWithinLimits(t *testing.T) {
@@ -40,13 +40,13 @@ func TestTypesStayWithinLimits(t *testing.T) {
 	report(t, checkTypes(parse(t, tree()), oversized))
 }
 
-// typeInfo holds the members that a named type declares itself.
+// typeInfo holds the members that a named type declares directly.
 type typeInfo struct {
 	fields, methods []string
 	embedded        []string // qualified names of embedded types
 }
 
-// typeIndex maps qualified names, such as "internal/node.Node", to the product's types.
+// typeIndex maps qualified names, such as "internal/node.Node", to the types in non-test code.
 type typeIndex map[string]*typeInfo
 
 // checkTypes reports types that exceed the limits, and exceptions that are no longer needed.

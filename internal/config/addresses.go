@@ -28,8 +28,8 @@ func (b BindAddress) isLoopback() bool {
 }
 
 // BindAddresses parses the bind directive: "*" is every IPv4 address, "::*" every IPv6 address, and
-// a leading "-" marks an address as optional. Listen on each with its Network, or the IPv6 wildcard
-// socket also claims the IPv4 port.
+// a leading "-" marks an address as optional. Callers must pass each address's Network to
+// net.Listen; otherwise the IPv6 wildcard socket also claims the IPv4 port.
 func (c *Config) BindAddresses() []BindAddress { return parseBinds(c.Bind) }
 
 // SentinelBindAddresses is like BindAddresses for the Sentinel port.
@@ -67,7 +67,7 @@ func parseBind(arg string) BindAddress {
 	return b
 }
 
-// bindList is the kind of bind.
+// bindList parses the bind and sentinel-bind directives.
 type bindList struct {
 	field    func(c *Config) *[]string
 	optional bool // the list may be empty
@@ -116,8 +116,9 @@ func (c *Config) LocalHost() string {
 	return list[0].Host
 }
 
-// AdvertisedData returns the data port address that is advertised to clients. It defaults to the
-// host that peers use and the listening port, or the TLS port if there is no plaintext port.
+// AdvertisedData returns the data port address that is advertised to clients. The host defaults to
+// the one that peers use. The port defaults to the plaintext port, or to the TLS port if there is
+// none.
 func (c *Config) AdvertisedData() (host string, port int) {
 	port, _ = c.advertisedPorts(c.ReplicaAnnouncePort, c.Port, c.TLS.Port)
 	return cmp.Or(c.ReplicaAnnounceIP, c.ownHost()), port
@@ -158,8 +159,8 @@ func (c *Config) AdvertisedCluster() (plain, secure int) {
 	return plain, secure
 }
 
-// advertisedPorts applies the announce-port override, port, to a pair of listening ports. As in
-// Redis, it replaces whichever port replication would use.
+// advertisedPorts applies an announce-port directive to a plaintext and a TLS listening port. As in
+// Redis, a nonzero port replaces whichever of the two replication would use.
 func (c *Config) advertisedPorts(port, plain, secure int) (either, withTLS int) {
 	switch {
 	case port == 0:

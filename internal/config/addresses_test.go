@@ -58,10 +58,10 @@ func TestAdvertisedAddresses(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", c.text, err)
 		}
-		if s := location(got.AdvertisedData()); s != c.data {
+		if s := hostPort(got.AdvertisedData()); s != c.data {
 			t.Errorf("%q: data port advertised as %s, want %s", c.text, s, c.data)
 		}
-		if s := location(got.AdvertisedSentinel()); s != c.sentinel {
+		if s := hostPort(got.AdvertisedSentinel()); s != c.sentinel {
 			t.Errorf("%q: Sentinel port advertised as %s, want %s", c.text, s, c.sentinel)
 		}
 		if s := got.AdvertisedRaft(); s != c.raft {
@@ -70,8 +70,8 @@ func TestAdvertisedAddresses(t *testing.T) {
 	}
 }
 
-// TLS clients are told the TLS ports. As in Redis, an announce-port directive overrides the TLS
-// port if that is the only port or if the nodes use TLS.
+// The TLS ports are advertised to TLS clients. As in Redis, an announce-port directive overrides
+// the TLS port if that is the only port or if the nodes use TLS.
 func TestAdvertisedPortsWithTLS(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                       "6379 26379, with TLS 0 0",
@@ -127,7 +127,7 @@ func TestLocalHost(t *testing.T) {
 	}
 }
 
-func location(host string, port int) string { return fmt.Sprintf("%s %d", host, port) }
+func hostPort(host string, port int) string { return fmt.Sprintf("%s %d", host, port) }
 
 // master-name accepts a comma- or space-separated list and is shown comma-separated.
 func TestMasterNames(t *testing.T) {

@@ -16,7 +16,7 @@ type Config struct {
 	Port                int      // data port, 0 for none
 	Bind                []string // addresses to listen on, as written; see BindAddresses
 	ProtectedMode       bool     // reject non-local clients if no password is set
-	UnixSocket          string   // socket path that serves like the data port, "" for none
+	UnixSocket          string   // path of a Unix socket with the data port's commands, "" for none
 	UnixSocketPerm      int      // mode of UnixSocket; 0 applies the umask
 	RequirePass         string   // data port password, "" for none
 	ReplicaAnnounceIP   string   // advertised host; see AdvertisedData for the default
@@ -38,18 +38,19 @@ type Config struct {
 	MaxMemoryPolicy  string // NoEviction or an eviction policy
 	MaxMemorySamples int
 	LFULogFactor     int
-	LFUDecayTime     int   // minutes, 0 for never
+	LFUDecayTime     int   // idle minutes per LFU counter decrement, 0 for no decay
 	MemoryLimit      int64 // process limit in bytes, 0 for none, or MemoryLimitAuto
 
 	// Scripts and functions.
-	ScriptTimeLimit   int   // nominal ms
+	ScriptTimeLimit   int   // in nominal ms; enforced by counting work
 	ScriptMemoryLimit int64 // bytes
 
 	// Redis Cluster clients.
 	ClusterEnabled                          bool // the data port serves only cluster clients
 	ClusterClientPort, ClusterClientTLSPort int  // dedicated ports, 0 for none
-	// ClusterAnnounceIP is the advertised host ("" for that of the data port) and
-	// ClusterAnnounceHostname an additional name. ClusterEndpoint selects which one clients use.
+	// ClusterAnnounceIP is the advertised host; "" selects the data port's host.
+	// ClusterAnnounceHostname is an additional name, and ClusterEndpoint selects which of the two
+	// clients use.
 	ClusterAnnounceIP, ClusterAnnounceHostname, ClusterEndpoint string
 	// Advertised ports, 0 for the listening ports.
 	ClusterAnnouncePort, ClusterAnnounceTLSPort int
@@ -63,14 +64,14 @@ type Config struct {
 	SentinelAnnounceIP   string   // "" for the data port's host
 	SentinelAnnouncePort int      // 0 for SentinelPort
 	MasterNames          []string // names that Sentinel clients query; never empty
-	// SentinelResolveHostnames advertises IP addresses instead of host names, unless
-	// SentinelAnnounceHostnames is set.
+	// With SentinelResolveHostnames, the node advertises IP addresses instead of host names, unless
+	// SentinelAnnounceHostnames is also set.
 	SentinelResolveHostnames, SentinelAnnounceHostnames bool
 
 	// The cluster.
 	NodeID          string   // "" to generate one; required with Peers
 	Peers           []Peer   // all nodes including this one; empty for a single-node cluster
-	Join            []string // Raft addresses of an existing cluster; excludes Peers
+	Join            []string // Raft addresses of a cluster to join; cannot be combined with Peers
 	RaftPort        int
 	RaftAnnounce    string // advertised Raft address; see AdvertisedRaft for the default
 	ClusterSecret   string
@@ -80,7 +81,7 @@ type Config struct {
 	ReadMode        string        // ReadQuorum, ReadLease or ReadLocal
 	ReplicaMode     string        // ReplicaRedis or ReplicaForward
 	ReplicaPriority int           // failover preference; lower is preferred, 0 means never
-	LogRetention    time.Duration // retention of the log and old snapshots
+	LogRetention    time.Duration // how long the log and old snapshots are retained
 	HandoverHold    time.Duration // how long the old master serves its clients after a handover
 	LogStore        string        // LogStoreWAL or LogStoreBolt
 	DigestEvery     int           // log entries between digest checks; 0 disables them
@@ -107,7 +108,7 @@ type Config struct {
 
 	// Settings from a Redis and Sentinel deployment.
 	SentinelConfig string // path of a sentinel.conf, "" for none
-	ReplicaOf      string // "host port" of the data port of a node whose cluster to join
+	ReplicaOf      string // "host port"; the node joins the cluster that serves this data port
 	Monitor        Monitor
 	// Foreign holds the Redis directives that were set but have no effect, sorted by name, for
 	// CONFIG GET.
@@ -127,7 +128,7 @@ type Config struct {
 	Verbosity *slog.LevelVar
 	// ACLPubSubDefaultSet is true if acl-pubsub-default was set explicitly, even to its default.
 	ACLPubSubDefaultSet bool
-	// Warnings about accepted values are logged at startup.
+	// Warnings describes questionable values that were accepted. They are logged at startup.
 	Warnings []string
 	// Unused lists the accepted directives that have no effect. They are logged at startup.
 	Unused []Unused
@@ -176,13 +177,13 @@ func Default() *Config {
 	return c
 }
 
-// tableDefaults returns the defaults from the directive table, before finalize.
+// tableDefaults returns the defaults from the directive table, without calling finalize.
 func tableDefaults() *Config {
 	c := new(Config)
 	for i := range directives {
 		d := &directives[i]
 		if err := d.assign(c, d.Default); err != nil {
-			panic("config: default of " + d.Name + ": " + err.Error()) //nolint:forbidigo // a bug in the table, which tests catch
+			panic("config: default of " + d.Name + ": " + err.Error()) //nolint:forbidigo // the table is static, so tests catch this
 		}
 	}
 	return c

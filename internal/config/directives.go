@@ -19,11 +19,11 @@ type Directive struct {
 	Default string
 	// Mutable directives can be changed at run time with CONFIG SET.
 	Mutable bool
-	// Replicated directives have one cluster-wide value: the first master's, until CONFIG SET
-	// changes it.
+	// Replicated directives have one cluster-wide value. It is initialized from the first master's
+	// configuration, and CONFIG SET changes it on all nodes.
 	Replicated bool
-	// Common directives are set per node but should be equal everywhere, or clients see different
-	// behavior after a failover. Nodes compare them.
+	// Common directives are set per node but should be equal on all nodes; otherwise clients see
+	// different behavior after a failover. Nodes warn if their values differ.
 	Common bool
 	// Secret keeps the value out of logs and errors. Hidden also keeps it out of CONFIG GET.
 	Secret, Hidden bool
@@ -61,7 +61,7 @@ func find(name string) *Directive {
 	return nil
 }
 
-// Limits of directives.
+// Bounds for directive values.
 const (
 	mib = 1 << 20
 	// maxEntry keeps entries readable: the log store can write entries over 64 MiB but cannot read

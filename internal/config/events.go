@@ -13,7 +13,7 @@ const (
 	unsupportedEvents = "ocaSTIV"
 )
 
-// eventsKind is the kind of notify-keyspace-events.
+// eventsKind accepts the event class letters of notify-keyspace-events.
 func eventsKind(field func(c *Config) *string) kind {
 	return scalar[string]{label: "letters", field: field, parse: parseEvents, format: func(v string) string { return v }}
 }

@@ -14,7 +14,7 @@ import (
 // Foreign directives are those that Redis has and Holdfast lacks. They are accepted so that
 // existing config files work, and Config.Foreign stores their values for CONFIG GET.
 
-// Unused is a group of Redis directives that were set but have no effect, for the same reason.
+// Unused is a group of Redis directives that were set but have no effect, all for the same reason.
 type Unused struct {
 	Reason        string
 	Unimplemented bool // support is planned
@@ -68,8 +68,8 @@ const (
 // bundledModules are the modules that the default redis.conf of Redis 8 loads.
 var bundledModules = []string{"redisbloom.so", "redisearch.so", "redistimeseries.so", "rejson.so"}
 
-// module ignores a loadmodule line for a bundled module, which is loaded by default and may well be
-// unused. Any other module was added deliberately, so it is an error.
+// module handles a loadmodule line. Bundled modules are ignored, because Redis loads them by
+// default and they may well be unused. Any other module was added deliberately, so it is an error.
 func (l *loader) module(args []string) (status string, err error) {
 	if len(args) == 0 {
 		return "", fmt.Errorf("%s: %w", loadModule, errCount)
@@ -79,7 +79,7 @@ func (l *loader) module(args []string) (status string, err error) {
 		return "", errors.New("loadmodule: Holdfast cannot load modules; " +
 			"remove the line if no application uses the module's commands")
 	}
-	const why = "Holdfast cannot load modules, so the commands of this module are unknown"
+	const why = "Holdfast cannot load modules, so this module's commands are unavailable"
 	l.c.Warnings = append(l.c.Warnings, "loadmodule "+name+" is ignored: "+why)
 	return "no effect: " + why, nil
 }
@@ -98,7 +98,6 @@ func label(why *redisconf.Reason) string {
 
 const saveName = "save"
 
-// setForeign stores the value of a foreign directive.
 func (c *Config) setForeign(name, value string) {
 	c.Foreign = slices.Clone(c.Foreign)
 	i, found := c.foreignIndex(name)
@@ -184,7 +183,7 @@ func parseForeign(f *redisconf.Directive, args []string) (string, error) {
 	case redisconf.Signed:
 		return arg, checkInteger(arg, math.MinInt64)
 	case redisconf.Size:
-		// Maxmemory-clients also accepts a percentage.
+		// The maxmemory-clients directive also accepts a percentage.
 		n, err := parseMemory(strings.TrimSuffix(arg, "%"))
 		if err == nil && !strings.HasSuffix(arg, "%") {
 			arg = fmt.Sprint(n)

@@ -27,7 +27,7 @@ func defaultsOf(t *testing.T, version string) (text string, names []string) {
 }
 
 // A file with every Redis or Valkey default loads, and each line is honored or explained. CONFIG
-// GET knows every name, and `*` lists all those of Redis 7.2.
+// GET accepts every name, and CONFIG GET * lists all Redis 7.2 directives.
 func TestEveryRedisDirectiveIsAccepted(t *testing.T) {
 	for version, lowest := range map[string]int{"redis-7.2": 190, "redis-8.8": 210, "valkey-9.1": 230} {
 		text, names := defaultsOf(t, version)
@@ -43,7 +43,7 @@ func TestEveryRedisDirectiveIsAccepted(t *testing.T) {
 		all := s.Get("*")
 		for _, name := range names {
 			if len(s.Get(name)) != 1 {
-				t.Errorf("%s: CONFIG GET does not know %s", version, name)
+				t.Errorf("%s: CONFIG GET %s returns no value", version, name)
 			}
 			listed := slices.ContainsFunc(all, func(s config.Setting) bool { return s.Name == name })
 			if version == "redis-7.2" && !listed {

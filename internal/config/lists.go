@@ -35,8 +35,8 @@ func (l *OutputLimits) class(name string) *OutputLimit {
 	return nil
 }
 
-// outputLimits is the kind of client-output-buffer-limit. A value changes only the classes that it
-// names, so each class can have its own line.
+// outputLimits parses client-output-buffer-limit. A value changes only the classes that it names,
+// so each class can have its own line.
 type outputLimits struct{}
 
 // Redis's errors for client-output-buffer-limit.
@@ -95,7 +95,7 @@ type Peer struct {
 	Addr string // host:port of the Raft port
 }
 
-// peerList is the kind of peers: a comma- or space-separated list of id=host:port.
+// peerList parses the peers directive: a comma- or space-separated list of id=host:port.
 type peerList struct{}
 
 // maxPeers limits the cluster size, because more voters make every write slower.
@@ -145,10 +145,11 @@ func parsePeer(item string) (Peer, error) {
 	return Peer{ID: id, Addr: addr}, nil
 }
 
-// nameList is the kind of master-name: a comma- or space-separated list of names.
+// nameList parses the master-name directive: a comma- or space-separated list of names.
 type nameList struct{}
 
-// maxNames limits the list, because each name adds an entry to replies and a copy of each event.
+// maxNames limits the number of master names, because replies and events are repeated for each
+// name.
 const maxNames = 16
 
 func (nameList) name() string         { return "name,…" }
@@ -185,7 +186,7 @@ func checkMasterName(name string) error {
 	return nil
 }
 
-// joinList is the kind of join: a comma- or space-separated list of host:port.
+// joinList parses the join directive: a comma- or space-separated list of host:port.
 type joinList struct{}
 
 func (joinList) name() string         { return "host:port,…" }

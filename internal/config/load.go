@@ -19,7 +19,7 @@ type Setting struct {
 // the sentinel-config file, Environ, Flags. Within a source, the last value wins.
 type Sources struct {
 	File    string    // config file path, "" for none
-	Lines   []string  // additional lines in the syntax of File, read after it
+	Lines   []string  // extra lines, read after File; an element must not contain a newline
 	Environ []string  // as from os.Environ; only HOLDFAST_* variables are used
 	Flags   []Setting // in command-line order
 	// Hosts are this machine's names and addresses. They identify this node's master if
@@ -118,7 +118,6 @@ func (l *loader) readFile(path string, put func(line redisconf.Line) (status str
 	return nil
 }
 
-// files returns the config file reader.
 func (l *loader) files() redisconf.Files {
 	files := redisconf.Files{Read: l.src.ReadFile, Glob: l.src.Glob}
 	if files.Read == nil {
@@ -141,14 +140,14 @@ func (l *loader) include(pattern string) error {
 		return err
 	}
 	l.putLines(lines, dir, l.mainLine)
-	if l.c.SentinelConfig != sentinel { // that file has already been read
+	if l.c.SentinelConfig != sentinel { // too late: the sentinel-config file has already been read
 		return errors.New("set sentinel-config in the main file or with its own flag")
 	}
 	return nil
 }
 
-// putLines passes each line to put. Relative paths are resolved against dir, unless a line
-// overrides it.
+// putLines passes each line to put. Relative paths are resolved against dir, or against the last
+// dir directive in lines if there is one.
 func (l *loader) putLines(
 	lines []redisconf.Line, dir string, put func(line redisconf.Line) (status string, err error),
 ) {
@@ -186,7 +185,7 @@ func nameOf(line redisconf.Line) string {
 	return line.Args[0]
 }
 
-// rebase resolves the last file's relative paths against dir, as Redis does.
+// rebase resolves the relative paths from the file just read against dir, as Redis does.
 func (l *loader) rebase(dir string) {
 	for i := range directives {
 		d := &directives[i]
@@ -283,7 +282,8 @@ func (l *loader) deriveRaftPort() {
 
 const envPrefix = "HOLDFAST_"
 
-// envTests are variables for the test suite, which the nodes that it starts inherit.
+// envTests lists the test suite's variables. Nodes started by tests inherit them, but they are not
+// directives.
 var envTests = []string{"HOLDFAST_BIN", "HOLDFAST_FULL"}
 
 // EnvName returns the name of the environment variable for a directive.

@@ -125,7 +125,8 @@ func TestEveryDirectiveHasEnvironmentVariable(t *testing.T) {
 	for _, d := range config.Directives() {
 		name := config.EnvName(d.Name)
 		_, err := config.Load(config.Sources{Environ: []string{name + "=\x00 no directive accepts this \x00"}})
-		if d.Kind() == "text" || strings.HasSuffix(d.Name, "user") && d.Name != "masteruser" { // a rule may be anything here
+		// These directives accept any string.
+		if d.Kind() == "text" || strings.HasSuffix(d.Name, "user") && d.Name != "masteruser" {
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
 			}

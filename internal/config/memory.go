@@ -86,6 +86,6 @@ func EvictionWarning(maxMemory int64, policy string) string {
 	if maxMemory == 0 || policy == "" || policy == NoEviction {
 		return ""
 	}
-	return "maxmemory-policy " + policy + " evicts keys above maxmemory, which logs out the users of evicted sessions; " +
+	return "maxmemory-policy " + policy + " evicts sessions when maxmemory is exceeded, which logs users out; " +
 		"use noeviction to reject writes instead"
 }

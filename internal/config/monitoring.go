@@ -24,9 +24,9 @@ type Monitoring struct {
 
 // The values of shown-arguments.
 const (
-	ArgumentsHidden = "none" // key prefixes and value lengths
-	ArgumentsKeys   = "keys" // full keys and value lengths
-	ArgumentsAll    = "all"  // everything except passwords
+	ArgumentsHidden = "none" // show only key prefixes and value lengths
+	ArgumentsKeys   = "keys" // show full keys and value lengths
+	ArgumentsAll    = "all"  // show everything except passwords
 )
 
 const groupMonitoring = "Slow commands"
@@ -97,7 +97,7 @@ func timeUnitKind(field func(c *Config) *time.Duration, unit time.Duration, lo i
 	}
 }
 
-// percentiles is the kind of latency-tracking-info-percentiles: numbers from 0 to 100.
+// percentiles parses latency-tracking-info-percentiles: numbers from 0 to 100.
 type percentiles struct{}
 
 func (percentiles) name() string { return "numbers, 0 to 100" }

@@ -12,7 +12,7 @@ type Monitor struct {
 	Addr    string // data port address of the initial master; "" without a sentinel.conf
 	IsLocal bool   // Addr is a local IP address and one of this node's ports
 	Quorum  int    // number of Sentinels that must agree that the master is down
-	// These are only reported by SENTINEL MASTER; 0 selects its default.
+	// The remaining values are only reported by SENTINEL MASTER; 0 selects the default.
 	DownAfter, FailoverTimeout time.Duration
 	ParallelSyncs              int
 }
@@ -40,12 +40,12 @@ var redisDirectives = []Directive{
 		Short: "Host and data port of a node whose cluster to join.",
 		Long: "Used only at first start; after that, the data directory determines the cluster. " +
 			"The node waits for a Holdfast node at that address and sends no commands that modify the server, in case it is a real Redis server. " +
-			"A node that names itself waits for REPLICAOF; see [migration.md](migration.md#kubernetes-operators).",
+			"If the address is the node's own, the node waits for REPLICAOF; see [migration.md](migration.md#kubernetes-operators).",
 		kind: hostPort{},
 	},
 }
 
-// hostPort is the kind of replicaof: a host and a port, or "no one".
+// hostPort parses the replicaof directive: a host and a port, or "no one".
 type hostPort struct{}
 
 func (hostPort) name() string         { return "host port" }
@@ -69,7 +69,7 @@ type Rename struct {
 	From, To string // lowercase; To is "" if the command is disabled
 }
 
-// renames is the kind of rename-command. Each line appends to the list.
+// renames parses the rename-command directive. Each line appends to the list.
 type renames struct{}
 
 func (renames) name() string       { return "command name" }

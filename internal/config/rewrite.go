@@ -91,7 +91,7 @@ func sentinelName(name string) string {
 	if _, ok := redisconf.FindSentinel(short); ok {
 		return sentinelKeyword + " " + short
 	}
-	return short // tls-…
+	return short // the TLS directives need no keyword
 }
 
 // edit replaces all matching lines with a single line, or removes them.
@@ -160,8 +160,9 @@ func userEdits(users [][]string) []edit {
 // rewrite applies the edits. If several match a line, the first one wins.
 func rewrite(text []byte, edits []edit) []byte {
 	lines := slices.Collect(strings.Lines(string(text)))
-	which := make([]int, len(lines)) // per line: the matching edit, or -1
-	last := make([]int, len(edits))  // per edit: the line to replace, or -1 to append
+	which := make([]int, len(lines)) // for each line, the index of the matching edit, or -1
+	// For each edit, the index of the line to replace, or -1 to append.
+	last := make([]int, len(edits))
 	for i := range last {
 		last[i] = -1
 	}

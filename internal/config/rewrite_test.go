@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// rewriteMarker returns the config file after CONFIG SET with the given name-value pairs and CONFIG
+// setAndRewrite returns the config file after CONFIG SET with the given name-value pairs and CONFIG
 // REWRITE.
-func rewriteMarker(t *testing.T, text string, state config.ClusterState, args ...string) string {
+func setAndRewrite(t *testing.T, text string, state config.ClusterState, args ...string) string {
 	t.Helper()
 	c, err := fromFile(text)
 	if err != nil {
@@ -50,7 +50,7 @@ maxclients 7
 masterauth "a \"b\""
 maxmemory-clients 1073741824
 `
-	got := rewriteMarker(t, before, config.ClusterState{}, "timeout", "9", "replica-priority", "6", "hz", "50",
+	got := setAndRewrite(t, before, config.ClusterState{}, "timeout", "9", "replica-priority", "6", "hz", "50",
 		"client-output-buffer-limit", "normal 1mb 0 0", "masterauth", `a "b"`, "maxmemory-clients", "1gb")
 	if got != after {
 		t.Errorf("got\n%s\nwant\n%s", got, after)
@@ -59,7 +59,7 @@ maxmemory-clients 1073741824
 	if err != nil || c.Timeout.Seconds() != 9 || c.MasterAuth != `a "b"` || c.ReplicaPriority != 6 {
 		t.Errorf("the new file loads as %+v, %v", c, err)
 	}
-	if again := rewriteMarker(t, got, config.ClusterState{}, "timeout", "9"); again != after {
+	if again := setAndRewrite(t, got, config.ClusterState{}, "timeout", "9"); again != after {
 		t.Errorf("the second rewrite produced\n%s", again)
 	}
 }
@@ -121,11 +121,11 @@ hz 50
 cluster-secret 4567
 user default on #0123 ~* &* +@all
 `
-	if got := rewriteMarker(t, before, state, "hz", "50"); got != after {
+	if got := setAndRewrite(t, before, state, "hz", "50"); got != after {
 		t.Errorf("got\n%s\nwant\n%s", got, after)
 	}
 	const filed = "aclfile /users\nrequirepass s3cret\n"
-	if got := rewriteMarker(t, filed, config.ClusterState{Users: state.Users}, "hz", "10"); got != filed+"# Written by CONFIG REWRITE\nhz 10\n" {
+	if got := setAndRewrite(t, filed, config.ClusterState{Users: state.Users}, "hz", "10"); got != filed+"# Written by CONFIG REWRITE\nhz 10\n" {
 		t.Errorf("with an aclfile:\n%s", got)
 	}
 }

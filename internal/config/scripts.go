@@ -10,8 +10,8 @@ const (
 	minScriptMemory     = 8 * mib
 	defaultScriptMemory = 64 * mib
 	maxScriptMemory     = 1 << 40
-	// scriptMemoryShare is the divisor of memory-limit that a raised script-memory-limit must fit.
-	scriptMemoryShare = 4
+	// A script-memory-limit above the default must not exceed memory-limit/scriptMemoryDivisor.
+	scriptMemoryDivisor = 4
 )
 
 var scriptDirectives = []Directive{
@@ -46,7 +46,7 @@ func (c *Config) EffectiveMemoryLimit(machine int64) int64 {
 // of EffectiveMemoryLimit(machine).
 func (c *Config) CheckScriptMemory(machine int64) error {
 	limit := c.EffectiveMemoryLimit(machine)
-	if limit == 0 || c.ScriptMemoryLimit <= max(defaultScriptMemory, limit/scriptMemoryShare) {
+	if limit == 0 || c.ScriptMemoryLimit <= max(defaultScriptMemory, limit/scriptMemoryDivisor) {
 		return nil
 	}
 	return fmt.Errorf("script-memory-limit (%d bytes) exceeds a quarter of memory-limit "+

@@ -28,7 +28,7 @@ var sentinelPortNames = map[string]string{
 	"aclfile":        "sentinel-aclfile",
 }
 
-// onlyMain is the reason that other sentinel.conf directives have no effect.
+// onlyMain explains why process-wide directives have no effect in sentinel.conf.
 var onlyMain = &redisconf.Reason{Support: redisconf.NotApplicable, Text: "in sentinel.conf: the value in the main config file applies to the whole process"}
 
 // monitored is one master in sentinel.conf. Its options may precede its monitor line.
@@ -138,7 +138,8 @@ func (l *loader) monitor(location string, args []string) error {
 	if err == nil && m.Addr != "" {
 		err = errors.New("duplicate master name")
 	}
-	m.Addr, m.Quorum = addr, int(quorum) // even if invalid, so that the error is reported only once
+	// Set even if invalid, so that the error is reported only once.
+	m.Addr, m.Quorum = addr, int(quorum)
 	m.nodes = append(m.nodes, addr)
 	if err != nil {
 		return fmt.Errorf("sentinel monitor: %w", err)
@@ -158,7 +159,7 @@ func (l *loader) master(location, name string) *monitored {
 
 // setOption records a per-master option.
 func (m *monitored) setOption(name string, args []string) error {
-	const maxLen = 1 << 50 // ns; keeps the value within time.Duration
+	const maxLen = 1 << 50 // in ns; prevents time.Duration from overflowing
 	switch name {
 	case "down-after-milliseconds", "failover-timeout":
 		n, err := parseInteger(args[0], 1, maxLen/int64(time.Millisecond))
@@ -220,7 +221,7 @@ func (l *loader) filterMasters(match func(m *monitored) bool) []*monitored {
 	return slices.DeleteFunc(slices.Clone(l.masters), func(m *monitored) bool { return !match(m) })
 }
 
-// mastersAt returns the masters that have a master or replica address in addrs.
+// mastersAt returns the masters whose own address, or a replica's address, is in addrs.
 func (l *loader) mastersAt(addrs []string) []*monitored {
 	return l.filterMasters(func(m *monitored) bool {
 		return slices.ContainsFunc(m.nodes, func(addr string) bool { return slices.Contains(addrs, strings.ToLower(addr)) })

@@ -93,12 +93,12 @@ func TestMonitoredAddressIsAdvertised(t *testing.T) {
 		"db1 6379":      "127.0.0.1 6379",
 	} {
 		c := mustLoad(t, both("", "sentinel monitor m "+monitored+" 1"))
-		if got := location(c.AdvertisedData()); got != want {
+		if got := hostPort(c.AdvertisedData()); got != want {
 			t.Errorf("monitored at %s: advertised as %s, want %s", monitored, got, want)
 		}
 	}
 	c := mustLoad(t, both("bind 127.0.0.1", "sentinel monitor m 10.0.0.1 6379 1"))
-	if got := location(c.AdvertisedData()); got != "127.0.0.1 6379" {
+	if got := hostPort(c.AdvertisedData()); got != "127.0.0.1 6379" {
 		t.Errorf("advertised %s, which the node does not listen on", got)
 	}
 }

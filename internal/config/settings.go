@@ -41,8 +41,9 @@ func (s *Settings) Config() *Config { return s.current.Load() }
 // It returns nil once Adopt has applied them.
 type Submit func(ctx context.Context, next *Config, list []Setting) error
 
-// OnChange registers fn to be called after every change, with no lock held. Calls may overlap, but
-// the last one to return has seen the latest configuration, so fn must depend only on its argument.
+// OnChange registers fn to be called after every change, with no lock held. Calls may overlap or
+// repeat, so fn must depend only on its argument. The last call to return always has the latest
+// configuration.
 func (s *Settings) OnChange(fn func(c *Config)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,7 +75,7 @@ func (s *Settings) Get(pattern string) []Setting {
 	return found
 }
 
-// matchWork limits the glob matching work in one Get. Once it is used up, nothing else matches.
+// matchWork limits the glob matching work in one Get. Once it is exhausted, no further names match.
 const matchWork = 1 << 22
 
 // item is one entry of a CONFIG GET reply.
@@ -263,8 +264,8 @@ func resolve(settings []Setting) (changes, error) {
 	return list, nil
 }
 
-// checkSettable returns an error if the directive cannot be set. Directives that are mutable in
-// Redis but not here pass, because setting them to their current value is allowed.
+// checkSettable returns an error if the directive cannot be set. It accepts directives that are
+// mutable in Redis but not in Holdfast, because setting those to their current value is allowed.
 func (ch *change) checkSettable() error {
 	redis, known := redisconf.Find(ch.name)
 	switch {

@@ -65,7 +65,7 @@ func TestSetErrorsMatchRedis(t *testing.T) {
 			t.Errorf("%q: got %v, want %s", c.args, err, c.want)
 		}
 		if s.Config() != before {
-			t.Errorf("%q changed something", c.args)
+			t.Errorf("%q changed the configuration", c.args)
 		}
 	}
 }

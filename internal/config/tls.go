@@ -12,7 +12,7 @@ type TLS struct {
 	CertFile    string // PEM certificate chain
 	KeyFile     string // PEM private key
 	KeyFilePass string // "" if the key is not encrypted
-	// For outgoing connections; "" to use the server certificate.
+	// The certificate for outgoing connections. If empty, the server certificate is used.
 	ClientCertFile, ClientKeyFile, ClientKeyFilePass string
 
 	CACertFile, CACertDir string // CAs for verifying clients and peers

@@ -62,7 +62,6 @@ var userDirectives = []Directive{
 	},
 }
 
-// usersKind is a list of users, one name and its rules per line. The last line for a name wins.
 func usersKind(field func(c *Config) *[][]string) kind { return users{field} }
 
 type users struct {

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// Validate checks each value and their consistency. The error lists every problem, one per line.
+// Validate checks that the values are valid and consistent with each other. The error lists every
+// problem, one per line.
 func (c *Config) Validate() error {
 	return errors.Join(c.validateValues(), c.validateCluster(), c.validatePorts(), c.validateSizes())
 }

@@ -33,7 +33,7 @@ type kind interface {
 	multi() bool
 }
 
-// scalar is the kind of a single-argument directive stored in one field.
+// scalar is a kind for directives that take one argument and store it in one field.
 type scalar[T any] struct {
 	label  string
 	field  func(c *Config) *T
@@ -78,7 +78,8 @@ func octalKind(field func(c *Config) *int, hi int) kind {
 		parse: func(arg string) (int, error) {
 			n, err := strconv.ParseUint(arg, 8, 63)
 			switch {
-			case errors.Is(err, strconv.ErrRange) || err == nil && n > uint64(hi): // hi is a permission mask
+			// Hi is never negative.
+			case errors.Is(err, strconv.ErrRange) || err == nil && n > uint64(hi):
 				return 0, fmt.Errorf("argument must be between 0 and %o inclusive", hi)
 			case err != nil:
 				return 0, errOctal
@@ -145,7 +146,6 @@ func memoryKind(field func(c *Config) *int64, lo, hi int64) kind {
 	}
 }
 
-// boolKind accepts yes or no.
 func boolKind(field func(c *Config) *bool) kind {
 	return scalar[bool]{
 		label: "yes or no",
@@ -205,7 +205,6 @@ func pathKind(field func(c *Config) *string) kind {
 	return stringKind(pathLabel, field, checkOptionalPath)
 }
 
-// parseInteger parses an integer in [lo, hi].
 func parseInteger(arg string, lo, hi int64) (int64, error) {
 	n, ok := decimal.Parse(arg)
 	if ok {

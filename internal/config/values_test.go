@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// Memory units are Redis's: k, m, g are decimal, kb, mb, gb binary, in any case.
+// Memory units follow Redis and ignore case: k, m and g are decimal, and kb, mb and gb are binary.
 func TestMemoryUnits(t *testing.T) {
 	for text, want := range map[string]int64{
 		"1048576":              1 << 20,

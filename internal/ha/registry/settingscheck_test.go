@@ -78,7 +78,7 @@ func TestClusterEvictionPolicyWarning(t *testing.T) {
 		check.registry.SetSystem(&store.System{Settings: s})
 		check.Compare(&cluster.View{Ready: true})
 		check.Compare(&cluster.View{Ready: true})
-		if got := strings.Count(log.String(), "logs out the users of evicted sessions"); got != 0 != warned || got > 1 {
+		if got := strings.Count(log.String(), "which logs users out"); got != 0 != warned || got > 1 {
 			t.Errorf("policy %q: got %d warnings", policy, got)
 		}
 	}

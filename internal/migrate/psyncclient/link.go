@@ -22,9 +22,9 @@ type Position struct {
 	History string // replication ID
 	Offset  int64  // replication offset
 	DB      int    // selected database
-	// Mark identifies a Holdfast cluster's state at this position, and is empty for Redis. If
-	// another node of that cluster must do a full sync, it omits the keys that have not changed
-	// since the mark.
+	// Mark identifies a Holdfast cluster's state at this position; it is empty for a Redis server.
+	// If the replica later needs a full sync from any node of that cluster, the node omits the keys
+	// that have not changed since the mark.
 	Mark string
 	Keys int // number of keys at Mark, which limits how many can be omitted
 	// Clock is the replica's cluster time in ms. Keys that expired before then may be missing from
@@ -41,14 +41,14 @@ type Link struct {
 
 	unchanged struct { // complete once Copy has returned
 		seed  string
-		names []uint64 // sorted
+		names []uint64 // sorted fingerprints of the omitted keys
 	}
-	known  int // see Position.Keys
+	known  int // number of keys the replica had; see Position.Keys
 	client *Client
 	in     *resp.Reader
 	at     Position
 	stream stream
-	acked  atomic.Int64 // -1 during the full sync
+	acked  atomic.Int64 // offset to acknowledge; -1 during the full sync
 	idle   *time.Timer  // closes an idle connection
 	cancel func()       // stops ackLoop
 	ended  sync.WaitGroup
@@ -76,7 +76,7 @@ func (s *Server) Follow(ctx context.Context, from Position, limit int64) (*Link,
 		return nil, errors.Join(err, c.Close())
 	}
 	limits := resp.DefaultLimits()
-	// Redis accepts more arguments than Holdfast.
+	// Redis accepts more arguments per command than Holdfast, so replace the default limits.
 	limits.MaxQuery, limits.MaxArgs = int(limit), int(limit/argSize)
 	l.in = resp.NewReader(c.in, limits)
 	l.stream.db, l.stream.limit = l.at.DB, limit
@@ -169,7 +169,8 @@ func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 		switch {
 		case err != nil:
 		case r.Unchanged != nil:
-			if len(l.unchanged.names) <= l.known { // any excess already proves a mismatch
+			// Limit memory: more omitted than known keys is already a mismatch.
+			if len(l.unchanged.names) <= l.known {
 				l.unchanged.names = append(l.unchanged.names, r.Unchanged...)
 			}
 		default:
@@ -246,7 +247,6 @@ func (l *Link) ackLoop(ctx context.Context) {
 	}
 }
 
-// sendAck sends the acknowledged offset.
 func (l *Link) sendAck() error {
 	text := []byte{'\n'} // keepalive during the full sync
 	if offset := l.acked.Load(); offset >= 0 {

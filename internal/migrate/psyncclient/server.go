@@ -58,9 +58,9 @@ func (s *Server) Connect(ctx context.Context) (*Client, error) {
 		login = []string{"AUTH", s.User, s.Password}
 	}
 	_, err = c.Do(ctx, login...)
-	refused, ok := errors.AsType[resp.Error](err)
+	replyErr, ok := errors.AsType[resp.Error](err)
 	switch {
-	case err == nil, ok && strings.Contains(string(refused), "without any password configured"):
+	case err == nil, ok && strings.Contains(string(replyErr), "without any password configured"):
 		return c, nil
 	case ok:
 		err = fmt.Errorf("authentication failed: %w", err)

@@ -16,16 +16,16 @@ type stream struct {
 	multi bool             // inside a transaction
 	queue []command.Effect // copies of the transaction's commands
 	size  int64            // size of queue in bytes
-	limit int64            // limit for size
+	limit int64            // maximum value of size
 }
 
 // maxDB is the highest accepted database number.
 const maxDB = 1 << 20
 
-// Memory overhead of a queued transaction, in bytes.
+// Memory overhead per queued command and per argument, in bytes.
 const (
 	commandSize = 64
-	argSize     = 32 // per argument
+	argSize     = 32
 )
 
 // ErrStream means that the stream cannot be read past this position, so a full sync is required.

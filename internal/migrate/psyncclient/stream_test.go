@@ -29,7 +29,8 @@ func show(steps []Step) string {
 	return b.String()
 }
 
-// Newer servers replicate commands that Holdfast lacks, and conditions that were already met.
+// Commands from newer Redis versions are rewritten, and conditions that the source has already
+// checked are removed.
 func TestNewerCommandsAreRewritten(t *testing.T) {
 	var s stream
 	got, err := s.steps(0, commands("SET k v IFEQ w KEEPTTL", "MSETEX 2 a 1 b 2 xx PXAT 9"))

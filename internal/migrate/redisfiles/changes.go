@@ -11,8 +11,8 @@ import (
 type changes struct {
 	table *command.Table
 	seed  maphash.Seed
-	names map[uint64]struct{} // key hashes; a collision is harmless
-	all   *bool               // any key may have changed
+	names map[uint64]struct{} // key hashes; a collision only loads an extra key into memory
+	all   *bool               // set if a command may have modified any key
 }
 
 func newChanges(table *command.Table) changes {

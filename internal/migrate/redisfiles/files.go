@@ -59,7 +59,7 @@ func Open(ctx context.Context, path string) (*Data, error) {
 	if err == nil && !isAOF {
 		return d, nil
 	}
-	_ = f.Close() // read-only
+	_ = f.Close() // the file was only read
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -143,7 +143,7 @@ func findManifest(dir string) (string, error) {
 		return "", err
 	}
 	if len(found) != 1 {
-		return "", fmt.Errorf("%s: found %d files named *%s, expected one: specify the file to import", dir, len(found), manifestSuffix)
+		return "", fmt.Errorf("%s: found %d files named *%s instead of one; specify the file to import", dir, len(found), manifestSuffix)
 	}
 	return filepath.Join(dir, found[0]), nil
 }
@@ -161,15 +161,15 @@ func readManifest(path string) (parts []string, err error) {
 	}
 	var base, later []part
 	for line := range strings.Lines(string(text)) {
-		words, err := redisconf.Split(line)
-		if err != nil || len(words)%2 != 0 {
+		args, err := redisconf.Split(line)
+		if err != nil || len(args)%2 != 0 {
 			return nil, fmt.Errorf("%s: invalid manifest line", path)
 		}
-		if strings.HasPrefix(line, "#") || len(words) == 0 {
+		if strings.HasPrefix(line, "#") || len(args) == 0 {
 			continue
 		}
 		about := map[string]string{}
-		for pair := range slices.Chunk(words, 2) {
+		for pair := range slices.Chunk(args, 2) {
 			about[pair[0]] = pair[1]
 		}
 		seq, err := strconv.Atoi(about["seq"])

@@ -191,7 +191,7 @@ func (b hookContext) Err() error {
 // must still reflect a single point in time.
 func TestConcurrentFileChanges(t *testing.T) {
 	_, base := baseFile(t)
-	for at := 0; ; at++ { // the read before which the file changes
+	for at := 0; ; at++ { // change the file just before read number at
 		path := filepath.Join(writeFiles(t, map[string]string{"appendonly.aof": base + commands("RPUSH list c")}), "appendonly.aof")
 		seen := 0
 		got, _, err := readUntil(hookContext{t.Context(), func() {
@@ -213,7 +213,7 @@ func TestConcurrentFileChanges(t *testing.T) {
 			return
 		}
 		if before, after := slices.Contains(got, "0 number 0 [12345]"), slices.Equal(got, []string{"0 other 0 [1]"}); err != nil || !before && !after {
-			t.Errorf("changed before reading %d: %q, %v", at, got, err)
+			t.Errorf("file changed before read %d: got %q, %v", at, got, err)
 		}
 	}
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// databases is the maximum number of databases.
+// databases is the number of databases that an AOF may use.
 const databases = 256
 
 // replayTime is the time, in ms, at which all commands execute. Like Redis, the replay expires no
@@ -39,8 +39,9 @@ type replay struct {
 	db      int
 	queue   [][][]byte // commands of the current transaction
 	multi   bool
-	// lost is the prefix of the placeholder strings that stand in for unsupported values. It is
-	// followed by the reason. Placeholders can be renamed or deleted like any other key.
+	// lost is the prefix of the placeholder strings that stand in for unsupported values. The rest
+	// of a placeholder is the reason that the value was lost. Placeholders can be renamed or
+	// deleted like any other key.
 	lost     string
 	failed   map[string]int // number of commands that could not be replayed, by name
 	metadata map[string]string
@@ -72,7 +73,7 @@ func openParts(paths []string) (list []part, err error) {
 
 func closeParts(list []part) {
 	for _, f := range list {
-		_ = f.Close() // read-only
+		_ = f.Close() // the file was only read
 	}
 }
 
@@ -104,7 +105,7 @@ func replayParts(ctx context.Context, parts []part) (*Data, error) {
 		})
 	})
 	for _, f := range parts {
-		// The next loop reports truncation.
+		// The first pass only collects the modified keys. The second pass reports truncation.
 		if err := p.read(ctx, f, skipRecord, p.changed.record); err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil, fmt.Errorf("%s: %w", f.Name(), err)
 		}
@@ -185,7 +186,6 @@ func readCommand(in *bufio.Reader) (args [][]byte, err error) {
 	return args, nil
 }
 
-// noEOF converts io.EOF to io.ErrUnexpectedEOF.
 func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
@@ -196,7 +196,7 @@ func noEOF(err error) error {
 func skipRecord(*rdb.Record) error { return nil }
 
 // errStop stops reading a file early.
-var errStop = errors.New("enough")
+var errStop = errors.New("stop reading")
 
 // readPreamble calls do for each key in an RDB preamble.
 func (p *replay) readPreamble(in *bufio.Reader, do func(r *rdb.Record) error) error {
@@ -291,8 +291,8 @@ func withAbsoluteTTL(args [][]byte) [][]byte {
 	return slices.Concat(args[:2], [][]byte{end}, args[3:], [][]byte{until})
 }
 
-// unlimitedWork exceeds the cost of any command. Redis has already executed it, and no client is
-// waiting.
+// unlimitedWork is a work budget that no command can exceed. No limit is needed, because Redis has
+// already executed the command and no client is waiting.
 const unlimitedWork = math.MaxInt64 / 2
 
 func (p *replay) apply(args [][]byte) {

@@ -21,7 +21,7 @@ const (
 	// pollInterval is how often the files are read. Contents are compared rather than modification
 	// times, because Kubernetes updates a secret by swapping a symlink above the files.
 	pollInterval = 3 * time.Second
-	// Expiry warnings start warnBefore the expiry date and repeat every warnPeriod.
+	// Expiry warnings start warnBefore ahead of the expiry date and repeat every warnPeriod.
 	warnBefore, warnPeriod = 30 * 24 * time.Hour, 24 * time.Hour
 	// overlap is how long peers may still use certificates and CAs that this node has replaced.
 	overlap = 24 * time.Hour
@@ -44,9 +44,9 @@ type Reloader struct {
 	mu struct {
 		sync.Mutex               // serializes reloads
 		failed     error         // why the files on disk are unusable, or nil
-		logged     bool          // failed has been logged
+		logged     bool          // whether the error in failed has been logged
 		warned     time.Duration // clock.Boot of the last expiry warning
-		expired    bool          // a certificate had expired at the last warning
+		expired    bool          // whether a certificate had already expired at the last warning
 		replaced   time.Duration // clock.Boot of the last reload that changed the set
 	}
 }
@@ -109,8 +109,8 @@ func (k *Reloader) Reload() {
 	k.warn()
 }
 
-// reportFailure logs a reload error once, and only if it repeats, because the certificate and the
-// key are rarely written at the same time.
+// reportFailure logs a reload error once, when it occurs for the second time in a row. A single
+// failure is normal, because the certificate and the key are rarely written at the same time.
 func (k *Reloader) reportFailure(err error) {
 	if k.mu.failed == nil || k.mu.failed.Error() != err.Error() {
 		k.mu.failed, k.mu.logged = err, false

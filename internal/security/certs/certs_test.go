@@ -152,7 +152,7 @@ func TestClientsAreAskedForCertificates(t *testing.T) {
 	own, none := ca.Client(t), ca.Client(t)
 	none.Certificates = nil
 	foreign := ca.Client(t)
-	// Crypto/tls would omit a certificate from a CA that the server does not list.
+	// By default, crypto/tls omits a certificate whose CA the server does not list.
 	foreign.Certificates = nil
 	foreign.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		return &other.Client(t).Certificates[0], nil
@@ -184,8 +184,8 @@ func TestPeersMustPresentAValidCertificate(t *testing.T) {
 	mustNotConnect(t, "another name", b.PeerClient("b.example"), a.PeerServer())
 
 	foreign, _, _ := newReloader(t, authority.New(t), authority.CertSpec{})
-	mustNotConnect(t, "a dialer of another cluster", foreign.PeerClient("a.example"), a.PeerServer())
-	mustNotConnect(t, "an acceptor of another cluster", a.PeerClient("a.example"), foreign.PeerServer())
+	mustNotConnect(t, "a client from another cluster", foreign.PeerClient("a.example"), a.PeerServer())
+	mustNotConnect(t, "a server from another cluster", a.PeerClient("a.example"), foreign.PeerServer())
 
 	client, _, _ := newReloader(t, ca, authority.CertSpec{Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 	mustNotConnect(t, "a client's certificate as a server", a.PeerClient("a.example"), client.PeerServer())

@@ -83,7 +83,7 @@ var (
 
 // prfs maps HMAC object identifiers to the hash functions for PBKDF2.
 var prfs = map[string]func() hash.Hash{
-	"":                    sha1.New, // the default
+	"":                    sha1.New, // default if the PRF is omitted
 	"1.2.840.113549.2.7":  sha1.New,
 	"1.2.840.113549.2.8":  sha256.New224,
 	"1.2.840.113549.2.9":  sha256.New,

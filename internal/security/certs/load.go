@@ -26,7 +26,7 @@ type set struct {
 	sum            [sha256.Size]byte // hash of all file contents
 	server, client pair
 	authorities    []*x509.Certificate
-	pool           *x509.CertPool // contains authorities
+	pool           *x509.CertPool // the same certificates as authorities
 	signers        []string       // IDs of the CAs that signed the server certificate
 
 	clients, monitors *tls.Config
@@ -102,7 +102,7 @@ func (s *set) configure() error {
 	s.clients = &tls.Config{
 		Certificates: []tls.Certificate{s.server.Certificate}, ClientAuth: auth, ClientCAs: s.pool,
 		MinVersion: versions.low, MaxVersion: versions.high, CipherSuites: suites,
-		// Clients need whole replies, so small records gain nothing.
+		// Clients wait for complete replies, so small TLS records would not reduce latency.
 		DynamicRecordSizingDisabled: true,
 	}
 	s.monitors = s.clients.Clone()
@@ -211,7 +211,6 @@ func readDirectory(dir string, sum io.Writer) (all []*x509.Certificate, err erro
 	return all, nil
 }
 
-// parseAuthorities returns the certificates in PEM data.
 func parseAuthorities(text []byte) (list []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block

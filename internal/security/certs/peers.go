@@ -26,9 +26,9 @@ func (s *set) sets() []*set {
 	return []*set{s, s.previous}
 }
 
-// PeerServer returns the TLS configuration for incoming peer connections. A peer may present a
-// server-only certificate: that is all a Redis replica needs with "tls-auth-clients no", and many
-// CAs issue nothing else.
+// PeerServer returns the TLS configuration for incoming peer connections. It also accepts
+// certificates that are valid only for server authentication, because Redis replicas need no more
+// than that with "tls-auth-clients no", and many CAs issue no other kind.
 func (k *Reloader) PeerServer() *tls.Config {
 	s := k.current.Load()
 	c := &tls.Config{
@@ -121,8 +121,9 @@ func (s *set) options(others [][]byte, purposes ...x509.ExtKeyUsage) x509.Verify
 	return o
 }
 
-// verify checks the chain and key usage of the certificate of the peer at host. It checks the host
-// only if the certificate has a SAN of that type, because many Redis certificates have none.
+// verify checks the chain and key usage of a peer's certificate. It checks host only if the
+// certificate has a SAN of the same type (IP address or DNS name), because many Redis certificates
+// have none.
 func (s *set) verify(chain []*x509.Certificate, host string) error {
 	if err := s.verifyChain(chain, x509.ExtKeyUsageServerAuth); err != nil {
 		return err

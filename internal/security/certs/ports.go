@@ -54,7 +54,7 @@ func (p *Ports) All() map[string]*Reloader {
 	return all
 }
 
-// Reload loads the certificate files again if they or the directives have changed.
+// Reload reloads the certificates if their files or directives have changed.
 func (p *Ports) Reload(*config.Config) {
 	for _, k := range p.All() {
 		k.Reload()

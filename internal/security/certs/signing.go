@@ -6,11 +6,10 @@ import (
 	"runtime"
 )
 
-// signing limits concurrent private key operations so that one CPU remains for established clients.
-// Any unauthenticated peer can trigger a signature, which takes a millisecond with RSA.
+// signing limits concurrent private key operations so that one CPU stays free for connected
+// clients. Any unauthenticated peer can trigger a signature, which takes a millisecond with RSA.
 var signing = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1))
 
-// throttledKey is a private key that waits for a signing slot.
 type throttledKey struct{ crypto.Signer }
 
 // throttle returns a key whose operations wait for a free signing slot. The result implements

@@ -21,11 +21,11 @@ func (k blockingKey) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) 
 // P7: concurrent signatures are limited, however many handshakes start. The rest complete later.
 func TestSignaturesAreThrottled(t *testing.T) {
 	held := blockingKey{started: make(chan struct{}), release: make(chan struct{})}
-	expired, all := make(chan error), cap(signing)+3
+	done, all := make(chan error), cap(signing)+3
 	for range all {
 		go func() {
 			_, err := throttledKey{held}.Sign(nil, nil, nil)
-			expired <- err
+			done <- err
 		}()
 	}
 	for range cap(signing) {
@@ -39,7 +39,7 @@ func TestSignaturesAreThrottled(t *testing.T) {
 		<-held.started
 	}
 	for range all {
-		if err := <-expired; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	}

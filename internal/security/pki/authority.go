@@ -24,7 +24,8 @@ import (
 const (
 	authorityDir = "authority"
 	authorityKey = "ca.key"
-	// The files of a replaced CA. Its certificates stay trusted as long as these exist.
+	// The files of a replaced CA. Certificates that it signed remain trusted while these files
+	// exist.
 	previousCert = "previous.crt"
 	previousKey  = "previous.key"
 )
@@ -42,7 +43,7 @@ type Authority struct {
 	now time.Time
 	current,
 	previous *signer // nil unless the CA was replaced
-	created bool // current was just created
+	created bool // whether this Authority created the current CA
 }
 
 // signer is a CA certificate with its private key.
@@ -92,7 +93,7 @@ func (a *Authority) Created() bool { return a.created }
 // KeyPath returns the path of the private key.
 func (a *Authority) KeyPath() string { return a.path(authorityKey) }
 
-// Until returns the CA's expiry time, which also caps the certificates that it signs.
+// Until returns the CA's expiry time. Certificates that it signs expire no later than that.
 func (a *Authority) Until() time.Time { return a.current.cert.NotAfter }
 
 // Previous returns the path of the replaced CA's certificate if that is still trusted, or "".
@@ -163,7 +164,7 @@ func authorityName() string {
 
 // template returns the fields common to all certificates.
 func (a *Authority) template(name string) (*x509.Certificate, error) {
-	const serialBits = 127 // positive, and at most 20 bytes long
+	const serialBits = 127 // RFC 5280 requires a positive serial number of at most 20 bytes
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), serialBits))
 	return &x509.Certificate{
 		SerialNumber:          serial,

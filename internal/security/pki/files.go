@@ -46,7 +46,6 @@ func readBlock(path, kind string) ([]byte, error) {
 	return block.Bytes, nil
 }
 
-// readCert returns the first certificate in a file.
 func readCert(path string) (*x509.Certificate, error) {
 	der, err := readBlock(path, certBlock)
 	if err != nil {
@@ -76,7 +75,6 @@ func readKey(path string) (crypto.Signer, error) {
 	return signer, nil
 }
 
-// readSigner reads a CA certificate and its key.
 func readSigner(certPath, keyPath string) (*signer, error) {
 	cert, err := readCert(certPath)
 	if err != nil {

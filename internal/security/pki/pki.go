@@ -119,7 +119,6 @@ func (a *Authority) Existing() ([]Request, error) {
 	return list, nil
 }
 
-// isNode reports whether a certificate allows server authentication.
 func isNode(cert *x509.Certificate) bool {
 	return slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 }
@@ -154,7 +153,6 @@ func setAddresses(cert *x509.Certificate, addresses []string) {
 	}
 }
 
-// ownerOnly is the mode of directories.
 const ownerOnly = 0o700
 
 // writeCerts writes a world-readable certificate file.

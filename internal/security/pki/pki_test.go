@@ -95,19 +95,19 @@ func TestRenewalKeepsKeysAndAddresses(t *testing.T) {
 	if later.Created() {
 		t.Error("a second CA was created")
 	}
-	orders, err := later.Existing()
-	if err != nil || len(orders) != 1 {
-		t.Fatalf("got %v, %v", orders, err)
+	requests, err := later.Existing()
+	if err != nil || len(requests) != 1 {
+		t.Fatalf("got %v, %v", requests, err)
 	}
-	second := issue(t, later, orders[0])
+	second := issue(t, later, requests[0])
 	if !second.Until.After(first.Until) || strings.Join(second.Addresses, " ") != "10.0.0.1 n1.example" || !second.Node {
 		t.Errorf("got %+v after %+v", second, first)
 	}
 	if !bytes.Equal(authority, read(t, dir, "authority", "ca.crt")) || !bytes.Equal(key, read(t, first.Dir, pki.KeyFile)) {
 		t.Error("the authority or the private key has changed")
 	}
-	orders[0].NewKey = true
-	issue(t, later, orders[0])
+	requests[0].NewKey = true
+	issue(t, later, requests[0])
 	if bytes.Equal(key, read(t, first.Dir, pki.KeyFile)) {
 		t.Error("the private key was not replaced")
 	}
@@ -143,7 +143,7 @@ func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 	issue(t, a, pki.Request{Name: "n1", Node: true})
 	for _, pair := range [][2]string{{old, subdir}, {subdir, old}, {subdir, subdir}} {
 		if err := verify(pair[0], pair[1], "-purpose", "sslserver"); err != nil {
-			t.Errorf("%s shown to %s: %v", pair[1], pair[0], err)
+			t.Errorf("verifying %s against the CAs of %s: %v", pair[1], pair[0], err)
 		}
 	}
 	if err := open(t, dir, now).Replace(); err == nil {
@@ -176,7 +176,7 @@ func TestInterruptedReplacementRecovers(t *testing.T) {
 	if err := open(t, whole, now).Replace(); err != nil {
 		t.Fatal(err)
 	}
-	// In the order that Replace writes them.
+	// The files, in the order in which Replace writes them.
 	steps := []string{"previous.key", "previous.crt", "ca.key", "ca.crt"}
 	for n := range len(steps) + 1 {
 		dir := filepath.Join(t.TempDir(), "dir")

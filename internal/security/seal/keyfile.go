@@ -23,7 +23,7 @@ func ReadKey(path string) (*Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	const limit = 1 << 10 // the file may be an endless device
+	const limit = 1 << 10 // the path may name a device such as /dev/zero
 	text, err := io.ReadAll(io.LimitReader(f, limit))
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, err

@@ -15,8 +15,9 @@ import (
 	"testing/iotest"
 )
 
-// A record opens only with its key and context, and sealing the same plaintext twice differs.
-func TestRecordOpensOnlyAsItWasSealed(t *testing.T) {
+// A record can be opened only with its own key and context. Sealing the same plaintext twice
+// produces different records.
+func TestRecordRequiresKeyAndContext(t *testing.T) {
 	key, context := NewKey(), []byte("entry 7")
 	for _, plain := range []string{"", "token", strings.Repeat("long ", 10_000)} {
 		record := key.Seal([]byte("before"), []byte(plain), context)
@@ -111,7 +112,7 @@ func TestKeyIsNotPrinted(t *testing.T) {
 	}
 }
 
-// sealed returns plain as an encrypted stream, written in odd-sized pieces.
+// sealed returns plain as an encrypted stream, written in odd-sized chunks.
 func sealed(tb testing.TB, key *Key, plain []byte, context string) []byte {
 	tb.Helper()
 	var to bytes.Buffer
@@ -163,16 +164,16 @@ func TestStreamsCannotBeRearranged(t *testing.T) {
 		stream []byte
 		good   int // number of valid chunks
 	}{
-		"no chunk":            {head, 0},
-		"half a head":         {head[:5], 0},
-		"nothing":             {nil, 0},
-		"the last chunk lost": {one[:len(one)-sealedChunk], 1},
-		"a byte lost":         {one[:len(one)-1], 2},
-		"a byte more":         {append(bytes.Clone(one), 0), 2},
-		"exchanged":           {bytes.Join([][]byte{head, chunk(one, 1), chunk(one, 0), chunk(one, 2)}, nil), 0},
-		"repeated":            {bytes.Join([][]byte{head, chunk(one, 0), chunk(one, 0), chunk(one, 2)}, nil), 1},
-		"of another stream":   {bytes.Join([][]byte{head, chunk(one, 0), chunk(other, 1), chunk(one, 2)}, nil), 1},
-		"plain text":          {plain, 0},
+		"no chunk":                    {head, 0},
+		"truncated header":            {head[:5], 0},
+		"nothing":                     {nil, 0},
+		"last chunk missing":          {one[:len(one)-sealedChunk], 1},
+		"last byte missing":           {one[:len(one)-1], 2},
+		"extra byte":                  {append(bytes.Clone(one), 0), 2},
+		"exchanged":                   {bytes.Join([][]byte{head, chunk(one, 1), chunk(one, 0), chunk(one, 2)}, nil), 0},
+		"repeated":                    {bytes.Join([][]byte{head, chunk(one, 0), chunk(one, 0), chunk(one, 2)}, nil), 1},
+		"spliced from another stream": {bytes.Join([][]byte{head, chunk(one, 0), chunk(other, 1), chunk(one, 2)}, nil), 1},
+		"plain text":                  {plain, 0},
 	} {
 		got, err := io.ReadAll(key.Reader(bytes.NewReader(c.stream), []byte("a")))
 		if !errors.Is(err, ErrAuthentication) || len(got) != c.good*chunkSize {

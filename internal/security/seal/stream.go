@@ -41,7 +41,7 @@ func PlainSize(sealed int64) int64 {
 type chunks struct {
 	key     *Key
 	context []byte
-	nonce   [chacha20poly1305.NonceSizeX]byte // nonce and number belong to the next chunk
+	nonce   [chacha20poly1305.NonceSizeX]byte // random prefix, chunk number and last-chunk flag
 	number  uint32
 	ended   bool // the last chunk has been processed
 }
@@ -69,7 +69,7 @@ type Writer struct {
 	to    io.Writer
 	plain []byte // buffered plaintext, at most one chunk
 	buf   []byte
-	err   error // first error
+	err   error // first error, returned by all later calls
 }
 
 // Writer returns a Writer that encrypts to w.
@@ -138,7 +138,6 @@ func (s *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// chunk reads and decrypts the next chunk.
 func (s *Reader) chunk() ([]byte, error) {
 	if s.ended {
 		return nil, io.EOF
@@ -167,7 +166,6 @@ func (s *Reader) chunk() ([]byte, error) {
 	return plain, nil
 }
 
-// head reads the stream header.
 func (s *Reader) head() error {
 	var head [streamHead]byte
 	_, err := io.ReadFull(s.from, head[:])

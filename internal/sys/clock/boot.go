@@ -26,8 +26,8 @@ type bootClock struct {
 	cheap func() (wall, mono time.Duration) // wall and monotonic clocks, read together
 
 	// lead is CLOCK_BOOTTIME minus the monotonic clock, in ns. It is never overestimated and never
-	// decreases. It is stored before the two fields below and loaded after them, so it accounts for
-	// every suspend that they do.
+	// decreases. It is stored before distance and checked, and loaded after them, so a reader never
+	// combines their new values with an old lead.
 	lead     atomic.Int64
 	distance atomic.Int64 // wall minus monotonic clock just before lead was measured, in ns
 	checked  atomic.Int64 // the monotonic clock when lead was measured, in ns

@@ -146,7 +146,7 @@ func TestBootClockConcurrentReads(t *testing.T) {
 	t.Logf("%d system calls for %d readings", m.calls.Load(), reads.Load())
 }
 
-// The real clock stays within the same tolerance.
+// The real Boot clock stays within 2*tolerance of Exact.
 func TestBootTracksExact(t *testing.T) {
 	for range 10_000 {
 		from := System{}.Exact()

@@ -15,7 +15,8 @@ type Clock interface {
 	// Boot returns the time since an arbitrary fixed point, including time spent suspended. It
 	// never decreases and may trail Exact by up to 0.2 ms.
 	Boot() time.Duration
-	// Exact is like Boot but makes a system call. Leases depend on it for safety.
+	// Exact is like Boot but never lags, at the cost of a system call. Leases rely on it for
+	// safety.
 	Exact() time.Duration
 }
 
@@ -72,8 +73,8 @@ func WallMinusBoot(c Clock) time.Duration {
 
 // Fake is a manually advanced clock for tests. The zero value reads 0.
 type Fake struct {
-	wall atomic.Int64 // ms
-	boot atomic.Int64 // ns
+	wall atomic.Int64 // Unix time in ms
+	boot atomic.Int64 // Boot time in ns
 }
 
 var _ Clock = (*Fake)(nil)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-var wallShift, bootShift atomic.Int64 // ms, ns
+var wallShift, bootShift atomic.Int64 // wallShift is in ms, bootShift in ns
 
 // SetWallOffset skews the wall clock by ms.
 func SetWallOffset(ms int64) { wallShift.Store(ms) }

@@ -16,7 +16,7 @@ type Pausable struct {
 	paused time.Duration // total length of earlier pauses
 }
 
-// Pause stops the clock until Resume has been called as often as Pause.
+// Pause stops the clock until every call to Pause has been matched by a Resume.
 func (p *Pausable) Pause() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +94,7 @@ func (t *Timer) Reset(d time.Duration) {
 	t.timer.Reset(d)
 }
 
-// Stop prevents the timer from firing. It does not wait for a function that has started.
+// Stop prevents the timer from firing. It does not wait for a callback that is already running.
 func (t *Timer) Stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -102,8 +102,8 @@ func (t *Timer) Stop() {
 	t.timer.Stop()
 }
 
-// WithTimeout is context.WithTimeout on this clock. The context reports no Deadline of its own,
-// because a pause would move it.
+// WithTimeout is like context.WithTimeout but uses this clock. The timeout is not reflected in the
+// context's Deadline, because a pause would change it.
 func (p *Pausable) WithTimeout(
 	parent context.Context, d time.Duration,
 ) (context.Context, context.CancelFunc) {

@@ -1,7 +1,7 @@
 package clock
 
-// stepShare caps the gap between two timestamps at age/stepShare.
-const stepShare = 4
+// stepDivisor limits how much a single gap between timestamps counts: at most age/stepDivisor.
+const stepDivisor = 4
 
 // CountRecent returns how many trailing timestamps are within age of the last one. The timestamps
 // are in recording order and in the same unit as age. To keep clock jumps from aging everything
@@ -10,7 +10,7 @@ const stepShare = 4
 func CountRecent(timestamps []int64, age int64) int {
 	var passed, longest int64
 	for i := len(timestamps) - 2; i >= 0; i-- {
-		step := min(max(0, timestamps[i+1]-timestamps[i]), age/stepShare+1)
+		step := min(max(0, timestamps[i+1]-timestamps[i]), age/stepDivisor+1)
 		passed, longest = passed+step, max(longest, step)
 		if passed-longest > age {
 			return len(timestamps) - 1 - i

@@ -6,7 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A single clock jump in either direction ages nothing out, and repeated jumps count only in part.
+// A single clock jump in either direction does not make timestamps look old, and repeated jumps
+// count only partially.
 func TestCountRecentToleratesClockJumps(t *testing.T) {
 	for _, c := range []struct {
 		timestamps []int64

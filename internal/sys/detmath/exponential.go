@@ -2,7 +2,6 @@ package detmath
 
 import "math"
 
-// ln2 is the natural logarithm of 2.
 var ln2 = constant{0.6931471805599453, 2.3190468138462996e-17, 5.707708438416212e-34}
 
 // log10e is the base-10 logarithm of e.
@@ -85,8 +84,8 @@ func logSpecial(x float64) float64 {
 	return x
 }
 
-// log returns the natural logarithm of a positive x. It refines a series approximation using the
-// error of its exponential.
+// log returns the natural logarithm of a positive x. It computes a series approximation and then
+// corrects it by comparing the approximation's exponential with x.
 func log(x float64) pair {
 	x, power := math.Frexp(x)
 	if x < math.Sqrt2/2 {

@@ -39,8 +39,8 @@ func asinAcos(s float64) (asin, acos pair) {
 	return halfPi.pair().minus(acos), acos
 }
 
-// asinReduced returns the arcsine of s in [0, 0.5]. It refines a Taylor approximation using the
-// error of its sine.
+// asinReduced returns the arcsine of s in [0, 0.5]. It computes a Taylor approximation and then
+// corrects it by comparing the approximation's sine with s.
 func asinReduced(s pair) pair {
 	square := float64(s.hi * s.hi)
 	series := horner(square, 0.009761609529194078, 0.01155180089613971, 0.01396484375, 0.017352764423076924,

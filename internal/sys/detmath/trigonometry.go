@@ -108,7 +108,7 @@ func sine(x pair) pair {
 	return x.plus(x.times(square.times(sum)))
 }
 
-// cosine is the counterpart of sine.
+// cosine evaluates the Taylor series of the cosine for x in [-pi/4, pi/4].
 func cosine(x pair) pair {
 	square := x.times(x)
 	rest := horner(square.hi, 1./2432902008176640000, -1./6402373705728000, 1./20922789888000, -1./87178291200, 1./479001600, -1./3628800, 1./40320, -1./720)

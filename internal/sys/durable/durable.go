@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// suffix names the temporary file. It is fixed, so crashes leave at most one such file behind.
+// suffix is appended to the temporary file's name. It is constant, so repeated crashes leave at
+// most one temporary file per path.
 const suffix = ".tmp"
 
 // WriteFile atomically and durably replaces the file at path with one that only the owner can
@@ -115,8 +116,8 @@ func Sync(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// SyncTree syncs root and everything below it. A killed process may leave unsynced files that its
-// successor can read but that would not survive a machine crash.
+// SyncTree syncs root and everything below it. A killed process may leave unsynced files, which are
+// readable after a restart but would not survive a machine crash.
 func SyncTree(root string) error {
 	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.IsDir() && !entry.Type().IsRegular() {
@@ -160,7 +161,7 @@ func shrink(path string) (err error) {
 		return err
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Nlink > 1 {
-		return nil // unlinking frees no space
+		return nil // the other links still need the data
 	}
 	tick := time.NewTicker(pause)
 	defer tick.Stop()
@@ -187,8 +188,9 @@ func Restrict(path string) (changed bool, err error) {
 	return changed, err
 }
 
-// CopyOwner recursively changes the owner of path to that of the file like, if the process runs as
-// root. CLI commands often run as a different user than the node whose files they write.
+// CopyOwner gives path and everything below it the same owner as like. It does nothing unless the
+// process runs as root. CLI commands need it because they often run as a different user than the
+// node whose files they write.
 func CopyOwner(path, like string) error {
 	info, err := os.Stat(like)
 	if err != nil || os.Geteuid() != 0 {

@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// startWriteback leaves all writing to the final fsync.
+// startWriteback does nothing on this platform; the final fsync writes all data.
 func startWriteback(*os.File) {}
 
 // Allocate always returns errors.ErrUnsupported on this platform.

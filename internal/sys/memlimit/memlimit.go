@@ -28,7 +28,7 @@ const (
 	live = iota
 	cycles
 	total
-	objects // this and the following are included in total, but reclaimable or counted in live
+	objects // heap classes start here; Read subtracts them from total to get Usage.Other
 	unused
 	free
 	released

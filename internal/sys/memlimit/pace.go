@@ -16,7 +16,7 @@ type Pacer struct {
 }
 
 const (
-	// smallHeap is the largest heap that may double between collections, as in Go's default.
+	// smallHeap is the largest heap that keeps Go's default GOGC of 100.
 	smallHeap      = 64 << 20
 	maxPercent     = 100
 	minPercent     = 32

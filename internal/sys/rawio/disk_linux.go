@@ -20,7 +20,7 @@ type Disk struct {
 	mu      sync.Mutex
 	queue   uintptr  // aio_context_t; 0 after Close
 	eventFD *os.File // signaled by the kernel on completion
-	fd      uint32   // descriptor of eventFD; calling its Fd method would make it blocking
+	fd      uint32   // cached, because eventFD.Fd would switch the file to blocking mode
 	wait    *Socket  // reads eventFD
 
 	// The kernel accesses these fields while an operation is in flight.
@@ -141,7 +141,8 @@ func (d *Disk) Write(fd uintptr, p []byte, at int64) (int, error) {
 		code: opWrite, fd: uint32(fd), flags: unix.RWF_NOWAIT,
 		buf: uint64(uintptr(unsafe.Pointer(&p[0]))), length: uint64(len(p)), offset: at, //nolint:gosec // the kernel reads len(p) bytes there
 	})
-	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EOPNOTSUPP) { // RWF_NOWAIT
+	// The write cannot be done without blocking.
+	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EOPNOTSUPP) {
 		err = ErrNotStarted
 	}
 	return n, err
@@ -164,7 +165,7 @@ func (d *Disk) execute(data []byte, op operation) (int, error) {
 		return 0, ErrNotStarted
 	}
 	op.notify, op.resultFD = notifyEventFD, d.fd
-	d.op, d.data = op, data // keeps both alive at a fixed address
+	d.op, d.data = op, data // keep both reachable at a fixed address while the kernel uses them
 	if n, errno := d.submit(1); errno != 0 || n != 1 {
 		return 0, ErrNotStarted
 	}
@@ -178,7 +179,6 @@ func (d *Disk) execute(data []byte, op operation) (int, error) {
 	return int(d.event.result), nil
 }
 
-// awaitCompletion waits for the operation in flight.
 func (d *Disk) awaitCompletion() error {
 	var count [8]byte
 	if _, err := d.wait.Read(count[:]); err != nil {

@@ -123,7 +123,8 @@ func (t *transfer) step(call func(fd uintptr, b []byte) (int, syscall.Errno), fd
 	}
 }
 
-// err returns the error of the last system call. EAGAIN only means that TryWrite is done.
+// err returns the error of the last system call. It ignores EAGAIN, which only means that TryWrite
+// found the buffer full.
 func (t *transfer) err(call string) error {
 	if t.errno == 0 || t.errno == unix.EAGAIN {
 		return nil
