@@ -142,13 +142,12 @@ func (a api) debug(c command.Conn, args [][]byte) resp.Value {
 	return resp.Map(f...)
 }
 
-// debugError returns the first argument error, or ErrFixedTimes if the arguments are valid.
+// debugError returns the first argument error, or ErrFixedTimeouts if the arguments are valid.
 func debugError(args [][]byte) error {
 	for i := 0; i < len(args); i += 2 {
-		known := false
-		for _, t := range timings() {
-			known = known || strings.EqualFold(t.name, string(args[i]))
-		}
+		known := slices.ContainsFunc(timings(), func(t timing) bool {
+			return strings.EqualFold(t.name, string(args[i]))
+		})
 		if !known || i+1 == len(args) {
 			return resp.SentinelDebugOption.With(args[i])
 		}

@@ -116,11 +116,7 @@ func (s *server) tlsConfig() (*tls.Config, error) {
 func (s *server) login(ctx context.Context, c *connection, environ []string) error {
 	password := ""
 	for _, name := range passwordVars {
-		for _, entry := range environ {
-			if value, ok := strings.CutPrefix(entry, name+"="); ok {
-				password = cmp.Or(password, value)
-			}
-		}
+		password = cmp.Or(password, lookup(environ, name))
 	}
 	if password == "" && s.user == "" {
 		return nil

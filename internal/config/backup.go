@@ -24,7 +24,7 @@ var backupDirectives = []Directive{
 			"Credentials come from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, from `~/.aws/credentials` or `AWS_SHARED_CREDENTIALS_FILE`, or from the instance role. " +
 			"A directory should be shared by all nodes, for example on a file server. The master saves the log every 10 seconds or every 8 MiB. " +
 			"See [the runbook](runbook.md#back-up-restore-move).",
-		kind: stringKind("directory or URL", func(c *Config) *string { return &c.Backup.To }, checkOptionalPath),
+		kind: stringKind("directory or URL", func(c *Config) *string { return &c.Backup.To }, orEmpty(checkPath)),
 	},
 	{
 		Name: "backup-every", Group: groupBackup, Default: "24h",

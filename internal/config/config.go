@@ -5,6 +5,7 @@
 package config
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 )
@@ -226,3 +227,16 @@ func SlogLevel(loglevel string) slog.Level {
 		return slog.LevelInfo
 	}
 }
+
+// NodePassword returns the password from which the cluster secret is derived if cluster-secret is
+// not set. Redis replicas authenticate with masterauth, so that password is the same on all nodes.
+func (c *Config) NodePassword() string { return cmp.Or(c.MasterAuth, c.RequirePass) }
+
+// CommitTimeout returns how long a node waits for its own log entries to be committed.
+func (c *Config) CommitTimeout() time.Duration {
+	const elections = 20
+	return elections * c.ElectionTimeout
+}
+
+// MasterTimeout returns how long a node may be reported as master after its last confirmation.
+func (c *Config) MasterTimeout() time.Duration { return 2 * c.ElectionTimeout }

@@ -274,7 +274,7 @@ var clusterDirectives = []Directive{
 		Name: "node-id", Group: groupCluster,
 		Short: "Unique name of this node in the cluster.",
 		Long:  "Required with `peers`, where it must be listed. Otherwise, a node without an id generates one at first start and stores it in its data directory. A standalone node is n1.",
-		kind:  stringKind("id", func(c *Config) *string { return &c.NodeID }, checkNodeID),
+		kind:  stringKind("id", func(c *Config) *string { return &c.NodeID }, orEmpty(checkID)),
 	},
 	{
 		Name: "peers", Group: groupCluster,
@@ -301,7 +301,7 @@ var clusterDirectives = []Directive{
 		Name: "raft-announce", Group: groupCluster,
 		Short: "Address (host:port) at which other nodes reach this node.",
 		Long:  "Defaults to this node's entry in `peers`, or the address in `bind`.",
-		kind:  stringKind("host:port", func(c *Config) *string { return &c.RaftAnnounce }, checkOptionalAddr),
+		kind:  stringKind("host:port", func(c *Config) *string { return &c.RaftAnnounce }, orEmpty(checkAddr)),
 	},
 	{
 		Name: "cluster-secret", Group: groupCluster, Secret: true, Hidden: true,
@@ -432,18 +432,14 @@ var processDirectives = []Directive{
 	},
 }
 
-func checkNodeID(id string) error {
-	if id == "" {
-		return nil
+// orEmpty returns a check that also accepts "".
+func orEmpty(check func(string) error) func(string) error {
+	return func(arg string) error {
+		if arg == "" {
+			return nil
+		}
+		return check(arg)
 	}
-	return checkID(id)
-}
-
-func checkOptionalAddr(addr string) error {
-	if addr == "" {
-		return nil
-	}
-	return checkAddr(addr)
 }
 
 // checkSocket accepts "" or a Unix socket path. It rejects abstract sockets (a leading @), because
@@ -452,13 +448,6 @@ func checkSocket(path string) error {
 	const maxLen = 107 // size of sun_path minus the NUL; see unix(7)
 	if len(path) > maxLen || strings.ContainsRune(path, 0) || strings.HasPrefix(path, "@") {
 		return fmt.Errorf("must be a path of at most %d bytes that does not start with @", maxLen)
-	}
-	return nil
-}
-
-func checkOptionalPath(path string) error {
-	if strings.ContainsRune(path, 0) {
-		return errors.New("must be a valid path")
 	}
 	return nil
 }

@@ -166,8 +166,8 @@ func splitValue(f *redisconf.Directive, value string) ([]string, error) {
 // parseForeign validates a value as Redis does and returns it in CONFIG GET form.
 func parseForeign(f *redisconf.Directive, args []string) (string, error) {
 	if f.Syntax == redisconf.List {
-		if check := checks[f.Name]; check != nil {
-			return strings.Join(args, " "), check(args)
+		if f.Name == saveName {
+			return strings.Join(args, " "), checkSave(args)
 		}
 		return strings.Join(args, " "), nil
 	}
@@ -207,9 +207,6 @@ func checkInteger(arg string, lowest int64) error {
 	_, err := parseInteger(arg, lowest, math.MaxInt64)
 	return err
 }
-
-// checks holds validators for multi-argument directives.
-var checks = map[string]func(args []string) error{saveName: checkSave}
 
 // checkSave accepts "" or pairs of seconds and changes.
 func checkSave(args []string) error {

@@ -242,10 +242,8 @@ func checkAddr(addr string) error {
 // checkHost accepts "", an IP address or a host name.
 func checkHost(host string) error {
 	const maxLen = 253 // maximum length of a DNS name
-	if len(host) > maxLen || strings.ContainsAny(host, " \t\r\n,=[]/\"'\x00") {
-		return errors.New("must be an IP address or a host name")
-	}
-	if strings.Contains(host, ":") && net.ParseIP(withoutZone(host)) == nil {
+	badIPv6 := strings.Contains(host, ":") && net.ParseIP(withoutZone(host)) == nil
+	if badIPv6 || len(host) > maxLen || strings.ContainsAny(host, " \t\r\n,=[]/\"'\x00") {
 		return errors.New("must be an IP address or a host name")
 	}
 	return nil

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -86,12 +87,9 @@ func (l *loader) sentinelLine(line redisconf.Line) (status string, err error) {
 		if len(fields) == 0 {
 			return "", fmt.Errorf("%s: %w", name, errCount)
 		}
-		if f.Reason == nil {
-			l.unused = append(l.unused, unused{name, onlyMain})
-			return label(onlyMain), nil
-		}
-		l.unused = append(l.unused, unused{name, f.Reason})
-		return label(f.Reason), nil
+		why := cmp.Or(f.Reason, onlyMain)
+		l.unused = append(l.unused, unused{name, why})
+		return label(why), nil
 	}
 	if strings.HasPrefix(name, "sentinel-") && find(name) != nil {
 		return "", l.put(find(name), fields)

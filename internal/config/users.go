@@ -20,7 +20,7 @@ var userDirectives = []Directive{
 		Name: "user", Group: groupUsers, Secret: true, Hidden: true,
 		Short: "ACL user for the data port: a name followed by rules, as in ACL SETUSER.",
 		Long:  "Can be repeated.",
-		kind:  usersKind(func(c *Config) *[][]string { return &c.Users }),
+		kind:  users{func(c *Config) *[][]string { return &c.Users }},
 	},
 	{
 		Name: "aclfile", Group: groupUsers,
@@ -42,7 +42,7 @@ var userDirectives = []Directive{
 		Name: "sentinel-acl-user", Group: groupUsers, Secret: true, Hidden: true,
 		Short: "ACL user for the Sentinel port, with the same syntax as `user`.",
 		Long:  "Can be repeated.",
-		kind:  usersKind(func(c *Config) *[][]string { return &c.SentinelUsers }),
+		kind:  users{func(c *Config) *[][]string { return &c.SentinelUsers }},
 	},
 	{
 		Name: "sentinel-aclfile", Group: groupUsers,
@@ -62,8 +62,7 @@ var userDirectives = []Directive{
 	},
 }
 
-func usersKind(field func(c *Config) *[][]string) kind { return users{field} }
-
+// users parses ACL user lines, each a name followed by rules. The last line for a name wins.
 type users struct {
 	field func(c *Config) *[][]string
 }

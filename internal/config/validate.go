@@ -27,45 +27,28 @@ func (c *Config) validateValues() error {
 }
 
 func (c *Config) validateCluster() error {
-	if c.ReplicaOf != "" {
-		return c.validateReplicaOf()
-	}
-	if len(c.Join) > 0 {
-		return c.validateJoin()
-	}
-	if len(c.Peers) == 0 {
+	var errs []error
+	switch {
+	case c.ReplicaOf != "":
+		if len(c.Peers)+len(c.Join) > 0 {
+			errs = append(errs, errors.New("replicaof: cannot be combined with peers or join"))
+		}
+	case len(c.Join) > 0:
+		if len(c.Peers) > 0 {
+			errs = append(errs, errors.New("join: cannot be combined with peers, which bootstraps a new cluster"))
+		}
+	case len(c.Peers) > 0:
+		if _, ok := c.self(); !ok {
+			errs = append(errs, c.errNotInPeers())
+		}
+	default:
 		return nil
 	}
-	var errs []error
-	if _, ok := c.self(); !ok {
-		errs = append(errs, c.errNotInPeers())
-	}
 	if c.RaftPort == 0 {
 		errs = append(errs, errors.New("raft-port: must not be 0 in a multi-node cluster"))
 	}
-	return errors.Join(errs...)
-}
-
-func (c *Config) validateReplicaOf() error {
-	var errs []error
-	if len(c.Peers)+len(c.Join) > 0 {
-		errs = append(errs, errors.New("replicaof: cannot be combined with peers or join"))
-	}
-	if c.RaftPort == 0 {
-		errs = append(errs, errors.New("raft-port: must not be 0 in a multi-node cluster"))
-	}
-	return errors.Join(errs...)
-}
-
-func (c *Config) validateJoin() error {
-	var errs []error
-	if len(c.Peers) > 0 {
-		errs = append(errs, errors.New("join: cannot be combined with peers, which bootstraps a new cluster"))
-	}
-	if c.RaftPort == 0 {
-		errs = append(errs, errors.New("raft-port: must not be 0 in a multi-node cluster"))
-	}
-	if c.RaftAnnounce == "" && !slices.ContainsFunc(c.BindAddresses(), func(b BindAddress) bool { return !b.isWildcard() }) {
+	specific := slices.ContainsFunc(c.BindAddresses(), func(b BindAddress) bool { return !b.isWildcard() })
+	if c.ReplicaOf == "" && len(c.Join) > 0 && c.RaftAnnounce == "" && !specific {
 		errs = append(errs, errors.New("raft-announce: required with join if bind has only wildcard addresses"))
 	}
 	return errors.Join(errs...)

@@ -202,7 +202,7 @@ func stringKind(label string, field func(c *Config) *string, check func(string) 
 
 // pathKind accepts a path or "".
 func pathKind(field func(c *Config) *string) kind {
-	return stringKind(pathLabel, field, checkOptionalPath)
+	return stringKind(pathLabel, field, orEmpty(checkPath))
 }
 
 func parseInteger(arg string, lo, hi int64) (int64, error) {
@@ -231,7 +231,7 @@ func errRange(lo, hi int64) error {
 // gb are powers of 1024. Values that overflow saturate at math.MaxInt64.
 func parseMemory(arg string) (int64, error) {
 	digits := strings.TrimRight(arg, "bBkKmMgG")
-	unit, ok := memoryUnit(strings.ToLower(arg[len(digits):]))
+	unit, ok := memoryUnits[strings.ToLower(arg[len(digits):])]
 	if !ok || digits == "" || strings.Trim(digits, "0123456789") != "" {
 		return 0, errMemory
 	}
@@ -242,22 +242,9 @@ func parseMemory(arg string) (int64, error) {
 	return n * unit, nil
 }
 
-func memoryUnit(suffix string) (int64, bool) {
-	switch suffix {
-	case "", "b":
-		return 1, true
-	case "k":
-		return 1000, true
-	case "kb":
-		return 1 << 10, true
-	case "m":
-		return 1000 * 1000, true
-	case "mb":
-		return 1 << 20, true
-	case "g":
-		return 1000 * 1000 * 1000, true
-	case "gb":
-		return 1 << 30, true
-	}
-	return 0, false
+var memoryUnits = map[string]int64{
+	"": 1, "b": 1,
+	"k": 1e3, "kb": 1 << 10,
+	"m": 1e6, "mb": 1 << 20,
+	"g": 1e9, "gb": 1 << 30,
 }

@@ -86,9 +86,8 @@ func replayFiles(ctx context.Context, paths []string) (*Data, error) {
 	}
 	if err != nil {
 		closeParts(parts)
-		return nil, err
 	}
-	return d, nil
+	return d, err
 }
 
 func replayParts(ctx context.Context, parts []part) (*Data, error) {

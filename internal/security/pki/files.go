@@ -1,7 +1,6 @@
 package pki
 
 import (
-	"bytes"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/x509"
@@ -19,13 +18,11 @@ const (
 	keyBlock  = "PRIVATE KEY" // PKCS #8
 )
 
-func encodeCerts(certs [][]byte) []byte {
-	var text bytes.Buffer
+func encodeCerts(certs [][]byte) (text []byte) {
 	for _, der := range certs {
-		// Writing to a buffer cannot fail.
-		_ = pem.Encode(&text, &pem.Block{Type: certBlock, Bytes: der})
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: certBlock, Bytes: der})...)
 	}
-	return text.Bytes()
+	return text
 }
 
 func encodeKey(key crypto.Signer) ([]byte, error) {

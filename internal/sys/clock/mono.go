@@ -1,6 +1,9 @@
 package clock
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 var origin = time.Now()
 
@@ -20,3 +23,15 @@ func Since(t time.Time) time.Duration { return time.Since(t) }
 
 // Deadline returns the time d from now, for use as a connection deadline.
 func Deadline(d time.Duration) time.Time { return time.Now().Add(d) }
+
+// Sleep waits for d. It returns false if ctx is done first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-t.C:
+		return true
+	}
+}
