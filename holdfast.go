@@ -26,7 +26,8 @@ type Options struct {
 	// ConfigFile is the path of a configuration file in redis.conf syntax. It is optional.
 	ConfigFile string
 	// Directives are additional configuration lines, such as "maxmemory 1gb". They use the syntax
-	// of ConfigFile and take precedence over it. Environment variables are not read.
+	// of ConfigFile and take precedence over it. Each element is a single line, so Open rejects
+	// elements that contain a newline. Environment variables are not read.
 	Directives []string
 
 	// Data, Sentinel and Metrics select where clients connect. They do not affect the TLS ports and

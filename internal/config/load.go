@@ -330,14 +330,25 @@ func flagSettings(flags []Setting) []override {
 	return list
 }
 
+var errNewline = errors.New("a directive must not contain a newline; pass each one separately")
+
 // readLines reads Sources.Lines as if they were a file named "directives".
 func (l *loader) readLines() {
 	const name = "directives"
+	var text strings.Builder
+	for i, line := range l.src.Lines {
+		if strings.Contains(line, "\n") {
+			// The text after the newline would become a second directive. It may also be a secret.
+			l.errs = append(l.errs, fmt.Errorf("%s:%d: %w", name, i+1, errNewline))
+			line = "" // preserves the numbers of the following lines
+		}
+		text.WriteString(line + "\n")
+	}
 	files := l.files()
 	read := files.Read
 	files.Read = func(path string) ([]byte, error) {
 		if path == name {
-			return []byte(strings.Join(l.src.Lines, "\n")), nil
+			return []byte(text.String()), nil
 		}
 		return read(path)
 	}

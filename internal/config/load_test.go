@@ -211,6 +211,22 @@ func TestErrorsContainNoSecrets(t *testing.T) {
 	}
 }
 
+// A newline in an element of Lines cannot inject a second directive, and the error omits the text.
+func TestNewlineInLinesIsRejected(t *testing.T) {
+	const want = "directives:2: a directive must not contain a newline; pass each one separately\n" +
+		"directives:3: port: argument couldn't be parsed into an integer"
+	for _, line := range []string{"requirepass secret\nport 7000", "requirepass a\r\nsecret", "port 1\n"} {
+		_, err := config.Load(config.Sources{Lines: []string{"timeout 1", line, "port x"}})
+		if err == nil || err.Error() != want {
+			t.Errorf("%q: got %v, want %s", line, err, want)
+		}
+	}
+	c := mustLoad(t, config.Sources{Lines: []string{`requirepass "a\nb"`}})
+	if c.RequirePass != "a\nb" {
+		t.Errorf("an escaped newline was parsed as %q", c.RequirePass)
+	}
+}
+
 // Lines follow redis.conf syntax.
 func TestLineGrammar(t *testing.T) {
 	for line, want := range map[string]string{
