@@ -45,7 +45,7 @@ func TestCheckConfig(t *testing.T) {
 	}
 	invalid := writeConf("unfit.conf", "user a on >s3cret db=1\ntls-port 6380\ntls-cert-file /nowhere.crt\ntls-key-file /nowhere.key\nbackup-to s3://bucket\n")
 	o = runProgram(t, nil, nil, "check-config", invalid)
-	if o.code == exitOK || !strings.Contains(o.stderr, "user a: rules about databases") || !strings.Contains(o.stderr, "/nowhere.crt") ||
+	if o.code == exitOK || !strings.Contains(o.stderr, "user a: database permissions are not supported") || !strings.Contains(o.stderr, "/nowhere.crt") ||
 		!strings.Contains(o.stderr, "backup-to: the bucket URL must have the form") {
 		t.Errorf("users, certificates and backups: %+v", o)
 	}
