@@ -27,7 +27,7 @@ summarize the resulting node. Exits with 2 if a node would not start.`,
 	}, p.checkConfig)
 }
 
-func (p program) checkConfig(_ context.Context, args []string) error {
+func (p program) checkConfig(ctx context.Context, args []string) error {
 	cfg, rows, err := p.explainFiles(args)
 	table := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
@@ -36,7 +36,7 @@ func (p program) checkConfig(_ context.Context, args []string) error {
 	_ = table.Flush()
 	if err == nil {
 		var warnings []string
-		warnings, err = node.Check(cfg)
+		warnings, err = node.Check(ctx, cfg)
 		cfg.Warnings = append(cfg.Warnings, warnings...)
 	}
 	if err != nil {

@@ -48,7 +48,7 @@ func TestLibrariesParseSlowlogAndLatency(t *testing.T) {
 	if got := run("redis-cli", "-p", port, "SLOWLOG", "GET"); !strings.Contains(got, "SLEEP") || !strings.Contains(got, "(running 4") {
 		t.Errorf("redis-cli SLOWLOG GET printed:\n%s", got)
 	}
-	if got := run("redis-cli", "-p", port, "LATENCY", "DOCTOR"); !strings.Contains(got, "command: 1 delays") {
+	if got := run("redis-cli", "-p", port, "LATENCY", "DOCTOR"); !strings.Contains(got, "command: 1 spikes") {
 		t.Errorf("redis-cli LATENCY DOCTOR printed:\n%s", got)
 	}
 

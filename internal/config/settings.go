@@ -250,7 +250,7 @@ func resolve(settings []Setting) (changes, error) {
 		if ch.d == nil {
 			var ok bool
 			if ch.foreign, ok = redisconf.Find(ch.name); !ok {
-				return nil, fmt.Errorf("Unknown option or number of arguments for CONFIG SET - '%s'", ch.name)
+				return nil, fmt.Errorf("Unknown option or number of arguments for CONFIG SET - '%s'", ch.name) //nolint:staticcheck // Redis's wording
 			}
 		}
 		if err := ch.checkSettable(); err != nil {

@@ -21,12 +21,12 @@ import (
 // machine, along with the warnings that the node would log. It validates c as Open does, but
 // changes nothing. Because the server being replaced is usually still running, it is not an error
 // if a port or the data directory is in use, and Check does not read the log or the snapshots.
-func Check(c *config.Config) (warnings []string, err error) {
+func Check(ctx context.Context, c *config.Config) (warnings []string, err error) {
 	_, usersErr := users.Read(c)
 	_, backups := pitr.NewWriter(c)
 	err = errors.Join(usersErr, certs.CheckPorts(c), backups,
 		c.CheckScriptMemory(limits.MachineMemory()))
-	return users.Warnings(c), errors.Join(err, checkCluster(*c), checkListeners(c), checkLogFile(c))
+	return users.Warnings(c), errors.Join(err, checkCluster(*c), checkListeners(ctx, c), checkLogFile(c))
 }
 
 func checkCluster(c config.Config) error {
@@ -42,12 +42,12 @@ func checkCluster(c config.Config) error {
 	return err
 }
 
-func checkListeners(c *config.Config) error {
+func checkListeners(ctx context.Context, c *config.Config) error {
 	for _, p := range new(sockets).ports(c, &Config{}) {
 		if p.port == 0 {
 			continue
 		}
-		if err := listen.CheckPort(context.Background(), p.addrs, p.port); err != nil {
+		if err := listen.CheckPort(ctx, p.addrs, p.port); err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 	}

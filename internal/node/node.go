@@ -207,14 +207,19 @@ func (n *Node) build(cfg *Config) error {
 	n.openMembership()
 	n.status.SetServers(monitor.Servers{Data: n.data, Sentinel: n.sentinel, Handovers: n.handovers})
 	admin = n.adminConfig()
+	n.watchSettings()
+	return nil
+}
+
+// watchSettings propagates run-time configuration changes to the components.
+func (n *Node) watchSettings() {
 	n.settings.OnSubmit(n.submitSettings)
 	n.settings.OnChange(n.tuneServers)
 	n.settings.OnChange(n.certs.Reload)
 	tuneFrequency := func(c *config.Config) { n.state.SetLFUParams(c.LFULogFactor, c.LFUDecayTime) }
 	n.settings.OnChange(tuneFrequency)
-	tuneFrequency(c)
+	tuneFrequency(n.settings.Config())
 	n.settings.OnChange(func(*config.Config) { n.advertiser.Notify() })
-	return nil
 }
 
 // buildInMemory creates the components that need neither the disk nor the network.

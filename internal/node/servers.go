@@ -61,7 +61,7 @@ func sentinelTable(src sentinelapi.Source, settings sentinelapi.Settings) (*comm
 func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 	sentinel, err := sentinelTable(n.discovery, n.options)
 	if err != nil {
-		return fmt.Errorf("Sentinel command table: %w", err)
+		return fmt.Errorf("build the Sentinel command table: %w", err)
 	}
 	if names := scriptableRenamed(data, cfg.Renamed); len(names) > 0 {
 		n.log.Warn("scripts can still call renamed commands by their original names; block them with ACL rules such as -flushall", "commands", strings.Join(names, " "))

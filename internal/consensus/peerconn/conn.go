@@ -34,7 +34,7 @@ func (c *Conn) Respond(handle func(request []byte) []byte) error {
 	stop := startTimeout(c)
 	request, err := readFrame(c, make([]byte, MaxFrame))
 	if !stop() || err != nil {
-		return nil //nolint:nilerr // the dialer is gone or too slow
+		return nil // the dialer is gone or too slow
 	}
 	response := handle(request)
 	if response == nil {

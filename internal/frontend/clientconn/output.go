@@ -22,6 +22,7 @@ const TickPeriod = 100 * time.Millisecond
 // Ticks converts d to ticks, rounding up.
 func Ticks(d time.Duration) int64 { return int64((d + TickPeriod - 1) / TickPeriod) }
 
+// Buffer sizes, in bytes.
 const (
 	maxRetainedBuffer = 16 << 10  // largest buffer that an idle connection retains
 	FlushThreshold    = 256 << 10 // buffer size at which the caller should flush mid-pipeline

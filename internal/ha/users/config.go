@@ -94,7 +94,7 @@ func readUsers(lines [][]string, path string, allChannels bool) (list userList, 
 	default:
 		var text []byte
 		if text, err = os.ReadFile(path); err != nil { //nolint:gosec // path from the configuration
-			return nil, fmt.Errorf("Error loading ACLs, opening file: %w", err)
+			return nil, fmt.Errorf("Error loading ACLs, opening file: %w", err) //nolint:staticcheck // Redis's wording
 		}
 		list, err = acl.ParseFile(path, string(text), allChannels)
 	}

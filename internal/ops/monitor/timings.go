@@ -17,7 +17,6 @@ type Timings struct {
 }
 
 // NewTimings returns empty histograms that report to delays.
-
 func NewTimings(delays *latency.Events) *Timings {
 	return &Timings{
 		delays: delays,

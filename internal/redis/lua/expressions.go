@@ -330,7 +330,6 @@ func (b *builder) recordField(table int) {
 
 // encodeSize rounds n up to Lua's "floating point byte", which has a 5-bit exponent and a 3-bit
 // mantissa. The rounding must match Lua's, because table sizes determine the iteration order.
-
 func encodeSize(n int) int {
 	exponent := 0
 	for n >= 16 {

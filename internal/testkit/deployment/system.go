@@ -115,9 +115,8 @@ func StartRedis(t testing.TB) *System {
 		}
 		watch := fmt.Sprintf("port %d\nbind 127.0.0.1\ndir %%s\nrequirepass %s\nsentinel sentinel-pass %s\nsentinel monitor %s 127.0.0.1 %d 2\n",
 			first+sentinels+i, SentinelPassword, SentinelPassword, testkit.MasterName, first)
-		for _, option := range []string{"auth-pass %s " + DataPassword, "down-after-milliseconds %s 1000", fmt.Sprintf("failover-timeout %%s %d", failoverTimeout.Milliseconds())} {
-			watch += "sentinel " + fmt.Sprintf(option, testkit.MasterName) + "\n"
-		}
+		watch += fmt.Sprintf("sentinel auth-pass %[1]s %[2]s\nsentinel down-after-milliseconds %[1]s 1000\nsentinel failover-timeout %[1]s %[3]d\n",
+			testkit.MasterName, DataPassword, failoverTimeout.Milliseconds())
 		s.Machines = append(s.Machines, &Machine{
 			Data: testkit.Loopback(first + i), Sentinel: testkit.Loopback(first + sentinels + i), Credentials: DefaultCredentials,
 			Processes: []*testkit.Process{NewRedisProcess(t, "redis-server", i, data), NewRedisProcess(t, "redis-sentinel", i, watch)},
