@@ -16,7 +16,7 @@ TOOL := $(GO) tool -modfile=tools/go.mod
 # Unit test packages; integration tests have separate targets.
 UNIT = $$($(GO) list ./... | grep -v '/integration')
 # These packages are mostly single-threaded, so the race detector finds nothing and is ten times
-# slower. Packages with some concurrency skip only their long tests (testkit.NoRace).
+# slower. Packages with some concurrency skip only their long tests (testkit.SkipIfRace).
 SERIAL = collection|command|resp|script|tracking
 PLAIN = $$($(GO) list ./... | grep -E '(holdfast|redis|internal)/($(SERIAL)|lua|raftfsm|store)$$')
 RACED = $$($(GO) list ./... | grep -vE '/integration|(redis|internal)/($(SERIAL))$$')
@@ -93,7 +93,7 @@ test: deps ## install test dependencies and run all tests
 	$(MAKE) --no-print-directory fuzz FUZZTIME=1000x GUIDED= # use a count, because the fuzzer can fail spuriously at a time limit
 	$(WITH_BINARY) $(INTEGRATION) -timeout 40m ./integration/...
 
-test-full: deps ## run all tests in long mode; takes two hours on an idle machine (FULLFUZZ= inputs per fuzz target, 30000x)
+test-full: deps ## do a full test run (HOLDFAST_FULL=1); takes two hours on an idle machine (FULLFUZZ= inputs per fuzz target, 30000x)
 	$(WITH_BINARY) HOLDFAST_FULL=1 $(GO) test -count=1 -p 1 -parallel 8 -timeout 4h -v ./integration/...
 	$(GO) test -timeout 60m $(UNIT) # includes tests skipped under -race, which take measurements or start processes
 	$(MAKE) --no-print-directory fuzz FUZZTIME=$(FULLFUZZ)
@@ -104,7 +104,7 @@ deps: ## install test dependencies (Debian packages, Node modules)
 
 check: fmt-check vet lint arch unit docs-check tidy-check ## run the checks required for a commit (two minutes)
 
-unit: ## run the unit tests in short mode
+unit: ## run the unit tests with -short
 	$(GO) test -short $(UNIT)
 
 race: ## run the unit tests with the race detector, except single-threaded packages
