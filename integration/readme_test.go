@@ -20,7 +20,7 @@ type setup struct {
 	name  string
 	hosts []string // node addresses
 	nodes []testkit.Command
-	files map[string]string // contents by path; the same on every host
+	files map[string]string // file contents by path, identical on every host
 	disks string            // parent of the hosts' root directories, which are named by address
 
 	operator, application deployment.Credentials
@@ -35,8 +35,9 @@ var secrets = map[string]string{
 	"HOLDFAST_REQUIREPASS":    deployment.DataPassword,
 }
 
-// readmeSetup returns the setup in the README section "Without a file". Two nodes use its command
-// line. The third is started as in deploy/holdfast.service, with the same directives in a file.
+// readmeSetup returns the setup in the README section "Without a file". Two nodes use the command
+// line from that section. The third is started as in deploy/holdfast.service, with the same
+// directives in a file.
 func readmeSetup(t testing.TB) setup {
 	t.Helper()
 	section := harness.Between(t, harness.ReadRepoFile(t, "README.md"), "\n### Without a file\n", "\n### ")

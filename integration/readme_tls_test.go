@@ -33,8 +33,8 @@ func readTLSBlocks(t testing.TB) tlsBlocks {
 	return tlsBlocks{blocks[0][1], blocks[1][1], blocks[2][1]}
 }
 
-// tlsSetup returns the setup in the README section "With your own settings". It runs the commands
-// that create and copy the certificates on the workstation.
+// tlsSetup returns the setup in the README section "With your own settings". On the workstation, it
+// runs the commands that create and copy the certificates.
 func tlsSetup(t testing.TB, ws *workstation) setup {
 	t.Helper()
 	blocks := readTLSBlocks(t)

@@ -58,8 +58,8 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// A load keeps one pipeline in flight per connection, sends the configured commands, and does not
-// count WAITs as commands.
+// The load generator keeps one pipeline in flight per connection, sends the configured commands and
+// does not count WAITs as commands.
 func TestLoadCountsCommands(t *testing.T) {
 	for _, host := range []string{"127.0.0.1", "::1"} {
 		t.Run(host, func(t *testing.T) { loadCounts(t, echoOK(t, host)) })
@@ -189,7 +189,7 @@ func TestMedianInterval(t *testing.T) {
 	}
 }
 
-// Ratios are computed per pair of runs, which cancels out variations in machine speed.
+// Ratios are computed per pair of runs, so variations in machine speed cancel out.
 func TestPairedComparison(t *testing.T) {
 	var all []result
 	loads := cells([]string{"SET", "GET"}, []int{50}, []int{1})
@@ -208,7 +208,8 @@ func TestPairedComparison(t *testing.T) {
 	}
 }
 
-// guard turns a helper's Fatal into an error, and close runs the cleanups in reverse order.
+// host.guard turns a helper's call to Fatal into an error, and host.close runs the cleanups in
+// reverse order.
 func TestHostGuardsAndCleansUp(t *testing.T) {
 	h := newHost(io.Discard)
 	var undone []int
@@ -252,7 +253,8 @@ func TestSessionOptions(t *testing.T) {
 	}
 }
 
-// The proxy delivers data intact and in order after the delay, and propagates connection close.
+// The proxy delivers data intact and in order after the delay. When one side closes its connection,
+// the proxy closes the other.
 func TestDelayProxy(t *testing.T) {
 	const roundTrip = 20 * time.Millisecond
 	_, port, err := net.SplitHostPort(echoOK(t, "127.0.0.1"))

@@ -29,14 +29,13 @@ type delayProxy struct {
 	queue []packet      // sorted by due time, because the delay is constant
 }
 
-// packet is delayed data for the socket polls[to].
+// packet is data that is waiting to be delivered to the socket at index "to" in polls.
 type packet struct {
 	to   int
 	data []byte // nil if the sender closed the connection
 	due  time.Duration
 }
 
-// stopCheckInterval is how often an idle proxy checks whether it has been stopped.
 const stopCheckInterval = 100 * time.Millisecond
 
 // newDelayProxy returns a proxy with one listener for each of size nodes. roundTrip is the sum of
@@ -130,7 +129,6 @@ func (d *delayProxy) accept(i int) {
 	d.peer = append(d.peer, first+1, first)
 }
 
-// receive reads from a socket and queues the data for delivery.
 func (d *delayProxy) receive(from int, buf []byte) {
 	n, err := unix.Read(int(d.polls[from].Fd), buf)
 	if err == unix.EAGAIN || err == unix.EINTR {

@@ -15,7 +15,6 @@ func leaseDelays() []time.Duration {
 	return []time.Duration{0, 500 * time.Microsecond, 2 * time.Millisecond}
 }
 
-// parseLeases parses the flags of the leases subcommand.
 func parseLeases(args []string, usage io.Writer) (options, error) {
 	o := options{
 		cells: cells([]string{"GET"}, []int{1, 8, 50}, []int{1, 16}), systems: []string{holdfast, leased},
@@ -34,7 +33,7 @@ func parseLeases(args []string, usage io.Writer) (options, error) {
 	return o, nil
 }
 
-// runLeases compares read performance in read-mode quorum and read-mode lease.
+// runLeases compares read performance with read-mode set to "quorum" and to "lease".
 func runLeases(opts options, out, progress io.Writer) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Median of %d rounds of %v, with the range of the speedup; %d-byte values.\n\n", opts.rounds, opts.duration, opts.size)

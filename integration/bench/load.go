@@ -24,8 +24,7 @@ const (
 	requestBytes = 64 << 20
 	// stallTimeout is how long the server may go without replying before the measurement fails.
 	stallTimeout = 10 * time.Second
-	// readBytes is the size of the read buffer.
-	readBytes = 256 << 10
+	readBytes    = 256 << 10
 )
 
 // load is a load generator that keeps one pipeline in flight per connection. Because it shares the

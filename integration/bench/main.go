@@ -46,7 +46,6 @@ import (
 	"time"
 )
 
-// options holds the benchmark settings.
 type options struct {
 	duration time.Duration // length of each measurement
 	warmup   time.Duration // unmeasured load before each measurement
@@ -178,7 +177,6 @@ func parseOps(list string, earlier bool) ([]string, error) {
 	return names, nil
 }
 
-// run measures all systems and writes the report to out.
 func run(opts options, out, progress io.Writer) error {
 	stop, err := startProfile(opts.profile)
 	if err != nil {

@@ -78,7 +78,7 @@ func measure(sys system, o op, c cell, opts options) (result, error) {
 	return l.sample(sys, c, opts)
 }
 
-// load connects to the system and sends the first commands.
+// load connects a load generator to the system and sends the first batch on each connection.
 func (sys system) load(o op, c cell, opts options) (*load, error) {
 	addr, tlsConfig := sys.addr, (*tls.Config)(nil)
 	if sys.tls != nil {

@@ -21,7 +21,7 @@ import (
 type valueShape struct {
 	name string
 	keys int // number of keys to create
-	per  int // elements per value if usage is reported per element, otherwise 1
+	per  int // number of elements per value if usage is reported per element; otherwise 1
 	// write returns the commands that write value i. Each value is written in two rounds, and the
 	// second round replaces its contents with different data of the same length.
 	write func(i, round int) [][]string
@@ -65,7 +65,7 @@ func sessionKey(i int) string { return fmt.Sprintf("session:%032x", i) }
 func runMemory(args []string, out, progress io.Writer) error {
 	flags := flag.NewFlagSet("bench memory", flag.ContinueOnError)
 	flags.SetOutput(progress)
-	sessions := flags.Int("sessions", 0, "measure process memory with this many sessions (for example 1000000) instead of memory per value")
+	sessions := flags.Int("sessions", 0, "load this many sessions (for example 1000000) and measure process memory instead of memory per value")
 	rounds := flags.Int("rounds", 8, "with -sessions, number of rounds for measuring CPU time per write")
 	against := flags.String("against", "", "with -sessions, also measure Holdfast built at this commit")
 	if err := flags.Parse(args); err != nil || flags.NArg() > 0 {

@@ -12,14 +12,12 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// channel is the Pub/Sub channel used by the benchmark.
 const channel = "news"
 
 func buildPublish(b []byte, _, value string) []byte {
 	return testkit.AppendCommand(b, "PUBLISH", channel, value)
 }
 
-// parsePublish parses the flags of the publish subcommand.
 func parsePublish(args []string, usage io.Writer) (options, error) {
 	o := options{
 		cells: cells([]string{"PUBLISH"}, []int{50}, []int{1, 16}), systems: []string{everysec, holdfast},

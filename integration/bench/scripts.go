@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// release is the script that lock libraries use to release a lock.
+// release is the Lua script with which lock libraries release a lock.
 const release = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`
 
-// releaseOps returns the two ways of releasing a lock that are compared.
+// releaseOps returns the two operations to compare: the release script and a plain DEL.
 func releaseOps() []op {
 	sum := sha1.Sum([]byte(release)) //nolint:gosec // script names are SHA-1 digests
 	name := hex.EncodeToString(sum[:])
@@ -29,7 +29,6 @@ func releaseOps() []op {
 	}
 }
 
-// parseScripts parses the flags of the scripts subcommand.
 func parseScripts(args []string, usage io.Writer) (options, error) {
 	o := options{systems: []string{everysec, holdfast}, size: 20, host: "127.0.0.1", warmup: 300 * time.Millisecond}
 	flags := flag.NewFlagSet("bench scripts", flag.ContinueOnError)

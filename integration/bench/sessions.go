@@ -21,7 +21,6 @@ import (
 // that are in flight when the master is killed receive no reply.
 const minAnswered = 0.999
 
-// sessionOptions holds the settings of the sessions subcommand.
 type sessionOptions struct {
 	load   sessions.Options
 	limits sessions.Limits
@@ -43,7 +42,7 @@ func parseSessions(args []string, progress *os.File) (sessionOptions, error) {
 	flags.BoolVar(&o.load.Kill, "kill", true, "kill -9 the master 40% into the run")
 	handover := flags.String("handover", string(sessions.HandoverTransfer), "how to replace the master 60% into the run: "+handoverNames())
 	flags.Uint64Var(&o.load.Seed, "seed", 1, "random seed")
-	flags.DurationVar(&o.limits.P99, "p99", 10*time.Millisecond, "p99 latency limit for reads and writes, excluding the second after a kill; 0 disables the check")
+	flags.DurationVar(&o.limits.P99, "p99", 10*time.Millisecond, "p99 latency limit for reads and writes, excluding the first second after a kill; 0 disables the check")
 	extra := flags.String("args", "", "space-separated extra flags for the nodes")
 	if err := flags.Parse(args); err != nil {
 		return o, err

@@ -21,8 +21,8 @@ type tlsEndpoint struct {
 	tls  *tls.Config // client configuration
 }
 
-// newCertificates generates certificates. It returns the server's TLS flags, except for tls-port,
-// and the matching client configuration.
+// newCertificates generates certificates. It returns the server's TLS flags (all but tls-port) and
+// the matching client configuration.
 func newCertificates(tb testing.TB) (directives []string, client *tls.Config) {
 	tb.Helper()
 	ca, dir := authority.New(tb), tb.TempDir()

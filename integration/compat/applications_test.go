@@ -32,8 +32,8 @@ func startExpress(t testing.TB, c *testkit.Cluster) *clientlib.Program {
 	return job
 }
 
-// maxPageTime limits both the latency of a page and the length of an outage. It is generous in the
-// short form, which shares the machine with other tests.
+// maxPageTime limits both page latency and outage length. It is generous in short runs, where tests
+// share the machine.
 var maxPageTime = harness.Pick(time.Minute, 2*time.Second)
 
 // runExpressWithKills reports lost sessions to strict, and failures that may be retried to t.
@@ -132,8 +132,8 @@ func (r *writerReport) verify(t testing.TB, c harness.Doer) {
 }
 
 // P1, P8: each client library finds the master through the three Sentinel ports, follows a failover
-// and loses no acknowledged write. Each library's outage limit allows for its retry delays. The
-// short form runs only two libraries, because TestEveryClientKeepsWorking covers them all.
+// and loses no acknowledged write. Each library's outage limit allows for its retry delays. Short
+// runs test only two libraries, because TestEveryClientKeepsWorking covers them all.
 func TestLibrariesFollowTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	libraries := []struct {
@@ -167,7 +167,7 @@ func TestLibrariesFollowTheMaster(t *testing.T) {
 	}
 }
 
-// killMasterDuringWrites kills and restarts the master while p is writing, and returns p's report.
+// killMasterDuringWrites kills and restarts the master while p is writing. It returns p's report.
 func killMasterDuringWrites(t testing.TB, c *testkit.Cluster, p *clientlib.Program) (done writerReport) {
 	t.Helper()
 	acknowledged := func() int {

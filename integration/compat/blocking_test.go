@@ -121,7 +121,7 @@ func (s *consumers) take(element string) {
 	s.taken[element]++
 }
 
-// plain runs a consumer that connects to one node and does not retry.
+// plain runs a consumer that connects to a single node and does not retry commands.
 func (s *consumers) plain(addr string) {
 	p := &harness.NodeClient{Addr: addr}
 	defer p.Close()
@@ -192,9 +192,9 @@ func TestQueuesSurviveMasterChanges(t *testing.T) {
 // libraryConsumers is the number of library consumers: three each for go-redis and redis-py.
 const libraryConsumers = 6
 
-// runQueues pushes elements prefixed with name through the queues while disrupt runs. It returns
-// the acknowledged elements that were never delivered, the number of connections closed without a
-// reply, and the go-redis errors.
+// runQueues pushes elements through the queues while it calls disrupt, using name as the element
+// prefix. It returns the acknowledged elements that were never delivered, the number of connections
+// closed without a reply, and the go-redis errors.
 func runQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (lost []string, closed int, failures []error) {
 	t.Helper()
 	s := &consumers{taken: map[string]int{}}

@@ -12,14 +12,15 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-var writeOutages = flag.Bool("write-outages", false, "write the outage table to docs/clients.md (long form only)")
+var writeOutages = flag.Bool("write-outages", false, "write the outage table to docs/clients.md (requires HOLDFAST_FULL=1)")
 
 var onlyClients = flag.String("clients", "", "run only the clients whose names match this regular expression")
 
-// P1, P8: every client library finds the master given three Sentinel addresses, one of them dead,
-// and different passwords for the data and Sentinel ports. It writes, reads and discovers replicas.
-// It recovers from a master crash, the loss of its Sentinel, a handover and a temporary loss of
-// quorum. No acknowledged increment is lost, and outages do not exceed the library's retry delays.
+// P1, P8: every client library finds the master even though one of its three Sentinel addresses is
+// dead and the data and Sentinel ports have different passwords. Each library writes, reads and
+// discovers replicas. It recovers from a master crash, the loss of its Sentinel, a handover and a
+// temporary loss of quorum. No acknowledged increment is lost, and outages do not exceed the
+// library's retry delays.
 func TestEveryClientKeepsWorking(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")

@@ -167,8 +167,8 @@ func sortAt(elems []testkit.Reply, indexes []int) {
 	}
 }
 
-// clusterCalls are sent in order to the master and to a replica of both systems. %0 stands for the
-// master's ID and %1 for a replica's.
+// clusterCalls lists the commands that are sent, in order, to each system's master and to one of
+// its replicas. %0 stands for the master's ID and %1 for a replica's.
 var clusterCalls = strings.Split(strings.TrimSpace(`
 CLUSTER SLOTS
 CLUSTER SHARDS
@@ -285,7 +285,7 @@ func (s *shard) id(t testing.TB, i int) string {
 	return string(testkit.MustDial(t, s.addrs[i]).MustDo(t, "CLUSTER", "MYID").Text)
 }
 
-// clusterScripts access keys that they do not declare.
+// clusterScripts lists scripts that access keys without declaring them.
 var clusterScripts = []string{
 	"return redis.call('set', KEYS[1], '1')",
 	"return redis.call('set', 'bar', '1')",

@@ -14,9 +14,9 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "update the scripts in integration/testdata with the replies of redis-server")
 
-// The command scripts pass over a socket in RESP2 and RESP3. They also pass against redis-server,
-// except for steps marked as newer or different. Scripts for data commands also run against the
-// master of a three-node cluster.
+// The command scripts pass when run over a socket in RESP2 and RESP3. They also pass against
+// redis-server, except for steps marked @since or @differs. Scripts for data commands also run
+// against the master of a three-node cluster.
 func TestScriptsOverSockets(t *testing.T) {
 	harness.Parallel(t)
 	debug := []string{"--enable-debug-command", "yes"}

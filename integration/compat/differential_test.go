@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1, P2: a single node and the master of a three-node cluster reply to random commands like
-// redis-server, in RESP2 and RESP3, and end up with the same data. The test is mostly idle, so the
-// long form runs several clusters of each size concurrently.
+// P1, P2: a single node and the master of a three-node cluster reply to random commands as
+// redis-server does, in RESP2 and RESP3, and end up with the same data. The test uses little CPU,
+// so full test runs use several clusters of each size concurrently.
 func TestRandomCommandsOverSockets(t *testing.T) {
 	harness.Parallel(t)
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)

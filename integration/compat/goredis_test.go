@@ -52,7 +52,7 @@ func TestGoRedisFollowsTheMaster(t *testing.T) {
 
 // goRedisGap is the longest acceptable time without a write: the failover time plus the library's
 // own delay. If its Sentinel dies along with the master, go-redis keeps dialing that Sentinel for
-// 2.5 s before trying another. The short form allows more time for a busy machine.
+// 2.5 s before trying another. Short runs allow more time for a busy machine.
 var goRedisGap = harness.Pick(8*time.Second, 5*time.Second)
 
 // goRedisJob runs workers that continuously write new keys.
@@ -92,7 +92,8 @@ func (j *goRedisJob) write(key, value string) error {
 	return j.client.Set(ctx, key, value, 0).Err()
 }
 
-// read counts a wrong read if key does not hold value. Connection errors are ignored.
+// read reads key and counts a stale read if the result differs from value. It ignores connection
+// errors.
 func (j *goRedisJob) read(key, value string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()

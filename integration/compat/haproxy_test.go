@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// documentedProxy adapts the HAProxy configuration in docs/clients.md to s, and returns it along
-// with its listen address.
+// documentedProxy adapts the HAProxy configuration in docs/clients.md to s. It returns the
+// configuration and the proxy's listen address.
 func documentedProxy(t testing.TB, s *deployment.System) (config, addr string) {
 	t.Helper()
 	text, err := os.ReadFile(harness.RepoPath("docs/clients.md"))

@@ -80,9 +80,9 @@ func sections(text string) map[string][]string {
 	return found
 }
 
-// P8: INFO has Redis's sections plus "# Raft", and contains the fields that clients and tools read.
-// A section that exists in Redis has no additional fields, except for those in holdfastFields or
-// with "holdfast" in their name.
+// P8: INFO has Redis's sections plus "# Raft" and contains the fields that clients and tools read.
+// A section that exists in Redis has no additional fields, except for those that are listed in
+// holdfastFields or have "holdfast" in their name.
 func TestInfoFieldsMatchRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")

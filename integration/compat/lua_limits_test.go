@@ -10,7 +10,7 @@ import (
 )
 
 // P6: the script limits are the same on all nodes and survive a snapshot and a restart.
-// lua-time-limit does not change them, and script-memory-limit must fit memory-limit.
+// lua-time-limit does not change them, and script-memory-limit must fit within memory-limit.
 func TestScriptLimitsAreReplicated(t *testing.T) {
 	harness.Parallel(t)
 	args := []string{"--lua-time-limit", "1", "--memory-limit", "1gb"}

@@ -245,7 +245,7 @@ func checkExpiredEvents(t testing.TB, m *testkit.Client, n *testkit.Node) {
 		}
 		late = append(late, testkit.Now()-accessed)
 	}
-	// The short form shares the machine with other tests.
+	// In short runs, this test shares the machine with others.
 	limit := harness.Pick(time.Second, 10*time.Millisecond)
 	if median := harness.Quantile(late, 0.5); median > limit {
 		t.Errorf("median delay of the expired event = %v", median)
@@ -263,7 +263,7 @@ type eventSession struct {
 	early  []string
 }
 
-// Pass lets d elapse and holds back the events published in the meantime.
+// Pass waits for d and holds back the events published in the meantime.
 func (w *eventSession) Pass(d time.Duration) error {
 	w.passed = true
 	return w.Watched.Pass(d)

@@ -160,7 +160,7 @@ var linkOfDownReplica = map[string]string{
 	"also 1: master-link-status $ err": "`master-link-status`",
 }
 
-// documentedLine returns the key in documented for a command line.
+// documentedLine returns the key under which a command line appears in the "documented" map.
 func documentedLine(line string) string {
 	if strings.HasPrefix(line, "INFO") {
 		return "INFO"
@@ -168,8 +168,8 @@ func documentedLine(line string) string {
 	return line
 }
 
-// documentedSizes lists the commands whose replies have a different length because of the
-// differences above.
+// documentedSizes lists the commands whose replies differ in length because of the differences
+// above.
 var documentedSizes = []string{"SENTINEL CONFIG GET *"}
 
 // redisSentinels is a Redis master with two replicas and three Sentinels.
@@ -285,8 +285,8 @@ func compareSentinelPorts(t testing.TB) {
 // down-after-milliseconds.
 type endpoint struct{ sentinel, master, downAfter string }
 
-// compareAll compares the replies of two Sentinels and records the documented differences in seen.
-// It retries to filter out transient differences.
+// compareAll compares the replies of two Sentinels and adds each documented difference that it
+// observes to the "seen" set. It retries to filter out transient differences.
 func compareAll(t testing.TB, ours, theirs endpoint, seen map[string]bool) {
 	t.Helper()
 	differences := undocumentedDiffs(t, ours, theirs, seen)
@@ -428,7 +428,7 @@ func replyTypes(r testkit.Reply) string {
 }
 
 // P8: after a node restarts with new advertised addresses, all nodes report those addresses to
-// clients while continuing to use the old ones among themselves. Clients outside a container
+// clients but keep using the old ones to reach each other. Clients outside a container
 // network depend on this.
 func TestNewAddressIsAdvertisedAfterRestart(t *testing.T) {
 	files := make([]string, 3)

@@ -156,7 +156,7 @@ func TestSentinelQueriesWithoutQuorum(t *testing.T) {
 
 // P3, P8: during an election, every query for the master receives a reply, possibly after a delay.
 // The replies name the old master at first and the new master later. On a busy machine the election
-// may outlast a query's timeout, so the short form needs only one success in four attempts.
+// may outlast a query's timeout, so short runs need only one success in four attempts.
 func TestSentinelQueriesDuringElection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -209,8 +209,8 @@ func restartAll(t testing.TB, s *deployment.System) int {
 
 // P8: the other Sentinel ports immediately report a killed replica as disconnected. node-redis
 // queries them when its replica connection closes. If the replica still looked healthy, node-redis
-// would block all commands while trying to reconnect to it. The short form needs only one success
-// in several attempts, to tolerate a busy machine.
+// would block all commands while trying to reconnect to it. To tolerate a busy machine, short runs
+// need only one success in several attempts.
 func TestKilledReplicaIsReportedDisconnected(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")

@@ -140,8 +140,8 @@ func repliesTo(args []string) int {
 
 // P8: after a failover, each surviving Sentinel port first reports the new master in its replies.
 // It then publishes +switch-master with both addresses, followed by +slave for each replica. The
-// test retries after a second election or if a node is slow. In all other cases, a wrong event
-// fails it.
+// test retries after a second election or if a node is slow. Otherwise, a wrong event fails the
+// test.
 func TestSwitchMasterIsPublished(t *testing.T) {
 	test := t
 	testkit.Retry(t, 5, func(t testing.TB) {
@@ -176,7 +176,7 @@ func TestSwitchMasterIsPublished(t *testing.T) {
 }
 
 // checkSwitchEvents reads the events that n publishes after the old master is killed. It returns an
-// error for each wrong event, and for each wrong reply that follows an event.
+// error for each wrong event and for each wrong reply that follows an event.
 func checkSwitchEvents(t testing.TB, n, old *testkit.Node, s *testkit.Client) (wrong []error) {
 	t.Helper()
 	const limit = 15 * time.Second
@@ -235,8 +235,8 @@ func retryNetworkErrors(t testing.TB, query func() error) {
 
 // P3, P8: like Redis Sentinel, the other nodes report a killed master as disconnected as soon as
 // their connections to it close. Otherwise a library that queries a Sentinel after losing its
-// connection would be sent back to the dead node, and some libraries would then wait forever. The
-// short form needs only one success in several attempts, to tolerate a busy machine.
+// connection would be sent back to the dead node, and some libraries would then wait forever. To
+// tolerate a busy machine, short runs need only one success in several attempts.
 func TestKilledMasterIsReportedDisconnected(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {

@@ -70,9 +70,9 @@ func (c *cachingClient) get(key string) error {
 	return err
 }
 
-// P2: tracking clients on the master and on replicas in either mode receive an invalidation for
-// every change. Once a node has applied the last write, its clients' caches hold only current
-// values.
+// P2: tracking clients on the master and on read-only or forwarding replicas receive an
+// invalidation for every change. Once a node has applied the last write, its clients' caches hold
+// only current values.
 func TestCachesOnAllNodesAreNeverStale(t *testing.T) {
 	harness.Parallel(t)
 	for _, mode := range []string{"redis", "forward"} {
@@ -141,8 +141,8 @@ func checkCaches(strict, t testing.TB, mode string) {
 	}
 }
 
-// P2: a forwarding replica that is cut off cannot send invalidations, so it closes its tracking
-// clients and the connections they redirect to. Other subscribers stay connected.
+// P2: a forwarding replica that is cut off from the cluster cannot send invalidations, so it
+// disconnects its tracking clients and their REDIRECT targets. Other subscribers stay connected.
 func TestCutOffForwardingReplicaClosesTrackingClients(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})

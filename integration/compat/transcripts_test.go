@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/deployment"
 )
 
-// transcript holds the exact commands that a library sends on a new connection, and what its parser
-// requires of each reply. These libraries cannot be installed for the tests, so the transcripts
-// were taken from their source code; docs/clients.md lists the versions.
+// transcript holds the exact commands that a library sends on a new connection and what its parser
+// requires of each reply. The libraries cannot be installed for the tests, so the transcripts were
+// derived from their source code; docs/clients.md lists the versions.
 type transcript struct {
 	client string
 	port   string // sentinel, master or replica
@@ -217,8 +217,8 @@ var transcripts = []transcript{
 	{"redis-client", "replica", []step{{"HELLO 3 AUTH default P", hello("standalone", "replica")}, {"ROLE", role("slave")}}},
 }
 
-// P8: the libraries in transcripts receive the replies that their parsers require, with and without
-// pipelining.
+// P8: each library that has a transcript receives the replies that its parser requires, with and
+// without pipelining.
 func TestClientTranscripts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -320,7 +320,7 @@ func isError(prefix string) check {
 	}
 }
 
-// errorOrOK is for commands whose failure the client tolerates.
+// errorOrOK accepts either an error or OK. It is for commands whose failure the client tolerates.
 func errorOrOK(_ expectation, r testkit.Reply) error {
 	return testkit.Check(r.Type == '-' || r.String() == "+OK", "want OK or an error")
 }
@@ -365,7 +365,7 @@ func (e expectation) mapType() byte {
 	return '*'
 }
 
-// hello checks the fields that clients may read. A Sentinel has no role.
+// hello checks the HELLO fields that clients may read. A Sentinel's reply has no role field.
 func hello(mode, role string) check {
 	return func(e expectation, r testkit.Reply) error {
 		fields := r.Map()

@@ -12,9 +12,9 @@ import (
 
 // P4: after all nodes restart, cluster time is correct from the first reply, however long the log
 // replay and the first append take. Sessions expire on time, and no node warns about a correct
-// clock. The short form uses a slow disk instead of a long log.
+// clock. Short runs use a slow disk instead of a long log.
 func TestTimeIsCorrectAfterRestart(t *testing.T) {
-	// In the short form, TestRestartAndCatchUpWithManyKeys covers the three-node case.
+	// In short runs, TestRestartAndCatchUpWithManyKeys covers the three-node case.
 	for _, size := range harness.Pick([]int{1}, []int{1, 3}) {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			testkit.Retry(t, harness.Attempts(), func(t testing.TB) { restartWithLog(t, size) })

@@ -100,8 +100,8 @@ func becomeMaster(t testing.TB, c *testkit.Cluster, i int) {
 	t.Fatalf("%s was never elected", c.Nodes[i].ID)
 }
 
-// watchExpiryDuring watches keys on the master while act runs, and returns once all keys should
-// have expired. It reports failures as watchExpiry does.
+// watchExpiryDuring calls act while it watches keys on the master. It returns once all keys should
+// have expired and reports failures as watchExpiry does.
 func watchExpiryDuring(strict, t testing.TB, c *testkit.Cluster, spans []watchedKey, act func()) {
 	t.Helper()
 	var stop atomic.Bool
@@ -213,8 +213,8 @@ func restartAll(strict, t testing.TB) {
 	}
 }
 
-// P4: once a majority of wall clocks has agreed for a minute, cluster time steps forward to match
-// them, with a warning and a metric.
+// P4: once a majority of wall clocks have agreed on a later time for a minute, cluster time steps
+// forward to match them. A warning and a metric report the step.
 func TestAgreedStepIsFollowedAfterAMinute(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("takes more than a minute")

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1, P6: if the log of a stopped replica is corrupted, the node refuses to start and reports the
-// location. The procedure in docs/runbook.md repairs it.
+// P1, P6: if a stopped replica's log is corrupt, the replica refuses to start and reports where the
+// corruption is. The procedure in docs/runbook.md repairs the node.
 func TestCorruptLogStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {

@@ -32,9 +32,10 @@ func waitWritesAccepted(t testing.TB, c *testkit.Cluster, limit time.Duration) {
 	})
 }
 
-// P1, P5: while a majority of disks is below the free space threshold, writes are rejected, but
-// reads are served, keys expire and a new master can be elected. Writes resume once space is freed.
-// A full disk on a single replica has no effect, and a full disk on the master triggers a handover.
+// P1, P5: while a majority of the disks are below the free space threshold, writes are rejected,
+// but reads are served, keys expire and a new master can be elected. Writes resume once space is
+// freed. A full disk on a single replica has no effect, and a full disk on the master triggers a
+// handover.
 func TestLowDisks(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Retry(t, harness.Attempts(), lowDisks) // retry if the master changes
@@ -119,8 +120,8 @@ func lowDisks(t testing.TB) {
 	}
 }
 
-// P1: a node whose disk fills up despite the reserve exits with a message while the others keep
-// serving. It can be restarted once space is freed.
+// P1: if a node's disk fills up despite the reserve, the node exits with an error message and the
+// others keep serving. The node can be restarted once space is freed.
 func TestFullDiskStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
 	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { fullDisk(t, try) })

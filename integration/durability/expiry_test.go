@@ -30,9 +30,9 @@ func TestMassExpiry(t *testing.T) {
 	})
 }
 
-// massExpiry writes keys that expire delay seconds after the first write. It reports differences
-// between logs to strict. Other failures go to t, where they can be retried, because writes and
-// reads may be slow on a busy machine.
+// massExpiry writes keys that expire a given number of seconds after the first write. It reports
+// differences between the nodes' logs to strict. Other failures go to t, where they can be retried,
+// because writes and reads may be slow on a busy machine.
 func massExpiry(strict, t testing.TB, delay int) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -41,7 +41,7 @@ func massExpiry(strict, t testing.TB, delay int) {
 	m.MustDo(t, "SET", "stays", "here")
 	expireAt := fillWave(t, c, keys, delay)
 	if got := m.MustDo(t, "DBSIZE").Int(); got != keys+1 {
-		t.Fatalf("%d keys before the wave, want %d", got, keys+1)
+		t.Fatalf("%d keys before the mass expiry, want %d", got, keys+1)
 	}
 	before := func(seconds int64) func() error {
 		return func() error {
@@ -61,9 +61,9 @@ func massExpiry(strict, t testing.TB, delay int) {
 			limit = max(limit, 3*micros(baseline.ValueAtQuantile(99)))
 		}
 	}
-	testkit.Eventually(t, time.Minute, "the second before the wave", before(1))
+	testkit.Eventually(t, time.Minute, "the second before the mass expiry", before(1))
 	hist, err := readDuring(t, c, 4*time.Second)
-	t.Logf("%d reads during the wave: p50 %v p99 %v worst %v", hist.TotalCount(),
+	t.Logf("%d reads during the mass expiry: p50 %v, p99 %v, worst %v", hist.TotalCount(),
 		micros(hist.ValueAtQuantile(50)), micros(hist.ValueAtQuantile(99)), micros(hist.Max()))
 	for _, n := range c.Nodes {
 		testkit.Eventually(t, 15*time.Second, "all expired keys are removed from "+n.ID, func() error {
@@ -77,15 +77,15 @@ func massExpiry(strict, t testing.TB, delay int) {
 	}
 	compareWithLogs(strict, t, c, seen, keys)
 	if err != nil {
-		t.Errorf("GET during the wave: %v", err)
+		t.Errorf("GET during the mass expiry: %v", err)
 	}
 	if p99 := micros(hist.ValueAtQuantile(99)); p99 >= limit {
-		t.Errorf("GET p99 during the wave is %v, want below %v", p99, limit)
+		t.Errorf("GET p99 during the mass expiry is %v, want below %v", p99, limit)
 	}
 }
 
-// fillWave writes keys that all expire within the same second, delay seconds from now. It returns
-// that second in cluster time.
+// fillWave writes keys that all expire within the same second, the given number of seconds from
+// now. It returns that second in cluster time.
 func fillWave(t testing.TB, c *testkit.Cluster, keys, delay int) (expireAt int64) {
 	t.Helper()
 	seconds, _ := strconv.ParseInt(string(harness.NewRetryClient(t, c).MustDo(t, "TIME").Elems[0].Text), 10, 64)
@@ -200,9 +200,9 @@ func compareWithLogs(strict, t testing.TB, c *testkit.Cluster, seen [][]sample, 
 				exact++
 			}
 		}
-		t.Logf("%s: %d samples, %d during the wave, %d of those matching the replay exactly", n.ID, len(seen[i]), during, exact)
+		t.Logf("%s: %d samples, %d during the mass expiry, %d of those matching the replay exactly", n.ID, len(seen[i]), during, exact)
 		if exact == 0 {
-			t.Errorf("%s: no sample during the wave matches the replayed digest", n.ID)
+			t.Errorf("%s: no sample taken during the mass expiry matches the replayed digest", n.ID)
 		}
 	}
 }
@@ -252,9 +252,9 @@ type watchedKey struct {
 	resurrection bool // a reappearance has been reported
 }
 
-// P4: a key is readable until 250 ms before its expire time. It disappears at most 250 ms after
-// that time on the master and at most 1 s after it on a replica, and never reappears. The same
-// holds across a failover.
+// P4: a key is readable until at least 250 ms before its expire time. It disappears within 250 ms
+// after that time on the master and within 1 s on a replica, and it never reappears. The same holds
+// across a failover.
 func TestKeysExpireOnTime(t *testing.T) {
 	harness.Parallel(t)
 	for _, kill := range []bool{false, true} {
@@ -318,8 +318,8 @@ func masterDialer(c *testkit.Cluster) func() (*testkit.Client, error) {
 	}
 }
 
-// writeExpiringKeys writes n keys with TTLs that increase from shortest to longest. Half use a
-// relative TTL, and half an absolute time from this machine's clock.
+// writeExpiringKeys writes n keys with increasing TTLs in the given range. Half of the keys use a
+// relative TTL, and the other half use an absolute time from this machine's clock.
 func writeExpiringKeys(t testing.TB, c *testkit.Cluster, n int, shortest, longest time.Duration) []watchedKey {
 	t.Helper()
 	m := harness.NewRetryClient(t, c)
@@ -338,7 +338,8 @@ func writeExpiringKeys(t testing.TB, c *testkit.Cluster, n int, shortest, longes
 	return spans
 }
 
-// reader describes a node to read keys from, and how long after expiry it may still return a key.
+// reader describes a node to read keys from and how long that node may still return a key after it
+// has expired.
 type reader struct {
 	connect func() (*testkit.Client, error)
 	late    time.Duration

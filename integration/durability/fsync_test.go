@@ -127,8 +127,8 @@ func syncedAt(list []call, dir, marker string) (at float64, file string, ok bool
 	return 0, "", false
 }
 
-// P1: a killed process may leave votes and entries that were written but not synced. The next
-// process treats them as durable, so it must sync all files before reading them.
+// P1: a killed process may leave votes and entries that were written but not synced. After a
+// restart, the node treats them as durable, so it must sync all files before reading them.
 func TestFilesAreSyncedBeforeReadAfterCrash(t *testing.T) {
 	harness.Parallel(t)
 	for _, logStore := range []string{"wal", "boltdb"} {

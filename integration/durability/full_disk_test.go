@@ -16,8 +16,8 @@ import (
 )
 
 // diskSize is large enough for twice the 256 MiB free space threshold, the reserve and a few log
-// segments. lowSpace is below the threshold, but above the quarter of it at which nodes release the
-// reserve.
+// segments. lowSpace is below the threshold but above the level at which nodes release the reserve,
+// which is a quarter of the threshold.
 const (
 	diskSize  = 1200 << 20
 	lowSpace  = 120 << 20

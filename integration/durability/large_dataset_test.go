@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P6: with a million 512-byte values (fewer in the short form), a killed node is serving again
+// P1, P6: with a million 512-byte values (fewer in short runs), a killed node is serving again
 // within 15 s. A node that missed 200,000 writes catches up and has the same data.
 func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 	harness.Parallel(t)
@@ -29,7 +29,7 @@ func TestRestartAndCatchUpWithManyKeys(t *testing.T) {
 
 	follower.Kill9()
 	workload.Fill(t, c, "missed:", missed)
-	t.Logf("replica was ready %v after starting with %d missed writes", harness.TimeRestart(t, follower, harness.Pick(time.Minute, 30*time.Second)), missed)
+	t.Logf("replica was ready %v after starting and had missed %d writes", harness.TimeRestart(t, follower, harness.Pick(time.Minute, 30*time.Second)), missed)
 	c.WaitHealthy(harness.Timeout)
 	checkSameData(t, c, keys, missed)
 

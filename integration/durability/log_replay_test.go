@@ -63,8 +63,8 @@ func (r *logReplay) Applied(u raftfsm.Update) {
 	r.points = append(r.points, p)
 }
 
-// after returns the state at index and the next state, or the same state twice at the end of the
-// log. No state is recorded for Raft's internal entries.
+// after returns the state at index and the state that follows it. At the end of the log, it returns
+// the same state twice. No state is recorded for Raft's internal entries.
 func (r *logReplay) after(index uint64) (at, next point) {
 	i, found := slices.BinarySearchFunc(r.points, index, func(p point, index uint64) int { return int(p.index) - int(index) })
 	if found {
@@ -126,8 +126,8 @@ func replayLog(t testing.TB, dataDir string, upTo uint64) *logReplay {
 // sample holds fields from one INFO reply of a running node.
 type sample struct{ expired, applied, digest uint64 }
 
-// explain returns an error if a sample is inconsistent with the log. Its expired key count must
-// match a state between the previous sample and the entry that was being applied.
+// explain returns an error if a sample is inconsistent with the log. The sample's expired key count
+// must match a state between the previous sample and the entry that was being applied.
 func (r *logReplay) explain(before, s sample) error {
 	from, _ := r.after(before.applied)
 	_, to := r.after(s.applied)

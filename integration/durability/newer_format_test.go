@@ -136,7 +136,8 @@ func newerIdentity(t testing.TB, dir string) {
 	editJSON(t, filepath.Join(dir, "node.json"), func(fields map[string]any) { fields["format"] = 99 })
 }
 
-// obsoleteIdentity sets the format version that was dropped before the first release.
+// obsoleteIdentity sets the directory's format version to one that was dropped before the first
+// release.
 func obsoleteIdentity(t testing.TB, dir string) {
 	t.Helper()
 	editJSON(t, filepath.Join(dir, "node.json"), func(fields map[string]any) { fields["format"] = 1 })
@@ -163,7 +164,7 @@ func newerSnapshot(t testing.TB, dir string) {
 	editJSON(t, filepath.Join(filepath.Dir(path), "meta.json"), func(fields map[string]any) { fields["CRC"] = sum.Sum(nil) })
 }
 
-// newerEntry appends a copy of the last log entry with the next apply level.
+// newerEntry appends a copy of the last log entry, with its apply level raised by one.
 func newerEntry(t testing.TB, dir string) {
 	t.Helper()
 	log := openLog(t, dir)

@@ -14,7 +14,7 @@ import (
 
 // P8: with one follower suspended, every write waits for the other follower's disk. If one sync per
 // second takes 200 ms on that disk, the master keeps its role and clients see no errors. A busy
-// machine may cause an election, so the short form allows several attempts. Each attempt is shorter
+// machine may cause an election, so short runs allow several attempts. Each attempt is shorter
 // than the previous one, because an election caused by the slow sync would occur within seconds.
 func TestSlowFollowerCausesNoElection(t *testing.T) {
 	test, tries := t, 0
@@ -32,19 +32,19 @@ func TestSlowFollowerCausesNoElection(t *testing.T) {
 
 		writeSlowly(t, test, c.Nodes[lead], harness.Pick(6*time.Second/time.Duration(tries), time.Minute))
 		if got := harness.MasterTerm(t, c.Nodes[lead]); got != term {
-			t.Errorf("slow disk changed the term to %d from %d", got, term)
+			t.Errorf("slow disk changed the term to %d (was %d)", got, term)
 		}
 		stopped.Cont()
 		harness.InjectFaults(t, slow, nil)
 		c.WaitHealthy(harness.Timeout)
 		if got := harness.MasterTerm(t, c.Nodes[lead]); got != term {
-			t.Errorf("resuming the follower changed the term to %d from %d", got, term)
+			t.Errorf("resuming the follower changed the term to %d (was %d)", got, term)
 		}
 	})
 }
 
 // writeSlowly increments counters for the given duration on a master whose follower has a slow
-// disk. It reports wrong values to test.
+// disk. It reports wrong values to the parent test, so they are not retried.
 func writeSlowly(t, test testing.TB, master *testkit.Node, length time.Duration) {
 	t.Helper()
 	start := testkit.Now()
@@ -81,7 +81,7 @@ func writeSlowly(t, test testing.TB, master *testkit.Node, length time.Duration)
 
 // When the disk of a single-node cluster hangs, the node keeps its clients connected, as Redis
 // does, because no other node could take over. This holds even if the node is also suspended. Reads
-// are served, and writes wait and then succeed. In the long form, the hang outlasts every command
+// are served, and writes wait and then succeed. In full test runs, the hang outlasts every command
 // timeout.
 func TestSingleNodeWaitsForHungDisk(t *testing.T) {
 	harness.Parallel(t)

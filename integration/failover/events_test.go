@@ -51,7 +51,7 @@ func record(t testing.TB, n *testkit.Node) *recorder {
 	return r
 }
 
-// from returns the recorded events, starting at index skip.
+// from returns the recorded events, omitting the given number of initial ones.
 func (r *recorder) from(skip int) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,8 +69,8 @@ func (r *recorder) readErr() error {
 	return r.err
 }
 
-// expectEvents checks that each recorder receives exactly the events in want, in order. The map
-// after holds the number of earlier events to ignore for each recorder.
+// expectEvents checks that each recorder receives exactly the events in want, in order. The "after"
+// argument maps each recorder to the number of earlier events to ignore.
 func expectEvents(t testing.TB, what string, after map[*recorder]int, want []string) {
 	t.Helper()
 	for r, skip := range after {
@@ -237,8 +237,8 @@ func failoverEvents(c *testkit.Cluster, from, to, other *testkit.Node, crash boo
 	return append(events, "switch-master "+moved, "failover-end "+masterName(from), "selected-slave "+slave(to, from))
 }
 
-// checkFlag checks that the reply to the SENTINEL subcommand named by list shows the given flag for
-// the instance on port.
+// checkFlag sends the given SENTINEL subcommand to n and checks that the instance on the given port
+// is listed with the given flag.
 func checkFlag(t testing.TB, n *testkit.Node, list string, port int, flag string) {
 	t.Helper()
 	for _, e := range testkit.MustDial(t, n.SentinelAddr()).MustDo(t, "SENTINEL", list, testkit.MasterName).Elems {

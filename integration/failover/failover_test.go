@@ -45,8 +45,8 @@ func TestKilledMasterLosesNothing(t *testing.T) {
 }
 
 // measureGaps calls measure once per round and checks the returned write gaps against the P8 limits
-// plus slack. Because the machine may be busy in any round, the short form reruns the worst round a
-// few times and keeps its best result.
+// plus slack. Because the machine may be busy in any round, short runs repeat the worst round a few
+// times and keep its best result.
 func measureGaps(t testing.TB, rounds int, slack time.Duration, measure func(round int) time.Duration) []time.Duration {
 	t.Helper()
 	gaps := make([]time.Duration, rounds)
@@ -107,7 +107,7 @@ func checkSuspendedMaster(t testing.TB, c *testkit.Cluster) {
 	}
 	ws := workload.StartWriters(t, c, 16, "stop")
 	time.Sleep(300 * time.Millisecond)
-	// Start over: the readers are now on a replica, which may serve stale data.
+	// Start over, because the readers are now connected to a replica, which may serve stale data.
 	if c.WaitMaster(harness.Timeout) != old {
 		ws.Stop()
 		checkSuspendedMaster(t, c)

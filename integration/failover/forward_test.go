@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// With replica-mode forward, a replica replies like the master in RESP2 and RESP3, except to
-// commands about the node itself.
+// When replica-mode is set to "forward", a replica gives the same replies as the master in RESP2
+// and RESP3, except for commands about the node itself.
 func TestForwardedScripts(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--enable-debug-command", "yes", "--replica-mode", "forward"}})
@@ -239,7 +239,7 @@ func checkForwardedLowDisk(t testing.TB) {
 }
 
 // On a forwarding replica, CONFIG SET applies node settings locally and cluster settings on all
-// nodes, and rejects invalid values as the master does. Without forwarding, only the master can
+// nodes. It rejects invalid values as the master does. If forwarding is off, only the master can
 // change cluster settings.
 func TestForwardedConfigSet(t *testing.T) {
 	testkit.Retry(t, harness.Attempts(), checkForwardedConfig) // retry if the master changes

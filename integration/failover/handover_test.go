@@ -18,14 +18,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// handoverGap returns how long a handover may stall all clients. The short form allows more time
+// handoverGap returns how long a handover may stall all clients. Short runs allow more time
 // for a busy machine.
 func handoverGap() time.Duration { return harness.Pick(500*time.Millisecond, 150*time.Millisecond) }
 
 // runHandoverTest calls run while workers increment counters. An unexpected election closes
-// connections, so commands fail and go-redis resends those without a reply. The short form
-// therefore allows several attempts. A lost increment always fails the test. A duplicated increment
-// or a stale read also fails it, unless there was an unexpected election or a slow handover.
+// connections, so commands fail and go-redis resends the unanswered ones. Short runs therefore
+// allow several attempts. A lost increment always fails the test. So does a duplicated increment or
+// a stale read, unless there was an unexpected election or a slow handover.
 func runHandoverTest(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j *counterLoad)) {
 	t.Helper()
 	test := t
@@ -81,8 +81,8 @@ func (j *counterLoad) restartMaster(t testing.TB, c *testkit.Cluster) time.Durat
 	return gap
 }
 
-// P8: SENTINEL FAILOVER on any node, and FAILOVER TO a given node, hand over without failed or
-// duplicated commands. The old master becomes a replica.
+// P8: SENTINEL FAILOVER (sent to any node) and FAILOVER TO both trigger a handover in which no
+// command fails or is duplicated. The old master becomes a replica.
 func TestFailoverCommandsHandOver(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		for round := range harness.Pick(3, 12) {
@@ -185,8 +185,8 @@ func TestRemovedMasterHandsOver(t *testing.T) {
 	})
 }
 
-// checkGap calls handOver and checks the gap between replies that it returns. The short form allows
-// three attempts for a busy machine.
+// checkGap calls handOver and checks the reply gap that it returns. Short runs allow three attempts
+// because the machine may be busy.
 func (j *counterLoad) checkGap(t testing.TB, handOver func() time.Duration) {
 	t.Helper()
 	for left := harness.Pick(2, 0); ; left-- {
@@ -205,7 +205,7 @@ func (j *counterLoad) checkGap(t testing.TB, handOver func() time.Duration) {
 }
 
 // changeMaster calls trigger under load and returns the longest gap between replies. target is the
-// expected new master, or -1 for any node except old.
+// index of the expected new master, or -1 to accept any node but the old master.
 func (j *counterLoad) changeMaster(t testing.TB, c *testkit.Cluster, old, target int, trigger func()) time.Duration {
 	t.Helper()
 	j.waitProgress(t)
@@ -234,7 +234,7 @@ type counterLoad struct {
 	errs    []string
 	wrong   []string        // duplicated increments and stale reads
 	done    []time.Duration // reply times
-	took    []time.Duration // latency of each reply in done
+	took    []time.Duration // latency of each reply, in the same order as the reply times
 	counts  map[string]int64
 	inDoubt map[string]bool // keys for which a command failed
 
@@ -348,7 +348,7 @@ func (j *counterLoad) waitProgress(t testing.TB) {
 	})
 }
 
-// gap returns the longest interval without a reply since at.
+// gap returns the longest interval without a reply since the given time.
 func (j *counterLoad) gap(at time.Duration) time.Duration {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -363,7 +363,7 @@ func (j *counterLoad) gap(at time.Duration) time.Duration {
 	return longest
 }
 
-// slowest returns the highest latency among the commands that completed after at.
+// slowest returns the highest latency among the commands that completed after the given time.
 func (j *counterLoad) slowest(at time.Duration) (longest time.Duration) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -373,7 +373,7 @@ func (j *counterLoad) slowest(at time.Duration) (longest time.Duration) {
 	return longest
 }
 
-// since returns the number of replies after at.
+// since returns the number of replies received after the given time.
 func (j *counterLoad) since(at time.Duration) (n int) {
 	for _, d := range j.done {
 		if d > at {
@@ -384,7 +384,7 @@ func (j *counterLoad) since(at time.Duration) (n int) {
 }
 
 // verify checks that no command failed and that every counter has the value its worker expects. It
-// reports wrong values to test. Call it after finish.
+// reports wrong values to the parent test. Call it after finish.
 func (j *counterLoad) verify(t, test testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	t.Logf("%d commands succeeded, %d failed", j.total.Load(), len(j.errs))

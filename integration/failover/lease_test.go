@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// leaseFlags returns the flags that enable lease reads.
 func leaseFlags() []string { return []string{"--read-mode", "lease"} }
 
 // leaseStatus returns the lease field of a node's RAFT STATUS.
@@ -37,8 +36,8 @@ func waitLease(t testing.TB, c *testkit.Cluster, want string) *testkit.Node {
 	return n
 }
 
-// P2: with read-mode lease, reads and ROLE need no probe round. Replicas hold no lease, and RAFT
-// STATUS and the metrics report why.
+// P2: when read-mode is set to "lease", reads and ROLE need no probe round. Replicas hold no lease,
+// and RAFT STATUS and the metrics report why.
 func TestReadsUseTheLease(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
 	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { readWithLease(t, try, c) })
@@ -97,7 +96,8 @@ func waitLeaseOff(t testing.TB, reason string, node func() (*testkit.Node, error
 	})
 }
 
-// P2: while one voter has a different election timeout, leases are disabled but reads still work.
+// P2: as long as one voter's election timeout differs from the others', leases are disabled but
+// reads still work.
 func TestLeaseIsOffWithMismatchedElectionTimeouts(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags(), NodeArgs: func(i int) []string {

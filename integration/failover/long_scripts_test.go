@@ -23,7 +23,8 @@ const (
 	scriptTimeout = 5 * time.Minute
 )
 
-// scriptCluster starts three nodes with forwarding replicas and returns them with the master first.
+// scriptCluster starts a three-node cluster with forwarding replicas. It also returns the nodes,
+// master first.
 func scriptCluster(t *testing.T, args ...string) (*testkit.Cluster, []*testkit.Node) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: append(args, "--replica-mode", "forward")})
@@ -175,8 +176,8 @@ func TestLongScriptOnAReplicaCausesNoFailover(t *testing.T) {
 	}
 }
 
-// startLongScript sends a script that increments "done" and runs for about d, and returns its
-// client once the script is running.
+// startLongScript sends a script that increments the key "done" and runs for about d. Once the
+// script is running, it returns the client that sent it.
 func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testkit.Client {
 	t.Helper()
 	client, other := dialForScripts(t, master), dialForScripts(t, master)
@@ -198,11 +199,11 @@ func startLongScript(t *testing.T, master *testkit.Node, d time.Duration) *testk
 	return client
 }
 
-// P8: if the master is killed during a long script, the next master finishes the script and serves.
-// The killed node replays the script and rejoins.
+// P8: if the master is killed during a long script, the next master finishes the script and then
+// serves clients. The killed node replays the script and rejoins.
 func TestFailoverWaitsForALongScript(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("only in the long form")
+		t.Skip("requires HOLDFAST_FULL=1")
 	}
 	c, nodes := scriptCluster(t, "--script-time-limit", "60000")
 	startLongScript(t, nodes[0], 7*time.Second)
@@ -219,7 +220,8 @@ func TestFailoverWaitsForALongScript(t *testing.T) {
 	}
 }
 
-// P8: a master that is stopped during a long script replies to it, hands over and exits cleanly.
+// P8: a master that is stopped during a long script returns the script's reply, hands over and
+// exits cleanly.
 func TestStoppingMasterFinishesALongScript(t *testing.T) {
 	_, nodes := scriptCluster(t, "--script-time-limit", "60000", "--handover-hold", "250ms")
 	master := nodes[0]
@@ -284,7 +286,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 	}
 	lines := master.LogLines("script aborted", "user=default", "limit=script-time-limit")
 	if lines == 0 || lines >= aborts || nodes[1].LogContains("script aborted") {
-		t.Errorf("%d log lines for %d aborts, or a replica logged one", lines, aborts)
+		t.Errorf("%d log lines for %d aborts, or a replica logged an abort", lines, aborts)
 	}
 }
 

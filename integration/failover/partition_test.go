@@ -80,7 +80,7 @@ func (p partition) inject(t testing.TB, c *testkit.Cluster, n *testkit.Network, 
 }
 
 // partitionNemesis returns a nemesis that works through the partitions list, injecting a third of
-// it on each call.
+// the faults on each call.
 func partitionNemesis(t testing.TB, c *testkit.Cluster, n *testkit.Network) func() {
 	t.Helper()
 	random := rand.New(rand.NewPCG(rand.Uint64(), 0))
@@ -143,7 +143,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 		return
 	}
 	c, n := startNetworked(t, testkit.ClusterOptions{})
-	// The short form has few rounds and a busier machine.
+	// Short runs have few rounds and a busier machine.
 	slack := harness.Pick(300*time.Millisecond, 0)
 	measureGaps(t, harness.Pick(4, 28), slack, func(round int) time.Duration {
 		old := c.WaitHealthy(harness.Timeout)

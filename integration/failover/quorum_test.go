@@ -16,7 +16,7 @@ import (
 // connection, within one second. No port reports a master without flagging it as down. Once a
 // second node returns, the cluster serves again with no data lost.
 //
-// A busy machine may miss the one-second limit, so the short form allows several attempts. The test
+// A busy machine may miss the one-second limit, so short runs allow several attempts. The test
 // always fails if a write succeeds or if a master is still reported later.
 func TestQuorumLossAndRecovery(t *testing.T) {
 	for _, survivor := range []string{"master", "replica"} {
@@ -83,7 +83,7 @@ func lostQuorum(t, test testing.TB, masterSurvives bool) {
 }
 
 // expectRejected sends a command and checks that the server rejects it or closes the connection
-// within one second of the time since. If the command succeeds instead, expectRejected returns the
+// within one second of the given time. If the command succeeds instead, expectRejected returns the
 // reply.
 func expectRejected(t testing.TB, since time.Duration, client *testkit.Client, args ...string) *testkit.Reply {
 	t.Helper()

@@ -34,10 +34,10 @@ type ack struct {
 type observations struct {
 	claims []claim
 	acks   []ack
-	// silent holds, by node, the intervals in which it was suspended or fully partitioned.
+	// silent maps each node to the intervals in which it was suspended or fully partitioned.
 	silent map[string][]span
-	// leaving holds, by node, the intervals in which it was handing over. A node forwards commands
-	// during a handover, so its acknowledgments do not prove that it is master.
+	// leaving maps each node to the intervals in which it was handing over. A node forwards
+	// commands during a handover, so its acknowledgments do not prove that it is master.
 	leaving map[string][]span
 }
 
@@ -45,8 +45,9 @@ type observations struct {
 // no other node was master in between.
 const maxAckGap = 100 * time.Millisecond
 
-// masterships returns, by node, the intervals in which it was provably master. Such an interval
-// lies between closely spaced, consecutive acknowledgments from that node, outside of any handover.
+// masterships returns, for each node, the intervals in which it was provably master. Such an
+// interval lies between closely spaced, consecutive acknowledgments from that node, outside of any
+// handover.
 func (h *observations) masterships() map[string][]span {
 	acks := slices.Clone(h.acks)
 	slices.SortFunc(acks, func(a, b ack) int { return cmp.Compare(a.value, b.value) })
@@ -94,8 +95,8 @@ func within(list []span, s span) bool {
 }
 
 // check returns the violations of P3: writes accepted by two masters, and claims that were false
-// throughout their span. A claim about another node may be up to maxAge out of date. checked is the
-// number of claims that the history has enough evidence to verify.
+// throughout their span. A claim about another node may be up to maxAge out of date. It also
+// returns the number of claims for which the history has enough evidence.
 func (h *observations) check(maxAge time.Duration) (wrong []string, checked int) {
 	wrong = h.splitBrain()
 	known := h.masterships()
@@ -198,7 +199,7 @@ func TestSingleMasterChecker(t *testing.T) {
 	} {
 		h := observations{claims: tt.claims, acks: append(slices.Clone(acks), tt.extra...), silent: tt.silent, leaving: tt.leaving}
 		if wrong, _ := h.check(500 * ms); (len(wrong) > 0) != tt.wrong {
-			t.Errorf("%s: violations = %q, want some: %t", name, wrong, tt.wrong)
+			t.Errorf("%s: violations = %q, violations expected = %t", name, wrong, tt.wrong)
 		}
 	}
 }

@@ -18,8 +18,8 @@ import (
 // pollInterval is the time between queries to the same port.
 const pollInterval = 5 * time.Millisecond
 
-// After replyTimeout the watcher continues on a new connection. It keeps waiting on the old one for
-// up to lateReplyTimeout, because a suspended node replies once it is resumed.
+// After replyTimeout, the watcher continues on a new connection. It keeps waiting on the old one
+// for up to lateReplyTimeout, because a suspended node replies once it is resumed.
 const (
 	replyTimeout     = 60 * time.Millisecond
 	lateReplyTimeout = 20 * time.Second
@@ -265,8 +265,8 @@ func (w *watcher) prematureSwitches() (wrong []string) {
 	return wrong
 }
 
-// checkCoverage returns an error if there are too few observations for the given number of master
-// changes to be conclusive.
+// checkCoverage returns an error if the observations are too few to be conclusive, given the number
+// of master changes.
 func (w *watcher) checkCoverage(changes int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -295,9 +295,9 @@ func tryWrite(addr string) error {
 	return err
 }
 
-// recordDisturbance records a disturbance of n that has just ended. A handover is recorded as
-// beginning at start. A silent disturbance is recorded as beginning at from, after which n cannot
-// have acted as master.
+// recordDisturbance records a disturbance of n that has just ended. The "start" argument is when a
+// handover began. For a silent disturbance, "from" is the time after which n cannot have acted as
+// master.
 func (w *watcher) recordDisturbance(d *disturbance, n *testkit.Node, start, from time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

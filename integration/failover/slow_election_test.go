@@ -42,7 +42,7 @@ func slowSyncCluster(t *testing.T, delay time.Duration, slow func(i int) bool) *
 
 func allNodes(int) bool { return true }
 
-// slowDiskTimeout limits an election on very slow disks and a busy machine.
+// slowDiskTimeout is how long an election may take with very slow disks on a busy machine.
 const slowDiskTimeout = 3 * harness.Timeout
 
 // failoverTime kills a node and returns how long it takes until another one acknowledges a write.
@@ -95,7 +95,7 @@ func TestMasterIsElectedWithOneFastDisk(t *testing.T) {
 // P8: the worst of 10 failovers stays within its limit on slow disks.
 func TestFailoverTimeWithSlowSyncs(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("measures time; runs with HOLDFAST_FULL=1")
+		t.Skip("timing-sensitive test; requires HOLDFAST_FULL=1")
 	}
 	for delay, limit := range map[time.Duration]time.Duration{
 		60 * time.Millisecond:  3 * time.Second,

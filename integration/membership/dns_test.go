@@ -34,8 +34,8 @@ func mountHosts(t testing.TB, n *testkit.Network, names []string) hosts {
 	return h
 }
 
-// write updates the file with the hosts' current addresses. It overwrites in place without changing
-// the length, so that readers never see a truncated file.
+// write updates the file with the hosts' current addresses. It overwrites the contents in place
+// without changing their length, so readers never see a truncated file.
 func (h hosts) write(n *testkit.Network, names []string) {
 	h.t.Helper()
 	var text strings.Builder
@@ -54,8 +54,8 @@ func (h hosts) write(n *testkit.Network, names []string) {
 }
 
 // P8: a node that returns with a new address is reachable without restarting its peers, because
-// they resolve its name on every dial. The test moves the master under write load. The long form
-// does so repeatedly and then moves all nodes together. Go caches /etc/hosts for five seconds.
+// they resolve its name on every dial. The test moves the master under write load. Full test runs
+// do so repeatedly and then move all nodes together. Go caches /etc/hosts for five seconds.
 func TestHostNamesResolveToNewAddresses(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {

@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// retryOnMaster retries a command on the master until it succeeds or done returns true.
+// retryOnMaster retries a command on the master until the command succeeds or the done callback
+// returns true.
 func retryOnMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) bool, args ...string) {
 	t.Helper()
 	c := &testkit.Cluster{Nodes: nodes}
@@ -119,8 +120,8 @@ func TestWipedNodeRejoinsAutomatically(t *testing.T) {
 	c.WaitHealthy(harness.Timeout)
 }
 
-// P1: while its two peers are down, a wiped node neither bootstraps a cluster nor serves clients,
-// and it logs what it is waiting for. When the peers return, it rejoins them and no data is lost.
+// P1: while its two peers are down, a wiped node neither bootstraps a cluster nor serves clients.
+// It logs what it is waiting for. When the peers return, it rejoins them and no data is lost.
 func TestWipedNodeAloneDoesNotBootstrap(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})

@@ -108,8 +108,9 @@ func (p *pods) checkData(id string) {
 	}
 }
 
-// P1, P3: an operator's commands bootstrap one cluster, which survives a restart of all pods and
-// the replacement of one pod after another, even if the operator promotes the wiped pod.
+// P1, P3: a Kubernetes operator's commands bootstrap exactly one cluster. That cluster survives a
+// restart of all pods and the replacement of each pod in turn, even if the operator promotes the
+// wiped pod.
 func TestOperatorBootstrapsACluster(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {

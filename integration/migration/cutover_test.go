@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// migratingClients lists the clients that migrate from Redis to the cluster. The short form uses
+// migratingClients lists the clients that migrate from Redis to the cluster. Short runs use
 // only the first.
 var migratingClients = []clientlib.Library{
 	{Name: "ioredis 5", Dir: "node", Args: []string{"ioredis-driver.js", "ioredis"}},
@@ -23,7 +23,7 @@ var migratingClients = []clientlib.Library{
 	{Name: "go-redis FailoverClient", Dir: "go/goredis", Args: []string{"failover"}},
 }
 
-// migrationRounds is the number of times that the first client migrates. In the long form, the
+// migrationRounds is the number of times that the first client migrates. In full test runs, the
 // other clients migrate once, and every client also migrates once with each fault.
 var migrationRounds = harness.Pick(1, 10)
 
@@ -36,15 +36,15 @@ const (
 	duringCutover sourceFault = "source killed during cutover"
 )
 
-// maxCutoverOutage is how long the application may stall. It is generous in the short form, which
-// shares the machine with other tests.
+// maxCutoverOutage is how long the application may stall. It is generous in short runs, where tests
+// share the machine.
 var maxCutoverOutage = harness.Pick(30*time.Second, 5*time.Second)
 
 // P1, P4, P8: an application migrates, without configuration changes, from Redis with two replicas
 // and three Sentinels to the cluster. All users stay logged in, each acknowledged increment is
 // applied once, and the outage is under 5 s. The application then follows a failover in the
-// cluster. Finally, after an accidental FLUSHALL, "holdfast restore" recovers the state of the
-// preceding second.
+// cluster. Finally, after an accidental FLUSHALL, "holdfast restore" recovers the data as of one
+// second earlier.
 func TestApplicationsSurviveCutover(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -71,7 +71,7 @@ type migration struct {
 	target *deployment.System
 	app    *clientlib.Client
 
-	nodes []*testkit.Node // the nodes of target
+	nodes []*testkit.Node // the target cluster's nodes
 }
 
 // run runs holdfast against the cluster's master, with the password that both systems use.
@@ -222,7 +222,7 @@ func (m *migration) cutOver(first *deployment.Machine, fault sourceFault) {
 	})
 }
 
-// flushAndRestore runs FLUSHALL and then restores the state of the preceding second.
+// flushAndRestore runs FLUSHALL and then restores the data as of one second earlier.
 func (m *migration) flushAndRestore(holdfast *testkit.Client) {
 	m.t.Helper()
 	second := harness.WaitNextSecond(m.t, holdfast)

@@ -35,8 +35,8 @@ var deployedPasswords = map[string]string{
 	"operator": "uP7kE2mZx4HvB", "peer": "qN5fD8wLc3JyS", "lookup": "tR6gB1hVk9XeM",
 }
 
-// redisDeployment is a set of three machines, provisioned for Redis and Sentinel as a deployment
-// tool would do it. Each machine has a private root directory. Applications run on a fourth
+// redisDeployment is a set of three machines, provisioned for Redis and Sentinel the way a
+// deployment tool would. Each machine has a private root directory. Applications run on a fourth
 // machine, along with the test.
 type redisDeployment struct {
 	roots       []string // root directory of each machine
@@ -193,7 +193,7 @@ func (d *redisDeployment) startApplication(t testing.TB) *clientlib.Program {
 	return job
 }
 
-// redisDataDigests returns a digest of each Redis data file on a machine, by path.
+// redisDataDigests returns the digests of a machine's Redis data files, keyed by path.
 func (d *redisDeployment) redisDataDigests(t testing.TB, machine int) map[string]string {
 	t.Helper()
 	data := filepath.Join(d.roots[machine], "var/lib/redis")

@@ -39,8 +39,8 @@ func redisDir(t testing.TB, redis *testkit.Client) string {
 }
 
 // P3: importing the files of a Redis server that has run random commands reproduces its data,
-// including expire times to the millisecond. The append-only file consists of a base file and later
-// commands.
+// including expire times to the millisecond. The append-only file consists of a base file and the
+// commands that followed it.
 func TestRedisFilesAreImported(t *testing.T) {
 	harness.Parallel(t)
 	t.Logf("to reproduce: -args -dice %d", *differential.Seed)
@@ -163,7 +163,8 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 		_ = cmd.Process.Kill()
 		t.Logf("%s was killed after %v: %v", args[0], after, cmd.Wait())
 	}
-	// until repeats a command until the import reaches a phase, as an operator would.
+	// The until function repeats a command until the import reaches the given phase, as an operator
+	// would.
 	until := func(phase string, args ...string) {
 		t.Helper()
 		testkit.Eventually(t, harness.Timeout, "the import is "+phase, func() error {
@@ -183,7 +184,7 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 		until("aborted", "abort")
 		until("none", "abort")
 		if now := old.MustDo(t, "INCR", "counter").Int(); now != count+1 {
-			t.Errorf("counter = %d after %d", now, count)
+			t.Errorf("counter = %d after one INCR, previous value %d", now, count)
 		}
 		until("following", "start", "--from", redis.Addr())
 		kill(2, "cutover")
@@ -193,7 +194,7 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 			t.Error("Redis accepts writes after the cutover")
 		}
 		if now := holdfast.MustDo(t, "INCR", "counter").Int(); now != count+2 {
-			t.Errorf("counter = %d after %d", now, count+1)
+			t.Errorf("counter = %d after one INCR, previous value %d", now, count+1)
 		}
 		old.MustDo(t, "CONFIG", "SET", "min-replicas-to-write", "0")
 		old.MustDo(t, "SAVE")

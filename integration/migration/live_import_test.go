@@ -48,8 +48,8 @@ type incrementer struct {
 	times []time.Duration
 }
 
-// run increments until ctx is canceled. It assumes that a command was not executed if the server
-// rejects it or closes the connection.
+// run increments the key until ctx is canceled. It assumes that a command was not executed if the
+// server rejects it or closes the connection.
 func (c *incrementer) run(ctx context.Context) {
 	last := testkit.Now()
 	for ctx.Err() == nil && c.wrong.Load() == nil {
@@ -179,8 +179,8 @@ func TestLiveImportAndCutover(t *testing.T) {
 	t.Logf("%d increments, %d of them on Redis; longest pause %v", count.count.Load(), moved, time.Duration(count.worst.Load()))
 }
 
-// P1: an import starts only if all data can be imported, and rejects client writes while it runs.
-// Aborting it leaves Redis unchanged and the cluster empty.
+// P1: an import starts only if all data can be imported, and client writes are rejected while it
+// runs. Aborting the import leaves Redis unchanged and the cluster empty.
 func TestImportIsRejectedOrAborted(t *testing.T) {
 	harness.Parallel(t)
 	old := testkit.StartRedis(t, "--repl-diskless-sync", "no")
@@ -228,10 +228,10 @@ func TestImportIsRejectedOrAborted(t *testing.T) {
 }
 
 // P1: if the cluster's master dies during the cutover's final scan, Redis accepts writes again, and
-// the next cutover misses none of them.
+// the next cutover includes all of those writes.
 func TestFinalScanSurvivesFailover(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("long form only; unit tests cover the cutover steps")
+		t.Skip("requires HOLDFAST_FULL=1; unit tests cover the cutover steps")
 	}
 	const keys = 100_000
 	old := testkit.StartRedis(t, "--rename-command", "PSYNC", "")

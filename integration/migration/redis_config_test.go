@@ -46,8 +46,8 @@ func migrationCommands(t testing.TB) (check, start []string) {
 }
 
 // The commands in docs/migration.md start a node from the unmodified config files of Debian's
-// redis-server and redis-sentinel packages, daemonized and using Redis's directories. CONFIG
-// REWRITE preserves the comments.
+// redis-server and redis-sentinel packages. The node runs as a daemon and uses Redis's directories.
+// CONFIG REWRITE preserves the comments in the files.
 func TestPackagedFilesStartANode(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return

@@ -21,7 +21,8 @@ type redisReplica struct {
 	redis *testkit.Redis
 }
 
-// waitSynced waits until the node has caught up with the master, and Redis with the node.
+// waitSynced waits until the node has caught up with the master and Redis has caught up with the
+// node.
 func (w *redisReplica) waitSynced(t *testing.T) {
 	t.Helper()
 	r := testkit.MustDial(t, w.redis.Addr())

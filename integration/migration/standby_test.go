@@ -187,7 +187,7 @@ func checkPredictedLoss(t *testing.T, standby *testkit.Cluster, count *increment
 // taken over or the primary still accepts writes. No acknowledged increment is lost or duplicated.
 func TestInterruptedPromotionIsAtomic(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("takes minutes; long form only")
+		t.Skip("takes minutes; requires HOLDFAST_FULL=1")
 	}
 	from, to := harness.StartCluster(t, testkit.ClusterOptions{}), harness.StartCluster(t, testkit.ClusterOptions{})
 	count := &incrementer{}
@@ -226,7 +226,7 @@ func TestInterruptedPromotionIsAtomic(t *testing.T) {
 			out, err := runStandby(t, to.Nodes[1], "promote", "--accept-loss", "0")
 			return testkit.Check(err == nil || strings.Contains(out, "promoted already"), "%s", out)
 		})
-		t.Logf("round %d: killed masters %v into the promotion", round, delay)
+		t.Logf("round %d: masters were killed %v after the promotion started", round, delay)
 		stop = count.start(t, to.Nodes[to.WaitMaster(harness.Timeout)])
 		count.waitProgress(t, 10)
 		stop()

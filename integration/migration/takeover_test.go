@@ -28,10 +28,10 @@ func TestStartFromRedisDeployment(t *testing.T) {
 // P1, P8: Holdfast also starts from config files that Redis and Sentinel have used and then
 // rewritten after a failover. This also proves that the test's files are valid for Redis. Redis's
 // data files are left untouched. The test spends most of its time waiting until Sentinel is ready
-// for a failover, so it runs only in the long form.
+// for a failover, so it requires HOLDFAST_FULL=1.
 func TestStartFromUsedRedisDeployment(t *testing.T) {
 	if !harness.Long() {
-		t.Skip("long form only")
+		t.Skip("requires HOLDFAST_FULL=1")
 	}
 	if !sandboxWithApplication(t) {
 		return

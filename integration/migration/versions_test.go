@@ -21,8 +21,8 @@ type sourceServer struct {
 	major      int    // major version of Redis that it is compatible with
 }
 
-// sourceServers returns one redis-server or valkey-server binary on the PATH per version. The short
-// form uses only the first.
+// sourceServers returns one binary for each version of redis-server or valkey-server on the PATH.
+// Short runs use only the first.
 func sourceServers(t testing.TB) (list []sourceServer) {
 	t.Helper()
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
@@ -48,7 +48,8 @@ func sourceServers(t testing.TB) (list []sourceServer) {
 	return list[:harness.Pick(1, len(list))]
 }
 
-// newerWrites lists commands that were added after 7.0. Servers that lack one simply reject it.
+// newerWrites lists commands that were added after Redis 7.0. Servers that lack one simply reject
+// it.
 var newerWrites = strings.Split(strings.TrimSpace(`
 HSET timed a 1 b 2 c 3 d 4
 HPEXPIREAT timed 33177117420000 FIELDS 2 a b

@@ -38,8 +38,8 @@ func exportStrings(t testing.TB, target string, at time.Time) map[string]string 
 	return testkit.ParseSetCommands(out)
 }
 
-// Backups continue without a gap after the master is killed and after a handover, and point-in-time
-// exports match a model.
+// Backups continue without a gap after the master is killed and after a handover. Point-in-time
+// exports match a model of the data.
 func TestBackupsContinueAfterFailover(t *testing.T) {
 	harness.Parallel(t)
 	rng, target := rand.New(rand.NewPCG(16, 47)), testkit.MemoryDir(t)

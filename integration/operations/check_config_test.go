@@ -68,8 +68,8 @@ var startupCases = map[string]startupCase{
 	"no channels, default":  {conf: "user web on >a +@all\nacl-pubsub-default resetchannels"},
 }
 
-// check-config fails exactly when the node would fail to start, prints the same error and warnings,
-// and does not create the data directory.
+// check-config fails exactly when the node would fail to start. It prints the same error and
+// warnings as the node but does not create the data directory.
 func TestCheckConfigAgreesWithStartup(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {

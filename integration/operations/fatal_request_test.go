@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	crashKeyVariable = "FAULT_CRASH_KEY" // in a faults build, writing this key crashes the process
+	// In a build with the "faults" tag, writing this key crashes the process.
+	crashKeyVariable = "FAULT_CRASH_KEY"
 	crashKey         = "secret-key"
 	crashValue       = "secret-value"
 	pausedMessage    = "node crashed twice on the same request"
@@ -144,8 +145,8 @@ func checkSkipped(t *testing.T, c *testkit.Cluster) {
 	harness.WaitEqualInfo(t, c, "raft_applied_index", "raft_digest")
 }
 
-// P1, P6, P7: a request crashes all three nodes under load. The runbook procedure recovers them
-// with no acknowledged write lost and with equal digests. The decision to skip the request survives
+// P1, P6, P7: a request crashes all three nodes under load. The runbook procedure recovers them: no
+// acknowledged write is lost, and their digests match. The decision to skip the request survives
 // restarts and also applies on a node that is rebuilt from the log.
 func TestRunbookRecoversFromFatalRequest(t *testing.T) {
 	harness.Parallel(t)
@@ -199,8 +200,8 @@ func rebuild(t *testing.T, n *testkit.Node) {
 	n.Start()
 }
 
-// A node that was down during RAFT SKIP learns of the decision before it reaches the request, and
-// skips the request even if it would no longer cause a crash. Exports and restores never execute
+// A node that was down during RAFT SKIP learns of the decision before it reaches the fatal request.
+// It skips the request even if it would no longer cause a crash. Exports and restores never execute
 // the request, before or after the decision.
 func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 	harness.Parallel(t)
@@ -360,8 +361,8 @@ func makeMaster(t *testing.T, c *testkit.Cluster, i int) {
 	})
 }
 
-// A single node pauses after being killed twice during a harmless request. It then shuts down
-// cleanly and executes the request after a restart.
+// A single node pauses after it is killed twice while executing a harmless request. It then shuts
+// down cleanly and executes the request after a restart.
 func TestRestartRetriesSuspectedRequest(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{Size: 1}, 0)

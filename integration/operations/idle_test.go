@@ -19,8 +19,8 @@ const (
 )
 
 // cpuLimit returns the fraction of a core that a node may use. Other load on the machine makes each
-// wakeup more expensive, so only the long form applies idleCPU. In the short form, the master's
-// limit is higher than a replica's, because the master wakes up more often.
+// wakeup more expensive, so idleCPU applies only in full test runs. In short runs, the master's
+// limit is higher than a replica's because the master wakes up more often.
 func cpuLimit(isMaster bool) float64 {
 	if isMaster {
 		return harness.Pick(0.05, idleCPU)

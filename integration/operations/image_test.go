@@ -96,8 +96,8 @@ type containerSetup struct {
 	}
 }
 
-// Both images build from the files tracked by git. A container of each serves clients as the
-// image's user and passes the image's health check.
+// Both images build from the files tracked by git. A container started from either image runs as
+// the image's user, serves clients and passes the image's health check.
 func TestImagesServe(t *testing.T) {
 	harness.Parallel(t)
 	if os.Getuid() != 0 {

@@ -12,7 +12,7 @@ import (
 
 // P1, P5, P7: 31 MiB values work. Commands that would make an entry or value exceed max-entry-bytes
 // are rejected before they reach the log. All acknowledged writes survive a restart of all nodes.
-// The short form uses one node, because on a busy machine three nodes would hold an election before
+// Short runs use one node, because on a busy machine three nodes would hold an election before
 // such an entry is replicated.
 func TestLargeValues(t *testing.T) {
 	harness.Parallel(t)

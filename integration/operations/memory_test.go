@@ -57,8 +57,8 @@ func (n *fullNode) checkSessions(t *testing.T, when string) {
 	}
 }
 
-// fill writes about the given number of bytes as new values of the given size, and returns how many
-// writes were rejected.
+// fill writes new values of the given size until they total about the given number of bytes. It
+// returns how many writes were rejected.
 func (n *fullNode) fill(t *testing.T, bytes, size int) (rejected int) {
 	t.Helper()
 	const clients = 8

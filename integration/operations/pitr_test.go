@@ -38,9 +38,9 @@ func listSessions(t testing.TB, c *testkit.Client) (list []string) {
 	return list
 }
 
-// After an accidental FLUSHALL, the sessions of the preceding second can be restored from one
-// node's files, with their expire times, both into Redis and into the cluster. The other two nodes
-// keep serving. Logins and logouts since the FLUSHALL take precedence over the restored data.
+// After an accidental FLUSHALL, the sessions that existed a second earlier can be restored from one
+// node's files, both into Redis and into the cluster. They keep their expire times. The other two
+// nodes keep serving. Logins and logouts since the FLUSHALL take precedence over the restored data.
 func TestRestoreAfterFlushAll(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -141,7 +141,8 @@ type executed struct {
 	args []string
 }
 
-// randomCommand returns a command typical of a session store. now is cluster time in milliseconds.
+// randomCommand returns a command typical of a session store, given the current cluster time in
+// milliseconds.
 func randomCommand(rng *rand.Rand, now int64) []string {
 	token, hash := fmt.Sprint("sess:", rng.IntN(60)), fmt.Sprint("spring:", rng.IntN(60))
 	expireAt := strconv.FormatInt(now+1+rng.Int64N(3000), 10)
@@ -160,7 +161,7 @@ func randomCommand(rng *rand.Rand, now int64) []string {
 	return []string{"DEL", []string{token, hash}[rng.IntN(2)]}
 }
 
-// recordRun runs random commands, interspersed with snapshots and a kill, and returns them.
+// recordRun runs random commands, interspersed with snapshots and a kill, and returns the commands.
 func recordRun(t *testing.T, node *testkit.Node, rng *rand.Rand, steps int) (run []executed) {
 	t.Helper()
 	client, now := testkit.MustDial(t, node.Addr()), time.Now().UnixMilli()

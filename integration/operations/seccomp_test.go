@@ -19,7 +19,7 @@ func TestDeniedSystemCalls(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	errnos := []syscall.Errno{unix.EPERM, unix.ENOSYS} // the short form alternates between these
+	errnos := []syscall.Errno{unix.EPERM, unix.ENOSYS} // short runs alternate between these
 	for i, call := range []struct {
 		name string
 		testkit.SyscallFilter

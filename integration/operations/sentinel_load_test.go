@@ -38,7 +38,7 @@ func queryOnce(addr string, from net.IP) (time.Duration, error) {
 }
 
 // queryAtRate sends count queries at 1,000 per second and returns their latencies. A busy machine
-// may cause an election, during which connections are closed, so the short form tolerates 10%
+// may cause an election, during which connections are closed, so short runs tolerate 10%
 // failures.
 func queryAtRate(t testing.TB, addr string, count int) []time.Duration {
 	t.Helper()
@@ -102,8 +102,8 @@ func usageOf(t testing.TB, n *testkit.Node) (u usage) {
 }
 
 // P7, P8: 1,000 clients per second connect to one Sentinel port, ask for the master's address and
-// disconnect. All receive a reply, with a p99 below 10 ms, and no resources leak. The short form
-// allows several attempts for a busy machine.
+// disconnect. All receive a reply, with a p99 below 10 ms, and no resources leak. Short runs allow
+// several attempts because the machine may be busy.
 func TestSentinelPortServesShortConnections(t *testing.T) {
 	testkit.Retry(t, harness.Pick(4, 1), checkShortConnections)
 }
@@ -184,8 +184,8 @@ func checkManySubscribers(t testing.TB) {
 	}
 }
 
-// waitReportsNewMaster waits until n's Sentinel port reports a master other than old, and returns
-// that time.
+// waitReportsNewMaster waits until n's Sentinel port reports a new master. It returns the time of
+// that report.
 func waitReportsNewMaster(t testing.TB, n, old *testkit.Node) time.Duration {
 	t.Helper()
 	var client *testkit.Client

@@ -14,10 +14,10 @@ import (
 // crash and a handover. Afterward no acknowledged write or TTL is missing, and no expired session
 // has reappeared.
 //
-// Lost writes and wrong replies fail the test in every form. Only the long form, which runs alone,
-// requires a p99 below 10 ms for reads and writes. The short form's limit is meant to catch a
-// stalled service rather than a busy machine, and the load is halved if the machine cannot keep up.
-// With -short the test runs for ten seconds with one kill.
+// Lost writes and wrong replies always fail the test. Only full test runs, which have the
+// machine to themselves, require a p99 below 10 ms for reads and writes. The limit in short runs is
+// meant to catch a stalled service rather than a busy machine, and the load is halved if the
+// machine cannot keep up. With -short the test runs for ten seconds with one kill.
 func TestSessionLoadLosesNothing(t *testing.T) {
 	opts := sessions.Options{
 		Sessions: 50_000, Connections: 200, Rate: 5000, Duration: harness.Pick(20*time.Second, 3*time.Minute),
@@ -44,7 +44,7 @@ func TestSessionsExpireUnderLoad(t *testing.T) {
 }
 
 // runSessions runs a load against a new cluster and checks the result. If only the performance
-// limits were missed, the short form retries with half the load.
+// limits were missed, a short run retries with half the load.
 func runSessions(t testing.TB, opts sessions.Options, limits sessions.Limits) {
 	t.Helper()
 	testkit.Retry(t, harness.Attempts(), func(try testing.TB) {

@@ -39,7 +39,7 @@ func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	reader := testkit.MustDial(t, follower.Addr())
 	follower.Stop()
 
-	// Write more log data than a snapshot leaves in place. DEL is accepted even though memory is
+	// Write more data than the log retains after a snapshot. DEL is accepted even though memory is
 	// full.
 	for range 160 << 20 / len(value) {
 		writer.MustDo(t, "DEL", value)

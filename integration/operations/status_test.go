@@ -26,8 +26,8 @@ func runStatus(t *testing.T, n *testkit.Node) (text string, code int) {
 	return string(out), 0
 }
 
-// waitStatus waits until "holdfast status" exits with code and prints all of parts, and returns its
-// output.
+// waitStatus waits until "holdfast status" exits with the given code and prints all the given
+// strings. It returns the output.
 func waitStatus(t *testing.T, n *testkit.Node, code int, parts ...string) string {
 	t.Helper()
 	var text string

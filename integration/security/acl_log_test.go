@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// denyInScripts creates a restricted user through admin, and then runs scripts at addr that trigger
-// every kind of ACL denial.
+// denyInScripts uses the admin connection to create a restricted user. It then sends scripts to
+// addr that trigger every kind of ACL denial.
 func denyInScripts(t *testing.T, admin *testkit.Client, addr string) {
 	t.Helper()
 	admin.MustDo(t, "ACL", "LOG", "RESET")

@@ -174,7 +174,7 @@ func (p *probe) checkUnharmed(t testing.TB) {
 	}
 }
 
-// P7, P8: unusual but valid requests are served: a million arguments (100,000 in the short form), a
+// P7, P8: unusual but valid requests are served: a million arguments (100,000 in short runs), a
 // command sent byte by byte, empty lines and inline commands.
 func TestUnusualRequestsAreServed(t *testing.T) {
 	withProbe(t, sendUnusualRequests)
@@ -260,8 +260,8 @@ func runSlowAndIdleClients(t testing.TB, c *testkit.Cluster, _ *probe) {
 	time.Sleep(time.Second)
 }
 
-// P7: before AUTH, commands are rejected, and a request with more than 10 arguments or 16 KiB
-// closes the connection.
+// P7: before AUTH, commands are rejected, and a request that exceeds 10 arguments or 16 KiB closes
+// the connection.
 func TestUnauthenticatedClientsAreRejected(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {

@@ -19,7 +19,7 @@ import (
 // encryptedNode is a node whose encryption keys change between starts.
 type encryptedNode struct{ *harness.ConfigNode }
 
-// serve starts the node, calls use and stops the node.
+// serve starts the node, passes a client to the callback and then stops the node.
 func (n encryptedNode) serve(t *testing.T, use func(c *testkit.Client)) {
 	t.Helper()
 	n.Start()
@@ -33,7 +33,7 @@ func (n encryptedNode) serve(t *testing.T, use func(c *testkit.Client)) {
 	}
 }
 
-// expectStartupFailure starts the node and checks that it exits with text in its log.
+// expectStartupFailure starts the node and checks that it exits and logs the given text.
 func (n encryptedNode) expectStartupFailure(t *testing.T, text string) {
 	t.Helper()
 	n.Start()
@@ -42,7 +42,7 @@ func (n encryptedNode) expectStartupFailure(t *testing.T, text string) {
 	}
 }
 
-// rekey runs "holdfast rekey" and checks that the output contains report.
+// rekey runs "holdfast rekey" and checks that the output contains the given report.
 func (n encryptedNode) rekey(t *testing.T, report string, args ...string) {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), append([]string{"rekey", n.Conf}, args...)...).CombinedOutput()
@@ -83,7 +83,7 @@ func newKeyFile(t testing.TB) string {
 }
 
 // P1, P7: an existing data directory can be encrypted, rekeyed and decrypted as described in
-// docs/runbook.md. With a wrong or missing key, the node refuses to start, logs the reason and
+// docs/runbook.md. If the key is wrong or missing, the node refuses to start, logs the reason and
 // loses no data.
 func TestEncryptRekeyAndDecrypt(t *testing.T) {
 	harness.Parallel(t)
@@ -122,7 +122,8 @@ func TestEncryptRekeyAndDecrypt(t *testing.T) {
 	n.serve(t, has)
 }
 
-// eachFile calls do with the contents of every file under dir, without trailing zeros.
+// eachFile passes the contents of every file under dir to the callback, with trailing zeros
+// removed.
 func eachFile(t *testing.T, dir string, do func(path string, text []byte)) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {

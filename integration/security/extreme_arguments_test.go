@@ -48,8 +48,8 @@ func (h *target) connect(t *testing.T) {
 	h.client = client
 }
 
-// expectError sends commands and checks that the last reply, or its last element, is the error
-// want.
+// expectError sends commands and checks that the last reply, or its last element, is the expected
+// error.
 func (h *target) expectError(t *testing.T, want resp.Error, commands ...[]string) {
 	t.Helper()
 	replies, err := h.client.Pipeline(commands...)
@@ -91,8 +91,9 @@ func neverRead(t *testing.T, addr string, connections int, commands ...[]string)
 	}
 }
 
-// P7: with memory-limit 400mb under a hard limit of 500 MiB, small requests with a huge cost do not
-// crash any node, either on arrival or when replayed after a restart.
+// P7: when memory-limit is 400mb and the process has a hard limit of 500 MiB, small but very
+// expensive requests do not crash any node, either on arrival or when they are replayed after a
+// restart.
 func TestNoRequestKillsANode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")

@@ -18,7 +18,7 @@ import (
 type impostor struct {
 	flags      []string
 	dropSecret bool     // remove the stored secret from the data directory
-	logged     []string // fragments of the line that members log about it
+	logged     []string // fragments of the line that members log about the impostor
 }
 
 // tlsFlags creates a new CA and a certificate for hosts, and returns the flags that use them.

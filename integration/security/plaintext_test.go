@@ -52,7 +52,8 @@ func encodings(secret string) [][]byte {
 	return list
 }
 
-// scanner searches text and files for secrets. The first word of a location's name is its kind.
+// scanner searches text and files for secrets. The first word of a location's name identifies the
+// kind of location.
 type scanner struct {
 	secrets map[string]string   // secret values by name
 	found   map[string][]string // locations by secret name

@@ -199,8 +199,8 @@ func (b *browser) visit() error {
 	return b.check(p, b.visits+1)
 }
 
-// check returns an error if the session belongs to another user or has lost a visit. The count may
-// exceed minVisits because a failed visit may still have been stored.
+// check returns an error if the session belongs to another user or its visit count is too low. The
+// count may exceed minVisits because a failed visit may still have been stored.
 func (b *browser) check(p page, minVisits int) error {
 	b.visits = max(b.visits, p.Visits)
 	return testkit.Check(p.User == b.user && p.Visits >= minVisits,
@@ -321,8 +321,8 @@ func expireKeys(t testing.TB, c *testkit.Client, keys []string) {
 	})
 }
 
-// The browser detects a session that is missing, belongs to another user, or has lost a visit. A
-// failed request may still have been counted.
+// The browser detects a session that is missing, belongs to another user or has too low a visit
+// count. A failed request may still have been counted.
 func TestBrowserDetectsWrongSessions(t *testing.T) {
 	responses := []struct {
 		status int

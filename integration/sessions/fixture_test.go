@@ -22,7 +22,7 @@ var libraryFilter = flag.String("libraries", "", "test only libraries whose name
 
 const (
 	// recoveryTimeout is how long an application may fail to serve pages after a fault. It is
-	// generous in order to distinguish slow libraries from those that never recover.
+	// generous so that slow libraries can be told apart from those that never recover.
 	recoveryTimeout = time.Minute
 	clusterTimeout  = 30 * time.Second
 )

@@ -13,8 +13,8 @@ type Library struct {
 	Program string   // script file or Go package directory of the application
 	Args    []string // application arguments
 	Popular bool     // always tested; other libraries are tested only with HOLDFAST_FULL
-	// Direct is set for libraries without Sentinel support. They connect to a node that runs with
-	// replica-mode forward.
+	// Direct is set for libraries without Sentinel support. They connect to a node whose
+	// replica-mode is set to "forward".
 	Direct bool
 	// Everywhere is set if the application can log a user out of all sessions.
 	Everywhere bool

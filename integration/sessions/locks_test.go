@@ -46,7 +46,7 @@ func (c *contest) enter() error {
 
 // P1, P5: locks stay exclusive across a failover. Each library runs on two servers that acquire a
 // lock for every request. The master is killed while the lock is held. No other visitor acquires
-// the lock until the holder releases it, after which they take turns again.
+// the lock until the holder releases it, after which the visitors take turns again.
 func TestLocksStayExclusiveAcrossFailover(t *testing.T) {
 	run(t, selectLibraries(t, sessions.Locks), 8, func(strict, t testing.TB, libraries []sessions.Library) {
 		s := newFixture(t, nil)

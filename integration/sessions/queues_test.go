@@ -97,7 +97,7 @@ func (q *queue) checkAllRan() error {
 	return testkit.Check(len(missing) <= lost, "%s: %d jobs were enqueued, but %v have not run", q.title(), len(q.queued), missing)
 }
 
-// checkRepeats returns an error if more jobs were repeated than can have been in flight.
+// checkRepeats returns an error if more jobs were repeated than could have been in flight.
 func (q *queue) checkRepeats() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -30,8 +30,8 @@ func WithMemoryLimit(tb testing.TB, path string, bytes int64) string {
 }
 
 // createCgroup creates a memory cgroup as a child of this process's cgroup. If that fails, it
-// creates a sibling instead, because cgroup v2 does not allow memory limits below a cgroup that
-// contains processes.
+// creates a sibling instead, because cgroup v2 does not allow memory limits on the children of a
+// cgroup that contains processes.
 func createCgroup(name string, bytes int64) (dir string, err error) {
 	const mount = "/sys/fs/cgroup"
 	list, err := os.ReadFile("/proc/self/cgroup")

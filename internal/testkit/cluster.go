@@ -35,8 +35,8 @@ type ClusterOptions struct {
 	// on all interfaces.
 	Names []string
 	// JoinByReplicaof starts nodes without a peer list: the first node bootstraps the cluster and
-	// the others join it with replicaof. Nodes then generate their IDs, so Node.ID only labels
-	// messages.
+	// the others join it with replicaof. Nodes then generate their IDs, so Node.ID is only a label
+	// for messages.
 	JoinByReplicaof bool
 	// NodeArgs, if not nil, returns extra flags for node i.
 	NodeArgs func(i int) []string

@@ -70,7 +70,7 @@ func (a Auditor) Check(run func() (Cost, int64)) (best Cost, work int64, covered
 }
 
 // NewAuditor returns an Auditor. If checkCPU is set, the Auditor also checks CPU time, using the
-// fastest of several runs of reference as its baseline.
+// fastest of several calls to the reference function as its baseline.
 func NewAuditor(checkCPU bool, reference func() (Cost, int64)) Auditor {
 	var a Auditor
 	for i := 0; checkCPU && i < 20; i++ {

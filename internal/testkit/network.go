@@ -163,8 +163,8 @@ func (n *Network) Move(i int) {
 	)
 }
 
-// Set replaces the set of paths on which packets are dropped; with no paths, it heals the network.
-// The change is immediate and atomic. Set may be called from any goroutine.
+// Set replaces the set of paths on which packets are dropped. Calling it with no paths heals the
+// network. The change is immediate and atomic. Set may be called from any goroutine.
 func (n *Network) Set(paths ...Path) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

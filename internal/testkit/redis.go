@@ -25,8 +25,8 @@ func (r *Redis) Addr() string { return Loopback(r.Port) }
 // OracleVersion is the redis-server version that tests compare against.
 const OracleVersion = "7.0.15"
 
-// StartRedis starts a redis-server without persistence and waits until it responds. The directives,
-// such as "--appendonly", "yes", override the defaults.
+// StartRedis starts a redis-server without persistence and waits until it responds. The given
+// directives (for example "--appendonly", "yes") override the defaults.
 func StartRedis(tb testing.TB, directives ...string) *Redis {
 	tb.Helper()
 	return StartRedisBinary(tb, "redis-server", directives...)

@@ -17,7 +17,7 @@ const (
 	sandboxBinDirEnv = "HOLDFAST_TEST_BUILT"   // directory of binaries already built
 )
 
-// sandboxMargin is the time reserved for the outer process to report the inner process's result.
+// sandboxMargin is the time reserved for the parent process to report the sandboxed test's result.
 const sandboxMargin = 5 * time.Second
 
 // Sandbox reports whether the test is running in private network and mount namespaces, where it may

@@ -16,8 +16,8 @@ import (
 type SyscallFilter struct {
 	Call  int           // unix.SYS_* number
 	Errno syscall.Errno // error that the call returns
-	// Arg and Bits restrict the filter to calls whose argument Arg (zero-based) has all Bits set.
-	// If Bits is 0, every call is blocked.
+	// Arg and Bits restrict the filter to calls in which the argument at index Arg has all of the
+	// bits in Bits set. If Bits is 0, every call is blocked.
 	Arg  int
 	Bits uint32
 }

@@ -266,7 +266,8 @@ func (r *fakeTB) Logf(string, ...any)   {}
 // before the next attempt. A failure reported on the parent test stops the retries.
 func TestRetry(t *testing.T) {
 	for name, c := range map[string]struct {
-		passes, attempts int // number of the first passing attempt; expected total
+		// Number of the first attempt that passes, and the expected number of attempts.
+		passes, attempts int
 		permanent        bool
 		failed           bool
 	}{

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// batchSize is the pipeline depth for populating and verifying. A batch is about 100 KB.
+	// batchSize is the pipeline depth for creating and verifying sessions. A batch is about 100 KB.
 	batchSize = 100
 	// batchTimeout is the timeout for the replies to one batch.
 	batchTimeout = 20 * time.Second
@@ -105,7 +105,6 @@ func (l *batchClient) try(batch []command) (left []command, err error) {
 	return left, err
 }
 
-// connect connects to the master unless already connected.
 func (l *batchClient) connect() error {
 	if l.conn != nil {
 		return nil

@@ -28,7 +28,7 @@ func (b *model) checkLive(s session) command {
 	return b.check([]string{"GET", b.values.key(s.id)}, func(r testkit.Reply, at span) { b.checkValue(s, r, at) })
 }
 
-// checkTTL detects a lost EXPIRE.
+// checkTTL returns a read command that detects a lost EXPIRE.
 func (b *model) checkTTL(s session) command {
 	return b.check([]string{"PTTL", b.values.key(s.id)}, func(r testkit.Reply, at span) {
 		const missing, noTTL = -2, -1

@@ -17,7 +17,7 @@ const (
 	killWindow = time.Second
 )
 
-// eventType determines how an event affects the measurements.
+// eventType classifies an event by its effect on the measurements.
 type eventType int
 
 const (
@@ -30,8 +30,9 @@ const (
 type event struct {
 	name string
 	typ  eventType
-	at   time.Duration        // on the testkit.Now clock
-	gap  [kinds]time.Duration // longest time without a reply before the next handover or kill
+	at   time.Duration // on the testkit.Now clock
+	// Longest time without a reply between this event and the next handover or kill.
+	gap [kinds]time.Duration
 }
 
 // second holds the statistics of the commands scheduled in one second of the run.
@@ -99,7 +100,7 @@ func (c *collector) begin(name string, what eventType, now time.Duration) {
 	c.mu.events = append(c.mu.events, event{name: name, typ: what, at: now})
 }
 
-// closeGapLocked calls gapLocked for both reads and writes.
+// closeGapLocked ends the current reply gap for both reads and writes.
 func (c *collector) closeGapLocked(now time.Duration) {
 	for k := range kinds {
 		c.gapLocked(k, now)
@@ -127,13 +128,13 @@ func (c *collector) end(now time.Duration) {
 	}
 }
 
-// secondLocked returns the statistics for the second in which the scheduled time due falls.
+// secondLocked returns the statistics for the second of the run that contains the given time.
 func (c *collector) secondLocked(due time.Duration) *second {
 	i := int((due - c.start) / time.Second)
 	return &c.mu.seconds[min(max(i, 0), len(c.mu.seconds)-1)]
 }
 
-// answered records a successful command that was scheduled for due and completed at done.
+// answered records a successful command, given its scheduled time and its completion time.
 func (c *collector) answered(k kind, due, done time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -179,7 +180,8 @@ func (c *collector) recordRetry(due time.Duration) {
 	c.secondLocked(due).retries++
 }
 
-// unknown records a write that was found to be in doubt at time done.
+// unknown records a write whose outcome is unknown, given its scheduled time and the time it
+// failed.
 func (c *collector) unknown(due, done time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,10 +194,8 @@ func (c *collector) unknown(due, done time.Duration) {
 // errGaveUp is recorded for a command that exceeded its retry timeout.
 var errGaveUp = fmt.Errorf("abandoned after %v", giveUpAfter)
 
-// giveUp records a command that exceeded its retry timeout.
 func (c *collector) giveUp(due time.Duration) { c.failed(due, errGaveUp) }
 
-// failed records a command that failed with err.
 func (c *collector) failed(due time.Duration, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

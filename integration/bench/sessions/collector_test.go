@@ -28,7 +28,7 @@ func TestKillWindowIsReportedSeparately(t *testing.T) {
 		c.answered(read, k.due, k.done)
 		c.unknown(k.due, k.done)
 		if got := c.mu.within[read].TotalCount() == 1; got != k.within || (c.mu.excused == 1) != k.within {
-			t.Errorf("due %v, done %v: in kill window %v, excused %d", k.due, k.done, got, c.mu.excused)
+			t.Errorf("scheduled at %v, done at %v: in kill window = %v, excused writes = %d", k.due, k.done, got, c.mu.excused)
 		}
 	}
 	c := newCollector(0, Options{Duration: 10 * time.Second, Rate: 1})
@@ -40,7 +40,7 @@ func TestKillWindowIsReportedSeparately(t *testing.T) {
 }
 
 // Reply gaps are measured separately for reads and writes, from one fault to the next. A node
-// restart does not end the period.
+// restart does not count as a fault.
 func TestGapsAfterFaults(t *testing.T) {
 	c := newCollector(0, Options{Duration: 10 * time.Second, Rate: 1})
 	c.answered(write, 900*ms, 950*ms)

@@ -53,7 +53,6 @@ const (
 	queryAttempts = 5
 )
 
-// faults injects the configured faults into the cluster.
 type faults struct {
 	cluster *testkit.Cluster
 	col     *collector

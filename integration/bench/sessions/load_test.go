@@ -61,7 +61,7 @@ func TestCommandMixProportions(t *testing.T) {
 	}
 }
 
-// Value sizes follow the distribution in bands, with a mean of about 1,150 bytes.
+// Value sizes follow the distribution in the bands table, with a mean of about 1,150 bytes.
 func TestValueSizes(t *testing.T) {
 	const n = 100_000
 	v := newValues(1)
@@ -121,13 +121,12 @@ func TestKeysAreDistinct(t *testing.T) {
 	for id := range 100_000 {
 		key := v.key(id)
 		if seen[key] || len(key) < 35 || len(key) > 110 {
-			t.Fatalf("key %q of session %d: seen before %v", key, id, seen[key])
+			t.Fatalf("key %q of session %d: duplicate = %v", key, id, seen[key])
 		}
 		seen[key] = true
 	}
 }
 
-// Invalid options are rejected.
 func TestOptions(t *testing.T) {
 	good := Options{Sessions: 10, Connections: 5, Rate: 1, Duration: time.Second, TTL: time.Second, Handover: HandoverKill}
 	if err := good.Check(); err != nil {

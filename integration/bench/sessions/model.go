@@ -45,8 +45,8 @@ func (s session) mayBeGone(at span) bool { return at.done >= s.earliest-slack }
 // mustBeGone reports whether the session must have expired before the command was sent.
 func (s session) mustBeGone(at span) bool { return at.sent > s.latest+slack }
 
-// doubt is a session with a write of unknown outcome. Its writer stops using it, because that write
-// could still be executed after any later one.
+// doubt is a session that had a write with an unknown outcome. Its writer stops using the session,
+// because that write could still be executed after any later one.
 type doubt struct {
 	session
 	newer  bool // the key may hold the next version
@@ -121,8 +121,8 @@ func (b *model) markInDoubt(i int, d doubt) {
 // seconds returns the TTL as a command argument.
 func (b *model) seconds() string { return strconv.Itoa(int(b.ttl / time.Second)) }
 
-// touched returns s with the bounds of its expire time updated for a TTL that was set during the
-// span at.
+// touched returns s with new bounds on its expire time, for a TTL that was set during the given
+// span.
 func (b *model) touched(s session, at span) session {
 	s.earliest, s.latest = at.sent+b.ttl, at.done+b.ttl
 	return s
@@ -146,8 +146,8 @@ func (b *model) login() command {
 	}
 }
 
-// set returns a login if the model is below its quota, and otherwise a SET that overwrites a random
-// session.
+// set returns a command that creates a session if the model is below its quota. Otherwise it
+// returns a SET that overwrites a random session.
 func (b *model) set(random *rand.Rand) command {
 	if b.vacant() > 0 {
 		return b.login()

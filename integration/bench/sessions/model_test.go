@@ -26,7 +26,7 @@ func bulk(text string) testkit.Reply { return testkit.Reply{Type: '$', Text: []b
 
 func missing() testkit.Reply { return testkit.Reply{Type: '$', Null: true} }
 
-// at returns a one-millisecond span that starts at sent.
+// at returns a one-millisecond span that starts at the given time.
 func at(sent time.Duration) span { return span{sent, sent + time.Millisecond} }
 
 // wantFound checks that the model has exactly one finding per substring, and that each finding
@@ -131,8 +131,8 @@ func TestMGETChecksEveryValue(t *testing.T) {
 	}
 }
 
-// A session with a write of unknown outcome is retired. The final check accepts either outcome of
-// that write, but nothing else.
+// A session is retired after a write with an unknown outcome. The final check accepts either
+// outcome of that write but nothing else.
 func TestModelAllowsEitherOutcome(t *testing.T) {
 	v := newValues(1)
 	for _, k := range []struct {
@@ -164,7 +164,7 @@ func TestModelAllowsEitherOutcome(t *testing.T) {
 	}
 }
 
-// After a login of unknown outcome, the key is either absent or holds the first version.
+// After a login with an unknown outcome, the key is either absent or holds the first version.
 func TestLoginsMayBeInDoubt(t *testing.T) {
 	v := newValues(1)
 	for want, reply := range map[string]testkit.Reply{"": missing(), " ": bulk(v.value(0, 1)), "unrecognized": bulk("x")} {

@@ -68,8 +68,8 @@ func (p *progress) show(col *collector, now time.Duration) {
 	_, _ = io.WriteString(p.out, b.String())
 }
 
-// line appends text to b. On a terminal it overwrites the current line; otherwise it ends with a
-// newline.
+// line appends text to b. On a terminal, the text overwrites the current line; otherwise it is
+// followed by a newline.
 func (p *progress) line(b *strings.Builder, text string) {
 	if !p.live {
 		b.WriteString(text + "\n")

@@ -38,7 +38,8 @@ type Options struct {
 	Handover    Handover      // how to replace the master 60% into the run
 	Seed        uint64        // random seed
 	Progress    io.Writer     // receives a status line every second
-	Live        bool          // Progress is a terminal, so each line overwrites the previous one
+	// Set if Progress is a terminal, where each line overwrites the previous one.
+	Live bool
 }
 
 // Check returns an error if the options are invalid.
@@ -172,7 +173,7 @@ func fill(ctx context.Context, find func() (string, error), all []*model) error 
 	return err
 }
 
-// fillSome creates the sessions of each model received from todo.
+// fillSome creates the sessions of each model that it receives from the todo channel.
 func fillSome(ctx context.Context, find func() (string, error), todo <-chan *model) error {
 	l := &batchClient{find: find}
 	defer l.close()

@@ -131,7 +131,7 @@ func TestClosedConnectionsLeaveWritesInDoubt(t *testing.T) {
 	}
 }
 
-// A lost connection leaves writes in doubt during the fill phase, and is harmless during
+// A lost connection leaves writes in doubt during the fill phase but is harmless during
 // verification. Rejected commands are retried, and any other error aborts the phase.
 func TestBatchClientReconnects(t *testing.T) {
 	f := newFake(t)

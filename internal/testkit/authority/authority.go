@@ -24,8 +24,8 @@ type Authority struct {
 	key  *ecdsa.PrivateKey
 }
 
-// CertSpec describes a certificate. The zero value is a server and client certificate with no
-// subject alternative names that is valid for one year.
+// CertSpec describes a certificate. The zero value describes a one-year certificate for both server
+// and client use that has no subject alternative names.
 type CertSpec struct {
 	Names    []string // DNS names and IP addresses
 	Usages   []x509.ExtKeyUsage

@@ -61,7 +61,8 @@ func (s *Scenario) StartClients(t testing.TB, libraries []Library, sentinels []s
 	}
 }
 
-// runConcurrently calls f(0) to f(n-1) concurrently and stops the test if it has failed.
+// runConcurrently calls f(0) through f(n-1) concurrently. Afterward it stops the test if the test
+// has failed.
 func runConcurrently(t testing.TB, n int, f func(i int)) {
 	t.Helper()
 	var wait sync.WaitGroup
@@ -179,7 +180,7 @@ func (c *Client) Request(t testing.TB, request string, limit time.Duration) stri
 			return response
 		}
 		if testkit.Now() > end {
-			t.Fatalf("%s: %s: no success within %v: %s", c.Name, request, limit, response)
+			t.Fatalf("%s: request %q did not succeed within %v: %s", c.Name, request, limit, response)
 		}
 	}
 }
@@ -248,7 +249,7 @@ func (c *Client) acknowledged() int {
 	return len(c.acks)
 }
 
-// AcknowledgedUpTo returns the number of acknowledged increments that returned at most limit.
+// AcknowledgedUpTo returns the number of acknowledged increments whose result was at most limit.
 func (c *Client) AcknowledgedUpTo(limit int64) (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -321,9 +322,9 @@ func (c *Client) failed(from, to time.Duration) map[string]int {
 	return sum
 }
 
-// countLost returns the number of acknowledged increments and how many of them were lost. end is
-// the counter's final value. An increment was lost if a later increment returned the same value, or
-// if its value exceeds end.
+// countLost returns the number of acknowledged increments and how many of them were lost. The "end"
+// argument is the counter's final value. An increment was lost if a later increment returned the
+// same value, or if its value exceeds the final value.
 func countLost(acks []ack, end int64) (acknowledged, lost int) {
 	var kept []int64
 	drop := func(from int64) {

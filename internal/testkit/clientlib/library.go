@@ -59,8 +59,8 @@ func Build(t testing.TB, libraries []Library) []Library {
 	return list
 }
 
-// radixMaxOutage allows for radix polling once before the new master is elected, or twice in the
-// short form, and then having to wait for its next poll.
+// radixMaxOutage allows for radix polling too early, before the new master is elected, and having
+// to wait for its next poll. Short runs allow for two such early polls.
 var radixMaxOutage = harness.Pick(13*time.Second, 8*time.Second)
 
 // detectorFails is the FailureReason of libraries that occasionally drop their connection during a
@@ -127,6 +127,6 @@ func All() []Library {
 	return all
 }
 
-// Representative names one popular library per language, for the short form of tests that are not
-// about a particular library.
+// Representative names one popular library per language. Short runs use only these in tests that
+// are not about a particular library.
 var Representative = []string{"go-redis FailoverClient", "redis-cli", "ioredis 5", "redis-py", "phpredis"}

@@ -14,7 +14,7 @@ import (
 )
 
 // MaxOutage is the default limit on a client's outage. Starting a process is slow on a busy
-// machine, so the short form's limit is generous and catches only clients that are stuck.
+// machine, so in short runs the limit is generous and catches only clients that are stuck.
 var MaxOutage = harness.Pick(10*time.Second, 2*time.Second)
 
 // RecoveryTimeout is how long to wait for a client to recover. It is long enough to tell slow
@@ -29,13 +29,13 @@ const (
 	// In phaseCrash, the master and its Sentinel are killed and restarted.
 	phaseCrash        = "crash"
 	phaseSentinelLoss = "Sentinel lost" // handover while a replica's Sentinel is down
-	// The same, with the other replica's Sentinel down.
+	// phaseSecondSentinelLoss is the same, but with the other replica's Sentinel down.
 	phaseSecondSentinelLoss = "second Sentinel lost"
 	PhaseHandover           = "handover"        // SENTINEL FAILOVER in a healthy system
 	PhaseStop               = "stop"            // SIGTERM to the master, which hands over first
 	phaseNoQuorum           = "no quorum"       // two machines are down
 	phaseQuorumRestored     = "quorum restored" // starts once there is a master again
-	phaseIdle               = "idle"            // between steps in the short form; not checked
+	phaseIdle               = "idle"            // between steps in short runs; not checked
 )
 
 // checkedPhases lists the phases in which outage limits apply.
@@ -213,7 +213,7 @@ func (s *Scenario) Crash(t testing.TB) {
 }
 
 // loseSentinel kills a replica's machine and changes the master while it is down, so clients
-// subscribed to that Sentinel must learn of the change some other way. In the long form, Crash and
+// subscribed to that Sentinel must learn of the change some other way. In full test runs, Crash and
 // two calls to loseSentinel together kill every machine once.
 func (s *Scenario) loseSentinel(t testing.TB, name string) {
 	t.Helper()

@@ -101,7 +101,7 @@ func StartHoldfastCluster(t testing.TB, nodeArgs func(i int) []string) (*System,
 
 // StartRedis starts three Redis servers, the first as master, and three Sentinels with
 // down-after-milliseconds 1000. All other settings are Debian's defaults, except for the failover
-// timeout. Its default would force the tests to wait six minutes between failovers.
+// timeout, whose default would force the tests to wait six minutes between failovers.
 func StartRedis(t testing.TB) *System {
 	t.Helper()
 	const failoverTimeout = 5 * time.Second
@@ -201,8 +201,8 @@ func (s *System) master() (int, error) {
 	return found, testkit.Check(string(role.Elems[0].Text) == "master", "ROLE of the master = %v", role)
 }
 
-// WaitMaster waits for a master other than machine old and returns its index. Pass -1 to accept any
-// master.
+// WaitMaster waits for a master and returns its index, which must differ from old. Pass -1 to
+// accept any master.
 func (s *System) WaitMaster(t testing.TB, old int) int {
 	t.Helper()
 	at := -1

@@ -25,7 +25,7 @@ func Equivalent(args []string, ours, redis testkit.Reply) bool {
 func Normalize(args []string, r testkit.Reply) string {
 	called := unwrapScript(args)
 	name := strings.ToUpper(called[0])
-	inScript := len(called) < len(args) // in scripts, RESP3 returns coordinates as doubles
+	inScript := len(called) < len(args) // in scripts, RESP3 coordinates are returned as doubles
 	if strings.HasPrefix(name, "Z") || strings.HasPrefix(name, "BZ") || inScript && strings.HasPrefix(name, "GEO") {
 		r = normalizeFloats(r)
 	}

@@ -60,7 +60,7 @@ func (d Dice) keyOf(letter string) string {
 	return letter + d.pick("1", "2", "3")
 }
 
-// times calls gen between 1 and n times and returns the results.
+// times calls gen a random number of times, from 1 to n, and returns the results.
 func (d Dice) times(n int, gen func() string) []string {
 	out := make([]string, 1+d.IntN(n))
 	for i := range out {
@@ -69,7 +69,6 @@ func (d Dice) times(n int, gen func() string) []string {
 	return out
 }
 
-// with appends args to command.
 func with(command []string, args ...string) []string { return append(command, args...) }
 
 // value returns a random number, malformed number or non-numeric string.

@@ -2,7 +2,6 @@ package dice
 
 import "strings"
 
-// field returns a random field name.
 func (d Dice) field() string { return d.pick("f", "g", "h", "", "007", "x y\r\n\x00z") }
 
 var hashGenerators = []generator{

@@ -15,8 +15,8 @@ func (d Dice) Commands(n int) [][]string {
 	return out
 }
 
-// Shrink removes commands while the sequence still fails. It returns a sequence from which no
-// single command can be removed.
+// Shrink removes commands as long as the sequence still fails. In the result, removing any single
+// command would make the failure go away.
 func Shrink(commands [][]string, fails func(commands [][]string) bool) [][]string {
 	for size := (len(commands) + 1) / 2; size > 0; {
 		before := len(commands)

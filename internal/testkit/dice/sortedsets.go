@@ -22,7 +22,6 @@ func (d Dice) score() string {
 		"12345678901234567890")
 }
 
-// scoreAndMember returns a random score followed by a random member.
 func (d Dice) scoreAndMember() []string { return []string{d.score(), d.member()} }
 
 // scoreBound returns a random score range bound. lexBound does the same for lexicographic ranges.

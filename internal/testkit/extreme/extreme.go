@@ -24,9 +24,9 @@ type Generator struct {
 }
 
 // Calls returns calls to the command: an ordinary call for each form of its syntax, calls that
-// repeat each repeatable part, and a call for each extreme value of each argument. All key
-// arguments are set to key. Many calls are invalid on purpose, because rejecting a call must also
-// be cheap.
+// repeat each repeatable part, and a call for each extreme value of each argument. Every key
+// argument is set to the given key. Many calls are invalid on purpose, because rejecting a call
+// must also be cheap.
 func (g *Generator) Calls(spec *command.Spec, key string) (calls [][]string) {
 	args, _ := spec.Arguments() // Join has validated the syntax
 	name := strings.Split(spec.FullName(), "|")

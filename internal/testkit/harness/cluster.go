@@ -31,7 +31,7 @@ func WaitEqualInfo(t testing.TB, c *testkit.Cluster, fields ...string) {
 	})
 }
 
-// RetryWhileMaster retries act until it succeeds or n is no longer master. It is for operations
+// RetryWhileMaster calls act until the call succeeds or n is no longer master. It is for operations
 // that the master may reject while the cluster is degraded.
 func RetryWhileMaster(t testing.TB, c *testkit.Cluster, n *testkit.Node, act func() error) {
 	t.Helper()

@@ -22,8 +22,8 @@ func ReadRepoFile(t testing.TB, path string) string {
 	return string(text)
 }
 
-// Between returns the part of text between the first occurrence of begin and the next occurrence of
-// end. It fails the test if either is missing.
+// Between returns the part of text between the first occurrence of the begin marker and the next
+// occurrence of the end marker. It fails the test if either marker is missing.
 func Between(t testing.TB, text, begin, end string) string {
 	t.Helper()
 	_, rest, found := strings.Cut(text, begin)

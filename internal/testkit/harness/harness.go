@@ -15,10 +15,10 @@ import (
 // Timeout is how long a cluster may take to become healthy on a busy machine.
 const Timeout = 30 * time.Second
 
-// Long reports whether the long form of the tests was requested with HOLDFAST_FULL.
+// Long reports whether this is a full test run (HOLDFAST_FULL=1) rather than a short run.
 func Long() bool { return os.Getenv("HOLDFAST_FULL") != "" }
 
-// Pick returns full in the long form and short otherwise.
+// Pick returns its first argument in short runs and its second in full test runs.
 func Pick[T any](short, full T) T {
 	if Long() {
 		return full
@@ -28,7 +28,7 @@ func Pick[T any](short, full T) T {
 
 // Parallel marks a test that tolerates a busy machine. Such tests run in parallel after the
 // package's serial tests. They spend most of their time waiting, so "make test" runs four at a time
-// even with fewer CPUs. In the long form, every test runs alone.
+// even with fewer CPUs. In full test runs, every test runs alone.
 func Parallel(t *testing.T) {
 	t.Helper()
 	if !Long() {
@@ -65,7 +65,7 @@ func Millis(list []time.Duration) string {
 }
 
 // Attempts returns the number of attempts for a test that can fail because of a busy machine or an
-// unexpected election. In the long form, tests run alone and get a single attempt.
+// unexpected election. In full test runs, each test runs alone and gets a single attempt.
 func Attempts() int { return Pick(3, 1) }
 
 // Sandbox is like testkit.Sandbox but skips the test with -short.

@@ -73,7 +73,7 @@ func (f *Future) resolve(err error) {
 	close(f.done)
 }
 
-// New returns a running Loop over fsm.
+// New returns a running Loop that applies entries to fsm.
 func New(fsm FSM) *Loop {
 	l := &Loop{fsm: fsm, wake: make(chan struct{}, 1), jobs: make(chan func()), stop: make(chan struct{}), done: make(chan struct{})}
 	l.mu.term, l.mu.leader = 1, true
@@ -119,7 +119,7 @@ func (l *Loop) Apply(cmd []byte, _ time.Duration) raft.ApplyFuture {
 	return f
 }
 
-// notify wakes run.
+// notify wakes the goroutine that applies entries.
 func (l *Loop) notify() {
 	select {
 	case l.wake <- struct{}{}:

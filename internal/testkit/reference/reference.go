@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// Differences maps a command name and a metadata field to the reason that the field differs.
+// Differences maps a command name and a metadata field to the reason why that field differs from
+// Redis.
 type Differences map[string]map[string]string
 
 // DoFunc sends a command to a server and returns its reply.

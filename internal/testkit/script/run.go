@@ -52,8 +52,9 @@ var errUnsupported = errors.New("step not supported by this session")
 
 // Options configures a script run.
 type Options struct {
-	Proto  int  // protocol version of the expected replies: 2 or 3
-	Oracle bool // the session is the real redis-server: skip steps with @since or @differs
+	Proto int // protocol version of the expected replies: 2 or 3
+	// Set if the session talks to the real redis-server; skips steps marked @since or @differs.
+	Oracle bool
 }
 
 // Run runs the script and reports every unexpected reply. A session error is fatal.

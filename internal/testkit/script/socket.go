@@ -15,8 +15,8 @@ import (
 // timeout applies to every read and write of a Socket.
 const timeout = time.Minute
 
-// Socket is a Session that talks to a server over TCP, starting with FLUSHALL. It is not safe for
-// concurrent use and must be closed with CloseAll.
+// Socket is a Session that talks to a server over TCP. It sends FLUSHALL when it is opened. It is
+// not safe for concurrent use and must be closed with CloseAll.
 type Socket struct {
 	addr  string
 	proto int

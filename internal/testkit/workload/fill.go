@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// Fill writes the keys prefix1 to prefixN over several connections and returns the elapsed time.
+// Fill writes n keys, named prefix followed by 1 through n, over several connections. It returns
+// the elapsed time.
 func Fill(t testing.TB, c *testkit.Cluster, prefix string, n int) time.Duration {
 	t.Helper()
 	const clients, batchSize = 8, 500

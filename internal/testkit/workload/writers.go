@@ -108,7 +108,8 @@ func (ws *Writers) Verify(t testing.TB, c harness.Doer) {
 	}
 }
 
-// ReadAll returns the values of the keys prefix1 to prefixN by number. A missing key yields "".
+// ReadAll reads the keys named prefix followed by 1 through n and returns their values by number. A
+// missing key yields "".
 func ReadAll(t testing.TB, c harness.Doer, prefix string, n int) map[int]string {
 	t.Helper()
 	const batchSize = 1000

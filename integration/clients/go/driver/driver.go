@@ -151,8 +151,8 @@ func (c Client) handle(out io.Writer, request string) {
 	}
 }
 
-// report calls f and prints its result. The line starts with event if f succeeds, and with failed
-// otherwise.
+// report calls f and prints its result. The line starts with the "event" argument if f succeeds and
+// with the "failed" argument otherwise.
 func report(out io.Writer, event, failed string, f func(context.Context) (int64, error)) {
 	n, err := withTimeout(f)
 	if err != nil {

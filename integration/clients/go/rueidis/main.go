@@ -44,7 +44,6 @@ func newClient(s driver.Settings) (driver.Client, error) {
 	}, nil
 }
 
-// clusterMode reports whether to use Redis Cluster mode.
 func clusterMode() bool { return len(os.Args) > 1 && os.Args[1] == "cluster" }
 
 func options(s driver.Settings) rueidis.ClientOption {

@@ -60,8 +60,8 @@ func (s *session) Begin(v pages.Visitor) error {
 	return s.client.SAdd(s.ctx, index+v.User, s.id).Err()
 }
 
-// changeID renames the session's keys. An anonymous session has no expires key yet. Spring Session
-// detects this from the error text, so any other text makes the login fail.
+// changeID renames the session's keys. An anonymous session has no "expires" key yet. Spring
+// Session detects this from the error text, so any other text makes the login fail.
 func (s *session) changeID() error {
 	old := s.id
 	s.id = rand.Text()
@@ -83,7 +83,8 @@ func (s *session) Save(v pages.Visitor) error {
 	if err := s.store(attribute, string(value)); err != nil {
 		return err
 	}
-	// The expires key is empty. It exists because Spring Session listens for its expiration event.
+	// The "expires" key has an empty value. It exists because Spring Session listens for its
+	// expiration event.
 	if err := s.client.Append(s.ctx, expires(s.id), "").Err(); err != nil {
 		return err
 	}
