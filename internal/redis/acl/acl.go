@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/glob"
 )
 
-// DefaultName is the user name of connections that have not authenticated.
+// DefaultName is the name of the user that unauthenticated connections run as.
 const DefaultName = "default"
 
 // Access is a bit set that describes how a command accesses a key.
@@ -85,7 +85,7 @@ func (u *User) Check(c *Call) (d Denial, at int) {
 	return d, at
 }
 
-// Covers reports whether one of u's patterns matches every key with the given prefix.
+// Covers reports whether u has a key pattern that matches every key with the given prefix.
 func (u *User) Covers(prefix string) bool {
 	for i := range u.selectors {
 		if s := &u.selectors[i]; s.allKeys || slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.covers(prefix) }) {
@@ -95,8 +95,8 @@ func (u *User) Covers(prefix string) bool {
 	return false
 }
 
-// CanSeeKey reports whether u may learn the name of a key, which is the case if any of u's patterns
-// matches it. steps is the work spent on matching.
+// CanSeeKey reports whether u may see a key's name, that is, whether any of u's key patterns
+// matches the key. steps is the work spent on matching.
 func (u *User) CanSeeKey(key string) (ok bool, steps int64) {
 	for i := range u.selectors {
 		if u.selectors[i].allKeys {

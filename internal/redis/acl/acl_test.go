@@ -59,7 +59,8 @@ func TestRuleListingMatchesRedis(t *testing.T) {
 	}
 }
 
-// Users are equal if they have the same credentials and permissions, however the rules are written.
+// Users are equal if they have the same credentials and permissions, regardless of how their rules
+// are written.
 func TestSameAsComparesPermissions(t *testing.T) {
 	const rules = "on >pw >other ~a %R~b &c &d -@all +get +set +select|0 +select|1 (~x +del)"
 	for other, same := range map[string]bool{
@@ -161,12 +162,12 @@ func TestChannelPatternsMustMatchLiterally(t *testing.T) {
 	for pattern, want := range map[string]acl.Denial{"news.*": acl.Permitted, "news.a": acl.DeniedChannel, "*": acl.DeniedChannel} {
 		c := &acl.Call{Command: acl.Lookup("psubscribe"), Channels: [][]byte{[]byte(pattern)}, Patterns: true}
 		if got, _ := u.Check(c); got != want {
-			t.Errorf("%s: %d", pattern, got)
+			t.Errorf("pattern %s: unexpected result %d", pattern, got)
 		}
 	}
 }
 
-// Permits returns true only if the keys and channels of a call cannot affect the result.
+// Permits returns true only if a call's keys and channels cannot affect the result.
 func TestPermitsRequiresAllKeysAndChannels(t *testing.T) {
 	u := user(t, "+@all", "-@dangerous", "~*", "&*")
 	if u.Unrestricted() || !u.Permits(acl.Lookup("get")) || u.Permits(acl.Lookup("flushall")) {
@@ -254,7 +255,8 @@ func TestUserSetIsImmutable(t *testing.T) {
 	}
 }
 
-// An ACL file survives a round trip. Errors identify the invalid lines and contain no passwords.
+// An ACL file survives a round trip. Parse errors identify the invalid lines and contain no
+// passwords.
 func TestACLFileRoundTrip(t *testing.T) {
 	all := acl.NewUsers(acl.Default(), user(t, "on", ">pw", "~a", "+get", "(~b +set)"))
 	text := acl.FormatFile(all)
@@ -286,7 +288,8 @@ func TestACLFileRoundTrip(t *testing.T) {
 	}
 }
 
-// With acl-pubsub-default allchannels, new users and selectors start with access to all channels.
+// If acl-pubsub-default is set to allchannels, new users and selectors start with access to all
+// channels.
 func TestNewUsersMayUseAllChannels(t *testing.T) {
 	for rules, want := range map[string]string{
 		"on ~a +get":          "on ~a &* -@all +get",
@@ -309,7 +312,8 @@ func TestNewUsersMayUseAllChannels(t *testing.T) {
 	}
 }
 
-// Every command has an ID and categories. A rule for a container also applies to its subcommands.
+// Every command has an ID and categories. A rule for a container command also applies to its
+// subcommands.
 func TestCommandLookup(t *testing.T) {
 	if got := acl.Lookup("client|kill").Categories(); !slices.Equal(got, []string{"admin", "slow", "dangerous", "connection"}) {
 		t.Error(got)
@@ -382,7 +386,8 @@ func BenchmarkCheck(b *testing.B) {
 	}
 }
 
-// All of a user's patterns share one work budget per check. Access is denied once it is exhausted.
+// All of a user's patterns share one work budget per check. Access is denied once the budget is
+// exhausted.
 func TestPatternsShareWorkBudget(t *testing.T) {
 	var rules []string
 	for i := range 100 {

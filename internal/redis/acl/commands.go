@@ -36,7 +36,7 @@ func (c Command) In(category string) bool {
 // Categories returns the categories that ACL CAT lists.
 func Categories() []string { return slices.Clone(categoryNames[:numListed]) }
 
-// numListed is the number of categories that ACL CAT lists, which are those of Redis 7.2.
+// numListed is the number of Redis 7.2 categories. ACL CAT lists only those.
 const numListed = 21
 
 // categoryNames lists the Redis 7.2 categories in ACL CAT order, then those added in Redis 8.
@@ -99,7 +99,7 @@ type commandInfo struct {
 	categories uint32     // bit set, indexed like categoryNames
 	parent     Command    // for a subcommand, its container command
 	container  bool       // has subcommands
-	affected   commandSet // commands affected by a rule for this one: itself and its subcommands
+	affected   commandSet // this command and its subcommands, all of which a rule for it affects
 }
 
 type commands struct {
@@ -131,8 +131,8 @@ func readCommands(text string) *commands {
 	return c
 }
 
-// link computes the subcommands of each command and the commands of each category. As in Redis, a
-// category that includes a container includes all of its subcommands.
+// link computes each command's subcommands and each category's commands. As in Redis, a category
+// that includes a container command also includes all of its subcommands.
 func (c *commands) link() {
 	for i := 1; i < len(c.list); i++ {
 		k := &c.list[i]

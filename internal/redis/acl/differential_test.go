@@ -42,7 +42,6 @@ func (d generator) commandRule() string {
 	return d.pick("+", "+", "-") + d.pick("@"+d.category(), d.commandName(), d.commandName())
 }
 
-// selectorRule returns a random rule that is allowed in a selector.
 func (d generator) selectorRule() string {
 	switch d.IntN(10) {
 	case 0, 1, 2:
@@ -71,7 +70,8 @@ func (d generator) rule() string {
 	return d.selectorRule()
 }
 
-// rules returns a random rule set. Sets are short so that enough of them are valid.
+// rules returns a random rule set. The set is kept short so that it has a fair chance of being
+// valid.
 func (d generator) rules() []string {
 	rules := make([]string, 1+d.IntN(7))
 	for i := range rules {
@@ -80,7 +80,7 @@ func (d generator) rules() []string {
 	return rules
 }
 
-// dryRun is a call, both as ACL DRYRUN arguments and as an acl.Call.
+// dryRun holds one call in two forms: as ACL DRYRUN arguments and as an acl.Call.
 type dryRun struct {
 	args     []string
 	call     acl.Call
@@ -181,15 +181,16 @@ func describeUser(u *acl.User) string {
 	return strings.ReplaceAll(strings.Join(parts, "; "), "%RW~*", "~*")
 }
 
-// knownToDiffer reports whether a rule contains "%~". redis-server 7.0 accepts such rules, as well
-// as key patterns without "~", but cannot print them.
+// knownToDiffer reports whether any rule contains "%~". redis-server 7.0 accepts such rules, as
+// well as key patterns without "~", but cannot print them.
 func knownToDiffer(rules []string) bool {
 	return slices.ContainsFunc(rules, func(r string) bool { return strings.Contains(r, "%~") })
 }
 
 // TestRandomRulesMatchRedis applies random rules to a real server and to this package. Both must
-// return the same errors, describe the user identically and permit the same calls. A second user on
-// the server is created from the rules that this package prints, and must have the same commands.
+// return the same errors, describe the user identically and permit the same calls. The test also
+// creates a second user on the server from the rules that this package prints, and checks that the
+// server lists both users identically.
 func TestRandomRulesMatchRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts redis-server")

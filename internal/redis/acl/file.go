@@ -41,12 +41,13 @@ func ParseFile(path, text string, allChannels bool) ([]*User, error) {
 
 // Errors for unsupported Valkey extensions.
 var (
-	errDatabases = errors.New("database permissions are not supported; only alldbs is allowed")
+	errDatabases = errors.New(`database permissions are not supported; only the "alldbs" rule is allowed`)
 	errRoles     = errors.New("roles are not supported; add the role's rules to each user instead")
 )
 
-// ParseLine parses the fields of one line: "user", a name, and rules. Errors never contain
-// passwords. Valkey's alldbs rule is ignored because every user has access to all databases.
+// ParseLine parses the fields of one ACL file line: the keyword "user", a name, and rules. Errors
+// never contain passwords. Valkey's alldbs rule is ignored because every user has access to all
+// databases.
 func ParseLine(fields []string, allChannels bool) (*User, error) {
 	if fields[0] == "role" {
 		return nil, errRoles

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/glob"
 )
 
-// selector is a set of commands and the keys and channels that they may access. It is modified only
-// while its user is being built.
+// selector is a set of commands together with the keys and channels that those commands may access.
+// It is modified only while its user is being built.
 type selector struct {
 	commands  commandSet
 	firstArgs map[Command][]string // allowed first arguments for otherwise denied commands
@@ -27,7 +27,6 @@ type keyPattern struct {
 	use     Access // permitted access; never 0
 }
 
-// clone returns a copy that is safe to modify.
 func (s *selector) clone() selector {
 	c := *s
 	c.firstArgs = maps.Clone(s.firstArgs)
@@ -44,7 +43,6 @@ func equalUnordered(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// check implements User.Check for a single selector.
 func (s *selector) check(work *glob.Work, c *Call) (d Denial, at int) {
 	if !s.commands.has(c.Command) && !s.permitsFirstArg(c) {
 		return DeniedCommand, 0
@@ -104,9 +102,8 @@ func (s *selector) permitsChannel(work *glob.Work, name []byte, pattern bool) bo
 	return false
 }
 
-// The work of matching a name against a pattern is limited in proportion to the name's length, so
-// that matching cannot stall other clients. Only a pattern with repeated parts after a * can exceed
-// the limit.
+// Matching a name against a pattern has a work limit proportional to the name's length, so that it
+// cannot stall other clients. Only a pattern with repeated parts after a * can exceed the limit.
 const (
 	workMin     = 4096
 	workPerByte = 32
@@ -118,7 +115,7 @@ const (
 // run when log entries are applied. Access is denied once the budget is spent.
 const checkWork = 1 << 26
 
-// matches reports whether name matches pattern, and subtracts the work from total.
+// matches reports whether name matches pattern. It subtracts the work spent from total.
 func matches[T glob.Text](total *glob.Work, pattern string, name T) bool {
 	granted := min(*total, glob.Work(workMin+workPerByte*len(name)))
 	left := granted
@@ -158,7 +155,7 @@ func (s *selector) keyRules() []string {
 	for i, k := range s.keys {
 		rules[i] = k.rule()
 		if rules[i] == "~*" && len(s.keys) > 1 {
-			rules[i] = "%RW~*" // not ~*, because no other pattern may follow that rule
+			rules[i] = "%RW~*" // "~*" would not parse back, because no other pattern may follow it
 		}
 	}
 	return rules
@@ -202,7 +199,6 @@ func (s *selector) allRules() []string {
 	return append(rules, s.commandRules()...)
 }
 
-// numEntries returns the number of rules and patterns that count toward maxEntries.
 func (s *selector) numEntries() int {
 	n := len(s.keys) + len(s.channels) + len(s.rules)
 	for _, args := range s.firstArgs {
@@ -218,8 +214,8 @@ func (s *selector) setCommands(which *commandSet, rule string, on bool) {
 	s.recordRule(rule, on)
 }
 
-// recordRule appends a command rule and drops the rules that it overrides: those for the same name,
-// and those for the command's subcommands or first arguments.
+// recordRule appends a command rule and drops the earlier rules that it overrides, namely those for
+// the same name and those for the command's subcommands or first arguments.
 func (s *selector) recordRule(rule string, on bool) {
 	below := rule + "|"
 	s.rules = slices.DeleteFunc(s.rules, func(old string) bool {

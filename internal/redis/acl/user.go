@@ -52,11 +52,11 @@ func (u *User) Name() string { return u.name }
 // Enabled reports whether clients may authenticate as this user.
 func (u *User) Enabled() bool { return u.on }
 
-// CreatedAt returns the number of the cluster operation that created the user, or 0. It
-// distinguishes a user from a deleted one with the same name.
+// CreatedAt returns the number of the cluster operation that created the user, or 0. The number
+// distinguishes the user from an earlier, deleted user with the same name.
 func (u *User) CreatedAt() uint64 { return u.createdAt }
 
-// WithCreatedAt returns a copy of u with CreatedAt set to operation.
+// WithCreatedAt returns a copy of u whose CreatedAt is the given operation number.
 func (u *User) WithCreatedAt(operation uint64) *User {
 	next := *u
 	next.createdAt = operation
@@ -126,7 +126,6 @@ func (u *User) checkLimits() error {
 	return nil
 }
 
-// finalize computes the fields that are derived from the rules.
 func (u *User) finalize() {
 	u.unrestricted = catalog.open
 	for i := range u.selectors {

@@ -38,13 +38,13 @@ func CheckName(name string) error {
 // empty set.
 type Users struct {
 	byName map[string]*User
-	sorted []*User // sorted by name
-	size   int     // total length of the rules in bytes
+	sorted []*User
+	size   int // total length of the rules in bytes
 
 	interim bool // see Interim
 }
 
-// NewUsers returns a set of the given users. If names repeat, the last user wins.
+// NewUsers returns a set of the given users. If several have the same name, the last one wins.
 func NewUsers(users ...*User) *Users {
 	s := &Users{byName: make(map[string]*User, len(users))}
 	for _, u := range users {
@@ -87,7 +87,7 @@ func (s *Users) Len() int {
 	return len(s.sorted)
 }
 
-// CheckAdd returns an error if u has an invalid name or adding it would exceed a limit.
+// CheckAdd returns an error if u has an invalid name or if adding u would exceed a limit.
 func (s *Users) CheckAdd(u *User) error {
 	if err := CheckName(u.name); err != nil {
 		return err

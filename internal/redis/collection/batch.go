@@ -5,13 +5,13 @@ import (
 	"sort"
 )
 
-// A batch of changes is cheaper than individual changes because it is sorted first, so that each
-// block is copied only once.
+// Applying changes as a batch is cheaper than applying them individually, because the batch is
+// sorted first and each block is then copied only once.
 
-// batchThreshold is the largest batch that is faster to apply one change at a time.
+// batchThreshold is the batch size up to which applying the changes one at a time is faster.
 const batchThreshold = 16
 
-// AddAll adds copies of names and returns the number of new members.
+// AddAll adds copies of the given members and returns how many were new.
 func (s *Set) AddAll(names [][]byte) (added int) {
 	before := s.Len()
 	if len(names) > batchThreshold {
@@ -37,7 +37,7 @@ func (s *Set) DeleteAll(names [][]byte) (deleted int) {
 	return before - s.Len()
 }
 
-// mergeAll adds set members, or removes them if remove is set.
+// mergeAll adds the named set members, or removes them if remove is true.
 func (t *tree) mergeAll(names [][]byte, remove bool) {
 	l := loader{t: t, elems: make([]pending, 0, len(names))}
 	for _, name := range names {
@@ -46,7 +46,7 @@ func (t *tree) mergeAll(names [][]byte, remove bool) {
 	l.merge()
 }
 
-// SetAll sets fields from alternating names and values, and returns the number of new fields.
+// SetAll sets fields from alternating names and values. It returns the number of new fields.
 func (h *Hash) SetAll(pairs [][]byte) (added int) {
 	before := h.Len()
 	if len(pairs) <= 2*batchThreshold {
@@ -81,9 +81,9 @@ func (h *Hash) DeleteAll(names [][]byte) (deleted int) {
 	return before - h.Len()
 }
 
-// SetAll sets the scores of members in order, skipping those for which permits returns false. If a
-// member already exists, permits receives its current score as old. SetAll returns the number of
-// members added and the number of score changes.
+// SetAll sets the members' scores in order, skipping any member for which the permits callback
+// returns false. For an existing member, the callback's old argument is the current score. SetAll
+// returns the number of members added and the number of score changes.
 func (z *SortedSet) SetAll(members []Member, permits func(score, old float64, found bool) bool) (added, changed int) {
 	set := func(m *Member, old float64, found bool) bool {
 		switch {
@@ -140,9 +140,9 @@ func (z *SortedSet) DeleteAll(names [][]byte) (deleted int) {
 	return before - z.Len()
 }
 
-// replace updates or removes the members named in l. For each name, next receives the current
-// element (or nil) and all of l's elements with that name, and returns the new element, or nil to
-// remove the member.
+// replace updates or removes the members named in l. For each name, it calls next with the current
+// element (or nil) and all of l's elements with that name. The callback returns the new element, or
+// nil to remove the member.
 func (z *SortedSet) replace(l *loader, next func(elem []byte, given []pending) []byte) {
 	if z.t.root.node == nil {
 		z.reindex(0, z.Len(), false)
@@ -156,7 +156,7 @@ func (z *SortedSet) replace(l *loader, next func(elem []byte, given []pending) [
 		given := l.elems[from:to]
 		_, old := z.names.search(given[0].sortKey, given[0].data[scoreSize:])
 		elem := next(old, given)
-		// Unchanged; nil equals only nil, since elements are never empty.
+		// Skip unchanged members. Elements are never empty, so nil compares equal only to nil.
 		if string(elem) == string(old) {
 			continue
 		}
@@ -221,9 +221,9 @@ func (t *tree) merge(s *subtree, elems []pending) {
 	s.recount()
 }
 
-// mergeChild merges elements into a subtree and returns the non-empty subtrees that replace it. A
-// block that holds a single large element is not copied: the elements before and after it get their
-// own blocks.
+// mergeChild merges elements into a subtree and returns the non-empty subtrees that replace it. To
+// avoid copying a block that holds a single large element, it puts the preceding and following
+// elements into separate blocks.
 func (t *tree) mergeChild(child subtree, elems []pending) []subtree {
 	parts := []subtree{child}
 	if child.isSingleLarge() {
@@ -269,8 +269,8 @@ func (t *tree) mergeBlock(s *subtree, elems []pending) {
 	s.summary, s.block, s.owned = summary{n: n, bytes: len(block)}, block, true
 }
 
-// splitAround returns the elements of a block before and after e. found reports whether an element
-// with e's name lies between them.
+// splitAround returns the parts of a block that sort before and after e. found reports whether the
+// block has an element with e's name, which belongs to neither part.
 func (t *tree) splitAround(block []byte, e *pending) (before, after []byte, found bool) {
 	name := t.kind.name(e.data)
 	for rest := block; len(rest) > 0; {

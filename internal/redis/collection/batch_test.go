@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Batched changes have the same results as applying them individually.
+// Applying changes as a batch has the same result as applying them individually.
 func TestBatchesMatchIndividualChanges(t *testing.T) {
 	rnd := random(t)
 	var hash, set, sorted Body
@@ -90,7 +90,7 @@ func TestLargeNeighborsAreNotCopied(t *testing.T) {
 		l = ListOf(next, seed)
 		l.Delete(at, at+1)
 		if next = l.Body(); next.Hash(seed) != body.Hash(seed) {
-			t.Errorf("position %d: the list has changed", at)
+			t.Errorf("position %d: insert followed by delete changed the list", at)
 		}
 	}
 	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > large/10 {
@@ -108,6 +108,6 @@ func TestLongNamesWithCommonPrefixAreDistinct(t *testing.T) {
 	body := s.Body()
 	check(t, "set", body)
 	if s.Len() != 100 || !s.Delete(name(50)) || s.Has(name(50)) || !s.Has(name(51)) {
-		t.Errorf("%d of 100 members", s.Len())
+		t.Errorf("members with a common prefix were confused: Len = %d", s.Len())
 	}
 }

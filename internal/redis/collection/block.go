@@ -15,10 +15,10 @@ const (
 	maxBytes    = 4096
 )
 
-// fits reports whether n elements with a packed size of size bytes fit into one block.
+// fits reports whether n elements with the given total packed size fit into one block.
 func fits(n, size int) bool { return n <= 1 || n <= maxElements && size <= maxBytes }
 
-// element holds the parts of an element separately, so that they are copied only once, directly
+// element is an element given as separate parts, so that each part is copied only once, directly
 // into the block.
 type element [3][]byte
 
@@ -52,7 +52,7 @@ func (e *element) overlaps(block []byte) bool {
 
 func newBlock(size, spare int) []byte { return slices.Grow([]byte(nil), size+spare)[:size] }
 
-// first returns the first element of a block and the remainder.
+// first returns a block's first element and the rest of the block.
 func first(block []byte) (elem, rest []byte) {
 	n, size := uint64(block[0]), 1
 	if n >= 0x80 {

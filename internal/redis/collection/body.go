@@ -4,8 +4,8 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Body is the contents of a collection. It is immutable and safe for concurrent use. The zero Body
-// is empty.
+// Body holds a collection's contents. It is immutable and safe for concurrent use. The zero Body is
+// empty.
 type Body struct {
 	// Block holds the elements if they fit into one block.
 	Block []byte
@@ -17,13 +17,13 @@ type Body struct {
 	HasTTLs bool
 }
 
-// Tree is the contents of a multi-block collection.
+// Tree holds the contents of a multi-block collection.
 type Tree struct {
 	elements subtree
 	named    subtree // for a sorted set, the same elements ordered by name hash
 }
 
-// Size returns the memory used by the elements in bytes. It depends only on the contents.
+// Size returns the elements' memory use in bytes. The result depends only on the contents.
 func (b *Body) Size() int64 {
 	if b.Tree == nil {
 		return int64(len(b.Block))
@@ -31,8 +31,8 @@ func (b *Body) Size() int64 {
 	return b.Tree.elements.memory() + b.Tree.named.memory()
 }
 
-// memory estimates the size in bytes of a tree with these elements. On average, blocks have 1/16
-// spare capacity and inner nodes use 4 bytes per element.
+// memory estimates the size in bytes of a tree that holds the summarized elements. On average,
+// blocks have 1/16 spare capacity and inner nodes use 4 bytes per element.
 func (s *summary) memory() int64 { return int64(s.bytes) + int64(s.bytes)/16 + 4*int64(s.n) }
 
 // Hash returns a hash of the contents. Collections with the same kind, seed and contents have the
@@ -44,7 +44,7 @@ func (b *Body) Hash(seed uint64) uint64 {
 	return b.Tree.elements.hash
 }
 
-// Recompute computes the hash from scratch. It differs from Hash if memory is corrupt.
+// Recompute computes the hash from scratch. The result differs from Hash if memory is corrupt.
 func (b *Body) Recompute(seed uint64) uint64 {
 	if b.Tree == nil {
 		return xxh3.HashSeed(b.Block, seed)
@@ -94,12 +94,12 @@ const (
 	cursorShift = 64 - cursorBits
 )
 
-// smallScan is the largest collection that a scan returns in a single call, as Redis does for small
-// collections.
+// smallScan is the size up to which a scan returns the whole collection in one call, as Redis does
+// for small collections.
 const smallScan = maxElements
 
 // scan calls fn for the elements in name hash order, starting at cursor. It visits count elements,
-// and more if several share a cursor. It returns the next cursor, or 0 at the end.
+// plus any that share the last element's cursor. It returns the next cursor, or 0 at the end.
 func (t *tree) scan(cursor uint64, count int, fn func(elem []byte)) (next uint64) {
 	if cursor >= 1<<cursorBits {
 		return 0

@@ -9,9 +9,9 @@ import (
 // Versions of a collection share most of their blocks, so the cost of diffing two versions depends
 // on the size of the difference and barely on the size of the collection.
 
-// HashChanges calls removed for each field that exists only in before, and set for each field of
-// after that is new or changed. old is the previous field, or the zero Field. Both hashes must have
-// the same seed.
+// HashChanges compares an old and a new version of a hash, which must have the same seed. It calls
+// the removed callback for each deleted field and the set callback for each new or changed field.
+// For a new field, old is the zero Field.
 func HashChanges(before, after *Hash, removed func(name []byte), set func(old, f Field)) {
 	differences(&before.t, &after.t, func(old, now []byte) {
 		switch {
@@ -25,8 +25,8 @@ func HashChanges(before, after *Hash, removed func(name []byte), set func(old, f
 	})
 }
 
-// SetChanges calls removed for each member that exists only in before, and added for each that
-// exists only in after. Both sets must have the same seed.
+// SetChanges compares an old and a new version of a set, which must have the same seed. It calls
+// the removed callback for each deleted member and the added callback for each new one.
 func SetChanges(before, after *Set, removed, added func(name []byte)) {
 	differences(&before.t, &after.t, func(old, now []byte) {
 		if now == nil {
@@ -37,8 +37,8 @@ func SetChanges(before, after *Set, removed, added func(name []byte)) {
 	})
 }
 
-// SortedSetChanges calls removed for each member that exists only in before, and added for each
-// that exists only in after. A member whose score changed is reported to both.
+// SortedSetChanges is like SetChanges for sorted sets. A member whose score changed is reported as
+// both removed and added.
 func SortedSetChanges(before, after *SortedSet, removed, added func(m Member)) {
 	differences(&before.t, &after.t, func(old, now []byte) {
 		if now == nil {
@@ -62,8 +62,9 @@ func CommonItems(a, b *List) (first, last int) {
 	return first, last
 }
 
-// common returns the length of the common prefix of two trees, or of the common suffix if back is
-// set, up to limit. If shared is set, it counts only shared subtrees and compares no elements.
+// common returns the length, capped at limit, of the two trees' common prefix, or of their common
+// suffix if back is true. If shared is true, it counts only shared subtrees and compares no
+// elements.
 func (t *tree) common(o *tree, limit int, back, shared bool) (n int) {
 	a, b := t.newDiffIter(back), o.newDiffIter(back)
 	for n < limit {
@@ -79,9 +80,9 @@ func (t *tree) common(o *tree, limit int, back, shared bool) (n int) {
 	return min(n, limit)
 }
 
-// differences calls fn, in order, for the elements that differ between two trees, which must not be
-// lists. Elements with the same name and sort key are passed as a pair; otherwise one argument is
-// nil.
+// differences calls fn, in order, for the elements that differ between two trees. The trees must
+// not be lists. Elements with the same name and sort key are passed as a pair. For an element that
+// only one tree has, the other argument is nil.
 func differences(before, after *tree, fn func(old, now []byte)) {
 	a, b := before.newDiffIter(false), after.newDiffIter(false)
 	for {
@@ -136,7 +137,6 @@ func (t *tree) newDiffIter(back bool) *diffIter {
 	return r
 }
 
-// next returns the next subtree, or nil if there is none.
 func (r *diffIter) next() *subtree {
 	for len(r.stack) > 0 {
 		level := r.stack[len(r.stack)-1]
@@ -152,7 +152,7 @@ func (r *diffIter) next() *subtree {
 	return nil
 }
 
-// skip advances past the subtree returned by next.
+// skip advances past the next subtree.
 func (r *diffIter) skip() {
 	level := &r.stack[len(r.stack)-1]
 	if r.back {
@@ -162,7 +162,7 @@ func (r *diffIter) skip() {
 	}
 }
 
-// enter descends into the subtree returned by next.
+// enter descends into s, which must be the next subtree.
 func (r *diffIter) enter(s *subtree) {
 	r.skip()
 	if s.node != nil {
@@ -177,7 +177,7 @@ func (r *diffIter) enter(s *subtree) {
 	}
 }
 
-// skipShared advances both iterators past shared subtrees, and returns the number of elements
+// skipShared advances both iterators past shared subtrees and returns the number of elements
 // skipped.
 func (r *diffIter) skipShared(o *diffIter) (n int) {
 	for len(r.elems) == 0 && len(o.elems) == 0 {
@@ -205,7 +205,6 @@ func (r *diffIter) skipShared(o *diffIter) (n int) {
 	return n
 }
 
-// peek returns the next element, or nil if there is none.
 func (r *diffIter) peek() []byte {
 	for len(r.elems) == 0 {
 		s := r.next()
@@ -220,7 +219,7 @@ func (r *diffIter) peek() []byte {
 	return r.elems[0]
 }
 
-// drop consumes the element returned by peek.
+// drop consumes the element that peek returned.
 func (r *diffIter) drop() {
 	if r.back {
 		r.elems = r.elems[:len(r.elems)-1]

@@ -9,7 +9,7 @@
 // and shares the rest. Copying a collection is therefore free, and long reads need no lock.
 //
 // Hash, List, Set and SortedSet are handles to a Body, and their mutating methods affect only the
-// handle. Slices returned by a handle remain valid until its next change, and may be passed as
-// arguments to that change. Do not copy a handle between a change and the next call of Body. A
-// handle is not safe for concurrent use, but any number of handles may share a Body.
+// handle. Slices returned by a handle remain valid until its next change and may be passed as
+// arguments to that change. A modified handle must not be copied until its Body method has been
+// called. A handle is not safe for concurrent use, but any number of handles may share a Body.
 package collection

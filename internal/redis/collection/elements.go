@@ -24,7 +24,6 @@ const (
 // scoreSize is the size of the score that precedes the name in a sorted set element.
 const scoreSize = 8
 
-// sortKey returns the primary sort key of an element.
 func (t *tree) sortKey(elem []byte) uint64 {
 	switch t.kind {
 	case fields, members, named:
@@ -37,7 +36,7 @@ func (t *tree) sortKey(elem []byte) uint64 {
 }
 
 // hash returns the keyed hash of a name. Only a prefix is hashed, so that long names do not slow
-// down searches; ties are resolved by comparing the names.
+// down searches. Names with equal hashes are ordered bytewise.
 func (t *tree) hash(name []byte) uint64 {
 	return xxh3.HashSeed(name[:min(len(name), maxBytes)], t.seed)
 }
@@ -65,7 +64,7 @@ func (t *tree) compare(elem []byte, key uint64, name []byte) int {
 //
 //	length<<1 | hasTTL, [expireTime,] name, value
 
-// appendFieldHeader appends the part of a field that precedes its name.
+// appendFieldHeader appends the encoded name length and, if the field has a TTL, its expire time.
 func appendFieldHeader(dst []byte, f *Field) []byte {
 	if f.ExpireTime == 0 {
 		return binary.AppendUvarint(dst, uint64(len(f.Name))<<1)
@@ -106,7 +105,6 @@ func scoreKey(score float64) uint64 {
 	return bits | 1<<63
 }
 
-// scoreFromKey is the inverse of scoreKey.
 func scoreFromKey(key uint64) float64 {
 	if key>>63 == 0 {
 		return math.Float64frombits(^key)

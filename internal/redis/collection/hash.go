@@ -78,6 +78,6 @@ func (h *Hash) NextExpiry() int64 {
 	return h.t.root.expiry
 }
 
-// Expire removes the fields that have expired by now, given in Unix milliseconds. It is cheap if no
-// field has expired.
+// Expire removes the fields that have expired as of now, a Unix time in milliseconds. It is cheap
+// if no field has expired.
 func (h *Hash) Expire(now int64) { h.t.expire(now) }

@@ -37,7 +37,7 @@ func (l *List) Insert(i int, item []byte) { l.t.splice(i, i, &element{item}) }
 // Set replaces the item at index i with a copy of item.
 func (l *List) Set(i int, item []byte) { l.t.splice(i, i+1, &element{item}) }
 
-// Delete removes the items in [from, to). It is O(log n) regardless of their number.
+// Delete removes the items in [from, to). It takes O(log n) time regardless of how many it removes.
 func (l *List) Delete(from, to int) {
 	if from < to {
 		l.t.splice(from, to, nil)
@@ -47,8 +47,8 @@ func (l *List) Delete(from, to int) {
 // Fill bulk-loads an empty list with copies of items.
 func (l *List) Fill(items iter.Seq[[]byte]) { l.t.fill(items) }
 
-// DeleteFunc calls fn for each item starting at index from, and deletes the item if remove is true.
-// It stops when more is false. fn must not retain the item.
+// DeleteFunc calls fn for each item, starting at the given index. It deletes the item if fn returns
+// remove == true, and stops once fn returns more == false. fn must not retain the item.
 func (l *List) DeleteFunc(from int, fn func(item []byte) (remove, more bool)) {
 	at, more := 0, true
 	l.t.prune(func(s *summary) bool {

@@ -8,8 +8,9 @@ import (
 	"slices"
 )
 
-// Load bulk-loads an empty hash with copies of fields, in any order. It is much cheaper than
-// calling Set for each. If a name occurs twice, Load returns false and the hash must not be used.
+// Load bulk-loads an empty hash with copies of the fields, which may be in any order. It is much
+// cheaper than calling Set for each field. If a name occurs twice, Load returns false and the hash
+// must not be used.
 func (h *Hash) Load(fields iter.Seq[Field]) (unique bool) {
 	l := loader{t: &h.t}
 	for f := range fields {
@@ -18,7 +19,7 @@ func (h *Hash) Load(fields iter.Seq[Field]) (unique bool) {
 	return l.fill()
 }
 
-// Load is like Hash.Load, for a set.
+// Load is like Hash.Load but for a set.
 func (s *Set) Load(members iter.Seq[[]byte]) (unique bool) {
 	l := loader{t: &s.t}
 	for name := range members {
@@ -27,7 +28,7 @@ func (s *Set) Load(members iter.Seq[[]byte]) (unique bool) {
 	return l.fill()
 }
 
-// Load is like Hash.Load, for a sorted set. It is fastest if the members are already sorted.
+// Load is like Hash.Load but for a sorted set. It is fastest if the members are already sorted.
 func (z *SortedSet) Load(members iter.Seq[Member]) (unique bool) {
 	l := loader{t: &z.t}
 	for m := range members {
@@ -49,7 +50,8 @@ func (z *SortedSet) Load(members iter.Seq[Member]) (unique bool) {
 	return true
 }
 
-// loader sorts elements, and then fills a tree with them or merges them into it.
+// loader sorts elements and then either bulk-loads an empty tree with them or merges them into an
+// existing tree.
 type loader struct {
 	t     *tree
 	elems []pending
@@ -61,10 +63,10 @@ type pending struct {
 	sortKey uint64
 	data    []byte
 	order   uint32 // insertion order
-	deleted bool   // merge deletes the element with this name and ignores the rest of data
+	deleted bool   // marks a deletion, for which only the name in data is used
 }
 
-// add adds a copy of the element made up of parts.
+// add adds a new element by copying and concatenating the given parts.
 func (l *loader) add(parts ...[]byte) {
 	const minArena, maxArena = 1 << 10, 64 << 10
 	size := 0
@@ -119,7 +121,7 @@ func (l *loader) isDuplicate(i int) bool {
 	return i > 0 && i < len(l.elems) && l.compare(&l.elems[i-1], &l.elems[i]) == 0
 }
 
-// fill fills the tree and reports whether all names were unique.
+// fill bulk-loads the tree and reports whether all names were unique.
 func (l *loader) fill() bool {
 	l.sort()
 	for i := range l.elems {

@@ -34,7 +34,7 @@ func TestLoadMatchesIndividualInserts(t *testing.T) {
 			one, other := pair[0], pair[1]
 			check(t, fmt.Sprint("collection ", i), other)
 			if one.Len != other.Len || one.Hash(seed) != other.Hash(seed) || one.Size() != other.Size() || one.HasTTLs != other.HasTTLs {
-				t.Fatalf("collection %d of %d elements differs", i, n)
+				t.Fatalf("collection %d with %d elements differs from the one built by inserts", i, n)
 			}
 		}
 		if n == 0 {

@@ -13,8 +13,8 @@ import (
 // Fill bulk-loads an empty set with copies of members, which must be distinct and in set order.
 func (s *Set) Fill(members iter.Seq[[]byte]) { s.t.fill(members) }
 
-// Union iterates, in set order, over the members of any of the sets. All sets must have the same
-// seed.
+// Union iterates, in set order, over the members that occur in any of the sets. All sets must have
+// the same seed.
 func Union(sets []Set) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		walkers := newWalkerHeap(sets)

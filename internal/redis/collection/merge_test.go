@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// randomSets returns up to five overlapping sets of very different sizes, and their models.
+// randomSets returns up to five overlapping sets of very different sizes, with a map-based model of
+// each.
 func randomSets(rnd *rand.Rand) (sets []Set, models []map[string]bool) {
 	for range 1 + rnd.IntN(5) {
 		s, model := SetOf(Body{}, seed), map[string]bool{}
@@ -22,8 +23,8 @@ func randomSets(rnd *rand.Rand) (sets []Set, models []map[string]bool) {
 	return sets, models
 }
 
-// Union, Intersection and Difference match a map-based model, and filling a set with their result
-// equals adding the members individually.
+// Union, Intersection and Difference match a map-based model. Bulk-loading their result yields the
+// same set as adding the members individually.
 func TestSetOperationsMatchModel(t *testing.T) {
 	rnd := random(t)
 	for range 300 {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// BenchmarkDeleteRange removes members from a sorted set of a million, as a rate limiter does when
-// it drops old entries.
+// BenchmarkDeleteRange removes a range from a sorted set with a million members, as a rate limiter
+// does when it drops old entries.
 func BenchmarkDeleteRange(b *testing.B) {
 	const n = 1_000_000
 	z := SortedSetOf(Body{}, seed)

@@ -31,7 +31,7 @@ func (s *Set) From(i int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) { s.t.root.forward(i, yield) }
 }
 
-// Scan is like Hash.Scan, for set members.
+// Scan is like Hash.Scan but for set members.
 func (s *Set) Scan(cursor uint64, count int, fn func(name []byte)) uint64 {
 	return s.t.scan(cursor, count, fn)
 }

@@ -45,12 +45,12 @@ func memberOf(elem []byte) Member {
 	return Member{Name: elem[scoreSize:], Score: scoreFromKey(binary.BigEndian.Uint64(elem))}
 }
 
-// location is where a member is, or would be inserted.
+// location describes where a member is stored or would be inserted.
 type location struct {
 	found    bool
 	sortKey  uint64 // derived from the score
 	position int
-	named    int // index in the name index, if the set has one
+	named    int // position in the name index, if the set has one
 }
 
 func (z *SortedSet) find(name []byte) (s location) {
@@ -120,7 +120,7 @@ func (z *SortedSet) Search(score float64, name []byte) int {
 	return i
 }
 
-// Scan is like Hash.Scan, for sorted set members.
+// Scan is like Hash.Scan but for sorted set members.
 func (z *SortedSet) Scan(cursor uint64, count int, fn func(m Member)) uint64 {
 	if z.t.root.node != nil {
 		return z.names.scan(cursor, count, func(elem []byte) { fn(memberOf(elem)) })
@@ -135,7 +135,8 @@ func (z *SortedSet) Scan(cursor uint64, count int, fn func(m Member)) uint64 {
 	return 0
 }
 
-// Set sets a member's score, adding a copy of the member if needed, and reports whether it is new.
+// Set sets a member's score, adding a copy of the member if needed. It reports whether the member
+// is new.
 func (z *SortedSet) Set(m Member) (added bool) {
 	old, key := z.find(m.Name), scoreKey(m.Score)
 	if old.found && old.sortKey == key {
@@ -168,8 +169,8 @@ func (z *SortedSet) Delete(name []byte) bool {
 	return s.found
 }
 
-// DeleteRange removes the members in [from, to). In a large set, the cost is the lower of a few
-// microseconds per removed member and a few tens of nanoseconds per member of the set.
+// DeleteRange removes the members in [from, to). In a large set, this takes a few microseconds per
+// removed member or a few tens of nanoseconds per member of the whole set, whichever is less.
 func (z *SortedSet) DeleteRange(from, to int) {
 	if from >= to {
 		return
@@ -201,8 +202,8 @@ func (z *SortedSet) pruneNames(from, to int) {
 	})
 }
 
-// reindex adds n members starting at index from to the name index, or removes them if remove is
-// set.
+// reindex adds the n members that start at the given position to the name index. If remove is true,
+// it removes them instead.
 func (z *SortedSet) reindex(from, n int, remove bool) {
 	l := loader{t: &z.names, elems: make([]pending, 0, n)}
 	z.t.root.forward(from, func(elem []byte) bool {
@@ -212,9 +213,9 @@ func (z *SortedSet) reindex(from, n int, remove bool) {
 	l.merge()
 }
 
-// syncIndex is called after the elements have changed, and reports whether the caller must apply
-// the same change to the name index. It drops the index if the set fits into one block, and builds
-// it if the set has just outgrown one.
+// syncIndex must be called after the elements have changed. It drops the name index if the set fits
+// into one block, and builds the index if the set has just outgrown one block. In all other cases
+// it returns true, and the caller must apply the same change to the index.
 func (z *SortedSet) syncIndex() bool {
 	if z.t.root.node == nil {
 		z.names.root, z.names.owner = subtree{}, nil

@@ -49,7 +49,6 @@ func (t *tree) summarize(block []byte, n int) summary {
 	return s
 }
 
-// earliest returns the earliest expire time in a block.
 func (t *tree) earliest(block []byte) (expiry int64) {
 	if t.kind != fields {
 		return 0

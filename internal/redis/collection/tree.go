@@ -26,7 +26,7 @@ type subtree struct {
 	sortKey uint64 // sort key of the first element; not set for the root
 	block   []byte // nil for an inner node
 	node    *node
-	owned   bool // block was created by the same batch as its parent node or tree
+	owned   bool // the block was created by the same batch as its parent node or tree
 }
 
 // node is an inner node. All its children have the same height.
@@ -36,7 +36,7 @@ type node struct {
 }
 
 // splice replaces the elements in [from, to) with e, or removes them if e is nil. It touches only a
-// few blocks, no matter how many elements are removed. e may point into the tree.
+// few blocks, no matter how many elements are removed. e may alias the tree's memory.
 func (t *tree) splice(from, to int, e *element) {
 	if from == to && t.root.isSingleLarge() {
 		t.growRoot()
@@ -80,8 +80,8 @@ func (t *tree) change(s *subtree, from, to int, e *element) {
 	s.recount()
 }
 
-// childAt returns the index of the child that contains position, or of the last child, and the
-// number of elements before that child.
+// childAt returns the index of the child that contains the given position, and the number of
+// elements before that child. A position past the end selects the last child.
 func (n *node) childAt(position int) (i, before int) {
 	for i < len(n.children)-1 && position >= before+n.children[i].n {
 		before += n.children[i].n
@@ -90,7 +90,7 @@ func (n *node) childAt(position int) (i, before int) {
 	return i, before
 }
 
-// writable returns the node of s, copying it first if it may be shared.
+// writable returns s.node, copying the node first if it may be shared.
 func (t *tree) writable(s *subtree) *node {
 	if t.owner == nil {
 		t.owner = new(byte)
@@ -117,7 +117,7 @@ func (s *subtree) changeBlock(from, to int, e *element) {
 	block := s.block
 	switch {
 	case !s.owned:
-		// Keep spare capacity, because a removed element is often reinserted with changes.
+		// Keep spare capacity, because a removed element is often reinserted in modified form.
 		block = newBlock(size, min(max(len(block)-size, 0), maxBytes))
 	case size > cap(block): // leave spare capacity, because more changes are likely
 		block = newBlock(size, size/2)
@@ -156,8 +156,8 @@ func (s *subtree) overfull() bool {
 	return len(s.node.children) > maxChildren
 }
 
-// rebalanceRoot adjusts the height of the tree. Whether the result is a single block depends only
-// on the contents.
+// rebalanceRoot adjusts the tree's height. Whether the result is a single block depends only on the
+// contents.
 func (t *tree) rebalanceRoot() {
 	for t.root.overfull() {
 		t.growRoot()
@@ -184,8 +184,8 @@ func (t *tree) growRoot() {
 	t.root.recount()
 }
 
-// rebalance splits the overfull children in [from, to) of a writable node, and joins small
-// neighbors.
+// rebalance splits any overfull children of n in [from, to) and joins small neighbors. n must be
+// writable.
 func (t *tree) rebalance(n *node, from, to int) {
 	for i := from; i < to; i++ {
 		for n.children[i].overfull() {
@@ -227,8 +227,8 @@ func (t *tree) split(s *subtree) (half subtree) {
 	return half
 }
 
-// join appends b to a if the result would be at most three quarters full, and reports whether it
-// did.
+// join merges subtree b into subtree a if the result would be at most three quarters full. It
+// reports whether they were merged.
 func (t *tree) join(a, b *subtree) bool {
 	if a.node == nil {
 		if a.n+b.n > maxElements*3/4 || a.bytes+b.bytes > maxBytes*3/4 {
@@ -274,14 +274,13 @@ func (t *tree) finishSubtree(s *subtree) {
 	}
 }
 
-// trim releases excess capacity left by changes.
+// trim releases the spare capacity left over from changes.
 func (s *subtree) trim() {
 	if s.owned && cap(s.block)-len(s.block) > len(s.block)/8 {
 		s.block = slices.Clone(s.block)
 	}
 }
 
-// blocks calls fn for each block in order, with its element count.
 func (s *subtree) blocks(fn func(block []byte, n int)) {
 	if s.node == nil {
 		fn(s.block, s.n)
@@ -332,7 +331,6 @@ func (t *tree) startsAfter(s *subtree, key uint64, name []byte) bool {
 	return t.compare(elem, key, name) > 0
 }
 
-// at returns the element at position, which must be valid.
 func (t *tree) at(position int) []byte {
 	s := &t.root
 	for s.node != nil {
@@ -344,8 +342,8 @@ func (t *tree) at(position int) []byte {
 	return elem
 }
 
-// forward calls fn for the elements starting at index from. If fn returns false, forward stops and
-// returns false.
+// forward calls fn for each element, starting at the given index. If fn returns false, forward
+// stops and returns false.
 func (s *subtree) forward(from int, fn func(elem []byte) bool) bool {
 	if s.node != nil {
 		for i := range s.node.children {
@@ -391,7 +389,7 @@ func (s *subtree) backward(from int, fn func(elem []byte) bool) bool {
 
 func (s *summary) hasExpired(now int64) bool { return s.expiry != 0 && s.expiry <= now }
 
-// expire removes the elements whose expire time has been reached at time now.
+// expire removes the elements that have expired as of now.
 func (t *tree) expire(now int64) {
 	if t.finish(); !t.root.hasExpired(now) {
 		return
@@ -402,8 +400,8 @@ func (t *tree) expire(now int64) {
 	})
 }
 
-// prune removes the elements for which remove returns true. It visits them in order, skipping the
-// subtrees for which descend returns false.
+// prune removes the elements for which the remove callback returns true. It visits elements in
+// order and skips any subtree for which descend returns false.
 func (t *tree) prune(descend func(s *summary) bool, remove func(elem []byte) bool) {
 	t.pruneIn(&t.root, descend, remove)
 	t.rebalanceRoot()
@@ -429,7 +427,7 @@ func (t *tree) pruneIn(s *subtree, descend func(s *summary) bool, remove func(el
 
 func (s *subtree) pruneBlock(remove func(elem []byte) bool) {
 	var kept []byte
-	n, from := s.n, 0 // from is the offset of the first element not yet copied to kept
+	n, from := s.n, 0 // "from" is the offset of the first element not yet copied to the new block
 	for rest := s.block; len(rest) > 0; {
 		at := len(s.block) - len(rest)
 		var elem []byte

@@ -22,7 +22,7 @@ func check(t *testing.T, name string, b Body) {
 	t.Helper()
 	if b.Tree == nil {
 		if !fits(b.Len, len(b.Block)) {
-			t.Fatalf("%s: one block of %d elements, %d bytes", name, b.Len, len(b.Block))
+			t.Fatalf("%s: oversized block with %d elements, %d bytes", name, b.Len, len(b.Block))
 		}
 		return
 	}
@@ -32,7 +32,7 @@ func check(t *testing.T, name string, b Body) {
 		}
 	}
 	if fits(b.Len, b.Tree.elements.bytes) {
-		t.Fatalf("%s: a tree of %d elements, %d bytes", name, b.Len, b.Tree.elements.bytes)
+		t.Fatalf("%s: tree with %d elements, %d bytes should be a single block", name, b.Len, b.Tree.elements.bytes)
 	}
 	if b.Hash(seed) != b.Recompute(seed) {
 		t.Fatalf("%s: the hash does not match the contents", name)
@@ -55,7 +55,7 @@ func checkSubtree(t *testing.T, name string, s *subtree, root bool) (height int)
 		child := &s.node.children[i]
 		h := checkSubtree(t, name, child, false)
 		if i > 0 && h != height {
-			t.Fatalf("%s: subtrees of different height", name)
+			t.Fatalf("%s: subtrees have different heights", name)
 		}
 		height = h
 		sum.add(&child.summary)
@@ -77,7 +77,7 @@ func size(rnd *rand.Rand) int {
 	return rnd.IntN(20)
 }
 
-// random returns a generator whose seed is logged.
+// random returns a random number generator and logs its seed.
 func random(t *testing.T) *rand.Rand {
 	t.Helper()
 	n := uint64(time.Now().UnixNano())
@@ -237,7 +237,7 @@ func TestListMatchesModel(t *testing.T) {
 	}
 }
 
-// deleteSome removes the same items, starting at index from, from a list and its model.
+// deleteSome removes the same items from a list and its model, starting at the given index.
 func deleteSome(rnd *rand.Rand, l *List, model []string, from int) []string {
 	every, limit, n := 1+rnd.IntN(100), 1+rnd.IntN(len(model)), 0
 	some := func(item string) bool {
@@ -253,7 +253,7 @@ func deleteSome(rnd *rand.Rand, l *List, model []string, from int) []string {
 	return append(model[:from], rest...)
 }
 
-// A sorted set keeps its members in order, and finds them by name and by score.
+// A sorted set keeps its members in order and finds them by name and by score.
 func TestSortedSetMatchesModel(t *testing.T) {
 	rnd := random(t)
 	model := map[string]float64{}
@@ -366,8 +366,8 @@ func TestEarlierVersionsAreImmutable(t *testing.T) {
 	}
 }
 
-// A scan visits each member that exists throughout the scan exactly once, despite inserts and
-// deletes between calls.
+// A member that exists throughout a scan is visited exactly once, despite inserts and deletes
+// between calls.
 func TestScanVisitsEachOnce(t *testing.T) {
 	rnd := random(t)
 	for _, stay := range []int{0, 1, 50, 64, 65, 1000} {

@@ -17,7 +17,6 @@ type walker struct {
 	done    bool   // no elements remain
 }
 
-// walk returns a walker positioned at the first element.
 func (t *tree) walk() *walker {
 	w := &walker{tree: t}
 	w.enter(&t.root)
@@ -25,7 +24,6 @@ func (t *tree) walk() *walker {
 	return w
 }
 
-// enter descends to the first block of s.
 func (w *walker) enter(s *subtree) {
 	for s.node != nil {
 		w.stack = append(w.stack, s.node.children[1:])

@@ -18,7 +18,8 @@ type Area struct {
 // Distance returns the distance of p from the center in meters, and whether p is inside the area.
 func (a *Area) Distance(p Point) (meters float64, inside bool) {
 	if a.Box {
-		// Measure the distance to the center separately along p's parallel and along p's meridian.
+		// Measure the east-west distance along p's parallel and the north-south distance along p's
+		// meridian.
 		if Distance(p, Point{a.Center.Lon, p.Lat}) > a.Width/2 || Distance(p, Point{p.Lon, a.Center.Lat}) > a.Height/2 {
 			return 0, false
 		}
@@ -59,7 +60,8 @@ func (a *Area) Ranges() []Range {
 // box is a bounding box in degrees.
 type box struct{ west, east, south, north float64 }
 
-// bounds returns the area's bounding box, allowing for shorter degrees of longitude near the poles.
+// bounds returns the area's bounding box, accounting for the fact that a degree of longitude is
+// shorter near the poles.
 func (a *Area) bounds() box {
 	width, height := a.Radius, a.Radius
 	if a.Box {

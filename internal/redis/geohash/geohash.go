@@ -1,6 +1,6 @@
-// Package geohash encodes geographic positions as integers that preserve locality, measures
-// distances, and computes the code ranges that cover an area. Its results match those of Redis and
-// are bit-identical on all architectures.
+// Package geohash encodes geographic positions as integers that preserve locality. It also measures
+// distances and computes the code ranges that cover an area. Its results match Redis's and are
+// bit-identical on all architectures.
 package geohash
 
 import (
@@ -29,7 +29,8 @@ func (p Point) Valid() bool {
 	return p.Lon >= -maxLon && p.Lon <= maxLon && p.Lat >= -maxLat && p.Lat <= maxLat
 }
 
-// Encode returns the code of a valid position. It identifies a cell of at most 0.6 m by 0.6 m.
+// Encode returns the code for a valid position. The code identifies a cell of at most 0.6 m by 0.6
+// m.
 func Encode(p Point) uint64 {
 	c := cellOf(p, steps, maxLat)
 	return interleave(c.x, c.y)
@@ -64,7 +65,7 @@ type cell struct {
 	step int
 }
 
-// cellOf returns the cell that contains p, in a grid spanning the latitudes -lat to lat.
+// cellOf returns the cell that contains p, in a grid that spans the latitudes [-lat, lat].
 func cellOf(p Point, step int, lat float64) cell {
 	size := float64(uint64(1) << step)
 	return cell{
@@ -74,7 +75,7 @@ func cellOf(p Point, step int, lat float64) cell {
 	}
 }
 
-// edges returns the bounding angles of column or row i in a grid spanning -limit to limit.
+// edges returns the bounding angles of column or row i, in a grid that spans [-limit, limit].
 func edges(i uint32, step int, limit float64) (low, high float64) {
 	size := float64(uint64(1) << step)
 	// The explicit conversions prevent fused multiply-add, which would change the rounding.

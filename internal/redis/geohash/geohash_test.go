@@ -57,7 +57,7 @@ func TestResultsAreBitIdentical(t *testing.T) {
 	}
 }
 
-// The code of every position in an area falls within one of the area's ranges.
+// Every position inside an area has a code within one of the area's ranges.
 func TestRangesCoverArea(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 6))
 	for _, center := range points(2_000) {

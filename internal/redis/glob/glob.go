@@ -10,7 +10,7 @@ package glob
 
 import "math"
 
-// Text is the type of patterns and subjects.
+// Text is the type constraint for patterns and the strings that they are matched against.
 type Text interface{ ~string | ~[]byte }
 
 // Match reports whether all of s matches pattern. It does not allocate and runs in O(len(pattern) ×
@@ -24,7 +24,8 @@ func Match[P, S Text](pattern P, s S) bool {
 // examined. Once it is exhausted, nothing matches.
 type Work int
 
-// MatchWithin is like Match but charges its cost to work and fails if the budget runs out.
+// MatchWithin is like Match but subtracts its cost from the budget. It returns false if the budget
+// runs out.
 func MatchWithin[P, S Text](work *Work, pattern P, s S) bool {
 	return match(pattern, s, identity, work)
 }
@@ -41,7 +42,8 @@ func match[P, S Text](pattern P, s S, fold func(byte) byte, work *Work) bool {
 		return len(pattern) == 0
 	}
 	at, i := 0, 0 // positions in pattern and s
-	// Backtracking state: the pattern position after the last *, and the position in s last tried.
+	// Backtracking state: the pattern position after the last *, and the position in s where
+	// matching last resumed.
 	retryAt, retry := 0, 0
 	for i < len(s) && *work > 0 {
 		if at < len(pattern) && pattern[at] == '*' {
@@ -81,8 +83,8 @@ func skipStars[P Text](pattern P, at int) int {
 	return at
 }
 
-// matchElement matches c against the pattern element at index at and returns the index of the next
-// element.
+// matchElement matches c against the element that starts at pattern[at] and returns the index of
+// the next element.
 func matchElement[P Text](pattern P, at int, c byte, fold func(byte) byte) (next int, ok bool) {
 	if at == len(pattern) {
 		return at, false
@@ -100,7 +102,8 @@ func matchElement[P Text](pattern P, at int, c byte, fold func(byte) byte) (next
 	return at + 1, fold(pattern[at]) == fold(c)
 }
 
-// matchClass matches c against the character class at index at, just past the opening bracket.
+// matchClass matches c against a character class. pattern[at] is the first byte after the opening
+// bracket.
 func matchClass[P Text](pattern P, at int, c byte, fold func(byte) byte) (next int, ok bool) {
 	negated := at < len(pattern) && pattern[at] == '^'
 	if negated {

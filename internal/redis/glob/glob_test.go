@@ -86,7 +86,7 @@ func TestMatchAgreesWithRedis(t *testing.T) {
 	}
 }
 
-// MatchFoldWithin ignores the case of ASCII letters only, in literals and classes.
+// MatchFoldWithin ignores case in both literals and classes, but only for ASCII letters.
 func TestMatchFoldIgnoresCase(t *testing.T) {
 	tests := []struct {
 		pattern, s string
@@ -239,7 +239,7 @@ func BenchmarkMatch(b *testing.B) {
 	}
 }
 
-// MatchWithin agrees with Match if the budget suffices, and fails otherwise.
+// MatchWithin agrees with Match if the budget is large enough. Otherwise it returns false.
 func TestBudgetLimitsMatching(t *testing.T) {
 	long := strings.Repeat("a", 1000)
 	for _, test := range []struct {

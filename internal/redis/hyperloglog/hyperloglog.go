@@ -1,5 +1,5 @@
 // Package hyperloglog estimates the number of distinct elements added to a sketch without storing
-// them. Sketches are byte-for-byte compatible with those of Redis
+// them. Sketches are byte-for-byte compatible with Redis's
 // (redis.io/docs/data-types/probabilistic/hyperloglogs).
 //
 // A sketch has 16,384 registers. An element's hash selects a register and yields a rank, the number
@@ -8,8 +8,8 @@
 //	"HYLL", encoding (1 byte), 3 zero bytes, cached estimate (8 bytes; the high bit of
 //	the last byte marks it as stale), registers
 //
-// The dense encoding uses 6 bits per register. The sparse encoding stores runs of equal registers
-// in one or two bytes; see run.
+// The dense encoding uses 6 bits per register. The sparse encoding stores each run of equal
+// registers in one or two bytes, as documented on the run type.
 package hyperloglog
 
 import (
@@ -24,7 +24,7 @@ const (
 	count      = 1 << indexBits // number of registers
 	headerSize = 16
 	denseSize  = headerSize + count*registerBits/8
-	sparseMax  = 3000 // Redis's default size in bytes above which a sketch becomes dense
+	sparseMax  = 3000 // size in bytes above which a sketch becomes dense, as in Redis by default
 	// maxSize is the size of the largest possible valid sketch.
 	maxSize = headerSize + 2*count
 )
@@ -125,8 +125,9 @@ func (s *Sketch) Estimate() (uint64, error) {
 	return u.Estimate(), nil
 }
 
-// raise sets a register to rank unless it already holds at least that rank. In the sparse encoding,
-// the search starts at from, and next is where a search for a later register can resume.
+// raise increases a register to the given rank unless it is already at least that high. In the
+// sparse encoding, the search for the register starts at the given position, and a search for a
+// later register can resume at the returned position.
 func (s *Sketch) raise(index int, rank uint8, from position) (next position, changed bool, err error) {
 	if !s.Dense() {
 		if rank <= maxRunRank {

@@ -35,8 +35,8 @@ func (w *mirror) add(elements []string) {
 	}
 }
 
-// compare compares the bytes and the estimates. PFCOUNT caches its estimate in the value, so it is
-// run on a copy.
+// compare checks that the sketch and the Redis key have the same bytes and estimate. PFCOUNT caches
+// its estimate in the value, so it is run on a copy of the key.
 func (w *mirror) compare() {
 	w.t.Helper()
 	want := w.redis.MustDo(w.t, "GET", w.key).Text
@@ -56,7 +56,7 @@ func (w *mirror) compare() {
 	}
 }
 
-// Bytes and estimates match those of Redis after random adds and merges, in both encodings.
+// Encoded bytes and estimates match Redis's after random adds and merges, in both encodings.
 func TestSketchesMatchRedis(t *testing.T) {
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		t.Skip("redis-server is not installed")

@@ -25,7 +25,7 @@ type position struct{ at, register int }
 // start is the position of the first run.
 var start = position{at: headerSize}
 
-// runAt decodes the run at a byte offset. It returns ErrCorrupt at the end of the data.
+// runAt decodes the run at a byte offset. It returns ErrCorrupt if the run is missing or truncated.
 func (s *Sketch) runAt(at int) (r run, err error) {
 	if at >= len(s.data) {
 		return run{}, ErrCorrupt
@@ -42,7 +42,6 @@ func (s *Sketch) runAt(at int) (r run, err error) {
 	return run{length: int(b&63)<<8 + int(s.data[at+1]) + 1, size: 2}, nil
 }
 
-// appendRun appends a run unless it is empty.
 func appendRun(dst []byte, rank uint8, length int) []byte {
 	n := length - 1
 	switch {

@@ -31,14 +31,13 @@ type Events struct {
 	}
 }
 
-// series is the history of one event.
 type series struct {
 	samples []Sample // at most MaxSamples, oldest first
 	worst   time.Duration
 }
 
-// NewEvents returns an empty Events that reads the Unix time from second. Recording is disabled
-// until SetThreshold is called.
+// NewEvents returns an empty Events. The given function must return the current Unix time.
+// Recording is disabled until SetThreshold is called.
 func NewEvents(second func() int64) *Events {
 	e := &Events{second: second}
 	e.mu.series = map[string]*series{}
@@ -51,8 +50,8 @@ func (e *Events) SetThreshold(d time.Duration) { e.threshold.Store(int64(d)) }
 // Threshold returns the current threshold.
 func (e *Events) Threshold() time.Duration { return time.Duration(e.threshold.Load()) }
 
-// Record adds a sample if took reaches the threshold, and otherwise costs one atomic load. The set
-// of names must be small, because each is retained until Reset.
+// Record adds a sample if the duration reaches the threshold. Otherwise it costs only one atomic
+// load. Callers must use few distinct names, because each one is retained until Reset.
 func (e *Events) Record(name string, took time.Duration) {
 	threshold := e.Threshold()
 	if threshold == 0 || took < threshold {
@@ -77,8 +76,8 @@ func (e *Events) Record(name string, took time.Duration) {
 	s.samples = append(s.samples, Sample{second, took})
 }
 
-// History returns a copy of an event's samples, oldest first, and its highest latency since the
-// last Reset. It returns no samples for an unknown event.
+// History returns a copy of an event's samples, oldest first, and the event's highest latency since
+// the last Reset. It returns no samples for an unknown event.
 func (e *Events) History(name string) (samples []Sample, worst time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 
 const ms = time.Millisecond
 
-// newEvents returns an empty Events and a pointer to its fake clock.
+// newEvents returns an empty Events and a pointer to the fake Unix time that it reads.
 func newEvents() (e *latency.Events, second *int64) {
 	second = new(int64)
 	*second = 1000

@@ -76,7 +76,7 @@ func writeRow(text *strings.Builder, width int, letter func(i int) byte) {
 	text.WriteByte('\n')
 }
 
-// age formats seconds in the largest unit that fits.
+// age formats a number of seconds in the largest unit that fits, such as "5m" or "2h".
 func age(seconds int64) string {
 	const minute, hour, day = 60, 60 * 60, 24 * 60 * 60
 	switch {

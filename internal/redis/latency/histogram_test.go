@@ -44,7 +44,8 @@ func TestPercentileErrorIsBounded(t *testing.T) {
 	}
 }
 
-// Steps counts exactly the durations below each power of two, and stops after the longest duration.
+// Steps reports the exact number of durations below each power of two and stops after the longest
+// duration.
 func TestStepsAreCumulative(t *testing.T) {
 	all := []time.Duration{-5, 0, 1023, 1024, 5000, 5001, 1 << 20, 1<<20 - 1, time.Hour}
 	s := distributionOf(all)

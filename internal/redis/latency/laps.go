@@ -23,8 +23,9 @@ func (l *Laps) Begin() time.Duration {
 	return l.since
 }
 
-// End records the work of a finished command. It returns the time since the lap started, which
-// includes any shorter commands before this one, or 0 if too little work has accumulated.
+// End records the work of a finished command. If too little work has accumulated, it returns 0.
+// Otherwise it returns the time since the lap started, which includes any earlier, shorter commands
+// in the lap.
 func (l *Laps) End(work int64) time.Duration {
 	l.work += work
 	if l.work < lapWork {

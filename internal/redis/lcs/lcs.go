@@ -10,14 +10,15 @@ import "math/bits"
 
 const wordBits = 64
 
-// Words returns the size, in 64-bit words, of the table for strings of lengths a and b. Common
-// stores the whole table. Length computes every row but retains only the current one.
+// Words returns the table size, in 64-bit words, for two strings of the given lengths. [Common]
+// stores the whole table, whereas [Length] computes every row but retains only the current one.
 func Words(a, b int) int { return a * ((b + wordBits - 1) / wordBits) }
 
 // row is a table row: bit j is 0 if L(i,j+1) > L(i,j).
 type row []uint64
 
-// advance turns r into the next row. m marks the positions in b that match the next byte of a.
+// advance turns r into the next row. m marks the positions in string b that match the next byte of
+// string a.
 func (r row) advance(m row) {
 	carry := uint64(0)
 	for w := range m {
@@ -64,13 +65,13 @@ func Length(a, b []byte) (n int) {
 	return n
 }
 
-// Run is a part of the subsequence that is contiguous in both strings: Len bytes at offset A in a
-// and at offset B in b.
+// Run is a part of the subsequence that is contiguous in both strings. It is Len bytes long and
+// starts at offset A in the first string and at offset B in the second.
 type Run struct{ A, B, Len int }
 
 // Common returns the runs of a longest common subsequence, last run first. It breaks ties as Redis
-// does: it backtracks from the ends and, where the bytes differ, skips the byte of b unless that
-// would shorten the result.
+// does: it backtracks from the ends of the strings and, where the bytes differ, skips the second
+// string's byte unless that would shorten the result.
 func Common(a, b []byte) []Run {
 	r, masks := start(a, b)
 	table := make([]uint64, 0, Words(len(a), len(b)))

@@ -68,8 +68,8 @@ func baseError(s *State, args []Value) ([]Value, error) {
 }
 
 // basePCall implements Redis's variant of pcall. If the error is a table whose "err" field is a
-// string, it returns only that string. For any other table it returns both the table and the field.
-// When called without arguments, it attempts to call the boolean true.
+// string, pcall returns only that string. For any other table it returns both the table and the
+// field. If called without arguments, it attempts to call the boolean value true.
 func basePCall(s *State, args []Value) ([]Value, error) {
 	f := Bool(true)
 	if len(args) > 0 {
@@ -91,8 +91,8 @@ func basePCall(s *State, args []Value) ([]Value, error) {
 	return s.Return(Bool(false), v, text), nil
 }
 
-// baseXPCall implements xpcall. An error in the handler is passed to the handler again, up to the
-// nested call limit.
+// baseXPCall implements xpcall. If the handler itself raises an error, the handler is called again
+// with that error, up to the nested call limit.
 func baseXPCall(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	handler := a.Any(2)
@@ -200,7 +200,6 @@ func baseIPairs(s *State, args []Value) ([]Value, error) {
 	return s.Return(s.ipairsNext, a.Get(1), Number(0)), a.Err
 }
 
-// ipairsNext is the iterator function of ipairs.
 func ipairsNext(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	t, i := a.Table(1), a.Integer(2)+1

@@ -9,7 +9,7 @@ const (
 	noVariable   = -1
 )
 
-// builder generates the code of one function. It corresponds to FuncState in Lua 5.1.
+// builder generates code for one function. It corresponds to FuncState in Lua 5.1.
 type builder struct {
 	*compiler
 	proto      *prototype
@@ -19,14 +19,14 @@ type builder struct {
 	active     []int // for each register, the index in proto.locals of the local it holds
 	free       int   // first free register
 	lastTarget int   // pc of the last jump target
-	// upvalues caches lookups of non-local names: an index into proto.upvalues, or noVariable.
+	// upvalues caches lookups of non-local names. Each value is an index into proto.upvalues, or
+	// noVariable.
 	upvalues map[*luaString]int
 }
 
 // jumps holds the pcs of opJump instructions whose common target is not known yet.
 type jumps []int
 
-// emit appends an instruction and returns its pc.
 func (b *builder) emit(i instruction) int {
 	b.proto.code = append(b.proto.code, i)
 	b.proto.lines = append(b.proto.lines, int32(b.lastLine))
@@ -44,7 +44,6 @@ func (b *builder) label() int {
 	return b.lastTarget
 }
 
-// patch sets the target of the jumps in list.
 func (b *builder) patch(list jumps, target int) { b.patchTests(list, target, noRegister, target) }
 
 // patchToHere points the jumps in list at the next instruction.
@@ -91,7 +90,7 @@ func (b *builder) setTestRegister(jump, register int) bool {
 	return true
 }
 
-// dropValues makes the tests of the jumps in list discard their operands.
+// dropValues makes the test before each jump in the list discard its operand.
 func (b *builder) dropValues(list jumps) {
 	for _, jump := range list {
 		b.setTestRegister(jump, noRegister)
@@ -119,7 +118,6 @@ func (b *builder) loadNil(from, n int) {
 	b.emitABC(opNil, from, from+n-1, 0)
 }
 
-// reserve allocates the next n registers.
 func (b *builder) reserve(n int) {
 	b.free += n
 	if b.free >= maxRegisters {

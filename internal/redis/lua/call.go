@@ -40,10 +40,10 @@ func (s *State) Call(f Value, args ...Value) ([]Value, error) {
 	return results, nil
 }
 
-// push stores a function and its arguments above slot top and returns the function's slot. It
-// stores a second copy of the arguments below the function. The callee may overwrite the first
-// copy, but the Go caller still holds the original values, so memory accounting must be able to
-// find them.
+// push stores a function and its arguments on the stack, starting at the given slot, and returns
+// the function's slot. It also stores a backup copy of the arguments below the function. The callee
+// may overwrite its arguments while the Go caller still holds the original values, and the backup
+// lets memory accounting find those values.
 func (t *thread) push(s *State, top int, f Value, args []Value) (at int) {
 	at = top + len(args)
 	t.reserve(s, at, len(args)+1)
@@ -75,7 +75,7 @@ func (s *State) invoke(t *thread, slot, n, wanted int, fromBuiltin bool) error {
 }
 
 // call calls the function in the given stack slot with the n arguments above it. For a Lua function
-// it only pushes the call frame, which is later run by execute.
+// it only pushes the call frame, which State.execute runs later.
 func (s *State) call(t *thread, slot, n, wanted int) error {
 	v := t.stack[slot]
 	if v.Kind() != KindFunction {

@@ -52,7 +52,7 @@ func Compile(name, source string) (chunk *Chunk, err error) {
 		c.failExpected(tokEOF)
 	}
 	b.closeFunction()
-	// Len(source) accounts for the string constants.
+	// The source length accounts for the string constants.
 	return &Chunk{b.proto, len(source) + b.proto.size()}, nil
 }
 
@@ -63,7 +63,6 @@ type compiler struct {
 	depth    int              // current statement and expression nesting
 }
 
-// intern returns the chunk's canonical value for the string s.
 func (c *compiler) intern(s string) Value {
 	v, ok := c.interned[s]
 	if !ok {
@@ -74,7 +73,6 @@ func (c *compiler) intern(s string) Value {
 	return v
 }
 
-// enter and leave track the syntactic nesting depth.
 func (c *compiler) enter() {
 	if c.depth++; c.depth > maxDepth {
 		c.fail("chunk has too many syntax levels")
@@ -83,7 +81,7 @@ func (c *compiler) enter() {
 
 func (c *compiler) leave() { c.depth-- }
 
-// chunkID formats a chunk name for error messages, truncated to fit in size bytes.
+// chunkID formats a chunk name for error messages, truncating it to the given size in bytes.
 func chunkID(name string, size int) string {
 	if file, ok := strings.CutPrefix(name, "="); ok {
 		return file[:min(len(file), size-1)]

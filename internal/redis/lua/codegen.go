@@ -1,7 +1,7 @@
 package lua
 
-// exprKind describes where the value of an expression is located. In the comments below, "at"
-// refers to the field expression.at.
+// exprKind describes where an expression's value is located. It determines the meaning of the field
+// expression.at.
 type exprKind int
 
 const (
@@ -10,16 +10,16 @@ const (
 	exprTrue                 // the constant true
 	exprFalse                // the constant false
 	exprNumber               // the constant in expression.number
-	exprConstant             // at is an index into the constant table
-	exprLocal                // at is the register of a local variable
-	exprUpvalue              // at is an upvalue index
-	exprGlobal               // at is the constant index of a global's name
-	exprIndexed              // at is the table's register, and V(key) is the key
-	exprJump                 // at is the pc of a jump that is taken if the value is true
-	exprRelocatable          // at is the pc of an instruction whose result register is not chosen yet
-	exprRegister             // at is the register that holds the value
-	exprCall                 // at is the pc of an opCall
-	exprVararg               // at is the pc of an opVararg
+	exprConstant             // .at is an index into the constant table
+	exprLocal                // .at is a local variable's register
+	exprUpvalue              // .at is an upvalue index
+	exprGlobal               // .at is the constant index of a global's name
+	exprIndexed              // .at is the table's register, and V(.key) is the key
+	exprJump                 // .at is the pc of a jump that is taken if the value is true
+	exprRelocatable          // .at is the pc of an instruction that has no result register yet
+	exprRegister             // .at is the register that holds the value
+	exprCall                 // .at is the pc of an opCall
+	exprVararg               // .at is the pc of an opVararg
 )
 
 // expression describes a partially compiled expression, like expdesc in Lua 5.1. whenTrue and
@@ -44,7 +44,7 @@ func (e *expression) set(f exprKind, at int) { e.kind, e.at = f, at }
 // instructionOf returns the instruction that produces a call, vararg or relocatable expression.
 func (b *builder) instructionOf(e *expression) *instruction { return &b.proto.code[e.at] }
 
-// setResults makes a call or "..." produce n values, or all of them if n is -1.
+// setResults makes a call or "..." expression produce n values, or all of its values if n is -1.
 func (b *builder) setResults(e *expression, n int) {
 	switch e.kind {
 	case exprCall:
@@ -201,7 +201,6 @@ func (b *builder) freeExpr(e *expression) {
 	}
 }
 
-// store emits code that assigns value to variable.
 func (b *builder) store(variable, value *expression) {
 	switch variable.kind {
 	case exprLocal:

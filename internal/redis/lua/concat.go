@@ -48,8 +48,8 @@ func (s *State) join(values []Value) int {
 	return n
 }
 
-// concatMeta concatenates two values with the __concat metamethod. The register argument is the
-// register of the right operand.
+// concatMeta concatenates two values with the __concat metamethod. It needs the right operand's
+// register to name the variable in error messages.
 func (s *State) concatMeta(left, right Value, register int) (Value, error) {
 	method := s.metamethod(left, eventConcat)
 	if method.IsNil() {

@@ -9,7 +9,7 @@ type constantTable struct {
 	proto    *prototype
 	numbers  map[float64]int
 	strings  map[string]int
-	literals [3]int // constant indices of nil, false and true, plus 1; 0 if not added yet
+	literals [3]int // 1-based constant indices of nil, false and true; 0 if not added yet
 }
 
 func newConstantTable(c *compiler, p *prototype) constantTable {

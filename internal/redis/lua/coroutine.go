@@ -15,7 +15,7 @@ func (s status) String() string {
 	return [...]string{"suspended", "running", "normal", "dead"}[s]
 }
 
-// errYield makes execute return when a coroutine yields. The call frames stay in place.
+// errYield makes State.execute return when a coroutine yields. The call frames stay in place.
 var errYield = errors.New("coroutine has yielded")
 
 var coroutineFuncs = []Member{
@@ -113,7 +113,8 @@ func (a *Arguments) thread(i int) *thread {
 	return v.thread()
 }
 
-// resume runs a coroutine until it yields or returns. The results are valid until the next resume.
+// resume runs a coroutine until it yields or returns. The results are valid until the coroutine is
+// resumed again.
 func (s *State) resume(co *thread, args []Value) ([]Value, error) {
 	if co.status != suspended {
 		return nil, errors.New("cannot resume " + co.status.String() + " coroutine")
@@ -144,7 +145,8 @@ func (s *State) resume(co *thread, args []Value) ([]Value, error) {
 	}
 }
 
-// runCoroutine starts a coroutine, or continues it with args as the results of its yield.
+// runCoroutine starts or continues a coroutine. In the latter case, args become the results of the
+// pending yield call.
 func (s *State) runCoroutine(co *thread, args []Value) error {
 	if len(co.frames) == 0 {
 		co.reserve(s, 0, len(args)+1)

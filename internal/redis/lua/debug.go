@@ -40,7 +40,7 @@ func (s *State) caller(level int) *frame {
 
 func (f *frame) line() int { return int(f.function.proto.lines[f.pc-1]) }
 
-// runtimeError converts the error of an instruction to an *Error prefixed with its position.
+// runtimeError converts an instruction's error to an *Error prefixed with the source position.
 func (s *State) runtimeError(err error) error {
 	if _, ok := errors.AsType[*Error](err); ok || errors.Is(err, errYield) {
 		return err
@@ -48,7 +48,7 @@ func (s *State) runtimeError(err error) error {
 	return s.wrapError(&Error{Value: s.adoptString(s.where(1) + err.Error())})
 }
 
-// wrapError converts the error of a Builtin to an *Error and fills in its source and line.
+// wrapError converts a Builtin's error to an *Error and fills in its source and line.
 func (s *State) wrapError(err error) error {
 	if errors.Is(err, errYield) {
 		return err
@@ -106,8 +106,8 @@ func (s *State) calledAs() (name string, method bool) {
 	return "?", false
 }
 
-// describe returns the kind and name of the variable that the given register holds at pc, or "" if
-// unknown. It derives them from the instruction that last set the register.
+// describe returns the kind and name of the variable that the given register holds at pc, or empty
+// strings if they are unknown. It derives them from the instruction that last set the register.
 func (s *State) describe(p *prototype, pc, register int) (kind, name string) {
 	s.Spend(int64(pc+len(p.locals)) * instructionWork)
 	if name := p.localName(pc, register); name != "" {

@@ -13,7 +13,8 @@ var (
 
 // Error is a compile error, a runtime error, or a value raised by a script.
 type Error struct {
-	Value Value // value returned by pcall; usually a string prefixed like "user_script:1: "
+	// Value is what pcall returns, usually a string with a prefix such as "user_script:1: ".
+	Value Value
 	// Source is the chunk name passed to Compile, and Line is the line where the error occurred.
 	// Line is -1 if the error cannot be attributed to Lua code.
 	Source string
@@ -34,14 +35,14 @@ func (s *State) Errorf(format string, args ...any) error {
 	return s.errorAt(1, fmt.Sprintf(format, args...))
 }
 
-// errorAt returns an error prefixed with the position of the given stack level. Level 1 is the
-// caller of the current Builtin, level 2 is that function's caller, and so on.
+// errorAt returns an error prefixed with the source position at the given stack level. Level 1 is
+// the current Builtin's caller, level 2 is that function's caller, and so on.
 func (s *State) errorAt(level int, message string) error {
 	return &Error{Value: s.adoptString(s.where(level) + message)}
 }
 
-// Arguments checks and converts the arguments of a Builtin, which are numbered from 1. The first
-// failure is stored in Err with Lua's error message. Once Err is set, the values returned by the
+// Arguments checks and converts a Builtin's arguments, which are numbered from 1. The first failure
+// is stored in Err, with the same message as in Lua. Once Err is set, the values returned by the
 // methods are meaningless.
 type Arguments struct {
 	Err    error

@@ -41,14 +41,14 @@ func (s *State) iterate(t *thread, slot, n int) error {
 	return nil
 }
 
-// nextEntry is the fast path of iterate for loops over pairs. The control value is usually the key
-// returned by the previous step, in which case no lookup is needed.
+// nextEntry is the fast path of State.iterate for loops that use pairs(). The control value is
+// usually the key returned by the previous step, in which case no lookup is needed.
 func (s *State) nextEntry(t *thread, at, n int) error {
 	table, key := t.stack[at+1].table(), t.stack[at+2]
 	pos, ok := s.iterPos, table.isPositionAfter(key, s.iterPos)
 	if !ok {
 		if pos, ok = table.position(key); !ok {
-			return s.wrapError(errNextKey) // no position prefix, as if raised by next
+			return s.wrapError(errNextKey) // no position prefix, as if next() had raised the error
 		}
 	}
 	var value Value
@@ -84,7 +84,6 @@ func (s *State) setList(t *thread, slot int, i instruction) {
 	copy(table.array[first:], t.stack[slot+1:slot+1+n])
 }
 
-// closure instantiates p and binds its upvalues.
 func (s *State) closure(t *thread, outer *frame, p *prototype) Value {
 	s.Allocate(functionBytes + int64(len(p.upvalues))*upvalueBytes)
 	f := &function{header: s.newHeader(KindFunction), proto: p, globals: outer.function.globals}

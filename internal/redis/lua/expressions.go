@@ -150,7 +150,7 @@ func (b *builder) pushExpression() {
 }
 
 // adjust pads a list of n expressions to the wanted number of values. The last expression must not
-// have been loaded into a register yet.
+// be in a register yet.
 func (b *builder) adjust(wanted, n int, last *expression) {
 	extra := wanted - n
 	if last.kind == exprCall || last.kind == exprVararg {
@@ -246,7 +246,7 @@ func (b *builder) parameters() {
 type arrayItems struct {
 	table   int        // register that holds the table
 	n       int        // items parsed so far
-	pending int        // items not yet stored, including last
+	pending int        // items not yet stored, including the latest one
 	last    expression // latest item, if it is not in a register yet
 }
 

@@ -16,8 +16,8 @@ type directive struct {
 const (
 	// Strings of at least longString bytes are inserted verbatim unless a precision is given.
 	longString = 100
-	// directiveWork is the cost of a directive. exactWork is the extra cost if its precision
-	// exceeds usualPrecision.
+	// directiveWork is the cost of formatting one directive. exactWork is added if the directive's
+	// precision exceeds usualPrecision.
 	directiveWork, exactWork = 300, 15_000
 	usualPrecision           = 15
 )
@@ -56,7 +56,8 @@ func stringFormat(s *State, args []Value) ([]Value, error) {
 	return nil, a.Err
 }
 
-// parseDirective parses the text after a "%" and returns its length or an error message.
+// parseDirective parses the directive after a "%". It returns the directive and its length, or an
+// error message.
 func parseDirective(text string) (d directive, length int, errMsg string) {
 	const flags = "-+ #0"
 	d.flags = text[:min(len(text), len(flags)+1)]
@@ -82,7 +83,6 @@ func parseDirective(text string) (d directive, length int, errMsg string) {
 	return d, len(text) - len(rest) + 1, ""
 }
 
-// parseTwoDigits parses a number of at most two digits.
 func parseTwoDigits(text string) (n int, rest string) {
 	i := 0
 	for ; i < 2 && i < len(text) && digitValue(text[i]) < 10; i++ {
@@ -93,7 +93,6 @@ func parseTwoDigits(text string) (n int, rest string) {
 
 func (d directive) has(flag string) bool { return strings.Contains(d.flags, flag) }
 
-// format formats argument i according to d.
 func (d directive) format(a *Arguments, i int) string {
 	switch d.verb {
 	case 'q':
@@ -227,7 +226,7 @@ func formatAlternate(n float64, verb byte, precision int) string {
 	if precision > 0 {
 		return text
 	}
-	end := strings.IndexByte(text, verb) // start of the exponent, if any
+	end := strings.IndexByte(text, verb) // offset of the exponent, if any
 	if end < 0 {
 		end = len(text)
 	}
@@ -236,5 +235,4 @@ func formatAlternate(n float64, verb byte, precision int) string {
 
 var quoteEscaper = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)
 
-// quote returns text as a Lua string literal.
 func quote(text string) string { return `"` + quoteEscaper.Replace(text) + `"` }

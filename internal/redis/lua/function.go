@@ -27,7 +27,7 @@ func (s *State) Func(f Builtin, upvalues ...Value) Value {
 	return Value{header: &fn.header}
 }
 
-// Return copies the results of a Builtin into a reused buffer, which is valid until the next
+// Return copies a Builtin's results into a reused buffer, which is valid until the next call to
 // Return.
 func (s *State) Return(results ...Value) []Value {
 	s.results = append(s.results[:0], results...)

@@ -46,7 +46,7 @@ const (
 	opForIn
 	opSetList     // R(a)[c*listBatch+i] = R(a+i) for i from 1 to b
 	opClose       // close the upvalues for R(a) and above
-	opClosure     // R(a) = closure of nested prototype wide
+	opClosure     // R(a) = closure of proto.nested[wide]
 	opVararg      // R(a), … = b-1 varargs
 	firstConstant = 256
 )
@@ -89,8 +89,8 @@ type prototype struct {
 	needsArg  bool // the function also receives its varargs as a table in the local "arg"
 }
 
-// upvalueDesc describes where a new closure finds an upvalue. If local is set, index is a register
-// of the enclosing function. Otherwise it is an index into that function's upvalues.
+// upvalueDesc describes where a new closure finds an upvalue. If local is true, the index is a
+// register of the enclosing function. Otherwise it refers to one of that function's upvalues.
 type upvalueDesc struct {
 	name  *luaString
 	local bool

@@ -90,8 +90,8 @@ type lexer struct {
 	numeralWork int64 // work spent on numerals so far
 }
 
-// maxNumeralWork limits the cost of parsing a chunk's numeric literals. Only a chunk with very many
-// literals that a float64 cannot represent exactly can reach the limit.
+// maxNumeralWork limits the cost of parsing a chunk's numeric literals. Reaching the limit takes a
+// very large number of literals that are not exactly representable as a float64.
 const maxNumeralWork = 50_000_000
 
 // fail aborts compilation with a syntax error.
@@ -124,7 +124,6 @@ func (s *lexer) advance() {
 	s.token = s.scan()
 }
 
-// peek returns the kind of the next token.
 func (s *lexer) peek() tokenKind {
 	s.ahead = s.scan()
 	return s.ahead.kind

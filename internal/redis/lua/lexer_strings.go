@@ -2,8 +2,8 @@ package lua
 
 import "strings"
 
-// longBracket consumes an opening long bracket, such as "[==[", and returns its level. For a plain
-// "[" it consumes one byte and returns false.
+// longBracket consumes an opening long bracket, such as "[==[", and returns its level (the number
+// of "=" signs). For a plain "[" it consumes one byte and returns false.
 func (s *lexer) longBracket() (level int, ok bool) {
 	end := s.pos + 1
 	for end < len(s.source) && s.source[end] == '=' {

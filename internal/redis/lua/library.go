@@ -2,7 +2,7 @@ package lua
 
 import "strings"
 
-// MaxValues limits the combined number of arguments and results of a Builtin.
+// MaxValues limits a Builtin's combined number of arguments and results.
 const MaxValues = 8000
 
 // Member is a named library function.
@@ -20,8 +20,8 @@ func (s *State) Library(members ...Member) *Table {
 	return library
 }
 
-// NewString returns a string value and charges for it. It copies text, so that a substring does not
-// keep a large string alive.
+// NewString returns a string value and charges the run for it. It copies text, so that a substring
+// does not keep a large string alive.
 func (s *State) NewString(text string) Value {
 	s.Allocate(stringBytes + int64(len(text)))
 	return s.prepaidString(strings.Clone(text))
@@ -40,7 +40,8 @@ func (s *State) adoptString(text string) Value {
 	return s.prepaidString(text)
 }
 
-// prepaidString returns a string value for which Allocate has already been called.
+// prepaidString returns a string value without charging for it. The caller must already have called
+// Allocate.
 func (s *State) prepaidString(bytes string) Value {
 	return Value{header: &(&luaString{header{kind: KindString, mark: s.memory.epoch}, bytes}).header}
 }
@@ -90,7 +91,7 @@ func (b *Buffer) AddBytes(bytes ...byte) {
 	b.text.Write(bytes)
 }
 
-// reserve grows the buffer by n bytes. It charges for 2n bytes because the capacity doubles as the
+// reserve makes room for n more bytes. It charges for 2n bytes because the capacity doubles as the
 // buffer grows.
 func (b *Buffer) reserve(n int) {
 	b.state.memory.buffered += 2 * int64(n)

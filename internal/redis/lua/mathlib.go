@@ -63,7 +63,7 @@ func mathBinary(f func(x, y float64) float64, work int64) Builtin {
 	}
 }
 
-// mathExtremum returns math.min or math.max, depending on the comparison function better.
+// mathExtremum returns the builtin for math.min or math.max, depending on the comparison function.
 func mathExtremum(better func(a, b float64) bool) Builtin {
 	return func(s *State, args []Value) ([]Value, error) {
 		a := s.Arguments(args)
@@ -129,7 +129,7 @@ func mathRandomseed(s *State, args []Value) ([]Value, error) {
 }
 
 // generator implements POSIX lrand48 for math.random.
-type generator uint64 // 48 bits of state
+type generator uint64 // only the low 48 bits are used
 
 // Seed seeds the generator behind math.random.
 func (s *State) Seed(seed uint32) { s.random = generator(seed)<<16 | 0x330e }

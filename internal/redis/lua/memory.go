@@ -30,9 +30,9 @@ type memory struct {
 	used  int64 // the size found by the last traversal, plus all allocations since
 	// untilTraversal is how much may be allocated before the next traversal.
 	untilTraversal int64
-	// external is the part of used that is held outside Lua values; see State.AddExternal.
+	// external counts the used bytes that are held outside Lua values; see State.AddExternal.
 	external int64
-	// buffered is the part of used that is held in the Buffers of running builtins.
+	// buffered counts the used bytes that are held in the Buffers of running builtins.
 	buffered int64
 	roots    []Value // see State.Pin
 	// epoch is the mark used by the last traversal. It is 0 only before the first run.
@@ -40,7 +40,6 @@ type memory struct {
 	exceeded bool
 }
 
-// schedule sets how many bytes may be allocated before the next traversal.
 func (m *memory) schedule() { m.untilTraversal = max((m.limit-m.used)/4, m.limit/32) }
 
 // Allocate charges both work and memory for n bytes that the caller is about to allocate. Like
@@ -58,8 +57,8 @@ func (s *State) AddExternal(n int64) {
 	s.grow(n)
 }
 
-// Pin counts v as live memory until the run ends. It is required for a value that outlives a
-// builtin and is referenced only by Go code or by a frozen table.
+// Pin counts v as live memory until the run ends. A value must be pinned if it outlives a builtin
+// call and is referenced only by Go code or by a frozen table.
 func (s *State) Pin(v Value) {
 	s.AddExternal(2 * slotBytes)
 	s.memory.roots = append(s.memory.roots, v)
@@ -77,8 +76,8 @@ func (s *State) grow(n int64) {
 	}
 }
 
-// checkLimits is called between instructions. It aborts the run if the work budget is exhausted,
-// and recomputes the memory in use once enough has been allocated.
+// checkLimits is called between instructions. It aborts the run if the work budget is exhausted.
+// Once enough has been allocated, it also recomputes the memory in use.
 func (s *State) checkLimits() {
 	if s.left|s.memory.untilTraversal < 0 {
 		s.traverse()
@@ -161,8 +160,8 @@ func (w *walker) expand(v Value) {
 	}
 }
 
-// thread counts the memory of t, including the stack slots above the top, which also keep their
-// values alive. It clears all other stale references, so that the garbage collector frees
+// thread counts t's memory, including the stack slots above the top, because those slots also keep
+// their values alive. It clears all other stale references, so that the garbage collector frees
 // everything that is not counted.
 func (w *walker) thread(t *thread) {
 	for _, old := range t.oldStacks {

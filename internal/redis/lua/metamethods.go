@@ -55,7 +55,6 @@ func (s *State) metamethod(v Value, event *luaString) Value {
 	return Value{}
 }
 
-// callMetamethod calls a metamethod and returns its first result.
 func (s *State) callMetamethod(method Value, args ...Value) (Value, error) {
 	t := s.thread
 	top := t.top
@@ -72,12 +71,11 @@ func (s *State) callMetamethod(method Value, args ...Value) (Value, error) {
 	return t.stack[at], nil
 }
 
-// assign stores v in register a of the current call frame.
+// assign stores v in the instruction's destination register, R(a).
 func (t *thread) assign(i instruction, v Value) {
 	t.stack[t.frames[len(t.frames)-1].base+int(i.a())] = v
 }
 
-// skipJumpIf skips the jump after the current instruction if skip is true.
 func (t *thread) skipJumpIf(skip bool) {
 	if skip {
 		t.frames[len(t.frames)-1].pc++
@@ -118,8 +116,8 @@ func (s *State) getField(t *thread, i instruction, object, key Value) error {
 	return errors.New("loop in gettable")
 }
 
-// setField executes object[key] = value, with metamethods. The register argument is the register
-// that holds object, or -1 if there is none.
+// setField executes object[key] = value, with metamethods. The last argument is the register that
+// holds the object, or -1 if there is none.
 func (s *State) setField(object, key, value Value, register int) error {
 	for range maxChain {
 		var method Value

@@ -14,8 +14,8 @@ const (
 	NumberDigits = 14
 	// FormatWork is the cost of formatting a number.
 	FormatWork = 200
-	// nanString is how every NaN is formatted. In C the sign depends on the CPU and on how the NaN
-	// was produced; this is the result for 0/0 on amd64.
+	// nanString is the string form of every NaN. In C the sign depends on the CPU and on how the
+	// NaN was produced; this is the result for 0/0 on amd64.
 	nanString = "-nan"
 	spaces    = " \t\n\v\f\r"
 )
@@ -127,7 +127,7 @@ func hasPrefixFold(text, letters string) bool {
 // digitWork is the cost of parsing one digit.
 const digitWork = 20
 
-// NumberWork returns the cost of parsing text, given the result n. Numbers that overflow to
+// NumberWork returns the cost of having parsed text into the number n. Numbers that overflow to
 // infinity or underflow to 0 are the most expensive.
 func NumberWork(n float64, text string) int64 {
 	work := int64(len(text)) * digitWork
@@ -151,7 +151,8 @@ func magnitudeWork(n float64) int64 {
 	return 0
 }
 
-// mantissaLen returns the length of the leading digits of text, with at most one radix point.
+// mantissaLen returns the length of the mantissa at the start of text. A mantissa consists of
+// digits and at most one radix point.
 func mantissaLen(text string, base int) (length int) {
 	digits, point := 0, false
 	for ; length < len(text); length++ {

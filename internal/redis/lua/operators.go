@@ -37,7 +37,8 @@ var binaryOps = map[tokenKind]operator{
 // unaryPriority is the priority of "not", "-" and "#".
 const unaryPriority = 8
 
-// jumpIfFalse emits code that falls through if e is true, and adds the exit to e.whenFalse.
+// jumpIfFalse emits code that falls through if e is true and jumps otherwise. It adds the jump to
+// e.whenFalse.
 func (b *builder) jumpIfFalse(e *expression) {
 	b.dischargeVars(e)
 	switch e.kind {
@@ -52,7 +53,8 @@ func (b *builder) jumpIfFalse(e *expression) {
 	e.whenTrue = nil
 }
 
-// jumpIfTrue emits code that falls through if e is false, and adds the exit to e.whenTrue.
+// jumpIfTrue emits code that falls through if e is false and jumps otherwise. It adds the jump to
+// e.whenTrue.
 func (b *builder) jumpIfTrue(e *expression) {
 	b.dischargeVars(e)
 	switch e.kind {
@@ -150,7 +152,7 @@ func (b *builder) infix(symbol tokenKind, left *expression) {
 	}
 }
 
-// postfix applies a binary operator and stores the result in left.
+// postfix applies a binary operator and stores the result in the left operand.
 func (b *builder) postfix(symbol tokenKind, left, right *expression) {
 	operator := binaryOps[symbol]
 	switch {

@@ -4,8 +4,8 @@ import "strings"
 
 const (
 	maxCaptures = 32
-	// maxMatchDepth limits the matcher's recursion. Lua 5.1 has no such limit, and instead
-	// overflows the C stack at a much greater depth.
+	// maxMatchDepth limits the matcher's recursion. Lua 5.1 has no such limit and instead overflows
+	// the C stack at a much greater depth.
 	maxMatchDepth = 5000
 
 	matcherWork = 100 // cost of starting a search
@@ -51,8 +51,8 @@ func newAnchoredMatcher(s *State, subject, pattern string) matcher {
 	return m
 }
 
-// find returns the first match at or after start. If there is none or the pattern is malformed, end
-// is noMatch.
+// find returns the first match at or after the start offset. If there is none or the pattern is
+// malformed, the returned end offset is noMatch.
 func (m *matcher) find(start int) (from, end int) {
 	for ; start <= len(m.subject) && m.err == nil; start++ {
 		if end = m.matchAt(start); end != noMatch || m.anchored {
@@ -69,7 +69,6 @@ func (m *matcher) matchAt(start int) (end int) {
 	return m.match(start, 0)
 }
 
-// fail records a pattern error and returns noMatch.
 func (m *matcher) fail(text string) int {
 	if m.err == nil {
 		m.err = m.state.Errorf("%s", text)
@@ -91,8 +90,8 @@ func (m *matcher) match(s, p int) int {
 	return end
 }
 
-// matchItem matches the pattern item at p and returns the next subject and pattern offsets. more is
-// false if matchItem has also processed the rest of the pattern.
+// matchItem matches the pattern item at p and returns the next subject and pattern offsets. It
+// returns more == false if it has also processed the rest of the pattern.
 func (m *matcher) matchItem(s, p int) (end, next int, more bool) {
 	following := m.byteAt(p + 1)
 	switch c := m.pattern[p]; {
@@ -195,7 +194,7 @@ func (m *matcher) classEnd(p int) int {
 	return p + 1
 }
 
-// setEnd returns the end of the set whose first element, or "^", is at p.
+// setEnd returns the end offset of a bracketed set. p is the offset just after the opening bracket.
 func (m *matcher) setEnd(p int) int {
 	if m.byteAt(p) == '^' {
 		p++
@@ -230,7 +229,7 @@ func (m *matcher) matchesClass(s, p, after int) bool {
 	}
 }
 
-// inSet reports whether c is in set, which excludes the brackets.
+// inSet reports whether c belongs to a set, given as the text between the brackets.
 func inSet(c byte, set string) bool {
 	within := true
 	if set != "" && set[0] == '^' {
@@ -385,8 +384,8 @@ func (m *matcher) matchBackref(s int, digit byte) int {
 	return s + c.length
 }
 
-// capture returns capture i of the match from start to end. If the pattern has no captures, capture
-// 0 is the whole match.
+// capture returns capture i of the match subject[start:end]. If the pattern has no captures,
+// capture 0 is the whole match.
 func (m *matcher) capture(i, start, end int) Value {
 	if i == 0 && m.level == 0 {
 		return m.state.NewString(m.subject[start:end])

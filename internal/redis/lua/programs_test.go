@@ -158,5 +158,4 @@ func newGlobals(s *lua.State) *lua.Table {
 	return globals
 }
 
-// memoryLimit is the memory limit of test programs.
 const memoryLimit = 64 << 20

@@ -115,8 +115,8 @@ func (a *generator) constructor() string {
 	return b.String() + "}"
 }
 
-// function returns a function literal. The generated function counts its calls, because it may
-// recurse forever.
+// function returns a function literal. The generated function counts its calls so that infinite
+// recursion can be stopped.
 func (a *generator) function() string {
 	parameters := a.pick("", "a", "a, b", "...", "a, ...")
 	result := a.expressions()
@@ -177,7 +177,7 @@ func (a *generator) statement() {
 	}
 }
 
-// loop writes a loop that counts its iterations.
+// loop writes a loop that counts its iterations so that it cannot run forever.
 func (a *generator) loop(header string) {
 	if a.loops > 1 {
 		return
@@ -192,8 +192,8 @@ func (a *generator) loop(header string) {
 	a.loops--
 }
 
-// program returns a program that returns a log of the values it computed. Because generated
-// functions may recurse forever, the helper function turn aborts the program after 50 calls.
+// program returns a program whose result is a log of the values it computed. Because generated
+// functions may recurse forever, the Lua helper turn() aborts the program after 50 calls.
 func (a *generator) program() string {
 	a.b.Reset()
 	a.write(`local seen, turns = {}, 0

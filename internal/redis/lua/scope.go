@@ -30,7 +30,6 @@ func (b *builder) enterBlock(loop bool) {
 	b.block = &block{outer: b.block, loop: loop, locals: len(b.active)}
 }
 
-// leaveBlock exits the current block and closes its upvalues.
 func (b *builder) leaveBlock() {
 	done := b.block
 	b.block = done.outer
@@ -42,7 +41,7 @@ func (b *builder) leaveBlock() {
 	b.patchToHere(done.breaks)
 }
 
-// removeLocals ends the scope of the locals whose register is at least from.
+// removeLocals ends the scope of the locals in the given register and above.
 func (b *builder) removeLocals(from int) {
 	for _, i := range b.active[from:] {
 		b.proto.locals[i].to = len(b.proto.code)
@@ -59,7 +58,6 @@ func (b *builder) declare(names ...string) {
 	}
 }
 
-// checkLimit aborts compilation if n exceeds limit.
 func (b *builder) checkLimit(n, limit int, what string) {
 	if n <= limit {
 		return
@@ -79,8 +77,8 @@ func (b *builder) variable(name string) expression {
 	return expression{kind: exprGlobal, at: b.constants.stringIndex(name)}
 }
 
-// resolve looks up name among the locals and then in the enclosing functions. The enclosing scopes
-// do not change during the compilation of this function, so their lookups are cached.
+// resolve looks up a name among the locals and then in the enclosing functions. The enclosing
+// scopes do not change while this function is being compiled, so lookups in them are cached.
 func (b *builder) resolve(name *luaString) (expression, bool) {
 	for register, i := range slices.Backward(b.active) {
 		if b.proto.locals[i].name == name {
@@ -112,7 +110,8 @@ func (b *builder) addUpvalue(name *luaString, variable expression) int {
 	return len(b.proto.upvalues) - 1
 }
 
-// markCaptured marks the block that declares the local in the given register as having an upvalue.
+// markCaptured records, in the block that declares it, that the local in the given register is used
+// as an upvalue.
 func (b *builder) markCaptured(register int) {
 	block := b.block
 	for block != nil && block.locals > register {

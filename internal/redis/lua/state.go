@@ -5,7 +5,7 @@ const (
 	instructionWork = 4
 	callWork        = 50
 	powerWork       = 500  // per use of the ^ operator
-	argumentWork    = 4    // per argument, and per result if all results are wanted
+	argumentWork    = 4    // per argument, and per result if the caller wants all results
 	errorWork       = 1000 // per error, excluding the message
 	iterationWork   = 10   // per table iteration step
 	stepWork        = 5    // per node, upvalue or call frame that a search visits
@@ -54,8 +54,8 @@ func NewState() *State {
 	return s
 }
 
-// Begin sets the limits of the next run: work is in nominal nanoseconds, and bytes limits live
-// memory. Objects created from now on, such as the argument tables, belong to that run.
+// Begin sets the limits for the next run: the work budget in nominal nanoseconds, and the live
+// memory in bytes. Objects created from now on, such as the argument tables, belong to that run.
 func (s *State) Begin(work, bytes int64) {
 	s.left, s.lastID, s.iterPos = work, firstObjectID, 0
 	s.memory = memory{limit: bytes, epoch: 1, roots: s.memory.roots[:0]}
@@ -67,7 +67,7 @@ func (s *State) Begin(work, bytes int64) {
 func (s *State) End() {
 	s.reset()
 	t := s.main
-	// Shrink, because few runs need this much space.
+	// Release an enlarged stack, because few runs need this much space.
 	if len(t.stack) > stackSlots || cap(t.frames) > retainedFrames {
 		t.stack, t.oldStacks, t.frames, s.results = make([]Value, stackSlots), nil, nil, nil
 	}
@@ -131,7 +131,6 @@ func (s *State) Protect(fn func()) (err error) {
 // Left returns the remaining work budget, which can be negative.
 func (s *State) Left() int64 { return s.left }
 
-// newHeader returns an object header with the next object ID.
 func (s *State) newHeader(kind Kind) header {
 	s.lastID++
 	return header{kind: kind, mark: s.memory.epoch, hash: s.lastID}

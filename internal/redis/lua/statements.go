@@ -2,7 +2,6 @@ package lua
 
 import "fmt"
 
-// accept consumes the current token if it is of kind s.
 func (c *compiler) accept(s tokenKind) bool {
 	if c.token.kind != s {
 		return false
@@ -13,15 +12,14 @@ func (c *compiler) accept(s tokenKind) bool {
 
 func (c *compiler) failExpected(s tokenKind) { c.syntaxError("'" + s.String() + "' expected") }
 
-// expect consumes the current token, which must be of kind s.
 func (c *compiler) expect(s tokenKind) {
 	if !c.accept(s) {
 		c.failExpected(s)
 	}
 }
 
-// expectClosing consumes the closing token end. start and line identify the matching opening token
-// for the error message.
+// expectClosing consumes a closing token. The matching opening token and its line are used in the
+// error message.
 func (c *compiler) expectClosing(end, start tokenKind, line int) {
 	switch {
 	case c.accept(end):
@@ -243,7 +241,7 @@ func (b *builder) genericFor(name string) {
 	b.patch(jumps{b.jump()}, start+1)
 }
 
-// loopBody compiles the body of a for loop, whose variables are fresh in each iteration.
+// loopBody compiles a for loop's body. The loop variables are fresh in each iteration.
 func (b *builder) loopBody(names ...string) {
 	b.enterBlock(false)
 	b.declare(names...)

@@ -60,7 +60,7 @@ func stringChar(s *State, args []Value) ([]Value, error) {
 	return s.Return(b.Value()), a.Err
 }
 
-// stringDump always fails. Scripts cannot load bytecode either.
+// stringDump always fails, because scripts can neither dump nor load bytecode.
 func stringDump(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	if a.Function(1); a.Err != nil {
@@ -96,7 +96,8 @@ func stringReverse(s *State, args []Value) ([]Value, error) {
 	return mapBytes(s, args, func(text string, i int) byte { return text[len(text)-1-i] })
 }
 
-// mapBytes returns a string as long as the first argument, in which byte i is at(text, i).
+// mapBytes returns a string of the same length as the first argument. Byte i of the result is
+// at(text, i).
 func mapBytes(s *State, args []Value, at func(text string, i int) byte) ([]Value, error) {
 	a := s.Arguments(args)
 	text := a.String(1)

@@ -22,8 +22,8 @@ type Table struct {
 	owner  *State // nil once the table is frozen
 }
 
-// node is an entry of the hash part. Keys with the same main position are chained from that
-// position. A removed entry keeps its key, so that iteration can continue from it.
+// node is an entry in the hash part. Keys with the same main position form a chain that starts at
+// that position. A removed entry keeps its key, so that iteration can continue from it.
 type node struct {
 	key, value Value
 	next       int32 // 1-based index of the next node in the chain; 0 for none
@@ -179,8 +179,8 @@ func (t *Table) Len() int {
 	return t.border(present, absent)
 }
 
-// border finds a border by binary search between two indices. present must be 0 or an index in use,
-// and absent must be an unused index.
+// border finds a border by binary search between two indices. The first must be 0 or an index in
+// use, and the second must be unused.
 func (t *Table) border(present, absent int) int {
 	for absent-present > 1 {
 		middle := (present + absent) / 2

@@ -44,7 +44,6 @@ func (t *Table) find(key Value) int {
 	}
 }
 
-// findString is like find, specialized for string keys.
 func (t *Table) findString(key *luaString) int {
 	if len(t.nodes) == 0 {
 		return -1
@@ -70,8 +69,8 @@ func (t *Table) findString(key *luaString) int {
 	}
 }
 
-// charge adds the cost of a long search to the run, because a script can choose keys that all
-// collide. If that exhausts the budget, the run is aborted at the next budget check.
+// charge adds the cost of a long search to the run's work, because a script can choose keys that
+// all collide. If that exhausts the budget, the run is aborted at the next budget check.
 func (t *Table) charge(steps int) {
 	if steps > 4 && t.owner != nil {
 		t.owner.left -= int64(steps) * stepWork
@@ -119,15 +118,15 @@ func (t *Table) freeNode() int {
 	return -1
 }
 
-// rehash resizes the table to fit its entries plus key, and returns key's value slot.
+// rehash resizes the table to fit its entries plus a new key, and returns the new key's value slot.
 func (t *Table) rehash(key Value) *Value {
 	t.resize(t.computeSizes(key))
 	slot, _ := t.slot(key) // cannot fail: the caller has validated key
 	return slot
 }
 
-// computeSizes returns the sizes of the array and hash parts for the current entries plus key. The
-// array size is the largest power of two that would be more than half full.
+// computeSizes returns the array and hash sizes for the current entries plus a new key. The array
+// size is the largest power of two for which the array part would be more than half full.
 func (t *Table) computeSizes(key Value) (arraySize, hashSize int) {
 	t.owner.Spend(int64(len(t.array)+len(t.nodes)) * countWork)
 	var histogram keyHistogram
@@ -192,7 +191,7 @@ func (t *Table) resize(arraySize, hashSize int) {
 	}
 }
 
-// allocHash replaces the hash part with an empty one that holds hashSize entries.
+// allocHash replaces the hash part with an empty one that has capacity for hashSize entries.
 func (t *Table) allocHash(hashSize int) {
 	t.nodes, t.free = nil, 0
 	if hashSize > 0 {

@@ -40,8 +40,7 @@ func tableConcat(s *State, args []Value) ([]Value, error) {
 	return s.Return(b.Value()), nil
 }
 
-// tableForeach calls a function for each entry, and stops when the function returns a non-nil
-// value.
+// tableForeach calls a function for each entry until the function returns a non-nil value.
 func tableForeach(s *State, args []Value) ([]Value, error) {
 	a := s.Arguments(args)
 	t, f := a.Table(1), a.Function(2)
@@ -217,8 +216,9 @@ func (l *sorter) orderPair(i, j int) bool {
 	return swap
 }
 
-// partition moves the elements less than pivot to the front and returns the index just after them.
-// The elements at low and high, and the pivot at high-1, must already be in place.
+// partition moves the elements less than the pivot to the front and returns the index just after
+// them. The first and last elements of the range must already be in place, with the pivot at index
+// high-1.
 func (l *sorter) partition(low, high int, pivot Value) int {
 	i, j := low, high-1
 	for l.err == nil {

@@ -12,7 +12,7 @@ const (
 // thread is a coroutine or the main thread of a run.
 type thread struct {
 	header
-	stack  []Value // a function's registers start at its frame's base
+	stack  []Value
 	frames []frame
 	// oldStacks holds stacks that were replaced by larger ones. Builtin arguments and yielded
 	// values may still point into them.
@@ -25,7 +25,7 @@ type thread struct {
 	peakFrames int // high-water mark of len(frames)
 	status     status
 	depth      int     // State.depth when the coroutine was resumed
-	yielded    []Value // arguments of yield; aliases the stack
+	yielded    []Value // arguments passed to coroutine.yield; aliases the stack
 }
 
 // frame is the call frame of an active Lua function.
@@ -35,15 +35,15 @@ type frame struct {
 	base        int  // stack slot of register 0
 	result      int  // stack slot for the first result
 	wanted      int  // results expected by the caller, or -1 for all
-	varargs     int  // number of varargs, stored directly below base
+	varargs     int  // number of varargs, which are stored directly below register 0
 	tailCalls   int  // number of frames replaced by tail calls
-	entry       bool // entered from Go, so execute returns when this frame returns
+	entry       bool // entered from Go, so State.execute returns when this frame returns
 	fromBuiltin bool // called by a Builtin
 }
 
 // upvalue is a local variable captured by a closure. It is open until the variable leaves scope.
 type upvalue struct {
-	value  *Value // points to the stack slot while open, and to the closed field afterward
+	value  *Value // points to the stack slot while open, and to upvalue.closed afterward
 	closed Value
 	index  int     // stack slot while open
 	thread *thread // owner of the stack; nil once closed
@@ -71,8 +71,7 @@ func (t *thread) reserve(s *State, base, n int) {
 	}
 }
 
-// pushFrame starts a call to the Lua function in the given stack slot, with the n arguments above
-// it.
+// pushFrame starts a call to the Lua function in the given slot, whose n arguments are above it.
 func (t *thread) pushFrame(s *State, slot, n, wanted int) error {
 	f := t.stack[slot].function()
 	if len(t.frames) >= maxFrames {
@@ -96,8 +95,8 @@ func (t *thread) pushFrame(s *State, slot, n, wanted int) error {
 	return nil
 }
 
-// adjustVarargs copies the fixed parameters of a vararg function above its n arguments and returns
-// the new frame base.
+// adjustVarargs copies a vararg function's fixed parameters to the slots above its n arguments and
+// returns the new frame base.
 func (t *thread) adjustVarargs(s *State, p *prototype, from, n int) int {
 	base := from + n
 	t.reserve(s, base, p.registers)
@@ -145,7 +144,7 @@ func (t *thread) findUpvalue(s *State, index int) *upvalue {
 	return *link
 }
 
-// closeUpvalues closes the open upvalues whose stack slot is at least from.
+// closeUpvalues closes the open upvalues in the given stack slot and above.
 func (t *thread) closeUpvalues(from int) {
 	for v := t.open; v != nil && v.index >= from; v = t.open {
 		t.open = v.next

@@ -27,8 +27,8 @@ func (k Kind) String() string {
 	return names[k]
 }
 
-// Value is a Lua value. The zero Value is nil. Values may be copied, and strings are immutable and
-// may be shared between goroutines. Compare values with Equal, not with ==.
+// Value is a Lua value. The zero Value is nil. Values may be copied. Strings are immutable and may
+// be shared between goroutines. Compare values with Equal, not with ==.
 type Value struct {
 	header *header // nil for Lua nil, &numberHeader for numbers, otherwise the object's header
 	number float64 // 0 unless the value is a number
@@ -45,13 +45,12 @@ type header struct {
 	hash uint32
 }
 
-// luaString is a string object.
 type luaString struct {
 	header
 	bytes string
 }
 
-// userdata is an object with only an identity and an optional metatable.
+// userdata is an object that has nothing but an identity and an optional metatable.
 type userdata struct {
 	header
 	meta *Table

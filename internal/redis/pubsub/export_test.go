@@ -7,7 +7,7 @@ func (h *Hub) Cost() int64 {
 	return h.total
 }
 
-// Pending returns the size of the queue.
+// Pending returns the queue's size in messages and in bytes.
 func (s *Subscriber) Pending() (messages int, bytes int64) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()

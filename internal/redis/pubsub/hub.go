@@ -21,7 +21,7 @@ type Kind uint8
 const (
 	ToChannel Kind = iota
 	ToPattern      // all channels that match a pattern
-	ToShard        // a shard channel, which has a separate namespace and matches no pattern
+	ToShard        // a shard channel; these have their own namespace and match no pattern
 	Kinds          // number of kinds
 )
 
@@ -40,18 +40,18 @@ func (m *Message) cost() int64 {
 	return overhead + int64(len(m.Pattern)+len(m.Channel)+len(m.Payload))
 }
 
-// Limits restricts the memory of subscribers. The per-subscriber limits apply separately to the
-// queue and to the subscriptions. 0 means no limit.
+// Limits restricts subscribers' memory use. The per-subscriber limits apply separately to the queue
+// and to the subscriptions. 0 means no limit.
 type Limits struct {
-	Bytes    int64 // limit on names and payloads, plus a fixed overhead for each
+	Bytes    int64 // maximum size of names and payloads, including a fixed overhead for each
 	Messages int
-	// Total limits the bytes of all subscribers combined. Once it is reached, any subscriber that
-	// grows beyond Reserve is closed.
+	// Total limits the combined memory of all subscribers, in bytes. Once it is reached, any
+	// subscriber that grows beyond Reserve is closed.
 	Total int64
 }
 
-// Reserve is the memory that each subscriber may always use for its queue and subscriptions
-// combined, in bytes.
+// Reserve is the number of bytes that each subscriber may use for its queue and subscriptions
+// combined, regardless of Limits.Total.
 const Reserve = 16 << 10
 
 func (l Limits) exceeded(bytes int64, messages int) bool {
@@ -69,7 +69,7 @@ type Hub struct {
 	total  int64 // memory of all subscribers, in bytes
 
 	patterns patternIndex
-	messages uint64 // number of published messages that were matched against patterns
+	messages uint64 // number of published messages that went through pattern matching
 	budget   bucket // pattern matching budget shared by all subscribers
 }
 
@@ -84,7 +84,6 @@ type topic struct {
 // nameOverhead estimates the memory of a subscription, excluding its name, in bytes.
 const nameOverhead = 300
 
-// cost returns the memory used by a subscription to name, in bytes.
 func cost(name string) int64 { return nameOverhead + int64(len(name)) }
 
 // NewHub returns a hub without subscribers.
@@ -107,10 +106,10 @@ func (h *Hub) SetLimits(limits Limits) {
 	h.limits = limits
 }
 
-// Publish sends payload to every matching subscription and returns their number. A subscriber is
-// counted once for the channel and once for each matching pattern. Publish never blocks on a
-// subscriber. Instead, it closes subscribers whose queue would exceed the limits or whose patterns
-// take too long to match. The caller must not modify payload afterward.
+// Publish sends payload to every matching subscription and returns the number of such
+// subscriptions. A subscriber is counted once for the channel and once for each matching pattern.
+// Publish never blocks on a subscriber. Instead, it closes subscribers whose queue would exceed the
+// limits or whose patterns take too long to match. The caller must not modify payload afterward.
 func (h *Hub) Publish(channel string, payload []byte) (receivers int) {
 	return h.publish(ToChannel, channel, payload, allAudiences)
 }
@@ -164,8 +163,8 @@ func (h *Hub) overTotalLocked(s *Subscriber, more int64) bool {
 	return h.limits.Total > 0 && h.total+more > h.limits.Total && s.bytes+s.names+more > Reserve
 }
 
-// Interrupt closes all subscribers without calling their overflow callbacks. It is used when they
-// have missed messages. The caller must close their connections.
+// Interrupt closes all subscribers without calling their overflow callbacks. It is used when the
+// subscribers have missed messages. The caller must close their connections.
 func (h *Hub) Interrupt() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -190,15 +189,15 @@ func (h *Hub) Names(k Kind) []string {
 // listWork is the work limit for one call of Matching.
 const listWork = 1 << 24
 
-// Matching filters names in place to those that match pattern. complete is false if the work limit
-// was reached.
+// Matching filters names in place, keeping those that match the pattern. It returns complete ==
+// false if the work limit was reached.
 func Matching(names []string, pattern string) (matching []string, complete bool) {
 	work := glob.Work(listWork)
 	matching = slices.DeleteFunc(names, func(name string) bool { return !glob.MatchWithin(&work, pattern, name) })
 	return matching, work > 0
 }
 
-// NumSubscribers returns the number of subscriptions of kind k to name.
+// NumSubscribers returns the number of subscriptions of kind k to the given channel or pattern.
 func (h *Hub) NumSubscribers(k Kind, name string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -215,7 +214,6 @@ func (h *Hub) Len(k Kind) int {
 	return len(h.topics[k])
 }
 
-// joinLocked adds s to the named topic, creating it if necessary, and returns the topic.
 func (h *Hub) joinLocked(s *Subscriber, k Kind, name string) *topic {
 	t := h.topics[k][name]
 	if t == nil {
@@ -230,7 +228,6 @@ func (h *Hub) joinLocked(s *Subscriber, k Kind, name string) *topic {
 	return t
 }
 
-// leaveLocked removes s from a topic, and deletes the topic if it becomes empty.
 func (h *Hub) leaveLocked(s *Subscriber, k Kind, name string) {
 	t := h.topics[k][name]
 	delete(t.members, s)

@@ -34,7 +34,8 @@ func check[T any](t testing.TB, what string, got, want T) {
 	}
 }
 
-// Subscribing twice, or unsubscribing without a subscription, has no effect.
+// A duplicate Subscribe has no effect, and neither does an Unsubscribe without a matching
+// subscription.
 func TestSubscriptionsAreCounted(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	s := hub.NewSubscriber(pubsub.Plain, nil)
@@ -53,7 +54,7 @@ func TestSubscriptionsAreCounted(t *testing.T) {
 	check(t, "shard channels", s.Names(pubsub.ToShard), []string{"c"})
 	s.Unsubscribe(pubsub.ToChannel, "a*")
 	s.Unsubscribe(pubsub.ToChannel, "c")
-	check(t, "channels after leaving others", s.Len(pubsub.ToChannel), 2)
+	check(t, "channels after no-op unsubscribes", s.Len(pubsub.ToChannel), 2)
 	for range 2 {
 		s.Unsubscribe(pubsub.ToChannel, "a")
 		s.Unsubscribe(pubsub.ToChannel, "b")
@@ -65,7 +66,7 @@ func TestSubscriptionsAreCounted(t *testing.T) {
 	check(t, "active at the end", hub.Active(), false)
 }
 
-// A shard channel is distinct from the regular channel of the same name, and matches no pattern.
+// A shard channel is distinct from the regular channel of the same name and matches no pattern.
 func TestShardChannelsAreSeparate(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	s := hub.NewSubscriber(pubsub.Plain, nil)
@@ -117,7 +118,7 @@ func TestPublishReachesChannelsAndPatterns(t *testing.T) {
 
 	two.Unsubscribe(pubsub.ToPattern, "n*")
 	one.Close()
-	check(t, "receivers after leaving", hub.Publish("news", nil), 0)
+	check(t, "receivers after unsubscribing", hub.Publish("news", nil), 0)
 }
 
 // The hub lists only channels and patterns that have subscribers.
@@ -140,15 +141,15 @@ func TestHubDescribesSubscriptions(t *testing.T) {
 	check(t, "subscribers of an unused channel", hub.NumSubscribers(pubsub.ToChannel, "*"), 0)
 	check(t, "patterns", hub.Len(pubsub.ToPattern), 2)
 	two.Close()
-	check(t, "after one left", hub.Names(pubsub.ToChannel), []string{"news"})
-	check(t, "patterns after one left", hub.Len(pubsub.ToPattern), 1)
+	check(t, "channels after closing one subscriber", hub.Names(pubsub.ToChannel), []string{"news"})
+	check(t, "patterns after closing one subscriber", hub.Len(pubsub.ToPattern), 1)
 	one.Close()
-	check(t, "at the end", hub.Names(pubsub.ToChannel), []string(nil))
+	check(t, "channels at the end", hub.Names(pubsub.ToChannel), []string(nil))
 	check(t, "patterns at the end", hub.Len(pubsub.ToPattern), 0)
 }
 
-// A subscriber that never drains its queue is closed at the limit and notified once, without
-// delaying other subscribers.
+// A subscriber that never drains its queue is closed at the limit and notified once. Other
+// subscribers are not delayed.
 func TestOverflowClosesOnlySlowSubscriber(t *testing.T) {
 	for _, limits := range []pubsub.Limits{{Messages: 10}, {Bytes: 10 * (64 + 1 + 100)}} {
 		hub := pubsub.NewHub(limits)
@@ -174,7 +175,7 @@ func TestOverflowClosesOnlySlowSubscriber(t *testing.T) {
 	}
 }
 
-// A subscriber is closed if its subscription names exceed the limit.
+// A subscriber is closed if the total size of its subscription names exceeds the limit.
 func TestSubscriptionNamesAreBounded(t *testing.T) {
 	for name, kind := range map[string]pubsub.Kind{"channels": pubsub.ToChannel, "patterns": pubsub.ToPattern, "shard channels": pubsub.ToShard} {
 		hub := pubsub.NewHub(pubsub.Limits{Bytes: 1 << 20})
@@ -186,7 +187,7 @@ func TestSubscriptionNamesAreBounded(t *testing.T) {
 			s.Subscribe(kind, long+fmt.Sprint(i))
 			s.Unsubscribe(kind, long+fmt.Sprint(i))
 		}
-		check(t, name+" closed by unsubscribed names", closed, 0)
+		check(t, name+": overflows after unsubscribing", closed, 0)
 		n := 0
 		for ; n < 5000 && closed == 0; n++ {
 			s.Subscribe(kind, long+fmt.Sprint(n))
@@ -200,7 +201,7 @@ func TestSubscriptionNamesAreBounded(t *testing.T) {
 	}
 }
 
-// A very expensive pattern does not block publishers, because its subscribers are closed.
+// A very expensive pattern does not block publishers, because the pattern's subscribers are closed.
 func TestExpensivePatternsDoNotBlockPublish(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	closed := 0
@@ -220,7 +221,7 @@ func TestExpensivePatternsDoNotBlockPublish(t *testing.T) {
 func TestManyExpensivePatternsDoNotBlockPublish(t *testing.T) {
 	outer, limit := t, 200*time.Millisecond
 	if testkit.RaceEnabled {
-		// Still only a third of the time that matching all patterns would take.
+		// This limit is still only a third of the time needed to match all patterns.
 		limit = 500 * time.Millisecond
 	}
 	testkit.Retry(t, 8, func(t testing.TB) {
@@ -255,8 +256,8 @@ func publishAmongExpensivePatterns(t testing.TB) time.Duration {
 	return took
 }
 
-// Unsubscribing takes constant time, so a client with many patterns does not delay others when it
-// disconnects.
+// Unsubscribing from a pattern takes constant time, so a client with many patterns does not delay
+// others when it disconnects.
 func TestUnsubscribingManyPatternsIsFast(t *testing.T) {
 	outer, patterns := t, 300_000
 	if testing.Short() || testkit.RaceEnabled {
@@ -300,7 +301,7 @@ func TestPendingReportsQueueSize(t *testing.T) {
 	check(t, "bytes", bytes, 64+2+5)
 	s.Take(nil)
 	messages, bytes = s.Pending()
-	check(t, "after taking", []int64{int64(messages), bytes}, []int64{0, 0})
+	check(t, "messages and bytes after Take", []int64{int64(messages), bytes}, []int64{0, 0})
 }
 
 // Close may be called repeatedly and concurrently, even during a Publish.
@@ -506,8 +507,8 @@ func TestSubscribersShareTotalLimit(t *testing.T) {
 	check(t, "left", hub.Cost(), int64(0))
 }
 
-// PublishTo reaches only the channel and pattern subscribers of one audience, while Publish reaches
-// all of them.
+// PublishTo reaches only one audience's channel and pattern subscribers, whereas Publish reaches
+// every audience.
 func TestPublishToReachesOneAudience(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	plain, secure := hub.NewSubscriber(pubsub.Plain, nil), hub.NewSubscriber(pubsub.TLS, nil)

@@ -11,18 +11,18 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Pattern matching blocks every publisher, so all matching work is charged to one of the pattern's
-// subscribers. A subscriber that exhausts its budget is closed. The unit is glob.Work, about 3 ns.
-// See docs/adr/0058-pattern-budget.md.
+// Pattern matching blocks every publisher, so the work of matching a pattern is always charged to
+// one of that pattern's subscribers. A subscriber that exhausts its budget is closed. The unit is
+// glob.Work, about 3 ns. See docs/adr/0058-pattern-budget.md.
 const (
 	// visitWork is the fixed cost of examining a pattern, on top of the pattern's length. It is
 	// also charged for each message delivered to a pattern subscription.
 	visitWork = 32
 
-	// For each message, a subscriber may always spend baseWork plus basePerByte for each byte of
-	// the channel name, regardless of other clients. That is enough for four ordinary patterns.
-	// Such a pattern costs 2 units per byte for most names, and up to 8 for a name crafted to
-	// almost match.
+	// For each message, a subscriber may spend baseWork plus basePerByte per byte of the channel
+	// name, no matter what other clients do. That is enough for four ordinary patterns. An ordinary
+	// pattern costs 2 units per byte for most names, and up to 8 for a name crafted to almost
+	// match.
 	baseWork    = 512
 	basePerByte = 32
 
@@ -80,7 +80,6 @@ func (x *patternIndex) remove(t *topic) {
 	}
 }
 
-// candidates calls visit with each pattern that may match a channel.
 func (x *patternIndex) candidates(channel string, visit func(t *topic)) {
 	for n, count := range x.lengths[:min(len(channel), maxIndexed)+1] {
 		if count == 0 {
@@ -122,7 +121,7 @@ func (m *matcher) refill(b *bucket, scale glob.Work) {
 	b.filled, b.message = m.now, m.hub.messages
 }
 
-// available returns how much work can still be charged to s for this message.
+// available returns how much work can still be charged to s for the current message.
 func (m *matcher) available(s *Subscriber) glob.Work {
 	if s.budget.message != m.hub.messages {
 		m.refill(&s.budget, 1)
@@ -131,8 +130,8 @@ func (m *matcher) available(s *Subscriber) glob.Work {
 	return s.base + max(0, min(s.budget.tokens, m.hub.budget.tokens))
 }
 
-// charge calls do with the available budget of s, and do subtracts the work it performs. charge
-// reports whether the budget covered both that work and the fixed cost.
+// charge runs the callback with s's available budget, from which the callback subtracts the work it
+// performs. It reports whether the budget covered both that work and the fixed cost.
 func (m *matcher) charge(s *Subscriber, fixed glob.Work, do func(left *glob.Work)) bool {
 	if s.Exhausted() {
 		return false
@@ -154,8 +153,8 @@ func (m *matcher) charge(s *Subscriber, fixed glob.Work, do func(left *glob.Work
 	return left > 0
 }
 
-// matches reports whether t matches the channel, charging the first subscriber that has enough
-// budget.
+// matches reports whether t matches the channel. It charges the work to the first of t's
+// subscribers that has enough budget.
 func (m *matcher) matches(t *topic) (matched bool) {
 	match := func(left *glob.Work) { matched = glob.MatchWithin(left, t.name, m.channel) }
 	for s := range t.members {
@@ -166,8 +165,8 @@ func (m *matcher) matches(t *topic) (matched bool) {
 	return false
 }
 
-// matchLocked calls deliver for each subscription whose pattern matches a channel, in the order in
-// which the patterns were first subscribed to. It returns the subscribers that exhausted their
+// matchLocked calls deliver for each subscription whose pattern matches the channel, in the order
+// in which the patterns were first subscribed to. It returns the subscribers that exhausted their
 // budget. They may have missed this message, so the caller must close them.
 func (h *Hub) matchLocked(
 	channel string, deliver func(s *Subscriber, pattern string),

@@ -14,8 +14,7 @@ import (
 
 const sessionEvent = "__keyspace@0__:spring:session:expires:0123456789abcdef0123456789abcdef"
 
-// subscribe returns a subscriber with n patterns, built from format and consecutive numbers
-// starting at first.
+// subscribe returns a subscriber with n patterns, built by formatting consecutive numbers.
 func subscribe(hub *pubsub.Hub, format string, first, n int) *pubsub.Subscriber {
 	s := hub.NewSubscriber(pubsub.Plain, nil)
 	for i := range n {
@@ -54,8 +53,8 @@ func TestExpensivePatternsCostOnlyTheirSubscriber(t *testing.T) {
 	}
 }
 
-// Opening more connections does not multiply the budget, and a subscriber with an ordinary pattern
-// is unaffected when others exhaust it.
+// Opening more connections does not multiply the budget. A subscriber with an ordinary pattern is
+// unaffected when others exhaust the shared budget.
 func TestSubscribersShareAMatchingBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hub := pubsub.NewHub(pubsub.Limits{})
@@ -67,12 +66,12 @@ func TestSubscribersShareAMatchingBudget(t *testing.T) {
 		hub.Publish(sessionEvent, nil)
 		hub.Publish(sessionEvent, nil)
 		check(t, "patterns left", hub.Len(pubsub.ToPattern), 1)
-		check(t, "messages of the ordinary subscriber", len(good.Take(nil)), 2)
+		check(t, "messages for the ordinary subscriber", len(good.Take(nil)), 2)
 	})
 }
 
-// None of these uses exceeds the budget: patterns with distinct prefixes, a shared pattern, a long
-// channel name, and many wildcards at a moderate message rate.
+// Ordinary workloads stay within the budget: patterns with distinct prefixes, a shared pattern, a
+// long channel name, and many wildcards at a moderate message rate.
 func TestOrdinaryPatternsAreNeverClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hub := pubsub.NewHub(pubsub.Limits{})
@@ -87,7 +86,7 @@ func TestOrdinaryPatternsAreNeverClosed(t *testing.T) {
 		subscribe(hub, "*:user%d:*", 0, 1000)
 		for range 200 {
 			time.Sleep(10 * time.Millisecond) //nolint:forbidigo // advances the fake clock
-			check(t, "receivers at 100 per second", hub.Publish("app:user7:login", nil), 1)
+			check(t, "receivers at 100 messages per second", hub.Publish("app:user7:login", nil), 1)
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/wake"
 )
 
-// maxReusedQueue is the capacity, in messages, of the largest queue that is reused.
+// maxReusedQueue is the largest queue capacity, in messages, that is kept for reuse.
 const maxReusedQueue = 1024
 
 // Subscriber holds a client's subscriptions and message queue. It is safe for concurrent use, but
@@ -33,19 +33,19 @@ type Subscriber struct {
 	base   glob.Work // remaining base allowance for the current message
 }
 
-// Audience is a class of subscribers. It allows sending different port numbers to TLS and plaintext
-// clients.
+// Audience is a class of subscribers. It lets the server advertise different port numbers to TLS
+// and plaintext clients.
 type Audience uint8
 
 // Audiences.
 const (
-	Plain Audience = iota // clients without TLS
-	TLS                   // clients with TLS
+	Plain Audience = iota
+	TLS
 )
 
 // NewSubscriber returns a subscriber with no subscriptions. If the subscriber exceeds the limits,
-// the hub closes it and calls overflow once. overflow may be nil, and must not block because it may
-// run on a publisher's goroutine. The caller must close the subscriber.
+// the hub closes it and calls the overflow callback once. The callback may be nil. It must not
+// block, because it may run on a publisher's goroutine. The caller must close the subscriber.
 func (h *Hub) NewSubscriber(a Audience, overflow func()) *Subscriber {
 	return &Subscriber{
 		hub: h, audience: a, overflow: overflow, ready: make(chan struct{}, 1), budget: newBucket(1),
@@ -112,7 +112,7 @@ func (s *Subscriber) Len(k Kind) int {
 func (s *Subscriber) Ready() <-chan struct{} { return s.ready }
 
 // Take removes and returns all queued messages, in publication order. To reuse memory, the caller
-// may pass the previous result as spare and must then stop using it. spare may be nil.
+// may pass in the previous result and must then stop using that slice. The argument may be nil.
 func (s *Subscriber) Take(spare []Message) []Message {
 	clear(spare)
 	if cap(spare) > maxReusedQueue {

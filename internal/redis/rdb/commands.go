@@ -16,14 +16,14 @@ func (r *Record) Kind() Kind {
 	return kinds[r.Payload[0]]
 }
 
-// Commands calls do with the commands that recreate the key or load the library. It must not be
-// called for an unsupported value. A single RESTORE with REPLACE is usually enough. A large
-// collection needs further commands that add the remaining elements. If any of them fails, the
-// whole sequence must be executed again.
+// Commands calls the given function with each command needed to recreate the key or load the
+// library. It must not be called for an unsupported value. A single RESTORE with REPLACE is usually
+// enough. A large collection needs further commands that add the remaining elements. If any command
+// fails, the whole sequence must be executed again.
 //
 // maxSize is the size of the largest element that the server accepts. Commands returns ErrTooLarge
-// for a larger element, ErrFormat for a corrupt value, or the error returned by do. do may retain
-// its arguments.
+// for a larger element, ErrFormat for a corrupt value, or the callback's error. The callback may
+// retain its arguments.
 func (r *Record) Commands(maxSize int64, do func(args [][]byte) error) error {
 	if r.Library != nil {
 		return do([][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), r.Library})

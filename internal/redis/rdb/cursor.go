@@ -1,7 +1,7 @@
 package rdb
 
-// cursor consumes bytes from b. Reading past the end sets bad, after which all reads return zero
-// values.
+// cursor consumes bytes from b. Reading past the end marks the cursor as bad, after which all reads
+// return zero values.
 type cursor struct {
 	b   []byte
 	bad bool
@@ -45,8 +45,8 @@ func (c *cursor) length() uint64 {
 	return n
 }
 
-// lengthOrEncoding reads either a length or the ID of a special string encoding. For a length,
-// encoding is negative.
+// lengthOrEncoding reads either a length or the ID of a special string encoding. If it reads a
+// length, the returned encoding is negative.
 func (c *cursor) lengthOrEncoding() (n uint64, encoding int) {
 	first := c.byte()
 	switch first >> 6 {

@@ -2,8 +2,9 @@
 // of a type code, the value in RDB encoding, the format version and a checksum. The package
 // supports function libraries and all value types except streams.
 //
-// It writes version 9 with plain encodings, which Redis 5 and later can read. Only a hash with
-// field TTLs needs version 12, and therefore Redis 7.4. It reads the output of Redis 2.6 and later.
+// It writes RDB version 9 with plain encodings, which Redis 5 and later can read. Only a hash with
+// field TTLs needs version 12, and therefore Redis 7.4. The package reads the output of Redis 2.6
+// and later.
 package rdb
 
 import (
@@ -47,8 +48,8 @@ const (
 	plainVersion     = 9
 	librariesVersion = 10 // adds function libraries
 	fieldTTLVersion  = 12 // adds hash field TTLs
-	// maxVersion is the version written by Redis 8.8. Raising it changes what RESTORE accepts, and
-	// so requires a new apply level.
+	// maxVersion is the version written by Redis 8.8. Raising it changes what RESTORE accepts and
+	// therefore requires a new apply level.
 	maxVersion = 14
 	// valkeyVersion is the version written by Valkey 9.
 	valkeyVersion = 80

@@ -39,8 +39,8 @@ func Functions(codes []string) []byte {
 	return w.Payload()
 }
 
-// ReadFunctions returns the library sources in a FUNCTION DUMP payload. budget limits the number of
-// decompressed bytes. The error is ErrFooter, ErrFormat or ErrTooLarge.
+// ReadFunctions returns the library sources in a FUNCTION DUMP payload, decompressing at most
+// budget bytes. The error is ErrFooter, ErrFormat or ErrTooLarge.
 func ReadFunctions(payload []byte, budget int64) (codes []string, err error) {
 	if err := check(payload, 0); err != nil {
 		return nil, err

@@ -7,8 +7,8 @@ import (
 	"io"
 )
 
-// File writes an RDB file, which is also the format of a full sync after PSYNC. Memory use is
-// bounded by the largest element. After a write error it discards all output, and Finish returns
+// File writes the RDB file format, which is also used for a full sync after PSYNC. Memory use is
+// bounded by the largest element. After a write error, File discards all output and Finish returns
 // the error.
 type File struct {
 	out io.Writer
@@ -19,9 +19,9 @@ type File struct {
 
 const flushSize = 64 << 10
 
-// NewFile starts an RDB file. libraries and fieldTTLs declare whether it will contain function
-// libraries (Redis 7.0 or later) and hash field TTLs (Redis 7.4 or later). Redis 5 can read a file
-// with neither.
+// NewFile starts an RDB file. The two flags declare whether it will contain function libraries
+// (Redis 7.0 or later) and hash field TTLs (Redis 7.4 or later). If both are false, Redis 5 can
+// read the file.
 func NewFile(to io.Writer, libraries, fieldTTLs bool) *File {
 	version := plainVersion
 	switch {

@@ -89,7 +89,7 @@ func (c *cursor) listPackEntry() []byte {
 	return nil
 }
 
-// int reads a signed integer and returns it as decimal text.
+// int reads a signed little-endian integer and returns it as a decimal string.
 func (c *cursor) int(size uint64) []byte {
 	unused := 64 - 8*size
 	return formatInt(int64(c.uint(size)<<unused) >> unused)
@@ -111,7 +111,7 @@ func (r *Reader) zipMap(packed []byte) iter.Seq[[]byte] {
 	const end, long = 255, 254
 	return func(yield func([]byte) bool) {
 		c := cursor{b: packed}
-		c.byte() // skip the count, which is not valid above 253
+		c.byte() // skip the count, which is unreliable for more than 253 fields
 		for isValue := false; ; isValue = !isValue {
 			n := uint64(c.byte())
 			if n == end && !isValue && len(c.b) == 0 {
@@ -180,10 +180,11 @@ func (r *Reader) intSet(yield func(e *Element) bool) {
 	}
 }
 
-// decompress expands LZF data to size bytes. A control byte n below 32 is followed by n+1 literal
-// bytes. Any other control byte starts a back reference:
+// decompress expands LZF data to the given size. A control byte n below 32 is followed by n+1
+// literal bytes. Any other control byte starts a back reference:
 //
-//	length-2 in 3 bits (7: add the next byte), distance-1 in 5 bits and the next byte
+//	3 bits    length-2; if 7, an extra byte follows and is added to the length
+//	5+8 bits  distance-1; the low 8 bits are in the last byte
 func (r *Reader) decompress(packed []byte, size uint64) []byte {
 	const maxExpansion = 264 // longest output of a 3-byte back reference
 	if size == 0 || size > maxExpansion*uint64(len(packed)) {

@@ -43,7 +43,6 @@ func payloads(tb testing.TB) (all []payload) {
 	return all
 }
 
-// unquoteAll returns the quoted strings in line.
 func unquoteAll(tb testing.TB, line string) (list []string) {
 	tb.Helper()
 	for line = strings.TrimSpace(line); line != ""; line = strings.TrimSpace(line) {
@@ -104,7 +103,7 @@ func TestReadsRedisPayloads(t *testing.T) {
 	}
 }
 
-// A payload that is truncated or has any byte modified is rejected.
+// A payload is rejected if it is truncated or any of its bytes is modified.
 func TestCorruptPayloadsAreRejected(t *testing.T) {
 	p := payloads(t)[0].bytes
 	for i := range p {

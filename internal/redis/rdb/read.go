@@ -42,7 +42,7 @@ func (r *Reader) Kind() Kind { return r.kind }
 // Budget returns the number of bytes that may still be decompressed.
 func (r *Reader) Budget() int64 { return r.budget }
 
-// Err returns the error that stopped iteration, ErrFormat or ErrTooLarge, or nil if there was none.
+// Err returns the error that stopped iteration (ErrFormat or ErrTooLarge), or nil.
 func (r *Reader) Err() error { return r.err }
 
 // Elements iterates over the elements, stopping at the first error (see Err). Names may repeat.
@@ -92,7 +92,6 @@ func (r *Reader) read(yield func(e *Element) bool) {
 	}
 }
 
-// readPlain reads elements that are not packed.
 func (r *Reader) readPlain(yield func(e *Element) bool) {
 	var e Element
 	for range r.count() {

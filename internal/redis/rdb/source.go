@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// source reads from in and checksums the bytes read. After an error, all reads return zero values.
+// source wraps a reader and checksums the bytes read. After an error, all reads return zero values.
 type source struct {
 	in       *bufio.Reader
 	sum      uint64 // running checksum, with its bits inverted
@@ -18,8 +18,8 @@ type source struct {
 	budget   int64  // bytes that may still be captured; negative when not capturing
 }
 
-// capture calls consume and returns the bytes that consume read, which are valid until the next
-// call. fits is false if they exceed budget.
+// capture runs the callback and returns the bytes that it consumed, which are valid until the next
+// call. It returns fits == false if they exceed the budget.
 func (s *source) capture(budget int64, consume func()) (captured []byte, fits bool) {
 	s.captured, s.budget = s.captured[:0], budget
 	consume()

@@ -42,9 +42,9 @@ type Stream struct {
 	err     error // error from the last call to Next
 }
 
-// NewStream returns a Stream that reads from in. It never consumes bytes past the end of the RDB
-// data, so the caller can continue reading from in after Next returns io.EOF. Values whose encoded
-// size exceeds maxSize are reported as unsupported.
+// NewStream returns a Stream for the given reader. The Stream never consumes bytes past the end of
+// the RDB data, so the caller can continue using the reader after Next returns io.EOF. Values whose
+// encoded size exceeds maxSize are reported as unsupported.
 func NewStream(in *bufio.Reader, maxSize int64) *Stream {
 	return &Stream{in: source{in: in, sum: ^uint64(0), budget: -1}, maxSize: maxSize, aux: map[string]string{}}
 }
@@ -214,7 +214,7 @@ func (s *Stream) readKeyValue(code byte, r Record) (Record, error) {
 	return r, err
 }
 
-// tooLargeFormat is the format of Record.Unsupported for an oversized value.
+// tooLargeFormat is the format string that describes an oversized value in Record.Unsupported.
 const tooLargeFormat = "value of more than %d bytes"
 
 var unsupportedTypes = map[byte]string{
@@ -232,7 +232,7 @@ func newPayload(code byte, value []byte, maxSize int64) ([]byte, error) {
 	return w.Payload(), nil
 }
 
-// reencodeHash returns the payload for a hash whose encoding RESTORE does not accept.
+// reencodeHash converts a hash from an encoding that RESTORE rejects into a valid payload.
 func reencodeHash(code byte, value []byte, budget int64) ([]byte, error) {
 	n, first := 0, int64(0)
 	read := func(do func(e *Element)) error {
@@ -292,8 +292,8 @@ func (s *Stream) readString() ([]byte, error) {
 	return bytes.Clone(text), nil
 }
 
-// readAux reads an auxiliary field. For an unchangedAux field it returns the key fingerprints.
-// Other fields are truncated and stored in s.aux, up to a limited number.
+// readAux reads an auxiliary field. For an unchangedAux field it returns the key fingerprints. It
+// stores a limited number of other fields in s.aux, truncating long names and values.
 func (s *Stream) readAux() (unchanged []uint64) {
 	const maxFields, maxLen = 64, 256
 	var pair [2][]byte

@@ -16,7 +16,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/rdb"
 )
 
-// withTrailer appends the EOF marker and the checksum to content.
 func withTrailer(content string) []byte {
 	b := append([]byte(content), 255)
 	sum := ^crc64.Update(^uint64(0), crc64.MakeTable(0x95ac9329ac4bc9b5), b)
@@ -118,7 +117,7 @@ func TestReadsEveryRecordKind(t *testing.T) {
 	}
 }
 
-// A file that is truncated or has any byte modified is rejected.
+// A file is rejected if it is truncated or any of its bytes is modified.
 func TestCorruptStreamsAreRejected(t *testing.T) {
 	whole := file(t)
 	for i := range whole {
@@ -134,7 +133,7 @@ func TestCorruptStreamsAreRejected(t *testing.T) {
 }
 
 // fixtureKeys returns the contents of testdata/*.rdb in the notation of payloads.txt. Each file is
-// named after the server that wrote it. Field TTLs are present from Redis 7.4 on.
+// named after the server that wrote it. Only files from Redis 7.4 and later have field TTLs.
 func fixtureKeys() map[string]string {
 	many := map[string][]string{}
 	add := func(key, format string, args ...any) { many[key] = append(many[key], fmt.Sprintf(format, args...)) }
@@ -250,8 +249,8 @@ func TestLargeCollectionsAreSplit(t *testing.T) {
 	}
 }
 
-// FuzzStream checks that a Stream never panics or exceeds its size limit, and that Commands handles
-// every record.
+// FuzzStream checks that a Stream never panics or exceeds its size limit, and that Record.Commands
+// handles every record.
 func FuzzStream(f *testing.F) {
 	whole := file(f)
 	f.Add(whole)

@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 )
 
-// A server that has already loaded all keys needs only the keys that have changed since then. The
-// file lists the unchanged keys by fingerprint, so that the server can detect which keys were
+// A server that has already loaded a full sync needs only the keys that have changed since then.
+// The file lists the unchanged keys by fingerprint, so that the server can detect which keys were
 // deleted. This is a Holdfast extension to the RDB format.
 
 // unchangedAux is the name of the auxiliary field that holds key fingerprints.

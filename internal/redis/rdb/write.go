@@ -30,7 +30,8 @@ func NewWriter(kind Kind, n, sizeHint int, minExpire int64) *Writer {
 	return w
 }
 
-// codeOf maps value types to the codes used when there are no field TTLs.
+// codeOf maps each value type to its RDB type code. A hash with field TTLs uses codeHashTTL
+// instead.
 var codeOf = [...]byte{String: codeString, List: codeList, Set: codeSet, SortedSet: codeScores, Hash: codeHash}
 
 // Add adds an element.

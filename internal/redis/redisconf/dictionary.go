@@ -41,16 +41,17 @@ const (
 type Directive struct {
 	Name  string
 	Alias string // alternative name that CONFIG GET also reports, if any
-	// Default is the value that CONFIG GET reports if no file sets the directive. It is the default
-	// of Redis 7.2 or, if 7.2 lacks the directive, of a version that has it. If Pinned is set,
-	// Default describes the node's actual behavior and is reported regardless of the configuration.
+	// Default is the value that CONFIG GET reports if no file sets the directive. It is Redis 7.2's
+	// default or, if 7.2 lacks the directive, the default in a version that has it. If Pinned is
+	// true, Default describes the node's actual behavior and is reported regardless of the
+	// configuration.
 	Default string
 	Pinned  bool
 
 	Syntax    Syntax // Syntax and Default are unset for directives that Holdfast implements
-	Immutable bool   // Redis does not allow changing it with CONFIG SET
+	Immutable bool   // Redis does not allow CONFIG SET to change the directive
 	Protected bool   // CONFIG SET requires enable-protected-configs
-	Hidden    bool   // CONFIG GET reports it only when requested by its exact name
+	Hidden    bool   // CONFIG GET reports the directive only when it is requested by its exact name
 	Reason    *Reason
 }
 

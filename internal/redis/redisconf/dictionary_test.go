@@ -7,13 +7,14 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// Each directive is listed once, and has a reason and a syntax unless Holdfast implements it.
+// Each directive is listed once. Directives that Holdfast does not implement have a reason and a
+// syntax.
 func TestDictionaryIsComplete(t *testing.T) {
 	seen := map[string]bool{}
 	for d := range redisconf.All() {
 		for _, name := range []string{d.Name, d.Alias} {
 			if name != "" && (seen[name] || name != strings.ToLower(name)) {
-				t.Errorf("%s is listed twice, or not in lower case", name)
+				t.Errorf("%s is listed twice or is not lowercase", name)
 			}
 			seen[name] = true
 		}

@@ -18,9 +18,9 @@ var (
 	unimplemented    = &Reason{NotImplemented, "the feature is not implemented yet"}
 )
 
-// directives lists the directives of Redis 6 to 8 and Valkey 7 to 9. Directives that Redis 7 lacks
-// are marked Hidden too. The first group is implemented by Holdfast and fully defined in package
-// config.
+// directives lists the directives of Redis 6 to 8 and Valkey 7 to 9. Hidden marks both the
+// directives that Redis itself hides and those that Redis 7 lacks. Holdfast implements the
+// directives in the first group, and package config holds their full definitions.
 var directives = []Directive{
 	{Name: "acl-pubsub-default"},
 	{Name: "aclfile", Immutable: true},

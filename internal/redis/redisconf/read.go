@@ -21,8 +21,8 @@ func (l Line) Location() string { return fmt.Sprintf("%s:%d", l.File, l.Number) 
 // Files provides the file system access needed to read configuration files.
 type Files struct {
 	Read func(path string) ([]byte, error)
-	// Glob is like filepath.Glob and returns sorted paths. If it is nil, include does not expand
-	// wildcards.
+	// Glob is like filepath.Glob and returns sorted paths. If it is nil, wildcards in "include"
+	// directives are not expanded.
 	Glob func(pattern string) ([]string, error)
 }
 
@@ -33,17 +33,16 @@ const (
 	maxBytes = 16 << 20 // total size of all files
 )
 
-// Include errors.
 var (
 	errDepth   = fmt.Errorf("include: nested more than %d levels deep", maxDepth)
-	errFiles   = fmt.Errorf("include: more than %d files", maxFiles)
+	errFiles   = fmt.Errorf("include: exceeded the limit of %d files", maxFiles)
 	errBytes   = fmt.Errorf("config files exceed %d bytes in total", maxBytes)
 	errInclude = errors.New("include: expected exactly one path")
 )
 
-// Lines returns the directives of a file in order, with includes expanded in place. It returns an
-// error only if the file itself cannot be read. Errors in individual lines are stored in Line.Err.
-// Errors never contain directive values.
+// Lines returns a file's directives in order, with "include" directives expanded in place. It
+// returns an error only if the file itself cannot be read. Errors in individual lines are stored in
+// Line.Err. Errors never contain directive values.
 func (f Files) Lines(path string) ([]Line, error) {
 	r := reader{files: f}
 	if err := r.readFile(path, 1); err != nil {
@@ -52,8 +51,8 @@ func (f Files) Lines(path string) ([]Line, error) {
 	return r.lines, nil
 }
 
-// Include returns the directives for an include that appears outside any file. The pattern may
-// contain wildcards, and is relative to dir unless dir is empty.
+// Include expands an "include" directive that does not come from a file. The pattern may contain
+// wildcards. If dir is not empty, a relative pattern is resolved against it.
 func (f Files) Include(pattern, dir string) ([]Line, error) {
 	r := reader{files: f, dir: dir}
 	if err := r.include([]string{pattern}, 0); err != nil {
@@ -104,7 +103,7 @@ func (r *reader) readFile(path string, depth int) error {
 	return nil
 }
 
-// add records a line. Successful includes are dropped because they have already been expanded.
+// add records a line. It drops successful "include" directives, which have already been expanded.
 func (r *reader) add(line Line) {
 	if line.Err == nil && line.Args[0] == "include" {
 		return
@@ -115,7 +114,6 @@ func (r *reader) add(line Line) {
 	r.lines = append(r.lines, line)
 }
 
-// include reads the files matched by an include directive.
 func (r *reader) include(args []string, depth int) error {
 	switch {
 	case len(args) != 1 || args[0] == "":

@@ -31,8 +31,8 @@ func Split(line string) ([]string, error) {
 
 const whitespace = " \t\r\n\v\f"
 
-// nextArg splits off the first argument of a line without leading whitespace. A quoted section may
-// start in the middle of an argument but must extend to its end.
+// nextArg splits off the first argument of a line, which must not start with whitespace. A quoted
+// section may start in the middle of an argument but must extend to the argument's end.
 func nextArg(line string) (arg, rest string, err error) {
 	var b strings.Builder
 	for i := 0; i < len(line); i++ {
@@ -52,8 +52,8 @@ func nextArg(line string) (arg, rest string, err error) {
 	return b.String(), "", nil
 }
 
-// readQuoted appends the unescaped text up to the closing quote to b and returns the number of
-// bytes consumed, including the quote. ok is false if the quote is missing or is followed by
+// readQuoted unescapes the text up to the closing quote and appends it to b. It returns the number
+// of bytes consumed, including the quote. ok is false if the quote is missing or is followed by
 // anything but whitespace.
 func readQuoted(b *strings.Builder, text string, quote byte) (n int, ok bool) {
 	for n < len(text) {

@@ -16,8 +16,8 @@ type Error string
 // Error returns the text without the leading dash.
 func (e Error) Error() string { return string(e) }
 
-// Err converts err to an error reply. It replaces line breaks with spaces, and adds the code ERR
-// unless err has type Error.
+// Err converts err to an error reply. It replaces line breaks with spaces and, unless err has type
+// Error, adds the code ERR.
 func Err(err error) Value {
 	text := err.Error()
 	if _, ok := err.(Error); !ok { //nolint:errorlint // only an unwrapped Error starts with its own code
@@ -184,8 +184,8 @@ func Redact(name []byte) []byte {
 	return append(slices.Clip(name[:end]), '*')
 }
 
-// RedactOption returns arg unchanged if it looks like the name of an option or subcommand, and
-// redacts it otherwise. The result may alias arg.
+// RedactOption redacts arg unless it looks like an option or subcommand name. The result may alias
+// arg.
 func RedactOption(arg []byte) []byte {
 	for _, b := range arg {
 		if letter := b|0x20 >= 'a' && b|0x20 <= 'z'; !letter && b != '-' && b != '_' {
@@ -276,8 +276,8 @@ const (
 	ErrCommitTimeout = Error("INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed")
 	// ErrInternal is the reply to a command that panicked. Its changes have been rolled back.
 	ErrInternal = Error("ERR internal error")
-	// ErrSkipped is the reply to a request that crashed the server and that an operator then
-	// skipped with RAFT SKIP.
+	// ErrSkipped is the reply to a request that an operator skipped with RAFT SKIP because it
+	// crashed the server.
 	ErrSkipped = Error("ERR the request crashed the server and was skipped")
 	// ErrEntryTooBig rejects a command whose log entry would exceed max-entry-bytes.
 	ErrEntryTooBig = Error("ERR command exceeds max-entry-bytes")
@@ -289,7 +289,7 @@ const (
 	ErrMemoryLimit = Error("OOM command not allowed when used memory > 'memory-limit'.")
 	// ErrConfigPatterns rejects a CONFIG GET whose patterns would take too long to match.
 	ErrConfigPatterns = Error("ERR CONFIG GET accepts at most 1024 patterns totaling 16 KiB")
-	// ErrPattern rejects a pattern that is so expensive to match that it would block other clients.
+	// ErrPattern rejects a pattern whose matching would block other clients for too long.
 	ErrPattern = Error("ERR pattern is too expensive to match against names of this length")
 	// ErrWork rejects a command that would block other clients for too long, either alone or
 	// together with the earlier commands in its transaction.
@@ -306,7 +306,7 @@ const (
 	// ErrDeferred rejects pipelined commands because the replies to earlier scripts hold too much
 	// memory. The client's node resubmits the commands once it has started sending those replies.
 	ErrDeferred = Error("ERR replies to earlier commands in the pipeline use too much memory")
-	// ErrMasterDown rejects a read whose result might be stale because this node cannot reach a
-	// quorum. A Redis replica that has lost its master uses the same code.
+	// ErrMasterDown rejects a read because this node cannot reach a quorum, so the result might be
+	// stale. A Redis replica that has lost its master uses the same code.
 	ErrMasterDown = Error("MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry.")
 )

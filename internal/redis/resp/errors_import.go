@@ -23,11 +23,11 @@ const (
 	ErrStandbyNotEmpty = Error("ERR The cluster is not empty, and becoming a standby would replace all its keys. If they are not needed, run FLUSHALL first")
 	ErrAddresses       = Error("ERR Addresses must be a comma-separated list of HOST:PORT")
 	// ErrStandbyDiverged means that the other cluster was promoted while this one was unreachable.
-	ErrStandbyDiverged = Error("ERR The other cluster was promoted while this one was unreachable and may be missing writes. " +
-		"Save them with holdfast export, or drop them with --discard (STANDBY START … DISCARD)")
+	ErrStandbyDiverged = Error("ERR The other cluster was promoted while this one was unreachable, so it may lack some of this cluster's writes. " +
+		"Save those writes with 'holdfast export', or drop them with --discard (STANDBY START … DISCARD)")
 )
 
-// ErrFenceChanged rejects a fence update because the fence has changed since the update was
+// ErrFenceChanged rejects a fence update because the fence was modified after the update was
 // prepared.
 const ErrFenceChanged = Error("ERR The fence was modified concurrently")
 

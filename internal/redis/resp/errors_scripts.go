@@ -39,7 +39,8 @@ const (
 	ErrLibraryPattern    = Error("ERR library name argument was not given")
 )
 
-// Errors about shebang lines, libraries and functions that include a client argument.
+// Templates for errors about shebang lines, libraries and functions. Each includes a client
+// argument.
 const (
 	ScriptEngine          = Template("ERR Unexpected engine in script shebang: %")
 	ScriptFlag            = Template("ERR Unexpected flag in script shebang: %")
@@ -70,9 +71,8 @@ const (
 	ErrScriptCommandWork = Error("ERR Script exceeded the work limit of a single command and was rolled back")
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
-	// ErrScriptThrottled rejects a script that was recently aborted, along with the rest of its
-	// batch. The client's node retries the batch, so a client sees this error only if its
-	// connection is closing.
+	// ErrScriptThrottled rejects a batch that contains a recently aborted script. The client's node
+	// retries the batch, so a client sees this error only if its connection is closing.
 	ErrScriptThrottled = Error("TRYAGAIN Not executed: waiting for a recently aborted script")
 	// ErrScriptDebug is the reply to SCRIPT DEBUG.
 	ErrScriptDebug = Error("ERR SCRIPT DEBUG is not supported because scripts run on every node. Use redis-server to debug scripts.")

@@ -28,8 +28,8 @@ const (
 	ErrNodeCredentials = Error("ERR sentinel-user and sentinel-pass are not supported; nodes authenticate to each other with cluster-secret")
 	// ErrNoSimulation is the reply to SENTINEL SIMULATE-FAILURE.
 	ErrNoSimulation = Error("ERR failure simulation is not supported")
-	// ErrUntrusted is the reply when a remote client attempts a change that affects other clients
-	// and no password is set.
+	// ErrUntrusted is the reply when no password is set and a remote client attempts a change that
+	// would affect other clients.
 	ErrUntrusted = Error("NOPERM this command is restricted to local clients because the Sentinel port has no password; set sentinel-requirepass")
 )
 

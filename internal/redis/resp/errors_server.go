@@ -85,8 +85,8 @@ func Subscribed(name string) Error {
 	return Error("ERR Can't execute '" + name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 }
 
-// SpecialCharacters returns the error for a value that would break the format of CLIENT LIST. what
-// names the attribute.
+// SpecialCharacters returns the error for a value of the named client attribute that would break
+// the CLIENT LIST format.
 func SpecialCharacters(what string) Error {
 	return Error("ERR " + what + " cannot contain spaces, newlines or special characters.")
 }

@@ -14,15 +14,15 @@ const (
 	ErrSwitchOpt       = Error("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
 )
 
-// Tracking errors specific to Holdfast. The limits behind them bound the cost of matching a key
-// against prefixes.
+// Tracking errors specific to Holdfast. They enforce limits that keep the cost of matching a key
+// against prefixes low.
 const (
 	ErrPrefixTooLong   = Error("ERR prefix exceeds the maximum length of 512 bytes")
 	ErrTooManyPrefixes = Error("ERR too many prefixes")
 )
 
-// PrefixOverlap returns the error for two overlapping prefixes. The argument named which describes
-// the other prefix, as "an existing" or "another provided".
+// PrefixOverlap returns the error for two overlapping prefixes. The second argument describes the
+// other prefix and is either "an existing" or "another provided".
 func PrefixOverlap(prefix, which, other string) Error {
 	return Error("ERR Prefix " + quoted([]byte(prefix)) + " overlaps with " + which + " prefix " + quoted([]byte(other)) + ". Prefixes for a single client must not overlap.")
 }

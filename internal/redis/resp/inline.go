@@ -24,7 +24,8 @@ func splitInline(line []byte, emit func(at, size int)) (ok bool) {
 	}
 }
 
-// argDecoder decodes one argument in place. The write offset out never passes the read offset in.
+// argDecoder decodes one argument in place. The write offset (out) never passes the read offset
+// (in).
 type argDecoder struct {
 	line    []byte
 	in, out int
@@ -47,7 +48,7 @@ func (w *argDecoder) read() (ok bool) {
 	return true
 }
 
-// quoted decodes up to the closing quote and skips it.
+// quoted decodes the text up to the closing quote and consumes the quote.
 func (w *argDecoder) quoted(quote byte) (closed bool) {
 	for w.in < len(w.line) {
 		rest := w.line[w.in:]

@@ -24,9 +24,9 @@ type Limits struct {
 	MaxArgs int
 	// MaxQuery is the maximum size of a command, in bytes (client-query-buffer-limit).
 	MaxQuery int
-	// Unauthenticated lowers the limits to 10 arguments of at most 16 KiB, as Redis does before
-	// AUTH. ReadPipeline then returns one command at a time, because an AUTH changes the limits
-	// for the next command.
+	// Unauthenticated lowers the limits to 10 arguments of at most 16 KiB each, as Redis does
+	// before AUTH. ReadPipeline then returns one command at a time, because an AUTH changes the
+	// limits for the next command.
 	Unauthenticated bool
 }
 
@@ -73,9 +73,10 @@ const (
 // command because the buffer may move. MaxQuery ensures that both fields fit in a uint32.
 type span struct{ at, size uint32 }
 
-// Reader reads commands from a connection, both arrays of bulk strings and inline commands. It
-// examines each byte once, no matter how the stream is fragmented. Its memory use depends on the
-// data received, not on the sizes declared in headers. A Reader is not safe for concurrent use.
+// Reader reads commands from a connection. It accepts both arrays of bulk strings and inline
+// commands, and examines each byte once, no matter how the stream is fragmented. Its memory use
+// depends on the data received, not on the sizes declared in headers. A Reader is not safe for
+// concurrent use.
 type Reader struct {
 	src    io.Reader
 	limits Limits
@@ -99,7 +100,7 @@ type Reader struct {
 // sizing adapts a Reader's buffer size to recent traffic.
 type sizing struct {
 	target     int // buffer size that recent reads need
-	smallReads int // consecutive reads that used less than a quarter of target
+	smallReads int // consecutive reads that filled less than a quarter of the target size
 }
 
 // NewReader returns a Reader that reads from src.
@@ -185,8 +186,7 @@ func (r *Reader) parse() {
 	}
 }
 
-// multibulk parses the array header and the arguments of a command. whole is false if more data is
-// needed.
+// multibulk parses a command's array header and arguments. It returns false if more data is needed.
 func (r *Reader) multibulk() (whole bool, err error) {
 	line, err := r.header(ErrProtoMultibulkLine)
 	if line == nil {
@@ -205,7 +205,7 @@ func (r *Reader) multibulk() (whole bool, err error) {
 	return r.arguments()
 }
 
-// arguments parses as many arguments of the current command as have arrived.
+// arguments parses the current command's arguments as far as they have arrived.
 func (r *Reader) arguments() (whole bool, err error) {
 	for r.left > 0 {
 		if r.bulk < 0 {
@@ -246,8 +246,8 @@ func (r *Reader) bulkHeader() (whole bool, err error) {
 }
 
 // lengthError returns the error for a header whose length n is invalid or over the limit. n is 0 if
-// the header is not a number. Before AUTH, Redis uses a separate error for a length that an
-// authenticated client could send, that is, up to authLimit.
+// the header is not a number. Before AUTH, Redis uses a separate error if an authenticated client
+// could have sent the length, that is, if n is at most authLimit.
 func (r *Reader) lengthError(n, authLimit int64, invalid, unauthenticated Error) Error {
 	if r.limits.Unauthenticated && n > 0 && n <= authLimit {
 		return unauthenticated
@@ -316,7 +316,6 @@ func (r *Reader) advance(n int) {
 	r.scanned = r.next
 }
 
-// complete builds a command from the spans and appends it to cmds.
 func (r *Reader) complete() {
 	first := len(r.args)
 	for _, s := range r.spans {
@@ -352,8 +351,8 @@ func (r *Reader) fill() error {
 	return io.ErrNoProgress
 }
 
-// adapt updates the target buffer size so that a whole pipeline just fits. n is the size of the
-// last read, and free is the space that was available for it. Large arguments are ignored because
+// adapt updates the target buffer size so that a whole pipeline just fits. It is given the size of
+// the last read and the space that was available for that read. Large arguments are ignored because
 // they do not predict the size of the next command.
 func (r *Reader) adapt(n, free int) {
 	s := &r.sizing
@@ -394,9 +393,9 @@ func (r *Reader) compact() {
 	r.start, r.end = 0, used
 }
 
-// nextSize returns the new buffer size for a command that has filled the buffer. The size doubles,
-// unless the size needed for the current argument is known and close to double, in which case that
-// size is used.
+// nextSize returns the new buffer size for a command that has filled the buffer. The size normally
+// doubles. If the current argument is known to need roughly that much, nextSize returns the exact
+// size needed instead.
 func (r *Reader) nextSize() int {
 	size := 2 * len(r.buf)
 	need := r.next - r.start + r.bulk + 2
@@ -411,8 +410,8 @@ func (r *Reader) nextSize() int {
 	return size
 }
 
-// release drops the buffer and all references into it. It also drops any slices that are larger
-// than the next buffer needs.
+// release drops the buffer and all references into it. It also drops any bookkeeping slices that
+// are larger than the next buffer needs.
 func (r *Reader) release() {
 	r.buf = nil
 	clear(r.args[:cap(r.args)])

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// chunks is a source that returns data in chunks, cycling through sizes. A size of 0 means all
-// remaining data.
+// chunks is a reader that returns its data in chunks, cycling through the given chunk sizes. A size
+// of 0 means all remaining data.
 type chunks struct {
 	data  []byte
 	sizes []int
@@ -161,7 +161,8 @@ func TestReaderLimitsUnauthenticatedClients(t *testing.T) {
 	}
 }
 
-// A call returns at most 1024 commands. The next call returns the rest without reading.
+// ReadPipeline returns at most 1024 commands. The next call returns the remaining buffered commands
+// without reading from the source.
 func TestReaderReturnsBoundedPipelines(t *testing.T) {
 	const sent = 3000
 	src := &chunks{data: []byte(strings.Repeat(wire("PING"), sent)), sizes: []int{0}}
@@ -186,7 +187,7 @@ func TestReaderReturnsBoundedPipelines(t *testing.T) {
 	}
 }
 
-// A declared argument size allocates no memory until the data arrives.
+// The reader allocates no memory for a declared argument size until the data arrives.
 func TestReaderDoesNotPreallocateDeclaredSizes(t *testing.T) {
 	for _, stream := range []string{
 		"*1048576\r\n$536870912\r\nabc",
@@ -204,7 +205,6 @@ func TestReaderDoesNotPreallocateDeclaredSizes(t *testing.T) {
 	}
 }
 
-// allocated returns the number of bytes that run allocates.
 func allocated(run func()) uint64 {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -213,8 +213,8 @@ func allocated(run func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// Parsing takes linear time even if a command arrives byte by byte, and allocates a small multiple
-// of the command's size. Quadratic behavior would make the test time out.
+// Even if a command arrives byte by byte, parsing takes linear time and allocates only a small
+// multiple of the command's size. Quadratic behavior would make the test time out.
 func TestReaderWorkIsLinear(t *testing.T) {
 	args := slices.Repeat([]string{"x"}, 200_000)
 	value := strings.Repeat("v", 16<<20)
@@ -262,7 +262,6 @@ func TestReaderShrinks(t *testing.T) {
 	}
 }
 
-// heap returns the live heap size in bytes.
 func heap() uint64 {
 	runtime.GC()
 	runtime.GC()
@@ -330,7 +329,6 @@ func TestReaderProtocolErrorIsPermanent(t *testing.T) {
 	}
 }
 
-// The reader returns io.ErrNoProgress if the source keeps returning no data.
 func TestReaderGivesUpOnEmptyReads(t *testing.T) {
 	r := resp.NewReader(emptySource{}, small())
 	if _, err := r.ReadPipeline(); !errors.Is(err, io.ErrNoProgress) {

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/decimal"
 )
 
-// ReadReply reads one RESP2 reply, of kind KindSimple, KindError, KindInt, KindBulk, KindNull,
-// KindNullArray or KindArray. limit is the maximum memory for the reply, in bytes. The error is
+// ReadReply reads one RESP2 reply, using at most limit bytes of memory. The reply's kind is
+// KindSimple, KindError, KindInt, KindBulk, KindNull, KindNullArray or KindArray. The error is
 // ErrMalformed or a read error from r.
 func ReadReply(r *bufio.Reader, limit int) (Value, error) {
 	p := replyReader{src: r, left: limit}
@@ -31,7 +31,6 @@ func AppendBulk[T ~[]byte | ~string](dst []byte, b T) []byte {
 	return redcon.AppendBulk(dst, []byte(b)) // the compiler avoids the copy if b is a string
 }
 
-// replyReader reads one reply within a size limit.
 type replyReader struct {
 	src  *bufio.Reader
 	left int // remaining budget in bytes

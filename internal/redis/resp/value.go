@@ -49,10 +49,10 @@ type Value struct {
 	elems *elements // elements of the aggregate kinds
 }
 
-// elements holds the elements of an aggregate reply. In maps and pairs, keys and values alternate.
+// elements holds an aggregate reply's elements. In maps and pairs, keys and values alternate.
 type elements struct {
 	list []Value
-	// lazy, if not nil, generates the n elements in place of list.
+	// lazy, if not nil, generates the n elements, and the list field is unused.
 	lazy iter.Seq[Value]
 	n    int
 }
@@ -83,9 +83,9 @@ func (v Value) Memory() int64 {
 	}
 }
 
-// Size returns the total length of all strings in the reply, plus overhead for the reply and for
-// each nested element. Shared elements are counted each time they occur. Counting stops once the
-// size exceeds limit.
+// Size returns the total length of all strings in the reply, plus the given overhead for the reply
+// itself and for each nested element. Shared elements are counted each time they occur. Counting
+// stops once the size exceeds limit.
 func (v Value) Size(overhead, limit int64) int64 {
 	size := overhead + int64(len(v.str))
 	if v.Len() == 0 {

@@ -153,7 +153,7 @@ func FuzzDoubleRoundTrip(f *testing.F) {
 	})
 }
 
-// Malformed and incomplete replies return different errors.
+// The decoder returns different errors for malformed and incomplete replies.
 func TestDecodeRejectsInvalidInput(t *testing.T) {
 	tests := []struct {
 		text string

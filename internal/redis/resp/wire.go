@@ -76,7 +76,7 @@ func ParseWire(b []byte) (v Value, n int, err error) {
 	return v, len(b) - len(w.b), nil
 }
 
-// wireReader decodes values from b. The first malformed value sets bad permanently.
+// wireReader decodes values from b. The first malformed value permanently marks the reader as bad.
 type wireReader struct {
 	b   []byte
 	bad bool

@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// wireValues returns values of every kind.
 func wireValues() []resp.Value {
 	return []resp.Value{
 		resp.None, resp.Null, resp.NullArray, resp.OK, resp.Empty,
@@ -27,7 +26,8 @@ func wireValues() []resp.Value {
 	}
 }
 
-// A forwarded value encodes identically in both protocol versions, and WireSize predicts its size.
+// In both protocol versions, a forwarded value has the same encoding as the original. WireSize
+// predicts the size of the wire format.
 func TestWirePreservesKinds(t *testing.T) {
 	for _, v := range wireValues() {
 		wire := v.AppendWire([]byte("before"))[len("before"):]

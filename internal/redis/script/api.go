@@ -14,7 +14,7 @@ func SHA1[T ~string | ~[]byte](text T) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Levels of redis.log.
+// Log levels accepted by redis.log.
 const (
 	logDebug = iota
 	logVerbose
@@ -22,7 +22,7 @@ const (
 	logWarning
 )
 
-// Flags of redis.set_repl.
+// Flags accepted by redis.set_repl.
 const (
 	replNone    = 0
 	replAOF     = 1
@@ -183,8 +183,8 @@ func (r *runner) sha1hex(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return r.state.Return(r.state.NewString(SHA1(text))), nil
 }
 
-// log implements redis.log. It only validates its arguments, because the message may contain keys
-// and values, and every node would log it again on each restart.
+// log implements redis.log. It validates its arguments but logs nothing, because the message may
+// contain keys and values, and every node would log it again on each restart.
 func (r *runner) log(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) < 2 {
 		return nil, r.raise("redis.log() requires two arguments or more.")
@@ -212,8 +212,8 @@ func (r *runner) setResp(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return nil, nil
 }
 
-// setRepl implements redis.set_repl. It only validates its argument, because every node runs the
-// whole script.
+// setRepl implements redis.set_repl. It validates its argument but has no effect, because every
+// node runs the whole script.
 func (r *runner) setRepl(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	if len(args) != 1 {
 		return nil, r.raise("redis.set_repl() requires two arguments.")

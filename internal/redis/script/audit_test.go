@@ -19,7 +19,7 @@ var auditValues = []string{
 	`S`, `DIGITS`, `LINES`, `FORMAT`, `JSON`, `PACKED`, `T`, `{S, S, S, S}`, `{[S] = S}`, `coroutine.create(function(...) return ... end)`,
 }
 
-// auditThirdValues are the expressions for a third argument.
+// auditThirdValues are the expressions that the audit passes as the third argument.
 var auditThirdValues = []string{`1`, `S`, `function(...) return S end`}
 
 // auditPrelude defines the variables used in auditValues.
@@ -76,7 +76,7 @@ func newBuiltinAudit() *builtinAudit {
 	return a
 }
 
-// call evaluates the expressions, calls f with the results, and converts what it returns to a
+// call evaluates the expressions, passes the results to f, and converts f's return value to a
 // reply.
 func (a *builtinAudit) call(t *testing.T, f lua.Value, expressions []string) (cost testkit.Cost, work int64, failure string) {
 	t.Helper()
@@ -113,8 +113,9 @@ func (a *builtinAudit) call(t *testing.T, f lua.Value, expressions []string) (co
 	return cost, work, failure
 }
 
-// explore calls try with every list of up to three arguments. try returns the builtin's error
-// message. If the builtin rejects the last argument of a list, explore does not extend that list.
+// explore calls the given function with every list of up to three arguments. The function returns
+// the builtin's error message. If the builtin rejects the last argument of a list, explore does not
+// extend that list.
 func explore(args []string, try func(args []string) string) {
 	if strings.Contains(try(args), fmt.Sprintf("bad argument #%d ", len(args))) || len(args) == 3 {
 		return
@@ -128,8 +129,8 @@ func explore(args []string, try func(args []string) string) {
 	}
 }
 
-// P7: no Lua builtin uses much more memory or CPU time than it is charged for. With -short the test
-// checks only allocated bytes. Otherwise it also checks CPU time.
+// P7: no Lua builtin uses much more memory or CPU time than it is charged for. Short runs check
+// only allocated bytes, not CPU time.
 func TestCostAudit(t *testing.T) {
 	a := newBuiltinAudit()
 	all := builtins(a.runner.globals, "")

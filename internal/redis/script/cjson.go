@@ -16,7 +16,7 @@ type jsonSettings struct {
 	sparseSafe    int // arrays up to this length are never excessively sparse
 	encodeDepth   int
 	decodeDepth   int
-	encodeInvalid int // how to encode NaN and infinities; one of the constants below
+	encodeInvalid int // how to encode NaN and infinities; one of the invalid* constants
 	decodeInvalid int // 1 accepts non-JSON numbers such as 0x10 and nan
 	digits        int // number precision
 	keepBuffer    int // stored for compatibility, but has no effect
@@ -70,8 +70,8 @@ func intSetter(setting *int, low, high int) lua.Builtin {
 	}
 }
 
-// enumSetter is like intSetter for a setting that accepts "off", "on" and any additional values in
-// more.
+// enumSetter is like intSetter for a setting that accepts "off", "on" and the given additional
+// values.
 func enumSetter(setting *int, more ...string) lua.Builtin {
 	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		a := jsonArguments(s, args, 1)
@@ -102,7 +102,7 @@ func jsonArguments(s *lua.State, args []lua.Value, limit int) lua.Arguments {
 	return a
 }
 
-// setIntOption stores argument i in setting, unless the argument is nil.
+// setIntOption stores argument i in *setting unless the argument is nil.
 func setIntOption(a *lua.Arguments, i int, setting *int, low, high int) {
 	if a.Get(i).IsNil() {
 		return
@@ -117,8 +117,8 @@ func setIntOption(a *lua.Arguments, i int, setting *int, low, high int) {
 	}
 }
 
-// setEnumOption stores argument i in setting, unless the argument is nil. It accepts a boolean,
-// "off", "on" or any additional value in more.
+// setEnumOption stores argument i in *setting unless the argument is nil. It accepts a boolean,
+// "off", "on" or one of the given additional values.
 func setEnumOption(a *lua.Arguments, i int, setting *int, more ...string) {
 	v := a.Get(i)
 	if v.IsNil() || a.Err != nil {
@@ -208,7 +208,6 @@ func (e *jsonEncoder) string(text string) {
 	e.Add(`"`)
 }
 
-// jsonEscape returns the escape sequence for c, or "" if c needs none.
 func jsonEscape(c byte) string {
 	const hex = "0123456789abcdef"
 	switch c {

@@ -49,7 +49,6 @@ func (d *jsonDecoder) expected(what string) {
 	}
 }
 
-// value parses the value that starts at the current token.
 func (d *jsonDecoder) value() lua.Value {
 	switch d.token.kind {
 	case jsonString, jsonNumber, jsonBoolean, jsonNull:
@@ -111,7 +110,8 @@ func (d *jsonDecoder) array() lua.Value {
 	return d.ascend(t, 2)
 }
 
-// more consumes the comma or closing token after an element and reports whether another follows.
+// more consumes the comma or closing token after an element and reports whether another element
+// follows.
 func (d *jsonDecoder) more(expected string, end jsonKind) bool {
 	d.next()
 	if d.token.kind != end && d.token.kind != jsonComma {
@@ -228,7 +228,8 @@ func (d *jsonDecoder) string() {
 
 func (d *jsonDecoder) setErrorToken(at int, what jsonKind) { d.token = jsonToken{kind: what, at: at} }
 
-// jsonUnescape decodes the escape sequence after a backslash. length is 0 if it is invalid.
+// jsonUnescape decodes the escape sequence after a backslash. It returns a length of 0 if the
+// sequence is invalid.
 func jsonUnescape(text string) (unescaped string, length int) {
 	const letters, codes = `"\/btnfr`, "\"\\/\b\t\n\f\r"
 	if text == "" {

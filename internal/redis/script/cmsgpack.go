@@ -70,7 +70,7 @@ func (p *packer) value(v lua.Value, depth int) {
 
 const (
 	convertWork = 60 // cost of converting one value
-	entryWork   = 5  // cost per entry of classifying a table as an array or a map
+	entryWork   = 5  // cost, per table entry, of deciding whether the table is an array or a map
 )
 
 func (p *packer) string(text string) {
@@ -154,8 +154,8 @@ func (p *packer) table(t *lua.Table, depth int) {
 	}
 }
 
-// header appends an array or map header. short is the type code for up to 15 entries. The code for
-// a 16-bit length is long, and the code for a 32-bit length is long+1.
+// header appends an array or map header. It uses the short type code for up to 15 entries, the long
+// code for a 16-bit length, and the long code plus 1 for a 32-bit length.
 func (p *packer) header(short, long byte, entries int) {
 	switch {
 	case entries <= 15:
@@ -183,9 +183,9 @@ func msgpackUnpackLimit(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return unpackStream(s, &a, limit, a.IntegerOr(3, 0))
 }
 
-// unpackStream decodes up to limit values from the first argument, starting at offset. The values
-// are preceded by the next offset, or -1 at the end of the input. If limit and offset are both 0,
-// it returns all values and no offset.
+// unpackStream decodes up to limit values from the first argument, starting at the given offset. It
+// returns the next offset (-1 at the end of the input), followed by the values. If limit and offset
+// are both 0, it returns all values and no offset.
 func unpackStream(s *lua.State, a *lua.Arguments, limit, offset int) ([]lua.Value, error) {
 	data := a.String(1)
 	switch {
@@ -223,7 +223,7 @@ func unpackStream(s *lua.State, a *lua.Arguments, limit, offset int) ([]lua.Valu
 type msgpackReader struct {
 	state *lua.State
 	data  string // remaining input
-	slots int    // values not yet stored in a table; limits nesting
+	slots int    // number of values not yet stored in a table; limits nesting
 	err   error
 }
 

@@ -18,14 +18,15 @@ type Host interface {
 	Random64() uint64
 }
 
-// Budget tracks a script's remaining work and memory. The script's commands are charged to it too.
+// Budget tracks a script's remaining work and memory. Commands that the script calls are charged to
+// the same budget.
 type Budget interface {
 	// Spend charges work in nominal nanoseconds.
 	Spend(work int64)
-	// Left returns the remaining work. The script is aborted when it is negative.
+	// Left returns the remaining work. The script is aborted once the result is negative.
 	Left() int64
-	// MemoryLeft returns the memory limit minus the bytes that the script's commands hold. The
-	// engine subtracts the memory of the script's values itself.
+	// MemoryLeft returns the memory limit minus the bytes held by the script's commands. It does
+	// not account for the script's Lua values, which the engine counts separately.
 	MemoryLeft() int64
 }
 
@@ -39,7 +40,7 @@ var (
 // never affect a script's result.
 type Engine struct {
 	version   string
-	idle      sync.Pool // pool of idle *runner values
+	idle      sync.Pool // holds *runner values
 	scripts   cache[*Script]
 	libraries cache[*Library]
 }
@@ -58,8 +59,8 @@ func (e *Engine) Compile(name, text string) (*Script, error) {
 }
 
 // Library compiles a function library. The error can be sent to the client as is. If the library's
-// code ran and failed, the library is returned along with the error, so that the caller can charge
-// for its Work.
+// code ran and failed, the library is returned along with the error, so that the caller can still
+// charge for Library.Work.
 func (e *Engine) Library(code string) (*Library, error) {
 	return e.libraries.get(code, func() (*Library, error) { return e.compileLibrary(code) })
 }
@@ -72,8 +73,8 @@ type cache[T interface{ Size() int }] struct {
 }
 
 // maxCacheBytes limits the size of a cache. A full cache is cleared, and scripts are recompiled on
-// demand. This is rare, because the cache can hold all the scripts that a cluster can store unless
-// their code is unusually dense.
+// demand. This is rare: unless their code is unusually dense, all the scripts that a cluster can
+// store fit into the cache.
 const maxCacheBytes = 32 << 20
 
 func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {

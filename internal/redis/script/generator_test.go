@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// function describes a library function. Each letter in arguments is the kind of one argument; see
-// generator.argument.
+// function describes a library function. Each letter in the arguments field selects the kind of one
+// argument; see generator.argument.
 type function struct{ name, arguments string }
 
 var functions = []function{
@@ -139,7 +139,6 @@ type generator struct{ *rand.Rand }
 
 func pick[T any](s generator, list ...T) T { return list[s.IntN(len(list))] }
 
-// call returns a random library call.
 func (s generator) call() string {
 	f := functions[s.IntN(len(functions))]
 	if f.name == "#" {
@@ -219,7 +218,6 @@ func (s generator) argument(kind byte) string {
 	return s.value(0)
 }
 
-// value returns a random value of any type.
 func (s generator) value(depth int) string {
 	switch s.IntN(9) {
 	case 0:
@@ -335,7 +333,6 @@ func (s generator) format() string {
 	return quote(format) + args
 }
 
-// structFormat returns a random format string for the struct library.
 func (s generator) structFormat() string {
 	var b strings.Builder
 	for range 1 + s.IntN(5) {
@@ -389,7 +386,6 @@ func (s generator) json(depth int) string {
 	return "{" + strings.Join(list, ",") + "}" + space
 }
 
-// quote returns text as a Lua string literal.
 func quote(text string) string {
 	var b strings.Builder
 	b.WriteByte('"')

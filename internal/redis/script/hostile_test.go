@@ -111,8 +111,8 @@ var hostile = map[string]string{
 	"json of numbers":  `local s = '[' .. ('1e-300,'):rep(1e4) .. '1]' while true do cjson.decode(s) end`,
 }
 
-// Library calls are aborted when the script's budget is exhausted, and use at most a small multiple
-// of the budget in CPU time and memory.
+// Library calls are aborted when the script's budget is exhausted. Their CPU time and memory use
+// stay within a small multiple of the budget.
 func TestLibrariesStayWithinBudget(t *testing.T) {
 	const work = 5_000_000     // about 5 ms
 	const maxNanosPerUnit = 40 // allows for a busy machine; 0.5 to 3 is typical

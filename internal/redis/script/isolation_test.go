@@ -24,8 +24,8 @@ look('', 'strings')
 look(_G, '_G')
 return table.concat(found, ', ')`
 
-// No mutable state outlives a script or function, because the next script may belong to another
-// user, and other nodes may run it in a different interpreter.
+// No mutable state may outlive a script or function, because the next script may belong to another
+// user, and other nodes may run that script in a different interpreter.
 func TestNoMutableStateOutlivesScript(t *testing.T) {
 	engine := script.New(testkit.OracleVersion)
 	if found := evaluate(t, engine, "return {(function() "+findMutableTables+" end)()}"); len(found) != 1 || found[0] != "" {

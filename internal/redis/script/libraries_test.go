@@ -21,8 +21,8 @@ var (
 	scripts = flag.Int("scripts", 200, "number of scripts to generate, with 100 calls each")
 )
 
-// prelude starts every script. It defines helpers and resets the settings that Redis preserves
-// between scripts.
+// prelude is prepended to every script. It defines helpers and resets the settings that Redis
+// preserves between scripts.
 const prelude = `
 local function text(v, depth)
   local kind = type(v)
@@ -131,7 +131,7 @@ func almostEqual(a, b string) bool {
 	return err1 == nil && err2 == nil && math.Abs(x-y) <= math.Abs(x)*0x1p-50
 }
 
-// host returns the same reply for every command.
+// host is a script.Host that returns the same reply for every command.
 type host struct {
 	left  int64
 	reply resp.Value

@@ -47,7 +47,6 @@ func (l *Library) Find(name string) *Function {
 	return nil
 }
 
-// registry collects the functions that a library registers.
 type registry struct {
 	functions []Function
 	bodies    map[string]lua.Value // keyed by function name
@@ -96,8 +95,9 @@ func isValidName(text string) bool {
 	return text != ""
 }
 
-// Limits on a library's top-level code, which registers its functions. They are not configurable,
-// because a library that was accepted once must compile on every node at any later time.
+// Limits on a library's top-level code, which registers the library's functions. The limits are not
+// configurable, because a library that was accepted once must compile on every node at any later
+// time.
 const (
 	maxLibraryWork  = 50_000_000 // nominal nanoseconds
 	maxLibraryBytes = 8 << 20
@@ -178,7 +178,6 @@ func (e *Engine) Call(h Host, l *Library, f *Function, keys, args [][]byte) (res
 	return reply, err
 }
 
-// registerFunction implements redis.register_function.
 func (r *runner) registerFunction(_ *lua.State, args []lua.Value) ([]lua.Value, error) {
 	f, body, errMsg := r.parseRegistration(args)
 	switch {

@@ -51,8 +51,8 @@ func runWithMemoryLimit(t *testing.T, e *script.Engine, code string) (h *probing
 	return h, h.peak - before, err
 }
 
-// P7: no matter how a script holds on to memory, it is aborted near the limit, and at the same
-// point in every run.
+// P7: no matter how a script holds on to memory, it is aborted near the limit. The abort happens at
+// the same point in every run.
 func TestScriptsCannotExceedTheMemoryLimit(t *testing.T) {
 	testkit.SkipIfRace(t)
 	const each = `for i = 1, 100 do `
@@ -94,7 +94,7 @@ func TestScriptsCannotExceedTheMemoryLimit(t *testing.T) {
 			}
 			second, _, _ := runWithMemoryLimit(t, script.New(testkit.OracleVersion), code)
 			if first.left != second.left {
-				t.Errorf("a reused interpreter has %d work left, a new one %d", first.left, second.left)
+				t.Errorf("a reused interpreter has %d work left, but a new one has %d", first.left, second.left)
 			}
 		})
 	}

@@ -89,7 +89,6 @@ func (r *runner) mapTable(v resp.Value) *lua.Table {
 	return t
 }
 
-// pairsTable converts v to an array of two-element arrays.
 func (r *runner) pairsTable(v resp.Value) lua.Value {
 	t := r.newArray(v.Len() / 2)
 	i := 0
@@ -117,7 +116,7 @@ func (r *runner) arrayTable(v resp.Value) lua.Value {
 
 // newArray returns a table for n elements. As in Redis, the array part is sized as if the elements
 // had been appended one at a time, because the length of an array with holes depends on that size.
-// A RESP3 reply may already contain holes, so its table starts empty.
+// A RESP3 reply may itself contain nil elements, so in RESP3 the table starts empty.
 func (r *runner) newArray(n int) *lua.Table {
 	switch {
 	case r.proto == 3:
@@ -146,7 +145,7 @@ func (r *runner) fieldTable(name string, v lua.Value) lua.Value {
 }
 
 // maxDepth limits the nesting of tables that a script returns. A transaction adds one level, and
-// the reply must still be within the limit for forwarding between nodes.
+// the reply must still be within the depth limit for forwarding between nodes.
 const maxDepth = resp.MaxDepth - 2
 
 // Costs of converting a script's result to a reply.
@@ -224,7 +223,7 @@ func (r *runner) tableReply(t *lua.Table, depth int) resp.Value {
 	return resp.Array(list...)
 }
 
-// entries converts the keys of t, interleaved with their values if values is true.
+// entries converts t's keys to replies. If values is true, each key is followed by its value.
 func (r *runner) entries(t *lua.Table, depth int, values bool) (list []resp.Value) {
 	for key, value := range t.All() {
 		if list = append(list, r.toReply(key, depth+1)); values {
@@ -235,7 +234,7 @@ func (r *runner) entries(t *lua.Table, depth int, values bool) (list []resp.Valu
 }
 
 // oneLine replaces the line breaks in text with spaces, because a line break would end the reply.
-// It charges for both this copy and the copy in the reply.
+// It charges for two copies: the returned string and the one in the reply.
 func (r *runner) oneLine(text string) string {
 	r.state.Allocate(2 * int64(len(text)))
 	return lineBreaks.Replace(text)

@@ -9,7 +9,7 @@ import (
 )
 
 // runner is an interpreter with its libraries. It runs one script at a time, and no script can
-// modify state that the next one sees.
+// modify any state that later scripts see.
 type runner struct {
 	engine         *Engine
 	state          *lua.State
@@ -38,11 +38,11 @@ func newRunner(e *Engine) *runner {
 	return r
 }
 
-// maxRetainedArgBytes is the largest argument buffer that is reused between commands.
+// maxRetainedArgBytes is the size of the largest argument buffer that is reused between commands.
 const maxRetainedArgBytes = 64 << 10
 
-// run calls fn within the limits of h and then returns r to the pool. The error is ErrWork or
-// ErrMemory. If the host panics, r is in an unknown state and is discarded.
+// run calls fn within h's limits and then returns r to the pool. The error is ErrWork or ErrMemory.
+// If the host panics, r is in an unknown state and is discarded.
 func (r *runner) run(h Host, fn func()) error {
 	r.host, r.proto, r.syncedWork, r.memoryLeft = h, 2, h.Left(), h.MemoryLeft()
 	r.state.Begin(r.syncedWork, r.memoryLeft)
@@ -54,7 +54,6 @@ func (r *runner) run(h Host, fn func()) error {
 	return err
 }
 
-// result converts the outcome of a script to its reply.
 func (r *runner) result(results []lua.Value, err error, name string) resp.Value {
 	if raised, ok := errors.AsType[*lua.Error](err); ok {
 		return r.uncaughtReply(raised, name)
@@ -65,7 +64,7 @@ func (r *runner) result(results []lua.Value, err error, name string) resp.Value 
 	return r.toReply(results[0], 0)
 }
 
-// release drops all references to the values of the run.
+// release drops all references to the run's values and returns r to the pool.
 func (r *runner) release() {
 	r.host, r.registry = nil, registry{}
 	r.globals.Replace("KEYS", lua.Bool(false))

@@ -60,7 +60,6 @@ const (
 	functionSource = "@user_function"
 )
 
-// compile compiles a script. The error can be sent to the client as is.
 func compile(name, text string) (*Script, error) {
 	flags, code, err := cutShebang(text)
 	if err != nil {

@@ -228,7 +228,6 @@ func structUnpack(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 	return append(u.values, lua.Number(float64(u.at+1))), nil
 }
 
-// unpacker reads values from data.
 type unpacker struct {
 	*structFormat
 	data   string
@@ -278,7 +277,8 @@ func (u *unpacker) value(option byte, size int) int {
 	return size
 }
 
-// countedString implements "c0": it replaces the previous value with a string of that length.
+// countedString implements the "c0" option. It uses the previously decoded value as a length and
+// replaces that value with a string of this length.
 func (u *unpacker) countedString() int {
 	last := len(u.values) - 1
 	if last >= 0 {
@@ -303,7 +303,7 @@ func decodeInteger(bytes []byte, signed bool) float64 {
 	if !signed {
 		return float64(n)
 	}
-	// The modulo matches C for integers wider than 8 bytes.
+	// The shift count is taken modulo 64 to match C's behavior for integers wider than 8 bytes.
 	sign := uint64(math.MaxUint64) << (uint(len(bytes)*8-1) % 64)
 	if n&sign != 0 {
 		n |= sign

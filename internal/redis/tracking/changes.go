@@ -10,13 +10,14 @@ import (
 // messages contain only key names.
 type Change struct {
 	Key string
-	// Origin is the connection that modified the key, or 0 if the key expired or the connection is
-	// not on this server.
+	// Origin is the ID of the connection that modified the key. It is 0 if the key expired or the
+	// connection is not on this server.
 	Origin int64
 }
 
-// Changed sends invalidations to the readers of the keys and to broadcast clients with a matching
-// prefix. Call it after the changes are applied, in order, from one goroutine at a time.
+// Changed sends invalidations to the keys' readers and to broadcast clients with a matching prefix.
+// It must be called after the changes are applied, in the order of the changes, and from one
+// goroutine at a time.
 func (t *Table) Changed(changes []Change) {
 	var over overflows
 	t.mu.Lock()
@@ -30,7 +31,7 @@ func (t *Table) Changed(changes []Change) {
 	over.notify()
 }
 
-// Stale sends an invalidation for the keys to connection id. It is used for replies that were
+// Stale sends invalidations for the keys to the given connection. It is used for replies that were
 // computed before the connection enabled tracking.
 func (t *Table) Stale(id int64, keys []string) {
 	var over overflows
@@ -57,8 +58,8 @@ func (t *Table) Flushed() {
 }
 
 // invalidateLocked removes a key from the table and notifies its readers. A NoLoop connection that
-// made the change is not notified. It remains a reader, because it caches the value it wrote and
-// must be notified of the next change.
+// made the change is not notified. That connection remains a reader, because it caches the value it
+// wrote and must be notified of the next change.
 func (t *Table) invalidateLocked(key string, origin int64, over *overflows) {
 	r := t.mu.keys[key]
 	if r == nil {
@@ -137,7 +138,7 @@ func coalesce(changes []Change) []Change {
 	return kept
 }
 
-// changedByOthers returns the keys that were not changed by connection id alone.
+// changedByOthers returns the changed keys, except those that only the given connection changed.
 func changedByOthers(changes []Change, id int64) (keys []string) {
 	for i := range changes {
 		if changes[i].Origin != id {

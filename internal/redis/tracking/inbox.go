@@ -8,8 +8,8 @@ type Message struct {
 	Keys []string
 	// All is set if the message invalidates every key.
 	All bool
-	// Lost is the ID of the redirect target if a message was lost because that target had
-	// disconnected. Otherwise it is 0.
+	// Lost is the ID of the redirect target if a message could not be delivered because that target
+	// had disconnected. Otherwise it is 0.
 	Lost int64
 	// Redirected is set if the message concerns another connection's reads.
 	Redirected bool
@@ -17,7 +17,6 @@ type Message struct {
 	bytes int64 // memory used by Keys
 }
 
-// newMessage returns an invalidation message for keys.
 func newMessage(keys []string) Message {
 	const perKey = 16
 	m := Message{Keys: keys}
@@ -33,7 +32,7 @@ func (m *Message) cost() int64 {
 	return overhead + m.bytes
 }
 
-// maxReusedQueue is the capacity, in messages, of the largest queue that is reused.
+// maxReusedQueue is the largest queue capacity, in messages, that is kept for reuse.
 const maxReusedQueue = 1024
 
 // Inbox is a connection's queue of invalidation messages. It is safe for concurrent use, but only
@@ -50,9 +49,9 @@ type Inbox struct {
 	closed bool
 }
 
-// Open returns the inbox of connection id, creating it if necessary; opened reports whether it was
-// created. If the queue exceeds the limits, the table closes the inbox and calls overflow once.
-// overflow must not block, because any goroutine that changes a key may call it.
+// Open returns the given connection's inbox, creating it if necessary, and reports whether it was
+// created. If the queue exceeds the limits, the table closes the inbox and calls the overflow
+// callback once. The callback must not block, because any goroutine that changes a key may call it.
 func (t *Table) Open(id int64, overflow func()) (in *Inbox, opened bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -64,7 +63,7 @@ func (t *Table) Open(id int64, overflow func()) (in *Inbox, opened bool) {
 	return in, true
 }
 
-// Remove disables tracking for connection id and closes its inbox. It is idempotent.
+// Remove disables tracking for the given connection and closes its inbox. It is idempotent.
 func (t *Table) Remove(id int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,8 +77,8 @@ func (t *Table) Remove(id int64) {
 // closed when the inbox is closed.
 func (in *Inbox) Ready() <-chan struct{} { return in.ready }
 
-// Take removes and returns all queued messages, in order. To reuse memory, the caller may pass the
-// previous result as spare and must then stop using it. spare may be nil.
+// Take removes and returns all queued messages, in order. To reuse memory, the caller may pass in
+// the previous result and must then stop using that slice. The argument may be nil.
 func (in *Inbox) Take(spare []Message) []Message {
 	clear(spare)
 	if cap(spare) > maxReusedQueue {

@@ -23,16 +23,17 @@ import (
 type Limits struct {
 	Keys       int   // maximum number of keys in the table
 	QueueBytes int64 // maximum size of each connection's queue
-	// TotalBytes limits all queues and prefixes combined. Once it is reached, any connection that
-	// grows beyond Reserve is closed.
+	// TotalBytes limits the combined size of all queues and prefixes. Once it is reached, any
+	// connection that grows beyond Reserve is closed.
 	TotalBytes int64
 }
 
-// Reserve is the memory that each connection may always use for its queue and prefixes, in bytes.
+// Reserve is the number of bytes that each connection may use for its queue and prefixes,
+// regardless of Limits.TotalBytes.
 const Reserve = 16 << 10
 
-// MaxTableBytes limits the memory of the table. Limiting the number of keys is not enough, because
-// names may be long and a key may have many readers. The overheads are estimates in bytes.
+// MaxTableBytes limits the table's memory use. Limiting the number of keys is not enough, because
+// names may be long and a key may have many readers. The overhead constants are estimates in bytes.
 const (
 	MaxTableBytes     = 256 << 20
 	keyOverhead       = 100
@@ -43,7 +44,7 @@ const (
 	prefixBytes       = 200 // memory of a prefix, excluding its name
 )
 
-// Table holds the tracking state of all connections of a server. It is safe for concurrent use.
+// Table holds the tracking state for all of a server's connections. It is safe for concurrent use.
 type Table struct {
 	active atomic.Int64 // number of tracking connections
 
@@ -72,12 +73,12 @@ type tracked struct {
 	id      int64
 	options Options
 	broken  bool  // the redirect target is gone
-	bytes   int64 // memory used by its prefixes
+	bytes   int64 // memory used by the connection's prefixes
 }
 
 // Options holds a connection's CLIENT TRACKING options.
 type Options struct {
-	// Redirect is the connection that receives the messages instead, or 0.
+	// Redirect is the ID of another connection that receives this connection's messages, or 0.
 	Redirect int64
 	// Broadcast enables invalidations for all keys that start with one of Prefixes, whether or not
 	// the connection has read them.
@@ -118,8 +119,8 @@ func (t *Table) SetLimits(limits Limits) {
 // skip Changed. It costs one atomic load.
 func (t *Table) Watching() bool { return t.active.Load() > 0 }
 
-// Track enables tracking for connection id or updates its options. The connection's inbox must be
-// open. Track closes the inbox if the prefixes exceed Limits.TotalBytes.
+// Track enables tracking for the given connection or updates its options. The connection's inbox
+// must be open. Track closes the inbox if the prefixes exceed Limits.TotalBytes.
 func (t *Table) Track(id int64, o Options) {
 	var over overflows
 	t.mu.Lock()
@@ -168,8 +169,8 @@ func (t *Table) overTotalLocked(in *Inbox, more int64) bool {
 	return limit > 0 && t.mu.total+more > limit && own > Reserve
 }
 
-// Untrack disables tracking for connection id. The keys it has read stay in the table until they
-// change or the last connection disables tracking.
+// Untrack disables tracking for the given connection. The keys it has read stay in the table until
+// they change or the last connection disables tracking.
 func (t *Table) Untrack(id int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -197,8 +198,8 @@ func (t *Table) clearLocked() {
 	t.mu.items, t.mu.bytes = 0, 0
 }
 
-// Tracking returns the options of connection id. broken reports whether a redirected message was
-// lost, and ok whether tracking is enabled.
+// Tracking returns the given connection's options. It also reports whether a redirected message was
+// lost (broken) and whether tracking is enabled (ok).
 func (t *Table) Tracking(id int64) (o Options, broken, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -211,7 +212,7 @@ func (t *Table) Tracking(id int64) (o Options, broken, ok bool) {
 	return o, c.broken, true
 }
 
-// Read records that connection id is about to read the keys. The table copies their names.
+// Read records that the given connection is about to read the keys. The table copies the key names.
 func (t *Table) Read(id int64, keys [][]byte) {
 	var over overflows
 	t.mu.Lock()
@@ -275,7 +276,6 @@ func (t *Table) overLimitLocked() bool {
 	return l.Keys > 0 && len(t.mu.keys) > l.Keys || t.mu.bytes > MaxTableBytes
 }
 
-// add inserts id and reports whether it was absent.
 func (r *readers) add(id int64) bool {
 	switch {
 	case r.has(id):

@@ -61,8 +61,9 @@ func (b *fixture) change(origin int64, keys ...string) {
 	b.Changed(changes)
 }
 
-// received formats the messages for connection id since the last call: keys joined by +, * for all
-// keys, and !id for a broken redirection. Redirected messages are prefixed with >.
+// received formats the messages that a connection has received since the last call. Keys are joined
+// by "+", "*" stands for all keys, and "!id" for a broken redirection. Redirected messages are
+// prefixed with ">".
 func (b *fixture) received(id int64) string {
 	var words []string
 	for _, m := range b.boxes[id].Take(nil) {
@@ -95,7 +96,7 @@ func (b *fixture) wantStats(want tracking.Stats) {
 	}
 }
 
-// Only the readers of a key are notified, and only of the first change after their read.
+// Only a key's readers are notified, and each is notified only of the first change after its read.
 func TestReadersGetOneMessage(t *testing.T) {
 	b := newFixture(t, tracking.Limits{})
 	b.track(1, tracking.Options{})
@@ -245,7 +246,7 @@ func TestRedirection(t *testing.T) {
 	b.want(2, ">a")
 	b.Remove(2)
 	if _, broken, _ := b.Tracking(1); broken {
-		t.Error("broken before a message was lost")
+		t.Error("redirection is marked as broken before any message was lost")
 	}
 	b.change(0, "b")
 	b.want(1, "!2")
@@ -259,7 +260,7 @@ func TestRedirection(t *testing.T) {
 	}
 	b.track(1, tracking.Options{})
 	if o, broken, _ := b.Tracking(1); broken || o.Redirect != 0 {
-		t.Error("still redirected")
+		t.Error("connection is still redirected")
 	}
 }
 
@@ -310,7 +311,7 @@ func TestExcessKeysAreEvicted(t *testing.T) {
 	b.change(0, slices.Collect(maps.Keys(valid))...)
 	drain()
 	if len(valid) != 0 {
-		t.Errorf("%d keys were neither in the table nor in a message", len(valid))
+		t.Errorf("%d keys were dropped from the table without an invalidation", len(valid))
 	}
 }
 
