@@ -110,7 +110,7 @@ func TestLeaseIsOffWithMismatchedElectionTimeouts(t *testing.T) {
 	waitLeaseOff(t, "voters", masterNode(c))
 	harness.NewRetryClient(t, c).MustDo(t, "GET", "key")
 	plain := harness.StartCluster(t, testkit.ClusterOptions{})
-	waitLease(t, plain, "off: read-mode is not lease")
+	waitLease(t, plain, `off: read-mode is not set to "lease"`)
 	waitLeaseOff(t, "read-mode", masterNode(plain))
 }
 

@@ -43,13 +43,13 @@ type Guard struct {
 
 	mu       sync.Mutex
 	record   Record      // guarded by mu, like the fields below
-	admitted Request     // last admitted entry, with unit 0
+	admitted Request     // first unit of the last admitted entry
 	retry    *time.Timer // ends the pause; nil unless the state machine is paused
 	stopped  bool
 }
 
-// Open opens the record in a data directory, which the caller must have locked. pause is how long
-// the state machine waits for an operator before retrying a fatal request.
+// Open opens the record in a data directory, which the caller must have locked. The pause parameter
+// sets how long the state machine waits for an operator before retrying a fatal request.
 func Open(dir string, pause time.Duration) (*Guard, error) {
 	record, err := Read(dir)
 	if err != nil {
@@ -97,10 +97,10 @@ func (g *Guard) storeRecord() {
 	g.words[wordPinned].Store(pinned)
 }
 
-// Admit is called before an entry is applied, and returns the units to skip. If the entry contains
-// a request on which the node has crashed twice, Admit calls fatal. If fatal returns true, Admit
-// blocks until the request is skipped, the pause expires, or Stop is called. After Stop, it returns
-// ErrStopped.
+// Admit is called before an entry is applied and returns the units to skip. If the entry contains a
+// request on which the node has crashed twice, Admit calls the fatal callback. If the callback
+// returns true, Admit blocks until the request is skipped, the pause expires, or Stop is called. In
+// the last case, it returns ErrStopped.
 func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([]int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -151,10 +151,10 @@ func (g *Guard) Executing(unit int) { g.words[wordPos].Store(g.admitted.Pos | ui
 // Executed records that the unit has finished.
 func (g *Guard) Executed() { g.words[wordPos].Add(unitDone) }
 
-// Reached records that an entry has been applied, or that a snapshot up to it has been restored.
+// Reached records that an entry was applied or that a snapshot ending at that entry was restored.
 func (g *Guard) Reached(term, index uint64) { g.advance(term, index<<indexShift|entryDone) }
 
-// Sync makes the position durable.
+// Sync makes the state machine's position durable.
 func (g *Guard) Sync() error { return durable.Sync(filepath.Join(g.dir, markerFile)) }
 
 // Paused reports whether the state machine is paused, and if so, before which request.
@@ -237,7 +237,7 @@ const (
 	maxAdvertised = 128 // maximum number of decisions sent in a handshake
 )
 
-// Decisions encodes the latest decisions for other nodes, in at most 2 KiB.
+// Decisions encodes the latest skip decisions for other nodes, using at most 2 KiB.
 func (g *Guard) Decisions() (b []byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -21,7 +21,7 @@ func request(t *testing.T, id string) applyguard.Request {
 	return r
 }
 
-// start opens the guard of a new process without closing the previous one, as after a kill.
+// start simulates a restart after a kill: it opens a new guard without closing the previous one.
 func start(tb testing.TB, dir string) *applyguard.Guard {
 	tb.Helper()
 	g, err := applyguard.Open(dir, pause)

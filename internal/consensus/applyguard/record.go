@@ -16,7 +16,6 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
-// Files in the data directory.
 const (
 	markerFile  = datadir.ApplyMarkerFile
 	skippedFile = datadir.SkippedFile
@@ -77,7 +76,7 @@ func (r Request) in(term, index uint64) bool { return r.Term == term && r.Index(
 const (
 	wordTerm = iota // position of the running or most recent process
 	wordPos
-	wordFurthestTerm // furthest position of all earlier processes
+	wordFurthestTerm // furthest position reached by any earlier process
 	wordFurthestPos
 	wordSuspectTerm
 	wordSuspectPos
@@ -105,7 +104,7 @@ type skippedObject struct {
 	Skipped []Request `json:"skipped"`
 }
 
-// Read returns the record of a stopped node, or an empty record if the directory has none.
+// Read returns the record in a stopped node's data directory, or an empty record if there is none.
 func Read(dir string) (*Record, error) {
 	var stored skippedObject
 	err := raftlog.ReadObject(filepath.Join(dir, skippedFile), skippedFormat, &stored)

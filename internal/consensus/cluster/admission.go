@@ -19,7 +19,7 @@ var ErrForeignCluster = errors.New("the data directory belongs to a different cl
 var ErrDuplicate = errors.New("another process with this node's ID is running")
 
 // ErrRemoved stops a node that is no longer a member of its cluster.
-var ErrRemoved = errors.New("this node was removed from its cluster; to add it again, empty its data directory and start it with join")
+var ErrRemoved = errors.New(`this node was removed from its cluster; to add it again, empty its data directory and restart it with "join" set`)
 
 // gracePeriod is how long a process is presumed alive after it was last seen. A node tolerates
 // being rejected as a duplicate for this long, so that a process that just exited does not lock out
@@ -30,7 +30,7 @@ const gracePeriod = 3 * time.Second
 // It is safe for concurrent use.
 type admission struct {
 	mu sync.Mutex
-	// ID of the different cluster that each rejecting peer is in.
+	// Maps each rejecting peer to the ID of the foreign cluster that it belongs to.
 	clusters   map[string]string
 	duplicates map[string]time.Duration // when each peer first reported a duplicate ID (clock.Mono)
 }
@@ -46,8 +46,8 @@ func (a *admission) accepted(peer string) {
 	delete(a.duplicates, peer)
 }
 
-// rejected records a rejection. It returns an error if this node must stop, because most nodes
-// belong to one foreign cluster or a peer still sees another process with this node's ID.
+// rejected records a rejection. It returns an error if this node must stop because most nodes
+// belong to the same foreign cluster or a peer keeps seeing another process with this node's ID.
 func (a *admission) rejected(peer string, r *peerconn.RejectedError, nodes int) error {
 	now := clock.Mono()
 	a.mu.Lock()
@@ -76,14 +76,14 @@ func (a *admission) rejected(peer string, r *peerconn.RejectedError, nodes int) 
 	return nil
 }
 
-// dialFailed logs a failed dial, and stops the node if it must not be part of this cluster.
+// dialFailed logs a failed dial and stops the node if the error shows that it must not run.
 func (n *network) dialFailed(p *peer, addr string, err error) {
 	var r *peerconn.RejectedError
 	own := n.store.ClusterID()
 	if errors.As(err, &r) && r.Verdict == peerconn.UnknownNode && r.Authenticated && r.Cluster != "" && r.Cluster == own {
 		// Either this node was removed or the peer is out of date. Only the leader knows.
 		n.maybeRemoved.Store(true)
-		n.host.log.Debug("peer does not know this node", "node", p.id, "addr", addr)
+		n.host.log.Debug("peer does not recognize this node as a member", "node", p.id, "addr", addr)
 		return
 	}
 	if !errors.As(err, &r) || r.Transient() {

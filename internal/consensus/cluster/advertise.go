@@ -28,8 +28,8 @@ func (h *host) ownPeer() Peer {
 }
 
 // learnAddr learns this node's address from a peer connection. To avoid flapping, the first address
-// is kept for as long as the machine has it. A loopback address is replaced by any other, because
-// only local nodes can reach it.
+// is kept for as long as it is assigned to this machine. A loopback address is replaced by any
+// other address, because only local nodes can reach it.
 func (n *network) learnAddr(conn net.Conn) {
 	at, ok := conn.LocalAddr().(*net.TCPAddr)
 	if !ok || n.closed() || n.host.cfg.advertisedAddr() != "" {

@@ -32,11 +32,11 @@ type logBackfill struct {
 	net *network
 
 	mu       sync.Mutex // held during a fetch
-	buffered []raft.Log // fetched but not yet consumed
+	buffered []raft.Log // entries fetched but not yet consumed
 }
 
-// Entry reads a committed entry of any age for a backup, from the local log or a peer's. It returns
-// raft.ErrLogNotFound if no reachable node has the entry. The data must not be modified.
+// Entry reads a committed entry of any age from the local log or a peer's log, for use in a backup.
+// It returns raft.ErrLogNotFound if no reachable node has the entry. The data must not be modified.
 func (n *Node) Entry(index uint64, into *raft.Log) error {
 	err := n.store.Logs.ReadRetained(index, into)
 	if !errors.Is(err, raft.ErrLogNotFound) || index > n.Committed() {

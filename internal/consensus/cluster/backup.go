@@ -18,8 +18,8 @@ func (n *Node) OpenSnapshot(ctx context.Context, reuse bool) (*raft.SnapshotMeta
 	return n.store.Snapshots.OpenNewest()
 }
 
-// OpenSnapshotBefore opens the newest snapshot that precedes index, or else the oldest one,
-// provided that the log continues from it. The metadata is nil if there is none.
+// OpenSnapshotBefore opens the newest snapshot that precedes index, or else the oldest snapshot.
+// The log must continue from that snapshot. If no snapshot qualifies, the metadata is nil.
 func (n *Node) OpenSnapshotBefore(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	first, err := n.store.Disk.FirstIndex()
 	if err != nil {

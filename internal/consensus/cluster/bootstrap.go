@@ -79,9 +79,9 @@ type bootstrapper struct {
 	roster *roster
 
 	waiting    atomic.Pointer[string] // human-readable reason for waiting, or ""
-	since      time.Duration          // when this node began listening for notices (clock.Mono)
+	since      time.Duration          // when this node started listening for notices (clock.Mono)
 	lastNotice atomic.Pointer[notice] // the last notice received while empty, or nil
-	// rival is a notice received after this node bootstrapped a separate cluster, or nil.
+	// rival is another cluster's notice, received after this node bootstrapped its own, or nil.
 	rival atomic.Pointer[notice]
 	// foreign is a cluster whose master has confirmed that this node is not a member, or "".
 	// Notices from that cluster are stale.
@@ -158,7 +158,7 @@ func (f *bootstrapper) run(ctx context.Context) error {
 	}
 }
 
-// step advances one stage if the other nodes allow it.
+// step advances this node by one stage if the other nodes' states allow it.
 func (f *bootstrapper) step(ctx context.Context) error {
 	switch {
 	case f.host.cfg.joins() && f.store.Identity().Stage == datadir.StageEmpty:
@@ -186,7 +186,7 @@ func (f *bootstrapper) step(ctx context.Context) error {
 	}
 }
 
-// queryAll queries all peers concurrently. missing lists those that did not respond.
+// queryAll queries all peers concurrently. It also returns the peers that did not respond.
 func (f *bootstrapper) queryAll(ctx context.Context) (states map[string]bootstrapState, missing []string) {
 	states = map[string]bootstrapState{}
 	var mu sync.Mutex
@@ -219,7 +219,7 @@ func rejectingCluster(err error) string {
 	return ""
 }
 
-// formedPeer returns a peer that already belongs to a cluster, and why an empty node must wait.
+// formedPeer returns a peer that already belongs to a cluster and the reason an empty node waits.
 func formedPeer(states map[string]bootstrapState) (id, wait string) {
 	for _, id := range slices.Sorted(maps.Keys(states)) {
 		if s := states[id]; s.stage == datadir.StageFormed || s.stage == datadir.StageJoining {
@@ -230,8 +230,8 @@ func formedPeer(states map[string]bootstrapState) (id, wait string) {
 	return "", ""
 }
 
-// decide implements the bootstrap rule. It returns the next stage and the cluster ID ("" to
-// generate one), or the reason to wait.
+// decide implements the bootstrap rule. It returns either the next stage and the cluster ID ("" if
+// the caller must generate one) or the reason to wait.
 func decide(own *bootstrapState, self string, states map[string]bootstrapState, missing []string) (next datadir.Stage, cluster, wait string) {
 	if at, wait := formedPeer(states); at != "" && own.stage == datadir.StageEmpty {
 		return "", "", wait
@@ -243,7 +243,7 @@ func decide(own *bootstrapState, self string, states map[string]bootstrapState, 
 			return "", "", fmt.Sprintf("node %s has a different peer list", id)
 		case s.stage == datadir.StageEmpty:
 		case own.stage == datadir.StageReady && s.cluster != own.cluster, cluster != "" && s.cluster != cluster:
-			return "", "", fmt.Sprintf("node %s is bootstrapping a different cluster: empty the data directories of the nodes that never ran", id)
+			return "", "", fmt.Sprintf("node %s is bootstrapping a different cluster: empty the data directories of the nodes that have never served clients", id)
 		default:
 			cluster = s.cluster
 		}
@@ -281,7 +281,7 @@ func (f *bootstrapper) advance(s datadir.Stage, cluster string) error {
 	case s == datadir.StageFormed:
 		f.host.log.Info("cluster bootstrapped", "cluster", cluster)
 	default:
-		f.host.log.Debug("initial members agreed", "cluster", cluster)
+		f.host.log.Debug("agreed on the initial members", "cluster", cluster)
 	}
 	return err
 }
@@ -311,8 +311,7 @@ func (f *bootstrapper) bootstrap() error {
 	return f.advance(datadir.StageFormed, id.ClusterID)
 }
 
-// setWaiting publishes the reason why there is no cluster yet, in the View and the log. An empty
-// string clears the reason.
+// setWaiting shows in the View and the log why there is no cluster yet; "" clears the reason.
 func (f *bootstrapper) setWaiting(reason string) { f.wait("cluster is not bootstrapped yet", reason) }
 
 // setJoining is like setWaiting for a node that is not a voter yet.

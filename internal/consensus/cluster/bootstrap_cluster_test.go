@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Nodes bootstrap one cluster in any start order, with delays and crashes in between.
+// Nodes bootstrap a single cluster regardless of their start order and of delays and crashes.
 func TestBootstrapSurvivesCrashesInAnyOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range [][]string{{"n2", "n3", "n1"}, {"n1", "n2", "n3"}, {"n3", "n2", "n1"}}[:rounds(1, 3)] {
@@ -76,7 +76,7 @@ func TestWipedNodeIsInactiveUntilReadmitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(wiped.id)
-	c.start(gone.id) // has its data, but cannot form a quorum with the wiped node
+	c.start(gone.id) // this node has its data but cannot form a quorum with the wiped node
 	c.eventually("the wiped node reports why it waits", func() bool {
 		w := wiped.node.View().Local.Waiting
 		return strings.Contains(w, "data directory is empty") && strings.Contains(w, "no confirmed master") &&
@@ -144,7 +144,7 @@ func TestGarbageAtTheRaftPortIsHarmless(t *testing.T) {
 	})
 }
 
-// P7: a client without the secret cannot separate the nodes by occupying every handshake slot.
+// P7: a client that lacks the secret cannot partition the nodes by occupying every handshake slot.
 func TestIdleConnectionsDoNotBlockPeers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, nil)
@@ -153,7 +153,7 @@ func TestIdleConnectionsDoNotBlockPeers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Wait for both, since a quorum may have formed without one of them.
+	// Wait for both nodes, since a quorum may have formed without one of them.
 	for _, id := range []string{"n1", "n2"} {
 		c.eventually(id+" is ready", func() bool { v := c.members[id].node.View(); return v.Ready && v.Leader != "" })
 	}

@@ -28,7 +28,7 @@ import (
 type soloState struct {
 	stage    datadir.Stage
 	together bool          // Config.Together
-	open     bool          // other nodes can connect
+	open     bool          // other nodes can connect to this node
 	waited   time.Duration // how long this node has been listening for notices
 	minWait  time.Duration // how long a connected member may take to send a notice
 	second   string        // an empty node that wants to join, or ""
@@ -37,7 +37,7 @@ type soloState struct {
 // decideSolo returns the next stage of a node without a static peer list, or the reason to wait.
 func decideSolo(o *soloState) (next datadir.Stage, wait string) {
 	switch {
-	// The decision was made before a restart or in the last step.
+	// The decision to bootstrap was already made, in the previous step or before a restart.
 	case o.stage == datadir.StageReady:
 		return datadir.StageFormed, ""
 	case o.together && !o.open:
@@ -45,7 +45,7 @@ func decideSolo(o *soloState) (next datadir.Stage, wait string) {
 	case o.open && o.waited < o.minWait:
 		return "", "checking whether this node belongs to an existing cluster"
 	case o.together && o.second == "":
-		return "", "waiting for a second node whose replicaof points to this one: an initial master that may have lost its disk must not bootstrap alone"
+		return "", `waiting for a second node whose "replicaof" points to this node; an initial master does not bootstrap alone, because it may have lost its disk`
 	}
 	return datadir.StageReady, ""
 }
@@ -54,13 +54,12 @@ func decideSolo(o *soloState) (next datadir.Stage, wait string) {
 // for a member's pending dial to time out, and for the delay before that member dials again.
 func (h *host) noticeWait() time.Duration { return peerconn.DialTimeout + 2*h.cfg.ElectionTimeout }
 
-// applicant is an empty node that has sent this node a join request.
+// applicant is an empty node that has sent a join request to this node.
 type applicant struct {
 	id   string
-	seen time.Duration // clock.Mono
+	seen time.Duration // time of the request (clock.Mono)
 }
 
-// lastApplicant holds the most recent applicant. It is safe for concurrent use.
 type lastApplicant struct{ last atomic.Pointer[applicant] }
 
 func (a *lastApplicant) record(id string) { a.last.Store(&applicant{id, clock.Mono()}) }
@@ -75,7 +74,6 @@ func (a *lastApplicant) recent(maxAge time.Duration) string {
 
 func (f *bootstrapper) needsSecond() bool { return f.host.cfg.Together || f.promoted }
 
-// stepSolo advances a node without a static peer list by one stage.
 func (f *bootstrapper) stepSolo(ctx context.Context) error {
 	id := f.store.Identity()
 	if c := f.lastNotice.Load(); c != nil && id.Stage == datadir.StageEmpty {
@@ -110,7 +108,7 @@ func (f *bootstrapper) stepJoin(ctx context.Context) error {
 	}
 	target, err := f.host.cfg.Discover(ctx)
 	if target.Bootstrap && !f.promoted {
-		f.since = clock.Mono() // restart the wait: members may only now learn this address
+		f.since = clock.Mono() // restart the wait, since members may have just learned this address
 	}
 	if f.promoted = target.Bootstrap; f.promoted {
 		return f.stepSolo(ctx)
@@ -140,7 +138,7 @@ func (f *bootstrapper) stepJoin(ctx context.Context) error {
 func (f *bootstrapper) checkDiscovered(ctx context.Context) {
 	target, err := f.host.cfg.Discover(ctx)
 	if own := f.store.ClusterID(); err == nil && target.Cluster != "" && datadir.BaseID(target.Cluster) != datadir.BaseID(own) {
-		f.host.log.Warn("replicaof points to a node of a different cluster, but this node stays in its current cluster and keeps its data. "+
+		f.host.log.Warn("\"replicaof\" points to a node of a different cluster, but this node stays in its current cluster and keeps its data. "+
 			"To move this node, run RAFT REMOVE on its master and empty its data directory", "cluster", own, "other", target.Cluster)
 	}
 }
@@ -152,5 +150,5 @@ func (r *roster) awaitsSecond() bool {
 }
 
 // Bootstrapping reports whether this node has created a cluster that has never served clients
-// because it still waits for its second voter.
+// because it is still waiting for its second voter.
 func (n *Node) Bootstrapping() bool { return n.raftNode() != nil && n.roster.awaitsSecond() }

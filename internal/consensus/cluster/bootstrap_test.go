@@ -60,8 +60,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// bootstrapModel simulates three nodes that bootstrap under a given order of events, with crashes
-// (which lose nothing) and wiped disks.
+// bootstrapModel simulates three nodes that bootstrap under a given order of events. The events
+// include crashes, which lose no data, and disk wipes.
 type bootstrapModel struct {
 	nodes [3]bootstrapState
 	// promised is set once two nodes are formed at the same time. A vote or entry counts toward a
@@ -112,7 +112,7 @@ func (m *bootstrapModel) formed() (count int) {
 func FuzzBootstrapIsSafe(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 0, 1, 2, 0, 1, 2})
 	f.Add([]byte{0, 1, 2, 0, 9, 1, 2, 0})
-	// Wipes the only formed node, then another.
+	// This seed wipes the only formed node and then a second node.
 	f.Add([]byte{48, 50, 49, 48, 21, 48, 50, 215, 50, 50})
 	f.Fuzz(func(t *testing.T, events []byte) {
 		var m bootstrapModel

@@ -61,7 +61,7 @@ func (c *change) reachable(id string) bool {
 func (c *change) addNonvoter(ctx context.Context, id, addr string) error {
 	switch {
 	case !validAddr(addr):
-		return fmt.Errorf("address %q is not host:port", addr)
+		return fmt.Errorf("address %q is not in host:port format", addr)
 	case len(c.members) >= maxMembers:
 		return fmt.Errorf("a cluster can have at most %d nodes", maxMembers)
 	}
@@ -76,7 +76,7 @@ func (c *change) addNonvoter(ctx context.Context, id, addr string) error {
 }
 
 // promote makes a member a voter once it has caught up and reached StageFormed. Before that stage,
-// a member starts even if its Raft files are lost, so it must not count toward a quorum.
+// a member can start even if its Raft files are lost, so it must not count toward a quorum.
 func (c *change) promote(ctx context.Context, id string) error {
 	m, member := find(c.members, id)
 	p := c.roster.peer(id)

@@ -11,8 +11,8 @@ import (
 // Clocks holds the voters' wall clocks.
 type Clocks struct {
 	Voters int // number of voters in the latest configuration
-	// Reported holds the clocks reported within the last two election timeouts, including this
-	// node's if it is a voter.
+	// Reported holds the clocks reported within the last two election timeouts. It includes this
+	// node's clock if this node is a voter.
 	Reported []WallClock
 }
 
@@ -40,7 +40,7 @@ func (s clockSample) replaces(old clockSample, maxAge time.Duration) bool {
 	return old.sent == 0 || s.rtt <= old.rtt || s.sent-old.sent > maxAge
 }
 
-// wallClock returns the peer's wall clock, and whether it was reported within maxAge.
+// wallClock returns the peer's wall clock and whether it was reported within maxAge.
 func (p *peer) wallClock(now, maxAge time.Duration) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,8 +73,8 @@ func (s *probes) recordTime(p *peer, r *report, sent, now time.Duration) {
 	}
 }
 
-// Clocks returns the voters' recently reported wall clocks. There are no voters until a
-// configuration is known. It is safe for concurrent use.
+// Clocks returns the voters' recently reported wall clocks. The result is empty until a Raft
+// configuration is known. Clocks is safe for concurrent use.
 func (n *Node) Clocks() Clocks {
 	voters := n.roster.quorum.Load().latest().ids
 	now := n.cfg.Clock.Boot()

@@ -85,7 +85,7 @@ func TestFailoverKeepsAcknowledgedWrites(t *testing.T) {
 	}
 }
 
-// All data survives a full restart in a different order.
+// All data survives if the nodes are stopped and then restarted in a different order.
 func TestFullRestartKeepsData(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)

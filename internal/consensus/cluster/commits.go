@@ -12,8 +12,8 @@ import (
 )
 
 // Raft sends the commit index to followers with the next entry, or in an empty append after
-// CommitTimeout, so replicas would be slow to show the last of a series of writes. The leader
-// therefore sends that empty append immediately if no entry follows.
+// CommitTimeout, so the last write in a series would be slow to become visible on replicas. The
+// leader therefore sends that empty append immediately if no entry follows.
 
 // entryWait is how long a busy leader waits for another entry before sending an empty append. If an
 // entry arrives in time, it carries the commit index, which saves a message.
@@ -23,7 +23,7 @@ const entryWait = 3 * time.Millisecond
 type commitNotifier struct {
 	signal   wake.Signal // broadcast when the commit index must be sent
 	timer    *time.Timer
-	last     atomic.Int64 // clock.Mono of the last commit
+	last     atomic.Int64 // time of the last commit (clock.Mono)
 	isolated atomic.Bool  // the last commit came more than entryWait after the previous one
 }
 
@@ -40,7 +40,7 @@ func (c *commitNotifier) advanced() {
 	c.notify()
 }
 
-// notify schedules sending the commit index, unless an entry follows soon.
+// notify schedules an empty append that carries the commit index, unless an entry follows soon.
 func (c *commitNotifier) notify() {
 	if c.isolated.Load() {
 		c.signal.Broadcast()
@@ -49,14 +49,14 @@ func (c *commitNotifier) notify() {
 	c.timer.Reset(entryWait)
 }
 
-// committedFSM detects commits, relying on Raft to apply each entry as soon as it is committed.
+// committedFSM detects commits. It relies on Raft applying each entry as soon as it is committed.
 type committedFSM struct {
 	raft.FSM
 	leader  *leadership
 	commits *commitNotifier
 }
 
-// Apply notifies the followers first, so that they apply the entry concurrently.
+// Apply notifies the followers first, so that they apply the entry in parallel with the leader.
 func (f committedFSM) Apply(l *raft.Log) any {
 	if f.leader.isRaftLeader() {
 		f.commits.advanced()
@@ -80,8 +80,8 @@ func (t *transport) sendCommits(ctx context.Context, p *peer) {
 // failure, Raft's next append carries the index.
 func (t *transport) sendCommit(p *peer) {
 	args, needed := p.commitUpdate(t.leader.raftNode().CommitIndex())
-	// Read the term after the commit index. If this node still leads the append's term, the index
-	// refers to its own log and not to another leader's.
+	// Read the term after the commit index. If this node is still the leader in the append's term,
+	// the index refers to this node's log and not to another leader's.
 	term, leads := t.leader.electedTerm()
 	if !needed || !leads || args.Term != term || t.checkMaySend(p) != nil {
 		return

@@ -28,7 +28,7 @@ const (
 	snapshotTimeout = 10 * time.Minute
 )
 
-// A snapshot is taken just to reclaim space only if it would free at least 1/reclaimShare of the
+// When the only goal is to reclaim space, a snapshot must free at least 1/reclaimShare of the
 // low-space threshold.
 const reclaimShare = 8
 
@@ -40,7 +40,7 @@ var errNoSpace = errors.New("not enough disk space for a snapshot")
 // taking the snapshot if that is longer.
 const (
 	snapshotWork = 10_000_000_000
-	workPerByte  = 10 // work units per byte of the dataset
+	workPerByte  = 10 // work units needed to snapshot one byte of the dataset
 )
 
 // compaction takes the snapshots that let Raft truncate the log: when the log has grown large or
@@ -53,7 +53,7 @@ type compaction struct {
 
 	mu      sync.Mutex
 	busy    bool
-	retryAt time.Duration // clock.Mono of the earliest next attempt
+	retryAt time.Duration // earliest time of the next attempt (clock.Mono)
 	stats   SnapshotStats
 
 	shortTrail atomic.Bool   // the last snapshot retained a shortened trailing log
@@ -81,8 +81,8 @@ func (c *compaction) tryStart(now time.Duration) bool {
 }
 
 // staggered returns the snapshot threshold for the node at the given position in the configuration.
-// Different thresholds make simultaneous snapshots unlikely, so that the other nodes can form a
-// quorum without the one that is slowed down.
+// Different thresholds make simultaneous snapshots unlikely, so while a snapshot slows down one
+// node, the others can form a quorum.
 func staggered(limit int64, position int) int64 { return limit - limit/8*int64(position%3) }
 
 // positionOf returns a node's position in the Raft configuration, or 0. It does not block.
@@ -127,8 +127,8 @@ func (c *compaction) needed(r *raft.Raft) bool {
 		c.host.cfg.Log.Work()-c.lastWork.Load() >= uint64(max(snapshotWork, workPerByte*dataset))
 }
 
-// reclaim frees disk space. It removes the older snapshot, and takes a new one if truncating the
-// log and replacing the last snapshot would free enough space. It must be called from Space.Run.
+// reclaim frees disk space by removing old snapshots. It also takes a new snapshot if truncating
+// the log and replacing the last snapshot would free enough space. Only Space.Run may call it.
 func (c *compaction) reclaim() {
 	r := c.leader.raftNode()
 	if r == nil {
@@ -155,7 +155,7 @@ func (c *compaction) reclaim() {
 	c.snapshotUnless(r, err)
 }
 
-// reclaimable returns the number of bytes that a snapshot of size need would free.
+// reclaimable returns how many bytes would be freed by taking a snapshot of the given size.
 func (c *compaction) reclaimable(need int64) int64 {
 	free := c.store.Logs.Stats().SinceSnapshot
 	if !c.shortTrail.Load() {

@@ -22,7 +22,7 @@ import (
 // Peer is an entry of the static peer list.
 type Peer = datadir.Peer
 
-// The available log stores.
+// Supported log stores.
 const (
 	LogStoreWAL  = raftlog.WAL
 	LogStoreBolt = raftlog.Bolt
@@ -30,11 +30,11 @@ const (
 
 // Config configures a Node. It must not be modified after Open.
 type Config struct {
-	NodeID    string   // up to 64 letters, digits and ._-
+	NodeID    string   // up to 64 letters, digits, dots, underscores or hyphens
 	Dir       string   // data directory; created if missing
 	Peers     []Peer   // static list of initial members, including this node; may be empty
 	Join      []string // Raft addresses of a cluster to join; mutually exclusive with Peers
-	Bind      string   // listen address; unused without a secret, or if Listen is set
+	Bind      string   // listen address; unused if there is no secret or if Listen is set
 	Advertise string   // advertised address; if empty, taken from Peers or learned from connections
 	Secret    string   // cluster secret; a stored one takes precedence
 	// Password is used to derive the initial secret if Secret is empty. If both are empty, no other
@@ -44,8 +44,8 @@ type Config struct {
 	// Discover locates the cluster to join, as an alternative to Join. Its error describes what the
 	// node is waiting for. It may be nil.
 	Discover func(ctx context.Context) (JoinTarget, error)
-	// Together makes an empty node without Peers bootstrap only when a second empty node asks to
-	// join, and serve clients only once that node is a voter. See bootstrap_solo.go.
+	// If Together is set, an empty node that has no Peers bootstraps only when a second empty node
+	// asks to join. It serves clients only once that node is a voter. See bootstrap_solo.go.
 	Together bool
 
 	EncryptionKeyFile string // master key file; "" for no encryption at rest
@@ -57,7 +57,7 @@ type Config struct {
 	FSM             raft.FSM
 	Source          Source
 	// ScriptRunning reports whether a script is running on this node, in which case a blocked state
-	// machine is not a fault. It must be cheap, and may be nil.
+	// machine is not a fault. It must be cheap and may be nil.
 	ScriptRunning func() bool
 	Clock         clock.Clock // default: the system clock
 	Logger        *slog.Logger
@@ -68,7 +68,7 @@ type Config struct {
 	Listen func() ([]net.Listener, error)
 	// Dial opens connections to peers; the default is TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// TLS secures peer connections if it is not nil. It must be enabled on all nodes or none.
+	// TLS, if not nil, secures peer connections. It must be enabled on all nodes or none.
 	TLS peerconn.TLS
 	// Reconnect is called when this node starts dialing with a new secret. It must reopen the
 	// connections obtained from Node.Dial and return within a second. Once it has returned on all
@@ -76,7 +76,7 @@ type Config struct {
 	Reconnect func()
 	// Gossip is exchanged whenever two nodes of the cluster connect. It may be nil.
 	Gossip Gossip
-	// Flip corrupts one value in a database, in builds with the "faults" tag. It may be nil.
+	// Flip corrupts one database value in fault injection builds. It may be nil.
 	Flip func(db int, key []byte) bool
 }
 
@@ -85,7 +85,7 @@ type Config struct {
 type Gossip interface {
 	// Local returns this node's state, encoded in at most 2 KiB.
 	Local() []byte
-	// Merge merges the state of an authenticated node of the same cluster, and reports whether any
+	// Merge merges the state of an authenticated node of the same cluster and reports whether any
 	// of it was new. An error rejects the connection.
 	Merge(remote []byte) (changed bool, err error)
 }
@@ -96,7 +96,7 @@ type JoinTarget struct {
 	Cluster string   // cluster ID; "" if there is none yet or it is unknown
 	Wait    string   // status to show until the node is added; "" for the default
 	// Bootstrap is set if there is no cluster to join because this node was told to start one. The
-	// node then behaves as with Config.Together.
+	// node then behaves as if Config.Together were set.
 	Bootstrap bool
 }
 
@@ -105,13 +105,13 @@ type LogConfig struct {
 	Store         string // LogStoreWAL (default) or LogStoreBolt
 	MaxEntryBytes int64  // maximum command size; default 32 MiB, at most 60 MiB
 	SnapshotBytes int64  // log growth that triggers a snapshot; default 512 MiB
-	TrailingBytes int64  // log retained after a snapshot for slow followers; default 128 MiB
+	TrailingBytes int64  // log size retained after a snapshot for slow followers; default 128 MiB
 	// Retention is how long old snapshots and log entries are retained for point-in-time recovery,
-	// as far as free space allows. If it is 0, only what the node needs is retained.
+	// if free space allows. If it is 0, the node retains only what it needs to run.
 	Retention time.Duration
 	Times     TimeReader // required for Retention and Node.RecoveryHorizon
 	// Check returns an error if this release cannot apply a command. At startup it is called for
-	// every command after the last snapshot, and an error prevents the start. It may be nil.
+	// every command after the last snapshot, and an error aborts the startup. It may be nil.
 	Check func(cmd []byte) error
 	// DatasetBytes returns the approximate snapshot size. The log must grow by at least that much
 	// to trigger a snapshot. It is called from a background goroutine and may be nil.
@@ -146,8 +146,8 @@ type Observe struct {
 	Snapshot    func(took time.Duration, err error)
 	Tick        func() // called after each periodic view update
 	AddrLearned func() // called when this node learns its address from a connection
-	// MasterTime receives the cluster time, in milliseconds, reported by the confirmed master, and
-	// the clock.Boot time of the ping.
+	// MasterTime receives the cluster time (in milliseconds) that the confirmed master reported and
+	// the clock.Boot time at which the ping was sent.
 	MasterTime func(ms int64, sent time.Duration)
 	// PeerTime is like MasterTime for other nodes whose cluster time is reliable.
 	PeerTime func(ms int64, sent time.Duration)
@@ -193,7 +193,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, c.check()
 }
 
-// DirOptions validates c and returns the options for its data directory, for use by offline tools.
+// DirOptions validates c and returns the options that offline tools need to open its directory.
 func (c Config) DirOptions() (*datadir.Options, error) {
 	c, err := c.withDefaults()
 	return c.dirOptions(), err
@@ -229,7 +229,7 @@ func (c *Config) listenAtBind() ([]net.Listener, error) {
 func (c *Config) check() error {
 	switch {
 	case !peerconn.ValidID(c.NodeID):
-		return fmt.Errorf("invalid node ID %q: must be 1 to %d letters, digits and ._-", c.NodeID, peerconn.MaxNodeID)
+		return fmt.Errorf("invalid node ID %q: must be 1 to %d letters, digits, dots, underscores or hyphens", c.NodeID, peerconn.MaxNodeID)
 	case c.Dir == "":
 		return errors.New("no data directory is configured")
 	case c.ElectionTimeout < minElection:
@@ -241,7 +241,7 @@ func (c *Config) check() error {
 	case c.NodeID == peerconn.AnyNode:
 		return fmt.Errorf("node ID %q is reserved", c.NodeID)
 	case c.Advertise != "" && !validAddr(c.Advertise):
-		return fmt.Errorf("advertised address %q is not host:port", c.Advertise)
+		return fmt.Errorf("advertised address %q is not in host:port format", c.Advertise)
 	case c.joins():
 		return c.checkJoin()
 	case len(c.Peers) == 0:
@@ -253,11 +253,11 @@ func (c *Config) check() error {
 func (c *Config) checkJoin() error {
 	for _, addr := range c.Join {
 		if !validAddr(addr) {
-			return fmt.Errorf("join: address %q is not host:port", addr)
+			return fmt.Errorf(`address %q in "join" is not in host:port format`, addr)
 		}
 	}
 	if len(c.Peers) > 0 {
-		return errors.New("peers and join are mutually exclusive: peers bootstraps a new cluster, and join adds the node to an existing one")
+		return errors.New(`"peers" and "join" are mutually exclusive: use "peers" to bootstrap a new cluster or "join" to add the node to an existing one`)
 	}
 	return nil
 }
@@ -270,18 +270,18 @@ func (c *Config) checkPeers() error {
 	for _, p := range c.Peers {
 		switch {
 		case !peerconn.ValidID(p.ID):
-			return fmt.Errorf("invalid peer ID %q: must be 1 to %d letters, digits and ._-", p.ID, peerconn.MaxNodeID)
+			return fmt.Errorf("invalid peer ID %q: must be 1 to %d letters, digits, dots, underscores or hyphens", p.ID, peerconn.MaxNodeID)
 		case seen[p.ID]:
 			return fmt.Errorf("peer %s is listed twice", p.ID)
 		case !validAddr(p.Addr):
-			return fmt.Errorf("peer %s: address %q is not host:port", p.ID, p.Addr)
+			return fmt.Errorf("peer %s: address %q is not in host:port format", p.ID, p.Addr)
 		}
 		seen[p.ID] = true
 	}
 	full := bootstrapState{stage: datadir.StageReady, cluster: strings.Repeat("c", peerconn.MaxClusterID), peers: c.Peers}
 	switch {
 	case len(full.encode()) > peerconn.MaxFrame:
-		return errors.New("the peer list is too long to send to other nodes: use shorter names")
+		return errors.New("the peer list is too long to send to other nodes: use shorter node IDs or host names")
 	case !seen[c.NodeID]:
 		return fmt.Errorf("node ID %s is not in the peer list", c.NodeID)
 	}

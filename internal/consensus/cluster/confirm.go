@@ -16,7 +16,7 @@ var ErrNotMaster = errors.New("this node is not the established leader")
 // ErrUnconfirmed indicates that a probe round timed out without a quorum.
 var ErrUnconfirmed = errors.New("a quorum of voters did not respond in time")
 
-// A round probes a minimal quorum first, and the other voters after a delay within these limits.
+// A round probes a minimal quorum first. These limits bound the delay before it probes the rest.
 const (
 	minWidenDelay = time.Millisecond
 	maxWidenDelay = 20 * time.Millisecond
@@ -48,10 +48,9 @@ type confirmer struct {
 	stats RoundStats
 }
 
-// confirmation is the last successful round.
 type confirmation struct {
 	term  uint64
-	start time.Duration // clock.Boot
+	start time.Duration // when the round started (clock.Boot)
 }
 
 // round is one probe round. confirmer.mu guards its fields. Waiters read err after done is closed.
@@ -74,8 +73,8 @@ func newConfirmer(r *roster) *confirmer {
 }
 
 // Confirm returns nil if this node was the established leader at some time during the call, so that
-// reading its state machine afterward is linearizable. It uses the lease if that is enabled and
-// valid, and a probe round otherwise. It is safe for concurrent use.
+// reading its state machine afterward is linearizable. It uses the lease if leases are enabled and
+// the lease is valid; otherwise it runs a probe round. It is safe for concurrent use.
 func (n *Node) Confirm(ctx context.Context) error {
 	if n.lease.confirms() {
 		return nil
@@ -86,7 +85,6 @@ func (n *Node) Confirm(ctx context.Context) error {
 // Probe is like Confirm but never relies on the lease. Concurrent callers share rounds.
 func (n *Node) Probe(ctx context.Context) error { return n.confirm.probe(ctx) }
 
-// confirmedTerm returns the term that this node leads, confirmed by a new probe round.
 func (c *confirmer) confirmedTerm(ctx context.Context) (term uint64, err error) {
 	if err := c.probe(ctx); err != nil {
 		return 0, err
@@ -131,7 +129,7 @@ func (c *confirmer) join() *round {
 	return r
 }
 
-// start begins round r, which may complete immediately. No other round may be in flight. It returns
+// start starts round r, which may complete immediately. No other round may be in flight. It returns
 // the voters that the caller must probe after releasing the lock.
 func (c *confirmer) start(r *round) []*link {
 	c.nonce++
@@ -188,7 +186,7 @@ func (c *confirmer) widen(r *round) (targets []*link) {
 	return targets
 }
 
-// send sends the probes. The caller must not hold the lock.
+// send must be called without holding the lock.
 func (c *confirmer) send(nonce uint64, to []*link) {
 	if len(to) == 0 {
 		return
@@ -215,7 +213,7 @@ func (c *confirmer) handleResponse(l *link, nonce, term uint64) {
 	case term > r.term:
 		c.finish(r, ErrNotMaster)
 	case term < r.term:
-		targets = c.widen(r) // that node has not learned of the election yet
+		targets = c.widen(r) // the peer has not learned of the election yet
 	default:
 		r.acks |= l.peer.bit
 		if c.roster.quorum.Load().met(r.acks) {
@@ -266,8 +264,8 @@ func (c *confirmer) finish(r *round, err error) {
 	}
 }
 
-// expire runs on the round's timer. It probes the remaining voters if the first ones are late, and
-// fails the round after two election timeouts.
+// expire runs when the round's timer fires. It probes the remaining voters if those probed first
+// are slow to respond. After two election timeouts, it fails the round.
 func (c *confirmer) expire() {
 	c.mu.Lock()
 	r := c.current
@@ -332,7 +330,7 @@ func (c *confirmer) refresh(now, recent time.Duration) {
 	}
 }
 
-// age returns the time since the last successful round started, and whether it was in term.
+// age returns how long ago the last successful round started and whether it was in the given term.
 func (c *confirmer) age(term uint64, now time.Duration) (time.Duration, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -158,7 +158,7 @@ func TestRoundWithoutQuorumFails(t *testing.T) {
 	})
 }
 
-// A single-node cluster confirms itself as soon as it is established.
+// A single-node cluster confirms its leadership as soon as the leader is established.
 func TestSingleNodeConfirmsItself(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
@@ -172,7 +172,6 @@ func TestSingleNodeConfirmsItself(t *testing.T) {
 	}
 }
 
-// single starts a single-node cluster.
 func single(t *testing.T, tweak func(*cluster.Config), prepare ...func(*cluster.Node)) *member {
 	t.Helper()
 	m := &member{id: "solo", cfg: cluster.Config{

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// P1: a single node killed at any step of its first start, appends, snapshot or log truncation
-// restarts with every acknowledged write.
+// P1: a single node restarts with every acknowledged write if it is killed at any step of its first
+// start, an append, a snapshot or a log truncation.
 func TestSingleNodeSurvivesKillAtAnyStep(t *testing.T) {
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		if testing.Short() && store == cluster.LogStoreBolt {
@@ -61,8 +61,8 @@ func forEachState(t *testing.T, dirs []string, f func(dir string) error) {
 	wg.Wait()
 }
 
-// checkServes starts a standalone node and checks that it becomes leader and accepts a write.
-// Unless want is empty, it also checks that key has that value.
+// checkServes starts a standalone node and checks that it becomes leader and accepts a write. If
+// want is not empty, it also checks that the key has that value.
 func (m *member) checkServes(key, want string) (err error) {
 	if err := m.start(); err != nil {
 		return err
@@ -208,8 +208,8 @@ func checkFailedRecovery(t *testing.T, o childTask, old string) {
 	}
 }
 
-// checkRecovery recovers o's node from the cluster old, and checks that the node can serve requests
-// no matter at which step the recovery is killed.
+// checkRecovery recovers the task's node from the given cluster. It checks that the node can serve
+// requests regardless of the step at which the recovery is killed.
 func checkRecovery(t *testing.T, o childTask, old string) {
 	t.Helper()
 	o.Recover = old
@@ -264,7 +264,6 @@ func TestEarlierSnapshotNeedsSubsequentLog(t *testing.T) {
 	}
 }
 
-// corruptSnapshot corrupts the newest snapshot of a stopped node.
 func corruptSnapshot(dir string) error {
 	// Glob cannot fail with this pattern.
 	files, _ := filepath.Glob(filepath.Join(dir, "raft", "snapshots", "*", "state.bin"))
@@ -294,8 +293,8 @@ func TestJoinResumesAfterAnyStep(t *testing.T) {
 	c.awaitValue(m, "k", "v")
 }
 
-// A node that is killed while leaving its cluster serves after a restart, either with its old data
-// or as a new cluster.
+// A node that is killed while leaving its cluster serves clients after a restart, either with its
+// old data or as a new cluster.
 func TestLeaveResumesAfterAnyStep(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)

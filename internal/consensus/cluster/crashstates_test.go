@@ -92,7 +92,7 @@ func runChild(text string) int {
 // progressFile records the last acknowledged round.
 const progressFile = "progress"
 
-// round writes enough entries for a snapshot to truncate the log, and then takes a snapshot.
+// round writes enough entries for a snapshot to truncate the log and then takes a snapshot.
 func (m *member) round(i int) error {
 	for m.node.Confirm(context.Background()) != nil {
 		pause(time.Millisecond)
@@ -111,12 +111,13 @@ func (m *member) round(i int) error {
 }
 
 // steps lists the system calls that change the on-disk state seen after a restart. Files written
-// with other calls are captured when they are synced.
+// with other system calls are captured when they are synced.
 const steps = "mkdirat,renameat,unlinkat,pwrite64,ftruncate,fallocate,io_submit,fsync"
 
 // crashStates runs a task in a child process, stops it after each step and copies its data
-// directory, which yields the states that a kill could leave. Newly created files are also captured
-// half written. It returns when the process exits, or kills it once done returns true.
+// directory. The copies are the states that a kill could leave behind. Newly created files are also
+// captured half written. crashStates returns when the process exits, and it kills the process once
+// the done callback returns true.
 func crashStates(t testing.TB, o childTask, done func() bool) (dirs []string) {
 	t.Helper()
 	if testkit.RaceEnabled {
@@ -219,7 +220,6 @@ func createdFiles(last, now map[string]string) (names []string) {
 	return names
 }
 
-// halve truncates a file to half its size.
 func halve(t testing.TB, path string) {
 	t.Helper()
 	info, err := os.Stat(path)

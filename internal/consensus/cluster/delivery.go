@@ -18,8 +18,8 @@ const (
 	// abstainTimeouts is the number of election timeouts for which a leader that stepped down does
 	// not campaign. It has the longest log, so it would otherwise win again.
 	abstainTimeouts = 16
-	// If the network is just as bad for the next leader, stepping down helps only briefly, so a
-	// node backs off exponentially within these limits.
+	// If the network is just as bad for the next leader, stepping down helps only briefly, so the
+	// interval between step-downs grows exponentially within these limits.
 	minStepDownBackoff = 10 * time.Second
 	maxStepDownBackoff = time.Hour
 )
@@ -29,8 +29,8 @@ var (
 	errAbstains    = errors.New("this node has just stepped down")
 )
 
-// delivery detects when the leader's entries do not arrive. Only the watch goroutine may call
-// watch. The other methods are safe for concurrent use.
+// delivery detects when the leader's entries do not reach its peers. Only the Node.watch goroutine
+// may call the watch method. The other methods are safe for concurrent use.
 type delivery struct {
 	host   *host
 	leader *leadership
@@ -38,7 +38,7 @@ type delivery struct {
 
 	failures     atomic.Uint64 // number of appends lost even though heartbeats got through
 	blocked      atomic.Bool   // this node leads, but its entries do not reach a quorum
-	abstainUntil atomic.Int64  // clock.Mono until which this node does not campaign
+	abstainUntil atomic.Int64  // this node does not campaign before this time (clock.Mono)
 
 	backoff stepDownBackoff
 }
@@ -53,8 +53,8 @@ func (d *delivery) failed(p *peer, term uint64) {
 		"peer receives heartbeats but not entries; the network may be dropping large packets (check the MTU)", "node", p.id)
 }
 
-// watch steps down if a quorum responds but does not receive entries, and the other nodes can form
-// a quorum without this one.
+// watch steps down if a quorum responds but does not receive entries, provided that the other nodes
+// can form a quorum without this one.
 func (d *delivery) watch(now time.Duration) {
 	term, leads := d.leader.electedTerm()
 	responding, reached := uint64(selfBit), uint64(selfBit)

@@ -158,7 +158,7 @@ func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
 		for _, other := range c.others(m) {
 			c.eventually("a follower has the entry", func() bool { return other.node.Stats().LastIndex > before })
 		}
-		pause(50 * time.Millisecond) // long enough for both to respond
+		pause(50 * time.Millisecond) // long enough for both followers to respond
 		if s := m.node.Stats(); s.CommitIndex != before || m.fsm.get("a") != "" {
 			t.Errorf("commit index = %d, want it to stay at %d", s.CommitIndex, before)
 		}
@@ -169,8 +169,8 @@ func TestNothingIsCommittedBeforeTheLeadersDisk(t *testing.T) {
 	})
 }
 
-// With one follower down and the other's disk stalling for 200 ms every second, the leader keeps
-// its term at the default election timeout.
+// If one follower is down and the other follower's disk stalls for 200 ms every second, the leader
+// keeps its term with the default election timeout.
 func TestStallingFollowerDoesNotCostTheLeadership(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

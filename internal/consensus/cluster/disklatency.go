@@ -10,7 +10,7 @@ import (
 
 const (
 	// A disk counts as slow after this many consecutive slow syncs. An election performs two syncs.
-	// Appends need a longer run, because a large entry is slow on any disk.
+	// The limit is higher for appends, because a large entry is slow on any disk.
 	slowVoteRun   = 2
 	slowAppendRun = 5
 	// slowDiskExpiry is how long a disk still counts as slow after its last sync.
@@ -41,8 +41,8 @@ func (r *slowRun) add(took, threshold, now time.Duration) {
 	r.last, r.at = took, now
 }
 
-// latency returns the duration of the last sync if it is recent and ended a run of at least
-// minCount slow ones, and 0 otherwise.
+// latency returns the duration of the last sync if that sync is recent and at least minCount
+// consecutive syncs were slow. Otherwise it returns 0.
 func (r *slowRun) latency(minCount int, now time.Duration) time.Duration {
 	if r.count < minCount || now-r.at > slowDiskExpiry {
 		return 0
@@ -50,7 +50,6 @@ func (r *slowRun) latency(minCount int, now time.Duration) time.Duration {
 	return r.last
 }
 
-// threshold returns the duration above which a sync counts as slow.
 func (d *diskLatency) threshold() time.Duration { return d.host.cfg.ElectionTimeout / 4 }
 
 func (d *diskLatency) voteSynced(took time.Duration) {
@@ -72,7 +71,7 @@ func (d *diskLatency) appended(took time.Duration) {
 	}
 }
 
-// lastVoteSync returns the duration of the last write of the term or vote, 0 if there was none.
+// lastVoteSync returns how long the last term or vote write took, or 0 if there was none.
 func (d *diskLatency) lastVoteSync() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -15,9 +15,10 @@ const (
 	maxBackoff = 5
 )
 
-// electionTimer sets how long a candidate waits for votes. With a fixed timeout, slow disks make
-// every election expire before its votes are stored. Failure detection (Raft's HeartbeatTimeout)
-// and leases do not depend on it, and neither does safety. It is safe for concurrent use.
+// electionTimer sets how long a candidate waits for votes. If the timeout were fixed, slow disks
+// would make every election expire before its votes are stored. Safety, leases and failure
+// detection (Raft's HeartbeatTimeout) do not depend on this timeout. An electionTimer is safe for
+// concurrent use.
 type electionTimer struct {
 	host   *host
 	leader *leadership

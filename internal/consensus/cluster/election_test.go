@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A candidate's timeout includes the time for an election's disk syncs, and doubles after each
+// A candidate's timeout includes the time for an election's disk syncs and doubles after each
 // failed election, up to a limit.
 func TestVoteTimeoutBacksOff(t *testing.T) {
 	const ms = time.Millisecond
@@ -27,7 +27,7 @@ func TestVoteTimeoutBacksOff(t *testing.T) {
 	}
 }
 
-// One slow sync does not make a disk slow, and a fast one or a long pause clears the state.
+// A single slow sync does not mark a disk as slow. A fast sync or a long pause clears the mark.
 func TestOnlyRecentConsecutiveSlowSyncsCount(t *testing.T) {
 	const threshold, slow = 60 * time.Millisecond, 100 * time.Millisecond
 	var run slowRun

@@ -51,7 +51,8 @@ func TestEncryptedNodeLeaksNothingAtAnyStep(t *testing.T) {
 	forEachState(t, crashStates(t, o, never), func(dir string) error { return restartEncrypted(o, dir) })
 }
 
-// restartEncrypted restarts a killed node and checks that no plaintext is on disk before or after.
+// restartEncrypted restarts a killed node and checks that no plaintext is on disk before or after
+// the restart.
 func restartEncrypted(o childTask, dir string) error {
 	// A nonzero Rounds selects the short election timeout.
 	o.Dir, o.Rounds = dir, 1
@@ -135,8 +136,8 @@ func TestNodeRejectsWrongKey(t *testing.T) {
 	}
 }
 
-// Startup restricts the node's files to their owner. Unrelated files, and a directory that contains
-// them, are left unchanged.
+// At startup, the node makes its files accessible only to their owner. Unrelated files are left
+// unchanged, and so is a directory that contains any.
 func TestStartRestrictsOwnFiles(t *testing.T) {
 	t.Parallel()
 	for _, foreign := range []bool{false, true} {

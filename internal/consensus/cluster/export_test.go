@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// BreakLog makes each log append call err first, and fail if it returns an error. It must be called
-// before Run.
+// BreakLog makes each log append call the given function first and fail if it returns an error. It
+// must be called before Run.
 func (n *Node) BreakLog(err func() error) {
 	disk := n.store.Disk.(*hookedStore)
 	disk.Store = failingStore{disk.Store, err}
@@ -40,7 +40,7 @@ func (s failingStore) StoreLogs(entries []*raft.Log) error {
 // EmptyLog deletes the log of a stopped node, as installing a snapshot does.
 func EmptyLog(dir string) error { return TruncateLog(dir, math.MaxUint64) }
 
-// TruncateLog deletes the entries up to last from the log of a stopped node.
+// TruncateLog deletes the entries up to the given index from a stopped node's log.
 func TruncateLog(dir string, last uint64) error {
 	disk, err := raftlog.OpenStore(LogStoreWAL, filepath.Join(dir, "raft"), 32<<20, nil, loglimit.Raft(slog.New(slog.DiscardHandler)))
 	if err != nil {
@@ -68,13 +68,11 @@ func (n *Node) RaftAddress(id string) string {
 	return ""
 }
 
-// Members returns the latest configuration.
 func (n *Node) Members() []Member { return n.roster.members() }
 
 // WantsVote reports whether the stored identity says that the node awaits promotion.
 func (n *Node) WantsVote() bool { return n.store.Identity().WantsVote }
 
-// RaftStarted reports whether Raft has started on this node.
 func (n *Node) RaftStarted() bool { return n.raftNode() != nil }
 
 // PreVote reports whether the transport supports pre-votes.
@@ -142,8 +140,8 @@ func (n *Node) Secrets() (list []string) {
 	return list
 }
 
-// HalfOpen starts a membership connection to addr and pauses in the middle of the handshake. finish
-// completes the handshake and sends a request, and fails if there is no response.
+// HalfOpen starts a membership connection to addr and pauses in the middle of the handshake. The
+// returned function completes the handshake and sends a request; it fails if there is no response.
 func HalfOpen(addr, id, secret string) (finish func() error, err error) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// faultFile is polled in the data directory for the faults to inject.
+// faultFile is the file in the data directory that is polled for faults to inject.
 const faultFile = "faults.json"
 
 const faultPoll = 20 * time.Millisecond
@@ -41,7 +41,7 @@ type faultPlan struct {
 	Flip *struct {
 		DB  int    `json:"db"`
 		Key string `json:"key"`
-	} `json:"flip"` // value to corrupt, once per change of the file
+	} `json:"flip"` // value to corrupt each time the file changes
 }
 
 // hooks injects faults in builds with the "faults" tag.
@@ -147,7 +147,7 @@ func (h *hooks) afterAppend() error {
 	return nil
 }
 
-// partitioned applies a peer's send delay, and returns an error if the peer is partitioned off.
+// partitioned applies a peer's send delay and returns an error if the peer is partitioned off.
 func (h *hooks) partitioned(peer string) error {
 	plan := h.plan.Load()
 	if plan == nil {

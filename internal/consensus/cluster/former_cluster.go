@@ -19,8 +19,9 @@ import (
 // because this machine may be too overloaded to receive the responses.
 
 const (
-	formerTries   = 3               // attempts that must find no quorum
-	formerTimeout = 2 * time.Minute // overall limit, in case nodes accept but never respond
+	formerTries = 3 // number of attempts that must find no quorum
+	// Overall limit, in case nodes accept connections but never respond.
+	formerTimeout = 2 * time.Minute
 )
 
 // checkFormerCluster returns an error if a quorum of the node's former cluster is still running.

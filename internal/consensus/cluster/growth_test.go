@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// unlistedCluster prepares n1 and further nodes that join it, all without a static peer list. None
-// is started. If together is set, n1 does not bootstrap alone.
+// unlistedCluster prepares, but does not start, n1 and further nodes that join it. No node has a
+// static peer list. If the together flag is set, n1 does not bootstrap alone.
 func unlistedCluster(t *testing.T, together bool, others ...string) *testCluster {
 	t.Helper()
 	c := emptyCluster(t)
@@ -45,7 +45,7 @@ func (c *testCluster) unlisted(id string) *member {
 	return m
 }
 
-// wipe empties a stopped node's directory and changes its ID to next.
+// wipe empties a stopped node's directory and gives the node a new ID.
 func (c *testCluster) wipe(id, next string) *member {
 	c.t.Helper()
 	m := c.members[id]
@@ -357,7 +357,7 @@ func TestNodeWithDataDoesNotJoin(t *testing.T) {
 	c.awaitValue(m, "k", "v")
 }
 
-// A node without a secret has no Raft port, and reports why nodes cannot join.
+// A node without a secret has no Raft port and reports why nodes cannot join.
 func TestNodeWithoutSecretCannotBeJoined(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false)
@@ -376,7 +376,7 @@ func TestNodeWithoutSecretCannotBeJoined(t *testing.T) {
 }
 
 // If the master cannot reach a node's Raft port, the node would receive no entries. It is therefore
-// not added, and reports the reason.
+// not added and reports the reason.
 func TestUnreachableNodeIsNotAdded(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false, "n2")

@@ -102,7 +102,6 @@ func (m *machine) Applied() uint64     { return m.applied.Load() }
 func (m *machine) Time() (int64, bool) { return int64(m.applied.Load()), true }
 func (m *machine) LowMemory() bool     { return m.lowMemory.Load() }
 
-// source implements cluster.Source by adding an info record to a machine.
 type source struct {
 	*machine
 	id string
@@ -139,8 +138,8 @@ type testCluster struct {
 
 const testElection = 300 * time.Millisecond
 
-// waitTimeout is how long tests wait for an expected event. Even on a busy machine, reaching it
-// indicates a bug.
+// waitTimeout is how long tests wait for an expected event. Hitting this timeout indicates a bug,
+// even on a busy machine.
 const waitTimeout = time.Minute
 
 // emptyCluster returns a cluster without members. Members added later are stopped before their
@@ -232,7 +231,7 @@ func (c *testCluster) start(id string) *member {
 	return m
 }
 
-// startBroken starts a node whose log appends call err first, and fail if it returns an error.
+// startBroken starts a node whose log appends fail whenever the given function returns an error.
 func (c *testCluster) startBroken(id string, err func() error) *member {
 	c.t.Helper()
 	m := c.members[id]
@@ -317,7 +316,6 @@ func (c *testCluster) kill(id string) {
 	m.node = nil
 }
 
-// live returns the running nodes.
 func (c *testCluster) live() (list []*member) {
 	for _, id := range c.ids {
 		if c.members[id].node != nil {
@@ -370,7 +368,6 @@ func (c *testCluster) checkSoleLeader(l *member) {
 	}
 }
 
-// others returns the running nodes except m.
 func (c *testCluster) others(m *member) (list []*member) {
 	for _, o := range c.live() {
 		if o != m {
@@ -411,8 +408,8 @@ func (c *testCluster) awaitVoters(ids ...string) {
 }
 
 // change retries a membership change on the leader until it succeeds. A leader may fail after
-// applying the change, so on a retry, an error whose text contains the applied argument also counts
-// as success.
+// applying the change, so a retry also counts as successful if its error contains the text that
+// indicates an already applied change.
 func (c *testCluster) change(what, applied string, f func(ctx context.Context, n *cluster.Node) error) {
 	c.t.Helper()
 	var last error
@@ -446,7 +443,6 @@ func (c *testCluster) awaitValue(m *member, k, v string) {
 	c.eventually(fmt.Sprintf("%s=%.20s on %s", k, v, m.id), func() bool { return m.fsm.get(k) == v })
 }
 
-// eventually polls until cond holds.
 func (c *testCluster) eventually(what string, cond func() bool) {
 	c.t.Helper()
 	eventually(c.t, what, cond)
@@ -465,7 +461,7 @@ func eventually(tb testing.TB, what string, cond func() bool) {
 	}
 }
 
-// rounds returns short in short mode, and full otherwise.
+// rounds returns its first argument in short runs and its second argument otherwise.
 func rounds(short, full int) int {
 	if testing.Short() {
 		return short

@@ -29,7 +29,7 @@ type heartbeat struct {
 	err  error
 
 	// Owned by Raft's heartbeat goroutine:
-	lastProgress time.Duration // when the first heartbeat was missed or the peer last progressed
+	lastProgress time.Duration // when the first heartbeat was missed or the peer last made progress
 	applied      uint64        // the peer's applied index at its last ping
 }
 
@@ -71,7 +71,6 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 	}
 }
 
-// inFlightHeartbeat returns the heartbeat in flight to p, sending one if necessary.
 func (t *transport) inFlightHeartbeat(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest) *heartbeat {
 	next := &heartbeat{term: args.Term, lastProgress: clock.Mono(), done: make(chan struct{})}
 	if last := p.heartbeat.Load(); last != nil && last.term == args.Term {

@@ -24,7 +24,7 @@ type host struct {
 	limited *loglimit.Logger // rate-limited logger for repeated messages
 	hooks   hooks
 
-	refreshWanted chan struct{} // requests a view update
+	refreshWanted chan struct{} // signals that a view update is needed
 	pingTick      wake.Signal   // broadcast every pingInterval
 	ctx           context.Context
 	stop          context.CancelCauseFunc // cancels ctx; only the first cause is recorded
@@ -85,10 +85,10 @@ func (h *host) background(timeout time.Duration, f func() error, done func(error
 	})
 }
 
-// shutdownTimeout is how long a component may take to stop. A hung disk can block it forever.
+// shutdownTimeout is how long a component may take to stop. A hung disk can block one forever.
 const shutdownTimeout = 5 * time.Second
 
-// awaitStop runs f and waits for up to shutdownTimeout, or longer while a script is running.
+// awaitStop runs f and waits up to shutdownTimeout for it, or longer while a script is running.
 func (h *host) awaitStop(what string, f func()) error {
 	done := make(chan struct{})
 	h.unfinished.Add(1)

@@ -26,8 +26,8 @@ import (
 //   - A node that a peer rejects as unknown asks the leader whether it is still a member, and stops
 //     if it is not.
 
-// join asks the nodes at addrs to add this empty node. If that fails, the View shows the wait
-// message together with the error.
+// join asks the nodes at addrs to add this empty node. If that fails, the View shows the given
+// reason for waiting together with the error.
 func (f *bootstrapper) join(ctx context.Context, addrs []string, wait string) error {
 	request := []byte{reqJoin, 0}
 	lastNotice := f.lastNotice.Load()
@@ -47,7 +47,7 @@ func (f *bootstrapper) join(ctx context.Context, addrs []string, wait string) er
 	}
 	switch {
 	case err == nil:
-	// The wait message already explains this error.
+	// The reason for waiting already explains this error.
 	case wait != "" && strings.HasSuffix(err.Error(), (&peerconn.RejectedError{Verdict: peerconn.NoCluster}).Error()):
 		f.setJoining(wait)
 	default:
@@ -66,7 +66,7 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 		return f.store.Update(func(id *datadir.Identity) {
 			id.FormerCluster = claim
 			if c := f.lastNotice.Load(); c != nil {
-				// Remember them, because notices stop once the old member is removed.
+				// Store the members, because notices stop once the old member is removed.
 				id.Peers = c.members
 			}
 		})
@@ -74,7 +74,7 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 		if c := f.lastNotice.Swap(nil); c != nil {
 			f.foreign.Store(&c.cluster)
 		}
-		return errors.New("that cluster's master does not know this node")
+		return errors.New("the cluster's master does not recognize this node as a member")
 	case respAdded:
 	default:
 		return errors.New("unrecognized response to the join request")
@@ -83,7 +83,7 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 	if err != nil {
 		return err
 	}
-	// Store the term first: with an older term, this node could be mistaken for the old voter.
+	// Store the term first. If its term were older, this node could be mistaken for the old voter.
 	if err := f.store.Stable.SetTerm(e.term); err != nil {
 		return &datadir.WriteError{Err: err}
 	}
@@ -98,8 +98,8 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 	return err
 }
 
-// maintain runs until the node stops. It requests promotion if this node was recently added, and
-// checks whether this node has been removed.
+// maintain runs until the node stops. It checks whether this node has been removed and, if the node
+// was recently added, requests its promotion.
 func (f *bootstrapper) maintain(ctx context.Context) {
 	for clock.Sleep(ctx, f.host.cfg.ElectionTimeout) {
 		if err := f.maintainOnce(ctx); err != nil {

@@ -13,7 +13,8 @@ type leadership struct {
 	raft        atomic.Pointer[raft.Raft] // nil until Raft starts
 	highestTerm atomic.Uint64             // highest term seen on any peer
 	stalled     atomic.Bool               // a log append is hung
-	steppedDown atomic.Uint64             // last term in which this node stepped down; see delivery
+	// Last term in which this node stepped down; see delivery.go.
+	steppedDown atomic.Uint64
 
 	reloading sync.Mutex // serializes reconfigure
 }
@@ -36,8 +37,8 @@ func (l *leadership) reconfigure(change func(c *raft.ReloadableConfig)) {
 // raftNode returns the Raft instance, or nil before it starts.
 func (l *leadership) raftNode() *raft.Raft { return l.raft.Load() }
 
-// isRaftLeader reports whether Raft is in the leader state. On Raft's main loop the result is
-// exact, because only that loop changes the state.
+// isRaftLeader reports whether Raft is in the leader state. The result is exact if the caller is
+// Raft's main loop, because only that loop changes the state.
 func (l *leadership) isRaftLeader() bool {
 	r := l.raftNode()
 	return r != nil && r.State() == raft.Leader
@@ -54,8 +55,8 @@ func (l *leadership) electedTerm() (uint64, bool) {
 	return term, r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// establishedTerm returns the current term and whether this node is its established leader, with no
-// sign of having lost that role.
+// establishedTerm returns the current term and whether this node is the established leader of that
+// term and has seen no sign of losing that role.
 func (l *leadership) establishedTerm() (uint64, bool) {
 	term, elected := l.electedTerm()
 	return term, elected && l.host.cfg.Source.Established() == term && l.highestTerm.Load() <= term && !l.stalled.Load() && l.steppedDown.Load() != term

@@ -46,23 +46,24 @@ type lease struct {
 
 	length   time.Duration // 0 if leases are disabled; set before the node runs
 	grant    atomic.Pointer[grant]
-	released atomic.Uint64 // last term whose lease was released
+	released atomic.Uint64 // last term in which the lease was released
 
 	// Counts of Confirm calls that used the lease or fell back to a probe round.
 	used, missed atomic.Uint64
 
 	mu struct {
 		sync.Mutex
-		term uint64              // the term that sent refers to
+		term uint64              // the term in which the times below were recorded
 		sent map[*peer]timestamp // send time of the newest append that each peer acknowledged
 	}
 }
 
-// grant is an immutable computed lease.
+// grant is a computed lease. It is immutable.
 type grant struct {
 	term   uint64
 	quorum *quorum
-	sent   timestamp // start of the lease; a quorum has acknowledged this or a later append
+	// Start of the lease; a quorum has acknowledged appends sent at or after this time.
+	sent timestamp
 }
 
 // leaseLength returns the lease duration for an election timeout. Nodes compare their timeouts in
@@ -82,8 +83,8 @@ func (l *lease) recordAck(p *peer, term uint64, sent timestamp) {
 	}
 }
 
-// renew recomputes the lease. It starts at the latest send time for which a quorum of q has
-// acknowledged that append or a later one. A quorum needs at least one acknowledgment from a peer.
+// renew recomputes the lease. The lease starts at the latest time t such that a quorum has
+// acknowledged appends sent at or after t. At least one peer must have acknowledged an append.
 func (l *lease) renew(q *quorum, others []*peer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -110,7 +111,7 @@ func (l *lease) release(term uint64) {
 	l.released.Store(max(l.released.Load(), term))
 }
 
-// validAt reports whether this node's lease for term was valid at the time now. The caller must
+// validAt reports whether the lease for the given term was valid at the given time. The caller must
 // read the clock before reading the term, so that a lease released in between does not count.
 func (l *lease) validAt(now timestamp, term uint64, q *quorum) bool {
 	if l.length == 0 || l.released.Load() >= term {
@@ -142,7 +143,7 @@ func (l *lease) confirms() bool {
 // claim is an in-flight append whose send time may start a lease.
 type claim struct {
 	peer *peer
-	// The peer process that made the lease promise; zero if the append does not count.
+	// process is the peer process that made the lease promise, or zero if there is none.
 	process [16]byte
 	sent    timestamp
 }
@@ -155,10 +156,10 @@ func (l *lease) claim(p *peer) claim {
 	return claim{p, p.promisingProcess(l.host.cfg.ElectionTimeout), l.now()}
 }
 
-// acknowledged renews the lease after a successful append in term. The acknowledgment counts only
-// if it came from a process that makes the lease promise. It is enough to check that the peer's
-// process is the same before and after the append, because a new process is recorded before
-// anything is sent to it.
+// acknowledged renews the lease after a successful append in the given term. The acknowledgment
+// counts only if it came from a process that makes the lease promise. It is enough to check that
+// the peer's process is the same before and after the append, because a new process is recorded
+// before anything is sent to it.
 func (l *lease) acknowledged(c claim, term uint64) {
 	if c.process == [16]byte{} || c.peer.promisingProcess(l.host.cfg.ElectionTimeout) != c.process {
 		return
@@ -172,7 +173,7 @@ func (l *lease) acknowledged(c claim, term uint64) {
 }
 
 // missingPromise describes a voter that is not known to make the lease promise with this node's
-// election timeout. It returns "" if all voters do.
+// election timeout. It returns "" if there is no such voter.
 func (l *lease) missingPromise(q *quorum) string {
 	if q == nil {
 		return "the configuration is not known yet"
@@ -194,7 +195,7 @@ func (l *lease) missingPromise(q *quorum) string {
 	return ""
 }
 
-// releaseLease permanently releases the lease of the current term and informs p. It must be called
+// releaseLease permanently releases the current term's lease and informs p. It must be called
 // before p is asked to campaign.
 func (l *lease) releaseLease(p *peer) error {
 	term, ok := l.leader.electedTerm()
@@ -236,7 +237,7 @@ func (l *lease) statistics() LeaseStats {
 	q := l.roster.quorum.Load()
 	switch {
 	case l.length == 0:
-		s.Reason, s.Detail = LeaseDisabled, "read-mode is not lease"
+		s.Reason, s.Detail = LeaseDisabled, `read-mode is not set to "lease"`
 	case !ok:
 		s.Reason, s.Detail = LeaseReplica, "this node is not the master"
 	case l.released.Load() >= term:

@@ -15,7 +15,6 @@ import (
 
 func withLeases(cfg *cluster.Config) { cfg.Lease = true }
 
-// awaitLease waits until the leader has a lease.
 func (c *testCluster) awaitLease() *member {
 	c.t.Helper()
 	var l *member
@@ -236,7 +235,8 @@ func TestFailedHandoverLeavesNoLease(t *testing.T) {
 		}
 		c.wires.heal()
 		if s := l.node.Stats().Lease; s.Reason != cluster.LeaseReleased {
-			t.Fatalf("after the handover: %+v", s) // or the handover failed before TimeoutNow
+			// The handover may also have failed before TimeoutNow was sent.
+			t.Fatalf("after the handover: %+v", s)
 		}
 		for range 20 {
 			s := l.node.Stats().Lease

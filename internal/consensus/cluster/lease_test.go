@@ -9,7 +9,7 @@ import (
 
 const ms = time.Millisecond
 
-// at returns a timestamp at which both clocks agree.
+// at returns a timestamp in which both clocks read d.
 func at(d time.Duration) timestamp { return timestamp{d, d} }
 
 // leaseFixture is an 80 ms lease with the peers n2 to n5.
@@ -29,7 +29,8 @@ func (l *leaseFixture) acked(n int, term uint64, sent timestamp) {
 	l.recordAck(l.peers[n-2], term, sent)
 }
 
-// voters returns a quorum with one voter set per mask, where n1 is 1, n2 is 2 and n3 is 4.
+// voters returns a quorum with one voter set per mask. In a mask, n1 is bit 0, n2 is bit 1, and so
+// on.
 func voters(masks ...uint64) *quorum {
 	q := &quorum{}
 	for i, mask := range masks {
@@ -79,7 +80,7 @@ func TestLeaseStartsAtQuorumSendTime(t *testing.T) {
 	}
 }
 
-// P2: a lease expires as soon as either clock reaches its end.
+// P2: a lease expires as soon as either clock reaches the expiry time.
 func TestLeaseExpiresByEitherClock(t *testing.T) {
 	l, q := newLeaseFixture(), voters(7)
 	l.acked(2, 3, at(10*ms))
@@ -158,7 +159,7 @@ func TestAcksCountOnlyInTheirTerm(t *testing.T) {
 	}
 }
 
-// A late response does not undo the extension from a later append.
+// A late response does not shorten a lease that a later append has extended.
 func TestLateResponseDoesNotShortenLease(t *testing.T) {
 	l, q := newLeaseFixture(), voters(7)
 	l.acked(2, 3, at(30*ms))
@@ -181,8 +182,8 @@ func TestSoleVoterHasLease(t *testing.T) {
 	}
 }
 
-// P2: for any election timeout, a lease on the slowest clock that the kernel allows expires before
-// the timeout on the fastest.
+// P2: for any election timeout, a lease measured by the slowest clock that the kernel allows
+// expires before the timeout measured by the fastest clock.
 func TestLeaseToleratesClockDrift(t *testing.T) {
 	const off = 0.1005
 	for _, election := range []time.Duration{minElection, 50 * ms, 50*ms + 999*time.Microsecond, 250 * ms, 10 * time.Second} {

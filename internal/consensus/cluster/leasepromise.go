@@ -36,19 +36,18 @@ type leasePromise struct {
 	stable *raftlog.Stable
 	leader *leadership
 
-	opened   time.Duration // clock.Mono when this process opened the data directory
+	opened   time.Duration // when this process opened the data directory (clock.Mono)
 	withheld atomic.Uint64 // number of votes withheld
 
 	mu struct {
 		sync.Mutex
-		startup  time.Duration // how long after opened this node must not vote
+		startup  time.Duration // how long after opening the directory this node must not vote
 		released uint64        // last term whose leader released its lease
 		transfer vote          // last vote requested in a handover
 	}
 }
 
-// load initializes the promise when this process opens the data directory, by which time the
-// previous process has exited.
+// load initializes the promise. The data directory is locked, so the previous process has exited.
 func (p *leasePromise) load(stable *raftlog.Stable) error {
 	p.stable, p.opened = stable, clock.Mono()
 	before := p.stable.LeasePromise()
@@ -73,8 +72,8 @@ type vote struct {
 
 var errPromised = errors.New("vote withheld: this node has just started or recently heard from a leader")
 
-// mayVote returns an error if a vote must not be granted now. Raft calls it on its main loop, which
-// also records contacts.
+// mayVote returns an error if a vote must not be granted now. Raft calls it from its main loop,
+// which also records contacts with the leader.
 func (p *leasePromise) mayVote(v vote) error {
 	if p.waived(v, p.host.cfg.NodeID) {
 		return nil
@@ -91,15 +90,15 @@ func (p *leasePromise) mayVote(v vote) error {
 	return p.stable.SetLeasePromise(uint64(p.host.cfg.ElectionTimeout.Milliseconds()))
 }
 
-// forbids reports whether this node must not vote at now (clock.Mono), given the time since it last
-// heard from a leader.
+// forbids reports whether this node must not vote at the given clock.Mono time. The silent
+// parameter is the time since the node last heard from a leader.
 func (p *leasePromise) forbids(now, silent, election time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return silent < election || now-p.opened < p.mu.startup
 }
 
-// dropInherited forgets a longer promise inherited from a previous process, and reports whether
+// dropInherited forgets a longer promise inherited from a previous process and reports whether
 // there was one. It must be called only after that promise has expired.
 func (p *leasePromise) dropInherited(election time.Duration) bool {
 	p.mu.Lock()
@@ -126,7 +125,7 @@ func (p *leasePromise) mayCampaign(term uint64) bool {
 	return p.mu.released+1 == term
 }
 
-// recordVoteRequest records a vote request before Raft handles it.
+// recordVoteRequest must be called before Raft handles the request.
 func (p *leasePromise) recordVoteRequest(r *raft.RequestVoteRequest) {
 	if !r.LeadershipTransfer {
 		return
@@ -140,7 +139,7 @@ func (p *leasePromise) recordVoteRequest(r *raft.RequestVoteRequest) {
 	p.mu.transfer = vote{r.Term, string(candidate)}
 }
 
-// recordRelease records that the leader of term has released its lease or uses none.
+// recordRelease records that the given term's leader has released its lease or does not use leases.
 func (p *leasePromise) recordRelease(term uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

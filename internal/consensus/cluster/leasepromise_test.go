@@ -108,8 +108,8 @@ func TestWithheldVoteIsNotStored(t *testing.T) {
 	}
 }
 
-// withReopened opens n1 of a three-node cluster with the given election timeout, calls f and closes
-// the node.
+// withReopened opens node n1 of a three-node cluster with the given election timeout, calls f and
+// closes the node.
 func withReopened(t *testing.T, dir string, election time.Duration, f func(n *Node)) {
 	t.Helper()
 	n, err := Open(Config{

@@ -17,7 +17,7 @@ import (
 type link struct {
 	probes *probes
 	peer   *peer
-	redial chan struct{} // signals that the peer is up, to redial immediately
+	redial chan struct{} // signals that the peer is up and should be redialed immediately
 
 	conn atomic.Pointer[peerconn.Conn] // nil while disconnected
 
@@ -150,8 +150,8 @@ func (l *link) handlePingResponse(c *peerconn.Conn, nonce uint64, r *report) {
 	}
 }
 
-// closeIfSilent is called with each periodic ping, and closes the connection after limit pings
-// without a response. This detects half-open connections.
+// closeIfSilent is called with each periodic ping. It closes the connection once the number of
+// unanswered pings exceeds the limit, which detects half-open connections.
 func (l *link) closeIfSilent(limit int) {
 	l.mu.Lock()
 	l.mu.unanswered++

@@ -67,8 +67,8 @@ func respond(t *testing.T, l *link, r *report) {
 	}
 }
 
-// A wall clock is assumed to be read halfway through the round trip. The fastest response within an
-// election timeout wins, and samples expire after two.
+// A peer's wall clock is assumed to be read halfway through the round trip. The fastest response
+// within an election timeout wins, and samples expire after two election timeouts.
 func TestPeerWallClockSamples(t *testing.T) {
 	l, c := testLink(t)
 	ping := func(took time.Duration, ahead int64) {

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// Membership requests may be sent to any node. A follower only redirects to the leader. The leader
-// confirms its leadership with a fresh probe round before it responds.
+// Membership requests may be sent to any node. A follower just redirects them to the leader. The
+// leader confirms its leadership with a fresh probe round before it responds.
 
 // Request types.
 const (
@@ -71,7 +71,6 @@ func parseJoinResponse(f *peerconn.Decoder) (joinResponse, error) {
 
 const memberTimeout = 15 * time.Second
 
-// request sends a membership request to the node with the given ID (or AnyNode) at addr.
 func (n *network) request(ctx context.Context, addr, id string, request []byte) (peerconn.Decoder, error) {
 	conn, err := n.connect(ctx, addr, id, kindMember)
 	if err != nil {
@@ -85,7 +84,7 @@ func (n *network) request(ctx context.Context, addr, id string, request []byte) 
 	return peerconn.NewDecoder(response), err
 }
 
-// checkReachable returns an error if this node cannot connect back to the sender of a request. An
+// checkReachable returns an error if this node cannot connect back to a request's sender. An
 // unreachable node would never receive any entries.
 func (n *network) checkReachable(ctx context.Context, hello *peerconn.Hello) error {
 	_, err := n.request(ctx, hello.Addr, hello.From, []byte{reqReachable})
@@ -110,7 +109,7 @@ func describeFailure(addr string, err error) string {
 }
 
 // requestLeader tries the nodes at addrs in turn, following redirects, until a leader responds. It
-// returns the response type and a decoder for the rest. The error lists each node's failure.
+// returns the response type and a decoder for the payload. The error lists each node's failure.
 func (n *network) requestLeader(ctx context.Context, addrs []string, request []byte) (response byte, f peerconn.Decoder, err error) {
 	type target struct{ addr, id string }
 	var queue []target

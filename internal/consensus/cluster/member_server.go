@@ -46,11 +46,12 @@ func (a *memberServer) handle(hello *peerconn.Hello, request []byte) []byte {
 
 type joinRequest struct {
 	joins         bool   // the node is configured or was invited to join
-	formerCluster string // the cluster that, according to its master, the node used to belong to
-	member        string // the member that a notice said was expected at the node's address
+	formerCluster string // the cluster whose master has recognized the node as a former member
+	// The member that, according to a notice, is expected at the node's address.
+	member string
 }
 
-// handleJoin adds an empty node that wants to join, or that used to be a member of this cluster.
+// handleJoin adds an empty node that wants to join this cluster or used to be a member of it.
 func (a *memberServer) handleJoin(ctx context.Context, hello *peerconn.Hello, e *joinRequest) []byte {
 	if hello.Cluster != "" {
 		return rejection(errors.New("the node already belongs to a cluster"))
@@ -59,9 +60,9 @@ func (a *memberServer) handleJoin(ctx context.Context, hello *peerconn.Hello, e 
 	switch {
 	case e.joins || e.formerCluster == own:
 	case former != "":
-		// Have the node persist the cluster ID before its old membership is removed. If this leader
-		// failed between the removal and the re-add, its successor could not otherwise tell that
-		// the node was a member.
+		// Have the node persist the cluster ID before its old membership is removed. Otherwise, if
+		// this leader failed after removing the node but before adding it again, the next leader
+		// could not tell that the node had been a member.
 		return peerconn.AppendString([]byte{respRejoin}, own)
 	case e.member != "":
 		return a.handleUnverified(ctx, e.member)
@@ -80,7 +81,7 @@ func (a *memberServer) handleJoin(ctx context.Context, hello *peerconn.Hello, e 
 
 // handleUnverified responds to an empty node that received a notice for a member but was not found
 // at that member's address. If the member is reachable elsewhere, the notice was stale. Otherwise
-// the node may be that member with a wiped disk, and must not bootstrap a cluster.
+// the node may be that member after a disk wipe, so it must not bootstrap a cluster.
 func (a *memberServer) handleUnverified(ctx context.Context, former string) []byte {
 	if p := a.roster.peer(former); p != nil {
 		if _, err := a.bootstrap.query(ctx, p); err != nil {

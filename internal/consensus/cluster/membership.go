@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// maxMembers is the maximum cluster size. The remaining bits of quorum masks are for nodes that are
-// being added or removed.
+// maxMembers is the maximum cluster size. It leaves spare bits in the quorum masks for nodes that
+// are being added or removed.
 const maxMembers = 16
 
 const changeTimeout = 10 * time.Second
@@ -53,15 +53,15 @@ func newMembership(f *bootstrapper, c *confirmer) *Membership {
 	}
 }
 
-// Add adds the node with the given ID and Raft address as a nonvoter, to be promoted once it has
-// caught up. The node must be started with an empty data directory.
+// Add adds the node with the given ID and Raft address as a nonvoter. The node is promoted once it
+// has caught up. It must be started with an empty data directory.
 func (m *Membership) Add(ctx context.Context, id, addr string) error {
 	if !peerconn.ValidID(id) || id == peerconn.AnyNode {
 		return fmt.Errorf("invalid node ID %q", id)
 	}
 	return m.change(ctx, func(c *change) error {
 		if old, member := find(c.members, id); member {
-			return fmt.Errorf("%s is already a member, at %s", id, old.Addr)
+			return fmt.Errorf("%s is already a member (address %s)", id, old.Addr)
 		}
 		return c.addNonvoter(ctx, id, addr)
 	})
@@ -97,7 +97,7 @@ func (m *Membership) Promote(ctx context.Context, id string) error {
 	return m.change(ctx, func(c *change) error { return c.promote(ctx, id) })
 }
 
-// Demote makes a voter a nonvoter. It continues to replicate, and only Promote restores its vote.
+// Demote makes a voter a nonvoter. The node keeps replicating, and only Promote restores its vote.
 func (m *Membership) Demote(ctx context.Context, id string) error {
 	return m.change(ctx, func(c *change) error {
 		old, member := find(c.members, id)
@@ -116,8 +116,8 @@ func (m *Membership) Demote(ctx context.Context, id string) error {
 	})
 }
 
-// Hold blocks membership changes until release is called. It waits for any change in progress, and
-// fails if ctx is done first.
+// Hold blocks membership changes until the returned function is called. It waits for any change in
+// progress and fails if ctx is done first.
 func (m *Membership) Hold(ctx context.Context) (release func(), err error) {
 	select {
 	case m.busy <- struct{}{}:
@@ -128,8 +128,8 @@ func (m *Membership) Hold(ctx context.Context) (release func(), err error) {
 }
 
 // formerMember returns the ID of the member that an empty node used to be, or "". It matches by ID
-// or by address, and verifies an address match by sending a notice to that address. noticed is the
-// member named in the notice that the node received.
+// or by address and verifies an address match by sending a notice to that address. The noticed
+// parameter is the member named in the notice that the node received.
 func (m *Membership) formerMember(ctx context.Context, hello *peerconn.Hello, noticed string) string {
 	members := m.roster.members()
 	if _, member := find(members, hello.From); member {
@@ -158,9 +158,9 @@ func idHost(id string) string {
 	return ""
 }
 
-// predecessor returns the unreachable voter with the same host name and Raft port as the empty
-// node, or "". A recreated pod keeps only its host name and port, and each dead voter would make a
-// quorum harder to reach. A host name that several members share never matches.
+// predecessor returns the unreachable voter that has the same host name and Raft port as the empty
+// node, or "". A recreated pod keeps only its host name and port, and every dead voter left behind
+// would make a quorum harder to reach. A host name that several members share never matches.
 func (m *Membership) predecessor(members []Member, hello *peerconn.Hello) string {
 	host := idHost(hello.From)
 	same := slices.DeleteFunc(slices.Clone(members), func(old Member) bool {
@@ -208,7 +208,7 @@ func (m *Membership) readmit(ctx context.Context, hello *peerconn.Hello, former 
 	return e, err
 }
 
-// change runs f exclusively, on a confirmed leader whose configuration is committed.
+// change runs f exclusively. It requires confirmed leadership and a committed configuration.
 func (m *Membership) change(ctx context.Context, f func(c *change) error) error {
 	if m.net.closed() {
 		return errors.New("other nodes cannot join: this node has no cluster secret, so its Raft port is closed")
@@ -264,7 +264,8 @@ func (m *Membership) watchAddresses(r *raft.Raft) {
 			addr = p.advertisedAddr()
 		}
 		if addr != old.Addr {
-			if old.Addr != old.ID { // a node that started alone has its ID as a placeholder address
+			// A node that started alone uses its ID as a placeholder address.
+			if old.Addr != old.ID {
 				m.host.log.Info("member address changed", "node", old.ID, "old", old.Addr, "new", addr)
 			}
 			old.Addr = addr

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A joining node is added as a nonvoter, catches up and is promoted automatically. With two such
-// nodes, the cluster tolerates two failures.
+// A joining node is added as a nonvoter, catches up and is promoted automatically. After two nodes
+// have joined, the cluster tolerates two failures.
 func TestJoinerIsAddedAndPromoted(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -97,8 +97,8 @@ func hasMember(n *cluster.Node, id string) bool {
 	return false
 }
 
-// A node that was removed while it was down stops every time it is started. With an empty
-// directory, it waits, tells the operator what to do, and rejoins once it is added.
+// A node that was removed while it was down stops every time it is started. If its directory is
+// emptied, it waits, tells the operator what to do, and rejoins once it is added.
 func TestNodeRemovedWhileDownStops(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -170,7 +170,7 @@ func TestChangesPreserveQuorum(t *testing.T) {
 		expectError("already a voter", l.node.Membership().Promote(ctx, rest[0].id))
 		expectError("already a member", l.node.Membership().Add(ctx, rest[0].id, freeAddr(t)))
 		expectError("is already the address of", l.node.Membership().Add(ctx, "n9", rest[0].cfg.Bind))
-		expectError("not host:port", l.node.Membership().Add(ctx, "n9", "nowhere"))
+		expectError("not in host:port format", l.node.Membership().Add(ctx, "n9", "nowhere"))
 		expectError("invalid node ID", l.node.Membership().Add(ctx, "-", freeAddr(t)))
 		expectError("is not a member", l.node.Membership().Replace(ctx, "n9", rest[0].id))
 		c.kill(rest[1].id)

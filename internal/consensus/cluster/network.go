@@ -67,16 +67,15 @@ func (n *network) dialTCP(ctx context.Context, network, addr string) (net.Conn, 
 // Keys returns the handshake keys that this node accepts.
 func (n *network) Keys() [][]byte { return n.store.Secrets.Keys() }
 
-// closed reports whether the Raft port is closed.
 func (n *network) closed() bool { return n.endpoint.Addr() == nil }
 
-// Rejected logs a rejected inbound connection.
+// Rejected logs an inbound connection that this node has rejected.
 func (n *network) Rejected(from net.Addr, hello *peerconn.Hello, r *peerconn.RejectedError) {
 	if r.Transient() || r.Verdict == peerconn.UnknownNode && n.store.ClusterID() == "" {
 		return // UnknownNode is expected while the dialer adds this node to its cluster
 	}
 	key := r.Error() + peerconn.HostOf(from.String())
-	// Include only known IDs, since forged ones could flood the log.
+	// Add only known IDs to the key, since forged ones could flood the log.
 	if n.roster.peer(hello.From) != nil {
 		key += hello.From
 	}
@@ -118,7 +117,7 @@ func (n *network) Admit(h peerconn.Hello) peerconn.Verdict {
 	p := n.roster.peer(h.From)
 	clusters := checkClusters(own, h.Cluster, h.Kind)
 	switch {
-	// A standalone node may share a member's ID.
+	// A standalone node may have the same ID as a member, so notices are exempt.
 	case h.From == n.host.cfg.NodeID && h.Kind != kindNotice:
 		return peerconn.SameID
 	case h.To != n.host.cfg.NodeID && (h.To != peerconn.AnyNode || h.Kind != kindMember && h.Kind != kindNotice):
@@ -146,8 +145,8 @@ func acceptsUnknown(h *peerconn.Hello, own string) bool {
 	return h.Kind == kindMember || h.Kind == kindNotice || h.Kind == kindRaft && own != "" && h.Cluster == own
 }
 
-// connect opens an authenticated connection to the node at addr, which must have the given ID
-// unless that is peerconn.AnyNode.
+// connect opens an authenticated connection to the node at addr. That node must have the given ID,
+// unless id is peerconn.AnyNode.
 func (n *network) connect(ctx context.Context, addr, id, kind string) (*peerconn.Conn, error) {
 	to := peerconn.Target{Addr: addr, ID: id, Kind: kind}
 	if kind == kindRaft {
@@ -157,7 +156,7 @@ func (n *network) connect(ctx context.Context, addr, id, kind string) (*peerconn
 	if err != nil {
 		return nil, err
 	}
-	// Repeat the acceptor's check, so its cluster ID comes first.
+	// Repeat the acceptor's check; from the acceptor's point of view, the remote ID is its own.
 	if v := checkClusters(c.Remote.Cluster, n.store.ClusterID(), kind); v != peerconn.Accepted {
 		err = &peerconn.RejectedError{Verdict: v, Authenticated: true, Cluster: c.Remote.Cluster}
 	} else {
@@ -190,7 +189,6 @@ func (n *network) dial(ctx context.Context, p *peer, kind string) (*peerconn.Con
 	return conn, nil
 }
 
-// responder returns a handler for connections that carry a single request.
 func (n *network) responder(response func(hello *peerconn.Hello, request []byte) []byte) func(*peerconn.Conn) {
 	return func(c *peerconn.Conn) {
 		err := c.Respond(func(request []byte) []byte { return response(&c.Remote, request) })
@@ -202,7 +200,7 @@ func (n *network) responder(response func(hello *peerconn.Hello, request []byte)
 
 // checkClusters returns the verdict based on the cluster IDs alone, where "" means no cluster. A
 // missing ID is never a mismatch, because a bootstrapping node may acquire its ID during the
-// handshake. A node without a cluster may send membership requests to a node that has one.
+// handshake. A node that has no cluster may send membership requests to a node that has one.
 func checkClusters(own, other, kind string) peerconn.Verdict {
 	switch {
 	case kind == kindNotice:

@@ -125,7 +125,7 @@ func (n *Node) open() error {
 	n.notifier = &notifier{host: n.host, net: n.net, roster: n.roster, bootstrap: n.bootstrap, master: func() bool { return n.View().Leader == n.cfg.NodeID }}
 	n.membership.notify, n.probes.dialFailed = n.notifier.notify, n.notifier.dialFailed
 	if !clock.CountsSuspend() {
-		n.log.Warn("leases are disabled: the kernel or a sandbox denies CLOCK_BOOTTIME, which is needed to account for system suspend")
+		n.log.Warn("leases are disabled: the kernel or a sandbox denies access to CLOCK_BOOTTIME, which is needed to account for system suspend")
 	} else if n.cfg.Lease {
 		n.lease.length = leaseLength(n.cfg.ElectionTimeout)
 	}
@@ -191,7 +191,7 @@ func (n *Node) logConfig() *raftlog.Config {
 // whole files instead.
 const boltDeleteBatch = 1 << 15
 
-// Addr returns the first address of the Raft port, or nil if the node is not listening.
+// Addr returns the first Raft listen address, or nil if the node is not listening.
 func (n *Node) Addr() net.Addr { return n.net.endpoint.Addr() }
 
 // Run runs the node until ctx is canceled or a fatal error occurs. It may be called only once.
@@ -247,8 +247,8 @@ func (n *Node) shutdown() error {
 	return errors.Join(err, n.awaitStop("the log writer", func() { _ = n.store.Logs.Await(math.MaxUint64) }))
 }
 
-// Close stops the node, waits for Run to return and releases the data directory. If an operation is
-// still hung on a file, Close leaves the files open and returns an error, and may be called again.
+// Close stops the node, waits for Run to return and releases the data directory. If a file
+// operation is still hung, Close leaves the files open, returns an error and may be called again.
 func (n *Node) Close() error {
 	n.stop(nil)
 	n.lifecycle.mu.Lock() // held throughout, so that Run cannot start
@@ -302,8 +302,8 @@ func (failedFuture) Response() any { return nil }
 func (failedFuture) Index() uint64 { return 0 }
 
 // Handle registers h for connections of the given kind, a name of at most 16 bytes. Each connection
-// is served in its own goroutine, and is closed when h returns or the node stops. peerID is
-// authenticated. Each kind can be registered once.
+// is served in its own goroutine and closed when h returns or the node stops. The peerID passed to
+// h is authenticated. Each kind can be registered only once.
 func (n *Node) Handle(kind string, h func(conn net.Conn, peerID string)) error {
 	return n.net.handle(kind, func(c *peerconn.Conn) {
 		defer closeConn(c)
@@ -327,18 +327,18 @@ func (n *Node) Dial(ctx context.Context, peerID, kind string) (net.Conn, error) 
 // Membership returns the API for membership changes.
 func (n *Node) Membership() *Membership { return n.membership }
 
-// View returns the current view, with expired leader and quorum information cleared.
+// View returns the current view. Leader and quorum information is cleared if it has expired.
 func (n *Node) View() View { return n.views.current() }
 
-// Changed returns a channel that is signaled when the view changes, ignoring changes to ages and
-// indexes. It supports a single receiver, which should then call View.
+// Changed returns a channel that is signaled when anything in the view other than ages and indexes
+// changes. It supports a single receiver, which should then call View.
 func (n *Node) Changed() <-chan struct{} { return n.views.changed }
 
-// Notify triggers a view update after a change that the cluster cannot observe, such as the state
+// Notify triggers a view update after a change that this package cannot observe, such as the state
 // machine applying an establishing entry.
 func (n *Node) Notify() { n.refreshView() }
 
-// Acked returns the last index that a peer has acknowledged, or 0 unless this node is the leader. A
+// Acked returns the last index that a peer has acknowledged, or 0 if this node is not the leader. A
 // committed entry has been acknowledged by a quorum that includes this node.
 func (n *Node) Acked(id string) uint64 {
 	p := n.roster.peer(id)

@@ -29,7 +29,7 @@ type notice struct {
 	members []Peer // the other members, including the sender
 }
 
-// encode omits members that do not fit in a frame. The recipient needs only one that responds.
+// encode omits members that do not fit in a frame; the recipient needs only one reachable member.
 func (c *notice) encode() []byte {
 	b := []byte{0}
 	if c.master {
@@ -69,8 +69,8 @@ func (c *notice) addrs() (list []string) {
 	return list
 }
 
-// ErrSecondCluster stops a node that bootstrapped a new cluster while a member of another one.
-var ErrSecondCluster = errors.New("another cluster with a master has a member at this node's address, so this node must have lost its disk and bootstrapped a new cluster. " +
+// ErrSecondCluster stops a node that bootstrapped a new cluster while it belonged to another one.
+var ErrSecondCluster = errors.New("another active cluster has a member at this node's address, so this node must have lost its disk and bootstrapped a new cluster. " +
 	"To rejoin that cluster, empty the data directory. To keep the new data, run RAFT REMOVE for that member on the other cluster's master")
 
 // notifier sends and receives notices. It is safe for concurrent use.
@@ -83,9 +83,9 @@ type notifier struct {
 }
 
 // dialFailed sends a notice to a peer's address if the dial failed because the node there has a
-// different ID or does not know this node. It sends at most one notice per election timeout. Nodes
-// of this cluster get no notice, because they reject a dial only after a removal or with a stale
-// configuration.
+// different ID or does not recognize this node. It sends at most one notice per election timeout.
+// This cluster's own nodes are not notified, because they reject a dial only after a removal or
+// when their configuration is stale.
 func (s *notifier) dialFailed(ctx context.Context, p *peer, err error) {
 	own := datadir.BaseID(s.net.store.ClusterID())
 	var r *peerconn.RejectedError
@@ -118,7 +118,7 @@ func (s *notifier) notify(ctx context.Context, p *peer, id string) (bootstrapSta
 
 // Invite asks the empty node at a Raft address to join this node's cluster instead of bootstrapping
 // or joining a new one. A node that already belongs to a cluster ignores the invitation. A nil
-// error means that it was delivered.
+// error means that the invitation was delivered.
 func (n *Node) Invite(ctx context.Context, addr string) error {
 	_, err := n.notifier.send(ctx, addr, peerconn.AnyNode, peerconn.AnyNode)
 	return err
@@ -130,7 +130,6 @@ func (n *Node) Advertise(ctx context.Context, addr string) error {
 	return n.Invite(ctx, addr) // a member ignores the invitation; the handshake carries the address
 }
 
-// send sends a notice about member to the node with the given ID (or AnyNode) at addr.
 func (s *notifier) send(ctx context.Context, addr, id, member string) (bootstrapState, error) {
 	conn, err := s.net.connect(ctx, addr, id, kindNotice)
 	if err != nil {
@@ -164,7 +163,7 @@ func (f *bootstrapper) handleNotice(by string, c *notice) {
 	case f.host.cfg.listed() || datadir.BaseID(id.ClusterID) == datadir.BaseID(c.cluster) || *f.foreign.Load() == c.cluster:
 	case id.Stage == datadir.StageEmpty:
 		old := f.lastNotice.Swap(c)
-		// A notice that names this node's own ID only means that the node was just added.
+		// If the notice names this node's own ID, the node has simply just been added.
 		if (old == nil || old.cluster != c.cluster) && c.member != f.host.cfg.NodeID && !c.isInvitation() {
 			f.host.log.Warn("data directory is empty, but a cluster has a member at this node's address", "cluster", c.cluster, "member", c.member, "caller", by)
 		}
@@ -172,7 +171,7 @@ func (f *bootstrapper) handleNotice(by string, c *notice) {
 	case c.master || c.cluster == id.Rival:
 		f.rival.Store(c)
 	default:
-		f.host.limited.Log("call "+c.cluster, slog.LevelWarn, "another cluster, currently without a master, has a member at this node's address; "+
+		f.host.limited.Log("call "+c.cluster, slog.LevelWarn, "another cluster that currently has no master has a member at this node's address; "+
 			"if this node lost its disk, that cluster may have data that is missing here", "cluster", c.cluster, "member", c.member, "caller", by)
 	}
 }

@@ -227,7 +227,8 @@ func TestOpenRejectsMissingRaftState(t *testing.T) {
 	for name, tc := range map[string]struct {
 		snapshot bool
 		path     string
-		// change damages path. fresh is the same file on a node that has never bootstrapped.
+		// change corrupts the file at path; fresh is the same file on a node that has never
+		// bootstrapped.
 		change func(path, fresh string) error
 		want   string
 	}{

@@ -21,23 +21,23 @@ type peer struct {
 
 	static bool // listed in Config.Peers
 
-	lastNotice  atomic.Int64 // clock.Mono of the last notice sent to its address
-	lastEntries atomic.Int64 // clock.Mono when entries were last sent to it
+	lastNotice  atomic.Int64 // when the last notice was sent to the peer's address (clock.Mono)
+	lastEntries atomic.Int64 // when entries were last sent to the peer (clock.Mono)
 
 	heartbeat atomic.Pointer[heartbeat] // the last heartbeat sent, or nil
 
 	mu struct {
 		sync.Mutex
-		listed, advertised string // configured address, and the last advertised one
+		listed, advertised string // configured address and last advertised address
 		failed             int    // consecutive failed dials
 		alive              process
 		report             report        // last ping response
-		reportSent         time.Duration // clock.Boot when that ping was sent, or 0
+		reportSent         time.Duration // when that ping was sent (clock.Boot), or 0
 		nonce              uint64        // nonce of that ping
 		wall               clockSample
 		success            termEvent   // last successful Raft RPC
 		progress           progress    // how well the peer keeps up with this node's log
-		progressTerm       uint64      // the term that progress refers to
+		progressTerm       uint64      // the term in which the progress was sampled
 		promise            peerPromise // last reported lease promise
 		// raft is the process that receives Raft RPCs. It is zero before the first dial.
 		raft [16]byte
@@ -48,7 +48,7 @@ type peer struct {
 	heartbeatOK wake.Signal // broadcast when a heartbeat reaches the peer
 }
 
-// process is the process last seen with a peer's ID.
+// process describes the process that was last seen using a peer's ID.
 type process struct {
 	instance [16]byte
 	seen     time.Duration // last contact (clock.Boot); 0 after the process disconnected
@@ -68,8 +68,8 @@ func (p *peer) process() uint64 {
 	return p.mu.alive.number()
 }
 
-// address returns the address to dial next. It prefers the advertised address, but alternates
-// between that and the configured address after failed dials.
+// address returns the address to dial next. It prefers the advertised address, but after failed
+// dials it alternates between the advertised and configured addresses.
 func (p *peer) address() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -188,7 +188,7 @@ func (p *peer) matched(a *raft.AppendEntriesRequest) {
 	*last = next
 }
 
-// acked returns the last index that the peer acknowledged to this node in term. Entries
+// acked returns the last index that the peer acknowledged to this node in the given term. Entries
 // acknowledged in earlier terms may since have been truncated.
 func (p *peer) acked(term uint64) uint64 {
 	p.mu.Lock()
@@ -199,7 +199,7 @@ func (p *peer) acked(term uint64) uint64 {
 	return p.mu.matchedAppend.PrevLogEntry
 }
 
-// commitUpdate returns an empty append with the commit index, and whether the peer needs it.
+// commitUpdate returns an empty append carrying the commit index and whether the peer needs it.
 func (p *peer) commitUpdate(commit uint64) (a raft.AppendEntriesRequest, needed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -214,7 +214,7 @@ type termEvent struct {
 	sent time.Duration // clock.Mono
 }
 
-// recordSuccess records a successful Raft RPC that this node sent as leader of term.
+// recordSuccess records a successful Raft RPC that this node sent as the given term's leader.
 func (p *peer) recordSuccess(term uint64, sent time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -223,7 +223,7 @@ func (p *peer) recordSuccess(term uint64, sent time.Duration) {
 	}
 }
 
-// lastSuccess returns the clock.Mono send time of the last successful RPC in term, or 0.
+// lastSuccess returns when the given term's last successful RPC was sent (clock.Mono), or 0.
 func (p *peer) lastSuccess(term uint64) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -244,7 +244,7 @@ func (p *peer) recordDelivery(arrived bool, term uint64, now time.Duration) {
 	}
 }
 
-// undeliveredFor returns how long entries sent in term have failed to arrive.
+// undeliveredFor returns how long entries sent in the given term have been failing to arrive.
 func (p *peer) undeliveredFor(term uint64, now time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

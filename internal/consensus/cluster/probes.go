@@ -82,7 +82,7 @@ func (s *probes) serve(c *peerconn.Conn) {
 	defer closeConn(c)
 	p := s.net.roster.peer(c.Remote.From)
 	if p == nil {
-		return // removed since the handshake
+		return // the peer was removed after the handshake
 	}
 	defer p.disconnected(c.Remote.Instance)
 	r := bufio.NewReader(c.Conn)
@@ -93,7 +93,7 @@ func (s *probes) serve(c *peerconn.Conn) {
 			return
 		}
 		if s.net.roster.peer(p.id) != p {
-			return // the peer was removed; its next handshake will tell it so
+			return // the peer was removed and will find out in its next handshake
 		}
 		out = out[:0]
 		switch head[0] {
@@ -121,7 +121,7 @@ func (s *probes) serve(c *peerconn.Conn) {
 	}
 }
 
-// report builds a ping response. has is the hash of the info record that the requester already has.
+// report builds a ping response. The argument is the hash of the requester's cached info record.
 func (s *probes) report(has uint64) report {
 	level := s.views.space.Level()
 	r := report{

@@ -43,7 +43,7 @@ func (g *commitHistory) push(index uint64) (oldest uint64) {
 }
 
 // watchProgress samples which peers have acknowledged everything that was committed an election
-// timeout ago. It is called at every ping interval.
+// timeout ago. It is called once per ping interval.
 func (m *Membership) watchProgress(r *raft.Raft, now time.Duration) {
 	goal := m.commitHistory.push(r.CommitIndex())
 	term, leads := m.leader.electedTerm()
@@ -52,8 +52,8 @@ func (m *Membership) watchProgress(r *raft.Raft, now time.Duration) {
 	}
 }
 
-// sampleProgress records whether the peer has acknowledged this leader's log up to goal. Sampling
-// restarts in each term, because entries from an earlier leader may have been truncated.
+// sampleProgress records whether the peer has acknowledged this leader's log up to the goal index.
+// Sampling restarts in each term, because entries from an earlier leader may have been truncated.
 func (p *peer) sampleProgress(term, goal uint64, contact bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 func TestPromotionRequiresKeepingUp(t *testing.T) {
 	const rate, limit = 1000, 2000 // entries per sample; number of samples
 	steady := func(lag int) func(int) int { return func(int) int { return lag } }
-	// Stalls for the last long samples of each period.
+	// stalls models a peer that is stalled for the last few samples of each period.
 	stalls := func(long, every int) func(int) int {
 		return func(b int) int { return max(0, b%every-every+long+1) }
 	}

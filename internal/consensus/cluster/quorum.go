@@ -9,14 +9,14 @@ import (
 
 // quorum determines which nodes form a majority. It is immutable.
 type quorum struct {
-	sets []voterSet // the configurations that may still apply, latest last
+	sets []voterSet // the configurations that may still apply, oldest first
 }
 
 // voterSet is one Raft configuration.
 type voterSet struct {
 	index   uint64   // log index of the configuration
 	ids     []string // voters, sorted
-	mask    uint64   // quorum bits of the voters, excluding any voter without a bit
+	mask    uint64   // the voters' quorum bits; a voter that has no bit is omitted
 	members []Member // voters and nonvoters, sorted
 	voters  int
 }
@@ -44,7 +44,7 @@ func (q *quorum) latest() voterSet {
 	return q.sets[len(q.sets)-1]
 }
 
-// with returns a quorum that includes s. It drops the configurations at or after s.index, which
+// with returns a copy of q that includes s. It drops the configurations at or after s.index, which
 // were truncated, and those that precede the newest committed configuration.
 func (q *quorum) with(s voterSet, commit uint64) *quorum {
 	next := &quorum{}

@@ -20,7 +20,8 @@ func raftConfig(h *host) *raft.Config {
 	c.CommitTimeout = h.cfg.ElectionTimeout / 3
 	c.MaxAppendEntries = 64
 	c.ShutdownOnRemove = false
-	c.SnapshotThreshold = math.MaxUint64 // never reached; the compaction type triggers snapshots
+	// Never reached, because this package triggers snapshots itself.
+	c.SnapshotThreshold = math.MaxUint64
 	c.SnapshotInterval = time.Hour
 	c.TrailingLogs = minTrailing
 	c.NoLegacyTelemetry = true
@@ -78,8 +79,8 @@ func (n *Node) startRaft() error {
 	return nil
 }
 
-// newRaft creates the Raft instance. A corrupt log makes Raft panic at startup, which newRaft
-// returns as an error. restored means that the state machine already holds the newest snapshot.
+// newRaft creates the Raft instance. If a corrupt log makes Raft panic, newRaft returns an error
+// instead. If restored is true, the state machine already holds the newest snapshot.
 func (n *Node) newRaft(trans raft.Transport, restored bool) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -99,7 +100,6 @@ func (n *Node) newRaft(trans raft.Transport, restored bool) (r *raft.Raft, err e
 	return r, nil
 }
 
-// hookedStore adds fault injection to the on-disk log store.
 type hookedStore struct {
 	raftlog.Store
 	hooks *hooks

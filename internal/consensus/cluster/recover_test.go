@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// belongsTo chowns a node's files if the test runs as root, and returns a check that their owner is
-// unchanged.
+// belongsTo changes the owner of a node's files if the test runs as root. It returns a function
+// that checks that the files still have that owner.
 func belongsTo(t *testing.T, dir string, user uint32) (check func()) {
 	t.Helper()
 	if os.Geteuid() != 0 {

@@ -36,7 +36,7 @@ type report struct {
 	full      bool // disk is almost full
 	lowMemory bool
 	script    bool // a script is running and may block the state machine
-	// Time since its last successful round started; valid if master is set.
+	// Time since the node's last successful probe round started. It is valid only for a master.
 	age         time.Duration
 	election    time.Duration
 	applied     uint64
@@ -44,7 +44,7 @@ type report struct {
 	timeKnown   bool  // clusterTime is reliable
 	wall        int64 // Unix milliseconds; 0 if unknown
 	hash        uint64
-	info        []byte // nil if the requester already has it
+	info        []byte // nil if the requester already has the record
 }
 
 func (r *report) spaceLevel() datadir.SpaceLevel {
@@ -86,7 +86,7 @@ func (r *report) append(b []byte) []byte {
 	}
 	b = append(b, flags)
 	b = binary.BigEndian.AppendUint32(b, age)
-	// Config validation ensures that the timeout fits.
+	// Config validation ensures that the timeout fits in 32 bits.
 	b = binary.BigEndian.AppendUint32(b, uint32(r.election.Milliseconds()))
 	b = binary.BigEndian.AppendUint64(b, r.applied)
 	b = binary.BigEndian.AppendUint64(b, uint64(r.clusterTime))

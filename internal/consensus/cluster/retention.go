@@ -12,11 +12,12 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// A node retains old snapshots, and the log since the oldest of them, for LogConfig.Retention. They
-// allow point-in-time recovery to any state in that period.
+// A node retains old snapshots for LogConfig.Retention, together with the log since the oldest one.
+// This allows point-in-time recovery to any state in that period.
 
-// canRetainMore reports whether the retained history may grow. There must be space for the log
-// until the next snapshot, and for that snapshot, because truncating the log requires it.
+// canRetainMore reports whether the retained history may grow. There must be enough space for the
+// log to grow until the next snapshot. That snapshot must also fit, because the log cannot be
+// truncated without it.
 func (c *compaction) canRetainMore() bool {
 	dataset := c.host.cfg.Log.DatasetBytes()
 	return c.space.AllowsRetention(max(c.host.cfg.Log.SnapshotBytes, dataset) + dataset)
@@ -31,8 +32,8 @@ type TimeReader interface {
 	Snapshot(from io.Reader) (int64, error)
 }
 
-// RecoveryHorizon returns the earliest cluster time, in milliseconds, available for point-in-time
-// recovery, and whether it is known.
+// RecoveryHorizon returns the earliest cluster time (in milliseconds) that is available for
+// point-in-time recovery and whether that time is known.
 func (n *Node) RecoveryHorizon() (at int64, known bool) {
 	c := n.compaction
 	const maxLeading = 8 // a new cluster's first command is within this many entries of the start
@@ -90,7 +91,7 @@ func (c *compaction) countRecent(list []*raft.SnapshotMeta) int {
 }
 
 // countRetained returns how many snapshots in list to retain. The list is sorted newest first. If
-// space is short, the count is halved, so the history shrinks with each snapshot.
+// disk space is short, the count is halved, so the history shrinks with each snapshot.
 func (c *compaction) countRetained(list []*raft.SnapshotMeta) int {
 	first, err := c.store.Disk.FirstIndex()
 	if err != nil {
@@ -135,8 +136,8 @@ func (c *compaction) initRetention() error {
 	if err != nil || len(list) == 0 || last < list[0].Index {
 		return err
 	}
-	// Expose to Raft only the log after the second-newest snapshot, which Raft falls back to if the
-	// newest one is corrupt.
+	// Let Raft see only the log after the second-newest snapshot. Raft falls back to that snapshot
+	// if the newest one is corrupt.
 	if len(list) > 1 {
 		c.store.Logs.Hide(list[1].Index)
 	} else {

@@ -202,7 +202,6 @@ func TestOlderSnapshotsReplaceCorruptOnes(t *testing.T) {
 	}
 }
 
-// halt stops and closes the node.
 func (m *member) halt(t *testing.T) {
 	t.Helper()
 	m.stop()

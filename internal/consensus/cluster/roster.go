@@ -58,7 +58,7 @@ func (r *roster) addresses() (addrs []string) {
 	return addrs
 }
 
-// members returns the latest configuration sorted by ID.
+// members returns the members of the latest configuration, sorted by ID.
 func (r *roster) members() []Member { return r.quorum.Load().latest().members }
 
 // needsOthers reports whether the latest configuration has more than one voter, so that this node
@@ -75,8 +75,7 @@ type bitAllocator struct{ last int }
 
 const maskBits = 64
 
-// next returns a bit that is neither in used nor selfBit. If none is left it returns 0, which never
-// counts toward a quorum.
+// next returns an unused bit other than selfBit, or else 0, which never counts toward a quorum.
 func (p *bitAllocator) next(used uint64) uint64 {
 	if used|selfBit == math.MaxUint64 {
 		return 0
@@ -199,7 +198,7 @@ func (r *roster) onConfiguration(index uint64, c raft.Configuration) {
 	r.adopt(newVoterSet(index, &c), commit)
 }
 
-// onTruncate drops the configurations at index first or later, which are about to be truncated.
+// onTruncate drops the configurations at or after the given index, which are being truncated.
 func (r *roster) onTruncate(first uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -210,8 +209,8 @@ func (r *roster) onTruncate(first uint64) {
 	r.quorum.Store(&quorum{slices.DeleteFunc(slices.Clone(old.sets), func(s voterSet) bool { return s.index >= first })})
 }
 
-// refresh drops obsolete configurations and adopts one that arrived in a snapshot. Raft does not
-// expose the index of its configuration, so the roster observes configurations as they are
+// refresh drops obsolete configurations and adopts any configuration that arrived in a snapshot.
+// Raft does not expose its configuration's index, so the roster observes configurations as they are
 // appended, truncated or read at startup.
 func (r *roster) refresh(node *raft.Raft) {
 	latest := r.quorum.Load().latest()

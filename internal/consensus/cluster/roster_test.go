@@ -80,7 +80,7 @@ func TestRosterFollowsTheConfiguration(t *testing.T) {
 	}
 }
 
-// A node that is replaying old configurations still knows the members from when it was added.
+// A node that is replaying old configurations still knows who the members were when it was added.
 func TestJoinerKnowsCurrentMembersDuringReplay(t *testing.T) {
 	r := newTestRoster(t, "n5", datadir.Identity{Stage: datadir.StageJoining, JoinIndex: 40, Peers: []Peer{{ID: "n4", Addr: "d:1"}, {ID: "n5", Addr: "e:1"}}})
 	old := voterSet{index: 3, ids: []string{"n1"}, voters: 1, members: []Member{{"n1", "a:1", true}}}

@@ -19,7 +19,7 @@ import (
 // set and sends it to all members:
 //
 //  1. Dial with the old secret, and also accept the new one.
-//  2. Dial with the new secret, and still accept the old one.
+//  2. Dial with the new secret and still accept the old one.
 //  3. Use only the new secret.
 //
 // The leader takes a step only after every member has stored the previous set, so any two members
@@ -34,11 +34,11 @@ type secretRotation struct {
 	keyring    *datadir.Keyring
 	membership *Membership
 
-	busy chan struct{} // held while sets are being sent
+	busy chan struct{} // held while secret sets are being sent
 
 	mu     sync.Mutex
 	stored map[string]setVersion // the set that each member has stored
-	next   time.Duration         // when watch may make its next attempt (clock.Mono)
+	next   time.Duration         // earliest time of the next background attempt (clock.Mono)
 }
 
 // setVersion identifies the secret set that a process has stored.
@@ -56,7 +56,7 @@ func newSecretRotation(m *Membership) *secretRotation {
 	}
 }
 
-// missing returns the members that are not known to have stored this node's set.
+// missing returns the members that are not known to have stored this node's secret set.
 func (s *secretRotation) missing() (ids []string) {
 	now := s.keyring.Current()
 	s.mu.Lock()
@@ -73,7 +73,7 @@ func (s *secretRotation) missing() (ids []string) {
 	return ids
 }
 
-// watch runs at every ping interval. It continues a rotation and sends the set where it is missing.
+// watch periodically continues any rotation and sends the secret set to members that lack it.
 func (s *secretRotation) watch(ctx context.Context) {
 	now := clock.Mono()
 	if _, leads := s.net.leader.establishedTerm(); !leads || now < s.next || !s.keyring.Current().Rotating() && len(s.missing()) == 0 {
@@ -89,8 +89,8 @@ func (s *secretRotation) watch(ctx context.Context) {
 	})
 }
 
-// proceed sends the set to all members and takes further steps, until the rotation completes or a
-// member does not respond.
+// proceed sends the secret set to all members and advances the rotation until it completes or a
+// member fails to respond.
 func (s *secretRotation) proceed(ctx context.Context) error {
 	select {
 	case s.busy <- struct{}{}:
@@ -121,7 +121,7 @@ func (s *secretRotation) proceed(ctx context.Context) error {
 	}
 }
 
-// step takes the next step if all members have the current set.
+// step advances the rotation if all members have the current secret set.
 func (s *secretRotation) step(ctx context.Context) error {
 	return s.replace(ctx, func(old *datadir.SecretSet, term uint64) (next datadir.SecretSet, err error) {
 		if len(s.missing()) > 0 || !old.Rotating() {
@@ -131,8 +131,8 @@ func (s *secretRotation) step(ctx context.Context) error {
 	})
 }
 
-// replace switches the leader to the set that successor returns, which may be the current set. It
-// blocks membership changes while it runs.
+// replace switches the leader to the secret set returned by the successor function, which may be
+// the current set. It blocks membership changes while it runs.
 func (s *secretRotation) replace(ctx context.Context, successor func(old *datadir.SecretSet, term uint64) (datadir.SecretSet, error)) error {
 	release, err := s.membership.Hold(ctx)
 	if err != nil {
@@ -154,7 +154,7 @@ func (s *secretRotation) replace(ctx context.Context, successor func(old *datadi
 var ErrSecretUnknown = errors.New("the new secret is not yet stored on a quorum; it may still take effect")
 
 // ChangeSecret rotates the cluster secret and must be called on the leader. It returns the IDs of
-// unreachable members. Both secrets stay valid until those members return and get the new one.
+// unreachable members. Both secrets stay valid until those members return and receive the new one.
 func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []string, err error) {
 	s := n.rotation
 	if secret == "" || len(secret) > datadir.MaxSecretBytes {
@@ -163,7 +163,7 @@ func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []stri
 	ctx, cancel := context.WithTimeout(ctx, rotationTimeout)
 	defer cancel()
 	if err := s.proceed(ctx); err != nil { // a member may have a newer set
-		s.host.log.Debug("member does not respond", "err", err)
+		s.host.log.Debug("cannot synchronize the cluster secret before rotating it", "err", err)
 	}
 	if err := s.start(ctx, []byte(secret)); err != nil {
 		return nil, err
@@ -172,7 +172,7 @@ func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []stri
 		s.host.log.Info("cluster secret rotation is incomplete", "err", err)
 	}
 	if s.net.closed() {
-		s.host.log.Info("cluster secret set; the Raft port opens at the next start")
+		s.host.log.Info("cluster secret is now set; the Raft port will open after a restart")
 	}
 	if !s.keyring.Current().Rotating() {
 		return nil, nil
@@ -206,7 +206,7 @@ func (s *secretRotation) start(ctx context.Context, secret []byte) error {
 	})
 }
 
-// send sends this node's set to a member, and adopts the member's set if that is newer.
+// send sends this node's secret set to a member and adopts the member's set if that is newer.
 func (s *secretRotation) send(ctx context.Context, id string) error {
 	p := s.membership.roster.peer(id)
 	if p == nil || !p.inContact(s.host.cfg.Clock.Boot(), s.host.contactWindow()) {
@@ -239,8 +239,8 @@ func (s *secretRotation) send(ctx context.Context, id string) error {
 	return s.adopt(theirs, false)
 }
 
-// adopt switches to a secret set unless the current one is newer, and replaces the connections that
-// use an outdated secret.
+// adopt switches to a secret set unless the current one is newer. It then replaces the connections
+// that use an outdated secret.
 func (s *secretRotation) adopt(set *datadir.SecretSet, fromLeader bool) error {
 	old := s.keyring.Current().Secrets
 	changed, err := s.keyring.Adopt(set, fromLeader)
@@ -260,7 +260,7 @@ func (s *secretRotation) recordStored(id string, r setVersion) {
 	s.stored[id] = r
 }
 
-// serve stores a leader's set and responds with this node's resulting set.
+// serve stores a leader's secret set and responds with the set that this node then has.
 func (s *secretRotation) serve(c *peerconn.Conn) {
 	err := c.RespondSealed(func(request []byte) ([]byte, error) {
 		theirs, err := datadir.ParseSecretSet(request)

@@ -43,7 +43,6 @@ func (c *testCluster) changeSecret(secret string) (waits []string) {
 	return waits
 }
 
-// wipe empties the directory of a stopped node.
 func (m *member) wipe(t testing.TB) {
 	t.Helper()
 	if err := os.RemoveAll(m.cfg.Dir); err != nil {

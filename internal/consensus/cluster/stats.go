@@ -20,8 +20,7 @@ type Stats struct {
 	Lease       LeaseStats
 }
 
-// LogStats describes log appends. An append is slow if it exceeds a quarter of the election
-// timeout.
+// LogStats describes log appends. An append is slow if it takes over 1/4 of the election timeout.
 type LogStats struct {
 	raftlog.Stats
 	P999 time.Duration // 99.9th percentile latency of the last 2,000 appends
@@ -29,7 +28,7 @@ type LogStats struct {
 
 // DiskStats describes the disk of the data directory.
 type DiskStats struct {
-	Free    int64 // bytes, excluding the reserve; 0 if not monitored
+	Free    int64 // free bytes, excluding the reserve; 0 if not monitored
 	Low     bool
 	Reserve bool // the reserve file exists
 	// SlowSync is the last sync's duration if the last few syncs were all slow, and 0 otherwise.

@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Handover errors.
 var (
 	// ErrNoSuccessor indicates that no eligible voter is reachable.
 	ErrNoSuccessor = errors.New("no other voter is reachable")
@@ -23,10 +22,10 @@ var (
 
 const transferPoll = time.Millisecond
 
-// Successor returns the ID of the reachable voter that should lead next, or "", and whether that
-// voter has all committed entries. Up-to-date voters are preferred, then those with the lowest
-// rank, then those with the longest log. A voter of rank 0 is never chosen. If rank is nil, all
-// ranks are equal.
+// Successor returns the ID of the reachable voter that should lead next ("" if there is none) and
+// whether that voter has all committed entries. Up-to-date voters are preferred, then those with
+// the lowest rank, then those with the longest log. A voter of rank 0 is never chosen. If the rank
+// function is nil, all ranks are equal.
 func (n *Node) Successor(rank func(id string) int) (id string, ready bool) {
 	r := n.raftNode()
 	if r == nil {
@@ -95,7 +94,7 @@ func (n *Node) AwaitFollower(ctx context.Context, id string) error {
 	return n.awaitAcked(ctx, r, id, r.CommitIndex())
 }
 
-// awaitAcked waits until a node has acknowledged index, or this node loses leadership.
+// awaitAcked waits until a peer has acknowledged the given index or this node loses leadership.
 func (n *Node) awaitAcked(ctx context.Context, r *raft.Raft, id string, index uint64) error {
 	for {
 		switch {
@@ -110,7 +109,7 @@ func (n *Node) awaitAcked(ctx context.Context, r *raft.Raft, id string, index ui
 	}
 }
 
-// Transfer hands leadership to the given voter, and returns nil once this node is no longer the
+// Transfer hands leadership to the given voter and returns nil once this node is no longer the
 // leader. The log must not grow during the call. If Transfer fails, the voter may still be elected
 // shortly afterward. In that case only a probe round can determine the leader, and Raft may reject
 // entries until AwaitTransferEnd returns.

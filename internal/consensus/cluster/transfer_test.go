@@ -149,7 +149,7 @@ func (c *testCluster) checkAwaitFollower(l, stopped, live *member) {
 }
 
 // P3: no node reports a concealed leader as master. The other nodes keep reporting the old leader,
-// but no longer than they would after a failure. The old leader does not report itself.
+// but not for longer than they would after a failure. The old leader does not report itself.
 func TestOldLeaderIsReportedWhileSuccessorIsConcealed(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {

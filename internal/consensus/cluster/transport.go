@@ -25,8 +25,9 @@ const (
 	resumeWait  = 10 * time.Second
 	resumeTries = rpcPool + 1 // every pooled connection may have gone stale
 	stallLimit  = 2 * time.Second
-	heartbeats  = 2               // heartbeats per election timeout when the leader is idle
-	idleAfter   = 2 * time.Second // time without entries before a peer's heartbeats are delayed
+	heartbeats  = 2 // heartbeats per election timeout when the leader is idle
+	// A peer's heartbeats are delayed once it has been sent no entries for this long.
+	idleAfter = 2 * time.Second
 )
 
 // streamLayer carries Raft RPCs over authenticated connections. Raft addresses a peer by ID, and
@@ -160,7 +161,7 @@ func newTransport(n *Node) *transport {
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) { t.store.Start() }
 
 // Consumer returns the channel of inbound RPCs. It rejects an append if one of its entries was
-// corrupted in transit, and the leader resends that append. Raft would otherwise trust the corrupt
+// corrupted in transit, so that the leader resends it. Raft would otherwise trust the corrupt
 // entry's term and truncate its own log.
 func (t *transport) Consumer() <-chan raft.RPC {
 	checked := make(chan raft.RPC)
@@ -222,10 +223,10 @@ func checkRequest(command any) error {
 	return nil
 }
 
-// skipCompacted removes the entries that are covered by a local snapshot from an append. A leader
-// resends an append if the response was lost, for example because of a slow disk. If the local log
-// has since been truncated, or starts with that append, Raft would not find the previous entry and
-// would reject the append. The leader would then send its snapshot, which is older than this node's
+// skipCompacted trims from an append the entries that a local snapshot covers. A leader resends an
+// append if the response was lost, for example because of a slow disk. If the local log has since
+// been truncated or starts with that append, Raft would not find the previous entry and would
+// reject the append. The leader would then send its snapshot, which is older than this node's
 // state, and this node would receive nothing until the next snapshot.
 func (t *transport) skipCompacted(a *raft.AppendEntriesRequest) {
 	if r := t.leader.raftNode(); a.PrevLogEntry == 0 || r != nil && a.PrevLogEntry == r.LastIndex() {
@@ -236,8 +237,8 @@ func (t *transport) skipCompacted(a *raft.AppendEntriesRequest) {
 	}
 }
 
-// trimBefore removes the entries before first, the start of the local log (0 if it is empty). Those
-// entries are committed, so they are identical on every leader and Raft need not compare them.
+// trimBefore removes the entries that precede the local log's first index (0 if the log is empty).
+// Those entries are committed, so every leader has the same ones and Raft need not compare them.
 func trimBefore(a *raft.AppendEntriesRequest, first uint64) {
 	if a.PrevLogEntry >= first {
 		return
@@ -284,8 +285,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-// checkMaySend returns an error if this node must not send appends or heartbeats to p. Without
-// them, p eventually starts an election.
+// checkMaySend returns an error if this node must not send appends or heartbeats to p. When p
+// receives neither, it eventually starts an election.
 func (t *transport) checkMaySend(p *peer) error {
 	if err := t.host.hooks.partitioned(p.id); err != nil {
 		return err
@@ -454,7 +455,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	return err
 }
 
-// retryStale retries a request that fails immediately. Pooled connections to a restarted node are
+// retryStale retries a request if it fails immediately. Pooled connections to a restarted node are
 // stale, and vote requests lost on them could make an election fail.
 func retryStale(send func() error) error {
 	start := clock.Mono()

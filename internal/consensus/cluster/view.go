@@ -20,7 +20,7 @@ type View struct {
 	Term    uint64
 	Local   LocalView
 
-	// IsLeader is set if this node is the Raft leader, has applied the establishing entry of Term,
+	// IsLeader is set if this node is the Raft leader, has applied this term's establishing entry,
 	// has seen no higher term, is in contact with a quorum and has no hung append. A new leader may
 	// still have been elected; only Confirm rules that out.
 	IsLeader bool
@@ -46,7 +46,7 @@ type LocalView struct {
 	TermAge     time.Duration // time spent in the current term
 	RaftLeader  bool          // Raft has elected this node in the current term
 	Transferred bool          // that election was a handover
-	// This node leads, but its entries cannot reach a quorum (see delivery).
+	// Blocked is set if this node leads but its entries cannot reach a quorum (see delivery.go).
 	Blocked bool
 }
 
@@ -66,7 +66,7 @@ func (v *View) LeaderUntil() time.Duration { return v.expiry.leader }
 type PeerView struct {
 	ID      string
 	Addr    string        // Raft address
-	DiskLow bool          // the peer reported low disk space, which a master never does
+	DiskLow bool          // the peer reported low disk space; a master never reports this
 	Voter   bool          // the peer is a voter in the latest configuration
 	Contact bool          // the peer answered a ping within two election timeouts
 	Linked  bool          // the probe connection is up
@@ -76,7 +76,7 @@ type PeerView struct {
 	Term    uint64
 	Applied uint64 // the peer's applied index
 	Script  bool   // the peer was running a script at its last ping
-	Acked   uint64 // last index that the peer acknowledged; 0 unless this node leads
+	Acked   uint64 // last index that the peer acknowledged; 0 if this node is not the leader
 }
 
 // Peer returns the peer with the given ID, or nil.
@@ -89,8 +89,8 @@ func (v *View) Peer(id string) *PeerView {
 	return nil
 }
 
-// views builds views from the components of the node. Only the watch goroutine may call publish.
-// The other methods are safe for concurrent use.
+// views builds views from the node's components. Only the watch goroutine may call publish. The
+// other methods are safe for concurrent use.
 type views struct {
 	host       *host
 	roster     *roster
@@ -102,14 +102,14 @@ type views struct {
 	visibility *visibility
 
 	latest      atomic.Pointer[View]
-	changed     chan struct{} // signaled when the view changes, ignoring ages and indexes
+	changed     chan struct{} // see Node.Changed
 	ready       atomic.Bool
 	elections   atomic.Uint64 // number of elections won by this node
 	transferred atomic.Uint64 // last term in which this node campaigned because of a handover
-	started     time.Duration // clock.Boot
+	started     time.Duration // when this node started (clock.Boot)
 
 	owned struct { // accessed only by the goroutine that calls publish
-		termSince time.Duration // clock.Boot
+		termSince time.Duration // when the current term started (clock.Boot)
 		lastTerm  uint64
 		wasLeader bool
 		target    uint64 // index to apply before the node is ready; 0 until known
@@ -328,8 +328,8 @@ func (s *views) spaceLevel(now time.Duration) datadir.SpaceLevel {
 	return datadir.SpaceOK
 }
 
-// quorumNeedsAny reports whether some reachable peer is short of a resource, and the remaining ones
-// do not form a quorum.
+// quorumNeedsAny reports whether some reachable peers are short of a resource and the remaining
+// nodes do not form a quorum.
 func (s *views) quorumNeedsAny(now time.Duration, isShort func(r *report) bool) bool {
 	mask, some := uint64(selfBit), false
 	for _, p := range s.roster.others() {
@@ -367,7 +367,8 @@ func differs(old, v *View) bool {
 // clients are ready. In the meantime, the other nodes keep reporting the old master, as long as its
 // last confirmation is within the contact window.
 type visibility struct {
-	concealedUntil atomic.Int64  // clock.Boot before which this node is not reported as master
+	// This node is not reported as master before this time (clock.Boot).
+	concealedUntil atomic.Int64
 	visibleTerm    atomic.Uint64 // the term for which this node is still reported as master, or 0
 }
 

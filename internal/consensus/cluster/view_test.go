@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// nopSource is a Source that returns zero values.
 type nopSource struct{}
 
 func (nopSource) Info() []byte        { return nil }
@@ -40,7 +39,7 @@ func idleNode(t *testing.T) (*Node, *clock.Fake) {
 }
 
 // A peer is reported as master for two election timeouts after its last successful round started.
-// The time that the response spent in transit counts, and so does the age of the view.
+// This period includes the response's transit time and the view's age.
 func TestMasterIsReportedForTwoElectionTimeouts(t *testing.T) {
 	n, now := idleNode(t)
 	sent := now.Boot()
@@ -81,8 +80,8 @@ func TestMasterWithHighestTermIsReported(t *testing.T) {
 	}
 }
 
-// A response that arrives after the response to a later ping is ignored, and an omitted info record
-// is retained.
+// A response that arrives after the response to a later ping is ignored. If a response omits the
+// info record, the previous record is retained.
 func TestLateResponsesDoNotReplaceNewerOnes(t *testing.T) {
 	n, now := idleNode(t)
 	p := n.roster.peer("n2")

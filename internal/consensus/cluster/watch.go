@@ -12,7 +12,7 @@ import (
 const fastPingFactor = 12
 
 // watch keeps the View up to date, refreshing it on request and at every ping interval. It also
-// sends pings, and starts probe rounds when there have been no recent Confirm calls.
+// sends pings and starts probe rounds when there have been no recent Confirm calls.
 func (n *Node) watch(ctx context.Context) {
 	tick := time.NewTicker(n.pingInterval())
 	defer tick.Stop()

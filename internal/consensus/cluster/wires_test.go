@@ -16,7 +16,7 @@ import (
 type wires struct {
 	mu    sync.Mutex
 	held  map[[2]string]bool
-	moved chan struct{} // closed when held changes
+	moved chan struct{} // closed whenever traffic is held or released
 	delay map[[2]string]time.Duration
 }
 

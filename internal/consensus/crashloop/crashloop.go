@@ -54,7 +54,7 @@ func New(lookup func(name string) *command.Spec, log *slog.Logger, stop func(err
 	return &Handler{lookup: lookup, log: log, stop: stop}
 }
 
-// Open opens the guard in dir, the data directory that node has locked.
+// Open opens the guard in dir, which must be the given node's locked data directory.
 func (h *Handler) Open(node *cluster.Node, dir string) (err error) {
 	h.raft = node
 	if node.View().Cluster == "" { // the node has no cluster, so any record is from a former one
@@ -105,7 +105,7 @@ func (h *Handler) SnapshotTaken() {
 	}
 }
 
-// Admit pauses before a fatal request. It returns the entry's data with skipped requests marked.
+// Admit pauses before a fatal request. It marks skipped requests in the entry data that it returns.
 func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
 	skipped, err := h.Guard.Admit(l.Term, l.Index, func(r applyguard.Request) bool {
 		return h.report(l, r)
@@ -120,9 +120,9 @@ func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
 	return data, err
 }
 
-// report logs a request that this node crashed on twice, and reports whether it can be skipped.
+// report logs a request on which this node has crashed twice and reports whether it can be skipped.
 func (h *Handler) report(l *raft.Log, r applyguard.Request) bool {
-	at, _ := raftfsm.EntryTime(l.Data) // the entry has been decoded before
+	at, _ := raftfsm.EntryTime(l.Data) // cannot fail, because the entry has been decoded before
 	info, ok := raftfsm.DescribeRequest(h.lookup, l.Data, r.Unit())
 	if !ok {
 		h.log.Error("node crashed twice on the same internal operation; retrying",
@@ -154,7 +154,7 @@ func (h *Handler) Merge(remote []byte) (changed bool, err error) {
 		added, err := h.decide(r)
 		if errors.Is(err, applyguard.ErrApplied) {
 			h.stop(fmt.Errorf("%w, which the cluster has skipped: "+
-				"empty its data directory and start it", err))
+				"empty this node's data directory and restart it", err))
 		}
 		if err != nil {
 			return changed, err
@@ -171,7 +171,7 @@ func (h *Handler) decide(r applyguard.Request) (added bool, err error) {
 	return added, err
 }
 
-// skipRequest asks a node to agree to skipping a request. See applyguard.Guard.Prepare.
+// skipRequest asks a node to agree to skip a request. See applyguard.Guard.Prepare.
 type skipRequest struct {
 	Request applyguard.Request
 	Pin     bool
@@ -209,13 +209,13 @@ func (h *Handler) SkipRequest(ctx context.Context, id string, down []string) err
 	return nil
 }
 
-// checkDown verifies that the nodes declared down are other members, and that the remaining voters
-// form a quorum.
+// checkDown verifies that the nodes declared down are members other than this node and that the
+// remaining voters form a quorum.
 func checkDown(v *cluster.View, down []string) error {
 	for _, id := range down {
 		member := slices.ContainsFunc(v.Members, func(m cluster.Member) bool { return m.ID == id })
 		if !member || id == v.Self {
-			return fmt.Errorf("WITHOUT takes the IDs of other members, and %.64q is not one", id)
+			return fmt.Errorf("WITHOUT requires the IDs of other members, but %.64q is not another member", id)
 		}
 	}
 	remaining := slices.DeleteFunc(slices.Clone(v.Voters), func(id string) bool { return slices.Contains(down, id) })
@@ -239,7 +239,7 @@ func (h *Handler) round(
 			if m.ID == v.Self {
 				responses[i] = h.respond(q)
 			} else if h.call(ctx, m.ID, q, &responses[i]) != nil {
-				responses[i].Refusal = "does not answer: start it, or add WITHOUT " + m.ID
+				responses[i].Refusal = "does not answer: start that node or add WITHOUT " + m.ID
 			}
 		})
 	}

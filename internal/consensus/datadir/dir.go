@@ -32,10 +32,10 @@ type Options struct {
 	Peers    []Peer // static peer list including this node, sorted by ID; may be empty
 	Join     bool   // the node is configured with addresses of a cluster to join
 	Discover bool   // the node discovers the cluster to join at run time
-	Together bool   // the node bootstraps a cluster only together with a second node
+	Together bool   // the node waits for a second node before it bootstraps a cluster
 
 	Secret            string // configured cluster secret; a stored one takes precedence
-	Password          string // the initial secret is derived from it if Secret is empty
+	Password          string // used to derive the initial secret if Secret is empty
 	EncryptionKeyFile string // master key file; "" for no encryption at rest
 
 	LogStore   string // raftlog.WAL or raftlog.Bolt
@@ -105,7 +105,6 @@ func (s *Dir) open(log *raftlog.Config, onStable func(*raftlog.Stable) error) er
 	return s.checkState()
 }
 
-// lock locks the directory and loads the identity and the data encryption key.
 func (s *Dir) lock() error {
 	var err error
 	if s.dir, err = openDirectory(s.opts.Dir); err != nil {
@@ -202,7 +201,7 @@ func (e *WriteError) Error() string { return e.Err.Error() }
 // Unwrap returns the underlying error.
 func (e *WriteError) Unwrap() error { return e.Err }
 
-// Update applies change to a copy of the identity and persists it. Calls must not overlap.
+// Update applies a change to a copy of the identity and persists that copy. Calls must not overlap.
 func (s *Dir) Update(change func(id *Identity)) error {
 	id := *s.identity.Load()
 	change(&id)
@@ -231,11 +230,11 @@ func (s *Dir) checkPeers() error {
 	}
 	now := s.opts.Peers
 	if len(id.Peers) == 1 && len(now) > 1 {
-		return fmt.Errorf("%s belongs to a single-node cluster, but peers is set: remove peers, "+
+		return fmt.Errorf("%s belongs to a single-node cluster, but \"peers\" is set: remove that directive "+
 			"or start with an empty data directory to bootstrap a new cluster", identityFile)
 	}
 	if !slices.EqualFunc(id.Peers, now, func(a, b Peer) bool { return a.ID == b.ID }) {
-		s.log.Warn("peers differs from the nodes that bootstrapped the cluster; editing it does not change the membership",
+		s.log.Warn(`"peers" does not match the nodes that bootstrapped the cluster; editing this directive does not change the membership`,
 			"formed_of", ids(id.Peers), "peers", ids(now))
 	}
 	return nil
@@ -283,7 +282,8 @@ func (s *Dir) checkState() error {
 		return s.missingError("term and vote")
 	case stage == StageFormed && !logged:
 		return s.missingError("log")
-	case stage == StageEmpty && (logged || voted > 0): // an interrupted join leaves only a term
+	// An interrupted attempt to join leaves only a term, which is allowed.
+	case stage == StageEmpty && (logged || voted > 0):
 		return fmt.Errorf("%s is missing, but %s contains Raft state; restore the file", identityFile, s.dir.raftPath())
 	}
 	return nil
@@ -311,8 +311,8 @@ func ids(peers []Peer) string {
 	return strings.Join(list, " ")
 }
 
-// Check validates a data directory as Open does, but without locking or modifying it, and without
-// reading the log or snapshots. It is safe to call while a node is running.
+// Check validates a data directory as Open does, but it does not lock or modify the directory, and
+// it does not read the log or snapshots. It is safe to call while a node is running.
 func Check(opts *Options) error {
 	if err := durable.CheckDir(opts.Dir); err != nil {
 		return fmt.Errorf("data directory: %w", err)

@@ -37,9 +37,9 @@ func readKey(path string) (*seal.Key, error) {
 }
 
 // Rekey encrypts a stopped node's files with the key in opts.EncryptionKeyFile, or decrypts them if
-// that field is empty. oldKeyFile holds the current key, or is "" if the files are not encrypted.
-// Only the Dir, EncryptionKeyFile and Logger options are used. Rekey is crash-safe, and returns a
-// summary of what it did.
+// that field is empty. oldKeyFile is the path of the current key, or "" if the files are not
+// encrypted. Only the Dir, EncryptionKeyFile and Logger options are used. Rekey is crash-safe and
+// returns a summary of what it did.
 func Rekey(opts *Options, oldKeyFile string) (report string, err error) {
 	old, err := readKey(oldKeyFile)
 	if err != nil {

@@ -17,8 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
-// History provides read-only access to the snapshots and log of a stopped node, or of a copy of its
-// data directory.
+// History gives read-only access to a stopped node's snapshots and log, or to a copy of them.
 type History struct {
 	*raftlog.History
 	Cluster string
@@ -29,8 +28,8 @@ type History struct {
 // ErrNoNode indicates that a directory is not the data directory of a cluster member.
 var ErrNoNode = errors.New("no data of a cluster member")
 
-// OpenHistory opens the data directory dir. keyFile holds the master key, or is "" if the files are
-// not encrypted. The node cannot start until the History is closed.
+// OpenHistory opens the data directory dir. keyFile is the path of the master key, or "" if the
+// files are not encrypted. The node cannot start until the History is closed.
 func OpenHistory(dir, keyFile string, log *slog.Logger) (*History, error) {
 	id, err := (&directory{path: dir}).loadIdentity()
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !id.HasCluster() {
@@ -88,9 +87,9 @@ type InitialState struct {
 	Write       func(to io.Writer) error
 }
 
-// Create creates the data directory of a single-node cluster with the given state. The directory
-// must be empty or missing, and must be emptied after an error. As with Recover, the cluster ID
-// gets a new incarnation, so that nodes of the original cluster cannot connect.
+// Create creates a data directory for a single-node cluster that starts from the given state. The
+// directory must be empty or missing. After an error, the caller must empty it. As with Recover,
+// the cluster ID gets a new incarnation, so that the original cluster's nodes cannot connect.
 func Create(opts *Options, b *InitialState) (err error) {
 	if entries, err := os.ReadDir(opts.Dir); err == nil && len(entries) > 0 {
 		return fmt.Errorf("%s is not empty: specify a new directory", opts.Dir)

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// File names in the data directory.
 const (
 	lockFile     = "lock"
 	identityFile = "node.json"
@@ -55,10 +54,10 @@ const (
 type Identity struct {
 	Format    int    `json:"format"`
 	NodeID    string `json:"node_id"`
-	ClusterID string `json:"cluster_id,omitempty"` // set from StageReady on
+	ClusterID string `json:"cluster_id,omitempty"` // set in StageReady and later stages
 	Stage     Stage  `json:"stage"`
-	// Peers lists the nodes that bootstrapped the cluster. Without a static peer list, it is
-	// updated to follow the membership.
+	// Peers lists the nodes that bootstrapped the cluster. If there is no static peer list, this
+	// field is updated to follow the membership.
 	Peers    []Peer `json:"peers,omitempty"`
 	LogStore string `json:"log_store"`
 
@@ -68,7 +67,7 @@ type Identity struct {
 	// JoinIndex is the index of the configuration that added this node, or 0 if the node
 	// bootstrapped the cluster. Peers holds the members as of that index or later.
 	JoinIndex uint64 `json:"joined,omitempty"`
-	// WantsVote is set from when the node is added until it first becomes a voter.
+	// WantsVote is set when the node is added and cleared when it first becomes a voter.
 	WantsVote bool `json:"seeking,omitempty"`
 	// AwaitsSecond is set until a cluster that was bootstrapped for two or more nodes has its
 	// second voter. The cluster serves no clients until then.
@@ -84,8 +83,8 @@ type Identity struct {
 	// RecoveryTerm is the term of the single-node configuration that Recover writes at JoinIndex.
 	// It is cleared once the log contains that configuration.
 	RecoveryTerm uint64 `json:"begun,omitempty"`
-	// FormerVoters are the other voters of the node's cluster before Recover. The node checks that
-	// they no longer have a quorum before it serves clients.
+	// FormerVoters lists the other voters that the cluster had before Recover was called. Before it
+	// serves clients, the node checks that they no longer have a quorum.
 	FormerVoters []Peer `json:"former,omitempty"`
 }
 
@@ -125,7 +124,7 @@ func openDirectory(path string) (*directory, error) {
 	return d, nil
 }
 
-// cleanUp completes or removes the work of a killed process and syncs the remaining files.
+// cleanUp completes or discards a killed process's unfinished work and syncs the remaining files.
 func (d *directory) cleanUp() error {
 	if id, err := d.loadIdentity(); err == nil && id.Left {
 		if err := d.clear(); err != nil {
@@ -148,8 +147,8 @@ var ownFiles = map[string]bool{
 	RunIDFile: true, ApplyMarkerFile: true, SkippedFile: true,
 }
 
-// restrict removes group and other permissions from the node's files, which a copy may have. It
-// leaves unrelated files unchanged, and also the directory itself if it contains any.
+// restrict removes group and other permissions, which copied files may have, from the node's files.
+// It leaves unrelated files unchanged, and also the directory itself if it contains such files.
 func (d *directory) restrict() (changed bool, err error) {
 	entries, err := os.ReadDir(d.path)
 	alone := true
@@ -185,7 +184,7 @@ func (d *directory) readIdentity(c *Options) (Identity, error) {
 	return id, id.check(filepath.Join(d.path, identityFile), c)
 }
 
-// loadIdentity reads the identity without validating it. A new directory yields fs.ErrNotExist.
+// loadIdentity reads the identity without validating it. A missing file yields fs.ErrNotExist.
 func (d *directory) loadIdentity() (id Identity, err error) {
 	err = raftlog.ReadObject(filepath.Join(d.path, identityFile), formatVersion, &id)
 	return id, err
@@ -215,14 +214,13 @@ func (id *Identity) check(path string, c *Options) error {
 		return fmt.Errorf("%s: this node has started to bootstrap its own cluster; empty the data directory to join another one", path)
 	case id.Stage == StageFormed && id.JoinIndex == 0 && len(id.Peers) == 1 && joins:
 		return fmt.Errorf("%s belongs to a single-node cluster that has its own data, so nothing was changed. "+
-			"To keep that data, start the node without join and replicaof. To join another cluster, empty the directory", path)
+			"To keep that data, start the node without \"join\" or \"replicaof\". To join another cluster, empty the directory", path)
 	case id.Stage == StageReady && (c.listed() || len(id.Peers) > 1) && !slices.Equal(id.Peers, c.Peers):
 		return fmt.Errorf("%s: bootstrap was started with a different peer list. Restore that list, or empty all data directories if no node has served clients yet", path)
 	}
 	return nil
 }
 
-// writeIdentity atomically replaces the stored identity.
 func (d *directory) writeIdentity(id Identity) error {
 	if err := raftlog.WriteObject(filepath.Join(d.path, identityFile), id); err != nil {
 		return fmt.Errorf("store identity: %w", err)

@@ -8,8 +8,8 @@ import (
 
 // CompleteInstall completes an interrupted snapshot installation. Raft first renames the snapshot
 // and only then removes the old log. If the node was killed in between, the log has a gap or
-// conflicts with the leader's, and Raft would fail after starting. restored reports whether the
-// state machine now holds the newest snapshot.
+// conflicts with the leader's log, and Raft would fail after starting. CompleteInstall reports
+// whether the state machine now holds the newest snapshot.
 func (s *Dir) CompleteInstall() (restored bool, err error) {
 	list, err := s.Snapshots.List()
 	if err != nil || len(list) == 0 {
@@ -37,8 +37,8 @@ func (s *Dir) CompleteInstall() (restored bool, err error) {
 	return true, s.Logs.Clear()
 }
 
-// RemoveCorruptSnapshots removes the snapshots in list that Raft failed to restore at startup. The
-// older snapshot that it did restore and the subsequent log replace them.
+// RemoveCorruptSnapshots removes the listed snapshots that Raft failed to restore at startup. They
+// are not needed, because Raft has restored an older snapshot and has the log that follows it.
 func (s *Dir) RemoveCorruptSnapshots(list []*raft.SnapshotMeta) {
 	if names, err := s.Snapshots.RemoveNewer(list); len(names) > 0 || err != nil {
 		s.log.Warn("removed corrupt snapshots; started from an older snapshot and the log", "removed", names, "err", err)

@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Leave resets the data directory of a stopped node so that it can join another cluster. The node
-// must be the only member of its cluster, whose data is lost. If Leave is interrupted, the next
-// start completes it.
+// Leave resets a stopped node's data directory so that the node can join another cluster. The node
+// must be its cluster's only member, and that cluster's data is lost. If Leave is interrupted, the
+// node completes it at the next start.
 func Leave(path string) error {
 	d, err := openDirectory(path)
 	if err != nil {

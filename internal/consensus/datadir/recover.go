@@ -38,7 +38,7 @@ func (r *Recovery) Consent() string {
 	return r.Cluster
 }
 
-// ErrNoConsent is returned by Recover if accept does not match Recovery.Consent.
+// ErrNoConsent is returned by Recover if the confirmation token does not match Recovery.Consent.
 var ErrNoConsent = errors.New("nothing was changed")
 
 // Recover turns a stopped node into a single-node cluster. The cluster ID gets a new incarnation,
@@ -65,7 +65,7 @@ func Recover(opts *Options, accept string) (found Recovery, err error) {
 	if err := s.checkFiles(); err != nil {
 		return Recovery{}, err
 	}
-	// The stores also return their errors.
+	// Fail can be a no-op, because the stores also return their errors.
 	log := &raftlog.Config{Check: opts.CheckEntry, Fail: func(error) {}}
 	if err := s.openFiles(log, nil); err != nil {
 		return Recovery{}, err
@@ -82,7 +82,7 @@ func Recover(opts *Options, accept string) (found Recovery, err error) {
 	return s.startIncarnation(&found)
 }
 
-// inspect finds the last entry and the members from the newest restorable snapshot and the log.
+// inspect derives the last entry and the members from the newest restorable snapshot and the log.
 func (s *Dir) inspect() (Recovery, error) {
 	r := Recovery{Cluster: s.identity.Load().ClusterID}
 	list, err := s.Snapshots.List()

@@ -24,7 +24,7 @@ const MaxSecretBytes = 1024
 
 const (
 	secretFormat = 1
-	maxRetired   = 16 // retired secrets to remember
+	maxRetired   = 16 // number of retired secrets to remember
 )
 
 var errNoSecret = errors.New("no cluster secret is configured: set cluster-secret, masterauth or requirepass " +
@@ -71,8 +71,8 @@ func (r *SecretSet) Latest() []byte {
 	return r.Secrets[0]
 }
 
-// StartRotation returns the successor of r that introduces secret, created by the leader of term.
-// If the node is the only member, the new secret replaces the old one immediately.
+// StartRotation returns the set that the given term's leader creates to introduce a new secret. If
+// the node is the only member, the new secret replaces the old one immediately.
 func (r *SecretSet) StartRotation(secret []byte, term uint64, alone bool) SecretSet {
 	next := SecretSet{Format: secretFormat, Term: term, Step: r.Step + 1, Secrets: [][]byte{secret}, Retired: slices.Clone(r.Retired)}
 	next.Retired = slices.DeleteFunc(next.Retired, func(name string) bool { return name == peerconn.Fingerprint(secret) })
@@ -95,8 +95,8 @@ func (r *SecretSet) NextStep(term uint64) SecretSet {
 	return next
 }
 
-// supersededBy reports whether a node should replace r with the set to. Sets from different config
-// files have no order, so the leader's set wins.
+// supersededBy reports whether a node should replace r with the given set. Sets from different
+// config files are unordered, so the leader's set wins.
 func (r *SecretSet) supersededBy(to *SecretSet, fromLeader bool) bool {
 	return to.newer(r) || fromLeader && !r.newer(to) && !r.equal(to)
 }
@@ -140,7 +140,6 @@ type Keyring struct {
 	mu sync.Mutex // serializes changes
 }
 
-// keys is an immutable secret set with its derived handshake keys.
 type keys struct {
 	SecretSet
 	configured []byte   // the configured cluster-secret, if it is not in the set
@@ -208,7 +207,7 @@ func (k *keys) derive() {
 	}
 }
 
-// replace atomically stores r and activates it. The caller must hold k.mu once k is shared.
+// replace atomically stores r and activates it. Once k is shared, the caller must hold k.mu.
 func (k *Keyring) replace(r SecretSet) error {
 	if err := k.store.dir.writeSecrets(&r, k.store.key); err != nil {
 		return &WriteError{err}
@@ -238,9 +237,9 @@ func (k *Keyring) Adopt(r *SecretSet, fromLeader bool) (changed bool, err error)
 	return err == nil, err
 }
 
-// checkConfigured warns if the configured secret is not the cluster's. An unknown secret is
-// accepted in addition to the stored ones, so that the secret can be changed with a rolling
-// restart, and a node that missed a rotation can return with the current secret.
+// checkConfigured warns if the configured secret differs from the cluster's secret. An unknown
+// secret is accepted in addition to the stored ones. This allows changing the secret with a rolling
+// restart, and it lets a node that missed a rotation return with the current secret.
 func (k *Keyring) checkConfigured(configured []byte) {
 	now := k.keys.Load()
 	switch {

@@ -23,8 +23,8 @@ type sealedSecrets struct {
 
 func (d *directory) secretPath() string { return filepath.Join(d.path, secretFile) }
 
-// readSecrets returns the stored set, or nil if there is none, and whether it is encrypted. key is
-// the data encryption key, or nil without encryption.
+// readSecrets returns the stored secret set (nil if there is none) and whether it is encrypted. The
+// argument is the data encryption key, or nil if encryption is disabled.
 func (d *directory) readSecrets(key *seal.Key) (r *SecretSet, sealed bool, err error) {
 	var stored struct {
 		SecretSet
@@ -61,7 +61,6 @@ func ParseSecretSet(data []byte) (*SecretSet, error) {
 	return r, r.check()
 }
 
-// writeSecrets atomically replaces the stored set.
 func (d *directory) writeSecrets(r *SecretSet, key *seal.Key) error {
 	var stored any = r
 	if key != nil {
@@ -77,7 +76,7 @@ func (d *directory) writeSecrets(r *SecretSet, key *seal.Key) error {
 	return nil
 }
 
-// rewriteSecrets encrypts or decrypts the stored set, unless the master key is wrong.
+// rewriteSecrets encrypts or decrypts the stored set. It does nothing if the master key is wrong.
 func (d *directory) rewriteSecrets(master *seal.Key, sealed bool) error {
 	if _, err := os.Stat(d.secretPath()); err != nil || master == nil {
 		return nil //nolint:nilerr // nothing to rewrite

@@ -21,9 +21,9 @@ import (
 // SpaceConfig configures disk space monitoring. The zero value disables it. The limits are lowered
 // on small volumes.
 type SpaceConfig struct {
-	// Threshold is the number of free bytes below which disk space is low. It stays low until twice
-	// the threshold is free. Below half the threshold, the disk is full, and stays full until the
-	// threshold is free.
+	// Threshold is the number of free bytes below which disk space is low. It stays low until free
+	// space reaches twice the threshold. Below half the threshold, the disk counts as full until
+	// free space reaches the threshold again.
 	Threshold int64
 	// Reserve is the size of a file that is deleted when free space falls to a quarter of the
 	// threshold, to leave space for internal writes. The reserve does not count as free space.
@@ -62,37 +62,37 @@ func (s SpaceLevel) next(free, threshold int64) SpaceLevel {
 	return SpaceOK
 }
 
-// Log retention lets a bolt file grow to only 1/boltShare of the volume, because it never shrinks.
+// A bolt file never shrinks, so log retention may grow it to at most 1/boltShare of the volume.
 const boltShare = 8
 
 // spaceInterval is how often free space is checked. At 500 MB/s, less than half of the default
-// threshold is written in between.
+// threshold is written between two checks.
 const spaceInterval = 250 * time.Millisecond
 
-// File names in the data directory.
 const (
 	reserveFile  = "reserve"
-	lowSpaceFile = "disk-low" // exists while the disk is low
+	lowSpaceFile = "disk-low" // exists while disk space is low
 	fullMarker   = "full"     // content of lowSpaceFile while the disk is full
 )
 
-// Space monitors free space in the data directory. Borrow may only be called from the callbacks of
-// Run. The other methods are safe for concurrent use.
+// Space monitors free space in the data directory. Borrow may be called only from Run's callbacks.
+// The other methods are safe for concurrent use.
 type Space struct {
 	cfg        SpaceConfig
 	dir        string
 	log        *slog.Logger
 	adjustFree func(int64) int64 // may be nil
 
-	level        atomic.Int32  // a SpaceLevel
-	scarce       atomic.Bool   // free space is below twice the threshold
-	canRetain    atomic.Bool   // there is enough free space for log retention
-	maxBoltBytes atomic.Int64  // the volume size divided by boltShare
-	available    atomic.Int64  // free bytes excluding the reserve; negative if the reserve does not fit
-	reserved     atomic.Bool   // the reserve file exists
-	unknown      atomic.Bool   // the last check failed
-	volume       Volume        // result of the last check
-	retryAt      time.Duration // clock.Mono of the next attempt to create the reserve
+	level        atomic.Int32 // a SpaceLevel
+	scarce       atomic.Bool  // free space is below twice the threshold
+	canRetain    atomic.Bool  // there is enough free space for log retention
+	maxBoltBytes atomic.Int64 // the volume size divided by boltShare
+	available    atomic.Int64 // free bytes excluding the reserve; negative if the reserve does not fit
+	reserved     atomic.Bool  // the reserve file exists
+	unknown      atomic.Bool  // the last check failed
+	volume       Volume       // result of the last check
+	// Earliest time of the next attempt to create the reserve (clock.Mono).
+	retryAt time.Duration
 }
 
 // OpenSpace performs the first free space check. It returns the monitor and the measured volume,
@@ -117,8 +117,8 @@ func (s *Space) start() {
 	s.refresh()
 }
 
-// Run checks free space periodically until ctx is canceled. It calls changed when the level
-// changes, and reclaim while space is scarce. A hung disk blocks only this goroutine.
+// Run checks free space periodically until ctx is canceled. It calls changed() when the level
+// changes and reclaim() while space is scarce. A hung disk blocks only this goroutine.
 func (s *Space) Run(ctx context.Context, changed, reclaim func()) {
 	if s.cfg.Threshold == 0 {
 		return
@@ -238,14 +238,14 @@ func (s *Space) Free() (bytes int64, reserved bool) {
 // maxSegments limits the number of retained log segments, each of which is an open file.
 const maxSegments = 256
 
-// AllowsRetention reports whether the retained history may grow and still leave need bytes free.
+// AllowsRetention reports whether the retained history may grow and still leave the needed space.
 func (s *Space) AllowsRetention(need int64) bool {
 	dir := filepath.Join(s.dir, raftDir)
 	return s.canRetain.Load() && s.Fits(need) && raftlog.Segments(dir) <= maxSegments && raftlog.BoltSize(dir) <= s.maxBoltBytes.Load()
 }
 
-// Fits reports whether bytes can be written, for example for a snapshot, without using up the space
-// that the log needs.
+// Fits reports whether the given number of bytes can be written, for example for a snapshot,
+// without using up the space that the log needs.
 func (s *Space) Fits(bytes int64) bool {
 	return s.cfg.Threshold == 0 || s.unknown.Load() || s.available.Load()-bytes >= s.cfg.Threshold/2
 }

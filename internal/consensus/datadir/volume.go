@@ -28,9 +28,9 @@ func volumeOf(dir string) (Volume, error) {
 	}, nil
 }
 
-// These divisors of the volume size limit a log segment, the log between snapshots, the trailing
-// log for slow followers, and the low-space threshold. They do not lower the defaults on volumes of
-// 4 GiB or more.
+// Each of the following is limited to the volume size divided by its constant: a log segment, the
+// log between snapshots, the trailing log for slow followers, and the low-space threshold. The
+// defaults are not affected on volumes of 4 GiB or more.
 const (
 	segmentShare   = 64
 	logShare       = 8
@@ -82,8 +82,8 @@ func (v *Volume) inodeBytes(threshold int64) int64 {
 	return v.FreeFiles * threshold / few
 }
 
-// Log retention must leave free retentionThresholds times the low-space threshold. It must also
-// leave free 1/retentionShare of the volume, but no more than maxRetentionHeadroom bytes.
+// Log retention must leave free the larger of two amounts: retentionThresholds times the
+// low-space threshold, and 1/retentionShare of the volume (capped at maxRetentionHeadroom bytes).
 const (
 	retentionThresholds  = 4
 	retentionShare       = 4

@@ -21,7 +21,7 @@ func TestLimitsFitTheVolume(t *testing.T) {
 	}
 }
 
-// Log retention continues on a large volume above 75 % usage.
+// Log retention continues on a large volume that is more than 75 % full.
 func TestRetentionLeavesHeadroom(t *testing.T) {
 	const gib = 1 << 30
 	for _, tt := range []struct {

@@ -54,23 +54,22 @@ type limiter struct {
 
 type entry struct {
 	seen, logged time.Duration // when the message last occurred and was last logged (clock.Mono)
-	interval     time.Duration // minimum time until it is logged again
-	suppressed   int           // occurrences since it was last logged
+	interval     time.Duration // minimum time until the message is logged again
+	suppressed   int           // occurrences since the message was last logged
 }
 
 const (
 	minInterval = 5 * time.Second
 	maxInterval = 10 * time.Minute
 	staleAfter  = 30 * time.Second // Raft retries some operations only every 10 s
-	maxKeys     = 100              // excluding the shared overflow key
+	maxKeys     = 100              // does not include the shared overflow key
 )
 
-// stale reports whether the message has been absent long enough to count as new.
 func (r entry) stale(now time.Duration) bool { return now-r.seen > staleAfter }
 
-// allow reports whether the message with the given key may be logged, and how many occurrences were
-// suppressed since it was last logged. A message that keeps recurring is logged at intervals of
-// atLeast or longer.
+// allow reports whether the message with the given key may be logged and how many occurrences were
+// suppressed since it was last logged. The atLeast parameter is the minimum interval for a message
+// that keeps recurring.
 func (r *limiter) allow(key string, atLeast, now time.Duration) (suppressed int, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// A repeated message is logged at increasing intervals, and immediately after a gap.
+// A repeated message is logged at increasing intervals. After a gap, it is logged immediately.
 func TestRepeatedLinesBackOff(t *testing.T) {
 	s := new(limiter)
 	const every = 250 * time.Millisecond

@@ -14,12 +14,13 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// LogStoreName is the logger name that identifies messages of the log store.
+// LogStoreName is the logger name that identifies the log store's messages.
 const LogStoreName = "log store"
 
-// Raft returns a logger for hashicorp/raft that writes to log. Errors become warnings, and warnings
-// and info messages become debug messages, because the node logs leadership changes itself. Log
-// store warnings remain warnings, since nothing else reports those disk problems.
+// Raft returns a logger for hashicorp/raft that writes to the given logger. Errors are logged as
+// warnings. Warnings and info messages are logged at debug level, because the node logs leadership
+// changes itself. Log store warnings remain warnings, since nothing else reports those disk
+// problems.
 func Raft(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Off, Output: io.Discard})
 	l.RegisterSink(&logSink{log: log})

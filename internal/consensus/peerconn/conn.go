@@ -14,8 +14,8 @@ type Conn struct {
 	Remote Hello
 }
 
-// Request sends one frame, returns the response and closes the connection. It fails after timeout
-// or when ctx is done.
+// Request sends one frame, returns the response and closes the connection. It fails when the
+// timeout expires or ctx is done.
 func (c *Conn) Request(ctx context.Context, timeout time.Duration, request []byte) ([]byte, error) {
 	defer closeConn(c)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -27,8 +27,8 @@ func (c *Conn) Request(ctx context.Context, timeout time.Duration, request []byt
 	return readFrame(c, make([]byte, MaxFrame))
 }
 
-// Respond is the server side of Request. It passes one request to handle, sends the result unless
-// it is nil, and closes the connection. It returns only errors from sending the response.
+// Respond is the server side of Request. It passes one request to the handler, sends the result
+// unless it is nil, and closes the connection. Only a failure to send is reported as an error.
 func (c *Conn) Respond(handle func(request []byte) []byte) error {
 	defer closeConn(c)
 	stop := startTimeout(c)

@@ -36,7 +36,7 @@ type Node interface {
 	Hello() Hello
 	// Admit decides whether to accept an authenticated dialer.
 	Admit(Hello) Verdict
-	// MergeGossip is called for an admitted dialer before its handler. An error disconnects it.
+	// MergeGossip is called after a dialer is admitted. An error closes the connection.
 	MergeGossip(*Hello) error
 	// Rejected is called for each rejected dialer. The hello may be unauthenticated.
 	Rejected(from net.Addr, h *Hello, err *RejectedError)
@@ -111,7 +111,7 @@ func (e *Endpoint) accept(ctx context.Context, socket net.Listener, wg *sync.Wai
 			return
 		}
 		if e.listener.beginHandshake(conn) {
-			e.cfg.Log.Log("handshakes", slog.LevelWarn, "too many concurrent handshakes; closed the oldest", "newest_from", conn.RemoteAddr())
+			e.cfg.Log.Log("handshakes", slog.LevelWarn, "too many concurrent handshakes; closed the oldest one from the busiest host", "newest_from", conn.RemoteAddr())
 		}
 		wg.Go(func() { e.serveConn(conn) })
 	}
@@ -166,8 +166,8 @@ type Target struct {
 	Addr string
 	ID   string // expected node ID, or AnyNode
 	Kind string
-	// ProgressTimeout, if not 0, extends an expired deadline by this duration as long as data is
-	// still being delivered.
+	// If ProgressTimeout is not 0, an expired deadline is extended by this duration as long as data
+	// is still being delivered.
 	ProgressTimeout time.Duration
 }
 

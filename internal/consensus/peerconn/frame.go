@@ -14,7 +14,6 @@ const MaxFrame = 4096
 // ErrMalformed indicates a frame that is empty, too large or cannot be parsed.
 var ErrMalformed = errors.New("malformed frame")
 
-// writeFrame sends the length prefix and the body in a single write.
 func writeFrame(w io.Writer, body []byte) error {
 	if len(body) > MaxFrame {
 		return ErrMalformed

@@ -43,7 +43,7 @@ const (
 
 var magic = []byte("HFN")
 
-// Hello is the first message of each side of the handshake.
+// Hello is the first message that each side sends in the handshake.
 type Hello struct {
 	Kind            string // purpose of the connection; echoed by the acceptor
 	From, To        string // node IDs; To may be AnyNode
@@ -63,7 +63,7 @@ func (h *Hello) encode() []byte {
 	for _, s := range []string{h.Kind, h.From, h.To, h.Cluster, h.Addr} {
 		b = AppendString(b, s)
 	}
-	// Config validation ensures that the timeout fits.
+	// Config validation ensures that the timeout fits in 32 bits.
 	b = binary.BigEndian.AppendUint32(b, uint32(h.ElectionTimeout.Milliseconds()))
 	b = append(b, h.Instance[:]...)
 	b = append(b, h.nonce[:]...)
@@ -110,7 +110,7 @@ const (
 )
 
 var verdictMessages = map[Verdict]string{
-	BadSecret:    "the cluster secrets differ: all nodes need the same cluster-secret, or the same masterauth if that is not set",
+	BadSecret:    "the cluster secrets differ: all nodes need the same cluster-secret, or the same masterauth if cluster-secret is not set",
 	WrongCluster: "the nodes belong to different clusters",
 	NoCluster:    "one of the nodes does not belong to a cluster yet",
 	SameID:       "both nodes have the same ID: set a different node-id on one of them",
@@ -154,7 +154,6 @@ func transcript(dialer, acceptor []byte) []byte {
 	return append(b, acceptor...)
 }
 
-// proof returns the HMAC of parts for the side identified by label.
 func proof(key []byte, label string, parts ...[]byte) []byte {
 	mac := hmac.New(sha256.New, key)
 	mac.Write(AppendString(nil, label))
@@ -169,8 +168,8 @@ const (
 	labelAcceptor = "holdfast acceptor"
 )
 
-// startTimeout closes conn after HandshakeTimeout unless stop is called first. stop reports whether
-// it was called in time.
+// startTimeout closes conn after HandshakeTimeout unless the returned function is called first.
+// That function reports whether it was called in time.
 func startTimeout(conn net.Conn) (stop func() bool) {
 	return time.AfterFunc(HandshakeTimeout, func() { closeConn(conn) }).Stop
 }
@@ -189,7 +188,7 @@ func readHello(conn net.Conn) (frame []byte, h Hello, err error) {
 }
 
 // dialHandshake performs the dialer's side of the handshake and returns the acceptor's
-// authenticated hello. It fills in the nonce of local. After an error the connection is unusable.
+// authenticated hello. It generates the local nonce. After an error the connection is unusable.
 func dialHandshake(conn net.Conn, key []byte, local Hello) (peer Hello, err error) {
 	defer stopTimeout(startTimeout(conn), &err)
 	rand.Read(local.nonce[:])
@@ -223,9 +222,10 @@ func dialHandshake(conn net.Conn, key []byte, local Hello) (peer Hello, err erro
 	return peer, nil
 }
 
-// acceptHandshake performs the acceptor's side of the handshake. It fills in the nonce, Kind and To
-// fields of local, and calls admit if the dialer proves that it knows one of the keys. If the
-// dialer is rejected, acceptHandshake returns the dialer's hello together with a *RejectedError.
+// acceptHandshake performs the acceptor's side of the handshake. It fills in the local hello's
+// nonce, Kind and To fields. If the dialer proves that it knows one of the keys, the admit callback
+// decides the verdict. If the dialer is rejected, acceptHandshake returns the dialer's hello
+// together with a *RejectedError.
 func acceptHandshake(conn net.Conn, keys [][]byte, local Hello, admit func(Hello) Verdict) (peer Hello, err error) {
 	defer stopTimeout(startTimeout(conn), &err)
 	received, peer, err := readHello(conn)
@@ -264,7 +264,7 @@ func acceptHandshake(conn net.Conn, keys [][]byte, local Hello, admit func(Hello
 	return peer, nil
 }
 
-// Fingerprint returns an identifier for a secret that does not reveal it.
+// Fingerprint returns an identifier for a secret without revealing the secret.
 func Fingerprint(secret []byte) string {
 	return hex.EncodeToString(proof(DeriveKey(string(secret)), "holdfast name of a secret")[:8])
 }

@@ -8,9 +8,9 @@ import (
 	"sync"
 )
 
-// maxHandshakes limits concurrent inbound handshakes. Beyond it, the oldest handshake from the
-// busiest address is closed. Legitimate handshakes are short, so a flood barely affects nodes at
-// other addresses.
+// maxHandshakes limits concurrent inbound handshakes. When the limit is exceeded, the oldest
+// handshake from the busiest address is closed. Legitimate handshakes are short, so a flood barely
+// affects nodes at other addresses.
 const maxHandshakes = 64
 
 // listener tracks the listening sockets and the connections to close on shutdown.
@@ -25,7 +25,7 @@ type listener struct {
 	}
 }
 
-// Listen calls open to create the listening sockets. If open fails, any sockets that it returned
+// Listen calls open() to create the listening sockets. If that fails, any sockets that it returned
 // are closed. Listen must be called before the endpoint is used concurrently.
 func (e *Endpoint) Listen(open func() ([]net.Listener, error)) error {
 	sockets, err := open()
@@ -133,7 +133,6 @@ func (l *listener) beginHandshake(c net.Conn) (evicted bool) {
 	return evicted
 }
 
-// oldestOfBusiest returns the index of the oldest connection from the busiest host.
 func oldestOfBusiest(conns []net.Conn) int {
 	from, first := map[string]int{}, 0
 	for _, c := range conns {

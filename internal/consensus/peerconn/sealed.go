@@ -80,7 +80,7 @@ func agreeKey(c *Conn, isDialer bool) (cipher.AEAD, error) {
 	return cipher.NewGCM(block)
 }
 
-// messageNonce returns the nonce of message 0 or 1. Each key encrypts only these two.
+// messageNonce returns the nonce for message 0 or 1. Each key encrypts only these two messages.
 func messageNonce(aead cipher.AEAD, number byte) []byte {
 	nonce := make([]byte, aead.NonceSize())
 	nonce[0] = number

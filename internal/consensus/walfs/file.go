@@ -29,12 +29,12 @@ type file struct {
 	end      int64  // the file contains only zeros from this offset on
 	buf      []byte // page-aligned write buffer
 	tailAt   int64  // file offset of the block cached at the start of buf; -1 if none
-	readyAt  int64  // once end reaches this offset, the next segment is preallocated
+	readyAt  int64  // the next segment is preallocated once the data reaches this offset
 	declined int    // consecutive writes that could not be asynchronous
 	unsynced bool   // the directory entry has not been synced yet
 }
 
-// findEnd sets end just past the last nonzero byte, where raft-wal will continue writing.
+// findEnd sets f.end just past the last nonzero byte, where raft-wal will continue writing.
 func (f *file) findEnd() error {
 	for f.end > 0 {
 		n := min(f.end, bufferBytes)
@@ -124,7 +124,7 @@ func (f *file) put(p []byte, at int64) error {
 	return err
 }
 
-// load fills the start of the buffer with the n bytes at file offset first.
+// load fills the start of the buffer with n bytes from the given file offset.
 func (f *file) load(first int64, n int) error {
 	if n == 0 || f.tailAt == first {
 		return nil
@@ -132,7 +132,7 @@ func (f *file) load(first int64, n int) error {
 	return f.read(f.buf[:n], first)
 }
 
-// loadRest fills the rest of the last block with the file's contents after end.
+// loadRest fills the rest of the last block with the file contents that follow the written range.
 func (f *file) loadRest(first, end, last int64) error {
 	rest := f.buf[end-first : last-first]
 	if end < f.end {

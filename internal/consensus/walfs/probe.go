@@ -87,7 +87,7 @@ func (d *FS) probeAsync(path string, p []byte) {
 		err = errors.Join(err, f.Close())
 	}
 	if d.noteUnavailable(what, err) {
-		_ = disk.Close() // the context has no pending I/O
+		_ = disk.Close() // the AIO context has no pending I/O
 		return
 	}
 	d.disk = disk

@@ -76,7 +76,7 @@ func (d *FS) removeReady() error {
 }
 
 // Close cancels preallocation, removes the preallocated segment and finishes pending deletions. It
-// does not close open files, and must be called only once.
+// does not close open files and must be called only once.
 func (d *FS) Close() error {
 	d.mu.Lock()
 	d.closed = true
@@ -90,8 +90,8 @@ func (d *FS) Close() error {
 	return err
 }
 
-// Create creates a zero-filled segment of size bytes, using the preallocated one if its size
-// matches. The segment is durable after its first Sync.
+// Create creates a zero-filled segment of the given size, using the preallocated segment if its
+// size matches. The segment is durable after its first Sync.
 func (d *FS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	if dir != d.path {
 		return nil, fmt.Errorf("create %s: not in %s", name, d.path)
@@ -118,7 +118,7 @@ func (d *FS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	return f, nil
 }
 
-// takeReady renames the preallocated segment to path, and reports whether one of that size existed.
+// takeReady renames the preallocated segment to path and reports whether one of that size existed.
 func (d *FS) takeReady(path string, size uint64) (bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -180,8 +180,8 @@ func (d *FS) Delete(dir, name string) error {
 }
 
 // removeQueued removes segments until the queue is empty. After Close it no longer throttles,
-// because there are no appends to protect. It holds the lock from emptying the queue until it
-// returns, so that the next Delete always starts a new goroutine.
+// because there are no appends to protect. It holds the lock between emptying the queue and
+// returning, so that the next Delete always starts a new goroutine.
 func (d *FS) removeQueued() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

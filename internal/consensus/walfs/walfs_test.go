@@ -420,7 +420,7 @@ func copyLog(t *testing.T, dir string) string {
 	return to
 }
 
-// entry returns the data of entry i, 0 to 40 KB.
+// entry returns the data for entry i, which is 0 to 40 KB long.
 func entry(i uint64) []byte {
 	r := rand.New(rand.NewPCG(i, 7))
 	p := make([]byte, r.IntN(40_000))
