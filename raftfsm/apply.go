@@ -23,20 +23,20 @@ type applier struct {
 
 	level int   // apply level of the current entry
 	work  int64 // work used by the current entry so far
-	// readWork is the work spent on reads inside transactions. Only this node runs those reads.
+	// readWork is the work spent on reads inside transactions, which run only on this node.
 	readWork int64
 	counts   struct{ commands, reads, expired, evicted uint64 }
 	ended    []endedWait  // waiters released by the current unit; reused
-	laps     latency.Laps // measures command latency in this node's own entries
+	laps     latency.Laps // measures command latency for entries that this node proposed
 
 	tracker *changeTracker // nil except in a Replay
 
-	// cb holds the store callbacks with their arguments and result. The callbacks are created once,
-	// so that executing a command does not allocate a closure.
+	// cb holds the store callbacks, their arguments and their result. The callbacks are created
+	// once so that executing a command does not allocate a closure.
 	cb struct {
-		update   func(tx *store.Tx)    // applies unit
-		view     func(r *store.Reader) // runs read
-		prefetch func(r *store.Reader) // prefetches keys
+		update   func(tx *store.Tx)    // applies cb.unit
+		view     func(r *store.Reader) // runs cb.read
+		prefetch func(r *store.Reader) // prefetches cb.keys
 		unit     *unit                 // argument of update
 		read     *command.Call         // argument of view
 		keys     [][]byte              // argument of prefetch; reused
@@ -82,7 +82,7 @@ func (a *applier) Denied(c *command.Call, why acl.Denial, object []byte) {
 }
 
 // maxEntryWork is an entry's work budget, enough for about 16,000 keys or one large value. Once it
-// is spent, the entry's remaining requests are deferred. Few entries reach it.
+// is spent, the entry's remaining requests are deferred. This rarely happens.
 const maxEntryWork = 16 << 20
 
 // Reads in transactions do not count toward maxEntryWork, because the other nodes do not run them.
@@ -100,7 +100,8 @@ func (a *applier) begin(level uint64) { a.level, a.work, a.readWork = int(level)
 // nodes. The master puts the remaining requests into a later entry.
 func (a *applier) exhausted() bool { return a.work > maxEntryWork }
 
-// Keys are prefetched for prefetchUnits units at a time, if there are at least minPrefetchKeys.
+// Keys are prefetched for prefetchUnits units at a time, if those units have at least
+// minPrefetchKeys keys.
 const (
 	prefetchUnits   = 64
 	minPrefetchKeys = 4
@@ -162,9 +163,9 @@ func (a *applier) applyAtomically(u *unit, timestamp int64, seed uint64) (resp.V
 }
 
 // readInline executes an inline read at its position among the entry's units. It runs only on this
-// node, so it must not modify the store. Keys that have expired by timestamp are hidden even if
+// node, so it must not modify the store. Keys that have expired as of timestamp are hidden even if
 // their removal is still pending, and sawExpired reports whether there were any. Hiding them is
-// safe because the timestamp is committed and no node reads at an earlier time.
+// safe because the timestamp is committed and no node serves reads at an earlier cluster time.
 func (a *applier) readInline(c *command.Call, timestamp int64) (reply resp.Value, sawExpired bool) {
 	a.cb.read = c
 	expired := a.store.View(timestamp, c.DB, a.cb.view)

@@ -24,7 +24,7 @@ func (l *levelRecorder) Apply(e *raft.Log) any {
 }
 
 // Entries use level 1 until an entry raises the cluster's level. That entry and all later ones use
-// the new level. RaiseLevel rejects a level that is unsupported or not above the current one.
+// the new level. RaiseLevel rejects a level that is unsupported or no higher than the current one.
 func TestEntriesUseClusterLevel(t *testing.T) {
 	r := newFSM(t)
 	l := &levelRecorder{FSM: r.fsm}

@@ -13,10 +13,10 @@ import (
 // just received replies can send their next requests. See docs/adr/0010-group-commit.md.
 
 const (
-	// flushBytes is the queue size at which requests are sent without waiting for the entry in
-	// flight. At this size the fixed cost of an entry is negligible.
+	// flushBytes is the queue size at which requests are sent without waiting for the in-flight
+	// entry. At this size the fixed cost of an entry is negligible.
 	flushBytes = 128 << 10
-	// maxLinger limits the wait for clients that just received replies.
+	// maxLinger limits the wait for new requests from clients that just received replies.
 	maxLinger = 2 * time.Millisecond
 	// maxSkips caps the number of entries that are sent without lingering after a linger times out.
 	maxSkips = 64
@@ -58,7 +58,7 @@ func (c *batching) stop() { c.expected = 0 }
 
 // linger delays the next entry until the given number of batches is queued or a short timeout
 // expires. batches is the number of batches that just received replies or were queued in the
-// meantime. took is the latency of the last entry.
+// meantime. took is the last entry's latency.
 func (c *batching) linger(batches int, took time.Duration, wake func()) {
 	if c.skips > 0 {
 		c.skips--
@@ -87,7 +87,6 @@ type queued struct {
 	rank int // sort key, used only by giveTurnLocked
 }
 
-// push appends a part to the light or heavy section of the queue.
 func (q *partQueue) push(t part, size int) {
 	at := len(q.parts) - q.heavy
 	if t.limit > 0 {

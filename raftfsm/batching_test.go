@@ -68,7 +68,7 @@ func TestNextEntryLingersForRepliedClients(t *testing.T) {
 	}
 }
 
-// Lingering lasts at most twice the last entry's latency, and then wakes Run.
+// Lingering lasts at most twice the last entry's latency, after which Run is woken.
 func TestLingerIsBounded(t *testing.T) {
 	var c batching
 	woken := make(chan struct{}, 1)

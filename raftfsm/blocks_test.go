@@ -16,7 +16,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// block is one block of a snapshot.
 type block struct {
 	kind    byte
 	sum     uint32 // checksum from the original snapshot
@@ -36,7 +35,7 @@ func splitBlocks(encoded []byte) (list []block) {
 	return list
 }
 
-// joinBlocks assembles blocks into a snapshot. With fixSums it recomputes the checksums, as an
+// joinBlocks assembles blocks into a snapshot. If fixSums is set, it recomputes the checksums as an
 // attacker would.
 func joinBlocks(list []block, fixSums bool) []byte {
 	out := append([]byte(snapshotMagic), snapshotFormat)
@@ -77,7 +76,8 @@ func manyBlocks(t *testing.T) ([]byte, uint64) {
 	return buf.Bytes(), f.Digest()
 }
 
-// Writing a snapshot must create little garbage, because collection is slow with a large data set.
+// Writing a snapshot must create little garbage, because garbage collection is slow with a large
+// data set.
 func TestSnapshotDoesNotAllocatePerKey(t *testing.T) {
 	const keys = 5000
 	st := store.New(1)
@@ -113,7 +113,7 @@ func tryRestore(t *testing.T, encoded []byte) (uint64, error) {
 	return st.Digest(), err
 }
 
-// Lost, duplicated, reordered and relabeled blocks and truncation are detected, even though each
+// Truncation is detected, as are lost, duplicated, reordered and relabeled blocks, even though each
 // remaining block keeps its original checksum (P6).
 func TestBlockSequenceIsVerified(t *testing.T) {
 	testkit.SkipIfRace(t)
@@ -222,7 +222,7 @@ func TestInvalidBlockLengthIsRejected(t *testing.T) {
 			t.Fatalf("length %d: %d bytes were read", length, read)
 		}
 		runtime.ReadMemStats(&after)
-		// Includes other goroutines' allocations.
+		// The total includes other goroutines' allocations.
 		if got := after.TotalAlloc - before.TotalAlloc; got > maxPayload/2 {
 			t.Errorf("length %d: %d bytes were allocated", length, got)
 		}

@@ -3,7 +3,7 @@ package raftfsm
 import "github.com/holdfast/holdfast/store"
 
 // Checkpoints configures when the state is compared across nodes. All nodes pick the same entries
-// without coordination: those at which the index crosses a multiple of Every. The interval doubles
+// without coordination: those whose index crosses a multiple of the interval. The interval doubles
 // each time the data set doubles beyond checkpointBytes, so that computing digests never takes more
 // than a fixed share of the time spent applying the log.
 type Checkpoints struct {
@@ -15,11 +15,12 @@ type Checkpoints struct {
 	Take func(index uint64, freeze func() *store.Frozen)
 }
 
-// checkpointBytes is the amount of data that may be digested per Every entries. Digesting it takes
-// about 50 ms of CPU time.
+// checkpointBytes is the amount of data that may be digested per checkpoint interval
+// (Checkpoints.Every). Digesting that much takes about 50 ms of CPU time.
 const checkpointBytes = 64 << 20
 
-// crossed reports whether there is a checkpoint in (before, index] for a data set of size used.
+// crossed reports whether the index range (before, index] contains a checkpoint. The used function
+// returns the data set's size in bytes.
 func (c *Checkpoints) crossed(before, index uint64, used func() int64) bool {
 	if c.Every == 0 || before/c.Every == index/c.Every {
 		return false
@@ -31,7 +32,8 @@ func (c *Checkpoints) crossed(before, index uint64, used func() int64) bool {
 	return before/every != index/every
 }
 
-// checkpoint calls Take if the current entry is a checkpoint. before is the previous entry's index.
+// checkpoint calls Take if the current entry is a checkpoint. The argument is the previous entry's
+// index.
 func (f *FSM) checkpoint(before uint64) {
 	suspect := f.cur.panicked
 	f.cur.panicked = false

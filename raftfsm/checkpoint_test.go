@@ -31,7 +31,6 @@ func newWithCheckpoints(t *testing.T, every uint64, checkpoints *[]checkpoint) *
 	return r
 }
 
-// logged is an entry with its index.
 type logged struct {
 	index uint64
 	data  []byte
@@ -87,8 +86,8 @@ func TestCheckpointsAgreeAcrossNodes(t *testing.T) {
 	}
 }
 
-// The interval doubles with the data size, so the checkpoints of a larger state are a subset of
-// those of a smaller one, and nodes on either side of a threshold still have some in common.
+// The interval doubles with the data size, so a larger state's checkpoints are a subset of a
+// smaller state's. Nodes on either side of a size threshold therefore still share some checkpoints.
 func TestCheckpointIntervalGrowsWithDataSize(t *testing.T) {
 	c := raftfsm.Checkpoints{Every: 10}
 	count := func(used int64) (n int) {

@@ -26,7 +26,7 @@ import (
 type clusterClock struct {
 	clock  clock.Clock
 	offset atomic.Int64 // ns; cluster time minus clock.Boot
-	floor  atomic.Int64 // ms; the highest time returned by now or seen in an entry
+	floor  atomic.Int64 // ms; the highest time returned to a caller or seen in an entry
 	// leading is set while this node is the established master and assigns timestamps.
 	leading atomic.Bool
 
@@ -41,8 +41,8 @@ type clusterClock struct {
 		steering steering
 		reading  reading // last comparison with the voters' wall clocks
 		// provisional is set if this node became the master with neither a trusted estimate nor a
-		// majority of agreeing wall clocks. Once a majority agrees, it is followed without
-		// stepDelay.
+		// majority of agreeing wall clocks. Once a majority agrees, cluster time follows it without
+		// waiting for stepDelay.
 		provisional bool
 		steps       uint64 // number of corrections larger than tolerance
 	}
@@ -67,7 +67,7 @@ func (s *clusterClock) now() int64 {
 	return s.raise((int64(s.clock.Boot()) + s.offset.Load()) / int64(time.Millisecond))
 }
 
-// raise raises the floor to at least n and returns the new floor.
+// raise lifts the floor to at least n and returns the new floor.
 func (s *clusterClock) raise(n int64) int64 {
 	for {
 		floor := s.floor.Load()
@@ -89,7 +89,8 @@ func (s *clusterClock) applied(timestamp int64) {
 	s.notBeforeLocked(timestamp, s.clock.Boot())
 }
 
-// notBeforeLocked advances the estimate so that it is at least timestamp when clock.Boot is boot.
+// notBeforeLocked advances the estimate so that it is at least timestamp at the given clock.Boot
+// time.
 func (s *clusterClock) notBeforeLocked(timestamp int64, boot time.Duration) {
 	if s.leading.Load() {
 		return // this node assigned the timestamp and may have steered its estimate since
@@ -151,8 +152,8 @@ func (s *clusterClock) established() {
 	s.offset.Store(max(s.offset.Load(), s.mu.establishOffset))
 }
 
-// readiness implements FSM.ClockReadiness. enough is false only before the cluster's first entry,
-// as long as no majority of the wall clocks is known.
+// readiness implements FSM.ClockReadiness. Its second result is false only before the cluster's
+// first entry, and only until a majority of the wall clocks is known.
 func (s *clusterClock) readiness(c Clocks) (all, enough bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

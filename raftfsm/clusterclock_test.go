@@ -33,7 +33,8 @@ func wantNow(t *testing.T, s *clusterClock, want int64) {
 	}
 }
 
-// Cluster time is the highest timestamp seen plus the boot clock time elapsed since.
+// Cluster time is the highest timestamp seen plus the time that has since elapsed on the boot
+// clock.
 func TestClusterTimeAdvancesWithBootClock(t *testing.T) {
 	c, s := newTestClock()
 	wantNow(t, s, 0)

@@ -17,7 +17,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// dataTable returns the table of the real data commands.
 func dataTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	table, err := command.Join(command.DataSpecs())
@@ -40,7 +39,6 @@ hpexpire %h %n fields 2 %n %n|hpersist %h fields 1 %n|hgetdel %h fields 1 %n
 hgetall %h|lpop %l|smembers %s|zrange %z 0 -1|hlen %h
 get %k|mget %k %k|strlen %k|getrange %k 0 %n|exists %k|type %k|pttl %k|dbsize`, "\n")
 
-// randomWrite returns a random write request.
 func randomWrite(tb testing.TB, table *command.Table, rnd *rand.Rand, now int64) command.Request {
 	tb.Helper()
 	for {
@@ -102,8 +100,8 @@ func newFSMWithTable(tb testing.TB, table *command.Table) *rig {
 	return r
 }
 
-// For all data commands, the state is byte-identical whether or not entries are overwritten after
-// being applied, and whether or not snapshots are restored along the way (P6).
+// For all data commands, the state is byte-identical whether or not an entry's bytes are
+// overwritten after it is applied, and whether or not snapshots are restored along the way (P6).
 func TestCommandsCopyRetainedArguments(t *testing.T) {
 	table := dataTable(t)
 	seed := uint64(time.Now().UnixNano())
@@ -226,7 +224,7 @@ func TestReadsInTransactionsAreDeterministic(t *testing.T) {
 
 // KEYS does not list a key that a read on the same node has reported as expired (P4). A replica
 // hides the key as soon as it expires by cluster time. The master hides it once the removal is
-// committed, because its reads wait for that.
+// committed, because reads on the master wait for that commit.
 func TestKeysOmitsKeysHiddenAsExpired(t *testing.T) {
 	table := dataTable(t)
 	keys := table.ByName("keys")

@@ -127,8 +127,9 @@ func usesRandomness(argv []string) bool {
 	})
 }
 
-// play runs the scenario on a master. split splits each phase's requests into batches, and pause is
-// called between batches. seen holds the replies and the sorted events of each phase.
+// play runs the scenario on a master. The split function divides each phase's requests into
+// batches, and the pause function is called between batches. The result holds each phase's replies
+// and sorted events.
 func (s *scenario) play(t *testing.T, split func(reqs []command.Request) [][]command.Request, pause func(r *rig)) (r *rig, seen []string) {
 	t.Helper()
 	r = newFSMWith(t, s.lookup)
@@ -165,8 +166,8 @@ func (r *rig) events() (all []string) {
 	return all
 }
 
-// The same requests produce the same replies, events and digest however they are batched, and with
-// a snapshot restored between any two entries (P6).
+// The same requests produce the same replies, events and digest however they are batched, even if a
+// snapshot is restored between any two entries (P6).
 func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	testkit.SkipIfRace(t)
 	seed := uint64(time.Now().UnixNano())

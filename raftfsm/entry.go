@@ -14,11 +14,11 @@ import (
 )
 
 // Level is the highest apply level that this release supports. After the first release, any change
-// to the result of an entry, and any new kind of unit, requires a new level. Entries are written at
-// the cluster's level, which is raised by a log entry once every node supports the higher one.
+// to an entry's result, and any new kind of unit, requires a new level. Entries are written at the
+// cluster's level, which a log entry raises once every node supports the new level.
 const Level = command.Level
 
-// firstLevel is the initial apply level of a cluster.
+// firstLevel is a new cluster's apply level.
 const firstLevel = 1
 
 // entryFormat is the encoding version, stored in the first byte of every entry.
@@ -34,7 +34,7 @@ const (
 	unitEstablish unitKind = 4  // the first entry of a term
 	unitMember    unitKind = 5  // a node's addresses
 	unitSettings  unitKind = 6  // replicated settings
-	unitLevel     unitKind = 7  // raises the cluster's level to that of the entry
+	unitLevel     unitKind = 7  // raises the cluster's level to the entry's level
 	unitHealth    unitKind = 8  // the health of all nodes
 	unitEviction  unitKind = 9  // keys to evict
 	unitWait      unitKind = 10 // a blocking command
@@ -87,7 +87,8 @@ type unitPayload struct {
 	member    store.Member
 	settings  store.Settings
 	health    map[string]store.Health
-	// wait is the waiter of a unitWait or unitEndWaits. Seq 0 means all waiters of the process.
+	// wait identifies the waiter in a unitWait or unitEndWaits. If Seq is 0, it matches all of the
+	// process's waiters.
 	wait store.WaitID
 }
 
@@ -105,7 +106,7 @@ func (u *unit) isRequest() bool {
 	return u.kind == unitCommand || u.kind == unitWait || u.kind == unitExec
 }
 
-// maxUserVarint is the maximum size of the varint for a user number or a user name's length.
+// maxUserVarint is the maximum encoded size of a user number or a user name's length.
 const maxUserVarint = 2
 
 // maxHeaderSize is the maximum encoded size of an entry header, excluding user names.
@@ -168,7 +169,6 @@ func execSize(x *command.Exec) int {
 	return size
 }
 
-// appendHeader appends the header of an entry with the given number of units.
 func appendHeader(dst []byte, h entryHeader, units int) []byte {
 	dst = append(dst, entryFormat)
 	dst = binary.AppendUvarint(dst, h.level)
@@ -301,7 +301,6 @@ func appendEviction(dst []byte, keys []store.EvictedKey) []byte {
 // tickOverhead is the maximum encoded size of a tick, excluding its keys.
 const tickOverhead = 1 + binary.MaxVarintLen64
 
-// expiredKeySize returns the exact encoded size of v.
 func expiredKeySize(v *store.ExpiredKey) int {
 	return codec.Len(uint64(v.DB)) + codec.BytesLen(len(v.Key)) + codec.Len(uint64(v.ExpireTime))
 }
@@ -372,7 +371,6 @@ func (x *entryDecoder) decode(data []byte) (entryHeader, []unit, error) {
 	return h, x.units, nil
 }
 
-// maxCachedUsers limits the number of interned user names.
 const maxCachedUsers = 1024
 
 func (x *entryDecoder) readUsers(d *decoder) {
@@ -399,7 +397,7 @@ func (x *entryDecoder) readUsers(d *decoder) {
 	}
 }
 
-// allowed reports whether an entry of the given level can contain the unit.
+// allowed reports whether the unit is valid in an entry with the given apply level.
 func (u *unit) allowed(level uint64) bool {
 	invalid := func(c command.Call) bool { return !c.Spec.Do.Logged() || c.Spec.Level > int(level) }
 	switch u.kind {
@@ -414,7 +412,7 @@ func (u *unit) allowed(level uint64) bool {
 	}
 }
 
-// CheckEntry reports an error if this release does not support an entry's format or apply level.
+// CheckEntry returns an error if this release does not support an entry's format or apply level.
 // The error wraps ErrNewerEntry, ErrObsolete or ErrBadEntry.
 func CheckEntry(data []byte) error {
 	d := decode(data)

@@ -141,7 +141,7 @@ func TestSizeOfBoundsTheEntry(t *testing.T) {
 	}
 }
 
-// Every proper prefix of an entry, and an entry with a trailing byte, causes an error and no panic.
+// Decoding a truncated entry, or one with a trailing byte, returns an error instead of panicking.
 func TestTruncatedEntryIsRejected(t *testing.T) {
 	x := newEntryDecoder(Lookup)
 	data := sampleEntry()

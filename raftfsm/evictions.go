@@ -7,10 +7,10 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Evictions piggyback on the entries of the writes that need the space. The data set therefore
-// exceeds maxmemory by at most what a few entries add, and evictions need no extra entries. The
-// master chooses the keys and lists them in the entry, so that every node removes the same ones.
-// See docs/adr/0042-memory.md.
+// Evictions share a log entry with the writes that need the space. The data set therefore exceeds
+// maxmemory by at most what a few entries add, and evictions need no extra entries. The master
+// chooses the keys and lists them in the entry, so that every node removes the same ones. See
+// docs/adr/0042-memory.md.
 
 const (
 	// maxEvicted is the maximum number of keys that one entry evicts. That frees enough memory for
@@ -23,7 +23,7 @@ const (
 // evictionProgress tracks how close eviction has brought the data set to maxmemory.
 type evictionProgress struct {
 	limit  int64 // current value of maxmemory
-	excess int64 // smallest excess over limit seen so far, in bytes
+	excess int64 // smallest excess over maxmemory seen so far, in bytes
 }
 
 // evict chooses the keys that f will evict. If they do not free enough memory, later entries evict

@@ -70,7 +70,7 @@ func TestWritesEvictToMakeSpace(t *testing.T) {
 }
 
 // If a large value requires more evictions than fit into one entry, later requests wait until there
-// is space again. Only the first of them gets through, because it is already in flight.
+// is space again. Only the first of those requests gets through, because it is already in flight.
 func TestRequestsWaitForEvictions(t *testing.T) {
 	const limit = 8 << 20
 	r := newLimited(t, "allkeys-random", limit)

@@ -20,7 +20,7 @@ var (
 	SpecRandom = write("random", applyRandom)    // RANDOM key: sets key to a random number
 	SpecBoom   = write("boom", applyBoom)        // BOOM key: sets key, then panics
 	SpecSub    = container("config", write("put", applySet))
-	// FIELDS key time name …: sets hash fields that expire at time.
+	// FIELDS key time name …: sets hash fields that expire at the given time.
 	SpecFields = write("fields", applyFields)
 	SpecTake   = &command.Spec{Name: "take", Do: command.Handler{Route: command.RouteWrite, Apply: applyDel, Wait: waitForNothing}}
 	SpecGet    = &command.Spec{Name: "get", Do: command.Handler{Route: command.RouteRead, Read: readGet}}

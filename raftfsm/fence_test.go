@@ -66,7 +66,7 @@ func TestFencedClusterCanBecomeStandby(t *testing.T) {
 		t.Errorf("fenced: %v, k is %s", r.store.Fence().IsActive(), r.value("k"))
 	}
 	wantOutcomes(t, r.submit(r.request("", command.ImportSet(r.store.Import().Version, nil))), ok)
-	// The fence applies again after the standby role ends.
+	// The fence applies again once the cluster stops being a standby.
 	wantOutcomes(t, r.submit(write), "-"+string(resp.Fenced("b:1"))+"\r\n")
 	r.replay(r.table)
 }

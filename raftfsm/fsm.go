@@ -33,8 +33,8 @@ type Update struct {
 	Restored bool
 }
 
-// Sink is notified of every applied entry in index order, on the FSM goroutine with no lock held.
-// It must return quickly.
+// Sink is notified of every applied entry in index order. It is called on the FSM goroutine without
+// any lock held and must return quickly.
 type Sink interface {
 	Applied(u Update)
 }
@@ -57,7 +57,7 @@ type Waits interface {
 	// Ended reports the outcome of a waiter, which may belong to any node: Replied, or Rejected if
 	// it consumed nothing and never will.
 	Ended(id store.WaitID, o command.Outcome, reply resp.Value)
-	// Lost reports that waiters may have completed without a call to Ended.
+	// Lost reports that waiters may have completed even though Ended was not called.
 	Lost()
 }
 
@@ -73,13 +73,13 @@ type Config struct {
 	// the FSM goroutine, in log order with the keyspace events.
 	OnSettings func(s store.Settings)
 	Waits      Waits // may be nil
-	// Called, if set, receives each command run by a local client's script, with its cost. It runs
-	// on the FSM goroutine under the store lock and must return quickly. reader is the connection
-	// ID if the client caches what the script reads, and 0 otherwise.
+	// Called, if set, receives each command that a local client's script runs, and the command's
+	// cost. It runs on the FSM goroutine under the store lock and must return quickly. reader is
+	// the connection ID if the client caches what the script reads, and 0 otherwise.
 	Called func(reader int64, c *command.Call, reply resp.Value, work int64)
-	// Denied is called for each ACL denial inside a script that this node proposed. Like Called, it
-	// runs under the store lock. origin is the connection ID, or 0 if another node forwarded the
-	// script.
+	// Denied is called for each ACL denial inside a script that this node proposed. Like
+	// Config.Called, it runs under the store lock. origin is the connection ID, or 0 if another
+	// node forwarded the script.
 	Denied func(origin int64, c *command.Call, why acl.Denial, object []byte)
 	// Fatal is called once, on the FSM goroutine, if the FSM halts. The node must then stop.
 	Fatal func(err error)
@@ -237,8 +237,8 @@ func (f *FSM) run(h *entryHeader, units []unit, p *proposal, u *Update) {
 			f.deliver(p, &p.parts[i], step)
 		}
 	}
-	// Only the proposing node knows opUnits, so the others use the unit kind to decide what can be
-	// deferred.
+	// Only the proposing node knows opUnits, so other nodes use the unit kind to decide which units
+	// can be deferred.
 	for next < len(units) && (!f.applier.exhausted() || !units[next].isRequest()) {
 		step(nil)
 	}
@@ -316,7 +316,7 @@ func (f *FSM) step(x *unit, seed uint64, u *Update) resp.Value {
 	return reply
 }
 
-// report counts events and notifies the watchers. origin is the local connection, or 0.
+// report counts events and notifies the watchers. origin is the local connection's ID, or 0.
 func (f *FSM) report(origin int64, events []store.Event) {
 	if len(events) == 0 {
 		return
@@ -400,7 +400,7 @@ func (f *FSM) recoverAccounting(c *command.Call) {
 	}
 }
 
-// panicked counts and logs a panic in a command. The arguments are not logged.
+// panicked counts and logs a panic in a command. The command's arguments are not logged.
 func (f *FSM) panicked(c *command.Call) {
 	f.stats.panics.Add(1)
 	f.cur.panicked = true
@@ -447,8 +447,9 @@ func (f *FSM) ViewFrozen(fn func(view *store.Frozen)) {
 
 // Freeze returns a frozen view of the current state, which the caller must release. On a replica
 // the view uses the current cluster time, like View, so it never lists a key that a read has
-// reported as expired. On the master it uses the last applied timestamp, because no later master
-// can go back before that time. Keys that expired later stay listed until their removal commits.
+// reported as expired. On the master it uses the last applied timestamp, because no future master
+// can use an earlier time. Keys that expired after that timestamp stay listed until their removal
+// commits.
 func (f *FSM) Freeze() *store.Frozen {
 	view := f.cfg.Store.Freeze()
 	if f.time.leading.Load() {
@@ -497,7 +498,7 @@ func (f *FSM) Stats() Stats {
 	}
 }
 
-// fsmStats holds the counters that Stats reads. They are updated once per entry.
+// fsmStats holds the counters behind Stats. They are updated once per entry.
 type fsmStats struct{ entries, commands, reads, expired, evicted, panics, work atomic.Uint64 }
 
 // watermark is an applied index that can be waited on. It is safe for concurrent use.

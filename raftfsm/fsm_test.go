@@ -22,7 +22,7 @@ func TestBatchRunsInOrderWithInlineReads(t *testing.T) {
 	})
 }
 
-// A batch of reads is executed inline with an empty entry.
+// A read-only batch is executed inline as part of an empty entry.
 func TestReadOnlyBatchCompletes(t *testing.T) {
 	r := newMaster(t)
 	wantOutcomes(t, r.submit(get("k"), req(raftfsm.SpecLen)), null, ":0\r\n")
@@ -112,8 +112,8 @@ func TestExecComparesWatchedVersions(t *testing.T) {
 	}
 }
 
-// A write removes a key that has expired by the entry's timestamp and emits its event. An inline
-// read sees the key as absent, and so do all later reads (P4).
+// A write removes a key that has expired as of the entry's timestamp and emits an expiration event.
+// An inline read sees the key as absent, and so do all later reads (P4).
 func TestExpiredKeyIsAbsentDuringApply(t *testing.T) {
 	r := newMaster(t)
 	end := r.fsm.Now() + 1000

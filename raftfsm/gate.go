@@ -40,8 +40,8 @@ func (p *Proposer) Establish(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// opened is called by the FSM after it applies an establishing entry of this process in term. It
-// opens the gate, unless the gate was closed after the entry was proposed.
+// opened is called by the FSM after it applies this process's establishing entry for term. It opens
+// the gate unless the gate was closed after the entry was proposed.
 func (p *Proposer) opened(f *proposal, term uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -62,7 +62,7 @@ func (p *Proposer) StepDown() {
 	var inFlight []*proposal
 	for _, f := range p.mu.inFlight {
 		switch {
-		case !f.sched.sent: // Run will notice the new epoch and reject it
+		case !f.sched.sent: // Run will notice the new epoch and reject the proposal
 			inFlight = append(inFlight, f)
 		case f.abandon():
 			f.sched.timer.Stop()
@@ -75,7 +75,7 @@ func (p *Proposer) StepDown() {
 }
 
 // closeGate closes the gate and rejects queued requests. It does nothing if epoch is no longer
-// current. Proposals in flight are left for Raft to resolve.
+// current. In-flight proposals are left for Raft to resolve.
 func (p *Proposer) closeGate(epoch uint64) {
 	p.mu.Lock()
 	var left leftovers
@@ -108,7 +108,7 @@ func (p *Proposer) closeGateLocked() leftovers {
 	return left
 }
 
-// failLeftovers rejects queued work and completes the proposals in flight as in doubt.
+// failLeftovers rejects queued work and marks in-flight proposals as in doubt.
 func (p *Proposer) failLeftovers(left leftovers) {
 	for _, q := range left.queue {
 		p.reject(q.part)
@@ -122,9 +122,9 @@ func (p *Proposer) failLeftovers(left leftovers) {
 	}
 }
 
-// Expire commits the removal of keys, at most 512 per entry, and returns nil once it is applied
-// locally. Concurrent calls share entries. A key is not removed if its expire time has changed or
-// has not been reached.
+// Expire commits the removal of keys, at most 512 per entry, and returns nil once the removal is
+// applied locally. Concurrent calls share entries. A key is removed only if its expire time is
+// unchanged and has passed.
 func (p *Proposer) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	ops := newTicks(keys)
 	p.mu.Lock()
@@ -143,7 +143,7 @@ func (p *Proposer) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	return nil
 }
 
-// PutMember stores the member record of node m.ID and waits until the change is applied locally.
+// PutMember stores a node's member record and waits until the change is applied locally.
 func (p *Proposer) PutMember(ctx context.Context, m store.Member) error {
 	return p.put(ctx, appendMember([]byte{byte(unitMember)}, m))
 }
@@ -170,14 +170,12 @@ func (p *Proposer) RaiseLevel(ctx context.Context, level int) error {
 	return p.execute(ctx, x)
 }
 
-// put commits an encoded unit.
 func (p *Proposer) put(ctx context.Context, unit []byte) error {
 	x := newOp(unitKind(unit[0]))
 	x.unit = unit
 	return p.execute(ctx, x)
 }
 
-// execute queues an encoded operation and waits for its result.
 func (p *Proposer) execute(ctx context.Context, x *op) error {
 	x.size = len(x.unit)
 	p.mu.Lock()

@@ -40,7 +40,6 @@ func newImportRig(t *testing.T) *importRig {
 	return r
 }
 
-// begin starts an import.
 func (r *importRig) begin() {
 	r.t.Helper()
 	wantOutcomes(r.t, r.submit(r.request("", command.ImportSet(0, &store.Import{Phase: store.ImportFollowing, Source: "old:6379"}))), ok)

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// snapshotFile is a snapshot that can be reopened. Reopen returns the reader in second.
+// snapshotFile is a snapshot that can be reopened. Reopen returns the second reader.
 type snapshotFile struct {
 	io.Reader
 	second io.Reader
@@ -21,7 +21,7 @@ type snapshotFile struct {
 func (snapshotFile) Close() error                     { return nil }
 func (f snapshotFile) Reopen() (io.ReadCloser, error) { return io.NopCloser(f.second), nil }
 
-// onRead is an empty reader that calls a function.
+// onRead is an empty reader that calls a function when it is read.
 type onRead func()
 
 func (f onRead) Read([]byte) (int, error) {
@@ -82,7 +82,8 @@ func TestInstallVerifiesBeforeDropping(t *testing.T) {
 	good := leader.snapshot()
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)/2] ^= 1
-	leader.exclusively(func() { // corrupt the leader's memory, so that the checksums are valid
+	// Corrupt the leader's memory rather than the file, so that the checksums stay valid.
+	leader.exclusively(func() {
 		leader.store.Update(0, 0, func(tx *store.Tx) {
 			tx.Begin(0)
 			tx.Peek([]byte("k")).Value().Bytes()[0] ^= 1

@@ -85,8 +85,8 @@ func TestStepDownDuringApply(t *testing.T) {
 	}
 }
 
-// A master may step down and be reestablished while one of its entries is being applied. If the
-// first part of a batch belongs to the earlier term, the remainder is rejected (P5).
+// A master may step down and be reelected while one of its entries is being applied. If the first
+// part of a batch belongs to the earlier term, the remainder is rejected (P5).
 func TestBatchRemainderDoesNotCrossTerms(t *testing.T) {
 	r := newPausing(t)
 	reqs := []command.Request{r.pause}
@@ -135,7 +135,8 @@ func TestStepDownAbandonsEstablish(t *testing.T) {
 	wantOutcomes(t, r.submit(set("k", "v")), ok)
 }
 
-// stuck is a Raft whose queue can be made full, so that Apply blocks until the test releases it.
+// stuck is a fake Raft that can simulate a full queue: Apply then blocks until the test releases
+// it.
 type stuck struct {
 	loop   *loopback.Loop
 	full   atomic.Bool
@@ -242,8 +243,9 @@ func TestLateEntryDoesNotTouchBatch(t *testing.T) {
 	})
 }
 
-// No matter when leadership is lost, a batch's outcomes are in the order executed, in doubt,
-// rejected. At most one of its entries is in doubt, and the state matches the outcomes (P2, P5).
+// No matter when leadership is lost, a batch's executed requests come first, then those in doubt,
+// then the rejected ones. At most one of its entries is in doubt, and the state matches the
+// outcomes (P2, P5).
 func TestBatchOutcomesAreOrdered(t *testing.T) {
 	rnd := newRand(t)
 	r := newMaster(t)
@@ -290,7 +292,7 @@ func TestBatchOutcomesAreOrdered(t *testing.T) {
 	}
 }
 
-// flaky is a Raft that fails randomly in every possible way.
+// flaky is a fake Raft that fails randomly in every possible way.
 type flaky struct {
 	loop *loopback.Loop
 	mu   sync.Mutex
@@ -353,7 +355,7 @@ func TestOutcomesAreAccurateOnFlakyRaft(t *testing.T) {
 		}
 	})
 	done := make(chan struct{})
-	monitor.Go(func() { // reestablish whenever the gate closes, as a node does
+	monitor.Go(func() { // reestablish the term whenever the gate closes, as a real node does
 		for {
 			select {
 			case <-done:

@@ -8,7 +8,7 @@ import (
 
 // An entry holds the server's own operations, followed by as many whole request batches as fit. A
 // request or operation that is too large to share an entry is sent alone. Because max-entry-bytes
-// limits each request and each key, no entry exceeds that size.
+// limits each request and each key, no entry exceeds that limit.
 
 // fillLocked moves queued work into f. Operations go first; there are so few that they rarely delay
 // requests. If operations and requests do not both fit, they take turns.
@@ -32,8 +32,8 @@ func (p *Proposer) fillLocked(f *proposal) {
 	p.mu.requestsFirst = len(f.parts) == 0 && len(p.mu.queue.parts) > 0
 }
 
-// takeOpsLocked dequeues up to space bytes of operations, including at most one entry's worth of
-// ticks. If force is set, the first operation is taken even if it does not fit.
+// takeOpsLocked dequeues operations that fit in the given space (in bytes), including at most one
+// entry's worth of ticks. If force is set, the first operation is taken even if it does not fit.
 func (p *Proposer) takeOpsLocked(space int, force bool) (ops []*op, size int) {
 	take := func(from *[]*op) {
 		x := (*from)[0]
@@ -55,9 +55,9 @@ func (p *Proposer) takeOpsLocked(space int, force bool) (ops []*op, size int) {
 	return ops, size
 }
 
-// takePartsLocked dequeues up to space bytes of client requests. It takes as many whole batches as
-// fit, or a prefix of the first batch if none does. If force is set, it takes at least one request.
-// Entries alternate between light parts and one chunk of a heavy part.
+// takePartsLocked dequeues client requests that fit in the given space (in bytes). It takes as many
+// whole batches as fit, or a prefix of the first batch if that is too large. If force is set, it
+// takes at least one request. Entries alternate between light parts and one chunk of a heavy part.
 func (p *Proposer) takePartsLocked(space int, force bool) (parts []part, size int) {
 	light := p.mu.queue.light()
 	if owed := p.mu.turns.owed; owed > 0 {
@@ -89,7 +89,7 @@ func (p *Proposer) takePartsLocked(space int, force bool) (parts []part, size in
 	return parts, size
 }
 
-// takeChunkLocked dequeues the longest prefix that fits from the part at the given queue index.
+// takeChunkLocked dequeues as much as fits of the part at the given queue index.
 func (p *Proposer) takeChunkLocked(at, space int, force bool) ([]part, int) {
 	head, size := prefix(p.mu.queue.parts[at].part, space, force)
 	if head.from == head.to {
@@ -99,8 +99,8 @@ func (p *Proposer) takeChunkLocked(at, space int, force bool) ([]part, int) {
 	return []part{head}, size
 }
 
-// prefix returns the longest prefix of t that fits in space bytes and within t's request limit. It
-// may be empty unless force is set.
+// prefix returns the longest prefix of t that fits in the given space (in bytes) and within t's
+// request limit. The result may be empty unless force is set.
 func prefix(t part, space int, force bool) (head part, size int) {
 	limit := maxRequests
 	if t.limit > 0 {
@@ -120,7 +120,7 @@ func prefix(t part, space int, force bool) (head part, size int) {
 
 // measure returns the total and largest encoded size of the requests in t. Reads in transactions
 // are counted, which also limits the inline reads per entry. measure lowers t.limit so that an
-// expensive request is the last of its entry.
+// expensive request is the last one in its entry.
 func (t *part) measure() (sum, largest int) {
 	for i := t.from; i < t.to; i++ {
 		r := &t.batch.Requests[i]

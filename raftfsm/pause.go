@@ -10,7 +10,7 @@ type pause struct {
 
 // Pause makes the Proposer reject all new work, including ticks. It returns nil once all earlier
 // work has been applied, so that the log no longer grows. It returns an error if the gate is or
-// becomes closed, or if ctx is done. Resume or closing the gate ends the pause.
+// becomes closed, or if ctx is done. The pause ends when Resume is called or the gate closes.
 func (p *Proposer) Pause(ctx context.Context) error {
 	x := &pause{drained: make(chan struct{})}
 	p.mu.Lock()

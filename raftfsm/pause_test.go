@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// During a pause, accepted work is applied, new work including ticks is rejected, and nothing more
-// is proposed. Resume accepts requests again.
+// During a pause, work that was already accepted is applied, new work (including ticks) is
+// rejected, and nothing more is proposed. After Resume, requests are accepted again.
 func TestPauseDrainsProposer(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Record()
@@ -73,8 +73,8 @@ func TestSoleVoterNeverTimesOutWrites(t *testing.T) {
 	wantOutcomes(t, b, ":1\r\n")
 }
 
-// Pause fails if the Proposer does not drain in time or the gate closes. The pause does not outlast
-// the next Establish.
+// Pause fails if the Proposer does not drain in time or the gate closes. The Proposer is no longer
+// paused after the next Establish.
 func TestPauseEndsWithTheGate(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Hold()

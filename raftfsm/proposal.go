@@ -29,23 +29,23 @@ type part struct {
 	total    int // batch length, cached because the submitter reuses the batch once it completes
 	// limit caps the requests per entry if they are known to be expensive; otherwise it is 0.
 	limit int
-	// truncated is set if the entry's work budget ran out within the part; to is then the index of
-	// the first request that was not applied.
+	// truncated is set if the entry's work budget ran out within this part. In that case the range
+	// ends just before the first request that was not applied.
 	truncated bool
 	// held is the memory, in bytes, that the batch's replies occupy until the batch completes.
 	held int64
 }
 
 // op is an operation issued by the server itself, such as a tick, an establishing entry or a
-// settings change. Its result is sent once on done.
+// settings change. Its result is sent once on the done channel.
 type op struct {
 	kind unitKind
-	keys []store.ExpiredKey // keys of a tick
+	keys []store.ExpiredKey // keys that a tick removes
 	unit []byte             // encoded unit, except for ticks and establishing entries
 	// size is the maximum encoded size. It is 0 for an establishing entry, which is sent alone.
 	size  int
 	term  uint64     // term of an establishing entry
-	level uint64     // new apply level of the cluster; 0 if unchanged
+	level uint64     // the cluster's new apply level; 0 if unchanged
 	done  chan error // has capacity 1
 }
 
@@ -59,11 +59,11 @@ type proposal struct {
 	ops     []*op
 	opUnits int // number of leading units that hold operations or evictions
 	parts   []part
-	// hasRequests records whether parts was initially non-empty. Unlike parts, it may be read under
-	// the Proposer's lock while the proposal is being sent.
+	// hasRequests records whether the parts slice was initially non-empty. Unlike that slice, it
+	// may be read under the Proposer's lock while the proposal is being sent.
 	hasRequests bool
 	state       atomic.Uint32
-	sawExpired  bool   // an inline read saw an expired key; set before Proposer.applied
+	sawExpired  bool   // an inline read saw an expired key; set before Proposer.applied runs
 	timedOut    bool   // owned by the goroutine that abandons the proposal
 	epoch       uint64 // the gate's epoch when the proposal was built
 
@@ -71,11 +71,12 @@ type proposal struct {
 
 	// sched is the scheduling state, guarded by the Proposer's lock.
 	sched struct {
-		sent      bool
-		sentAt    time.Duration // clock.Mono when the entry was handed to Raft
-		timer     *clock.Timer  // fails the proposal as in doubt; set when sent
+		sent   bool
+		sentAt time.Duration // clock.Mono when the entry was handed to Raft
+		// Marks the proposal as in doubt on timeout; started when it is sent.
+		timer     *clock.Timer
 		claimedAt time.Duration // clock.Mono when the FSM started applying the entry
-		queued    int           // batches queued when the FSM claimed the proposal
+		queued    int           // number of queued batches when the FSM claimed the proposal
 		evicts    bool          // the entry evicts keys
 		turn      bool          // the entry holds the parts counted in turns.owed
 	}
@@ -147,8 +148,9 @@ func outcomeReply(o command.Outcome) resp.Value {
 type proposalTable struct {
 	mu   sync.Mutex
 	open map[proposalID]*proposal // guarded by mu
-	// The FSM goroutine calls claimed before it applies a proposal, and applied afterward. For an
-	// establishing entry it calls opened in between. NewProposer sets all three once, under mu.
+	// The FSM goroutine calls the claimed hook before it applies a proposal and the applied hook
+	// afterward. For an establishing entry it calls the opened hook in between. NewProposer sets
+	// all three once, under mu.
 	claimed func(p *proposal)
 	applied func(p *proposal)
 	opened  func(p *proposal, term uint64)

@@ -57,8 +57,8 @@ type ProposerConfig struct {
 	// Throttled, if set, reports whether a call must not run yet. If so, all unexecuted requests in
 	// the call's batch fail with resp.ErrScriptThrottled. It must be cheap.
 	Throttled func(c *command.Call) bool
-	// Alone, if set, reports whether no other node can become the master. In that case proposals do
-	// not time out, however slow the disk is.
+	// Alone, if set, reports whether this node is the only one that can become the master. In that
+	// case proposals do not time out, however slow the disk is.
 	Alone func() bool
 	// ClusterID, Settings and HashSeed form the initial system state of a new cluster. ClusterID is
 	// called when this node becomes the master, which is after bootstrap. A zero HashSeed is
@@ -70,7 +70,7 @@ type ProposerConfig struct {
 	// entry. It must not block.
 	Health func() map[string]store.Health
 	// Short, if set, reports whether memory or disk space is low. If either is low, scripts may not
-	// add data. If memory is low, the same applies to all client commands. It must be cheap.
+	// add data. If memory is low, no client command may add data. The function must be cheap.
 	Short     func() (memory, disk bool)
 	TickEvery time.Duration // maximum interval between checks in RunTicks; default 100 ms
 	Samples   func() int    // returns maxmemory-samples; default 5
@@ -85,7 +85,7 @@ type ProposerConfig struct {
 // request therefore never executes after an earlier one from the same connection was rejected.
 type Proposer struct {
 	cfg       ProposerConfig
-	process   uint64        // random ID of this process in proposals
+	process   uint64        // random ID that identifies this process in proposals
 	wake      chan struct{} // wakes Run
 	expireNow chan struct{} // wakes RunTicks when the gate opens or a read sees an expired key
 	stats     proposerStats
@@ -205,8 +205,8 @@ func (p *Proposer) isKnown(spec *command.Spec) bool {
 	return isApplicable(spec) && p.cfg.FSM.cfg.Lookup(spec.FullName()) == spec
 }
 
-// Run proposes entries until ctx is done. It then rejects queued work, completes proposals in
-// flight as in doubt, and closes the gate permanently.
+// Run proposes entries until ctx is done. It then rejects queued work, marks in-flight proposals as
+// in doubt and closes the gate permanently.
 func (p *Proposer) Run(ctx context.Context) error {
 	for {
 		if next := p.next(); next != nil {
@@ -225,7 +225,6 @@ func (p *Proposer) Run(ctx context.Context) error {
 	}
 }
 
-// notify wakes Run. Notifications are coalesced.
 func (p *Proposer) notify() { wake.Notify(p.wake) }
 
 func (p *Proposer) readyLocked() bool {
@@ -302,7 +301,8 @@ func (p *Proposer) propose(f *proposal) {
 	go p.await(f, future)
 }
 
-// encode returns the log entry for f, which also evicts the given keys. Raft takes ownership of it.
+// encode returns the log entry for f, including the eviction of the given keys. Raft takes
+// ownership of the result.
 func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
 	h := entryHeader{level: p.levelOf(f.ops), proposal: f.id, seed: rand.Uint64()} //nolint:gosec // need not be unpredictable
 	if f.establishes() {
@@ -334,7 +334,8 @@ func (p *Proposer) encode(f *proposal, keys []store.EvictedKey) []byte {
 	return data
 }
 
-// levelOf returns the apply level for an entry with ops: the cluster's level, unless ops raise it.
+// levelOf returns the apply level for an entry containing ops. This is the cluster's level unless
+// one of the operations raises it.
 func (p *Proposer) levelOf(ops []*op) uint64 {
 	level := p.cfg.FSM.level.Load()
 	for _, x := range ops {
@@ -430,7 +431,7 @@ func (p *Proposer) removeLocked(f *proposal) {
 func (p *Proposer) await(f *proposal, future raft.ApplyFuture) {
 	err := future.Error()
 	if err == nil {
-		// The FSM has normally completed the proposal by now, unless it has halted or did not
+		// The FSM has normally completed the proposal by now, unless the FSM has halted or did not
 		// recognize the entry.
 		if p.fail(f, command.InDoubt) {
 			p.closeGate(f.epoch)
@@ -515,7 +516,7 @@ func (p *Proposer) applied(f *proposal) {
 	}
 	open := p.mu.open && f.epoch == p.mu.epoch
 	var rejected, deferred []part
-	waiting := 0 // parts that did not run at all, reinserted at the head of the queue
+	waiting := 0 // number of parts that did not run at all and go back to the head of the queue
 	for i := range f.parts {
 		rest := f.parts[i].rest()
 		if rest.from == rest.to {
@@ -558,7 +559,7 @@ func (p *Proposer) applied(f *proposal) {
 type ProposerStats struct {
 	Entries, Bytes   uint64 // entries proposed, and their total size
 	Requests         uint64 // client requests applied
-	Refused, InDoubt uint64 // client requests with these outcomes
+	Refused, InDoubt uint64 // client requests that were rejected or left in doubt
 	Timeouts         uint64 // proposals that Raft did not resolve in time
 	Ticks            uint64 // ticks proposed
 	Queued, InFlight int    // batches queued, entries in flight

@@ -60,7 +60,7 @@ func TestEstablishOpensTheGateForItsTermOnly(t *testing.T) {
 }
 
 // cancelEstablish returns a rig whose establishing entry is applied after the caller has stopped
-// waiting, as happens behind a long backlog.
+// waiting, as happens when there is a long backlog.
 func cancelEstablish(t *testing.T) *rig {
 	t.Helper()
 	r := newRig(t)
@@ -117,7 +117,8 @@ func TestOutcomeForEachRaftError(t *testing.T) {
 	}
 }
 
-// An entry that Raft never resolves is in doubt after the timeout, and frees its in-flight slot.
+// An entry that Raft never resolves is marked as in doubt after the timeout and frees its in-flight
+// slot.
 func TestUnresolvedEntryTimesOutInDoubt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newMaster(t)
@@ -183,8 +184,8 @@ func TestTwoEntriesInFlight(t *testing.T) {
 	}
 }
 
-// On loss of leadership, unsent requests are rejected and sent ones are in doubt, immediately and
-// exactly once. Nothing is accepted until the next establishing entry (P5).
+// When leadership is lost, every request completes immediately and exactly once: unsent ones are
+// rejected, and sent ones are in doubt. Nothing is accepted until the next establishing entry (P5).
 func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Hold()
@@ -218,7 +219,7 @@ func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 	wantOutcomes(t, r.submit(set("d", "1")), ok)
 }
 
-// A batch that spans several entries keeps its order, and never has two entries in flight.
+// A batch that spans several entries keeps its order and never has two entries in flight.
 func TestLongBatchKeepsItsOrder(t *testing.T) {
 	r := newMaster(t)
 	var reqs []command.Request
@@ -453,8 +454,8 @@ func TestMembersAndSettingsAreReplicated(t *testing.T) {
 	})
 }
 
-// Established is nonzero exactly while the gate is open. The node relies on this to know when to
-// reestablish the term, and to keep clients away from a master that rejects every write (P8).
+// Established is nonzero if and only if the gate is open. The node relies on this to know when to
+// reestablish the term and to keep clients away from a master that rejects every write (P8).
 func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 	r := cancelEstablish(t)
 	r.updatesThrough(1)
@@ -477,7 +478,7 @@ func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 }
 
 // An entry too large for the log store would halt every node. Ticks must not produce one, even with
-// very long keys or next to a large request. Ticks and requests do not starve each other (P7).
+// very long keys or alongside a large request. Ticks and requests do not starve each other (P7).
 func TestTicksKeepEntriesWithinTheirLimits(t *testing.T) {
 	r := newMaster(t)
 	end := r.fsm.Now() + 1000

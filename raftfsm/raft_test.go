@@ -79,7 +79,7 @@ func (p *peer) isolate(peers []*peer) {
 	}
 }
 
-// follow runs the Proposer and establishes it in every term that the node wins.
+// follow runs the Proposer and calls Establish for every term that the node wins.
 func (p *peer) follow() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -123,8 +123,8 @@ func master(t *testing.T, peers []*peer) *peer {
 	return m
 }
 
-// Across master partitions, leadership transfers and snapshots on real Raft, no acknowledged write
-// is lost, no rejected write is applied, and all nodes end with the same digest (P1, P5).
+// With real Raft, partitioning the master, transferring leadership and taking snapshots never loses
+// an acknowledged write or applies a rejected one. All nodes end up with the same digest (P1, P5).
 func TestOutcomesAreAccurateOnRealRaft(t *testing.T) {
 	peers := newCluster(t)
 	const writers = 6

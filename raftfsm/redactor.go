@@ -19,8 +19,8 @@ func NewRedactor(lookup func(name string) *command.Spec) *Redactor {
 const publishMarker = "publish"
 
 // Redact returns the entry with its message payloads zeroed. Lengths are preserved, so applying the
-// entry costs the same work. Messages published by scripts are not redacted. data is not modified,
-// and is returned as is if it contains no messages.
+// entry costs the same work. Messages published by scripts are not redacted. The input is never
+// modified; it is returned as is if it contains no messages.
 func (b *Redactor) Redact(data []byte) ([]byte, error) {
 	if !bytes.Contains(data, []byte(publishMarker)) {
 		return data, nil

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// startRedis starts a real redis-server that loads the data in dir, and returns a function that
-// sends it commands.
+// startRedis starts a real redis-server that loads the data in dir. It returns a function that
+// sends commands to the server.
 func startRedis(t *testing.T, dir string) func(args ...string) string {
 	t.Helper()
 	path, err := exec.LookPath("redis-server")

@@ -19,7 +19,7 @@ import (
 
 // Replay reapplies a log, from the start or from a snapshot, for point-in-time recovery. It
 // captures the state at a target time, then continues to the end of the log and counts the keys
-// removed after that time by user and command. It is not safe for concurrent use.
+// removed after that time, grouped by user and command. It is not safe for concurrent use.
 type Replay struct {
 	fsm   *FSM
 	state *store.Store
@@ -36,21 +36,22 @@ type Replay struct {
 	removed map[dbKey]bool // keys to omit because of opts.Stays
 }
 
-// ReplayOptions selects the point in time and the keys to recover. The functions may be nil.
+// ReplayOptions selects the point in time and the keys to recover. The function fields may be nil.
 type ReplayOptions struct {
 	At  int64                 // target time: cluster time in ms
 	Key func(key string) bool // reports whether to recover key
-	// Stays reports whether to omit the keys that user removed with cmd after At. It does not apply
-	// to flushed databases.
+	// Stays reports whether keys that the given user and command removed after the target time
+	// should stay deleted. It does not apply to flushed databases.
 	Stays func(user, cmd string) bool
 	// Missing limits the recovery to keys that no longer exist at the end of the log.
 	Missing bool
-	// Later is added to all expire times, in ms.
+	// Later is the number of milliseconds to add to every expire time.
 	Later int64
-	// If Now is nonzero, keys whose expire time plus Later has passed by Now (ms) are omitted.
+	// Now, if nonzero, is the current time in ms. Keys that have expired by then, even after their
+	// TTLs are extended, are omitted.
 	Now int64
 	// StopAt, if nonzero, is the index of an entry that may crash the process. That entry and later
-	// ones are executed only if the state at At depends on them.
+	// ones are executed only if the state at the target time depends on them.
 	StopAt uint64
 }
 
@@ -113,9 +114,9 @@ func EntryTime(data []byte) (int64, error) {
 	return timestamp, nil
 }
 
-// Begin restores the base snapshot, which must not be newer than the target time, and closes from.
-// Without Begin, the replay starts from an empty state. After an error, Begin may be called again
-// with another snapshot.
+// Begin restores the base snapshot, which must not be newer than the target time, and closes the
+// reader. If Begin is not called, the replay starts from an empty state. After an error, Begin may
+// be called again with another snapshot.
 func (r *Replay) Begin(from io.ReadCloser, index, term uint64) error {
 	if err := r.fsm.Restore(from); err != nil {
 		return err
@@ -235,7 +236,7 @@ func (r *Replay) Removals() []Removal {
 	return list
 }
 
-// each calls fn for every selected key of the state at the target time, in database order.
+// each calls fn, in database order, for every selected key that existed at the target time.
 func (r *Replay) each(fn func(rec *store.Record) error) error {
 	if r.target == nil {
 		r.freeze()
@@ -288,7 +289,7 @@ type RestoreStats struct {
 }
 
 // WriteRestores is like WriteCommands but writes one RESTORE per key, so existing keys are never
-// overwritten. databases and maxArgBytes are the limits of the target server. Each Write call
+// overwritten. databases and maxArgBytes are the target server's limits. Each Write call
 // receives a self-contained chunk, which can be sent on any connection.
 func (r *Replay) WriteRestores(to io.Writer, databases int, maxArgBytes int64) (n RestoreStats, err error) {
 	n.Elsewhere, err = r.write(to, databases, func(w *keyWriter, rec *store.Record) {
@@ -309,8 +310,8 @@ const (
 	keyBytes   = 4 << 20  // flush threshold within a large key
 )
 
-// write calls put for every selected key whose database number is below databases, and returns how
-// many selected keys were in other databases. Each chunk that it writes holds whole commands and
+// write calls put for every selected key in the given number of databases and returns how many
+// selected keys were in higher-numbered ones. Each chunk that it writes holds whole commands and
 // starts with a SELECT, unless the chunk continues a large key.
 func (r *Replay) write(to io.Writer, databases int, put func(w *keyWriter, rec *store.Record)) (elsewhere int64, err error) {
 	var out []byte
@@ -347,7 +348,7 @@ func (r *Replay) write(to io.Writer, databases int, put func(w *keyWriter, rec *
 	return elsewhere, cmp.Or(eachErr, err)
 }
 
-// Position returns the index and term of the last entry, which WriteSnapshot also records.
+// Position returns the last entry's index and term, which WriteSnapshot also records.
 func (r *Replay) Position() (index, term uint64) { return r.index, r.term }
 
 // WriteSnapshot writes a snapshot with the selected keys. Users, settings and scripts are taken

@@ -112,8 +112,8 @@ func (r *rig) contents() map[string]int64 {
 	return state
 }
 
-// A replay reproduces the model's state at any point in time, starting from an empty state or a
-// snapshot, and whether it writes a snapshot or commands.
+// A replay reproduces the model's state at any point in time, whether it starts from an empty state
+// or a snapshot and whether it writes a snapshot or commands.
 func TestReplayMatchesModel(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(16, 46))
 	l := record(rnd)
@@ -180,12 +180,12 @@ func (l *recorded) replayAll(t *testing.T, lookup func(name string) *command.Spe
 	return r
 }
 
-// Keys removed after the target time are counted by user and command, including in transactions and
+// Keys removed after the target time are counted per user and command, even inside transactions and
 // scripts, and stay removed if requested. Expirations are not counted.
 func TestReplayCountsRemovals(t *testing.T) {
 	lookup, call := dataCommands(t)
 	l := &recorded{}
-	// Entries alternate between users app and admin.
+	// Entries alternate between the users "app" and "admin".
 	l.add(1000, nil, call("mset", "a", "v", "b", "v", "c", "v", "d", "v", "e", "v", "f", "v", "g", "v"))
 	l.add(1000, nil, call("set", "short", "v", "PXAT", "1500"))
 	l.add(2000, nil, call("del", "a", "missing"))

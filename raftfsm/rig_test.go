@@ -175,7 +175,6 @@ func (r *rig) establish(term uint64) {
 	}
 }
 
-// req returns a request for database 0.
 func req(spec *command.Spec, argv ...string) command.Request {
 	args := [][]byte{[]byte(spec.Name)}
 	for _, w := range argv {
@@ -205,7 +204,6 @@ func batch(reqs ...command.Request) *command.Batch {
 	return b
 }
 
-// submit submits the requests and waits for them to complete.
 func (r *rig) submit(reqs ...command.Request) *command.Batch {
 	r.t.Helper()
 	b := batch(reqs...)
@@ -297,7 +295,6 @@ func (r *rig) freeze() raft.FSMSnapshot {
 	return snap
 }
 
-// snapshot returns the encoded snapshot of the current state.
 func (r *rig) snapshot() []byte {
 	r.t.Helper()
 	snap := r.freeze()
@@ -324,7 +321,6 @@ func (m *memorySink) ID() string    { return "memory" }
 func (m *memorySink) Cancel() error { m.canceled = true; return nil }
 func (m *memorySink) Close() error  { m.closed = true; return nil }
 
-// eventually waits until cond holds.
 func eventually(tb testing.TB, what string, cond func() bool) {
 	tb.Helper()
 	timeout := time.NewTimer(20 * time.Second)

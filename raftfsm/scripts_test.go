@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// newRequest returns the request with the given arguments.
 func newRequest(t testing.TB, table *command.Table, args ...string) command.Request {
 	t.Helper()
 	list := make([][]byte, len(args))

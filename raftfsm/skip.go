@@ -16,8 +16,8 @@ type Guard interface {
 	// Admit is called before an entry is applied, and may block. It returns the data to apply in
 	// place of l.Data. An error halts the FSM.
 	Admit(l *raft.Log) ([]byte, error)
-	// Executing is called before each unit of the entry, and Executed after it. Units are numbered
-	// from 0.
+	// Executing is called before each unit runs, and Executed afterward. An entry's units are
+	// numbered from 0.
 	Executing(unit int)
 	Executed()
 }
@@ -33,8 +33,9 @@ func (noGuard) Executing(int) {}
 // Executed does nothing.
 func (noGuard) Executed() {}
 
-// unitSkipped is a flag in the unit kind that marks a request that must not be executed. It never
-// appears in Raft's log. MarkSkipped sets it in the copy that goes to the FSM or to a backup.
+// unitSkipped is a flag in the unit kind that marks a request as not to be executed. The flag never
+// appears in Raft's log. MarkSkipped sets it in the copy of the entry that goes to the FSM or to a
+// backup.
 const unitSkipped = 0x80
 
 // MarkSkipped returns a copy of the entry in which the given units are marked as skipped, so that
@@ -57,9 +58,9 @@ func MarkSkipped(lookup func(name string) *command.Spec, data []byte, units []in
 	return data, nil
 }
 
-// RequestInfo describes a request in the log without its keys and values.
+// RequestInfo describes a logged request. It contains no keys or values.
 type RequestInfo struct {
-	Command string // for a transaction, "exec" followed by its distinct commands
+	Command string // for a transaction, "exec" followed by the names of its commands
 	User    string // "" for the server itself
 }
 

@@ -24,7 +24,7 @@ var (
 	ErrStale = errors.New("raftfsm: snapshot is older than the current state")
 )
 
-// Snapshot captures the current state in O(1) time, to be written later.
+// Snapshot captures the current state in O(1) time so that it can be written out later.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	if f.halted != nil {
 		return nil, f.halted
@@ -106,7 +106,7 @@ type reopener interface {
 	Reopen() (io.ReadCloser, error)
 }
 
-// load builds a store from a snapshot, and calls Config.Restoring once the snapshot is verified.
+// load builds a store from a snapshot and calls Config.Restoring once the snapshot is verified.
 func (f *FSM) load(r io.ReadCloser) (snapshotHeader, *store.Store, error) {
 	source := r
 	if w, ok := r.(raft.ReadCloserWrapper); ok {
@@ -136,8 +136,8 @@ func (f *FSM) load(r io.ReadCloser) (snapshotHeader, *store.Store, error) {
 
 const (
 	// maxVerifiedValue limits the size, in bytes, of a collection that is built just to verify a
-	// snapshot. If the snapshot has a larger collection, its digest is not checked until the
-	// loading pass.
+	// snapshot. If the snapshot has a larger collection, the snapshot's digest is not checked until
+	// the loading pass.
 	maxVerifiedValue = 16 << 20
 	// unpinTimeout limits how long unload waits for frozen views of the old keys to be released. A
 	// snapshot that is still being written holds such a view.
@@ -159,7 +159,7 @@ func (f *FSM) unload() {
 	runtime.GC()
 }
 
-// rebuild reads a snapshot into a new store. With verifyOnly, keys are checked but not stored.
+// rebuild reads a snapshot into a new store. If verifyOnly is set, keys are checked but not stored.
 func (f *FSM) rebuild(r io.Reader, verifyOnly bool) (snapshotHeader, *store.Store, error) {
 	var head snapshotHeader
 	var built *store.Store
@@ -232,7 +232,7 @@ func (f *FSM) admit(h snapshotHeader) error {
 		return fmt.Errorf("%w: snapshot cluster ID %q, local cluster ID %q", ErrForeign, h.clusterID, local)
 	}
 	if h.index < f.applied.index.Load() {
-		return fmt.Errorf("%w: index %d, applied %d", ErrStale, h.index, f.applied.index.Load())
+		return fmt.Errorf("%w: snapshot index %d, applied index %d", ErrStale, h.index, f.applied.index.Load())
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ const (
 
 	blockHeadSize = 9       // kind, length, CRC
 	maxPayload    = 1 << 20 // maximum payload bytes per block; written blocks are slightly smaller
-	maxRecord     = 1 << 30 // bytes per command; values are far smaller
+	maxRecord     = 1 << 30 // maximum bytes per command; real values are far smaller
 	maxRemovals   = 1 << 24 // maximum removal buckets per database
 	maxMembers    = 1 << 12
 )
@@ -148,7 +148,6 @@ func (b *blockWriter) record(kind byte, version uint64, cmd []byte) {
 	b.write(cmd)
 }
 
-// writeSnapshot writes the frozen state to w and returns the number of bytes written.
 func writeSnapshot(w io.Writer, h snapshotHeader, f *store.Frozen) (int64, error) {
 	b := newBlockWriter(w)
 	b.begin(blockHeader)
@@ -237,7 +236,6 @@ func encodeSnapshotHeader(h snapshotHeader) []byte {
 	return appendInt(dst, h.databases)
 }
 
-// encodeSystem encodes the system state, with members sorted by ID.
 func encodeSystem(sys store.System) []byte {
 	dst := codec.AppendBytes(nil, sys.ClusterID)
 	dst = binary.LittleEndian.AppendUint64(dst, sys.HashSeed[0])

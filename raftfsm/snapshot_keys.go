@@ -22,13 +22,12 @@ import (
 //
 // The first record of a key has kind recordKey, and the others have kind recordMore.
 
-// Per-command limits, so that neither writer nor reader has to buffer an entire collection.
+// Per-command limits, so that neither the writer nor the reader has to buffer an entire collection.
 const (
 	maxArgs     = 128 // arguments after the key
 	maxArgBytes = 64 << 10
 )
 
-// keyWriter encodes keys as records.
 type keyWriter struct {
 	// put receives each record; cmd is valid only during the call.
 	put  func(kind byte, version uint64, cmd []byte)
@@ -66,7 +65,8 @@ func (w *keyWriter) command(name string, args ...[]byte) {
 	w.kind = recordMore
 }
 
-// add appends an element's arguments to the pending command. A full command is written out first.
+// add appends an element's arguments to the pending command, first writing out that command if it
+// is full.
 func (w *keyWriter) add(name string, args ...[]byte) {
 	if len(w.args)+len(args) > maxArgs || w.size > maxArgBytes {
 		w.end(name)
@@ -137,7 +137,6 @@ func (w *keyWriter) hash(h collection.Hash) {
 	}
 }
 
-// keyReader rebuilds keys from their records.
 type keyReader struct {
 	seed      uint64 // hash seed for values
 	done      func(rec store.Record) error
@@ -145,7 +144,7 @@ type keyReader struct {
 
 	size int // total size of the current key's commands; tracked only if oversized is set
 	rec  store.Record
-	open bool // rec is being built; it is complete when the next key starts
+	open bool // rec is being built and is complete when the next key starts
 	typ  store.Type
 	hash collection.Hash // only the collection that matches typ is in use
 	list collection.List

@@ -15,7 +15,8 @@ import (
 )
 
 // blockReader reads a snapshot's blocks and returns only data with a valid checksum. It never
-// allocates more than one block beyond what it has read, whatever lengths the input claims.
+// allocates more than one block beyond what it has read, regardless of the lengths declared in the
+// input.
 type blockReader struct {
 	r       io.Reader
 	kind    byte   // kind of the current block
@@ -25,10 +26,9 @@ type blockReader struct {
 	seq     uint64
 }
 
-// maxScratch is the largest scratch buffer retained between calls to take.
+// maxScratch is the largest scratch buffer retained between reads.
 const maxScratch = 4 << 20
 
-// openSnapshot checks the magic and format version, and reads the first block.
 func openSnapshot(r io.Reader) (*blockReader, error) {
 	var magic [len(snapshotMagic) + 1]byte
 	if _, err := io.ReadFull(r, magic[:]); err != nil {
@@ -47,7 +47,6 @@ func openSnapshot(r io.Reader) (*blockReader, error) {
 	return b, b.load()
 }
 
-// readError wraps a read error, reporting EOF as a truncated snapshot.
 func readError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: unexpected end of data", ErrBadSnapshot)
@@ -55,7 +54,6 @@ func readError(err error) error {
 	return fmt.Errorf("raftfsm: reading snapshot: %w", err)
 }
 
-// load reads and verifies the next block.
 func (b *blockReader) load() error {
 	var head [blockHeadSize]byte
 	if _, err := io.ReadFull(b.r, head[:]); err != nil {
@@ -157,23 +155,24 @@ func (d *decoder) close(kind byte) error {
 	return nil
 }
 
-// visitor receives a snapshot's contents in order. Functions may be nil; an error stops the read.
+// visitor receives a snapshot's contents in order. Any callback may be nil, and an error from one
+// stops the read.
 type visitor struct {
 	head   func(h snapshotHeader) error
 	system func(sys store.System) error
 	shared func(list iter.Seq2[store.SharedID, store.Shared]) error
 	// scripts receives the scripts and functions, if there are any.
 	scripts func(list []store.Script) error
-	// waiter receives a blocked command in its logged form, and the operation count at which it
-	// blocked. It requires lookup. If it is nil, waiters are skipped.
+	// waiter receives a blocked command in its logged form, along with the operation count at which
+	// it blocked. Setting it requires the lookup field. If it is nil, waiters are skipped.
 	waiter func(id store.WaitID, c *command.Call, since uint64) error
 	lookup func(name string) *command.Spec
 	dbMeta func(db int, s store.DBMeta) error
 	// command receives each raw command, which is valid only during the call.
 	command func(cmd []byte) error
 	key     func(rec store.Record) error
-	// oversized, if set, is called instead of key for a collection whose elements exceed
-	// maxVerifiedValue. It may be called more than once for a key.
+	// oversized, if set, replaces the key callback for a collection whose total size exceeds
+	// maxVerifiedValue. It may be called more than once per key.
 	oversized func()
 	trailer   func(digest uint64) error
 }
@@ -494,7 +493,6 @@ func parseCommand(cmd []byte, args [][]byte) ([][]byte, error) {
 	return args, nil
 }
 
-// parseLength parses a RESP length line that starts with marker.
 func parseLength(in []byte, marker byte) (n int, rest []byte, ok bool) {
 	if len(in) == 0 || in[0] != marker {
 		return 0, nil, false

@@ -18,8 +18,7 @@ const (
 	// up to this size are corrected without delay. A larger one means that a clock is wrong or has
 	// jumped.
 	tolerance = time.Second
-	// Slewing is limited to the elapsed time divided by slewDivisor, which bounds the effect on
-	// TTLs.
+	// Slewing is limited to the elapsed time divided by slewDivisor, to bound the effect on TTLs.
 	slewDivisor = 10
 	// slewPeriod is the time over which a small difference is corrected. It is long so that noise
 	// in individual readings barely moves cluster time.
@@ -28,8 +27,8 @@ const (
 	// jump after the process was paused.
 	maxSlewInterval = time.Second
 	// stepDelay is how long a majority must agree on a difference larger than tolerance before
-	// cluster time is corrected. The delay keeps sessions from expiring when clocks are set one
-	// after another or are briefly wrong.
+	// cluster time is corrected. The delay keeps sessions from expiring when clocks are adjusted
+	// one by one or are briefly wrong.
 	stepDelay = time.Minute
 )
 
@@ -44,11 +43,11 @@ type reading struct {
 	agreed bool
 }
 
-// read compares the clocks with the estimate clock.Boot plus offset.
+// read compares the wall clocks with the estimated cluster time, which is clock.Boot plus offset.
 //
 // An unknown clock may show any time, so the median is lowest if all unknown clocks are far behind
-// and highest if all are far ahead. The estimate is certainly wrong only outside that range. A
-// single clock therefore never moves cluster time, even if others are unreachable.
+// and highest if all are far ahead. The estimate is known to be wrong only if it lies outside that
+// range. A single clock therefore never moves cluster time, even if others are unreachable.
 func (c Clocks) read(offset time.Duration) reading {
 	known := make([]time.Duration, 0, 8)
 	for _, w := range c.Walls {
@@ -77,7 +76,7 @@ type steering struct {
 	at    time.Duration // clock.Boot of the last reading
 	far   bool          // a majority agrees that cluster time is off by more than tolerance
 	since time.Duration // clock.Boot when that agreement started
-	// Median wall clock minus clock.Boot, as of the last reading with far set.
+	// median is the median wall clock minus clock.Boot at the last reading that exceeded tolerance.
 	median    time.Duration
 	following bool // cluster time is following that median
 }
@@ -88,9 +87,8 @@ type correction struct {
 	step    bool          // the correction of a difference beyond tolerance starts now
 }
 
-// next returns the correction for reading r, taken when the estimate was boot plus offset. A
-// difference beyond tolerance is corrected only after a majority has agreed on it for at least
-// wait.
+// next returns the correction for reading r, taken when the estimate was boot+offset. A difference
+// beyond tolerance is corrected only after a majority has agreed on it for the given wait time.
 func (s *steering) next(boot, offset time.Duration, r reading, wait time.Duration) correction {
 	elapsed := max(0, min(boot-s.at, maxSlewInterval))
 	s.at = boot
@@ -118,7 +116,7 @@ func (s *steering) next(boot, offset time.Duration, r reading, wait time.Duratio
 	return c
 }
 
-// slew returns how far to move an estimate that is off by ahead, given the elapsed time.
+// slew returns how far to move the estimate, given its error and the elapsed time.
 func slew(ahead, elapsed time.Duration) time.Duration {
 	limit := elapsed / slewDivisor
 	// Cannot overflow: both factors are bounded.

@@ -11,7 +11,7 @@ import (
 // beat is the steering interval in tests. Fake clocks advance in whole milliseconds.
 const beat = 60 * time.Millisecond
 
-// master returns the clock of an established master that agrees with its fake wall clock.
+// master returns an established master's cluster clock, which agrees with its fake wall clock.
 func master(t *testing.T) (*clock.Fake, *clusterClock) {
 	t.Helper()
 	c, s := newTestClock()
@@ -120,7 +120,7 @@ func TestDisagreeingClocksDoNotMoveClusterTime(t *testing.T) {
 	within(t, "near and scattered", steerFor(c, s, time.Minute, 3, -time.Hour, 900*time.Millisecond, time.Hour), 0, time.Millisecond)
 }
 
-// Small differences in either direction are slewed away, and cluster time then stays with the
+// Small differences in either direction are slewed away, and cluster time then tracks the wall
 // clocks.
 func TestSmallDifferencesAreSlewedAway(t *testing.T) {
 	for _, off := range []time.Duration{-900 * time.Millisecond, -20 * time.Millisecond, 20 * time.Millisecond, 900 * time.Millisecond} {
@@ -134,7 +134,7 @@ func TestSmallDifferencesAreSlewedAway(t *testing.T) {
 }
 
 // Between two readings the estimate moves by at most a tenth of the elapsed time, unless a majority
-// agreed on a step, and cluster time never decreases.
+// agreed on a step. Cluster time never decreases.
 func TestSlewIsBoundedAndTimeNeverGoesBack(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 9))
 	for range 200 {
@@ -186,8 +186,8 @@ func TestLargeForwardDifferenceStepsAfterDelay(t *testing.T) {
 	}
 }
 
-// The delay restarts when the agreement ends or changes, so clocks that are briefly set wrong do
-// not expire sessions.
+// The step delay restarts when the clocks stop agreeing or agree on a different time, so clocks
+// that are briefly set wrong do not expire sessions.
 func TestAgreementMustLast(t *testing.T) {
 	c, s := master(t)
 	for range 10 {
@@ -216,8 +216,8 @@ func TestLargeBackwardDifferenceIsSlewed(t *testing.T) {
 	}
 }
 
-// A master that started without a reliable time adopts the time of the first majority of agreeing
-// clocks immediately. Later corrections wait for stepDelay as usual.
+// A master that started without a reliable time source follows the wall clocks as soon as a
+// majority of them agrees. Later corrections wait for stepDelay as usual.
 func TestProvisionalMasterFollowsFirstMajority(t *testing.T) {
 	c, s := newTestClock()
 	s.applied(baseTime)
@@ -265,8 +265,8 @@ func TestReplicaFollowsASlowingMaster(t *testing.T) {
 	}
 }
 
-// A node has all inputs for a timestamp once its estimate is trusted, a majority agrees, or every
-// clock is known.
+// A node has all the information it needs to choose a timestamp once its estimate is trusted, a
+// majority of clocks agrees, or every clock is known.
 func TestClockReadiness(t *testing.T) {
 	c, s := newTestClock()
 	check := func(what string, clocks Clocks, all, enough bool) {

@@ -81,7 +81,7 @@ func TestTicksResumeAfterLeadershipChange(t *testing.T) {
 	}
 }
 
-// A key whose TTL is extended just ahead of a tick survives, because the tick comes later in the
+// A key whose TTL is extended just before a tick survives, because the tick comes later in the
 // log and carries the old expire time (P4).
 func TestExtendedKeySurvivesTickInFlight(t *testing.T) {
 	inBubble(t, 100*time.Millisecond, func(t *testing.T, r *rig) {

@@ -16,10 +16,10 @@ const (
 	maxWheelSteps = 64
 )
 
-// RunTicks removes expired keys until ctx is done. It checks for them whenever it receives from
-// beats, and at least every TickEvery. The master proposes removals until no expired keys remain;
-// other nodes only advance the timing wheel. beats may be nil; sharing the caller's ticker saves an
-// idle node one wakeup.
+// RunTicks removes expired keys until ctx is done. It checks for them on every signal from the
+// beats channel and at least once per TickEvery. The master proposes removals until no expired keys
+// remain; other nodes only advance the timing wheel. The channel may be nil, but sharing the
+// caller's ticker saves an idle node one wakeup.
 func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 	timer := time.NewTimer(p.cfg.TickEvery)
 	defer timer.Stop()

@@ -41,9 +41,10 @@ func (f *FSM) Time() int64 {
 // ClusterClock returns cluster time minus clock.Boot, for comparison with wall clocks.
 func (f *FSM) ClusterClock() time.Duration { return time.Duration(f.time.offset.Load()) }
 
-// ClockReadiness reports whether this node can choose a timestamp for an establishing entry
-// (enough), and whether waiting for more wall clocks could not improve the choice (all). A brief
-// wait is worthwhile, because a wrong timestamp forces cluster time to step later.
+// ClockReadiness reports whether this node has enough information to choose a timestamp for an
+// establishing entry, and whether it has all the information that could improve the choice. Waiting
+// briefly for more wall clocks is worthwhile, because a wrong timestamp forces cluster time to step
+// later.
 func (f *FSM) ClockReadiness() (all, enough bool) { return f.time.readiness(f.clocks()) }
 
 // Steering is a comparison of cluster time with the voters' wall clocks.
@@ -74,7 +75,7 @@ func (f *FSM) Steer() {
 	}
 }
 
-// Steering returns the result of the last Steer.
+// Steering returns the result of the last call to Steer.
 func (f *FSM) Steering() Steering {
 	r, _ := f.time.stats()
 	return Steering{Ahead: r.ahead, Agreed: r.agreed}

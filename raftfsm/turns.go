@@ -18,7 +18,7 @@ const slowApply = 10 * time.Millisecond
 
 // turns is the scheduling state for expensive requests. It is guarded by the Proposer's lock.
 type turns struct {
-	congested bool // the last entry exhausted its work budget; owed turns do not clear this
+	congested bool // the last entry exhausted its work budget; not cleared by an owed turn
 	owed      int  // number of parts at the head of the queue that get the next entry to themselves
 }
 
@@ -40,7 +40,7 @@ func kindOf(r *command.Request) *requestKind {
 	return k
 }
 
-// Ranks of queued parts after an expensive request, in the order in which they run.
+// Ranks that determine the order in which queued parts run after an expensive request.
 const (
 	rankUnrelated = iota
 	rankOtherScript
@@ -81,14 +81,14 @@ func (p *Proposer) giveTurnLocked(f *proposal) {
 	}
 	slices.SortStableFunc(light, func(a, b queued) int { return cmp.Compare(a.rank, b.rank) })
 	p.mu.turns = turns{congested: true}
-	// A turn is needed only if the next entry would go to the heavy parts. A turn that proved
-	// expensive is not followed by another, so that the heavy parts cannot starve.
+	// A turn is needed only if the next entry would be filled from the heavy parts. A turn that
+	// proved expensive is not followed by another, so that the heavy parts cannot starve.
 	if p.mu.queue.heavy > 0 && p.mu.heavyNext && !f.sched.turn {
 		p.mu.turns.owed = unrelated
 	}
 }
 
-// awaitsTurnLocked reports whether queued requests must wait because the entry in flight may be
+// awaitsTurnLocked reports whether queued requests must wait because the in-flight entry may be
 // expensive. Sending them now would commit to an order before giveTurnLocked can change it.
 func (p *Proposer) awaitsTurnLocked() bool {
 	return slices.ContainsFunc(p.mu.inFlight, func(f *proposal) bool {

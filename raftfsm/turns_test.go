@@ -16,7 +16,7 @@ import (
 // endlessScript calls one command, which triggers rig.called, and then exceeds its time limit.
 const endlessScript = "redis.call('get', 'k') while true do end"
 
-// newWithShortScripts returns a master on which endlessScript exhausts the budget of an entry.
+// newWithShortScripts returns a master on which endlessScript exhausts an entry's work budget.
 func newWithShortScripts(
 	t *testing.T, table *command.Table, change ...func(*raftfsm.ProposerConfig),
 ) *rig {
@@ -90,8 +90,8 @@ func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 	}
 }
 
-// Calls that were queued when their script was aborted are rejected with the rest of their batch,
-// and so are later calls. Other requests proceed.
+// When a script is aborted, queued and later calls to it are rejected along with the rest of their
+// batches. Other requests proceed.
 func TestThrottledScriptsLeaveTheQueue(t *testing.T) {
 	testkit.SkipIfRace(t)
 	table := dataTable(t)

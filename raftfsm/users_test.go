@@ -118,8 +118,8 @@ func TestSnapshotPreservesUsers(t *testing.T) {
 	}
 }
 
-// Loading a file adds the users that were never set or deleted. In "only" mode it replaces all
-// users.
+// Loading a file adds only users that have been neither set nor deleted before. In "only" mode it
+// replaces all users.
 func TestLoadingUsersFromFile(t *testing.T) {
 	r := newUsersRig(t)
 	user := func(name string, rules ...string) *acl.User {

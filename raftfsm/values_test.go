@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// putValues stores a value of each type with n elements in database 0. If until is nonzero, the
+// putValues stores an n-element value of each type in database 0. If an expire time is given, the
 // list expires at that time, and every fifth hash field expires then or shortly afterward.
 func putValues(s *store.Store, n int, until int64) {
 	s.Update(0, 0, func(tx *store.Tx) {

@@ -35,7 +35,8 @@ func (a *applier) wait(tx *store.Tx, u *unit) resp.Value {
 	return resp.None
 }
 
-// endWaits cancels one waiter, all waiters of a process (zero Seq), or all waiters (zero id).
+// endWaits cancels one waiter, all of a process's waiters (if id.Seq is 0), or all waiters (if id
+// is the zero value).
 func (a *applier) endWaits(tx *store.Tx, id store.WaitID) {
 	ended := []store.WaitID{id}
 	if id.Seq == 0 {
@@ -48,10 +49,10 @@ func (a *applier) endWaits(tx *store.Tx, id store.WaitID) {
 	}
 }
 
-// serve runs the waiters that events unblock and returns the resulting events. As in Redis, keys
-// are served in the order in which they changed, and each key's waiters in FIFO order. Elements
-// that waiters push to other keys are served afterward. Each waiter has its own work budget and is
-// released when it runs, so the number of steps is bounded by the number of waiters.
+// serve runs the waiters unblocked by the given events and returns the resulting events. As in
+// Redis, keys are served in the order in which they changed, and each key's waiters in FIFO order.
+// Elements that waiters push to other keys are served afterward. Each waiter has its own work
+// budget and is released when it runs, so the number of steps is bounded by the number of waiters.
 func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all []store.Event) {
 	for len(events) > 0 {
 		var next []store.Event
@@ -77,7 +78,7 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 	return all
 }
 
-// serveNext runs the first waiter on p and reports whether there was one.
+// serveNext runs the first waiter blocked on key p and reports whether there was one.
 func (a *applier) serveNext(tx *store.Tx, p store.WaitKey) bool {
 	w := tx.NextWaiter(p)
 	if w == nil {

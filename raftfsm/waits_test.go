@@ -99,7 +99,6 @@ func (r *waitRig) request(seq uint64, line string) command.Request {
 	return q
 }
 
-// do submits a command and returns its outcome.
 func (r *waitRig) do(seq uint64, line string) string {
 	r.t.Helper()
 	b := r.submit(r.request(seq, line))
@@ -311,7 +310,8 @@ func randomActions(rnd *rand.Rand, length int) (actions []action) {
 	return actions
 }
 
-// play runs a scenario. full reports whether to send an action's requests as one batch.
+// play runs a scenario. The full function reports whether to send an action's requests as one
+// batch.
 func (r *waitRig) play(actions []action, full func() bool, pause func()) (seen []string) {
 	r.t.Helper()
 	for _, a := range actions {
@@ -343,8 +343,8 @@ func (r *waitRig) play(actions []action, full func() bool, pause func()) (seen [
 	return seen
 }
 
-// With waiters too, the same requests produce the same replies, outcomes and digest regardless of
-// batching and snapshots, and on another node (P6).
+// Even with waiters, the same requests produce the same replies, outcomes and digest on every node,
+// regardless of batching and snapshots (P6).
 func TestWaitersAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	testkit.SkipIfRace(t)
 	seed := uint64(time.Now().UnixNano())

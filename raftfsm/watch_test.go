@@ -46,9 +46,9 @@ func (w *watcher) take() []string {
 	return seen
 }
 
-// A watcher receives each unit's events before the request completes, with the originating
-// connection if that is local. While it is not watching, it is polled at most once per unit and
-// receives nothing.
+// A watcher receives each unit's events before the request completes, along with the originating
+// connection's ID if the client is local. While the watcher is inactive, it is polled at most once
+// per unit and receives nothing.
 func TestWatcherIsNotifiedBeforeReply(t *testing.T) {
 	r := newMaster(t)
 	w := r.watch

@@ -185,8 +185,8 @@ func TestShortButSlowCommandsCountAsWork(t *testing.T) {
 	}
 }
 
-// The reads of all transactions in an entry share a work limit, but cheap reads are never rejected
-// (P7).
+// All transactions in an entry share one work limit for their reads, but cheap reads are never
+// rejected (P7).
 func TestReadWorkPerEntryIsLimited(t *testing.T) {
 	testkit.SkipIfRace(t)
 	table := dataTable(t)
@@ -211,7 +211,7 @@ func TestReadWorkPerEntryIsLimited(t *testing.T) {
 	}
 }
 
-// A transaction's reads have a work limit separate from that of its writes (P7).
+// A transaction has separate work limits for its reads and its writes (P7).
 func TestReadWorkPerTransactionIsLimited(t *testing.T) {
 	testkit.SkipIfRace(t)
 	table := dataTable(t)

@@ -43,8 +43,8 @@ func checkBolt(path string) (err error) {
 	return nil
 }
 
-// bbolt's file layout. Every page starts with a header, followed by a boltMeta in the first two
-// pages and by an element table in the others.
+// bbolt's file layout. Every page starts with a header, which is followed by a boltMeta in the
+// first two pages and by an element table in the others.
 const (
 	boltMagic      = 0xED0CDAED
 	boltPageHead   = 16
@@ -55,7 +55,7 @@ const (
 )
 
 // boltBuckets lists every bucket that the stores create. Any other name indicates corruption, which
-// a store would hide by creating the missing bucket again, empty.
+// a store would mask by recreating the missing bucket as an empty one.
 var boltBuckets = []string{"conf", "logs", metadb.MetaBucket, metadb.StableBucket}
 
 type boltMeta struct {
@@ -64,7 +64,7 @@ type boltMeta struct {
 	Transaction, Sum                uint64
 }
 
-// boltPages walks the page tree of one meta page.
+// boltPages walks the page tree that one meta page points to.
 type boltPages struct {
 	data []byte
 	size int
@@ -75,7 +75,7 @@ type boltPages struct {
 
 var errPage = fmt.Errorf("%w: invalid bbolt page", ErrCorrupt)
 
-// checkPages checks both meta pages and the tree of the newer one.
+// checkPages checks both meta pages and the newer one's page tree.
 func checkPages(data []byte) error {
 	newest, err := readMeta(data)
 	if err != nil {

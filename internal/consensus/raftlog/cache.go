@@ -28,7 +28,6 @@ func newCache(entries int, maxBytes int64) *cache {
 
 func (c *cache) slot(index uint64) **raft.Log { return &c.slots[index%uint64(len(c.slots))] }
 
-// get looks up the entry at index. If it is cached, get stores a copy in *into and returns true.
 func (c *cache) get(index uint64, into *raft.Log) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

@@ -23,7 +23,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ErrCorrupt means that stored data failed verification. See "Damaged data" in docs/runbook.md.
 var ErrCorrupt = errors.New("corrupt data")
 
-// encodeHeader encodes the entry's index, term and type, which are verified along with its data.
+// encodeHeader encodes the entry's index, term and type, which the checksum covers along with the
+// data.
 func encodeHeader(e *raft.Log) (head [17]byte) {
 	binary.BigEndian.PutUint64(head[:], e.Index)
 	binary.BigEndian.PutUint64(head[8:], e.Term)
@@ -49,7 +50,8 @@ func Check(e *raft.Log, index uint64) error {
 	return nil
 }
 
-// checkSigned verifies an entry's checksum, if it has one. A leader's new entries have none yet.
+// checkSigned verifies an entry's checksum, if it has one. A leader's new entries do not have one
+// yet.
 func checkSigned(e *raft.Log) error {
 	if len(e.Extensions) == 0 {
 		return nil
@@ -57,7 +59,7 @@ func checkSigned(e *raft.Log) error {
 	return Check(e, e.Index)
 }
 
-// Sign computes the checksums of entries that have none.
+// Sign adds a checksum to each entry that lacks one.
 func Sign(entries []*raft.Log) {
 	var sums []byte
 	for _, e := range entries {
@@ -117,7 +119,6 @@ func (l signedLog) GetLog(index uint64, into *raft.Log) error {
 	return Check(into, index)
 }
 
-// isNotFound reports whether err means that a store does not contain an entry.
 func isNotFound(err error) bool {
 	return errors.Is(err, raft.ErrLogNotFound) || err != nil && err.Error() == raft.ErrLogNotFound.Error()
 }

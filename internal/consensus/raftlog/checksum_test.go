@@ -32,8 +32,8 @@ func mustFiles(t *testing.T, dir string) map[string][]byte {
 	return files
 }
 
-// eachChange flips a bit in every step-th byte of the files in dir, calling check after each. It
-// skips most zero bytes, which are usually unused.
+// eachChange flips a bit in the files in dir at intervals of step bytes, calling check after each
+// flip. It skips most zero bytes, which are usually unused.
 func eachChange(t *testing.T, dir string, step int, check func(change string)) {
 	t.Helper()
 	files := mustFiles(t, dir)

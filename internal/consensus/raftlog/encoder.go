@@ -36,7 +36,7 @@ func (e *encoder) stage(entries []*raft.Log) []*raft.Log {
 }
 
 // encode replaces the stubs in list with the encodings of the staged entries. The encodings stay
-// valid until done is called.
+// valid until encoder.done is called.
 func (e *encoder) encode(list []types.LogEntry) error {
 	if len(list) != len(e.staged) { // stubs must never reach the disk
 		return fmt.Errorf("raft-wal appended %d entries, want %d", len(list), len(e.staged))
@@ -59,7 +59,7 @@ func (e *encoder) encode(list []types.LogEntry) error {
 func (e *encoder) done() {
 	e.staged = nil
 	if e.buf.Reset(); e.buf.Cap() > maxIdleBuffer {
-		*e = encoder{} // also frees stubs, which grows large when there are many small entries
+		*e = encoder{} // also frees the stubs, which accumulate when there are many small entries
 	}
 }
 

@@ -21,7 +21,7 @@ const (
 // leftovers holds glob patterns for the temporary files that a killed process can leave behind,
 // other than unfinished snapshots. Package walfs removes its own preallocated segment.
 var leftovers = []string{
-	"*" + unfinishedSuffix, // the bbolt and stable files
+	"*" + unfinishedSuffix, // temporary copies of the bbolt and stable files
 	snapshotDir + "/*/*" + unfinishedSuffix,
 	walDir + "/" + copyDir,
 }

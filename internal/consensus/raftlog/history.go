@@ -28,8 +28,8 @@ type History struct {
 	tmpDir      string
 }
 
-// OpenHistory opens the Raft directory dir, whose log has the given kind. master is the master key,
-// or nil for plaintext. The caller must call Close.
+// OpenHistory opens the Raft directory dir, whose log store is of the given kind. The master key is
+// nil if the files are not encrypted. The caller must call Close.
 func OpenHistory(kind, dir string, master *seal.Key, log hclog.Logger) (*History, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -97,7 +97,6 @@ func (h *History) findRange() error {
 	return nil
 }
 
-// link creates symlinks to the key file and the snapshots.
 func (h *History) link(dir string) error {
 	if _, err := os.Lstat(filepath.Join(dir, keyFile)); err == nil {
 		if err := os.Symlink(filepath.Join(dir, keyFile), filepath.Join(h.tmpDir, keyFile)); err != nil {
@@ -188,7 +187,6 @@ func (h *History) Last() (uint64, error) { return h.log.LastIndex() }
 // Entry reads an entry. It returns raft.ErrLogNotFound if the log does not contain it.
 func (h *History) Entry(index uint64, into *raft.Log) error { return readEntry(h.log, index, into) }
 
-// readEntry reads an entry from a store and normalizes not-found errors.
 func readEntry(disk Store, index uint64, into *raft.Log) error {
 	err := disk.GetLog(index, into)
 	if isNotFound(err) {
@@ -200,7 +198,7 @@ func readEntry(disk Store, index uint64, into *raft.Log) error {
 	return nil
 }
 
-// Each calls fn for each entry in order, starting at index first, and stops at the first error.
+// Each calls fn for each entry in order, starting at the given index, and stops at the first error.
 func (h *History) Each(first uint64, fn func(e *raft.Log) error) error {
 	for i := first; i <= h.last; i++ {
 		e := new(raft.Log)

@@ -35,9 +35,9 @@ var ErrNoKey = errors.New("the data files are encrypted but no key is configured
 
 var errNotEncrypted = errors.New(`the data files are not encrypted but encryption-key-file is set: stop the node and run "holdfast rekey"`)
 
-// OpenKey returns the data key of the Raft directory, or nil if the files are plaintext. master is
-// the master key, or nil for none. If the directory has no files yet and master is set, OpenKey
-// generates and stores a data key; otherwise it writes nothing.
+// OpenKey returns the Raft directory's data key, or nil if the files are not encrypted. The master
+// key may be nil. If a master key is given and the directory has no files yet, OpenKey generates
+// and stores a data key; otherwise it writes nothing.
 func OpenKey(dir string, master *seal.Key) (*seal.Key, error) {
 	key, err := StoredKey(dir, master)
 	if key != nil || master == nil || err != nil {
@@ -58,7 +58,7 @@ func StoredKey(dir string, master *seal.Key) (*seal.Key, error) {
 	case w != nil:
 		return w.open(dir, master)
 	case master == nil:
-		return nil, nil //nolint:nilnil // plaintext has no key
+		return nil, nil //nolint:nilnil // unencrypted files have no key
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -72,7 +72,6 @@ func StoredKey(dir string, master *seal.Key) (*seal.Key, error) {
 	return nil, nil //nolint:nilnil // no key has been generated yet
 }
 
-// readKey reads the wrapped key, or returns nil if there is none.
 func readKey(dir string) (*wrappedKey, error) {
 	w := new(wrappedKey)
 	err := ReadObject(filepath.Join(dir, keyFile), keyFormat, w)

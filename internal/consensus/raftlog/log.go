@@ -19,7 +19,7 @@ import (
 )
 
 // entryOverhead is how far an entry may exceed Config.MaxBytes, so that Raft's own entries, such as
-// configurations, always fit.
+// configuration changes, always fit.
 const entryOverhead = 64 << 10
 
 // Config configures a Log. The callbacks run on Raft's goroutines; all but Fail may be nil.
@@ -35,17 +35,17 @@ type Config struct {
 	Slow func(took time.Duration)
 	// Configuration is called before Raft adopts a configuration.
 	Configuration func(index uint64, c raft.Configuration)
-	// Cut is called before the end of the log is truncated, starting at index first.
+	// OnTruncate is called with the first index to be removed, before the log's tail is truncated.
 	Cut func(first uint64)
-	// Oldest returns the first entry to retain on disk even if Raft no longer needs it; see
-	// retention.go. If it is nil, no extra entries are retained.
+	// Oldest returns the index of the first entry to retain on disk even if Raft no longer needs
+	// it; see retention.go. If Oldest is nil, no extra entries are retained.
 	Oldest func() uint64
 	// TrimBatch limits how many entries are removed at a time, because appends wait for each
 	// removal. Zero means no limit.
 	TrimBatch uint64
 
 	// These callbacks let a leader replicate entries before they reach its own disk, provided that
-	// it cannot commit alone. If they are nil, every append waits for the disk.
+	// it cannot commit alone. If the callbacks are nil, every append waits for the disk.
 	Leads       func() bool // reports whether this node is the Raft leader
 	NeedsOthers func() bool // reports whether every quorum includes another node
 }
@@ -58,7 +58,7 @@ type Log struct {
 	disk   Store
 	cache  *cache
 	behind writeBehind
-	hidden atomic.Uint64 // last entry that Raft no longer needs; 0 if unknown
+	hidden atomic.Uint64 // index of the last entry that Raft no longer needs; 0 if unknown
 
 	started     atomic.Bool  // Raft's goroutines may be running
 	failed      atomic.Bool  // an operation failed; no further writes are allowed
@@ -88,7 +88,7 @@ var (
 	_ raft.MonotonicLogStore = (*Log)(nil)
 )
 
-// New returns a Log backed by disk, and takes ownership of it.
+// New returns a Log that takes ownership of the given store.
 func New(disk Store, cfg Config) *Log {
 	return &Log{cfg: cfg, disk: disk, cache: newCache(cacheEntries, cacheBytes)}
 }
@@ -96,11 +96,11 @@ func New(disk Store, cfg Config) *Log {
 // Close closes the store. No other call may be in progress.
 func (l *Log) Close() error { return l.disk.Close() }
 
-// Start signals that Raft's goroutines may now call the log. From then on a failed read exits the
-// calling goroutine, because Raft would panic on the error.
+// Start signals that Raft's goroutines may now call the log. From then on a failed read terminates
+// the calling goroutine, because Raft would panic on the error.
 func (l *Log) Start() { l.started.Store(true) }
 
-// IsMonotonic tells Raft that the log cannot have gaps, so that it removes all entries when it
+// IsMonotonic tells Raft that the log cannot have gaps, so Raft removes all entries when it
 // installs a snapshot.
 func (l *Log) IsMonotonic() bool { return true }
 
@@ -127,7 +127,7 @@ func (l *Log) GetLog(index uint64, into *raft.Log) error {
 		if l.started.Load() {
 			return raft.ErrLogNotFound // Raft compares errors with ==
 		}
-		// Raft is starting from an older snapshot than expected, because newer ones are corrupt.
+		// Raft is starting from an older snapshot than expected because the newer ones are corrupt.
 		l.hidden.Store(index - 1)
 	}
 	// Only a leader may read entries that are not yet on disk, because a follower acknowledges any
@@ -188,8 +188,8 @@ func (l *Log) reportConfiguration(e *raft.Log) {
 	}
 }
 
-// read waits for an entry to reach the disk and reads it. If the entry is truncated concurrently it
-// is reported as not found, because raft-wal v0.4.2 may close its file during the read.
+// read waits for an entry to reach the disk and reads it. An entry that is truncated concurrently
+// is reported as not found, because raft-wal v0.4.2 may close the segment file during the read.
 func (l *Log) read(index uint64, into *raft.Log) error {
 	if err := l.Await(index); err != nil {
 		return err
@@ -215,7 +215,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		return errBroken
 	}
 	for _, e := range entries {
-		// Verified on receipt, so a failure means corrupt memory.
+		// Entries were verified on receipt, so a mismatch here means that memory is corrupt.
 		if err := checkSigned(e); err != nil {
 			return l.fail(fmt.Errorf("append log entry %d: %w", e.Index, err))
 		}
@@ -369,7 +369,6 @@ func (l *Log) Snapshotted(bytes int64) {
 	l.mu.SinceSnapshot = max(0, l.mu.SinceSnapshot-bytes)
 }
 
-// latencies is a ring buffer of recent append latencies.
 type latencies struct {
 	ring [2000]time.Duration
 	n    uint64 // total number of samples added
@@ -380,7 +379,6 @@ func (l *latencies) add(d time.Duration) {
 	l.n++
 }
 
-// p999 returns the 99.9th percentile, or 0 if the ring is empty.
 func (l *latencies) p999() time.Duration {
 	n := min(int(l.n), len(l.ring))
 	if n == 0 {

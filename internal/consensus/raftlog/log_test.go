@@ -71,8 +71,8 @@ func entries(from, to uint64) (list []*raft.Log) {
 	return list
 }
 
-// Both stores return entries from the cache, from disk and after reopening, and report missing ones
-// with raft.ErrLogNotFound.
+// Both stores return entries from the cache, from disk and after reopening. They report missing
+// entries with raft.ErrLogNotFound.
 func TestEntriesRoundTrip(t *testing.T) {
 	for _, kind := range []string{WAL, Bolt, WAL + encrypted, Bolt + encrypted} {
 		t.Run(kind, func(t *testing.T) {
@@ -116,7 +116,7 @@ func TestEntriesRoundTrip(t *testing.T) {
 	}
 }
 
-// Appends must create little garbage, because collection is slow with a large heap.
+// Appends must create little garbage, because garbage collection is slow with a large heap.
 func TestAppendDoesNotAllocateForData(t *testing.T) {
 	const size, times = 10_000, 50
 	s := mustOpen(t, WAL, t.TempDir(), new(error)).disk
@@ -135,7 +135,7 @@ func TestAppendDoesNotAllocateForData(t *testing.T) {
 	}
 }
 
-// An entry too large to be read back is not written, and stops the node.
+// An entry too large to be read back stops the node instead of being written.
 func TestOversizedEntryStopsTheNode(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
@@ -214,7 +214,7 @@ func TestLogErrorsStopTheNode(t *testing.T) {
 	}
 }
 
-// Once Raft is running, reading a corrupt entry exits the calling goroutine.
+// Once Raft is running, reading a corrupt entry terminates the calling goroutine.
 func TestCorruptEntryExitsRaftGoroutine(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
@@ -332,8 +332,8 @@ func TestBytesSinceSnapshotAreCounted(t *testing.T) {
 	}
 }
 
-// For any sequence of operations, the cache returns the latest entry for an index or nothing, and
-// stays within its byte limit.
+// For any sequence of operations, the cache stays within its byte limit and never returns a stale
+// entry.
 func TestCacheAgreesWithModel(t *testing.T) {
 	const maxBytes = 500
 	rng := rand.New(rand.NewPCG(1, 2))

@@ -26,8 +26,8 @@ func WriteObject(path string, v any) error {
 	return durable.WriteFile(path, signObject(data))
 }
 
-// ReadObject reads a file written by WriteObject into v. It rejects any format other than latest.
-// If the file does not exist, the error wraps fs.ErrNotExist.
+// ReadObject reads a file written by WriteObject into v. The file must have the given format
+// version. If the file does not exist, the error wraps fs.ErrNotExist.
 func ReadObject(path string, latest int, v any) error {
 	data, err := os.ReadFile(path) //nolint:gosec // in the data directory
 	if err != nil {
@@ -58,7 +58,7 @@ func parseObject(data []byte, latest int, v any) error {
 	return nil
 }
 
-// CheckFormat returns an error unless format equals latest.
+// CheckFormat returns an error unless format is the latest version.
 func CheckFormat(format, latest int) error {
 	switch {
 	case format > latest:

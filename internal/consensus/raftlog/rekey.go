@@ -16,18 +16,18 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// RekeyOptions describes an encryption change for the Raft directory of a stopped node.
+// RekeyOptions describes how to change the encryption of a stopped node's Raft directory.
 type RekeyOptions struct {
 	Dir          string // the Raft directory
 	SegmentBytes int    // see OpenStore
 	Log          hclog.Logger
 
-	// Lean omits the data that is retained only for point-in-time recovery. This saves space,
-	// because the old and new files exist side by side during the rewrite.
+	// Lean omits the data that is retained only for point-in-time recovery. This saves space during
+	// the rewrite, when the old and new files exist side by side.
 	Lean bool
 
 	Old *seal.Key // current master key; nil if unknown
-	New *seal.Key // new master key; nil for plaintext
+	New *seal.Key // new master key; nil to decrypt the files
 }
 
 // RekeyResult describes the change that Rekey made.
@@ -141,7 +141,6 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// copyStable copies the term and the vote.
 func copyStable(fresh, dir string, to, from *seal.Key) (err error) {
 	if !exists(filepath.Join(dir, stableFile)) {
 		return nil
@@ -191,7 +190,7 @@ func (r *RekeyOptions) copyLog(fresh string, from, to *seal.Key) (err error) {
 	return copyStore(disk, old, needed)
 }
 
-// copyStore copies log entries from one store to another, starting at index needed.
+// copyStore copies log entries from one store to another, skipping those below the needed index.
 func copyStore(to, from Store, needed uint64) error {
 	first, err := from.FirstIndex()
 	if err != nil {
@@ -253,7 +252,7 @@ func copySnapshot(to, from *Snapshots, id string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, data.Close()) }()
-	// Only used to encode addresses, as the real transport does.
+	// The transport is used only to encode addresses, which it does the same way as the real one.
 	_, trans := raft.NewInmemTransport("")
 	sink, err := to.Create(m.Version, m.Index, m.Term, m.Configuration, m.ConfigurationIndex, trans)
 	if err != nil {

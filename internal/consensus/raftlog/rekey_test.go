@@ -23,8 +23,8 @@ import (
 // token is a secret that must not appear in encrypted files.
 const token = "token-of-a-session-5f1c"
 
-// filled returns a Raft directory with token in every file that can be encrypted. master is nil for
-// plaintext.
+// filled returns a Raft directory that has the token in every file that can be encrypted. If the
+// master key is nil, the files are not encrypted.
 func filled(t *testing.T, kind string, master *seal.Key) (dir string) {
 	t.Helper()
 	dir = filepath.Join(testkit.MemoryDir(t), "raft")
@@ -62,7 +62,7 @@ func contentsAt(index uint64) string {
 	return strings.Repeat(fmt.Sprintf("%s at %d ", token, index), 5000)
 }
 
-// mustBeIntact verifies everything that filled wrote.
+// mustBeIntact verifies everything written by the filled helper.
 func mustBeIntact(t *testing.T, kind, dir string, master *seal.Key) {
 	t.Helper()
 	key, err := OpenKey(dir, master)
@@ -121,8 +121,8 @@ func filesWithToken(t *testing.T, dir string) (list []string) {
 	return list
 }
 
-// Encrypted files do not reveal their contents, while plaintext files do. Encrypting, rotating the
-// master key and decrypting all preserve the data and are idempotent.
+// Encrypted files do not reveal their contents, whereas plaintext files do. Encrypting, rotating
+// the master key and decrypting all preserve the data and are idempotent.
 func TestRekeyChangesHowFilesAreEncrypted(t *testing.T) {
 	one, two := seal.NewKey(), seal.NewKey()
 	for _, kind := range []string{WAL, Bolt} {

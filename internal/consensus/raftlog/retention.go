@@ -15,17 +15,18 @@ import (
 )
 
 // The log on disk can start earlier than the log that Raft sees. Raft does not need the earlier
-// entries, because a snapshot covers them and catches up a lagging follower faster. They are
-// retained for point-in-time recovery, which rebuilds any earlier state from an old snapshot and
-// the entries after it. See docs/adr/0046-point-in-time-recovery.md.
+// entries, because a snapshot covers them and is a faster way to bring a lagging follower up to
+// date. They are retained for point-in-time recovery, which rebuilds any earlier state from an old
+// snapshot and the entries after it. See docs/adr/0046-point-in-time-recovery.md.
 
-// hide hides the entries up to last from Raft and removes those outside the retention window.
+// hide is like Hide but also removes the entries outside the retention window.
 func (l *Log) hide(last uint64) error {
 	l.hidden.Store(max(last, l.hidden.Load()))
 	return l.Trim()
 }
 
-// Hide hides the entries up to last from Raft. It must be called before Raft starts.
+// Hide makes the entries up to the given index invisible to Raft. It must be called before Raft
+// starts.
 func (l *Log) Hide(last uint64) { l.hidden.Store(last) }
 
 // Trim removes the hidden entries before Config.Oldest. It may be called at any time.
@@ -50,8 +51,8 @@ func (l *Log) Trim() error {
 }
 
 // DropLostSegments removes missing or corrupt WAL segments, and all earlier ones, from the segment
-// list, provided that they end before index needed. It returns the number removed. An operator may
-// have deleted old segments to free space. Only point-in-time recovery needs them, but the log
+// list, provided that they end before the needed index. It returns the number removed. An operator
+// may have deleted old segments to free space. Only point-in-time recovery needs them, but the log
 // cannot be opened while they are listed. dir is the Raft directory; the log must not be open.
 func DropLostSegments(dir string, needed uint64) (lost int, err error) {
 	dir = filepath.Join(dir, walDir)

@@ -17,7 +17,7 @@ type sealedLog struct {
 	buf []byte // reused by StoreLogs, which is not called concurrently
 }
 
-// sealedMark replaces the checksum of an encrypted entry.
+// sealedMark takes the place of the checksum in an encrypted entry.
 const sealedMark = "\x01"
 
 // maxIdleBuffer is the largest buffer retained between appends.
@@ -49,7 +49,7 @@ func (l *sealedLog) StoreLogs(entries []*raft.Log) error {
 	return l.Store.StoreLogs(list)
 }
 
-// GetLog reads and decrypts an entry, and recomputes its checksum for replication.
+// GetLog reads and decrypts an entry, then recomputes its checksum for replication.
 func (l *sealedLog) GetLog(index uint64, into *raft.Log) error {
 	if err := l.read(index, into); err != nil {
 		return err

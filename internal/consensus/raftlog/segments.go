@@ -41,7 +41,8 @@ func (s *segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	return tail{w, &s.entries}, s.failed.note(err)
 }
 
-// watchedList records failures to update the segment list, the first step in creating a segment.
+// watchedList records failures to update the segment list. That update is the first step in
+// creating a segment.
 type watchedList struct {
 	types.MetaStore
 	failed *firstError
@@ -98,7 +99,7 @@ func (s *segments) unseal(info types.SegmentInfo) (err error) {
 	}
 	// Include truncated entries, so that offsets stay the same.
 	info.MinIndex = info.BaseIndex
-	// Large enough that the copy does not get sealed.
+	// Make the limit large enough that the copy does not get sealed.
 	info.SizeLimit = uint32(old.Size()) + copyBytes
 	if err := errors.Join(os.RemoveAll(s.copies()), os.Mkdir(s.copies(), 0o700)); err != nil {
 		return err
@@ -136,7 +137,6 @@ func (s *segments) copyTail(info types.SegmentInfo) (err error) {
 	return copyEntries(to, from, info.BaseIndex)
 }
 
-// copyEntries copies entries from one segment to another, starting at index first.
 func copyEntries(to, from types.SegmentWriter, first uint64) error {
 	var batch []types.LogEntry
 	size := 0

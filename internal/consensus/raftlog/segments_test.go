@@ -31,7 +31,7 @@ func mustWAL(t *testing.T, dir string) Store {
 	return w
 }
 
-// mustHold checks that the log contains exactly the entries up to last, and closes it.
+// mustHold checks that the log contains exactly the entries up to the given index, then closes it.
 func mustHold(t *testing.T, w Store, last uint64) {
 	t.Helper()
 	if got, err := w.LastIndex(); got != last || err != nil {
@@ -139,7 +139,7 @@ func TestSealedTailIsOpenedForAppends(t *testing.T) {
 	}
 }
 
-// tear zeroes part of the write between offsets from and to.
+// tear zeroes part of the write in the given byte range.
 func tear(t *testing.T, path string, from, to int64, torn func(from, to int64) (int64, int)) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -159,7 +159,7 @@ func TestSegmentCreationErrorIsReported(t *testing.T) {
 	dir := t.TempDir()
 	w := mustWAL(t, dir)
 	next := types.SegmentInfo{ID: 1, BaseIndex: fill + 1}
-	// A directory in its place prevents the segment file from being created.
+	// Creating the segment file fails because a directory has its name.
 	must(t, os.Mkdir(filepath.Join(dir, segment.FileName(next)), 0o750))
 	for i := uint64(1); i <= fill; i++ {
 		must(t, w.StoreLog(big(i)))

@@ -27,9 +27,9 @@ import (
 // concurrent use.
 type Snapshots struct {
 	*raft.FileSnapshotStore
-	// Keep returns how many snapshots to retain, given the list sorted newest first. It is called
-	// after each snapshot and must be set before the first. If it is nil, MinSnapshots are
-	// retained.
+	// Keep returns how many snapshots to retain, given a list sorted newest first. It is called
+	// after each snapshot and must be set before the first one is taken. If it is nil, the newest
+	// MinSnapshots snapshots are retained.
 	Keep func(list []*raft.SnapshotMeta) int
 
 	dir     string
@@ -146,7 +146,7 @@ func (s *Snapshots) decrypt(m *raft.SnapshotMeta, from io.ReadCloser) io.ReadClo
 }
 
 // Peek returns the contents of a listed snapshot. Unlike Open, it does not verify the whole file
-// first, so it suits callers that read only the beginning and do their own verification.
+// first, so it is meant for callers that read only the beginning and do their own verification.
 func (s *Snapshots) Peek(m *raft.SnapshotMeta) (io.ReadCloser, error) {
 	f, err := os.Open(filepath.Join(s.dir, m.ID, contentsFile))
 	if err != nil || s.key == nil {
@@ -164,9 +164,10 @@ func (s *Snapshots) OpenNewest() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return s.Open(list[0].ID)
 }
 
-// OpenBefore opens the newest snapshot that precedes index, or else the oldest one. first is the
-// log's first index; snapshots that would leave a gap before it are ignored. The metadata is nil if
-// no snapshot qualifies. In that case, if first is 1, the log can be replayed from an empty state.
+// OpenBefore opens the newest snapshot that precedes index, or else the oldest one. The second
+// argument is the log's first index; snapshots that would leave a gap before it are ignored. The
+// metadata is nil if no snapshot qualifies. In that case the log can be replayed from an empty
+// state if it starts at index 1.
 func (s *Snapshots) OpenBefore(index, first uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	list, err := s.List()
 	if err != nil {
@@ -206,8 +207,8 @@ func (s *Snapshots) retain(keep func(list []*raft.SnapshotMeta) int) error {
 	return s.remove(list[min(keep(list), len(list)):])
 }
 
-// remove deletes snapshots; one that is being read is deleted when its last reader closes. Some may
-// already be gone, because pruning and low-disk cleanup can pick the same snapshots.
+// remove deletes snapshots. A snapshot that is being read is deleted when its last reader closes.
+// Some snapshots may already be gone, because pruning and low-disk cleanup can pick the same ones.
 func (s *Snapshots) remove(list []*raft.SnapshotMeta) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -221,7 +222,7 @@ func (s *Snapshots) remove(list []*raft.SnapshotMeta) (err error) {
 	return errors.Join(err, s.cleanLocked())
 }
 
-// RemoveNewer removes the snapshots in list that are newer than the most recently opened one, and
+// RemoveNewer removes the snapshots in list that are newer than the most recently opened one and
 // returns their IDs. At startup Raft opens an older snapshot only if the newer ones are corrupt.
 func (s *Snapshots) RemoveNewer(list []*raft.SnapshotMeta) (names []string, err error) {
 	s.mu.Lock()
@@ -306,10 +307,9 @@ const (
 	contentsFile = "state.bin"
 )
 
-// snapshotName matches Raft's snapshot directories, which end in .tmp while being written.
+// snapshotName matches Raft's snapshot directories, whose names end in .tmp while being written.
 var snapshotName = regexp.MustCompile(`^\d+-\d+-\d+(\.tmp)?$`)
 
-// removeUnfinished removes the incomplete snapshots in dir, except those in use.
 func removeUnfinished(dir string, inUse map[string]int, remove func(path string) error) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -52,7 +52,7 @@ var _ raft.StableStore = (*Stable)(nil)
 
 // OpenStable opens or creates the store in the Raft directory. It rejects a vote that is ahead of
 // the current term, because a node always stores a term before voting in it. key is the data key
-// from OpenKey. stop is called if a write fails.
+// from OpenKey. The stop function is called if a write fails.
 func OpenStable(dir string, key *seal.Key, stop func(error)) (*Stable, error) {
 	if key != nil {
 		key = key.For(forVotes)
@@ -76,7 +76,7 @@ func OpenStable(dir string, key *seal.Key, stop func(error)) (*Stable, error) {
 }
 
 // Start signals that Raft's goroutines may now call the store. From then on a failure to store the
-// term exits the calling goroutine, because Raft would panic on the error.
+// term terminates the calling goroutine, because Raft would panic on the error.
 func (s *Stable) Start() { s.started.Store(true) }
 
 func (s *Stable) state() hardState {
@@ -97,14 +97,14 @@ func (s *Stable) SetTerm(term uint64) error {
 	return err
 }
 
-// Vote returns the last vote, with term 0 if there was none.
+// Vote returns the last vote. The term is 0 if this node has never voted.
 func (s *Stable) Vote() (term uint64, candidate string) {
 	v := s.state().vote
 	return v.term, v.candidate
 }
 
 // LeasePromise returns the longest time, in milliseconds, for which this node may have promised a
-// leader not to vote. It is 0 if none was stored.
+// leader that it would not vote. It returns 0 if no promise is stored.
 func (s *Stable) LeasePromise() uint64 { return s.state().promise }
 
 // SetLeasePromise stores the value that LeasePromise returns.
@@ -115,8 +115,8 @@ func (s *Stable) SetLeasePromise(millis uint64) error {
 // Writing reports whether a write is in progress. Unlike the other methods, it never blocks.
 func (s *Stable) Writing() bool { return s.writing.Load() }
 
-// Set stores the candidate of a vote together with its buffered term. If MayVote vetoes the vote,
-// Set returns the error without stopping the node.
+// Set stores a vote's candidate together with its buffered term. If MayVote vetoes the vote, Set
+// returns the error without stopping the node.
 func (s *Stable) Set(k, val []byte) error {
 	if string(k) != keyVoteCandidate {
 		return unknownKey(k)
@@ -133,7 +133,7 @@ func (s *Stable) Set(k, val []byte) error {
 	return s.update(func(h *hardState) { h.vote = v })
 }
 
-// Get returns the candidate of the last vote, or an empty slice if there was none.
+// Get returns the candidate that this node last voted for, or an empty slice if it has never voted.
 func (s *Stable) Get(k []byte) ([]byte, error) {
 	if string(k) != keyVoteCandidate {
 		return nil, unknownKey(k)
@@ -141,7 +141,7 @@ func (s *Stable) Get(k []byte) ([]byte, error) {
 	return []byte(s.state().vote.candidate), nil
 }
 
-// SetUint64 stores the current term, or buffers the term of a vote until Set stores the candidate.
+// SetUint64 stores the current term, or buffers a vote's term until Set stores the candidate.
 func (s *Stable) SetUint64(k []byte, val uint64) error {
 	switch string(k) {
 	case keyVoteTerm:
@@ -164,9 +164,9 @@ func (s *Stable) GetUint64(k []byte) (uint64, error) {
 	return 0, unknownKey(k)
 }
 
-// update applies change and writes the state if it differs. The first failed write stops the node
-// and blocks all later writes, because the disk's contents are unknown and the next sync may not
-// report an error.
+// update applies a change to the state and writes the result if it differs. The first failed write
+// stops the node and makes all later writes fail, because the disk's contents are unknown and the
+// next sync may not report an error.
 func (s *Stable) update(change func(h *hardState)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -122,7 +122,7 @@ func TestTruncatedStableFileIsRejected(t *testing.T) {
 	}
 }
 
-// A failure to store the term stops the node and exits Raft's goroutine, which would otherwise
+// A failure to store the term stops the node and terminates Raft's goroutine, which would otherwise
 // panic.
 func TestFailedTermStopsTheNode(t *testing.T) {
 	var failed error

@@ -48,7 +48,7 @@ type recordFile struct {
 	key *seal.Key // nil for plaintext
 }
 
-// openRecordFile opens the file at path, creating it with the zero state if necessary.
+// openRecordFile opens the file at path. A missing file is created with an empty hardState.
 func openRecordFile(path string, key *seal.Key) (recordFile, error) {
 	f := recordFile{key: key}
 	_, err := os.Stat(path)

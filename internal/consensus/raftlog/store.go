@@ -92,7 +92,8 @@ func (s *walStore) StoreLogs(entries []*raft.Log) error {
 	return s.cause(s.WAL.StoreLogs(s.segments.entries.stage(entries)))
 }
 
-// cause replaces ErrSealed with the earlier error from creating the next segment, if any.
+// cause replaces ErrSealed with the underlying error if an earlier attempt to create the next
+// segment failed.
 func (s *walStore) cause(err error) error {
 	if first := s.segments.failed.err.Load(); errors.Is(err, wal.ErrSealed) && first != nil {
 		return fmt.Errorf("create next WAL segment: %w", *first)
@@ -120,7 +121,6 @@ func openBolt(path string) (*raftboltdb.BoltStore, error) {
 	return boltAt(path)
 }
 
-// boltAt validates and opens the bbolt file at path, creating it if necessary.
 func boltAt(path string) (*raftboltdb.BoltStore, error) {
 	if err := checkBolt(path); err != nil {
 		return nil, err

@@ -17,10 +17,10 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/walfs"
 )
 
-// If raft-wal cannot parse the end of its newest segment, it assumes a torn write and discards the
-// rest, so one flipped byte could drop all later acknowledged entries. The segment is therefore
-// verified first. Only the last write can be torn, and because disks write whole sectors and the
-// file was zero-filled, a torn write contains at least one all-zero sector.
+// If raft-wal cannot parse the end of its newest segment, it assumes a torn write and discards
+// everything from that point on, so one flipped byte could drop all later acknowledged entries. The
+// segment is therefore verified first. Only the last write can be torn, and because disks write
+// whole sectors and the file was zero-filled, a torn write contains at least one all-zero sector.
 
 const (
 	walHeader  = 32  // bytes before the first frame of a segment
@@ -28,7 +28,8 @@ const (
 	sectorSize = 512 // smallest sector size of any disk
 )
 
-// checkTail returns an error if the newest segment is corrupt, and zeroes any torn write.
+// checkTail zeroes any torn write at the end of the newest segment. It returns an error if the
+// segment is corrupt.
 func (s *segments) checkTail(info types.SegmentInfo) error {
 	path := filepath.Join(s.dir, segment.FileName(info))
 	data, err := os.ReadFile(path) //nolint:gosec // in the data directory
@@ -53,8 +54,8 @@ func (s *segments) checkTail(info types.SegmentInfo) error {
 	return clearRange(path, int64(good), len(rest))
 }
 
-// nextCommit returns the end offset of the write that starts at offset from, or 0 if there is none.
-// ok reports whether the write's checksum matches.
+// nextCommit returns the end offset of the write that starts at the given offset, or 0 if there is
+// no such write. ok reports whether the write's checksum matches.
 func nextCommit(data []byte, from int) (end int, ok bool) {
 	at := cmp.Or(from, walHeader)
 	for at+frameAlign <= len(data) {
@@ -87,8 +88,9 @@ func isTorn(data []byte, from, to int) bool {
 	return false
 }
 
-// hasLaterCommit reports whether a complete write follows the one at offset from, which proves that
-// the earlier write completed too. User data can resemble commit frames, so the scan is limited.
+// hasLaterCommit reports whether a complete write follows the one at the given offset, which proves
+// that the earlier write completed too. User data can resemble commit frames, so the scan is
+// limited.
 func hasLaterCommit(data []byte, from int) bool {
 	for at, left := from, 1<<30; at+frameAlign <= len(data) && left > 0; at += frameAlign {
 		if data[at] != segment.FrameCommit {

@@ -21,16 +21,17 @@ const maxPendingBytes = 4 << 20
 type writeBehind struct {
 	first atomic.Uint64 // lowest pending index; 0 if none
 
-	mu      sync.Mutex
-	moved   sync.Cond   // broadcast when first changes or a write fails; initialized by enqueue
+	mu sync.Mutex
+	// Broadcast when the first field changes or a write fails; set up by enqueue.
+	moved   sync.Cond
 	waiting []*raft.Log // next entries to write, in order
 	bytes   int64       // command bytes queued or being written
 	last    uint64      // highest index ever enqueued
 	writing bool        // the writer goroutine is running
-	broken  bool        // a write failed; first no longer advances
+	broken  bool        // a write failed, so the first field no longer advances
 }
 
-// enqueue queues entries and starts the write function in a goroutine, unless it is already
+// enqueue queues entries and runs the write function in a new goroutine unless one is already
 // running. It returns false if the queue is full or a write has failed.
 func (b *writeBehind) enqueue(entries []*raft.Log, size int64, write func()) bool {
 	b.mu.Lock()
@@ -52,8 +53,8 @@ func (b *writeBehind) enqueue(entries []*raft.Log, size int64, write func()) boo
 	return true
 }
 
-// next returns the next batch to write, after the previous one of size bytes has reached the disk.
-// An empty result stops the writer.
+// next returns the next batch to write. It is called once the previous batch, of the given size,
+// has reached the disk. An empty result stops the writer.
 func (b *writeBehind) next(size int64) []*raft.Log {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,7 +97,8 @@ func (b *writeBehind) wait(index uint64) bool {
 	return first == 0 || first > index
 }
 
-// Await blocks until the log is durable up to index. It returns an error if it never will be.
+// Await blocks until the log is durable up to index. It returns an error if a write has failed
+// before reaching that index.
 func (l *Log) Await(index uint64) error {
 	if !l.behind.wait(index) {
 		return errBroken
@@ -119,8 +121,8 @@ func (l *Log) flush() {
 	}
 }
 
-// mayWriteBehind reports whether Raft may proceed before entries are on disk, which requires that
-// all are commands and that this node is a leader that cannot commit alone.
+// mayWriteBehind reports whether Raft may proceed before the entries are on disk. They must all be
+// commands, and this node must be a leader that cannot commit alone.
 func (l *Log) mayWriteBehind(entries []*raft.Log) bool {
 	for _, e := range entries {
 		if e.Type != raft.LogCommand {

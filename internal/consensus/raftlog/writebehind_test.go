@@ -58,8 +58,8 @@ func (g *gatedStore) waits(t *testing.T, what string, f func() error) {
 	must(t, <-done)
 }
 
-// A leader can continue, and can read its commands, before they are on disk. Operations that need
-// the commands to be durable still wait (P1).
+// A leader can proceed and read back its commands before they are on disk. Operations that need the
+// commands to be durable still wait (P1).
 func TestLeaderWritesBehind(t *testing.T) {
 	for name, wait := range map[string]func(s *Log) error{
 		"settle":        func(s *Log) error { return s.Await(2) },
@@ -88,8 +88,8 @@ func TestLeaderWritesBehind(t *testing.T) {
 	}
 }
 
-// StoreLogs waits for the disk, including all earlier entries, if an entry is not a command, the
-// node is a follower, or the leader can commit alone (P1).
+// StoreLogs waits until the new entries and all earlier ones are on disk if an entry is not a
+// command, the node is a follower, or the leader can commit alone (P1).
 func TestWriteBehindIsLimitedToLeaderCommands(t *testing.T) {
 	no := func() bool { return false }
 	for name, change := range map[string]func(s *Log, e *raft.Log){

@@ -136,7 +136,7 @@ func (a *Checker) examine(ctx context.Context, c checkpoint) {
 // ErrCorrupt is passed to Config.Stop if this node's state differs from the majority's.
 var ErrCorrupt = errors.New("this node's state is corrupt: its digest differs from the majority's")
 
-// compare compares the digests of all recent checkpoints. It logs new mismatches, and stops this
+// compare compares the digests of all recent checkpoints. It logs new mismatches and stops this
 // node if a majority has a different digest.
 func (a *Checker) compare() {
 	differences, outvoted := a.evaluate(a.cfg.Cluster.View().Voters)
@@ -148,9 +148,9 @@ func (a *Checker) compare() {
 	}
 }
 
-// evaluate returns a description of any mismatch that has not been logged yet, and the reason if
-// this node must stop. Either may be "". Only the latest checkpoint that could be compared
-// determines the alarm.
+// evaluate returns a description of any mismatch that has not been logged yet and, if this node
+// must stop, the reason. Either may be "". The alarm depends only on the latest checkpoint that
+// could be compared.
 func (a *Checker) evaluate(voters []string) (differences, outvoted string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

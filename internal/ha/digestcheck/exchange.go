@@ -99,7 +99,6 @@ func (a *Checker) receive(r io.Reader, id string) error {
 
 var errFormat = errors.New("peer runs a release with an incompatible digest format")
 
-// readDigests decodes the output of send.
 func readDigests(r io.Reader) (recent, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {

@@ -6,9 +6,10 @@ import (
 )
 
 type digests struct {
-	index    uint64
-	running  uint64 // maintained incrementally on every change
-	computed uint64 // recomputed from the contents; differs from running if memory is corrupt
+	index   uint64
+	running uint64 // maintained incrementally on every change
+	// Recomputed from the data; differs from the running digest if memory is corrupt.
+	computed uint64
 }
 
 // verdict is the result of comparing several nodes' digests at one index.
@@ -21,7 +22,8 @@ type verdict struct {
 	outvoted bool
 }
 
-// judge compares the computed digest of self, which need not be a voter, with its peers' digests.
+// judge compares this node's computed digest with its peers' digests. This node need not be a
+// voter.
 func judge(self string, own digests, others map[string]digests, voters []string) verdict {
 	var v verdict
 	votes := map[uint64]int{}

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// at7 returns the digests of a node with intact memory at index 7.
+// at7 returns the digests that a node with intact memory has at index 7.
 func at7(digest uint64) digests { return digests{index: 7, running: digest, computed: digest} }
 
 // A node stops if and only if a majority of voters agrees on a different digest. Any other mismatch
@@ -110,7 +110,8 @@ func TestRecentDigests(t *testing.T) {
 	}
 }
 
-// readDigests decodes the output of send, and rejects truncated, oversized and incompatible input.
+// readDigests decodes what Checker.send writes. It rejects truncated, oversized and incompatible
+// input.
 func TestDigestExchange(t *testing.T) {
 	a := New(Config{})
 	for i := range uint64(20) {

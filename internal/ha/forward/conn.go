@@ -28,7 +28,7 @@ var (
 	ErrUnsupported = errors.New("the master's release does not support this request")
 )
 
-// InDoubt converts the error of a proposed change into a client error. Any error other than a
+// InDoubt converts the error from proposing a change into a client error. Any error other than a
 // resp.Error becomes resp.ErrInDoubt, because the change may still be committed.
 func InDoubt(err error) error {
 	if coded, ok := errors.AsType[resp.Error](err); ok {
@@ -64,15 +64,15 @@ type Conn struct {
 		id        uint64
 		queue     []*request          // not yet sent
 		sent      map[uint64]*request // awaiting a response
-		bytes     int                 // total size of the requests in sent
+		bytes     int                 // total size of the requests awaiting a response
 		responses uint64              // number of responses received
-		// The writer has dequeued a request that may not be in sent yet.
+		// writing is set if the writer has dequeued a request that may not be in the sent map yet.
 		writing bool
 		idle    chan struct{} // closed when no requests remain; nil unless Retire is waiting
 	}
 }
 
-// request is a request and its response. done is closed once response or err is set.
+// request holds a request and its response. The done channel is closed once response or err is set.
 type request struct {
 	kind      byte
 	encode    func(dst []byte) []byte
@@ -84,8 +84,8 @@ type request struct {
 	err       error
 }
 
-// NewConn takes ownership of conn and returns a Conn, which the caller must close. timeouts is the
-// clock for command timeouts; nil means real time.
+// NewConn takes ownership of conn and returns a Conn, which the caller must close. Command timeouts
+// are measured on the given clock, or in real time if it is nil.
 func NewConn(conn net.Conn, timeouts *clock.Pausable) *Conn {
 	c := &Conn{conn: conn, timeouts: timeouts, wake: make(chan struct{}, 1)}
 	c.mu.sent = map[uint64]*request{}
@@ -104,7 +104,7 @@ func (c *Conn) Close() {
 	c.wg.Wait()
 }
 
-// Retire closes the connection once all requests have completed, or after timeout.
+// Retire closes the connection once all requests have completed or the timeout expires.
 func (c *Conn) Retire(timeout time.Duration) {
 	idle := make(chan struct{})
 	c.mu.Lock()
@@ -127,7 +127,6 @@ func (c *Conn) checkIdleLocked() {
 	}
 }
 
-// fail closes the connection and fails all its requests.
 func (c *Conn) fail() {
 	c.mu.Lock()
 	if c.mu.closed {
@@ -315,7 +314,7 @@ func (c *Conn) read() {
 	}
 }
 
-// wait returns the body of the response, which must be of kind want.
+// wait returns the response body. The response must be of the given kind.
 func (x *request) wait(ctx context.Context, want byte) ([]byte, error) {
 	select {
 	case <-x.done:
@@ -405,16 +404,16 @@ func (c *Conn) Announce(ctx context.Context) error {
 	return err
 }
 
-// HoldAnswers asks the peer to briefly delay its replies when clients ask for the master's address,
-// until it learns of a master in a term after the given one.
+// HoldAnswers asks the peer to briefly delay answering client queries for the master's address,
+// until it learns of a master with a higher term than the given one.
 func (c *Conn) HoldAnswers(ctx context.Context, term uint64) error {
 	_, err := c.number(ctx, reqHold, func(dst []byte) []byte { return binary.AppendUvarint(dst, term) })
 	return err
 }
 
-// CallMaster asks the master to execute an administrative request, which this package does not
-// interpret, and returns a log index that covers it. An error of type resp.Error is meant for the
-// client.
+// CallMaster asks the master to execute an administrative request and returns a log index that
+// covers it. This package does not interpret the request. An error of type resp.Error is meant for
+// the client.
 func (c *Conn) CallMaster(ctx context.Context, args ...string) (index uint64, err error) {
 	return c.number(ctx, reqAdmin, func(dst []byte) []byte {
 		for _, w := range args {
@@ -430,8 +429,8 @@ type Part struct {
 	call     *request
 }
 
-// Send queues as many requests of b as fit into one frame, starting at index from. They must not be
-// modified until the part completes.
+// Send queues as many of b's requests as fit into one frame, starting at the given index. They must
+// not be modified until the part completes.
 func (c *Conn) Send(b *command.Batch, from int) *Part {
 	p := &Part{From: from, To: frameEnd(b.Requests, from)}
 	p.call = c.enqueue(reqUnits, func(dst []byte) []byte {
@@ -466,7 +465,7 @@ func (p *Part) Wait(c *Conn) (index uint64, list []Result, err error) {
 	c.fail() // the peer is unresponsive or sent a malformed response
 	<-p.call.done
 	if errors.Is(p.call.err, ErrRefused) {
-		return 0, nil, ErrRefused // it was never sent
+		return 0, nil, ErrRefused // the request was never sent
 	}
 	return 0, nil, ErrUnknown
 }

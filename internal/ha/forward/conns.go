@@ -42,8 +42,9 @@ func (l *conns) add(id string, c *Conn) *Conn {
 	return c
 }
 
-// retire moves later requests to new connections and waits for the old connections to close. Each
-// closes after its last response or after timeout. Before that, retire calls replace for its peer.
+// retire moves later requests to new connections and waits for the old ones to close. For each old
+// connection, it first calls replace with the peer's ID. The connection then closes after its last
+// response or when the timeout expires.
 func (l *conns) retire(timeout time.Duration, replace func(id string)) {
 	l.mu.Lock()
 	old := l.open
@@ -63,7 +64,6 @@ func (l *conns) retire(timeout time.Duration, replace func(id string)) {
 	wg.Wait()
 }
 
-// close closes all connections and rejects new ones.
 func (l *conns) close() {
 	l.mu.Lock()
 	l.closed = true

@@ -16,19 +16,20 @@ type delivery struct {
 	relay *Relay
 	batch *command.Batch
 	total int           // batch length, cached because the batch is reused once it completes
-	from  int           // first request that has not completed
+	from  int           // index of the first request that has not completed
 	until time.Duration // clock.Mono after which no new attempt starts
 	since time.Duration // clock.Mono when the batch arrived or its last part completed
 	wait  time.Duration // most recent backoff
 	conn  *Conn
 	part  *Part // nil if nothing is in flight
-	// shares is set if this node must apply the result before replying, as for ACL changes.
+	// shares is set if the batch changes shared state, such as ACL users. This node must then apply
+	// the change before replying.
 	shares bool
 }
 
-// late reports whether the client may have given up, because it has waited a while or a handover is
-// redirecting it. Only then is a half-closed connection taken to mean that the client is gone. Some
-// clients half-close after sending their commands and still read the replies.
+// late reports whether the client may have given up, because it has waited longer than lateAfter or
+// a handover is redirecting it. Only then is a half-closed connection taken to mean that the client
+// is gone. Some clients half-close after sending their commands and still read the replies.
 func (d *delivery) late() bool {
 	return d.relay.cfg.HandingOver() || clock.Mono() > d.since+lateAfter
 }
@@ -37,9 +38,9 @@ func (d *delivery) late() bool {
 // element for a disconnected client.
 func (d *delivery) blocks() bool { return d.batch.Requests[0].MayWait() }
 
-// abandoned reports whether the client has disconnected, and if so completes the remaining requests
-// as in doubt. Clients disconnect when they learn of a new master and retry their commands there,
-// so the copies waiting here must not execute as well.
+// abandoned reports whether the client has disconnected and, if so, marks the remaining requests as
+// in doubt. Clients disconnect when they learn of a new master and retry their commands there, so
+// the copies waiting here must not execute as well.
 func (d *delivery) abandoned() bool {
 	if d.batch.Abandoned == nil || !d.batch.Abandoned() {
 		return false
@@ -91,16 +92,16 @@ func (d *delivery) await(index uint64) {
 	}
 }
 
-// backoff waits, exponentially longer each time, before resending rejected requests. During a
-// handover the old master is still reported for a while and rejects everything.
+// backoff waits before rejected requests are resent, doubling the delay each time. During a
+// handover the old master is still reported as the master for a while but rejects everything.
 func (d *delivery) backoff() {
 	d.relay.stats.retries.Add(1)
 	d.wait = min(max(2*d.wait, retryPause), maxRetryPause)
 	clock.Sleep(d.relay.ctx, d.wait)
 }
 
-// send sends the remaining requests to the master, or rejects them if none is reachable in time. It
-// returns false if the batch was rejected, abandoned or submitted locally instead.
+// send sends the remaining requests to the master, or rejects them if no master is reachable in
+// time. It returns false if the batch was instead rejected, abandoned or submitted locally.
 func (d *delivery) send() bool {
 	r := d.relay
 	ctx, cancel := context.WithTimeout(r.ctx, max(0, d.until-clock.Mono()))
@@ -120,9 +121,9 @@ func (d *delivery) send() bool {
 	return true
 }
 
-// complete completes the part's requests with the master's results. Requests rejected because the
-// peer is not the master are retried, unless an earlier one is in doubt or the client has waited
-// too long.
+// complete passes the master's results to the part's requests. Requests rejected because the peer
+// is not the master are retried, unless an earlier one is in doubt or the client has waited too
+// long.
 func (d *delivery) complete(list []Result) {
 	doubt := false
 	for i, e := range list {
@@ -176,7 +177,7 @@ func (d *delivery) reject() {
 	}
 }
 
-// end completes the requests before index to.
+// end completes all pending requests before the given index.
 func (d *delivery) end(to int, o command.Outcome, reply resp.Value) {
 	for d.from < to {
 		d.from++

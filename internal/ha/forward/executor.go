@@ -145,8 +145,8 @@ func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.
 			reply = q.Read(r, e)
 		}
 	})
-	// If reply is an error, an earlier attempt already ran the script and aborted it, and the read
-	// was retried only because it found expired keys. Keep that reply.
+	// If reply is an error, an earlier attempt already ran and aborted the script, and the read was
+	// retried only because it found expired keys. Keep that reply.
 	if throttled && !reply.IsError() {
 		return resp.None, resp.ErrScriptThrottled
 	}
@@ -167,7 +167,7 @@ func (e *Executor) Ran(*command.Exec, int, int64) {}
 // Called does nothing, for the same reason as Ran.
 func (e *Executor) Called(*command.Call, resp.Value, int64) {}
 
-// Denied records an ACL denial inside a forwarded script, which only this node sees.
+// Denied records an ACL denial inside a forwarded script. Only this node sees such a denial.
 func (e *Executor) Denied(c *command.Call, why acl.Denial, object []byte) {
 	e.cfg.Denied(0, c, why, object)
 }
@@ -206,7 +206,7 @@ func (e *Executor) Index(ctx context.Context) (uint64, error) {
 	return readIndex(e.cfg.ServingTerm, e.cfg.FSM.RepliedIndex, func() error { return e.cfg.Confirm(ctx) })
 }
 
-// readIndex returns the index from replied, provided that confirm succeeds and the serving term
+// readIndex returns the replied index, provided that leadership is confirmed and the serving term
 // stays the same. An index from an earlier term could miss writes acknowledged by another master.
 func readIndex(serving, replied func() uint64, confirm func() error) (uint64, error) {
 	term := serving()

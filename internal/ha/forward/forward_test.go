@@ -409,7 +409,8 @@ func TestOversizedRepliesAreDropped(t *testing.T) {
 	})
 }
 
-// serve returns the client end of a connection served for m. done is closed when Serve returns.
+// serve starts a server backed by m and returns the client end of a connection to it. The done
+// channel is closed when Serve returns.
 func serve(t *testing.T, m *fakeMaster) (near net.Conn, done <-chan struct{}) {
 	t.Helper()
 	server := forward.NewServer(forward.Config{
@@ -479,8 +480,8 @@ func TestOversizedCommandIsRejectedLocally(t *testing.T) {
 	}
 }
 
-// The server closes the connection immediately on malformed input, without allocating the memory
-// that a header claims (P7).
+// The server closes the connection immediately on malformed input, without allocating the length
+// declared in a header (P7).
 func TestMalformedFrameClosesConnection(t *testing.T) {
 	frame := func(kind byte, body string) []byte {
 		b := binary.BigEndian.AppendUint32(nil, uint32(len(body)))

@@ -8,7 +8,8 @@ import (
 	"slices"
 )
 
-// Frame kinds. Requests are upper case, and each gets one response with the same ID.
+// Frame kinds. Request kinds are uppercase letters. Each request gets one response with the same
+// ID.
 const (
 	reqUnits    = 'U' // execute commands and transactions
 	reqIndex    = 'I' // get the read index for a linearizable read
@@ -32,7 +33,7 @@ const (
 const (
 	headLen = 4 + 1 + 8 // body length, kind, ID
 
-	// maxRequest fits the largest log entry plus a transaction's inline reads.
+	// maxRequest is large enough for the largest log entry plus a transaction's inline reads.
 	maxRequest = 64 << 20
 	// maxResponse limits the size of a response. A read whose reply does not fit is rejected.
 	maxResponse = 128 << 20
@@ -50,7 +51,7 @@ type frame struct {
 }
 
 func appendHead(dst []byte, kind byte, id uint64, n int) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(n)) // at most maxResponse
+	dst = binary.BigEndian.AppendUint32(dst, uint32(n)) // n is at most maxResponse
 	return binary.BigEndian.AppendUint64(append(dst, kind), id)
 }
 

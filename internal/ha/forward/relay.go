@@ -55,16 +55,16 @@ type RelayConfig struct {
 	HandingOver func() bool
 	Dial        func(ctx context.Context, id string) (net.Conn, error)
 	DialTimeout time.Duration // short, because an unreachable master is soon replaced
-	// Measures timeouts that depend on an FSM's progress; nil means real time.
+	// Timeouts is the clock for timeouts that depend on an FSM's progress; nil means real time.
 	Timeouts *clock.Pausable
 }
 
-// Relay routes the commands of data port clients. On the master they go to the log, and during a
-// handover they are parked. After a handover, and always with replica-mode forward, they are
-// forwarded to the master. A Relay is safe for concurrent use.
+// Relay routes the commands that clients send to the data port. On the master they go to the log,
+// and during a handover they are parked. They are forwarded to the master after a handover, or at
+// all times if replica-mode is set to "forward". A Relay is safe for concurrent use.
 //
 // A forwarded read is retried if no response arrives. Other commands are retried only if they
-// certainly were not executed, because they were never sent or were rejected by a node that is not
+// definitely were not executed, because they were never sent or were rejected by a node that is not
 // the master. Local reads are served once this node has applied everything that the master had
 // applied when the read arrived.
 type Relay struct {
@@ -84,7 +84,7 @@ type Relay struct {
 	conns conns
 }
 
-// NewRelay returns a Relay whose initial route is Here. The caller must close it.
+// NewRelay returns a Relay that initially submits commands locally. The caller must close it.
 func NewRelay(cfg RelayConfig) *Relay {
 	r := &Relay{cfg: cfg}
 	r.ctx, r.stop = context.WithCancel(context.Background())
@@ -190,7 +190,7 @@ func (r *Relay) sendLocked(b *command.Batch) {
 	r.wg.Go(d.run)
 }
 
-// wrote raises the index that Written returns.
+// wrote advances the index returned by Relay.Written.
 func (r *Relay) wrote(index uint64) {
 	for {
 		old := r.written.Load()
@@ -249,8 +249,9 @@ func (r *Relay) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	})
 }
 
-// syncWithMaster calls local if this node is the master. Otherwise it calls remote to get a log
-// index from the master and waits until that is applied locally. It retries until masterTimeout.
+// syncWithMaster calls the local function if this node is the master. Otherwise it calls the remote
+// function to get a log index from the master and waits until that index is applied locally. It
+// retries until masterTimeout elapses.
 func (r *Relay) syncWithMaster(ctx context.Context, local func(ctx context.Context) error, remote func(c *Conn, ctx context.Context) (uint64, error)) error {
 	if r.Route() == Here {
 		err := local(ctx)
@@ -260,7 +261,7 @@ func (r *Relay) syncWithMaster(ctx context.Context, local func(ctx context.Conte
 	}
 	return r.retry(ctx, func(ctx context.Context) error {
 		if r.Route() != ToMaster {
-			return local(ctx) // this node may still, or again, be the master
+			return local(ctx) // this node may still be the master, or may have become it again
 		}
 		conn, self := r.Reach(ctx)
 		switch {
@@ -277,8 +278,8 @@ func (r *Relay) syncWithMaster(ctx context.Context, local func(ctx context.Conte
 	})
 }
 
-// CallMaster executes an administrative request on the master, using local if this node is the
-// master. It retries after ErrRefused, but not if the outcome is unknown.
+// CallMaster executes an administrative request on the master. If this node is the master, it calls
+// the local function. It retries after ErrRefused, but not if the outcome is unknown.
 func (r *Relay) CallMaster(ctx context.Context, local func(ctx context.Context, args []string) (uint64, error), args []string) (index uint64, err error) {
 	findCtx, cancel := context.WithTimeout(ctx, masterTimeout)
 	defer cancel()
@@ -298,7 +299,8 @@ func (r *Relay) CallMaster(ctx context.Context, local func(ctx context.Context, 
 	}
 }
 
-// retry calls try, which must be idempotent, until it succeeds or masterTimeout elapses.
+// retry calls the given function, which must be idempotent, until it succeeds or masterTimeout
+// elapses.
 func (r *Relay) retry(ctx context.Context, try func(ctx context.Context) error) error {
 	ctx, cancel := r.cfg.Timeouts.WithTimeout(ctx, masterTimeout)
 	defer cancel()
@@ -360,9 +362,9 @@ func (r *Relay) reconnect(id string) {
 	}
 }
 
-// Disconnect closes the connection to a peer that has stopped responding to pings. Requests in
-// flight fail as in doubt immediately. TCP would report the loss only seconds later, long after a
-// new master has been elected.
+// Disconnect closes the connection to a peer that has stopped responding to pings. In-flight
+// requests are immediately marked as in doubt. TCP would take seconds to report the loss, long
+// after a new master has been elected.
 func (r *Relay) Disconnect(id string) {
 	r.conns.mu.Lock()
 	defer r.conns.mu.Unlock() // the lock ensures that wg.Go happens before Close waits

@@ -30,7 +30,6 @@ func stringTable(tb testing.TB) *command.Table {
 	return t
 }
 
-// byteArgs converts strings to command arguments.
 func byteArgs(list ...string) [][]byte {
 	args := make([][]byte, len(list))
 	for i, w := range list {
@@ -39,7 +38,6 @@ func byteArgs(list ...string) [][]byte {
 	return args
 }
 
-// call returns a call of the named command.
 func call(tb testing.TB, name string, args ...string) command.Call {
 	tb.Helper()
 	return command.Call{Spec: stringTable(tb).ByName(name), Args: byteArgs(append([]string{name}, args...)...), User: "app"}
@@ -521,8 +519,8 @@ func TestAbandonedCommandsAreDropped(t *testing.T) {
 }
 
 // A client may half-close its connection after sending its commands, and they still execute. There
-// are two exceptions. During a handover, the client may have moved to the new master. And a
-// blocking command must not pop an element for a client that may be gone.
+// are two exceptions: commands sent during a handover, because the client may have moved to the new
+// master, and blocking commands, which must not pop an element for a client that may be gone.
 func TestHalfClosedClientsAreServed(t *testing.T) {
 	scenario := func(t testing.TB, handingOver bool, wait store.WaitID, want command.Outcome) {
 		r := newRelayRig(t)

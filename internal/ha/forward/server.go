@@ -97,7 +97,7 @@ func (s *Server) Serve(conn net.Conn, peer string) {
 	s.addConns(peer, 1)
 	err := p.read(bufio.NewReader(conn))
 	if s.addConns(peer, -1) == 0 {
-		s.cfg.Disconnected(peer) // promptly, before a push can serve one of the peer's waiters
+		s.cfg.Disconnected(peer) // before a push can serve one of the peer's waiters
 	}
 	_ = conn.Close() // the peer no longer reads responses
 	cancel()
@@ -125,7 +125,6 @@ type peerConn struct {
 	}
 }
 
-// hasCapacity reports whether another request of n bytes fits within maxOpen and maxOpenBytes.
 func hasCapacity(open, openBytes, n int) bool {
 	return open == 0 || open < maxOpen && openBytes+n <= maxOpenBytes
 }
@@ -173,7 +172,8 @@ type response struct {
 	large *results // set instead of body for large results
 }
 
-// begin starts executing a request; finish waits for its response. Requests start in arrival order.
+// begin starts executing a request and returns a function that waits for its response. Requests
+// start in arrival order.
 func (p *peerConn) begin(f *frame) (finish func() response, err error) {
 	m := p.srv.cfg.Master
 	d := decode(f.body)
@@ -251,7 +251,7 @@ func (p *peerConn) versions(d *decoder) (finish func() response, err error) {
 	}, nil
 }
 
-// number returns a function that calls get and responds with its result.
+// number returns a function that responds with the number computed by the given callback.
 func (p *peerConn) number(timeout time.Duration, get func(ctx context.Context) (uint64, error)) func() response {
 	return func() response {
 		ctx, cancel := p.srv.cfg.Timeouts.WithTimeout(p.ctx, timeout)
@@ -267,7 +267,6 @@ func (p *peerConn) number(timeout time.Duration, get func(ctx context.Context) (
 	}
 }
 
-// reply writes a response, and closes the connection if that fails.
 func (p *peerConn) reply(id uint64, a response) {
 	p.write.Lock()
 	defer p.write.Unlock()

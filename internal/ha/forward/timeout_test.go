@@ -54,7 +54,8 @@ func TestWriteTimesOutIfPeerDoesNotRead(t *testing.T) {
 	})
 }
 
-// Nothing after a deferred command executes, even if it did not fit into the same frame (P5).
+// No command that follows a deferred one is executed, even if it did not fit into the same frame
+// (P5).
 func TestDeferredCommandsAreNotOvertaken(t *testing.T) {
 	r := newRelayRig(t)
 	r.SetRoute(ToMaster)

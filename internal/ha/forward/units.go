@@ -111,8 +111,8 @@ func sizeOfArgs(args [][]byte) int {
 	return size
 }
 
-// frameEnd returns the index after the last request that fits into a frame starting at from. A
-// large request is sent alone.
+// frameEnd returns the index after the last request that fits into a frame, given the index of the
+// frame's first request. A large request is sent alone.
 func frameEnd(requests []command.Request, from int) int {
 	size := 0
 	for i := from; i < len(requests); i++ {
@@ -150,7 +150,6 @@ func (d *decoder) err() error {
 	return cmp.Or(d.why, errUnit)
 }
 
-// args decodes the remaining strings.
 func (d *decoder) args() (list []string) {
 	for len(d.Rest) > 0 {
 		list = append(list, d.Text())
@@ -289,9 +288,9 @@ type results struct {
 	size  int // encoded size in bytes
 }
 
-// resultsOf returns the results of the completed batch b. If a reply does not fit into the
-// response, it is replaced by the result of oversized. The limit applies to the memory that the
-// receiver needs for the decoded replies, which is more than their size on the wire.
+// resultsOf returns the results of the completed batch b. A reply that does not fit into the
+// response is replaced by an error. The limit applies to the memory that the receiver needs for the
+// decoded replies, which is more than their size on the wire.
 func resultsOf(index uint64, b *command.Batch) results {
 	const rest = 256      // bytes reserved for each remaining request
 	const valueBytes = 64 // memory per decoded value, excluding its payload

@@ -39,9 +39,9 @@ type Result uint8
 
 // Possible results.
 const (
-	OK     Result = iota // the step succeeded; for Settling, this node is still the master
-	Failed               // the step failed; for Settling, another node may be the master
-	Stuck                // only in Settling: Raft no longer accepts entries
+	OK     Result = iota // the step succeeded; in the Settling step, this node is still the master
+	Failed               // the step failed; in the Settling step, another node may be the master
+	Stuck                // Raft no longer accepts entries; reported only by the Settling step
 )
 
 // Done reports that the current handover step has finished.

@@ -7,8 +7,8 @@ import (
 )
 
 // Action is a side effect of a state change. The caller executes actions in the order in which Next
-// returns them. It publishes the new state at PublishRole, or after the last action if there is no
-// PublishRole.
+// returns them. It publishes the new state when it reaches PublishRole, or after the last action if
+// the list has no PublishRole.
 type Action uint8
 
 // Possible actions.
@@ -24,9 +24,9 @@ const (
 	Establish
 	// InformCluster makes the cluster package recheck whether this node is the established leader.
 	InformCluster
-	// CancelHandover cancels the job of the current handover step.
+	// CancelHandover cancels the current handover step's job.
 	CancelHandover
-	// HoldClients holds new connections until AcceptClients.
+	// HoldClients holds new connections until the next AcceptClients action.
 	HoldClients
 	// AcceptClients stops turning clients away and closes the held connections.
 	AcceptClients
@@ -79,7 +79,7 @@ type Observed struct {
 	Transferred bool   // the election was a leadership transfer
 	Quorum      bool   // a quorum responded within Window
 	Open        uint64 // term for which the Proposer's gate is open; 0 if closed
-	// The cluster package considers this node the established leader of Term.
+	// Agreed is set if the cluster package considers this node the established leader of Term.
 	Agreed  bool
 	Ready   bool          // the node has caught up since it started
 	Master  string        // master to report to clients; "" if none
@@ -149,7 +149,7 @@ func (m *machine) becomeFollower(term uint64) {
 	m.Phase, m.Term = Follower, term
 }
 
-// establish starts committing the establishing entry of term, unless it is already in flight.
+// establish starts committing the term's establishing entry, unless it is already in flight.
 func (m *machine) establish(term uint64) {
 	switch {
 	case m.Phase == Establishing && m.Term == term:
@@ -192,8 +192,8 @@ func (m *machine) stayMaster(o *Observed) {
 	}
 }
 
-// Attempted reports that an attempt to commit the establishing entry of Term has finished. The gate
-// shows whether it succeeded; if not, the next observation triggers a retry.
+// Attempted reports that an attempt to commit the establishing entry for Term has finished. The
+// gate's state shows whether the attempt succeeded; if not, the next observation triggers a retry.
 type Attempted struct{ Term uint64 }
 
 func (e Attempted) apply(m *machine) {

@@ -32,7 +32,8 @@ const (
 // Follower along the way.
 type Step uint8
 
-// Handover steps. Every step except NoHandover runs a job whose outcome is reported with Done.
+// Handover steps. Every step except NoHandover runs a job whose outcome is reported by a Done
+// event.
 const (
 	NoHandover Step = iota
 	Preparing       // wait until the successor has caught up and responds; clients are not affected
@@ -79,7 +80,7 @@ type State struct {
 	MistakenUntil time.Duration // until this time, clients may mistake this node for the master
 }
 
-// Start returns a node's initial state. restarted is true if it was already a cluster member.
+// Start returns a node's initial state. restarted is true if the node was already a cluster member.
 func Start(self string, restarted bool) State { return State{Self: self, Restarted: restarted} }
 
 // Master reports whether the node serves clients as the master.

@@ -197,7 +197,8 @@ func (s *harness) format(todo []mastership.Action) string {
 	return text
 }
 
-// checkStep checks the invariants of a transition. open is the term for which the gate was open.
+// checkStep checks the invariants of a transition. The open parameter is the term for which the
+// gate was open.
 func checkStep(t testing.TB, prev, next *mastership.State, open uint64, todo []mastership.Action) {
 	t.Helper()
 	before := func(a mastership.Action) bool {

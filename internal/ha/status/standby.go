@@ -17,7 +17,7 @@ type Standby struct {
 
 // MaxAhead is how far, in ms, a standby's cluster time may be ahead of the primary's at promotion.
 // It allows each cluster to be off by a second. Expire times were set by the primary's clock, so
-// sessions expire early by the difference.
+// sessions expire early by that difference.
 const MaxAhead = 2 * maxClockSkew
 
 // Values of Standby.Role.
@@ -50,21 +50,21 @@ func fenced(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Role != Fenced {
 		return ""
 	}
-	return fmt.Sprintf("WRITES REJECTED: the sessions have moved to the cluster at %s. Point applications at it. Run \"holdfast standby start\" to make this cluster its standby, or \"holdfast standby promote\" to take over if it is lost.", c.Standby.Other)
+	return fmt.Sprintf("WRITES REJECTED: the sessions have moved to the cluster at %s. Point applications at it. Run \"holdfast standby start\" to turn this cluster into a standby, or \"holdfast standby promote\" to take over if the other cluster is lost.", c.Standby.Other)
 }
 
 func unfencedPrimary(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Role != Promoted {
 		return ""
 	}
-	return fmt.Sprintf("The old primary at %s has not been fenced since this cluster was promoted, and may still accept writes. Stop it, or run \"holdfast standby fence\" against it.", c.Standby.Other)
+	return fmt.Sprintf("The old primary at %s has not been fenced since this cluster was promoted, so it may still accept writes. Stop it, or run \"holdfast standby fence\" against it.", c.Standby.Other)
 }
 
 func unfencedSource(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Role != Imported {
 		return ""
 	}
-	return fmt.Sprintf("The Redis server at %s has not responded since the cutover, and may accept writes when it comes back. If it is gone for good, run \"holdfast import abort\" to forget it.", c.Standby.Other)
+	return fmt.Sprintf("The Redis server at %s has not responded since the cutover and may accept writes when it comes back. If it is gone for good, run \"holdfast import abort\" to forget it.", c.Standby.Other)
 }
 
 func replicationStopped(c *Cluster) string {
@@ -74,7 +74,7 @@ func replicationStopped(c *Cluster) string {
 	case s.Role == Importer:
 		return fmt.Sprintf("This cluster is read-only, and its import from Redis at %s has stopped. See \"holdfast import status\" for the reason. Keep applications on Redis and run \"holdfast import abort\".", s.Other)
 	default:
-		return fmt.Sprintf("This standby is read-only, and has stopped replicating from the cluster at %s. See \"holdfast standby status\" for the reason, then run \"holdfast standby stop\" and \"holdfast standby start\".", s.Other)
+		return fmt.Sprintf("This standby is read-only and has stopped replicating from the cluster at %s. See \"holdfast standby status\" for the reason, then run \"holdfast standby stop\" and \"holdfast standby start\".", s.Other)
 	}
 }
 
@@ -92,7 +92,8 @@ func standbyClockAhead(c *Cluster) string {
 	return fmt.Sprintf("This standby's clock is %s of the primary at %s, so sessions would expire early after a promotion. Correct the clocks of both clusters.", formatSkew(c.Standby.Ahead), c.Standby.Other)
 }
 
-// healthyAdvice describes a healthy cluster. If the cluster is read-only, it says so first.
+// healthyAdvice describes a healthy cluster. For a read-only cluster, the text starts with that
+// fact.
 func (c *Cluster) healthyAdvice() string {
 	text := "Healthy: "
 	if c.Standby != nil {
@@ -107,7 +108,7 @@ func (c *Cluster) healthyAdvice() string {
 	return text
 }
 
-// describe explains what the cluster replicates from, and the next step.
+// describe explains where the cluster replicates from and what to do next.
 func (s *Standby) describe() string {
 	switch {
 	case s.Role == Importer && s.Copying:

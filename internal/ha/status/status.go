@@ -50,7 +50,6 @@ func (n Node) MarshalJSON() ([]byte, error) { return json.Marshal(n.flat()) }
 // UnmarshalJSON decodes the format of MarshalJSON.
 func (n *Node) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, n.flat()) }
 
-// flat returns a view of n in which the fields of Health are promoted.
 func (n *Node) flat() any {
 	type node Node // drops the JSON methods
 	return &struct {
@@ -73,13 +72,15 @@ type Health struct {
 
 	// Restorable is how far back the node's files allow point-in-time recovery; nil if unknown.
 	Restorable *int64 `json:"restorable-ms"`
-	// Backup is the age of the last backup in ms; nil unless the node is a master with backups.
+	// Backup is the last backup's age in ms. It is nil unless the node is the master and backups
+	// are enabled.
 	Backup *int64 `json:"backup-age-ms"`
 	// Gap is the most recent gap in the backups; nil unless the node is the master and a gap ended
 	// within the last day.
 	Gap *Gap `json:"backup-gap"`
 
-	Refuses string `json:"refuses"` // a Refuses constant, or "" if all writes are accepted
+	// One of the Refuses* constants, or "" if all writes are accepted.
+	Refuses string `json:"refuses"`
 	Blocked bool   `json:"blocked"` // log entries do not reach a quorum, although heartbeats do
 	Differs bool   `json:"differs"` // a digest mismatch was detected
 	// Paused is the ID of a request that crashed the node twice. The node has stopped applying the
@@ -105,9 +106,10 @@ const (
 
 // Values of Health.Refuses: which writes the master rejects, and why.
 const (
-	RefusesData   = "data: disk"      // writes that add data, because disk space is low
-	RefusesWrites = "writes: disk"    // all writes, because the disk is full
-	RefusesMemory = "data: memory"    // writes that add data, because memory-limit is near
+	RefusesData   = "data: disk"   // writes that add data, because disk space is low
+	RefusesWrites = "writes: disk" // all writes, because the disk is full
+	// Writes that add data, because memory use is close to memory-limit.
+	RefusesMemory = "data: memory"
 	RefusesKeys   = "data: maxmemory" // writes that add data, because maxmemory is reached
 )
 
@@ -119,7 +121,7 @@ type Change struct {
 	Why    string `json:"reason"` // "" if unknown
 }
 
-// String formats the change as it appears in the log.
+// String formats the change as it appears in log messages.
 func (c Change) String() string {
 	if c.Why == "" {
 		return c.Master + " is master"

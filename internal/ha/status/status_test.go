@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/status"
 )
 
-// cluster returns n1's view of a healthy cluster of nodes n1, n2, …, modified by change. The last
-// node is the master.
+// cluster returns n1's view of a healthy cluster of nodes n1, n2, … after applying the given
+// change. The last node is the master.
 func cluster(size int, change func(c *status.Cluster)) *status.Cluster {
 	c := &status.Cluster{ReportedBy: "n1", ID: "c", Quorum: true, Master: "n" + string(rune('0'+size))}
 	for i := range size {
@@ -48,7 +48,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 		want   string
 	}{
 		{"all responding", 3, func(*status.Cluster) {}, status.Healthy, "Healthy: n3 is master, 3 of 3 nodes responding. The cluster tolerates 1 node failure."},
-		{"two nodes", 2, func(*status.Cluster) {}, status.Healthy, "Healthy: n2 is master, 2 of 2 nodes responding. The cluster tolerates no node failure: add a node."},
+		{"two nodes", 2, func(*status.Cluster) {}, status.Healthy, "Healthy: n2 is master, 2 of 2 nodes responding. The cluster cannot tolerate a node failure. Add a node."},
 		{"one node", 1, func(*status.Cluster) {}, status.Healthy, "Healthy: n1 is master. A single node tolerates no failures."},
 		{
 			"not bootstrapped", 1, func(c *status.Cluster) { c.ID, c.Master, c.Waiting = "", "", "waiting for n2" },
@@ -172,7 +172,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 			"a standby that has stopped", 1, func(c *status.Cluster) {
 				c.Standby = &status.Standby{Role: status.Follower, Other: "a:1", Stopped: true, Behind: new(int64(42_000))}
 			},
-			status.Degraded, "This standby is read-only, and has stopped replicating from the cluster at a:1. ",
+			status.Degraded, "This standby is read-only and has stopped replicating from the cluster at a:1. ",
 		},
 		{
 			"import starting", 1, func(c *status.Cluster) {
@@ -203,7 +203,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 			status.Degraded, "This standby's clock is 60 min ahead of the primary at a:1, so sessions would expire early after a promotion. ",
 		},
 		{"promoted without fencing", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Promoted, Other: "a:1"} }, status.Degraded, "The old primary at a:1 has not been fenced since this cluster was promoted, "},
-		{"import from an unreachable source", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Imported, Other: "old:1"} }, status.Degraded, "The Redis server at old:1 has not responded since the cutover, "},
+		{"import from an unreachable source", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Imported, Other: "old:1"} }, status.Degraded, "The Redis server at old:1 has not responded since the cutover and "},
 		{"aborted import", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Aborted, Other: "old:1"} }, status.NoService, "WRITES REJECTED: the import from Redis at old:1 was aborted"},
 		{"fenced", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Fenced, Other: "b:1, b:2"} }, status.NoService, "WRITES REJECTED: the sessions have moved to the cluster at b:1, b:2. "},
 		{"a gap", 3, func(c *status.Cluster) { c.Nodes[2].Health.Gap = &status.Gap{From: 0, To: 7_200_000} }, status.Degraded, "The backups have a gap of 2 h, from 1970-01-01 00:00:00Z to 1970-01-01 02:00:00Z"},

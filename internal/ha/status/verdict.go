@@ -91,7 +91,7 @@ func (c *Cluster) toleranceText() string {
 	case all == 1:
 		return c.Master + " is master. A single node tolerates no failures."
 	case spare == 0:
-		return fmt.Sprintf("%s is master, %s. The cluster tolerates no node failure: add a node.", c.Master, responding(up, all))
+		return fmt.Sprintf("%s is master, %s. The cluster cannot tolerate a node failure. Add a node.", c.Master, responding(up, all))
 	default:
 		return fmt.Sprintf("%s is master, %s. The cluster tolerates %s.", c.Master, responding(up, all), failures(spare))
 	}
@@ -138,7 +138,8 @@ func (c *Cluster) expiredCerts() []string {
 	return c.nodeIDs(func(n *Node) bool { return n.Health.Cert != nil && *n.Health.Cert <= 0 })
 }
 
-// remedy returns the advice to renew a certificate if one has expired, and start otherwise.
+// remedy advises renewing a certificate if one has expired. Otherwise it returns the given advice
+// to start nodes.
 func (c *Cluster) remedy(start string) string {
 	if expired := c.expiredCerts(); len(expired) > 0 {
 		return "A certificate on " + joinNames(expired, "and") + " has expired, so the nodes cannot connect to each other. " + renewAdvice
@@ -188,7 +189,7 @@ func memoryRejection(c *Cluster) string {
 	case RefusesMemory:
 		return "NEW DATA REJECTED: memory usage is close to memory-limit. Raise the limit or delete keys."
 	case RefusesKeys:
-		return "NEW DATA REJECTED: maxmemory is reached. Raise it, enable eviction with maxmemory-policy, or delete keys."
+		return "NEW DATA REJECTED: maxmemory is reached. Raise the limit, enable eviction with maxmemory-policy, or delete keys."
 	}
 	return ""
 }
@@ -206,7 +207,7 @@ func (c *Cluster) describeLowDisks() string {
 	return joinNames(parts, "and")
 }
 
-// fatalRequest is like paused, but applies only if the paused nodes cause an outage.
+// fatalRequest is like the paused check but applies only if the paused nodes cause an outage.
 func fatalRequest(c *Cluster) string {
 	_, _, needed := c.voters()
 	if c.pausesMajority() || c.Master == "" && c.votersPast(c.pausedBefore()) < needed {
@@ -239,12 +240,13 @@ func paused(c *Cluster) string {
 			"acknowledged ones: read the runbook first."
 	default:
 		remedy = "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped. " +
-			"Start any node that is down, and wait until every node has applied it or is paused."
+			"Start any node that is down and wait until every node has either applied the request or paused."
 	}
 	return fmt.Sprintf("Request %s has crashed %s twice. %s", request, strings.Join(ids, ", "), remedy)
 }
 
-// pausedBefore returns the ID of the request that a node is paused at, or "" if no node is paused.
+// pausedBefore returns the ID of the request that caused a node to pause, or "" if no node is
+// paused.
 func (c *Cluster) pausedBefore() string {
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Health.Paused != "" }); i >= 0 {
 		return c.Nodes[i].Health.Paused
@@ -338,8 +340,8 @@ func slowElection(c *Cluster) string {
 	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes are lost.", forDuration(c.NoMasterMillis), advice)
 }
 
-// majoritySkew reports when a majority of clocks agree with each other but not with cluster time,
-// which is then about to be corrected to match them.
+// majoritySkew detects a majority of clocks that agree with each other but not with cluster time.
+// Cluster time is then about to be corrected to match them.
 func majoritySkew(c *Cluster) string {
 	_, _, needed := c.voters()
 	for i := range c.Nodes {
@@ -410,7 +412,7 @@ func failures(n int) string {
 	return fmt.Sprintf("%d node failures", n)
 }
 
-// joinNames joins names: "n1, n2 or n3".
+// joinNames formats names as a list, such as "n1, n2 or n3".
 func joinNames(names []string, last string) string {
 	if len(names) < 2 {
 		return strings.Join(names, "")
@@ -427,7 +429,7 @@ func sentence(text string) string {
 	return strings.ToUpper(text[:1]) + strings.TrimSuffix(text[1:], ".")
 }
 
-// forDuration returns " for D", or "" if the duration is under a second.
+// forDuration returns a suffix such as " for 5 s", or "" if the duration is under a second.
 func forDuration(ms int64) string {
 	if ms < second {
 		return ""
@@ -452,7 +454,6 @@ func formatDuration(ms int64) string {
 	return fmt.Sprint(int64(d/time.Second), " s")
 }
 
-// formatSkew formats a clock's offset from cluster time.
 func formatSkew(ms int64) string {
 	// Round, so that an hour is not shown as 59 min.
 	ms = (ms + second*int64(cmp.Compare(ms, 0))/2) / second * second
