@@ -373,7 +373,7 @@ func TestOutcomesAreAccurateOnFlakyRaft(t *testing.T) {
 	results.check(t, r)
 	eventually(t, "the counts add up", func() bool {
 		s := r.prop.Stats()
-		return s.Requests+s.Refused+s.InDoubt == results.submitted.Load() && s.InFlight+s.Queued == 0
+		return s.Requests+s.Rejected+s.InDoubt == results.submitted.Load() && s.InFlight+s.Queued == 0
 	})
 }
 

@@ -557,12 +557,12 @@ func (p *Proposer) applied(f *proposal) {
 
 // ProposerStats holds counters since startup and the current load.
 type ProposerStats struct {
-	Entries, Bytes   uint64 // entries proposed, and their total size
-	Requests         uint64 // client requests applied
-	Refused, InDoubt uint64 // client requests that were rejected or left in doubt
-	Timeouts         uint64 // proposals that Raft did not resolve in time
-	Ticks            uint64 // ticks proposed
-	Queued, InFlight int    // batches queued, entries in flight
+	Entries, Bytes    uint64 // entries proposed, and their total size
+	Requests          uint64 // client requests applied
+	Rejected, InDoubt uint64 // client requests that were rejected or left in doubt
+	Timeouts          uint64 // proposals that Raft did not resolve in time
+	Ticks             uint64 // ticks proposed
+	Queued, InFlight  int    // batches queued, entries in flight
 }
 
 type proposerStats struct {
@@ -578,7 +578,7 @@ func (p *Proposer) Stats() ProposerStats {
 		Entries:  p.stats.entries.Load(),
 		Bytes:    p.stats.bytes.Load(),
 		Requests: p.stats.requests.Load(),
-		Refused:  p.stats.rejected.Load(),
+		Rejected: p.stats.rejected.Load(),
 		InDoubt:  p.stats.inDoubt.Load(),
 		Timeouts: p.stats.timeouts.Load(),
 		Ticks:    p.stats.ticks.Load(),

@@ -285,7 +285,7 @@ type RestoreStats struct {
 	Keys      int64
 	Large     int64 // omitted because the value is too large
 	Elsewhere int64 // omitted because the database does not exist
-	Present   int64 // omitted because of ReplayOptions.Missing
+	Existing  int64 // omitted because of ReplayOptions.Missing
 }
 
 // WriteRestores is like WriteCommands but writes one RESTORE per key, so existing keys are never
@@ -301,7 +301,7 @@ func (r *Replay) WriteRestores(to io.Writer, databases int, maxArgBytes int64) (
 		n.Keys++
 		w.record(recordKey, 0, "RESTORE", rec.Key, strconv.AppendInt(nil, rec.ExpireTime, 10), payload, []byte("ABSTTL"))
 	})
-	n.Present = r.existing
+	n.Existing = r.existing
 	return n, err
 }
 

@@ -251,7 +251,7 @@ func TestReplayForRunningCluster(t *testing.T) {
 		}
 		want := raftfsm.RestoreStats{Keys: int64(strings.Count(c.keys, ",")), Large: 1}
 		if c.want.Missing {
-			want.Present = 1
+			want.Existing = 1
 		}
 		if n, err := l.replayAll(t, lookup, c.want).WriteRestores(io.Discard, 1, 20); err != nil || n != want {
 			t.Errorf("%+v: %+v, %v, want %+v", c.want, n, err, want)

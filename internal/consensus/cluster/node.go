@@ -174,7 +174,7 @@ func (n *Node) logConfig() *raftlog.Config {
 		Appended:      n.election.disk.appended,
 		Slow:          n.warnSlow,
 		Configuration: func(index uint64, c raft.Configuration) { n.roster.onConfiguration(index, c) },
-		Cut:           func(first uint64) { n.roster.onTruncate(first) },
+		OnTruncate:    func(first uint64) { n.roster.onTruncate(first) },
 		Leads:         n.isRaftLeader,
 		NeedsOthers:   func() bool { return n.roster.needsOthers() },
 	}

@@ -36,7 +36,7 @@ type Config struct {
 	// Configuration is called before Raft adopts a configuration.
 	Configuration func(index uint64, c raft.Configuration)
 	// OnTruncate is called with the first index to be removed, before the log's tail is truncated.
-	Cut func(first uint64)
+	OnTruncate func(first uint64)
 	// Oldest returns the index of the first entry to retain on disk even if Raft no longer needs
 	// it; see retention.go. If Oldest is nil, no extra entries are retained.
 	Oldest func() uint64
@@ -301,8 +301,8 @@ func (l *Log) DeleteRange(first, last uint64) error {
 	if err == nil && last < end {
 		return l.hide(last)
 	}
-	if err == nil && l.cfg.Cut != nil {
-		l.cfg.Cut(first)
+	if err == nil && l.cfg.OnTruncate != nil {
+		l.cfg.OnTruncate(first)
 	}
 	if first <= l.hidden.Load()+1 { // no visible entries remain, so the hidden ones are useless
 		first = min(first, 1)

@@ -104,7 +104,7 @@ var metrics = []metric{
 	{"holdfast_proposals_total", "Entries proposed to Raft.", counter, func(s *sample) float64 { return float64(s.proposer.Entries) }},
 	{"holdfast_proposal_bytes_total", "Bytes proposed to Raft.", counter, func(s *sample) float64 { return float64(s.proposer.Bytes) }},
 	{"holdfast_proposal_requests_total", "Client requests applied from entries that this node proposed.", counter, func(s *sample) float64 { return float64(s.proposer.Requests) }},
-	{"holdfast_proposal_refused_total", "Client requests that were rejected and definitely not executed.", counter, func(s *sample) float64 { return float64(s.proposer.Refused) }},
+	{"holdfast_proposal_refused_total", "Client requests that were rejected and definitely not executed.", counter, func(s *sample) float64 { return float64(s.proposer.Rejected) }},
 	{"holdfast_proposal_indoubt_total", "Client requests that failed with INDOUBT.", counter, func(s *sample) float64 { return float64(s.proposer.InDoubt) }},
 	{"holdfast_proposal_timeouts_total", "Proposed entries that timed out in Raft.", counter, func(s *sample) float64 { return float64(s.proposer.Timeouts) }},
 	{"holdfast_proposal_queue", "Batches waiting to be proposed.", gauge, func(s *sample) float64 { return float64(s.proposer.Queued) }},

@@ -93,8 +93,8 @@ func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64
 	if n.Elsewhere > 0 {
 		report += fmt.Sprintf("%s keys were skipped because the cluster has only %d databases.\n", humanize.Comma(n.Elsewhere), p.Into.Databases)
 	}
-	if n.Present > 0 {
-		report += fmt.Sprintf("%s keys were skipped because they still existed at the end of the log. Use --with-present to include them.\n", humanize.Comma(n.Present))
+	if n.Existing > 0 {
+		report += fmt.Sprintf("%s keys were skipped because they still existed at the end of the log. Use --with-present to include them.\n", humanize.Comma(n.Existing))
 	}
 	return n.Keys, report, nil
 }
