@@ -32,8 +32,7 @@ func (c *Checkpoints) crossed(before, index uint64, used func() int64) bool {
 	return before/every != index/every
 }
 
-// checkpoint calls Take if the current entry is a checkpoint. The argument is the previous entry's
-// index.
+// checkpoint calls Take if the current entry is a checkpoint. It takes the previous entry's index.
 func (f *FSM) checkpoint(before uint64) {
 	suspect := f.cur.panicked
 	f.cur.panicked = false

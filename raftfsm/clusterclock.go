@@ -89,7 +89,7 @@ func (s *clusterClock) applied(timestamp int64) {
 	s.notBeforeLocked(timestamp, s.clock.Boot())
 }
 
-// notBeforeLocked advances the estimate so that it is at least timestamp at the given clock.Boot
+// notBeforeLocked advances the estimate to at least timestamp, as of the given clock.Boot
 // time.
 func (s *clusterClock) notBeforeLocked(timestamp int64, boot time.Duration) {
 	if s.leading.Load() {

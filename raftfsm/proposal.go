@@ -71,10 +71,9 @@ type proposal struct {
 
 	// sched is the scheduling state, guarded by the Proposer's lock.
 	sched struct {
-		sent   bool
-		sentAt time.Duration // clock.Mono when the entry was handed to Raft
-		// Marks the proposal as in doubt on timeout; started when it is sent.
-		timer     *clock.Timer
+		sent      bool
+		sentAt    time.Duration // clock.Mono when the entry was handed to Raft
+		timer     *clock.Timer  // commit timeout; started when the proposal is sent
 		claimedAt time.Duration // clock.Mono when the FSM started applying the entry
 		queued    int           // number of queued batches when the FSM claimed the proposal
 		evicts    bool          // the entry evicts keys

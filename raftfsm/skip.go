@@ -34,8 +34,7 @@ func (noGuard) Executing(int) {}
 func (noGuard) Executed() {}
 
 // unitSkipped is a flag in the unit kind that marks a request as not to be executed. The flag never
-// appears in Raft's log. MarkSkipped sets it in the copy of the entry that goes to the FSM or to a
-// backup.
+// appears in Raft's log. MarkSkipped sets it in the copy that goes to the FSM or to a backup.
 const unitSkipped = 0x80
 
 // MarkSkipped returns a copy of the entry in which the given units are marked as skipped, so that

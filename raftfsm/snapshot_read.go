@@ -15,8 +15,7 @@ import (
 )
 
 // blockReader reads a snapshot's blocks and returns only data with a valid checksum. It never
-// allocates more than one block beyond what it has read, regardless of the lengths declared in the
-// input.
+// allocates more than one block beyond what it has read, whatever lengths the input declares.
 type blockReader struct {
 	r       io.Reader
 	kind    byte   // kind of the current block

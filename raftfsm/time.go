@@ -42,9 +42,8 @@ func (f *FSM) Time() int64 {
 func (f *FSM) ClusterClock() time.Duration { return time.Duration(f.time.offset.Load()) }
 
 // ClockReadiness reports whether this node has enough information to choose a timestamp for an
-// establishing entry, and whether it has all the information that could improve the choice. Waiting
-// briefly for more wall clocks is worthwhile, because a wrong timestamp forces cluster time to step
-// later.
+// establishing entry, and whether it has all the information that could improve the choice. It pays
+// to wait briefly for more clocks, because a wrong timestamp forces cluster time to step later.
 func (f *FSM) ClockReadiness() (all, enough bool) { return f.time.readiness(f.clocks()) }
 
 // Steering is a comparison of cluster time with the voters' wall clocks.

@@ -23,8 +23,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ErrCorrupt means that stored data failed verification. See "Damaged data" in docs/runbook.md.
 var ErrCorrupt = errors.New("corrupt data")
 
-// encodeHeader encodes the entry's index, term and type, which the checksum covers along with the
-// data.
+// encodeHeader encodes the entry's index, term and type, which the checksum also covers.
 func encodeHeader(e *raft.Log) (head [17]byte) {
 	binary.BigEndian.PutUint64(head[:], e.Index)
 	binary.BigEndian.PutUint64(head[8:], e.Term)
@@ -50,8 +49,7 @@ func Check(e *raft.Log, index uint64) error {
 	return nil
 }
 
-// checkSigned verifies an entry's checksum, if it has one. A leader's new entries do not have one
-// yet.
+// checkSigned verifies an entry's checksum, if it has one. A leader's new entries are unsigned.
 func checkSigned(e *raft.Log) error {
 	if len(e.Extensions) == 0 {
 		return nil

@@ -25,7 +25,7 @@ func (l *Log) hide(last uint64) error {
 	return l.Trim()
 }
 
-// Hide makes the entries up to the given index invisible to Raft. It must be called before Raft
+// Hide hides the entries up to the given index from Raft. It must be called before Raft
 // starts.
 func (l *Log) Hide(last uint64) { l.hidden.Store(last) }
 

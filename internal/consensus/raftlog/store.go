@@ -92,8 +92,7 @@ func (s *walStore) StoreLogs(entries []*raft.Log) error {
 	return s.cause(s.WAL.StoreLogs(s.segments.entries.stage(entries)))
 }
 
-// cause replaces ErrSealed with the underlying error if an earlier attempt to create the next
-// segment failed.
+// cause replaces ErrSealed with the underlying error if creating the next segment had failed.
 func (s *walStore) cause(err error) error {
 	if first := s.segments.failed.err.Load(); errors.Is(err, wal.ErrSealed) && first != nil {
 		return fmt.Errorf("create next WAL segment: %w", *first)

@@ -88,9 +88,8 @@ func isTorn(data []byte, from, to int) bool {
 	return false
 }
 
-// hasLaterCommit reports whether a complete write follows the one at the given offset, which proves
-// that the earlier write completed too. User data can resemble commit frames, so the scan is
-// limited.
+// hasLaterCommit reports whether a complete write follows the one at the given offset, proving that
+// the earlier one completed too. User data can resemble commit frames, so the scan is limited.
 func hasLaterCommit(data []byte, from int) bool {
 	for at, left := from, 1<<30; at+frameAlign <= len(data) && left > 0; at += frameAlign {
 		if data[at] != segment.FrameCommit {

@@ -21,9 +21,8 @@ const maxPendingBytes = 4 << 20
 type writeBehind struct {
 	first atomic.Uint64 // lowest pending index; 0 if none
 
-	mu sync.Mutex
-	// Broadcast when the first field changes or a write fails; set up by enqueue.
-	moved   sync.Cond
+	mu      sync.Mutex
+	moved   sync.Cond   // signaled on progress or failure; initialized by enqueue
 	waiting []*raft.Log // next entries to write, in order
 	bytes   int64       // command bytes queued or being written
 	last    uint64      // highest index ever enqueued

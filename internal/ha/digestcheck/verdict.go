@@ -6,10 +6,9 @@ import (
 )
 
 type digests struct {
-	index   uint64
-	running uint64 // maintained incrementally on every change
-	// Recomputed from the data; differs from the running digest if memory is corrupt.
-	computed uint64
+	index    uint64
+	running  uint64 // maintained incrementally on every change
+	computed uint64 // recomputed from the data; differs if memory is corrupt
 }
 
 // verdict is the result of comparing several nodes' digests at one index.
@@ -22,8 +21,7 @@ type verdict struct {
 	outvoted bool
 }
 
-// judge compares this node's computed digest with its peers' digests. This node need not be a
-// voter.
+// judge compares this node's computed digest with those of its peers. It works on non-voters too.
 func judge(self string, own digests, others map[string]digests, voters []string) verdict {
 	var v verdict
 	votes := map[uint64]int{}

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// Frame kinds. Request kinds are uppercase letters. Each request gets one response with the same
+// Frame kinds. Requests use uppercase letters. Each request gets one response with the same
 // ID.
 const (
 	reqUnits    = 'U' // execute commands and transactions

@@ -32,8 +32,7 @@ const (
 // Follower along the way.
 type Step uint8
 
-// Handover steps. Every step except NoHandover runs a job whose outcome is reported by a Done
-// event.
+// Handover steps. Every step except NoHandover runs a job that reports back with a Done event.
 const (
 	NoHandover Step = iota
 	Preparing       // wait until the successor has caught up and responds; clients are not affected

@@ -92,8 +92,7 @@ func standbyClockAhead(c *Cluster) string {
 	return fmt.Sprintf("This standby's clock is %s of the primary at %s, so sessions would expire early after a promotion. Correct the clocks of both clusters.", formatSkew(c.Standby.Ahead), c.Standby.Other)
 }
 
-// healthyAdvice describes a healthy cluster. For a read-only cluster, the text starts with that
-// fact.
+// healthyAdvice describes a healthy cluster. If it is read-only, the text says so first.
 func (c *Cluster) healthyAdvice() string {
 	text := "Healthy: "
 	if c.Standby != nil {

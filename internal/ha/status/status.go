@@ -72,15 +72,13 @@ type Health struct {
 
 	// Restorable is how far back the node's files allow point-in-time recovery; nil if unknown.
 	Restorable *int64 `json:"restorable-ms"`
-	// Backup is the last backup's age in ms. It is nil unless the node is the master and backups
-	// are enabled.
+	// Backup is the last backup's age in ms. Only a master with backups enabled sets it.
 	Backup *int64 `json:"backup-age-ms"`
 	// Gap is the most recent gap in the backups; nil unless the node is the master and a gap ended
 	// within the last day.
 	Gap *Gap `json:"backup-gap"`
 
-	// One of the Refuses* constants, or "" if all writes are accepted.
-	Refuses string `json:"refuses"`
+	Refuses string `json:"refuses"` // a Refuses* constant, or "" if all writes are accepted
 	Blocked bool   `json:"blocked"` // log entries do not reach a quorum, although heartbeats do
 	Differs bool   `json:"differs"` // a digest mismatch was detected
 	// Paused is the ID of a request that crashed the node twice. The node has stopped applying the
@@ -106,10 +104,9 @@ const (
 
 // Values of Health.Refuses: which writes the master rejects, and why.
 const (
-	RefusesData   = "data: disk"   // writes that add data, because disk space is low
-	RefusesWrites = "writes: disk" // all writes, because the disk is full
-	// Writes that add data, because memory use is close to memory-limit.
-	RefusesMemory = "data: memory"
+	RefusesData   = "data: disk"      // writes that add data, because disk space is low
+	RefusesWrites = "writes: disk"    // all writes, because the disk is full
+	RefusesMemory = "data: memory"    // writes that add data, because memory is low
 	RefusesKeys   = "data: maxmemory" // writes that add data, because maxmemory is reached
 )
 

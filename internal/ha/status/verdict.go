@@ -245,8 +245,7 @@ func paused(c *Cluster) string {
 	return fmt.Sprintf("Request %s has crashed %s twice. %s", request, strings.Join(ids, ", "), remedy)
 }
 
-// pausedBefore returns the ID of the request that caused a node to pause, or "" if no node is
-// paused.
+// pausedBefore returns the ID of the request that made a node pause, or "" if none is paused.
 func (c *Cluster) pausedBefore() string {
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Health.Paused != "" }); i >= 0 {
 		return c.Nodes[i].Health.Paused
