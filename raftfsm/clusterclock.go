@@ -89,8 +89,7 @@ func (s *clusterClock) applied(timestamp int64) {
 	s.notBeforeLocked(timestamp, s.clock.Boot())
 }
 
-// notBeforeLocked advances the estimate to at least timestamp, as of the given clock.Boot
-// time.
+// notBeforeLocked advances the estimate to at least timestamp, as of the given clock.Boot time.
 func (s *clusterClock) notBeforeLocked(timestamp int64, boot time.Duration) {
 	if s.leading.Load() {
 		return // this node assigned the timestamp and may have steered its estimate since

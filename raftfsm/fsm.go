@@ -448,8 +448,7 @@ func (f *FSM) ViewFrozen(fn func(view *store.Frozen)) {
 // Freeze returns a frozen view of the current state, which the caller must release. On a replica
 // the view uses the current cluster time, like View, so it never lists a key that a read has
 // reported as expired. On the master it uses the last applied timestamp, because no future master
-// can use an earlier time. Keys that expired since then stay listed until their removal
-// commits.
+// can use an earlier time. Keys that expired since then stay listed until their removal commits.
 func (f *FSM) Freeze() *store.Frozen {
 	view := f.cfg.Store.Freeze()
 	if f.time.leading.Load() {

@@ -25,8 +25,7 @@ func (l *Log) hide(last uint64) error {
 	return l.Trim()
 }
 
-// Hide hides the entries up to the given index from Raft. It must be called before Raft
-// starts.
+// Hide hides the entries up to the given index from Raft. It must be called before Raft starts.
 func (l *Log) Hide(last uint64) { l.hidden.Store(last) }
 
 // Trim removes the hidden entries before Config.Oldest. It may be called at any time.

@@ -8,8 +8,7 @@ import (
 	"slices"
 )
 
-// Frame kinds. Requests use uppercase letters. Each request gets one response with the same
-// ID.
+// Frame kinds. Requests use uppercase letters. Each request gets one response with the same ID.
 const (
 	reqUnits    = 'U' // execute commands and transactions
 	reqIndex    = 'I' // get the read index for a linearizable read

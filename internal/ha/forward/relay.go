@@ -299,8 +299,7 @@ func (r *Relay) CallMaster(ctx context.Context, local func(ctx context.Context, 
 	}
 }
 
-// retry calls an idempotent function until it succeeds or masterTimeout
-// elapses.
+// retry calls an idempotent function until it succeeds or masterTimeout elapses.
 func (r *Relay) retry(ctx context.Context, try func(ctx context.Context) error) error {
 	ctx, cancel := r.cfg.Timeouts.WithTimeout(ctx, masterTimeout)
 	defer cancel()
