@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast"
 )
 
-// This example runs a single node that opens no ports and serves only its own process.
+// This example runs a single node that opens no ports and serves only in-process clients.
 func ExampleOpen() {
 	dir, err := os.MkdirTemp("", "example")
 	if err != nil {

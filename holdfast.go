@@ -30,11 +30,11 @@ type Options struct {
 	// elements that contain a newline. Environment variables are not read.
 	Directives []string
 
-	// Data, Sentinel and Metrics select where clients connect. They do not affect the TLS ports and
+	// Data, Sentinel and Metrics select where clients connect. They do not affect the TLS ports or
 	// the Unix socket, which always follow the directives.
 	Data, Sentinel, Metrics Endpoint
-	// Raft, if not nil, replaces raft-port for connections from other nodes. The address must match
-	// this node's entry in peers, or raft-announce.
+	// Raft, if not nil, is used instead of raft-port for connections from other nodes. The address
+	// must match this node's entry in the "peers" directive, or "raft-announce".
 	Raft []net.Listener
 
 	// Logger receives the node's log. If it is nil, nothing is logged. The logfile and loglevel
@@ -140,7 +140,7 @@ func (n *Node) SentinelAddr() net.Addr { return n.instance.SentinelAddr() }
 func (n *Node) MetricsAddr() net.Addr { return n.instance.MetricsAddr() }
 
 // RaftAddr returns the first address of the Raft port, or nil if the port is not open. A
-// single-node cluster opens the port if it has a secret with which other nodes can join.
+// single-node cluster opens the port only if it has a secret that other nodes can use to join.
 func (n *Node) RaftAddr() net.Addr { return n.instance.RaftAddr() }
 
 // A RestartError reports that a node has stopped because REPLICAOF told it to join another cluster.

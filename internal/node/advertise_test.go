@@ -53,7 +53,7 @@ func TestAdvertisedAddressesChangeAtRunTime(t *testing.T) {
 	})
 }
 
-// SENTINEL SET changes the options for a single master name on this node, and publishes an event.
+// SENTINEL SET changes the options for a single master name on this node and publishes an event.
 func TestSentinelSet(t *testing.T) {
 	t.Parallel()
 	m := single(t, "master-name", "a b")

@@ -52,7 +52,6 @@ func (m *member) exportStrings(p pitr.Target) (map[string]string, error) {
 	return testkit.ParseSetCommands(out.Bytes()), nil
 }
 
-// listBackups opens a backup target and lists its backups.
 func listBackups(tb testing.TB, target string) (backup.Store, []backup.Backup) {
 	tb.Helper()
 	s, err := backup.Open(target)

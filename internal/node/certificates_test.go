@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/authority"
 )
 
-// securePorts returns directives that enable TLS on all client ports, which are numbered from
-// first.
+// securePorts returns directives that enable TLS on all client ports. The ports are numbered
+// consecutively from the given one.
 func securePorts(first int, certs string) []string {
 	return append(
 		authority.Directives(certs),
@@ -46,15 +46,14 @@ func mustDialTLS(t *testing.T, addr net.Addr, cfg *tls.Config) *testkit.Client {
 	return c
 }
 
-// withoutCertificate returns a copy of cfg with no client certificate.
 func withoutCertificate(cfg *tls.Config) *tls.Config {
 	cfg = cfg.Clone()
 	cfg.Certificates = nil
 	return cfg
 }
 
-// A node can serve all clients over TLS only, and advertises its TLS ports. By default, clients
-// need a certificate but load balancer probes do not.
+// A node can run with only TLS ports, which it then advertises. By default, clients need a
+// certificate but load balancer probes do not.
 func TestAllPortsWithTLS(t *testing.T) {
 	t.Parallel()
 	ca, dir := authority.New(t), t.TempDir()

@@ -17,10 +17,11 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Check returns an error if the current user could not start a node with configuration c on this
-// machine, along with the warnings that the node would log. It validates c as Open does, but
-// changes nothing. Because the server being replaced is usually still running, it is not an error
-// if a port or the data directory is in use, and Check does not read the log or the snapshots.
+// Check reports whether the current user could start a node with configuration c on this machine.
+// It returns the warnings that the node would log and any errors that would stop it. It validates c
+// as Open does but changes nothing. The server being replaced is usually still running, so Check
+// tolerates ports and a data directory that are in use, and it reads neither the log nor the
+// snapshots.
 func Check(ctx context.Context, c *config.Config) (warnings []string, err error) {
 	_, usersErr := users.Read(c)
 	_, backups := pitr.NewWriter(c)

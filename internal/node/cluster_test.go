@@ -19,7 +19,8 @@ type writer struct {
 	count atomic.Int64 // number of acknowledged writes
 }
 
-// write sets increasing values until stop is closed. It rediscovers the master after a disconnect.
+// write sets increasing values until the stop channel is closed. It rediscovers the master after a
+// disconnect.
 func (w *writer) write(all []*member, stop <-chan struct{}) {
 	var sentinels []string
 	for _, m := range all {
@@ -169,7 +170,8 @@ func TestLostQuorum(t *testing.T) {
 }
 
 // testLostQuorum stops all nodes except one with the given role. Timing-dependent failures are
-// reported to t, which may be retried. All other failures are reported to always.
+// reported to t and cause a retry. All other failures are reported to the first argument and always
+// fail the test.
 func testLostQuorum(always, t testing.TB, role string, times []string) {
 	t.Helper()
 	all := trio(t, nil, times...)

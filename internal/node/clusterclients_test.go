@@ -89,7 +89,7 @@ func TestRedisClusterConfigStartsNode(t *testing.T) {
 	}
 }
 
-// TLS clients receive the TLS port, and other clients the plain one.
+// TLS clients are given the TLS port, and other clients are given the plaintext port.
 func TestClusterPortWithTLS(t *testing.T) {
 	t.Parallel()
 	ca, dir, first := authority.New(t), t.TempDir(), testkit.Ports(t)

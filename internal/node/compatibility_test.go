@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// reasons explains why some Redis commands are not supported. The which field lists command names,
+// reasons explains why some Redis commands are not supported. The first field lists command names,
 // or group names prefixed with @.
 var reasons = []struct{ which, why string }{
 	{"@stream", "Streams are not supported. Use lists as queues. BullMQ needs streams, so it does not work yet."},
@@ -111,7 +111,7 @@ scripts and random commands that cover all types, options and invalid arguments.
 func writeCommands(t *testing.T, b *bytes.Buffer) {
 	t.Helper()
 	table, used := tables(t)["data"], map[string]bool{}
-	// Served is keyed by group, missing by reason.
+	// Supported commands are keyed by group, and unsupported ones by reason.
 	served, missing := map[string][]string{}, map[string][]string{}
 	for _, c := range redisCommands(t) {
 		if container, _, sub := strings.Cut(c.name, "|"); sub && table.ByName(container) == nil {
@@ -269,7 +269,7 @@ documents that. BullMQ needs streams, so it does not work yet.
 	writeTested(b, sessions.Queues, "| queue ")
 }
 
-// writeTested writes one row per library, each prefixed with first.
+// writeTested writes one row per library. Each row starts with the given prefix.
 func writeTested(b *bytes.Buffer, libraries []sessions.Library, first string) {
 	for _, l := range libraries {
 		finds := "Sentinel"

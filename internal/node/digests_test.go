@@ -24,7 +24,6 @@ func corruptState(m *member) {
 	})
 }
 
-// writeSome commits n entries.
 func writeSome(t testing.TB, master *member, n int) {
 	t.Helper()
 	c := master.dial()
@@ -34,7 +33,6 @@ func writeSome(t testing.TB, master *member, n int) {
 	}
 }
 
-// digests returns the node's RAFT DIGEST status.
 func (m *member) digests() adminapi.DigestStatus { return m.node.digests.Digests() }
 
 // P6: when the digests match, every node reports agreement and none raises an alarm.

@@ -21,7 +21,7 @@ import (
 const defaultNodeID = "n1"
 
 // maxHostInID is the maximum length of the host name in a generated ID. Longer names are truncated
-// at the front, because the pod names of a StatefulSet differ only at the end.
+// at the front because a StatefulSet's pod names differ only at the end.
 const maxHostInID = 40
 
 // nodeID returns the configured or stored node ID, or generates one from the host name and the run
@@ -37,18 +37,18 @@ func nodeID(c *config.Config) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	host, _ := os.Hostname() // generateID falls back to "node" without a host name
+	host, _ := os.Hostname() // on failure, generateID uses "node" as the host name
 	return generateID(host, run), nil
 }
 
-var errRedisClusterFiles = errors.New("cluster-enabled is set, but no peers are configured. " +
+var errRedisClusterFiles = errors.New(`"cluster-enabled" is set, but no peers are configured. ` +
 	"Holdfast does not read nodes.conf, so each node of a Redis Cluster would start a " +
-	"separate writable cluster. Holdfast keeps all slots in one shard. Set peers and node-id on " +
-	"every node, or set node-id on the first node and replicaof on the others. A single node needs " +
-	"only node-id. Then import the data of each old primary with \"holdfast import --from-file\"")
+	`separate writable cluster. Holdfast keeps all slots in one shard. Set "peers" and "node-id" on ` +
+	`every node, or set "node-id" on the first node and "replicaof" on the others. A single node needs ` +
+	`only "node-id". Then import each old primary's data with "holdfast import --from-file"`)
 
 // fixedNodeID returns the ID determined by the directives or the data directory, or "" if the node
-// must generate one. It changes nothing.
+// must generate one. It has no side effects.
 func fixedNodeID(c *config.Config) (string, error) {
 	switch id := cmp.Or(c.NodeID, datadir.StoredID(c.Dir)); {
 	case id != "" || len(c.Join) > 0 || c.ReplicaOf != "" || needsPeerToBootstrap(c):
@@ -72,8 +72,8 @@ func generateID(host, run string) string {
 
 // needsPeerToBootstrap reports whether an empty node must wait for a peer before it bootstraps a
 // cluster. That is the case if sentinel.conf monitors a non-local address with a quorum of at least
-// two. This node may then be the original master after a disk loss, and the others may still have
-// the data.
+// two. This node could then be the original master restarting after a disk loss, and the other
+// nodes may still have the data.
 func needsPeerToBootstrap(c *config.Config) bool {
 	host, _, err := net.SplitHostPort(c.Monitor.Addr)
 	return err == nil && len(c.Peers) == 0 && len(c.Join) == 0 && c.ReplicaOf == "" && c.Monitor.Quorum >= 2 && !registry.IsLocalHost(host)
@@ -130,7 +130,6 @@ func importCommand(c *config.Config, file string) string {
 	return "holdfast import --from-file " + path + serverFlags(c)
 }
 
-// followCommand returns the command line that starts a live import from a Redis server.
 func followCommand(c *config.Config, redis string) string {
 	return "holdfast import start --from " + redis + serverFlags(c)
 }

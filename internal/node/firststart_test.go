@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A node without node-id generates an ID and keeps it across configuration changes. Only a
+// If node-id is not set, a node generates an ID and keeps it across configuration changes. Only a
 // standalone node defaults to n1.
 func TestGeneratedNodeIDIsPersistent(t *testing.T) {
 	id := func(c config.Config) string {

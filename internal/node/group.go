@@ -26,8 +26,7 @@ func newGroup(ctx context.Context, onExit func()) *group {
 	return g
 }
 
-// start calls run in a new goroutine. If run returns an error, it is recorded with name as a
-// prefix.
+// start calls run in a new goroutine and records any error, prefixed with name.
 func (g *group) start(name string, run func(ctx context.Context) error) {
 	g.wg.Go(func() {
 		if err := run(g.ctx); err != nil {

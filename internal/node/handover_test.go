@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// P8: a master hands over before it shuts down, and logs the handover. By the time it has stopped,
+// P8: a master hands over before it shuts down and logs the handover. By the time it has stopped,
 // another node is already master.
 func TestStoppingMasterHandsOver(t *testing.T) {
 	t.Parallel()
@@ -89,9 +89,9 @@ func TestFailoverToSpecificNode(t *testing.T) {
 	})
 }
 
-// P8: no Sentinel port directs a client that a handover has disconnected back to the old master,
-// even if the old master is still serving other clients. The client's query blocks until the new
-// master can be reported.
+// P8: after a handover disconnects a client, no Sentinel port directs that client back to the old
+// master, even if the old master is still serving other clients. The client's query blocks until
+// the new master can be reported.
 func TestDisconnectedClientsAreNotSentToOldMaster(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
@@ -158,7 +158,7 @@ func TestHeldQueriesAreReleased(t *testing.T) {
 	})
 }
 
-// A single node cannot hand over, and shuts down without delay.
+// A single node cannot hand over, so it shuts down without delay.
 func TestSingleNodeCannotHandOver(t *testing.T) {
 	testkit.Retry(t, 3, func(t testing.TB) {
 		m := single(t)
@@ -288,9 +288,9 @@ func TestOneHandoverAtATime(t *testing.T) {
 	})
 }
 
-// RAFT TRANSFER hands over to the named voter, or to any voter, and replies once that node is
-// master. Invalid requests are rejected with a reason, which on a replica includes the master's
-// address.
+// RAFT TRANSFER hands over to the named voter, or to any voter if none is named, and replies once
+// that node is master. Invalid requests are rejected with a reason. A replica's error includes the
+// master's address.
 func TestRaftTransfer(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {

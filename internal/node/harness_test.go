@@ -41,8 +41,8 @@ type member struct {
 	ended chan error // receives the result of serve
 }
 
-// conf returns the configuration of the node with the given ID. The node uses four consecutive
-// ports, starting at first. directives holds name-value pairs.
+// conf returns the configuration for the node with the given ID. The node uses four consecutive
+// ports, starting at the given one. The directives are name-value pairs.
 func conf(tb testing.TB, id string, first int, directives ...string) *config.Config {
 	tb.Helper()
 	return confWith(tb, "", id, first, directives...)
@@ -77,7 +77,8 @@ func single(tb testing.TB, directives ...string) *member {
 	return m
 }
 
-// trio starts a three-node cluster. own maps node IDs to additional directives for those nodes.
+// trio starts a three-node cluster. The map holds additional directives for individual nodes, by
+// node ID.
 func trio(tb testing.TB, own map[string][]string, directives ...string) []*member {
 	tb.Helper()
 	const size, ports = 3, 4
@@ -100,7 +101,8 @@ func trio(tb testing.TB, own map[string][]string, directives ...string) []*membe
 
 // withStableMaster runs a test that expects no unplanned elections. If the machine stalls for
 // longer than an election timeout, the nodes elect a new master, so a failed test is retried with a
-// longer timeout. The test must pass times, which holds the election-timeout directive, to trio.
+// longer timeout. The test receives the election-timeout directive as an argument and must pass it
+// to trio.
 func withStableMaster(t *testing.T, test func(t testing.TB, times []string)) {
 	t.Helper()
 	elections := []string{"250ms", "1s", "2s", "2s"}
@@ -186,7 +188,6 @@ func (m *member) wait(limit time.Duration) error {
 func (m *member) data() string     { return testkit.Loopback(m.cfg.Port) }
 func (m *member) sentinel() string { return testkit.Loopback(m.cfg.SentinelPort) }
 
-// dial connects to the data port.
 func (m *member) dial() *testkit.Client {
 	m.tb.Helper()
 	return testkit.MustDial(m.tb, m.data())
@@ -216,7 +217,6 @@ func masterOf(sentinel string) (addr string, err error) {
 	return "", errors.Join(err, fmt.Errorf("got %v, want an address", r))
 }
 
-// info returns the fields of INFO.
 func (m *member) info() map[string]string {
 	m.tb.Helper()
 	var r testkit.Reply
@@ -253,7 +253,7 @@ func waitMaster(tb testing.TB, all ...*member) *member {
 	return master
 }
 
-// checkSentinels returns an error if any Sentinel port does not report master.
+// checkSentinels returns an error unless every Sentinel port reports the given master.
 func checkSentinels(master *member, all []*member) error {
 	for _, m := range all {
 		if addr, err := testkit.QuerySentinel(m.sentinel()); err != nil || addr != master.data() {
@@ -281,7 +281,6 @@ func waitHealthy(tb testing.TB, all []*member) *member {
 	return master
 }
 
-// others returns all members except the given one.
 func others(all []*member, but *member) []*member {
 	var rest []*member
 	for _, m := range all {

@@ -25,7 +25,6 @@ func (n *Node) importSource(addr string) *psyncclient.Server {
 	}
 }
 
-// importerHost implements importer.Cluster and importer.Log.
 type importerHost struct{ n *Node }
 
 func (h importerHost) IsMaster() bool                      { return h.n.roles.Role().Master }

@@ -23,11 +23,11 @@ type Config struct {
 	// Directives are the node's settings, or nil for config.Default. Open makes a shallow copy, so
 	// the slices and pointers in it must not be modified afterward.
 	Directives *config.Config
-	// Data, Sentinel and Metrics select where clients connect. They do not affect the TLS ports and
+	// Data, Sentinel and Metrics select where clients connect. They do not affect the TLS ports or
 	// the Unix socket, which always follow the directives.
 	Data, Sentinel, Metrics Endpoint
-	// Raft, if not nil, replaces raft-port. Open takes ownership of the listeners. Their address
-	// must match peers or raft-announce.
+	// Raft, if not nil, is used instead of raft-port. Open takes ownership of the listeners. Their
+	// address must match the "peers" or "raft-announce" directive.
 	Raft []net.Listener
 	// Log may be nil to disable logging.
 	Log *slog.Logger
@@ -76,7 +76,7 @@ type Instance struct {
 	node *Node
 	stop context.CancelFunc
 	done chan struct{} // closed when the node has stopped
-	// Why the node stopped, or nil after Close or SHUTDOWN; set before done is closed.
+	// err is why the node stopped, or nil after Close or SHUTDOWN. It is set before done is closed.
 	err error
 }
 
@@ -149,11 +149,12 @@ func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.statu
 func (i *Instance) HasQuorum() bool { return i.node.raft.View().Quorum }
 
 // Alive returns nil if the node has refreshed its role within the given time and its store is not
-// deadlocked. A long script may hold the store's lock. Alive does not require a master.
+// deadlocked. A long script that holds the store's lock does not count as a deadlock. Alive does
+// not require a master.
 func (i *Instance) Alive(within time.Duration) error { return i.node.status.Alive(within) }
 
-// Dial opens an in-process connection to the data port, which counts as a local client. It returns
-// net.ErrClosed after Close.
+// Dial opens an in-process connection to the data port. The connection counts as a local client.
+// Dial returns net.ErrClosed after Close.
 func (i *Instance) Dial(ctx context.Context) (net.Conn, error) {
 	return i.node.sockets.inProcess.Dial(ctx)
 }
@@ -161,7 +162,7 @@ func (i *Instance) Dial(ctx context.Context) (net.Conn, error) {
 // Handler returns the HTTP handler of the metrics port.
 func (i *Instance) Handler() http.Handler { return adminhttp.Handler(i.node.httpConfig()) }
 
-// Importer returns the node's importer, for the tests of that package.
+// Importer returns the node's importer. It exists for the importer package's tests.
 func (i *Instance) Importer() *importer.Importer { return i.node.importer }
 
 // DataAddr returns the first address of the data port, falling back to tls-port. It returns nil if

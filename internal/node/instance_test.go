@@ -50,7 +50,6 @@ func openReady(t *testing.T, cfg Config) *Instance {
 	return i
 }
 
-// listenTCP returns a listener to pass to Open.
 func listenTCP(t testing.TB, addr string) net.Listener {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", addr)

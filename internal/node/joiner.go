@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// joiner implements REPLICAOF, and tells other nodes how to join this node's cluster.
+// joiner implements REPLICAOF and tells other nodes how to join this node's cluster.
 type joiner struct{ n *Node }
 
 var _ respserver.Joiner = joiner{}
@@ -81,9 +81,9 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 }
 
 // followAsMember handles REPLICAOF on a member of a multi-node cluster. Such a node never leaves
-// its cluster, so a target in another cluster results in the rejection error. An empty target may
-// be a wiped member that a Kubernetes operator has just promoted. It is invited into this cluster
-// before it can bootstrap a new one.
+// its cluster, so a target in another cluster is refused with the given error. An empty target may
+// be a wiped member that a Kubernetes operator has just promoted, so it is invited into this
+// cluster before it can bootstrap a new one.
 func (j joiner) followAsMember(ctx context.Context, f *join.Finder, rejection error) (bool, error) {
 	target, err := f.Find(ctx)
 	v := j.n.raft.View()
@@ -106,8 +106,9 @@ func (j joiner) followAsMember(ctx context.Context, f *join.Finder, rejection er
 	return false, rejection
 }
 
-// retarget changes the replicaof directive if the node was started with it and has no cluster yet.
-// It reports whether it made the change. An empty target makes the node bootstrap a cluster.
+// retarget changes the replicaof directive if the node was started with that directive and has no
+// cluster yet. It reports whether it made the change. An empty target makes the node bootstrap a
+// cluster.
 func (n *Node) retarget(target string) bool {
 	if n.replicaOf == "" || n.raft.View().Cluster != "" {
 		return false
@@ -118,7 +119,7 @@ func (n *Node) retarget(target string) bool {
 	return true
 }
 
-// findCluster implements cluster.Config.Discover with the current value of replicaof.
+// findCluster implements cluster.Config.Discover using the current replicaof directive.
 func (n *Node) findCluster(ctx context.Context) (cluster.JoinTarget, error) {
 	c := n.settings.Config()
 	if c.ReplicaOf == "" {
@@ -145,16 +146,17 @@ func (j joiner) Lead() error {
 	case v.Cluster == "":
 		return errors.New("this node has not joined a cluster yet; RAFT STATUS shows what it is waiting for")
 	case v.Leader == "" && n.operatorManaged():
-		// If this failed, the Kubernetes operator would promote the next pod, which may have been
-		// wiped. Replying OK makes it point the other pods at this one, which has the data.
+		// If this command failed, the Kubernetes operator would promote the next pod, which may
+		// have been wiped. Replying OK makes the operator point the other pods at this one, which
+		// has the data.
 		n.log.Warn("REPLICAOF NO ONE cannot promote a member: the master must be elected by a quorum")
 		return nil
 	}
 	return errors.New("this node remains a replica. Use FAILOVER on the master to promote it, or RAFT REMOVE to remove it from the cluster")
 }
 
-// directives returns a copy of the current configuration, with node-id only if it was set
-// explicitly.
+// directives returns a copy of the current configuration, omitting node-id unless it was
+// configured.
 func (n *Node) directives() *config.Config {
 	c := *n.settings.Config()
 	c.NodeID = n.configuredID
@@ -166,7 +168,7 @@ func (n *Node) checkLeave() error {
 	v := n.raft.View()
 	if others := len(v.Members) - 1; others > 0 {
 		return fmt.Errorf("this node belongs to a cluster with %d other nodes, so nothing was changed. To move it, run RAFT REMOVE on the master "+
-			"and restart it with an empty data directory and replicaof", others)
+			`and restart this node with an empty data directory and the "replicaof" directive`, others)
 	}
 	if v.Cluster != "" && !v.Ready && !n.raft.Bootstrapping() {
 		return errors.New("this node is still loading its data, so nothing was changed. Retry when RAFT STATUS shows that it is ready")

@@ -87,8 +87,8 @@ func partial(replies, depth int) string {
 	return itoa(replies) + " of " + itoa(depth) + " replies"
 }
 
-// A master that steps down without a new term, for example because its disk stalls, disconnects its
-// clients and serves again once it has committed an entry.
+// If a master steps down without a term change, for example because its disk stalls, it disconnects
+// its clients. It resumes serving once it has committed an entry.
 func TestMasterReturnsInTheSameTerm(t *testing.T) {
 	t.Parallel()
 	m := single(t)

@@ -36,28 +36,27 @@ const (
 // Disabled returns an Endpoint that does not listen.
 func Disabled() Endpoint { return Endpoint{mode: disabled} }
 
-// AnyPort returns an Endpoint on a kernel-chosen port, the same on all bind addresses.
+// AnyPort returns an Endpoint that listens on the same kernel-chosen port on all bind addresses.
 func AnyPort() Endpoint { return Endpoint{mode: anyPort} }
 
-// Listeners returns an Endpoint that serves the given listeners, which Open closes even if it
-// fails. The first one determines the advertised address, unless the announce directives override
-// it.
+// Listeners returns an Endpoint that serves the given listeners. Open takes ownership of them even
+// if it fails. The first listener determines the advertised address, unless an announce directive
+// overrides it.
 func Listeners(listeners ...net.Listener) Endpoint {
 	return Endpoint{mode: supplied, listeners: listeners}
 }
 
-// sockets holds a node's client listeners.
 type sockets struct {
 	data, sentinel, metrics []net.Listener
 	// dataTLS and sentinelTLS serve TLS clients. All elements are of type *listen.Secure.
 	dataTLS, sentinelTLS []net.Listener
 	// cluster and clusterTLS serve Redis Cluster clients.
 	cluster, clusterTLS []net.Listener
-	unix                net.Listener // nil without unixsocket
+	unix                net.Listener // nil unless the unixsocket directive is set
 	inProcess           *listen.InProcess
-	// Receives the local Sentinel connections that arrive while there is no quorum.
+	// outage receives the local Sentinel connections that arrive while there is no quorum.
 	outage   *listen.InProcess
-	supplied []net.Listener // supplied by the caller, for any port
+	supplied []net.Listener // all listeners that the caller passed to Open
 }
 
 func (s *sockets) all() []net.Listener {
@@ -71,8 +70,8 @@ func (s *sockets) all() []net.Listener {
 	return list
 }
 
-// clientPort describes a TCP port for clients. open points to the field of sockets that holds the
-// port's listeners.
+// clientPort describes a TCP port for clients. Its open field points to where the port's listeners
+// are stored.
 type clientPort struct {
 	name  string
 	addrs []config.BindAddress
@@ -102,13 +101,13 @@ func (n *Node) listen(cfg *Config) error {
 		var err error
 		*p.open, err = p.end.listen(p.addrs, p.port)
 		if p.open == &s.metrics && p.port == config.Default().MetricsPort && errors.Is(err, syscall.EADDRINUSE) {
-			// Former Redis hosts often run an exporter on this port, and their config files do not
-			// set metrics-port.
+			// Hosts that used to run Redis often have an exporter on this port, and their config
+			// files do not set metrics-port.
 			n.log.Warn("metrics are disabled because the default metrics port is in use; set metrics-port to another port", "err", err)
 			continue
 		}
 		if errors.Is(err, syscall.EADDRINUSE) {
-			err = fmt.Errorf("%w: stop the process that listens there, which may be Redis, Sentinel or another node", err)
+			err = fmt.Errorf("%w: stop the process that is using this port (possibly Redis, Sentinel or another node)", err)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
@@ -234,8 +233,9 @@ func (n *Node) metricsTLS() *adminhttp.TLS {
 type quorumListener struct {
 	net.Listener
 	quorum   func() bool
-	accepted func(conn net.Conn) // called for each connection to serve
-	// outage receives local connections while there is no quorum. If it is nil, they are closed.
+	accepted func(conn net.Conn) // called for each connection that will be served
+	// outage receives local connections while there is no quorum. If outage is nil, they are
+	// closed.
 	outage func(conn net.Conn)
 }
 

@@ -95,8 +95,8 @@ func TestWithoutAMasterNothingIsPublished(t *testing.T) {
 	})
 }
 
-// notify-keyspace-events is cluster-wide. It starts with the first master's value, and CONFIG SET
-// changes it permanently. Every node publishes each event.
+// notify-keyspace-events is cluster-wide. Its initial value comes from the first master, and CONFIG
+// SET changes it permanently. Every node publishes each event.
 func TestKeyspaceEventsAreClusterWide(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
@@ -142,7 +142,8 @@ func TestKeyspaceEventsAreClusterWide(t *testing.T) {
 	})
 }
 
-// Flag n publishes new keys, and flag m publishes key misses on the node that served the read.
+// The "n" flag publishes events for new keys. The "m" flag publishes key misses on the node that
+// served the read.
 func TestNewAndMissingKeysArePublished(t *testing.T) {
 	t.Parallel()
 	m := single(t, "notify-keyspace-events", "nmE$")

@@ -18,7 +18,6 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// httpGet requests a path from the metrics port.
 func (m *member) httpGet(path string) (status int, body string) {
 	m.tb.Helper()
 	ctx, cancel := context.WithTimeout(m.tb.Context(), 10*time.Second)

@@ -110,8 +110,9 @@ type Node struct {
 
 	supervisor string // name of the process supervisor, reported in INFO
 	memory     *limits.Memory
-	files      int          // number of file descriptors available for clients
-	clients    atomic.Int64 // current client limit of the data port, used to log only changes
+	files      int // number of file descriptors available for clients
+	// The data port's current client limit, kept so that only changes are logged.
+	clients atomic.Int64
 }
 
 // serve runs the node until ctx is canceled or a component fails, and then closes it. After
@@ -211,7 +212,6 @@ func (n *Node) build(cfg *Config) error {
 	return nil
 }
 
-// watchSettings propagates run-time configuration changes to the components.
 func (n *Node) watchSettings() {
 	n.settings.OnSubmit(n.submitSettings)
 	n.settings.OnChange(n.tuneServers)
@@ -251,7 +251,8 @@ func (n *Node) buildInMemory(c *config.Config) {
 	n.events = discovery.NewEvents(n.settings, n.members, n.hub, n.clock)
 }
 
-// close releases what build opened, and the caller's listeners. All components must have stopped.
+// close releases the caller's listeners and everything that build opened. All components must have
+// stopped.
 func (n *Node) close() error {
 	listen.Close(n.sockets.all())
 	if n.raft == nil {
@@ -269,7 +270,6 @@ func (n *Node) close() error {
 	return n.crashLoop.Close()
 }
 
-// commitTimeout returns how long the node waits for its own proposals to commit.
 func (n *Node) commitTimeout() time.Duration { return n.settings.Config().CommitTimeout() }
 
 // withTimeout is like context.WithTimeout, but the timeout is paused while a script runs on any

@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Rekey re-encrypts the files of a stopped node with the key in encryption-key-file, or decrypts
-// them if that directive is unset. oldKeyFile holds the current key, and is empty if the files are
-// unencrypted. The report is for the operator.
+// Rekey re-encrypts a stopped node's files with the key in encryption-key-file, or decrypts them if
+// that directive is unset. oldKeyFile is the path of the current key, or "" if the files are
+// unencrypted. Rekey returns a report for the operator.
 func Rekey(cfg *config.Config, log *slog.Logger, oldKeyFile string) (report string, err error) {
 	report, err = datadir.Rekey(&datadir.Options{Dir: cfg.Dir, EncryptionKeyFile: cfg.EncryptionKeyFile, Logger: log}, oldKeyFile)
 	if err != nil {
@@ -94,7 +94,6 @@ func offline(cfg *config.Config, log *slog.Logger) (pitr.Offline, error) {
 	return pitr.Offline{Config: cfg, Table: table, Log: log}, err
 }
 
-// stoppedOptions returns the data directory options for modifying the files of a stopped node.
 func stoppedOptions(cfg *config.Config, log *slog.Logger) (*datadir.Options, error) {
 	table, err := logTable()
 	if err != nil {

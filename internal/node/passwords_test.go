@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// P7, P8: each port has its own password, which does not work on the other port. Without the
-// password, a port rejects every command, even PING.
+// P7, P8: each port has its own password, which does not work on the other port. Until a client has
+// authenticated, the port rejects its commands, even PING.
 func TestPortsHaveTheirOwnPasswords(t *testing.T) {
 	t.Parallel()
 	m := single(t)

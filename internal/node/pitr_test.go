@@ -157,7 +157,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 }
 
 // P4: deletions (logouts) reach a standby without the name of the user who made them. A restore
-// from the standby's files still detects them, and does not undo them without the operator's
+// from the standby's files still detects them and does not undo them without the operator's
 // consent.
 func TestStandbyRestoreDetectsReplicatedDeletions(t *testing.T) {
 	t.Parallel()

@@ -89,9 +89,9 @@ func (n *Node) serveSettings(ctx context.Context, args []string) error {
 // callMaster executes a request on the master and returns a log index that covers its effect. It
 // retries only if the request was definitely not executed.
 //
-// A request on behalf of a client includes the user name, so that the master can check the current
-// permissions. Such a request is rejected while this node is loading, because the local users may
-// be stale.
+// A request on behalf of a client includes the user name so that the master can check the user's
+// current permissions. Such a request is rejected while this node is loading, because its copy of
+// the ACL users may be stale.
 func (n *Node) callMaster(ctx context.Context, args ...string) (index uint64, err error) {
 	if by, known := respserver.CallerFromContext(ctx); known {
 		if n.roles.Role().Loading {

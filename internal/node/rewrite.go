@@ -12,8 +12,8 @@ import (
 
 var errNoFile = errors.New("The server is running without a config file") //nolint:staticcheck // Redis's wording
 
-// Rewrite implements CONFIG REWRITE. Besides the changed directives it writes the users and the
-// cluster secret, which a node needs in order to rejoin after losing its disk.
+// Rewrite implements CONFIG REWRITE. In addition to the changed directives, it writes the ACL users
+// and the cluster secret, which a node needs to rejoin after losing its disk.
 func (c configCommand) Rewrite() error {
 	directives := c.Config()
 	if directives.File == "" {

@@ -36,8 +36,6 @@ func (n *Node) openDiscovery() {
 	n.cluster.Source = n.discovery
 }
 
-// openFailover builds the components that change the node's role, and subscribes the components
-// that react to it.
 func (n *Node) openFailover() {
 	timeouts := &n.scripts.Timeouts
 	n.controller = failover.NewController(failover.ControllerConfig{
@@ -80,8 +78,8 @@ func (n *Node) openMembership() {
 	})
 }
 
-// runRoles runs the failover controller. Once it stops, scripts on other nodes are no longer
-// tracked, so runRoles resumes the timeouts that they have paused.
+// runRoles runs the failover controller. Once the controller stops, scripts on other nodes are no
+// longer tracked, so runRoles resumes any timeouts that were paused for them.
 func (n *Node) runRoles(ctx context.Context) error {
 	defer n.scripts.SetRemote(false)
 	return n.controller.Run(ctx)

@@ -20,17 +20,18 @@ func (n *Node) followScriptLimits(old, now *config.Config) {
 		return
 	}
 	n.scripts.Unthrottle()
-	// The master accepted the limit, but may have more memory than this node.
+	// The master accepted the new limit, but it may have more memory than this node.
 	if err := n.memory.CheckScripts(now); err != nil {
-		n.log.Warn("a script can exhaust this node's memory", "err", err)
+		n.log.Warn("script-memory-limit is high enough for a script to exhaust this node's memory", "err", err)
 	}
 }
 
-// compileTimeout limits precompilation after a snapshot restore. The largest allowed set of scripts
-// takes a second or two, unless a library does a lot of work before registering its functions.
+// compileTimeout limits precompilation after a snapshot restore. Compiling the largest allowed set
+// of scripts takes a second or two, unless a library does a lot of work before registering its
+// functions.
 const compileTimeout = 10 * time.Second
 
-// precompileScripts compiles the scripts of each restored snapshot, so that clients do not have to
+// precompileScripts compiles the scripts in each restored snapshot so that clients do not have to
 // wait for the compiler.
 func (n *Node) precompileScripts(ctx context.Context) error {
 	for {

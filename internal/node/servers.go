@@ -28,7 +28,6 @@ func logTable() (*command.Table, error) {
 	return table, nil
 }
 
-// dataTable returns the command table of the data port and the Redis Cluster port.
 func dataTable(src clusterapi.Source, admin *adminapi.Config) (*command.Table, error) {
 	var table *command.Table
 	table, err := command.Join(
@@ -163,9 +162,9 @@ func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self res
 	}
 }
 
-// sentinelBudget limits the total memory of all Sentinel clients, in bytes. It applies separately
-// to requests, subscriptions and tracking, and a quarter of it applies to unread replies. The limit
-// is low because the port is often unauthenticated.
+// sentinelBudget limits the total memory used by all Sentinel clients, in bytes. Requests,
+// subscriptions and tracking may each use this much, and unread replies a quarter as much. The
+// limit is low because the port is often unauthenticated.
 const sentinelBudget = 32 << 20
 
 type dataSource struct {

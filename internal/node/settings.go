@@ -19,7 +19,6 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// configCommand implements the CONFIG subcommands.
 type configCommand struct {
 	*config.Settings
 	n *Node
@@ -27,7 +26,7 @@ type configCommand struct {
 
 var _ respserver.Settings = configCommand{}
 
-// Set changes the settings atomically. If leadership is lost or ctx is canceled while it changes
+// Set changes the settings atomically. If leadership is lost or ctx is canceled during a change to
 // replicated settings, the outcome is unknown.
 func (c configCommand) Set(ctx context.Context, list []config.Setting) error {
 	next, err := c.Preview(list)
@@ -97,8 +96,8 @@ func adoptSettings(settings *config.Settings, s store.Settings) {
 
 var errSettingOnReplica = errors.New("only the master can change a cluster-wide setting")
 
-// errPasswordNotAlone keeps CONFIG SET atomic, because the password and the other replicated
-// settings would be committed in separate log entries.
+// errPasswordNotAlone rejects a CONFIG SET that could not be atomic, because the password and the
+// other replicated settings are committed in separate log entries.
 var errPasswordNotAlone = errors.New("requirepass cannot be changed together with other cluster-wide settings")
 
 const requirePass = "requirepass"
@@ -153,7 +152,6 @@ func (n *Node) putSettings(ctx context.Context, list []config.Setting) error {
 	return forward.InDoubt(err)
 }
 
-// tuneServers applies the directives that can change at run time to the servers.
 func (n *Node) tuneServers(c *config.Config) {
 	data, sentinel := n.tunings(c)
 	n.data.Reconfigure(data)

@@ -9,7 +9,7 @@ import (
 )
 
 // A password changed on only one node would lock out all clients after the next failover. Every
-// node reports the mismatch until it is resolved, and logs it once without the password.
+// node reports the mismatch until it is resolved and logs it once, without revealing the password.
 func TestPasswordMismatchIsReported(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil)

@@ -152,7 +152,7 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 	}
 	c.Lease = cfg.ReadMode == config.ReadLease
 	c.Log.Retention, c.Log.Times = cfg.LogRetention, storedTimes{}
-	// The upper bound, since the cluster can change max-entry-bytes.
+	// Use the highest allowed value, because the cluster can change max-entry-bytes at run time.
 	c.Log.MaxEntryBytes = limits.MaxEntryBytes
 	c.Log.Check = raftfsm.CheckEntry
 	c.Log.DatasetBytes = n.state.Used // must be fast, because pings to peers wait for it
@@ -182,7 +182,8 @@ func (n *Node) clusterConfig(cfg *config.Config) cluster.Config {
 }
 
 const (
-	// The disk counts as low below this much free space, excluding the reserve.
+	// lowDisk is the free space in bytes, excluding the reserve, below which disk space is
+	// considered low.
 	lowDisk     = 256 << 20
 	diskReserve = 128 << 20 // enough for two log segments
 )
@@ -213,8 +214,8 @@ func (storedTimes) Snapshot(from io.Reader) (int64, error) { return raftfsm.Snap
 
 var _ raftfsm.Sink = (*Node)(nil)
 
-// Applied runs on the state machine's goroutine after each entry is applied. The entry's effects
-// are in place before its proposer is notified.
+// Applied runs on the state machine's goroutine after each entry is applied and before the entry's
+// proposer is notified.
 func (n *Node) Applied(u raftfsm.Update) {
 	n.crashLoop.Reached(u.Term, u.Index)
 	if u.Restored {
@@ -242,7 +243,6 @@ func (n *Node) beforeRestore() {
 	n.closeTracking()
 }
 
-// closeTracking disconnects the clients that track keys or have subscriptions.
 func (n *Node) closeTracking() {
 	if n.data != nil { // nil during startup
 		n.data.CloseTracking()

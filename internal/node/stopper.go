@@ -30,7 +30,6 @@ func newStopper(log *slog.Logger) *stopper {
 
 var errState = errors.New("the state machine cannot continue")
 
-// fail stops the node because of a fatal error.
 func (s *stopper) fail(err error) {
 	select {
 	case s.failed <- fmt.Errorf("%w: %w", errState, err):

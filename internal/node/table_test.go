@@ -120,8 +120,9 @@ func TestArityAgreesWithAccepts(t *testing.T) {
 	}
 }
 
-// For any argument count, key positions lie within the arguments and after the name. A command with
-// keys has at least one in its shortest form, unless it declares otherwise.
+// For any argument count, key positions lie within the arguments and after the command name. A
+// command that takes keys has at least one key even in its shortest form, unless it declares
+// otherwise.
 func TestKeysAreWithinTheArguments(t *testing.T) {
 	for name, s := range specs(t) {
 		t.Run(name, func(t *testing.T) {

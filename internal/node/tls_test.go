@@ -38,7 +38,7 @@ func openTLSNode(t *testing.T, dir string, directives ...string) []tlsPort {
 	}
 }
 
-// selfSigned uses openssl to create a self-signed certificate, and returns its directory.
+// selfSigned uses openssl to create a self-signed certificate and returns its directory.
 func selfSigned(t *testing.T, newKey string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", fmt.Sprintf(

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Another cluster can replicate from a node as it would from Redis. It also receives the expire
-// times of hash fields, and can tell from INFO when it has caught up.
+// Another cluster can replicate from a node as it would from Redis. It also receives hash field
+// expire times and can tell from INFO when it has caught up.
 func TestClusterReplicatesFromNode(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -61,7 +61,6 @@ func TestClusterReplicatesFromNode(t *testing.T) {
 	}
 }
 
-// rdbExpireTimes returns the expire times of a hash's fields.
 func rdbExpireTimes(t *testing.T, r *rdb.Record) (list []int64) {
 	t.Helper()
 	in, err := rdb.NewReader(r.Payload, 1<<20)

@@ -88,8 +88,8 @@ func TestConfiguredUsersApply(t *testing.T) {
 	}
 }
 
-// Nodes add the configured users that the cluster does not know. Users and passwords can be changed
-// on any node.
+// Each node adds those of its configured users that the cluster lacks. Users and passwords can be
+// changed on any node.
 func TestNodesAddTheirUsers(t *testing.T) {
 	t.Parallel()
 	all := trio(t, map[string][]string{"n1": {"user", "a on >a ~* +@all"}, "n2": {"user", "b on >b ~* +@all"}})

@@ -17,7 +17,7 @@ import (
 // processID returns the number that identifies this process in waiter IDs.
 func (n *Node) processID() uint64 { return n.raft.View().Process }
 
-// endWait asks the master to remove the waiter of one of this node's clients.
+// endWait asks the master to remove a waiter that belongs to one of this node's clients.
 func (n *Node) endWait(ctx context.Context, id store.WaitID) error {
 	args := []string{requestEndWait, strconv.FormatUint(id.Process, 10), strconv.FormatUint(id.Seq, 10)}
 	_, err := n.relay.CallMaster(ctx, n.serveRequest, args)
@@ -37,9 +37,9 @@ func (n *Node) serveEndWait(ctx context.Context, process, seq string) error {
 	return forward.InDoubt(err)
 }
 
-// endWaitsOf removes the waiters of a peer whose forwarding connection has closed. The peer's
-// clients are probably gone, and elements popped for them would be lost. If the peer is still
-// alive, it disconnects those clients.
+// endWaitsOf removes a peer's waiters after its forwarding connection has closed. The peer's
+// clients are probably gone, so elements popped for them would be lost. If the peer is still alive,
+// it disconnects those clients.
 func (n *Node) endWaitsOf(peer string) {
 	v := n.raft.View()
 	p := v.Peer(peer)
@@ -48,8 +48,8 @@ func (n *Node) endWaitsOf(peer string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), n.masterTimeout())
 	defer cancel()
-	// An error needs no retry: a new master starts without waiters, and endOrphanedWaits covers a
-	// peer that stays unreachable.
+	// There is no need to retry on error: a new master starts without waiters, and endOrphanedWaits
+	// handles a peer that stays unreachable.
 	_ = n.proposer.EndWaits(ctx, store.WaitID{Process: p.Process})
 }
 
@@ -77,8 +77,8 @@ func (n *Node) reapWaiters(ctx context.Context) error {
 }
 
 // endOrphanedWaits removes waiters that no longer have a client, because elements popped for them
-// would be lost. Each node removes the waiters of its own clients that disconnected while the log
-// was unavailable. The master also removes the waiters of dead processes.
+// would be lost. Each node cleans up after its own clients that disconnected while the log was
+// unavailable. The master also removes the waiters left by dead processes.
 func (n *Node) endOrphanedWaits(ctx context.Context) {
 	v := n.raft.View()
 	// On timeout, the next run handles the remaining waiters.
@@ -102,7 +102,7 @@ func (n *Node) endOrphanedWaits(ctx context.Context) {
 	}
 	for process := range gone {
 		if n.proposer.EndWaits(ctx, store.WaitID{Process: process}) == nil {
-			n.log.Info("removed the blocked clients of an unresponsive node")
+			n.log.Info("removed an unresponsive node's blocked clients")
 		}
 	}
 }

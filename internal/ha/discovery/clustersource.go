@@ -74,7 +74,6 @@ func (s *ClusterSource) describe(v *cluster.View) clusterapi.View {
 	return view
 }
 
-// portOf returns the port in a host:port address, or 0.
 func portOf(addr string) int {
 	_, digits, _ := net.SplitHostPort(addr)
 	port, _ := strconv.Atoi(digits)

@@ -29,7 +29,7 @@ func subscribe(t *testing.T, n *fixture) subscriber {
 	return subscriber{n, s}
 }
 
-// after switches to view v and returns the events that this publishes.
+// after switches the node to view v and returns the events published as a result.
 func (l subscriber) after(v cluster.View) (events []string) {
 	l.n.follow(v)
 	l.n.events.publish(&v)
@@ -49,8 +49,8 @@ func channels(events []string) string {
 	return strings.Join(list, " ")
 }
 
-// applyEntry simulates a log entry that records the health of all nodes, marking those in down as
-// down. It is an establishing entry if master is set.
+// applyEntry simulates a log entry that records the health of all nodes, with the listed nodes
+// marked as down. It is an establishing entry if a master is given.
 func (n *fixture) applyEntry(master string, term uint64, down ...string) {
 	sys := *n.members.System()
 	sys.Health = map[string]store.Health{}
@@ -61,8 +61,8 @@ func (n *fixture) applyEntry(master string, term uint64, down ...string) {
 	n.events.Applied(&raftfsm.Update{Establishing: master != "", Master: master, Term: term}, &sys)
 }
 
-// P3: queries return a new master shortly before the event is published, and repeated checks do not
-// restart that delay. No event is published for the first master that a node sees.
+// P3: a new master appears in replies shortly before the event is published, and repeated checks do
+// not restart that delay. No event is published for the first master that a node sees.
 func TestRepliesComeBeforeEvents(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -98,8 +98,8 @@ func TestRepliesComeBeforeEvents(t *testing.T) {
 	}
 }
 
-// P8: master queries wait for an imminent election, but not without a quorum or once the election
-// has taken too long.
+// P8: master address queries wait for an imminent election. They do not wait if there is no quorum
+// or the election has already taken too long.
 func TestQueriesWaitForElection(t *testing.T) {
 	n := newFixture(t)
 	s, now := n.source, n.clock.Boot()
@@ -166,8 +166,8 @@ func TestNewMasterIsPublishedOnce(t *testing.T) {
 	}
 }
 
-// P8: if the master changed while a node was catching up, the node publishes that once afterwards.
-// It does not publish the old log entries.
+// P8: if the master changed while a node was catching up, the node publishes the change once it has
+// caught up. It does not publish events for the old log entries.
 func TestMasterIsPublishedAfterCatchUp(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -242,7 +242,7 @@ func TestEventsFollowTheLog(t *testing.T) {
 	}
 }
 
-// P8: a node whose log is behind publishes the master after two election timeouts, and does not
+// P8: a node whose log is behind publishes the master after two election timeouts and does not
 // repeat the event when the entry arrives.
 func TestMasterIsPublishedWithoutLogEntry(t *testing.T) {
 	n := newFixture(t)
@@ -356,8 +356,9 @@ func TestEventQueueIsBounded(t *testing.T) {
 }
 
 // P3, P8: replies are consistent with events. A replica that the log records as down is reported as
-// down. Once the log records it as up, it is reported as up for a short time, and after that only
-// if this node can reach it. The state of the master and of this node comes from the local view.
+// down. Once the log records it as up, it is reported as up for a short grace period. After that,
+// it is reported as up only if this node can reach it. The master's state and this node's own state
+// come from the local view.
 func TestRepliesMatchRecordedHealth(t *testing.T) {
 	n := newFixture(t)
 	v := viewWithMaster("n2", 5)

@@ -36,9 +36,12 @@ type Events struct {
 
 	// Owned by the Run goroutine.
 	published sentinelapi.View // the view that subscribers were last told about
-	caughtUp  bool             // all entries from before this node's start have been applied
-	candidate sighting         // a master that queries return but that has not been published yet
-	// behindSince is when queries started to return a master that is not in the local log, or 0.
+	// Whether all entries committed before this node started have been applied.
+	caughtUp bool
+	// A new master that appears in replies but has not been published yet.
+	candidate sighting
+	// behindSince is the time at which replies started to name a master that is not in the local
+	// log, or 0.
 	behindSince time.Duration
 }
 
@@ -50,10 +53,10 @@ func NewEvents(settings *config.Settings, members *registry.Registry, hub *pubsu
 // Notify tells Run that replies may have changed. Call it after every role refresh.
 func (e *Events) Notify() { wake.Notify(e.pending) }
 
-// sighting records when queries first returned a master.
+// sighting records when a master first appeared in replies.
 type sighting struct {
 	id string
-	at time.Duration // clock.Boot
+	at time.Duration // clock.Boot time
 }
 
 // logState is the state of the cluster after a log entry.
@@ -63,8 +66,8 @@ type logState struct {
 	health map[string]store.Health
 }
 
-// maxQueued limits the states that are queued while no master is known. Dropping the oldest is safe
-// because each state is complete, not a delta.
+// maxQueued limits the number of states that are queued while no master is known. Dropping the
+// oldest is safe because each state is complete, not a delta.
 const maxQueued = 256
 
 // LastMaster returns the node that proposed the last applied establishing entry, or "" if it is
@@ -93,8 +96,8 @@ func (e *Events) Applied(u *raftfsm.Update, sys *store.System) {
 	e.mu.queue = append(e.mu.queue, next)
 }
 
-// identifyMaster fills in the master of a term. A snapshot does not record the master, even if it
-// includes the current master's establishing entry.
+// identifyMaster fills in a term's master after a snapshot restore. A snapshot does not record the
+// master, even if it includes that master's establishing entry.
 func (e *Events) identifyMaster(master string, term uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -116,15 +119,15 @@ func (e *Events) drain() logState {
 	return e.mu.last
 }
 
-// latest returns the newest state, and whether any states are queued.
 func (e *Events) latest() (r logState, waiting bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.mu.last, len(e.mu.queue) > 0
 }
 
-// take dequeues the states to publish while leader is reported as master. It drops the states of
-// earlier masters. The states of later masters stay queued until those masters are reported.
+// take dequeues the states that can be published now that the given leader is reported as master.
+// It drops earlier masters' states. Later masters' states stay queued until those masters are
+// reported.
 func (e *Events) take(leader string) []logState {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -167,8 +170,9 @@ func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
 
 // publishDelay is the time between the first reply that reports a new master and the corresponding
 // event. A client that both queries and subscribes must receive the reply first, because ioredis
-// with failoverDetector hangs forever if the event arrives during its query. ioredis queries 50 ms
-// after a disconnect, which in a handover is just before the new master is reported.
+// with failoverDetector hangs forever if the event arrives during its query. ioredis sends that
+// query 50 ms after a disconnect, which during a handover is just before the new master is
+// reported.
 const publishDelay = 100 * time.Millisecond
 
 // delay returns how much longer to wait before publishing the master in v.
@@ -186,7 +190,7 @@ func (e *Events) delay(v *cluster.View) time.Duration {
 	return e.candidate.at + publishDelay - now
 }
 
-// publish publishes the changes that replies already reflect.
+// publish publishes the changes that are already visible in replies.
 func (e *Events) publish(v *cluster.View) {
 	e.identifyMaster(v.Leader, v.LeaderTerm)
 	if !e.caughtUp || !v.Ready {
@@ -236,10 +240,10 @@ func (e *Events) addressChanged(v *cluster.View) bool {
 	return false
 }
 
-// publishUnlogged publishes a master that queries return but that the local log does not record,
-// either because the log is behind or because the establishing entry is in a snapshot. The log
-// usually catches up quickly, so publishUnlogged first waits two election timeouts. It does not
-// wait if no health has been recorded yet, because events do not follow the log until then.
+// publishUnlogged publishes a master that appears in replies but not in the local log, either
+// because the log is behind or because the establishing entry is in a snapshot. The log usually
+// catches up quickly, so publishUnlogged first waits two election timeouts. It does not wait if no
+// health has been recorded yet, because until then events are not derived from the log.
 func (e *Events) publishUnlogged(v *cluster.View) {
 	if e.published.Master == v.Leader {
 		e.behindSince = 0
@@ -257,8 +261,8 @@ func (e *Events) publishUnlogged(v *cluster.View) {
 	e.update(next)
 }
 
-// update publishes the differences between next and the published view, once for each master name.
-// TLS subscribers receive the TLS ports.
+// update compares the given view with the published one and publishes the differences, once for
+// each master name. TLS subscribers receive the TLS ports.
 func (e *Events) update(next sentinelapi.View) {
 	for audience, tls := range map[pubsub.Audience]bool{pubsub.Plain: false, pubsub.TLS: true} {
 		was, is := e.published.ForClient(tls), next.ForClient(tls)

@@ -57,7 +57,6 @@ func (o *Options) SetOptions(name string, change func(o *sentinelapi.Options), m
 // all returns the options by master name. The caller must not modify the map.
 func (o *Options) all() map[string]sentinelapi.Options { return *o.byMaster.Load() }
 
-// sentinelParams maps SENTINEL CONFIG parameters to directives.
 var sentinelParams = []struct{ name, directive string }{
 	{"resolve-hostnames", "sentinel-resolve-hostnames"},
 	{"announce-hostnames", "sentinel-announce-hostnames"},

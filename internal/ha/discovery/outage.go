@@ -13,7 +13,6 @@ import (
 // Local clients are passed to a restricted server instead, so that an operator can diagnose the
 // fault.
 
-// outageCommands lists the commands that the restricted server answers.
 var outageCommands = []string{"ping", "auth", "quit", "info", "sentinel|ckquorum"}
 
 // OutageTable returns the restricted server's command table. Any Sentinel command that is not in
@@ -29,7 +28,6 @@ func OutageTable(src sentinelapi.Source, settings sentinelapi.Settings) (*comman
 	return command.Join(specs)
 }
 
-// disable makes a command close the connection, unless it is in outageCommands or has subcommands.
 func disable(s *command.Spec, name string) {
 	if len(s.Sub) > 0 || slices.Contains(outageCommands, name) {
 		return

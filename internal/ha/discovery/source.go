@@ -1,6 +1,5 @@
-// Package discovery tells clients where the master is. It presents the cluster in the terms of the
-// Sentinel and Redis Cluster protocols and publishes Sentinel events. It never changes a node's
-// role.
+// Package discovery tells clients where the master is. It presents the cluster through the Sentinel
+// and Redis Cluster protocols and publishes Sentinel events. It never changes a node's role.
 package discovery
 
 import (
@@ -70,8 +69,8 @@ func (s *Source) Info() respserver.Info {
 
 func (s *Source) masterTimeout() time.Duration { return s.cfg.Settings.Config().MasterTimeout() }
 
-// View returns the current view. It names this node as master only if a quorum confirmed that after
-// the call started; otherwise the view has no master.
+// View returns the current view. If this node is the leader, a quorum must confirm its leadership
+// after the call starts; otherwise the view has no master.
 func (s *Source) View() sentinelapi.View {
 	v := s.confirmedView()
 	return s.Describe(&v)
@@ -117,8 +116,9 @@ func (s *Source) awaitView() cluster.View {
 	}
 }
 
-// waitUntil returns the clock.Boot time until which to wait for a better view than v, or 0 if there
-// is no reason to wait. A node without quorum does not wait, because other nodes may know more.
+// waitUntil returns the clock.Boot deadline for waiting for a better view than v, or 0 if there is
+// no reason to wait. A node without a quorum does not wait, because other nodes may have newer
+// information.
 func (s *Source) waitUntil(v *cluster.View, now time.Duration) time.Duration {
 	state := s.cfg.State()
 	switch held := state.Held; {
@@ -196,8 +196,8 @@ func (s *Source) describeNode(v *cluster.View, m registry.Entry) sentinelapi.Nod
 }
 
 // reconcileHealth makes a replica's state consistent with the published events. A replica is down
-// as long as the master records it as down. Once the master records it as up, this node reports it
-// as up for a short time, and after that only if it can reach the replica itself.
+// as long as the master records it as down. Once the master records it as up, it is reported as up
+// for a short grace period. After that, it is reported as up only if this node can reach it.
 func (s *Source) reconcileHealth(node *sentinelapi.Node) {
 	h, ok := s.cfg.Members.Health()[node.ID]
 	if !ok || h.Down == node.Down {

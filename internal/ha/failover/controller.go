@@ -27,7 +27,7 @@ type Gate interface {
 	StepDown()
 }
 
-// Clients controls the client connections of the data port.
+// Clients controls the data port's client connections.
 type Clients interface {
 	CloseClients()
 	StartDrain()
@@ -76,8 +76,8 @@ func NewController(cfg ControllerConfig) *Controller {
 const beatsPerTick = 4
 
 // Run tracks the cluster view until ctx is canceled. Because timeouts expire without a
-// notification, Run also refreshes the role on every heartbeat. It uses the cluster's timer for
-// that, so that an idle node wakes up less often. If the heartbeats stop, it refreshes once per
+// notification, Run also refreshes the role on every heartbeat. Sharing the cluster's heartbeat
+// timer means that an idle node wakes up less often. If the heartbeats stop, Run refreshes once per
 // election timeout.
 func (c *Controller) Run(ctx context.Context) error {
 	r := c.roles
@@ -206,7 +206,6 @@ func (c *Controller) publish(s *State) {
 	}
 }
 
-// routeFor returns the route for client commands. forwards is the result of Roles.Forwards.
 func routeFor(s *mastership.State, forwards bool) forward.Route {
 	switch {
 	case s.HandingOver() && s.Handover.Step != mastership.Moving:
@@ -229,7 +228,8 @@ func (c *Controller) RunEstablisher(ctx context.Context) error {
 	}
 }
 
-// establish opens the Proposer's gate for term if this node is still its leader.
+// establish opens the Proposer's gate for the given term if this node is still the leader in that
+// term.
 func (c *Controller) establish(ctx context.Context, term uint64) {
 	cfg := c.roles.cfg.Settings.Config()
 	ctx, cancel := c.cfg.Timeouts.WithTimeout(ctx, cfg.CommitTimeout())
@@ -242,7 +242,7 @@ func (c *Controller) establish(ctx context.Context, term uint64) {
 		if err == nil {
 			defer c.roles.Notify()
 		} else {
-			c.cfg.Log.Warn("failed to commit the first entries of the term", "term", term, "err", err)
+			c.cfg.Log.Warn("new leader failed to commit its initial log entries", "term", term, "err", err)
 		}
 	}
 	_, _ = c.roles.Report(mastership.Attempted{Term: term}) // fails only during shutdown

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// elected returns the view of a node that is the Raft leader in term.
+// elected returns the view of a node that is the Raft leader in the given term.
 func elected(term uint64) cluster.View {
 	return cluster.View{Self: "n1", Term: term, Local: cluster.LocalView{RaftLeader: true}, Quorum: true, Voters: []string{"n1", "n2", "n3"}}
 }
@@ -178,8 +178,8 @@ func TestParkedCommandsSurviveViewChanges(t *testing.T) {
 	happens(mastership.Done{}, forward.Here)
 }
 
-// A deposed master and unreachable nodes are recorded as down. They are up again only after
-// answering a ping that was sent after that.
+// A deposed master and unreachable nodes are recorded as down. A node is up again only once it
+// answers a ping sent after it was marked down.
 func TestCurrentHealth(t *testing.T) {
 	n := newFixture(t)
 	timeout := n.roles.masterTimeout()

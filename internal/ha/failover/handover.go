@@ -37,13 +37,13 @@ type handover struct {
 	conn     *forward.Conn        // connection to the successor
 	term     uint64               // the term in which this node is master
 	idle     respserver.IdleTimes // client idle times before commands were parked
-	pausedAt time.Duration        // clock.Mono at which commands were parked
-	err      error                // cause of failure
+	pausedAt time.Duration        // clock.Mono time at which commands were parked
+	err      error
 }
 
 // HandOver performs a handover. It returns nil once another node is master and this node's clients
-// have been moved there. After an error, this node may still be the master. ctx limits the time
-// until the successor is elected. If moved is not nil, it must be buffered; it receives the outcome
+// have been moved there. After an error, this node may still be the master. ctx bounds the wait for
+// the successor's election. The moved channel, which must be nil or buffered, receives the outcome
 // as soon as the new master is known.
 func (s *Handovers) HandOver(ctx context.Context, to mastership.Begin, moved chan<- error) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -55,7 +55,8 @@ func (s *Handovers) HandOver(ctx context.Context, to mastership.Begin, moved cha
 	return s.Drive(ctx, state, moved)
 }
 
-// Drive executes the remaining steps of the handover in state. See HandOver for the results.
+// Drive executes the remaining steps of the handover described by state. It reports the outcome as
+// HandOver does.
 func (s *Handovers) Drive(ctx context.Context, state mastership.State, moved chan<- error) error {
 	h := &handover{owner: s, to: state.Handover.To, moved: moved, release: func() {}}
 	defer func() { h.release() }()
@@ -152,7 +153,7 @@ func (h *handover) elect(ctx context.Context) (term uint64, err error) {
 	return term, err
 }
 
-// conceal tells the successor not to report itself as master yet, and confirms that this node is
+// conceal tells the successor not to report itself as master yet and confirms that this node is
 // still the leader. The timeout is short because client commands are blocked.
 func (h *handover) conceal(ctx context.Context) error {
 	s := h.owner
@@ -164,8 +165,8 @@ func (h *handover) conceal(ctx context.Context) error {
 	return s.cfg.Raft.Probe(ctx)
 }
 
-// awaitMaster waits until the successor reports that it is master. It returns an error if any other
-// node, including this one, wins the election.
+// awaitMaster waits until the successor reports that it is master. It returns an error if this node
+// or a third node wins the election instead.
 func (h *handover) awaitMaster(ctx context.Context) (term uint64, err error) {
 	s := h.owner
 	ctx, cancel := context.WithCancel(ctx)
@@ -226,15 +227,15 @@ func (h *handover) notify(err error) {
 	}
 }
 
-// moveClients closes each connection after a reply or a short idle period, and closes the remaining
-// ones after HandoverHold.
+// moveClients closes each connection after its next reply or a short idle period. Connections that
+// are still open after HandoverHold are closed regardless.
 //
 // Some libraries close all connections to the old master as soon as they learn of the new one, and
-// resend the commands in flight. In go-redis, this makes transactions fail. Clients must therefore
-// learn of the new master only when no command is in flight. Until then, queries for the master and
-// new connections to this node are delayed. The delay never exceeds the time for which a former
-// master may still be reported as master. Clients that stay busy for that long probably use
-// libraries that wait for outstanding replies.
+// then resend the commands that were in flight. In go-redis, this makes transactions fail. Clients
+// must therefore learn of the new master only when no command is in flight. Until then, master
+// address queries and new connections to this node are delayed. The delay never exceeds the time
+// for which a former master may still be reported as master. Clients that stay busy for that long
+// probably use libraries that wait for outstanding replies.
 func (h *handover) moveClients(ctx context.Context) {
 	s := h.owner
 	if h.err == nil {
@@ -249,7 +250,8 @@ func (h *handover) moveClients(ctx context.Context) {
 	s.cfg.Clients.StartDrain()
 	gone := s.cfg.Clients.WaitDrained(concealed, idleThreshold, h.idle)
 	clock.Sleep(ctx, idleThreshold/2) // let the last replies arrive
-	// These clients will query for the master, and that query blocks.
+	// Disconnecting the held clients is safe: they will ask for the master's address, and that
+	// query blocks.
 	s.cfg.Clients.CloseHeld()
 	h.announce(ctx)
 	if !gone {
@@ -257,9 +259,9 @@ func (h *handover) moveClients(ctx context.Context) {
 	}
 }
 
-// holdAnswers tells the peers to delay their replies to master queries. Disconnected clients query
-// immediately and some libraries retry only once, so they must not be directed back to this node. A
-// peer that is not reached in time briefly continues to report this node as master.
+// holdAnswers tells the peers to delay their replies to master address queries. Disconnected
+// clients query immediately, and some libraries retry only once, so they must not be directed back
+// to this node. If a peer is not reached in time, it briefly keeps reporting this node as master.
 func (h *handover) holdAnswers(ctx context.Context) {
 	s := h.owner
 	// This timeout is shorter than the time for which the successor conceals its role.
@@ -279,7 +281,8 @@ func (h *handover) holdAnswers(ctx context.Context) {
 	wg.Wait()
 }
 
-// announce lets the successor report itself as master, and waits until this node knows the master.
+// announce lets the successor report itself as master and waits until this node learns of the new
+// master.
 func (h *handover) announce(ctx context.Context) {
 	s := h.owner
 	if conn := s.cfg.Relay.Connect(ctx, h.to); conn != nil {
@@ -287,7 +290,7 @@ func (h *handover) announce(ctx context.Context) {
 		_ = conn.Announce(ctx)
 	}
 	s.cfg.Raft.Notify()
-	// Peers keep reporting this node as master until it knows the new one.
+	// Peers keep reporting this node as master until this node learns of the new one.
 	for s.cfg.Raft.View().Leader == "" && clock.Sleep(ctx, pollInterval) {
 	}
 	clock.Sleep(ctx, idleThreshold/2) // give the peers time to notice as well

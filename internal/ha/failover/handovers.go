@@ -30,15 +30,14 @@ const (
 	// sentinelGrace is how long the Sentinel port stays open after a handover at shutdown, because
 	// the disconnected clients query it first.
 	sentinelGrace = 100 * time.Millisecond
-	// pollInterval is the interval for polling state that another goroutine changes.
-	pollInterval = 2 * time.Millisecond
+	pollInterval  = 2 * time.Millisecond
 )
 
 // Timeout is the failover-timeout reported to Sentinel clients. It is the documented maximum
 // duration of a failover after a crash.
 const Timeout = 2 * time.Second
 
-// Drainer moves the clients of the data port off this node.
+// Drainer moves the data port's clients off this node.
 type Drainer interface {
 	IdleTimes() respserver.IdleTimes
 	StartDrain()
@@ -68,7 +67,8 @@ type Handovers struct {
 
 	completed, failed atomic.Uint64
 	wg                sync.WaitGroup
-	// Earliest clock.Boot time of the next attempt; owned by the MemberSync goroutine.
+	// nextYield is the earliest clock.Boot time at which yield may start another handover. It is
+	// owned by the MemberSync goroutine.
 	nextYield time.Duration
 }
 
@@ -86,9 +86,9 @@ func (s *Handovers) Failed() uint64 { return s.failed.Load() }
 // Close waits for the background goroutines to exit.
 func (s *Handovers) Close() { s.wg.Wait() }
 
-// Start starts a handover in the background. to is the successor's ID, or "" to choose the best
-// candidate. The successor must be elected within timeout. moved receives nil once another node is
-// master, or an error if the handover fails.
+// Start starts a handover in the background to the node with the given ID, or to the best candidate
+// if the ID is empty. The successor must be elected within timeout. The returned channel receives
+// nil once another node is master, or an error if the handover fails.
 func (s *Handovers) Start(to string, timeout time.Duration) (moved <-chan error, err error) {
 	to, err = s.Successor(to)
 	if err != nil {
@@ -136,7 +136,6 @@ func (s *Handovers) priority(id string) int {
 	return s.roles.cfg.Members.Priority(&v, id)
 }
 
-// yield starts a handover if this node is unfit to be master and another node is up to date.
 func (s *Handovers) yield(v *cluster.View) {
 	now, priority := s.roles.cfg.Clock.Boot(), s.priority
 	var reason string
@@ -233,7 +232,8 @@ func (s *Handovers) replicaAt(host string, port int) (string, error) {
 	return "", resp.ErrFailoverTarget
 }
 
-// Request is like Start, but returns the error replies of FAILOVER and discards the outcome.
+// Request is like Start, but it returns errors as FAILOVER error replies and does not report the
+// handover's outcome.
 func (s *Handovers) Request(to string, timeout time.Duration) error {
 	_, err := s.Start(to, timeout)
 	switch {

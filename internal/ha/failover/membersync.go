@@ -98,7 +98,7 @@ func (s *MemberSync) commitMembers(ctx context.Context, v *cluster.View) {
 	}
 }
 
-// raiseLevel raises the cluster's apply level to the highest that every node supports.
+// raiseLevel raises the cluster's apply level to the highest level that all nodes support.
 func (s *MemberSync) raiseLevel(ctx context.Context, v *cluster.View) {
 	to := min(s.members.CommonLevel(v), raftfsm.Level)
 	if to <= s.cfg.Level() {
@@ -111,8 +111,8 @@ func (s *MemberSync) raiseLevel(ctx context.Context, v *cluster.View) {
 	}
 }
 
-// currentHealth returns this node's assessment of every voter whose address is in the log. deposed
-// is the master that has just failed, or "".
+// currentHealth returns this node's assessment of every voter whose address is in the log. The
+// deposed argument is the ID of the master that has just failed, or "".
 func (s *MemberSync) currentHealth(v *cluster.View, deposed string) map[string]store.Health {
 	recorded, members := s.members.Health(), s.members.Committed()
 	health := make(map[string]store.Health, len(v.Voters))
@@ -160,8 +160,8 @@ func (s *MemberSync) HealthAtElection() map[string]store.Health {
 	return s.currentHealth(&v, deposed)
 }
 
-// commitHealth commits the nodes' health if it has changed. It also commits it once per term,
-// because that entry promptly tells the followers that the establishing entry was committed.
+// commitHealth commits the nodes' health if it has changed. It also does so at least once per term,
+// because the new entry promptly tells the followers that the establishing entry was committed.
 func (s *MemberSync) commitHealth(ctx context.Context, v *cluster.View) {
 	health, recorded := s.currentHealth(v, ""), s.members.Health()
 	if s.term == v.Term && maps.Equal(health, recorded) {

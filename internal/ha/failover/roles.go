@@ -28,8 +28,8 @@ type State struct {
 	Role respserver.Role
 }
 
-// CutOff reports whether this replica may be missing the master's writes: the last known master
-// does not answer pings, or no master has been known for longer than window.
+// CutOff reports whether this replica may be missing the master's writes: either the last known
+// master does not answer pings, or no master has been known for longer than the given window.
 func (s *State) CutOff(now, window time.Duration) bool {
 	if s.Master() {
 		return false
@@ -53,7 +53,7 @@ type RolesConfig struct {
 type Roles struct {
 	cfg       RolesConfig
 	current   atomic.Pointer[State] // never nil
-	refreshed atomic.Int64          // clock.Boot of the last refresh
+	refreshed atomic.Int64          // clock.Boot time of the last refresh
 
 	events  chan queuedEvent
 	changed chan struct{} // signals that an input other than the cluster view may have changed
@@ -94,7 +94,7 @@ func (r *Roles) Reset(wasMember bool) {
 
 // Subscribe registers functions to call after every refresh, whether or not the role has changed.
 // They run in order of registration on the Controller's goroutine, after the role change has taken
-// effect, and must not block or call Report. Subscribe before starting the Controller.
+// effect. They must not block or call Report. Call Subscribe before starting the Controller.
 func (r *Roles) Subscribe(fns ...func(prev, cur *State)) { r.onRefresh = append(r.onRefresh, fns...) }
 
 // OnTick registers a function to call once every few heartbeats. The rules of Subscribe apply.
@@ -164,7 +164,6 @@ func (r *Roles) masterTimeout() time.Duration { return r.cfg.Settings.Config().M
 // No client may be served until then.
 func (r *Roles) awaitingUsers() bool { return r.cfg.Store.Users() == nil }
 
-// derive computes the client-visible role from the mastership state and a cluster view.
 func (r *Roles) derive(s mastership.State, v cluster.View) *State {
 	master := s.Master()
 	role := respserver.Role{
@@ -181,14 +180,15 @@ func (r *Roles) derive(s mastership.State, v cluster.View) *State {
 		role.MasterHost, role.MasterPort, role.MasterTLSPort, role.LinkUp = m.DataHost, m.DataPort, m.DataTLS, true
 		role.MasterCluster, role.MasterValidUntil = m.ClusterAddr(), v.LeaderUntil()
 	}
-	// Kubernetes operators detect a first start from master_host:127.0.0.1 in INFO.
+	// Kubernetes operators recognize a node's first start by master_host:127.0.0.1 in INFO.
 	if v.Cluster == "" {
 		role.MasterHost, role.MasterPort = SplitReplicaOf(r.cfg.Settings.Config().ReplicaOf)
 	}
 	return &State{State: s, View: v, Role: role}
 }
 
-// SplitReplicaOf parses a value of replicaof. It returns "" and 0 for an empty one.
+// SplitReplicaOf parses the value of the replicaof directive. It returns "" and 0 if the value is
+// empty.
 func SplitReplicaOf(value string) (host string, port int) {
 	host, digits, _ := strings.Cut(value, " ")
 	port, _ = strconv.Atoi(digits)

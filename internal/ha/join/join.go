@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/registry"
 )
 
-// Finder locates the cluster that replicaof points to.
+// Finder locates the cluster that the replicaof directive points to.
 type Finder struct {
 	prober     Prober
 	dir        string // local data directory

@@ -92,7 +92,8 @@ func (p *Prober) exchange(conn net.Conn) (Server, error) {
 	return classify(reply, login, func() (resp.Value, error) { return call("ROLE") })
 }
 
-// classify interprets the reply to REPLCONF. login is the reply to AUTH, if that was sent.
+// classify interprets the reply to REPLCONF. The login argument is the reply to AUTH, if AUTH was
+// sent.
 func classify(reply, login resp.Value, role func() (resp.Value, error)) (Server, error) {
 	if !reply.IsError() {
 		c, err := respserver.ParseContact(reply)
@@ -100,7 +101,8 @@ func classify(reply, login resp.Value, role func() (resp.Value, error)) (Server,
 	}
 	text := string(reply.Bytes())
 	switch code, _, _ := strings.Cut(text, " "); {
-	case strings.HasPrefix(text, "ERR unknown command"): // a Sentinel, or REPLCONF was renamed
+	// The server is a Sentinel or has renamed REPLCONF.
+	case strings.HasPrefix(text, "ERR unknown command"):
 		if r, err := role(); err == nil && len(r.Elems()) > 0 && string(r.Elems()[0].Bytes()) == "sentinel" {
 			return Server{Kind: KindSentinel}, nil
 		}
@@ -117,8 +119,9 @@ func classify(reply, login resp.Value, role func() (resp.Value, error)) (Server,
 	return Server{}, fmt.Errorf("unexpected reply %q", text)
 }
 
-// reachableAddr replaces a loopback or unspecified host in an advertised address with the host that
-// was reached. A node advertises such an address until it learns its external one.
+// reachableAddr replaces a loopback or unspecified host in an advertised address with the
+// connection's remote IP address. A node advertises such a host until it learns its external
+// address.
 func reachableAddr(advertised string, remote net.Addr) string {
 	host, port, err := net.SplitHostPort(advertised)
 	tcp, ok := remote.(*net.TCPAddr)

@@ -13,7 +13,7 @@ import (
 
 var errNoSecret = errors.New("this node has no cluster-secret, masterauth or requirepass; pass the new secret as an argument")
 
-// ChangeSecret rotates the cluster secret, and returns the nodes that the rotation is still waiting
+// ChangeSecret rotates the cluster secret and returns the nodes that the rotation is still waiting
 // for.
 func (m *Manager) ChangeSecret(ctx context.Context, secret string) (pending []string, err error) {
 	c := m.cfg.Settings.Config()

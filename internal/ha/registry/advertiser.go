@@ -28,11 +28,12 @@ type Advertiser struct {
 	raftAddr func() string                // address at which peers reach this node, or ""
 	lookup   func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
-	unreachable atomic.Bool                  // a remote client may have received a local address
+	// Whether a remote client may have been given a local address.
+	unreachable atomic.Bool
 	warned      atomic.Pointer[store.Member] // the member record that the last warning was about
 
 	// Owned by the goroutine that calls refresh.
-	resolved map[string]string // last address of each host name
+	resolved map[string]string // most recently resolved address for each host name
 	failing  map[string]bool   // host names whose last lookup failed
 }
 
@@ -106,7 +107,7 @@ func (a *Advertiser) refresh(ctx context.Context) (next time.Duration) {
 }
 
 // replaceLocal replaces loopback and unspecified hosts with the address at which peers reach this
-// node, unless they were set explicitly.
+// node. Explicitly configured hosts are left alone.
 func (a *Advertiser) replaceLocal(c *config.Config, m *store.Member) {
 	host, _, err := net.SplitHostPort(a.raftAddr())
 	if err != nil || c.ReplicaAnnounceIP != "" {
@@ -120,9 +121,9 @@ func (a *Advertiser) replaceLocal(c *config.Config, m *store.Member) {
 	}
 }
 
-// monitoredName returns this node's host name from the "sentinel monitor" directive, if clients
-// should receive host names and replica-announce-ip is not set. Otherwise it returns "".
-// Certificates are often valid only for that name.
+// monitoredName returns this node's host name from the "sentinel monitor" directive, which is often
+// the only name that its certificate is valid for. It returns "" if clients should not receive host
+// names or if replica-announce-ip is set.
 func (a *Advertiser) monitoredName(ctx context.Context, c *config.Config, m *store.Member) string {
 	name, _, err := net.SplitHostPort(c.Monitor.Addr)
 	own, notIP := netip.ParseAddr(m.DataHost)
@@ -258,7 +259,7 @@ func (a *Advertiser) CheckClient(conn net.Conn) {
 	a.warnLocal(&m, "a remote client connected to the Sentinel port")
 }
 
-// IsLocalConn reports whether the peer of conn is on this machine.
+// IsLocalConn reports whether the other end of conn is on this machine.
 func IsLocalConn(conn net.Conn) bool {
 	from, ok1 := conn.RemoteAddr().(*net.TCPAddr)
 	to, ok2 := conn.LocalAddr().(*net.TCPAddr)

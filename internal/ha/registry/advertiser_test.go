@@ -46,8 +46,8 @@ func (a *Advertiser) hosts() [2]string {
 	return [2]string{a.record().DataHost, a.record().SentinelHost}
 }
 
-// Depending on the directives, host names are advertised as they are or resolved to the preferred
-// address. IP addresses are never changed.
+// Depending on the directives, host names are either advertised unchanged or resolved to the
+// preferred address. IP addresses are never changed.
 func TestHostnamesAreAdvertisedAsConfigured(t *testing.T) {
 	names := map[string][]string{
 		"data.example":     {"127.0.1.1", "2001:db8::5", "::ffff:192.0.2.5", "192.0.2.6"},

@@ -35,11 +35,12 @@ type Registry struct {
 
 	mu struct {
 		sync.Mutex
-		healthChanged map[string]time.Duration // clock.Boot at which each node was last marked up or down
+		// clock.Boot time at which each node was last marked up or down.
+		healthChanged map[string]time.Duration
 	}
 }
 
-// New returns a Registry that takes the local node's record from local.
+// New returns a Registry that gets the local node's record from the given Advertiser.
 func New(local *Advertiser, settings *config.Settings, c clock.Clock) *Registry {
 	r := &Registry{local: local, settings: settings, clock: c}
 	r.mu.healthChanged = map[string]time.Duration{}
@@ -104,7 +105,6 @@ type attributes struct {
 	Promotion *status.Change    `json:"Took,omitempty"`
 }
 
-// record is a parsed record from a peer.
 type record struct {
 	raw   []byte
 	entry Entry

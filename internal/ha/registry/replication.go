@@ -28,7 +28,7 @@ func (r Replication) Index() uint64 { return r.fsm.RepliedIndex() }
 
 // History returns the replication ID, which is derived from the cluster ID.
 func (r Replication) History() string {
-	// The ID includes the incarnation, so a recovery starts a new history.
+	// The cluster ID includes the incarnation, so a recovery starts a new history.
 	id := r.raft.View().Cluster
 	if id == "" {
 		return ""

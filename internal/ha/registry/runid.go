@@ -26,7 +26,7 @@ func StoredRunID(dir string) (string, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return "", nil
 	case err != nil:
-		return "", fmt.Errorf("read run id: %w", err)
+		return "", fmt.Errorf("read run ID: %w", err)
 	}
 	id := strings.TrimSpace(string(text))
 	if raw, err := hex.DecodeString(id); err != nil || len(raw) != 20 {
@@ -44,7 +44,7 @@ func RunID(dir string) (string, error) {
 	_, _ = rand.Read(raw) // never fails
 	id := hex.EncodeToString(raw)
 	if err := durable.WriteFile(filepath.Join(dir, runIDFile), []byte(id+"\n")); err != nil {
-		return "", fmt.Errorf("store run id: %w", err)
+		return "", fmt.Errorf("store run ID: %w", err)
 	}
 	return id, nil
 }

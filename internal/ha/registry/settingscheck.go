@@ -26,14 +26,14 @@ type SettingsCheck struct {
 	configured store.Settings // the replicated settings this node was started with
 
 	lastHashes atomic.Pointer[hashCache]
-	// mismatches maps setting names to the peers that have a different value. Only Compare writes
-	// it.
+	// mismatches maps setting names to the peers that have a different value. It is written only by
+	// Compare.
 	mismatches atomic.Pointer[map[string][]string]
 	compared   bool // whether Compare has already checked for overridden settings
 }
 
-// NewSettingsCheck returns a SettingsCheck. configured holds the replicated settings from the
-// node's own configuration.
+// NewSettingsCheck returns a SettingsCheck. The configured argument holds the values that the
+// node's own configuration specifies for the replicated settings.
 func NewSettingsCheck(log *slog.Logger, r *Registry, configured store.Settings, secret func() string) *SettingsCheck {
 	return &SettingsCheck{log: log, registry: r, configured: configured, secret: secret}
 }
@@ -75,8 +75,9 @@ func hashCommon(c *config.Config, secret string) map[string]string {
 	return byName
 }
 
-// secretKey is the map key of a hash that depends only on the cluster secret. During a rotation, it
-// identifies the peers that use a different secret, because their hashes cannot be compared.
+// secretKey is the map key for a hash that depends only on the cluster secret. During a rotation,
+// this hash identifies peers that use a different secret and whose other hashes therefore cannot be
+// compared.
 const secretKey = ""
 
 // Mismatched returns the sorted names of the settings that differ on at least one peer.

@@ -13,15 +13,14 @@ import (
 )
 
 const (
-	// maxSkew is the largest difference between a wall clock and cluster time that causes no
-	// warning. If an application computes expire times from a skewed clock, they are off by the
-	// same amount.
+	// maxSkew is how far a wall clock may differ from cluster time without a warning. If an
+	// application computes expire times from a skewed clock, they are off by the same amount.
 	maxSkew = time.Second
 	// skewWarnInterval is the minimum time between warnings about the same clock.
 	skewWarnInterval = time.Minute
 )
 
-// WallClocks steers cluster time toward the voters' wall clocks, and warns about skewed clocks.
+// WallClocks steers cluster time toward the voters' wall clocks and warns about skewed clocks.
 type WallClocks struct {
 	log   *slog.Logger
 	self  string // node ID
@@ -33,7 +32,8 @@ type WallClocks struct {
 	warned map[string]time.Duration // time of the last warning, by node ID; owned by Run
 }
 
-// NewWallClocks returns the WallClocks of node self. peers returns the latest clock readings.
+// NewWallClocks returns a WallClocks for the node with the given ID. The peers function returns the
+// latest clock readings.
 func NewWallClocks(log *slog.Logger, self string, c clock.Clock, fsm *raftfsm.FSM, peers func() cluster.Clocks) *WallClocks {
 	return &WallClocks{
 		log: log, self: self, clock: c, fsm: fsm, peers: peers,

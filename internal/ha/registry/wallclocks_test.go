@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// newTestWallClocks returns the WallClocks of a node that has no clock readings yet.
+// newTestWallClocks returns a WallClocks that has no clock readings yet.
 func newTestWallClocks(out io.Writer) (*WallClocks, *clock.Fake) {
 	log, fake := slog.New(slog.NewTextHandler(out, nil)), &clock.Fake{}
 	fake.Advance(time.Hour)

@@ -26,8 +26,8 @@ func Read(c *config.Config) (Configured, error) {
 	return Configured{data, sentinel}, errors.Join(dataErr, sentinelErr)
 }
 
-// Sentinel returns the users of the Sentinel port, which are never replicated. password is the
-// value of sentinel-requirepass.
+// Sentinel returns the Sentinel port's users, which are never replicated. password is the value of
+// sentinel-requirepass.
 func (u *Manager) Sentinel(password string) *acl.Users {
 	return u.cfg.Configured.sentinel.with(password)
 }
@@ -49,12 +49,12 @@ func sentinelUsers(c *config.Config) (userList, error) {
 func Warnings(c *config.Config) (warnings []string) {
 	warn := func(port string, names []string, remedy string) {
 		if len(names) > 0 {
-			warnings = append(warnings, fmt.Sprintf("these users of the %s port have no channel "+
+			warnings = append(warnings, fmt.Sprintf("the following %s port users have no channel "+
 				"permissions and cannot use pub/sub, although Redis 6 granted them all channels: "+
 				"%s; %s", port, strings.Join(names, ", "), remedy))
 		}
 	}
-	const addRule = "add &* or resetchannels to their rules"
+	const addRule = `add "&*" or "resetchannels" to their rules`
 	if !c.ACLPubSubDefaultSet && c.ACLPubSubDefault != config.AllChannels {
 		warn("data", withoutChannelRules(c.Users, c.ACLFile), addRule+", or set acl-pubsub-default")
 	}
@@ -83,8 +83,8 @@ func withoutChannelRules(lines [][]string, path string) (names []string) {
 	return names
 }
 
-// readUsers parses users from lines, each a name followed by rules, or from the file at path if
-// that is not empty. allChannels is the value of acl-pubsub-default.
+// readUsers parses users from the file at path or, if path is empty, from lines. Each line is a
+// user name followed by rules. allChannels is the value of acl-pubsub-default.
 func readUsers(lines [][]string, path string, allChannels bool) (list userList, err error) {
 	switch {
 	case path == "":
@@ -101,7 +101,7 @@ func readUsers(lines [][]string, path string, allChannels bool) (list userList, 
 	if err != nil || len(list) == 0 {
 		return nil, err
 	}
-	// list[0] is already in the set, so CheckAdd validates the whole set.
+	// list[0] is already in the set, so this only validates the set as a whole.
 	return list, acl.NewUsers(list...).CheckAdd(list[0])
 }
 

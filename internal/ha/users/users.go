@@ -1,6 +1,7 @@
 // Package users manages the data port's ACL users, which are replicated state. A node's
 // configuration only seeds them: the first master of a new cluster commits its users before any
-// client is served, and the other nodes then add the users that the cluster has never had.
+// client is served, and the other nodes then add any of their users that have never existed in the
+// cluster.
 package users
 
 import (
@@ -50,7 +51,7 @@ type Manager struct {
 	cfg        Config
 	configured atomic.Pointer[acl.Users] // the users in this node's configuration; never nil
 	pending    chan struct{}
-	merged     atomic.Bool // the configured users have been merged into the cluster's
+	merged     atomic.Bool // whether the configured users have been merged into the cluster's
 	saving     sync.Mutex  // serializes writes to the ACL file
 }
 
@@ -101,8 +102,8 @@ func (u *Manager) Notify() {
 	}
 }
 
-// Run adds the configured users that the cluster lacks, once per process start. It returns when ctx
-// is canceled.
+// Run adds the configured users that the cluster lacks. It does so once per process start and
+// returns when ctx is canceled.
 func (u *Manager) Run(ctx context.Context) error {
 	for {
 		select {
@@ -117,7 +118,7 @@ func (u *Manager) Run(ctx context.Context) error {
 				if u.File() != nil {
 					remedy = "run ACL SAVE to update the ACL file, or ACL LOAD to apply it"
 				}
-				u.cfg.Log.Warn("some configured users have different rules or passwords in the cluster, which take precedence; "+remedy,
+				u.cfg.Log.Warn("the cluster overrides the rules or passwords of some configured users; "+remedy,
 					"users", strings.Join(names, " "))
 			}
 		}
@@ -141,8 +142,8 @@ func (u *Manager) merge(ctx context.Context) bool {
 	return err == nil
 }
 
-// addMissingCommand returns the command that adds the configured users that the cluster has never
-// had. It omits an unmodified "default" user, so that another node can still add its own
+// addMissingCommand returns a command that adds those configured users that have never existed in
+// the cluster. It omits an unmodified "default" user so that another node can still add its own
 // definition.
 func (u *Manager) addMissingCommand() []string {
 	var shared *store.SharedRecords
@@ -193,12 +194,12 @@ func (u *Manager) Unsaved() (names []string) {
 	return names
 }
 
-// SetPassword sets the password of "default". An empty password disables authentication.
+// SetPassword sets the default user's password. An empty password disables authentication.
 func (u *Manager) SetPassword(ctx context.Context, password string) error {
 	return u.change(ctx, append([]string{"acl", "setuser", acl.DefaultName}, passwordRules(password)...))
 }
 
-// change executes an ACL command on the master, and returns nil once it has been applied locally.
+// change executes an ACL command on the master and returns nil once it has been applied locally.
 func (u *Manager) change(ctx context.Context, args []string) error {
 	ctx, cancel := u.cfg.Timeouts.WithTimeout(ctx, u.cfg.Settings.Config().CommitTimeout())
 	defer cancel()

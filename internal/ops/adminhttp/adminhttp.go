@@ -80,8 +80,8 @@ func Handler(cfg Config) http.Handler {
 	return mux
 }
 
-// requireCertificate rejects clients without a certificate while private returns true, except for
-// the health checks.
+// requireCertificate rejects clients that have no certificate whenever private() is true. The
+// health checks are exempt.
 func requireCertificate(pages http.Handler, private func() bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !slices.Contains(checks, r.URL.Path) && private() && len(r.TLS.PeerCertificates) == 0 {
@@ -177,7 +177,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 		if ctx.Err() == nil {
 			return err
 		}
-		served <- err // Run for another listener has shut the server down
+		served <- err // a concurrent Run call for another listener has shut the server down
 	case <-ctx.Done():
 	}
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)

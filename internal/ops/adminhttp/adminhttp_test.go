@@ -36,7 +36,7 @@ func get(cfg adminhttp.Config, method, path string) *httptest.ResponseRecorder {
 	return w
 }
 
-// A failed check returns 503 with the reason, and does not affect the other checks.
+// A failed check returns 503 with the reason and does not affect the other checks.
 func TestChecksAnswerByStatus(t *testing.T) {
 	loading, replica := errors.New("loading"), errors.New("the master is n2")
 	tests := []struct {
@@ -216,7 +216,7 @@ type remoteConn struct{ net.Conn }
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
 
 // mixedListener makes each connection appear local or remote, depending on the next value received
-// from own.
+// from its channel.
 type mixedListener struct {
 	net.Listener
 	own chan bool

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// Connection limits, which protect the process's file descriptors. Local connections have a
-// separate limit so that remote clients cannot lock out the node's own health check.
+// These limits keep connections from exhausting the process's file descriptors. Local connections
+// have a separate limit so that remote clients cannot lock out the node's own health check.
 const (
 	maxConnections = 224
 	maxLocal       = 32
@@ -21,7 +21,6 @@ type connLimiter struct {
 	local  []*trackedConn // same as remote, but for local connections
 }
 
-// trackedConn is a connection that removes itself from its connLimiter on Close.
 type trackedConn struct {
 	net.Conn
 	all   *connLimiter
@@ -41,7 +40,7 @@ func (l listener) Accept() (net.Conn, error) {
 	return l.conns.add(conn), nil
 }
 
-// list returns the list that c belongs to and its limit. The caller holds mu.
+// list returns the list that c belongs to, and that list's size limit. The caller holds mu.
 func (p *connLimiter) list(c *trackedConn) (list *[]*trackedConn, limit int) {
 	if c.local {
 		return &p.local, maxLocal
@@ -62,7 +61,6 @@ func (p *connLimiter) add(conn net.Conn) *trackedConn {
 	return c
 }
 
-// touch marks c as the most recently active connection.
 func (p *connLimiter) touch(c *trackedConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

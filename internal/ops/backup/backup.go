@@ -1,7 +1,7 @@
-// Package backup stores the snapshots and logs of clusters in a directory or an S3 bucket. It
-// treats their contents as opaque.
+// Package backup stores cluster snapshots and logs in a directory or an S3 bucket. It treats their
+// contents as opaque.
 //
-// A backup is a contiguous history: it starts with a snapshot and grows by log files. Later
+// A backup is a contiguous history: it starts with a snapshot and is extended with log files. Later
 // snapshots are added periodically to speed up restores. Each file name describes the file's
 // contents and identifies its predecessor, so there is no index that could become inconsistent. See
 // docs/adr/0047-backups.md.
@@ -35,8 +35,8 @@ type Source interface {
 	// Entry reads a committed entry. It returns ErrGone if the log does not contain it.
 	Entry(index uint64) (Entry, error)
 	// Snapshot opens a snapshot that is as recent as possible. The caller must close its contents.
-	// If again is set, the previous snapshot could not be saved. The source may then return it
-	// again, since taking a new one is expensive.
+	// Passing again=true indicates that the previous snapshot could not be saved. The source may
+	// then return the same snapshot, since taking a new one is expensive.
 	Snapshot(ctx context.Context, again bool) (*Snapshot, error)
 	// SnapshotBefore opens the last retained snapshot before index, or else the first one after it.
 	// The caller must close its contents. It returns ErrGone if the log does not reach back to any

@@ -75,8 +75,8 @@ func (h *history) SnapshotBefore(index uint64) (*backup.Snapshot, error) {
 
 func (h *history) state(index uint64) string { return fmt.Sprint(index, strings.Repeat("s", h.large)) }
 
-// check verifies that the last backed-up snapshot before the given time and the subsequent log
-// match h.
+// check verifies that h matches the backup's last snapshot before the given time, as well as the
+// log that follows that snapshot.
 func (h *history) check(target backup.Store, keys backup.Keys, at int64) error {
 	all, err := backup.List(context.Background(), target)
 	if err != nil {
@@ -213,7 +213,7 @@ func TestLogIsSavedWithoutSnapshot(t *testing.T) {
 	}
 }
 
-// rejectingStore rejects writes to files whose names contain word.
+// rejectingStore rejects writes to files whose names contain a given substring.
 type rejectingStore struct {
 	backup.Store
 	word string

@@ -112,7 +112,7 @@ func (b *bucket) read(ctx context.Context, name string) ([]byte, error) {
 	defer o.Close()
 	contents, err := io.ReadAll(io.LimitReader(o, maxFile+1))
 	if err == nil && len(contents) > maxFile {
-		err = fmt.Errorf("%w: %s has more than %d bytes", ErrCorrupt, name, maxFile)
+		err = fmt.Errorf("%w: %s exceeds the maximum file size of %d bytes", ErrCorrupt, name, maxFile)
 	}
 	return contents, err
 }

@@ -13,10 +13,10 @@ import (
 
 // Backup is a contiguous part of a cluster's history. Any time between From and To can be restored.
 type Backup struct {
-	Cluster  string // cluster ID
-	From, To int64  // cluster time in ms
-	Bytes    int64  // stored size
-	Copied   bool   // the last entries may be uncommitted; see Writer.Copied
+	Cluster  string
+	From, To int64 // cluster time in ms
+	Bytes    int64 // stored size
+	Copied   bool  // the last entries may be uncommitted; see Writer.Copied
 
 	snapshots []storedSnapshot // oldest first
 	log       []file           // log files after the first snapshot, in order
@@ -31,7 +31,6 @@ type storedSnapshot struct {
 // Snapshots returns the number of complete snapshots in the backup.
 func (b *Backup) Snapshots() int { return len(b.snapshots) }
 
-// last returns the backup's last log file or, if there is none, its last snapshot.
 func (b *Backup) last() *file {
 	if len(b.log) == 0 {
 		return &b.snapshots[len(b.snapshots)-1].file
@@ -56,7 +55,7 @@ func List(ctx context.Context, s Store) ([]Backup, error) {
 	return backupsOf(files), nil
 }
 
-// Gap is a period between two backups of a cluster that neither covers.
+// Gap is a period between two of a cluster's backups that cannot be restored from either.
 type Gap struct {
 	Cluster  string
 	From, To int64 // cluster time in ms
@@ -172,7 +171,8 @@ type chains struct {
 	parts     map[sum]file
 	log       []file
 	next      map[sum]int // maps a file's checksum to the position of its successor in log
-	// Maps a first entry index to the position in log of a file without a predecessor.
+	// fresh indexes the log files that have no predecessor. It maps a file's first entry index to
+	// its position in log.
 	fresh map[uint64]int
 	reach []uint64 // reach[i] is the last entry index of the chain that starts at log[i]
 }
@@ -207,7 +207,8 @@ func (c *chains) link() {
 	}
 }
 
-// keepLongest records file i under key, unless another file with that key reaches at least as far.
+// keepLongest records file i under key, unless the file already recorded there starts a chain that
+// is at least as long.
 func keepLongest[K comparable](c *chains, i int, among map[K]int, key K) {
 	if other, ok := among[key]; !ok || c.reach[i] > c.reach[other] {
 		among[key] = i
@@ -215,8 +216,8 @@ func keepLongest[K comparable](c *chains, i int, among map[K]int, key K) {
 }
 
 // successor returns the position of the log file after f. A successor normally names f as its
-// predecessor. But if a writer resumed from a snapshot at the end of the log, its first log file
-// names no predecessor and follows that snapshot instead.
+// predecessor. However, if a writer resumed from a snapshot at the end of the log, its first log
+// file names no predecessor and follows that snapshot instead.
 func (c *chains) successor(f *file) (at int, ok bool) {
 	at, ok = c.next[f.sum]
 	ok = ok && c.log[at].first == f.last+1

@@ -98,8 +98,8 @@ func TestRolledBackLogStartsNewBackup(t *testing.T) {
 	}
 }
 
-// slowed returns a log whose entries are spaced by the given number of milliseconds, starting at
-// index from.
+// slowed returns a log whose entries, from the given index on, are the given number of milliseconds
+// apart.
 func slowed(h *history, from uint64, every int64) *retimed {
 	return &retimed{h, func(index uint64) int64 {
 		return timeOf(min(index, from)) + int64(index-min(index, from))*every
@@ -171,7 +171,7 @@ func TestCloneSwitchesBackupID(t *testing.T) {
 	}
 }
 
-// spliced is a log whose entries belong to term 1 up to the index in the to field.
+// spliced is a log whose entries belong to term 1 up to a given index.
 type spliced struct {
 	*history
 	to uint64

@@ -93,14 +93,14 @@ func (f directory) Read(_ context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 	if info.Size() > maxFile {
-		return nil, fmt.Errorf("%w: %s has %d bytes", ErrCorrupt, name, info.Size())
+		return nil, fmt.Errorf("%w: %s is too large (%d bytes)", ErrCorrupt, name, info.Size())
 	}
 	return os.ReadFile(f.path(name))
 }
 
 // minFreeBytes is the space that backups leave free on their volume, which may also hold a node's
-// files. A node rejects writes when a quarter of this amount is left. Both thresholds are lower on
-// small volumes.
+// files. A node rejects writes when only a quarter of this amount is left. Both thresholds are
+// lower on small volumes.
 const minFreeBytes = 1 << 30
 
 // Write implements Store. It fails rather than fill the volume.
@@ -118,7 +118,7 @@ func (f directory) Write(_ context.Context, name string, contents []byte) error 
 		return err
 	}
 	if block := uint64(volume.Bsize); volume.Bavail*block < min(volume.Blocks*block/4, minFreeBytes) {
-		return fmt.Errorf("%w: backups leave 1 GiB or a quarter of the volume free, whichever is less", syscall.ENOSPC)
+		return fmt.Errorf("%w: backups must leave 1 GiB or a quarter of the volume free, whichever is less", syscall.ENOSPC)
 	}
 	return durable.WriteFile(path, contents)
 }

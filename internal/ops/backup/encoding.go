@@ -33,7 +33,6 @@ var (
 	})
 )
 
-// pack encodes a file for storage.
 func pack(f *file, payload []byte, to []age.Recipient) ([]byte, error) {
 	contents := append([]byte(f.head()), '\n')
 	if f.kind == kindManifest {
@@ -65,7 +64,6 @@ func check(f *file, contents []byte) error {
 	return nil
 }
 
-// unpack verifies and decodes a stored file, and returns its payload.
 func (keys Keys) unpack(f *file, contents []byte) ([]byte, error) {
 	if err := check(f, contents); err != nil {
 		return nil, err

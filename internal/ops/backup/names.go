@@ -29,9 +29,9 @@ const (
 type file struct {
 	dir  string // CLUSTER/BACKUP
 	kind kind
-	// In a log file, first and last are entry indexes. In a snapshot, last is the index of the last
-	// included entry, and first is the 1-based part number or, in the manifest, the number of
-	// parts.
+	// In a log file, first and last are the indexes of its first and last entries. In a snapshot
+	// file, the last field is the index of the last included entry. The first field is then the
+	// 1-based part number or, in the manifest, the number of parts.
 	first, last uint64
 	term        uint64 // term of the last entry
 	at          int64  // cluster time of the last entry, in ms
@@ -54,12 +54,12 @@ const copiedMark = "-copy"
 func isCopied(backup string) bool { return strings.HasSuffix(backup, copiedMark) }
 
 // aloneMark is the name suffix of a backup that a cluster started because a clone with the same ID
-// wrote to its previous backup. From that point on, the previous backup may contain the clone's
-// data.
+// wrote to its previous backup. The previous backup may contain the clone's data after the point of
+// divergence.
 const aloneMark = "-alone"
 
-// precedes reports whether the writer of dir takes precedence over the writer of other. If both use
-// the same cluster ID, the writer with precedence keeps it.
+// precedes reports whether the writer of the first backup directory takes precedence over the
+// writer of the second. If both use the same cluster ID, the writer with precedence keeps that ID.
 func precedes(dir, other string) bool {
 	if alone := strings.HasSuffix(dir, aloneMark); alone != strings.HasSuffix(other, aloneMark) {
 		return alone
@@ -67,8 +67,8 @@ func precedes(dir, other string) bool {
 	return dir < other
 }
 
-// parseBackupDir returns the time (in ms) and the log index of the first snapshot of the backup in
-// dir.
+// parseBackupDir extracts the first snapshot's time (in ms) and log index from the name of a backup
+// directory.
 func parseBackupDir(dir string) (at int64, index uint64) {
 	fields := strings.Split(path.Base(dir), "-")
 	when, err := time.Parse(timeInNames, fields[0])
@@ -139,8 +139,8 @@ func parse(name string) (f file, ok bool) {
 	return f, forward && strings.Count(f.dir, "/") == 1 && f.name() == name
 }
 
-// contradicts reports whether two files cannot belong to the same log, in which neither time nor
-// term ever decreases.
+// contradicts reports whether two files cannot belong to the same log. Within one log, neither time
+// nor term ever decreases.
 func (f *file) contradicts(other *file) bool {
 	return f.last <= other.last && (f.at > other.at || f.term > other.term) ||
 		f.last >= other.last && (f.at < other.at || f.term < other.term)

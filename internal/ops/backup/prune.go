@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Prune deletes a cluster's files that are not needed to restore any time within the retention
-// period keep, and returns how many it deleted. The period is measured back from the newest backup,
-// so nothing is lost when backups stop. Other clusters are never affected, not even a trial restore
-// that shares this cluster's history. Prune can be interrupted and called again.
+// Prune deletes those of a cluster's files that are not needed to restore any time within the given
+// retention period, and returns how many it deleted. The period is measured back from the newest
+// backup, so nothing is lost when backups stop. Other clusters are never affected, not even a trial
+// restore that shares this cluster's history. Prune can be interrupted and called again.
 func Prune(ctx context.Context, s Store, cluster string, keep time.Duration) (removed int, err error) {
 	backups, err := takeInventory(ctx, s, cluster, keep)
 	if err != nil {
@@ -83,15 +83,13 @@ type inventory struct {
 	dir       string
 	snapshots []file // manifests and parts
 	last      int64  // time of the latest file, in ms
-	// base is the index of the oldest snapshot to retain: 0 to retain everything, and
-	// math.MaxUint64 to retain nothing. until is the latest time, in ms, that an obsolete file can
-	// have.
+	// base is the log index of the oldest snapshot to retain: 0 to retain everything, and
+	// math.MaxUint64 to retain nothing. The until field is the latest timestamp, in ms, that an
+	// obsolete file can have.
 	base  uint64
 	until int64
 }
 
-// takeInventory lists a cluster's backups and determines which files are needed for the retention
-// period keep.
 func takeInventory(ctx context.Context, s Store, cluster string, keep time.Duration) (all []*inventory, err error) {
 	var times []int64
 	byDir := map[string]*inventory{}
@@ -114,7 +112,7 @@ func takeInventory(ctx context.Context, s Store, cluster string, keep time.Durat
 		return nil, err
 	}
 	slices.Sort(times)
-	// since returns the time of the earliest file that is at most age old.
+	// Returns the timestamp of the earliest file that is no older than the given age.
 	since := func(age time.Duration) int64 { return times[len(times)-clock.CountRecent(times, age.Milliseconds())] }
 	for _, b := range all {
 		b.plan(since(keep), since(leftoverAfter))
@@ -122,11 +120,11 @@ func takeInventory(ctx context.Context, s Store, cluster string, keep time.Durat
 	return all, nil
 }
 
-// plan determines which files are needed to restore the time since or any later time. If a part is
-// temporarily missing from the listing, its snapshot counts as incomplete, so the previous snapshot
-// and all later files are retained.
+// plan determines which files are needed to restore any point in the retention period, whose start
+// is the first argument. If a part is temporarily missing from the listing, its snapshot counts as
+// incomplete, so the previous snapshot and all later files are retained.
 func (b *inventory) plan(since, leftover int64) {
-	// Yields one backup per snapshot, since no log files connect them.
+	// This yields one backup per snapshot, since no log files connect the snapshots.
 	whole := backupsOf(b.snapshots)
 	if len(whole) == 0 {
 		since = min(since, leftover)

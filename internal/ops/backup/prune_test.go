@@ -104,8 +104,8 @@ func jumped(h *history, from uint64) *retimed {
 	}}
 }
 
-// Pruning preserves the retention period, and at most one older snapshot with its log. Leftovers of
-// an interrupted writer are deleted after a day.
+// Pruning preserves the retention period, plus at most one older snapshot and its log. Files left
+// by an interrupted writer are deleted after a day.
 func TestPrunePreservesRetentionPeriod(t *testing.T) {
 	const day = 24 * 3600 // log entries per day, at one entry per second
 	dir := testkit.MemoryDir(t)

@@ -17,7 +17,7 @@ import (
 // RestorePoint is a stored snapshot together with the subsequent log.
 type RestorePoint struct {
 	Cluster     string
-	Index, Term uint64 // of the snapshot's last entry; 0 for the empty initial state
+	Index, Term uint64 // position of the snapshot's last entry; 0 for the empty initial state
 	At          int64  // cluster time of the snapshot, in ms
 
 	store Store
@@ -27,8 +27,8 @@ type RestorePoint struct {
 }
 
 // Choose returns the backup from which to restore the given time. A time after the last backup
-// selects that backup. Choose prefers backups that cover the time and are not Copied. Among those
-// it picks the one that ends last, because that one records the most subsequent changes. See also
+// selects that backup. Choose prefers backups that cover the time and do not have Copied set. Among
+// those, it picks the one that ends last, which records the most subsequent changes. See also
 // Backup.continues.
 func Choose(list []Backup, at int64) (*Backup, error) {
 	var best *Backup
@@ -54,8 +54,8 @@ func Choose(list []Backup, at int64) (*Backup, error) {
 	return nil, errors.New("there are no backups")
 }
 
-// better reports whether b is preferable to other for restoring the given time. Both backups must
-// start before that time.
+// better reports whether b is a better choice than the other backup for restoring the given time.
+// Both backups must start before that time.
 func (b *Backup) better(other *Backup, at int64) bool {
 	switch sure := b.covers(at); {
 	case sure != other.covers(at):
@@ -82,7 +82,7 @@ func (b *Backup) continues(ended *Backup) bool {
 }
 
 // RestorePoints returns the backup's snapshots, oldest first, each with the log up to the end of
-// the backup. keys are used to decrypt them.
+// the backup. The given keys are used for decryption.
 func (b *Backup) RestorePoints(s Store, keys Keys) []RestorePoint {
 	list := make([]RestorePoint, len(b.snapshots))
 	for i, st := range b.snapshots {
@@ -138,7 +138,6 @@ func (p *RestorePoint) Open(ctx context.Context) (io.ReadCloser, error) {
 	return &partReader{next: next, stop: stop}, nil
 }
 
-// partReader concatenates the parts of a snapshot.
 type partReader struct {
 	next func() ([]byte, error, bool)
 	stop func()
@@ -162,7 +161,6 @@ func (c *partReader) Read(to []byte) (int, error) {
 	return 0, c.err
 }
 
-// Close cancels outstanding reads.
 func (c *partReader) Close() error {
 	c.stop()
 	return nil
@@ -195,8 +193,8 @@ const (
 	readTimeout = 5 * time.Minute
 )
 
-// read fetches files concurrently and yields the result of open for each, in order. It stops at the
-// first error.
+// read fetches files concurrently, passes each to the open function, and yields the results in
+// order. It stops at the first error.
 func read(ctx context.Context, s Store, files []file, open func(f *file, stored []byte) ([]byte, error)) iter.Seq2[[]byte, error] {
 	type result struct {
 		payload []byte

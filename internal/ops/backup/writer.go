@@ -43,7 +43,8 @@ type Writer struct {
 	dir      string // directory of the current backup, or ""
 	tip      file   // last log file or snapshot of the current backup
 	snapshot file   // last snapshot of the current backup
-	// Last file of a backup that this log does not continue; reset when a new backup starts.
+	// ended is the last file of an earlier backup that this log does not continue. It is reset when
+	// a new backup starts.
 	ended file
 	gap   Gap // most recent gap, or zero
 
@@ -54,13 +55,14 @@ type Writer struct {
 // retryState carries a failed snapshot upload over to the next attempt.
 type retryState struct {
 	notBefore int64  // cluster time of the next attempt, in ms
-	again     bool   // the last snapshot could not be saved
+	again     bool   // whether the last attempt to save a snapshot failed
 	parts     []part // parts of that snapshot that were saved
 }
 
 // cloneState is used to detect another cluster that saves under the same ID.
 type cloneState struct {
-	// Index of the last entry saved by the previous writer; 0 if this writer started the backup.
+	// resumedAt is the index of the last entry saved by the previous writer, or 0 if this writer
+	// started the backup.
 	resumedAt uint64
 	split     uint64 // index at which the clone diverged; reset when a new backup starts
 	nextCheck int64  // cluster time of the next check, in ms
@@ -74,10 +76,10 @@ type part struct {
 	plain sum // checksum before encryption
 }
 
-// Save saves all committed entries that the store lacks, and a snapshot if the last one is older
-// than Every. It resumes where this or another writer stopped. If the log no longer reaches back
-// that far, it logs the gap and starts a new backup. Save reports whether it saved a snapshot, and
-// may be called again after an error.
+// Save saves all committed entries that the store lacks, plus a snapshot if the last one is older
+// than w.Every. It resumes where this or another writer stopped. If the log no longer reaches back
+// that far, Save warns about the gap and starts a new backup. Save reports whether it saved a
+// snapshot. It may be called again after an error.
 func (w *Writer) Save(ctx context.Context, from Source) (saved bool, err error) {
 	if w.dir != "" {
 		_, err := w.Store.Read(ctx, w.snapshot.name())
@@ -116,16 +118,16 @@ func (w *Writer) Save(ctx context.Context, from Source) (saved bool, err error) 
 	return false, w.saveLog(ctx, from)
 }
 
-// snapshotRetry is the interval between attempts to save a snapshot, which are expensive for both
-// the node and the store.
+// snapshotRetry is the delay before a failed snapshot upload is retried. Each attempt is expensive
+// for both the node and the store.
 const snapshotRetry = 10 * time.Minute
 
 // cloneCheckMilli is the interval between checks for a clone. Each check lists a day's files.
 const cloneCheckMilli = 60_000
 
-// detectClone checks whether another cluster with the same ID saves to the same location, and calls
-// separate if so. This happens when all disks are copied and both clusters run. A master that was
-// just deposed may lack the newest entries, so two consecutive checks must agree. Backups with
+// detectClone checks whether another cluster with the same ID saves to the same location and, if
+// so, calls w.separate. This happens when all disks are copied and both clusters run. A master that
+// was just deposed may lack the newest entries, so two consecutive checks must agree. Backups with
 // lower precedence are ignored, because it is their writer that must switch to a new ID.
 func (w *Writer) detectClone(ctx context.Context, from Source) error {
 	if w.tip.at < w.clone.nextCheck {
@@ -159,8 +161,8 @@ func (w *Writer) detectClone(ctx context.Context, from Source) error {
 	return w.separate(ctx, from)
 }
 
-// isForeign reports whether f belongs to a different log than the source's, or extends past its
-// end.
+// isForeign reports whether f belongs to a different log than the source's or extends past the end
+// of the source's log.
 func isForeign(from Source, f *file) bool {
 	if f.last > from.Last() {
 		return true
@@ -240,7 +242,6 @@ func (w *Writer) resume(ctx context.Context, from Source) error {
 	return nil
 }
 
-// lastGap returns the most recent gap in a cluster's backups, or zero.
 func lastGap(all []*Backup, cluster string) (last Gap) {
 	var own []Backup
 	for _, b := range all {
@@ -258,8 +259,8 @@ func lastGap(all []*Backup, cluster string) (last Gap) {
 // Gap returns the most recent gap in the cluster's backups as of the last Save, or zero.
 func (w *Writer) Gap() Gap { return w.gap }
 
-// startBackup records that a new backup has started with a snapshot, and logs any discontinuity
-// with the previous one.
+// startBackup records that a new backup has started with the given snapshot and logs any
+// discontinuity with the previous backup.
 func (w *Writer) startBackup(snap *file) {
 	end := w.ended
 	w.dir, w.tip, w.clone.latest = snap.dir, *snap, max(w.clone.latest, snap.at)
@@ -268,7 +269,7 @@ func (w *Writer) startBackup(snap *file) {
 	case end.at == 0, end.last == snap.last && end.term == snap.term:
 	case end.at < snap.at:
 		w.gap = Gap{w.Cluster, end.at, snap.at}
-		w.Log.Warn("the backup has a gap that cannot be restored, because the log no longer contains those entries",
+		w.Log.Warn("the backup has a gap that cannot be restored, because the missing entries are no longer in the log",
 			"from", clock.FormatMilli(end.at), "to", clock.FormatMilli(snap.at))
 	default:
 		w.Log.Warn("starting a new backup because the log does not continue the previous one; the disks may have been rolled back",
@@ -379,8 +380,9 @@ func (w *Writer) saveSnapshot(ctx context.Context, from Source) (saved bool, err
 	return true, w.saveLog(ctx, from)
 }
 
-// open opens the snapshot to save. When a new backup must start where another ended, it prefers a
-// retained snapshot from which the log continues, to keep the gap as short as possible.
+// open opens the snapshot to save. When a new backup must start where another ended, open prefers
+// an older retained snapshot whose subsequent log is still available. This keeps the gap as short
+// as possible.
 func (w *Writer) open(ctx context.Context, from Source) (*Snapshot, error) {
 	if w.dir != "" || w.clone.split == 0 && w.ended.at == 0 {
 		return from.Snapshot(ctx, w.retry.again)
@@ -415,8 +417,9 @@ func (w *Writer) verify(ctx context.Context, snap *file) error {
 	return errors.New("the store does not list the snapshot that was just written")
 }
 
-// saveParts saves the parts of a snapshot and records them in its manifest, skipping those that the
-// last attempt saved. It saves the log between parts, so that a large snapshot does not delay it.
+// saveParts saves a snapshot's parts and records them in its manifest, skipping those that the last
+// attempt saved. It saves the log between parts so that a large snapshot does not delay log
+// backups.
 func (w *Writer) saveParts(ctx context.Context, snap *file, contents io.Reader, from Source) error {
 	for chunk := new(bytes.Buffer); ; chunk.Reset() {
 		n, err := io.CopyN(chunk, contents, ChunkBytes)
@@ -440,7 +443,6 @@ func (w *Writer) saveParts(ctx context.Context, snap *file, contents io.Reader, 
 	}
 }
 
-// savePart saves the next part of a snapshot, unless the last attempt saved it.
 func (w *Writer) savePart(ctx context.Context, snap *file, chunk []byte) error {
 	next, at := part{*snap, sumOf(chunk)}, int(snap.first)
 	next.kind, next.first = kindPart, snap.first+1

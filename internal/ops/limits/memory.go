@@ -36,7 +36,7 @@ type Memory struct {
 	// The remaining fields are owned by the Run goroutine.
 	meter    *memlimit.Meter
 	cycle    uint64 // most recent GC cycle observed
-	dataAtGC int64  // lower bound of the dataset size at that cycle
+	dataAtGC int64  // lower bound on the dataset size at that cycle
 	lastData int64  // dataset size at the previous measurement
 	low      bool   // whether the low-memory error has been logged
 }
@@ -61,10 +61,10 @@ func NewMemory(
 func MachineMemory() int64 { return memlimit.Limit() }
 
 const (
-	// memoryBeats is the number of heartbeats between measurements, about 250 ms.
+	// memoryBeats is the number of heartbeats between measurements, which are about 250 ms apart.
 	memoryBeats = 3
-	// fullPercent is the share of the limit above which memory is low. The rest is headroom for
-	// garbage and for allocations that are not measured until the next GC cycle.
+	// fullPercent is the percentage of the limit above which the node is low on memory. The rest is
+	// headroom for garbage and for allocations that are not measured until the next GC cycle.
 	fullPercent = 75
 	// overcountPercent is the share of the limit that may be double-counted before a GC is forced.
 	overcountPercent = 5
@@ -124,9 +124,9 @@ func (m *Memory) measure() {
 	}
 }
 
-// inUse returns the memory that the process needs, and the dataset's share of it. The total is
-// known only as of the last GC cycle, so it is adjusted by an upper bound of the dataset's growth
-// since then.
+// inUse returns the memory that the process needs and the dataset's share of it. The total is known
+// only as of the last GC cycle, so it is adjusted by an upper bound on the dataset's growth since
+// then.
 func (m *Memory) inUse() (all, data int64) {
 	need := m.meter.Read()
 	data = m.state.Used()
@@ -149,8 +149,8 @@ func (m *Memory) Refusal() error {
 	return nil
 }
 
-// ReplyBudget returns the maximum size of the replies queued for slow clients. It applies
-// separately to encoded and unencoded replies, and counts toward memory-limit.
+// ReplyBudget returns the maximum size of the replies queued for slow clients. The budget applies
+// separately to encoded and unencoded replies. This memory counts toward memory-limit.
 func (m *Memory) ReplyBudget() int64 {
 	const minBytes, maxBytes, share = 16 << 20, 512 << 20, 16
 	if limit := m.limit.Load(); limit > 0 {

@@ -31,8 +31,8 @@ func ClientFiles() int {
 }
 
 // SplitClients divides the available file descriptors between the data port and the Sentinel port.
-// Each port gets at least one descriptor and at most wanted. The data port takes precedence, but
-// leaves a quarter to the Sentinel port.
+// Each port gets at least one descriptor and at most the requested number. The data port takes
+// precedence but leaves a quarter for the Sentinel port.
 func SplitClients(wanted, files int) (data, sentinel int) {
 	data = min(wanted, files-min(wanted, files/4))
 	return max(1, data), max(1, min(wanted, files-data))

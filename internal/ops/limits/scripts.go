@@ -24,7 +24,7 @@ const (
 	hungScript = 10 * time.Minute
 )
 
-// ScriptMonitor keeps long scripts from being mistaken for failures, and reports and throttles
+// ScriptMonitor keeps long scripts from being mistaken for failures. It also reports and throttles
 // aborted scripts. It is safe for concurrent use. See docs/adr/0059-long-scripts.md.
 type ScriptMonitor struct {
 	log    *slog.Logger
@@ -33,19 +33,21 @@ type ScriptMonitor struct {
 	// Timeouts is the clock for all timeouts that depend on a state machine. It is paused while a
 	// script runs on any node.
 	Timeouts clock.Pausable
-	// Whether a script on another node has paused Timeouts; owned by the caller of SetRemote.
+	// remote is set while a script on another node has paused Timeouts. It is owned by the caller
+	// of SetRemote.
 	remote bool
 
-	active    atomic.Int32 // scripts that are running on this node
+	active    atomic.Int32 // number of scripts running on this node
 	lastStart atomic.Int64 // clock.Mono time at which the last script started
 
 	timeAborts, memoryAborts atomic.Uint64
 
-	throttleEnd atomic.Int64 // clock.Mono after which no script is throttled
+	throttleEnd atomic.Int64 // clock.Mono time after which no script is throttled
 	mu          struct {
 		sync.Mutex
-		// until maps script names to the clock.Mono time at which they may run again. The map stays
-		// small, because each entry lives only for a fixed multiple of its script's running time.
+		// This map holds, by script name, the clock.Mono time at which each script may run again.
+		// It stays small because each entry lives only for a fixed multiple of its script's running
+		// time.
 		until      map[string]time.Duration
 		nextLog    time.Duration // earliest clock.Mono time of the next log line
 		suppressed int           // aborts since the last log line
@@ -74,8 +76,8 @@ func (m *ScriptMonitor) ScriptStarted() time.Duration {
 	return now
 }
 
-// ScriptEnded implements command.ScriptMonitor. Only the master reports the abort of a replicated
-// script, so that each abort counts once and none counts again when the log is replayed.
+// ScriptEnded implements command.ScriptMonitor. Only the master reports an aborted replicated
+// script, so each abort is counted once, even when the log is replayed.
 func (m *ScriptMonitor) ScriptEnded(run command.ScriptRun) {
 	m.Timeouts.Resume()
 	m.active.Add(-1)
@@ -162,12 +164,13 @@ func (m *ScriptMonitor) holdsStore() bool {
 	return age >= longScript && age < hungScript
 }
 
-// Bypassable is a value that is read under the store's lock, for callers that must not wait for a
-// long script. The zero value is ready for use, and safe for concurrent use.
+// Bypassable caches a value that is read under the store's lock, for callers that must not wait for
+// a long script. The zero value is ready to use. A Bypassable is safe for concurrent use.
 type Bypassable[T any] struct{ last atomic.Pointer[T] }
 
-// Get returns the result of read. While a long script holds the store's lock, it returns the last
-// result instead, or the zero value. Callers share the result and must not modify it.
+// Get returns the result of read(). While a long script holds the store's lock, it instead returns
+// the previous result, or the zero value if there is none. Callers share the result and must not
+// modify it.
 func (b *Bypassable[T]) Get(m *ScriptMonitor, read func() T) (value T) {
 	fresh := make(chan T, 1)
 	if !m.holdsStore() {

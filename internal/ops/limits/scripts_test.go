@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// scriptCall returns a call of a script command by the user "app".
+// scriptCall returns a script command issued by the user "app".
 func scriptCall(t *testing.T, name, arg string) *command.Call {
 	t.Helper()
 	table, err := command.Join(command.DataSpecs())

@@ -12,7 +12,7 @@ import (
 // master until a master is known again.
 type absence struct {
 	master string        // the last master, or ""
-	seen   time.Duration // clock.Boot of the last contact with it
+	seen   time.Duration // clock.Boot time of the last contact with that master
 	absent bool          // whether there has been no known master since then
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// A period without a master starts at the last contact with the old one, and is recorded when it is
-// over.
+// A period without a master starts at the last contact with the old master and is recorded when it
+// ends.
 func TestAbsenceStartsAtLastContact(t *testing.T) {
 	const ms = time.Millisecond
 	delays := latency.NewEvents(func() int64 { return 1 })

@@ -33,7 +33,7 @@ var metrics = []metric{
 
 	{"holdfast_leader", "1 if this node serves as master.", gauge, func(s *sample) float64 { return boolValue(s.role.Master) }},
 	{"holdfast_ready", "1 once the node has caught up after startup.", gauge, func(s *sample) float64 { return boolValue(s.view.Ready) }},
-	{"holdfast_quorum", "1 while this node is in contact with a quorum and, if it is the master, can replicate to it.", gauge, func(s *sample) float64 { return boolValue(s.view.Quorum && !s.view.Local.Blocked) }},
+	{"holdfast_quorum", "1 while this node is in contact with a quorum and, if it is the master, can replicate log entries to a quorum.", gauge, func(s *sample) float64 { return boolValue(s.view.Quorum && !s.view.Local.Blocked) }},
 	{"holdfast_voters", "Number of voting members.", gauge, func(s *sample) float64 { return float64(len(s.view.Voters)) }},
 	{"holdfast_voters_reached", "Number of voting members that this node can reach, including itself.", gauge, func(s *sample) float64 { return float64(s.votersReached()) }},
 	{"holdfast_master_known", "1 while this node knows the master.", gauge, func(s *sample) float64 { return boolValue(s.view.Leader != "") }},
@@ -42,7 +42,7 @@ var metrics = []metric{
 		return boolValue(s.m.cfg.SettingsCheck.Overridden() || len(s.m.cfg.SettingsCheck.Mismatched()) > 0)
 	}},
 	{"holdfast_clock_skew_seconds", "This node's wall clock minus cluster time; 0 until cluster time is known.", gauge, func(s *sample) float64 { return s.skew() }},
-	{"holdfast_clock_agreement", "1 while the wall clocks of a majority of voters agree within one second. Otherwise cluster time follows none of them.", gauge, func(s *sample) float64 { return boolValue(s.steering.Agreed) }},
+	{"holdfast_clock_agreement", "1 while the wall clocks of a majority of voters agree to within one second. Without such a majority, cluster time does not follow any wall clock.", gauge, func(s *sample) float64 { return boolValue(s.steering.Agreed) }},
 	{"holdfast_clock_correction_seconds", "Median of the voters' wall clocks minus cluster time; 0 while too few clocks are known.", gauge, func(s *sample) float64 { return s.steering.Ahead.Seconds() }},
 	{"holdfast_clock_steps_total", "Number of times that this node, as master, adjusted cluster time by more than one second to match a majority of wall clocks.", counter, func(s *sample) float64 { return float64(s.fsm.Steps) }},
 
@@ -56,7 +56,7 @@ var metrics = []metric{
 	{"holdfast_raft_applied_index", "Highest log index that Raft has passed to the state machine.", gauge, func(s *sample) float64 { return float64(s.raft.AppliedIndex) }},
 	{"holdfast_raft_snapshot_index", "Index of the last entry in this node's newest snapshot.", gauge, func(s *sample) float64 { return float64(s.raft.SnapshotIndex) }},
 	{"holdfast_raft_elections_won_total", "Elections won by this node.", counter, func(s *sample) float64 { return float64(s.raft.Elections) }},
-	{"holdfast_raft_entries_lost_total", "Appends from this master that did not reach a peer although heartbeats did, which indicates that the network drops large packets.", counter, func(s *sample) float64 { return float64(s.raft.LostAppends) }},
+	{"holdfast_raft_entries_lost_total", "Append requests from this master that did not reach a peer although heartbeats did. This suggests that the network drops large packets.", counter, func(s *sample) float64 { return float64(s.raft.LostAppends) }},
 	{"holdfast_log_appends_total", "Appends to this node's log, each with an fsync.", counter, func(s *sample) float64 { return float64(s.raft.Log.Appends) }},
 	{"holdfast_log_entries_total", "Entries appended to this node's log.", counter, func(s *sample) float64 { return float64(s.raft.Log.Entries) }},
 	{"holdfast_log_bytes_total", "Bytes of commands appended to this node's log.", counter, func(s *sample) float64 { return float64(s.raft.Log.Bytes) }},
@@ -76,15 +76,15 @@ var metrics = []metric{
 	{"holdfast_probe_rounds_total", "Probe rounds started to confirm this node as master.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Started) }},
 	{"holdfast_probe_rounds_confirmed_total", "Probe rounds that confirmed this node as master.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Confirmed) }},
 	{"holdfast_probe_rounds_failed_total", "Probe rounds that failed to confirm this node as master.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Failed) }},
-	{"holdfast_probe_rounds_widened_total", "Probe rounds extended to more peers because the first ones were slow to respond.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Widened) }},
+	{"holdfast_probe_rounds_widened_total", "Probe rounds extended to more peers because the peers probed first were slow to respond.", counter, func(s *sample) float64 { return float64(s.raft.Rounds.Widened) }},
 	{"holdfast_lease", "1 while this master holds a valid lease.", gauge, func(s *sample) float64 { return boolValue(s.raft.Lease.Reason == "") }},
 	{"holdfast_lease_confirmations_total", "Leadership confirmations served from the lease, without a probe round.", counter, func(s *sample) float64 { return float64(s.raft.Lease.Used) }},
-	{"holdfast_lease_misses_total", "Leadership confirmations that needed a probe round although read-mode is lease.", counter, func(s *sample) float64 { return float64(s.raft.Lease.Missed) }},
+	{"holdfast_lease_misses_total", "Leadership confirmations that needed a probe round although read-mode is set to 'lease'.", counter, func(s *sample) float64 { return float64(s.raft.Lease.Missed) }},
 	{"holdfast_votes_withheld_total", "Votes withheld because this node had recently heard from a leader or had just started.", counter, func(s *sample) float64 { return float64(s.raft.Lease.Withheld) }},
 	{"holdfast_snapshots_total", "Snapshots taken by this node.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Created) }},
 	{"holdfast_snapshot_errors_total", "Snapshots that failed on this node.", counter, func(s *sample) float64 { return float64(s.raft.Snapshots.Failed) }},
 
-	{"holdfast_apply_level", "Apply level of the cluster, according to this node's state.", gauge, func(s *sample) float64 { return float64(s.m.cfg.FSM.Level()) }},
+	{"holdfast_apply_level", "The cluster's apply level, as seen by this node.", gauge, func(s *sample) float64 { return float64(s.m.cfg.FSM.Level()) }},
 	{"holdfast_apply_level_spoken", "Highest apply level that this node's release supports. The cluster's level is raised to the lowest value among all nodes.", gauge, func(s *sample) float64 { return float64(s.m.cfg.Members.Self().Level) }},
 	{"holdfast_entries_applied_total", "Log entries applied since startup.", counter, func(s *sample) float64 { return float64(s.fsm.Entries) }},
 	{"holdfast_commands_applied_total", "Commands applied since startup, including those in transactions.", counter, func(s *sample) float64 { return float64(s.fsm.Commands) }},
@@ -125,12 +125,12 @@ var families = []family{
 		send(1, roleName(s.role.Master), command.RedisVersion, "standalone", c.MaxMemoryPolicy, strconv.Itoa(c.Port),
 			s.m.cfg.Members.Self().RunID, s.m.cfg.Members.Self().Version, s.view.Self, s.view.Cluster)
 	}},
-	{"holdfast_backup_age_seconds", "Seconds since the backup was last fully up to date. Present only on the master, and only with backup-to.", nil, func(s *sample, send func(float64, ...string)) {
+	{"holdfast_backup_age_seconds", "Seconds since the backup was last fully up to date. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {
 		if age, known := s.m.cfg.Backups.Age(); known {
 			send(age.Seconds())
 		}
 	}},
-	{"holdfast_backup_gap_seconds", "Length of the last gap in the backups if it ended within the last day, otherwise 0. Present only on the master, and only with backup-to.", nil, func(s *sample, send func(float64, ...string)) {
+	{"holdfast_backup_gap_seconds", "Length of the last gap in the backups if it ended within the last day, otherwise 0. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {
 		if _, known := s.m.cfg.Backups.Age(); known {
 			gap := s.m.cfg.Backups.Gap()
 			send(float64(gap.To-gap.From) / 1000)
@@ -231,14 +231,12 @@ var families = []family{
 	}},
 }
 
-// masterGauge returns a gauge with one value for each Sentinel master name.
 func masterGauge(name, help string, value func(m *sentinelapi.Summary) int) family {
 	return family{name, help, []string{"master_name", "master_address"}, func(s *sample, send func(float64, ...string)) {
 		s.masters(func(name string, m *sentinelapi.Summary) { send(float64(value(m)), name, m.Address) })
 	}}
 }
 
-// masters calls show with the Sentinel summary for each master name.
 func (s *sample) masters(show func(name string, m *sentinelapi.Summary)) {
 	onlyTLS := s.m.cfg.Settings.Config().Port == 0
 	v := s.m.cfg.Discovery.Describe(&s.view)
@@ -260,7 +258,6 @@ func (s *sample) votersReached() int {
 	return n
 }
 
-// slaves returns the reachable replicas if this node is the master.
 func (s *sample) slaves() (up []respserver.ReplicaState) {
 	if !s.role.Master {
 		return nil

@@ -55,7 +55,6 @@ func (m *Monitor) sample() *sample {
 	}
 }
 
-// skew returns how many seconds this node's wall clock is ahead of cluster time.
 func (s *sample) skew() float64 {
 	if !s.m.cfg.FSM.TimeKnown() {
 		return 0
@@ -63,7 +62,6 @@ func (s *sample) skew() float64 {
 	return (clock.WallMinusBoot(s.m.cfg.Clock) - s.m.cfg.FSM.ClusterClock()).Seconds()
 }
 
-// standbyLag returns the standby's replication lag in seconds.
 func (s *sample) standbyLag() float64 {
 	switch at := s.m.cfg.Importer.Role(); {
 	case at == nil || at.Role != status.Follower:

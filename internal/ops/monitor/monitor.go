@@ -36,7 +36,7 @@ type Config struct {
 	Settings *config.Settings
 	Clock    clock.Clock
 	Log      *slog.Logger
-	Started  time.Duration // clock.Boot at node startup
+	Started  time.Duration // clock.Boot time at node startup
 	Timings  *Timings
 
 	Store     *store.Store
@@ -83,7 +83,7 @@ type Monitor struct {
 	cache struct {
 		sync.Mutex
 		status *status.Cluster
-		at     time.Duration // clock.Boot
+		at     time.Duration // clock.Boot time of the cached result
 	}
 	masters atomic.Pointer[[]status.Change] // recent masters, newest first
 	outage  atomic.Pointer[outageReason]

@@ -21,15 +21,14 @@ import (
 const Kind = "status"
 
 const (
-	// Time limit for collecting the responses of all peers.
+	// queryTimeout limits the time spent collecting all peers' responses.
 	queryTimeout     = 500 * time.Millisecond
 	cacheTTL         = 500 * time.Millisecond
 	maxResponseBytes = 64 << 10
 )
 
-// outageReason is a cached explanation of why there is no master.
 type outageReason struct {
-	at   time.Duration // clock.Boot
+	at   time.Duration // clock.Boot time at which the text was computed
 	text string
 }
 
@@ -71,7 +70,8 @@ func (m *Monitor) trackMaster(v *cluster.View) {
 }
 
 const (
-	// Time without a master before a warning; longer than a normal election.
+	// warnAfter is how long the node may be without a master before it warns. It is longer than a
+	// normal election.
 	warnAfter    = 5 * time.Second
 	warnInterval = time.Minute
 )
@@ -79,12 +79,12 @@ const (
 // alarm rate-limits the warning that there is no master.
 type alarm struct {
 	outside time.Duration // last clock.Boot time at which the node had no cluster
-	warned  time.Duration // clock.Boot of the last warning
+	warned  time.Duration // clock.Boot time of the last warning
 }
 
 // shouldWarn reports whether to log a warning, given the time elapsed without a master. The time
 // before the node joined a cluster does not count, because package cluster logs its own messages
-// then.
+// during that period.
 func (a *alarm) shouldWarn(v *cluster.View, elapsed, now time.Duration) bool {
 	if v.Cluster == "" {
 		a.outside = now
@@ -96,7 +96,6 @@ func (a *alarm) shouldWarn(v *cluster.View, elapsed, now time.Duration) bool {
 	return true
 }
 
-// warn logs why there is no master, at most once a minute.
 func (m *Monitor) warn(v *cluster.View, elapsed time.Duration) {
 	if m.alarm.shouldWarn(v, elapsed, m.cfg.Clock.Boot()) {
 		m.cfg.Log.Warn(m.localView(v).Judge().Advice)
@@ -185,7 +184,6 @@ func (m *Monitor) Cluster(ctx context.Context) *status.Cluster {
 	return c
 }
 
-// mergeNode combines the local view of a node with the status that it reported.
 func mergeNode(seen, reported status.Node) status.Node {
 	reported.ID, reported.Role, reported.Votes, reported.Responding, reported.SilentMillis = seen.ID, seen.Role, seen.Votes, seen.Responding, seen.SilentMillis
 	reported.Address, reported.Version = seen.Address, seen.Version

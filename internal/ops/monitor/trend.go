@@ -27,12 +27,11 @@ type trend struct {
 // trendPoint covers the interval since the previous point.
 type trendPoint struct {
 	latency, writes float64 // mean command latency in µs; commands applied per second
-	memory, keys    int64   // memory is in bytes
+	memory, keys    int64   // bytes used; number of keys
 }
 
-// totals holds cumulative counters.
 type totals struct {
-	at       time.Duration // clock.Boot
+	at       time.Duration // clock.Boot time of the reading
 	commands int64
 	took     time.Duration // total duration of the commands
 	writes   uint64
@@ -50,7 +49,6 @@ func (m *Monitor) Run(ctx context.Context) error {
 	}
 }
 
-// add appends a point computed from the change in totals.
 func (t *trend) add(s totals, data store.Stats) {
 	p := trendPoint{memory: data.UsedBytes}
 	for i := range data.Databases {

@@ -54,7 +54,6 @@ func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
 	return err
 }
 
-// backupHistory is a history that reads a snapshot and the subsequent log from a backup.
 type backupHistory struct {
 	point *backup.RestorePoint
 	ctx   context.Context // cancels reads
@@ -62,8 +61,8 @@ type backupHistory struct {
 
 var _ history = backupHistory{}
 
-// openBackup opens the backup that covers p.At. If p.At is later than the last backup, it is moved
-// to the end of that backup.
+// openBackup opens the backup that covers p.At. If p.At is later than the last backup, openBackup
+// sets it to the end of that backup.
 func openBackup(ctx context.Context, p *Target) (history, error) {
 	location, err := backup.Open(p.Dir)
 	if err != nil {
@@ -156,7 +155,6 @@ func (b backupHistory) Each(_ uint64, fn func(e *raft.Log) error) error {
 	})
 }
 
-// Close does nothing, because files are open only while being read.
 func (backupHistory) Close() error { return nil }
 
 // VerifyBackup restores each snapshot of a backup into a scratch store and applies the subsequent
@@ -168,7 +166,7 @@ func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, location ba
 		from, r := backupHistory{&list[i], ctx}, raftfsm.NewReplay(o.Table.ByName, o.Log, raftfsm.ReplayOptions{At: math.MaxInt64})
 		next, err := from.restore(nil, r)
 		if err == nil && i > 0 && r.Digest() != digest {
-			err = fmt.Errorf("%w: the snapshot of %s does not match the preceding log", backup.ErrCorrupt, clock.FormatMilli(list[i].At))
+			err = fmt.Errorf("%w: the snapshot taken at %s does not match the preceding log", backup.ErrCorrupt, clock.FormatMilli(list[i].At))
 		}
 		if err == nil {
 			err = from.Each(next, func(e *raft.Log) error {

@@ -32,13 +32,13 @@ const (
 	idleTimeout = 5 * time.Minute
 )
 
-var errOtherReader = errors.New("the snapshot is no longer open: another client is reading one, or this client was too slow")
+var errOtherReader = errors.New("the snapshot is no longer open: either another client has started reading a snapshot, or this client was idle for too long")
 
 // NewFeed returns a Feed that reads from l.
 func NewFeed(l *Log) *Feed { return &Feed{raft: l.Raft, from: l.source()} }
 
-// ReadLog returns committed entries starting at from. The chunk is empty if they have been
-// compacted or are not committed yet.
+// ReadLog returns committed entries starting at the given index. The chunk is empty if they have
+// been compacted or are not committed yet.
 func (p *Feed) ReadLog(from uint64) (adminapi.LogChunk, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +94,7 @@ func (p *Feed) open(ctx context.Context) error {
 		p.snapshot = nil
 		return err
 	}
-	// The snapshot is read-only, so errors do not matter.
+	// The snapshot is read-only, so errors from closing it do not matter.
 	p.offset, p.idle = 0, time.AfterFunc(idleTimeout, func() { _ = p.Close() })
 	return nil
 }

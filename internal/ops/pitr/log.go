@@ -43,7 +43,7 @@ func (l *Log) source() *logSource {
 type logSource struct {
 	last  func() uint64
 	entry readEntry
-	// newest and before return nil metadata if there is no snapshot.
+	// Both snapshot functions return nil metadata if there is no snapshot.
 	newest   func(ctx context.Context, again bool) (*raft.SnapshotMeta, io.ReadCloser, error)
 	before   func(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error)
 	redactor *raftfsm.Redactor

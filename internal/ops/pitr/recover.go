@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
-// Recover turns a stopped node into a single-node cluster. It is the last resort when a majority of
-// the cluster's disks is permanently lost. It changes nothing unless accept is the confirmation
-// value from a previous report. The report describes the findings or the result for the operator.
+// Recover turns a stopped node into a single-node cluster. It is the last resort when most of the
+// cluster's disks are permanently lost. It changes nothing unless the accept argument is the
+// confirmation value from a previous report. The report describes the findings or the outcome.
 func Recover(c *datadir.Options, accept string) (report string, err error) {
 	found, err := datadir.Recover(c, accept)
 	switch {
@@ -20,8 +20,8 @@ func Recover(c *datadir.Options, accept string) (report string, err error) {
 		return "", err
 	}
 	return fmt.Sprintf(`%s is now a single-node cluster with ID %s, starting at entry %d in term %d.
-Start this node, then empty the data directories of all other nodes and start them. Nodes configured
-with peers do not join automatically: add each with RAFT ADD ID HOST:PORT, using its raft-port.
+Start this node, then empty the data directories of all other nodes and start them. Nodes that set
+"peers" do not join automatically: add each with RAFT ADD ID HOST:PORT, using its raft-port.
 `, c.NodeID, found.Cluster, found.Index, found.Term), nil
 }
 

@@ -42,18 +42,18 @@ type Target struct {
 	Identity string    // age key file for encrypted backups, or ""
 	At       time.Time // in cluster time
 	Match    []string  // key patterns; empty selects all keys
-	// Removed lists the commands, as COMMAND or COMMAND:USER, whose deletions after At are
-	// preserved. "none" undoes all deletions.
+	// Removed lists the commands, as COMMAND or COMMAND:USER, whose deletions after the target time
+	// are preserved. The value "none" undoes all deletions.
 	Removed []string
-	// Shift adds the time elapsed since At to all expire times.
+	// Shift adds the time elapsed since the target time to all expire times.
 	Shift bool
-	// IgnoreLater skips the log after At, so later deletions are unknown.
+	// IgnoreLater skips the log after the target time, so later deletions are not detected.
 	IgnoreLater bool
 	// Into is set if the keys are restored into a running cluster.
 	Into *LiveCluster
 
 	stopAt       uint64 // see raftfsm.ReplayOptions.StopAt
-	laterBackups bool   // later backups exist but do not continue the chosen one
+	laterBackups bool   // whether there are later backups that do not continue the chosen one
 }
 
 // LiveCluster describes the running cluster into which keys are restored.
@@ -61,8 +61,8 @@ type LiveCluster struct {
 	Now       time.Time // current cluster time
 	MaxBytes  int64     // maximum size of a command argument
 	Databases int
-	// All also restores keys that still existed at the end of the log, although those sessions may
-	// have been logged out since then.
+	// All, if set, also restores keys that still existed at the end of the log, although their
+	// sessions may have been logged out since then.
 	All bool
 }
 
@@ -125,7 +125,7 @@ func (o Offline) Restore(ctx context.Context, c *datadir.Options, p Target, with
 	}
 	return p.report(r, keys) + fmt.Sprintf(`
 %s now holds node %s as a single-node cluster. Start this node, then empty the data directories of
-all other nodes and start them. Nodes configured with peers do not join automatically: add each with
+all other nodes and start them. Nodes that set "peers" do not join automatically: add each with
 RAFT ADD ID HOST:PORT, using its raft-port.
 `, c.Dir, c.NodeID), nil
 }
@@ -136,7 +136,8 @@ type history interface {
 	// restore loads the last snapshot before the target time into r and returns the index of the
 	// next entry.
 	restore(p *Target, r *raftfsm.Replay) (next uint64, err error)
-	// Each calls fn for each entry from index first on, in order, until fn returns an error.
+	// Each calls fn for each entry in order, starting at the given index, until fn returns an
+	// error.
 	Each(first uint64, fn func(e *raft.Log) error) error
 	Close() error
 }
@@ -162,7 +163,7 @@ func (o Offline) open(ctx context.Context, p *Target) (history, error) {
 func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.Replay, err error) {
 	now := clock.System{}.WallMilli()
 	if end := time.UnixMilli(now).Add(time.Minute); p.At.After(end) { // allow for clock skew
-		p.At = end // a future time selects the latest state and must not expire keys
+		p.At = end // a future time selects the latest state and must not cause keys to expire
 	}
 	if h, err = o.open(ctx, p); err != nil {
 		return nil, nil, err
@@ -178,7 +179,7 @@ func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.R
 	return h, r, nil
 }
 
-// replayOptions converts p for raftfsm. now is the local time in milliseconds.
+// replayOptions converts p to replay options, given the current local time in milliseconds.
 func (p *Target) replayOptions(now int64) raftfsm.ReplayOptions {
 	w := raftfsm.ReplayOptions{At: p.At.UnixMilli(), Key: p.matchesKey, Stays: p.keepsRemoved, StopAt: p.stopAt}
 	if p.IgnoreLater {
@@ -194,14 +195,14 @@ func (p *Target) replayOptions(now int64) raftfsm.ReplayOptions {
 	return w
 }
 
-// nodeHistory is a history that reads the files of a stopped node.
 type nodeHistory struct {
 	*datadir.History
 	record *applyguard.Record
 	table  *command.Table
 }
 
-// Each calls fn for each entry from index first on, with skipped requests marked.
+// Each calls fn for each entry, starting at the given index. It marks skipped requests in each
+// entry first.
 func (h nodeHistory) Each(first uint64, fn func(e *raft.Log) error) error {
 	return h.History.Each(first, func(e *raft.Log) (err error) {
 		e.Data, err = raftfsm.MarkSkipped(h.table.ByName, e.Data, h.record.Skipped(e.Term, e.Index))
@@ -327,7 +328,6 @@ func (p *Target) checkRemovals(r *raftfsm.Replay) error {
 	return nil
 }
 
-// firstUnmatched returns the first element of Removed that matches no deletion, or "".
 func (p *Target) firstUnmatched(list []raftfsm.Removal) string {
 	for _, pattern := range p.Removed {
 		if !strings.EqualFold(pattern, keepNone) && !slices.ContainsFunc(list, func(x raftfsm.Removal) bool { return matchesRemoval(pattern, x.User, x.Command) }) {
@@ -341,7 +341,6 @@ func (p *Target) report(r *raftfsm.Replay, keys int64) string {
 	return fmt.Sprintf("%s keys as they were at %s. ", humanize.Comma(keys), clock.FormatMilli(p.At.UnixMilli())) + p.deletionReport(r)
 }
 
-// deletionReport lists the commands that deleted keys after the target time.
 func (p *Target) deletionReport(r *raftfsm.Replay) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "The log ends at %s.\n", clock.FormatMilli(r.End()))

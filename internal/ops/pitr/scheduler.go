@@ -23,13 +23,13 @@ type Scheduler struct {
 
 	mu struct {
 		sync.Mutex
-		// All commits before this clock.Boot time are saved; 0 on a replica.
+		// saved is the clock.Boot time up to which all commits are backed up, or 0 on a replica.
 		saved   time.Duration
 		started time.Duration      // start of the last attempt
 		bytes   uint64             // log size at the start of the last attempt
-		first   bool               // the next attempt is this master's first
+		first   bool               // whether the next attempt is this master's first
 		gap     backup.Gap         // most recent gap known to this master
-		failed  bool               // the last attempt failed
+		failed  bool               // whether the last attempt failed
 		warned  time.Duration      // time of the last warning, or 0
 		term    context.Context    // canceled when this node stops being master
 		end     context.CancelFunc // cancels term
@@ -38,14 +38,15 @@ type Scheduler struct {
 
 const (
 	saveEvery = 10 * time.Second
-	warnAfter = 30 * time.Second // how long failures last before they are logged
+	warnAfter = 30 * time.Second // how long failures must persist before they are logged
 	warnEvery = 10 * time.Minute
 )
 
 // SchedulerConfig configures a Scheduler.
 type SchedulerConfig struct {
-	Source   *Log
-	Writer   backup.Writer // template for each term's writer; without a Store, backups are disabled
+	Source *Log
+	// Template for each term's writer; backups are disabled if its Store is nil.
+	Writer   backup.Writer
 	Settings *config.Settings
 	IsMaster func() bool
 	Clock    clock.Clock
@@ -146,8 +147,8 @@ func (s *Scheduler) prune(ctx context.Context, w *backup.Writer) {
 	}()
 }
 
-// startAttempt starts an attempt if this node is the master. term is canceled when the node loses
-// that role.
+// startAttempt starts a backup attempt if this node is the master. The returned context is canceled
+// when the node loses that role.
 func (s *Scheduler) startAttempt(ctx context.Context) (term context.Context, first, master bool) {
 	now, bytes := s.cfg.Clock.Boot(), s.cfg.Source.Raft.LogBytes()
 	s.mu.Lock()
@@ -205,8 +206,9 @@ func (s *Scheduler) Gap() (gap backup.Gap) {
 	return gap
 }
 
-// Age returns the time since the backup was last fully up to date. It is known only on the master,
-// and only if backups are enabled. Until its first save, a new master counts from its promotion.
+// Age returns the time since the backup was last fully up to date. The age is known only on the
+// master, and only if backups are enabled. Until a new master's first save, the age is measured
+// from its promotion.
 func (s *Scheduler) Age() (age time.Duration, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

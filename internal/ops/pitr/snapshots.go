@@ -25,7 +25,7 @@ type Snapshots struct {
 
 var _ respserver.Persister = (*Snapshots)(nil)
 
-// NewSnapshots returns a Snapshots that calls take to take a snapshot.
+// NewSnapshots returns a Snapshots that uses the given function to take snapshots.
 func NewSnapshots(c clock.Clock, fsm *raftfsm.FSM, take func(context.Context) error) *Snapshots {
 	return &Snapshots{
 		clock: c, fsm: fsm, take: take,
