@@ -46,6 +46,7 @@ func (h *heartbeat) excuses(now time.Duration, applied uint64, script bool) bool
 // heartbeat sends a heartbeat unless one is in flight. It returns when the heartbeat completes, or
 // when the peer answers a ping sent during the call.
 func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	earlier := p.heartbeat.Load()
 	start, h := t.host.cfg.Clock.Boot(), t.inFlightHeartbeat(p, target, args)
 	tick := t.host.cfg.ElectionTimeout / 8
 	// Even a busy peer usually responds before this timer fires, so no extra ping is needed.
@@ -54,6 +55,13 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 	for {
 		select {
 		case <-h.done:
+			if h.err != nil && h == earlier {
+				// An earlier call's heartbeat to a busy peer has timed out. Returning the error
+				// would make Raft back off, and the delay until the next call could exceed its
+				// leader lease.
+				h = t.inFlightHeartbeat(p, target, args)
+				continue
+			}
 			*resp = h.resp
 			return h.err
 		case <-t.host.ctx.Done():
