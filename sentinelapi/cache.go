@@ -25,8 +25,8 @@ func (a api) isMasterDown(c command.Conn, args [][]byte) resp.Value {
 	return resp.Array(resp.Flag(down), resp.BulkString("*"), resp.Zero)
 }
 
-// infoCache implements SENTINEL INFO-CACHE. It reports only the INFO fields that peer pings
-// provide.
+// infoCache implements SENTINEL INFO-CACHE. It reports only the INFO fields that are known from
+// pinging the other nodes.
 func (a api) infoCache(c command.Conn, args [][]byte) resp.Value {
 	v := a.view(c)
 	var reply []resp.Value

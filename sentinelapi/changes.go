@@ -33,8 +33,8 @@ func (a api) changes() []*command.Spec {
 	}
 }
 
-// trustReporter is implemented by connections that can qualify to make changes that affect other
-// clients. Connections that do not implement it are untrusted.
+// trustReporter is implemented by connections that may be allowed to make changes that affect other
+// clients. All other connections are untrusted.
 type trustReporter interface {
 	// Trusted reports whether the client is authenticated or local.
 	Trusted() bool
@@ -108,8 +108,8 @@ type timing struct {
 // pingsPerElection is the number of peer pings per election timeout.
 const pingsPerElection = 4
 
-// timings returns the parameters that SENTINEL DEBUG lists, with the closest cluster equivalents.
-// Parameters for features that do not exist here, such as TILT mode and scripts, are 0.
+// timings returns the parameters that SENTINEL DEBUG lists, each mapped to its closest equivalent
+// in Holdfast. Parameters for features that Holdfast lacks, such as TILT mode and scripts, are 0.
 func timings() []timing {
 	ping := func(v *View) int64 { return v.Election / pingsPerElection }
 	none := func(*View) int64 { return 0 }

@@ -214,8 +214,8 @@ func TestUntrustedClientsChangeNothing(t *testing.T) {
 	}
 }
 
-// P7: untrusted clients can trigger a failover, but are rate-limited because each one forces all
-// applications to reconnect.
+// P7: untrusted clients can trigger failovers, but only at a limited rate, because each failover
+// forces all applications to reconnect.
 func TestUntrustedFailoversAreRateLimited(t *testing.T) {
 	for _, tt := range []struct {
 		masterFor int64 // how long n1 has been master, in ms
@@ -235,7 +235,8 @@ func TestUntrustedFailoversAreRateLimited(t *testing.T) {
 	}
 }
 
-// IS-MASTER-DOWN-BY-ADDR reports the master as down only for its address, and never votes.
+// IS-MASTER-DOWN-BY-ADDR reports "down" only if the given address is the master's, and it never
+// grants a vote.
 func TestIsMasterDownByAddr(t *testing.T) {
 	down := setup()
 	down.Nodes[0].Down, down.Self = true, "n2"

@@ -22,7 +22,6 @@ func Commands(src Source, settings Settings) []*command.Spec {
 	return []*command.Spec{a.roleSpec(), publishSpec(), sentinel}
 }
 
-// api serves queries from src and stores changes in settings.
 type api struct {
 	src      Source
 	settings Settings

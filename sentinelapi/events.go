@@ -9,9 +9,9 @@ import (
 // Message is an event to publish on the Sentinel port.
 type Message struct{ Channel, Payload string }
 
-// Diff returns, in order, the events for a change from prev to next. Pass the previous call's next
-// as prev, or the zero View on the first call. Publish the events only once the new master is
-// serving and SENTINEL replies reflect next. Channels and payloads follow
+// Diff returns, in order, the events for a change from prev to next. Pass the zero View as prev on
+// the first call, and the most recent view after that. Publish the events only once the new master
+// is serving and SENTINEL replies reflect the new view. Channels and payloads follow
 // redis.io/docs/management/sentinel, section "Pub/Sub messages".
 //
 // A master change produces +switch-master, immediately followed by +slave for each replica,
@@ -94,7 +94,8 @@ func (d *diff) slaves() {
 	}
 }
 
-// plain repeats the events on the given channels without the leading plus sign.
+// plain repeats the events from the given channels on channels whose names lack the leading plus
+// sign.
 func (d *diff) plain(channels ...string) {
 	for _, channel := range channels {
 		i := slices.IndexFunc(d.list, func(m Message) bool { return m.Channel == channel })
@@ -176,7 +177,7 @@ func (d *diff) both(channel string, n *Node) {
 // down reports whether events treat n as down. The view's master never counts as down.
 func (v *View) down(n *Node) bool { return n.Down && n.ID != v.Master }
 
-// instanceOf formats a node's data port as in event payloads.
+// instanceOf describes a node, as master or replica, in the format of event payloads.
 func (v *View) instanceOf(n *Node) string {
 	if n.ID == v.Master {
 		return v.masterInstance()

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/sentinelapi"
 )
 
-// recordedView returns a Recorded view of the cluster, modified by change.
+// recordedView returns a view of the cluster with Recorded set, after applying an optional change.
 func recordedView(change func(v *sentinelapi.View)) sentinelapi.View {
 	v := setup()
 	v.Recorded, v.Term, v.Quorum = true, 4, 2

@@ -49,7 +49,8 @@ func recorded(t *testing.T) []exchange {
 	return list
 }
 
-// setup returns n1's view of the recorded cluster, with n1 as master and all nodes healthy.
+// setup returns n1's view of the cluster from which the replies were recorded. All nodes are
+// healthy, and n1 is the master.
 func setup() sentinelapi.View {
 	v := sentinelapi.View{
 		Name: "mymaster", Names: []string{"mymaster"}, Self: "n1", Master: "n1", MasterKnown: true,
@@ -68,7 +69,7 @@ func setup() sentinelapi.View {
 	return v
 }
 
-// inState returns the recorded cluster in one of the recorded states.
+// inState returns the view for one of the cluster states named in the recording.
 func inState(state string) sentinelapi.View {
 	v := setup()
 	switch state {

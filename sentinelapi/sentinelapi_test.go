@@ -105,7 +105,8 @@ func TestDescriptionsShowTheView(t *testing.T) {
 	})
 }
 
-// If only this node cannot reach a confirmed master, it reports the master as subjectively down.
+// If the master is confirmed but unreachable from this node, the node reports it as subjectively
+// down.
 func TestUnreachableMasterIsSubjectivelyDown(t *testing.T) {
 	v := setup()
 	v.Self = "n2"

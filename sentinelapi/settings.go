@@ -17,8 +17,8 @@ type Param = config.Setting
 // Settings stores the changes made by SENTINEL SET and SENTINEL CONFIG SET until the node stops. It
 // must be safe for concurrent use.
 type Settings interface {
-	// SetOptions updates the options of the named master and publishes events. change is called
-	// once and does not block.
+	// SetOptions updates the named master's options and publishes the events. The change function
+	// is called once and does not block.
 	SetOptions(name string, change func(o *Options), events []Message)
 	// Params returns the supported SENTINEL CONFIG parameters.
 	Params() []Param
@@ -30,8 +30,8 @@ type Settings interface {
 type configParam struct {
 	name  string
 	valid func(value string) bool
-	// unused marks a parameter that is always empty, because peers authenticate with the cluster
-	// secret instead.
+	// unused marks a credential parameter that is always empty, because peers authenticate with the
+	// cluster secret instead.
 	unused bool
 }
 
@@ -122,7 +122,7 @@ func parseParams(args [][]byte) (list []Param, err error) {
 type option struct {
 	name string
 	args int // number of arguments after the name
-	// apply makes the change, and returns false if the arguments are invalid. Options without
+	// apply makes the change, or returns false if the arguments are invalid. Options that have no
 	// effect, such as auth-pass, are only validated.
 	apply  func(o *Options, args [][]byte) bool
 	secret bool
@@ -217,7 +217,8 @@ func parseSettings(args [][]byte) (list []setting, err error) {
 	return list, nil
 }
 
-// invalidArg returns the argument to quote in an error: the first empty one, or else the first.
+// invalidArg returns the argument to quote in an error: the first empty argument or, if none is
+// empty, the first argument.
 func (s *setting) invalidArg() []byte {
 	for _, arg := range s.args {
 		if len(arg) == 0 {

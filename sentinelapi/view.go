@@ -1,6 +1,6 @@
 // Package sentinelapi emulates Redis Sentinel (redis.io/docs/management/sentinel): the SENTINEL
 // commands, ROLE and INFO on the Sentinel port, and the events published there. It only renders a
-// View, and does not depend on Raft, sockets or clocks.
+// View and does not depend on Raft, sockets or clocks.
 package sentinelapi
 
 import (
@@ -59,7 +59,7 @@ func (v *View) For(name string) View {
 	return shown
 }
 
-// ForClient returns the view with the TLS or the plaintext ports.
+// ForClient returns a copy of the view that uses either the TLS ports or the plaintext ports.
 func (v *View) ForClient(tls bool) View {
 	shown := *v
 	shown.Nodes = slices.Clone(v.Nodes)
@@ -115,8 +115,8 @@ var unknown = Addr{Host: "?"}
 
 // Source provides the current view.
 type Source interface {
-	// View returns the current view. It names this node as master only if leadership was confirmed
-	// during the call, and may block for a bounded time to do so. It is safe for concurrent use.
+	// View returns the current view. It names this node as master only if the node's leadership was
+	// confirmed during the call, so it may block for a limited time. It is safe for concurrent use.
 	View() View
 	// Failover starts a handover without waiting for it to finish. The error is sent to the client.
 	// It is safe for concurrent use.
@@ -142,7 +142,6 @@ func (v *View) address() Addr {
 	return unknown
 }
 
-// replicas returns all nodes except the master.
 func (v *View) replicas() []Node { return v.without(v.Master) }
 
 // others returns all nodes except the local one.

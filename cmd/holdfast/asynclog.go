@@ -25,7 +25,7 @@ const (
 
 func newAsyncWriter(out io.Writer) *asyncWriter {
 	w := &asyncWriter{out: out, queue: make(chan []byte, maxLines), done: make(chan struct{})}
-	go w.run() // exits on close, or with the process if out is blocked
+	go w.run() // exits after close; if out is blocked, runs until the process exits
 	return w
 }
 

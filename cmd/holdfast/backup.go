@@ -22,7 +22,7 @@ const snapshotInterval = 24 * time.Hour
 type backupCall struct {
 	prog  program
 	store backup.Store
-	// Locates a stopped node's files; if Dir is empty, save reads from server.
+	// cfg locates a stopped node's files. If cfg.Dir is empty, a running node is used instead.
 	cfg        *config.Config
 	server     server
 	recipients []string
@@ -50,7 +50,7 @@ the checksums are verified unless --identity is given.`,
 		Short:   "Delete backup files that are outside the retention period",
 		Example: "  holdfast backup prune /backups --keep 168h",
 	})
-	prune.Flags().DurationVar(&c.retention, "keep", 0, "retain everything needed to restore the last `DURATION`")
+	prune.Flags().DurationVar(&c.retention, "keep", 0, "keep the files needed to restore any time in the last `DURATION`")
 	return commandGroup(&cobra.Command{
 		Use:   "backup",
 		Short: "List, verify, prune or save backups",
@@ -119,7 +119,7 @@ func (c *backupCall) printGaps(all []backup.Backup) {
 	}
 }
 
-// formatSeconds formats a cluster time in ms in the form that --at accepts.
+// formatSeconds formats a cluster time, given in Unix ms, as a value for the --at flag.
 func formatSeconds(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
 func (c *backupCall) verify(ctx context.Context) error {
@@ -140,7 +140,7 @@ func (c *backupCall) verify(ctx context.Context) error {
 		b, done := &all[i], "intact, restored in memory"
 		err := node.VerifyBackup(ctx, b, c.store, keys, logger)
 		if errors.Is(err, backup.ErrEncrypted) {
-			done = "checksums match; pass --identity to decrypt and restore it in memory"
+			done = "checksums match; pass --identity to decrypt the backup and test a restore"
 			err = b.Check(ctx, c.store)
 		}
 		if err != nil {
@@ -184,7 +184,6 @@ const offlineBackupNote = `This backup comes from a single node's files. If that
 stopped, its last entries were never acknowledged, so the backup is stored separately from the cluster's backups.
 `
 
-// saveRunning updates the backup from a running node's log.
 func (c *backupCall) saveRunning(ctx context.Context, w *backup.Writer) error {
 	conn, err := c.server.dial(ctx, c.prog.environ)
 	if err != nil {

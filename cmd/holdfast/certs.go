@@ -18,7 +18,7 @@ const (
 	day = 24 * time.Hour
 	// certDays is the longest validity that most clients accept from a private CA.
 	certDays = 825
-	// installDir is where the printed instructions put a node's files.
+	// installDir is the destination directory in the printed installation instructions.
 	installDir = "/etc/holdfast"
 )
 
@@ -52,15 +52,14 @@ files and renew again.`,
 	}
 	set := cmd.Flags()
 	set.StringVar(&o.dir, "dir", "certs", "store the certificates in `DIR`")
-	set.StringArrayVar(&o.nodes, "node", nil, "node and its IPs or host names, as `NAME=ADDR,...` (repeatable)")
-	set.StringArrayVar(&o.clients, "client", nil, "`NAME` of an application or person (repeatable)")
+	set.StringArrayVar(&o.nodes, "node", nil, "node name and its IPs or host names, as `NAME=ADDR,...` (repeatable)")
+	set.StringArrayVar(&o.clients, "client", nil, "client `NAME`, for an application or person (repeatable)")
 	set.IntVar(&o.days, "days", certDays, "validity period in `DAYS`")
 	set.BoolVar(&o.newKeys, "new-keys", false, "generate new private keys instead of reusing them")
 	set.BoolVar(&o.newAuthority, "new-authority", false, "replace the CA and renew all certificates")
 	return cmd
 }
 
-// run issues the certificates and prints installation instructions.
 func (o certsOptions) run(out io.Writer, now time.Time) error {
 	requests := o.requests()
 	if len(requests) == 0 && pki.Empty(o.dir) {
@@ -111,7 +110,8 @@ func (o certsOptions) requests() (requests []pki.Request) {
 	return requests
 }
 
-// merge combines two lists of requests. If a name is in both, the request in named wins.
+// merge combines two lists of requests. A request in named replaces an existing one with the same
+// name.
 func merge(existing, named []pki.Request) []pki.Request {
 	existing = slices.DeleteFunc(existing, func(p pki.Request) bool {
 		return slices.ContainsFunc(named, func(n pki.Request) bool { return n.Name == p.Name })
@@ -119,7 +119,6 @@ func merge(existing, named []pki.Request) []pki.Request {
 	return append(existing, named...)
 }
 
-// printIssued lists the issued certificates and explains how to install them.
 func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fresh bool) {
 	short := false // set if the CA's expiry shortened a certificate's validity
 	for _, c := range list {
@@ -132,7 +131,7 @@ func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fre
 		short = short || !c.Until.Before(authority.Until())
 	}
 	if short {
-		fmt.Fprint(out, "\nThe CA expires on the same day. Replace it before then with --new-authority.\n")
+		fmt.Fprint(out, "\nThe validity period was shortened because the CA expires on that day. Replace the CA before then with --new-authority.\n")
 	}
 	if authority.Created() {
 		fmt.Fprintf(out, "\nCreated a new CA. Its private key is %s.\nAnyone with that file can issue certificates that your nodes accept, so keep it off the nodes.\n", authority.KeyPath())

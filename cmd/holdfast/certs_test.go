@@ -43,7 +43,7 @@ func TestCertsIssuesAndRenews(t *testing.T) {
 	}
 }
 
-// Invalid arguments and an empty directory produce an error and no files.
+// Invalid arguments or an empty directory cause an error, and no files are created.
 func TestCertsRejectsInvalidArguments(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	for want, args := range map[string][]string{

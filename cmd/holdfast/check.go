@@ -22,7 +22,7 @@ func (p program) checkConfigCommand() *cobra.Command {
 		Use:   "check-config [FILE]... [--DIRECTIVE VALUE]...",
 		Short: "Validate a redis.conf and sentinel.conf without starting a node",
 		Long: `Show how Holdfast handles each line of a config file and a sentinel.conf, and
-summarize the resulting node. Exits with 2 if a node would not start.`,
+summarize the resulting node. Exits with code 2 if the node would not start.`,
 		Example: "  holdfast check-config /etc/redis/redis.conf /etc/redis/sentinel.conf",
 	}, p.checkConfig)
 }
@@ -94,7 +94,7 @@ func describe(w io.Writer, cfg *config.Config) {
 	}
 }
 
-// formatPorts describes a plaintext and a TLS port, where 0 means disabled.
+// formatPorts describes a plaintext port and a TLS port. It omits ports that are 0 (disabled).
 func formatPorts(plain, secure int) string {
 	var list []string
 	if plain != 0 {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// check-config explains each line of a redis.conf and a sentinel.conf, given in either order,
-// without starting a node.
+// The check-config command explains each line of a redis.conf and a sentinel.conf without starting
+// a node. The files may be given in either order.
 func TestCheckConfig(t *testing.T) {
 	dir := t.TempDir()
 	writeConf := func(name, text string) string {

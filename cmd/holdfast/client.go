@@ -38,7 +38,7 @@ const (
 )
 
 // passwordVars are the environment variables that supply the password, in order of precedence. The
-// second lets commands run unchanged in a node's own environment.
+// second one lets commands run in a node's environment without any extra setup.
 var passwordVars = [...]string{"REDISCLI_AUTH", config.EnvName("requirepass")}
 
 func (s *server) addFlags(set *pflag.FlagSet) {
@@ -52,7 +52,8 @@ func (s *server) addFlags(set *pflag.FlagSet) {
 	set.BoolVar(&s.insecure, "insecure", false, "skip TLS certificate verification")
 }
 
-// attach adds the connection flags to cmd and makes it call run. The command takes no arguments.
+// attach adds the connection flags to cmd and sets run as its action. The command takes no
+// arguments.
 func (s *server) attach(cmd *cobra.Command, run func(ctx context.Context) error) *cobra.Command {
 	cmd.Long += connectionHelp
 	cmd.Args = noArgs
@@ -112,7 +113,6 @@ func (s *server) tlsConfig() (*tls.Config, error) {
 	return c, nil
 }
 
-// login authenticates if a password or user is set.
 func (s *server) login(ctx context.Context, c *connection, environ []string) error {
 	password := ""
 	for _, name := range passwordVars {
@@ -123,7 +123,7 @@ func (s *server) login(ctx context.Context, c *connection, environ []string) err
 	}
 	_, err := c.do(ctx, "AUTH", cmp.Or(s.user, "default"), password)
 	if err != nil && s.user == "" && strings.Contains(err.Error(), "without any password configured") {
-		return nil // the password must be meant for another server
+		return nil // this server needs no password, so it was probably set for another one
 	}
 	return err
 }
@@ -132,7 +132,7 @@ func (s *server) login(ctx context.Context, c *connection, environ []string) err
 type connection struct {
 	net.Conn
 	in     *bufio.Reader
-	secure bool // the connection uses TLS
+	secure bool // whether the connection uses TLS
 }
 
 // do sends a command and returns the reply, or a resp.Error for an error reply. Canceling ctx

@@ -84,7 +84,7 @@ func (p program) rootCommand() *cobra.Command {
 	return root
 }
 
-// printRootHelp replaces cobra's help for the root command with one that fits on an 80x24 screen.
+// printRootHelp prints the top-level help. Unlike cobra's default, it fits on an 80x24 screen.
 func printRootHelp(root *cobra.Command) {
 	root.Printf("%s\n\nRun a node:  holdfast %s\nExample:     %s\n\nCommands:\n", root.Short, directiveArgs, root.Example)
 	for _, cmd := range root.Commands() {

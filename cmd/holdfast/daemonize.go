@@ -23,8 +23,8 @@ const (
 	readyFD        = 3 // the first of exec.Cmd.ExtraFiles
 )
 
-// shouldDaemonize reports whether to run in the background. Like Redis, it ignores daemonize under
-// systemd supervision.
+// shouldDaemonize reports whether to run in the background. As in Redis, the daemonize directive is
+// ignored if systemd supervises the process.
 func (p program) shouldDaemonize(cfg *config.Config) bool {
 	supervised := cfg.Supervised != config.SupervisedNo && lookup(p.environ, socketVariable) != ""
 	return cfg.Daemonize && !supervised && lookup(p.environ, daemonVariable) == ""
@@ -90,8 +90,8 @@ func releaseParent(environ []string) error {
 	return errors.Join(err, report.Close())
 }
 
-// writePid writes the pidfile, unless path is "", and returns a function that removes it. Failure
-// is only logged.
+// writePid writes the process ID to path and returns a function that removes the file. It does
+// nothing if path is empty, and only logs errors.
 func writePid(path string, log *slog.Logger) (remove func()) {
 	if path == "" {
 		return func() {}

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// With daemonize, the command returns once the node is listening. The detached node runs until
-// SIGTERM and then removes its pidfile.
+// With "daemonize yes", the command returns once the node is listening. The detached node runs
+// until it receives SIGTERM and then removes its pidfile.
 func TestDaemonize(t *testing.T) {
 	dir, port := t.TempDir(), testkit.Ports(t)
 	pidfile := filepath.Join(dir, "pid")

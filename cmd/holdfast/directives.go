@@ -36,7 +36,7 @@ func withDirectives(cmd *cobra.Command, run func(ctx context.Context, args []str
 	return cmd
 }
 
-// parseOwnFlags parses the arguments that belong to flags and returns the remaining ones.
+// parseOwnFlags parses the arguments that are defined in the flag set and returns the others.
 func parseOwnFlags(flags *pflag.FlagSet, args []string) (rest []string, err error) {
 	if slices.Contains(args, "--help") || slices.Contains(args, "-h") {
 		return nil, pflag.ErrHelp
@@ -81,7 +81,7 @@ func (p program) loadConfig(args []string) (*config.Config, error) {
 		return nil, usageError{err}
 	}
 	if len(files) > 1 {
-		return nil, usagef("expected at most one config file; directives start with two dashes: --port 6379")
+		return nil, usagef("expected at most one config file; directives start with two dashes, as in --port 6379")
 	}
 	src := p.baseSources()
 	src.Flags = flags
@@ -105,7 +105,7 @@ func localHosts() (hosts []string) {
 	if name, err := os.Hostname(); err == nil {
 		hosts = append(hosts, name)
 	}
-	// Without addresses, the operator must set master-name explicitly.
+	// If this fails, the operator may have to set master-name explicitly.
 	addrs, _ := net.InterfaceAddrs()
 	for _, addr := range addrs {
 		if ip, ok := addr.(*net.IPNet); ok {
@@ -115,7 +115,6 @@ func localHosts() (hosts []string) {
 	return hosts
 }
 
-// directivesTopic returns the help topic that lists all directives.
 func directivesTopic() *cobra.Command {
 	var b strings.Builder
 	b.WriteString(`A node reads directives from config files, environment variables (HOLDFAST_PORT)

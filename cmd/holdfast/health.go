@@ -16,16 +16,16 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// healthTimeout is the timeout for each endpoint that healthcheck queries.
+// healthTimeout applies to each endpoint separately.
 const healthTimeout = 3 * time.Second
 
 func (p program) healthcheckCommand() *cobra.Command {
 	return withDirectives(&cobra.Command{
 		Use:   "healthcheck " + directiveArgs,
-		Short: "Exit with 0 if the local node is healthy",
+		Short: "Check whether the local node is healthy",
 		Long: `Query /healthz on the local node's metrics port, which is taken from the node's
-config file, environment and directives. Exits with 1 if the node is unhealthy.
-A node that is running but not ready counts as healthy: a restart would not help.`,
+config file, environment and directives. Exits with code 1 if the node is unhealthy.
+A node that is running but not ready counts as healthy, because a restart would not help.`,
 		Example: `  holdfast healthcheck
   holdfast healthcheck /etc/holdfast/holdfast.conf`,
 	}, p.healthcheck)
@@ -70,7 +70,6 @@ func checkEndpoint(ctx context.Context, cfg *config.Config, path string) error {
 
 var errNoResponse = errors.New("no response")
 
-// httpGet returns nil if a GET of url returns 200.
 func httpGet(ctx context.Context, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 	if err != nil {

@@ -95,7 +95,7 @@ func (o importOptions) run(ctx context.Context, p program) error {
 	return nil
 }
 
-// Maximum size of a batch of records. After an error, the whole batch is retried.
+// Limits on the size of a batch of records. After an error, the whole batch is retried.
 const (
 	maxBatchRecords = 10_000
 	maxBatchBytes   = 4 << 20
@@ -202,7 +202,6 @@ func (c *recordStats) add(r *rdb.Record) error {
 	return nil
 }
 
-// report prints a summary of the files' contents.
 func (c *recordStats) report(out io.Writer, path string, data *redisfiles.Data) {
 	notes := data.Metadata()
 	fmt.Fprint(out, path)
@@ -277,7 +276,7 @@ func (w *writer) target(ctx context.Context) (t target, err error) {
 	return t, nil
 }
 
-// retryableCodes are the error prefixes after which a command can be retried.
+// retryableCodes are the prefixes of the errors after which a command can be retried.
 var retryableCodes = []string{"READONLY", "INDOUBT", "MASTERDOWN", "LOADING", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED"}
 
 // isRetryable reports whether a retry, possibly on another node, may succeed.

@@ -13,7 +13,8 @@ func (p program) importStartCommand() *cobra.Command {
 		Long: `Migrate from a running Redis or Valkey server without losing sessions. The cluster
 must be empty. It first reads all data and reports anything it cannot import, then
 replicates from the source, which keeps serving until "holdfast import cutover".
-Nodes authenticate to the source with masteruser and masterauth, or requirepass.
+Nodes authenticate to the source with the masteruser and masterauth directives, or
+with requirepass if masterauth is not set.
 
 With --from-sentinel, the Sentinels direct applications to the cluster after the
 cutover, so applications need no new settings.

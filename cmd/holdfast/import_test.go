@@ -60,7 +60,7 @@ func writes(commands []string) (list []string) {
 	return list
 }
 
-// Nothing is written if the cluster has keys or some data would be lost, unless a flag allows it.
+// The import writes nothing if the cluster has keys or data would be lost, unless a flag allows it.
 func TestImportRequiresConfirmation(t *testing.T) {
 	all := writeAOF(t, "SET k v PXAT 1800000001000", "SET due v PXAT 1800000000000", "SELECT 1", "RPUSH l a")
 	some := writeAOF(t, "SET k v", "XADD s 1-1 f v", "SET long "+strings.Repeat("v", 101), "SELECT 4", "SET k v")
@@ -86,7 +86,7 @@ func TestImportRequiresConfirmation(t *testing.T) {
 		}
 		for _, want := range c.want {
 			if !strings.Contains(out, want) {
-				t.Errorf("%s: %q is not in\n%s", c.name, want, out)
+				t.Errorf("%s: output is missing %q:\n%s", c.name, want, out)
 			}
 		}
 		// The import first checks that SELECT is permitted.

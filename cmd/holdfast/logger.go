@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// newLogger returns the process logger, which writes to stderr or appends to logfile. Its level
-// follows cfg.Verbosity. Call done to flush and close the log.
+// newLogger returns the process logger, which appends to cfg.LogFile or, if that is empty, writes
+// to stderr. Its level follows cfg.Verbosity. Call done to flush and close the log.
 func newLogger(cfg *config.Config, stderr io.Writer) (logger *slog.Logger, done func(), err error) {
 	out, closeFile := stderr, func() {}
 	if cfg.LogFile != "" {

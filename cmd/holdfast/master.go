@@ -35,8 +35,8 @@ func appendIf(request []string, cond bool, args ...string) []string {
 	return request
 }
 
-// printReply prints a string reply, or an array reply as name-value pairs. If err is not nil,
-// printReply returns it without the generic ERR prefix instead.
+// printReply prints a string reply as is and an array reply as name-value pairs. If err is not nil,
+// it prints nothing and returns the error with the generic ERR prefix removed.
 func (p program) printReply(reply resp.Value, err error) error {
 	if err != nil {
 		return errors.New(strings.TrimPrefix(err.Error(), "ERR "))

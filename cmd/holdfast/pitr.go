@@ -27,11 +27,11 @@ func (o *pitrOptions) flags(timeFlag string) *pflag.FlagSet {
 	o.timeFlag = timeFlag
 	set := newFlagSet()
 	set.StringVar(&o.at, timeFlag, "", "point in cluster `TIME`, such as 2026-12-17T20:14:03Z")
-	set.StringArrayVar(&o.target.Match, "match", nil, "only keys that match the glob `PATTERN` (repeatable)")
+	set.StringArrayVar(&o.target.Match, "match", nil, "select only keys matching the glob `PATTERN` (repeatable)")
 	set.StringArrayVar(&o.target.Removed, "keep-removed", nil,
 		"omit keys deleted after TIME by `COMMAND[:USER]`, such\nas DEL:app (repeatable); \"none\" omits nothing")
 	set.StringVar(&o.deadlines, "deadlines", "keep",
-		"`MODE` for expire times: keep them, or shift them by\nthe time elapsed since TIME")
+		"`MODE` for expire times: 'keep' leaves them unchanged,\n'shift' adds the time elapsed since TIME")
 	set.StringVar(&o.target.Identity, "identity", "", "age identity `FILE` for encrypted backups")
 	set.StringVar(&o.target.Cluster, "cluster", "", "cluster `ID`, if the backups cover several clusters")
 	return set
@@ -39,7 +39,7 @@ func (o *pitrOptions) flags(timeFlag string) *pflag.FlagSet {
 
 func (o *pitrOptions) addIgnoreLater(set *pflag.FlagSet) {
 	set.BoolVar(&o.target.IgnoreLater, "ignore-later", false,
-		"do not replay the log after TIME, in case it causes a\ncrash; later deletions are then not reported")
+		"skip the log after TIME if replaying it crashes;\nlater deletions are then not reported")
 }
 
 // validate checks the flags and stores their parsed values in o.target.
@@ -48,7 +48,7 @@ func (o *pitrOptions) validate() (err error) {
 		return usagef("--%s needs a time such as 2026-12-17T20:14:03Z", o.timeFlag)
 	}
 	if o.target.Shift = o.deadlines == "shift"; !o.target.Shift && o.deadlines != "keep" && o.deadlines != "" {
-		return usagef("--deadlines must be keep or shift")
+		return usagef("--deadlines must be 'keep' or 'shift'")
 	}
 	return nil
 }
@@ -110,8 +110,8 @@ With --server, write the keys that were deleted after TIME to a running cluster.
 Otherwise, create the data directory of a new cluster at --dir; this mode also
 accepts the new node's config file and directives.
 
-Both modes report the commands that deleted keys after TIME. Because those may be
-logouts, nothing is written until --keep-removed says which deletions to preserve.
+Both modes report the commands that deleted keys after TIME. Those deletions may be
+logouts, so nothing is written until you choose which to preserve with --keep-removed.
 
 Use --with-present if the source is a copy that predates the data loss. Sessions
 that ended after the copy was made are then restored too.`
@@ -124,7 +124,7 @@ func (p program) restoreCommand() *cobra.Command {
 	o.addIgnoreLater(offline)
 	offline.Lookup("ignore-later").Usage += " (--dir only)"
 	offline.BoolVar(&o.withSystem, "with-system", false, "also roll back users, settings and scripts (--dir only)")
-	online.BoolVar(&o.withPresent, "with-present", false, "include keys that SOURCE never deleted (--server only)")
+	online.BoolVar(&o.withPresent, "with-present", false, "also restore keys still in SOURCE (--server only)")
 	online.StringVar(&o.keyFile, "encryption-key-file", "", "key `FILE` of an encrypted data directory")
 	o.server.addFlags(online)
 	online.Lookup("server").DefValue = "" // --server selects the mode, so do not show a default
@@ -139,8 +139,8 @@ func (p program) restoreCommand() *cobra.Command {
 	}, nil)
 	cmd.Flags().SortFlags = false
 	cmd.Flags().AddFlagSet(newFlagSet(common, offline, online))
-	// Each mode parses only its own flags, because --user and --encryption-key-file are flags with
-	// --server but directives with --dir.
+	// Each mode parses only its own flags, because --user and --encryption-key-file are ordinary
+	// flags in --server mode but directives in --dir mode.
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		flags, run := offline, p.restoreOffline
 		if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg+"=", "--server=") }) {

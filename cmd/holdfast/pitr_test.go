@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/pitr"
 )
 
-// export and restore pass their flags through, and export writes only keys to stdout.
+// The export and restore commands pass on their flags, and export writes nothing but keys to
+// stdout.
 func TestPITRArguments(t *testing.T) {
 	at := time.Date(2026, 12, 17, 20, 14, 3, 0, time.UTC)
 	o := runProgram(t, nil, nil, "export", "--dir", "d", "--until", "2026-12-17T20:14:03Z", "--match", "a", "--match=b", "--keep-removed", "DEL:app")
@@ -33,7 +34,7 @@ func TestPITRArguments(t *testing.T) {
 		{nil, "restore --at 2026-12-17T20:14:03Z", exitFailed, "--from must name"},
 		{nil, "restore --at 2026-12-17T20:14:03Z --server a", exitUsage, "--from must name"},
 		{nil, "restore --from d --server=a", exitUsage, "--at needs a time such as"},
-		{nil, "restore --from d --at 2026-12-17T20:14:03Z --server=a --deadlines no", exitUsage, "--deadlines must be keep or shift"},
+		{nil, "restore --from d --at 2026-12-17T20:14:03Z --server=a --deadlines no", exitUsage, "--deadlines must be 'keep' or 'shift'"},
 		{nil, "export --until 2026-12-17T20:14:03Z --no-such-thing 1", exitUsage, "no-such-thing"},
 		{errors.New("corrupt"), "export --until 2026-12-17T20:14:03Z", exitFailed, "holdfast: export: corrupt"},
 	} {

@@ -28,11 +28,13 @@ type program struct {
 	stderr  io.Writer
 	// serve runs a node until ctx is done or the node fails.
 	serve func(ctx context.Context, cfg *config.Config, logger *slog.Logger, version string) error
-	// recover turns a node into a single-node cluster. accept must match the node's cluster ID.
+	// recover turns a node into a single-node cluster. The accept argument must match the node's
+	// cluster ID.
 	recover func(cfg *config.Config, logger *slog.Logger, accept string) (report string, err error)
 	// rekey re-encrypts a node's files from the key in oldKeyFile to the one in cfg.
 	rekey func(cfg *config.Config, logger *slog.Logger, oldKeyFile string) (report string, err error)
-	// export writes the keys as of a point in time; restore creates a data directory from them.
+	// export writes out the keys as of a point in time; restore creates a data directory that
+	// contains them.
 	export  func(ctx context.Context, cfg *config.Config, logger *slog.Logger, p pitr.Target, to io.Writer) (keys int64, report string, err error)
 	restore func(ctx context.Context, cfg *config.Config, logger *slog.Logger, p pitr.Target, withSystem bool) (report string, err error)
 }
@@ -42,7 +44,7 @@ func (p program) warningLogger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(p.stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-// runServer runs a node in the foreground or, with daemonize, in the background.
+// runServer runs a node, in the background if the daemonize directive is set.
 func (p program) runServer(ctx context.Context, args []string) error {
 	cfg, err := p.loadConfig(args)
 	if err != nil {

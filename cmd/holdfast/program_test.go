@@ -81,21 +81,21 @@ func TestArgumentsReachTheNode(t *testing.T) {
 	}
 }
 
-// Invalid arguments exit with 2 without starting a node or echoing values.
+// Invalid arguments result in exit code 2. No node is started, and no values are echoed.
 func TestInvalidArguments(t *testing.T) {
 	for want, args := range map[string][]string{
-		"flags: unknown directive 'prot'; did you mean 'port'?":    {"--prot", "hunter2"},
-		"flag --port needs a value":                                {"--port"},
-		"flag --port: argument couldn't be parsed":                 {"--port", "hunter2"},
-		"directives start with two dashes":                         {"-requirepass=hunter2"},
-		"flags: unknown directive\n":                               {"--hunter2"},
-		"expected at most one config file":                         {"requirepass", "hunter2"},
-		"configuration file: open ":                                {filepath.Join(t.TempDir(), "gone")},
-		"node-id: must be set to one of the ids in peers: a":       {"--peers", "a=h:1"},
-		"sentinel-port: 6379 is already used by port":              {"--sentinel-port", "6379"},
-		"environment variable HOLDFAST_PORT: argument ":            {"--timeout", "1"},
-		"no such command or file 'statsu'; did you mean 'status'?": {"statsu"},
-		"'check-confg'; did you mean 'check-config'?":              {"check-confg", "redis.conf"},
+		"flags: unknown directive 'prot'; did you mean 'port'?":            {"--prot", "hunter2"},
+		"flag --port needs a value":                                        {"--port"},
+		"flag --port: argument couldn't be parsed":                         {"--port", "hunter2"},
+		"directives start with two dashes":                                 {"-requirepass=hunter2"},
+		"flags: unknown directive\n":                                       {"--hunter2"},
+		"expected at most one config file":                                 {"requirepass", "hunter2"},
+		"configuration file: open ":                                        {filepath.Join(t.TempDir(), "gone")},
+		"node-id: must be set to one of the IDs in the peers directive: a": {"--peers", "a=h:1"},
+		"sentinel-port: 6379 is already used by the port directive":        {"--sentinel-port", "6379"},
+		"environment variable HOLDFAST_PORT: argument ":                    {"--timeout", "1"},
+		"no such command or file 'statsu'; did you mean 'status'?":         {"statsu"},
+		"'check-confg'; did you mean 'check-config'?":                      {"check-confg", "redis.conf"},
 	} {
 		environ := []string{}
 		if strings.HasPrefix(want, "environment") {
@@ -108,7 +108,7 @@ func TestInvalidArguments(t *testing.T) {
 	}
 }
 
-// A node failure is logged and exits with 1.
+// A node failure is logged and results in exit code 1.
 func TestNodeFailureSetsExitCode(t *testing.T) {
 	o := runProgram(t, nil, errors.New("the disk is gone"))
 	if o.code != exitFailed || !strings.Contains(o.stderr, `err="the disk is gone"`) {
@@ -142,7 +142,8 @@ func TestLogger(t *testing.T) {
 	}
 }
 
-// recover receives --accept-loss and the configuration, and prints its report even on error.
+// The recover command passes on --accept-loss and the configuration, and prints the report even on
+// error.
 func TestRecoverCommand(t *testing.T) {
 	o := runProgram(t, nil, nil, "recover", "--dir", "d", "--accept-loss=abc.1")
 	if o.code != exitOK || o.cfg != nil || o.accept != "abc.1" || o.stdout != "report of d" {
@@ -157,7 +158,7 @@ func TestRecoverCommand(t *testing.T) {
 	}
 }
 
-// version and help do not start a node, and "help directives" lists every directive.
+// The version and help commands do not start a node, and "help directives" lists every directive.
 func TestVersionAndHelp(t *testing.T) {
 	if o := runProgram(t, nil, nil, "version"); o.code != exitOK || o.cfg != nil || !strings.HasPrefix(o.stdout, "holdfast v1.2.3 (go") {
 		t.Errorf("got %+v", o)
@@ -182,8 +183,8 @@ func TestVersionAndHelp(t *testing.T) {
 	}
 }
 
-// healthcheck queries /healthz at the node's bind address, IPv4 or IPv6, and reports the result in
-// its exit code.
+// The healthcheck command queries /healthz at the node's IPv4 or IPv6 bind address and reports the
+// result in its exit code.
 func TestHealthcheck(t *testing.T) {
 	status := http.StatusOK
 	requests := map[string]bool{}
@@ -224,7 +225,8 @@ func TestHealthcheck(t *testing.T) {
 	}
 }
 
-// healthcheck works with metrics-tls, although certificates rarely cover the loopback address.
+// The healthcheck command works with metrics-tls, even though certificates rarely cover the
+// loopback address.
 func TestHealthcheckWithTLS(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()

@@ -15,8 +15,8 @@ type remoteLog struct {
 	ctx     context.Context // applies to all requests
 	conn    *connection
 	cluster string
-	last    uint64         // last index to save; initially the node's commit index
-	batch   []backup.Entry // the most recently fetched batch
+	last    uint64 // index of the last entry to save; initially the node's commit index
+	batch   []backup.Entry
 }
 
 var _ backup.Source = (*remoteLog)(nil)

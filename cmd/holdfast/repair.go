@@ -16,10 +16,10 @@ func (p program) recoverCommand() *cobra.Command {
 		Use:   "recover [--accept-loss CLUSTER-ID] " + directiveArgs,
 		Short: "Form a new cluster from one node after permanent quorum loss",
 		Long: `Make a stopped node the only member of a new cluster. Use this only if a majority
-of the nodes is permanently lost: writes that only they had are lost with them.
+of the nodes is permanently lost. Any writes that this node did not receive are lost.
 
-Pass the node's usual config file and directives. Without --accept-loss, recover
-changes nothing. It prints how far the node's log extends and how to confirm.`,
+Pass the node's usual config file and directives. Without --accept-loss, the command
+changes nothing; it prints how far the node's log extends and how to proceed.`,
 		Example: `  holdfast recover /etc/holdfast/holdfast.conf --dir /var/lib/holdfast
   holdfast recover /etc/holdfast/holdfast.conf --accept-loss CLUSTER-ID`,
 	}, func(_ context.Context, args []string) error { return p.repair(args, p.recover, clusterID) })

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// rekey receives --old-key in either syntax, plus the configuration. An error exits with 1.
+// The rekey command accepts both "--old-key a" and "--old-key=a", along with directives. An error
+// results in exit code 1.
 func TestRekeyArguments(t *testing.T) {
 	for _, old := range [][]string{{"--old-key", "a"}, {"--old-key=a"}} {
 		args := append([]string{"rekey", "--encryption-key-file", "b"}, old...)

@@ -143,7 +143,7 @@ func (p *connPool) close() {
 	}
 }
 
-// lastReply is the argument of the final PING, which marks the end of the replies.
+// lastReply is the argument of the final PING. Its echo marks the end of the replies.
 const lastReply = "end"
 
 // countReplies reads replies up to and including lastReply.

@@ -37,7 +37,8 @@ a log line. Without arguments, list the sections.`,
 	}
 }
 
-// searchRunbook prints the section with the given name, or else the sections that mention wanted.
+// searchRunbook prints the section that the search text names or, if there is none, looks for
+// sections that contain the text.
 func (p program) searchRunbook(wanted string) error {
 	var found []section
 	for _, s := range sections(docs.Runbook) {
@@ -73,8 +74,9 @@ type section struct {
 	text string
 }
 
-// matches reports whether the section contains wanted, or quotes a message that wanted contains.
-// The second case finds whole log lines, which include variable parts such as names and numbers.
+// matches reports whether the section contains the search text, or quotes a message that is part of
+// the search text. The second case handles whole log lines, which include variable parts such as
+// names and numbers.
 func (s *section) matches(wanted string) bool {
 	text := normalize(s.text)
 	return strings.Contains(text, wanted) || slices.ContainsFunc(quotation.FindAllStringSubmatch(text, -1), func(m []string) bool {
@@ -124,5 +126,5 @@ func anchor(heading string) string {
 	}, heading)
 }
 
-// normalize folds case and whitespace.
+// normalize converts text to lowercase and collapses whitespace.
 func normalize(text string) string { return strings.ToLower(strings.Join(strings.Fields(text), " ")) }

@@ -29,7 +29,6 @@ func (s nodeRunner) run(ctx context.Context, cfg *config.Config, log *slog.Logge
 	}
 }
 
-// runOnce opens a node and runs it until it stops.
 func (s nodeRunner) runOnce(ctx context.Context, cfg *config.Config, log *slog.Logger, version string) error {
 	if err := disableCoreDumps(); err != nil {
 		log.Warn("cannot disable core dumps; a crash could write passwords and tokens to disk", "err", err)

@@ -51,10 +51,12 @@ func (p program) standbyStartCommand() *cobra.Command {
 		Short: "Start replicating from a primary cluster",
 		Long: `Copy all keys from the primary cluster, then replicate its writes. The standby is
 read-only until it is promoted. Users and settings are not replicated. Nodes
-authenticate to the primary with masteruser and masterauth, or requirepass.
+authenticate to the primary with the masteruser and masterauth directives, or with
+requirepass if masterauth is not set.
 
---discard is required if this cluster may have keys that the primary lacks, because
-it was replaced while unreachable or has replicated from a different cluster.`,
+--discard is required if this cluster may have keys that the primary lacks. That can
+happen if this cluster was replaced while it was unreachable, or if it previously
+replicated from a different cluster.`,
 		Example: "  holdfast standby start --from 10.0.0.1:6379,10.0.0.2:6379 --server 10.1.0.1:6379",
 	}
 	cmd.Flags().StringVar(&from, "from", "", "the primary's data or Sentinel ports, as `HOST:PORT,...`")
@@ -82,8 +84,8 @@ active cluster is lost.`,
 	}
 	set := cmd.Flags()
 	set.StringVar(&to, "to", "", "the active cluster's data ports, as `HOST:PORT,...`")
-	set.StringVar(&cluster, "cluster", "", "the active cluster's `ID`, from its standby status")
-	set.StringVar(&since, "since", "", "writes to the active cluster after `TIME` may be missing here")
+	set.StringVar(&cluster, "cluster", "", "the active cluster's `ID`, as shown by \"standby status\"")
+	set.StringVar(&since, "since", "", "`TIME` after which this cluster may lack the active one's writes")
 	return p.sendToMaster(cmd, func() ([]string, error) {
 		if to == "" {
 			return nil, usagef("--to is required")
@@ -110,14 +112,14 @@ func (p program) standbyPromoteCommand() *cobra.Command {
 		Short: "Fail over to the standby",
 		Long: `Fence the primary and make the standby accept writes, without losing data. If the
 primary is unreachable, show how many seconds of writes may be lost and prompt for
-confirmation. Also promotes a fenced cluster if the one that replaced it is lost.
+confirmation. This command can also promote a fenced cluster if its replacement is lost.
 
 If the standby's clocks are ahead of the primary's, sessions would expire early, so
 the promotion requires --early.`,
 		Example: `  holdfast standby promote --server 10.1.0.1:6379
   holdfast standby promote --server 10.1.0.1:6379 --accept-loss 30`,
 	}
-	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "accept losing up to `SECONDS` of writes; -1 prompts")
+	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "maximum `SECONDS` of lost writes; if negative, prompt")
 	cmd.Flags().BoolVar(&o.early, "early", false, "promote even if sessions would expire early")
 	return o.attach(cmd, func(ctx context.Context) error {
 		reply, err := o.doOnMaster(ctx, p.environ, o.request()...)
@@ -128,11 +130,11 @@ the promotion requires --early.`,
 	})
 }
 
-// noSource is the error prefix of a promotion that could lose writes.
+// noSource is the prefix of the error returned when a promotion could lose writes.
 const noSource = "NOSOURCE "
 
-// forcePromote promotes the standby without the unreachable primary, if the operator accepts the
-// potential loss.
+// forcePromote promotes the standby even though the primary is unreachable, provided that the
+// operator accepts the potential data loss.
 func (p program) forcePromote(ctx context.Context, o *promoteOptions, replyErr resp.Error) (resp.Value, error) {
 	reply, err := o.doOnMaster(ctx, p.environ, "STANDBY", "STATUS")
 	if err != nil {

@@ -61,6 +61,6 @@ func TestPromoteConfirmsDataLoss(t *testing.T) {
 		}
 	}
 	if n := strings.Count(strings.Join(requests(), "\n"), "SINCE"); n != 3 {
-		t.Errorf("%d promotions without the primary, want 3", n)
+		t.Errorf("got %d forced promotions, want 3", n)
 	}
 }

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	statusTimeout     = 5 * time.Second // timeout for querying the node in --server
-	peerStatusTimeout = time.Second     // timeout for querying each of that node's peers
+	statusTimeout     = 5 * time.Second // for querying the node named by --server
+	peerStatusTimeout = time.Second     // for querying each of that node's peers
 	watchInterval     = 2 * time.Second
 	clearScreen       = "\x1b[H\x1b[2J"
 )

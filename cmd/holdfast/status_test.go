@@ -26,7 +26,8 @@ func statusServer(t *testing.T, c *status.Cluster) (addr string) {
 	return l.Addr().String()
 }
 
-// status prints the node's advice, or its reply with --json, and exits with the verdict level.
+// The status command prints the node's advice, or the raw status with --json. Its exit code is the
+// verdict's level.
 func TestStatusCommand(t *testing.T) {
 	c := &status.Cluster{ID: "c", Quorum: true, ReportedBy: "n1", Verdict: status.Verdict{Level: status.Degraded, Advice: "Start n2."}}
 	addr := statusServer(t, c)
@@ -46,7 +47,7 @@ func TestStatusCommand(t *testing.T) {
 	}
 }
 
-// If the server is unreachable or is not a Holdfast node, status exits with code 2.
+// The status command exits with code 2 if the server is unreachable or is not a Holdfast node.
 func TestStatusOfUnavailableServer(t *testing.T) {
 	l := listen(t)
 	addr := l.Addr().String()
@@ -60,7 +61,7 @@ func TestStatusOfUnavailableServer(t *testing.T) {
 	}
 }
 
-// If the queried node is partitioned, status asks its peers for a master.
+// If the queried node is partitioned, the status command looks for a peer that knows the master.
 func TestStatusOfPartitionedNode(t *testing.T) {
 	well := status.Verdict{Advice: "All is well."}
 	other := statusServer(t, &status.Cluster{ID: "c", Quorum: true, ReportedBy: "n2", Master: "n2", Verdict: well})

@@ -17,7 +17,7 @@ import (
 const socketVariable = "NOTIFY_SOCKET"
 
 const (
-	// checkEvery is the readiness polling interval.
+	// checkEvery is the interval at which readiness is polled.
 	checkEvery = 100 * time.Millisecond
 	// During a slow start, the startup timeout is extended by extendBy every extendEvery.
 	extendEvery = 5 * time.Second
@@ -44,7 +44,7 @@ type systemd struct {
 	checkEvery, extendEvery, quorumTimeout time.Duration
 }
 
-var errNoSystemd = errors.New("supervised is systemd, but " + socketVariable + " is not set: the service needs Type=notify")
+var errNoSystemd = errors.New(`"supervised systemd" is configured, but ` + socketVariable + " is not set; the service needs Type=notify")
 
 // newSystemd returns a notifier, or nil if the process is not supervised by systemd. It extends the
 // startup timeout to allow for loading the data directory. Errors are not fatal to the node.
@@ -115,8 +115,8 @@ func (s *systemd) monitor(ctx context.Context, n instance) {
 	}
 }
 
-// awaitReady reports readiness once the node is ready or has had no quorum for quorumTimeout. Until
-// then, it keeps extending the startup timeout.
+// awaitReady reports readiness once the node is ready or has lacked a quorum for quorumTimeout.
+// Until then, it keeps extending the startup timeout.
 func (s *systemd) awaitReady(ctx context.Context, n instance) {
 	check := time.NewTicker(s.checkEvery)
 	defer check.Stop()

@@ -63,7 +63,7 @@ func (m *manager) next(limit time.Duration) string {
 	return string(buf[:n])
 }
 
-// until reads notifications until one starts with want.
+// until reads notifications until it finds one with the given prefix.
 func (m *manager) until(want string) {
 	m.t.Helper()
 	var got []string

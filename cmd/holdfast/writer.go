@@ -26,7 +26,7 @@ type writer struct {
 }
 
 const (
-	retryTimeout  = time.Minute // how long to retry without a master
+	retryTimeout  = time.Minute // how long to keep retrying while there is no master
 	retryInterval = 100 * time.Millisecond
 	dialTimeout   = 3 * time.Second
 	replyTimeout  = 30 * time.Second // how long to wait for all replies to a pipeline
@@ -44,7 +44,7 @@ func (w *writer) close() {
 func (w *writer) connect(ctx context.Context) error {
 	w.close()
 	var failed error
-	for i := 0; i < len(w.known); i++ { // try may append to w.known
+	for i := 0; i < len(w.known); i++ { // w.known may grow during the loop
 		err := w.try(ctx, w.known[i])
 		if err == nil {
 			w.known[0], w.known[i] = w.known[i], w.known[0]
@@ -97,7 +97,7 @@ func (w *writer) addNode(parts []resp.Value) {
 }
 
 // write sends the records to the master. After a retryable error it starts over, which is safe
-// because each record's first command replaces the key. maxBytes is passed to rdb.Record.Commands.
+// because each record's first command replaces the key. See rdb.Record.Commands for maxBytes.
 func (w *writer) write(ctx context.Context, records []rdb.Record, maxBytes int64) error {
 	end := clock.System{}.Boot() + retryTimeout
 	for {

@@ -43,7 +43,7 @@ func TestReleaseBuildsHaveNoFaultHooks(t *testing.T) {
 	}
 }
 
-// main only wires up dependencies, so it should stay short.
+// Function main only wires up dependencies, so main.go should stay short.
 func TestMainIsShort(t *testing.T) {
 	const maxLines = 40
 	text, err := fs.ReadFile(tree(), "cmd/holdfast/main.go")

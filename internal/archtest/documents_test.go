@@ -54,8 +54,7 @@ func checkDocuments(t *testing.T, root fs.FS) []string {
 	return violations
 }
 
-// checkDocument returns the violations in a document. The caller removes code blocks from text
-// first.
+// checkDocument returns the violations in a document whose code blocks have been removed.
 func checkDocument(root fs.FS, sources []source, name, text string) (violations []string) {
 	addf := func(format string, args ...any) {
 		violations = append(violations, name+": "+fmt.Sprintf(format, args...))
@@ -92,8 +91,8 @@ func checkDocument(root fs.FS, sources []source, name, text string) (violations 
 	return violations
 }
 
-// missingTests returns the alternatives in a go test command's -run pattern that match no test or
-// benchmark in the command's packages.
+// missingTests splits the -run pattern of a "go test" command into its alternatives and returns
+// those that match no test or benchmark in the tested packages.
 func missingTests(sources []source, command string) (missing []string) {
 	m := runPattern.FindStringSubmatch(command)
 	if m == nil {

@@ -35,7 +35,7 @@ func checkGraph(sources []source) []string {
 	return violations
 }
 
-// checkImport returns the reason that s may not import a package, or "" if the import is allowed.
+// checkImport returns why s must not import a package, or "" if the import is allowed.
 func checkImport(s source, imported string) string {
 	if external(imported) && !s.test {
 		for dependency, importers := range dependencies {

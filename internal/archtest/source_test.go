@@ -38,8 +38,8 @@ func (s source) faultsOnly() bool { return s.tags != nil && !s.builds(false) && 
 // releaseOnly reports whether the file is compiled only without the faults tag.
 func (s source) releaseOnly() bool { return s.tags != nil && s.builds(false) && !s.builds(true) }
 
-// builds evaluates the file's build constraint with the faults tag set as given and all other tags
-// enabled.
+// builds reports whether the file is compiled when the faults tag has the given value and all other
+// tags are set.
 func (s source) builds(faults bool) bool {
 	return s.tags.Eval(func(tag string) bool { return tag != "faults" || faults })
 }

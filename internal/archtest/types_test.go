@@ -72,7 +72,7 @@ func checkTypes(sources []source, exceptions map[string]string) (violations []st
 	return violations
 }
 
-// collect adds the declared and promoted members of a type to the sets. A type embedded from
+// collect adds a type's declared and promoted members to fields and methods. A type embedded from
 // another module counts as one field.
 func (index typeIndex) collect(name string, fields, methods map[string]bool) {
 	info := index[name]

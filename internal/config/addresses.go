@@ -11,8 +11,8 @@ import (
 
 // BindAddress is one address to listen on.
 type BindAddress struct {
-	Network string // "tcp4" or "tcp6" for an IP address, "tcp" for a name
-	Host    string // IP address or name, without brackets
+	Network string // "tcp4" or "tcp6" for an IP address, "tcp" for a host name
+	Host    string // IP address or host name, without brackets
 	// Optional lets the node start even if the machine does not have the address.
 	Optional bool
 }
@@ -100,8 +100,8 @@ func (b bindList) set(c *Config, args []string) error {
 	return nil
 }
 
-// LocalHost returns a host at which local processes can reach the node: loopback if it binds a
-// wildcard address, otherwise the first address that is not optional.
+// LocalHost returns a host at which local processes can reach the node: the loopback address if the
+// node listens on a wildcard address, and otherwise the first bind address that is not optional.
 func (c *Config) LocalHost() string {
 	list := c.BindAddresses()
 	if slices.ContainsFunc(list, func(b BindAddress) bool { return b.Host == "0.0.0.0" }) {
@@ -116,9 +116,9 @@ func (c *Config) LocalHost() string {
 	return list[0].Host
 }
 
-// AdvertisedData returns the data port address that is advertised to clients. The host defaults to
-// the one that peers use. The port defaults to the plaintext port, or to the TLS port if there is
-// none.
+// AdvertisedData returns the data port address that is advertised to clients. By default, the host
+// is the one that other nodes use, and the port is the plaintext port or, if that is disabled, the
+// TLS port.
 func (c *Config) AdvertisedData() (host string, port int) {
 	port, _ = c.advertisedPorts(c.ReplicaAnnouncePort, c.Port, c.TLS.Port)
 	return cmp.Or(c.ReplicaAnnounceIP, c.ownHost()), port
@@ -132,14 +132,14 @@ func (c *Config) AdvertisedSentinel() (host string, port int) {
 	return cmp.Or(c.SentinelAnnounceIP, data), port
 }
 
-// AdvertisedTLS returns the ports that are advertised to TLS clients, or 0 if disabled.
+// AdvertisedTLS returns the ports that are advertised to TLS clients. A disabled port is 0.
 func (c *Config) AdvertisedTLS() (data, sentinel int) {
 	_, data = c.advertisedPorts(c.ReplicaAnnouncePort, c.Port, c.TLS.Port)
 	_, sentinel = c.advertisedPorts(c.SentinelAnnouncePort, c.SentinelPort, c.SentinelTLS.Port)
 	return data, sentinel
 }
 
-// ClusterPorts returns the plaintext and TLS ports for Redis Cluster clients, or 0 if disabled.
+// ClusterPorts returns the plaintext and TLS ports for Redis Cluster clients. A disabled port is 0.
 func (c *Config) ClusterPorts() (plain, secure int) {
 	if c.ClusterEnabled && c.ClusterClientPort == 0 && c.ClusterClientTLSPort == 0 {
 		return c.Port, c.TLS.Port
@@ -159,8 +159,9 @@ func (c *Config) AdvertisedCluster() (plain, secure int) {
 	return plain, secure
 }
 
-// advertisedPorts applies an announce-port directive to a plaintext and a TLS listening port. As in
-// Redis, a nonzero port replaces whichever of the two replication would use.
+// advertisedPorts returns the ports to advertise, given the value of an announce-port directive and
+// the plaintext and TLS listening ports. As in Redis, a nonzero announce-port overrides the port
+// that replication would use.
 func (c *Config) advertisedPorts(port, plain, secure int) (either, withTLS int) {
 	switch {
 	case port == 0:
@@ -183,7 +184,7 @@ func (c *Config) AdvertisedRaft() string {
 	return net.JoinHostPort(c.ownHost(), strconv.Itoa(c.RaftPort))
 }
 
-// self returns this node's entry in peers.
+// self returns this node's entry in c.Peers.
 func (c *Config) self() (Peer, bool) {
 	i := slices.IndexFunc(c.Peers, func(p Peer) bool { return p.ID == c.NodeID })
 	if i < 0 {

@@ -29,7 +29,7 @@ var backupDirectives = []Directive{
 	{
 		Name: "backup-every", Group: groupBackup, Default: "24h",
 		Short: "Interval between full snapshots in a backup.",
-		Long:  "The log covers every second in between. More frequent snapshots make restores faster but use more space.",
+		Long:  "The saved log covers all changes between snapshots. More frequent snapshots make restores faster but use more space.",
 		kind:  durationKind(func(c *Config) *time.Duration { return &c.Backup.Every }, time.Minute, maxRetention),
 	},
 	{
@@ -47,7 +47,7 @@ var backupDirectives = []Directive{
 	},
 }
 
-// checkRecipients rejects anything but public keys, in particular a pasted secret key.
+// checkRecipients accepts only public keys. This catches a secret key that was pasted by mistake.
 func checkRecipients(args string) error {
 	for arg := range strings.FieldsSeq(args) {
 		if !strings.HasPrefix(arg, "age1") {

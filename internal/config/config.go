@@ -14,14 +14,15 @@ import (
 // including its slices, so any goroutine may read it.
 type Config struct {
 	// Client listeners.
-	Port                int      // data port, 0 for none
-	Bind                []string // addresses to listen on, as written; see BindAddresses
-	ProtectedMode       bool     // reject non-local clients if no password is set
-	UnixSocket          string   // path of a Unix socket with the data port's commands, "" for none
-	UnixSocketPerm      int      // mode of UnixSocket; 0 applies the umask
-	RequirePass         string   // data port password, "" for none
-	ReplicaAnnounceIP   string   // advertised host; see AdvertisedData for the default
-	ReplicaAnnouncePort int      // advertised port, 0 for Port
+	Port          int      // data port, 0 for none
+	Bind          []string // addresses to listen on, as written; see BindAddresses
+	ProtectedMode bool     // reject non-local clients if no password is set
+	// Path of a Unix socket that serves the same commands as Port, "" for none.
+	UnixSocket          string
+	UnixSocketPerm      int    // mode of UnixSocket; 0 applies the umask
+	RequirePass         string // data port password, "" for none
+	ReplicaAnnounceIP   string // advertised host; see AdvertisedData for the default
+	ReplicaAnnouncePort int    // advertised port, 0 to use Port
 
 	// Client limits.
 	MaxClients              int
@@ -43,7 +44,7 @@ type Config struct {
 	MemoryLimit      int64 // process limit in bytes, 0 for none, or MemoryLimitAuto
 
 	// Scripts and functions.
-	ScriptTimeLimit   int   // in nominal ms; enforced by counting work
+	ScriptTimeLimit   int   // nominal ms, enforced by counting work rather than time
 	ScriptMemoryLimit int64 // bytes
 
 	// Redis Cluster clients.
@@ -53,7 +54,7 @@ type Config struct {
 	// ClusterAnnounceHostname is an additional name, and ClusterEndpoint selects which of the two
 	// clients use.
 	ClusterAnnounceIP, ClusterAnnounceHostname, ClusterEndpoint string
-	// Advertised ports, 0 for the listening ports.
+	// These are the advertised ports; 0 selects the corresponding listening port.
 	ClusterAnnouncePort, ClusterAnnounceTLSPort int
 
 	// The Sentinel port.
@@ -62,15 +63,15 @@ type Config struct {
 	// SentinelProtected rejects non-local clients if no password is set.
 	SentinelProtected    bool
 	SentinelRequirePass  string   // "" for none
-	SentinelAnnounceIP   string   // "" for the data port's host
-	SentinelAnnouncePort int      // 0 for SentinelPort
+	SentinelAnnounceIP   string   // "" to use the data port's host
+	SentinelAnnouncePort int      // 0 to use SentinelPort
 	MasterNames          []string // names that Sentinel clients query; never empty
-	// With SentinelResolveHostnames, the node advertises IP addresses instead of host names, unless
-	// SentinelAnnounceHostnames is also set.
+	// If SentinelResolveHostnames is set and SentinelAnnounceHostnames is not, the node advertises
+	// IP addresses instead of host names.
 	SentinelResolveHostnames, SentinelAnnounceHostnames bool
 
 	// The cluster.
-	NodeID          string   // "" to generate one; required with Peers
+	NodeID          string   // "" to generate one; required if Peers is set
 	Peers           []Peer   // all nodes including this one; empty for a single-node cluster
 	Join            []string // Raft addresses of a cluster to join; cannot be combined with Peers
 	RaftPort        int
@@ -81,7 +82,7 @@ type Config struct {
 	NotifyEvents    string        // keyspace event classes to publish, "" for none
 	ReadMode        string        // ReadQuorum, ReadLease or ReadLocal
 	ReplicaMode     string        // ReplicaRedis or ReplicaForward
-	ReplicaPriority int           // failover preference; lower is preferred, 0 means never
+	ReplicaPriority int           // handover preference; the lowest value wins, but 0 means never
 	LogRetention    time.Duration // how long the log and old snapshots are retained
 	HandoverHold    time.Duration // how long the old master serves its clients after a handover
 	LogStore        string        // LogStoreWAL or LogStoreBolt
@@ -111,8 +112,8 @@ type Config struct {
 	SentinelConfig string // path of a sentinel.conf, "" for none
 	ReplicaOf      string // "host port"; the node joins the cluster that serves this data port
 	Monitor        Monitor
-	// Foreign holds the Redis directives that were set but have no effect, sorted by name, for
-	// CONFIG GET.
+	// Foreign stores, for CONFIG GET, the Redis directives that were set but have no effect. It is
+	// sorted by name.
 	Foreign []Setting
 
 	// The process.
@@ -229,7 +230,8 @@ func SlogLevel(loglevel string) slog.Level {
 }
 
 // NodePassword returns the password from which the cluster secret is derived if cluster-secret is
-// not set. Redis replicas authenticate with masterauth, so that password is the same on all nodes.
+// not set. It prefers masterauth, which Redis replicas authenticate with and which is therefore the
+// same on all nodes.
 func (c *Config) NodePassword() string { return cmp.Or(c.MasterAuth, c.RequirePass) }
 
 // CommitTimeout returns how long a node waits for its own log entries to be committed.
@@ -238,5 +240,6 @@ func (c *Config) CommitTimeout() time.Duration {
 	return elections * c.ElectionTimeout
 }
 
-// MasterTimeout returns how long a node may be reported as master after its last confirmation.
+// MasterTimeout returns how long a node may be reported as master after its leadership was last
+// confirmed.
 func (c *Config) MasterTimeout() time.Duration { return 2 * c.ElectionTimeout }

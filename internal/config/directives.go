@@ -89,7 +89,6 @@ const (
 	groupProcess  = "Process"
 )
 
-// directives lists all directives in documentation order.
 var directives = slices.Concat(
 	networkDirectives, userDirectives, transportDirectives, clientDirectives, memoryDirectives, sentinelDirectives, shardDirectives, clusterDirectives, backupDirectives,
 	scriptDirectives, monitoringDirectives, redisDirectives, processDirectives,
@@ -104,7 +103,7 @@ var networkDirectives = []Directive{
 	},
 	{
 		Name: "bind", Group: groupNetwork, Default: "* -::*",
-		Short: "Addresses that all ports listen on.",
+		Short: "Addresses to listen on, for all ports.",
 		Long:  "`*` means all IPv4 addresses and `::*` all IPv6 addresses. Prefix an address with `-` to let the node start even if the address is unavailable.",
 		kind:  bindList{field: func(c *Config) *[]string { return &c.Bind }},
 	},
@@ -123,7 +122,7 @@ var networkDirectives = []Directive{
 	},
 	{
 		Name: "protected-mode", Group: groupNetwork, Default: "yes", Mutable: true, Common: true,
-		Short: "Accept only local clients if no password is set.",
+		Short: "Reject remote clients if no password is set.",
 		Long:  "Applies only to the data port. Set `requirepass` to accept remote clients.",
 		kind:  boolKind(func(c *Config) *bool { return &c.ProtectedMode }),
 	},
@@ -222,12 +221,12 @@ var sentinelDirectives = []Directive{
 	{
 		Name: "sentinel-bind", Group: groupSentinel,
 		Short: "Addresses that the Sentinel port listens on.",
-		Long:  "Defaults to `bind`, or to all addresses if `sentinel-config` is set and has no bind line.",
+		Long:  "Defaults to `bind`, or to all addresses if `sentinel-config` names a file without a `bind` line.",
 		kind:  bindList{field: func(c *Config) *[]string { return &c.SentinelBind }, optional: true},
 	},
 	{
 		Name: "sentinel-protected-mode", Group: groupSentinel, Default: "no",
-		Short: "Accept only local clients on the Sentinel port if it has no password.",
+		Short: "Restrict the Sentinel port to local clients if it has no password.",
 		kind:  boolKind(func(c *Config) *bool { return &c.SentinelProtected }),
 	},
 	{
@@ -273,7 +272,7 @@ var clusterDirectives = []Directive{
 	{
 		Name: "node-id", Group: groupCluster,
 		Short: "Unique name of this node in the cluster.",
-		Long:  "Required with `peers`, where it must be listed. Otherwise, a node without an id generates one at first start and stores it in its data directory. A standalone node is n1.",
+		Long:  "If `peers` is set, this directive is required and must match one of its entries. Otherwise, a node without an ID generates one at first start and stores it in its data directory. A standalone node is named n1.",
 		kind:  stringKind("id", func(c *Config) *string { return &c.NodeID }, orEmpty(checkID)),
 	},
 	{
@@ -287,7 +286,7 @@ var clusterDirectives = []Directive{
 		Name: "join", Group: groupCluster,
 		Short: "Raft addresses of an existing cluster to join.",
 		Long: "Use it instead of `peers` on a node with an empty data directory: `10.0.0.1:16379,10.0.0.2:16379`. One reachable address is enough. " +
-			"The node becomes a voter once it has caught up. Requires `raft-announce` unless `bind` has a specific address. " +
+			"The node becomes a voter once it has caught up. `raft-announce` must also be set, unless `bind` lists a specific address. " +
 			"The directive is not needed after the first start, but it is harmless.",
 		kind: joinList{},
 	},
@@ -315,7 +314,7 @@ var clusterDirectives = []Directive{
 	{
 		Name: "election-timeout", Group: groupCluster, Default: "250ms", Common: true,
 		Short: "Time without contact from the master before an election starts.",
-		Long:  "A failover takes two to three times this long. Increase it if the metrics show that the slowest disk syncs take more than a quarter of it.",
+		Long:  "A failover takes two to three times this long. Increase the timeout if the metrics show that the slowest disk syncs take more than a quarter of it.",
 		kind:  durationKind(func(c *Config) *time.Duration { return &c.ElectionTimeout }, minElection, maxElection),
 	},
 	{
@@ -351,7 +350,7 @@ var clusterDirectives = []Directive{
 	{
 		Name: "replica-priority", Aliases: []string{"slave-priority"}, Group: groupCluster, Default: "100", Mutable: true,
 		Short: "Priority for becoming master in a handover. Lower is preferred; 0 means never.",
-		Long:  "The up-to-date node with the lowest value becomes master. A node with 0 can still win an election, but hands over as soon as another node is up to date.",
+		Long:  "The up-to-date node with the lowest value becomes master. A node with priority 0 can still win an election, but it hands over as soon as another node is up to date.",
 		kind:  intKind(func(c *Config) *int { return &c.ReplicaPriority }, 0, math.MaxInt32),
 	},
 	{
@@ -391,7 +390,7 @@ var processDirectives = []Directive{
 	{
 		Name: "encryption-key-file", Group: groupProcess,
 		Short: "Key file for encrypting the data directory.",
-		Long: "Contains 32 random bytes: raw, base64 or hex. If the key is lost, the node cannot start and its data is unrecoverable, so keep a copy elsewhere. " +
+		Long: "The file must contain 32 random bytes, either raw or encoded as base64 or hex. If the key is lost, the node cannot start and its data is unrecoverable, so keep a copy elsewhere. " +
 			"Each node can have its own key. " +
 			"Use `holdfast rekey` on a stopped node to change the key, or to encrypt or decrypt existing files; see [the runbook](runbook.md#encrypt-the-files).",
 		kind: pathKind(func(c *Config) *string { return &c.EncryptionKeyFile }),
@@ -405,7 +404,7 @@ var processDirectives = []Directive{
 	{
 		Name: "supervised", Group: groupProcess, Default: SupervisedAuto,
 		Short: "Whether to send readiness, watchdog and shutdown notifications to systemd.",
-		Long:  "`auto` sends them if the service has `Type=notify`, as in [deploy/holdfast.service](../deploy/holdfast.service). `systemd` also logs a warning if it does not.",
+		Long:  "`auto` sends them if the service has `Type=notify`, as in [deploy/holdfast.service](../deploy/holdfast.service). `systemd` does the same but logs a warning if the service has a different type.",
 		kind:  enumKind(func(c *Config) *string { return &c.Supervised }, SupervisedNo, SupervisedSystemd, SupervisedAuto, SupervisedUpstart),
 	},
 	{

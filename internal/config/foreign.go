@@ -12,7 +12,7 @@ import (
 )
 
 // Foreign directives are those that Redis has and Holdfast lacks. They are accepted so that
-// existing config files work, and Config.Foreign stores their values for CONFIG GET.
+// existing config files work. Config.Foreign stores their values for CONFIG GET.
 
 // Unused is a group of Redis directives that were set but have no effect, all for the same reason.
 type Unused struct {
@@ -51,7 +51,7 @@ func (l *loader) foreign(f *redisconf.Directive, args []string) (status string, 
 		l.c.setForeign(f.Name, value)
 		return "", nil
 	}
-	if f.Name == saveName && value != "" { // save lines are cumulative
+	if f.Name == saveName && value != "" { // multiple "save" lines accumulate
 		value = strings.TrimSpace(l.c.storedValue(f) + " " + value)
 	}
 	l.c.setForeign(f.Name, value)
@@ -84,7 +84,6 @@ func (l *loader) module(args []string) (status string, err error) {
 	return "no effect: " + why, nil
 }
 
-// label formats a reason for the check-config table.
 func label(why *redisconf.Reason) string {
 	switch why.Support {
 	case redisconf.Superseded:
@@ -144,8 +143,7 @@ func (c *Config) updateForeign(f *redisconf.Directive, value string) error {
 	return nil
 }
 
-// Unimplemented returns the names of the settings that are accepted but request an unimplemented
-// feature.
+// Unimplemented returns the names of the settings in list that request an unimplemented feature.
 func Unimplemented(list []Setting) (names []string) {
 	for _, s := range list {
 		if f, ok := redisconf.Find(s.Name); ok && f.Support() == redisconf.NotImplemented && (!f.Pinned || s.Value != f.Default) {
@@ -208,7 +206,7 @@ func checkInteger(arg string, lowest int64) error {
 	return err
 }
 
-// checkSave accepts "" or pairs of seconds and changes.
+// checkSave accepts "" or pairs of numbers, each an interval in seconds and a change count.
 func checkSave(args []string) error {
 	if len(args) == 1 && args[0] == "" {
 		return nil

@@ -88,8 +88,8 @@ tls-alt-key-file-pass s3cret
 	}
 }
 
-// Directives without effect are grouped by reason, with unimplemented ones flagged. Values that
-// match Holdfast's behavior are not reported.
+// Directives that have no effect are grouped by reason, and unimplemented ones are flagged. Values
+// that match Holdfast's behavior are not reported.
 func TestUnusedDirectivesAreListedOnce(t *testing.T) {
 	c, err := fromFile("appendonly yes\nappendfsync everysec\nsave 900 1\nsave 300 10\nmaxmemory 0\nsyslog-enabled yes\nport 1\nhz 20\n")
 	if err != nil {
@@ -99,14 +99,14 @@ func TestUnusedDirectivesAreListedOnce(t *testing.T) {
 	for _, u := range c.Unused {
 		got[strings.Join(u.Names, " ")] = u.Unimplemented
 		if u.Reason == "" {
-			t.Errorf("%v without a reason", u.Names)
+			t.Errorf("no reason is given for %v", u.Names)
 		}
 	}
 	if len(got) != 3 || got["appendfsync save"] || !got["syslog-enabled"] || got["hz"] {
 		t.Errorf("got %v", c.Unused)
 	}
 	if v := get(config.NewSettings(c), "save"); v != "900 1 300 10" {
-		t.Errorf("save is shown as %q", v)
+		t.Errorf("CONFIG GET save returned %q", v)
 	}
 }
 
@@ -143,8 +143,8 @@ func TestSetForeignDirectives(t *testing.T) {
 	}
 }
 
-// Files can be included by name or glob. Relative paths are resolved against dir once it is set,
-// the last value wins, and errors name the included file.
+// Files can be included by name or glob pattern. Once the "dir" directive is set, relative paths
+// are resolved against it. The last value wins, and errors name the included file.
 func TestIncludes(t *testing.T) {
 	texts := map[string]string{
 		"holdfast.conf":     "port 1\ninclude first.conf\ndir /data\ninclude \"more/*.conf\"\nlogfile a.log\n",
@@ -167,7 +167,8 @@ func TestIncludes(t *testing.T) {
 	wantError(t, err, "/data/more/b.conf:1: include: open /data/gone.conf")
 }
 
-// --include reads files at the position of the flag, relative to a dir that was set before it.
+// The --include flag reads files at its position among the flags. Relative paths are resolved
+// against an earlier --dir.
 func TestIncludeFlag(t *testing.T) {
 	load := func(args ...string) (*config.Config, error) {
 		src := files(map[string]string{

@@ -36,7 +36,7 @@ func (l *OutputLimits) class(name string) *OutputLimit {
 }
 
 // outputLimits parses client-output-buffer-limit. A value changes only the classes that it names,
-// so each class can have its own line.
+// so each class can be configured on a separate line.
 type outputLimits struct{}
 
 // Redis's errors for client-output-buffer-limit.
@@ -81,7 +81,7 @@ func (outputLimits) set(c *Config, args []string) error {
 	return nil
 }
 
-// maxSoftSeconds is the largest number of seconds Redis accepts, 68 years.
+// maxSoftSeconds is the largest number of seconds that Redis accepts (68 years).
 const maxSoftSeconds = 1<<31 - 1
 
 // splitList splits a comma- or space-separated list, ignoring empty items.
@@ -89,13 +89,13 @@ func splitList(args []string) []string {
 	return strings.FieldsFunc(strings.Join(args, ","), func(r rune) bool { return r == ',' })
 }
 
-// Peer is one entry of the peers directive.
+// Peer is one entry of the "peers" directive.
 type Peer struct {
 	ID   string
 	Addr string // host:port of the Raft port
 }
 
-// peerList parses the peers directive: a comma- or space-separated list of id=host:port.
+// peerList parses the "peers" directive: a comma- or space-separated list of id=host:port.
 type peerList struct{}
 
 // maxPeers limits the cluster size, because more voters make every write slower.
@@ -120,7 +120,7 @@ func (peerList) set(c *Config, args []string) error {
 			return err
 		}
 		if slices.ContainsFunc(peers, func(q Peer) bool { return q.ID == p.ID || q.Addr == p.Addr }) {
-			return fmt.Errorf("id or address of '%s' is listed twice", item)
+			return fmt.Errorf("the ID or address in '%s' is listed twice", item)
 		}
 		peers = append(peers, p)
 	}
@@ -186,7 +186,7 @@ func checkMasterName(name string) error {
 	return nil
 }
 
-// joinList parses the join directive: a comma- or space-separated list of host:port.
+// joinList parses the "join" directive: a comma- or space-separated list of host:port.
 type joinList struct{}
 
 func (joinList) name() string         { return "host:port,…" }
@@ -215,7 +215,7 @@ func checkID(id string) error {
 		ok = ok && (r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_.-", r))
 	}
 	if !ok {
-		return fmt.Errorf("a node id must be 1 to %d letters, digits, '_', '.' or '-'", maxLen)
+		return fmt.Errorf("a node ID must be 1 to %d letters, digits, '_', '.' or '-'", maxLen)
 	}
 	return nil
 }

@@ -22,8 +22,8 @@ type Sources struct {
 	Lines   []string  // extra lines, read after File; an element must not contain a newline
 	Environ []string  // as from os.Environ; only HOLDFAST_* variables are used
 	Flags   []Setting // in command-line order
-	// Hosts are this machine's names and addresses. They identify this node's master if
-	// sentinel.conf monitors several.
+	// Hosts are this machine's host names and addresses. If sentinel.conf monitors several masters,
+	// they are used to select this node's master.
 	Hosts []string
 	// ReadFile is os.ReadFile, except in tests.
 	ReadFile func(path string) ([]byte, error)
@@ -108,7 +108,7 @@ func (l *loader) load() error {
 	return nil
 }
 
-// readFile passes each line of a file to put.
+// readFile calls put for each line of a file.
 func (l *loader) readFile(path string, put func(line redisconf.Line) (status string, err error)) error {
 	lines, err := l.files().Lines(path)
 	if err != nil {
@@ -128,8 +128,8 @@ func (l *loader) files() redisconf.Files {
 	return files
 }
 
-// include reads the files named by --include. As in Redis, their lines take effect at the position
-// of the flag, and relative paths are resolved against dir if it is already set.
+// include reads the files named by --include. As in Redis, their lines take effect at the flag's
+// position, and relative paths are resolved against the "dir" directive if it is already set.
 func (l *loader) include(pattern string) error {
 	dir, sentinel := "", l.c.SentinelConfig
 	if l.explicit["dir"] {
@@ -141,13 +141,13 @@ func (l *loader) include(pattern string) error {
 	}
 	l.putLines(lines, dir, l.mainLine)
 	if l.c.SentinelConfig != sentinel { // too late: the sentinel-config file has already been read
-		return errors.New("set sentinel-config in the main file or with its own flag")
+		return errors.New("set sentinel-config in the main file or as a flag, not in an included file")
 	}
 	return nil
 }
 
-// putLines passes each line to put. Relative paths are resolved against dir, or against the last
-// dir directive in lines if there is one.
+// putLines calls put for each line. Relative paths are resolved against the last "dir" directive
+// among the lines or, if there is none, against the dir argument.
 func (l *loader) putLines(
 	lines []redisconf.Line, dir string, put func(line redisconf.Line) (status string, err error),
 ) {
@@ -185,7 +185,7 @@ func nameOf(line redisconf.Line) string {
 	return line.Args[0]
 }
 
-// rebase resolves the relative paths from the file just read against dir, as Redis does.
+// rebase resolves the relative paths in the most recently read file against dir, as Redis does.
 func (l *loader) rebase(dir string) {
 	for i := range directives {
 		d := &directives[i]
@@ -230,7 +230,6 @@ type override struct {
 	location string
 }
 
-// read applies an override and records any error.
 func (l *loader) read(s override) {
 	if err := l.assign(s.Setting); err != nil {
 		l.errs = append(l.errs, fmt.Errorf("%s: %w", s.location, err))

@@ -117,7 +117,7 @@ func TestLaterSourceWins(t *testing.T) {
 		t.Errorf("got port %d timeout %v maxclients %d, want 2 3s 5", c.Port, c.Timeout, c.MaxClients)
 	}
 	if c.Databases != 2 {
-		t.Errorf("got %d databases: an empty variable counts as not set", c.Databases)
+		t.Errorf("got %d databases, want the empty variable to be ignored", c.Databases)
 	}
 }
 
@@ -186,7 +186,7 @@ func TestErrorsIncludeLocation(t *testing.T) {
 	}
 }
 
-// Errors never echo a secret, wherever it was misplaced.
+// Errors never echo a secret, even if it appears in the wrong place.
 func TestErrorsContainNoSecrets(t *testing.T) {
 	const secret = "hunter2-S3cret"
 	for _, text := range []string{

@@ -39,7 +39,7 @@ var memoryDirectives = []Directive{
 	{
 		Name: "lfu-log-factor", Group: groupMemory, Default: "10", Mutable: true, Common: true,
 		Short: "How slowly a key's LFU counter grows with use.",
-		Long:  "Each node independently counts the seconds in which it accessed a key. OBJECT FREQ shows the counter, from 0 to 255.",
+		Long:  "Each node counts accesses independently, at most once per key per second. OBJECT FREQ shows the counter, from 0 to 255.",
 		kind:  intKind(func(c *Config) *int { return &c.LFULogFactor }, 0, math.MaxInt32),
 	},
 	{
@@ -50,7 +50,7 @@ var memoryDirectives = []Directive{
 	},
 	{
 		Name: "memory-limit", Group: groupMemory, Default: "auto", Mutable: true,
-		Short: "Maximum memory of the process.",
+		Short: "Maximum amount of memory that the process may use.",
 		Long: "`auto` uses the cgroup limit of the container or service, if any; 0 means no limit. " +
 			"The limit covers everything: keys and values, garbage, client buffers and snapshots in progress. " +
 			"As usage approaches the limit, the master rejects commands that add data, to avoid an OOM kill; no keys are evicted. " +

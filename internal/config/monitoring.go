@@ -12,12 +12,12 @@ import (
 
 // Monitoring holds the settings for SLOWLOG, MONITOR and LATENCY.
 type Monitoring struct {
-	SlowerThan   time.Duration // SLOWLOG threshold, inclusive; negative disables it
+	SlowerThan   time.Duration // SLOWLOG threshold, inclusive; negative disables SLOWLOG
 	SlowMaxLen   int           // maximum SLOWLOG entries
 	SlowArgs     int           // maximum arguments per entry
 	SlowBytes    int           // maximum bytes per argument
 	Arguments    string        // ArgumentsHidden, ArgumentsKeys or ArgumentsAll
-	Threshold    time.Duration // LATENCY threshold, inclusive; 0 disables it
+	Threshold    time.Duration // LATENCY threshold, inclusive; 0 disables the latency monitor
 	Distribution bool          // report per-command latency distributions
 	Percentiles  []float64     // percentiles reported by INFO
 }
@@ -80,10 +80,10 @@ var monitoringDirectives = []Directive{
 	},
 }
 
-// minSlowArgs allows for the command name and the count of omitted arguments.
+// minSlowArgs leaves room for the command name and the note on how many arguments were omitted.
 const minSlowArgs = 2
 
-// timeUnitKind accepts an integer number of the given unit, at least lo.
+// timeUnitKind accepts a duration, written as an integer number of units that must be at least lo.
 func timeUnitKind(field func(c *Config) *time.Duration, unit time.Duration, lo int64) kind {
 	limit := math.MaxInt64 / int64(unit)
 	return scalar[time.Duration]{

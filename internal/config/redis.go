@@ -10,9 +10,9 @@ import (
 // Monitor holds the sentinel.conf settings for this cluster's master.
 type Monitor struct {
 	Addr    string // data port address of the initial master; "" without a sentinel.conf
-	IsLocal bool   // Addr is a local IP address and one of this node's ports
+	IsLocal bool   // whether Addr is this node's own IP address and port
 	Quorum  int    // number of Sentinels that must agree that the master is down
-	// The remaining values are only reported by SENTINEL MASTER; 0 selects the default.
+	// The remaining fields are used only in SENTINEL MASTER replies; 0 selects the default.
 	DownAfter, FailoverTimeout time.Duration
 	ParallelSyncs              int
 }
@@ -24,7 +24,7 @@ var redisDirectives = []Directive{
 		Name: "sentinel-config", Group: groupRedis,
 		Short: "Path of a sentinel.conf that configures the cluster and the Sentinel port.",
 		Long: "Its port, address, user and TLS settings apply to the Sentinel port. `sentinel monitor` sets `master-name`. " +
-			"If the file monitors several masters, the node selects the one whose master or replica address matches its own address or its `replicaof`. " +
+			"If the file monitors several masters, the node selects the one whose master or replica address matches its own address or the `replicaof` address. " +
 			"See [migration.md](migration.md).",
 		kind: pathKind(func(c *Config) *string { return &c.SentinelConfig }),
 	},
@@ -37,7 +37,7 @@ var redisDirectives = []Directive{
 	},
 	{
 		Name: "replicaof", Aliases: []string{"slaveof"}, Group: groupRedis,
-		Short: "Host and data port of a node whose cluster to join.",
+		Short: "Host and data port of a node in the cluster to join.",
 		Long: "Used only at first start; after that, the data directory determines the cluster. " +
 			"The node waits for a Holdfast node at that address and sends no commands that modify the server, in case it is a real Redis server. " +
 			"If the address is the node's own, the node waits for REPLICAOF; see [migration.md](migration.md#kubernetes-operators).",
@@ -85,7 +85,7 @@ func (renames) set(c *Config, args []string) error {
 	}
 	r := Rename{From: strings.ToLower(args[0]), To: strings.ToLower(args[1])}
 	if slices.ContainsFunc(c.Renamed, func(o Rename) bool { return o.From == r.From || r.To != "" && o.To == r.To }) {
-		return errors.New("the command or its new name is already used by another line")
+		return errors.New("another line already renames this command or uses the same new name")
 	}
 	c.Renamed = append(slices.Clip(c.Renamed), r)
 	return nil

@@ -12,7 +12,7 @@ import (
 // a node that loses its disk can rejoin using only its config file.
 type ClusterState struct {
 	// Users are the data port users, each a name followed by rules with hashed passwords. They
-	// replace the user and requirepass lines. If nil, those lines are left unchanged.
+	// replace the "user" and "requirepass" lines. If Users is nil, those lines are left unchanged.
 	Users [][]string
 	// ClusterSecret is "" if the file does not need to contain the secret.
 	ClusterSecret string
@@ -44,8 +44,9 @@ func (ch *change) directive() string {
 	return ch.foreign.Name
 }
 
-// Rewrite updates config file contents with the values changed by CONFIG SET. It preserves all
-// other lines, including comments. A line that a later include could override moves to the end.
+// Rewrite updates a config file's contents with the values changed by CONFIG SET. It preserves all
+// other lines, including comments. A changed line moves to the end if a later "include" could
+// override it.
 func (s *Settings) Rewrite(text []byte, state ClusterState) []byte {
 	c := s.Config()
 	var edits []edit
@@ -75,7 +76,7 @@ func (s *Settings) RewriteSentinel(text []byte) []byte {
 	return rewrite(text, edits)
 }
 
-// inSentinelFile reports whether the directive belongs in a configured sentinel.conf.
+// inSentinelFile reports whether sentinel-config is set and the directive belongs in that file.
 func (c *Config) inSentinelFile(name string) bool {
 	return c.SentinelConfig != "" && strings.HasPrefix(name, "sentinel-")
 }
@@ -91,7 +92,7 @@ func sentinelName(name string) string {
 	if _, ok := redisconf.FindSentinel(short); ok {
 		return sentinelKeyword + " " + short
 	}
-	return short // the TLS directives need no keyword
+	return short // TLS directives have no "sentinel" prefix
 }
 
 // edit replaces all matching lines with a single line, or removes them.
@@ -114,8 +115,8 @@ func (c *Config) sentinelEdit(directive string) edit {
 }
 
 // fileForm returns a directive's names and its value in config file syntax. It makes paths
-// absolute, because a file resolves them against its dir, whereas CONFIG SET uses the working
-// directory.
+// absolute, because a config file resolves relative paths against its "dir" directive, whereas
+// CONFIG SET uses the working directory.
 func (c *Config) fileForm(directive string) (names []string, value string) {
 	many := false
 	if d := find(directive); d != nil {
@@ -143,7 +144,8 @@ func matchNames(names ...string) func(args []string) bool {
 	}
 }
 
-// userEdits returns edits that write users and remove all other user and requirepass lines.
+// userEdits returns edits that write the given users and remove all other "user" and "requirepass"
+// lines.
 func userEdits(users [][]string) []edit {
 	var edits []edit
 	for _, user := range users {

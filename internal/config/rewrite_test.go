@@ -64,8 +64,8 @@ maxmemory-clients 1073741824
 	}
 }
 
-// Every value that CONFIG SET accepts survives a rewrite and reload. Relative paths still name the
-// same file even though the config file sets dir.
+// Every value that CONFIG SET accepts survives a rewrite and reload. A relative path still names
+// the same file, even though the config file has a "dir" directive.
 func TestRewriteRoundTrips(t *testing.T) {
 	const before = "dir /data\n"
 	args := func(text string) string { return strings.Join(strings.Fields(text), " ") }
@@ -93,7 +93,7 @@ func TestRewriteRoundTrips(t *testing.T) {
 	}
 }
 
-// A line that a later include could override moves after the include.
+// A rewritten line is moved after any "include" that could override it.
 func TestRewrittenLinesWinOverIncludes(t *testing.T) {
 	src := files(map[string]string{"holdfast.conf": "timeout 1\ninclude a.conf\nport 5\n", "a.conf": "timeout 2\n"})
 	s := config.NewSettings(mustLoad(t, src))
@@ -106,8 +106,8 @@ func TestRewrittenLinesWinOverIncludes(t *testing.T) {
 	}
 }
 
-// The cluster's users replace those in the file, with hashed passwords, and the cluster secret is
-// added. With an aclfile, users are not written.
+// The cluster's users, whose passwords are hashed, replace those in the file, and the cluster
+// secret is added. If aclfile is set, users are not written.
 func TestRewriteSavesUsersAndClusterSecret(t *testing.T) {
 	const before = "requirepass s3cret\nuser old on >x\nuser App on >s3cret ~*\nmasterauth m\nhz 10\n"
 	state := config.ClusterState{

@@ -18,8 +18,8 @@ var scriptDirectives = []Directive{
 	{
 		Name: "script-time-limit", Group: groupScripts, Default: "1000",
 		Mutable: true, Replicated: true,
-		Short: "Nominal milliseconds after which a script is aborted and rolled back.",
-		Long: "Work is counted rather than timed, so that all nodes abort a script at the same instruction; the real time depends on the machine. " +
+		Short: "Approximate run time in milliseconds after which a script is aborted and rolled back.",
+		Long: "The limit is enforced by counting work rather than measuring time, so that all nodes abort a script at the same instruction; the real time depends on the machine. " +
 			"Other clients wait while a script runs. `busy-reply-threshold` and `lua-time-limit` do not affect this limit. See [scripts.md](scripts.md#time-limit).",
 		kind: intKind(func(c *Config) *int { return &c.ScriptTimeLimit }, 1, maxScriptMilli),
 	},
@@ -33,8 +33,8 @@ var scriptDirectives = []Directive{
 	},
 }
 
-// EffectiveMemoryLimit returns memory-limit in bytes, or 0 if there is none. The value auto selects
-// machine, the process's cgroup limit.
+// EffectiveMemoryLimit returns memory-limit in bytes, or 0 if there is none. If memory-limit is
+// "auto", it returns the argument, which is the process's cgroup limit.
 func (c *Config) EffectiveMemoryLimit(machine int64) int64 {
 	if c.MemoryLimit == MemoryLimitAuto {
 		return machine

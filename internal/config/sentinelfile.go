@@ -32,12 +32,12 @@ var sentinelPortNames = map[string]string{
 // onlyMain explains why process-wide directives have no effect in sentinel.conf.
 var onlyMain = &redisconf.Reason{Support: redisconf.NotApplicable, Text: "in sentinel.conf: the value in the main config file applies to the whole process"}
 
-// monitored is one master in sentinel.conf. Its options may precede its monitor line.
+// monitored is one master in sentinel.conf. Its options may precede its "sentinel monitor" line.
 type monitored struct {
 	name     string
 	location string   // location of the first line that names the master
 	nodes    []string // host:port of the master and its replicas
-	Monitor           // Addr is empty until the monitor line is read
+	Monitor           // Addr is empty until the "sentinel monitor" line is read
 }
 
 // IsSentinelFile reports whether text is a sentinel.conf rather than a redis.conf.
@@ -50,8 +50,8 @@ func IsSentinelFile(text []byte) bool {
 	return false
 }
 
-// readSentinelFile reads a sentinel.conf with Sentinel's defaults: listen on all addresses and
-// require client certificates.
+// readSentinelFile reads a sentinel.conf. It applies Sentinel's defaults, which are to listen on
+// all addresses and to require client certificates.
 func (l *loader) readSentinelFile(path string) error {
 	if !l.explicit["sentinel-bind"] {
 		l.c.SentinelBind = []string{"*", "-::*"}
@@ -64,7 +64,7 @@ func (l *loader) readSentinelFile(path string) error {
 	}
 	for _, m := range l.masters {
 		if m.Addr == "" {
-			l.errs = append(l.errs, fmt.Errorf("%s: no sentinel monitor line defines this master", m.location))
+			l.errs = append(l.errs, fmt.Errorf("%s: no 'sentinel monitor' line defines this master", m.location))
 		}
 	}
 	return nil
@@ -136,7 +136,7 @@ func (l *loader) monitor(location string, args []string) error {
 	if err == nil && m.Addr != "" {
 		err = errors.New("duplicate master name")
 	}
-	// Set even if invalid, so that the error is reported only once.
+	// Record the address even if it is invalid, to avoid a second error about an undefined master.
 	m.Addr, m.Quorum = addr, int(quorum)
 	m.nodes = append(m.nodes, addr)
 	if err != nil {
@@ -180,9 +180,9 @@ func (m *monitored) setOption(name string, args []string) error {
 	return nil
 }
 
-// chooseMaster selects this node's master from sentinel.conf. In order of preference, that is the
-// one in master-name, the only one, the one at the replicaof address, or the one that lists this
-// node as master or replica.
+// chooseMaster selects this node's master from sentinel.conf. It picks the one named by
+// master-name, if that is set. Otherwise, if there are several, it picks the one at the replicaof
+// address, or else the one that lists this node as master or replica.
 func (l *loader) chooseMaster() {
 	if len(l.masters) == 0 {
 		return
@@ -196,7 +196,7 @@ func (l *loader) chooseMaster() {
 			selected = l.mastersAt(l.ownAddresses())
 		}
 		if len(selected) == 0 {
-			l.errs = append(l.errs, fmt.Errorf("sentinel monitor: none of the %d masters matches this node's address or its replicaof; select one with master-name", len(l.masters)))
+			l.errs = append(l.errs, fmt.Errorf("sentinel monitor: none of the %d masters matches this node's address or the replicaof address; set master-name to select one", len(l.masters)))
 		}
 	}
 	if len(selected) == 0 {

@@ -17,7 +17,7 @@ func both(redis, sentinel string) config.Sources {
 	return src
 }
 
-// redis.conf configures the data port, and sentinel.conf the Sentinel port.
+// The redis.conf configures the data port, and the sentinel.conf configures the Sentinel port.
 func TestRedisAndSentinelFilesCombine(t *testing.T) {
 	src := both(
 		"port 0\ntls-port 6379\nbind 10.0.0.1\nrequirepass a\nuser x on\ntls-cert-file /d.crt\ndir /data\nlogfile /r.log\n",
@@ -61,7 +61,7 @@ sentinel known-replica sessions 10.0.0.1 6379
 	}
 }
 
-// With several masters in sentinel.conf, a node selects those that list its own address or its
+// If sentinel.conf has several masters, a node selects those that list its own address or its
 // replicaof address.
 func TestMasterSelection(t *testing.T) {
 	const masters = "sentinel monitor a 10.0.0.1 6379 2\nsentinel monitor b 10.0.0.1 6380 2\nsentinel monitor c Host.example 6379 2\n" +
@@ -84,7 +84,8 @@ func TestMasterSelection(t *testing.T) {
 	wantError(t, err, "none of the 3 masters matches this node's address")
 }
 
-// A standalone node with a wildcard bind advertises the address that sentinel.conf monitors.
+// A standalone node that listens on a wildcard address advertises the address that sentinel.conf
+// monitors.
 func TestMonitoredAddressIsAdvertised(t *testing.T) {
 	for monitored, want := range map[string]string{
 		"10.0.0.1 6379": "10.0.0.1 6379",
@@ -111,7 +112,7 @@ func TestInvalidSentinelLines(t *testing.T) {
 		"sentinel monitor a b 1":      "sentinel monitor: wrong number of arguments",
 		"sentinel monitor a b 0 1":    "sentinel monitor: the port must be between",
 		"sentinel monitor a b 1 0":    "sentinel monitor: argument must be between 1 and",
-		"sentinel auth-pass a s3cret": "no sentinel monitor line defines this master",
+		"sentinel auth-pass a s3cret": "no 'sentinel monitor' line defines this master",
 		"nosuch s3cret":               "unknown directive 'nosuch'",
 		"port s3cret":                 "sentinel-port: argument couldn't be parsed",
 		"sentinel monitor a b 1 1\nsentinel down-after-milliseconds a 0": "sentinel down-after-milliseconds: argument must be between 1 and",

@@ -19,10 +19,11 @@ type Settings struct {
 	current atomic.Pointer[Config] // copy-on-write
 
 	mu struct {
-		sync.Mutex                 // serializes updates of current; never held during callbacks
-		watchers   []func(*Config) // append-only
-		submit     Submit
-		changed    []string // directives changed by Set, for Rewrite
+		// Serializes updates to the current field; never held during callbacks.
+		sync.Mutex
+		watchers []func(*Config) // append-only
+		submit   Submit
+		changed  []string // directives changed by Set, for Rewrite
 	}
 }
 
@@ -37,8 +38,8 @@ func NewSettings(c *Config) *Settings {
 // so call it on each use instead of caching the result.
 func (s *Settings) Config() *Config { return s.current.Load() }
 
-// Submit proposes the replicated directives in list to the cluster; next holds their parsed values.
-// It returns nil once Adopt has applied them.
+// Submit proposes a list of replicated settings to the cluster; next is the configuration with
+// those settings applied. It returns nil once Adopt has applied them.
 type Submit func(ctx context.Context, next *Config, list []Setting) error
 
 // OnChange registers fn to be called after every change, with no lock held. Calls may overlap or
@@ -50,8 +51,8 @@ func (s *Settings) OnChange(fn func(c *Config)) {
 	s.mu.watchers = append(s.mu.watchers, fn)
 }
 
-// OnSubmit registers the function through which Set changes replicated directives. Without one,
-// they are immutable.
+// OnSubmit registers the function that Set calls to change replicated directives. Until a function
+// is registered, they are immutable.
 func (s *Settings) OnSubmit(fn Submit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,7 +117,8 @@ var allItems = sync.OnceValue(func() []item {
 	return list
 })
 
-// Set changes all of the directives or none. Errors use Redis's wording, without the ERR prefix.
+// Set changes either all of the directives or none of them. Errors use Redis's wording, without the
+// ERR prefix.
 //
 // Replicated directives are only submitted; Adopt applies them once they are committed. If ctx is
 // done before then, Set returns and the change may still take effect.
@@ -205,8 +207,8 @@ func (s *Settings) replace(fn func(c *Config) (*Config, error)) error {
 	return nil
 }
 
-// notify calls the watchers, and repeats if the configuration changed in the meantime. Otherwise a
-// slow call could deliver a stale configuration after a newer one.
+// notify calls the watchers, and calls them again if the configuration changed in the meantime.
+// Otherwise a slow call could deliver a stale configuration after a newer one.
 func (s *Settings) notify() {
 	s.mu.Lock()
 	watchers := slices.Clone(s.mu.watchers)
@@ -241,8 +243,8 @@ func setError(name string, err error) error {
 	return fmt.Errorf("CONFIG SET failed (possibly related to argument '%s') - %w", name, err)
 }
 
-// resolve looks up the directives without parsing their values, because Redis reports an unsettable
-// name before an invalid value.
+// resolve looks up the directives without parsing their values, because Redis checks that all names
+// can be set before it checks any value.
 func resolve(settings []Setting) (changes, error) {
 	list := make(changes, 0, len(settings))
 	for _, s := range settings {

@@ -175,7 +175,7 @@ func TestWatchersSeeChanges(t *testing.T) {
 		timeout = now.Timeout
 	})
 	if err := set(s, "loglevel", "debug"); err != nil || calls != 3 || timeout != time.Second {
-		t.Errorf("%d calls, %v, the last with timeout %v; want 3", calls, err, timeout)
+		t.Errorf("got %d calls, error %v, timeout %v; want 3 calls and a timeout of 1s", calls, err, timeout)
 	}
 	if err := set(s, "loglevel", "loud"); err == nil || calls != 3 {
 		t.Errorf("%d calls after a rejected change, %v", calls, err)
@@ -243,7 +243,7 @@ func TestAdopt(t *testing.T) {
 	s.OnChange(func(c *config.Config) { got = c.Databases })
 	s.Adopt(func(c *config.Config) { c.Databases = 4 })
 	if get(s, "databases") != "4" || got != 4 || old.Databases != 16 {
-		t.Errorf("%s, the watcher got %d, the old configuration has %d", get(s, "databases"), got, old.Databases)
+		t.Errorf("got %s databases; the watcher got %d, the old configuration has %d", get(s, "databases"), got, old.Databases)
 	}
 }
 

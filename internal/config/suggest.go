@@ -21,7 +21,7 @@ func unknownDirective(name string) error {
 	return fmt.Errorf("unknown directive '%s'", name)
 }
 
-// unknownReasons explains Redis keywords that are not valid directives here.
+// unknownReasons holds explanations for Redis keywords that Holdfast does not accept as directives.
 var unknownReasons = map[string]string{
 	loadModule:      "Holdfast cannot load modules",
 	"role":          "ACL roles are not supported yet; add the role's rules to each user",

@@ -12,13 +12,14 @@ type TLS struct {
 	CertFile    string // PEM certificate chain
 	KeyFile     string // PEM private key
 	KeyFilePass string // "" if the key is not encrypted
-	// The certificate for outgoing connections. If empty, the server certificate is used.
+	// These fields configure the certificate for outgoing connections. If they are empty, the
+	// server certificate is used.
 	ClientCertFile, ClientKeyFile, ClientKeyFilePass string
 
 	CACertFile, CACertDir string // CAs for verifying clients and peers
 
 	AuthClients string // AuthYes, AuthNo or AuthOptional
-	Protocols   string // "TLSv1.2 TLSv1.3", "" for both
+	Protocols   string // space-separated, such as "TLSv1.3"; "" for TLS 1.2 and 1.3
 	Ciphers     string // TLS 1.2 cipher list in OpenSSL syntax; "" for Go's default
 }
 

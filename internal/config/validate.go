@@ -31,11 +31,11 @@ func (c *Config) validateCluster() error {
 	switch {
 	case c.ReplicaOf != "":
 		if len(c.Peers)+len(c.Join) > 0 {
-			errs = append(errs, errors.New("replicaof: cannot be combined with peers or join"))
+			errs = append(errs, errors.New(`replicaof: cannot be combined with the "peers" or "join" directive`))
 		}
 	case len(c.Join) > 0:
 		if len(c.Peers) > 0 {
-			errs = append(errs, errors.New("join: cannot be combined with peers, which bootstraps a new cluster"))
+			errs = append(errs, errors.New(`join: cannot be combined with the "peers" directive, which bootstraps a new cluster`))
 		}
 	case len(c.Peers) > 0:
 		if _, ok := c.self(); !ok {
@@ -49,7 +49,7 @@ func (c *Config) validateCluster() error {
 	}
 	specific := slices.ContainsFunc(c.BindAddresses(), func(b BindAddress) bool { return !b.isWildcard() })
 	if c.ReplicaOf == "" && len(c.Join) > 0 && c.RaftAnnounce == "" && !specific {
-		errs = append(errs, errors.New("raft-announce: required with join if bind has only wildcard addresses"))
+		errs = append(errs, errors.New(`raft-announce: required when "join" is set and "bind" lists only wildcard addresses`))
 	}
 	return errors.Join(errs...)
 }
@@ -60,9 +60,9 @@ func (c *Config) errNotInPeers() error {
 		ids[i] = p.ID
 	}
 	if c.NodeID == "" {
-		return fmt.Errorf("node-id: must be set to one of the ids in peers: %s", strings.Join(ids, ", "))
+		return fmt.Errorf("node-id: must be set to one of the IDs in the peers directive: %s", strings.Join(ids, ", "))
 	}
-	return fmt.Errorf("node-id: '%s' is not in peers, which lists %s", c.NodeID, strings.Join(ids, ", "))
+	return fmt.Errorf("node-id: '%s' is not in the peers directive, which lists %s", c.NodeID, strings.Join(ids, ", "))
 }
 
 // validatePorts rejects duplicate ports, because all listeners share the same addresses.
@@ -83,7 +83,7 @@ func (c *Config) validatePorts() error {
 		{"metrics-port", c.MetricsPort},
 	} {
 		if other, taken := used[p.port]; taken && p.port != 0 {
-			errs = append(errs, fmt.Errorf("%s: %d is already used by %s", p.name, p.port, other))
+			errs = append(errs, fmt.Errorf("%s: %d is already used by the %s directive", p.name, p.port, other))
 		}
 		used[p.port] = p.name
 	}

@@ -78,7 +78,6 @@ func octalKind(field func(c *Config) *int, hi int) kind {
 		parse: func(arg string) (int, error) {
 			n, err := strconv.ParseUint(arg, 8, 63)
 			switch {
-			// Hi is never negative.
 			case errors.Is(err, strconv.ErrRange) || err == nil && n > uint64(hi):
 				return 0, fmt.Errorf("argument must be between 0 and %o inclusive", hi)
 			case err != nil:
@@ -163,7 +162,7 @@ func boolKind(field func(c *Config) *bool) kind {
 	}
 }
 
-// enumKind accepts one of values. To allow an empty value, put "" first.
+// enumKind accepts any of the given values. To allow an empty value, list "" first.
 func enumKind(field func(c *Config) *string, values ...string) kind {
 	label := strings.TrimPrefix(strings.Join(values, ", "), ", ")
 	return scalar[string]{
@@ -181,11 +180,10 @@ func enumKind(field func(c *Config) *string, values ...string) kind {
 	}
 }
 
-// pathLabel is the label of directives that hold a path.
 const pathLabel = "path"
 
-// stringKind accepts any string that passes check, which may be nil. Errors from check must not
-// contain the string, because it may be secret.
+// stringKind accepts any string that the optional check function accepts. That function's errors
+// must not contain the string, because it may be secret.
 func stringKind(label string, field func(c *Config) *string, check func(string) error) kind {
 	return scalar[string]{
 		label: label,

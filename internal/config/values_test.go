@@ -92,7 +92,7 @@ func TestValuesAreCaseInsensitive(t *testing.T) {
 	wantError(t, err, "argument must be 'yes' or 'no'")
 }
 
-// A line leaves the classes that it does not name unchanged, so lines are cumulative.
+// Each line changes only the classes that it names, so lines are cumulative.
 func TestOutputBufferLimitsAreCumulative(t *testing.T) {
 	c, err := fromFile("client-output-buffer-limit pubsub 1mb 2k 3\nclient-output-buffer-limit Normal 4gb 0 0 replica 5 6 7\n")
 	if err != nil {
@@ -142,10 +142,10 @@ func TestPeers(t *testing.T) {
 		"a=h:0":             "the port must be between 1 and 65535 inclusive",
 		"a=h:65536":         "the port must be between 1 and 65535 inclusive",
 		"a=h:x":             "the port must be between 1 and 65535 inclusive",
-		"=h:1":              "a node id must be 1 to 64 letters, digits, '_', '.' or '-'",
-		"ä=h:1":             "a node id must be",
-		"a=h:1,a=i:1":       "id or address of 'a=i:1' is listed twice",
-		"a=h:1,b=h:1":       "id or address of 'b=h:1' is listed twice",
+		"=h:1":              "a node ID must be 1 to 64 letters, digits, '_', '.' or '-'",
+		"ä=h:1":             "a node ID must be",
+		"a=h:1,a=i:1":       "the ID or address in 'a=i:1' is listed twice",
+		"a=h:1,b=h:1":       "the ID or address in 'b=h:1' is listed twice",
 		"a=h\x00:1":         "must be an IP address or a host name",
 		"1=h:1,2=h:2,3=h:3,4=h:4,5=h:5,6=h:6,7=h:7,8=h:8,9=h:9,10=h:10": "at most 9 nodes",
 	} {

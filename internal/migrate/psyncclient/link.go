@@ -23,10 +23,10 @@ type Position struct {
 	Offset  int64  // replication offset
 	DB      int    // selected database
 	// Mark identifies a Holdfast cluster's state at this position; it is empty for a Redis server.
-	// If the replica later needs a full sync from any node of that cluster, the node omits the keys
-	// that have not changed since the mark.
+	// If the replica later needs a full sync, any node in that cluster can omit the keys that have
+	// not changed since the mark.
 	Mark string
-	Keys int // number of keys at Mark, which limits how many can be omitted
+	Keys int // number of keys the replica had at Mark; at most this many can be omitted
 	// Clock is the replica's cluster time in ms. Keys that expired before then may be missing from
 	// the replica.
 	Clock int64
@@ -56,16 +56,16 @@ type Link struct {
 
 const (
 	ackEvery = time.Second
-	// idleTimeout is how long the server may send nothing. By default it sends PING every ten
+	// idleTimeout is how long the server may stay silent. By default, Redis sends a PING every ten
 	// seconds.
 	idleTimeout = 60 * time.Second
-	// valkeyVersion is a Valkey version whose RDB format package rdb can read.
+	// valkeyVersion is the version reported to Valkey servers. Package rdb can read its RDB format.
 	valkeyVersion = "9.0.0"
 )
 
-// Follow starts replicating at from, falling back to a full sync if the server cannot continue
-// there. A command or transaction larger than limit bytes causes ErrStream. The Link acknowledges
-// its offset every second until the caller closes it.
+// Follow starts replicating at the given position, falling back to a full sync if the server cannot
+// continue from there. A command or transaction larger than limit bytes causes ErrStream. The Link
+// acknowledges its offset every second until the caller closes it.
 func (s *Server) Follow(ctx context.Context, from Position, limit int64) (*Link, error) {
 	c, err := s.Connect(ctx)
 	if err != nil {
@@ -144,8 +144,8 @@ func (l *Link) handshake(ctx context.Context) error {
 // Position returns the position of the next command.
 func (l *Link) Position() Position { return l.at }
 
-// Copy reads the full sync and calls each for every key and function library, stopping at the first
-// error. limit is the maximum size of a value in bytes.
+// Copy reads the full sync and passes every key and function library to the callback, stopping at
+// the first error. A value may be at most limit bytes long.
 func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 	if err := l.client.skipLines(l.idle); err != nil {
 		return err
@@ -156,7 +156,7 @@ func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 	}
 	size, ok := strings.CutPrefix(strings.TrimRight(string(line), "\r\n"), "$")
 	if !ok {
-		return errors.New("invalid header of the full sync")
+		return errors.New("the full sync has an invalid header")
 	}
 	mark, marked := strings.CutPrefix(size, "EOF:")
 	in := rdb.NewStream(l.client.in, limit)
@@ -169,7 +169,8 @@ func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 		switch {
 		case err != nil:
 		case r.Unchanged != nil:
-			// Limit memory: more omitted than known keys is already a mismatch.
+			// Stop recording once the server has omitted more keys than the replica had. That
+			// already proves a mismatch, and stopping limits memory use.
 			if len(l.unchanged.names) <= l.known {
 				l.unchanged.names = append(l.unchanged.names, r.Unchanged...)
 			}
@@ -192,7 +193,7 @@ func (l *Link) Copy(limit int64, each func(r *rdb.Record) error) error {
 		}
 	}
 	l.Ack(l.at.Offset)
-	return l.sendAck() // Redis waits for this before it streams commands
+	return l.sendAck() // Redis waits for this acknowledgment before it streams commands
 }
 
 // Unchanged reports whether the full sync omitted the key because it has not changed.
@@ -207,9 +208,8 @@ func (l *Link) Unchanged(db int, key string) bool {
 // Omitted returns the number of keys that the full sync omitted.
 func (l *Link) Omitted() int { return len(l.unchanged.names) }
 
-// Next blocks until more of the stream arrives and returns the resulting steps, which may be none.
-// Their arguments are valid until the next call. It returns ErrStream if reconnecting would not
-// help.
+// Next blocks until more data arrives and returns the steps that it completes, if any. Their
+// arguments are valid until the next call. Next returns ErrStream if reconnecting would not help.
 func (l *Link) Next() ([]Step, error) {
 	commands, err := l.in.ReadPipeline()
 	if IsReply(err) || errors.Is(err, resp.ErrQueryLimit) {
@@ -227,11 +227,10 @@ func (l *Link) Next() ([]Step, error) {
 	return steps, err
 }
 
-// Ack records that everything before offset has been stored. The server reports it as the replica's
-// offset.
+// Ack records that everything before offset has been stored. The server reports this value as the
+// replica's offset.
 func (l *Link) Ack(offset int64) { l.acked.Store(offset) }
 
-// ackLoop sends acknowledgments until ctx is canceled.
 func (l *Link) ackLoop(ctx context.Context) {
 	t := time.NewTicker(ackEvery)
 	defer t.Stop()

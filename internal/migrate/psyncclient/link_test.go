@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// A server with a large dataset writes an RDB file before sending it, and sends only newlines in
-// the meantime, however long that takes.
+// A server with a large dataset may take arbitrarily long to write its RDB file. Until the file is
+// ready, it sends only newlines.
 func TestKeepalivesPreventTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := fakeLink(t, func(to io.Writer) {
@@ -35,8 +35,8 @@ func TestKeepalivesPreventTimeout(t *testing.T) {
 // emptyRDB is an RDB file without keys.
 const emptyRDB = "REDIS0009\xff\x00\x00\x00\x00\x00\x00\x00\x00"
 
-// fakeLink returns a link to a fake server that responds to PSYNC with the full sync that send
-// writes.
+// fakeLink returns a link to a fake server that responds to PSYNC by calling send to write a full
+// sync.
 func fakeLink(t *testing.T, send func(to io.Writer)) *Link {
 	t.Helper()
 	here, there := net.Pipe()

@@ -1,5 +1,5 @@
 // Package psyncclient implements the replica side of Redis replication. It receives a full sync and
-// then the stream of writes with their offsets, and leaves applying them to the caller.
+// then a stream of writes with their offsets. The caller is responsible for applying them.
 package psyncclient
 
 import (
@@ -144,7 +144,8 @@ func (c *Client) End(ctx context.Context) (Position, error) {
 		return Position{}, fmt.Errorf("%w: its role is %q", ErrNoMaster, role)
 	}
 	end, offset := Position{History: info["master_replid"]}, info["master_repl_offset"]
-	// Holdfast's master_repl_offset refers to the Raft log instead.
+	// On a Holdfast node, master_repl_offset refers to the Raft log, so use the stream fields
+	// instead.
 	if id, ok := info["holdfast_stream_id"]; ok {
 		end.History, offset, end.Mark = id, info["holdfast_stream_offset"], info["holdfast_stream_mark"]
 	}
@@ -165,8 +166,9 @@ func (c *Client) Setting(ctx context.Context, name string) (string, error) {
 	return string(pair[1].Bytes()), nil
 }
 
-// Pipeline sends commands in one batch and calls each for every reply in order, including error
-// replies. If each returns an error, Pipeline returns it and the client becomes unusable.
+// Pipeline sends commands in one batch and passes every reply, including error replies, to the
+// callback in order. If the callback fails, Pipeline returns its error and the client becomes
+// unusable.
 func (c *Client) Pipeline(ctx context.Context, commands [][]string, each func(i int, reply resp.Value) error) error {
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	var out []byte

@@ -15,11 +15,10 @@ type stream struct {
 	db    int
 	multi bool             // inside a transaction
 	queue []command.Effect // copies of the transaction's commands
-	size  int64            // size of queue in bytes
-	limit int64            // maximum value of size
+	size  int64            // bytes used by the queued commands
+	limit int64            // maximum size of a transaction, in bytes
 }
 
-// maxDB is the highest accepted database number.
 const maxDB = 1 << 20
 
 // Memory overhead per queued command and per argument, in bytes.
@@ -31,8 +30,8 @@ const (
 // ErrStream means that the stream cannot be read past this position, so a full sync is required.
 var ErrStream = errors.New("the replication stream contains an invalid or oversized command")
 
-// steps returns the steps completed by commands, which start at offset. Outside transactions, their
-// arguments alias those of commands.
+// steps processes commands that start at the given offset and returns the steps that they complete.
+// Outside transactions, the steps share their arguments with the commands.
 func (s *stream) steps(offset int64, commands []resp.Command) ([]Step, error) {
 	var list []Step
 	for i := range commands {

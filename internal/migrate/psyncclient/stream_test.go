@@ -39,8 +39,8 @@ func TestNewerCommandsAreRewritten(t *testing.T) {
 	}
 }
 
-// P1: a step is one atomic change in the selected database, and ends where the next one starts. A
-// transaction may arrive in several reads that reuse the same buffer.
+// P1: a step is one atomic change in the selected database, and it ends where the next one starts.
+// A transaction may arrive in several reads that reuse the same buffer.
 func TestStreamIsSplitIntoSteps(t *testing.T) {
 	s := stream{limit: 1 << 10}
 	first := commands("SELECT 3", "INCR a", "PING", "multi", "INCR b", "SELECT 4")

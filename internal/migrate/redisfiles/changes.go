@@ -26,7 +26,7 @@ func (c changes) has(key []byte) bool {
 
 func (c changes) add(key []byte) { c.names[maphash.Bytes(c.seed, key)] = struct{}{} }
 
-// record adds the keys of a command.
+// record adds the keys that a command may modify.
 func (c changes) record(args [][]byte) error {
 	for _, args := range command.RewriteNewer(args) {
 		spec, err := c.table.Lookup(args)
@@ -40,7 +40,7 @@ func (c changes) record(args [][]byte) error {
 				c.add(args[at.Pos])
 			}
 		case spec.Do.Logged() && spec.Group != "pubsub" && (spec.HasKeys() || spec.Group != "scripting"):
-			*c.all = true // such as FLUSHALL, or a script
+			*c.all = true // for example, FLUSHALL or a script
 		}
 	}
 	return nil

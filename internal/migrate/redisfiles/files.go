@@ -86,8 +86,8 @@ func (d *Data) Metadata() map[string]string { return d.metadata }
 // Warnings returns messages about the files for the operator.
 func (d *Data) Warnings() []string { return d.warnings }
 
-// Records calls do for each record and returns the first error from reading or from do. It may be
-// called repeatedly.
+// Records passes each record to the callback and stops at the first read or callback error. It may
+// be called repeatedly.
 func (d *Data) Records(ctx context.Context, do func(r *rdb.Record) error) error {
 	if d.rdb == nil {
 		return d.replayed.records(ctx, do)
@@ -148,7 +148,7 @@ func findManifest(dir string) (string, error) {
 		return "", err
 	}
 	if len(found) != 1 {
-		return "", fmt.Errorf("%s: found %d files named *%s instead of one; specify the file to import", dir, len(found), manifestSuffix)
+		return "", fmt.Errorf("%s: found %d files matching *%s, expected exactly one; specify the file to import", dir, len(found), manifestSuffix)
 	}
 	return filepath.Join(dir, found[0]), nil
 }

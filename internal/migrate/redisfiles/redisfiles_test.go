@@ -92,12 +92,12 @@ func TestAOFCommandsAreReplayed(t *testing.T) {
 		"scripts":      {commands("EVAL return(redis.call('incr',KEYS[1])) 1 n"), []string{"0 n 0 [1]"}},
 		"streams": {
 			commands("XADD s 1-1 f v", "RENAME s t", "XADD gone 1-1 f v", "DEL gone", "XGROUP CREATE other g 0 MKSTREAM", "JSON.SET j $ 1", "PUBLISH c m"),
-			[]string{"stream", "stream", `value of the command "JSON.SET"`},
+			[]string{"stream", "stream", `value written by unsupported command "JSON.SET"`},
 		},
 		"impossible": {commands("RPUSH l a", "INCR l"), []string{"0 l 0 [a]", `command "INCR" that cannot be replayed`}},
 		"new commands": {
 			commands("MSETEX 2 a 1 b 2 xx PXAT 4102444800123", "SET a 3 ifeq 1 keepttl", "DELEX b ifeq 2", "SET k v nx", "MSETEX 9 a", "MSETEX", "DELEX"),
-			[]string{"0 a 4102444800123 [3]", "0 k 0 [v]", `command "DELEX" that cannot be replayed`, `command "MSETEX" that cannot be replayed`, `value of the command "MSETEX"`},
+			[]string{"0 a 4102444800123 [3]", "0 k 0 [v]", `command "DELEX" that cannot be replayed`, `command "MSETEX" that cannot be replayed`, `value written by unsupported command "MSETEX"`},
 		},
 		"new options": {
 			commands("SET a 3", "SET b 1", "BITOP DIFF c a b", "ZADD z 5 m", "ZUNIONSTORE n 1 z AGGREGATE COUNT"),
@@ -113,7 +113,8 @@ func TestAOFCommandsAreReplayed(t *testing.T) {
 	}
 }
 
-// Before 7.0, Redis logs RESTORE with a relative TTL, which starts when the file is read.
+// Before version 7.0, Redis logs RESTORE with a relative TTL. That TTL counts from the time the
+// file is read.
 func TestRestoreWithRelativeTTL(t *testing.T) {
 	const payload = "\x00\x01v\n\x00\x91\b\xce\xb2\x198\x8a\xce" // from redis-server 7.0
 	var b []byte
@@ -156,7 +157,7 @@ func TestOnlyLastCommandMayBeTruncated(t *testing.T) {
 		"2 base files":          {"a.manifest": "file f seq 1 type b\nfile f seq 2 type b", "f": first},
 		"found 0 files":         {"f": first},
 		"found 2 files":         {"a.manifest": "", "b.manifest": ""},
-		"only databases below":  {"a.manifest": "file f seq 1 type i", "f": commands("SELECT 999")},
+		"only database indexes": {"a.manifest": "file f seq 1 type i", "f": commands("SELECT 999")},
 	} {
 		if _, _, err := read(t, writeFiles(t, files)); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("got %v, want %s", err, name)
@@ -176,7 +177,7 @@ func baseFile(t *testing.T) (text, base string) {
 	return string(b), base[:len(base)-8] + strings.Repeat("\x00", 8) // no checksum
 }
 
-// hookContext calls do on every call to Err.
+// hookContext is a context that runs a hook whenever Err is called.
 type hookContext struct {
 	context.Context
 	do func()
@@ -191,7 +192,7 @@ func (b hookContext) Err() error {
 // must still reflect a single point in time.
 func TestConcurrentFileChanges(t *testing.T) {
 	_, base := baseFile(t)
-	for at := 0; ; at++ { // change the file just before read number at
+	for at := 0; ; at++ { // change the file before a different read in each iteration
 		path := filepath.Join(writeFiles(t, map[string]string{"appendonly.aof": base + commands("RPUSH list c")}), "appendonly.aof")
 		seen := 0
 		got, _, err := readUntil(hookContext{t.Context(), func() {

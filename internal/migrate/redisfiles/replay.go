@@ -25,8 +25,8 @@ import (
 // databases is the number of databases that an AOF may use.
 const databases = 256
 
-// replayTime is the time, in ms, at which all commands execute. Like Redis, the replay expires no
-// keys, because the AOF records their deletion explicitly.
+// replayTime is the time, in ms, at which all commands execute. As in Redis, no keys expire during
+// the replay, because the AOF records their deletion explicitly.
 const replayTime = 1
 
 // replay holds the state that results from an AOF. Keys that were not modified since the last
@@ -48,13 +48,13 @@ type replay struct {
 }
 
 // part is an open AOF file. A running Redis server may append to it or delete it, so every pass
-// reads only up to the initial size.
+// reads only up to the size that the file had when it was opened.
 type part struct {
 	*os.File
 	size int64
 }
 
-// openParts opens files. The caller must close them, even after an error.
+// openParts opens the given files. The caller must close them, even after an error.
 func openParts(paths []string) (list []part, err error) {
 	for _, path := range paths {
 		f, err := os.Open(path) //nolint:gosec // the caller's file
@@ -77,7 +77,6 @@ func closeParts(list []part) {
 	}
 }
 
-// replayFiles replays the files of an AOF in order.
 func replayFiles(ctx context.Context, paths []string) (*Data, error) {
 	parts, err := openParts(paths)
 	var d *Data
@@ -128,8 +127,8 @@ func replayParts(ctx context.Context, parts []part) (*Data, error) {
 	return d, nil
 }
 
-// read calls base for each key in the file's RDB preamble, and then run for each command. It
-// returns io.ErrUnexpectedEOF if the file ends in the middle of a command.
+// read passes each key in the file's RDB preamble to base, and then each command to run. It returns
+// io.ErrUnexpectedEOF if the file ends in the middle of a command.
 func (p *replay) read(ctx context.Context, f part, base func(r *rdb.Record) error, run func(args [][]byte) error) error {
 	src := &source{ctx: ctx, in: io.NewSectionReader(f, 0, f.size)}
 	in := bufio.NewReaderSize(src, bufferSize)
@@ -197,7 +196,6 @@ func skipRecord(*rdb.Record) error { return nil }
 // errStop stops reading a file early.
 var errStop = errors.New("stop reading")
 
-// readPreamble calls do for each key in an RDB preamble.
 func (p *replay) readPreamble(in *bufio.Reader, do func(r *rdb.Record) error) error {
 	s := rdb.NewStream(in, maxValue)
 	for {
@@ -239,7 +237,7 @@ func (p *replay) load(r *rdb.Record) error {
 	})
 }
 
-var errDatabase = fmt.Errorf("only databases below %d can be read", databases)
+var errDatabase = fmt.Errorf("only database indexes below %d are supported", databases)
 
 // run executes a command, or queues it until its transaction is complete.
 func (p *replay) run(args [][]byte) error {
@@ -275,8 +273,8 @@ func (p *replay) run(args [][]byte) error {
 	return nil
 }
 
-// withAbsoluteTTL converts the relative TTL of a RESTORE, as logged before Redis 7.0, to an expire
-// time. The TTL starts when the file is read.
+// withAbsoluteTTL converts the relative TTL of a RESTORE command, as logged before Redis 7.0, to an
+// expire time. The TTL counts from the current time.
 func withAbsoluteTTL(args [][]byte) [][]byte {
 	if len(args) < 4 || !strings.EqualFold(string(args[0]), "restore") {
 		return args
@@ -317,7 +315,7 @@ func (p *replay) apply(args [][]byte) {
 func (p *replay) handleUnsupported(args [][]byte) {
 	const maxName = 32 // maximum length of a reported command name
 	name := strings.ToUpper(string(args[0][:min(len(args[0]), maxName)]))
-	reason := fmt.Sprintf("value of the command %q", name)
+	reason := fmt.Sprintf("value written by unsupported command %q", name)
 	if strings.HasPrefix(name, "X") {
 		reason = "stream"
 	}
@@ -335,7 +333,7 @@ func (p *replay) markLost(key []byte, reason string) {
 	p.apply([][]byte{[]byte("SET"), key, []byte(p.lost + reason), []byte("KEEPTTL")})
 }
 
-// records calls do for all libraries and keys.
+// records yields all libraries and keys.
 func (p *replay) records(ctx context.Context, do func(r *rdb.Record) error) error {
 	if err := p.failureRecords(do); err != nil {
 		return err
@@ -363,7 +361,7 @@ func (p *replay) unmodifiedRecords(ctx context.Context, do func(r *rdb.Record) e
 	return nil
 }
 
-// replayedRecords calls do for the libraries and keys in the store.
+// replayedRecords yields the libraries and keys in the in-memory store.
 func (p *replay) replayedRecords(ctx context.Context, do func(r *rdb.Record) error) error {
 	const batchSize = 100
 	var batch []rdb.Record
@@ -391,7 +389,7 @@ func (p *replay) replayedRecords(ctx context.Context, do func(r *rdb.Record) err
 	return nil
 }
 
-// failureRecords calls do for each command that could not be replayed.
+// failureRecords yields a record for each command that could not be replayed.
 func (p *replay) failureRecords(do func(r *rdb.Record) error) error {
 	for name, n := range p.failed {
 		r := rdb.Record{Unsupported: fmt.Sprintf("command %q that cannot be replayed", name)}

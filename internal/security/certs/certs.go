@@ -1,5 +1,5 @@
-// Package certs provides the TLS configurations of a port. It loads certificates and keys, reloads
-// them when their files change, and reports their expiry. It opens no connections.
+// Package certs provides the TLS configurations for a node's ports. It loads certificates and keys,
+// reloads them when their files change, and reports when they expire. It opens no connections.
 package certs
 
 import (
@@ -21,7 +21,7 @@ const (
 	// pollInterval is how often the files are read. Contents are compared rather than modification
 	// times, because Kubernetes updates a secret by swapping a symlink above the files.
 	pollInterval = 3 * time.Second
-	// Expiry warnings start warnBefore ahead of the expiry date and repeat every warnPeriod.
+	// Warnings start when a certificate has less than warnBefore left, and repeat every warnPeriod.
 	warnBefore, warnPeriod = 30 * 24 * time.Hour, 24 * time.Hour
 	// overlap is how long peers may still use certificates and CAs that this node has replaced.
 	overlap = 24 * time.Hour
@@ -30,7 +30,7 @@ const (
 // Options holds the TLS settings of a port.
 type Options struct {
 	config.TLS
-	Nodes bool // the certificates also secure connections between nodes
+	Nodes bool // whether the certificates also secure connections between nodes
 }
 
 // Reloader holds the current certificates of one port. It is safe for concurrent use.
@@ -44,15 +44,15 @@ type Reloader struct {
 	mu struct {
 		sync.Mutex               // serializes reloads
 		failed     error         // why the files on disk are unusable, or nil
-		logged     bool          // whether the error in failed has been logged
-		warned     time.Duration // clock.Boot of the last expiry warning
+		logged     bool          // whether that error has been logged
+		warned     time.Duration // Boot time of the last expiry warning
 		expired    bool          // whether a certificate had already expired at the last warning
-		replaced   time.Duration // clock.Boot of the last reload that changed the set
+		replaced   time.Duration // Boot time at which the certificates or settings last changed
 	}
 }
 
-// New loads the certificates that options refers to, and fails if any is unusable. options is
-// called again on every reload. port names the port in log messages.
+// New loads the certificates and fails if any is unusable. It calls the options function now and on
+// every reload. The port name is used in log messages.
 func New(port string, options func() Options, c clock.Clock, log *slog.Logger) (*Reloader, error) {
 	k := &Reloader{port: port, options: options, clock: c, log: log}
 	s, err := load(options())
@@ -109,7 +109,7 @@ func (k *Reloader) Reload() {
 	k.warn()
 }
 
-// reportFailure logs a reload error once, when it occurs for the second time in a row. A single
+// reportFailure logs a reload error only when it occurs for the second time in a row. A single
 // failure is normal, because the certificate and the key are rarely written at the same time.
 func (k *Reloader) reportFailure(err error) {
 	if k.mu.failed == nil || k.mu.failed.Error() != err.Error() {
@@ -122,7 +122,8 @@ func (k *Reloader) reportFailure(err error) {
 	}
 }
 
-// warn logs certificates that are about to expire: once a day, and immediately when one expires.
+// warn logs a warning about certificates that are about to expire. It does so once a day, and
+// immediately when one expires.
 func (k *Reloader) warn() {
 	now, list := k.clock.Boot(), k.Expiries()
 	expired := slices.ContainsFunc(list, func(e Expiry) bool { return e.Left <= 0 })

@@ -122,7 +122,7 @@ func TestInvalidSettingsNameTheDirective(t *testing.T) {
 		"tls-key-file: ": func(u *Options) { u.KeyFile = dir + "/none" },
 		"tls-client-cert-file and tls-client-key-file are required":                               func(u *Options) { u.ClientKeyFile = u.KeyFile },
 		"tls-ca-cert-file or tls-ca-cert-dir is required for TLS between nodes":                   func(u *Options) { u.CACertFile = "" },
-		"tls-ca-cert-file or tls-ca-cert-dir is required, unless tls-auth-clients is no":          func(u *Options) { u.CACertFile, u.Nodes = "", false },
+		"tls-ca-cert-file or tls-ca-cert-dir is required, unless tls-auth-clients is set to 'no'": func(u *Options) { u.CACertFile, u.Nodes = "", false },
 		"tls-ca-cert-dir: " + dir + "/empty contains no certificate":                              func(u *Options) { u.CACertDir = dir + "/empty" },
 		"tls-ca-cert-file: " + filepath.Join(dir, authority.KeyFile) + " contains no certificate": func(u *Options) { u.CACertFile = u.KeyFile },
 		"tls-ciphers: ":   func(u *Options) { u.Ciphers = "RC4-SHA" },

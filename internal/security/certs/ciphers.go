@@ -15,8 +15,8 @@ var protocols = map[string]uint16{
 	"tlsv1": tls.VersionTLS10, "tlsv1.1": tls.VersionTLS11, "tlsv1.2": tls.VersionTLS12, "tlsv1.3": tls.VersionTLS13,
 }
 
-// parseProtocols parses tls-protocols. crypto/tls only supports a contiguous range, so versions
-// between the listed ones are enabled too.
+// parseProtocols parses tls-protocols. Because crypto/tls supports only a contiguous range, any
+// versions between the listed ones are enabled too.
 func parseProtocols(text string) (versions, error) {
 	words := strings.Fields(text)
 	if len(words) == 0 {
@@ -97,10 +97,10 @@ func without(list, ids []uint16) []uint16 {
 	return slices.DeleteFunc(list, func(id uint16) bool { return slices.Contains(ids, id) })
 }
 
-var errNoSuite = errors.New("tls-ciphers: no supported TLS 1.2 cipher suite selected; remove the directive or set tls-protocols TLSv1.3")
+var errNoSuite = errors.New("tls-ciphers: no supported TLS 1.2 cipher suite is selected; remove the directive or set tls-protocols to TLSv1.3")
 
 // parseCiphers parses an OpenSSL cipher list. For an empty list it returns nil, which selects Go's
-// defaults. Like OpenSSL, it ignores unknown suites. crypto/tls decides the order of preference.
+// defaults. Like OpenSSL, it ignores unknown suites. The order of preference is left to crypto/tls.
 func parseCiphers(list string) ([]uint16, error) {
 	terms := strings.FieldsFunc(list, func(r rune) bool { return strings.ContainsRune(": ,;", r) })
 	if len(terms) == 0 {

@@ -134,7 +134,7 @@ func decryptPKCS8(der, password []byte) ([]byte, error) {
 	prf, known := prfs[derivation.PRF.Algorithm.String()]
 	cbc, ok := encryptions[how.Encryption.Algorithm.String()]
 	if !known || !ok || derivation.Iterations > maxIterations {
-		return nil, errors.New("the key's encryption is not supported; convert it with \"openssl pkcs8 -topk8 -v2 aes256\"")
+		return nil, errors.New("the key's encryption algorithm is not supported; convert the key with \"openssl pkcs8 -topk8 -v2 aes256\"")
 	}
 	secret, err := pbkdf2.Key(prf, string(password), derivation.Salt, derivation.Iterations, cbc.size)
 	if err != nil {

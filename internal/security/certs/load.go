@@ -26,7 +26,7 @@ type set struct {
 	sum            [sha256.Size]byte // hash of all file contents
 	server, client pair
 	authorities    []*x509.Certificate
-	pool           *x509.CertPool // the same certificates as authorities
+	pool           *x509.CertPool // the CA certificates above, as a pool
 	signers        []string       // IDs of the CAs that signed the server certificate
 
 	clients, monitors *tls.Config
@@ -47,7 +47,6 @@ func (s *set) withoutPrevious() *set {
 	return &own
 }
 
-// load reads and validates the files that u names.
 func load(u Options) (*set, error) {
 	t := &u.TLS
 	s := &set{from: u, pool: x509.NewCertPool()}
@@ -97,7 +96,7 @@ func (s *set) configure() error {
 	case s.from.Nodes:
 		return fmt.Errorf("%w for TLS between nodes", errNoAuthority)
 	case auth != tls.NoClientCert:
-		return fmt.Errorf("%w, unless tls-auth-clients is no", errNoAuthority)
+		return fmt.Errorf("%w, unless tls-auth-clients is set to 'no'", errNoAuthority)
 	}
 	s.clients = &tls.Config{
 		Certificates: []tls.Certificate{s.server.Certificate}, ClientAuth: auth, ClientCAs: s.pool,
@@ -112,7 +111,7 @@ func (s *set) configure() error {
 	return nil
 }
 
-// loadPair reads a certificate and its key. prefix is the common prefix of their directives.
+// loadPair reads a certificate and its key. Errors name the directives, which start with prefix.
 func loadPair(prefix, certFile, keyFile, password string, sum io.Writer) (pair, error) {
 	if certFile == "" || keyFile == "" {
 		return pair{}, fmt.Errorf("%scert-file and %skey-file are required", prefix, prefix)
@@ -138,7 +137,7 @@ func loadPair(prefix, certFile, keyFile, password string, sum io.Writer) (pair, 
 	return pair{keyPair, certFile}, nil
 }
 
-// readFile reads a file and adds its contents to sum.
+// readFile reads a file and also writes its contents to the checksum.
 func readFile(path string, sum io.Writer) ([]byte, error) {
 	f, err := os.Open(path) //nolint:gosec // the path comes from the configuration
 	if err != nil {
@@ -157,7 +156,6 @@ func readFile(path string, sum io.Writer) ([]byte, error) {
 	return text, nil
 }
 
-// loadAuthorities reads the CA certificates from tls-ca-cert-file and tls-ca-cert-dir.
 func loadAuthorities(t *config.TLS, sum io.Writer) ([]*x509.Certificate, error) {
 	var all []*x509.Certificate
 	if t.CACertFile != "" {
@@ -187,7 +185,7 @@ func loadAuthorities(t *config.TLS, sum io.Writer) ([]*x509.Certificate, error) 
 
 // readDirectory reads all certificates in a directory and ignores other files.
 func readDirectory(dir string, sum io.Writer) (all []*x509.Certificate, err error) {
-	entries, err := os.ReadDir(dir) // sorted by name, so the sum is stable
+	entries, err := os.ReadDir(dir) // sorted by name, so the checksum is stable
 	if err != nil {
 		return nil, err
 	}
@@ -225,7 +223,7 @@ func parseAuthorities(text []byte) (list []*x509.Certificate, err error) {
 			return nil, err
 		}
 		if list = append(list, c); len(list) > maxAuthorities {
-			return nil, errors.New("too many certificates")
+			return nil, fmt.Errorf("the file has more than %d certificates", maxAuthorities)
 		}
 	}
 }

@@ -13,10 +13,10 @@ import (
 
 // Nodes use mutual TLS 1.3 with each other.
 //
-// New certificates and CAs do not reach all nodes at the same time. During the overlap period a
-// node therefore trusts both the old and the new CAs, and presents the certificate that its peer
-// trusts. The accepting side lists its CAs in the handshake. crypto/tls has no such field for the
-// dialing side, which lists them in ALPN instead.
+// New certificates and CAs do not reach all nodes at the same time. During the overlap period, a
+// node therefore trusts both the old and the new CAs and presents whichever certificate its peer
+// trusts. The server lists its trusted CAs in the handshake. The client lists them in ALPN, because
+// crypto/tls has no equivalent field for clients.
 
 // sets returns s and, during the overlap period, the set that it replaced.
 func (s *set) sets() []*set {
@@ -27,8 +27,8 @@ func (s *set) sets() []*set {
 }
 
 // PeerServer returns the TLS configuration for incoming peer connections. It also accepts
-// certificates that are valid only for server authentication, because Redis replicas need no more
-// than that with "tls-auth-clients no", and many CAs issue no other kind.
+// certificates that are valid only for server authentication, because such certificates are
+// sufficient for Redis replicas with "tls-auth-clients no", and many CAs issue no other kind.
 func (k *Reloader) PeerServer() *tls.Config {
 	s := k.current.Load()
 	c := &tls.Config{
@@ -110,7 +110,7 @@ func (s *set) signersOf(p *pair) (names []string) {
 	return names
 }
 
-// options returns verification options with others as intermediates and the given key usages.
+// options returns verification options for the given intermediate certificates and key usages.
 func (s *set) options(others [][]byte, purposes ...x509.ExtKeyUsage) x509.VerifyOptions {
 	o := x509.VerifyOptions{Roots: s.pool, Intermediates: x509.NewCertPool(), KeyUsages: purposes}
 	for _, der := range others {
@@ -121,9 +121,9 @@ func (s *set) options(others [][]byte, purposes ...x509.ExtKeyUsage) x509.Verify
 	return o
 }
 
-// verify checks the chain and key usage of a peer's certificate. It checks host only if the
-// certificate has a SAN of the same type (IP address or DNS name), because many Redis certificates
-// have none.
+// verify checks the chain and key usage of a peer's certificate. It checks the host only if the
+// certificate has a SAN of the matching type (IP address or DNS name), because many certificates
+// used with Redis have none.
 func (s *set) verify(chain []*x509.Certificate, host string) error {
 	if err := s.verifyChain(chain, x509.ExtKeyUsageServerAuth); err != nil {
 		return err
@@ -141,7 +141,8 @@ func (s *set) verify(chain []*x509.Certificate, host string) error {
 	return nil
 }
 
-// verifyChain checks that a peer's certificate chains to a trusted CA and allows one of purposes.
+// verifyChain checks that a peer's certificate chains to a trusted CA and allows at least one of
+// the given key usages.
 func (s *set) verifyChain(chain []*x509.Certificate, purposes ...x509.ExtKeyUsage) error {
 	if len(chain) == 0 {
 		return errors.New("the peer presented no certificate")

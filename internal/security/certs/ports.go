@@ -18,7 +18,7 @@ import (
 // Ports holds the certificates of a node's ports.
 type Ports struct {
 	Data     *Reloader // for the data, metrics and Raft ports; nil if none of them uses TLS
-	Sentinel *Reloader // nil without sentinel-tls-port
+	Sentinel *Reloader // nil unless sentinel-tls-port is set
 }
 
 func dataOptions(c *config.Config) Options { return Options{TLS: c.TLS, Nodes: c.NodesUseTLS()} }
@@ -61,8 +61,8 @@ func (p *Ports) Reload(*config.Config) {
 	}
 }
 
-// Dialer returns a function that connects to another server's data port as a Redis replica would,
-// using TLS if the connections between nodes do.
+// Dialer returns a function that connects to another server's data port as a Redis replica would.
+// It uses TLS if TLS is enabled between nodes.
 func (p *Ports) Dialer(c *config.Config) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	if !c.NodesUseTLS() {
 		return new(net.Dialer).DialContext

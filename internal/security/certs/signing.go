@@ -13,7 +13,8 @@ var signing = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1))
 type throttledKey struct{ crypto.Signer }
 
 // throttle returns a key whose operations wait for a free signing slot. The result implements
-// crypto.Decrypter only if key does: TLS 1.2 rejects a Decrypter that is not an RSA key.
+// crypto.Decrypter only if the original key does, because TLS 1.2 rejects a Decrypter that is not
+// an RSA key.
 func throttle(key crypto.Signer) crypto.Signer {
 	if d, ok := key.(crypto.Decrypter); ok {
 		return decryptingKey{throttledKey{key}, d}

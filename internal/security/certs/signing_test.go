@@ -18,7 +18,8 @@ func (k blockingKey) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) 
 	return nil, nil
 }
 
-// P7: concurrent signatures are limited, however many handshakes start. The rest complete later.
+// P7: the number of concurrent signatures is limited, however many handshakes start. The others
+// wait their turn.
 func TestSignaturesAreThrottled(t *testing.T) {
 	held := blockingKey{started: make(chan struct{}), release: make(chan struct{})}
 	done, all := make(chan error), cap(signing)+3

@@ -93,10 +93,10 @@ func (a *Authority) Created() bool { return a.created }
 // KeyPath returns the path of the private key.
 func (a *Authority) KeyPath() string { return a.path(authorityKey) }
 
-// Until returns the CA's expiry time. Certificates that it signs expire no later than that.
+// Until returns the CA's expiry time. No certificate that it signs is valid for longer.
 func (a *Authority) Until() time.Time { return a.current.cert.NotAfter }
 
-// Previous returns the path of the replaced CA's certificate if that is still trusted, or "".
+// Previous returns the path of the previous CA's certificate, or "" if no previous CA is trusted.
 func (a *Authority) Previous() string {
 	if a.previous == nil {
 		return ""
@@ -106,9 +106,9 @@ func (a *Authority) Previous() string {
 
 func (a *Authority) path(file string) string { return filepath.Join(a.dir, authorityDir, file) }
 
-// Replace creates a new CA, cross-signed by the current one. Old and new certificates trust each
-// other, so the new directories can be rolled out in any order. Deleting the previous CA's files
-// ends the overlap. OpenAuthority recovers from an interrupted Replace.
+// Replace creates a new CA, cross-signed by the current one. Hosts with old and new certificates
+// trust each other, so the new files can be rolled out in any order. Deleting the previous CA's
+// files ends the overlap. OpenAuthority recovers from an interrupted Replace.
 func (a *Authority) Replace() error {
 	if a.created {
 		return nil
@@ -213,8 +213,8 @@ func (a *Authority) sign(o Request, key crypto.PublicKey) (until time.Time, chai
 	return cert.NotAfter, [][]byte{der, cross}, err
 }
 
-// loadOrCreateKey reads the private key at path, or generates one if it is missing or replace is
-// set.
+// loadOrCreateKey reads the private key at path. It generates a new key if the file is missing or
+// if replace is true.
 func loadOrCreateKey(path string, replace bool) (crypto.Signer, error) {
 	if !replace {
 		key, err := readKey(path)

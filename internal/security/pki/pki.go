@@ -32,7 +32,7 @@ const (
 type Issued struct {
 	Name      string   // node or client name
 	Dir       string   // directory that holds the files
-	Node      bool     // the certificate is valid for a server
+	Node      bool     // whether the certificate is valid for server authentication
 	Addresses []string // for a node, the IP addresses and host names that clients may use
 	Until     time.Time
 }
@@ -41,8 +41,8 @@ type Issued struct {
 type Request struct {
 	Name string // node or client name; also names the directory
 	Node bool
-	// Addresses are the node's IP addresses and host names. If empty, those of the existing
-	// certificate are kept, or Name is used for the first certificate.
+	// Addresses are the node's IP addresses and host names. If it is empty, the existing
+	// certificate's addresses are kept; a first certificate uses Name as its address.
 	Addresses []string
 	Validity  time.Duration
 	NewKey    bool // replace an existing private key
@@ -89,7 +89,7 @@ func (a *Authority) Issue(o Request) (Issued, error) {
 	return Issued{Name: o.Name, Dir: subdir, Node: o.Node, Addresses: o.Addresses, Until: until}, err
 }
 
-// Empty reports whether a directory has no files, or does not exist.
+// Empty reports whether a directory is empty or does not exist.
 func Empty(dir string) bool {
 	entries, _ := os.ReadDir(dir)
 	return len(entries) == 0

@@ -56,7 +56,8 @@ func read(t *testing.T, path ...string) []byte {
 }
 
 // OpenSSL accepts a node certificate for server and client use, at each of its addresses and on
-// localhost. It accepts a client certificate for client use only, and rejects other CAs.
+// localhost. It accepts a client certificate for client use only and rejects certificates from
+// other CAs.
 func TestOpenSSLAcceptsTheCertificates(t *testing.T) {
 	now := time.Now()
 	a := open(t, t.TempDir(), now)
@@ -85,7 +86,8 @@ func TestOpenSSLAcceptsTheCertificates(t *testing.T) {
 	}
 }
 
-// Renewal extends the validity and keeps the CA, the addresses and, unless NewKey is set, the key.
+// Renewal extends the validity but keeps the CA and the addresses. It also keeps the key, unless
+// NewKey is set.
 func TestRenewalKeepsKeysAndAddresses(t *testing.T) {
 	dir, now := t.TempDir(), time.Now().Add(-year/2)
 	first := issue(t, open(t, dir, now), pki.Request{Name: "n1", Node: true, Addresses: []string{"10.0.0.1", "n1.example"}})
@@ -127,8 +129,8 @@ func TestPrivateKeysArePrivate(t *testing.T) {
 	}
 }
 
-// The CA can be replaced online: old and new certificates trust each other until the previous CA is
-// removed.
+// The CA can be replaced online: hosts with old and new certificates trust each other until the
+// previous CA is removed.
 func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	subdir := issue(t, open(t, dir, now), pki.Request{Name: "n1", Node: true}).Dir
@@ -214,7 +216,7 @@ func TestCertificatesExpireWithTheirCA(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	end := open(t, dir, now).Until()
 	if got := issue(t, open(t, dir, end.Add(-time.Hour)), pki.Request{Name: "app"}); got.Until.After(end) {
-		t.Errorf("a certificate is valid until %v, its authority until %v", got.Until, end)
+		t.Errorf("a certificate is valid until %v, but its CA only until %v", got.Until, end)
 	}
 	if _, err := open(t, dir, end.Add(time.Hour)).Issue(pki.Request{Name: "app", Validity: year}); err == nil {
 		t.Error("an expired CA issued a certificate")

@@ -12,9 +12,9 @@ import (
 )
 
 // errNoKey does not quote the file's contents, which may be secret.
-var errNoKey = fmt.Errorf("the key must be %d random bytes: raw, base64 or hex", KeySize)
+var errNoKey = fmt.Errorf("the key must be %d random bytes, either raw or encoded as base64 or hex", KeySize)
 
-// errPassphrase rejects 32 printable characters, which are probably a passphrase.
+// errPassphrase is returned for a key of 32 printable characters, which is probably a passphrase.
 var errPassphrase = errors.New("the key must be random bytes, not text; generate one with: openssl rand -base64 32")
 
 // ReadKey reads a key from a file.
@@ -35,7 +35,7 @@ func ReadKey(path string) (*Key, error) {
 	return key, nil
 }
 
-// ParseKey parses a raw key, or a base64 or hex key with optional surrounding whitespace.
+// ParseKey parses a raw, base64 or hex key. Whitespace around an encoded key is ignored.
 func ParseKey(text []byte) (*Key, error) {
 	if len(text) == KeySize {
 		if !slices.ContainsFunc(text, func(b byte) bool { return b < ' ' || b > '~' }) {

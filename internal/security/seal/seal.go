@@ -24,7 +24,8 @@ const KeySize = chacha20poly1305.KeySize
 // Overhead is the number of bytes that Seal adds to the plaintext.
 const Overhead = chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead
 
-// ErrAuthentication means that the data was modified, or was encrypted with another key or context.
+// ErrAuthentication means that the data was modified or was encrypted with a different key or
+// context.
 var ErrAuthentication = errors.New("decryption failed: wrong key or corrupt data")
 
 // Key is an encryption key. It is safe for concurrent use, and package fmt never prints it.
@@ -61,7 +62,7 @@ func (k *Key) For(purpose string) *Key {
 // Format keeps the key out of logs and errors, whatever verb is used.
 func (*Key) Format(s fmt.State, _ rune) { _, _ = io.WriteString(s, "(key)") }
 
-// Seal encrypts plain as one record and appends it to dst.
+// Seal encrypts the plaintext as one record and appends the record to dst.
 func (k *Key) Seal(dst, plain, context []byte) []byte {
 	at := len(dst)
 	dst = slices.Grow(dst, len(plain)+Overhead)[:at+chacha20poly1305.NonceSizeX]
@@ -86,7 +87,7 @@ func (k *Key) Open(record, context []byte) ([]byte, error) {
 // Wrap encrypts another key.
 func (k *Key) Wrap(other *Key, context []byte) []byte { return k.Seal(nil, other.raw, context) }
 
-// Unwrap decrypts a wrapped key without modifying wrapped.
+// Unwrap decrypts a wrapped key. It does not modify its input.
 func (k *Key) Unwrap(wrapped, context []byte) (*Key, error) {
 	raw, err := k.Open(slices.Clone(wrapped), context)
 	if err == nil && len(raw) != KeySize {

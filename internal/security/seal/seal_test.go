@@ -72,7 +72,8 @@ func TestWrappedKeyIsTheSame(t *testing.T) {
 	}
 }
 
-// Keys are accepted in all common encodings, and nothing else is. Errors do not quote the contents.
+// Keys are accepted in all common encodings, and other input is rejected. Errors do not quote the
+// file's contents.
 func TestKeyFiles(t *testing.T) {
 	key := NewKey()
 	text := base64.StdEncoding.EncodeToString(key.raw)
@@ -112,7 +113,7 @@ func TestKeyIsNotPrinted(t *testing.T) {
 	}
 }
 
-// sealed returns plain as an encrypted stream, written in odd-sized chunks.
+// sealed encrypts the plaintext as a stream, using writes of an odd size.
 func sealed(tb testing.TB, key *Key, plain []byte, context string) []byte {
 	tb.Helper()
 	var to bytes.Buffer
@@ -185,7 +186,7 @@ func TestStreamsCannotBeRearranged(t *testing.T) {
 	}
 }
 
-// Errors of the underlying reader or writer are returned unchanged, and are sticky.
+// Errors from the underlying reader or writer are sticky and are returned unchanged.
 func TestStreamsReturnIOErrors(t *testing.T) {
 	key, broken := NewKey(), errors.New("broken")
 	stream := sealed(t, key, make([]byte, 2*chunkSize), "")
@@ -203,7 +204,8 @@ func TestStreamsReturnIOErrors(t *testing.T) {
 	}
 }
 
-// For any corruption, reading yields the original plaintext, or a prefix of it and an error.
+// However a stream is corrupted, reading yields either the original plaintext or a prefix of it
+// followed by an error.
 func FuzzStream(f *testing.F) {
 	key := keyOf(make([]byte, KeySize))
 	plain := bytes.Repeat([]byte("0123456789"), chunkSize/10+100)

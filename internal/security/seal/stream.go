@@ -46,7 +46,7 @@ type chunks struct {
 	ended   bool // the last chunk has been processed
 }
 
-var errTooLong = errors.New("the stream is too long")
+var errTooLong = errors.New("the encrypted stream exceeds the maximum number of chunks")
 
 // next prepares the nonce of the next chunk.
 func (c *chunks) next(last bool) error {

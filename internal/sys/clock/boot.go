@@ -16,9 +16,9 @@ const (
 //
 // Go reads the wall and monotonic clocks without a system call. CLOCK_BOOTTIME is the monotonic
 // clock plus the time spent suspended, and on resume the kernel advances the wall clock by that
-// same time. So as long as the distance between the two cheap clocks is constant, the machine has
-// not been suspended. If it changes, because of a suspend or a wall clock step, CLOCK_BOOTTIME is
-// read again.
+// same time. So as long as the difference between the wall and monotonic clocks is constant, the
+// machine has not been suspended. If the difference changes, because of a suspend or a wall clock
+// step, CLOCK_BOOTTIME is read again.
 //
 // A backward step that exactly cancels a suspend is caught by the next periodic check.
 type bootClock struct {
@@ -26,8 +26,8 @@ type bootClock struct {
 	cheap func() (wall, mono time.Duration) // wall and monotonic clocks, read together
 
 	// lead is CLOCK_BOOTTIME minus the monotonic clock, in ns. It is never overestimated and never
-	// decreases. It is stored before distance and checked, and loaded after them, so a reader never
-	// combines their new values with an old lead.
+	// decreases. It is stored before the two fields below and loaded after them, so a reader never
+	// combines their new values with a stale lead.
 	lead     atomic.Int64
 	distance atomic.Int64 // wall minus monotonic clock just before lead was measured, in ns
 	checked  atomic.Int64 // the monotonic clock when lead was measured, in ns

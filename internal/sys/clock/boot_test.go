@@ -46,8 +46,8 @@ func (m *machine) pass(awake, suspended, set time.Duration) {
 	m.wall += awake + suspended + set
 }
 
-// Property: P4. The first reading after a suspend includes it, even if the wall clock was also
-// stepped. Other readings need no system call.
+// Property: P4. The first reading after a suspend includes the time spent suspended, even if the
+// wall clock was also stepped. Other readings need no system call.
 func TestBootClockDetectsSuspendImmediately(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
@@ -81,8 +81,8 @@ func TestBootClockDetectsSuspendImmediately(t *testing.T) {
 	}
 }
 
-// Property: P4. A backward step that exactly cancels a suspend hides it only until the next
-// periodic check.
+// Property: P4. If a backward wall clock step exactly cancels a suspend, the next periodic check
+// detects the suspend.
 func TestBootClockRechecksPeriodically(t *testing.T) {
 	m, b := newMachine()
 	b.now()

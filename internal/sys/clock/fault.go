@@ -9,7 +9,7 @@ import (
 
 var wallShift, bootShift atomic.Int64 // wallShift is in ms, bootShift in ns
 
-// SetWallOffset skews the wall clock by ms.
+// SetWallOffset skews the wall clock by the given number of milliseconds.
 func SetWallOffset(ms int64) { wallShift.Store(ms) }
 
 // SetBootOffset skews CLOCK_BOOTTIME by d.

@@ -8,10 +8,11 @@ import (
 var origin = time.Now()
 
 // Mono returns the monotonic time since the process started, unaffected by injected faults. It may
-// stop while the machine is suspended, so use it to measure durations, not to check validity.
+// stop while the machine is suspended, so use it to measure durations but not to decide whether
+// something such as a lease has expired.
 func Mono() time.Duration { return time.Since(origin) }
 
-// cheap returns the time since the Unix epoch and Mono, from a single reading.
+// cheap returns the wall clock time and the value of Mono, both from a single reading.
 func cheap() (wall, mono time.Duration) {
 	now := time.Now()
 	return time.Duration(now.UnixNano()), now.Sub(origin)

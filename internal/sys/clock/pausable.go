@@ -11,7 +11,7 @@ import (
 // for concurrent use.
 type Pausable struct {
 	mu     sync.Mutex
-	holds  int           // calls of Pause without a matching Resume
+	holds  int           // number of Pause calls without a matching Resume
 	since  time.Duration // Mono at the start of the current pause
 	paused time.Duration // total length of earlier pauses
 }
@@ -25,7 +25,7 @@ func (p *Pausable) Pause() {
 	}
 }
 
-// Resume undoes one call of Pause.
+// Resume undoes one call to Pause.
 func (p *Pausable) Resume() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

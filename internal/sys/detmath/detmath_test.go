@@ -21,8 +21,8 @@ func sum(a, b *big.Float) *big.Float { return new(big.Float).SetPrec(precision).
 
 func difference(a, b *big.Float) *big.Float { return new(big.Float).SetPrec(precision).Sub(a, b) }
 
-// series sums a Taylor series: each term is the previous one times x^step, divided by the next step
-// integers starting at n. A negative step alternates the signs.
+// series sums a Taylor series. Each term is the previous one times x^|step|, divided by the next
+// |step| consecutive integers, which start at n. If step is negative, the signs alternate.
 func series(x, first *big.Float, n, step int) *big.Float {
 	total, term := new(big.Float).Copy(first), new(big.Float).Copy(first)
 	for term.Sign() != 0 && term.MantExp(nil) > -precision {

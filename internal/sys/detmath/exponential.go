@@ -10,8 +10,8 @@ var log10e = pair{0.4342944819032518, 1.098319650216765e-17}
 const (
 	// e^x overflows above maxExponent and underflows to 0 below minExponent.
 	maxExponent, minExponent = 709.8, -745.2
-	// Above large, e^-x is negligible compared to e^x. Below small, x^2 is negligible compared to
-	// 1.
+	// For x > large, e^-x is negligible compared to e^x. For x < small, x^2 is negligible compared
+	// to 1.
 	large, small = 40, 1e-9
 )
 
@@ -73,7 +73,7 @@ func Log10(x float64) float64 {
 	return log(x).times(log10e).hi
 }
 
-// logSpecial returns the logarithm of zero, negative, infinite or NaN x.
+// logSpecial returns the logarithm of an x that is zero, negative, infinite or NaN.
 func logSpecial(x float64) float64 {
 	switch {
 	case x == 0:

@@ -83,7 +83,8 @@ func oneIfInfinite(x float64) float64 {
 	return 0
 }
 
-// atanRatio returns the arctangent of height/width, in [0, pi/2]. At least one must be nonzero.
+// atanRatio returns the arctangent of height/width, in [0, pi/2]. At least one argument must be
+// nonzero.
 func atanRatio(height, width float64) pair {
 	if height > width {
 		return halfPi.pair().minus(atanRatio(width, height))

@@ -14,8 +14,8 @@ const (
 	maySearch = 1
 )
 
-// CheckDir verifies that this process could create dir, if it is missing, and files inside it. It
-// does not modify the file system.
+// CheckDir verifies that this process could create files in dir, creating dir first if it is
+// missing. It does not modify the file system.
 func CheckDir(dir string) error {
 	err := syscall.Access(dir+"/", mayWrite|maySearch)
 	if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {

@@ -25,8 +25,8 @@ func WriteFile(path string, data []byte) error {
 
 const ownerOnly fs.FileMode = 0o600
 
-// RewriteFile is like WriteFile for an existing file. It preserves the permissions and, if the
-// process is allowed to, the owner.
+// RewriteFile is like WriteFile for an existing file. It preserves the file's permissions and, if
+// the process runs as root, its owner.
 func RewriteFile(path string, data []byte) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -37,7 +37,8 @@ func RewriteFile(path string, data []byte) error {
 	})
 }
 
-// replace writes data to a temporary file, calls finish on it, and renames it to path.
+// replace writes data to a temporary file, passes that file's name to finish, and renames the file
+// to path.
 func replace(path string, data []byte, finish func(tmp string) error) error {
 	tmp := path + suffix
 	err := write(tmp, data)
@@ -54,7 +55,6 @@ func replace(path string, data []byte, finish func(tmp string) error) error {
 	return Sync(filepath.Dir(path))
 }
 
-// write writes and syncs a whole file.
 func write(path string, data []byte) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, ownerOnly) //nolint:gosec // the caller's file
 	if err != nil {
@@ -188,9 +188,9 @@ func Restrict(path string) (changed bool, err error) {
 	return changed, err
 }
 
-// CopyOwner gives path and everything below it the same owner as like. It does nothing unless the
-// process runs as root. CLI commands need it because they often run as a different user than the
-// node whose files they write.
+// CopyOwner changes the owner of path and everything below it to match the reference file, like. It
+// does nothing unless the process runs as root. CLI commands need it because they often run as a
+// different user than the node whose files they write.
 func CopyOwner(path, like string) error {
 	info, err := os.Stat(like)
 	if err != nil || os.Geteuid() != 0 {
@@ -208,8 +208,8 @@ func CopyOwner(path, like string) error {
 	})
 }
 
-// walkInside visits path and everything below it. Operations on root cannot escape the directory,
-// even if a file is concurrently replaced with a symlink.
+// walkInside visits path and everything below it. Operations on the os.Root passed to visit cannot
+// escape the tree, even if a file is concurrently replaced with a symlink.
 func walkInside(path string, visit func(root *os.Root, path string, info fs.FileInfo) error) error {
 	dir, start := path, "."
 	if info, err := os.Stat(path); err == nil && !info.IsDir() {

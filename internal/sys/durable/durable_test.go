@@ -93,7 +93,7 @@ func TestReadersSeeWholeContents(t *testing.T) {
 	}
 }
 
-// A failed WriteFile leaves the target unchanged and no temporary file behind.
+// A failed WriteFile leaves the target unchanged and removes its temporary file.
 func TestWriteFileFails(t *testing.T) {
 	dir := t.TempDir()
 	if err := durable.WriteFile(filepath.Join(dir, "gone", "f"), []byte("x")); !errors.Is(err, fs.ErrNotExist) {

@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// UpdateFile replaces the contents of a file with the result of change, unless they are equal. It
-// follows symbolic links.
+// UpdateFile rewrites a file by applying the change function to its contents. It follows symbolic
+// links and skips the write if nothing changed.
 func UpdateFile(path string, change func(contents []byte) []byte) error {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {

@@ -53,7 +53,8 @@ func TestWriteFileReportsWritebackErrors(t *testing.T) {
 	if at < 0 {
 		t.Fatal("the second part of the file is not contiguous")
 	}
-	// A fresh file system reuses the same blocks. Punch a hole there and fill the backing store.
+	// A fresh file system puts the file in the same blocks. Make writes to them fail by punching a
+	// hole in the image and filling the tmpfs that holds it.
 	sh(empty + `fallocate -p -o ` + strconv.Itoa(at) + ` -l ` + strconv.Itoa(part) + ` image; cat /dev/zero > rest || true; mount -o loop image disk`)
 	if durable.WriteFile(path, data) != nil {
 		return

@@ -28,7 +28,7 @@ const (
 	live = iota
 	cycles
 	total
-	objects // heap classes start here; Read subtracts them from total to get Usage.Other
+	objects // first heap class; Read subtracts all heap classes from the total to get Usage.Other
 	unused
 	free
 	released

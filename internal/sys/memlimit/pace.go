@@ -8,7 +8,7 @@ import (
 
 // Pacer tunes the garbage collector. A process must have at most one.
 type Pacer struct {
-	// KeepPercent and KeepLimit preserve GOGC and GOMEMLIMIT as set in the environment.
+	// KeepPercent and KeepLimit stop Pace from overriding GOGC and GOMEMLIMIT, respectively.
 	KeepPercent, KeepLimit bool
 
 	percent int
@@ -17,11 +17,12 @@ type Pacer struct {
 
 const (
 	// smallHeap is the largest heap that keeps Go's default GOGC of 100.
-	smallHeap      = 64 << 20
-	maxPercent     = 100
-	minPercent     = 32
-	percentStep    = 5
-	runtimeShare   = 90 // percent of the limit given to the Go runtime; the rest is kernel overhead
+	smallHeap   = 64 << 20
+	maxPercent  = 100
+	minPercent  = 32
+	percentStep = 5
+	// Percent of the limit given to the Go runtime; the rest is left for kernel overhead.
+	runtimeShare   = 90
 	wholeInPercent = 100
 )
 
@@ -41,7 +42,6 @@ func (p *Pacer) Pace(live, limit int64) {
 	}
 }
 
-// percentFor returns the GOGC value for a live heap of the given size.
 func percentFor(live int64) int {
 	if live <= smallHeap {
 		return maxPercent

@@ -28,7 +28,7 @@ type Disk struct {
 	ops    *operation // the one-element array passed to io_submit
 	event  completion
 	data   []byte // the buffer being written
-	failed error  // set if an operation may still be in flight; fails all later operations
+	failed error  // set if an operation may still be in flight; returned by all later operations
 }
 
 // operation is the kernel's struct iocb.
@@ -94,13 +94,13 @@ func (d *Disk) probe() error {
 	return nil
 }
 
-// submit submits n operations, 0 or 1.
+// submit submits n operations, where n is 0 or 1.
 func (d *Disk) submit(n uintptr) (uintptr, syscall.Errno) {
 	n, _, errno := unix.RawSyscall(unix.SYS_IO_SUBMIT, d.queue, n, uintptr(unsafe.Pointer(&d.ops))) //nolint:gosec // a one-element array
 	return n, errno
 }
 
-// events fetches the results of n completed operations, 0 or 1.
+// events fetches the results of n completed operations, where n is 0 or 1.
 func (d *Disk) events(n uintptr) (uintptr, syscall.Errno) {
 	for {
 		got, _, errno := unix.RawSyscall6(unix.SYS_IO_GETEVENTS, d.queue, n, n, uintptr(unsafe.Pointer(&d.event)), 0, 0) //nolint:gosec // a one-element array

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// end is one end of a connection.
 type end struct {
 	*net.TCPConn
 	socket *Socket
@@ -54,8 +53,8 @@ func newEnd(t *testing.T, conn net.Conn) end {
 	return end{tcp, s}
 }
 
-// Writes much larger than the kernel's buffers arrive intact and are followed by EOF, in both
-// directions concurrently.
+// Writes that are much larger than the kernel's buffers arrive intact and are followed by EOF, even
+// if both ends write at the same time.
 func TestSocketLargeTransfers(t *testing.T) {
 	one, other := pair(t)
 	sent := make([]byte, 20<<20)
