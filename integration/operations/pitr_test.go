@@ -220,7 +220,7 @@ func TestPointInTimeExportsMatchModel(t *testing.T) {
 		}
 		got := map[string]modelSession{}
 		for in := bufio.NewReader(bytes.NewReader(out)); ; {
-			request, err := resp.ReadReply(in, len(out))
+			request, err := resp.ReadReply(in, 1<<20)
 			if errors.Is(err, io.EOF) {
 				break
 			}

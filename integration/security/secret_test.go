@@ -74,7 +74,7 @@ func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 			replica = harness.OtherNodes(c, out)[1]
 		}
 		r, err := harness.Query(replica, "RAFT", "SECRET")
-		return testkit.Check(err != nil && strings.Contains(err.Error(), "it is "+c.Nodes[now].ID), "got %v, %v", r, err)
+		return testkit.Check(err != nil && strings.Contains(err.Error(), "the master is "+c.Nodes[now].ID), "got %v, %v", r, err)
 	})
 	harness.DoOnMaster(t, c, "RAFT", "SECRET")
 	c.WaitHealthy(harness.Timeout)
