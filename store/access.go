@@ -2,21 +2,20 @@ package store
 
 import "sync/atomic"
 
-// accessInfo packs a key's LFU counter (lowest byte) and its last access time in ms of cluster
-// time. It is local to the node.
+// accessInfo packs a key's LFU counter (in the lowest byte) and its last access time (cluster time
+// in ms). It is not replicated.
 type accessInfo int64
 
 const (
 	frequencyBits = 8
 	maxFrequency  = 1<<frequencyBits - 1
-	// initialFrequency is the counter of a new key. As in Redis, it protects the key from immediate
-	// eviction.
+	// initialFrequency is a new key's LFU counter. As in Redis, it prevents immediate eviction.
 	initialFrequency = 5
 
 	// accessInterval is the minimum time in ms between recorded accesses to a key. Recording every
 	// access would keep invalidating the entry's cache line on other CPUs.
 	accessInterval = 1000
-	minute         = 60_000 // one minute in ms
+	minute         = 60_000 // in ms
 )
 
 func newAccessInfo(at int64, frequency int) accessInfo {
@@ -25,9 +24,9 @@ func newAccessInfo(at int64, frequency int) accessInfo {
 
 func (u accessInfo) at() int64 { return int64(u) >> frequencyBits }
 
-// lfuParams holds lfu-log-factor and lfu-decay-time (redis.io/docs/reference/eviction). On access,
-// a key's counter is incremented with a probability that falls as the counter grows. It is
-// decremented for each period without an access.
+// lfuParams holds lfu-log-factor and lfu-decay-time (redis.io/docs/reference/eviction). Each access
+// increments a key's counter with a probability that falls as the counter grows. Each idle period
+// decrements the counter.
 type lfuParams struct {
 	logFactor    atomic.Int32 // higher values slow the counter's growth
 	decayMinutes atomic.Int32 // idle minutes per decrement; 0 disables decay
@@ -45,7 +44,7 @@ func (s *Store) SetLFUParams(logFactor, decayMinutes int) {
 	s.memory.lfu.decayMinutes.Store(int32(decayMinutes))
 }
 
-// counter returns the LFU counter of u, decayed to now.
+// counter returns the LFU counter in u, after applying the decay up to the given time.
 func (f *lfuParams) counter(u accessInfo, now int64) int {
 	n, decay := int(u&maxFrequency), int64(f.decayMinutes.Load())
 	if decay == 0 {
@@ -54,7 +53,7 @@ func (f *lfuParams) counter(u accessInfo, now int64) int {
 	return max(0, n-int(max(0, now/minute-u.at()/minute)/decay))
 }
 
-// next returns u updated for an access at now. rnd is a random number.
+// next returns u, updated for an access at the given time. rnd is a random number.
 func (f *lfuParams) next(u accessInfo, now int64, rnd uint64) accessInfo {
 	n := f.counter(u, now)
 	if n < maxFrequency && rnd%uint64(max(0, n-initialFrequency)*int(f.logFactor.Load())+1) == 0 {
@@ -79,8 +78,8 @@ func (s *Store) recordAccess(e *Entry, u accessInfo, now int64) {
 	e.access.Store(int64(s.memory.lfu.next(u, now, mix(uint64(now)+e.hash))))
 }
 
-// AccessTime returns the cluster time (ms) at which this node last accessed the key. It may lag by
-// up to a second, and is not replicated.
+// AccessTime returns the cluster time (ms) at which this node last accessed the key. It is not
+// replicated and may lag by up to a second.
 func (e *Entry) AccessTime() int64 { return accessInfo(e.access.Load()).at() }
 
 // SetAccessTime overrides the last access time (ms).
@@ -91,8 +90,7 @@ func (e *Entry) SetAccessTime(at int64) {
 // SetFrequency overrides the LFU counter, which ranges from 0 to 255.
 func (e *Entry) SetFrequency(n int) { e.access.Store(int64(newAccessInfo(e.AccessTime(), n))) }
 
-// Frequency returns the key's logarithmic LFU counter (0 to 255) on this node. It is not
-// replicated.
+// Frequency returns the key's logarithmic LFU counter (0 to 255), which is local to this node.
 func (r *Reader) Frequency(e *Entry) int {
 	return r.store.memory.lfu.counter(accessInfo(e.access.Load()), r.now)
 }

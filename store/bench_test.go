@@ -67,15 +67,15 @@ func updateKeys(b *testing.B, op func(tx *store.Tx, key []byte)) {
 	})
 }
 
-// BenchmarkSet overwrites a value, as each request of a session does. The new value is the only
-// allocation.
+// BenchmarkSet overwrites a value, as every web request does to its session. The new value is the
+// only allocation.
 func BenchmarkSet(b *testing.B) {
 	updateKeys(b, func(tx *store.Tx, key []byte) {
 		tx.Set(key, store.StringValue(make([]byte, benchValue)), benchTTL*2)
 	})
 }
 
-// BenchmarkSetExpireTime measures the EXPIRE of a sliding session.
+// BenchmarkSetExpireTime measures the EXPIRE that extends a sliding session.
 func BenchmarkSetExpireTime(b *testing.B) {
 	updateKeys(b, func(tx *store.Tx, key []byte) { tx.SetExpireTime(tx.Find(key), benchTTL*2) })
 }
@@ -95,7 +95,8 @@ func BenchmarkGet(b *testing.B) {
 	})
 }
 
-// BenchmarkScan measures a SCAN step with COUNT 10, which must not depend on the number of keys.
+// BenchmarkScan measures one SCAN call with COUNT 10. The time must not depend on the number of
+// keys.
 func BenchmarkScan(b *testing.B) {
 	for _, n := range []int{100, 10_000, benchKeys(b)} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -109,7 +110,7 @@ func BenchmarkScan(b *testing.B) {
 	}
 }
 
-// BenchmarkRandom measures RANDOMKEY, which must not depend on the number of keys.
+// BenchmarkRandom measures RANDOMKEY. The time must not depend on the number of keys.
 func BenchmarkRandom(b *testing.B) {
 	for _, n := range []int{100, 10_000, benchKeys(b)} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

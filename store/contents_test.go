@@ -19,10 +19,9 @@ type element struct {
 	expireTime int64  // hash fields only
 }
 
-// elements models a collection, by element name. It is copied on write.
+// elements models a collection as a map from element names to elements. It is copied on write.
 type elements map[string]element
 
-// sortedNames returns the element names in byte order.
 func (m elements) sortedNames() []string { return slices.Sorted(maps.Keys(m)) }
 
 // nextExpiry returns the earliest expire time of an element, or 0 if there is none.
@@ -35,7 +34,7 @@ func (m elements) nextExpiry() (earliest int64) {
 	return earliest
 }
 
-// withoutExpired returns the elements that have not expired at now.
+// withoutExpired returns the elements that are still live at the given time.
 func (m elements) withoutExpired(now int64) elements {
 	left := maps.Clone(m)
 	maps.DeleteFunc(left, func(_ string, el element) bool { return el.expireTime != 0 && el.expireTime <= now })
@@ -58,7 +57,7 @@ func (k *modelKey) nextExpiry() int64 {
 	return k.expireTime
 }
 
-// at returns the key as a reader sees it at now, and whether it exists.
+// at returns the key as a reader sees it at the given time and reports whether it exists.
 func (k modelKey) at(now int64) (modelKey, bool) {
 	k.elements = k.elements.withoutExpired(now)
 	return k, (k.expireTime == 0 || k.expireTime > now) && (k.typ == store.TypeString || len(k.elements) > 0)
@@ -181,7 +180,7 @@ func rebuilt(v store.Value, seed uint64, rnd *rand.Rand) store.Value {
 	return b.value()
 }
 
-// rebuild returns a store loaded from a frozen view in random order.
+// rebuild loads a frozen view's records into a new store, in random order.
 func rebuild(tb testing.TB, view *store.Frozen, databases int, rnd *rand.Rand) *store.Store {
 	tb.Helper()
 	built := store.New(databases)
@@ -208,7 +207,6 @@ func rebuild(tb testing.TB, view *store.Frozen, databases int, rnd *rand.Rand) *
 	return built
 }
 
-// randomElement returns a random element for a collection of the given type.
 func randomElement(rnd *rand.Rand, typ store.Type, now int64) (name string, el element) {
 	name = fmt.Sprint("e", rnd.IntN(150))
 	switch typ {
@@ -253,8 +251,8 @@ func (p *pair) changeElements(b *builder, m elements) elements {
 	return m
 }
 
-// UndoTo restores the exact state at a savepoint, including with nested savepoints and changes to
-// the databases and the system state.
+// UndoTo restores the exact state at a savepoint, even if savepoints are nested or the databases or
+// system state have changed.
 func TestUndoToRestoresSavepoint(t *testing.T) {
 	s := filled(t, 200)
 	state := func(tx *store.Tx) string {
@@ -280,13 +278,13 @@ func TestUndoToRestoresSavepoint(t *testing.T) {
 			tx.Notify(store.ClassGeneric, "second", []byte("k"))
 			tx.UndoTo(second)
 			if got := state(tx); got != later {
-				t.Fatalf("after UndoTo the second savepoint: %s, want %s", got, later)
+				t.Fatalf("after undoing to the second savepoint: %s, want %s", got, later)
 			}
 		}
 		number := tx.Random64()
 		tx.UndoTo(first)
 		if got := state(tx); got != want || tx.Random64() != number {
-			t.Fatalf("after UndoTo the first savepoint: %s, want %s", got, want)
+			t.Fatalf("after undoing to the first savepoint: %s, want %s", got, want)
 		}
 	})
 	if len(events) != 1 {

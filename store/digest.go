@@ -1,13 +1,13 @@
 package store
 
 // The digest is a multiset hash: the sum, modulo 2^64, of one hash per key. It can therefore be
-// updated incrementally, and does not depend on the order of changes.
+// updated incrementally and does not depend on the order of changes.
 
 func (e *Entry) digest() uint64 {
 	return mixAll(e.hash, e.sum, uint64(e.value.typ), uint64(e.expireTime), e.version)
 }
 
-// removalDigest returns the hash of the last removal in a shard, or 0 if there was none.
+// removalDigest returns the hash of a shard's last removal, or 0 if there was none.
 func removalDigest(shard int, op uint64) uint64 {
 	if op == 0 {
 		return 0
@@ -40,8 +40,8 @@ func (s *Store) digestLocked() uint64 {
 const recomputeStep = 4096
 
 // Recompute computes the view's digest from scratch. The result differs from Digest if memory is
-// corrupt or the incremental sums are wrong. Recompute calls check periodically and stops if check
-// returns an error. Like Each, it consumes the view, so the two cannot both be called.
+// corrupt or the incremental sums are wrong. Recompute calls the callback periodically and stops if
+// it returns an error. Both Recompute and Each consume the view, so only one of them can be used.
 func (f *Frozen) Recompute(check func() error) (uint64, error) {
 	system := f.system
 	if system.Shared != nil {
@@ -79,8 +79,7 @@ func (f *Frozen) Recompute(check func() error) (uint64, error) {
 	return sum, nil
 }
 
-// digest computes the hash of a record from scratch. It equals Entry.digest unless memory is
-// corrupt.
+// digest computes a record's hash from scratch. It equals Entry.digest unless memory is corrupt.
 func (s *seeds) digest(rec *Record) uint64 {
 	return mixAll(s.hash([]byte(rec.Key)), rec.Value.recomputedSum(s.value), uint64(rec.Value.typ), uint64(rec.ExpireTime), rec.Version)
 }

@@ -19,8 +19,8 @@ func base() store.System {
 	}
 }
 
-// loaded returns a store loaded with the base state, some records and database metadata. If edit is
-// not nil, it can modify these before they are loaded.
+// loaded returns a store loaded with the base state, some records and database metadata. The
+// callback, if not nil, can modify these before they are loaded.
 func loaded(edit func(sys *store.System, records []store.Record, metas []store.DBMeta)) *store.Store {
 	sys := base()
 	records := []store.Record{
@@ -121,7 +121,7 @@ func TestDigestCoversAllState(t *testing.T) {
 	}
 }
 
-// The checksum of a string is the same whether it was set at once or built by appending. The test
+// A string has the same checksum whether it was set in one step or built by appending. The test
 // uses sizes around block boundaries.
 func TestDigestIsIndependentOfAppendHistory(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -235,7 +235,7 @@ func TestRecomputedDigestMatchesIncremental(t *testing.T) {
 	}
 }
 
-// Recompute stops at a callback error, and a view can be read only once.
+// Recompute stops when its callback returns an error. A view can be read only once.
 func TestRecomputeStopsOnError(t *testing.T) {
 	view := filled(t, 20_000).Freeze()
 	defer view.Release()

@@ -7,13 +7,14 @@ import (
 )
 
 // entryOverhead is the memory used per key in addition to the key and value bytes. It covers the
-// Entry (144 bytes), a bucket, and allocation rounding. It is calibrated to within 3% of the heap
-// growth for 33-byte keys with values of 10 to 512 bytes; see TestSizeTracksHeapGrowth.
+// Entry (144 bytes), a bucket, and allocation rounding. For 33-byte keys with values of 10 to 512
+// bytes, the resulting estimate is within 3% of the actual heap growth; see
+// TestSizeTracksHeapGrowth.
 const entryOverhead = 176
 
 // Entry is a key with its value, expire time and version. It is guarded by the store's lock, so it
-// must be used only inside the View or Update that returned it. The result of Value may outlive the
-// lock.
+// must be used only inside the View or Update that returned it. The result of Value remains valid
+// after the lock is released.
 type Entry struct {
 	hash     uint64
 	next     *Entry    // next entry in the bucket
@@ -70,7 +71,7 @@ func (e *Entry) nextHashExpiry() int64 {
 	return e.expireTime
 }
 
-// anyExpired reports whether the key or any of its fields has expired at now.
+// anyExpired reports whether the key or any of its fields has expired by the given time.
 func (e *Entry) anyExpired(now int64) bool {
 	expiry := e.nextExpiry()
 	return expiry != 0 && expiry <= now

@@ -32,7 +32,7 @@ const (
 	ClassEvicted // e
 )
 
-// ExpiredKey identifies a key that has expired, or has expired fields, and is awaiting removal.
+// ExpiredKey identifies an expired key, or a key with expired fields, that is awaiting cleanup.
 type ExpiredKey struct {
 	DB         int
 	Key        string

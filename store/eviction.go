@@ -13,8 +13,8 @@ type EvictedKey struct {
 	Hash, Version uint64
 }
 
-// Evict removes the key and records the event, unless the key has changed since it was selected. It
-// uses the database v.DB, not the selected one.
+// Evict removes the key and records the event, unless the key has changed since it was chosen. It
+// operates on database v.DB, not on the selected database.
 func (tx *Tx) Evict(v EvictedKey) bool {
 	e := tx.store.dbs[v.DB].keys.findVersion(v.Hash, v.Version)
 	if e == nil || tx.defersExpiry() {
@@ -60,7 +60,7 @@ type Pressure int32
 const (
 	NoPressure  Pressure = iota // within the limit, or no limit is set
 	MustEvict                   // over the limit; keys must be evicted
-	OutOfMemory                 // over the limit, and the policy allows no eviction
+	OutOfMemory                 // over the limit, and no key can be evicted under the policy
 )
 
 // Pressure returns the memory pressure as of the last Update. It is lock-free.
@@ -94,7 +94,7 @@ func (s *Store) updatePressure() {
 		s.memory.aboveCeiling.Store(above)
 	}
 	pressure, maxMemory := NoPressure, s.sys.Settings.MaxMemory
-	// During an import, eviction is left to the source.
+	// During an import, eviction is left to the import source.
 	if maxMemory > 0 && *s.total > maxMemory && !s.sys.Import.IsFollowing() {
 		pressure = OutOfMemory
 		if p, evicts := policies[s.sys.Settings.Policy]; evicts &&
@@ -162,7 +162,7 @@ const (
 	maxSteps     = 1 << 15
 )
 
-// NewEvictor returns an Evictor for s that samples keys using the given random seed.
+// NewEvictor returns an Evictor for s. The seed drives its random sampling.
 func NewEvictor(s *Store, seed uint64) *Evictor {
 	return &Evictor{store: s, rng: seed, chosen: map[EvictedKey]struct{}{}}
 }
@@ -178,10 +178,11 @@ func (v *Evictor) Excess() int64 {
 	return max(0, *s.total-s.sys.Settings.MaxMemory)
 }
 
-// Choose selects keys to evict until their total size reaches need bytes or their number reaches
-// limit. It returns the keys and their total size. The size may fall short of need, but there is at
-// least one key if the policy allows any eviction. now is the cluster time in ms, and samples is
-// maxmemory-samples. Choose takes the shared lock repeatedly, each time only briefly.
+// Choose selects keys to evict until their total size reaches "need" (in bytes) or their number
+// reaches the limit. It returns the keys and their total size. The size may fall short, but at
+// least one key is returned if the policy allows any eviction. The "now" argument is the cluster
+// time in ms, and "samples" is the value of maxmemory-samples. Choose takes the shared lock
+// repeatedly but only briefly.
 func (v *Evictor) Choose(now, need int64, limit, samples int) (list []EvictedKey, size int64) {
 	clear(v.chosen)
 	v.steps = 0
@@ -228,7 +229,7 @@ func (v *Evictor) next(now int64, samples int) (best candidate, found bool) {
 }
 
 // isCurrent reports whether a candidate has been neither modified nor accessed since it was
-// sampled, which may have been long ago.
+// sampled. The sample may be old.
 func (v *Evictor) isCurrent(s *candidate, now int64) bool {
 	if s.DB >= len(v.store.dbs) {
 		return false
@@ -237,7 +238,7 @@ func (v *Evictor) isCurrent(s *candidate, now int64) bool {
 	return e != nil && v.score(e, now) >= s.score
 }
 
-// sample adds up to n keys of one database to the pool, and reports whether any key is evictable.
+// sample adds up to n keys from one database to the pool and reports whether any key is evictable.
 // The database is chosen at random, weighted by its number of evictable keys.
 func (v *Evictor) sample(now int64, n int) bool {
 	all := v.store.evictable(v.policy)
@@ -280,7 +281,7 @@ func (v *Evictor) consider(db int, e *Entry, now int64) {
 	}
 }
 
-// score ranks a key for eviction; the highest score is evicted first.
+// score ranks a key for eviction. The key with the highest score is evicted first.
 func (v *Evictor) score(e *Entry, now int64) int64 {
 	const idleBits = 48
 	u := accessInfo(e.access.Load())

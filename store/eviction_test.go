@@ -26,7 +26,7 @@ func limit(s *store.Store, policy string, maxMemory int64) {
 	})
 }
 
-// write sets a key in database db at time now. An expire time of 0 means no TTL.
+// write sets a key in database db at the given time. An expire time of 0 means no TTL.
 func write(s *store.Store, now int64, db int, key string, expireTime int64) {
 	s.Update(now, 1, func(tx *store.Tx) {
 		tx.Begin(db)
@@ -34,8 +34,8 @@ func write(s *store.Store, now int64, db int, key string, expireTime int64) {
 	})
 }
 
-// evict chooses and evicts keys totaling need bytes. It returns their names, prefixed with their
-// database.
+// evict chooses and evicts keys until it has freed the given number of bytes. It returns the key
+// names, each prefixed with its database index.
 func evict(s *store.Store, now, need int64, samples int) (names []string) {
 	chosen, _ := store.NewEvictor(s, 7).Choose(now, need, math.MaxInt, samples)
 	events := s.Update(now, 1, func(tx *store.Tx) {
@@ -52,8 +52,8 @@ func evict(s *store.Store, now, need int64, samples int) (names []string) {
 	return names
 }
 
-// Each policy evicts the keys it targets. A tenth of the keys are good candidates, and with enough
-// samples nearly all evicted keys are among them.
+// Each policy evicts the keys that it targets. A minority of the keys are good candidates, and with
+// enough samples nearly all evicted keys come from that group.
 func TestPoliciesEvictTheirTargetKeys(t *testing.T) {
 	const keys, hour = 2000, 3_600_000
 	for _, policy := range []string{"allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"} {
@@ -96,8 +96,8 @@ func TestPoliciesEvictTheirTargetKeys(t *testing.T) {
 	}
 }
 
-// The evictor finds the few keys with a TTL among many keys without one. Hashes that have only
-// field TTLs do not count as keys with a TTL.
+// The evictor finds the few keys with a TTL among many keys without one. A hash that has only field
+// TTLs does not count as a key with a TTL.
 func TestEvictorFindsRareVolatileKeys(t *testing.T) {
 	s := limited("volatile-lru", 1)
 	for i := range 5000 {
@@ -212,7 +212,7 @@ func TestPressureTracksDatasetSize(t *testing.T) {
 	}
 	write(s, evictNow, 0, "c", 0)
 	if !s.AboveCeiling() {
-		t.Errorf("%d bytes are not above the ceiling", s.Used())
+		t.Errorf("AboveCeiling is false with %d bytes in use", s.Used())
 	}
 	s.SetCeiling(math.MaxInt64)
 	if s.AboveCeiling() {

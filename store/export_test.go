@@ -32,7 +32,7 @@ func (s *Store) FreezeInChunks(bits int) *Frozen {
 	return f
 }
 
-// EventBuffer returns the retained event buffer, up to its capacity.
+// EventBuffer returns the retained event buffer, resliced to its full capacity.
 func (s *Store) EventBuffer() []Event { return s.tx.events[:cap(s.tx.events)] }
 
 func (ks *keyspace) check(sd *seeds) error {
@@ -91,9 +91,9 @@ func (ks *keyspace) checkEntry(sd *seeds, e *Entry, shard, bucket int) error {
 	armed := e.timer.Deadline() == e.nextExpiry()
 	switch {
 	case e.hash != sd.hash([]byte(e.key)) || shardOf(e.hash) != shard || ks.table.shards[shard].bucketOf(e.hash) != bucket:
-		return fmt.Errorf("is in the wrong bucket for hash %x", e.hash)
+		return fmt.Errorf("entry is in the wrong bucket for hash %x", e.hash)
 	case e.keyspace != ks:
-		return fmt.Errorf("points to the wrong keyspace")
+		return fmt.Errorf("entry points to the wrong keyspace")
 	case e.sum != e.value.recomputedSum(sd.value):
 		return fmt.Errorf("checksum %x does not match the value", e.sum)
 	case e.nextExpiry() != 0 && !armed, e.nextExpiry() == 0 && e.timer.Deadline() != 0:

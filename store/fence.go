@@ -10,19 +10,19 @@ import (
 // Fence blocks client writes to a cluster whose sessions have moved to another cluster. It is
 // immutable: every change creates a new Fence.
 type Fence struct {
-	// Number is incremented by every change. A change specifies the number that it expects, so a
+	// Number is incremented by every change. Each change specifies the number that it expects, so a
 	// stale change has no effect.
 	Number uint64
 	Addrs  string // human-readable addresses of the other cluster; "" if the fence is lifted
 	// Cluster is the ID of the other cluster, or "" if an operator set the fence.
 	Cluster string
-	// Mark, if not empty, identifies a point at which the other cluster had the same keys as this
-	// one. See StandbyState.Mark.
+	// Mark, if not empty, identifies a point in the other cluster's history at which it had the
+	// same keys as this cluster. See StandbyState.Mark.
 	Mark string
 	// CompleteUntil is the cluster time (ms) up to which this cluster has all session writes, or 0
 	// if unknown.
 	CompleteUntil int64
-	ClockSkew     int64 // StandbyState.ClockSkew, if this cluster is a stopped standby
+	ClockSkew     int64 // copied from StandbyState.ClockSkew if this cluster is a stopped standby
 	// Forked is set if the other cluster took over unilaterally and may lack writes accepted here.
 	Forked bool
 	Moves  uint64 // the other cluster's StandbyState.Moves
@@ -31,8 +31,8 @@ type Fence struct {
 // IsActive reports whether the fence blocks writes. A nil Fence does not.
 func (f *Fence) IsActive() bool { return f != nil && f.Addrs != "" }
 
-// MaxFenceBytes limits the total length of the strings in a Fence. It matches the import limit
-// because a stopped standby copies these strings from its Import.
+// MaxFenceBytes limits the total length of the strings in a Fence. It equals MaxImportBytes because
+// a stopped standby copies these strings from its Import.
 const MaxFenceBytes = MaxImportBytes
 
 var errFence = errors.New("malformed fence record")
@@ -66,7 +66,7 @@ func (s *Store) Fence() *Fence { return s.published.fence.Load() }
 // Fence returns the fence, or nil if none was ever set.
 func (r *Reader) Fence() *Fence { return r.store.sys.Fence }
 
-// SetFence replaces the fence. The caller must not modify next afterward.
+// SetFence replaces the fence. The caller must not modify the new fence afterward.
 func (tx *Tx) SetFence(next *Fence) {
 	tx.undo.saveSystem(tx.store.sys)
 	tx.store.sys.Fence = next

@@ -27,8 +27,8 @@ func (l latencies) quantile(share float64) time.Duration {
 }
 
 // freezeLoad measures how freezes delay commands. Each round freezes the store and updates random
-// keys while the view is read as for a snapshot. Initially, nearly every Update is the first write
-// to its chunk.
+// keys while another goroutine reads the view, as a snapshot writer would. Initially, nearly every
+// Update is the first write to its chunk.
 func freezeLoad(tb testing.TB, keys, rounds int) (freezes, firstTouches, updates latencies) {
 	tb.Helper()
 	s := sessions(tb, keys)
@@ -78,9 +78,9 @@ func freezeLoad(tb testing.TB, keys, rounds int) (freezes, firstTouches, updates
 	return freezes, firstTouches, updates
 }
 
-// With 1,000,000 keys of 512 bytes, a freeze and the first write to each chunk take at most 1 ms
-// (p99.9). Set FREEZE_KEYS=1000000 to check this. By default the test uses fewer keys and does not
-// enforce the limit, because the machine may be busy.
+// With 1,000,000 keys and 512-byte values, a freeze takes at most 1 ms (p99.9), as does the first
+// write to each chunk. Set FREEZE_KEYS=1000000 to check this. By default the test uses fewer keys
+// and does not enforce the limit, because the machine may be busy.
 func TestFreezeCost(t *testing.T) {
 	keys, err := strconv.Atoi(os.Getenv("FREEZE_KEYS"))
 	enforce := err == nil

@@ -19,8 +19,8 @@ type Record struct {
 	Version    uint64
 }
 
-// Live reports whether the key exists at now (ms). It does not if the key has expired, or if all of
-// its fields have.
+// Live reports whether the key exists at the given time (ms). It returns false if the key or all of
+// its fields have expired.
 func (r *Record) Live(now int64) bool {
 	if r.ExpireTime != 0 && r.ExpireTime <= now {
 		return false
@@ -28,8 +28,9 @@ func (r *Record) Live(now int64) bool {
 	return !r.Value.hasTTLs || r.Value.nextFieldExpiry() > now || r.Value.withoutExpired(now, 0).elements > 0
 }
 
-// ExtendTTLs returns a copy of the record without the fields that have expired at now, and with all
-// expire times postponed by the given number of ms. seed is System.ValueSeed.
+// ExtendTTLs returns a copy of the record in which all expire times are postponed by the given
+// number of milliseconds. Fields that have already expired as of "now" are omitted. The seed is
+// System.ValueSeed.
 func (r Record) ExtendTTLs(now, by int64, seed uint64) Record {
 	later := func(expireTime int64) int64 {
 		if expireTime == 0 {
@@ -54,7 +55,7 @@ func (r Record) ExtendTTLs(now, by int64, seed uint64) Record {
 	return r
 }
 
-// DBMeta is the state of a database other than its keys. Snapshots must include it.
+// DBMeta is a database's state apart from its keys. Snapshots must include it.
 type DBMeta struct {
 	Epoch uint64
 	// Removals holds, for each shard, the highest version of any removed key. Trailing zeros are
@@ -62,8 +63,9 @@ type DBMeta struct {
 	Removals []uint64
 }
 
-// Frozen is a point-in-time view of the entire store. Reading it holds the store's lock only while
-// copying a few hundred keys at a time. It is not safe for concurrent use, and must be released.
+// Frozen is a point-in-time view of the entire store. A reader of the view holds the store's lock
+// only while copying a few hundred keys at a time. A Frozen is not safe for concurrent use and must
+// be released.
 type Frozen struct {
 	store   *Store
 	system  System
@@ -72,14 +74,14 @@ type Frozen struct {
 	now     int64
 	waiters []*Waiter
 	dbs     []*frozenDB // indexed by database
-	user    *acl.User   // the user that User last returned
+	user    *acl.User   // last result of the User method
 
 	unloaded bool
 }
 
-// frozenDB is the frozen view of one database. The store's lock guards next and copies. The view's
-// goroutine modifies them while holding the shared lock, and writers modify them while holding the
-// exclusive lock.
+// frozenDB is the frozen view of one database. The store's lock guards the "next" and "copies"
+// fields. The view's goroutine modifies them under the shared lock, and writers modify them under
+// the exclusive lock.
 type frozenDB struct {
 	number   uint64 // sequence number of the freeze
 	keys     *keyspace
@@ -96,12 +98,12 @@ type frozenDB struct {
 // works one chunk at a time, so the cost of a write barely depends on the number of keys.
 type chunks struct {
 	bits int // number of hash bits that select a chunk
-	// copiedAt holds, for each chunk, the number of the latest freeze after which the chunk
-	// changed. Views up to that number already have a copy of the chunk if they need one.
+	// copiedAt holds, for each chunk, the number of the latest freeze that preceded a change to the
+	// chunk. Views up to that number already have a copy of the chunk if they need one.
 	copiedAt []uint64
 }
 
-// chunkLen is the maximum average number of keys per chunk, for up to 16 million keys.
+// chunkLen caps the average number of keys per chunk, as long as there are at most 16 million keys.
 const chunkLen = 256
 
 func newChunks(n int) chunks {
@@ -155,7 +157,7 @@ func (f *Frozen) System() System { return f.system }
 // the latest applied timestamp, unless AdvanceTo has set a later time.
 func (f *Frozen) Now() int64 { return f.now }
 
-// AdvanceTo moves Now forward to now, if that is later, and returns f.
+// AdvanceTo moves the view's time forward to the given time, if that is later, and returns f.
 func (f *Frozen) AdvanceTo(now int64) *Frozen {
 	f.now = max(f.now, now)
 	return f
@@ -180,11 +182,11 @@ func (f *Frozen) DBMeta(db int) DBMeta {
 	return DBMeta{Epoch: part.epoch, Removals: slices.Clone(part.removals[:n])}
 }
 
-var errUsed = errors.New("store: database of frozen view was already read")
+var errUsed = errors.New("store: this database has already been read from the frozen view")
 
-// Each calls fn, without holding the lock, for every key of database db in hash order. It stops at
-// the first error from fn and returns it. Each frees the keys as it goes, so it can be called only
-// once per database.
+// Each calls fn for every key in database db, in hash order, without holding the lock. It stops at
+// the first error from fn and returns that error. Because it frees the keys as it goes, Each can be
+// called only once per database.
 func (f *Frozen) Each(db int, fn func(rec Record) error) error {
 	part := f.dbs[db]
 	if part.used {
@@ -209,8 +211,7 @@ func (f *Frozen) Each(db int, fn func(rec Record) error) error {
 	return nil
 }
 
-// readChunk appends the records of the next non-empty chunk to batch, and reports whether it was
-// the last chunk.
+// readChunk appends the next non-empty chunk's records to batch and reports whether it is the last.
 func (f *Frozen) readChunk(part *frozenDB, batch []record) (records []record, done bool) {
 	f.store.mu.RLock()
 	defer f.store.mu.RUnlock()
@@ -228,7 +229,7 @@ func (f *Frozen) readChunk(part *frozenDB, batch []record) (records []record, do
 	return batch, part.next == len(copiedAt)
 }
 
-// Release frees the view. It is idempotent, and briefly takes the exclusive lock.
+// Release frees the view. It is idempotent and briefly takes the exclusive lock.
 func (f *Frozen) Release() {
 	f.store.mu.Lock()
 	defer f.store.mu.Unlock()
@@ -243,7 +244,7 @@ func (f *Frozen) Release() {
 }
 
 // beforeChange must be called before the key with this hash changes. It copies the key's chunk for
-// the views that have not read it yet.
+// the views that have not yet read that chunk.
 func (ks *keyspace) beforeChange(hash uint64) {
 	if len(ks.views) != 0 {
 		ks.copyChunk(ks.chunks.of(hash))
@@ -270,7 +271,7 @@ func (ks *keyspace) copyChunk(i int) {
 	*copiedAt = ks.views[len(ks.views)-1].number
 }
 
-// appendRecords appends copies of the entries of chunk i to dst, in order.
+// appendRecords appends copies of the entries in chunk i to dst, in hash order.
 func (ks *keyspace) appendRecords(dst []record, i int) []record {
 	rest := 64 - ks.chunks.bits
 	first := uint64(i) << rest

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// readAll returns all records in a database of the view, in order.
+// readAll returns all records in one of the view's databases, in hash order.
 func readAll(tb testing.TB, view *store.Frozen, db int) (records []store.Record) {
 	tb.Helper()
 	err := view.Each(db, func(rec store.Record) error {
@@ -47,7 +47,7 @@ func TestEachMatchesScanOrder(t *testing.T) {
 	}
 }
 
-// Each stops at the first callback error, and can be called only once.
+// Each stops at the first callback error and can be called only once.
 func TestEachStopsOnError(t *testing.T) {
 	s := filled(t, 100)
 	view := s.Freeze()
@@ -106,7 +106,7 @@ func TestMultipleViewsAreIndependent(t *testing.T) {
 	}
 }
 
-// Views are complete after Replace, even if the new store had a higher freeze count than the old
+// Views are complete after Replace, even if the new store had been frozen more often than the old
 // one.
 func TestViewsAfterReplace(t *testing.T) {
 	s, built := filled(t, 10), filled(t, 100)

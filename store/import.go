@@ -10,8 +10,8 @@ import (
 // Import records the source and the progress of a data import. It is immutable: every change
 // creates a new Import and replaces slices instead of modifying them.
 type Import struct {
-	// Version is incremented by every change. A change specifies the version that it expects, so it
-	// is applied at most once even if its log entry is proposed again.
+	// Version is incremented by every change. Each change specifies the version that it expects, so
+	// the change is applied at most once even if its log entry is proposed again.
 	Version uint64
 	Phase   ImportPhase
 	Mode    ImportMode
@@ -28,8 +28,8 @@ type Import struct {
 	Offset        int64
 	DB            int
 	Keys          int64 // number of keys copied by the current or last full copy
-	// CompleteUntil is the cluster time (ms) up to which all writes of the source have been
-	// applied, or 0 until the initial copy is complete. It is a lower bound.
+	// CompleteUntil is the cluster time (ms) up to which all of the source's writes have been
+	// applied. It is a lower bound, and it is 0 until the initial copy is complete.
 	CompleteUntil int64
 	// Fence lists the source's servers that a cutover may have made read-only. They must be made
 	// writable again unless this cluster takes over.
@@ -43,24 +43,25 @@ type StandbyState struct {
 	// Mark identifies a position in the source cluster's history that has been fully applied here.
 	// Later writes may have been applied too.
 	Mark string
-	// Moves counts how often the sessions have moved between clusters. The last move counted is the
-	// one to the source or, after a promotion, to this cluster. If two clusters have each taken
-	// over from the other, the one with the higher count did so last.
+	// Moves counts how often the sessions have moved between clusters. The count includes the move
+	// to the source and, after a promotion, the move to this cluster. If two clusters have each
+	// taken over from the other, the one with the higher count did so more recently.
 	Moves uint64
 	// ClockSkew is how far (ms) the local cluster time was ahead of the source's, or 0 if it was
 	// behind. Keys written at the source expire that much earlier here.
 	ClockSkew int64
 	// Unfenced lists the clusters that were unreachable when their sessions moved away and have not
-	// been fenced yet. A standby inherits the source's list and fences them after a promotion.
+	// been fenced yet. A standby inherits the source's list and fences these clusters once it is
+	// promoted.
 	Unfenced []UnfencedCluster
 	Forked   bool // the standby was promoted while the source may still have been accepting writes
 }
 
-// FencedServer is a Redis server or a cluster that may have been made read-only, with its previous
-// settings.
+// FencedServer describes a Redis server or a cluster that may have been made read-only. It records
+// the previous settings.
 type FencedServer struct {
-	// Addr is the address of a Redis server or, because a cluster's master may change, a
-	// comma-separated list of its node addresses.
+	// Addr is a Redis server's address. For a cluster, whose master may change, it is a
+	// comma-separated list of node addresses.
 	Addr string
 	// Replicas and Lag hold a Redis server's previous min-slaves-to-write and min-slaves-max-lag
 	// settings.
@@ -82,10 +83,10 @@ type ImportMode uint8
 
 // Import modes.
 const (
-	ImportStream  ImportMode = 0 // replicate from Source with PSYNC
-	ImportScan    ImportMode = 1 // scan all keys of Source repeatedly
-	ImportCluster ImportMode = 2 // like ImportScan, for the Redis Cluster that Source belongs to
-	ImportStandby ImportMode = 3 // like ImportStream, as the standby of another Holdfast cluster
+	ImportStream  ImportMode = 0 // replicate from the source with PSYNC
+	ImportScan    ImportMode = 1 // scan all of the source's keys repeatedly
+	ImportCluster ImportMode = 2 // like ImportScan, but for the source's entire Redis Cluster
+	ImportStandby ImportMode = 3 // like ImportStream, but from another Holdfast cluster
 )
 
 // ImportPhase is the progress of an import. The values are part of the log format.
@@ -94,10 +95,10 @@ type ImportPhase uint8
 // Import phases, in their usual order.
 const (
 	ImportCopying   ImportPhase = 1 // the initial copy is incomplete
-	ImportFollowing ImportPhase = 2 // all writes of Source are being applied
-	ImportFenced    ImportPhase = 3 // cutover in progress: Source is being made read-only
-	ImportStopped   ImportPhase = 4 // stopped by data that cannot be imported
-	ImportTakenOver ImportPhase = 5 // this cluster accepts writes; Source may still have clients
+	ImportFollowing ImportPhase = 2 // the source's writes are being applied continuously
+	ImportFenced    ImportPhase = 3 // cutover in progress: the source is being made read-only
+	ImportStopped   ImportPhase = 4 // halted because some data cannot be imported
+	ImportTakenOver ImportPhase = 5 // this cluster accepts writes; the source may have clients
 	ImportDone      ImportPhase = 6
 	ImportAborted   ImportPhase = 7 // canceled before completion; see IsOver
 )
@@ -106,13 +107,13 @@ const (
 // and keys expire or are evicted only when the source removes them. It is false for a nil Import.
 func (i *Import) IsFollowing() bool { return i != nil && i.Phase < ImportTakenOver }
 
-// IsOver reports whether the import was aborted and needs no further action. An aborted import from
-// Redis is never over. Redis still has the sessions, but applications may already point to this
-// cluster, so writes stay blocked until an operator allows them.
+// IsOver reports whether the import was aborted and needs no further action. It is always false for
+// an import from Redis. In that case Redis still has the sessions, but applications may already
+// point to this cluster, so writes stay blocked until an operator allows them.
 func (i *Import) IsOver() bool { return i.Phase == ImportAborted && len(i.Fence) == 0 && i.IsStandby() }
 
-// Reclaims reports whether this import takes the sessions back from the cluster that set fence f.
-// It is false for a nil Import.
+// Reclaims reports whether this import takes the sessions back from the cluster that set the given
+// fence. It is false for a nil Import.
 func (i *Import) Reclaims(f *Fence) bool {
 	return i.IsStandby() && i.Phase == ImportTakenOver && i.Cluster == f.Cluster && i.Standby.Moves == f.Moves+1
 }
@@ -124,9 +125,9 @@ func (i *Import) Streams() bool { return i.Mode == ImportStream || i.Mode == Imp
 // false for a nil Import.
 func (i *Import) IsStandby() bool { return i != nil && i.Mode == ImportStandby }
 
-// MaxImportBytes limits the encoded size of an Import's strings and lists. It excludes the
-// counters, which grow with every step. Otherwise an accepted record could outgrow the limit, and
-// snapshots containing it could not be restored.
+// MaxImportBytes limits the encoded size of an Import's strings and lists. The counters are
+// excluded because they grow with every step: if they counted, an accepted record could outgrow the
+// limit, and snapshots containing it could not be restored.
 const MaxImportBytes = 16 << 10
 
 var errImport = errors.New("malformed import record")
@@ -167,7 +168,6 @@ func appendStrings(b []byte, list []string) []byte {
 	return b
 }
 
-// readList reads a count followed by that many elements.
 func readList[T any](r *codec.Reader, element func() T) (list []T) {
 	for n := r.Count(); n > 0 && !r.Bad; n-- {
 		list = append(list, element())
@@ -210,7 +210,7 @@ func (s *Store) Import() *Import { return s.published.imported.Load() }
 // Import returns the import, or nil if there is none.
 func (r *Reader) Import() *Import { return r.store.sys.Import }
 
-// SetImport replaces the import; nil clears it. The caller must not modify next afterward.
+// SetImport replaces the import; nil clears it. The caller must not modify it afterward.
 func (tx *Tx) SetImport(next *Import) {
 	tx.undo.saveSystem(tx.store.sys)
 	tx.store.sys.Import = next
@@ -225,5 +225,5 @@ func (r *Reader) HasPassed(expireTime int64) bool { return expireTime <= r.now &
 // inside View still hide such keys, as on a Redis replica.
 func (r *Reader) defersExpiry() bool { return r.tx != nil && r.store.sys.Import.IsFollowing() }
 
-// expired reports whether e or any of its fields must be treated as expired.
+// expired reports whether the entry or any of its fields must be treated as expired.
 func (r *Reader) expired(e *Entry) bool { return e.anyExpired(r.now) && !r.defersExpiry() }

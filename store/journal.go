@@ -4,8 +4,8 @@ import "slices"
 
 // Journal receives the changes made to a store, so that they can be replayed elsewhere.
 type Journal interface {
-	// Changed receives the changes of one Update, in order, and takes ownership of the slice. It is
-	// called under the exclusive lock, so it must be fast and must not use the store.
+	// Changed receives the changes made by one Update, in order, and takes ownership of the slice.
+	// It is called under the exclusive lock, so it must be fast and must not use the store.
 	Changed(changes []Change)
 	// Lost signals that Replace or Unload has discarded the state that earlier changes applied to.
 	// Like Changed, it is called under the exclusive lock.
@@ -22,7 +22,7 @@ const (
 	SwappedDBs                   // databases DB and Other were swapped
 	// ChangedLibraries means that the function libraries changed from Libraries[0] to Libraries[1].
 	ChangedLibraries
-	Published // Text was published to channel Key as a message of Class
+	Published // Text was published to the channel named by Key; Class is the message class
 )
 
 // Change is one modification of the data, or a pub/sub message that is ordered with the
@@ -43,7 +43,7 @@ type Content struct {
 }
 
 // StartJournal returns a frozen view and sends every later change to j until StopJournal is called.
-// It calls begin under the exclusive lock at the time of the freeze. StartJournal may be called
+// The callback runs under the exclusive lock at the time of the freeze. StartJournal may be called
 // repeatedly for the same journal.
 func (s *Store) StartJournal(j Journal, begin func()) *Frozen {
 	s.mu.Lock()
@@ -82,7 +82,7 @@ type merges struct {
 	overwritten []overwritten  // values that UndoTo must restore
 }
 
-// overwritten records the value that a merged change's After had at a savepoint.
+// overwritten records the value that a merged change's After field had at a savepoint.
 type overwritten struct {
 	at    int
 	after Content

@@ -16,14 +16,14 @@ const (
 )
 
 // keyspace holds the keys of one database. It refers to neither the database index nor the store,
-// because SWAPDB moves it to another index.
+// because SWAPDB can move a keyspace to another index.
 type keyspace struct {
 	table    *table // nil until the first key is added
 	timers   *ttl.Index[*Entry]
 	len      int
 	expiring int    // number of keys with a TTL
 	bytes    int64  // sum of the entry sizes
-	total    *int64 // sum of bytes over all keyspaces of the store
+	total    *int64 // sum of the entry sizes in all of the store's keyspaces
 	digest   uint64 // sum of the entry digests
 
 	// maxVersion is the highest version of any existing or removed key. It is derived from data
@@ -31,7 +31,7 @@ type keyspace struct {
 	maxVersion uint64
 
 	// removals holds, for each shard, the highest version of any removed key. It is nil until the
-	// first removal, and is copied on write while a frozen view shares it.
+	// first removal and is copied on write while a frozen view shares it.
 	removals       []uint64
 	removalsShared bool
 	removalsDigest uint64 // sum of removalDigest over all shards
@@ -51,12 +51,12 @@ type table struct {
 // shard is a chained hash table. Its buckets are in hash order: each covers an equal range of the
 // shard's hashes.
 type shard struct {
-	buckets  []*Entry // length is a power of two close to len; nil if empty
+	buckets  []*Entry // nil if the shard is empty; the length is a power of two near the key count
 	len      int
 	expiring int // number of keys with a TTL
 }
 
-// newKeyspace returns an empty keyspace that adds the sizes of its entries to total.
+// newKeyspace returns an empty keyspace that adds its entries' sizes to *total.
 func newKeyspace(total *int64) *keyspace { return &keyspace{total: total} }
 
 func shardOf(hash uint64) int { return int(hash >> shardShift) }
@@ -98,7 +98,7 @@ func (ks *keyspace) findVersion(hash, version uint64) *Entry {
 	return e
 }
 
-// link adds an entry that belongs to no keyspace. Its key must be absent.
+// link adds an entry that is not yet in any keyspace. Its key must not exist in ks.
 func (ks *keyspace) link(e *Entry) {
 	if ks.table == nil {
 		ks.table = new(table)
@@ -140,8 +140,8 @@ func (ks *keyspace) assign(e *Entry, st state) {
 	ks.count(e)
 }
 
-// arm sets the timer of an entry to its next expiry. If the index is empty, it is first advanced to
-// now (ms).
+// arm sets an entry's timer to its next expiry. An empty TTL index is first advanced to the given
+// time (ms).
 func (ks *keyspace) arm(e *Entry, now int64) {
 	expiry := e.nextExpiry()
 	if expiry == 0 {
@@ -195,7 +195,7 @@ func (ks *keyspace) removal(shard int) uint64 {
 	return ks.removals[shard]
 }
 
-// setRemoval sets the value that removal returns for a shard.
+// setRemoval records the highest version of any key removed from a shard.
 func (ks *keyspace) setRemoval(shard int, op uint64) {
 	switch {
 	case ks.removals == nil:
@@ -221,7 +221,7 @@ func (ks *keyspace) nextOccupied(i int) int {
 	return shardCount
 }
 
-// insert links a new entry, and grows the table if the load factor exceeds 1.
+// insert links a new entry and grows the table if the load factor exceeds 1.
 func (sh *shard) insert(e *Entry) {
 	sh.len++
 	if sh.len > len(sh.buckets) {
@@ -231,7 +231,7 @@ func (sh *shard) insert(e *Entry) {
 	e.next, *head = *head, e
 }
 
-// remove unlinks an entry, and shrinks the table if the load factor falls below 1/4.
+// remove unlinks an entry and shrinks the table if the load factor falls below 1/4.
 func (sh *shard) remove(e *Entry) {
 	at := &sh.buckets[sh.bucketOf(e.hash)]
 	for *at != e {

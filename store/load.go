@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// LoadSystem sets the system state of a new store and takes ownership of the maps in sys. To
-// restore a store, call LoadSystem first, then LoadDBMeta and LoadRecord in any order. The store
-// must not be shared until they are done.
+// LoadSystem sets a new store's system state and takes ownership of the maps in sys. To restore a
+// store, call LoadSystem first, then LoadDBMeta and LoadRecord in any order. The store must not be
+// shared until loading is complete.
 func (s *Store) LoadSystem(sys System) {
 	s.sys = sys
 	s.seeds = newSeeds(sys.HashSeed)
@@ -38,7 +38,7 @@ func (s *Store) LoadShared(list iter.Seq2[SharedID, Shared]) error {
 	return nil
 }
 
-// LoadDBMeta sets the metadata of database db, which must be valid.
+// LoadDBMeta sets a database's metadata. The index db must be valid.
 func (s *Store) LoadDBMeta(db int, meta DBMeta) {
 	s.dbs[db].epoch = meta.Epoch
 	for shard, op := range meta.Removals[:min(len(meta.Removals), shardCount)] {
@@ -48,8 +48,8 @@ func (s *Store) LoadDBMeta(db int, meta DBMeta) {
 	}
 }
 
-// LoadRecord adds a key to database rec.DB, which must be valid, replacing any key of the same
-// name. The store takes ownership of rec.Value.
+// LoadRecord adds a key to the store, replacing any key of the same name. The database index rec.DB
+// must be valid. The store takes ownership of rec.Value.
 func (s *Store) LoadRecord(rec Record) {
 	e, keys := s.entryOf(&rec), s.dbs[rec.DB].keys
 	if old := keys.find(e.hash, []byte(rec.Key)); old != nil {

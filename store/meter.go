@@ -8,9 +8,9 @@ package store
 // and each command that a script calls is again limited to MaxWork.
 type Meter struct {
 	work    int64 // total work charged so far
-	limit   int64 // value of work at which the running command must stop
-	outer   int64 // value of work at which the request or running script must stop
-	started int64 // value of work when the script's current command started
+	limit   int64 // total work at which the running command must stop
+	outer   int64 // total work at which the request or running script must stop
+	started int64 // total work when the script's current command started
 	// scriptWork is the work done by finished scripts. scriptReplies is the size of their replies
 	// in bytes.
 	scriptWork, scriptReplies int64
@@ -19,10 +19,10 @@ type Meter struct {
 
 func newMeter(limit int64) Meter { return Meter{limit: limit, outer: limit} }
 
-// Spend charges work. Call it before doing the work, and stop if Left is negative.
+// Spend charges work. Call it before doing the work, and stop if Left is then negative.
 func (m *Meter) Spend(work int64) { m.work += work }
 
-// SpendTime is like Spend, for work that allocates nothing. Within a script, such work counts
+// SpendTime is like Spend, but for work that allocates nothing. Within a script, such work counts
 // toward the script's limit but not the current command's, so a script with enough time can scan a
 // database of any size.
 func (m *Meter) SpendTime(work int64) {
@@ -33,17 +33,18 @@ func (m *Meter) SpendTime(work int64) {
 // Left returns the remaining work budget of the running command or script.
 func (m *Meter) Left() int64 { return m.limit - m.work }
 
-// Work returns the work of the request so far. It excludes charges beyond the limit, because that
-// work was never done.
+// Work returns the work that the request has done so far. It excludes charges beyond the limit,
+// because that work was never done.
 func (m *Meter) Work() int64 { return min(m.work, m.outer) }
 
 // IsTrial reports whether the request runs with a reduced limit. A trial that exceeds the limit is
 // retried with the full one. See Store.TryView.
 func (m *Meter) IsTrial() bool { return m.trial }
 
-// RunScript calls run with a work budget of limit, less the work of the request's earlier scripts.
-// The script's work is not charged to the request's other commands. run receives the size in bytes
-// of the earlier scripts' replies, and returns the size of its own reply.
+// RunScript runs the callback with a work budget equal to the given limit minus the work of the
+// request's earlier scripts. The script's work is not charged to the request's other commands. The
+// callback receives the size in bytes of the earlier scripts' replies and returns the size of its
+// own reply.
 func (m *Meter) RunScript(limit int64, run func(earlierReplies int64) (reply int64)) {
 	left, start := m.Left(), m.work
 	m.outer = start + limit - m.scriptWork
@@ -57,7 +58,7 @@ func (m *Meter) RunScript(limit int64, run func(earlierReplies int64) (reply int
 	m.scriptReplies += run(m.scriptReplies)
 }
 
-// BeginCommand starts a command called by a script, and limits it to MaxWork until EndCommand.
+// BeginCommand starts a command called by a script and limits it to MaxWork until EndCommand.
 func (m *Meter) BeginCommand() {
 	m.started, m.limit = m.work, min(m.outer, m.work+MaxWork)
 }
@@ -99,9 +100,9 @@ func expiryWork(before, after Value) int64 {
 	return min(fieldWork*int64(before.elements), expiredFieldWork*int64(before.elements-after.elements))
 }
 
-// InlineReader returns a Reader that sees the changes so far and is valid as long as tx. It has no
-// effect on tx: it does not remove expired keys, its random numbers are local to this node, and its
-// work is metered separately, up to limit.
+// InlineReader returns a Reader that sees the changes made so far and is valid as long as tx is.
+// The Reader has no effect on tx: it does not remove expired keys, its random numbers are local to
+// this node, and its work is metered separately against the given limit.
 func (tx *Tx) InlineReader(limit int64) *Reader {
 	return &Reader{Meter: newMeter(limit), store: tx.store, now: tx.now, db: tx.db}
 }

@@ -18,8 +18,8 @@ const modelDBs = 3
 // model behaves like a Store but uses plain maps.
 type model struct {
 	dbs [modelDBs]map[string]modelKey
-	// changes counts the changes to every key that ever existed. epochs counts the changes to each
-	// database as a whole. Unchanged must detect both kinds.
+	// The "changes" field counts the changes to every key that ever existed, and "epochs" counts
+	// the changes to each database as a whole. Reader.Unchanged must detect both kinds.
 	changes [modelDBs]map[string]int
 	epochs  [modelDBs]int
 	members map[string]store.Member
@@ -133,7 +133,7 @@ func (p *pair) randomExpireTime() int64 {
 	}
 }
 
-// run applies one Update of a few commands to the store and the model, undoing some of them.
+// run applies a few commands to the store and the model in one Update, undoing some of them.
 func (p *pair) run() {
 	p.t.Helper()
 	p.now += p.rnd.Int64N(20)
@@ -292,7 +292,6 @@ func (p *pair) expire(tx *store.Tx, db int, key string) {
 	}
 }
 
-// change modifies the value or the expire time of a key.
 func (p *pair) change(tx *store.Tx, db int, key string) {
 	e := tx.Find([]byte(key))
 	k, live := p.model.touch(db, key, p.now)

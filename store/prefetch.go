@@ -24,7 +24,7 @@ func (r *Reader) Prefetch(keys [][]byte) {
 	}
 }
 
-// heads sets into[i] to the first entry in the bucket for hashes[i].
+// heads stores in into[i] the first entry of the bucket for hashes[i].
 func (ks *keyspace) heads(hashes []uint64, into []*Entry) {
 	for i, hash := range hashes {
 		into[i] = nil

@@ -7,12 +7,13 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
-// maxExpiredPerView limits the number of expired keys that one View reports. It is about as many as
-// a few ticks remove.
+// maxExpiredPerView limits the number of expired keys that one View reports. It is roughly the
+// number of keys that a few expiry ticks remove.
 const maxExpiredPerView = 1024
 
-// Reader reads the store. It is valid only inside View or Update. Keys that have expired at Now
-// appear absent; inside Update, a lookup also removes such a key and records the event.
+// Reader reads the store. It is valid only inside View or Update. Keys that have expired by the
+// reader's current time appear absent. Inside Update, a lookup also removes such a key and records
+// the event.
 type Reader struct {
 	Meter
 	store    *Store
@@ -43,7 +44,7 @@ func (r *Reader) Now() int64 { return r.now }
 // DB returns the selected database.
 func (r *Reader) DB() int { return r.db }
 
-// Select selects database db, which must be valid.
+// Select selects a database. The index db must be valid.
 func (r *Reader) Select(db int) { r.db = db }
 
 // Databases returns the number of databases.
@@ -113,8 +114,8 @@ func (r *Reader) handleExpired(e *Entry) *Entry {
 	return r.withoutExpired(e)
 }
 
-// prunedHash caches a copy of a hash without the fields that had expired at now. Pruning a large
-// hash takes milliseconds, so reads share the copy until the removal of the fields is committed.
+// prunedHash caches a copy of a hash without its expired fields. Pruning a large hash takes
+// milliseconds, so reads share the copy until the removal of those fields is committed.
 type prunedHash struct {
 	version, sum uint64 // identify the original hash
 	now          int64
@@ -149,21 +150,21 @@ func (s *Store) dropPruned(e *Entry) {
 // Used returns the total size of all keys and values in bytes, including the changes so far.
 func (r *Reader) Used() int64 { return *r.store.total }
 
-// Hash returns a handle to the hash at e, or to an empty hash if e is nil. e must hold a hash. The
-// handle may outlive the lock.
+// Hash returns a handle to the hash in e, or to an empty hash if e is nil. e must hold a hash. The
+// handle remains valid after the lock is released.
 func (r *Reader) Hash(e *Entry) collection.Hash {
 	return collection.HashOf(e.body(), r.store.seeds.value)
 }
 
-// List is like Hash, for a list.
+// List is like Hash, but for a list.
 func (r *Reader) List(e *Entry) collection.List {
 	return collection.ListOf(e.body(), r.store.seeds.value)
 }
 
-// Set is like Hash, for a set.
+// Set is like Hash, but for a set.
 func (r *Reader) Set(e *Entry) collection.Set { return collection.SetOf(e.body(), r.store.seeds.value) }
 
-// SortedSet is like Hash, for a sorted set.
+// SortedSet is like Hash, but for a sorted set.
 func (r *Reader) SortedSet(e *Entry) collection.SortedSet {
 	return collection.SortedSetOf(e.body(), r.store.seeds.value)
 }

@@ -19,13 +19,13 @@ const (
 // position returns the cursor that points to the entry.
 func (e *Entry) position() uint64 { return e.hash >> (64 - cursorBits) }
 
-// Scan calls fn for the live entries of the selected database in hash order, starting at cursor. It
-// returns the next cursor, or 0 at the end. It visits count entries, including expired ones, and
-// more if several share a cursor. The cost is O(count).
+// Scan calls fn for the selected database's live entries in hash order, starting at the cursor. It
+// returns the next cursor, or 0 at the end. The count specifies how many entries to visit,
+// including expired ones; Scan visits more if several entries share a cursor. The cost is O(count).
 //
-// Cursors are stateless, below 2^44, and valid on every node with the same hash seed regardless of
-// inserts and removals. A key that exists throughout an iteration is visited exactly once. Inside
-// Update, fn may make any change; Scan skips the entries that fn has removed.
+// Cursors are stateless and less than 2^44. They are valid on every node with the same hash seed,
+// regardless of inserts and removals. A key that exists throughout an iteration is visited exactly
+// once. Inside Update, fn may make any change; Scan skips the entries that fn has removed.
 func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 	count = max(count, 1)
 	bucket := r.scratch[:0]
@@ -62,9 +62,9 @@ func (r *Reader) Scan(cursor uint64, count int, fn func(e *Entry)) uint64 {
 	return 0
 }
 
-// bucketAt appends the entries of the bucket that covers pos to dst, in order. If that shard is
-// empty, it uses the first bucket of the next non-empty shard. It returns the position at which the
-// bucket ends, or cursorEnd for the last bucket. The keyspace must not be empty.
+// bucketAt appends the entries of the bucket that covers pos to dst, in hash order. If pos falls in
+// an empty shard, it uses the first bucket of the next non-empty shard. It returns the position at
+// which the bucket ends, or cursorEnd for the last bucket. The keyspace must not be empty.
 func (ks *keyspace) bucketAt(dst []*Entry, pos uint64) ([]*Entry, uint64) {
 	at := int(pos >> (cursorBits - shardBits))
 	i := ks.nextOccupied(at)
@@ -104,8 +104,8 @@ const (
 )
 
 // Random returns a live entry selected by rnd, or nil if there is none. The distribution is roughly
-// uniform, and every node selects the same entry for the same state and rnd. The expected cost is
-// O(1), so Random may return nil if hundreds of expired keys are awaiting removal.
+// uniform, and every node selects the same entry for the same state and rnd. To keep the expected
+// cost O(1), Random may give up and return nil if hundreds of expired keys are awaiting removal.
 func (r *Reader) Random(rnd uint64) *Entry {
 	for range randomTries {
 		keys := r.keys()
@@ -135,9 +135,8 @@ func (ks *keyspace) random(rnd uint64) *Entry {
 	return sh.random(mix(rnd))
 }
 
-// randomShard selects a shard with probability proportional to its key count. total is the overall
-// key count, and groups holds the key count of each group of shards. The count callback returns the
-// key count of one shard.
+// randomShard selects a shard with probability proportional to its key count. The arguments supply
+// the key counts: in total, per group of shards, and per shard.
 func (t *table) randomShard(rnd uint64, total int, groups *[shardCount / groupSize]int, count func(sh *shard) int) *shard {
 	rank, _ := bits.Mul64(rnd, uint64(total))
 	left, group := int(rank), 0
@@ -153,8 +152,8 @@ func (t *table) randomShard(rnd uint64, total int, groups *[shardCount / groupSi
 	return &t.shards[i]
 }
 
-// randomDepth is the number of entries in a stripe that shard.random can select. Only one stripe in
-// a million has more entries.
+// randomDepth is the number of entries per stripe that shard.random can select from. Only one
+// stripe in a million has more entries.
 const randomDepth = 8
 
 // random selects an entry by rejection sampling. It divides the shard into stripes, which are equal
@@ -175,16 +174,16 @@ func (sh *shard) random(rnd uint64) *Entry {
 	}
 }
 
-// randomExpiring selects a key with a TTL, roughly uniformly. The keyspace must have at least one.
-// Unlike that of random, the result depends on table sizes. steps is the number of buckets visited,
-// all of which are in one shard.
+// randomExpiring selects a key with a TTL, roughly uniformly. The keyspace must have at least one
+// such key. Unlike the random method, it depends on table sizes. The second result is the number of
+// buckets visited, all of which are in one shard.
 func (ks *keyspace) randomExpiring(rnd uint64) (e *Entry, steps int) {
 	sh := ks.table.randomShard(rnd, ks.expiring, &ks.table.groupExpiring, func(sh *shard) int { return sh.expiring })
 	return sh.randomExpiring(mix(rnd))
 }
 
-// randomExpiring scans from a random bucket to the first one that has keys with a TTL, and returns
-// one of those keys.
+// randomExpiring scans from a random bucket to the first bucket that has keys with a TTL and
+// returns one of those keys.
 func (sh *shard) randomExpiring(rnd uint64) (found *Entry, steps int) {
 	for at := int(rnd >> 32); found == nil; at++ {
 		seen := uint64(0)

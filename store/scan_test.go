@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// scanAll runs a full iteration and returns the number of visits per key. next returns the store
-// for each step, and may modify it.
+// scanAll runs a full iteration and returns the number of visits per key. The callback returns the
+// store to use for each step and may modify it.
 func scanAll(tb testing.TB, next func() *store.Store, count int) map[string]int {
 	tb.Helper()
 	visited := map[string]int{}
@@ -81,7 +81,7 @@ func TestScanVisitsKeysOnceDuringResizes(t *testing.T) {
 	}
 }
 
-// A cursor from one node works on another with different table sizes, as after a failover.
+// A cursor from one node works on a node with different table sizes, as it must after a failover.
 func TestScanCursorWorksOnAnotherStore(t *testing.T) {
 	const shared = 300
 	small, big := filled(t, shared), filled(t, 30_000)
@@ -123,7 +123,7 @@ func TestIterationDoesNotDependOnHistory(t *testing.T) {
 	}
 }
 
-// Scan visits at most count entries, in both large and nearly empty tables.
+// Scan never visits more entries than requested, whether the table is large or nearly empty.
 func TestScanRespectsCount(t *testing.T) {
 	for _, keys := range []int{1, 10, 300, 20_000} {
 		s := filled(t, keys)
@@ -145,7 +145,7 @@ func TestScanRespectsCount(t *testing.T) {
 	}
 }
 
-// The Scan callback may remove the current key and the next key, and may call Scan recursively.
+// The Scan callback may remove the current key and the next one, and it may call Scan recursively.
 // Scan skips only the removed keys.
 func TestScanCallbackMayModifyStore(t *testing.T) {
 	s := filled(t, 5000)
@@ -195,7 +195,7 @@ func TestRandomIsUniform(t *testing.T) {
 	}
 }
 
-// Random finds the only live key among expired ones, and returns nil if none is live.
+// Random finds the only live key among expired ones and returns nil if no key is live.
 func TestRandomSkipsExpiredKeys(t *testing.T) {
 	s := store.New(1)
 	s.Update(1, 0, func(tx *store.Tx) {

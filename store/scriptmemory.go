@@ -2,20 +2,20 @@ package store
 
 // A script can run much longer than a command, so its work limit does not bound its memory. This
 // file tracks the memory that a script's changes hold until the script finishes: new values, undo
-// records, journal records and events. Old values are not counted because they were already in
-// memory. Like work, the total is the same on every node.
+// records, journal records and events. Old values are not counted, because they were already in
+// memory. Like the work charged, this memory total is the same on every node.
 
 // Nominal sizes in bytes. They allow for the spare capacity of the slices that hold the records.
 const (
 	recordBytes = 320 // one undo record plus one journal record
 	eventBytes  = 80
-	// trackedBytes is the size from which a value is tracked individually, so that its memory is
-	// credited back when the script replaces it.
+	// trackedBytes is the minimum size of a value that is tracked individually. A tracked value's
+	// memory is credited back when the script replaces the value.
 	trackedBytes = 128
 )
 
-// listEndWork separates changes at the ends of a list, which cost less work, from insertions and
-// removals in the middle, which cost more.
+// listEndWork is the work threshold that distinguishes cheap changes at the ends of a list from
+// more expensive insertions and removals in the middle.
 const listEndWork = 10_000
 
 // heldMemory tracks the memory held by the scripts of one Update.
@@ -31,7 +31,7 @@ type heldValue struct {
 	shared int64 // bytes shared with the collection that Undo would restore
 }
 
-// HeldBytes returns the memory held by the changes of this Update's scripts.
+// HeldBytes returns the memory held by the changes that scripts have made in this Update.
 func (tx *Tx) HeldBytes() int64 {
 	return tx.held.bytes + recordBytes*int64(len(tx.undo.changes)) + eventBytes*int64(len(tx.events))
 }
@@ -50,7 +50,7 @@ func (tx *Tx) holdNew(e *Entry, v Value) {
 	}
 }
 
-// holdChanged accounts for a value derived from the current value of e. Modifying a large
+// holdChanged accounts for a value derived from the entry's current value. Modifying a large
 // collection copies only some of its blocks. The number of bytes copied is estimated from the
 // command's work.
 func (tx *Tx) holdChanged(e *Entry, v Value) {

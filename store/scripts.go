@@ -17,7 +17,7 @@ type ScriptKind uint8
 const (
 	// ScriptLoaded is a script added by SCRIPT LOAD. Its name is its SHA-1 in lower-case hex.
 	ScriptLoaded ScriptKind = iota
-	// ScriptRecent is like ScriptLoaded, for a script that was only cached by EVAL.
+	// ScriptRecent is like ScriptLoaded, but for a script that was only cached by EVAL.
 	ScriptRecent
 	// ScriptLibrary is the source code of a function library.
 	ScriptLibrary
@@ -37,9 +37,9 @@ const (
 	// scriptOverhead is the approximate memory used per script in addition to its name and source.
 	scriptOverhead = 128
 	pointerSize    = 8 // cost per list element, because every change copies the list
-	// refreshAfterUses is how far the LRU clock must advance before using a recent script updates
-	// its LRU timestamp again. Most uses of a hot script therefore change no state, but the script
-	// still never becomes the oldest.
+	// refreshAfterUses is how far the LRU clock must advance before a recent script's LRU timestamp
+	// is refreshed. Most uses of a hot script therefore change no state, yet the script never
+	// becomes the oldest one.
 	refreshAfterUses = MaxRecentScripts / 2
 )
 
@@ -122,7 +122,7 @@ func (s *Scripts) Get(kind ScriptKind, name string) (text string, known bool) {
 	return l.texts[at].text, true
 }
 
-// All iterates over the names and texts of one kind, sorted by name.
+// All iterates over the names and texts of the scripts of one kind, sorted by name.
 func (s *Scripts) All(kind ScriptKind) iter.Seq2[string, string] {
 	return func(yield func(name, text string) bool) {
 		if s == nil {
@@ -154,7 +154,7 @@ func (s *Scripts) Bytes(kind ScriptKind) int64 {
 
 func (s *Scripts) digest(seed uint64) (sum uint64) {
 	for kind := range s.kinds {
-		// Skip empty lists, so that they hash like a nil Scripts.
+		// Skip empty lists, so that an empty Scripts has the same digest as a nil one.
 		if l := &s.kinds[kind]; len(l.texts) > 0 {
 			sum += mixAll(seed, uint64(kind), l.digest, uint64(len(l.texts)))
 		}
@@ -200,8 +200,8 @@ func (s *Scripts) Each() iter.Seq[Script] {
 
 var errScripts = errors.New("malformed script list")
 
-// LoadScripts sets the scripts, which must be in the order of Each. It must be called after
-// LoadSystem.
+// LoadScripts sets the scripts, which must be sorted as Scripts.Each yields them. It must be called
+// after LoadSystem.
 func (s *Store) LoadScripts(list []Script) error {
 	var all Scripts
 	for i := range list {
@@ -292,7 +292,7 @@ func (l *scriptList) oldest() *scriptText {
 	return slices.MinFunc(l.texts, func(a, b *scriptText) int { return cmp.Compare(a.used, b.used) })
 }
 
-// DropLibrary deletes a library and its functions, and reports whether it existed.
+// DropLibrary deletes a library and its functions and reports whether the library existed.
 func (tx *Tx) DropLibrary(name string) bool {
 	if _, known := tx.store.sys.Scripts.Get(ScriptLibrary, name); !known {
 		return false

@@ -40,7 +40,7 @@ func TestRecentScriptsAreRetained(t *testing.T) {
 	}
 	for name, want := range map[string]bool{"hot": true, number(1999): true, number(1600): true, number(1400): false, number(0): false} {
 		if _, found := known.Get(store.ScriptRecent, name); found != want {
-			t.Errorf("script %s: cached = %v, want the opposite", name, found)
+			t.Errorf("script %s: cached = %v, want %v", name, found, want)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func TestScriptMemoryIsLimited(t *testing.T) {
 }
 
 // Every change to the scripts can be undone. A store loaded with the same scripts has the same
-// digest, and still does after further uses.
+// digest as the original, even after both have run more scripts.
 func TestScriptsAreUndoneAndRestored(t *testing.T) {
 	s := store.New(1)
 	useScripts(s, "a", "b")

@@ -29,8 +29,7 @@ type SharedID struct {
 type Shared struct {
 	Version  uint64 // number of the operation that wrote the record
 	Contents string // the format depends on the kind
-	// Deleted marks a tombstone, which keeps an outdated config or ACL file from recreating the
-	// record.
+	// Deleted marks a tombstone, which keeps a stale config or ACL file from recreating the record.
 	Deleted bool
 }
 

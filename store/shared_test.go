@@ -63,7 +63,7 @@ func TestSharedRecordsAreWrittenAtomically(t *testing.T) {
 	}
 }
 
-// P7: both records and tombstones are limited in number. The oldest tombstones are dropped.
+// P7: the numbers of records and tombstones are limited. The oldest tombstones are dropped.
 func TestSharedRecordsHaveLimits(t *testing.T) {
 	s := store.New(1)
 	share := func(from, to int, change func(name string) store.SharedChange) (err error) {

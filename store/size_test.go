@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// liveBytes returns the heap size after two collections, which also empty sync.Pools.
+// liveBytes returns the heap size after two garbage collections, which also empty all sync.Pools.
 func liveBytes() int64 {
 	runtime.GC()
 	runtime.GC()
@@ -20,7 +20,7 @@ func liveBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// An Entry exactly fills its size class. One more byte would cost 16 bytes per key.
+// An Entry exactly fills its allocator size class. One more byte would cost 16 bytes per key.
 func TestEntryFillsItsSizeClass(t *testing.T) {
 	if store.EntrySize != 144 {
 		t.Errorf("an Entry has %d bytes, want 144", store.EntrySize)
@@ -52,7 +52,7 @@ func TestSizeTracksHeapGrowth(t *testing.T) {
 	}
 }
 
-// The accounted size of collections built one element at a time is within 10% of the heap growth.
+// For collections built one element at a time, the accounted size is within 10% of the heap growth.
 func TestCollectionSizeTracksHeapGrowth(t *testing.T) {
 	if testing.Short() {
 		t.Skip("performs a million writes")

@@ -17,8 +17,8 @@ type DBStats struct {
 // ttlSampleSize is the target size of the sample for AverageTTL.
 const ttlSampleSize = 64
 
-// Stats returns the statistics at time now (ms). It holds the shared lock for a time that does not
-// depend on the number of keys.
+// Stats returns the statistics as of the given time (ms). It holds the shared lock for a duration
+// that does not depend on the number of keys.
 func (s *Store) Stats(now int64) Stats {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -31,8 +31,8 @@ func (s *Store) Stats(now int64) Stats {
 	return st
 }
 
-// averageTTL estimates the mean TTL from a sample of keys. now also determines where the sample
-// starts.
+// averageTTL estimates the mean TTL from a sample of keys. The current time also determines where
+// the sample starts.
 func (ks *keyspace) averageTTL(now int64) int64 {
 	if ks.expiring == 0 {
 		return 0

@@ -1,11 +1,12 @@
-// Package store holds the keys and the replicated system state of one node: typed values, versions,
-// TTLs, keyspace events, memory accounting, frozen views and digests. It is deterministic: it uses
-// no clock, network or goroutines, and its state depends only on the changes applied to it.
+// Package store holds one node's keys and replicated system state: typed values, versions, TTLs,
+// keyspace events, memory accounting, frozen views and digests. The package is deterministic: it
+// uses no clock, network or goroutines, and a store's state depends only on the changes applied to
+// it.
 //
 // A keyspace is a sharded hash table. Keys are ordered by a keyed hash, so a SCAN cursor is valid
 // on every node regardless of earlier inserts and removals. A Tx retains what it overwrites until
 // the next command begins, so that a command can be undone. A Frozen view shares the keyspaces with
-// the store, which copies each chunk of keys on its first write after the freeze.
+// the store, which copies each chunk of keys before the chunk's first change after the freeze.
 package store
 
 import (
@@ -17,10 +18,10 @@ import (
 )
 
 // Store holds the databases and the system state. It is safe for concurrent use. View, Update and
-// Freeze take the store's lock; other methods that take it say so.
+// Freeze take the store's lock; other methods that do so document it.
 type Store struct {
 	mu   sync.RWMutex
-	used atomic.Int64 // total entry size; next to mu because every Update writes both
+	used atomic.Int64 // total entry size; placed beside mu because every Update writes both
 
 	// Guarded by mu.
 	content
@@ -36,7 +37,7 @@ type Store struct {
 
 // expiryScan is the state that Expired carries from one call to the next.
 type expiryScan struct {
-	turn   int           // counts calls, so that each starts with a different database
+	turn   int           // call counter, so that each call starts with a different database
 	timers []*entryTimer // scratch buffer
 }
 
@@ -104,8 +105,8 @@ func New(databases int) *Store {
 // goroutine with no lock held. OnMiss must be called before the store is shared.
 func (s *Store) OnMiss(fn func(events []Event)) { s.views.onMiss = fn }
 
-// View calls fn under the shared lock, passing a Reader at time now (ms) with database db selected.
-// fn must not block. View returns the expired keys that the reads encountered. These keys appeared
+// View calls fn under the shared lock, passing a Reader for the given time (ms) and database. fn
+// must not block. View returns the expired keys that the reads encountered. These keys appeared
 // absent, but their removal is not committed yet. The result has at most 1024 keys and may contain
 // duplicates.
 func (s *Store) View(now int64, db int, fn func(r *Reader)) []ExpiredKey {
@@ -113,8 +114,8 @@ func (s *Store) View(now int64, db int, fn func(r *Reader)) []ExpiredKey {
 	return expired
 }
 
-// TryView is like View, with a work limit of about two milliseconds. If fn exceeds the limit, ok is
-// false and the caller must discard fn's results.
+// TryView is like View, but has a work limit of about two milliseconds. If fn exceeds the limit, ok
+// is false and the caller must discard fn's results.
 func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (expired []ExpiredKey, ok bool) {
 	return s.view(now, db, Meter{limit: trialWork, outer: trialWork, trial: true}, fn)
 }
@@ -163,15 +164,15 @@ func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 // lock is held for well under a millisecond.
 const stepsPerCall = 4096
 
-// Expired appends to dst up to limit keys that have expired at now (ms). Each call starts with a
-// different database. done reports whether there are no more such keys. Expired holds the exclusive
-// lock only briefly, so it may return few or no keys, with done false, while the TTL index catches
-// up. Keys are returned again by later calls until they are removed.
+// Expired appends to dst the keys that have expired by the given time (ms), up to the limit, and
+// reports whether it found all of them. Each call starts with a different database. Expired holds
+// the exclusive lock only briefly, so while the TTL index catches up, it may return an incomplete
+// or empty list. Later calls return the same keys again until they are removed.
 func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []ExpiredKey, done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sys.Import.IsFollowing() {
-		return dst, true // during an import, expiration is left to the source
+		return dst, true // during an import, expiration is left to the import source
 	}
 	s.expiry.turn++
 	done = true
@@ -186,7 +187,7 @@ func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []Expir
 		done = done && all
 		limit -= len(timers)
 		for _, t := range timers {
-			if t.Deadline() <= now { // the index may be ahead of now
+			if t.Deadline() <= now { // the index may have advanced past the requested time
 				dst = append(dst, ExpiredKey{DB: db, Key: t.Item.key, ExpireTime: t.Item.nextExpiry()})
 			}
 		}
@@ -207,9 +208,10 @@ func (s *Store) stepsPerIndex() int {
 	return stepsPerCall / max(sharing, 1)
 }
 
-// Advance moves the TTL indexes toward now (ms). A follower calls it to be ready to take over; on
-// the master, Expired has the same effect. Advance holds the exclusive lock only briefly, and
-// reports whether the indexes have reached now. If they have not, the caller should retry soon.
+// Advance moves the TTL indexes toward the given time (ms). A follower calls it to stay ready to
+// take over; on the master, Expired has the same effect. Advance holds the exclusive lock only
+// briefly and reports whether the indexes have reached that time. If they have not, the caller
+// should retry soon.
 func (s *Store) Advance(now int64) (done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,8 +225,8 @@ func (s *Store) Advance(now int64) (done bool) {
 	return done
 }
 
-// Replace installs the state of built, which must not be used afterward. Frozen views of the old
-// state remain valid.
+// Replace installs the given store's state. That store must not be used afterward. Frozen views of
+// the old state remain valid.
 func (s *Store) Replace(built *Store) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

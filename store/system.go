@@ -19,10 +19,10 @@ type System struct {
 	Ops       uint64    // operation counter: the last version used
 	Settings  Settings
 	Members   map[string]Member // indexed by node ID
-	// Level is the cluster's apply level. Zero means that it was never raised, and is treated as 1.
+	// Level is the cluster's apply level. It is 0, which is treated as 1, until first raised.
 	Level int
-	// Health is the state of each node as reported to Sentinel clients, by node ID. It is empty
-	// until a master records it.
+	// Health maps each node ID to the node's state as reported to Sentinel clients. It is empty
+	// until a master records these states.
 	Health map[string]Health
 	// Shared holds the shared records. It is nil until the first master has added its users.
 	Shared *SharedRecords
@@ -31,7 +31,7 @@ type System struct {
 	Scripts *Scripts
 	// Import is the current or most recent import, or nil.
 	Import *Import
-	// Fence blocks client writes while it is active. It is nil if none was ever set.
+	// Fence blocks client writes while it is active. It is nil if no fence was ever set.
 	Fence *Fence
 }
 
@@ -43,8 +43,7 @@ type Health struct {
 	Process uint64 // random ID of the node's process; 0 if the node was never seen
 }
 
-// Settings holds the settings that affect how log entries are applied. They are the same on all
-// nodes.
+// Settings holds the cluster-wide settings that affect how log entries are applied.
 type Settings struct {
 	Databases     int
 	MaxEntryBytes int64 // maximum size of a value
@@ -56,7 +55,7 @@ type Settings struct {
 	MaxMemory int64
 	Policy    string
 	// ScriptTimeLimitMilli is script-time-limit in nominal milliseconds, and ScriptMemoryBytes is
-	// script-memory-limit. Zero selects the default, so read them through ScriptMilli and
+	// script-memory-limit. Zero selects the default, so read these fields through ScriptMilli and
 	// ScriptMemory.
 	ScriptTimeLimitMilli int64
 	ScriptMemoryBytes    int64
@@ -74,7 +73,7 @@ func (s Settings) ScriptMilli() int64 { return cmp.Or(s.ScriptTimeLimitMilli, de
 // ScriptMemory returns the memory limit of a script in bytes.
 func (s Settings) ScriptMemory() int64 { return cmp.Or(s.ScriptMemoryBytes, defaultScriptMemory) }
 
-// Member is the information about a node that is visible to clients.
+// Member is the client-visible information about a node.
 type Member struct {
 	ID           string
 	RunID        string // 40 hex digits, generated at first start
@@ -86,7 +85,7 @@ type Member struct {
 	Level        int // highest apply level that the node supports
 }
 
-// ValueSeed returns the hash seed for collections in a store with this state.
+// ValueSeed returns the hash seed for collections.
 func (s *System) ValueSeed() uint64 { return newSeeds(s.HashSeed).value }
 
 // clone returns a copy of s with writable, non-nil maps.
@@ -99,7 +98,6 @@ func (s System) clone() System {
 	return s
 }
 
-// digest returns a hash of all fields.
 func (s *System) digest(seed uint64) uint64 {
 	b := appendString(nil, s.ClusterID)
 	for _, n := range []uint64{

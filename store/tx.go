@@ -27,8 +27,7 @@ func (tx *Tx) open(now int64, seed uint64) {
 	tx.start(0)
 }
 
-// maxRetainedEvents is the capacity of the largest event buffer (56 KB) that the next Update
-// reuses.
+// maxRetainedEvents is the largest event buffer capacity (56 KB) that is kept for the next Update.
 const maxRetainedEvents = 1024
 
 // close releases the memory used during the Update. The events stay valid for the caller.
@@ -82,8 +81,8 @@ func (tx *Tx) Set(key []byte, v Value, expireTime int64) *Entry {
 	return e
 }
 
-// Move moves the value and TTL of e to key in database db, overwriting any existing key. Unlike
-// Delete followed by Set, it does not count the value as new memory.
+// Move moves the entry's value and TTL to the given key in database db, overwriting any existing
+// key. Unlike Delete followed by Set, it does not count the value as new memory.
 func (tx *Tx) Move(e *Entry, db int, key []byte) {
 	selected := tx.db
 	tx.remove(e)
@@ -132,9 +131,9 @@ func (tx *Tx) Append(e *Entry, suffix []byte) {
 	tx.assign(e, st)
 }
 
-// Replace sets the value of e and preserves its TTL. An empty collection removes the key instead.
-// Replace charges only for a small change, so a caller that changes much of a collection must
-// charge for the rest.
+// Replace sets the entry's value and preserves its TTL. If the value is an empty collection, the
+// key is removed instead. Replace charges only for a small change, so a caller that changes much of
+// a collection must charge for the rest.
 func (tx *Tx) Replace(e *Entry, v Value) {
 	if v.typ != TypeString && v.elements == 0 {
 		tx.remove(e)
@@ -147,8 +146,8 @@ func (tx *Tx) Replace(e *Entry, v Value) {
 	tx.assign(e, st)
 }
 
-// SetExpireTime sets the expire time of e; 0 removes the TTL. It is O(1), and does not allocate if
-// the key already had a TTL. A key with an expire time at or before Now remains until it is next
+// SetExpireTime sets the entry's expire time; 0 removes the TTL. It is O(1) and does not allocate
+// if the key already had a TTL. If the time has already passed, the key remains until it is next
 // looked up or returned by Store.Expired.
 func (tx *Tx) SetExpireTime(e *Entry, expireTime int64) {
 	st := e.state
@@ -168,8 +167,8 @@ func (tx *Tx) Delete(key []byte) bool {
 }
 
 // Expire removes the key or its expired fields and records the event, provided that the expire time
-// is unchanged and has passed. It reports whether it removed anything. It uses the database v.DB,
-// not the selected one.
+// is unchanged and has passed. It reports whether it removed anything. It operates on database
+// v.DB, not on the selected database.
 func (tx *Tx) Expire(v ExpiredKey) bool {
 	key := []byte(v.Key)
 	e := tx.store.dbs[v.DB].keys.find(tx.store.seeds.hash(key), key)
@@ -207,8 +206,8 @@ func (tx *Tx) FlushAll() {
 	}
 }
 
-// Swap exchanges databases a and b in O(1). It changes the version of every key in both, and
-// records a ClassFlushed event for each database.
+// Swap exchanges two databases in O(1). It changes the version of every key in both and records a
+// ClassFlushed event for each database.
 func (tx *Tx) Swap(a, b int) {
 	if a == b {
 		return
@@ -303,8 +302,8 @@ func (tx *Tx) reseed(seed [2]uint64) bool {
 	return true
 }
 
-// expire removes an expired entry of database db, or its expired fields, and records the event. It
-// returns the entry if it still exists.
+// expire removes an expired entry, or an entry's expired fields, from database db and records the
+// event. It returns the entry if it still exists.
 func (tx *Tx) expire(db int, e *Entry) *Entry {
 	if e.expired(tx.now) {
 		tx.remove(e)
@@ -350,7 +349,7 @@ func (tx *Tx) assign(e *Entry, st state) {
 	tx.last = e
 }
 
-// remove removes an entry and records the removal in its shard.
+// remove deletes an entry and records the removal in the entry's shard.
 func (tx *Tx) remove(e *Entry) {
 	if tx.journaling {
 		tx.journalChange(e.keyspace, e, e.content(), Content{})

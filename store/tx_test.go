@@ -253,7 +253,7 @@ func TestPanicUndoesTheCommand(t *testing.T) {
 	}
 }
 
-// P7: the event buffer of a huge command is freed immediately, and the keys in a small buffer are
+// P7: a huge command's event buffer is freed immediately, and the keys in a small buffer are
 // released by the next command.
 func TestEventsAreFreed(t *testing.T) {
 	s := store.New(1)
@@ -299,7 +299,7 @@ func TestUndoLeavesNoTrace(t *testing.T) {
 	d1, u1, e1, r1 := run(false)
 	d2, u2, e2, r2 := run(true)
 	if d1 != d2 || u1 != u2 || len(e1) != len(e2) || r1 != r2 {
-		t.Errorf("without and with an undone command: digests %x %x, bytes %d %d, events %v %v, random numbers %d %d", d1, d2, u1, u2, e1, e2, r1, r2)
+		t.Errorf("results differ without and with an undone command: digests %x %x, bytes %d %d, events %v %v, random numbers %d %d", d1, d2, u1, u2, e1, e2, r1, r2)
 	}
 }
 
@@ -391,7 +391,7 @@ func TestHashSeedChangesOnlyWhileEmpty(t *testing.T) {
 	}
 }
 
-// Random64 is determined by the seed of the log entry.
+// Random64 is determined by the log entry's seed.
 func TestRandom64IsDeterministic(t *testing.T) {
 	generate := func(seed uint64) (a, b uint64) {
 		store.New(1).Update(1, seed, func(tx *store.Tx) { a, b = tx.Random64(), tx.Random64() })
@@ -405,7 +405,7 @@ func TestRandom64IsDeterministic(t *testing.T) {
 	}
 }
 
-// Find records an access at most once per second, and never moves the access time backward. Peek
+// Find records an access at most once per second and never moves the access time backward. Peek
 // does not record an access.
 func TestAccessIsRecorded(t *testing.T) {
 	s := store.New(1)
@@ -452,7 +452,7 @@ func TestExpiredIsFairAcrossDatabases(t *testing.T) {
 	for range 16 {
 		expired, _ = s.Expired(expired[:0], 50, 100)
 		if len(expired) > 100 {
-			t.Fatalf("got %d, limit 100", len(expired))
+			t.Fatalf("got %d expired keys, want at most 100", len(expired))
 		}
 		for _, v := range expired {
 			found[v.DB]++
@@ -466,7 +466,7 @@ func TestExpiredIsFairAcrossDatabases(t *testing.T) {
 	}
 	for db := range 4 {
 		if found[db] != 400 {
-			t.Errorf("database %d: got %d of 1600, want 400", db, found[db])
+			t.Errorf("database %d: got %d of the 1600 expired keys, want 400", db, found[db])
 		}
 	}
 }
@@ -494,7 +494,7 @@ func TestAdvanceReachesTargetTime(t *testing.T) {
 	}
 }
 
-// The TTL index of a restored store starts at the timestamp of its state.
+// A restored store's TTL index starts at the restored timestamp.
 func TestRestoredTTLIndexIsCurrent(t *testing.T) {
 	const timestamp = 1_700_000_000_000
 	s := store.New(1)

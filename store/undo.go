@@ -4,10 +4,10 @@ import "slices"
 
 // undo is the undo log of a command.
 type undo struct {
-	changes []change // in order
+	changes []change // oldest first
 	start   Savepoint
-	// databases and system hold len(changes) as of the last saved copy of the databases and of the
-	// system state, respectively. One copy of each suffices between two savepoints.
+	// These fields hold the value of len(changes) when the databases and the system state,
+	// respectively, were last saved. One copy of each suffices between two savepoints.
 	databases, system int
 	last              int    // len(changes) at the last savepoint
 	ops               uint64 // operation counter at the last savepoint
@@ -20,7 +20,7 @@ type change struct {
 	keys  *keyspace
 	// The remaining fields hold the values to restore.
 	state      state      // previous state of an assigned entry
-	removal    uint64     // previous removal version of a removed entry's shard
+	removal    uint64     // for a removed entry, its shard's previous removal version
 	maxVersion uint64     // previous keys.maxVersion
 	saved      *savedCopy // previous databases or system state
 }
@@ -40,8 +40,7 @@ const (
 	replaced // the databases or the system state were replaced
 )
 
-// maxRetainedChanges is the capacity of the largest undo buffer (100 KB) that the next command
-// reuses.
+// maxRetainedChanges is the largest undo buffer capacity (100 KB) kept for the next command.
 const maxRetainedChanges = 1024
 
 func (u *undo) add(c change) {
@@ -58,8 +57,7 @@ func (u *undo) saveSystem(sys System) {
 	}
 }
 
-// saveDatabases saves the databases before one of them is replaced, and reports whether a copy was
-// needed.
+// saveDatabases saves the databases before one is replaced and reports whether it made a copy.
 func (u *undo) saveDatabases(dbs []database) bool {
 	if u.databases > u.last {
 		return false
@@ -119,8 +117,8 @@ func (tx *Tx) UndoTo(p Savepoint) {
 	tx.last = nil
 }
 
-// Undo reverts every change and event since Begin, or since the start of the Update if there was no
-// Begin. Later changes get a new version even without another Begin.
+// Undo reverts every change and event since Begin, or since the start of the Update if Begin was
+// not called. Later changes get a new version even if Begin is not called again.
 func (tx *Tx) Undo() {
 	tx.UndoTo(tx.undo.start)
 	tx.start(tx.db)
@@ -142,8 +140,7 @@ func (tx *Tx) revert(c *change) {
 	case inserted:
 		c.keys.unlink(c.entry)
 	case assigned:
-		// A reader may still hold the appended value, so a later Append must not overwrite its
-		// bytes.
+		// A reader may still hold the appended bytes, so a later Append must not overwrite them.
 		c.state.value = c.state.value.clipped()
 		c.keys.assign(c.entry, c.state)
 	case removed:

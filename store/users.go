@@ -43,10 +43,9 @@ func parseUser(name, contents string) (*acl.User, error) {
 	return u, nil
 }
 
-// initialUsers returns the users of a cluster before any have been changed.
 func initialUsers() *acl.Users { return acl.NewUsers(acl.Default()) }
 
-// users returns a copy of before in which the changed users are updated from s.
+// users returns a copy of the given user set in which the changed users are reloaded from s.
 func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.Users, error) {
 	after := make([]*acl.User, 0, before.Len()+len(changes))
 	changed := make(map[string]bool, len(changes))
@@ -80,9 +79,9 @@ func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.U
 	return acl.NewUsers(after...), nil
 }
 
-// Users returns the cluster's users, or nil if they have not been initialized, in which case no
-// permissions are checked. A change to a user applies to every command that starts after the change
-// was acknowledged. Users is lock-free.
+// Users returns the cluster's users. It returns nil if they have not been initialized, in which
+// case no permissions are checked. A change to a user applies to every command that starts after
+// the change was acknowledged. Users is lock-free.
 func (s *Store) Users() *acl.Users { return s.published.users.Load() }
 
 // publishSystem makes the current system state visible to Users, Import, Fence and Ops. The caller
@@ -114,8 +113,8 @@ func (r *Reader) User(name string) *acl.User {
 	return r.lastUser.user
 }
 
-// CanSeeKey reports whether the user last returned by User may learn the name of a key. It returns
-// true if that user is nil.
+// CanSeeKey reports whether the user most recently returned by Reader.User may see a key's name. It
+// returns true if that user is nil.
 func (r *Reader) CanSeeKey(key string) bool {
 	if r.lastUser.user == nil {
 		return true
@@ -140,6 +139,5 @@ func (f *Frozen) CanSeeKey(key string) bool {
 	return sees
 }
 
-// HasUsers reports whether the cluster's users are initialized, and thus whether permissions are
-// enforced.
+// HasUsers reports whether the cluster's users are initialized and permissions are thus enforced.
 func (r *Reader) HasUsers() bool { return r.store.sys.Users != nil }

@@ -28,10 +28,10 @@ func (t Type) String() string { return typeNames[t] }
 
 // Value is the immutable value of a key. Copies share memory. The zero Value has TypeNone.
 type Value struct {
-	// data points to the bytes of a string or of a single-block collection. capacity exceeds size
-	// only inside an Entry, where Append uses the spare bytes; a value is clipped when it leaves
-	// the Entry. Two 32-bit lengths take less space than a slice, which keeps Entry in its size
-	// class.
+	// data points to the bytes of a string or a single-block collection. The capacity exceeds the
+	// size only inside an Entry, where Append uses the spare bytes; a value is clipped when it
+	// leaves the Entry. Two 32-bit lengths take less space than a slice, which keeps Entry in its
+	// size class.
 	data           *byte
 	size, capacity uint32
 	tree           *collection.Tree // set only for a multi-block collection
@@ -76,8 +76,7 @@ func (v Value) Identical(o Value) bool {
 // Len returns the number of elements in a collection.
 func (v Value) Len() int { return int(v.elements) }
 
-// clipped returns the value without spare capacity, so that no two values grow into the same
-// memory.
+// clipped returns v without spare capacity, so that no two values grow into the same memory.
 func (v Value) clipped() Value {
 	v.capacity = v.size
 	return v
@@ -114,7 +113,7 @@ func (v Value) nextFieldExpiry() int64 {
 	return h.NextExpiry()
 }
 
-// withoutExpired returns the hash without the fields that have expired at now.
+// withoutExpired returns the hash without the fields that have expired by the given time.
 func (v Value) withoutExpired(now int64, seed uint64) Value {
 	h := collection.HashOf(v.Body(), seed)
 	h.Expire(now)
@@ -126,7 +125,7 @@ func (v Value) withoutExpired(now int64, seed uint64) Value {
 const sumBlock = 4096
 
 // sum returns a keyed checksum of the contents. For a string it is the sum of the block hashes,
-// each seeded with its offset. Values of different types may have equal checksums.
+// each seeded with the block's offset. Values of different types may have equal checksums.
 func (v Value) sum(seed uint64) uint64 {
 	if v.typ == TypeString {
 		return sumFrom(v.Bytes(), 0, seed)
@@ -135,7 +134,7 @@ func (v Value) sum(seed uint64) uint64 {
 	return b.Hash(seed)
 }
 
-// recomputedSum computes the checksum from scratch. It differs from sum if memory is corrupt.
+// recomputedSum computes the checksum from scratch. If memory is corrupt, it differs from v.sum.
 func (v Value) recomputedSum(seed uint64) uint64 {
 	if v.tree == nil {
 		return v.sum(seed)
@@ -144,13 +143,13 @@ func (v Value) recomputedSum(seed uint64) uint64 {
 	return b.Recompute(seed)
 }
 
-// extendedSum returns the checksum of a string whose first n bytes have the checksum old.
+// extendedSum returns a string's checksum, given the checksum of its first n bytes.
 func (v Value) extendedSum(old uint64, n int, seed uint64) uint64 {
 	last := n - n%sumBlock
 	return old - sumFrom(v.Bytes()[:n], last, seed) + sumFrom(v.Bytes(), last, seed)
 }
 
-// sumFrom adds up the block hashes of b, starting at offset from.
+// sumFrom adds up the block hashes of b, starting at the given offset.
 func sumFrom(b []byte, from int, seed uint64) uint64 {
 	var sum uint64
 	for at := from; at < len(b); at += sumBlock {

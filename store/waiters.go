@@ -17,8 +17,7 @@ import (
 // client, and Seq numbers that process's waiters from 1.
 type WaitID struct{ Process, Seq uint64 }
 
-// Waiter is a blocked call that waits for a value of a given type at one of its keys. It is
-// immutable.
+// Waiter is an immutable record of a blocked call that awaits a given type at one of its keys.
 type Waiter struct {
 	ID      WaitID
 	Since   uint64 // operation number set by Tx.Wait; the lowest is served first
@@ -30,7 +29,7 @@ type Waiter struct {
 	Args    [][]byte
 }
 
-// WaitKey identifies a queue of waiters: a key and the value type they wait for.
+// WaitKey identifies a queue of waiters by key and awaited value type.
 type WaitKey struct {
 	DB   int
 	Type Type
@@ -128,9 +127,8 @@ func (ws *waiters) list() []*Waiter {
 	return slices.AppendSeq(make([]*Waiter, 0, len(ws.byID)), maps.Values(ws.byID))
 }
 
-// Wait registers w as of the current operation, and takes ownership of the memory that w
-// references. Undo does not remove the waiter, so Wait must be the last step of the operation that
-// can fail.
+// Wait registers w as of the current operation and takes ownership of the memory that w references.
+// Undo does not remove the waiter, so no later step of the operation may fail.
 func (tx *Tx) Wait(w Waiter) error {
 	ws := &tx.store.waiters
 	size := w.size()
@@ -154,8 +152,8 @@ func (tx *Tx) RemoveWaiter(id WaitID) bool {
 	return w != nil
 }
 
-// RemoveWaiters removes the waiters of a process, or all waiters if process is 0. It returns their
-// IDs in unspecified order.
+// RemoveWaiters removes a process's waiters, or all waiters if the process ID is 0. It returns
+// their IDs in unspecified order.
 func (tx *Tx) RemoveWaiters(process uint64) (removed []WaitID) {
 	for id := range tx.store.waiters.byID {
 		if process == 0 || id.Process == process {
@@ -197,9 +195,9 @@ func (s *Store) WaitIDs() []WaitID {
 	return slices.AppendSeq(make([]WaitID, 0, len(s.waiters.byID)), maps.Keys(s.waiters.byID))
 }
 
-// ReadyKeys returns the keys in events whose waiters can now be served, in event order and without
-// duplicates. It is lock-free if there are no waiters. work is the additional cost of scanning the
-// waiters after SWAPDB, which can be large.
+// ReadyKeys returns the keys that appear in the events and have waiters that can now be served. The
+// keys are in event order, without duplicates. The second result is the extra work of scanning the
+// waiters after SWAPDB, which can be large. ReadyKeys is lock-free if there are no waiters.
 func (s *Store) ReadyKeys(events []Event) (ready []WaitKey, work int64) {
 	if s.WaiterCount() == 0 {
 		return nil, 0
@@ -239,7 +237,7 @@ func (s *Store) typeAt(db int, key string) Type {
 	return TypeNone
 }
 
-// readyKeysIn returns the keys of a database whose waiters can be served, starting with the key
+// readyKeysIn returns the keys in database db whose waiters can be served, starting with the key
 // that has the oldest waiter.
 func (s *Store) readyKeysIn(db int) (ready []WaitKey) {
 	all := s.waiters.byKey

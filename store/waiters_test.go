@@ -29,8 +29,8 @@ func put(tx *store.Tx, key string) {
 	tx.Notify(store.ClassList, "rpush", []byte(key))
 }
 
-// ReadyKeys returns each changed key that now holds the awaited type, once and in event order.
-// After SWAPDB, keys are ordered by their oldest waiter.
+// ReadyKeys returns each changed key that now holds the awaited type. Each key appears once, in
+// event order. After SWAPDB, keys are ordered by their oldest waiter.
 func TestReadyKeysAreDerivedFromEvents(t *testing.T) {
 	s := store.New(2)
 	for seq, w := range []store.Waiter{waiter(1, 0, "b", "a"), waiter(2, 0, "a"), waiter(3, 0, "c"), waiter(4, 1, "a")} {

@@ -1,7 +1,7 @@
 package store
 
-// absent is the bit that marks the version of a key that does not exist. The remaining bits hold
-// the number of the last operation before WATCH.
+// absent is a version bit that is set if the key does not exist. The remaining bits then hold the
+// number of the last operation before WATCH.
 const absent = 1 << 63
 
 // Version returns the version that WATCH records for a key. See Unchanged.
@@ -12,8 +12,8 @@ func (r *Reader) Version(key []byte) uint64 {
 	return absent | r.store.sys.Ops
 }
 
-// Versions returns the Version of each key, or nil if that exceeds the work limit or the store is
-// unloaded.
+// Versions returns each key's Version. It returns nil if the lookups would exceed the work limit or
+// the store is unloaded.
 func (r *Reader) Versions(keys [][]byte) []uint64 {
 	if r.Spend(LookupWork * int64(len(keys))); r.Left() < 0 || r.Unloaded() {
 		return nil
@@ -25,10 +25,10 @@ func (r *Reader) Versions(keys [][]byte) []uint64 {
 	return list
 }
 
-// Unchanged reports whether the key is unmodified, and its database has not been swapped, since
-// Version returned version. For an absent key it may report a spurious change. That happens if
-// another key in the same shard was written and removed, or if the database was written to and then
-// flushed.
+// Unchanged reports whether the key has not been modified, nor its database swapped, since the
+// given version was obtained from Version. For an absent key it may report a spurious change. That
+// happens if another key in the same shard was written and removed, or if the database was written
+// to and then flushed.
 func (r *Reader) Unchanged(key []byte, version uint64) bool {
 	hash := r.store.seeds.hash(key)
 	if e := r.lookup(hash, key); e != nil {

@@ -49,7 +49,7 @@ func TestWatchOfAbsentKeyIgnoresOlderKeys(t *testing.T) {
 		command(s, tt.since)
 		s.View(1, 0, func(r *store.Reader) {
 			if got := r.Unchanged(name, version); got != tt.want {
-				t.Errorf("%s: Unchanged = %v, want the opposite", tt.what, got)
+				t.Errorf("%s: Unchanged = %v, want %v", tt.what, got, tt.want)
 			}
 		})
 	}

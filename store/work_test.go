@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P6: the work of a command depends only on the state, so it is the same on a node that has
-// restored a snapshot.
+// P6: a command's work depends only on the state, so it is the same on a node that has restored a
+// snapshot.
 func TestWorkIsTheSameAfterARestore(t *testing.T) {
 	s := store.New(3)
 	emptied := func(tx *store.Tx) {
@@ -80,7 +80,7 @@ func TestExpiringFewFieldsIsCheap(t *testing.T) {
 	s.Update(2000, 1, func(tx *store.Tx) { read("a command", &tx.Reader) })
 }
 
-// P6: an inline reader sees the transaction's changes so far, but does not affect the transaction.
+// P6: an inline reader sees the transaction's changes so far but does not affect the transaction.
 // It does not remove expired keys, consume random numbers or use up the work budget.
 func TestInlineReadsHaveNoSideEffects(t *testing.T) {
 	run := func(inline bool) (uint64, uint64, int64, int) {

@@ -2,9 +2,9 @@
 // no notion of keys: callers pass in the time, and items are opaque.
 //
 // The wheel is scheme 7 of G. Varghese and T. Lauck, "Hashed and Hierarchical Timing Wheels" (SOSP
-// 1987). The level of a timer is the highest byte in which its deadline differs from the wheel's
-// time. There are two additions: a timer whose deadline is extended stays in its slot until the
-// wheel reaches that slot, and occupancy bitmaps let the wheel skip empty slots.
+// 1987). A timer's level is the index of the highest byte in which its deadline differs from the
+// wheel's time. This package adds two optimizations: a timer whose deadline is extended stays in
+// its slot until the wheel reaches that slot, and occupancy bitmaps let the wheel skip empty slots.
 package ttl
 
 import "math/bits"
@@ -23,8 +23,8 @@ type Timer[T any] struct {
 
 	next *Timer[T]
 	link **Timer[T] // the list head or next field that points to this timer; nil if not armed
-	// at is the start time (ms) of the timer's slot, or 0 if the timer is in the due list. It never
-	// exceeds deadline, so the wheel never reaches the slot too late.
+	// The "at" field is the start time (ms) of the timer's slot, or 0 if the timer is in the due
+	// list. It never exceeds the deadline, so the wheel never reaches the slot too late.
 	at       int64
 	deadline int64 // in ms; 0 if not armed
 }
@@ -33,22 +33,23 @@ type Timer[T any] struct {
 func (t *Timer[T]) Deadline() int64 { return t.deadline }
 
 // Index is a set of armed timers, coarsely ordered by deadline. Arming, re-arming and disarming are
-// O(1) and allocate only when a level is first used. Extending a deadline only writes one field.
+// O(1) and allocate only when a level is first used. Extending a deadline writes only one field.
 // Create an Index with New. It is not safe for concurrent use.
 //
 // Invariants:
-//   - Every timer whose slot starts at or before now is in the cascading or the due list.
-//   - A slot of level n whose bit is set starts after now, and its start time equals now in all
-//     bytes above n. The earliest slot is therefore in the lowest level that has a bit set.
-//   - A bit may stay set after its slot has become empty.
+//   - A timer whose slot starts at or before the wheel's time is in the cascading or the due list.
+//   - If a level-n slot has its occupancy bit set, the slot starts after the wheel's time, and the
+//     two times agree in all bytes above byte n. The earliest slot is therefore in the lowest level
+//     that has a bit set.
+//   - An occupancy bit may stay set after its slot has become empty.
 type Index[T any] struct {
-	now       int64 // position of the wheel in ms; at most target
+	now       int64 // the wheel's time in ms; never exceeds target
 	target    int64 // latest time passed by a caller, in ms
 	armed     int
 	wheel     [levels]*level[T]
 	cascading *Timer[T]  // timers of the most recently reached slot, not yet redistributed
 	due       *Timer[T]  // expired timers, oldest first; some may have been re-armed since
-	dueTail   **Timer[T] // the last next field of the due list, or &due
+	dueTail   **Timer[T] // points to the due list's last "next" field, or to the list head if empty
 }
 
 // level is one wheel: a timer list per slot, and a bit for each slot that may be occupied.
@@ -92,9 +93,9 @@ func (x *Index[T]) Disarm(t *Timer[T]) {
 	x.armed--
 }
 
-// Advance moves the wheel toward now (ms) in at most budget steps. A step visits an occupied slot
-// or moves one timer. Advance returns the number of unused steps, which is positive if the wheel
-// has reached now. The wheel never moves backward.
+// Advance moves the wheel toward the given time (ms), taking no more steps than the budget allows.
+// A step visits an occupied slot or moves one timer. Advance returns the number of unused steps,
+// which is positive if the wheel has reached that time. The wheel never moves backward.
 func (x *Index[T]) Advance(now int64, budget int) (left int) {
 	x.target = max(x.target, now)
 	if x.armed == 0 {
@@ -117,10 +118,10 @@ func (x *Index[T]) Advance(now int64, budget int) (left int) {
 	return budget
 }
 
-// Due advances the wheel like Advance, then appends up to limit expired timers to dst, oldest
-// first. It takes at most budget steps, and each returned timer counts as one step. The timers stay
-// armed, so later calls return them again until they are disarmed. The second result reports
-// whether the wheel has reached now and all expired timers were returned.
+// Due advances the wheel like Advance, then appends expired timers to dst, oldest first, up to the
+// limit. Each returned timer counts as one step toward the budget. The timers stay armed, so later
+// calls return them again until they are disarmed. The second result reports whether the wheel has
+// reached the given time and all expired timers were returned.
 func (x *Index[T]) Due(dst []*Timer[T], now int64, limit, budget int) ([]*Timer[T], bool) {
 	reserved := min(limit, budget/2) // steps set aside for returning timers
 	left := x.Advance(now, budget-reserved)
@@ -172,7 +173,7 @@ func (x *Index[T]) unlink(t *Timer[T]) {
 	t.next, t.link = nil, nil
 }
 
-// nextSlot finds the earliest slot whose bit is set; n is levels if there is none.
+// nextSlot finds the earliest slot whose occupancy bit is set. If there is none, n == levels.
 func (x *Index[T]) nextSlot() (n, slot int, start int64) {
 	for n, l := range x.wheel {
 		if l == nil {
@@ -190,7 +191,7 @@ func (x *Index[T]) nextSlot() (n, slot int, start int64) {
 	return levels, 0, 0
 }
 
-// enter moves the wheel to the start of a slot and moves that slot's timers to cascading.
+// enter moves the wheel to the start of a slot and moves that slot's timers to the cascading list.
 func (x *Index[T]) enter(n, slot int, start int64) {
 	l := x.wheel[n]
 	x.now = start

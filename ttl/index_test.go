@@ -45,7 +45,7 @@ func (w *wheel) due(now int64, limit, budget int) ([]*ttl.Timer[int], bool) {
 	w.now = max(w.now, now)
 	due, done := w.index.Due(nil, now, limit, budget)
 	if len(due) > limit {
-		w.t.Fatalf("got %d timers, limit %d", len(due), limit)
+		w.t.Fatalf("got %d timers, want at most %d", len(due), limit)
 	}
 	seen := map[int]bool{}
 	for _, timer := range due {
@@ -57,7 +57,7 @@ func (w *wheel) due(now int64, limit, budget int) ([]*ttl.Timer[int], bool) {
 		seen[timer.Item] = true
 	}
 	if want := w.dueInModel(); done && len(due) != len(want) {
-		w.t.Fatalf("done at %d with %d of %d due timers", w.now, len(due), len(want))
+		w.t.Fatalf("Due reported done at time %d, but returned %d of %d due timers", w.now, len(due), len(want))
 	}
 	return due, done
 }
@@ -122,7 +122,7 @@ func TestIndexMatchesModel(t *testing.T) {
 					now += rnd.Int64N(1 << rnd.IntN(30))
 				default:
 					if due, done := w.due(now-rnd.Int64N(5), unlimited, unlimited); !done {
-						t.Fatalf("seed %d: not done despite unlimited budget, got %d", seed, len(due))
+						t.Fatalf("seed %d: Due is not done despite an unlimited budget; it returned %d timers", seed, len(due))
 					}
 				}
 				if w.index.Len() != len(w.model) {
@@ -158,7 +158,7 @@ func TestSmallBudgetsMakeProgress(t *testing.T) {
 	}
 }
 
-// A timer is due from the exact millisecond of its deadline.
+// A timer becomes due at the exact millisecond of its deadline.
 func TestDueIsExactToTheMillisecond(t *testing.T) {
 	for _, distance := range []int64{1, 2, 255, 256, 257, 65_535, 65_536, 1 << 24, 30 * 60_000, 1 << 32, 400 * 24 * 3_600_000, 1 << 61} {
 		w := newWheel(t, 1)

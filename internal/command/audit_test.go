@@ -16,13 +16,13 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The cost audit runs every command that uses the store with huge arguments, values and
-// collections, and compares its resource usage with the work charged for it. With -short it checks
-// only allocated bytes; otherwise it also checks CPU time. Lua builtins are audited in package
+// The cost audit runs every command that uses the store, giving it huge arguments, values and
+// collections. It then compares the command's resource usage with the work charged. Short runs
+// check only allocated bytes; other runs also check CPU time. Lua builtins are audited in package
 // script, and connection and server commands in package node.
 
 const (
-	auditMany     = 500  // times a repeatable argument is repeated; Lua's unpack allows 8,000
+	auditMany     = 500  // number of copies of a repeatable argument; Lua's unpack allows 8,000
 	auditElements = 5000 // number of elements in a huge collection
 	auditRepeats  = 2    // executions within one transaction or script
 
@@ -54,11 +54,11 @@ type audit struct {
 	*memory
 	testkit.Auditor
 	generator extreme.Generator
-	fixtures  map[string]store.Value // by key
+	fixtures  map[string]store.Value // initial value of each key
 	system    store.System
 }
 
-// fixtureKeys returns the keys to run a command on, depending on its group.
+// fixtureKeys returns the keys to run a command on. They depend on the command's group.
 func (a *audit) fixtureKeys(spec *command.Spec) []string {
 	keys := []string{"missing"}
 	if !spec.HasKeys() || spec.Group == "scripting" {
@@ -165,7 +165,7 @@ func (a *audit) load(t *testing.T) {
 }
 
 // reset restores the fixtures. It also triggers each database's one-time table allocation, so that
-// no command is measured with it.
+// this cost is not attributed to a command.
 func (a *audit) reset() {
 	a.update(func(tx *store.Tx) {
 		missing := maps.Clone(a.fixtures)
@@ -188,7 +188,7 @@ func (a *audit) reset() {
 	})
 }
 
-// execute runs a command several times as one request, the way a transaction does.
+// execute runs a command the given number of times as one request, as a transaction would.
 func (a *audit) execute(args []string, times int) (cost testkit.Cost, work int64, reply resp.Value) {
 	a.reset()
 	c := command.Call{Args: byteArgs(args)}

@@ -12,7 +12,7 @@ import (
 var sink resp.Value
 
 // Common commands allocate only a copy of the value and, if they emit a second event, a larger
-// event list. This includes lookup and argument checking.
+// event list. The measurement includes command lookup and argument checking.
 func TestCommonCommandAllocations(t *testing.T) {
 	table := dataTable(t)
 	for _, c := range []struct {

@@ -57,7 +57,7 @@ type bitOp struct {
 	on     bool
 }
 
-// parseBitOffset parses a bit offset, rejecting any beyond the maximum string length.
+// parseBitOffset parses a bit offset, which must lie within the maximum string length.
 func parseBitOffset(text []byte) (int64, error) {
 	n, ok := decimal.Parse(text)
 	if !ok || n < 0 || n >= 8*maxString {
@@ -125,13 +125,13 @@ func getBit(r *store.Reader, op bitOp) resp.Value {
 
 // bitsOp is a BITCOUNT or BITPOS over a range of the string at key.
 type bitsOp struct {
-	rangeOp       // measured in bytes or bits, depending on unit
+	rangeOp       // in bytes or bits, as specified by the unit field
 	unit    int64 // bits per range unit: 8 or 1
-	noEnd   bool  // the call has no end argument
+	noEnd   bool  // the optional "end" argument was omitted
 	bit     byte  // the bit that BITPOS searches for
 }
 
-// bits returns the range as bit offsets [from, to) in b.
+// bits converts the range to the half-open range of bit offsets [from, to) in b.
 func (op *bitsOp) bits(b []byte) (from, to int64) {
 	from, to = op.resolve(int64(len(b)) * 8 / op.unit)
 	return from * op.unit, to * op.unit
@@ -219,8 +219,8 @@ func parseBitPos(args [][]byte) (bitsOp, error) {
 	return op, err
 }
 
-// bitPos replies -1 if the bit is not found. If the call has no end argument, the string is treated
-// as padded with zeros.
+// bitPos replies -1 if the bit is not found. If the "end" argument is omitted, the string is
+// treated as padded with zeros.
 func bitPos(r *store.Reader, op bitsOp) resp.Value {
 	e, err := findString(r, op.key)
 	if err != nil || e == nil {
@@ -249,12 +249,12 @@ func bitPos(r *store.Reader, op bitsOp) resp.Value {
 	return resp.Int(-1)
 }
 
-// bitwiseOp is a call of BITOP. It combines the strings at keys into the destination key.
+// bitwiseOp is a BITOP call, which combines the source strings and stores the result.
 type bitwiseOp struct {
 	to      []byte
 	keys    [][]byte
 	combine func(dst, b []byte) // merges b into dst, which is at least as long
-	last    func(dst, b []byte) // if not nil, replaces combine for the last key
+	last    func(dst, b []byte) // if not nil, is used instead of combine for the last key
 	one     bool                // ONE: keep the bits that are set in exactly one string
 }
 
@@ -318,7 +318,7 @@ func diffBits(dst, b []byte) {
 	}
 }
 
-// oneBits returns a combine function that leaves in dst the bits set in exactly one string.
+// oneBits returns a combine function that keeps only the bits that are set in exactly one string.
 func oneBits(length int) func(dst, b []byte) {
 	several := make([]byte, length)
 	return func(dst, b []byte) {

@@ -101,8 +101,7 @@ func parseBitField(args [][]byte) (bitFieldOp, error) {
 	return op, nil
 }
 
-// parseField parses the operation at the start of args, and returns the number of arguments
-// consumed.
+// parseField parses the first operation in args and returns the number of arguments consumed.
 func parseField(args [][]byte) (f bitNumber, n int, err error) {
 	switch {
 	case is(args[0], "get") && len(args) > 2:
@@ -175,7 +174,7 @@ func (f *bitNumber) write(b []byte, n int64) {
 	}
 }
 
-// next returns the result of applying the operation to old. ok is false if it overflowed.
+// next applies the operation to the old value and returns the result. ok is false on overflow.
 func (f *bitNumber) next(old int64) (n int64, ok bool) {
 	high := f.truncate(math.MaxUint64)
 	low := int64(0)

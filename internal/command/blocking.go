@@ -7,10 +7,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Blocking commands reuse the implementation of their non-blocking counterparts and add only a
-// timeout.
+// Blocking commands reuse the implementations of their non-blocking counterparts, adding a timeout.
 
-const perKeyAndElement = "O(N+M) in the numbers of keys and of elements returned"
+const perKeyAndElement = "O(N+M) for N keys and M elements returned"
 
 // blockingPopKeys returns the key specification for "key [key ...] timeout".
 func blockingPopKeys() []Keys {

@@ -15,11 +15,11 @@ type Call struct {
 	Spec *Spec
 	DB   int      // selected database
 	Args [][]byte // all arguments, starting with the command name
-	// User is the calling user, whose permissions are checked by the node that executes the
-	// command. Empty means the server itself, which is unrestricted.
+	// User is the calling user. The node that executes the command checks this user's permissions.
+	// An empty name means the server itself, which is unrestricted.
 	User string
-	// LowMemory is set if the proposing node was out of memory. Commands that may allocate more are
-	// then rejected, including within scripts.
+	// LowMemory is set if the proposing node was out of memory. Commands that may increase memory
+	// usage are then rejected, even within scripts.
 	LowMemory bool
 	// ClusterMode is set for a script call from a Redis Cluster client. All keys that the script
 	// touches must then be in one slot.
@@ -36,13 +36,13 @@ type Call struct {
 type Observer interface {
 	// Panicked is called while recovering from a panic in c. The call then replies with an error.
 	Panicked(c *Call)
-	// Ran is called after command i of a transaction has run, with the work charged for it (see
-	// store.Meter). The observer may record the elapsed time with Exec.SetDuration.
+	// Ran is called after command i of a transaction has run. It receives the work charged for that
+	// command (see store.Meter) and may record the elapsed time with Exec.SetDuration.
 	Ran(x *Exec, i int, work int64)
-	// Called is like Ran, for each command that a script calls. It must not retain c.
+	// Called is like Ran, but for each command that a script calls. It must not retain c.
 	Called(c *Call, reply resp.Value, work int64)
-	// Denied is called when a script calls a command that its user may not run. why and object are
-	// the results of Spec.Denies. It must not retain c or object.
+	// Denied is called when a script calls a command that the user may not run. The last two
+	// arguments are the results of Spec.Denies. Denied must not retain c or object.
 	Denied(c *Call, why acl.Denial, object []byte)
 }
 
@@ -84,9 +84,9 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 
 // run executes the command's handler. For a read, tx is nil; for a write, r is tx.Reader.
 //
-// run charges every command for its arguments and for the data that it adds, and the store charges
-// for keys and values. A handler only has to charge for other work that grows with its input. The
-// cost audit (audit_test.go) finds missing charges.
+// Every command is charged here for its arguments and for the data that it adds, and the store
+// charges for keys and values. A handler only has to charge for other work that grows with its
+// input. The cost audit (audit_test.go) finds missing charges.
 func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	before, used := r.Work(), r.Used()
 	if r.Spend(c.Spec.Work(c.Args)); r.Left() < 0 {
@@ -94,7 +94,7 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	}
 	var reply resp.Value
 	switch do := &c.Spec.Do; {
-	// Abort the trial, or the retry would report the script's commands twice.
+	// Abort the trial run; otherwise the script's commands would be reported again by the retry.
 	case do.Script != nil && r.IsTrial():
 		r.Spend(store.MaxWork)
 	case do.Script != nil:
@@ -112,7 +112,7 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	if r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
 	}
-	// Any memory beyond the charged work is shared with the store.
+	// Any reply memory beyond the charged work is shared with the store.
 	return reply.AtMost(r.Work() - before)
 }
 
@@ -138,8 +138,7 @@ func (c *Call) ReadFrozen(f *store.Frozen, o Observer) (reply resp.Value) {
 	return c.Spec.Do.Frozen(f, c.DB, c.Args)
 }
 
-// Write executes a command from the log. Its changes are undone if it panics or exceeds the work
-// limit.
+// Write executes a logged command and undoes its changes if it panics or exceeds the work limit.
 func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 	if c.DB >= tx.Databases() {
 		return resp.Err(resp.ErrDBIndex)
@@ -170,8 +169,9 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 	return reply
 }
 
-// CheckMemory returns an error if the command adds data and memory was low when it was proposed.
-// The connection makes the same check, but earlier commands may have used up the memory since then.
+// CheckMemory returns an error if the command adds data and memory was low when the command was
+// proposed. The connection has already checked this, but earlier commands may have used up the
+// memory since then.
 func (c *Call) CheckMemory(r *store.Reader) error {
 	if !c.LowMemory || !c.Spec.Has(FlagDenyOOM) {
 		return nil
@@ -187,13 +187,12 @@ func (c *Call) panicked(o Observer) resp.Value {
 	return resp.Err(resp.ErrInternal)
 }
 
-// Exec is the body of a transaction. Its commands execute as one unit unless a watched key has
-// changed.
+// Exec is a transaction's body. Its commands run as one unit unless a watched key has changed.
 type Exec struct {
 	Queue []Call
 	Watch []Watched
-	// Durations holds the execution time of each queued command on the node that replies. A command
-	// that was too fast to measure has duration 0. The slice is nil if all durations are 0.
+	// Durations holds each queued command's execution time on the node that replies, or 0 if it was
+	// too short to measure. The slice is nil if all durations are 0.
 	Durations []time.Duration
 }
 
@@ -232,7 +231,7 @@ func (x *Exec) Read(r *store.Reader, o Observer) resp.Value {
 			return resp.NullArray
 		}
 		r.Select(w.DB)
-		r.Peek(w.Key) // reports the key if it has expired, so that its removal is committed first
+		r.Peek(w.Key) // reports an expired key, whose removal must be committed first
 		if !r.Unchanged(w.Key, w.Version) {
 			return resp.NullArray
 		}

@@ -89,8 +89,8 @@ func TestCallsRejectNonexistentDatabases(t *testing.T) {
 	})
 }
 
-// FUNCTION LIST may have to compile all libraries, so it runs on a frozen view. The reply is the
-// same as under the lock.
+// FUNCTION LIST may have to compile all libraries, so it runs on a frozen view. It gives the same
+// reply there as it does under the store's lock.
 func TestFunctionsAreListedOutsideTheLock(t *testing.T) {
 	m := newMemory(t, 2)
 	ask(t, m, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() end)")
@@ -109,8 +109,7 @@ func TestFunctionsAreListedOutsideTheLock(t *testing.T) {
 	}
 }
 
-// After CompileScripts, the first call of a restored script or function does not have to compile
-// it.
+// After CompileScripts, the first call to a restored script or function needs no compilation.
 func TestRestoredScriptsArePrecompiled(t *testing.T) {
 	long := strings.Repeat("\nif false then f(1, 2) end", 3000)
 	library := "#!lua name=l" + long + "\nredis.register_function('f', function() return 1 end)"

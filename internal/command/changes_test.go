@@ -13,7 +13,7 @@ import (
 // content is the client-visible state of a key, except for its idle time.
 type content struct {
 	typ        store.Type
-	hash       uint64 // hash of the value
+	hash       uint64
 	expireTime int64
 }
 
@@ -36,8 +36,8 @@ func allKeys(s *store.Store) map[string]content {
 	return all
 }
 
-// Every change produces an event for the key or a flush event for its database, so a consumer of
-// the events misses nothing.
+// Every change produces an event for the key or a flush event for its database, so an event
+// consumer misses nothing.
 func TestEveryChangeHasAnEvent(t *testing.T) {
 	const steps = 30_000
 	seed := rand.Uint64()

@@ -16,14 +16,14 @@ const (
 	valueWork  = 200  // building the reply for an element, including its memory
 )
 
-// changesWork returns the cost of a batch of n changes to the collection at e, or to a new one if e
-// is nil. A batch copies each block at most once.
+// changesWork returns the cost of making n changes in one batch to the collection in e, or to a new
+// collection if e is nil. A batch copies each block at most once.
 func changesWork(e *store.Entry, n int) int64 {
 	blocks := 0
 	if e != nil && e.Value().Len() > blockElements {
 		blocks = e.Value().Len()/(blockElements/2) + int(e.Size()/blockBytes)
 	}
-	// Adding a second member makes a sorted set index its first, which may be large.
+	// When a second member is added, a sorted set must index its first member, which may be large.
 	if e != nil && e.Value().Len() == 1 {
 		return manyWork*int64(n) + copyWork(int(e.Size()))
 	}
@@ -44,8 +44,8 @@ type namesOp struct {
 
 func parseNames(args [][]byte) (namesOp, error) { return namesOp{key: args[1], names: args[2:]}, nil }
 
-// eachName calls reply for each name and returns the results as an array. It charges for looking up
-// the names; reply must charge for any other work.
+// eachName calls the reply callback for each name and returns the results as an array. It charges
+// for looking up the names; the callback must charge for any other work.
 func eachName(r *store.Reader, names [][]byte, reply func(name []byte) resp.Value) resp.Value {
 	if r.Spend(searchWork * int64(len(names))); r.Left() < 0 {
 		return resp.Err(resp.ErrWork)
@@ -59,7 +59,6 @@ func eachName(r *store.Reader, names [][]byte, reply func(name []byte) resp.Valu
 	return resp.Array(list...)
 }
 
-// lengthOf returns a handler that replies with the number of elements in a collection.
 func lengthOf(t store.Type) func(r *store.Reader, key []byte) resp.Value {
 	return func(r *store.Reader, key []byte) resp.Value {
 		e, err := find(r, key, t)
@@ -70,8 +69,8 @@ func lengthOf(t store.Type) func(r *store.Reader, key []byte) resp.Value {
 	}
 }
 
-// storeCollection stores a modified collection at key and records the event. e is the previous
-// entry, or nil. An empty collection removes the key.
+// storeCollection stores a modified collection at key and records the event. e is the key's
+// existing entry, or nil. If the collection is empty, the key is removed instead.
 func storeCollection(tx *store.Tx, e *store.Entry, key []byte, t store.Type, b collection.Body, event string) { //nolint:revive // every argument varies between callers
 	switch {
 	case e != nil:
@@ -101,7 +100,7 @@ func classOf(t store.Type) store.Class {
 }
 
 // storeResult overwrites key with a new collection, records the event, and replies with the number
-// of elements. An empty collection removes the key.
+// of elements. If the collection is empty, the key is removed instead.
 func storeResult(tx *store.Tx, key []byte, t store.Type, b collection.Body, event string) resp.Value {
 	if b.Len == 0 {
 		remove(tx, key)

@@ -15,7 +15,7 @@ func grouped(group string, specs ...*Spec) []*Spec {
 	return specs
 }
 
-// oneKey, everyKey and twoKeys return the specifications for commands whose keys are the first
+// oneKey, everyKey and twoKeys return the key specifications for commands whose keys are the first
 // argument, all arguments, and the first two arguments, respectively.
 func oneKey(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 1, Step: 1}} }
 
@@ -47,8 +47,7 @@ func parseSubKey(args [][]byte) ([]byte, error) { return args[2], nil }
 
 func parseKeys(args [][]byte) ([][]byte, error) { return args[1:], nil }
 
-// find returns the entry for key, or nil if it does not exist. It fails if the value is not of type
-// t.
+// find returns the key's entry, or nil if the key does not exist. It fails if the type is not t.
 func find(r *store.Reader, key []byte, t store.Type) (*store.Entry, error) {
 	e := r.Find(key)
 	if e != nil && e.Value().Type() != t {
@@ -81,7 +80,7 @@ func stringAt(r *store.Reader, key []byte) ([]byte, error) {
 	return e.Value().Bytes(), nil
 }
 
-// bulk returns the string at e as a reply, or null if e is nil.
+// bulk returns the string in e as a reply, or null if e is nil.
 func bulk(e *store.Entry) resp.Value {
 	if e == nil {
 		return resp.Null
@@ -101,7 +100,7 @@ func bulkBytes(b []byte) resp.Value {
 	return resp.Bulk(b)
 }
 
-// setString stores value at key, taking ownership of it, and records the event.
+// setString takes ownership of value, stores it at key and records the event.
 func setString(tx *store.Tx, key, value []byte, expireTime int64, event string) {
 	tx.Set(key, store.StringValue(value), expireTime)
 	tx.Notify(store.ClassString, event, key)
@@ -116,7 +115,6 @@ func remove(tx *store.Tx, key []byte) bool {
 	return true
 }
 
-// errOr returns err as a reply, or v if err is nil.
 func errOr(err error, v resp.Value) resp.Value {
 	if err != nil {
 		return resp.Err(err)
@@ -124,7 +122,7 @@ func errOr(err error, v resp.Value) resp.Value {
 	return v
 }
 
-// is reports whether arg equals the lower-case keyword, ignoring the case of arg.
+// is reports whether arg equals the keyword, ignoring case. The keyword must be lower case.
 func is(arg []byte, keyword string) bool {
 	if len(arg) != len(keyword) {
 		return false
@@ -137,7 +135,6 @@ func is(arg []byte, keyword string) bool {
 	return true
 }
 
-// equalFold reports whether arg and keyword are equal, ignoring ASCII case.
 func equalFold(arg []byte, keyword string) bool {
 	if len(arg) != len(keyword) {
 		return false

@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// Random commands produce the same replies and events as on a real Redis server, in both protocols.
+// Random commands produce the same replies and events as on a real Redis server, in RESP2 and
+// RESP3.
 func TestRandomCommandsMatchRedis(t *testing.T) {
 	rounds := 40
 	if testing.Short() {

@@ -31,7 +31,7 @@ type expiry struct {
 }
 
 // parseExpiry parses a TTL or expire time. Zero and negative values are accepted only if lenient is
-// set, as for the EXPIRE family.
+// true, as it is for the EXPIRE family.
 func parseExpiry(command string, text []byte, u timeUnit, lenient bool) (expiry, error) {
 	n, err := resp.ParseInt(text)
 	if err != nil {
@@ -49,8 +49,7 @@ func parseExpiry(command string, text []byte, u timeUnit, lenient bool) (expiry,
 	return expiry{milli: n, relative: u.isRelative(), given: true, command: command}, nil
 }
 
-// resolve returns the absolute expire time for a command applied at now, or 0 if none was
-// specified.
+// resolve returns the absolute expire time, given the current time, or 0 if none was specified.
 func (m *expiry) resolve(now int64) (int64, error) {
 	switch {
 	case !m.given:

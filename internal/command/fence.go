@@ -24,10 +24,9 @@ func CheckWritable(i *store.Import, f *store.Fence) error {
 	return nil
 }
 
-// FenceSet returns the arguments of the internal operation that replaces the fence with next. The
-// operation succeeds only if the current fence has the given number (0 if none was ever set). It
-// ignores next.Number, uses next.CompleteUntil only if next.Forked is set, and may raise
-// next.Moves.
+// FenceSet returns the arguments for the internal operation that replaces the fence. The operation
+// succeeds only if the current fence has the given number (0 if no fence was ever set). It ignores
+// next.Number, uses next.CompleteUntil only if next.Forked is set, and may raise next.Moves.
 func FenceSet(number uint64, next *store.Fence) [][]byte {
 	return [][]byte{[]byte(fenceSetName), strconv.AppendUint(nil, number, 10), []byte(next.Encode())}
 }
@@ -66,7 +65,7 @@ func fenceSet(sc *ScriptContext, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// setFence installs next and assigns it a new fence number.
+// setFence installs the given fence and assigns it a new number.
 func (sc *ScriptContext) setFence(next *store.Fence) {
 	if current := sc.r.Fence(); current != nil {
 		next.Number = current.Number

@@ -31,10 +31,10 @@ var keyFlagNames = [...]string{
 	"RO", "RW", "OW", "RM", "access", "update", "insert", "delete", "not_key", "incomplete", "variable_flags",
 }
 
-// IsWrite reports whether Redis marks the command as write.
+// IsWrite reports whether Redis flags the command as "write".
 func (s *Spec) IsWrite() bool { return s.Do.Route == RouteWrite || s.Has(FlagMarkedWrite) }
 
-// IsReadOnly reports whether Redis marks the command as readonly.
+// IsReadOnly reports whether Redis flags the command as "readonly".
 func (s *Spec) IsReadOnly() bool {
 	return s.Do.Route == RouteRead && !s.Has(FlagMarkedWrite) && !s.Has(FlagNotReadOnly)
 }

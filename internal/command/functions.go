@@ -62,7 +62,7 @@ func (x *scripting) functionSpecs() []*Spec {
 			x.functionList()),
 		writes("load", -3, FlagDenyOOM, "Loads a function library from source code.", "[REPLACE] function-code",
 			Writes(parseFunctionLoad, x.loadLibrary)),
-		writes("restore", -3, FlagDenyOOM, "Loads libraries from a FUNCTION DUMP payload created by Holdfast or Redis.",
+		writes("restore", -3, FlagDenyOOM, "Loads libraries from a FUNCTION DUMP payload produced by Holdfast or Redis.",
 			"serialized-value [FLUSH | APPEND | REPLACE]",
 			Writes(parseFunctionRestore, x.restoreFunctions)),
 		stats,
@@ -155,8 +155,8 @@ func (x *scripting) restoreFunctions(tx *store.Tx, op librariesOp) resp.Value {
 	return resp.OK
 }
 
-// storeLibraries stores the libraries atomically and returns the name of the last one. errExists is
-// the error for a library that already exists.
+// storeLibraries stores the libraries atomically and returns the last one's name. errExists is the
+// error to return if a library already exists.
 func (x *scripting) storeLibraries(tx *store.Tx, op librariesOp, errExists resp.Template) (name string, err error) {
 	before := tx.Savepoint()
 	if op.flush {
@@ -232,7 +232,7 @@ func parseFunctionList(args [][]byte) (op functionListOp, err error) {
 	return op, nil
 }
 
-// functionList returns the handler for FUNCTION LIST. It runs on a frozen view, because after a
+// functionList returns the FUNCTION LIST handler. The command runs on a frozen view because after a
 // restart it has to compile the libraries, which is slow.
 func (x *scripting) functionList() Handler {
 	h := Reads(parseFunctionList, func(r *store.Reader, op functionListOp) resp.Value {

@@ -84,8 +84,8 @@ func parsePoint(lon, lat []byte) (p geohash.Point, err error) {
 	return p, nil
 }
 
-// pointOf decodes a score into a position. It accepts any score, and converts out-of-range values
-// to an integer the way C does on amd64.
+// pointOf decodes a score into a position. It accepts any score and converts out-of-range values to
+// integers the way C does on amd64.
 func pointOf(score float64) geohash.Point {
 	switch {
 	case score >= 1<<64:
@@ -107,8 +107,8 @@ func coordinates(p geohash.Point) resp.Value {
 	return resp.Array(number(p.Lon), number(p.Lat))
 }
 
-// geoOf returns a handler that replies with each member's position, formatted by format. missing is
-// the reply for a member that does not exist.
+// geoOf returns a handler that replies with each member's position, using the format callback. The
+// "missing" argument is the reply for a nonexistent member.
 func geoOf(missing resp.Value, format func(p geohash.Point) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
 	return func(r *store.Reader, op namesOp) resp.Value {
 		e, err := find(r, op.key, store.TypeSortedSet)
@@ -127,7 +127,7 @@ func geoOf(missing resp.Value, format func(p geohash.Point) resp.Value) func(r *
 
 type geoDistOp struct {
 	key, from, to []byte
-	unit          float64 // meters per unit of the reply
+	unit          float64 // meters per distance unit in the reply
 }
 
 func parseGeoDist(args [][]byte) (geoDistOp, error) {

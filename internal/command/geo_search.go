@@ -76,7 +76,7 @@ func geoSearchSpecs() []*Spec {
 
 // geoForm describes the argument syntax of one search command.
 type geoForm struct {
-	area   bool // the area is given by options, instead of as a circle after the key
+	area   bool // options specify the area; otherwise a circle follows the key
 	member bool // the circle is centered on a member
 	store  storeMode
 }
@@ -85,8 +85,8 @@ type storeMode uint8
 
 const (
 	noStore     storeMode = iota
-	mayStore              // only if the call has STORE or STOREDIST
-	alwaysStore           // always, to the destination argument
+	mayStore              // the result is stored only if STORE or STOREDIST is given
+	alwaysStore           // GEOSEARCHSTORE, which always has a destination argument
 )
 
 type geoSearchOp struct {
@@ -94,7 +94,7 @@ type geoSearchOp struct {
 	area   geohash.Area
 	unit   float64 // meters per distance unit in the reply
 	member []byte  // the center, if fromMember is set
-	// These record which kind of center the call specified, and whether it specified a shape.
+	// These fields record which kind of center the call specified and whether it specified a shape.
 	fromMember, fromLonLat, hasShape bool
 
 	order order
@@ -157,7 +157,7 @@ func (f geoForm) parse(args [][]byte) (geoSearchOp, error) {
 	return op, nil
 }
 
-// parseCircle parses the center and the radius, and returns the number of arguments consumed.
+// parseCircle parses the center and radius and returns the number of arguments consumed.
 func (op *geoSearchOp) parseCircle(args [][]byte, member bool) (consumed int, err error) {
 	if member {
 		op.member, op.fromMember, consumed = args[0], true, 1
@@ -228,7 +228,7 @@ func (op *geoSearchOp) parseOption(options [][]byte) (consumed int, err error) {
 	return 1, nil
 }
 
-// parseAreaOption is like parseOption, for the options that describe the area.
+// parseAreaOption is like parseOption, but for the options that describe the area.
 func (op *geoSearchOp) parseAreaOption(options [][]byte) (consumed int, err error) {
 	isBox := op.hasShape && op.area.Box
 	switch option, left := options[0], len(options)-1; {
@@ -247,8 +247,9 @@ func (op *geoSearchOp) parseAreaOption(options [][]byte) (consumed int, err erro
 	return 0, nil
 }
 
-// parseStoreOption is like parseOption, for STORE and STOREDIST, but rejects unrecognized options.
-// It also rejects a second destination, because the key specifications would not cover that key.
+// parseStoreOption is like parseOption, but parses STORE and STOREDIST and rejects all other
+// options. It also rejects a second destination, because the key specifications would not cover
+// that key.
 func (op *geoSearchOp) parseStoreOption(options [][]byte, mode storeMode) (consumed int, err error) {
 	distances := is(options[0], "storedist")
 	switch {
@@ -358,8 +359,8 @@ func (op *geoSearchOp) reply(n *geoResult) resp.Value {
 	return resp.Array(parts...)
 }
 
-// geoSearchStore returns a handler that stores the results if the call has a destination, and
-// otherwise replies with them.
+// geoSearchStore returns a handler that stores the results, or returns them if there is no
+// destination.
 func geoSearchStore(event string) func(tx *store.Tx, op geoSearchOp) resp.Value {
 	return func(tx *store.Tx, op geoSearchOp) resp.Value {
 		if op.destination == nil {

@@ -171,7 +171,6 @@ func hmget(r *store.Reader, op namesOp) resp.Value {
 	return eachName(r, op.names, func(name []byte) resp.Value { return valueOf(h.Get(name)) })
 }
 
-// wholeHash returns a handler that replies with all field names, all values, or both.
 func wholeHash(kind resp.Kind, names, values bool) func(r *store.Reader, key []byte) resp.Value {
 	return func(r *store.Reader, key []byte) resp.Value {
 		e, err := find(r, key, store.TypeHash)

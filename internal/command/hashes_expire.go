@@ -87,9 +87,9 @@ func hpersist(tx *store.Tx, op namesOp) resp.Value {
 	})
 }
 
-// changeFields calls change for each named field that exists, stores the modified hash, and replies
-// with the results. missing is the result for a nonexistent field. event is the event to record if
-// a TTL changed.
+// changeFields calls the change callback for each named field that exists, stores the modified
+// hash, and replies with the results. The "missing" argument is the result for a nonexistent field.
+// The given event is recorded if a TTL changed.
 func changeFields(
 	tx *store.Tx, op namesOp, event string, missing resp.Value, change func(c *fieldChange, name []byte, f collection.Field) resp.Value,
 ) resp.Value {
@@ -135,8 +135,7 @@ func (c *fieldChange) delete(name []byte) {
 	c.removed = true
 }
 
-// commit stores the hash if it has changed. It records "hdel" if a field was removed, and the given
-// event otherwise.
+// commit stores the hash if it changed and records the given event, or "hdel" after a removal.
 func (c *fieldChange) commit(e *store.Entry, key []byte, event string) {
 	switch {
 	case c.removed:
@@ -195,7 +194,7 @@ func parseFieldExpiry(command string, text []byte, u timeUnit) (expiry, error) {
 	return parseExpiry(command, text, u, true)
 }
 
-// resolveForField is like resolve, but enforces the range of field expire times.
+// resolveForField is like resolve, but enforces the valid range for field expire times.
 func (m *expiry) resolveForField(now int64) (int64, error) {
 	expireTime, err := m.resolve(now)
 	switch {
@@ -208,9 +207,9 @@ func (m *expiry) resolveForField(now int64) (int64, error) {
 }
 
 // parseFieldOptions parses a command's options, in any order, and returns the arguments that follow
-// "FIELDS numfields". Each field takes width arguments. The option callback parses any other option
-// and returns the number of arguments consumed, or 0 if the option is unknown. badNumber is the
-// error for an invalid numfields.
+// "FIELDS numfields". The number of arguments per field is given by width. The callback parses any
+// other option and returns the number of arguments consumed, or 0 if the option is unknown.
+// badNumber is the error to return if numfields is invalid.
 func parseFieldOptions(
 	args [][]byte, width int, badNumber error, option func(args [][]byte) (consumed int, err error),
 ) (fields [][]byte, err error) {

@@ -47,8 +47,8 @@ type fieldTTLOption struct {
 	keyword bool // set by PERSIST (HGETEX) or KEEPTTL (HSETEX)
 }
 
-// parseOption parses EX, PX, EXAT, PXAT or the given keyword on behalf of parseFieldOptions.
-// errTwice is the error for a second TTL option.
+// parseOption is a callback for parseFieldOptions that parses EX, PX, EXAT, PXAT or the given
+// keyword. It returns errTwice for a second TTL option.
 func (l *fieldTTLOption) parseOption(command string, args [][]byte, keyword string, errTwice error) (consumed int, err error) {
 	u := expiryUnit(args[0])
 	switch {

@@ -35,7 +35,7 @@ func HyperLogLogSpecs() []*Spec {
 const (
 	sketchWork      = 40_000  // reading all registers
 	sketchMergeWork = 400_000 // updating all registers
-	sketchAddWork   = 50      // adding an element, plus 1 per byte of a sparse sketch
+	sketchAddWork   = 50      // adding an element; a sparse sketch costs 1 more per byte
 )
 
 // findSketch returns the entry and the sketch at key. Both are nil if the key does not exist.

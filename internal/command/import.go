@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Effect is a command from the replication stream of an import source.
+// Effect is a command from an import source's replication stream.
 type Effect struct {
 	DB   int // database selected at the source
 	Args [][]byte
@@ -30,13 +30,13 @@ const (
 )
 
 // importSpecs returns the internal operations for imports and fences. An import operation
-// atomically applies its effects and updates the import record. Its first argument is the expected
-// store.Import.Version of that record.
+// atomically applies its effects and updates the import record. Its first argument is the version
+// that it expects the record to have (store.Import.Version).
 func importSpecs() []*Spec {
 	spec := func(name string, arity int, summary, syntax string, run func(sc *ScriptContext, args [][]byte) resp.Value) *Spec {
 		return &Spec{
 			Name: name, Arity: arity, Flags: FlagInternal | FlagAdmin, Group: "server", Since: "7.0.0",
-			Summary: summary, Complexity: "The sum of the embedded commands", Syntax: syntax,
+			Summary: summary, Complexity: "The total cost of the embedded commands", Syntax: syntax,
 			Do: Handler{Route: RouteReplicated, Check: func([][]byte) error { return nil }, Script: run},
 		}
 	}
@@ -48,16 +48,15 @@ func importSpecs() []*Spec {
 	}
 }
 
-// ImportStep returns the arguments of the operation that applies effects and records the resulting
-// progress.
+// ImportStep returns the arguments for the operation that applies effects and records the progress.
 func ImportStep(version uint64, p Progress, effects ...Effect) [][]byte {
 	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 	args := [][]byte{[]byte(importStepName), strconv.AppendUint(nil, version, 10), number(p.Offset), number(int64(p.DB)), number(p.Keys), number(p.CompleteUntil)}
 	return appendEffects(args, effects)
 }
 
-// ImportSet returns the arguments of the operation that applies effects and replaces the import
-// record with next. next.Version is ignored. A nil next clears the import.
+// ImportSet returns the arguments for the operation that applies effects and replaces the import
+// record. next.Version is ignored. If next is nil, the import is cleared.
 func ImportSet(version uint64, next *store.Import, effects ...Effect) [][]byte {
 	args := [][]byte{[]byte(importSetName), strconv.AppendUint(nil, version, 10), []byte(next.Encode())}
 	return appendEffects(args, effects)
@@ -104,7 +103,7 @@ func importSet(sc *ScriptContext, args [][]byte) resp.Value {
 	if !isCurrentVersion(args[1], current) {
 		return resp.Err(resp.ErrImportChanged)
 	}
-	// If fenced, the sessions have moved away and the local keys are stale.
+	// If this cluster is fenced, its sessions have moved away and its keys are stale.
 	fenced := sc.r.Fence().IsActive()
 	if !current.IsFollowing() && next.IsFollowing() && !fenced && sc.hasData() {
 		return resp.Err(resp.ErrImportNotEmpty)
@@ -122,7 +121,7 @@ func importSet(sc *ScriptContext, args [][]byte) resp.Value {
 	}
 	switch {
 	case next == nil:
-	case current == nil: // start high, so that in-flight steps of an earlier import cannot match
+	case current == nil: // start high, so that an earlier import's pending steps cannot match
 		next.Version = sc.r.System().Ops
 	default:
 		next.Version = current.Version + 1
@@ -146,8 +145,8 @@ func (sc *ScriptContext) hasData() bool {
 	return sc.r.Scripts().Len(store.ScriptLibrary) > 0
 }
 
-// effectsWork is the work limit for all effects of one operation. An effect that exceeds it cannot
-// simply be rejected, because the source has already executed it, so the importer must transfer
+// effectsWork is the work limit for all effects of one operation. The source has already executed
+// each effect, so one that exceeds the limit cannot simply be rejected: the importer must transfer
 // that change another way.
 const effectsWork = 2 * store.MaxWork
 
@@ -171,7 +170,6 @@ func (sc *ScriptContext) applyEffects(args [][]byte) error {
 	return nil
 }
 
-// decodeEffect decodes the first effect in args and returns the remaining arguments.
 func decodeEffect(args [][]byte) (e Effect, rest [][]byte, err error) {
 	if len(args) < 3 {
 		return e, nil, resp.ErrSyntax

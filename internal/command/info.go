@@ -166,8 +166,8 @@ func (a *Argument) docs() resp.Value {
 	return fields(list...)
 }
 
-// list returns the reply to COMMAND LIST: the canonical names of the commands and subcommands for
-// which keep returns true.
+// list returns the COMMAND LIST reply: the canonical names of the commands and subcommands that
+// satisfy the predicate.
 func (t *Table) list(keep func(s *Spec) bool) resp.Value {
 	var names []resp.Value
 	for s := range t.Each() {

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// TableSpecs returns COMMAND and its subcommands. They take the table as a function, because they
-// are part of the table and must be created before it.
+// TableSpecs returns COMMAND and its subcommands. These specs are part of the table and must be
+// created before it, so the table is passed as a function.
 func TableSpecs(table func() *Table) []*Spec {
 	sub := func(s Spec, run func(args [][]byte) resp.Value) *Spec {
 		s.Flags |= FlagLoading | FlagStale
@@ -59,7 +59,7 @@ func listReply(t *Table, options [][]byte) resp.Value {
 	if len(options) != 3 || !is(options[0], "filterby") {
 		return resp.Err(resp.ErrSyntax)
 	}
-	// Only a few ms, because the Sentinel port is often open to anyone.
+	// Allow only a few milliseconds of matching, because the Sentinel port is often open to anyone.
 	const commandListWork = 1 << 20
 	switch kind, arg := options[1], options[2]; {
 	case is(kind, "aclcat"):
@@ -74,8 +74,8 @@ func listReply(t *Table, options [][]byte) resp.Value {
 	return resp.Err(resp.ErrSyntax)
 }
 
-// Help returns the reply to the HELP subcommand of a container command. As in Redis, it has a
-// heading followed by the syntax and summary of each subcommand.
+// Help returns the reply to a container command's HELP subcommand. As in Redis, the reply is a
+// heading followed by each subcommand's syntax and summary.
 func Help(container *Spec) resp.Value {
 	lines := []resp.Value{resp.Simple(strings.ToUpper(container.Name) + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")}
 	if container.Do.Route != 0 {

@@ -7,8 +7,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// DataSpecs returns all commands that read or modify keys. memorySubs are additional subcommands of
-// MEMORY.
+// DataSpecs returns all commands that read or modify keys. memorySubs are extra MEMORY subcommands.
 func DataSpecs(memorySubs ...*Spec) []*Spec {
 	return withTestLevel(slices.Concat(
 		StringSpecs(), KeySpecs(memorySubs...), HashSpecs(), ListSpecs(), SetSpecs(), SortedSetSpecs(), GeoSpecs(), BitmapSpecs(),
@@ -16,8 +15,8 @@ func DataSpecs(memorySubs ...*Spec) []*Spec {
 	))
 }
 
-// KeySpecs returns the generic commands, and the server commands that operate on databases or
-// inspect values. memorySubs are additional subcommands of MEMORY.
+// KeySpecs returns the generic commands, as well as the server commands that operate on databases
+// or inspect values. memorySubs are additional subcommands of MEMORY.
 func KeySpecs(memorySubs ...*Spec) []*Spec {
 	return slices.Concat(
 		grouped("generic", slices.Concat(existenceSpecs(), ttlSpecs(), expireSpecs(), moveSpecs(), dumpSpecs(), scanSpecs())...),

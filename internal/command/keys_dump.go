@@ -21,7 +21,7 @@ func dumpSpecs() []*Spec {
 		{
 			Name: "restore", Arity: -4, Flags: FlagDenyOOM, Keys: oneKey(KeyOW | KeyUpdate), Since: "2.6.0",
 			Complexity: "O(N) in the size of the value",
-			Summary:    "Creates a key from a DUMP payload created by Holdfast or Redis.",
+			Summary:    "Creates a key from a DUMP payload produced by Holdfast or Redis.",
 			Syntax:     "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
 			Do:         restoreHandler(),
 		},
@@ -45,7 +45,7 @@ func dump(r *store.Reader, key []byte) resp.Value {
 	return resp.Bulk(DumpPayload(v, int(e.Size())))
 }
 
-// DumpPayload serializes a value as DUMP does. sizeHint is its approximate size in bytes.
+// DumpPayload serializes a value as DUMP does. sizeHint is the value's approximate size in bytes.
 func DumpPayload(v store.Value, sizeHint int) []byte {
 	var hash collection.Hash
 	if v.Type() == store.TypeHash {
@@ -202,8 +202,8 @@ func decodePayload(tx *store.Tx, payload []byte) (store.Value, error) {
 // loadWork is the cost of loading one element into a new collection, by kind.
 var loadWork = [...]int64{rdb.String: 0, rdb.List: 100, rdb.Set: 250, rdb.SortedSet: 600, rdb.Hash: 250}
 
-// loadValue builds a value from elements. unique is false if a hash, set or sorted set has
-// duplicate names.
+// loadValue builds a value from its elements. The second result is false if a hash, set or sorted
+// set contains duplicates.
 func loadValue(tx *store.Tx, kind rdb.Kind, elements iter.Seq[*rdb.Element]) (v store.Value, unique bool) {
 	names := mapped(elements, func(e *rdb.Element) []byte { return e.Name })
 	switch kind {

@@ -43,15 +43,15 @@ func TestDumpRoundTripsThroughRedis(t *testing.T) {
 				}
 				digests := client.MustDo(t, "DEBUG", "DIGEST-VALUE", "k", "k2", "back2").Strings()
 				if digests[0] != digests[1] || digests[0] != digests[2] {
-					t.Fatalf("%s of %d elements, with %q: the digests are %q", args[0], size, settings, digests)
+					t.Fatalf("%s of %d elements, settings %q: the digests differ: %q", args[0], size, settings, digests)
 				}
 			}
 		}
 	}
 }
 
-// P7: a payload is rejected if it decompresses to far more than its size, or has more elements than
-// a command may write.
+// P7: a payload is rejected if it decompresses to far more than its size or has more elements than
+// one command may write.
 func TestRestoreRejectsOversizedPayloads(t *testing.T) {
 	m := newMemory(t, 2)
 	// Build an LZF-compressed list item in which every 3 bytes expand to 264.
@@ -68,7 +68,8 @@ func TestRestoreRejectsOversizedPayloads(t *testing.T) {
 			t.Errorf("%d bytes expanding to %d: got %s, want %s", len(body), items*size, got, want)
 		}
 	}
-	// Decompression is charged even if the result is invalid. Type 16 requires a listpack.
+	// Decompression is charged even if the result is invalid, as it is here: RDB type 16 requires a
+	// listpack.
 	if reply, work := workOf(t, m, "RESTORE", "hash", "0", string(withFooter(append([]byte{16}, item...)))); !reply.IsError() || work < int64(size) {
 		t.Errorf("corrupt payload: charged %d work, want at least %d; reply: %s", work, size, reply.Bytes())
 	}

@@ -31,8 +31,7 @@ func ttlSpecs() []*Spec {
 	}
 }
 
-// ttlOf replies with the TTL or expire time of a key. Values in seconds are rounded to the nearest
-// second.
+// ttlOf replies with a key's TTL or expire time. Seconds are rounded to the nearest integer.
 func ttlOf(r *store.Reader, key []byte, u timeUnit) resp.Value {
 	e := r.Peek(key)
 	if e == nil {
@@ -56,7 +55,7 @@ func persist(tx *store.Tx, key []byte) resp.Value {
 	return resp.Flag(e != nil && persistEntry(tx, e, key))
 }
 
-// persistEntry removes the TTL of e, records the event, and reports whether e had a TTL.
+// persistEntry removes the entry's TTL, records the event, and reports whether there was a TTL.
 func persistEntry(tx *store.Tx, e *store.Entry, key []byte) bool {
 	if e.ExpireTime() == 0 {
 		return false
@@ -66,14 +65,14 @@ func persistEntry(tx *store.Tx, e *store.Entry, key []byte) bool {
 	return true
 }
 
-// expireEntry sets the expire time of e, or removes e if that time has passed, and records the
-// event.
+// expireEntry sets the entry's expire time and records the event. If that time has passed, it
+// removes the key instead.
 func expireEntry(tx *store.Tx, e *store.Entry, key []byte, expireTime int64) {
 	if tx.HasPassed(expireTime) {
 		remove(tx, key)
 		return
 	}
-	// An import may pass times before 1970, and 0 would mean no TTL.
+	// An import may pass a time before 1970. Store at least 1, because 0 means no TTL.
 	tx.SetExpireTime(e, max(expireTime, 1))
 	tx.Notify(store.ClassGeneric, "expire", key)
 }
@@ -99,7 +98,7 @@ type expireFlags uint8
 const (
 	expireNew expireFlags = 1 << iota // NX: only if the key has no TTL
 	expireOld                         // XX: only if the key has a TTL
-	// GT: only if the new time is later; no TTL counts as infinite.
+	// GT: only if the new time is later. A key without a TTL never qualifies.
 	expireLater
 	expireEarlier // LT: only if the new time is earlier
 )
@@ -125,7 +124,7 @@ type expireOp struct {
 	flags  expireFlags
 }
 
-// parseExpire parses the conditions before the time, so that errors are reported in Redis's order.
+// parseExpire parses the conditions before the time, to report errors in the same order as Redis.
 func parseExpire(command string, u timeUnit) func(args [][]byte) (expireOp, error) {
 	return func(args [][]byte) (expireOp, error) {
 		op := expireOp{key: args[1]}
@@ -161,8 +160,7 @@ func expire(tx *store.Tx, op expireOp) resp.Value {
 	return resp.One
 }
 
-// allow reports whether the conditions permit changing the expire time from old to expireTime. old
-// is 0 if there is no TTL.
+// allow reports whether the conditions permit replacing the old expire time (0 for none).
 func (f expireFlags) allow(old, expireTime int64) bool {
 	switch {
 	case f&expireNew != 0 && old != 0,

@@ -22,7 +22,7 @@ func introspectionSpecs(memorySubs []*Spec) []*Spec {
 		inspect("encoding", "2.2.3", "Returns the encoding that Redis would use for the value of a key.", encodingOf),
 		inspect("freq", "4.0.0", "Returns the LFU access counter of a key. Requires an LFU eviction policy.",
 			frequencyOf),
-		inspect("idletime", "2.2.3", "Returns the seconds since a key was last accessed on this node.", idleTime),
+		inspect("idletime", "2.2.3", "Returns the number of seconds since a key was last accessed on this node.", idleTime),
 		inspect("refcount", "2.2.3", "Returns the reference count of a value, which is always 1.",
 			func(*store.Reader, *store.Entry) resp.Value { return resp.One }),
 		HelpSpec(object, "6.2.0"),
@@ -56,8 +56,8 @@ func HelpSpec(container *Spec, since string) *Spec {
 	}
 }
 
-// atEntry returns a handler that calls inspect on a key's entry, or replies null if the key does
-// not exist. The lookup does not update the key's access time.
+// atEntry returns a handler that passes a key's entry to the callback, or replies null if the key
+// does not exist. The lookup does not update the key's access time.
 func atEntry(inspect func(r *store.Reader, e *store.Entry) resp.Value) func(r *store.Reader, key []byte) resp.Value {
 	return func(r *store.Reader, key []byte) resp.Value {
 		e := r.Peek(key)

@@ -95,8 +95,8 @@ func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	return nameList(list)
 }
 
-// These limits keep pattern matching on long patterns and keys from holding the lock for too long.
-// A call may spend about 100 ms, plus a per-key allowance that typical keys never exhaust.
+// These limits keep the matching of long patterns and keys from holding the lock for too long. A
+// call may spend about 100 ms, plus a per-key allowance that typical keys never exhaust.
 const (
 	matchWork   = 1 << 24
 	matchPerKey = 1 << 12
@@ -108,7 +108,7 @@ const (
 type matcher struct {
 	pattern []byte
 	left    glob.Work
-	reader  *store.Reader // is charged for the matching; nil if unmetered
+	reader  *store.Reader // its meter is charged for matching; may be nil
 }
 
 func (m *matcher) matches(name string) bool {
@@ -149,16 +149,16 @@ type scanOp struct {
 }
 
 const (
-	// defaultScanCount is the number of keys or elements visited if COUNT is absent.
+	// defaultScanCount is the number of keys or elements visited if COUNT is omitted.
 	defaultScanCount = 10
-	// maxScanCount caps COUNT, which limits the time under the lock to a few milliseconds.
+	// maxScanCount caps COUNT, so that a call holds the lock for only a few milliseconds.
 	maxScanCount = 10_000
 )
 
 func parseScan(args [][]byte) (scanOp, error) { return parseScanOptions(args[1:], "type") }
 
-// parseElementScan returns a parser for HSCAN, SSCAN or ZSCAN. extra names an additional option
-// that the command accepts, if any.
+// parseElementScan returns a parser for HSCAN, SSCAN or ZSCAN. The argument names an additional
+// option that the command accepts, if any.
 func parseElementScan(extra string) func(args [][]byte) (scanOp, error) {
 	return func(args [][]byte) (scanOp, error) {
 		op, err := parseScanOptions(args[2:], extra)
@@ -248,7 +248,7 @@ func (op *scanOp) page(r *store.Reader) page {
 	return page{matcher: matcher{pattern: op.pattern, left: matchWork, reader: r}}
 }
 
-// includes reports whether the named element belongs in the reply, and charges for examining it.
+// includes charges for examining the named element and reports whether it belongs in the reply.
 func (p *page) includes(name []byte) bool {
 	if p.reader.Spend(readWork); p.pattern != nil {
 		if p.reader.Spend(copyWork(len(name))); !p.matches(string(name)) {

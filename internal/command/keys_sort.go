@@ -13,7 +13,7 @@ import (
 
 // SortSpecs returns SORT and SORT_RO.
 func SortSpecs() []*Spec {
-	const complexity = "O(N*log(N)) in the number of elements, O(N) if they are not sorted"
+	const complexity = "O(N*log(N)) in the number of elements, or O(N) if sorting is disabled"
 	const syntax = "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]"
 	source := Keys{Flags: KeyRO | KeyAccess, First: 1, Step: 1}
 	derived := Keys{Flags: KeyRO | KeyAccess, Search: sortOption("by", "get"), Derived: true}
@@ -21,7 +21,7 @@ func SortSpecs() []*Spec {
 	return grouped("generic",
 		&Spec{
 			Name: "sort", Arity: -2, Flags: FlagDenyOOM | FlagMovableKeys, Keys: []Keys{source, derived, target}, Since: "1.0.0",
-			Complexity: complexity, Summary: "Sorts the elements of a list, set or sorted set, and returns or stores them.",
+			Complexity: complexity, Summary: "Sorts the elements of a list, set or sorted set and returns or stores them.",
 			Syntax: syntax + " [STORE destination]",
 			Do:     Writes(parseSort, sortInto), ClusterCheck: checkSortCluster,
 		},
@@ -44,9 +44,9 @@ func sortOptionArgs(option []byte) int {
 	return 0
 }
 
-// sortOption returns a function that finds the argument index of an option's value, or 0. For BY
-// and GET it finds the first pattern that can refer to other keys. For STORE it finds the last
-// destination.
+// sortOption returns a function that finds the argument index of an option's value, or returns 0 if
+// there is none. For BY and GET it finds the first pattern that can refer to other keys. For STORE
+// it finds the last destination.
 func sortOption(options ...string) func(args [][]byte) int {
 	return func(args [][]byte) (found int) {
 		for i := 2; i < len(args); i += 1 + sortOptionArgs(args[i]) {
@@ -224,7 +224,7 @@ func (op *sortOp) choose(r *store.Reader, e *store.Entry) ([][]byte, error) {
 	return list, nil
 }
 
-// elements iterates over the value at e, starting at index from. If sorting is skipped, DESC
+// elements iterates over the value in e, starting at the given index. If sorting is disabled, DESC
 // reverses lists and sorted sets.
 func (op *sortOp) elements(r *store.Reader, e *store.Entry, from int) iter.Seq[[]byte] {
 	reversed := op.unsorted && op.desc
@@ -317,7 +317,7 @@ func compareNumbers(a, b *sortItem) int {
 	return bytes.Compare(a.element, b.element)
 }
 
-// compareAlpha sorts elements with a missing sort key first.
+// compareAlpha compares sort keys bytewise. Elements whose sort key is missing come first.
 func compareAlpha(a, b *sortItem) int {
 	switch {
 	case a.text == nil && b.text != nil:
@@ -338,9 +338,9 @@ func sortNumber(text []byte) (float64, bool) {
 	return parseDouble(bytes.TrimLeft(text, " \t\n\v\f\r"))
 }
 
-// lookupPattern substitutes element for the first * in pattern and returns the string at that key,
-// or the hash field for a pattern like "user_*->name". It returns nil if there is none. The pattern
-// "#" yields the element itself.
+// lookupPattern substitutes the element for the first "*" in the pattern and returns the string at
+// the resulting key. For a pattern like "user_*->name", it returns a hash field instead. The result
+// is nil if the string or field does not exist. The pattern "#" yields the element itself.
 func lookupPattern(r *store.Reader, pattern, element []byte) []byte {
 	if string(pattern) == "#" {
 		r.Spend(int64(len(element)))

@@ -8,10 +8,10 @@ type KeyAt struct {
 	Flags KeyFlags
 }
 
-// KeysOf appends the keys of a call to dst, in the order of the key specifications, and returns the
+// KeysOf appends a call's keys to dst, in the order of the key specifications, and returns the
 // extended slice. args is the entire command and must have a valid arity. A specification that does
 // not match the arguments, for example because numkeys is too large, yields no keys. Specifications
-// with KeyNotKey are skipped.
+// flagged KeyNotKey are skipped.
 func (s *Spec) KeysOf(dst []KeyAt, args [][]byte) []KeyAt {
 	for i := range s.Keys {
 		k := &s.Keys[i]
@@ -52,7 +52,7 @@ func (s *Spec) NamesAllKeys(args [][]byte) bool {
 	return s.HasKeys() && s.Do.Script == nil
 }
 
-// HasKeys reports whether a call of the command can have keys.
+// HasKeys reports whether the command can take keys.
 func (s *Spec) HasKeys() bool {
 	for i := range s.Keys {
 		if s.Keys[i].Flags&KeyNotKey == 0 {
@@ -62,8 +62,8 @@ func (s *Spec) HasKeys() bool {
 	return false
 }
 
-// span locates the keys of a call. They are every step-th argument from first to last. If there are
-// none, last is less than first.
+// span returns the indexes of a call's first and last key and the distance between keys. If there
+// are no keys, last < first.
 func (k *Keys) span(args [][]byte) (first, last, step int) {
 	if k.Search != nil {
 		if pos := k.Search(args); pos > 0 && !k.Derived {

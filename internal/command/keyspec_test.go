@@ -8,8 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// KeysOf supports every kind of key specification, and never returns an index outside the
-// arguments.
+// KeysOf supports every kind of key specification and never returns an out-of-range index.
 func TestKeysOfSupportsEverySpecification(t *testing.T) {
 	ro := command.KeyRO
 	one := command.Keys{Flags: ro, First: 1, Step: 1}
@@ -54,7 +53,7 @@ func TestKeysOfSupportsEverySpecification(t *testing.T) {
 	}
 }
 
-// The key flags of SET depend on whether the call has the GET option.
+// SET's key flags depend on whether the GET option is given.
 func TestKeysOfVariesTheFlagsOfSet(t *testing.T) {
 	set := dataTable(t).ByName("set")
 	for line, want := range map[string]command.KeyFlags{

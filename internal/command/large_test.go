@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// large returns a store with an n-element collection of each type, at the keys hash, list, set and
-// zset.
+// large returns a store with an n-element collection of each type. The keys are "hash", "list",
+// "set" and "zset".
 func large(t *testing.T) (m *memory, n int) {
 	t.Helper()
 	m, n = newMemory(t, 2), 100_000

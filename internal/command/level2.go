@@ -11,7 +11,7 @@ import (
 )
 
 // Level is the highest apply level that this build supports. Level 2 exists only to test rolling
-// upgrades: a build with the level2 tag stands in for the next release.
+// upgrades: a build with the "level2" tag stands in for the next release.
 const Level = 2
 
 // withTestLevel makes both kinds of change that require a new level. It adds a command, NEWAPPEND,

@@ -71,8 +71,8 @@ func TestValuesAreCopies(t *testing.T) {
 	}
 }
 
-// A full scan terminates despite interleaved inserts and deletes, and returns every key that exists
-// throughout at least once.
+// A full scan terminates despite interleaved inserts and deletes. Every key that exists throughout
+// the scan is returned at least once.
 func TestScanReturnsEveryPermanentKey(t *testing.T) {
 	m := newMemory(t, 2)
 	for i := range 3_000 {
@@ -138,8 +138,8 @@ func names(v resp.Value) []string {
 	return out
 }
 
-// P7: whatever the COUNT, one SCAN call visits a limited number of keys while holding the lock, and
-// the next call continues from there.
+// P7: however large COUNT is, one SCAN call visits a limited number of keys while holding the lock.
+// The next call continues from there.
 func TestScanCapsCount(t *testing.T) {
 	const keys = 25_000
 	m := newMemory(t, 2)
@@ -163,8 +163,8 @@ func TestScanCapsCount(t *testing.T) {
 }
 
 // P7: a pathological pattern, such as one that almost matches at every byte of a long key, is
-// rejected before it blocks other commands. Long but cheap patterns, and any number of typical
-// keys, are accepted.
+// rejected before it blocks other commands. Long but cheap patterns are accepted, and so is
+// matching any number of typical keys.
 func TestPathologicalPatternsAreRejected(t *testing.T) {
 	m := newMemory(t, 2)
 	ask(t, m, "SET", strings.Repeat("a", 1<<16), "v")

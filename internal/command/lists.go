@@ -68,8 +68,8 @@ func listWrites() []*Spec {
 	}
 }
 
-// listRange converts inclusive start and stop indexes, which count from the end if negative, to a
-// range [from, to) within n elements.
+// listRange converts inclusive start and stop indexes to a half-open range within n elements.
+// Negative indexes count from the end.
 func listRange(start, stop int64, n int) (from, to int) {
 	last := int64(n) - 1
 	if start < 0 {
@@ -95,15 +95,14 @@ func lrange(r *store.Reader, op rangeOp) resp.Value {
 	return itemArray(l.From(from), to-from)
 }
 
-// indexOp addresses one index of the list at key. For LREM, index is the count.
+// indexOp addresses one index of a list. For LREM, the index field holds the count.
 type indexOp struct {
 	key   []byte
 	index int64
 	item  []byte // the element argument, if the command takes one
 }
 
-// parseIndex rejects an invalid index even if the key does not exist, whereas Redis looks up the
-// key first.
+// parseIndex rejects an invalid index even if the key is missing; Redis looks up the key first.
 func parseIndex(args [][]byte) (indexOp, error) {
 	index, err := resp.ParseInt(args[2])
 	op := indexOp{key: args[1], index: index}
@@ -113,7 +112,7 @@ func parseIndex(args [][]byte) (indexOp, error) {
 	return op, err
 }
 
-// resolve returns the absolute index in a list of n elements, and whether it is in range. A
+// resolve returns the absolute index in a list of n elements and reports whether it is in range. A
 // negative index counts from the end.
 func (op *indexOp) resolve(n int) (i int, found bool) {
 	at := op.index
@@ -233,8 +232,8 @@ func ltrim(tx *store.Tx, op rangeOp) resp.Value {
 	return resp.OK
 }
 
-// occurrences iterates over the indexes of the items equal to want. It starts at the given end of
-// the list and examines at most limit items.
+// occurrences iterates over the indexes at which the wanted item occurs. It starts at the given end
+// of the list and examines no more items than the limit allows.
 func occurrences(r *store.Reader, l *collection.List, want []byte, from end, limit int) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		examined := 0

@@ -33,7 +33,7 @@ func pushPopSpecs() []*Spec {
 		pop("lpop", "Pops elements from the head of a list. The key is deleted when the list becomes empty.", firstEnd),
 		pop("rpop", "Pops elements from the tail of a list. The key is deleted when the list becomes empty.", lastEnd),
 		{
-			Name: "lmpop", Arity: -4, Flags: FlagMovableKeys, Since: "7.0.0", Complexity: "O(N+M) in the numbers of keys and of elements returned",
+			Name: "lmpop", Arity: -4, Flags: FlagMovableKeys, Since: "7.0.0", Complexity: "O(N+M) for N keys and M elements returned",
 			Keys:    []Keys{{Flags: KeyRW | KeyAccess | KeyDelete, First: 1, KeyNum: 1, Step: 1}},
 			Summary: "Pops elements from either end of the first non-empty list.",
 			Syntax:  "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
@@ -41,14 +41,14 @@ func pushPopSpecs() []*Spec {
 		},
 		{
 			Name: "lmove", Arity: 5, Flags: FlagDenyOOM, Keys: moves, Since: "6.2.0", Complexity: "O(1)",
-			Summary: "Moves an element from either end of a list to either end of the same or another list, and returns it.",
+			Summary: "Pops an element from either end of a list, pushes it onto the same or another list, and returns it.",
 			Syntax:  "source destination <LEFT | RIGHT> <LEFT | RIGHT>",
 			Do:      Writes(parseLMove, lmove),
 		},
 		{
 			Name: "rpoplpush", Arity: 3, Flags: FlagDenyOOM, Keys: moves, Since: "1.2.0", Complexity: "O(1)",
 			Deprecated: "6.2.0", ReplacedBy: "`LMOVE` with the `RIGHT` and `LEFT` arguments",
-			Summary: "Moves the tail element of a list to the head of another, and returns it.", Syntax: "source destination",
+			Summary: "Moves the tail element of a list to the head of another and returns it.", Syntax: "source destination",
 			Do: Writes(parseRPopLPush, lmove),
 		},
 	}
@@ -90,8 +90,8 @@ func (at end) items(l *collection.List) iter.Seq[[]byte] {
 	return l.Back(l.Len() - 1)
 }
 
-// pushedInOrder iterates over items in the order they would have if pushed one by one onto this end
-// of an empty list.
+// pushedInOrder iterates over the items in the order they would have after being pushed one by one
+// onto this end of an empty list.
 func (at end) pushedInOrder(items [][]byte) iter.Seq[[]byte] {
 	if at == lastEnd {
 		return slices.Values(items)
@@ -123,8 +123,8 @@ func (at end) drop(l *collection.List, n int) {
 
 const pushWork = 400
 
-// push returns a handler that pushes items onto one end of a list. A missing list is created only
-// if create is set.
+// push returns a handler that pushes items onto one end of a list. The "create" argument specifies
+// whether a missing list is created.
 func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
 	return func(tx *store.Tx, op namesOp) resp.Value {
 		e, err := find(&tx.Reader, op.key, store.TypeList)
@@ -147,15 +147,15 @@ func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
 	}
 }
 
-// popOp pops from the collection at key. If many is set, it pops up to count elements and replies
-// with an array; otherwise it pops one.
+// popOp pops a single element from a collection. If the "many" field is set, it instead pops up to
+// the given count and replies with an array.
 type popOp struct {
 	key   []byte
 	many  bool
 	count int64
 }
 
-// parsePop parses "key [count]". errExtra is the error for additional arguments.
+// parsePop parses "key [count]". errExtra is the error to return for surplus arguments.
 func parsePop(errExtra error) func(args [][]byte) (popOp, error) {
 	return func(args [][]byte) (op popOp, err error) {
 		op = popOp{key: args[1], many: len(args) > 2, count: 1}
@@ -193,14 +193,14 @@ func popItem(tx *store.Tx, e *store.Entry, key []byte, from end) resp.Value {
 	return bulkBytes(from.item(&before))
 }
 
-// popItems pops up to n items from the list at e, and returns them as an array in pop order.
+// popItems pops up to n items from the list in e and returns them as an array, in pop order.
 func popItems(tx *store.Tx, e *store.Entry, key []byte, from end, n int64) resp.Value {
 	count := int(min(n, int64(e.Value().Len())))
 	before := from.pop(tx, e, key, count)
 	return itemArray(from.items(&before), count)
 }
 
-// pop removes n items from this end of the list at e, and returns the list as it was before.
+// pop removes n items from this end of the list in e and returns the list as it was before.
 func (at end) pop(tx *store.Tx, e *store.Entry, key []byte, n int) collection.List {
 	before, l := tx.List(e), tx.List(e)
 	tx.Spend(changeWork)
@@ -222,15 +222,15 @@ func itemArray(items iter.Seq[[]byte], n int) resp.Value {
 	})
 }
 
-// mpopOp pops up to count elements from the first non-empty collection among keys.
+// mpopOp pops elements from the first of its keys that holds a non-empty collection.
 type mpopOp struct {
 	keys  [][]byte
 	from  end
 	count int64
 }
 
-// parseMPop parses "numkeys key [key ...] end [COUNT count]". first and last are the two keywords
-// allowed for end.
+// parseMPop parses "numkeys key [key ...] end [COUNT count]". The last two parameters are the
+// keywords allowed for "end".
 func parseMPop(args [][]byte, first, last string) (mpopOp, error) {
 	n, err := parseAtLeast(1, args[0], resp.ErrNumKeys)
 	if err != nil {

@@ -90,8 +90,8 @@ func TestBulkCommandsFitWorkLimit(t *testing.T) {
 	}
 }
 
-// P7: short commands that create long strings are identified as heavy before they run, so that they
-// are interleaved with other commands.
+// P7: short commands that create long strings are identified as heavy before they run, so that
+// other commands can be scheduled between them.
 func TestLargeOffsetsAreHeavy(t *testing.T) {
 	table := dataTable(t)
 	for line, heavy := range map[string]bool{
@@ -110,7 +110,7 @@ func TestLargeOffsetsAreHeavy(t *testing.T) {
 			t.Fatal(err)
 		}
 		if spec.Do.Heavy(args) != heavy {
-			t.Errorf("%s: Heavy = %v, want the opposite", line, !heavy)
+			t.Errorf("%s: Heavy = %v, want %v", line, !heavy, heavy)
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// This file parses two kinds of floating-point numbers. Scores and coordinates are doubles.
-// INCRBYFLOAT uses the 80-bit x87 format, like Redis on amd64, which has a 64-bit mantissa, rounds
-// to even, and allows binary exponents up to 2^14. INCRBYFLOAT results have at most 17 decimals.
+// This file parses two kinds of floating-point numbers. Scores and coordinates are doubles. Like
+// Redis on amd64, INCRBYFLOAT uses the 80-bit x87 format, which has a 64-bit mantissa, rounds to
+// even, and allows binary exponents up to 2^14. Its results have at most 17 decimal places.
 const (
 	floatMantissa = 64
 	floatMaxExp   = 1 << 14        // largest exponent, for a mantissa in [0.5, 1)
@@ -43,8 +43,7 @@ func floatSum(tx *store.Tx, a, b *big.Float) ([]byte, error) {
 	return text, nil
 }
 
-// parseFloat accepts the same syntax as C's strtold, but rejects "nan" and numbers that overflow or
-// underflow.
+// parseFloat accepts the syntax of C's strtold but rejects "nan", overflow and underflow.
 func parseFloat(b []byte) (*big.Float, bool) {
 	if len(b) == 0 || len(b) > floatMaxText {
 		return nil, false
@@ -77,7 +76,7 @@ func parseFloat(b []byte) (*big.Float, bool) {
 	return n, true
 }
 
-// onlyZeros reports whether the mantissa of a number is literally zero.
+// onlyZeros reports whether all digits of a number's mantissa are zero.
 func onlyZeros(digits []byte, base int) bool {
 	exponent := "eE"
 	if base == 16 {
@@ -107,8 +106,8 @@ func parseDouble(text []byte) (float64, bool) {
 	return f, ok && exact
 }
 
-// readDouble is like parseDouble, but accepts numbers that overflow to infinity or underflow to 0,
-// and reports them as not exact.
+// readDouble is like parseDouble, but accepts numbers that overflow to infinity or underflow to 0.
+// For those numbers, the "exact" result is false.
 func readDouble(text []byte) (f float64, exact, ok bool) {
 	digits, base := bytes.TrimLeft(text, "+-"), 10
 	if len(digits) > 1 && digits[0] == '0' && lower(digits[1]) == 'x' {
@@ -129,8 +128,7 @@ func readDouble(text []byte) (f float64, exact, ok bool) {
 
 func formatInt(n int64) []byte { return strconv.AppendInt(make([]byte, 0, 20), n, 10) }
 
-// parseAtLeast parses an integer of at least minValue. It returns err if text is smaller or is not
-// an integer.
+// parseAtLeast parses an integer. It returns err if the text is invalid or is below minValue.
 func parseAtLeast(minValue int64, text []byte, err error) (int64, error) {
 	n, ok := decimal.Parse(text)
 	if !ok || n < minValue {

@@ -22,8 +22,8 @@ func (c *Call) permit(u *acl.User, hasUsers bool, m *store.Meter) error {
 	return c.Spec.DenialError(c.Spec.denies(u, c.Args, m))
 }
 
-// Permit returns the error reply if u may not call the command with args, which must have a valid
-// arity. A nil u is a deleted user and has no permissions.
+// Permit returns an error reply if u may not call the command with args, which must have a valid
+// arity. A nil u stands for a deleted user, who has no permissions.
 func (s *Spec) Permit(u *acl.User, args [][]byte) error {
 	return s.DenialError(s.Denies(u, args))
 }
@@ -44,8 +44,8 @@ func (s *Spec) DenialError(d acl.Denial, object []byte) error {
 	return resp.CommandDenied(s.FullName())
 }
 
-// Denies returns the reason why u may not make a call, and the offending key, channel or option.
-// object aliases args.
+// Denies returns the reason why u may not make a call, together with the offending key, channel or
+// option, which aliases args.
 func (s *Spec) Denies(u *acl.User, args [][]byte) (denial acl.Denial, object []byte) {
 	return s.denies(u, args, new(store.Meter))
 }

@@ -28,7 +28,7 @@ func PublishSpecs() []*Spec {
 
 // Publishes reports whether the command sends a message through the log. Subscribers are not part
 // of the replicated state, so applying the command only yields a message number. The client's node
-// replaces that number with the count of its local subscribers that received the message.
+// replaces that number with the number of local subscribers that received the message.
 func (s *Spec) Publishes() bool { return s.Channels == OneChannel && s.Do.Route == RouteReplicated }
 
 type messageOp struct {

@@ -19,8 +19,8 @@ type randomOp struct {
 	pairs  bool  // include each element's value or score
 }
 
-// reply returns the reply for a collection of n elements. The at callback returns the name of
-// element i and its value or score, both of which must be immutable.
+// reply returns the reply for a collection of n elements. The callback returns the name of element
+// i and its value or score, both of which must be immutable.
 func (op *randomOp) reply(r *store.Reader, n int, at func(i int) (name []byte, with resp.Value)) resp.Value {
 	if op.single {
 		if n == 0 {
@@ -47,8 +47,8 @@ func (op *randomOp) reply(r *store.Reader, n int, at func(i int) (name []byte, w
 	})
 }
 
-// parseRandom returns a parser for a randomOp. pairs is the option that requests values or scores,
-// or "" if the command has none.
+// parseRandom returns a parser for a randomOp. The argument names the option that requests values
+// or scores; it is "" if the command has no such option.
 func parseRandom(pairs string) func(args [][]byte) (randomOp, error) {
 	return func(args [][]byte) (randomOp, error) {
 		op := randomOp{key: args[1], single: len(args) == 2}
@@ -80,8 +80,9 @@ func parseRandom(pairs string) func(args [][]byte) (randomOp, error) {
 // maxPairs is the largest count that Redis accepts with WITHVALUES or WITHSCORES.
 const maxPairs = 1<<62 - 1
 
-// randomIndexes picks count distinct indexes below n or, if count is negative, -count indexes that
-// may repeat. If count >= n, it returns all indexes in order at no cost.
+// randomIndexes picks indexes in [0, n). A positive count selects that many distinct indexes, and a
+// negative count selects -count indexes that may repeat. If count >= n, all indexes are returned in
+// order, at no cost.
 func randomIndexes(r *store.Reader, n int, count int64) (positions iter.Seq[int], picked int, err error) {
 	if n == 0 || count >= int64(n) {
 		return func(yield func(int) bool) {

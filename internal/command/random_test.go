@@ -36,7 +36,7 @@ func TestRandomFieldsAreDistinctAndUniform(t *testing.T) {
 		}
 	}
 	if n := len(ask(t, m, "HRANDFIELD", "h", "-1000").Elems); n != 1000 || len(picked) != fields {
-		t.Errorf("%d fields with repetitions, want 1000; %d distinct fields, want %d", n, len(picked), fields)
+		t.Errorf("a negative count returned %d fields, want 1000; positive counts returned %d distinct fields, want %d", n, len(picked), fields)
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
 
-// COMMAND describes the data commands as a real Redis server does, so client libraries see no
-// difference and redis-cli shows the same hints.
+// COMMAND describes the data commands exactly as a real Redis server does, so client libraries see
+// no difference and redis-cli shows the same hints.
 func TestCommandInfoMatchesRedis(t *testing.T) {
 	client := testkit.MustDial(t, startOracle(t).Addr())
 	mem := newMemory(t, 2)
@@ -76,7 +76,7 @@ func ask(tb testing.TB, s script.Session, args ...string) testkit.Reply {
 	return r
 }
 
-// Every command has all the metadata shown in the documentation and to clients.
+// Every command has all the metadata that the documentation and COMMAND DOCS show.
 func TestSpecsAreComplete(t *testing.T) {
 	for spec := range dataTable(t).Each() {
 		for part, text := range map[string]string{
@@ -93,7 +93,7 @@ func TestSpecsAreComplete(t *testing.T) {
 			t.Errorf("%s: %v", spec.FullName(), err)
 		}
 		if spec.Deprecated == "" && spec.ReplacedBy != "" {
-			t.Errorf("%s is replaced but not deprecated", spec.FullName())
+			t.Errorf("%s has a replacement but is not deprecated", spec.FullName())
 		}
 	}
 }

@@ -16,14 +16,14 @@ type Outcome uint8
 const (
 	Pending  Outcome = iota // in flight
 	Replied                 // executed; Reply holds the command's reply
-	Rejected                // not executed, and never will be; Reply holds the error
+	Rejected                // not executed and never will be; Reply holds the error
 	InDoubt                 // may or may not have been executed; Reply holds resp.ErrInDoubt
 	// Waiting means that a blocking request found no data and is now a waiter in the replicated
-	// state, from which this node learns the final result.
+	// state. This node learns the final result by applying later log entries.
 	Waiting
 )
 
-// Request is one unit submitted to the log. It is a command with RouteWrite or RouteReplicated, an
+// Request is one unit submitted to the log: a command routed as RouteWrite or RouteReplicated, an
 // EXEC, or a read that is executed inline between such requests.
 //
 // The submitter must not modify Args, Exec or the memory they reference until the batch is done. A
@@ -34,7 +34,8 @@ type Request struct {
 	// Wait, if nonzero, allows a blocking command to become a waiter with this ID. Such a request
 	// must be alone in its batch.
 	Wait store.WaitID
-	// Tracked is set if the client caches what the request's scripts read, and needs invalidations.
+	// Tracked is set if the client caches the keys that the request's scripts read and therefore
+	// needs invalidation messages.
 	Tracked bool
 
 	Reply   resp.Value // valid once Outcome is set
@@ -68,19 +69,18 @@ func (r *Request) Heavy() bool {
 	}
 	return slices.ContainsFunc(r.Exec.Queue, func(q Call) bool {
 		// A read-only script runs only on the master, so the other nodes cannot measure its work
-		// and end the entry early. Treat it as heavy up front.
+		// and stop applying the entry early. Treat the script as heavy up front.
 		readScript := q.RunsScript() && q.Spec.Do.Route == RouteRead
 		return readScript || q.Spec.Do.Heavy != nil && q.Spec.Do.Heavy(q.Args)
 	})
 }
 
-// MaxBatchReplyBytes limits the memory held by the replies of a batch. Once the limit is reached,
-// the remaining requests are rejected. The connection resubmits them after sending the replies.
+// MaxBatchReplyBytes limits the memory held by a batch's replies. Once the limit is reached, the
+// remaining requests are rejected. The connection resubmits them after sending the replies.
 const MaxBatchReplyBytes = 16 << 20
 
-// Batch is a sequence of requests that one connection submits together: the writes of a pipeline
-// and the reads between them. A batch has one submitter at a time, and may be reused after Done
-// fires.
+// Batch is a sequence of requests that one connection submits together: a pipeline's writes and the
+// reads between them. A batch has one submitter at a time and may be reused after Done fires.
 type Batch struct {
 	Requests []Request
 	// Abandoned, if not nil, reports whether the client has disconnected, in which case a delayed
@@ -116,7 +116,7 @@ func (b *Batch) ChangesShared() bool {
 // Start marks the batch as submitted. It must be called once, before any request can complete.
 func (b *Batch) Start() { b.left.Store(int32(len(b.Requests))) }
 
-// Complete sets the outcome of request i. It must be called exactly once per request, and may be
+// Complete sets the outcome of request i. It must be called exactly once per request and may be
 // called concurrently for different requests. The last call fires Done.
 func (b *Batch) Complete(i int, o Outcome, reply resp.Value) {
 	b.Requests[i].Reply, b.Requests[i].Outcome = reply, o

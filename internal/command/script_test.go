@@ -19,14 +19,14 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "update testdata with the replies of a real redis-server")
 
-// Each test script produces exactly its expected replies and events on a store, in both protocols.
+// Each test script produces exactly its expected replies and events on a store, in RESP2 and RESP3.
 func TestScriptsAgainstTheStore(t *testing.T) {
 	for _, path := range scriptPaths(t) {
 		s := parsed(t, path)
 		for _, proto := range []int{2, 3} {
 			t.Run(s.Name+"/"+strconv.Itoa(proto), func(t *testing.T) {
 				if s.Socket || s.Proto != 0 && s.Proto != proto {
-					t.Skip("the script requires real connections or the other protocol")
+					t.Skip("the script requires real connections or a different RESP version")
 				}
 				s.Run(t, newMemory(t, proto), script.Options{Proto: proto})
 			})
@@ -48,7 +48,7 @@ func TestScriptsAgainstRedis(t *testing.T) {
 		for _, proto := range []int{2, 3} {
 			t.Run(s.Name+"/"+strconv.Itoa(proto), func(t *testing.T) {
 				if s.Proto != 0 && s.Proto != proto {
-					t.Skip("the script requires the other protocol")
+					t.Skip("the script requires a different RESP version")
 				}
 				session, err := script.DialWatched(server.Addr(), proto)
 				if err != nil {
@@ -93,7 +93,7 @@ func parsed(tb testing.TB, path string) *script.Script {
 	return s
 }
 
-// startOracle starts a real redis-server, or skips the test if it is not installed.
+// startOracle starts a real redis-server, or skips the test if redis-server is not installed.
 func startOracle(tb testing.TB) *testkit.Redis {
 	tb.Helper()
 	if _, err := exec.LookPath("redis-server"); err != nil {
@@ -123,7 +123,7 @@ func byteArgs(args []string) [][]byte {
 
 var limits = store.Settings{Databases: 16, MaxEntryBytes: 32 << 20, MaxBulkBytes: 32 << 20, ScriptTimeLimitMilli: 21}
 
-// newStore returns a store configured with limits.
+// newStore returns a store that uses the test limits.
 func newStore() *store.Store {
 	s := store.New(limits.Databases)
 	s.Update(1, 1, func(tx *store.Tx) {
@@ -139,7 +139,7 @@ type memory struct {
 	table  *command.Table
 	store  *store.Store
 	proto  int
-	now    int64 // ms
+	now    int64 // current time in ms
 	db     map[string]int
 	events []string
 }

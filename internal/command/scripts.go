@@ -21,7 +21,6 @@ func ScriptSpecs() []*Spec {
 	return grouped("scripting", slices.Concat(x.runSpecs(), x.cacheSpecs(), x.callSpecs(), x.functionSpecs())...)
 }
 
-// scripting implements the scripting commands.
 type scripting struct{ engine *script.Engine }
 
 const scriptFlags = FlagNoScript | FlagStale | FlagSkipMonitor | FlagNoMandatoryKeys | FlagMovableKeys
@@ -57,7 +56,6 @@ func (x *scripting) runSpecs() []*Spec {
 
 type scriptRunner func(sc *ScriptContext, c scriptCall) resp.Value
 
-// scriptHandler returns the handler for a command that runs a script.
 func scriptHandler(route Route, parse func(args [][]byte) (scriptCall, error), run scriptRunner) Handler {
 	return Handler{Route: route, Check: checkOf(parse), Script: func(sc *ScriptContext, args [][]byte) resp.Value {
 		c, err := parse(args)
@@ -125,8 +123,8 @@ func (x *scripting) evalSha(sc *ScriptContext, c scriptCall) resp.Value {
 	return x.run(sc, name, text, loaded, c)
 }
 
-// lookupScript returns the source of the script with the given SHA-1, and whether it was added by
-// SCRIPT LOAD.
+// lookupScript returns the source of the script with the given SHA-1 and reports whether it was
+// added by SCRIPT LOAD.
 func lookupScript(s *store.Scripts, name string) (text string, loaded, known bool) {
 	if text, known = s.Get(store.ScriptLoaded, name); known {
 		return text, true, true
@@ -135,9 +133,9 @@ func lookupScript(s *store.Scripts, name string) (text string, loaded, known boo
 	return text, false, known
 }
 
-// CompileScripts precompiles the scripts and libraries of a restored state, which may take seconds.
-// It stops early if proceed returns false. Precompiling is optional, but without it the first call
-// of each script blocks other commands while the script compiles.
+// CompileScripts precompiles a restored state's scripts and libraries, which may take seconds. It
+// stops early if the callback returns false. Precompiling is optional, but without it the first
+// call to each script blocks other commands while the script compiles.
 func (t *Table) CompileScripts(stored *store.Scripts, proceed func() bool) {
 	if eval := t.ByName("eval"); eval != nil {
 		eval.Do.compile(stored, proceed)
@@ -193,7 +191,7 @@ type ScriptRun struct {
 	Call       *Call // valid only during ScriptEnded
 	Started    time.Duration
 	Replicated bool // true if every node runs the script, false for a local read
-	// Abort is the error reply if the script exceeded a limit, and is otherwise empty.
+	// Abort is the error reply if the script exceeded a limit; otherwise it is empty.
 	Abort resp.Error
 }
 
@@ -213,8 +211,8 @@ func (sc *ScriptContext) runMonitored(run scriptRunner, c scriptCall) resp.Value
 // RunsScript reports whether the call runs a script or a function.
 func (c *Call) RunsScript() bool { return c.Spec.Do.Script != nil }
 
-// ScriptName returns the SHA-1 of the script or the name of the function that the call runs, in
-// lower case. RunsScript must be true.
+// ScriptName returns the lower-case SHA-1 or function name of the code that the call runs. It may
+// be called only if RunsScript returns true.
 func (c *Call) ScriptName() string {
 	if c.Spec.Do.scriptSource {
 		return script.SHA1(c.Args[1])

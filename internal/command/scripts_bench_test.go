@@ -8,14 +8,15 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// release deletes a lock if the caller holds it.
+// release is a Lua script that deletes a lock if the caller holds it.
 const release = `if redis.call("get",KEYS[1]) == ARGV[1] then
     return redis.call("del",KEYS[1])
 else
     return 0
 end`
 
-// BenchmarkRelease compares releasing a lock with DEL and with the script that lock libraries use.
+// BenchmarkRelease compares two ways to release a lock: DEL, and the script that lock libraries
+// use.
 func BenchmarkRelease(b *testing.B) {
 	for _, c := range []struct {
 		name string

@@ -67,8 +67,8 @@ func parseFlushMode(errSyntax error) func(args [][]byte) (none, error) {
 	}
 }
 
-// load implements SCRIPT LOAD. If the loaded scripts have reached their memory limit, it puts the
-// script in the evictable EVAL cache instead.
+// load implements SCRIPT LOAD. If the loaded scripts have reached their memory limit, the new
+// script goes into the evictable EVAL cache instead.
 func (x *scripting) load(tx *store.Tx, text []byte) resp.Value {
 	name := script.SHA1(text)
 	tx.Spend(int64(len(text)))

@@ -12,7 +12,7 @@ import (
 
 const scriptCallWork = 500
 
-// ScriptContext executes the commands that a script calls, all of which go through its Call method.
+// ScriptContext executes the commands that a script calls. All of them go through its Call method.
 // It is valid only while the script runs.
 type ScriptContext struct {
 	r        *store.Reader
@@ -30,7 +30,7 @@ type ScriptContext struct {
 	memory   int64 // memory limit in bytes
 	argCount int32 // total number of arguments in the commands called so far
 
-	abort resp.Error // why the script was aborted, for the ScriptMonitor
+	abort resp.Error // reason for aborting the script; reported to the ScriptMonitor
 }
 
 var _ script.Host = (*ScriptContext)(nil)
@@ -43,9 +43,9 @@ func newScriptContext(c *Call, r *store.Reader, tx *store.Tx, o Observer) *Scrip
 	return sc
 }
 
-// Call executes a command with the script's user and database. The reply is an error if the command
-// is rejected or fails. If the script's work budget is exhausted, Left is negative afterward and
-// the script must be rolled back.
+// Call executes a command as the script's user, in the script's database. The reply is an error if
+// the command is rejected or fails. If the script's work budget is exhausted, Left is negative
+// afterward and the script must be rolled back.
 func (sc *ScriptContext) Call(args [][]byte) resp.Value {
 	sc.r.Spend(scriptCallWork)
 	sc.inner = Call{DB: sc.db, Args: args, User: sc.outer.User, PriorArgs: sc.argCount}
@@ -81,7 +81,7 @@ func (sc *ScriptContext) execute(c *Call) resp.Value {
 	return reply
 }
 
-// resolve looks up c.Spec and checks that the script may call it. The checks are in Redis's order.
+// resolve looks up c.Spec and checks that the script may call it, in the same order as Redis does.
 func (sc *ScriptContext) resolve(c *Call) error {
 	spec, err := sc.outer.Spec.table.Lookup(c.Args)
 	switch {
@@ -112,7 +112,7 @@ func (sc *ScriptContext) resolve(c *Call) error {
 	return nil
 }
 
-// Scriptable reports whether scripts can call the command, or one of its subcommands.
+// Scriptable reports whether scripts can call the command or any of its subcommands.
 func (s *Spec) Scriptable() bool {
 	if len(s.Sub) > 0 {
 		return slices.ContainsFunc(s.Sub, (*Spec).Scriptable)
@@ -139,7 +139,7 @@ func (sc *ScriptContext) checkSlot(c *Call) error {
 	return nil
 }
 
-// permit returns an error if the script's user may not make a call, and reports the denial to o.
+// permit returns an error, and notifies o, if the script's user may not make the call.
 func (sc *ScriptContext) permit(c *Call, o Observer) error {
 	u := sc.r.User(c.User)
 	if c.User == "" || !sc.r.HasUsers() {
@@ -161,7 +161,7 @@ func (sc *ScriptContext) permit(c *Call, o Observer) error {
 	return resp.ErrScriptUser
 }
 
-// Permits reports whether the script's user may call a command, and whether the command exists.
+// Permits reports whether the script's user may call a command and whether the command exists.
 func (sc *ScriptContext) Permits(args [][]byte) (permitted, known bool) {
 	spec, err := sc.outer.Spec.table.Lookup(args)
 	if err != nil || spec.Level > sc.r.Level() {
@@ -171,7 +171,7 @@ func (sc *ScriptContext) Permits(args [][]byte) (permitted, known bool) {
 	return sc.permit(&Call{Spec: spec, Args: args, User: sc.outer.User}, NopObserver{}) == nil, true
 }
 
-// applyFlags applies the flags that a script declares, and returns an error if it cannot run here.
+// applyFlags applies a script's declared flags. It returns an error if they forbid this call.
 func (sc *ScriptContext) applyFlags(f script.Flags) error {
 	reads := sc.outer.Spec.Do.Route == RouteRead
 	sc.readOnly = reads
@@ -215,8 +215,8 @@ func (sc *ScriptContext) MemoryLeft() int64 {
 	return sc.memory - sc.tx.HeldBytes()
 }
 
-// runLimited runs a script within the cluster's limits, and rolls it back if it exceeds one. The
-// scripts of a transaction share these limits.
+// runLimited runs a script within the cluster's time and memory limits and rolls it back if it
+// exceeds either. All scripts in a transaction share these limits.
 func (sc *ScriptContext) runLimited(run func() (resp.Value, error)) resp.Value {
 	var reply resp.Value
 	var err error

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A script has its user's permissions regardless of the keys that it declares, and can query them
+// A script has its user's permissions, whichever keys it declares, and can query those permissions
 // with acl_check_cmd.
 func TestScriptsHaveThePermissionsOfTheirUser(t *testing.T) {
 	m := newMemory(t, 2)

@@ -42,7 +42,7 @@ func withJobs(tb testing.TB, jobs int) *memory {
 	return m
 }
 
-// withSessions returns a store with keys "sess:0" and so on.
+// withSessions returns a store with the keys "sess:0", "sess:1" and so on.
 func withSessions(tb testing.TB, sessions int) *memory {
 	tb.Helper()
 	m := newMemory(tb, 2)
@@ -162,8 +162,8 @@ func TestSmallChangesFitTheScriptMemoryLimit(t *testing.T) {
 	m.evalInt(t, 0, `for i = 1, 15000 do redis.call('rpush', 'wait', i) redis.call('rpop', 'wait') end return 0`)
 }
 
-// BenchmarkScriptCalibration reports the ratio of real CPU time to nominal time for typical
-// scripts. The ratio should be between 1/3 and 3.
+// BenchmarkScriptCalibration reports, for typical scripts, the ratio of real CPU time to the
+// nominal time charged. The ratio should be between 1/3 and 3.
 func BenchmarkScriptCalibration(b *testing.B) {
 	jobs, sessions := withJobs(b, 20_000), withSessions(b, 500_000)
 	for _, c := range []struct {

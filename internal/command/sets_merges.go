@@ -11,7 +11,7 @@ import (
 )
 
 func setMerges() []*Spec {
-	const perMember, perKey = "O(N) in the total number of members", "O(N*M) in the size of the smallest set and the number of keys"
+	const perMember, perKey = "O(N) in the total number of members", "O(N*M), where N is the size of the smallest set and M is the number of keys"
 	read := func(m setMerge, s Spec) *Spec {
 		s.Arity, s.Keys, s.Since, s.Syntax = -2, everyKey(KeyRO|KeyAccess), "1.0.0", "key [key ...]"
 		s.Tips = []string{"nondeterministic_output_order"}
@@ -40,10 +40,10 @@ func setMerges() []*Spec {
 	}
 }
 
-// setMerge is a union, intersection or difference.
+// setMerge is a set operation: union, intersection or difference.
 type setMerge struct {
 	merge func(sets []collection.Set) iter.Seq[[]byte]
-	// superset returns input sets that together contain the entire result.
+	// superset returns those input sets that together contain every member of the result.
 	superset func(sets []collection.Set) []collection.Set
 }
 
@@ -58,7 +58,7 @@ var (
 
 const mergeWork = 100
 
-// members iterates over the result for the sets at keys. The work is charged up front.
+// members iterates over the result of merging the given keys. The work is charged up front.
 func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], error) {
 	sets := make([]collection.Set, len(keys))
 	for i, key := range keys {

@@ -59,7 +59,7 @@ func spop(tx *store.Tx, op popOp) resp.Value {
 	return resp.Lazy(resp.KindSet, n, mapped(slices.Values(positions), member))
 }
 
-// withoutAt returns the set at e without the members at the given indexes.
+// withoutAt returns the set in e, minus the members at the given indexes.
 func withoutAt(tx *store.Tx, e *store.Entry, positions []int) collection.Set {
 	s, removed := tx.Reader.Set(e), slices.Sorted(slices.Values(positions))
 	rebuildWork := mergeWork*int64(s.Len()) + copyWork(int(e.Size()))

@@ -21,7 +21,7 @@ func TestSlotsMatchRedis(t *testing.T) {
 	}
 }
 
-// The slot of a call is the slot shared by all its keys.
+// A call's slot is the slot that all of its keys share.
 func TestSlotsOfCalls(t *testing.T) {
 	table, err := command.Join(command.DataSpecs(), command.PublishSpecs())
 	if err != nil {
@@ -52,7 +52,7 @@ func TestSlotsOfCalls(t *testing.T) {
 	}
 }
 
-// Redis Cluster clients may not use other databases, or patterns that refer to other keys.
+// Redis Cluster clients may use neither other databases nor patterns that refer to other keys.
 func TestClusterModeRejectsCrossShardCalls(t *testing.T) {
 	table := dataTable(t)
 	for call, want := range map[string]error{

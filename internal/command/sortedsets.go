@@ -64,7 +64,7 @@ func memberReads() []*Spec {
 	}
 }
 
-// zaddOp sets or increments the scores of members of the sorted set at key.
+// zaddOp sets or increments member scores in a sorted set.
 type zaddOp struct {
 	key []byte
 	// nx only adds new members, and xx only updates existing ones. gt only raises a score, and lt
@@ -127,8 +127,8 @@ func parseZIncrBy(args [][]byte) (zaddOp, error) {
 	return zaddOp{key: args[1], increment: true, members: []collection.Member{{Name: args[3], Score: by}}}, nil
 }
 
-// permits reports whether the options allow setting a member's score. If the member exists, found
-// is true and old is its current score.
+// permits reports whether the options allow setting a member's score. The last two arguments are
+// the member's current score and whether the member exists.
 func (op *zaddOp) permits(score, old float64, found bool) bool {
 	if !found {
 		return !op.xx
@@ -158,8 +158,7 @@ func zadd(tx *store.Tx, op zaddOp) resp.Value {
 	return resp.Int(int64(added))
 }
 
-// copiesPerMember is the number of times a sorted set stores each member: once by score and once by
-// name.
+// copiesPerMember is 2 because a sorted set stores each member once by score and once by name.
 const copiesPerMember = 2
 
 // zincr increments the score of op's single member. It replies with the new score, or null if the
@@ -242,8 +241,6 @@ func parseZRank(command string) func(args [][]byte) (zrankOp, error) {
 	}
 }
 
-// zrank returns a handler that replies with a member's rank, counted from the highest score if
-// reverse is set.
 func zrank(reverse bool) func(r *store.Reader, op zrankOp) resp.Value {
 	return func(r *store.Reader, op zrankOp) resp.Value {
 		e, err := find(r, op.key, store.TypeSortedSet)
@@ -332,8 +329,8 @@ func memberPops() []*Spec {
 	}
 }
 
-// zpop returns a handler that pops members from one end of a sorted set. With a count, the RESP3
-// reply consists of [member, score] pairs.
+// zpop returns a handler that pops members from one end of a sorted set. If a count is given, the
+// RESP3 reply consists of [member, score] pairs.
 func zpop(from end) func(tx *store.Tx, op popOp) resp.Value {
 	return func(tx *store.Tx, op popOp) resp.Value {
 		_, popped, err := popMembers(tx, mpopOp{keys: [][]byte{op.key}, from: from, count: op.count})
@@ -356,8 +353,8 @@ func zmpop(tx *store.Tx, op mpopOp) resp.Value {
 	return resp.Array(resp.Bulk(clone(key)), memberArrays(popped.n, popped.all()))
 }
 
-// popMembers pops members from the first non-empty sorted set in op.keys. It returns that key and
-// the popped members. key is nil if none of the keys exists.
+// popMembers pops members from the first non-empty sorted set in op.keys. It returns that set's key
+// and the popped members. The key is nil if none of the sets exists.
 func popMembers(tx *store.Tx, op mpopOp) (key []byte, popped memberSpan, err error) {
 	key, e, err := findFirst(&tx.Reader, op.keys, store.TypeSortedSet)
 	if err != nil || e == nil {

@@ -13,7 +13,7 @@ import (
 // after the bound, or Len() if there is none.
 type rangeBound func(z *collection.SortedSet) int
 
-// lowest and highest are the bounds at the ends of a sorted set.
+// lowest and highest are the bounds at the two ends of a sorted set.
 func lowest(*collection.SortedSet) int { return 0 }
 
 func highest(z *collection.SortedSet) int { return z.Len() }
@@ -88,7 +88,7 @@ func mirrored(c rangeBound) rangeBound {
 
 // selection is a range of a sorted set, in ascending or descending order.
 type selection struct {
-	from, to rangeBound // from is the low end, even if reverse is set
+	from, to rangeBound // low and high end, even for a reverse range
 	reverse  bool
 	offset   int64 // number of members to skip; a negative offset skips all
 	count    int64 // maximum number of members; negative for no limit
@@ -112,8 +112,7 @@ func (s *selection) members(z collection.SortedSet) memberSpan {
 	return r
 }
 
-// memberSpan is a contiguous range of an immutable sorted set, in descending order if reverse is
-// set.
+// memberSpan is a contiguous range of an immutable sorted set, in ascending or descending order.
 type memberSpan struct {
 	set      collection.SortedSet
 	first, n int

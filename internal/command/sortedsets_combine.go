@@ -183,7 +183,7 @@ func orZero(score float64) float64 {
 	return score
 }
 
-// source is one input of a combination: a sorted set, or a plain set whose members have a score of
+// source is one input of a combination: either a sorted set, or a plain set whose members all score
 // 1. Weighted scores are rounded before they are added, so the result is the same on every CPU.
 type source struct {
 	n       int
@@ -193,7 +193,7 @@ type source struct {
 	counted bool // AGGREGATE COUNT: every score is treated as 1
 }
 
-// sources looks up the inputs of op. A missing key is an empty set.
+// sources looks up the input sets. A missing key counts as an empty set.
 func (op *combineOp) sources(r *store.Reader) ([]source, error) {
 	in := make([]source, len(op.keys))
 	for i, key := range op.keys {
@@ -287,7 +287,7 @@ func intersect(r *store.Reader, in []source, a aggregate) []collection.Member {
 }
 
 // eachCommon calls fn for each member that is in all inputs, until fn returns false. It sorts the
-// inputs by size, and passes the member as stored in the smallest one.
+// inputs by size and passes each member as it is stored in the smallest input.
 func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool) {
 	smallestFirst(in)
 	for m := range in[0].all() {
@@ -304,7 +304,6 @@ func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool)
 	}
 }
 
-// subtract returns the members of the first input that are in none of the others.
 func subtract(r *store.Reader, in []source, _ aggregate) []collection.Member {
 	var left []collection.Member
 	for m := range in[0].all() {

@@ -85,7 +85,7 @@ func rangeWrites() []*Spec {
 type rangeKind uint8
 
 const (
-	anyRange rangeKind = iota // ZRANGE: by rank unless an option says otherwise
+	anyRange rangeKind = iota // ZRANGE: by rank, unless BYSCORE or BYLEX is given
 	rankRange
 	scoreRange
 	lexRange // by name, among members with equal scores
@@ -152,8 +152,9 @@ func (f rangeForm) parse(args [][]byte) (zrangeOp, error) {
 	return op, op.parseBounds(args[2], args[3], f)
 }
 
-// parseBounds parses the two bounds. A reversed score or lexicographic range has its upper bound
-// first. A reversed rank range keeps the order, but counts from the highest score.
+// parseBounds parses the two bounds. In a reversed score or lexicographic range, the upper bound
+// comes first. In a reversed rank range, the bounds are not swapped, but ranks count from the
+// highest score.
 func (s *selection) parseBounds(first, last []byte, f rangeForm) (err error) {
 	at := f.kind.boundParser()
 	s.reverse = f.reverse
@@ -208,7 +209,7 @@ func removeRange(event string) func(tx *store.Tx, op zrangeOp) resp.Value {
 // pruneWork is the cost per member of scanning a whole sorted set to remove a large range.
 const pruneWork = 45
 
-// remove deletes the span's members from the sorted set at e, which must be the set that the span
+// remove deletes the span's members from the sorted set in e, which must be the set that the span
 // refers to. The span remains valid.
 func (r memberSpan) remove(tx *store.Tx, e *store.Entry, key []byte, event string) {
 	if r.n == 0 {
@@ -251,7 +252,7 @@ func zrangeStore(tx *store.Tx, op zrangeStoreOp) resp.Value {
 	return storeMembers(tx, op.destination, op.members(tx.SortedSet(e)).all(), "zrangestore")
 }
 
-// storeMembers is like storeResult, for a sorted set of members with distinct names.
+// storeMembers is like storeResult, but builds a sorted set. The member names must be distinct.
 func storeMembers(tx *store.Tx, key []byte, members iter.Seq[collection.Member], event string) resp.Value {
 	z := tx.SortedSet(nil)
 	z.Load(func(yield func(collection.Member) bool) {

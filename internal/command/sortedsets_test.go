@@ -29,7 +29,7 @@ func TestLargeRangeRemovalFitsWorkLimit(t *testing.T) {
 		{n/2 - 10, []string{"ZREMRANGEBYSCORE", "limiter", "-inf", "inf"}},
 	} {
 		if reply, work := workOf(t, m, c.args...); reply.Int64() != c.want || work > store.MaxWork {
-			t.Errorf("%s replied %d for %d units of work, want %d", c.args[0], reply.Int64(), work, c.want)
+			t.Errorf("%s replied %d (charged %d units of work), want %d within the work limit", c.args[0], reply.Int64(), work, c.want)
 		}
 	}
 }

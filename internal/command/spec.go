@@ -1,8 +1,8 @@
 // Package command defines and executes commands. A Spec is the single description of a command;
 // dispatch, validation, the COMMAND replies, metrics, documentation and tests are all derived from
 // it. The package also implements the data commands, in files named after their command group, and
-// executes them through Call. It is deterministic: it uses no clock, network or goroutines, and the
-// result of a command depends only on the store and the arguments.
+// executes them through Call. The package is deterministic: it uses no clock, network or
+// goroutines, and a command's result depends only on the store and the arguments.
 package command
 
 import (
@@ -22,7 +22,7 @@ const (
 	RouteWrite
 	// RouteLocal affects only the connection or the local node.
 	RouteLocal
-	// RouteReplicated goes through the log, although Redis does not flag it as a write.
+	// RouteReplicated is like RouteWrite, for commands that Redis does not flag as writes.
 	RouteReplicated
 )
 
@@ -48,16 +48,16 @@ const (
 	FlagNoAsyncLoading
 	FlagNoMandatoryKeys
 	FlagAllowBusy
-	FlagMayReplicate // paused by CLIENT PAUSE WRITE; not shown by COMMAND
+	FlagMayReplicate // paused by CLIENT PAUSE WRITE; COMMAND does not show this flag
 	FlagSubscribed   // allowed on a RESP2 connection in subscribed mode
 	FlagNoQueue      // executes immediately inside MULTI (EXEC, DISCARD, WATCH, ...)
 	FlagInternal     // internal operation that clients cannot call
-	FlagMarkedWrite  // a local or read command that Redis flags as write
-	FlagSystem       // not meant for applications; shown only by COMMAND DOCS
-	FlagNotReadOnly  // a read command that Redis does not flag as readonly
+	FlagMarkedWrite  // a local or read command that Redis flags as "write"
+	FlagSystem       // not meant for applications; only COMMAND DOCS shows this flag
+	FlagNotReadOnly  // a read command that Redis does not flag as "readonly"
 )
 
-// KeyFlags describes how a command accesses a key, named as in Redis key specifications.
+// KeyFlags describes how a command accesses a key. The flags are named as in Redis.
 type KeyFlags uint16
 
 // Key flags.
@@ -78,15 +78,15 @@ const (
 // Keys is a key specification: it describes where a call's keys are among its arguments.
 type Keys struct {
 	Flags KeyFlags
-	// First is the index of the first key; the command name is at 0. Last is the index of the last
-	// key relative to First or, if negative, to the end (-1 is the last argument). Step is the
-	// distance between keys.
+	// First is the index of the first key; the command name is at index 0. Last is the index of the
+	// last key, relative to First. A negative Last counts from the end (-1 is the last argument).
+	// Step is the distance between keys.
 	First, Last, Step int
-	// KeyNum, if positive, means that the argument at First is the number of keys, and that the
-	// keys start at First+KeyNum.
+	// KeyNum, if positive, means that the argument at First is the number of keys and that the keys
+	// start at First+KeyNum.
 	KeyNum int
-	// Keyword, if not empty, precedes the keys. The search for it starts at First, and runs
-	// backward if First is negative.
+	// Keyword, if not empty, precedes the keys. The search for it starts at First and runs backward
+	// if First is negative.
 	Keyword string
 	// Search, if not nil, returns the index of the single key, or 0 if there is none. COMMAND INFO
 	// reports such a specification as "unknown".
@@ -94,8 +94,8 @@ type Keys struct {
 	// Derived means that Search finds a pattern, not a key. The pattern can expand to any key name,
 	// so the user needs permission for all keys.
 	Derived bool
-	// Vary returns the flags for a specific call, in which case Flags is the union over all calls.
-	// It must be set if and only if Flags has KeyVariableFlags.
+	// Vary returns the flags for a specific call; Flags is then the union of all possible results.
+	// Vary must be set if and only if Flags includes KeyVariableFlags.
 	Vary func(args [][]byte) KeyFlags
 }
 
@@ -126,7 +126,7 @@ type Spec struct {
 	Syntax     string // the arguments after the name, as shown in the documentation
 	LexBounds  bool   // range bounds may be strings instead of numbers
 	PerNode    bool   // the reply depends on the node, so scripts cannot call it
-	Newer      bool   // missing from Redis 7.0.15, so tested against the documented replies
+	Newer      bool   // not in Redis 7.0.15, so tests rely on the documented replies
 	Deprecated string // the Redis version that deprecated it, if any
 	ReplacedBy string // if deprecated, the replacement that Redis recommends
 	Sub        []*Spec
@@ -138,9 +138,9 @@ type Spec struct {
 	// Secret, if not nil, reports whether argument i may be a password and must be redacted.
 	Secret func(args [][]byte, i int) bool
 
-	// Level is the apply level that introduced the command, or 0 if it has always existed. Below
-	// that level the command is rejected, including in scripts, because some nodes may not support
-	// it.
+	// Level is the apply level that introduced the command, or 0 if the command has always existed.
+	// While the cluster is below that level, the command is rejected, even in scripts, because some
+	// nodes may not support it.
 	Level int
 
 	table  *Table           // set by Join
@@ -165,15 +165,14 @@ type Conn interface {
 // Its functions are safe for concurrent use and do not retain their arguments.
 type Handler struct {
 	Route Route
-	// Check rejects malformed arguments before anything is submitted. The arity has already been
-	// checked. Check is pure and never panics.
+	// Check rejects malformed arguments before the command is submitted. It may assume a valid
+	// arity. Check is pure and never panics.
 	Check func(args [][]byte) error
 	// Prepare, if not nil, rewrites the arguments before they are queued, forwarded or executed. It
 	// hashes passwords and makes node-local settings explicit. It returns a new slice if anything
 	// changes.
 	Prepare func(args [][]byte, allChannels bool) [][]byte
-	// Heavy, if not nil, reports whether a call, judging by its arguments, may delay other calls by
-	// milliseconds.
+	// Heavy, if not nil, predicts from the arguments whether a call delays others by milliseconds.
 	Heavy func(args [][]byte) bool
 	// Read computes the reply from the state. It is set for RouteRead.
 	Read func(r *store.Reader, args [][]byte) resp.Value
@@ -188,8 +187,7 @@ type Handler struct {
 	Script func(sc *ScriptContext, args [][]byte) resp.Value
 	// scriptSource is set if the first argument is the script's source code, not its name.
 	scriptSource bool
-	// Wait describes what a call blocks on after Apply has replied null. It is nil for non-blocking
-	// commands.
+	// Wait, if not nil, describes what a blocking call waits for after Apply has replied null.
 	Wait func(args [][]byte) Wait
 	// Local executes the command on the connection or node. It is set for RouteLocal.
 	Local func(c Conn, args [][]byte) resp.Value
@@ -203,7 +201,8 @@ type Handler struct {
 // Logged reports whether the command can appear in the log.
 func (h *Handler) Logged() bool { return h.Apply != nil || h.Script != nil && h.Route != RouteRead }
 
-// Reads returns a RouteRead handler that passes the result of parse, which must be pure, to run.
+// Reads returns a RouteRead handler that parses the arguments and runs the resulting operation. The
+// parse function must be pure.
 func Reads[T any](parse func(args [][]byte) (T, error), run func(r *store.Reader, op T) resp.Value) Handler {
 	return Handler{
 		Route: RouteRead,
@@ -218,7 +217,7 @@ func Reads[T any](parse func(args [][]byte) (T, error), run func(r *store.Reader
 	}
 }
 
-// Writes returns a RouteWrite handler. parse must be pure, and apply runs on every node.
+// Writes returns a RouteWrite handler. The parser must be pure; the operation runs on every node.
 func Writes[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value) Handler {
 	return Handler{
 		Route: RouteWrite,
@@ -233,7 +232,7 @@ func Writes[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx
 	}
 }
 
-// Replicates is like Writes, for a command that Redis does not flag as a write.
+// Replicates is like Writes, but for a command that Redis does not flag as a write.
 func Replicates[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value) Handler {
 	h := Writes(parse, apply)
 	h.Route = RouteReplicated

@@ -83,8 +83,8 @@ func parseRange(args [][]byte) (rangeOp, error) {
 	return rangeOp{key: args[1], start: start, end: end}, cmp.Or(err, err2)
 }
 
-// resolve converts the range to [from, to) within n bytes or bits. An end that lies before the
-// start of the string is clamped to the first byte.
+// resolve converts the range to a half-open range within n bytes or bits. An end index that lies
+// before the start of the string is clamped to 0.
 func (op *rangeOp) resolve(n int64) (from, to int64) {
 	start, end := op.start, op.end
 	if start < 0 {
@@ -144,7 +144,7 @@ func getDel(tx *store.Tx, key []byte) resp.Value {
 	return reply
 }
 
-// getExOp is a call of GETEX. If neither expiry nor persist is set, the call is a plain read.
+// getExOp is a GETEX call. Without a TTL option or PERSIST, the call is a plain read.
 type getExOp struct {
 	key     []byte
 	expiry  expiry

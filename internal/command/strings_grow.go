@@ -24,8 +24,8 @@ func growSpecs() []*Spec {
 	}
 }
 
-// alwaysFits is a length that every configuration allows, so most commands need not read the
-// settings.
+// alwaysFits is a string length that every configuration allows, so that most commands need not
+// read the settings.
 const alwaysFits = 1 << 20
 
 // fits reports whether a string may grow to n bytes.
@@ -90,8 +90,8 @@ func parseSetRange(args [][]byte) (setRangeOp, error) {
 // heavyOffset is the length above which padding a string makes a command heavy.
 const heavyOffset = 1 << 20
 
-// paddingWrites is like Writes, for a command that may pad a string with zeros. The offset callback
-// returns the length that the string is padded to.
+// paddingWrites is like Writes, but for a command that may pad a string with zeros. The offset
+// callback returns the padded length.
 func paddingWrites[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value, offset func(op T) int64) Handler {
 	h := Writes(parse, apply)
 	h.Heavy = func(args [][]byte) bool {
@@ -119,9 +119,9 @@ func setRange(tx *store.Tx, op setRangeOp) resp.Value {
 	return resp.Int(length)
 }
 
-// resized returns a copy of b padded with zeros to length, which must be at least len(b). If no
-// padding is needed it uses bytes.Clone, which is faster for long values because it does not zero
-// the new memory.
+// resized returns a copy of b, padded with zeros to the given length, which must be at least
+// len(b). If no padding is needed, it uses bytes.Clone, which is faster for long values because it
+// does not zero the new memory.
 func resized(tx *store.Tx, b []byte, length int64) []byte {
 	tx.Spend(copyWork(int(length)))
 	if length == int64(len(b)) {

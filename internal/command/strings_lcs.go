@@ -51,15 +51,15 @@ func parseLCS(args [][]byte) (lcsOp, error) {
 }
 
 const (
-	// lcsMaxCells limits the product of the two string lengths. The limit matches Redis, which uses
-	// 4 bytes per table cell and allows 512 MB. Our table uses one bit per cell, and at least one
-	// word per row.
+	// lcsMaxCells limits the product of the two string lengths. The limit matches that of Redis,
+	// which uses 4 bytes per table cell and allows 512 MB. This implementation uses one bit per
+	// cell and at least one word per row.
 	lcsMaxCells = 512 << 20 / 4
 
 	// Work charged by LCS. See store.Meter.
 	lcsByte   = 5 // per input byte
 	lcsWord   = 4 // per word of the table
-	lcsStored = 8 // extra per word if the table is stored
+	lcsStored = 8 // additional cost per word if the whole table is stored
 )
 
 func commonSubsequence(r *store.Reader, op lcsOp) resp.Value {

@@ -55,7 +55,7 @@ func setSpecs() []*Spec {
 // pairs returns the key specification for alternating keys and values.
 func pairs(f KeyFlags) []Keys { return []Keys{{Flags: f, First: 1, Last: -1, Step: 2}} }
 
-// setFlags holds the options of SET other than the expire time.
+// setFlags holds SET's options, except for the expire time.
 type setFlags uint8
 
 const (
@@ -71,8 +71,8 @@ type setOp struct {
 	flags      setFlags
 }
 
-// parseSet accepts options in any order. It parses the expire time last, so that errors are
-// reported in Redis's order.
+// parseSet accepts options in any order. It parses the expire time last, to report errors in the
+// same order as Redis.
 func parseSet(args [][]byte) (setOp, error) {
 	op := setOp{key: args[1], value: args[2]}
 	var number []byte
@@ -123,7 +123,7 @@ func expiryUnit(option []byte) timeUnit {
 	return 0
 }
 
-// setKeyFlags returns the key flags for a call of SET, which also reads the key if GET is given.
+// setKeyFlags returns the key flags for a SET call, which also reads the key if GET is given.
 func setKeyFlags(args [][]byte) KeyFlags {
 	for i := 3; i < len(args); i++ {
 		if is(args[i], "get") {
@@ -174,7 +174,7 @@ func setNX(tx *store.Tx, op keyValueOp) resp.Value {
 }
 
 // checkExisting looks up the key for the GET, NX and XX options and returns the command's reply.
-// done is true if the command must not write the key.
+// The second result is true if the command must not write the key.
 func (op *setOp) checkExisting(tx *store.Tx) (reply resp.Value, done bool) {
 	old := tx.Find(op.key)
 	if op.flags&setGet == 0 {

@@ -20,7 +20,7 @@ type Argument struct {
 	Args     []Argument // nested arguments of a oneof or block
 }
 
-var errUnbalanced = errors.New("syntax has unbalanced brackets")
+var errUnbalanced = errors.New("syntax string has unbalanced brackets")
 
 // argumentTypes maps argument names to their types. The default is string.
 var argumentTypes = map[string]string{
@@ -38,9 +38,9 @@ var argumentTypes = map[string]string{
 }
 
 // Arguments parses Spec.Syntax. Upper-case words are keywords, and other words are argument names.
-// [a] is optional, and <a | b> and [a | b] are alternatives. A bracket that ends in "..." is
-// repeatable. If it repeats the preceding arguments, as in "key [key ...]", they are merged into
-// one argument.
+// "[a]" is optional, and "<a | b>" and "[a | b]" list alternatives. A bracketed group that ends in
+// "..." is repeatable. If the group repeats the preceding arguments, as in "key [key ...]", the two
+// are merged into one argument.
 func (s *Spec) Arguments() ([]Argument, error) {
 	p := syntaxParser{tokens: tokenize(s.Syntax), lexBounds: s.LexBounds}
 	args := p.sequence()
@@ -107,7 +107,6 @@ func tokenize(text string) []string {
 	return strings.Fields(text)
 }
 
-// syntaxParser is a recursive descent parser for Spec.Syntax.
 type syntaxParser struct {
 	tokens    []string // remaining input
 	bad       bool     // a bracket was not closed
@@ -140,7 +139,7 @@ func (p *syntaxParser) sequence() []Argument {
 	return args
 }
 
-// optional parses the contents of square brackets and appends them to before.
+// optional parses the contents of square brackets and appends them to the preceding arguments.
 func (p *syntaxParser) optional(before []Argument) []Argument {
 	a := p.group("]")
 	if a.Multiple {
@@ -222,13 +221,12 @@ func (p *syntaxParser) argument(word string) Argument {
 	return Argument{Name: word, Type: cmp.Or(argumentTypes[word], "string"), Key: -1}
 }
 
-// sameArgument reports whether again repeats before. The keyword may be omitted in the repetition.
+// sameArgument reports whether its first argument repeats the second, possibly without the keyword.
 func sameArgument(again, before Argument) bool {
 	return again.Name == before.Name && again.Type == before.Type && len(again.Args) == len(before.Args) &&
 		(again.Token == before.Token || again.Token == "")
 }
 
-// isLiteral reports whether a token is a keyword.
 func isLiteral(word string) bool {
 	return strings.ToUpper(word) == word && strings.ToLower(word) != word
 }

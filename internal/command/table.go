@@ -25,8 +25,8 @@ type Table struct {
 	monitor ScriptMonitor // may be nil
 }
 
-// Join builds a table from lists of specs and takes ownership of them, so a list cannot be shared
-// between tables. The error lists every spec that is inconsistent or has a duplicate name.
+// Join builds a table from lists of specs. It takes ownership of the specs, so they cannot be
+// shared between tables. The error lists every spec that is inconsistent or has a duplicate name.
 func Join(lists ...[]*Spec) (*Table, error) {
 	t := &Table{top: map[string]*Spec{}, full: map[string]*Spec{}}
 	var errs []error
@@ -50,7 +50,7 @@ func (t *Table) add(s *Spec) []error {
 	s.subs = make(map[string]*Spec, len(s.Sub))
 	for _, sub := range s.Sub {
 		if sub.parent != nil && sub.parent != s {
-			errs = append(errs, fmt.Errorf("command %s: also a subcommand of %s", sub.FullName(), s.Name))
+			errs = append(errs, fmt.Errorf("command %s: cannot also be a subcommand of %s", sub.FullName(), s.Name))
 		}
 		sub.parent = s
 		errs = append(errs, t.register(sub)...)
@@ -130,9 +130,9 @@ func (k *Keys) validate() error {
 	return nil
 }
 
-// Lookup returns the command or subcommand that args calls, and checks its arity. args must start
-// with the command name. The error is the reply for the client. For an arity error the spec is
-// returned too; for other errors it is nil. Lookup allocates only on error.
+// Lookup returns the command or subcommand that args calls and checks its arity. args must start
+// with the command name. The error is the reply for the client. After an arity error the spec is
+// still returned; after any other error it is nil. Lookup allocates only on error.
 func (t *Table) Lookup(args [][]byte) (*Spec, error) {
 	s := t.find(args)
 	if s == nil {

@@ -24,7 +24,7 @@ func local() command.Handler {
 	return command.Locally(func(command.Conn, [][]byte) resp.Value { return resp.OK })
 }
 
-// Join reports each kind of invalid spec with the command name and the problem.
+// For each kind of invalid spec, Join returns an error that names the command and the problem.
 func TestJoinRejectsInvalidSpecs(t *testing.T) {
 	good := func() *command.Spec { return &command.Spec{Name: "good", Arity: 2, Do: reads()} }
 	with := func(change func(s *command.Spec)) []*command.Spec {
@@ -69,7 +69,7 @@ func TestJoinRejectsSharedSubcommand(t *testing.T) {
 	}
 }
 
-// containerTable returns a table with a pure container, a container that is also a command, and an
+// containerTable returns a table with a plain container, a container that is also a command, and an
 // internal operation.
 func containerTable(tb testing.TB) *command.Table {
 	tb.Helper()

@@ -40,7 +40,7 @@ func ACLDelUser() *Spec {
 const allChannelsIfNew = "allchannels-if-new"
 
 // prepareRules replaces the passwords in a SETUSER call with hashes. allChannels is true if
-// acl-pubsub-default is allchannels.
+// acl-pubsub-default is set to "allchannels".
 func prepareRules(args [][]byte, allChannels bool) [][]byte {
 	rules := make([]string, len(args)-3)
 	for i, rule := range args[3:] {
@@ -62,7 +62,7 @@ type userRules struct {
 	allChannels bool // grant all channels if the user is being created
 }
 
-// parseUserRules validates the rules as far as possible without the user's current state.
+// parseUserRules validates the rules as far as it can without knowing the user's current state.
 func parseUserRules(name []byte, rules [][]byte) (userRules, error) {
 	op := userRules{name: string(name)}
 	if err := acl.CheckName(op.name); err != nil {
@@ -159,9 +159,9 @@ func delUser(tx *store.Tx, names []string) resp.Value {
 
 // Modes of ShareUsers.
 const (
-	// UsersAddMissing adds only the users that have no record. A deleted user still has one.
+	// UsersAddMissing adds only users that have neither a record nor a tombstone.
 	UsersAddMissing = "missing"
-	// UsersReplace replaces all users. If "default" is not given, it is reset to its initial rules.
+	// UsersReplace replaces all users. If the "default" user is omitted, its rules are reset.
 	UsersReplace = "only"
 )
 
@@ -176,9 +176,9 @@ func InternalSpecs() []*Spec {
 	})
 }
 
-// ShareUsers returns the arguments of the operation that adds users to the cluster. The first such
-// operation initializes the cluster's users, even if its list is empty. No other operation does so,
-// which means that permissions are not enforced until the first master has added its users.
+// ShareUsers returns the arguments for the operation that adds users to the cluster. The first such
+// operation initializes the cluster's users, even if its list is empty. No other operation
+// initializes them, so permissions are not enforced until the first master has added its users.
 func ShareUsers(mode string, users []*acl.User) []string {
 	args := []string{shareUsersName, mode}
 	for _, u := range users {
@@ -223,7 +223,7 @@ func shareUsers(tx *store.Tx, op sharedUsers) resp.Value {
 	var records []store.SharedChange
 	shared, given := tx.System().Shared, map[string]bool{}
 	if op.only {
-		// Start with the initial default user. A default user in op.users overrides it.
+		// Start with the default user's initial rules. A default user in op.users overrides them.
 		op.users = append([]*acl.User{acl.Default()}, op.users...)
 	}
 	for _, u := range op.users {

@@ -18,9 +18,10 @@ type Wait struct {
 	ForKey func(key []byte) [][]byte
 }
 
-// Waits is like Writes, for a command that blocks until one of its keys has data. apply pops the
-// data, or replies null if there is none. timeout is the index of the timeout argument, counted
-// from the end if negative. wait returns the Wait for a parsed call, without its Timeout.
+// Waits is like Writes, but for a command that blocks until one of its keys has data. The first
+// parameter is the index of the timeout argument, counted from the end if negative. The apply
+// function pops the data, or replies null if there is none. The wait function returns the Wait for
+// a parsed call and leaves Timeout unset.
 //
 // The client's node decides whether a call may block; see Request.Wait. Calls in a transaction
 // never block.
@@ -45,8 +46,8 @@ func Waits[T any](timeout int, parse func(args [][]byte) (T, error), apply func(
 // maxTimeout caps timeouts at a value that is effectively infinite.
 const maxTimeout = 100 * 365 * 24 * time.Hour
 
-// parseTimeout parses a timeout in fractional seconds. As in Redis, it is rounded up to
-// milliseconds, and a value that overflows 64 bits counts as negative.
+// parseTimeout parses a timeout in fractional seconds. As in Redis, the timeout is rounded up to
+// whole milliseconds, and a value that overflows 64 bits counts as negative.
 func parseTimeout(arg []byte) (time.Duration, error) {
 	seconds, ok := parseFloat(arg)
 	if !ok {

@@ -8,8 +8,8 @@ const argumentWork = 8
 // copyWork returns the cost of copying, hashing or comparing n bytes.
 func copyWork(n int) int64 { return int64(n) / 2 }
 
-// Work returns the minimum cost of a call in store.Meter units, based on the number and size of its
-// arguments and the number of its keys. The handler may charge more while it runs.
+// Work returns a call's minimum cost in store.Meter units. The cost depends on the number and size
+// of the arguments and on the number of keys. The handler may charge more while it runs.
 func (s *Spec) Work(args [][]byte) int64 {
 	bytes := 0
 	for _, arg := range args {

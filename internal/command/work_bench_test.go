@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// cpuTime returns the CPU time used by this process so far, which excludes other load on the
-// machine.
+// cpuTime returns the CPU time that this process has used so far. Unlike wall time, it is not
+// inflated by other load on the machine.
 func cpuTime(tb testing.TB) time.Duration {
 	tb.Helper()
 	var u syscall.Rusage
@@ -37,7 +37,7 @@ func BenchmarkWork(b *testing.B) {
 		}
 	}
 	name := func(i int) string { return fmt.Sprintf("%016x", uint64(i)*0x9e3779b97f4a7c15) }
-	// with returns args followed by more(i) for n consecutive values of i, starting at from.
+	// The helper below appends more(i) to args for i = from, ..., from+n-1.
 	with := func(from, n int, more func(i int) []string, args ...string) []string {
 		args = slices.Clip(args)
 		for i := from; i < from+n; i++ {
