@@ -43,11 +43,11 @@ type aclDenial struct {
 	userExists bool
 }
 
-// aclLog records denied commands and logins for ACL LOG. It stores no values, and only a prefix of
+// aclLog records denied commands and logins for ACL LOG. It never stores values, and it truncates
 // long keys. It is safe for concurrent use.
 type aclLog struct {
 	counts     [numDenialReasons]atomic.Int64    // denials since startup
-	lastClient atomic.Pointer[clientDescription] // the last client described for a script denial
+	lastClient atomic.Pointer[clientDescription] // cached for repeated script denials
 
 	mu struct {
 		sync.Mutex
@@ -56,7 +56,7 @@ type aclLog struct {
 	}
 }
 
-// aclLogEntry aggregates similar denials that occur close together.
+// aclLogEntry aggregates similar denials that occur in quick succession.
 type aclLogEntry struct {
 	aclLogKey
 	id, count        int64
@@ -64,24 +64,23 @@ type aclLogEntry struct {
 	created, updated int64  // Unix milliseconds
 }
 
-// aclLogKey holds the fields by which denials are grouped.
 type aclLogKey struct {
 	reason                denialReason
 	context, object, user string
 }
 
 const (
-	// As in Redis, a denial is merged into a matching entry if that entry is one of the
-	// aclLogSearchDepth newest and was updated within the last aclLogGroupMillis.
+	// As in Redis, a denial is merged into a matching entry if that entry is among the newest
+	// aclLogSearchDepth entries and was updated within the last aclLogGroupMillis.
 	aclLogGroupMillis = 60_000
 	aclLogSearchDepth = 10
 )
 
 const scriptContext = "lua"
 
-// RecordScriptDenial records in ACL LOG that a script called a command that its user may not run.
-// origin is the ID of the script's client, or 0 if another node forwarded the script. It is safe
-// for concurrent use.
+// RecordScriptDenial adds an ACL LOG entry for a script that called a forbidden command. origin is
+// the ID of the script's client, or 0 if another node forwarded the script. It is safe for
+// concurrent use.
 func (s *Server) RecordScriptDenial(origin int64, c *command.Call, why acl.Denial, object []byte) {
 	if why == acl.DeniedCommand {
 		object = []byte(c.Spec.FullName())
@@ -139,8 +138,8 @@ type clientDescription struct {
 	text   string
 }
 
-// describe returns the client-info field of a denial. A script can cause millions of denials while
-// it blocks other clients, so its description is rebuilt at most once per millisecond.
+// describe returns a denial's client-info field. A script can cause millions of denials while it
+// blocks other clients, so for scripts the field is rebuilt at most once per millisecond.
 func (l *aclLog) describe(c *client, context string, now int64) string {
 	if c == nil {
 		return ""

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// fakeMembers records new secrets and finishes every change with err.
+// fakeMembers records new secrets and returns err from every change.
 type fakeMembers struct {
 	secrets []string
 	err     error
@@ -30,7 +30,6 @@ func (f *fakeMembers) ChangeSecret(_ context.Context, secret string) ([]string, 
 
 func TestRaftSnapshot(t *testing.T) { start(t).dial(t).want("RAFT SNAPSHOT", "OK") }
 
-// staticUsers is a fixed set of users.
 type staticUsers struct{ users *acl.Users }
 
 func (c staticUsers) Users() *acl.Users { return c.users }
@@ -63,7 +62,7 @@ func TestAbortedHandoverIsNotInDoubt(t *testing.T) {
 	p.want("RAFT TRANSFER", "!ERR nothing was changed: context canceled")
 }
 
-// P5: An in-doubt membership change gets the same reply as an in-doubt write, and closes the
+// P5: An in-doubt membership change gets the same reply as an in-doubt write and closes the
 // connection.
 func TestUnknownChangeIsInDoubt(t *testing.T) {
 	f := &fakeMembers{err: resp.ErrInDoubt}

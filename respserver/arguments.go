@@ -13,7 +13,7 @@ import (
 // argLayout names the arguments of a command. It is derived from the documented syntax.
 type argLayout struct {
 	positional []string            // arguments before the first option
-	options    map[string][]string // upper-case keywords and the arguments that follow each
+	options    map[string][]string // maps each upper-case keyword to the arguments that follow it
 }
 
 // Arguments with these names are numbers or keywords rather than user data. They still need
@@ -26,7 +26,7 @@ var (
 	keywordArgs = []string{"category", "command", "command-name", "encoding", "event", "function", "operation", "parameter", "section"}
 )
 
-// channelArgs lists the channel arguments, which may contain a key name.
+// channelArgs lists the channel arguments, whose values may contain key names.
 var channelArgs = []string{"channel", "pattern", "shardchannel"}
 
 func parseLayout(s *command.Spec) argLayout {
@@ -46,13 +46,13 @@ func parseLayout(s *command.Spec) argLayout {
 	return l
 }
 
-// redacted replaces passwords, as in Redis.
+// redacted is shown in place of a password, as in Redis.
 const redacted = "(redacted)"
 
 // Placeholder argument names that do not occur in any command's syntax.
 const (
-	argCommand    = "NAME"   // command or subcommand name
-	argKeyword    = "OPTION" // keyword
+	argCommand    = "NAME" // command or subcommand name
+	argKeyword    = "OPTION"
 	argKey        = "KEY"
 	maxKeywordLen = 32 // bytes
 )

@@ -23,19 +23,19 @@ func isPasswordless(users *acl.Users) bool {
 	return u != nil && u.Enabled() && u.NoPass()
 }
 
-// login records the user and the credentials that a client authenticated with. It is immutable.
+// login records how a client authenticated. It is immutable.
 type login struct {
 	name   string
 	hash   string // password hash; empty if no password was given
-	userID uint64 // creation ID of the acl.User
+	userID uint64 // distinguishes the user from a later one with the same name
 	// upToDate is true if the node's ACL users were current at login. They can be stale while the
 	// node is starting or has no contact with the master.
 	upToDate bool
 }
 
-// isValid reports whether the login is still valid for users. As in Redis, a client stays logged in
-// when its password changes or its user is disabled. But a login must not survive if the user was
-// deleted and re-created, or if the password had already been changed before the login.
+// isValid checks the login against the given user set. As in Redis, a client stays logged in when
+// its password changes or its user is disabled. However, the login is invalid if the user was
+// deleted and re-created, or if the password was already outdated at login.
 func (l *login) isValid(users *acl.Users) bool {
 	u := users.Find(l.name)
 	if u == nil || users.IsInterim() {
@@ -46,7 +46,7 @@ func (l *login) isValid(users *acl.Users) bool {
 
 type identity struct {
 	*login
-	users *acl.Users // the user set in which user was looked up
+	users *acl.Users // the user set that the user field was taken from
 	user  *acl.User  // nil once the user is deleted
 }
 
@@ -60,15 +60,15 @@ func (c *client) setUser(users *acl.Users, name, hash string) {
 	c.info.login.Store(l)
 }
 
-// hasLatestUsers reports whether users is up to date. The caller must load users after loading the
-// client's role.
+// hasLatestUsers reports whether the given user set is up to date. The caller must load the set
+// after loading the client's role.
 func (c *client) hasLatestUsers(users *acl.Users) bool {
 	r := &c.state.role
 	return !users.IsInterim() && (c.srv.cfg.Roles == nil || !r.Loading && (r.Master || r.LinkUp))
 }
 
-// refreshUser looks up the client's user again if the users have changed, and closes the connection
-// if the login is no longer valid.
+// refreshUser looks up the client's user again if the user set has changed. It closes the
+// connection if the login is no longer valid.
 func (c *client) refreshUser() {
 	id, users := &c.sess.identity, c.srv.users()
 	if users == id.users && (id.upToDate || !c.hasLatestUsers(users)) {
@@ -87,13 +87,13 @@ func (c *client) refreshUser() {
 
 // authenticate logs the client in. A failed login returns its error after a delay.
 func (c *client) authenticate(name, password []byte) error {
-	c.runSegment() // earlier commands must run as the previous user, and may change the ACL rules
+	c.runSegment() // earlier commands must run as the previous user and may change the ACL rules
 	users, user, hash := c.srv.users(), string(name), acl.Hash(string(password))
 	if !checkPassword(users, user, hash) {
 		c.srv.diag.aclLog.record(c, &aclDenial{reason: deniedLogin, object: c.current.call.Args[0], user: user, userExists: users.Find(user) != nil})
 		c.delayAuthFailure()
 		now := c.srv.users()
-		// The user may have arrived from the master during the delay.
+		// The user may have been replicated from the master during the delay.
 		if now == users || !checkPassword(now, user, hash) {
 			return resp.ErrWrongPass
 		}
@@ -141,9 +141,9 @@ func (c *client) delayAuthFailure() {
 	}
 }
 
-// Trusted reports whether the client may stop the node, or block or redirect other clients. The
-// client must have logged in with a password or be local, because the Sentinel port is often left
-// without a password.
+// Trusted reports whether the client may stop the node and block or redirect other clients. The
+// client must be local or have logged in with a password, because the Sentinel port is often left
+// unprotected.
 func (c *client) Trusted() bool {
 	u := c.sess.identity.user
 	return c.sess.authorized && u != nil && !u.NoPass() || c.sock.IsLocal()
@@ -168,7 +168,6 @@ func (k *clientInfo) streamsAllowed(u *acl.User) bool {
 	return true
 }
 
-// subscriptionsAllowed reports whether u may hold all of the client's subscriptions.
 func (k *clientInfo) subscriptionsAllowed(u *acl.User) bool {
 	s := k.topics.Load()
 	if s == nil || u.Unrestricted() {

@@ -27,10 +27,10 @@ type client struct {
 	lc      lifecycle
 	in      input
 	replies replyWriter
-	out     clientconn.Output // sends encoded replies
+	out     clientconn.Output
 	pushes  pushes
-	state   localState // read access to the node's state
-	record  recorder   // records command statistics
+	state   localState
+	record  recorder
 	info    clientInfo // state visible to other goroutines
 
 	sess    session
@@ -40,7 +40,7 @@ type client struct {
 
 	replica psyncserver.Request // REPLCONF and PSYNC parameters of a Redis replica
 
-	// The running local command; its entry is nil if the segment records it instead.
+	// current is the running local command. Its entry is nil if the segment records the statistics.
 	current    step
 	blockedFor time.Duration // time that the running command has spent blocked
 
@@ -57,12 +57,11 @@ type session struct {
 	identity   identity
 	authorized bool
 	muted      muteMode
-	track      tracker        // CLIENT TRACKING state
+	track      tracker
 	noTouch    bool           // reads do not update key access statistics
-	runtime    *RuntimeConfig // the configuration whose request limits are in effect
+	runtime    *RuntimeConfig // the configuration from which the current request limits were taken
 }
 
-// muteMode is the CLIENT REPLY mode.
 type muteMode uint8
 
 const (
@@ -79,13 +78,10 @@ func (c *client) ID() int64 { return c.id }
 // Proto returns the protocol version, 2 or 3.
 func (c *client) Proto() int { return c.replies.proto }
 
-// DB returns the selected database.
 func (c *client) DB() int { return c.sess.db }
 
-// User returns the name of the authenticated user.
 func (c *client) User() string { return c.sess.identity.name }
 
-// Secure reports whether the client uses TLS.
 func (c *client) Secure() bool { return c.sock.Secure() }
 
 // CloseUnanswered closes the connection after the replies to earlier commands are sent.
@@ -110,7 +106,7 @@ func (c *client) setProto(proto int) {
 	c.info.proto.Store(int32(proto))
 }
 
-// reset restores the state of a new connection.
+// reset returns the connection to its initial state.
 func (c *client) reset() {
 	c.endTransaction()
 	c.pushes.stop()
@@ -140,9 +136,9 @@ func (c *client) applyLimits() {
 
 // serve executes the client's commands until the connection closes.
 //
-// The role is loaded before checking whether the pipeline may run. A node that steps down closes
-// its connections first and publishes its new role afterwards, so a command sent to the master is
-// never served by a replica.
+// It loads the node's role before it checks whether the pipeline may run. A node that steps down
+// closes its connections first and publishes its new role afterwards, so a command sent to the
+// master is never served by a replica.
 func (c *client) serve() {
 	defer c.finish()
 	c.sock.KeepAlive(c.srv.runtimeConfig().KeepAlive)
@@ -168,7 +164,6 @@ func (c *client) serve() {
 	}
 }
 
-// handleReadError sends an error reply if err is a protocol error.
 func (c *client) handleReadError(err error) {
 	broken, ok := errors.AsType[resp.Error](err)
 	if !ok {
@@ -234,7 +229,7 @@ func (c *client) finish() {
 	c.srv.unregister(c)
 }
 
-// handlePanic logs a panic recovered while serving a client, and closes the connection.
+// handlePanic logs a panic that was recovered while serving a client and closes the connection.
 func (s *Server) handlePanic(id int64, l *lifecycle, p any) {
 	if p == nil {
 		return

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/pubsub"
 )
 
-// clientInfo is the client state that other goroutines may read, as for CLIENT LIST.
+// clientInfo is the client state that other goroutines may read, for example for CLIENT LIST.
 type clientInfo struct {
 	db, proto       atomic.Int32
 	last            atomic.Pointer[entry] // most recent command
@@ -15,7 +15,7 @@ type clientInfo struct {
 	changingMembers atomic.Bool // waiting for a membership change; see WaitDrained
 	authorized      atomic.Bool
 	authDelayed     atomic.Bool // waiting out the delay after a failed login
-	readOnly        atomic.Bool // READONLY: replicas may serve reads
+	readOnly        atomic.Bool // the client sent READONLY, so replicas may serve its reads
 	login           atomic.Pointer[login]
 	topics          atomic.Pointer[pubsub.Subscriber]
 	monitors        atomic.Pointer[entry] // the MONITOR command, while active
@@ -23,8 +23,8 @@ type clientInfo struct {
 
 	tx struct {
 		multi   atomic.Int32 // commands queued since MULTI; -1 outside a transaction
-		queued  atomic.Int64 // size of the queued commands
-		watched atomic.Int64 // size of the watched keys
+		queued  atomic.Int64 // bytes of queued commands
+		watched atomic.Int64 // bytes of watched keys
 	}
 	mu struct {
 		sync.Mutex
@@ -54,16 +54,14 @@ func (k *clientInfo) subscriptions() int {
 	return int(k.subs[pubsub.ToChannel].Load() + k.subs[pubsub.ToPattern].Load())
 }
 
-// subscribed reports whether the client is in the pubsub class.
 func (k *clientInfo) subscribed() bool {
 	return k.subscriptions() > 0 || k.subs[pubsub.ToShard].Load() > 0
 }
 
-// isListening reports whether the client is subscribed or in MONITOR mode.
 func (k *clientInfo) isListening() bool { return k.subscribed() || k.monitors.Load() != nil }
 
-// inTransaction reports whether the client has sent MULTI or WATCH, and is thus about to send more
-// commands.
+// inTransaction reports whether the client has sent MULTI or WATCH and is therefore about to send
+// more commands.
 func (k *clientInfo) inTransaction() bool { return k.tx.multi.Load() >= 0 || k.tx.watched.Load() > 0 }
 
 // inHandshake reports whether the last command was a connection command such as AUTH or PING.

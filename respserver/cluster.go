@@ -36,8 +36,8 @@ func checkSlot(c *client, e *entry, args [][]byte) error {
 	return err
 }
 
-// checkClusterRules rejects commands that Redis Cluster forbids, such as those that use other
-// databases or access keys by pattern.
+// checkClusterRules rejects commands that Redis Cluster forbids, such as those that access keys by
+// pattern or use a database other than 0.
 func checkClusterRules(c *client, e *entry, args [][]byte) error {
 	if !c.cluster {
 		return nil
@@ -56,8 +56,8 @@ func (c *client) slot(e *entry, args [][]byte) (int, error) {
 	return c.tx.slot, c.tx.slotErr
 }
 
-// slotOf returns the hash slot of a command's keys. A script without declared keys gets slot 0,
-// because it may still access keys and any slot redirects to the master.
+// slotOf returns the hash slot of a command's keys. A script that declares no keys gets slot 0,
+// because it may still access keys, and a MOVED reply for any slot leads to the master.
 func slotOf(e *entry, args [][]byte) (int, error) {
 	slot, err := e.spec.Slot(args)
 	if slot == command.NoSlot && e.spec.Do.Script != nil {
@@ -118,11 +118,11 @@ func isRedirect(err error) bool {
 }
 
 // survivesStepDown reports whether the connection may stay open when the node stops being master.
-// Redis Cluster clients may, because MOVED redirects them, with three exceptions:
+// Redis Cluster clients may stay because MOVED redirects them, with three exceptions:
 //   - A READONLY client could read older data than it has already seen.
 //   - A blocked command might never return.
-//   - A caching client would miss invalidations if the node is partitioned. It may stay during a
-//     handover.
+//   - A caching client would miss invalidations if the node is partitioned, so it may stay
+//     connected only during a handover.
 func (c *client) survivesStepDown() bool {
 	if c.info.psync.Load() != nil { // Redis replicas can replicate from any node
 		return true

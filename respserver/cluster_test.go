@@ -84,7 +84,7 @@ const (
 	clusterDisabled = "!ERR This instance has cluster support disabled"
 )
 
-// P8: A replica redirects Redis Cluster clients to the master, but serves their reads after
+// P8: A replica redirects Redis Cluster clients to the master but serves their reads after
 // READONLY. Other clients are never redirected.
 func TestReplicaRedirectsClusterClients(t *testing.T) {
 	clients, others, shard := startCluster(t)
@@ -127,7 +127,7 @@ func TestReplicaRedirectsClusterClients(t *testing.T) {
 	}
 }
 
-// P8: A command sent during an election waits, and is served if this node wins.
+// P8: A command sent during an election waits for the result and is served if this node wins.
 func TestClusterClientsWaitForTheNextMaster(t *testing.T) {
 	clients, _, shard := startCluster(t)
 	shard.onCall = func() { clients.node.setRole(respserver.Role{Master: true}) }
@@ -218,7 +218,7 @@ func TestCountAndGetKeysInSlot(t *testing.T) {
 }
 
 // P5, P8: When the node steps down, Redis Cluster clients stay connected and are redirected to the
-// next master. READONLY clients are closed like regular clients.
+// next master. Those that sent READONLY are disconnected like regular clients.
 func TestClusterClientsStayConnectedOnStepDown(t *testing.T) {
 	clients, others, _ := startCluster(t)
 	stays, reads, other := clients.dial(t), clients.dial(t), others.dial(t)
@@ -250,8 +250,8 @@ func TestClusterClientsStayConnectedOnStepDown(t *testing.T) {
 	stays.want("GET foo", movedFoo)
 }
 
-// A stopping node keeps redirecting clients until they stop sending commands, and only then closes
-// them. Libraries switch to the new master shortly after the first MOVED.
+// A stopping node keeps redirecting clients and disconnects them only after they stop sending
+// commands. Libraries switch to the new master shortly after the first MOVED.
 func TestClusterClientsAreRedirectedBeforeShutdown(t *testing.T) {
 	clients, _, _ := startCluster(t)
 	clients.node.setRole(respserver.Role{LinkUp: true})
@@ -264,7 +264,7 @@ func TestClusterClientsAreRedirectedBeforeShutdown(t *testing.T) {
 		clients.DrainClusterClients(ctx)
 		close(gone)
 	}()
-	for open := true; open; { // the first commands may precede the drain
+	for open := true; open; { // the first iteration may run before the drain starts
 		p.want("GET foo", movedFoo)
 		p.want("GET foo", movedFoo)
 		_, err := p.tryRead(2 * time.Second)

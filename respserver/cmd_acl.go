@@ -62,7 +62,7 @@ func fixedUserSpecs() []*command.Spec {
 	}
 }
 
-// rejectDelUser fails unless there is nothing to delete, in which case it replies as Redis does.
+// rejectDelUser fails if any of the named users exists. Otherwise it returns 0, as Redis does.
 func rejectDelUser(conn command.Conn, args [][]byte) resp.Value {
 	users := conn.(*client).srv.users()
 	for _, name := range args[2:] {

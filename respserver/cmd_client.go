@@ -28,11 +28,10 @@ func clientSetName(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// maxLabel limits the bytes in a client or library name, which the connection retains.
+// maxLabel is the maximum length in bytes of a client or library name, which is kept in memory.
 const maxLabel = 1 << 10
 
-// checkLabel checks that b can appear in a CLIENT LIST line. It returns errBadChars if b contains
-// spaces or non-printable characters.
+// checkLabel checks that b is short enough and can appear in a CLIENT LIST line.
 func checkLabel(b []byte, errBadChars error) error {
 	switch {
 	case len(b) > maxLabel:
@@ -71,8 +70,8 @@ func parseOnOff(arg []byte) (on bool, err error) {
 	return false, resp.ErrSyntax
 }
 
-// noEvict implements CLIENT NO-EVICT. It only sets the flag shown by CLIENT LIST, because no client
-// is exempt from the shared memory limits.
+// noEvict implements CLIENT NO-EVICT. It does nothing but set the flag that CLIENT LIST shows,
+// because no client is exempt from the shared memory limits.
 func noEvict(conn command.Conn, args [][]byte) resp.Value {
 	return switchFlag(conn, args[2], func(p *clientAttrs) *bool { return &p.noEvict })
 }
@@ -93,7 +92,7 @@ func switchFlag(conn command.Conn, arg []byte, flag func(p *clientAttrs) *bool) 
 	return resp.OK
 }
 
-// clientReply implements CLIENT REPLY. ON is always answered; OFF and SKIP never are.
+// clientReply implements CLIENT REPLY. Only CLIENT REPLY ON gets a reply.
 func clientReply(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	switch {

@@ -100,8 +100,8 @@ func (s *Server) secondsSince(since int64) int64 {
 	return (s.tick.Load() - since) * int64(clientconn.TickPeriod) / int64(time.Second)
 }
 
-// describeClient writes c's CLIENT LIST line. u is the client's memory usage, and buffered is the
-// size of its unflushed replies. It may be called from any goroutine.
+// describeClient writes c's CLIENT LIST line, given its memory usage and the size of its unflushed
+// replies. It may be called from any goroutine.
 func describeClient(w *strings.Builder, c *client, u usage, buffered int) {
 	last := "NULL"
 	if e := c.info.last.Load(); e != nil {
@@ -113,7 +113,7 @@ func describeClient(w *strings.Builder, c *client, u usage, buffered int) {
 	if pending > 0 {
 		events = "rw"
 	}
-	redir := int64(-1) // recipient of invalidations; 0 for the client itself
+	redir := int64(-1) // ID of the client that receives the invalidations; 0 if not redirected
 	options, broken, tracks := c.srv.tracking.Tracking(c.id)
 	if tracks {
 		redir = options.Redirect
@@ -162,11 +162,11 @@ func flagLetters(all []flagLetter) string {
 }
 
 type killFilter struct {
-	id          int64 // 0 for any
+	id          int64 // 0 matches any client
 	class       clientClass
 	addr, laddr string
-	user        string // "" for any
-	maxAge      int64  // seconds; 0 for any
+	user        string // "" matches any user
+	maxAge      int64  // seconds; 0 matches any age
 	skipMe      bool
 }
 
@@ -205,8 +205,8 @@ func clientKill(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Int(k.apply(c))
 }
 
-// apply closes the matching connections and returns how many there were. The caller's own
-// connection is closed after the reply.
+// apply closes the matching connections and returns their number. The caller's own connection is
+// closed after the reply is sent.
 func (k *killFilter) apply(caller *client) (n int64) {
 	for _, c := range caller.srv.clients() {
 		if !k.matches(c, caller) {

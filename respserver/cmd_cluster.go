@@ -76,11 +76,11 @@ func getKeysInSlot(conn command.Conn, args [][]byte) resp.Value {
 
 // slotCounts caches the number of keys in each slot. Counting requires a full keyspace scan, and
 // tools query one slot after another, so the result is reused until the data changes. Scans run one
-// at a time and are rate limited, so that a client cannot keep a CPU busy by writing between
+// at a time and are rate limited so that a client cannot keep a CPU busy by alternating writes and
 // queries.
 type slotCounts struct {
 	sem      chan struct{} // held during a scan
-	nextScan time.Duration // earliest start of the next scan, by clock.Mono
+	nextScan time.Duration // clock.Mono time before which no new scan may start
 	index    uint64        // log index at which the keys were counted
 	keys     []int         // key count per slot; immutable; nil before the first scan
 }
@@ -89,8 +89,8 @@ const scanPauseFactor = 4
 
 func (s *slotCounts) recordScan(from, to time.Duration) { s.nextScan = to + scanPauseFactor*(to-from) }
 
-// withSlotCounts calls fn with the per-slot key counts of database 0 while holding the scan lock,
-// and returns its reply. It returns an error reply if the local state is stale.
+// withSlotCounts holds the scan lock, calls fn with database 0's per-slot key counts and returns
+// fn's reply. It returns an error reply if the local state is stale.
 func (l *localState) withSlotCounts(fn func(counts []int) resp.Value) resp.Value {
 	if !l.awaitReadBarrier() {
 		return errMasterDownReply
@@ -144,8 +144,8 @@ func eachKey(f *store.Frozen, fn func(key string) error) {
 	}) // the only possible error is errStopScan
 }
 
-// ClusterSpecs returns the Redis Cluster commands. The given specs are added to the CLUSTER
-// subcommands.
+// ClusterSpecs returns the Redis Cluster commands. The given specs become additional subcommands of
+// CLUSTER.
 func ClusterSpecs(more ...*command.Spec) []*command.Spec {
 	spec := func(name string, flags command.Flags, do handler, summary string) *command.Spec {
 		s := withDocs(serverSpec(name, 1, flags, "3.0.0", do), "", summary)

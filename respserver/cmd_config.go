@@ -26,8 +26,8 @@ func configSpec() *command.Spec {
 }
 
 func configGet(conn command.Conn, args [][]byte) resp.Value {
-	// Limit the patterns, because each is matched against every directive. The limits are large
-	// enough to name all directives, which takes about 10 KiB.
+	// Limit the number and size of the patterns, because each is matched against every directive. A
+	// request that names all directives (about 10 KiB) still fits.
 	const maxPatterns, maxPatternBytes = 1024, 16 << 10
 	size := 0
 	for _, pattern := range args[2:] {
@@ -68,8 +68,8 @@ func configSet(conn command.Conn, args [][]byte) resp.Value {
 	return c.runChange(func(ctx context.Context) error { return c.srv.cfg.Settings.Set(ctx, pairs) })
 }
 
-// runChange runs a change that may involve the master, on behalf of the client's user. The change
-// is canceled if the client disconnects.
+// runChange makes a change on behalf of the client's user. The change may involve the master and is
+// canceled if the client disconnects.
 func (c *client) runChange(change func(ctx context.Context) error) resp.Value {
 	c.lc.waitStart.Store(c.srv.waitTick.Load())
 	defer c.lc.waitStart.Store(0)

@@ -53,7 +53,7 @@ func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 	p.wantAll("OK")
 }
 
-// P7: CONFIG GET rejects patterns that would be slow to match against all directives.
+// P7: CONFIG GET rejects patterns that are too many or too long to match quickly.
 func TestConfigGetLimitsPatterns(t *testing.T) {
 	p := start(t).dial(t)
 	rejection := "!" + string(resp.ErrConfigPatterns)

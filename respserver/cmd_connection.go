@@ -40,7 +40,7 @@ func pingInScript(_ *store.Reader, args [][]byte) resp.Value {
 	return resp.Err(resp.Arity("ping"))
 }
 
-// bulkCopy returns a reply with a copy of b, so that it can outlive the pipeline's buffer.
+// bulkCopy returns a bulk reply that holds a copy of b and can thus outlive the pipeline's buffer.
 func bulkCopy(b []byte) resp.Value { return resp.BulkString(string(b)) }
 
 func echo(_ command.Conn, args [][]byte) resp.Value { return bulkCopy(args[1]) }
@@ -188,7 +188,7 @@ func (c *client) mode() string {
 	return "standalone"
 }
 
-// helloReply returns the reply to HELLO. Sentinels report no role.
+// helloReply builds the reply to HELLO. The Sentinel port omits the role field.
 func helloReply(c *client) resp.Value {
 	reply := []resp.Value{
 		resp.BulkString("server"), resp.BulkString("redis"),

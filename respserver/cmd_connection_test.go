@@ -7,7 +7,6 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// withPassword sets requirepass.
 func withPassword(c *respserver.Config) { c.Runtime.Users = respserver.PortUsers("sesame") }
 
 // exchange is a command and its expected reply, as formatted by formatReply.
@@ -46,7 +45,7 @@ func TestCommandsRequireAuth(t *testing.T) {
 	p.wantClosed()
 }
 
-// HELLO either authenticates, sets the name and switches the protocol, or does none of these.
+// HELLO authenticates, sets the name and switches the protocol atomically: all or nothing.
 func TestHelloIsAllOrNothing(t *testing.T) {
 	p := start(t, withPassword).dial(t)
 	const refused = "!NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> " +
@@ -86,8 +85,8 @@ func TestReconfigureKeepsAuthenticatedClients(t *testing.T) {
 	r.dial(t).want("AUTH x", "!ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")
 }
 
-// Before AUTH, a command is limited to 10 arguments of 16 KiB. The normal limits apply right after
-// AUTH, even within the same packet.
+// Before AUTH, a command is limited to 10 arguments of 16 KiB each. The normal limits apply right
+// after AUTH, even within the same packet.
 func TestUnauthenticatedRequestsAreSmall(t *testing.T) {
 	r := start(t, withPassword)
 	p := r.dial(t)
@@ -209,7 +208,7 @@ func TestClientKillFilters(t *testing.T) {
 	}
 }
 
-// The old form takes an address. A client that kills itself still gets the reply.
+// The old form of CLIENT KILL takes an address. A client that kills itself still gets the reply.
 func TestClientKillByAddress(t *testing.T) {
 	r := start(t)
 	p, q := r.dial(t), r.dial(t)

@@ -20,7 +20,7 @@ import (
 // infoSection is one section of INFO: a "# Title" heading followed by "name:value" lines.
 type infoSection struct {
 	name  string // argument that selects the section
-	title string // empty if write emits the heading itself
+	title string // empty if the write function emits the heading itself
 	extra bool   // omitted from the default output
 	write func(r *infoReport)
 }
@@ -49,7 +49,6 @@ func (r *infoReport) node() *Info {
 	return &r.info
 }
 
-// info returns the node's part of INFO, which is empty if Config.Info is nil.
 func (s *Server) info() *Info {
 	if s.cfg.Info == nil {
 		return &Info{}
@@ -94,8 +93,8 @@ func isRequested(s infoSection, args [][]byte) bool {
 	})
 }
 
-// info implements INFO. The reply is a verbatim string on the data port, and always a bulk string
-// on the Sentinel port, as in Redis Sentinel.
+// info implements INFO. The data port replies with a verbatim string. The Sentinel port always
+// replies with a bulk string, as Redis Sentinel does.
 func info(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	r := infoReport{c: c}

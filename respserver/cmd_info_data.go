@@ -128,8 +128,8 @@ func (r *infoReport) replication() {
 	r.psyncReplicas()
 }
 
-// psyncReplicas writes the fields for Redis replicas and standby clusters. They use separate field
-// names because clients search the standard fields for replicas to read from.
+// psyncReplicas writes the fields for Redis replicas and standby clusters. The field names are
+// nonstandard because clients search the standard fields for replicas to read from.
 func (r *infoReport) psyncReplicas() {
 	if r.c.srv.cfg.Upstream == nil {
 		return
@@ -168,7 +168,6 @@ func (r *infoReport) replicas() {
 	}
 }
 
-// replicas returns the reachable replicas.
 func (s *Server) replicas() []ReplicaState {
 	if s.cfg.Replication == nil {
 		return nil

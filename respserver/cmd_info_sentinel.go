@@ -2,8 +2,8 @@ package respserver
 
 import "strings"
 
-// sentinelSections returns the INFO sections of the Sentinel port, with the same fields and order
-// as Redis Sentinel.
+// sentinelSections returns the Sentinel port's INFO sections, whose fields and order match Redis
+// Sentinel's.
 func sentinelSections() []infoSection {
 	return []infoSection{
 		{name: "server", title: "Server", write: func(r *infoReport) { r.reorder((*infoReport).server, sentinelServerFields) }},
@@ -14,8 +14,8 @@ func sentinelSections() []infoSection {
 	}
 }
 
-// The INFO fields of redis-sentinel 7.0.15 in order, except those about the C compiler. An entry of
-// the form name=value gives a default for a field that Holdfast does not otherwise report.
+// The INFO fields of redis-sentinel 7.0.15, in order, except those that describe the C compiler. An
+// entry of the form name=value gives a default for a field that Holdfast does not otherwise report.
 const (
 	sentinelServerFields = `redis_version redis_git_sha1 redis_git_dirty redis_build_id redis_mode os arch_bits monotonic_clock
 		multiplexing_api process_id process_supervised run_id tcp_port server_time_usec uptime_in_seconds uptime_in_days
@@ -36,7 +36,7 @@ const (
 		reply_buffer_expands=0`
 )
 
-// reorder calls write and emits the resulting fields in the given order. Unlisted fields come last.
+// reorder emits a section's fields in the given order. Unlisted fields come last.
 func (r *infoReport) reorder(write func(r *infoReport), order string) {
 	own := infoReport{c: r.c, info: r.info, loaded: r.loaded}
 	write(&own)

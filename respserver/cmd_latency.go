@@ -74,7 +74,7 @@ func latencyHistogram(conn command.Conn, args [][]byte) resp.Value {
 // 128 sub-buckets per power of two.
 func redisBucketBound(limit time.Duration) time.Duration { return limit + limit/128 - 1 }
 
-// selectEntries returns the named commands and their subcommands, or all if names is empty.
+// selectEntries returns the named commands and their subcommands, or all commands if none is named.
 func (t *table) selectEntries(names [][]byte) []*entry {
 	if len(names) == 0 {
 		return t.sorted

@@ -29,7 +29,7 @@ type footprint struct {
 	clients  int64 // buffered requests and replies
 	keys     int
 	limits   MemoryLimits
-	// Memory used by scripts and functions, and their counts.
+	// Bytes used by scripts and functions, followed by their counts.
 	scripts, functions                       int64
 	scriptCount, functionCount, libraryCount int
 }
@@ -113,7 +113,7 @@ func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
 
 func memoryDoctor(conn command.Conn, _ [][]byte) resp.Value {
 	const (
-		near      = 90 // usage above this percentage counts as close to a limit
+		near      = 90 // percentage of a limit above which a warning is given
 		smallHeap = 64 << 20
 		doubled   = 2
 	)
@@ -143,7 +143,7 @@ func memoryDoctor(conn command.Conn, _ [][]byte) resp.Value {
 }
 
 // memoryPurge runs a garbage collection and returns free memory to the OS. It does so at most once
-// a minute, because a large dataset takes seconds of CPU time. Other clients are not blocked.
+// a minute, because a large heap takes seconds to collect. Other clients are not blocked.
 func memoryPurge(conn command.Conn, _ [][]byte) resp.Value {
 	if srv := conn.(*client).srv; srv.limits.purge.allow(srv.tick.Load()) {
 		debug.FreeOSMemory()

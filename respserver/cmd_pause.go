@@ -15,7 +15,7 @@ type pauseGate struct {
 	mu      sync.Mutex            // serializes updates of current
 }
 
-// pause is an immutable CLIENT PAUSE request. changed is closed when it is replaced or lifted.
+// pause is an immutable CLIENT PAUSE request. Its channel is closed when it is replaced or lifted.
 type pause struct {
 	until   time.Duration // monotonic time
 	all     bool          // pause reads as well as writes
@@ -47,12 +47,11 @@ func (p *pauseGate) replace(old, next *pause) {
 	}
 }
 
-// blocks reports whether a command must wait. writes is true if the command may modify data.
+// blocks reports whether a command must wait, given whether the command may modify data.
 func (p *pause) blocks(writes bool) bool {
 	return p != nil && (p.all || writes) && now() < p.until
 }
 
-// mayWrite reports whether a command may modify replicated state.
 func (c *client) mayWrite(e *entry) bool {
 	return e.spec.Do.Route == command.RouteWrite || e.spec.Has(command.FlagMayReplicate) || e.isExec && c.tx != nil && c.tx.hasLogged
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// publishReply converts the result of a publish command, a message sequence number, into the number
-// of local receivers. Other replies are returned unchanged. A publisher that is also subscribed
-// receives the message before the reply.
+// publishReply converts a publish command's result, which is a message sequence number, into the
+// number of local receivers. Other replies are returned unchanged. A publisher that is also
+// subscribed receives the message before the reply.
 func (c *client) publishReply(q *call, reply resp.Value) resp.Value {
 	if !q.Spec.Publishes() || reply.Kind() != resp.KindInt {
 		return reply
@@ -27,8 +27,8 @@ func (c *client) publishReply(q *call, reply resp.Value) resp.Value {
 	return resp.Int(int64(receivers))
 }
 
-// listTopics returns a handler that lists the channels with local subscribers. Channel names may be
-// as sensitive as key names, so users see only those that they may subscribe to.
+// listTopics returns a handler that lists the channels that have local subscribers. Channel names
+// can be as sensitive as key names, so users see only the channels that they may subscribe to.
 func listTopics(kind pubsub.Kind) handler {
 	return func(conn command.Conn, args [][]byte) resp.Value {
 		c := conn.(*client)

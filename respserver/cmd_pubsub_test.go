@@ -72,7 +72,7 @@ func TestSubscribeIsRejectedWhileLoading(t *testing.T) {
 	p.wantClosed()
 }
 
-// P7: Channel names may be as sensitive as key names, so users see only those that they may
+// P7: Channel names can be as sensitive as key names, so users see only the channels that they may
 // subscribe to.
 func TestPubSubChannelsRespectsACL(t *testing.T) {
 	w := startFullStack(t)
@@ -99,8 +99,8 @@ func (s *hookedMessages) Settle(ctx context.Context) error {
 	return s.Messages.Settle(ctx)
 }
 
-// P7: A client receives no messages from a channel if its permission is revoked while SUBSCRIBE
-// runs.
+// P7: A client receives no messages from a channel if its permission is revoked while SUBSCRIBE is
+// running.
 func TestPermissionRevokedDuringSubscribe(t *testing.T) {
 	var messages hookedMessages
 	w := startFullStack(t, func(cfg *respserver.Config, _ *raftfsm.ProposerConfig) {

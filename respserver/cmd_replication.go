@@ -13,12 +13,13 @@ import (
 )
 
 // This file implements the commands that Redis replicas send to their master. Holdfast nodes
-// replicate over the Raft port instead. The commands let a node started with replicaof discover
-// that port, and let Redis servers replicate from this node; see package psyncserver.
+// replicate over the Raft port instead. These commands let a node that is configured with
+// "replicaof" discover that port. They also let Redis servers replicate from this node; see package
+// psyncserver.
 
-// ContactOption is the REPLCONF option that requests a node's Contact. Its value is the reply
-// version that the requester understands. It is safe to send to Redis, which rejects unknown
-// options without side effects.
+// ContactOption is the REPLCONF option that requests a node's Contact. Its value is the version of
+// the reply format that the requester understands. The option is safe to send to Redis, which
+// rejects unknown options without side effects.
 const ContactOption = "holdfast-node"
 
 // Contact holds the information that other nodes need to reach a node and its cluster.
@@ -28,7 +29,7 @@ type Contact struct {
 	Cluster   string   // cluster ID; empty if the node has not joined one
 	Addr      string   // Raft address; empty if there is none
 	Members   []string // Raft addresses of the other members
-	ReplicaOf string   // "host port" of the replicaof directive; cleared once the node has joined
+	ReplicaOf string   // the replicaof directive's "host port"; cleared once the node has joined
 }
 
 // reply encodes the contact as name-value pairs. Later releases may add fields.
@@ -134,8 +135,8 @@ func (s *Server) parseStreamMark(mark string) uint64 {
 	return op
 }
 
-// replicaOf implements REPLICAOF. It joins another node's cluster, as the replicaof directive does
-// on first start.
+// replicaOf implements REPLICAOF, which makes this node join another node's cluster. The replicaof
+// directive does the same on first start.
 func replicaOf(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	joiner := c.srv.cfg.Joiner

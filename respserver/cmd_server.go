@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// role implements ROLE. See confirmedRole for when it reports master.
+// role implements ROLE. It reports the master role only after confirming leadership.
 func role(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	r := c.state.confirmedRole()
@@ -137,7 +137,7 @@ func shutdown(conn command.Conn, args [][]byte) resp.Value {
 	return resp.None
 }
 
-// debugCommand supports only DEBUG SLEEP, which blocks just the calling connection.
+// debugCommand supports only DEBUG SLEEP. Unlike in Redis, other connections are not blocked.
 func debugCommand(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	allowed := c.srv.runtimeConfig().DebugCommand
@@ -177,7 +177,7 @@ func (c *client) Outcome(ctx context.Context, err error) resp.Value {
 	return resp.Err(err)
 }
 
-// ServerSpecs returns the server management commands, except COMMAND; see package command.
+// ServerSpecs returns the server management commands, except COMMAND, which is in package command.
 func ServerSpecs() []*command.Spec {
 	info := infoSpec()
 	role := withDocs(serverSpec("role", 1, flagsAnytime|command.FlagNoScript|command.FlagFast, "2.8.12", role),

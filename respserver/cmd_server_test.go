@@ -23,7 +23,7 @@ func (n *fakeNode) twoReplicas(acked uint64) {
 	}
 }
 
-// ROLE, INFO and HELLO report master only after confirming leadership.
+// ROLE, INFO and HELLO report the master role only after confirming leadership.
 func TestMasterIsConfirmed(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(5)
@@ -65,7 +65,6 @@ func TestMasterIsConfirmed(t *testing.T) {
 	}
 }
 
-// INFO returns the requested sections.
 func TestInfoSections(t *testing.T) {
 	p := start(t).dial(t)
 	p.want("SET a 1", "OK")
@@ -180,8 +179,8 @@ func TestBlockedConnectionsCanBeWoken(t *testing.T) {
 	other.wantClosed()
 }
 
-// A client that disconnects while blocked is cleaned up. Commands sent while blocked run
-// afterwards.
+// A client that disconnects while blocked is cleaned up. Commands that a blocked client sends are
+// executed once it is unblocked.
 func TestBlockedClientDisconnect(t *testing.T) {
 	r := start(t)
 	r.node.twoReplicas(0)
@@ -257,7 +256,7 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// SAVE waits for the snapshot, BGSAVE does not, and both report errors.
+// SAVE waits for the snapshot and reports its failure. BGSAVE does not wait.
 func TestSaves(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -277,7 +276,8 @@ func TestSaves(t *testing.T) {
 	eventually(t, "SAVE fails", func() bool { return p.do("SAVE") == "!ERR snapshot failed; check the node's log for details" })
 }
 
-// TIME returns cluster time, DEBUG must be enabled, and Redis Cluster commands are rejected.
+// TIME returns cluster time, DEBUG is rejected unless enabled, and Redis Cluster commands are
+// rejected.
 func TestSmallServerCommands(t *testing.T) {
 	r := start(t)
 	r.node.clock.SetWall(1_234_567)

@@ -9,7 +9,7 @@ import (
 type topicKind struct {
 	pubsub.Kind
 
-	add, drop, message string // message type of subscribe replies, unsubscribe replies and messages
+	add, drop, message string // type names of the two confirmations and of messages
 }
 
 var topicKinds = [pubsub.Kinds]topicKind{
@@ -61,7 +61,7 @@ func (p *pushes) deliver(s *pubsub.Subscriber, spare []pubsub.Message) []pubsub.
 	return messages
 }
 
-// subscribe subscribes to the given names and sends one confirmation for each. Messages that the
+// subscribe subscribes to the given channels or patterns and confirms each one. Messages that the
 // node applied before the call are not delivered.
 func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
@@ -89,8 +89,9 @@ func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 	return resp.None
 }
 
-// unsubscribe sends one confirmation per channel, whether or not the client was subscribed. Without
-// arguments it removes all subscriptions of its kind, and confirms once if there are none.
+// unsubscribe sends one confirmation per channel, whether or not the client was subscribed. If no
+// channel is named, it removes all subscriptions of kind k, and sends a single confirmation if the
+// client had none.
 func (k *topicKind) unsubscribe(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	names := args[1:]
@@ -115,7 +116,7 @@ func (k *topicKind) unsubscribe(conn command.Conn, args [][]byte) resp.Value {
 	return resp.None
 }
 
-// syncMessages delivers all messages that the node has applied, so that they precede the reply to a
+// syncMessages delivers all messages that the node has applied so that they precede the reply to a
 // later command. It returns false if the connection is closing.
 func (c *client) syncMessages() bool {
 	if m := c.srv.cfg.Messages; m != nil && !c.state.wait(m.Settle) {
@@ -127,8 +128,9 @@ func (c *client) syncMessages() bool {
 	return true
 }
 
-// confirm sends the confirmation for one name. As in Redis, it does so even if replies are off. The
-// count in the confirmation covers either shard channels, or channels and patterns together.
+// confirm sends the confirmation for one channel or pattern. As in Redis, it does so even if
+// replies are off. The confirmation includes a subscription count, in which shard channels are
+// counted separately from other channels and patterns.
 func (k *topicKind) confirm(c *client, what string, name resp.Value) {
 	if c.pushes.sub != nil {
 		c.info.subs[k.Kind].Store(int32(c.pushes.sub.Len(k.Kind)))

@@ -41,7 +41,7 @@ func (sentinelInfo) Info() respserver.Info {
 	return respserver.Info{Sentinel: func(bool) string { return "# Sentinel\r\nsentinel_masters:1\r\n" }}
 }
 
-// A subscribed RESP2 client receives messages as arrays, and may send only commands whose replies
+// A subscribed RESP2 client receives messages as arrays and may send only commands whose replies
 // cannot be mistaken for messages.
 func TestSubscribeInRESP2(t *testing.T) {
 	r, hub := startSentinelPort(t)
@@ -120,7 +120,7 @@ func TestMessagesKeepTheirOrder(t *testing.T) {
 	p.want("PING", "PONG")
 }
 
-// A subscriber that does not read is closed without affecting the others.
+// A subscriber that does not read its messages is disconnected without affecting other subscribers.
 func TestSlowSubscriberIsClosed(t *testing.T) {
 	r, hub := startSentinelPort(t, func(c *respserver.Config) { c.Runtime.PubSubOutput.Hard = 1 << 20 })
 	hub.SetLimits(pubsub.Limits{Bytes: 1 << 20})
@@ -139,8 +139,8 @@ func TestSlowSubscriberIsClosed(t *testing.T) {
 	}
 }
 
-// P7: A subscriber whose pattern is too expensive is disconnected, the reason is logged, and the
-// others get the message.
+// P7: A subscriber whose pattern is too expensive to match is disconnected, and the reason is
+// logged. Other subscribers still get the message.
 func TestExpensiveSubscriberIsClosed(t *testing.T) {
 	var log strings.Builder // written by Publish, on this goroutine
 	r, hub := startSentinelPort(t, func(c *respserver.Config) {
@@ -201,7 +201,7 @@ func TestSentinelPort(t *testing.T) {
 	p.do("HELLO 3")
 	p.send("INFO sentinel")
 	if v := p.read(); v.Kind() != resp.KindBulk {
-		t.Errorf("INFO is of kind %v in RESP3, a real Sentinel sends a bulk string", v.Kind())
+		t.Errorf("got an INFO reply of kind %v in RESP3, want a bulk string as from Redis Sentinel", v.Kind())
 	}
 }
 

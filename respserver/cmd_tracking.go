@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Every change is compared with every prefix, so unlike Redis we limit their number and length.
+// Each changed key is compared with every prefix, so unlike Redis we limit prefix count and length.
 const (
 	maxPrefix   = 512 // bytes
 	maxPrefixes = 1024
@@ -56,8 +56,8 @@ func clientTracking(conn command.Conn, args [][]byte) resp.Value {
 }
 
 // redirectTarget returns the connection with the given ID, or nil if it may not receive c's
-// invalidations. A restricted user must not redirect them to another user, because a flood of
-// invalidations could disconnect that user's client.
+// invalidations. A restricted user must not redirect invalidations to another user's client,
+// because a flood of them could disconnect that client.
 func (c *client) redirectTarget(id int64) *client {
 	target, u := c.srv.client(id), c.sess.identity.user
 	if target == nil || target.info.login.Load().name != c.User() && (u == nil || !u.Unrestricted()) {
@@ -66,8 +66,8 @@ func (c *client) redirectTarget(id int64) *client {
 	return target
 }
 
-// canSeeKeyNames reports whether u may see the names of all keys with the given prefixes, or of all
-// keys if there are none. Key names often contain tokens.
+// canSeeKeyNames reports whether u may see all key names that have one of the given prefixes. An
+// empty list stands for all keys. The check matters because key names often contain tokens.
 func canSeeKeyNames(u *acl.User, prefixes []string) bool {
 	if len(prefixes) == 0 {
 		return u.Covers("")
@@ -75,7 +75,7 @@ func canSeeKeyNames(u *acl.User, prefixes []string) bool {
 	return !slices.ContainsFunc(prefixes, func(p string) bool { return !u.Covers(p) })
 }
 
-// parse parses the options. exists reports whether a client ID is a valid redirect target.
+// parse parses the options. The callback reports whether a client ID is a valid redirect target.
 func (t *trackingArgs) parse(options [][]byte, exists func(id int64) bool) error {
 	for i := 0; i < len(options); i++ {
 		more := i+1 < len(options)

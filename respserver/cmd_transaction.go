@@ -72,7 +72,7 @@ func exec(conn command.Conn, _ [][]byte) resp.Value {
 	}
 	c.current.call.entry = nil // the segment records this command's statistics
 	c.addStep(&s, s.kind == stepExec)
-	if t.hasLocals { // local commands may affect the commands after EXEC
+	if t.hasLocals { // local commands may affect the commands that follow EXEC
 		c.runSegment()
 	}
 	return resp.None

@@ -23,16 +23,15 @@ func waitSpecs() []*command.Spec {
 	return []*command.Spec{replicas, logs}
 }
 
-// WAIT polls for acknowledgments with backoff: quickly at first, because most replicas respond
-// promptly, then less often, because thousands of clients may be waiting for a failed replica.
+// WAIT polls for acknowledgments with backoff: often at first, because most replicas respond
+// promptly, and then less often, because thousands of clients may be waiting for a failed replica.
 const (
 	minPollInterval  = 200 * time.Microsecond
 	waitPoll         = 5 * time.Millisecond
 	maxPollInterval  = time.Second
-	pollDelayDivisor = 16 // the poll interval may grow to the time waited so far divided by this
+	pollDelayDivisor = 16 // the poll interval may grow to 1/16 of the time waited so far
 )
 
-// nextPoll returns the next poll interval, given the previous one and the time waited so far.
 func nextPoll(interval, waited time.Duration) time.Duration {
 	return min(2*interval, max(waitPoll, waited/pollDelayDivisor), maxPollInterval)
 }
@@ -49,8 +48,8 @@ func parseTimeout(arg []byte) (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
-// waitCommand implements WAIT. The connection's writes have all completed by now, so it is enough
-// to wait for replicas to acknowledge the node's applied index.
+// waitCommand implements WAIT. All of the connection's writes have already completed, so it is
+// enough to wait for replicas to acknowledge the node's applied index.
 func waitCommand(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	want, err := resp.ParseInt(args[1])
@@ -88,8 +87,7 @@ func waitAOF(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Array(resp.One, resp.Int(n))
 }
 
-// writtenIndex returns a log index that covers all of a client's completed writes, given the node's
-// role.
+// writtenIndex returns a log index that covers all of a client's completed writes.
 func (s *Server) writtenIndex(role *Role) (index uint64) {
 	if s.cfg.Replication != nil {
 		index = s.cfg.Replication.Index()
@@ -100,8 +98,8 @@ func (s *Server) writtenIndex(role *Role) (index uint64) {
 	return index
 }
 
-// ackCount returns the number of replicas whose log has reached index. A forwarding node queries
-// the master, and returns 0 if that fails.
+// ackCount returns the number of replicas whose log has reached the given index. A forwarding node
+// queries the master and returns 0 if the query fails.
 func (s *Server) ackCount(ctx context.Context, role *Role, index uint64) (n int64) {
 	if role.Forward {
 		n, err := s.cfg.Forwarder.Acknowledged(ctx, index)
@@ -129,8 +127,8 @@ func waitFor(c *client, want int64, timeout []byte, notMaster error) (n int64, r
 	return awaitReplicas(c, want, d)
 }
 
-// awaitReplicas waits until want replicas have acknowledged the connection's writes, or until a
-// nonzero timeout expires. Inside EXEC it does not block.
+// awaitReplicas waits until the requested number of replicas have acknowledged the connection's
+// writes, or until a nonzero timeout expires. Inside EXEC it does not block.
 func awaitReplicas(c *client, want int64, timeout time.Duration) (n int64, rejection error) {
 	index := uint64(0) // stays 0 if the client has not written
 	if c.seg.wrote {

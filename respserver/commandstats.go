@@ -12,7 +12,7 @@ import (
 // statShard holds the counters that nearly every command updates. Connections are spread over
 // several shards to reduce contention, and the shards are summed on read.
 type statShard struct {
-	calls        []atomic.Pointer[callCounts] // by entry.index; nil before the first call
+	calls        []atomic.Pointer[callCounts] // indexed by entry.index; nil before the first call
 	hits, misses atomic.Int64
 
 	_ [64]byte // prevents false sharing
@@ -34,7 +34,7 @@ func newStatShards(commands int) []statShard {
 	return all
 }
 
-// callRun batches consecutive calls of the same command with the same duration.
+// callRun batches consecutive calls that have the same command and duration.
 type callRun struct {
 	entry        *entry // nil if the run is empty
 	elapsed      time.Duration
@@ -42,7 +42,7 @@ type callRun struct {
 	hits, misses int64
 }
 
-// add adds a run of calls to the counters, and resets the run.
+// add adds a run of calls to the counters and resets the run.
 func (t *statShard) add(s *callRun) {
 	if s.entry == nil {
 		return
@@ -94,7 +94,7 @@ func (t *statShard) reset() {
 	}
 }
 
-// callStats holds the statistics of one command, summed over all shards.
+// callStats holds one command's statistics, summed over all shards.
 type callStats struct {
 	calls, failed, rejected int64
 	elapsed                 time.Duration

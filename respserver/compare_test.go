@@ -58,8 +58,8 @@ func TestCommandStatsMatchRedis(t *testing.T) {
 	}
 }
 
-// clientMemory summarizes the CLIENT LIST memory fields of each named client. It keeps qbuf exact
-// and reduces the others to their sign, because they depend on the implementation.
+// clientMemory summarizes the CLIENT LIST memory fields of each named client. It keeps the exact
+// value of qbuf but only the sign of the other fields, because they depend on the implementation.
 func clientMemory(p *peer) string {
 	var clients []string
 	for line := range strings.Lines(p.do("CLIENT LIST")) {
@@ -118,13 +118,14 @@ func TestClientMemoryMatchesRedis(t *testing.T) {
 			t.Errorf("obl does not include the buffered reply: %s", own)
 		}
 	}
-	// These are not compared with Redis, which samples them only once a second.
+	// The maximum buffer sizes are not compared with Redis, which samples them only once a second.
 	if st := w.Stats(); st.Buffers.MaxInput < 700_000 || st.Buffers.MaxOutput < 10_000_000 {
 		t.Errorf("INFO shows buffers of %d and %d bytes", st.Buffers.MaxInput, st.Buffers.MaxOutput)
 	}
 }
 
-// As in redis-server, a reply above the hard limit closes the connection without being sent.
+// As in redis-server, a reply that exceeds the hard limit is not sent, and the connection is
+// closed.
 func TestHardOutputLimitMatchesRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--client-output-buffer-limit", "normal 100000 0 0")
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.NormalOutput.Hard = 100_000 })

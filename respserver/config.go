@@ -18,7 +18,7 @@ import (
 )
 
 // Config configures a Server. On the Sentinel port, Submit, Confirm, Data, Roles and the other data
-// dependencies are nil, because no command in its table uses them.
+// dependencies are nil, because none of that port's commands uses them.
 type Config struct {
 	// Table holds the port's commands. Tables must not share specs, but servers may share a table.
 	Table *command.Table
@@ -28,7 +28,7 @@ type Config struct {
 	Identity Identity
 	// Sentinel is true for the Sentinel port.
 	Sentinel bool
-	// LocalReads skips leadership confirmation for reads (read-mode local).
+	// LocalReads skips leadership confirmation for reads. It corresponds to read-mode "local".
 	LocalReads bool
 	// Runtime holds the initial runtime parameters; see Server.Reconfigure.
 	Runtime RuntimeConfig
@@ -46,12 +46,12 @@ type Config struct {
 	Persist     Persister
 	Settings    Settings
 	Users       Users    // if nil, Runtime.Users is used
-	UserFile    UserFile // nil without an ACL file
+	UserFile    UserFile // nil if there is no ACL file
 	Joiner      Joiner
 	Upstream    *psyncserver.Server // serves Redis replicas; may be nil
 	Info        InfoSource
 	Hub         *pubsub.Hub // required for SUBSCRIBE
-	Messages    Messages    // required for PUBLISH; nil if the log does not feed Hub
+	Messages    Messages    // required for PUBLISH; nil if Hub's messages do not come from the log
 	// Tracking is the table that an Invalidator updates. If nil, the server creates its own table,
 	// which receives no updates.
 	Tracking *tracking.Table
@@ -60,17 +60,17 @@ type Config struct {
 	Latency *latency.Events
 
 	// Shutdown implements SHUTDOWN and is called once per command. If it returns nil, the
-	// connection closes without a reply, unless mode.Abort is set to cancel a shutdown.
+	// connection closes without a reply, except after SHUTDOWN ABORT.
 	Shutdown func(mode ShutdownMode) error
 
-	// Waiters tracks blocked commands such as BLPOP. If nil, they never block.
+	// Waiters tracks blocked commands such as BLPOP. If it is nil, such commands never block.
 	Waiters *Waiters
 
 	// WriteGuard returns an error if writes must be rejected because another server is the primary.
 	// It is called for every write and must be cheap. It may be nil.
 	WriteGuard func() error
 	// Outage explains why no master is known, or returns "". The explanation is appended to errors
-	// caused by the outage. Outage can be called as often as once per command. It may be nil.
+	// caused by the outage. Outage may be called for every command. It may be nil.
 	Outage func() string
 	// CheckMemory returns an error if the master has no memory for more data. It is called for
 	// every command that adds data and must be cheap. It may be nil.
@@ -88,7 +88,7 @@ type Config struct {
 	// before its connection is closed. It is a backstop, and should exceed the timeouts of those
 	// operations. The default is 15s.
 	CommandTimeout time.Duration
-	// Timeouts is the clock for CommandTimeout and other waits for the log. Nil means real time.
+	// Timeouts is the clock for CommandTimeout and other log-related timeouts. Nil means real time.
 	Timeouts *clock.Pausable
 	// Throttled, if set, reports whether a read must be delayed. The connection retries such reads.
 	Throttled func(c *command.Call) bool
@@ -96,12 +96,12 @@ type Config struct {
 	// The default is 60s.
 	WriteTimeout time.Duration
 	// PendingBudget limits the total memory of replies queued for slow readers. Above the limit,
-	// their connections stall. The memory that stalled connections hold has a separate limit of the
-	// same size; see evictStalled. The default is 512 MiB.
+	// those readers' connections stall. A second limit of the same size applies to the memory that
+	// stalled connections hold; see evictStalled. The default is 512 MiB.
 	PendingBudget int64
 	// RequestBudget limits the total memory of unexecuted requests: partial commands, queued
-	// transactions and watched keys. Beyond it, the largest consumers are disconnected. The default
-	// is 512 MiB.
+	// transactions and watched keys. Above the limit, the clients that use the most are
+	// disconnected. The default is 512 MiB.
 	RequestBudget int64
 
 	Clock clock.Clock  // defaults to the system clock
@@ -110,7 +110,7 @@ type Config struct {
 
 // Identity holds the facts about a node that do not change while it runs.
 type Identity struct {
-	Version      string // Holdfast version
+	Version      string
 	RedisVersion string // emulated Redis version
 	RunID        string // 40 hex digits
 	NodeID       string
@@ -122,9 +122,9 @@ type Identity struct {
 
 // RuntimeConfig holds the parameters that can change while the server runs.
 type RuntimeConfig struct {
-	// Users applies if Config.Users is nil. Nil means only the default user, without a password.
-	Users *acl.Users
-	// ACLLogMaxLen is the maximum number of ACL LOG entries.
+	// Users applies if Config.Users is nil. If both are nil, there is only a passwordless default
+	// user.
+	Users        *acl.Users
 	ACLLogMaxLen int
 	// AllChannels grants new users access to all channels by default.
 	AllChannels bool
@@ -134,11 +134,11 @@ type RuntimeConfig struct {
 	MaxEntryBytes int
 	// MaxClients is the maximum number of connections. Zero means 10,000.
 	MaxClients int
-	// Timeout is the idle timeout of normal clients. Zero disables it.
+	// Timeout is the idle timeout for normal clients. Zero disables it.
 	Timeout time.Duration
 	// KeepAlive is the TCP keepalive period. Zero disables it.
 	KeepAlive time.Duration
-	// Protected rejects remote clients while the default user needs no password.
+	// Protected rejects remote clients as long as the default user needs no password.
 	Protected bool
 	// Requests limits request sizes. Zero fields default to resp.DefaultLimits.
 	Requests resp.Limits

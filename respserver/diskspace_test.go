@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// As the disk fills up, writes that add data are rejected before deletions. Reads are never
-// rejected.
+// As the disk fills up, writes that add data are rejected first and deletions only later. Reads are
+// never rejected.
 func TestDeletionsAreAllowedOnLowDisk(t *testing.T) {
 	low := respserver.Role{Master: true, DiskLow: true}
 	full := respserver.Role{Master: true, DiskLow: true, DiskFull: true}
@@ -28,10 +28,10 @@ func TestDeletionsAreAllowedOnLowDisk(t *testing.T) {
 	} {
 		spec := specOf(t, tt.name)
 		if got := low.LacksDiskSpace(spec); got != tt.rejectedLow {
-			t.Errorf("%s rejected on a low disk: %t", tt.name, got)
+			t.Errorf("%s: rejected = %t when disk space is low", tt.name, got)
 		}
 		if got := full.LacksDiskSpace(spec); got != tt.rejectedFull {
-			t.Errorf("%s rejected on a full disk: %t", tt.name, got)
+			t.Errorf("%s: rejected = %t when the disk is full", tt.name, got)
 		}
 	}
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// handle dispatches one command: it is rejected, queued in a transaction, run immediately, or added
-// to the segment.
+// handle dispatches one command, which is rejected, queued in a transaction, run immediately, or
+// added to the segment.
 func (c *client) handle(args [][]byte) {
 	muted := c.sess.muted.next()
 	e, err := c.lookup(args)
 	if err == nil && e.spec.Do.Prepare != nil {
-		// Prepare hashes any passwords, so that later code never sees them in plaintext.
+		// Prepare hashes any passwords so that later code never sees them in plaintext.
 		args = e.spec.Do.Prepare(args, c.srv.runtimeConfig().AllChannels)
 	}
 	if err == nil {
@@ -40,8 +40,8 @@ func (c *client) handle(args [][]byte) {
 	c.route(&s)
 }
 
-// lookup returns the command's entry and any name or arity error. The entry is nil for an unknown
-// command. Clients usually repeat their previous command, so that entry is tried first.
+// lookup returns the command's table entry (nil if unknown), and an error if the name or arity is
+// wrong. Clients usually repeat their previous command, so its entry is tried first.
 func (c *client) lookup(args [][]byte) (*entry, error) {
 	if e := c.info.last.Load(); e != nil && c.srv.renames == nil && e.spec.Matches(args) {
 		return e, nil
@@ -52,14 +52,13 @@ func (c *client) lookup(args [][]byte) (*entry, error) {
 	return e, err
 }
 
-// route runs a local command immediately and adds any other command to the segment.
 func (c *client) route(s *step) {
 	switch c.routeOf(s.call.Spec) {
 	case command.RouteLocal:
 		c.runLocal(s)
 	case command.RouteRead:
 		s.kind, s.tracked = stepRead, c.sess.track.tracksReads()
-		// A tracked read must not be forwarded with writes.
+		// A tracked read must not be forwarded to the master along with writes.
 		alone := c.state.role.Forward && c.sess.track.on
 		c.addStep(s, !s.call.Spec.Has(command.FlagFast) || len(s.call.Args) > maxInlineArgs || alone)
 	default:
@@ -67,7 +66,6 @@ func (c *client) route(s *step) {
 	}
 }
 
-// checkArgs reports whether a command's arguments are valid, and replies with an error if not.
 func (c *client) checkArgs(s *step) bool {
 	if s.call.Spec.Do.Check == nil {
 		return true
@@ -111,7 +109,7 @@ func (c *client) addLogStep(s *step) {
 	c.addStep(s, false)
 }
 
-// next reports whether the next command's reply is suppressed, and consumes a pending SKIP.
+// next reports whether the next reply is suppressed. It consumes a pending CLIENT REPLY SKIP.
 func (m *muteMode) next() bool {
 	now := *m
 	if now == muteSkip {
@@ -178,7 +176,7 @@ func (c *client) runLocal(s *step) {
 	c.replies.sendDeferred()
 }
 
-// Local commands do not count against the work limit, so these limits bound their replies instead.
+// The work limit does not apply to local commands, so these constants limit their replies instead.
 const (
 	// maxLocalArgs limits the argument count of a command that builds one reply per argument.
 	maxLocalArgs = 16 << 10
@@ -187,8 +185,8 @@ const (
 )
 
 // collectsReplies reports whether a local command may build a reply for each argument before it
-// sends any. WATCH has a single reply, and the subscription commands send theirs one by one, except
-// in a transaction.
+// sends any. WATCH has only one reply. The subscription commands send their replies one by one,
+// except in a transaction.
 func (c *client) collectsReplies(s *command.Spec) bool {
 	return !s.Has(command.FlagNoQueue) && (!s.Has(command.FlagSubscribed) || c.inExec())
 }
@@ -196,7 +194,7 @@ func (c *client) collectsReplies(s *command.Spec) bool {
 // callLocal calls the handler of a local command, inside or outside a transaction. If the handler
 // panics, the connection is closed because its state may be inconsistent.
 func (c *client) callLocal(s *step) resp.Value {
-	c.record.flush() // the command may report statistics
+	c.record.flush() // the command may report statistics, so bring them up to date
 	outer, blockedFor := c.current, c.blockedFor
 	c.current, c.blockedFor = *s, 0
 	started := now()

@@ -1,4 +1,4 @@
-// Package respserver serves the Redis protocol. It implements the connection and server commands,
+// Package respserver serves the Redis protocol. It implements the connection and server commands
 // and receives all others as a command.Table. It reaches the log, the state and the cluster only
 // through the interfaces in Config.
 //

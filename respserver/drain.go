@@ -17,8 +17,8 @@ const drainPolls = 4
 
 // StartDrain starts draining connections. A connection is closed as soon as all its commands are
 // answered, unless it has an open transaction or watched keys, or has just sent a handshake command
-// such as AUTH. New connections are accepted but held. Redis Cluster clients are still served where
-// possible; see DrainClusterClients.
+// such as AUTH. New connections are accepted but held unserved. Redis Cluster clients are still
+// served where possible; see DrainClusterClients.
 func (s *Server) StartDrain() {
 	s.mu.Lock()
 	s.mu.hold = true
@@ -27,9 +27,9 @@ func (s *Server) StartDrain() {
 }
 
 // WaitDrained closes connections that have been idle for the quiet period. It returns true once all
-// connections are closed, or false if ctx is canceled. It does not wait for held connections, or
-// for those running a membership change, because such a change waits for the handover. seen is an
-// earlier result of IdleTimes, or nil.
+// connections are closed, or false if ctx is canceled. It does not wait for held connections, nor
+// for those running a membership change, because such a change waits for the handover. The last
+// argument is an earlier result of IdleTimes, or nil.
 func (s *Server) WaitDrained(ctx context.Context, quiet time.Duration, seen IdleTimes) bool {
 	for {
 		var left int
@@ -42,14 +42,15 @@ func (s *Server) WaitDrained(ctx context.Context, quiet time.Duration, seen Idle
 	}
 }
 
-// clusterQuietPeriod is the idle time after which a Redis Cluster client is assumed to use the new
-// master. Most clients switch shortly after the first MOVED and keep sending commands until then.
+// clusterQuietPeriod is the idle time after which a Redis Cluster client is assumed to have
+// switched to the new master. Most clients switch shortly after the first MOVED and keep sending
+// commands until then.
 const clusterQuietPeriod = 300 * time.Millisecond
 
-// DrainClusterClients is called before the node stops, to drain the Redis Cluster clients that
-// StartDrain leaves connected. Their commands are answered with MOVED, and a connection is closed
-// once it has sent a command and then gone idle. The call returns when all connections are closed
-// or ctx is canceled.
+// DrainClusterClients drains the Redis Cluster clients that StartDrain leaves connected. Call it
+// before the node stops. Commands are answered with MOVED, and a connection is closed once it has
+// sent a command and then gone idle. The call returns when all connections are closed or ctx is
+// canceled.
 func (s *Server) DrainClusterClients(ctx context.Context) {
 	seen := s.IdleTimes()
 	for c, t := range seen {
@@ -69,8 +70,8 @@ type idleTime struct {
 	since     time.Duration
 }
 
-// IdleTimes returns a baseline for WaitDrained, in which each connection counts as idle from now
-// until it starts a pipeline.
+// IdleTimes returns a baseline for WaitDrained. Each connection counts as idle from the time of
+// this call until it starts a pipeline.
 func (s *Server) IdleTimes() IdleTimes {
 	seen, at := make(IdleTimes), now()
 	for _, c := range s.clients() {
@@ -80,7 +81,7 @@ func (s *Server) IdleTimes() IdleTimes {
 }
 
 // closeIdle closes the connections that have been idle for long enough. It returns the connections
-// to check again, and the number that the drain must still wait for. A connection with unsent
+// to check again and the number that the drain must still wait for. A connection with unsent
 // replies is not idle, because closing it would make the client repeat the command.
 func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes, left int) {
 	next = make(IdleTimes)
@@ -95,7 +96,8 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 		before, known := seen[c]
 		pipelines := c.lc.pipelines.Load()
 		switch {
-		case c.lc.asleep.Load(): // may block forever, and has not popped an element yet
+		// A blocked command may wait forever and has not popped an element yet.
+		case c.lc.asleep.Load():
 			next[c] = idleTime{pipelines, at}
 			c.lc.closeAfterReply()
 		case !known || pipelines != before.pipelines || c.lc.is(stateBusy) || c.info.inTransaction() || c.out.Busy():
@@ -109,7 +111,7 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 	return next, left
 }
 
-// shouldDrain reports whether the connection must close after the replies about to be sent.
+// shouldDrain reports whether the connection must close once its pending replies are sent.
 func (c *client) shouldDrain() bool {
 	return c.srv.drain.active.Load() && !c.survivesStepDown() && !c.info.inTransaction() && !c.info.inHandshake() && c.in.rd.Buffered() == 0 && !c.sock.HasUnread()
 }
@@ -137,7 +139,7 @@ func (s *Server) StopDrain() {
 	s.CloseHeld()
 }
 
-// holdIfDraining holds a new connection if StartDrain was called, and reports whether it did.
+// holdIfDraining holds a new connection if a drain is in progress and reports whether it did.
 func (s *Server) holdIfDraining(sock *clientconn.Socket) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 
 const quietPeriod = 20 * time.Millisecond
 
-// P8: During a drain, busy clients are closed after their reply, and idle ones are closed directly.
+// P8: During a drain, busy connections are closed after their reply and idle ones without delay.
 func TestDrainClosesAfterReplies(t *testing.T) {
 	r := start(t)
 	busy, idle := r.dial(t), r.dial(t)
@@ -80,7 +80,7 @@ func TestDrainAnswersReadAheadCommands(t *testing.T) {
 	p.wantClosed()
 }
 
-// P8: A slow reader receives all of its replies before it is closed as idle.
+// P8: A slow reader receives all of its replies before its connection is closed for being idle.
 func TestDrainLetsSlowReadersFinish(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -162,7 +162,7 @@ func TestDrainHoldsNewConnections(t *testing.T) {
 }
 
 // P8: After AUTH, HELLO, SELECT or PING, a client sends its actual command. The connection is
-// closed only after that command, or when it goes idle.
+// closed only after that command or once the client goes idle.
 func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 	r := start(t)
 	p, silent := r.dial(t), r.dial(t)
@@ -183,9 +183,9 @@ func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 	silent.wantClosed()
 }
 
-// P8: Drained clients see EOF rather than a reset, even if they are sending at the time or were
-// held with an unread command. Those commands are not executed, and the server does not wait for
-// such clients.
+// P8: Drained clients see EOF rather than a reset, even if they are sending a command at that time
+// or their connection was held with unread input. Such commands are not executed, and the server
+// does not wait for these clients.
 func TestDrainedClientsSeeNoReset(t *testing.T) {
 	// The server lingers for only one second, so an attempt that takes too long is retried. A reset
 	// within that time is a failure.
@@ -228,7 +228,7 @@ func TestDrainedClientsSeeNoReset(t *testing.T) {
 	})
 }
 
-// expectEOF sends commands before and after reading EOF, which would fail after a reset.
+// expectEOF sends commands before and after reading EOF. Sending would fail after a reset.
 func (p *peer) expectEOF() error {
 	commands := bytes.Repeat(encode("SET a 1"), 3)
 	_ = p.conn.SetWriteDeadline(time.Now().Add(testTimeout))
@@ -250,7 +250,6 @@ func timedOut(err error) bool {
 	return ok && timeout.Timeout()
 }
 
-// fakeForwarder is a Forwarder that returns fixed errors.
 type fakeForwarder struct{ versions, acked error }
 
 func (p fakeForwarder) Written() uint64 { return 9 }
@@ -271,8 +270,8 @@ func withForwarding(p fakeForwarder) func(*respserver.Config) {
 	}
 }
 
-// limitedSubmitter answers only the first few requests of each batch, and rejects the rest as too
-// large. The key "huge" is always too large.
+// limitedSubmitter answers only the first few requests of each batch and rejects the rest because
+// their replies are too large. The reply for the key "huge" is always too large.
 type limitedSubmitter struct {
 	*fakeNode
 	capacity int
@@ -300,7 +299,7 @@ func TestForwardedReadsAreRetriedWhenBatchIsTooLarge(t *testing.T) {
 	p.wantAll("1", "1", "1", tooBig, "!ERR unknown command 'NOSUCH', with args beginning with: ", "1", "1", "1", tooBig, "PONG")
 }
 
-// A forwarding node sends both writes and reads to the master, but reports itself as a replica.
+// A forwarding node sends both writes and reads to the master but reports itself as a replica.
 func TestForwardingNodeForwardsReadsAndWrites(t *testing.T) {
 	r := start(t, withForwarding(fakeForwarder{}))
 	p := r.dial(t)
@@ -316,7 +315,7 @@ func TestForwardingNodeForwardsReadsAndWrites(t *testing.T) {
 		t.Errorf("INFO returned %s", got)
 	}
 	for _, unit := range []struct{ first, reply string }{{"PING", "[1 PONG 1]"}, {"WATCH a b", "null[]"}} {
-		p.do(unit.first) // key a was written above, so the version from the fake master is stale
+		p.do(unit.first) // key "a" was written above, so the version from the fake master is stale
 		p.want("MULTI", "OK")
 		p.want("GET a", "QUEUED")
 		p.want("PING", "QUEUED")
@@ -341,9 +340,9 @@ func TestForwardingNodeWithoutMaster(t *testing.T) {
 	}
 }
 
-// P8: A proxy that has not noticed a failover routes clients to the former master. The node closes
-// those clients after their first READONLY error, so that they rediscover the master. All commands
-// already sent are answered.
+// P8: A proxy that has not noticed a failover routes clients to the former master. The node
+// disconnects those clients after their first READONLY error so that they rediscover the master.
+// All commands already sent are answered.
 func TestClientsOfTheFormerMasterAreClosed(t *testing.T) {
 	r := start(t)
 	r.node.setRole(respserver.Role{MistakenForMaster: true})

@@ -14,11 +14,11 @@ const (
 	// smallRequest is the request memory that any client may use regardless of the budget. It is
 	// enough to authenticate or to query the master's address.
 	smallRequest = 2 << 10
-	// Clients are evicted in batches, to avoid scanning all clients for each eviction. A batch
-	// frees the excess memory plus the request budget divided by freedFraction, or up to evictBatch
-	// connection slots.
+	// Clients are evicted in batches to avoid scanning all clients for each eviction. A memory
+	// eviction frees the excess plus 1/freedFraction of the request budget. A maxclients eviction
+	// closes up to evictBatch connections.
 	freedFraction, evictBatch = 16, 16
-	// rateLimitTicks is the minimum interval between two events that a rateLimiter allows.
+	// rateLimitTicks is the minimum interval between the events that a rateLimiter allows.
 	rateLimitTicks = int64(time.Minute / clientconn.TickPeriod)
 )
 
@@ -40,9 +40,9 @@ type sharedLimits struct {
 	purge                                      rateLimiter // for MEMORY PURGE
 }
 
-// evictForRequests closes clients until request memory is somewhat below the budget.
-// Unauthenticated clients go first, then the largest consumers. Clients that use less than half the
-// average are spared.
+// evictForRequests disconnects clients until request memory is somewhat below the budget.
+// Unauthenticated clients are evicted first, then those that use the most memory. Clients that use
+// less than half the average are spared.
 func (s *Server) evictForRequests() {
 	s.limits.evicting.Lock()
 	defer s.limits.evicting.Unlock()
@@ -53,11 +53,11 @@ func (s *Server) evictForRequests() {
 	}
 	excess += s.cfg.RequestBudget / freedFraction
 	all := s.clients()
-	small := total / int64(2*len(all)+1) // half of the average
+	small := total / int64(2*len(all)+1)
 	chosen := rankCandidates(all, func(c *client) (rank int64, may bool) {
 		size := c.in.requests.Load()
 		if !c.info.authorized.Load() {
-			return -size - total, size > small // ahead of all authenticated clients
+			return -size - total, size > small // rank it ahead of all authenticated clients
 		}
 		return -size, size > small
 	})
@@ -74,10 +74,10 @@ func (s *Server) evictForRequests() {
 	}
 }
 
-// evictStalled closes stalled clients until the memory held by the rest is within the budget.
-// Clients that have read nothing for a second are closed first, largest first. Clients that are
-// still reading may together hold three times the budget. The last stalled client is always spared,
-// so that a single reply of any size can be delivered.
+// evictStalled disconnects stalled clients until the memory held by the rest is within the budget.
+// It starts with the clients that have read nothing for a second, in descending order of memory
+// use. Clients that are still reading may together hold three times the budget. The last stalled
+// client is always spared so that a single reply of any size can be delivered.
 func (s *Server) evictStalled() {
 	const readingFactor, idleRank = 3, -1 << 60
 	s.limits.evicting.Lock()
@@ -111,8 +111,8 @@ func (s *Server) evictStalled() {
 	}
 }
 
-// evictIdle closes the longest-idle connections to admit a new one, and reports whether it closed
-// any. It normally evicts only unauthenticated clients. On a Sentinel port without a password, it
+// evictIdle closes the longest-idle connections to make room for a new one and reports whether it
+// closed any. It normally evicts only unauthenticated clients. On a passwordless Sentinel port, it
 // may evict any client that has no subscriptions.
 func (s *Server) evictIdle() bool {
 	open := s.cfg.Sentinel && isPasswordless(s.users())

@@ -18,7 +18,7 @@ func partialSet(size int) []byte {
 	return append([]byte(head), bytes.Repeat([]byte{'x'}, size-1)...)
 }
 
-// flood sends the same bytes from many clients, which the server may close in the meantime.
+// flood sends the same bytes from many clients, some of which the server may disconnect meanwhile.
 func flood(t *testing.T, r *testServer, clients int, what []byte) []*peer {
 	t.Helper()
 	list := make([]*peer, clients)
@@ -29,7 +29,7 @@ func flood(t *testing.T, r *testServer, clients int, what []byte) []*peer {
 	return list
 }
 
-// P7: Partial commands of unauthenticated clients have a shared memory limit, and affect neither
+// P7: The partial commands of unauthenticated clients share a memory limit and affect neither
 // authenticated clients nor new logins.
 func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
 	const budget = 4 << 20
@@ -44,8 +44,8 @@ func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
 	p.wantAll("OK")
 }
 
-// P7: Request memory of authenticated clients is limited too. The largest consumer is evicted,
-// whether it holds a partial command or a transaction, and small ones are spared.
+// P7: The request memory of authenticated clients is limited too. The client that uses the most is
+// evicted, whether it holds a partial command or a transaction. Clients that use little are spared.
 func TestUnfinishedRequestsOfAllClientsAreBounded(t *testing.T) {
 	for name, hold := range map[string]func(p *peer){
 		"command": func(p *peer) { p.sendBytes(partialSet(3 << 20)) },
@@ -110,7 +110,8 @@ func TestUnauthenticatedClientsAreEvictedAtMaxClients(t *testing.T) {
 	}
 }
 
-// P7: On a passwordless Sentinel port, idle clients other than subscribers are evicted.
+// P7: On a passwordless Sentinel port, idle clients other than subscribers are evicted at
+// maxclients.
 func TestIdleClientsAreEvictedOnPasswordlessSentinelPort(t *testing.T) {
 	const limit = 20
 	r, _ := startSentinelPort(t, func(c *respserver.Config) {

@@ -12,7 +12,7 @@ import (
 
 const execAbort = "!EXECABORT Transaction discarded because of previous errors."
 
-// A transaction with a write is a single request, including its reads.
+// A transaction that contains a write is submitted as a single request, including its reads.
 func TestExecWithWritesIsOneEntry(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -23,7 +23,7 @@ func TestExecWithWritesIsOneEntry(t *testing.T) {
 	}
 }
 
-// Several transactions of one pipeline are submitted together.
+// Transactions in the same pipeline are submitted together.
 func TestPipelinedTransactionsShareABatch(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -34,8 +34,8 @@ func TestPipelinedTransactionsShareABatch(t *testing.T) {
 	}
 }
 
-// A read-only transaction bypasses the log. It needs one confirmation on the master and none on a
-// replica.
+// A read-only transaction bypasses the log. It needs one leadership confirmation on the master and
+// none on a replica.
 func TestExecWithReadsIsARead(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -78,7 +78,7 @@ func TestLocalCommandsInsideMulti(t *testing.T) {
 	p.wantAll("OK", "QUEUED", "QUEUED", "[OK PONG]", "null", "OK", "OK", "[]")
 }
 
-// A replica rejects a write when it is queued, which aborts EXEC.
+// A replica rejects a write as soon as it is queued, so EXEC is aborted.
 func TestMultiOnReplica(t *testing.T) {
 	r := start(t)
 	r.node.setRole(respserver.Role{LinkUp: true})
@@ -160,14 +160,14 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// WATCH runs after the preceding writes of its pipeline.
+// WATCH runs after the writes that precede it in the pipeline.
 func TestWatchRunsAfterEarlierWrites(t *testing.T) {
 	p := start(t).dial(t)
 	p.send("SET a 1", "WATCH a", "MULTI", "INCR a", "EXEC", "GET a")
 	p.wantAll("OK", "OK", "OK", "QUEUED", "[:2]", "2")
 }
 
-// The queue has a size limit and holds copies of the arguments.
+// The transaction queue has a size limit and holds copies of the arguments.
 func TestQueueIsBoundedAndCopied(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.Runtime.MaxEntryBytes = 10_000 })
 	p := r.dial(t)

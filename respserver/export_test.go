@@ -2,7 +2,8 @@ package respserver
 
 import "github.com/holdfast/holdfast/internal/redis/acl"
 
-// PortUsers returns a user set with only the default user. An empty password means none.
+// PortUsers returns a user set that contains only the default user. If password is empty, that user
+// needs no password.
 func PortUsers(password string) *acl.Users {
 	u := acl.Default()
 	if password == "" {

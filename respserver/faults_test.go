@@ -32,7 +32,7 @@ type writeHistory struct {
 	violation string // description of a violated invariant, if any
 }
 
-// write sends random pipelines until the connection closes, and records the outcome of each write.
+// write sends random pipelines until the connection closes and records each write's outcome.
 func (d *writeHistory) write(p *peer, name string, rnd *rand.Rand) {
 	for n := 0; ; n++ {
 		var lines []string

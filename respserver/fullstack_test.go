@@ -25,8 +25,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// fullStack is a server with the real state machine and Proposer, on a fake Raft that can lose
-// leadership on demand.
+// fullStack is a server that runs the real state machine and Proposer on top of a fake Raft, which
+// can lose leadership on demand.
 type fullStack struct {
 	*testServer
 	fsm      *raftfsm.FSM
@@ -56,7 +56,6 @@ type fullStackState struct {
 	*raftfsm.Proposer
 }
 
-// fullTable returns the complete command table of the data port.
 func fullTable(tb testing.TB) *command.Table {
 	tb.Helper()
 	var t *command.Table
@@ -242,8 +241,8 @@ func TestStepDownCompletesAllRequests(t *testing.T) {
 	replica.want("SET a 1", "OK") // connections to a replica survive its promotion
 }
 
-// When Raft definitely rejects an entry, its commands are rejected in order, later commands do not
-// overtake them, and the connection stays open.
+// When Raft definitively rejects an entry, its commands are rejected in order, later commands do
+// not overtake them, and the connection stays open.
 func TestRaftRejectionsAreDefinite(t *testing.T) {
 	for name, fault := range map[string]error{"the queue is full": raft.ErrEnqueueTimeout, "a transfer is in progress": raft.ErrLeadershipTransferInProgress} {
 		t.Run(name, func(t *testing.T) {
@@ -345,7 +344,8 @@ func TestWatchOverTheLog(t *testing.T) {
 	}
 }
 
-// However they are grouped, the reads of a pipeline see all earlier writes and no later ones.
+// The reads in a pipeline see all earlier writes and no later ones, regardless of how the commands
+// are grouped.
 func TestReadsNeverOvertakeWrites(t *testing.T) {
 	w := startFullStack(t)
 	p := w.dial(t)
@@ -372,7 +372,7 @@ func TestReadsNeverOvertakeWrites(t *testing.T) {
 	p.wantAll(want...)
 }
 
-// READONLY errors during an outage include its cause.
+// READONLY errors state the cause of an ongoing outage.
 func TestErrorsIncludeOutageReason(t *testing.T) {
 	var why atomic.Pointer[string]
 	why.Store(new(""))

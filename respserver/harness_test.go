@@ -24,8 +24,8 @@ import (
 // testTimeout is how long a test waits for an expected event.
 const testTimeout = 20 * time.Second
 
-// fakeNode stands in for the log, the cluster and the state. It applies writes on submission,
-// unless they are held.
+// fakeNode stands in for the log, the cluster and the state. It applies writes as they are
+// submitted, unless setHold is in effect.
 type fakeNode struct {
 	store *store.Store
 	clock clock.Fake
@@ -44,7 +44,7 @@ type fakeNode struct {
 		stuck    bool  // Confirm blocks
 		held     []*command.Batch
 		hold     bool
-		outcome  command.Outcome // forced outcome of all requests, unless Pending
+		outcome  command.Outcome // forced outcome of all requests; Pending forces none
 		sizes    []int           // requests per batch
 		replicas []respserver.ReplicaState
 		settings map[string]string
@@ -166,7 +166,7 @@ func (n *fakeNode) Expire(_ context.Context, expired []store.ExpiredKey) error {
 	return nil
 }
 
-// Submit completes the batch immediately, or holds it.
+// Submit completes the batch immediately unless setHold is in effect.
 func (n *fakeNode) Submit(b *command.Batch) {
 	b.Start()
 	n.batches.Add(1)
@@ -228,21 +228,19 @@ func applyOne(tx *store.Tx, s *command.Spec, db int, args [][]byte) resp.Value {
 	return s.Do.Apply(tx, args)
 }
 
-// setHold controls whether new batches are held.
 func (n *fakeNode) setHold(hold bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.hold = hold
 }
 
-// setOutcome forces the outcome of later requests. Pending applies them normally.
+// setOutcome forces the outcome of later requests. command.Pending restores normal execution.
 func (n *fakeNode) setOutcome(o command.Outcome) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.mu.outcome = o
 }
 
-// awaitHeld waits until a batch is held.
 func (n *fakeNode) awaitHeld(tb testing.TB) {
 	tb.Helper()
 	select {
@@ -319,7 +317,7 @@ func adminTable(tb testing.TB, admin *adminapi.Config) *command.Table {
 	return t
 }
 
-// start starts a data port server, applying changes to its configuration.
+// start applies the given changes to the default configuration and starts a data port server.
 func start(tb testing.TB, changes ...func(*respserver.Config)) *testServer {
 	tb.Helper()
 	n := newFakeNode()
@@ -350,7 +348,6 @@ func serve(tb testing.TB, n *fakeNode, cfg respserver.Config) *testServer {
 	return r
 }
 
-// stop stops the server and waits for it.
 func (r *testServer) stop(tb testing.TB) {
 	tb.Helper()
 	r.cancel()
@@ -407,7 +404,6 @@ func (p *peer) sendBytes(b []byte) {
 	}
 }
 
-// read returns the next reply.
 func (p *peer) read() resp.Value {
 	p.tb.Helper()
 	v, err := p.tryRead(testTimeout)

@@ -5,7 +5,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// input reads a client's requests, and accounts for their memory before each read. Unless noted
+// input reads a client's requests and accounts for their memory before each read. Unless noted
 // otherwise, it is owned by the connection's goroutine.
 type input struct {
 	srv  *Server
@@ -18,7 +18,6 @@ type input struct {
 	published usage              // last value published to info
 }
 
-// Read implements io.Reader for rd.
 func (in *input) Read(p []byte) (int, error) {
 	in.charge()
 	n, err := in.sock.Read(p)
@@ -29,7 +28,7 @@ func (in *input) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// charge updates the client's request memory, and evicts clients if the budget is exceeded.
+// charge updates the client's request memory and evicts clients if the budget is exceeded.
 func (in *input) charge() {
 	size := in.memory()
 	in.publish(usage{Usage: in.rd.Usage(), memory: size})
@@ -44,7 +43,7 @@ func (in *input) charge() {
 	}
 }
 
-// usage is the memory of a client's unexecuted requests in bytes, for CLIENT LIST and INFO.
+// usage is the memory, in bytes, of a client's unexecuted requests. CLIENT LIST and INFO report it.
 type usage struct {
 	resp.Usage
 	memory int64 // including queued commands and watched keys

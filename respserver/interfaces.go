@@ -26,16 +26,16 @@ type Confirmer interface {
 type Forwarder interface {
 	// Written returns a log index that covers every completed forwarded command.
 	Written() uint64
-	// Versions returns the master's versions of keys, for WATCH.
+	// Versions returns the master's versions of the given keys, for WATCH.
 	Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, error)
-	// Acknowledged returns the number of replicas that have acknowledged index to the master.
+	// Acknowledged returns how many replicas have acknowledged the given index to the master.
 	Acknowledged(ctx context.Context, index uint64) (int64, error)
 }
 
 // Data provides access to the node's state.
 type Data interface {
-	// View runs fn at the current read time with database db selected, and returns the expired keys
-	// that fn encountered. It may call fn twice, and may wait for expensive reads by other clients.
+	// View runs fn at the current read time with database db selected and returns the expired keys
+	// that fn encountered. It may call fn twice and may wait for other clients' expensive reads.
 	View(db int, fn func(r *store.Reader)) []store.ExpiredKey
 	// ViewFrozen runs fn with a frozen view of the current state. It may wait for other such calls.
 	ViewFrozen(fn func(view *store.Frozen))
@@ -56,8 +56,8 @@ type Pair = config.Setting
 type Settings interface {
 	// Get returns the settings that match a case-insensitive glob pattern, sorted by name.
 	Get(pattern string) []Pair
-	// Set changes either all of the settings or none. If ctx is canceled first, the outcome is
-	// unknown.
+	// Set changes either all of the settings or none. If ctx is canceled before Set completes, the
+	// outcome is unknown.
 	Set(ctx context.Context, pairs []Pair) error
 	// Rewrite saves the changes made by Set to the configuration file.
 	Rewrite() error
@@ -65,14 +65,14 @@ type Settings interface {
 
 // Users provides the ACL users.
 type Users interface {
-	// Users returns the current set. Each change produces a new set, which must be visible before
-	// the command that made the change is answered on this node. Users is called for every command
+	// Users returns the current user set. Each change produces a new set, which must be visible
+	// before this node answers the command that made the change. Users is called for every command
 	// and must be a single atomic load.
 	Users() *acl.Users
 }
 
-// UserFile backs ACL LOAD and ACL SAVE. Errors are sent to the client as for Settings. If ctx is
-// canceled first, the outcome is unknown.
+// UserFile backs ACL LOAD and ACL SAVE. Errors are sent to the client in the same way as those from
+// Settings. If ctx is canceled before a call completes, its outcome is unknown.
 type UserFile interface {
 	// Load atomically replaces the cluster's users with those in the file.
 	Load(ctx context.Context) error
@@ -86,8 +86,8 @@ type Caller struct{ User, Command string }
 
 type callerKey struct{}
 
-// CallerFromContext returns the Caller of a context passed to Settings or UserFile. Operations that
-// the node initiates itself have no Caller.
+// CallerFromContext returns the Caller stored in a context that was passed to Settings or UserFile.
+// Operations that the node initiates itself have no Caller.
 func CallerFromContext(ctx context.Context) (c Caller, known bool) {
 	c, known = ctx.Value(callerKey{}).(Caller)
 	return c, known
@@ -95,10 +95,10 @@ func CallerFromContext(ctx context.Context) (c Caller, known bool) {
 
 // SaveStatus describes the node's snapshots.
 type SaveStatus struct {
-	LastUnix    int64 // Unix time of the last snapshot; startup time before the first
+	LastUnix    int64 // Unix time of the last snapshot, or of startup if there has been none
 	LastOK      bool  // the last snapshot succeeded
-	LastSeconds int   // duration of the last snapshot; -1 before the first
-	Running     bool  // a snapshot is in progress
+	LastSeconds int   // duration of the last snapshot; -1 if there has been none
+	Running     bool
 	Saves       int64 // snapshots since startup
 	Changes     int64 // commands applied since the last snapshot
 }
@@ -122,8 +122,8 @@ type Info struct {
 	Expired int64 // keys expired since startup
 	Evicted int64 // keys evicted since startup
 	Memory  MemoryLimits
-	Raft    []Pair // fields of the Raft section
-	TLS     []Pair // fields of the TLS section
+	Raft    []Pair
+	TLS     []Pair
 	Extra   []Pair // additional fields of the Server section
 	// Sentinel returns the Sentinel section, including its heading, for TLS or plaintext clients.
 	Sentinel func(tls bool) string
@@ -143,14 +143,14 @@ type Messages interface {
 	Receivers(ctx context.Context, number uint64) (int, error)
 }
 
-// Joiner lets a node join a cluster given only the data port of a member.
+// Joiner lets a node join a cluster when it knows only a member's data port.
 type Joiner interface {
 	// Contact returns the node's contact information. It must be cheap.
 	Contact() Contact
-	// Follow joins the cluster of the node at the given data port, provided that no data is lost.
-	// On success the node may be about to close its clients and restart. The first result is true
-	// if the nodes were already in the same cluster. Errors are sent to the client with the prefix
-	// "ERR ".
+	// Follow joins the cluster that the node at host:port belongs to, provided that no data is
+	// lost. The port is that node's data port. After a successful call, this node may disconnect
+	// its clients and restart. The first result is true if both nodes were already in the same
+	// cluster. Errors are sent to the client with the prefix "ERR ".
 	Follow(ctx context.Context, host string, port int) (already bool, err error)
 	// Lead implements REPLICAOF NO ONE. It returns nil if the node is the master, or will become
 	// master once enough peers join. Otherwise the error explains why the node remains a replica.

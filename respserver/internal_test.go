@@ -67,7 +67,8 @@ func TestWaitPollingBacksOff(t *testing.T) {
 	}
 }
 
-// P8: With many clients, as after a failover, the client statistics are cached within a tick.
+// P8: When there are many clients, as after a failover, the client statistics are cached for a
+// tick.
 func TestClientStatsAreCachedForManyClients(t *testing.T) {
 	table, err := command.Join(ConnectionSpecs())
 	if err != nil {
@@ -85,7 +86,7 @@ func TestClientStatsAreCachedForManyClients(t *testing.T) {
 	}
 	s.tick.Add(1)
 	if got := s.Stats().Connected; got != 2*minClientsForCache {
-		t.Errorf("%d clients are counted later", got)
+		t.Errorf("%d clients are counted in the next tick", got)
 	}
 }
 
@@ -156,7 +157,7 @@ func TestParseInt(t *testing.T) {
 	}
 }
 
-// newLifecycle returns the lifecycle of an in-memory connection, and the client's end.
+// newLifecycle returns an in-memory connection's lifecycle and its client end.
 func newLifecycle(t *testing.T) (*lifecycle, net.Conn) {
 	t.Helper()
 	serverEnd, clientEnd := net.Pipe()
@@ -249,7 +250,7 @@ func TestLifecycleTimers(t *testing.T) {
 	}
 }
 
-// SHUTDOWN options are mutually exclusive as in Redis.
+// Conflicting SHUTDOWN options are rejected, as in Redis.
 func TestParseShutdown(t *testing.T) {
 	for _, test := range []struct {
 		args []string

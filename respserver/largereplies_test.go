@@ -2,8 +2,8 @@ package respserver_test
 
 import "testing"
 
-// Pipelined scripts run once each and in order, even if large replies defer the rest of the
-// pipeline.
+// Pipelined scripts run once each and in order, even if large replies cause the rest of the
+// pipeline to be deferred.
 func TestLargeScriptRepliesAreAllSent(t *testing.T) {
 	const calls, size = 6, 9_000_000
 	p := startFullStack(t).dial(t)

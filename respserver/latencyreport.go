@@ -21,7 +21,7 @@ type advice struct{ event, meaning, remedy string }
 
 var eventAdvice = []advice{
 	{
-		"command", "a command was slow, measured from reading the request to the reply",
+		"command", "a command took a long time from request to reply",
 		"SLOWLOG GET shows the slow commands and whether they were running or waiting. Process less data per command: use SCAN instead of KEYS, and ranges instead of whole collections.",
 	},
 	{
@@ -30,15 +30,15 @@ var eventAdvice = []advice{
 	},
 	{
 		EventLogSync, "a write to the local log was slow, including its fsync",
-		"The disk is slow or busy. Put the data directory on a dedicated local SSD, and check for other processes that write to it. The master waits only for the fastest quorum, so one slow disk out of three is harmless unless it is the master's.",
+		"The disk is slow or busy. Put the data directory on a dedicated local SSD, and check for other processes that write to it. The master waits only for the fastest quorum, so one slow disk out of three is harmless unless it belongs to the master.",
 	},
 	{
 		EventSnapshot, "a snapshot was written",
-		"Snapshots do not block commands. If commands are slow at the same times, the disk or the CPU is overloaded.",
+		"Snapshots do not block commands. If commands are slow while snapshots are being written, the disk or the CPU is overloaded.",
 	},
 	{
 		EventConfirmation, "leadership confirmation was slow, which delays reads",
-		"A peer or the network between the nodes is slow. With read-mode lease, most reads need no round trip to other nodes.",
+		`A peer or the network between the nodes is slow. If read-mode is set to "lease", most reads need no round trip to other nodes.`,
 	},
 	{
 		EventNoMaster, "no master was known, so clients had to wait",

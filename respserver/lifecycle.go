@@ -13,25 +13,25 @@ import (
 // Connection state flags.
 const (
 	stateBusy    = 1 << iota // executing a pipeline
-	stateClosing             // close as soon as it is not busy
+	stateClosing             // close as soon as the connection is not busy
 	stateBlocked             // in a command that may block indefinitely, such as WAIT
 	stateClosed
 )
 
-// lifecycle controls when a connection closes. Other goroutines close a connection only through it,
+// lifecycle controls when a connection closes. Other goroutines must use it to close the connection
 // so that in-flight commands are answered first. Except for the closing field, it is safe for
 // concurrent use.
 type lifecycle struct {
 	sock       *clientconn.Socket
 	created    int64 // tick at which the connection was accepted
 	bits       atomic.Uint32
-	lastActive atomic.Int64 // tick of the last read or idle/busy transition
+	lastActive atomic.Int64 // tick of the last read, or of the last change between idle and busy
 	pipelines  atomic.Int64 // number of pipelines started
-	waitStart  atomic.Int64 // waitTick when the current wait for the log or the cluster began, or 0
+	waitStart  atomic.Int64 // waitTick when the wait for the log or cluster began, or 0
 	ctx        context.Context
 	cancel     context.CancelFunc
 	wake       chan wakeup // wakes a blocked command
-	asleep     atomic.Bool // the connection's goroutine is in sleep
+	asleep     atomic.Bool // the connection's goroutine is inside the sleep method
 	sleepMu    sync.Mutex  // serializes setAsleep and interruptSleep
 
 	// closing means that no further command runs and the connection will close. It is owned by the
@@ -87,8 +87,8 @@ func (l *lifecycle) closeAfterReply() {
 	}
 }
 
-// closeGracefully asks the connection's own goroutine to close it, so that the goroutine can call
-// linger. A busy connection sends its replies first.
+// closeGracefully asks the connection's own goroutine to close the connection, so that it can call
+// Server.linger. A busy connection sends its replies first.
 func (l *lifecycle) closeGracefully() {
 	if l.bits.Or(stateClosing)&stateBusy == 0 {
 		l.sock.Interrupt()
@@ -103,10 +103,10 @@ func (l *lifecycle) close() {
 	l.sock.Close()
 }
 
-// block marks the connection as blocked. woken receives a value when the wait is interrupted or the
-// client disconnects. The caller must call unblocked when the wait is over.
+// block marks the connection as blocked until the returned function is called. The returned channel
+// receives a value when the wait is interrupted or the client disconnects.
 //
-// A goroutine reads ahead in the meantime, so that a disconnected client cannot leave a command
+// A goroutine reads ahead in the meantime so that a disconnected client cannot leave a command
 // blocked forever.
 func (l *lifecycle) block() (woken <-chan wakeup, unblocked func()) {
 	l.beginBlocked()
@@ -135,9 +135,9 @@ func (l *lifecycle) beginBlocked() {
 	}
 }
 
-// sleep is like block, but reads ahead on the calling goroutine. It returns when interruptSleep or
-// unblock is called, a nonzero timeout expires, or the client disconnects, and may also return
-// spuriously. done reports whether the awaited event has already happened.
+// sleep is like block but reads ahead on the calling goroutine. It returns when interruptSleep or
+// unblock is called, a nonzero timeout expires, or the client disconnects. It may also return
+// spuriously. The done callback reports whether the awaited event has already happened.
 func (l *lifecycle) sleep(timeout time.Duration, done func() bool) (woken <-chan wakeup, unblocked func()) {
 	if timeout > 0 {
 		l.sock.SetReadDeadline(clock.Deadline(timeout))
@@ -166,12 +166,12 @@ func (l *lifecycle) interruptSleep() {
 	}
 }
 
-// halfCloseGrace is how long a client is still served after closing its write side. It may be
-// waiting to read the reply, which usually takes milliseconds.
+// halfCloseGrace is how long a client is still served after closing its write side. The client may
+// be waiting for the reply, which usually takes milliseconds.
 const halfCloseGrace = time.Second
 
-// untilDisconnect returns a context that is canceled when the client disconnects. Call stop before
-// replying.
+// untilDisconnect returns a context that is canceled when the client disconnects. The caller must
+// call the returned function before replying.
 func (l *lifecycle) untilDisconnect() (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(l.ctx)
 	woken, unblocked := l.block()
@@ -218,8 +218,8 @@ func (l *lifecycle) idleFor(tick int64) int64 {
 	return tick - l.lastActive.Load()
 }
 
-// waitingFor returns the number of ticks spent in the current wait for the log or a confirmation,
-// or 0 if there is none.
+// waitingFor returns how many ticks the connection has been waiting for the log or for leadership
+// confirmation, or 0 if it is not waiting.
 func (l *lifecycle) waitingFor(tick int64) int64 {
 	since := l.waitStart.Load()
 	if since == 0 {

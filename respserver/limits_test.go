@@ -51,7 +51,6 @@ func (l *memoryListener) Close() error {
 
 func (l *memoryListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// addrConn is a connection with a fake remote address.
 type addrConn struct {
 	net.Conn
 	addr net.Addr
@@ -59,7 +58,8 @@ type addrConn struct {
 
 func (f addrConn) RemoteAddr() net.Addr { return f.addr }
 
-// serveMemory serves in-memory connections. dial opens one with the remote address addr.
+// serveMemory serves in-memory connections. The returned function opens a connection that has the
+// given remote address.
 func serveMemory(t *testing.T, changes ...func(*respserver.Config)) (l *memoryListener, srv *respserver.Server, dial func(addr string) *peer) {
 	t.Helper()
 	n := newFakeNode()
@@ -115,7 +115,7 @@ func TestAcceptErrorsAreRetried(t *testing.T) {
 	dial("127.0.0.1:1").want("PING", "PONG")
 }
 
-// Connections beyond maxclients get an error, and are counted.
+// Connections beyond maxclients get an error and are counted as rejected.
 func TestMaxClients(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.Runtime.MaxClients = 2 })
 	a, b := r.dial(t), r.dial(t)
@@ -139,7 +139,7 @@ func TestIdleTimeout(t *testing.T) {
 	p, sub := r.dial(t), r.dial(t)
 	sub.want("SUBSCRIBE a", "[subscribe a :1]")
 	p.want("PING", "PONG")
-	// Set the timeout only after subscribing, so that it cannot close the client first.
+	// Set the timeout only after subscribing so that it cannot disconnect the client first.
 	r.Reconfigure(respserver.RuntimeConfig{Timeout: 200 * time.Millisecond})
 	p.wantClosed()
 	r.dial(t).wantClosed() // by now the subscriber has been idle for longer than the timeout
@@ -176,7 +176,7 @@ func TestPipelineBeforeTheFirstRead(t *testing.T) {
 	eventually(t, "nothing is pending", func() bool { return r.Stats().Buffers.Pending == 0 })
 }
 
-// slowReader sends a request with large replies and never reads them.
+// slowReader sends a request that produces large replies and never reads them.
 func slowReader(t *testing.T, r *testServer, request []byte) {
 	t.Helper()
 	p := r.dial(t)
@@ -184,8 +184,8 @@ func slowReader(t *testing.T, r *testServer, request []byte) {
 	p.sendBytes(request)
 }
 
-// A client that does not read is closed when it exceeds its output limit or the write timeout.
-// Until then, its pending output is bounded.
+// A client that does not read its replies is disconnected when it exceeds its output limit or the
+// write timeout. Until then, its pending output is bounded.
 func TestSlowReaders(t *testing.T) {
 	for name, limit := range map[string]func(*respserver.Config){
 		"hard limit": func(c *respserver.Config) { c.Runtime.NormalOutput.Hard = 8 << 20 },
@@ -303,7 +303,6 @@ func TestRandomInputAffectsOnlyItsSender(t *testing.T) {
 	}
 }
 
-// An idle connection uses little memory.
 func TestIdleConnectionsAreCheap(t *testing.T) {
 	const n, limit = 2000, 24 << 10
 	_, srv, dial := serveMemory(t)

@@ -15,10 +15,10 @@ type localState struct {
 }
 
 // isLinearizable reports whether reads must reflect every write that the master has acknowledged.
-// Replicas, and nodes in read-mode local, serve possibly stale reads.
+// Reads may be stale on a replica or if read-mode is set to "local".
 func (l *localState) isLinearizable() bool { return l.role.actsAsMaster() && !l.srv.cfg.LocalReads }
 
-// awaitReadBarrier waits until the local state is recent enough for the next reads, and reports
+// awaitReadBarrier waits until the local state is recent enough for the next reads and reports
 // whether it succeeded.
 func (l *localState) awaitReadBarrier() bool {
 	return !l.isLinearizable() || l.wait(l.srv.cfg.ReadBarrier.Confirm)
@@ -56,7 +56,7 @@ func (l *localState) wait(fn func(ctx context.Context) error) bool {
 func (l *localState) checkMemory() error { return l.role.checkMemory(l.srv.cfg.CheckMemory) }
 
 // confirmedRole returns the role to report to the client. The node claims to be master only if
-// leadership is confirmed during the call; otherwise it reports a replica without a master.
+// leadership is confirmed during the call. Otherwise it claims to be a replica that has no master.
 func (l *localState) confirmedRole() Role {
 	if l.srv.cfg.Roles == nil {
 		return Role{}

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// As in Redis, a master that is out of memory rejects commands that add data, and any command
-// queued after MULTI. Reads and deletions succeed. EXEC fails if an earlier queued command adds
-// data. Rejected commands never reach the log.
+// As in Redis, a master that is out of memory rejects commands that add data, as well as any
+// command sent after MULTI. Other reads and deletions succeed. EXEC fails if a command queued
+// earlier adds data. Rejected commands never reach the log.
 func TestWritesAreRejectedWhenOutOfMemory(t *testing.T) {
 	const oom = "!OOM command not allowed when used memory > 'maxmemory'."
 	var short atomic.Bool

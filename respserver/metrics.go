@@ -20,8 +20,8 @@ type metric struct {
 }
 
 // collector exports a server's statistics to Prometheus, using redis_exporter's metric names where
-// they exist. Label values are command names, event names and results of errorCode, so clients
-// cannot inject data into them.
+// they exist. Label values are limited to command names, event names and sanitized error codes, so
+// clients cannot inject data into them.
 type collector struct {
 	srv     *Server
 	metrics []metric
@@ -82,12 +82,12 @@ func serverMetrics() []metric {
 		gauge("redis_tracking_total_items", "Key-client pairs in the tracking table.", func(s *metricValues) float64 { return float64(s.stats.Tracking.Items) }),
 		gauge("redis_tracking_total_prefixes", "Prefixes tracked in broadcast mode.", func(s *metricValues) float64 { return float64(s.stats.Tracking.Prefixes) }),
 		gauge("redis_slowlog_length", "Entries in the slow log.", func(s *metricValues) float64 { return float64(s.stats.Slow.Len) }),
-		gauge("redis_slowlog_last_id", "ID of the latest slow log entry, or -1 before the first.", func(s *metricValues) float64 { return float64(s.stats.Slow.LastID) }),
+		gauge("redis_slowlog_last_id", "ID of the latest slow log entry, or -1 if there has been none.", func(s *metricValues) float64 { return float64(s.stats.Slow.LastID) }),
 		gauge("redis_last_slow_execution_duration_seconds", "Duration of the latest slow log entry.", func(s *metricValues) float64 { return s.stats.Slow.LastDuration.Seconds() }),
 		gauge("redis_memory_used_bytes", "Memory in use, excluding garbage (used_memory in INFO).", func(s *metricValues) float64 { return float64(s.mem.used) }),
 		gauge("redis_memory_used_peak_bytes", "Peak heap size, including garbage.", func(s *metricValues) float64 { return float64(s.mem.peak) }),
 		gauge("redis_memory_used_rss_bytes", "Resident set size of the process.", func(s *metricValues) float64 { return float64(s.mem.resident) }),
-		gauge("redis_memory_used_dataset_bytes", "Memory used by keys and values, which maxmemory limits.", func(s *metricValues) float64 { return float64(s.mem.data) }),
+		gauge("redis_memory_used_dataset_bytes", "Memory used by keys and values. This is the amount that maxmemory limits.", func(s *metricValues) float64 { return float64(s.mem.data) }),
 		gauge("redis_memory_max_bytes", "The value of maxmemory, or 0 if unlimited.", func(s *metricValues) float64 { return float64(s.mem.limits.Max) }),
 		gauge("redis_mem_fragmentation_ratio", "Ratio of resident memory to allocated heap.", func(s *metricValues) float64 { return s.mem.fragmentation() }),
 		gauge("redis_total_system_memory_bytes", "Physical memory of the host.", func(*metricValues) float64 { return float64(systemMemory()) }),
@@ -97,7 +97,6 @@ func serverMetrics() []metric {
 	}
 }
 
-// Describe implements prometheus.Collector.
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, m := range c.metrics {
 		ch <- m.desc
@@ -142,14 +141,15 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// Latency histogram buckets double in size from 16 µs to 17 s.
+// Latency histogram buckets double in size from 16 µs to 17 s. The constants are in nanoseconds.
 const (
-	minBucket = 1 << 14 // ns
-	maxBucket = 1 << 34 // ns
+	minBucket = 1 << 14
+	maxBucket = 1 << 34
 )
 
-// histogramBuckets returns cumulative call counts by upper bound in microseconds. The bounds are a
-// subset of those in LATENCY HISTOGRAM, to match redis_exporter, but empty buckets are included.
+// histogramBuckets returns cumulative call counts, keyed by upper bound in microseconds. To match
+// redis_exporter, the bounds are a subset of those in LATENCY HISTOGRAM. Unlike that command, it
+// includes empty buckets.
 func histogramBuckets(histogram *latency.Distribution) map[float64]uint64 {
 	buckets := map[float64]uint64{}
 	steps, count := histogram.Steps(), int64(0)

@@ -17,7 +17,7 @@ const (
 	maxMonitorArgs       = 1 << 10 // arguments per command
 	maxMonitorArgBytes   = 4 << 10 // bytes per argument
 	maxMonitorQueue      = 16 << 20
-	maxMonitorQueueTotal = 64 << 20 // total for all clients
+	maxMonitorQueueTotal = 64 << 20 // bytes queued for all clients together
 )
 
 func newMonitors() *pubsub.Hub {
@@ -36,8 +36,8 @@ func monitorCommand(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.OK // sent before any MONITOR line, because the reply lock is held
 }
 
-// startMonitor subscribes the client to executed commands. cmd is the MONITOR command, for later
-// ACL checks.
+// startMonitor subscribes the client to executed commands. cmd is the MONITOR table entry, which is
+// kept for later ACL checks.
 func (p *pushes) startMonitor(cmd *entry) {
 	s := p.srv.diag.monitors.NewSubscriber(pubsub.Plain, p.replies.closeSlow)
 	p.monitor = s
@@ -65,7 +65,7 @@ func (p *pushes) stopMonitor() {
 	}
 }
 
-// feedMonitors publishes a non-admin command to monitoring clients. from is the sender's address.
+// feedMonitors publishes a non-admin command and its sender's address to monitoring clients.
 func (s *Server) feedMonitors(db int, from string, q *call) {
 	if q.Spec.Has(command.FlagAdmin) {
 		return

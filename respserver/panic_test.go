@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// faultySpecs returns reads that panic: FAULTY inline or in a view, and FAULTYALL in a frozen view
-// if there are many keys.
+// faultySpecs returns two read commands that panic. FAULTY panics inline or in a view. FAULTYALL
+// panics in a frozen view if there are many keys.
 func faultySpecs() []*command.Spec {
 	args := func(args [][]byte) ([][]byte, error) { return args, nil }
 	crash := func(args [][]byte) resp.Value { return resp.Bulk(args[len(args)]) }

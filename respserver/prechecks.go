@@ -12,8 +12,9 @@ import (
 // includes the command name.
 type precheck func(c *client, e *entry, args [][]byte) error
 
-// prechecks lists the checks in order, each with the commands that it applies to. Unknown commands
-// and arity errors have already been rejected by lookup. A rejection after MULTI makes EXEC fail.
+// prechecks lists the checks in execution order, along with the commands that each applies to.
+// Unknown commands and arity errors have already been rejected by client.lookup. A rejection after
+// MULTI makes EXEC fail.
 var prechecks = [...]struct {
 	check     precheck
 	appliesTo func(*command.Spec) bool // nil for all commands
@@ -121,8 +122,9 @@ func checkInDoubt(c *client, _ *entry, _ [][]byte) error {
 }
 
 // checkReplica rejects writes unless the node is the master or forwards to it. Every node accepts
-// ACL changes, because tools written for Redis send them to each server. Scripts in a transaction
-// are rejected, because the transaction would run on the master, where the scripts could write.
+// ACL changes, because tools written for Redis send them to each server. A replica also rejects
+// scripts inside a transaction, because the transaction would run on the master, where the scripts
+// could write.
 func checkReplica(c *client, e *entry, _ [][]byte) error {
 	if c.state.role.actsAsMaster() || e.spec.Do.Route != command.RouteWrite && c.tx == nil {
 		return nil
@@ -167,7 +169,7 @@ func checkDisk(c *client, e *entry, _ [][]byte) error {
 	return nil
 }
 
-// rejectHTTP closes the connection if a command looks like an HTTP request, and reports whether it
+// rejectHTTP closes the connection if a command looks like an HTTP request and reports whether it
 // did. As in Redis, no later command is executed. This prevents cross-protocol scripting, in which
 // a web page or an SSRF attack sends commands in a request body.
 func rejectHTTP(c *client, name []byte) bool {

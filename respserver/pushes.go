@@ -25,8 +25,8 @@ type pushes struct {
 	batch []tracking.Message             // reused buffer for inbox messages
 }
 
-// start starts a goroutine that delivers messages between pipelines. It calls encode each time
-// ready is signaled, and exits when ready is closed.
+// start launches a goroutine that delivers messages between pipelines. The goroutine calls encode
+// each time the ready channel is signaled and exits when the channel is closed.
 func (p *pushes) start(ready <-chan struct{}, encode func()) {
 	send := func() error {
 		p.replies.mu.Lock()
@@ -56,8 +56,8 @@ func (p *pushes) isAuthorized() bool {
 	return true
 }
 
-// closeIfRevoked closes the connection and returns true if the client's login is no longer valid,
-// or its user may no longer receive the requested messages. It is safe for concurrent use.
+// closeIfRevoked closes the connection and returns true if the client's login is no longer valid or
+// its user may no longer receive the requested messages. It is safe for concurrent use.
 func (p *pushes) closeIfRevoked(users *acl.Users) bool {
 	if l := p.info.login.Load(); l.isValid(users) {
 		u := users.Find(l.name)

@@ -16,7 +16,7 @@ type recorder struct {
 	info *clientInfo
 
 	shard         *statShard
-	run           callRun       // calls not yet added to shard
+	run           callRun       // calls not yet added to the shard
 	executed      int64         // commands executed in the current pipeline
 	slowThreshold time.Duration // copied from RuntimeConfig at the start of the pipeline
 }
@@ -51,10 +51,9 @@ func (r *recorder) countSingle(q *call, reply resp.Value, elapsed time.Duration)
 	}
 }
 
-// flush adds the batched counts to the server's statistics.
 func (r *recorder) flush() { r.shard.add(&r.run) }
 
-// recordSlow records a command if it was slow. It zeroes w, so that the same wait is not attributed
+// recordSlow records a command if it was slow. It zeroes w so that the same delay is not attributed
 // to the following commands.
 func (r *recorder) recordSlow(q *call, w *timeBreakdown) {
 	r.srv.recordSlow(q, w, func() (from, name string) { return r.sock.RemoteAddr(), r.info.attrs().name })

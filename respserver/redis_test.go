@@ -25,7 +25,8 @@ func (d *pipelineGen) pick(args ...string) string { return args[d.IntN(len(args)
 
 func (d *pipelineGen) key() string { return d.pick("a", "b", "c") }
 
-// line returns a command with exactly one reply, except in the last pipeline of a connection.
+// line returns a random command. The command has exactly one reply, except in a connection's last
+// pipeline.
 func (d *pipelineGen) line() string {
 	switch n := d.IntN(20); {
 	case n < 8:
@@ -127,8 +128,8 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 		for i := range holdfast {
 			holdfast[i], reference[i], gens[i] = w.dial(t), dialPeer(t, redis.Addr()), &pipelineGen{Rand: rnd}
 		}
-		// FLUSHALL is kept out of the pipelines, because it aborts EXEC more often than in
-		// Redis.
+		// FLUSHALL is kept out of the pipelines because it aborts EXEC more often in Holdfast than
+		// in Redis.
 		for _, addr := range []string{w.addr, redis.Addr()} {
 			dialPeer(t, addr).want("FLUSHALL", "OK")
 		}
@@ -156,7 +157,7 @@ func TestPipelinesAgreeWithRedis(t *testing.T) {
 	}
 }
 
-// dialPeer connects to any server.
+// dialPeer connects to the server at addr, which may be Holdfast or Redis.
 func dialPeer(tb testing.TB, addr string) *peer {
 	tb.Helper()
 	conn, err := (&net.Dialer{Timeout: testTimeout}).DialContext(context.Background(), "tcp", addr)
@@ -384,7 +385,7 @@ func TestCommandRepliesMatchRedis(t *testing.T) {
 	}
 }
 
-// The Sentinel port replies like Redis Sentinel, and supports no additional commands except QUIT.
+// The Sentinel port replies like Redis Sentinel and supports no additional commands except QUIT.
 func TestSentinelPortMatchesRedisSentinel(t *testing.T) {
 	sentinel := testkit.StartSentinel(t, testkit.StartRedis(t), "mymaster")
 	r, _ := startSentinelPort(t)

@@ -8,10 +8,9 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// renameMap maps the lower-case names that clients use to real command names, or to "" if disabled.
+// renameMap maps lower-case aliases to real command names, and disabled names to "".
 type renameMap map[string]string
 
-// newRenameMap returns nil if no command is renamed.
 func newRenameMap(renamed []config.Rename) renameMap {
 	if len(renamed) == 0 {
 		return nil

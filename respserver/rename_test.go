@@ -7,8 +7,9 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// A renamed command is available only under its new name, case-insensitively and in transactions.
-// An empty name disables it. A new name may be another command's old name.
+// A renamed command is available only under its new name, which is case-insensitive and also works
+// in transactions. An empty name disables the command. A new name may be another command's old
+// name.
 func TestRenamedCommands(t *testing.T) {
 	p := start(t, func(c *respserver.Config) {
 		c.Renamed = []config.Rename{{From: "get", To: "fetch"}, {From: "echo", To: "get"}, {From: "time", To: ""}}

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// replyWriter encodes a client's replies and push messages, and sends them within the output limits
-// of its class. Unless noted otherwise, it is guarded by mu.
+// replyWriter encodes a client's replies and push messages and sends them within the output limits
+// of the client's class. Unless noted otherwise, it is guarded by mu.
 type replyWriter struct {
 	srv  *Server
 	lc   *lifecycle
@@ -21,7 +21,7 @@ type replyWriter struct {
 	mu       sync.Mutex   // the reply lock: held while executing a pipeline or pushing messages
 	proto    int          // 2 or 3
 	err      error        // once set, nothing more is written
-	deferred []resp.Value // replies that follow the running EXEC's reply
+	deferred []resp.Value // replies to send after the reply to the current EXEC
 }
 
 // write encodes a reply that may alias the pipeline's buffer.
@@ -41,8 +41,8 @@ const framingBytes = 5
 const staticBufferSize = 16 << 10
 
 // put encodes a reply. As in Redis, a reply that alone exceeds the hard output limit is dropped and
-// the connection is closed. shared must be true only if the reply's bytes are immutable. That holds
-// for stored values, but not for request bytes, which the next request overwrites.
+// the connection is closed. The shared argument may be true only if the reply's bytes are
+// immutable. Stored values are immutable, but request bytes are overwritten by the next request.
 func (r *replyWriter) put(v resp.Value, shared bool) {
 	if (len(v.Bytes()) > staticBufferSize || v.Len() > 0) && r.err == nil {
 		hard := r.limit().Hard
@@ -137,7 +137,7 @@ func (r *replyWriter) overflow() {
 	r.closeSlow()
 }
 
-// closeSlow closes a slow reader. It does not block and is safe for concurrent use.
+// closeSlow disconnects a slow reader. It does not block and is safe for concurrent use.
 func (r *replyWriter) closeSlow() {
 	r.srv.stats.tooSlow.Add(1)
 	r.lc.close()

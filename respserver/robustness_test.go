@@ -145,7 +145,6 @@ func TestRemovingPasswordAdmitsConnectedClients(t *testing.T) {
 	p.want("GET a", "null")
 }
 
-// logBuffer is a concurrency-safe buffer for log output.
 type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -230,8 +229,8 @@ func TestNoUserDataInLogsListsOrMetrics(t *testing.T) {
 	}
 }
 
-// As with any write, an unknown outcome of CONFIG SET closes the connection, and later commands are
-// not executed.
+// If the outcome of CONFIG SET is unknown, the connection is closed and later commands are not
+// executed, as with any write.
 func TestConfigSetInDoubt(t *testing.T) {
 	for name, answer := range map[string]func(context.Context) error{
 		"in doubt":      func(context.Context) error { return resp.ErrInDoubt },

@@ -13,12 +13,12 @@ type Endpoint struct {
 	Port, TLSPort int // if TLSPort is 0, TLS clients use Port
 }
 
-// Role is a snapshot of the node's view of its own role.
+// Role describes the node's own view of its role at one point in time.
 type Role struct {
 	// Master is true if the node believes it is the established leader. Leadership must still be
 	// confirmed before this role is reported to a client.
 	Master bool
-	// Loading is true while the state catches up after startup or a snapshot is being installed.
+	// Loading is true during catch-up after startup and while a snapshot is being installed.
 	Loading bool
 	// MasterHost and MasterPort are the master's client address, or zero if unknown. If
 	// MasterTLSPort is 0, TLS clients use MasterPort.
@@ -32,8 +32,8 @@ type Role struct {
 	// Alone is true if no other node can become master. Commands then wait for the log
 	// indefinitely.
 	Alone bool
-	// With DiskLow, the master rejects writes that grow the dataset. With DiskFull, it rejects all
-	// writes.
+	// If DiskLow is set, the master rejects writes that grow the dataset. If DiskFull is set, it
+	// rejects all writes.
 	DiskLow, DiskFull bool
 	// LinkUp is true if this replica has recently heard from the master.
 	LinkUp bool
@@ -43,13 +43,13 @@ type Role struct {
 	// HandingOver is true during and shortly after a handover from this node.
 	HandingOver bool
 	// MistakenForMaster is true if the node was recently master, so a proxy may still route clients
-	// to it. Connections accepted in this state are closed after their first READONLY error, so
-	// that the client rediscovers the master.
+	// to it. Connections accepted in this state are closed after their first READONLY error so that
+	// the client rediscovers the master.
 	MistakenForMaster bool
 }
 
-// selectAddr returns the address at which another node serves clients of the same kind as c: its
-// data port or Redis Cluster port, with or without TLS.
+// selectAddr picks the address that c should use to reach another node: the data port or the Redis
+// Cluster port, with or without TLS, to match c's current connection.
 func (c *client) selectAddr(data, cluster Endpoint) (host string, port int) {
 	at := data
 	if c.cluster {
@@ -78,7 +78,6 @@ func (r *Role) LacksDiskSpace(s *command.Spec) bool {
 	return r.DiskFull || r.DiskLow && s.Has(command.FlagDenyOOM)
 }
 
-// checkMemory calls fn if the node is the master and fn is not nil. Otherwise it returns nil.
 func (r *Role) checkMemory(fn func() error) error {
 	if !r.Master || fn == nil {
 		return nil
@@ -86,8 +85,8 @@ func (r *Role) checkMemory(fn func() error) error {
 	return fn()
 }
 
-// CheckCapacity returns an error if the node lacks the memory or disk space for a request.
-// checkMemory is Config.CheckMemory.
+// CheckCapacity returns an error if the node lacks the memory or disk space for a request. Callers
+// pass Config.CheckMemory as the first argument.
 func (r *Role) CheckCapacity(checkMemory func() error, q *command.Request) error {
 	rejection := r.checkMemory(checkMemory)
 	switch {

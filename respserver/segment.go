@@ -14,7 +14,7 @@ type stepKind uint8
 
 const (
 	stepAnswered stepKind = iota // already has its reply
-	stepLog                      // goes through the log as a request of the batch
+	stepLog                      // is submitted to the log as part of the batch
 	stepRead                     // reads the state, either in a view or inline with a log entry
 	stepFrozen                   // reads a frozen view
 	stepExec                     // read-only transaction
@@ -23,7 +23,7 @@ const (
 type call struct {
 	command.Call
 	entry     *entry
-	monitored bool // already fed to MONITOR
+	monitored bool // already reported to MONITOR
 }
 
 type step struct {
@@ -63,7 +63,7 @@ type segment struct {
 	track *tracker
 
 	inDoubt bool // a command is in doubt, so nothing more may be submitted
-	wrote   bool // the client has written, for WAIT
+	wrote   bool // the client has written data; used by WAIT
 
 	steps       []step
 	batch       *command.Batch  // nil until the first write
@@ -75,13 +75,13 @@ type segment struct {
 
 	timing struct {
 		started  time.Duration // when the first step was added or replies were last encoded
-		running  time.Duration // when reads began to run after started; 0 if none ran
-		measured time.Duration // total execution time that steps have reported since started
+		running  time.Duration // when reads began to run after timing.started; 0 if none ran
+		measured time.Duration // total execution time that steps have reported since timing.started
 		reason   waitReason    // what the steps wait for before they run
 		laps     latency.Laps  // measures the execution time of reads
 	}
 	cursor struct {
-		view     func(*store.Reader) // runs steps[from:to]; bound once to avoid allocations
+		view     func(*store.Reader) // segment.run, bound once to avoid allocations
 		from, to int
 		keys     [][]byte // reused by prefetch
 		reader   int64    // client ID if the running read is tracked; otherwise 0
@@ -89,12 +89,12 @@ type segment struct {
 }
 
 const (
-	// maxInlineArgs limits the arguments of an inline read, which blocks the state machine.
+	// maxInlineArgs limits the argument count of an inline read, which blocks the state machine.
 	maxInlineArgs = 64
 	// maxViewReads and maxViewArgs limit the reads that share a view, because a view blocks writes.
 	maxViewReads = 128
 	maxViewArgs  = 4096
-	// maxRetainedSteps limits the step capacity that a connection retains.
+	// maxRetainedSteps limits the capacity of the step buffer that a connection keeps for reuse.
 	maxRetainedSteps = 128
 	// minPrefetchReads is the minimum number of reads in a view for prefetching to pay off.
 	minPrefetchReads = 4
@@ -128,7 +128,6 @@ func (g *segment) clear() {
 	g.logSteps, g.readSteps, g.hasLongRead = 0, 0, false
 }
 
-// fail sets the reply of all unanswered steps in steps[from:to].
 func (g *segment) fail(from, to int, reply resp.Value) {
 	for i := from; i < to; i++ {
 		if s := &g.steps[i]; s.kind != stepAnswered {
@@ -187,26 +186,21 @@ func (g *segment) run(r *store.Reader) {
 
 var _ command.Observer = (*segment)(nil)
 
-// Panicked records a panic in a read command.
 func (g *segment) Panicked(c *command.Call) { g.srv.recordPanic(c) }
 
-// Called records a command called by a read-only script.
 func (g *segment) Called(c *command.Call, reply resp.Value, work int64) {
 	g.srv.RecordScriptCall(g.cursor.reader, c, reply, work)
 }
 
-// Denied records an ACL denial inside a read-only script.
 func (g *segment) Denied(c *command.Call, why acl.Denial, object []byte) {
 	g.srv.RecordScriptDenial(g.id, c, why, object)
 }
 
-// Ran records the execution time of a read in a transaction.
 func (g *segment) Ran(x *command.Exec, i int, work int64) {
 	x.SetDuration(i, g.timing.laps.End(work))
 	g.timing.measured += x.Duration(i)
 }
 
-// prefetch prefetches the keys that the cursor's steps read from r's selected database.
 func (g *segment) prefetch(r *store.Reader) {
 	keys := g.cursor.keys[:0]
 	for i := g.cursor.from; i < g.cursor.to; i++ {
@@ -300,8 +294,8 @@ func (g *segment) firstRetry(from int) int {
 	return len(g.steps)
 }
 
-// addStep adds s to the segment; long is true if s is a long read. A long read would block the log,
-// so it never shares a segment with writes. If necessary, the pending steps run first.
+// addStep adds s to the segment. A long read would block the log, so it never shares a segment with
+// writes; if necessary, the pending steps run first.
 func (c *client) addStep(s *step, long bool) {
 	g := &c.seg
 	if (long && g.logSteps > 0 || g.hasLongRead && s.kind == stepLog) && !c.runSegmentBefore(s.call.entry, s.muted) {
@@ -322,7 +316,6 @@ func (c *client) runSegmentBefore(e *entry, muted bool) bool {
 	return true
 }
 
-// runSegment executes the segment and encodes its replies.
 func (c *client) runSegment() {
 	g := &c.seg
 	if len(g.steps) == 0 || g.executing {
@@ -404,8 +397,8 @@ func (c *client) readChunk() {
 }
 
 // splitElapsed divides the time since replies were last encoded among n steps. If the total reaches
-// slowThreshold, it also returns a breakdown, which excludes the execution times that steps
-// measured individually.
+// slowThreshold, it also returns a breakdown, which excludes any execution time that was measured
+// for individual steps.
 func (g *segment) splitElapsed(n int, slowThreshold time.Duration) (each time.Duration, slow *timeBreakdown) {
 	if n == 0 {
 		return 0, nil

@@ -24,8 +24,8 @@ const (
 )
 
 // A pipeline's writes and the short reads between them are submitted as one batch. A read-only
-// pipeline needs one confirmation; consecutive short reads share a view, and each long read gets
-// its own.
+// pipeline needs one leadership confirmation. Its consecutive short reads share a view, and each
+// long read gets a separate view.
 func TestPipelineIsBatched(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -55,7 +55,8 @@ func TestLongReadsDoNotRunInline(t *testing.T) {
 	}
 }
 
-// Random pipelines get the same replies as a map-based model, however the commands are grouped.
+// Random pipelines get the same replies as from a map-based model, regardless of how the commands
+// are grouped.
 func TestPipelineAgreesWithModel(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 1))
@@ -106,7 +107,7 @@ func modelCommand(rnd *rand.Rand, model map[string]string) (line, reply string) 
 	return "GET " + key, get(key)
 }
 
-// A replica serves reads locally without confirmation, and rejects writes.
+// A replica rejects writes and serves reads locally, without leadership confirmation.
 func TestReplicaReadsLocallyAndRejectsWrites(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -120,7 +121,7 @@ func TestReplicaReadsLocallyAndRejectsWrites(t *testing.T) {
 }
 
 // A master that is low on disk space rejects writes before they reach the log, including an EXEC of
-// writes queued earlier. It keeps serving reads, and accepts writes again once there is space.
+// writes queued earlier. It keeps serving reads and accepts writes again once there is space.
 func TestWritesAreRejectedWithoutDiskSpace(t *testing.T) {
 	const misconf = "!MISCONF Not enough disk space for the Raft log. Commands that may modify the data set are disabled until space is freed. Check the node logs for details."
 	r := start(t)
@@ -176,8 +177,8 @@ func TestLoadingNodeRejectsCommands(t *testing.T) {
 	}
 }
 
-// On the master, a read of an expired key replies only after the deletion is committed. A replica
-// reports the key as missing without deleting it.
+// On the master, a read of an expired key is answered only after the deletion is committed. A
+// replica reports the key as missing without deleting it.
 func TestExpiredKeysAreDeletedBeforeReply(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -330,7 +331,7 @@ func TestSoleMasterHasNoCommandTimeout(t *testing.T) {
 	r.node.setHold(true)
 	p.send("SET a 1")
 	r.node.awaitHeld(t)
-	r.dial(t).wantClosed() // takes an idle timeout, which is longer than the command timeout
+	r.dial(t).wantClosed() // waits for the idle timeout, which is longer than the command timeout
 	r.node.release(command.Pending)
 	p.wantAll("OK")
 }
@@ -347,7 +348,7 @@ func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
 	r.node.setHold(true)
 	p.send("SET a 1")
 	r.node.awaitHeld(t)
-	r.dial(t).wantClosed() // takes an idle timeout, which is longer than the command timeout
+	r.dial(t).wantClosed() // waits for the idle timeout, which is longer than the command timeout
 	r.node.release(command.Pending)
 	p.wantAll("OK")
 }

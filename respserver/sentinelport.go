@@ -29,8 +29,8 @@ func SentinelPortSpecs() []*command.Spec {
 	return append(specs, SubscribeSpecs()...)
 }
 
-// trustedOnly lists, by container, the commands that can disrupt other clients or reveal client
-// details or password hashes.
+// trustedOnly lists the commands that can disrupt other clients or reveal client details or
+// password hashes. It is keyed by top-level command.
 var trustedOnly = map[string][]string{
 	"shutdown": {"shutdown"},
 	"client":   {"kill", "list", "pause", "unblock", "unpause"},

@@ -99,8 +99,8 @@ func (l remoteListener) Accept() (net.Conn, error) {
 	return remoteConn{c}, nil
 }
 
-// P7: Without a password, a remote client can neither stop the node nor disrupt or list other
-// clients. After authenticating, it can.
+// P7: A remote client that has given no password cannot stop the node, disrupt other clients or
+// list them. An authenticated client can.
 func TestUntrustedClientsCannotStopOrPause(t *testing.T) {
 	n := newFakeNode()
 	change := func(c *respserver.Config) { c.Shutdown = baseConfig(n).Shutdown }
@@ -137,7 +137,7 @@ func TestUntrustedClientsCannotStopOrPause(t *testing.T) {
 }
 
 // P7: Any client can enable tracking on the Sentinel port, although the port has no keys. Tracking
-// memory is limited to the reply budget there.
+// memory on that port is limited to PendingBudget.
 func TestSentinelPortLimitsTrackingMemory(t *testing.T) {
 	r, _ := startSentinelPort(t, func(c *respserver.Config) { c.PendingBudget = 64 << 10 })
 	var lines []string
@@ -148,8 +148,8 @@ func TestSentinelPortLimitsTrackingMemory(t *testing.T) {
 	eventually(t, "the connection is closed", func() bool { return r.Stats().Connected == 0 })
 }
 
-// As in Redis, ACL reports the password hash once a password is set, and only to authenticated
-// clients.
+// As in Redis, ACL commands report the password hash if a password is set, and only to
+// authenticated clients.
 func TestACLShowsTheOnlyUser(t *testing.T) {
 	r, _ := startSentinelPort(t, withPassword)
 	p := r.dial(t)
@@ -209,8 +209,8 @@ func TestSentinelInfoFieldOrder(t *testing.T) {
 	}
 }
 
-// Proxy health checks end with QUIT, so the Sentinel port answers it before closing, even without
-// authentication.
+// Proxy health checks end with QUIT, so the Sentinel port answers it before closing the connection,
+// even if the client has not authenticated.
 func TestSentinelPortAnswersQuit(t *testing.T) {
 	r, _ := startSentinelPort(t, func(c *respserver.Config) { c.Runtime.Users = respserver.PortUsers("secret") })
 	p := r.dial(t)

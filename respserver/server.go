@@ -28,7 +28,7 @@ type Server struct {
 	renames  renameMap // nil if no command is renamed
 	runtime  atomic.Pointer[RuntimeConfig]
 	tick     atomic.Int64 // advanced by housekeep
-	waitTick atomic.Int64 // like tick, but follows Config.Timeouts
+	waitTick atomic.Int64 // like tick, but driven by the Config.Timeouts clock
 	outputs  *clientconn.Pool
 	limits   sharedLimits
 	tracking *tracking.Table
@@ -38,7 +38,7 @@ type Server struct {
 	diag struct {
 		slow     slowLog
 		aclLog   aclLog
-		monitors *pubsub.Hub // see monitorChannel
+		monitors *pubsub.Hub // carries MONITOR output; see monitorChannel
 	}
 	tasks struct {
 		conns   sync.WaitGroup // connection and delivery goroutines
@@ -128,8 +128,8 @@ func (s *Server) serve(ctx context.Context, ln net.Listener, cluster bool) error
 	return err
 }
 
-// enter registers a Serve call. The first one starts housekeeping, after waiting for any previous
-// shutdown to complete.
+// enter registers a Serve call. The first call waits for any previous shutdown to complete and then
+// starts housekeeping.
 func (s *Server) enter(ctx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,7 +149,7 @@ func (s *Server) enter(ctx context.Context) {
 	s.tasks.jobs.Go(func() { s.housekeep(jobs) })
 }
 
-// leave unregisters a Serve call. The last one closes all connections and waits for them.
+// leave unregisters a Serve call. The last call closes all connections and waits for them.
 func (s *Server) leave() {
 	s.mu.Lock()
 	s.mu.serving--
@@ -211,7 +211,7 @@ func (s *Server) admit(ctx context.Context, sock *clientconn.Socket, cluster boo
 	s.stats.received.Add(1)
 	if rejection := s.checkAdmission(sock); rejection != nil {
 		s.stats.rejected.Add(1)
-		// Does not block, as the socket buffer is empty.
+		// The write does not block because the socket buffer is empty.
 		_, _ = sock.Write(resp.Err(rejection).Append(nil, 2))
 		sock.Close()
 		return
@@ -301,7 +301,8 @@ func (s *Server) closeIf(match func(c *client) bool) {
 	}
 }
 
-// quietTicks is how long a server without clients keeps ticking, so that its rates decay to 0.
+// quietTicks is how long a server keeps ticking after its last client leaves, so that the rates in
+// INFO decay to 0.
 const quietTicks = 2 * ratePoints
 
 // housekeep enforces the timeouts of all connections. It sleeps while no client is connected.

@@ -19,7 +19,7 @@ func TestServerAnswersReadsAndWrites(t *testing.T) {
 	p.want("GET b", "null")
 }
 
-// Replies are in command order, however the commands are grouped.
+// Replies are in command order, regardless of how the commands are grouped.
 func TestPipelineKeepsOrder(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)

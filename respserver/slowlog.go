@@ -46,15 +46,14 @@ type slowLog struct {
 	}
 }
 
-// slowEntry is an immutable slow log entry.
 type slowEntry struct {
-	id, second   int64 // second is Unix time
+	id, second   int64 // the "second" field is a Unix timestamp
 	elapsed      time.Duration
 	args         []string // formatted for display; the last one is the time breakdown
 	client, name string
 }
 
-// minSlowThreshold returns the lower of the SLOWLOG and LATENCY thresholds that are enabled.
+// minSlowThreshold returns the lower of the SLOWLOG and LATENCY thresholds, ignoring disabled ones.
 func minSlowThreshold(w *config.Monitoring) time.Duration {
 	const never = 1<<63 - 1
 	threshold := time.Duration(never)
@@ -67,7 +66,7 @@ func minSlowThreshold(w *config.Monitoring) time.Duration {
 	return threshold
 }
 
-// recordSlow records a command if it was slow. describe returns the client's address and name.
+// recordSlow records a command if it was slow. The callback returns the client's address and name.
 func (s *Server) recordSlow(q *call, w *timeBreakdown, describe func() (from, name string)) {
 	event := "command"
 	if q.Spec.Has(command.FlagFast) {
@@ -84,16 +83,17 @@ func (s *Server) recordSlow(q *call, w *timeBreakdown, describe func() (from, na
 }
 
 // Scripts block all writes, and formatting a command can take longer than running it. A script's
-// commands are therefore reported to MONITOR and SLOWLOG only until they total about maxScriptArgs
-// arguments. After that, only commands that take at least slowScriptCall are reported.
+// commands are therefore reported to MONITOR and SLOWLOG only until their combined argument count
+// reaches about maxScriptArgs. After that, only commands that take at least slowScriptCall are
+// reported.
 const (
 	maxScriptArgs  = 1000
 	slowScriptCall = time.Millisecond
 )
 
-// RecordScriptCall records a command called by a client's script. Its duration is estimated from
-// work, at about one nanosecond per unit. reader is the client ID if the script's reads are
-// tracked, and otherwise 0. It is safe for concurrent use.
+// RecordScriptCall records a command called by a client's script. The command's duration is
+// estimated at about one nanosecond per work unit. reader is the client ID if the script's reads
+// are tracked, and 0 otherwise. It is safe for concurrent use.
 func (s *Server) RecordScriptCall(reader int64, c *command.Call, reply resp.Value, work int64) {
 	if reader != 0 {
 		rememberCall(s.tracking, reader, c)
@@ -113,7 +113,7 @@ func (s *Server) RecordScriptCall(reader int64, c *command.Call, reply resp.Valu
 		s.feedMonitors(c.DB, "lua", &q)
 	}
 	if w := (timeBreakdown{running: time.Duration(work)}); w.running >= s.runtimeConfig().slowThreshold {
-		// The same placeholder address as in Redis.
+		// Use the same placeholder address as Redis.
 		s.recordSlow(&q, &w, func() (from, name string) { return "?:0", "" })
 	}
 }
@@ -154,8 +154,8 @@ func (l *slowLog) trimLocked(limit int) {
 
 // SlowStats describes the slow log.
 type SlowStats struct {
-	Len          int           // number of entries
-	LastID       int64         // ID of the latest entry; -1 before the first
+	Len          int
+	LastID       int64         // ID of the latest entry; -1 if there has been none
 	LastDuration time.Duration // duration of the latest entry; 0 if the log is empty
 }
 

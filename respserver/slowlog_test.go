@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// withDiagnostics makes SLOWLOG record every command, then applies change.
+// withDiagnostics makes SLOWLOG record every command and then applies the given change.
 func withDiagnostics(change func(w *config.Monitoring)) func(*respserver.Config, *raftfsm.ProposerConfig) {
 	return func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		c.Runtime.Diagnostics = config.Default().Monitoring
@@ -23,8 +23,8 @@ func withDiagnostics(change func(w *config.Monitoring)) func(*respserver.Config,
 	}
 }
 
-// slowCommands returns the SLOWLOG entries, oldest first. If own is true, the server is Holdfast,
-// and the time breakdown that it appends is stripped.
+// slowCommands returns the SLOWLOG entries, oldest first. If the second argument is true, it strips
+// the time breakdown that Holdfast appends.
 func slowCommands(p *peer, own bool) (lines []string) {
 	p.tb.Helper()
 	p.send("SLOWLOG GET -1")
@@ -44,8 +44,8 @@ func slowCommands(p *peer, own bool) (lines []string) {
 	return lines
 }
 
-// With shown-arguments set to all, SLOWLOG records the same commands and arguments as redis-server.
-// Both omit passwords.
+// If shown-arguments is set to "all", SLOWLOG records the same commands and arguments as
+// redis-server. Both omit passwords.
 func TestSlowLogEntriesMatchRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--slowlog-log-slower-than", "0", "--slowlog-max-len", "1000")
 	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.Arguments, w.SlowMaxLen = config.ArgumentsAll, 1000 }))
@@ -165,7 +165,7 @@ func TestSensitiveArgumentsAreRedacted(t *testing.T) {
 	}
 }
 
-// An entry splits the command's time into waiting and running.
+// A slow log entry splits the command's time into waiting and running.
 func TestSlowLogIncludesTimeBreakdown(t *testing.T) {
 	const threshold = 20 * time.Millisecond
 	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.SlowerThan, w.Threshold = threshold, threshold }),
@@ -202,7 +202,8 @@ func TestSlowLogIncludesTimeBreakdown(t *testing.T) {
 	}
 }
 
-// A monitoring client that does not read is closed without affecting other clients.
+// A monitoring client that does not read its output is disconnected without affecting other
+// clients.
 func TestSlowMonitorsAreClosed(t *testing.T) {
 	w := startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.Arguments = config.ArgumentsAll }),
 		func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.PubSubOutput.Hard = 1 << 20 })
@@ -218,8 +219,8 @@ func TestSlowMonitorsAreClosed(t *testing.T) {
 	t.Error("a client that never reads was not closed")
 }
 
-// MONITOR reports only a script's first commands, because formatting them prolongs the script and
-// so blocks writes.
+// MONITOR reports only the first few hundred commands that a script calls, because formatting them
+// prolongs the script, which blocks writes.
 func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
 	w := startFullStack(t, withDiagnostics(func(*config.Monitoring) {}))
 	m, p := w.dial(t), w.dial(t)

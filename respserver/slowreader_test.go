@@ -16,7 +16,6 @@ import (
 // writeChunk is the number of bytes that a client must read to count as making progress.
 const writeChunk = 256 << 10
 
-// flushBytes flushes n bytes of output to c.
 func flushBytes(t *testing.T, c *client, n int) {
 	t.Helper()
 	c.out.Buf = bytes.Repeat([]byte{'x'}, n)
@@ -25,7 +24,7 @@ func flushBytes(t *testing.T, c *client, n int) {
 	}
 }
 
-// A slow client is counted once, however long its goroutine takes to exit.
+// A slow client is counted once, no matter how long its goroutine takes to exit.
 func TestSlowClientIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		serverEnd, _ := net.Pipe()

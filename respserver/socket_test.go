@@ -13,7 +13,7 @@ import (
 )
 
 // scrambledConn wraps a connection. Like TLS, it buffers input from the kernel and returns it in
-// smaller chunks, here at most one command each.
+// smaller chunks. Each chunk holds at most one command.
 type scrambledConn struct {
 	net.Conn
 	plain []byte
@@ -48,7 +48,6 @@ func scramble(p []byte) []byte {
 	return out
 }
 
-// wrappingListener wraps every accepted connection.
 type wrappingListener struct {
 	net.Listener
 	wrap func(net.Conn) net.Conn

@@ -15,7 +15,7 @@ type connState struct {
 	enter   func(t *testing.T, r *testServer, p *peer)
 	leave   func(r *testServer) // ends the connection's wait after it has been closed; may be nil
 	answers []string            // replies expected before EOF
-	unread  bool                // the client does not read
+	unread  bool                // the client does not read its replies
 	setUp   func(r *testServer) // runs before connecting
 }
 

@@ -64,11 +64,11 @@ type clientStats struct {
 	input, output              int64
 }
 
-// minClientsForCache is the minimum number of clients at which clientStats is cached for a tick.
-// After a failover all clients reconnect together, and some libraries start by sending INFO.
+// With at least minClientsForCache clients, the result of clientStats is cached for a tick. After a
+// failover, all clients reconnect at once, and some libraries start by sending INFO.
 const minClientsForCache = 500
 
-// clientStats aggregates over all clients. With many clients, the result may be one tick old.
+// clientStats aggregates statistics over all clients. The result may be up to one tick old.
 func (s *Server) clientStats() *clientStats {
 	all := &clientStats{tick: s.tick.Load()}
 	if last := s.stats.clients.Load(); last != nil && last.tick == all.tick && last.connected >= minClientsForCache {
@@ -100,7 +100,7 @@ type serverStats struct {
 	commands           atomic.Int64
 	netIn              atomic.Int64
 	tooSlow, panics    atomic.Int64
-	evicted            atomic.Int64 // number of evicted clients
+	evicted            atomic.Int64
 
 	rate    rates
 	errors  errorCounts
@@ -152,7 +152,7 @@ func (r *rates) perSecond() (commands, in, out float64) {
 }
 
 const (
-	// maxErrorCodes limits the distinct codes that are counted. Holdfast itself uses far fewer.
+	// maxErrorCodes limits how many distinct codes are counted. Holdfast itself uses far fewer.
 	maxErrorCodes   = 64
 	maxErrorCodeLen = 16
 )
@@ -198,7 +198,6 @@ type codeCount struct {
 	n    int64
 }
 
-// list returns the counts sorted by code.
 func (n *errorCounts) list() []codeCount {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// countReplies sends INCR pipelines until the connection closes, and returns the number of replies.
+// countReplies sends INCR pipelines until the connection closes and returns the number of replies.
 func countReplies(p *peer, key string, depth int) (answered int) {
 	request := bytes.Repeat(encode("INCR "+key), depth)
 	for {
@@ -40,7 +40,7 @@ func countReplies(p *peer, key string, depth int) (answered int) {
 	}
 }
 
-// CloseClients loses no replies: exactly the answered commands were executed.
+// CloseClients loses no replies: a command is answered if and only if it was executed.
 func TestCloseClientsLosesNoReplies(t *testing.T) {
 	r := start(t)
 	const clients = 8

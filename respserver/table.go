@@ -17,7 +17,7 @@ type entry struct {
 	isCaching   bool // CLIENT CACHING need not wait for earlier commands
 	isTouch     bool // TOUCH updates access statistics even with NO-TOUCH
 	clusterOnly bool // available only to Redis Cluster clients
-	index       int  // position in table.sorted and in each statShard
+	index       int  // position in table.sorted and in statShard.calls
 	layout      argLayout
 
 	prechecks []precheck
@@ -30,7 +30,7 @@ type lookupKind uint8
 
 const (
 	lookupNone lookupKind = iota // not counted
-	lookupOne                    // null is a miss
+	lookupOne                    // the reply is null for a miss
 	lookupMany                   // one element per key, null for a miss
 )
 
@@ -54,8 +54,8 @@ func newTable(specs *command.Table) *table {
 	return t
 }
 
-// lookupKindOf derives the kind from the key spec. Only commands that return a key's value reveal
-// whether the key was found.
+// lookupKindOf derives a command's lookupKind from its key spec. Only commands that return a key's
+// value reveal whether the key was found.
 func lookupKindOf(s *command.Spec) lookupKind {
 	if s.Do.Route != command.RouteRead || len(s.Keys) != 1 || s.Keys[0].Flags&command.KeyAccess == 0 {
 		return lookupNone
@@ -71,7 +71,6 @@ func (e *entry) reset() {
 	e.rejected.Store(0)
 }
 
-// handler implements a local command.
 type handler = func(command.Conn, [][]byte) resp.Value
 
 const (

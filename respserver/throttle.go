@@ -7,7 +7,7 @@ import (
 )
 
 // A script that was recently aborted is rejected with resp.ErrScriptThrottled. The client's own
-// connection retries it, so that the delay holds up no queue and does not count toward any timeout.
+// connection retries it, so the delay neither holds up a queue nor counts toward a timeout.
 
 // The pause between two attempts doubles from minThrottlePause to maxThrottlePause.
 const (
@@ -23,9 +23,8 @@ func (s *step) throttled() bool {
 	return s.rejected && s.reply.IsError() && resp.Error(s.reply.Bytes()) == resp.ErrScriptThrottled
 }
 
-// rejectThrottled reports whether the read s is throttled, and sets its reply if so. If the script
-// was just aborted and is being rerun because it encountered expired keys, it keeps its original
-// error.
+// rejectThrottled reports whether read step s is throttled and, if so, sets its reply. A script
+// that was just aborted keeps its original error when it is rerun because of expired keys.
 func (g *segment) rejectThrottled(s *step) bool {
 	if g.srv.cfg.Throttled == nil || s.tx == nil && !s.call.RunsScript() {
 		return false
@@ -39,7 +38,7 @@ func (g *segment) rejectThrottled(s *step) bool {
 	return true
 }
 
-// retryThrottled calls attempt until steps[from] is no longer throttled. It returns false if the
+// retryThrottled retries steps[from] until it is no longer throttled. It returns false if the
 // connection starts closing first, in which case the step keeps its error.
 func (c *client) retryThrottled(from int, attempt func()) bool {
 	s := &c.seg.steps[from]

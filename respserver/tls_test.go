@@ -16,7 +16,6 @@ type transport struct{ server, client *tls.Config }
 // testTransport is used by all tests.
 var testTransport transport
 
-// listen adds TLS to a listener.
 func (s *transport) listen(l net.Listener) net.Listener {
 	if s.server == nil {
 		return l
@@ -24,7 +23,6 @@ func (s *transport) listen(l net.Listener) net.Listener {
 	return listen.NewTLS(l, func() *tls.Config { return s.server }, listen.NewHandshakes(listen.MaxHandshakes), slog.New(slog.DiscardHandler))
 }
 
-// wrap adds TLS to a client's connection.
 func (s *transport) wrap(tb testing.TB, conn net.Conn) net.Conn {
 	tb.Helper()
 	if s.client == nil {
@@ -60,8 +58,8 @@ func useTLS(t *testing.T) {
 	t.Cleanup(func() { testTransport.server, testTransport.client = nil, nil })
 }
 
-// P8: Reruns the tests for draining, tracking, slow clients, pipelining and half-closed connections
-// over TLS.
+// P8: Draining, tracking, slow clients, pipelining and half-closed connections work the same over
+// TLS.
 func TestClientsWithTLSAreServedTheSame(t *testing.T) {
 	useTLS(t)
 	for name, test := range map[string]func(t *testing.T){

@@ -52,12 +52,12 @@ func (t *tracker) tracksReads() bool {
 	return true
 }
 
-// covers reports whether the client will receive invalidations for the keys that it reads now.
+// covers reports whether the client will receive invalidations for the keys that it reads next.
 func (t *tracker) covers() bool { return t.on && (t.broadcast || t.tracksReads()) }
 
-// remember tracks the keys that steps are about to read. Every later change to them causes an
-// invalidation, which follows this pipeline's replies. Undeclared keys that a script reads are
-// tracked by RecordScriptCall.
+// remember tracks the keys that the given steps are about to read. Every later change to those keys
+// causes an invalidation, which is sent after this pipeline's replies. Undeclared keys that a
+// script reads are tracked by RecordScriptCall.
 func (t *tracker) remember(steps []step) {
 	if !t.on {
 		return
@@ -74,7 +74,6 @@ func (t *tracker) remember(steps []step) {
 	}
 }
 
-// rememberCall tracks the keys that a call, possibly from a script, reads for client id.
 func rememberCall(table *tracking.Table, id int64, q *command.Call) {
 	if keys := keysRead(q); len(keys) > 0 {
 		table.Read(id, keys)
@@ -114,8 +113,8 @@ func (t *tracker) endCaching(name []byte) {
 	}
 }
 
-// openInbox starts delivering invalidations to the connection, and may be called by another client.
-// It returns false if the connection is closed.
+// openInbox starts delivering invalidations to the connection. It may be called from another
+// client's goroutine. It returns false if the connection is closed.
 func (p *pushes) openInbox() bool {
 	in, opened := p.srv.tracking.Open(p.id, p.replies.closeSlow)
 	if !opened {
@@ -143,7 +142,8 @@ func (p *pushes) sendInvalidations() {
 		return
 	}
 	for i := range p.batch {
-		// As in Redis, invalidations ignore the client's subscribed channels and CLIENT REPLY mode.
+		// As in Redis, invalidations are sent regardless of the CLIENT REPLY mode and of which
+		// channels the client subscribes to.
 		if v := invalidation(&p.batch[i], p.replies.proto, p.info.subscribed()); v.Kind() != resp.KindNone {
 			p.replies.write(v, false)
 		}
@@ -151,7 +151,7 @@ func (p *pushes) sendInvalidations() {
 }
 
 // invalidation returns the push message for m, or resp.None if the client cannot receive it. A
-// RESP2 client must be subscribed, and receives only redirected invalidations.
+// RESP2 client must be subscribed and receives only redirected invalidations.
 func invalidation(m *tracking.Message, proto int, subscribed bool) resp.Value {
 	if m.Lost != 0 {
 		if proto < 3 {
@@ -172,20 +172,20 @@ func invalidation(m *tracking.Message, proto int, subscribed bool) resp.Value {
 	return resp.None
 }
 
-// CloseTracking is like CloseClients, but closes only the connections that have ever subscribed or
-// may receive invalidations. Use it after state changes that cannot be reported key by key.
+// CloseTracking is like CloseClients but closes only connections that have subscribed to messages
+// or may receive invalidations. Use it after state changes that cannot be reported key by key.
 func (s *Server) CloseTracking() {
 	s.closeIf(func(c *client) bool { return c.pushes.inbox.Load() != nil || c.info.topics.Load() != nil })
 }
 
-// CloseCaching closes the clients that receive invalidations, so that they drop their caches.
-// Unlike CloseTracking it leaves other subscribers connected.
+// CloseCaching disconnects the clients that receive invalidations so that they drop their caches.
+// Unlike CloseTracking, it leaves other subscribers connected.
 func (s *Server) CloseCaching() {
 	s.closeIf(func(c *client) bool { return c.pushes.inbox.Load() != nil })
 }
 
-// Invalidator reports the log's key changes to a tracking table. Only Watching is safe for
-// concurrent use.
+// Invalidator reports key changes from the log to a tracking table. Only its Watching method is
+// safe for concurrent use.
 type Invalidator struct {
 	table   *tracking.Table
 	pending []tracking.Change // reused buffer
@@ -235,7 +235,6 @@ func (w *Invalidator) send() {
 	}
 }
 
-// findOverlap returns the first of prefixes that is a prefix of p or starts with p.
 func findOverlap(p string, prefixes []string) (other string, found bool) {
 	for _, q := range prefixes {
 		if strings.HasPrefix(p, q) || strings.HasPrefix(q, p) {

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// dialRESP3 opens a connection and switches it to RESP3.
 func (r *testServer) dialRESP3(tb testing.TB) *peer {
 	tb.Helper()
 	p := r.dial(tb)
@@ -40,8 +39,9 @@ func TestInvalidationsFollowTheReply(t *testing.T) {
 	a.wantAll("2", "OK", "1", "<invalidate [k]>")
 }
 
-// All keys that a script reads are tracked, declared or not, whether it runs through the log, as a
-// read or in a transaction. Redis 7.0 tracks the declared keys; later versions track the keys read.
+// All keys that a script reads are tracked, even undeclared ones. This holds whether the script
+// runs through the log, as a read or in a transaction. Redis 7.0 tracks the declared keys; later
+// versions track the keys actually read.
 func TestKeysReadByScriptsAreInvalidated(t *testing.T) {
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dial(t)
@@ -130,8 +130,8 @@ func blockedClientID(_, asking *peer) string {
 	return ""
 }
 
-// A client that does not read its invalidations is closed by the pubsub output limit, without
-// blocking the writer.
+// A client that does not read its invalidations is disconnected when it exceeds the pubsub output
+// limit. It does not block the writing client.
 func TestSlowTrackingClientIsClosed(t *testing.T) {
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) {
 		c.Runtime.PubSubOutput = clientconn.OutputLimit{Hard: 64 << 10}
@@ -198,7 +198,7 @@ func TestPrefixesAreBounded(t *testing.T) {
 	a.want("CLIENT GETREDIR", ":-1")
 }
 
-// CLIENT TRACKING inside a transaction applies to the commands queued after it, but is executed
+// CLIENT TRACKING inside a transaction applies to the commands queued after it but is executed
 // last. The keys that those commands read are therefore invalidated immediately.
 func TestTrackingSwitchedOnInATransaction(t *testing.T) {
 	w := startFullStack(t)

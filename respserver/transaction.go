@@ -18,15 +18,15 @@ import (
 // SELECT determines the database of the following commands as soon as it is queued.
 type transaction struct {
 	queue     []call       // owns copies of the arguments
-	exec      command.Exec // the non-local commands, as run by EXEC
+	exec      command.Exec // the non-local commands, in the form that EXEC submits
 	db        int          // database of the next queued command
 	size      int          // memory of the queue, in bytes
 	aborted   bool         // EXEC will fail, so commands are no longer stored
-	hasLogged bool         // some command goes through the log
-	hasReads  bool         // some command reads the state
-	hasLocals bool         // some command is local
+	hasLogged bool         // at least one command goes through the log
+	hasReads  bool         // at least one command reads the state
+	hasLocals bool         // at least one command is local
 	covered   bool         // the client receives invalidations for the keys that it reads
-	tracked   bool         // those keys must be added to the tracking table
+	tracked   bool         // the keys read must be added to the tracking table
 	// slot is the hash slot shared by a Redis Cluster client's keys, or command.NoSlot.
 	slot    int
 	slotErr error // set if the keys span several slots
@@ -40,7 +40,6 @@ const (
 	defaultQueueLimit = 64 << 20
 )
 
-// abort makes EXEC fail and frees the queue.
 func (t *transaction) abort() {
 	t.aborted = true
 	t.queue, t.size = nil, 0
@@ -128,8 +127,8 @@ func (c *client) endTransaction() {
 // the EXEC reply. If the EXEC reply is suppressed, all of them are sent separately, because
 // SUBSCRIBE always replies.
 //
-// elapsed is the duration of the transaction. If it was slow, slow breaks it down, excluding
-// individually measured commands.
+// elapsed is the transaction's duration. The last argument is nil unless the transaction was slow.
+// It then breaks that duration down, excluding commands that were measured individually.
 func (c *client) finishExec(s *step, elapsed time.Duration, slow *timeBreakdown) resp.Value {
 	t := s.tx
 	if s.reply.Kind() != resp.KindArray {
@@ -165,8 +164,8 @@ func (c *client) finishExec(s *step, elapsed time.Duration, slow *timeBreakdown)
 	return resp.Array(all...)
 }
 
-// localInExec runs a local command of a transaction and returns its reply. budget is the memory
-// left for local replies; once it is exhausted, further local commands are rejected.
+// localInExec runs one of a transaction's local commands and returns its reply. budget is the
+// memory left for local replies; once it is exhausted, further local commands are rejected.
 func (c *client) localInExec(q *call, muted bool, budget *int64) resp.Value {
 	// The user's ACL rules may have changed since MULTI, even within this transaction.
 	err := cmp.Or(checkAuth(c, q.entry, q.Args), checkPermission(c, q.entry, q.Args))
@@ -195,7 +194,7 @@ func (c *client) inExec() bool { return c.seg.executing }
 
 const (
 	// maxWatched limits the number of watched keys. Their total size has the same limit as the
-	// queue, because EXEC writes them to the log.
+	// transaction queue, because EXEC writes them to the log.
 	maxWatched = 100_000
 	// watchSearchDepth is the number of watched keys that are searched for a duplicate.
 	watchSearchDepth = 64

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// serveUnix adds a Unix socket listener to a server, and returns its path and a dial function.
+// serveUnix adds a Unix socket listener to a server and returns its path and a dial function.
 func serveUnix(t *testing.T, r *testServer) (path string, dial func() *peer) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "s")

@@ -24,7 +24,7 @@ import (
 
 const wrongPass = "!WRONGPASS invalid username-password pair or user is disabled."
 
-// The ACL test script, which is also run against redis-server, passes.
+// The server passes the ACL test script, which is also run against redis-server.
 func TestACLScript(t *testing.T) {
 	s, err := script.Parse("../integration/testdata/acl.txt")
 	if err != nil {
@@ -41,8 +41,8 @@ func TestACLScript(t *testing.T) {
 	}
 }
 
-// P7: Once an ACL change is acknowledged, subscribers receive nothing that it forbids. Those that
-// still have permission stay connected.
+// P7: Once an ACL change is acknowledged, subscribers receive no message that the change forbids.
+// Subscribers that still have permission stay connected.
 func TestRevokedSubscribersAreClosed(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Hub = hub })
@@ -84,7 +84,7 @@ func TestRedirectIsLimitedToSameUser(t *testing.T) {
 }
 
 // P7: CLIENT TRACKING BCAST reveals key names, which may be tokens. It is limited to the user's key
-// patterns, and stops when they are revoked.
+// patterns and stops when they are revoked.
 func TestBroadcastTrackingRespectsKeyPatterns(t *testing.T) {
 	w := startFullStack(t)
 	admin := w.dial(t)
@@ -166,7 +166,7 @@ func TestFailedLoginDelaysOnlyItsConnection(t *testing.T) {
 			_ = good.conn.Close()
 		}
 		if elapsed := time.Since(started); elapsed != 0 {
-			t.Errorf("others waited for %v", elapsed)
+			t.Errorf("other clients waited for %v", elapsed)
 		}
 		var waited []time.Duration
 		for range 8 {
@@ -185,7 +185,7 @@ func TestFailedLoginDelaysOnlyItsConnection(t *testing.T) {
 }
 
 // A flood of failed logins, each on a new connection to avoid the backoff, does not slow down other
-// clients. The result depends on the machine, so short mode skips it.
+// clients. The result depends on the machine, so short runs skip this test.
 func TestFloodOfBadLogins(t *testing.T) {
 	if testing.Short() || testkit.RaceEnabled {
 		t.Skip("timing-sensitive")
@@ -284,7 +284,6 @@ func allReplies(conn net.Conn, request []byte) []byte {
 	return replies
 }
 
-// swappableUsers is a user set that tests can replace.
 type swappableUsers struct{ atomic.Pointer[acl.Users] }
 
 func (c *swappableUsers) Users() *acl.Users { return c.Load() }
@@ -311,8 +310,8 @@ func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 	valid.want("GET a", "b")
 }
 
-// P7: A node has stale users while it is starting or partitioned from the master. A login with an
-// outdated password is revoked once the node catches up. Valid logins persist, as in Redis.
+// P7: A node's user set is stale while the node is starting or partitioned from the master. A login
+// with an outdated password is revoked once the node catches up. Valid logins persist, as in Redis.
 func TestLoginWithStalePasswordIsRevoked(t *testing.T) {
 	for _, role := range []respserver.Role{{Loading: true}, {}} {
 		users := new(swappableUsers)
@@ -335,7 +334,8 @@ func TestLoginWithStalePasswordIsRevoked(t *testing.T) {
 
 // P7: A login as a deleted user does not carry over to a new user with the same name.
 func TestRecreatedUserDoesNotInheritLogins(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // no tick runs between the changes and the next command
+	// With the fake clock, no tick runs between the changes and the next command.
+	synctest.Test(t, func(t *testing.T) {
 		users := new(swappableUsers)
 		shop := func(born uint64, rules ...string) *acl.Users {
 			u, err := acl.New("shop").With(append(rules, "on", "~*", "+@all")...)

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Waiters tracks the blocking commands, such as BLPOP, of this node's clients. The log determines
-// how each one completes, and the local state machine reports the result here. It is safe for
-// concurrent use.
+// Waiters tracks the blocking commands, such as BLPOP, that this node's clients have sent. The log
+// determines how each one completes, and the local state machine reports the result here. It is
+// safe for concurrent use.
 type Waiters struct {
 	cfg WaitersConfig
 
@@ -31,7 +31,7 @@ type WaitersConfig struct {
 	// End cancels a waiter through the log. The waiter may already have completed. If End fails,
 	// the waiter may still be blocked.
 	End func(ctx context.Context, id store.WaitID) error
-	// Timeouts is the clock that limits cancellation attempts. Nil means real time.
+	// Timeouts is the clock for the cancellation timeout. Nil means real time.
 	Timeouts *clock.Pausable
 }
 
@@ -44,10 +44,10 @@ func NewWaiters(cfg WaitersConfig) *Waiters {
 
 type waiter struct {
 	id      store.WaitID
-	result  chan waitResult // has capacity for the single result
+	result  chan waitResult // buffered; receives exactly one result
 	wake    func()          // called after the result is sent
 	blocked bool            // known to be blocked; guarded by Waiters.mu
-	stop    func()          // stops cancellation attempts; nil if there are none
+	stop    func()          // stops the cancellation attempts; nil if none is in progress
 }
 
 // waitResult is the result of a blocking command. The outcome is Replied, InDoubt or Rejected.
@@ -73,7 +73,7 @@ func (w *Waiters) unregister(x *waiter) {
 	delete(w.mu.open, x.id)
 }
 
-// Ended is called by the state machine when a waiter of any node completes.
+// Ended is called by the state machine when any node's waiter completes.
 func (w *Waiters) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
 	w.mu.Lock()
 	x := w.mu.open[id]
@@ -84,11 +84,11 @@ func (w *Waiters) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
 	}
 }
 
-// Lost completes all waiters as in doubt, because the node has skipped part of the log.
+// Lost marks all waiters as in doubt. It is called when the node has skipped part of the log.
 func (w *Waiters) Lost() { w.failInDoubt(func(*waiter) bool { return true }) }
 
-// Deposed completes the blocked waiters as in doubt, because the node is no longer master. Waiters
-// that are still being submitted may reach the next master.
+// Deposed marks the blocked waiters as in doubt. It is called when the node stops being master.
+// Waiters that are still being submitted may reach the next master.
 func (w *Waiters) Deposed() { w.failInDoubt(func(x *waiter) bool { return x.blocked }) }
 
 func (w *Waiters) failInDoubt(which func(x *waiter) bool) {
@@ -106,7 +106,7 @@ func (w *Waiters) failInDoubt(which func(x *waiter) bool) {
 	}
 }
 
-// Has reports whether a local client is waiting for the given waiter to complete.
+// Has reports whether the given waiter belongs to a local client and has not completed yet.
 func (w *Waiters) Has(id store.WaitID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -165,7 +165,7 @@ func (c *client) await(s *step) {
 	x := s.waiter
 	defer c.srv.cfg.Waiters.unregister(x)
 	switch {
-	case c.seg.inDoubt: // the command may still have been committed, and be waiting
+	case c.seg.inDoubt: // the command may have been committed anyway and may be blocked
 		c.srv.cancelWaiter(x)
 		return
 	case s.reply.Kind() != resp.KindNone:
@@ -186,7 +186,7 @@ func (c *client) await(s *step) {
 		s.reply = resp.NullArray
 	case e.outcome == command.Rejected && why == wakeError:
 		s.reply = errUnblockedReply
-	default: // the client has disconnected, or must retry on the new master
+	default: // the client has disconnected or must retry on the new master
 		c.lc.closing = true
 	}
 	// If this node was the master, the next master cancels the waiter instead.
@@ -198,9 +198,9 @@ func (c *client) await(s *step) {
 
 var errUnblockedReply = resp.Err(resp.ErrUnblocked)
 
-// sleep waits until x completes or a nonzero timeout expires. If the wait was interrupted, why is
-// the reason. The connection's goroutine sleeps in a read, so a blocked client needs no extra
-// goroutine. Push messages are still delivered.
+// sleep waits until x completes or a nonzero timeout expires. If the wait was interrupted, the
+// second result gives the reason. The connection's goroutine waits inside a socket read, so a
+// blocked client needs no extra goroutine. Push messages are still delivered.
 func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wakeup) {
 	c.replies.mu.Unlock()
 	defer c.replies.mu.Lock()

@@ -180,8 +180,8 @@ func TestBlockedClientsCanBeKilled(t *testing.T) {
 	q.want("EXISTS k", ":1")
 }
 
-// P5: When the master steps down, blocked clients are closed, and their waiters consume no elements
-// later.
+// P5: When the master steps down, blocked clients are disconnected, and their waiters consume no
+// elements later.
 func TestBlockedClientsAreClosedOnStepDown(t *testing.T) {
 	w := startFullStack(t)
 	p := w.dial(t)
@@ -283,7 +283,7 @@ func TestElementsGoToOneClientEach(t *testing.T) {
 	}
 }
 
-// P8: A blocked client does not delay a handover, and consumes no element.
+// P8: A blocked client neither delays a handover nor consumes an element.
 func TestDrainClosesBlockedClients(t *testing.T) {
 	w := startFullStack(t)
 	p := w.dial(t)

@@ -24,10 +24,10 @@ type Config struct {
 	Standby  Standby
 	// Failover starts or aborts a handover. It is nil if there is no node to hand over to.
 	Failover func(r FailoverRequest) error
-	// StatusJSON returns the reply to RAFT STATUS JSON. It may block to query other nodes. It must
-	// be set if Members is.
+	// StatusJSON returns the reply to RAFT STATUS JSON. It may block to query other nodes. It is
+	// required if Members is set.
 	StatusJSON func(ctx context.Context) []byte
-	// Skip implements RAFT SKIP. It does not wait for the members whose IDs are in without.
+	// Skip implements RAFT SKIP. The last argument lists the IDs of members not to wait for.
 	Skip func(ctx context.Context, request string, without []string) error
 }
 
@@ -36,11 +36,11 @@ type Conn interface {
 	command.Conn
 	// Context is canceled when the connection closes.
 	Context() context.Context
-	// Outcome converts the result of a change into a reply. If the change is in doubt, or was
+	// Outcome converts the result of a change into a reply. If the change is in doubt or was
 	// interrupted by ctx, the connection is closed after the reply.
 	Outcome(ctx context.Context, err error) resp.Value
-	// KeepDuringHandover lets a handover complete without draining this connection, until release
-	// is called.
+	// KeepDuringHandover lets a handover complete without draining this connection. The exemption
+	// lasts until the returned function is called.
 	KeepDuringHandover() (release func())
 	// Save takes a snapshot and returns the reply, like SAVE.
 	Save() resp.Value
@@ -50,7 +50,7 @@ type Conn interface {
 type Pair = config.Setting
 
 // Commands returns the specs of the operator commands. The handlers read cfg on every call, so the
-// caller may fill it in after building the command table, but before serving clients.
+// caller may fill it in after building the command table but before serving clients.
 func Commands(cfg *Config) []*command.Spec {
 	a := api{cfg}
 	return []*command.Spec{a.failoverSpec(), a.raftSpec(), a.importSpec(), a.standbySpec()}
@@ -62,7 +62,7 @@ type handler func(c Conn, args [][]byte) resp.Value
 
 const adminFlags = command.FlagAdmin | command.FlagNoScript | command.FlagStale
 
-// stateSpec returns the spec of a subcommand that depends on the replicated state, and is therefore
+// stateSpec returns the spec of a subcommand that depends on the replicated state and is therefore
 // rejected while the node is loading.
 func stateSpec(name string, arity int, syntax, summary string, h handler) *command.Spec {
 	return &command.Spec{
@@ -79,7 +79,6 @@ func nodeSpec(name string, arity int, syntax, summary string, h handler) *comman
 	return s
 }
 
-// container returns a container command with the given subcommands and HELP.
 func container(name, summary string, sub ...*command.Spec) *command.Spec {
 	s := &command.Spec{
 		Name: name, Arity: -2, Group: "server", Since: "1.0.0", Complexity: "Depends on subcommand.",

@@ -8,17 +8,17 @@ import (
 
 // BackupSource serves the node's log and snapshots to backup tools, in chunks of about 1 MiB.
 type BackupSource interface {
-	// ReadLog returns the entries that start at the given index, or none if the log lacks that
+	// ReadLog returns the entries starting at the given index, or no entries if the log lacks that
 	// index.
 	ReadLog(from uint64) (LogChunk, error)
-	// ReadSnapshot returns the snapshot data at offset. Offset 0 starts a new snapshot, and an
-	// empty chunk marks the end. Only one client at a time can read a snapshot.
+	// ReadSnapshot returns the snapshot data at the given offset. Offset 0 starts a new snapshot,
+	// and an empty chunk marks the end. Only one client at a time can read a snapshot.
 	ReadSnapshot(ctx context.Context, offset int64) (SnapshotChunk, error)
 }
 
 // LogChunk is a run of consecutive log entries.
 type LogChunk struct {
-	Cluster string // cluster ID
+	Cluster string
 	Last    uint64 // index of the last committed entry
 	Entries []LogEntry
 }

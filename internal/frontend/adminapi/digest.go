@@ -10,13 +10,13 @@ type DigestSource interface {
 
 // DigestStatus is the result of comparing the nodes' digests at one log index.
 type DigestStatus struct {
-	Index   uint64       // index of the latest local checkpoint; 0 before the first
+	Index   uint64       // index of the latest local checkpoint; 0 if there has been none
 	Verdict string       // one of the Verdict constants
 	Agreed  uint64       // latest index at which a majority agreed with the local node
 	Nodes   []NodeDigest // the nodes' digests at Index, where known; the local node comes first
 }
 
-// NodeDigest holds the digests of one node, as 16 hex digits each.
+// NodeDigest holds one node's digests, each as 16 hex digits.
 type NodeDigest struct {
 	ID       string
 	Computed string // recomputed from the data

@@ -21,7 +21,7 @@ type failoverArgs struct {
 	to, force bool
 }
 
-// parseFailover accepts each option once, in any order. ABORT excludes all other options.
+// parseFailover accepts each option once, in any order. ABORT must be the only option.
 func parseFailover(args [][]byte) (f failoverArgs, err error) {
 	for i := 0; i < len(args); i++ {
 		more := len(args) - i - 1

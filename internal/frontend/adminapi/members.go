@@ -11,11 +11,12 @@ type Members interface {
 	Members() []MemberState
 	// Change applies a membership change and waits for it to complete.
 	Change(ctx context.Context, c MemberChange) error
-	// Transfer hands leadership to the given node, or to any node if id is empty, and waits until
-	// that node is master.
+	// Transfer hands leadership to the given node, or to any node if id is empty. It waits until
+	// the target is master.
 	Transfer(ctx context.Context, id string) error
-	// ChangeSecret rotates the cluster secret. If secret is empty, the configured secret is used.
-	// The old secret remains valid until the nodes in pending have received the new one.
+	// ChangeSecret rotates the cluster secret. If the argument is empty, the configured secret is
+	// used. ChangeSecret returns the nodes that have not received the new secret yet; the old one
+	// remains valid until they have.
 	ChangeSecret(ctx context.Context, secret string) (pending []string, err error)
 }
 
@@ -35,11 +36,11 @@ type ChangeKind int
 
 // Membership change types.
 const (
-	AddMember     ChangeKind = iota + 1 // add ID at Addr, as a learner until it has caught up
-	RemoveMember                        // remove ID
-	ReplaceMember                       // replace node ID with the node named by With
-	DemoteMember                        // make ID a learner
-	PromoteMember                       // make ID a voter
+	AddMember ChangeKind = iota + 1 // add the node as a learner until it has caught up
+	RemoveMember
+	ReplaceMember // replace the node with the one named by MemberChange.With
+	DemoteMember  // make the node a learner
+	PromoteMember // make the node a voter
 )
 
 // MemberChange describes a membership change.

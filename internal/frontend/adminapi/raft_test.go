@@ -59,7 +59,8 @@ func (f *fakeMembers) setErr(err error) {
 	f.err = err
 }
 
-// RAFT reports the node's status and passes changes on unmodified. Errors get the prefix ERR.
+// The RAFT command reports the node's status and passes membership changes through unmodified.
+// Errors get the prefix ERR.
 func TestRaftReportsAndChangesMembers(t *testing.T) {
 	f := &fakeMembers{}
 	p := newConn(t, adminapi.Config{Members: f, StatusJSON: func(context.Context) []byte { return []byte("{}") }})
@@ -94,7 +95,7 @@ func TestRaftReportsAndChangesMembers(t *testing.T) {
 	p.want("RAFT SNAPSHOT", "OK")
 }
 
-// RAFT SECRET takes an optional secret, and lists the nodes that have not received it yet.
+// RAFT SECRET takes an optional secret and lists the nodes that have not received it yet.
 func TestRaftSecret(t *testing.T) {
 	f := &fakeMembers{}
 	p := newConn(t, adminapi.Config{Members: f})

@@ -15,7 +15,7 @@ import (
 // that it can take over if the primary is lost.
 type Standby interface {
 	// Follow starts replicating from the cluster at the given addresses. If that cluster has taken
-	// over from this one, discard allows this cluster's unreplicated writes to be dropped.
+	// over from this one, setting discard allows this cluster's unreplicated writes to be dropped.
 	Follow(ctx context.Context, from []string, discard bool) error
 	// Status reports the cluster's standby state. It must be cheap.
 	Status() []Pair
@@ -29,8 +29,8 @@ type Standby interface {
 
 // PromoteOptions describes the risks that the operator accepts with STANDBY PROMOTE.
 type PromoteOptions struct {
-	// If the primary is unreachable, writes made after Since may be lost. It is a cluster time in
-	// milliseconds; zero permits no loss.
+	// Since is the cluster time, in milliseconds, after which writes may be lost if the primary is
+	// unreachable. Zero permits no loss.
 	Since int64
 	Early bool // keys may expire early because of clock skew between the clusters
 }
@@ -39,11 +39,11 @@ type PromoteOptions struct {
 type FenceRequest struct {
 	Addrs   []string // host:port addresses of the new primary; empty to lift the fence
 	Cluster string   // ID of the new primary; empty if unknown
-	After   *uint64  // required number of the previous fence; nil skips the check
-	Moves   uint64   // takeover count, if the new primary did not take over from this cluster
+	After   *uint64  // number that the previous fence must have; nil skips the check
+	Moves   uint64   // number of takeovers; set if the new primary took over from another cluster
 	Mark    string   // see store.Fence
 	Forked  bool     // the new primary may lack writes that this cluster has
-	// Cluster time in ms at which the clusters diverged; 0 if unknown or not forked.
+	// Since is the cluster time in ms at which the clusters diverged, or 0 if unknown or unforked.
 	Since int64
 }
 
@@ -59,13 +59,13 @@ func (a api) standbySpec() *command.Spec {
 			a.withStandby(standbyStart)),
 		stateSpec("status", 2, "", "Returns the standby state of this cluster.",
 			a.withStandby(func(_ Conn, s Standby, _ [][]byte) resp.Value { return statusReply(s.Status()) })),
-		stateSpec("promote", -2, "[SINCE instant] [EARLY]", "Promotes this standby cluster to primary.", a.withStandby(promote)),
+		stateSpec("promote", -2, "[SINCE timestamp] [EARLY]", "Promotes this standby cluster to primary.", a.withStandby(promote)),
 		stateSpec("stop", 2, "", "Stops replicating from the primary cluster. Writes are rejected until STANDBY UNFENCE.",
 			a.withStandby(func(c Conn, s Standby, _ [][]byte) resp.Value {
 				warning, err := s.Stop(c.Context())
 				return warningReply(c, warning, err)
 			})),
-		stateSpec("fence", -3, "host:port[,host:port ...] [CLUSTER id] [AFTER number] [MOVES number] [MARK mark | FORKED [SINCE instant]]",
+		stateSpec("fence", -3, "host:port[,host:port ...] [CLUSTER id] [AFTER number] [MOVES number] [MARK mark | FORKED [SINCE timestamp]]",
 			"Makes this cluster reject writes because another cluster is the primary.", a.withStandby(fence)),
 		stateSpec("unfence", -2, "[AFTER number]", "Makes a fenced cluster accept writes again.", a.withStandby(fence)),
 	)
@@ -169,7 +169,6 @@ const MaxNodes = 16
 // maxAddrListBytes limits the length of an address list. A host name has at most 253 bytes.
 const maxAddrListBytes = MaxNodes * (253 + len("[]:65535,"))
 
-// parseAddrs parses a comma-separated list of host:port addresses.
 func parseAddrs(arg []byte) ([]string, error) {
 	if len(arg) > maxAddrListBytes {
 		return nil, resp.ErrAddresses
@@ -185,7 +184,6 @@ func parseAddrs(arg []byte) ([]string, error) {
 	return list, nil
 }
 
-// invalidInHost reports whether r cannot occur in a host name or IP address.
 func invalidInHost(r rune) bool {
 	return (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && !strings.ContainsRune(".:-_%", r)
 }

@@ -28,7 +28,7 @@ const (
 	FlushThreshold    = 256 << 10 // buffer size at which the caller should flush mid-pipeline
 	writeChunk        = 256 << 10 // bytes that a slow reader must consume to count as progress
 	MaxPending        = 128 << 20 // pending bytes at which a client's Flush should block
-	// Largest direct write on a socket that only supports blocking writes.
+	// Largest write that Flush performs itself if the socket supports only blocking writes.
 	maxInlineWrite = 16 << 10
 	MinPending     = 64 << 10 // pending bytes allowed per client regardless of the pool's budget
 )
@@ -50,7 +50,7 @@ type Output struct {
 	pending     Account      // bytes queued for the writer
 	stalled     Account      // memory held while Flush is blocked; otherwise 0
 	progress    atomic.Int64 // tick of the last write progress
-	// Tick at which pending rose above the soft limit; 0 while it is below.
+	// Tick at which the pending bytes exceeded the soft limit; 0 while they are within it.
 	overSoftSince atomic.Int64
 	progressed    chan struct{} // signaled when the writer makes progress or fails
 	pool          *Pool
@@ -68,12 +68,12 @@ type Pool struct {
 	pending atomic.Int64  // bytes queued for slow readers
 	sent    atomic.Int64  // bytes written
 	stalled atomic.Int64  // memory held by connections blocked in Flush
-	budget  int64         // memory limit in bytes, for pending and stalled separately
-	evict   func()        // called when stalled exceeds the budget
+	budget  int64         // limit in bytes, applied separately to pending bytes and stalled memory
+	evict   func()        // called when stalled memory exceeds the budget
 }
 
-// NewPool returns a Pool that reads the current time from tick. The budget limits pending bytes
-// and, separately, the memory of stalled outputs. evict is called when stalled outputs exceed it.
+// NewPool returns a Pool that reads the time from the tick counter. The budget applies separately
+// to pending bytes and to stalled outputs' memory; evict is called when the latter exceeds it.
 func NewPool(tick *atomic.Int64, budget int64, evict func()) *Pool {
 	return &Pool{tick: tick, budget: budget, evict: evict}
 }
@@ -117,8 +117,8 @@ func (o *Output) Init(sock *Socket, pool *Pool) {
 	o.pending.sum, o.stalled.sum = &pool.pending, &pool.stalled
 }
 
-// Flush sends Buf, and keeps it for reuse only if it is small. It returns ErrOutputLimit if the
-// pending output exceeds limit.Hard, and blocks while more than maxPending bytes are pending.
+// Flush sends Buf and keeps the buffer for reuse only if it is small. It returns ErrOutputLimit if
+// the pending output exceeds limit.Hard. It blocks while more than maxPending bytes are pending.
 func (o *Output) Flush(limit OutputLimit, maxPending int64) error {
 	if len(o.Buf) == 0 {
 		return nil
@@ -141,7 +141,7 @@ func (o *Output) Flush(limit OutputLimit, maxPending int64) error {
 	return nil
 }
 
-// sendNow writes as much of Buf as it can without a long wait, and returns the byte count.
+// sendNow writes as much of Buf as it can without a long wait and returns the byte count.
 func (o *Output) sendNow() (n int, err error) {
 	switch {
 	case o.sock.canTryWrite():
@@ -193,8 +193,8 @@ func (o *Output) isFull(own, total, maxPending int64) bool {
 	return own > maxPending || total > o.pool.budget && own > MinPending
 }
 
-// stall blocks until the client has read enough. held is the memory that the connection retains in
-// the meantime, which the budget for pending bytes does not cover.
+// stall blocks until the client has read enough of its output. The first argument is the memory
+// that the connection retains in the meantime, which the budget for pending bytes does not cover.
 func (o *Output) stall(held, maxPending int64) error {
 	o.stalled.Set(held)
 	defer o.stalled.Set(0)
@@ -203,7 +203,7 @@ func (o *Output) stall(held, maxPending int64) error {
 	}
 	for {
 		<-o.progressed
-		// Read pending before err, because abandon sets err before it clears pending.
+		// Read the count first, because abandon sets the error before it clears the count.
 		own, total := o.pending.add(0)
 		if err := o.err(); err != nil || !o.isFull(own, total, maxPending) {
 			return err
@@ -240,7 +240,6 @@ func (o *Output) err() error {
 	return o.mu.err
 }
 
-// write sends the queued buffers until none is left or the connection fails.
 func (o *Output) write() {
 	for {
 		o.mu.Lock()
@@ -276,7 +275,7 @@ func (o *Output) writeBuffer(buf []byte) error {
 	}
 }
 
-// abandon drops the queue. It leaves writing set, so that the next Flush calls enqueue, which
+// abandon drops the queue. It leaves o.writing set so that the next Flush calls enqueue, which
 // returns the error.
 func (o *Output) abandon(err error) {
 	o.mu.Lock()
@@ -310,8 +309,8 @@ func (o *Output) Drain(timeout time.Duration) {
 // Busy reports whether output is waiting for the client to read.
 func (o *Output) Busy() bool { return o.writing.Load() || o.inlineWrite.Load() }
 
-// TooSlow reports whether writing has made no progress for timeout ticks, or the pending output has
-// exceeded the soft limit for too long.
+// TooSlow reports whether writing has made no progress for the given number of ticks, or whether
+// the pending output has exceeded the soft limit for too long.
 func (o *Output) TooSlow(tick int64, l OutputLimit, timeout int64) bool {
 	if tick-o.progress.Load() > timeout {
 		return true

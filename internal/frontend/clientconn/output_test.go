@@ -23,7 +23,7 @@ func newOutput(t *testing.T) (*Output, *Pool, net.Conn) {
 	return o, pool, client
 }
 
-// flushBytes flushes n bytes, which should be more than an inline write can send.
+// flushBytes flushes n bytes. n should exceed maxInlineWrite.
 func (o *Output) flushBytes(t *testing.T, n int) {
 	t.Helper()
 	o.Buf = bytes.Repeat([]byte{'x'}, n)
@@ -109,8 +109,8 @@ func TestBlockedFlushReturnsDuringDrain(t *testing.T) {
 	}
 }
 
-// Flush also returns if it consumes the writer's last progress signal and Drain consumes the error
-// signal.
+// A blocked Flush also returns if it consumes the writer's last progress signal and Drain consumes
+// the error signal.
 func TestDrainForwardsLastSignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, _, _ := newOutput(t)

@@ -22,20 +22,20 @@ import (
 type Socket struct {
 	conn     net.Conn
 	inner    net.Conn      // innermost connection; conn itself if not wrapped
-	kernel   *rawio.Socket // raw access to inner; nil for in-memory connections
+	kernel   *rawio.Socket // raw access to the innermost connection; nil if it is in-memory
 	wrapped  bool
 	secure   bool
 	writeBuf bufferedConn // write buffer underneath TLS; nil if writes to conn may block
 
 	ahead   []byte // buffered by ReadAhead, not yet returned by Read
-	readErr error  // error from ReadAhead; Read returns it once ahead is empty
+	readErr error  // error from ReadAhead; Read returns it after the buffered input
 }
 
 // wrapper is a connection layered on another one, such as a tls.Conn.
 type wrapper interface{ NetConn() net.Conn }
 
-// bufferedConn is a connection whose writes never block. It buffers whatever the kernel does not
-// accept until Flush.
+// bufferedConn is a connection whose writes never block. Whatever the kernel does not accept is
+// buffered until Flush is called.
 type bufferedConn interface {
 	Held() bool // reports whether data is buffered
 	Flush() error
@@ -104,11 +104,10 @@ func (s *Socket) Write(p []byte) (n int, err error) {
 // recordSize is the maximum payload of a TLS record.
 const recordSize = 16 << 10
 
-// canTryWrite reports whether the connection supports tryWrite.
 func (s *Socket) canTryWrite() bool { return s.writeBuf != nil || s.isRaw() }
 
 // tryWrite writes as much of p as it can without blocking. If hasBuffered reports true afterwards,
-// the caller must call Write, even if nothing is left of p.
+// the caller must call Write, even if all of p was accepted.
 func (s *Socket) tryWrite(p []byte) (n int, err error) {
 	if s.writeBuf == nil {
 		return s.kernel.TryWrite(p)
@@ -129,8 +128,8 @@ const (
 	readAheadChunk = 256     // bytes per read; small because many clients may be blocked
 )
 
-// ReadAhead buffers input until Interrupt is called, the buffer is full or the connection closes,
-// and reports whether it closed. It must not run concurrently with Read.
+// ReadAhead buffers input until Interrupt is called, the buffer is full or the connection closes.
+// It reports whether the connection closed. It must not run concurrently with Read.
 func (s *Socket) ReadAhead() (closed bool) {
 	buf := make([]byte, readAheadChunk)
 	for len(s.ahead) < maxReadAhead {
@@ -168,8 +167,8 @@ func (s *Socket) HasUnread() bool {
 	return len(s.ahead) > 0 || s.Readable()
 }
 
-// Readable reports whether the kernel holds unread data. While Read is blocked, there is no unread
-// data anywhere else. It is safe for concurrent use.
+// Readable reports whether the kernel holds unread data. While Read is blocked, the kernel is the
+// only place that can hold any. It is safe for concurrent use.
 func (s *Socket) Readable() (readable bool) {
 	s.control(func(fd uintptr) {
 		n, err := peek(fd)
@@ -178,7 +177,6 @@ func (s *Socket) Readable() (readable bool) {
 	return readable
 }
 
-// peek checks for one readable byte without blocking or consuming it.
 func peek(fd uintptr) (int, error) {
 	var b [1]byte
 	n, _, err := syscall.Recvfrom(int(fd), b[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
@@ -232,8 +230,8 @@ func (s *Socket) Discard() {
 // Close closes the connection and interrupts blocked I/O. It is idempotent.
 func (s *Socket) Close() { _ = s.conn.Close() } // the caller cannot act on an error
 
-// KeepAlive configures TCP keepalive as Redis does: after the connection has been idle for period,
-// three probes are sent over another period. Zero disables keepalive.
+// KeepAlive configures TCP keepalive as Redis does: once the connection has been idle for the given
+// period, three probes are sent over a second period of the same length. Zero disables keepalive.
 func (s *Socket) KeepAlive(period time.Duration) {
 	if tcp, ok := s.inner.(*net.TCPConn); ok {
 		interval := max(period/3, time.Second)

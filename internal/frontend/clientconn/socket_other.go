@@ -8,7 +8,7 @@ import (
 )
 
 // peerClosed reports whether the peer has shut down its side. Unlike the Linux version, it cannot
-// detect that while unread data remains.
+// detect a shutdown while unread data remains.
 func peerClosed(fd uintptr) bool {
 	n, err := peek(fd)
 	return err == nil && n == 0 || errors.Is(err, syscall.ECONNRESET)

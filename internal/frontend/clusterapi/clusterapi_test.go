@@ -12,7 +12,8 @@ import (
 // Node IDs.
 var a, b, c = strings.Repeat("a", 40), strings.Repeat("b", 40), strings.Repeat("c", 40)
 
-// threeNodes returns node b's view of a cluster in which a is the master and c is down.
+// threeNodes returns a view from the second of three nodes. The first is the master, and the third
+// is down.
 func threeNodes() View {
 	return View{Self: b, Master: a, Epoch: 7, Endpoint: config.EndpointIP, At: 5000, Nodes: []Node{
 		{ID: a, Host: "10.0.0.1", Port: 7000, TLSPort: 7001, BusPort: 17000, Live: Live{Seen: 4990, Offset: 90}},
@@ -94,7 +95,6 @@ func TestUnknownMasterIsClusterDown(t *testing.T) {
 	}
 }
 
-// fixed is a Source with a constant topology.
 type fixed struct{ top *Topology }
 
 func (f fixed) Topology() *Topology { return f.top }

@@ -160,7 +160,7 @@ func (a api) replicas(c command.Conn, args [][]byte) resp.Value {
 	return resp.Array(list...)
 }
 
-// failureReports implements CLUSTER COUNT-FAILURE-REPORTS. The only master reports at most once.
+// failureReports implements CLUSTER COUNT-FAILURE-REPORTS. With one master, the count is 0 or 1.
 func (a api) failureReports(_ command.Conn, args [][]byte) resp.Value {
 	v := &a.src.Topology().view
 	n := v.node(string(args[2]))

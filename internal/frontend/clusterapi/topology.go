@@ -17,8 +17,8 @@ type Topology struct {
 	tls   replies
 }
 
-// replies holds the replies for plaintext or for TLS clients. All are errors if the master is
-// unknown.
+// replies holds the replies for either plaintext or TLS clients. All of them are errors if the
+// master is unknown.
 type replies struct {
 	master               string // the master's address, or "" if unknown
 	slots, shards, nodes resp.Value
@@ -27,8 +27,8 @@ type replies struct {
 // maxAge is how long a Topology's statistics may be reused, in milliseconds.
 const maxAge = 1000
 
-// Renew returns last if it still matches v. Otherwise it returns a new Topology, which takes
-// ownership of v.Nodes. last may be nil.
+// Renew returns the previous Topology, which may be nil, if it still matches v. Otherwise it
+// returns a new Topology, which takes ownership of v.Nodes.
 func Renew(last *Topology, v View) *Topology {
 	if last != nil && last.view.same(&v) && v.At-last.view.At < maxAge && v.At >= last.view.At {
 		return last

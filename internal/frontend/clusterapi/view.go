@@ -79,8 +79,8 @@ func (n *Node) port(tls bool) int {
 	return n.Port
 }
 
-// endpoint returns the host that clients should connect to. As in Redis, it is "?" for a missing
-// host name and "" for the unknown-endpoint type.
+// endpoint returns the host that clients should connect to. As in Redis, it returns "?" if the host
+// name is missing and "" if the endpoint type is "unknown-endpoint".
 func (v *View) endpoint(n *Node) string {
 	switch v.Endpoint {
 	case config.EndpointHostname:

@@ -51,7 +51,7 @@ func (l *InProcess) Pass(conn net.Conn) {
 	}
 }
 
-// Dial blocks until Accept has received the server end, and returns the client end.
+// Dial opens a connection and returns its client end once Accept has received the server end.
 func (l *InProcess) Dial(ctx context.Context) (net.Conn, error) {
 	ours, theirs, err := socketPair()
 	if err != nil {
@@ -69,8 +69,8 @@ func (l *InProcess) Dial(ctx context.Context) (net.Conn, error) {
 	return nil, err
 }
 
-// socketPair returns a connected pair of sockets. Unlike net.Pipe they have file descriptors, so
-// the server can treat them like any other client connection.
+// socketPair returns a connected pair of sockets. Unlike the ends of a net.Pipe, they have file
+// descriptors, so the server can treat them like any other client connection.
 func socketPair() (a, b net.Conn, err error) {
 	// macOS has no SOCK_CLOEXEC. ForkLock prevents a fork before close-on-exec is set.
 	syscall.ForkLock.RLock()

@@ -1,5 +1,5 @@
-// Package listen opens the client-facing listeners of a node: TCP ports on several addresses, a
-// Unix socket, and in-process connections. It is independent of the protocol served on them.
+// Package listen opens a node's client-facing listeners: TCP ports on several addresses, a Unix
+// socket, and in-process connections. It is independent of the protocol served on them.
 package listen
 
 import (
@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// Port listens on the port at every address. On error it leaves no listener open. Optional
-// addresses that this host lacks are skipped, but at least one address must be available. If port
-// is 0, the kernel picks a port for the first address, and the other addresses use the same port.
+// Port listens on the given port at each address. On error it leaves no listener open. Optional
+// addresses that this host lacks are skipped, but at least one address must be available. If the
+// port is 0, the kernel picks one for the first address, and the other addresses use the same port.
 func Port(ctx context.Context, addrs []config.BindAddress, port int) ([]net.Listener, error) {
 	var open []net.Listener
 	var missing error
@@ -38,7 +38,7 @@ func Port(ctx context.Context, addrs []config.BindAddress, port int) ([]net.List
 }
 
 // CheckPort returns the error that Port would return, ignoring "address in use". It binds the
-// actual port only if that port is privileged.
+// requested port only if that port is privileged.
 func CheckPort(ctx context.Context, addrs []config.BindAddress, port int) error {
 	const firstUnprivileged = 1024
 	open, err := AnyPort(ctx, addrs)

@@ -19,8 +19,8 @@ const (
 	// MaxHandshakes is the largest limit that may be passed to NewHandshakes. Together with
 	// maxHandshakeBytes, it bounds the memory that unauthenticated peers can consume.
 	MaxHandshakes = 1024
-	// maxHandshakeBytes is how much a client may send during its handshake. A hello and a chain of
-	// four RSA-4096 certificates take about 9 KiB; crypto/tls alone would buffer over 256 KiB.
+	// maxHandshakeBytes limits what a client may send during its handshake. A ClientHello and four
+	// RSA-4096 certificates take about 9 KiB; crypto/tls alone would buffer over 256 KiB.
 	maxHandshakeBytes = 24 << 10
 	// handshakeTimeout limits the duration of a handshake. When the pool is full, a handshake can
 	// be evicted after handshakeGrace, or after silentGrace if the client has sent nothing.
@@ -35,7 +35,7 @@ const (
 // run concurrently. It is safe for concurrent use.
 type TLS struct {
 	net.Listener
-	Failed atomic.Int64 // number of failed handshakes
+	Failed atomic.Int64
 
 	config func() *tls.Config
 	pool   *Handshakes
@@ -61,8 +61,8 @@ type Handshakes struct {
 	freed chan struct{} // signaled when a handshake finishes
 }
 
-// NewHandshakes returns a pool that allows limit concurrent handshakes, from 1 to MaxHandshakes.
-// Stalled handshakes delay other clients only while they fill the pool.
+// NewHandshakes returns a pool that allows the given number of concurrent handshakes, which must be
+// between 1 and MaxHandshakes. Stalled handshakes delay other clients only when they fill the pool.
 func NewHandshakes(limit int) *Handshakes {
 	return &Handshakes{limit: limit, freed: make(chan struct{}, 1)}
 }
@@ -78,7 +78,6 @@ type handshake struct {
 	listener *TLS
 }
 
-// silent reports whether the client has sent nothing yet.
 func (h *handshake) silent() bool {
 	w, ok := h.Conn.(*Wire)
 	return ok && w.received.Load() == 0
@@ -103,9 +102,9 @@ func (l *TLS) Accept() (net.Conn, error) {
 // Close closes the listener and aborts pending handshakes. The port is free when it returns.
 func (l *TLS) Close() error {
 	l.closeOnce.Do(func() { close(l.closed) })
-	err := l.Listener.Close() // unblocks accept
+	err := l.Listener.Close() // unblocks the accept goroutine
 	l.startOnce.Do(func() {}) // keeps the accept goroutine from starting later
-	l.loop.Wait()             // the socket is not released until accept returns
+	l.loop.Wait()             // the socket is not released until the accept goroutine exits
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
 	for _, h := range l.pool.mu.pending {
@@ -231,7 +230,7 @@ func (l *TLS) handshake(h *handshake) {
 }
 
 // report counts a failed handshake. It logs at most once a minute because any peer can cause
-// failures. Connections that close without sending data are ignored as load balancer health checks.
+// failures. It ignores connections that close without sending data, as health checks do.
 func (l *TLS) report(h *handshake, err error) {
 	if errors.Is(err, io.EOF) && h.silent() {
 		return

@@ -78,7 +78,7 @@ func closedWithin(conn net.Conn, d time.Duration) bool {
 	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// P7: when silent clients fill the handshake pool, a new client is still served, and only a few of
+// P7: When silent clients fill the handshake pool, a new client is still served, and only a few of
 // the silent ones are evicted.
 func TestSilentClientsDoNotBlockHandshakes(t *testing.T) {
 	l, clientConfig := listenTLS(t)
@@ -109,8 +109,7 @@ func TestSilentClientsDoNotBlockHandshakes(t *testing.T) {
 	}
 }
 
-// P7: the server rejects an oversized handshake message long before reaching the limit of
-// crypto/tls.
+// P7: The server rejects an oversized handshake message long before crypto/tls would.
 func TestOversizedHandshakeIsRejected(t *testing.T) {
 	client, w := wirePair(t)
 	// Two full records of a ClientHello that announces 65,535 bytes.

@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	lockTimeout = 2 * time.Second // how long to wait while another node locks the directory
+	lockTimeout = 2 * time.Second // maximum wait for the lock on the socket's directory
 	lockPause   = 10 * time.Millisecond
 	dialTimeout = time.Second // for checking whether an existing socket is in use
 )
 
 // Unix listens on a Unix socket with permissions perm, or the umask default if perm is 0. The
 // socket is never more permissive than perm. An existing file is replaced only if it is a stale
-// socket. The directory is locked during the call so that two nodes cannot remove each other's
-// socket.
+// socket. The socket's parent directory is locked during the call so that two nodes cannot remove
+// each other's socket.
 func Unix(path string, perm fs.FileMode) (net.Listener, error) {
 	unlock, err := lockDir(filepath.Dir(path))
 	if err != nil {
@@ -134,11 +134,12 @@ type unixListener struct {
 	once    sync.Once
 }
 
-// Close removes the file first; otherwise another node could mistake it for a stale socket.
+// Close removes the file before it stops listening, because another node could otherwise mistake
+// the file for a stale socket.
 func (l *unixListener) Close() error {
 	l.once.Do(func() {
 		if now, err := os.Lstat(l.path); err == nil && os.SameFile(now, l.created) {
-			_ = os.Remove(l.path) // if this fails, the next node removes the stale socket
+			_ = os.Remove(l.path) // if this fails, the next node to start removes the stale socket
 		}
 	})
 	return l.Listener.Close()

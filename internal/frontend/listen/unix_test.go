@@ -127,7 +127,8 @@ func TestDirectoryLockTimesOut(t *testing.T) {
 	_ = l.Close()
 }
 
-// Permissions are set before bind, so no other user can connect in between, whatever the umask.
+// Permissions are set before the socket is bound, so no other user can connect early, whatever the
+// umask.
 func TestPermissionsAreSetBeforeBind(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error { return restrict(c, 0o600) }}

@@ -12,8 +12,8 @@ import (
 )
 
 // Wire is the socket underneath a TLS connection. crypto/tls cannot resume a partial write, which
-// rules out ordinary non-blocking writes. A Wire therefore accepts every write in full and buffers
-// whatever the kernel does not accept until Flush. It is safe for concurrent use.
+// rules out ordinary non-blocking writes. A Wire therefore accepts every write in full. Whatever
+// the kernel does not accept is buffered until Flush is called. It is safe for concurrent use.
 type Wire struct {
 	net.Conn
 	socket *rawio.Socket
@@ -50,7 +50,8 @@ func newWire(conn net.Conn) (*Wire, error) {
 	return &Wire{Conn: conn, socket: socket}, nil
 }
 
-// setEstablished marks the end of the handshake: writes stop blocking and reads become unlimited.
+// setEstablished marks the end of the handshake. From then on, writes do not block and
+// maxHandshakeBytes no longer applies.
 func (w *Wire) setEstablished() { w.established.Store(true) }
 
 // NetConn returns the underlying connection.

@@ -27,8 +27,8 @@ const (
 	keptCounts = 1 << 16
 )
 
-// Feed delivers messages and events to the subscribers of a hub, exactly once and in log order. It
-// is safe for concurrent use.
+// Feed delivers messages and events to a hub's subscribers, exactly once and in log order. It is
+// safe for concurrent use.
 type Feed struct {
 	hub      *pubsub.Hub
 	lost     func()
@@ -36,14 +36,14 @@ type Feed struct {
 
 	enqueued  atomic.Uint64 // items enqueued so far, including dropped ones
 	delivered atomic.Uint64 // items delivered or dropped so far
-	progress  wake.Signal   // broadcast when delivered increases
+	progress  wake.Signal   // broadcast when the delivered count increases
 	ready     chan struct{} // wakes Run
 
 	mu struct {
 		sync.Mutex
 		queue  []item
 		bytes  int64
-		gap    bool    // items were dropped before the head of queue
+		gap    bool    // items were dropped just before the first queued item
 		counts []count // sorted by message number
 	}
 }
@@ -51,8 +51,8 @@ type Feed struct {
 // selection is a parsed notify-keyspace-events value.
 type selection struct {
 	classes  store.Class // event classes to deliver
-	keyspace bool        // K: publish on the __keyspace channel
-	keyevent bool        // E: publish on the __keyevent channel
+	keyspace bool        // flag "K": publish on the __keyspace channel
+	keyevent bool        // flag "E": publish on the __keyevent channel
 }
 
 type item struct {
@@ -60,21 +60,20 @@ type item struct {
 	selection *selection
 }
 
-// count records how many subscribers received a message.
 type count struct {
 	number    uint64
 	receivers int
 }
 
 // New returns a Feed for hub; the caller must call Run. If the Feed drops items, it removes all
-// subscriptions and then calls lost, which must close the subscribers' connections.
+// subscriptions and then calls the given function, which must close the subscribers' connections.
 func New(hub *pubsub.Hub, lost func()) *Feed {
 	f := &Feed{hub: hub, lost: lost, ready: make(chan struct{}, 1)}
 	f.selected.Store(&selection{})
 	return f
 }
 
-// letters maps the characters of notify-keyspace-events to event classes. Classes t and d are
+// letters maps the characters of notify-keyspace-events to event classes. Classes "t" and "d" are
 // absent because Holdfast has no streams or modules.
 var letters = map[rune]store.Class{
 	'g': store.ClassGeneric, '$': store.ClassString, 'l': store.ClassList, 's': store.ClassSet, 'h': store.ClassHash,
@@ -82,7 +81,7 @@ var letters = map[rune]store.Class{
 	'A': store.ClassGeneric | store.ClassString | store.ClassList | store.ClassSet | store.ClassHash | store.ClassSortedSet | store.ClassExpired | store.ClassEvicted,
 }
 
-// Select sets the events to deliver from a notify-keyspace-events value.
+// Select parses a notify-keyspace-events value and uses it to select the events to deliver.
 func (f *Feed) Select(events string) {
 	s := &selection{keyspace: strings.ContainsRune(events, 'K'), keyevent: strings.ContainsRune(events, 'E')}
 	if s.keyspace || s.keyevent {
@@ -93,7 +92,7 @@ func (f *Feed) Select(events string) {
 	f.selected.Store(s)
 }
 
-// Watching reports whether there are subscribers. It is one atomic load.
+// Watching reports whether there are subscribers. It is a single atomic load.
 func (f *Feed) Watching() bool { return f.hub.Active() }
 
 // Changed enqueues the messages and events produced by one log unit or by a read.

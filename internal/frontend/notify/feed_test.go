@@ -132,7 +132,7 @@ func TestReceiverCountsAreBounded(t *testing.T) {
 	}
 }
 
-// After a gap, caused by a snapshot or by queue overflow, existing subscribers are closed and
+// After a gap caused by a snapshot or by queue overflow, existing subscribers are disconnected and
 // receive nothing more. New subscribers receive later messages.
 func TestGapDisconnectsSubscribers(t *testing.T) {
 	for what, skip := range map[string]func(r *fixture){
@@ -165,7 +165,7 @@ func TestGapDisconnectsSubscribers(t *testing.T) {
 	}
 }
 
-// P7: a blocked subscriber never blocks the state machine.
+// P7: A blocked subscriber never blocks the state machine.
 func TestStateMachineDoesNotWaitForSubscribers(t *testing.T) {
 	r := start(t)
 	r.hub.SetLimits(pubsub.Limits{Messages: 1})
@@ -188,7 +188,7 @@ func TestStateMachineDoesNotWaitForSubscribers(t *testing.T) {
 	}
 }
 
-// Watching is false without subscribers, and Settle honors its context.
+// Watching returns false if there are no subscribers, and Settle honors its context.
 func TestWatchingRequiresSubscribers(t *testing.T) {
 	r := start(t)
 	if !r.Watching() {

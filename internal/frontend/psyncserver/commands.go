@@ -13,24 +13,24 @@ import (
 // one field of a large hash becomes a single HSET.
 type writer struct {
 	out       []byte // encoded commands
-	commands  int    // number of commands in out, excluding SELECT
+	commands  int    // number of encoded commands, excluding SELECT
 	db        int    // database selected on the replicas, or -1 if unknown
 	seed      uint64 // hash seed of the store's values
 	fieldTTLs bool   // the replicas support hash field TTLs
-	lost      bool   // a field TTL was dropped because the replicas lack support
+	lost      bool   // a field TTL was dropped because the replicas do not support field TTLs
 	marker    []byte // a random list element, used as an LINSERT pivot
 
 	args [][]byte // element arguments of the pending command
 	size int      // total bytes in args
 }
 
-// Limits of one variadic command.
+// Limits on the arguments of one variadic command.
 const (
 	maxArgs     = 256
 	maxArgBytes = 64 << 10
 )
 
-// Size limits, in bytes, up to which the commands of one group are wrapped in MULTI/EXEC. A replica
+// A group of commands is wrapped in MULTI/EXEC only up to these sizes, in bytes, because a replica
 // buffers a whole transaction in memory. The limit is higher for a standby cluster, which may be
 // promoted at any time and so must never hold a partial group.
 const (
@@ -87,8 +87,8 @@ func (w *writer) change(c *store.Change) {
 	}
 }
 
-// move emits RENAME or MOVE if the two changes move a large value between keys, and reports whether
-// it did.
+// move emits RENAME or MOVE if the two changes move a large value between keys. It reports whether
+// it emitted a command.
 func (w *writer) move(from, to *store.Change) bool {
 	if from.Kind != store.ChangedKey || to.Kind != store.ChangedKey {
 		return false
@@ -220,8 +220,8 @@ func difference(a, b []byte) (from, to int) {
 	return from, to
 }
 
-// collection emits the commands that update or create a collection. It returns false if they clear
-// the key's TTL.
+// collection emits the commands that update or create a collection. It returns false if those
+// commands clear the key's TTL.
 func (w *writer) collection(key []byte, t store.Type, before, after collection.Body) (kept bool) {
 	switch t {
 	case store.TypeHash:
@@ -237,7 +237,7 @@ func (w *writer) collection(key []byte, t store.Type, before, after collection.B
 	return true
 }
 
-// add appends an element's arguments to the pending command. A full command is emitted first.
+// add appends an element's arguments to the pending command, emitting it first if it is full.
 func (w *writer) add(name string, key []byte, args ...[]byte) {
 	if len(w.args)+len(args) > maxArgs || w.size > maxArgBytes {
 		w.end(name, key)
@@ -248,7 +248,6 @@ func (w *writer) add(name string, key []byte, args ...[]byte) {
 	}
 }
 
-// end emits the pending command, if any.
 func (w *writer) end(name string, key []byte) {
 	if len(w.args) == 0 {
 		return
@@ -258,8 +257,8 @@ func (w *writer) end(name string, key []byte) {
 	w.args, w.size = w.args[:0], 0
 }
 
-// hash, set and sortedSet emit additions before removals. Otherwise the key could become empty in
-// between and lose its TTL.
+// The hash, set and sortedSet methods emit additions before removals. Otherwise the key could
+// become empty in between and lose its TTL.
 
 func (w *writer) hash(key []byte, before, after collection.Hash) {
 	var removed [][]byte

@@ -24,7 +24,7 @@ type testStore struct {
 	*store.Store
 	table   *command.Table
 	db      int
-	changes [][]store.Change // journal entries since the last call to commands
+	changes [][]store.Change // journal entries that have not been translated yet
 }
 
 func newTestStore(tb testing.TB) *testStore {
@@ -77,7 +77,7 @@ func (s *testStore) line(tb testing.TB, line string) {
 	}
 }
 
-// follow starts journaling changes, and returns a writer to translate them.
+// follow starts journaling changes and returns a writer to translate them.
 func (s *testStore) follow() *writer {
 	s.StartJournal(s, func() {}).Release()
 	w := &writer{db: -1, fieldTTLs: true, marker: []byte("marker")}
@@ -167,12 +167,13 @@ func differs(t *testing.T, commands [][]string) string {
 	return ""
 }
 
-// P1: replaying the translated changes of random commands yields the same data.
+// P1: Replaying the translated changes of random commands yields the same data.
 func TestTranslatedChangesAreEquivalent(t *testing.T) {
 	searchForDifference(t, func(commands [][]string) string { return differs(t, commands) })
 }
 
-// searchForDifference calls differs with random commands and reports a minimized failing sequence.
+// searchForDifference runs the given check on random commands and reports a minimized failing
+// sequence.
 func searchForDifference(t *testing.T, differs func(commands [][]string) string) {
 	t.Helper()
 	rounds := 400
@@ -191,8 +192,8 @@ func searchForDifference(t *testing.T, differs func(commands [][]string) string)
 	}
 }
 
-// P1: replay also yields the same data when one script makes all changes, and the journal merges
-// them per key.
+// P1: Replay also yields the same data when a single script makes all changes and the journal
+// merges them per key.
 func TestTranslatedMergedChangesAreEquivalent(t *testing.T) {
 	const run = `local at = 1
 		while at <= #ARGV do redis.pcall(unpack(ARGV, at + 1, at + ARGV[at])) at = at + ARGV[at] + 1 end`
@@ -209,7 +210,7 @@ func TestTranslatedMergedChangesAreEquivalent(t *testing.T) {
 	searchForDifference(t, func(commands [][]string) string { return differs(t, inScripts(commands)) })
 }
 
-// P7: the journal keeps no intermediate values of a key that a script changes many times.
+// P7: The journal keeps no intermediate values of a key that a script changes many times.
 func TestChangesOfAScriptAreMerged(t *testing.T) {
 	s := newTestStore(t)
 	s.follow()
@@ -221,8 +222,8 @@ func TestChangesOfAScriptAreMerged(t *testing.T) {
 	}
 }
 
-// P1: changes are also merged across the scripts of a transaction, except those of a script that is
-// rolled back.
+// P1: Changes are also merged across the scripts in a transaction, except for the changes of a
+// script that is rolled back.
 func TestChangesOfAnAbortedScriptAreNotMerged(t *testing.T) {
 	s := newTestStore(t)
 	s.follow()

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// sendAll sends view as an RDB file delimited by EOF marks. lost reports that field TTLs were
-// omitted because the replica does not support them.
+// sendAll sends the view as an RDB file delimited by EOF marks. The first result is true if field
+// TTLs were omitted because the replica does not support them.
 func (u *Server) sendAll(to io.Writer, view *store.Frozen, r *Request) (lost bool, err error) {
 	mark := randomHex()
 	if _, err := fmt.Fprintf(to, "$EOF:%s\r\n", mark); err != nil {
@@ -26,8 +26,8 @@ func (u *Server) sendAll(to io.Writer, view *store.Frozen, r *Request) (lost boo
 // maxNames is the number of key hashes per batch of unchanged keys.
 const maxNames = 4096
 
-// expiryMargin is a safety margin in milliseconds. A key that expires within it is resent even if
-// unchanged, because the standby's clock (Request.Clock) may already have expired the key.
+// expiryMargin is a safety margin in milliseconds. An unchanged key that expires within this margin
+// is resent, because the standby may already have expired it; see Request.Clock.
 const expiryMargin = 10_000
 
 // firstExpiry returns the earliest expire time of a key and its fields, or 0 if none is set.
@@ -42,7 +42,7 @@ func firstExpiry(rec *store.Record) int64 {
 	return end
 }
 
-// writeFile writes view as an RDB file. Unchanged keys are identified by hashes derived from seed.
+// writeFile writes the view as an RDB file. Unchanged keys are identified by seeded hashes.
 func (u *Server) writeFile(to io.Writer, view *store.Frozen, r *Request, seed string) (lost bool, err error) {
 	sys := view.System()
 	horizon := max(view.Now(), r.Clock) + expiryMargin
@@ -85,7 +85,7 @@ var kinds = [...]rdb.Kind{
 	store.TypeString: rdb.String, store.TypeHash: rdb.Hash, store.TypeList: rdb.List, store.TypeSet: rdb.Set, store.TypeSortedSet: rdb.SortedSet,
 }
 
-// writeKey writes one key. lost reports that its field TTLs were omitted.
+// writeKey writes one key and reports whether its field TTLs were omitted.
 func writeKey(f *rdb.File, rec *store.Record, fieldTTLs bool) (lost bool) {
 	body, kind := rec.Value.Body(), kinds[rec.Value.Type()]
 	var hash collection.Hash

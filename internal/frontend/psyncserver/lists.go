@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/collection"
 )
 
-// list emits the commands that update or create a list. It returns false if they delete and
-// recreate the list, which clears its TTL.
+// list emits the commands that update or create a list. It returns false if those commands delete
+// and recreate the list, which clears its TTL.
 func (w *writer) list(key []byte, before, after collection.Body) (kept bool) {
 	a, b := w.items(before), w.items(after)
 	if a.Len() == 0 {
@@ -71,7 +71,7 @@ func (w *writer) insert(key []byte, l *collection.List, at, n int) {
 	}
 }
 
-// remove emits LREM if that command produces the new list l, and reports whether it did.
+// remove emits LREM and returns true if that command produces the new list l.
 func (w *writer) remove(key []byte, before collection.Body, l *collection.List, first, last int) bool {
 	a := w.items(before)
 	removed := a.Len() - l.Len()
@@ -93,8 +93,8 @@ func (w *writer) remove(key []byte, before collection.Body, l *collection.List, 
 	return false
 }
 
-// without returns a copy of list with n occurrences of an element removed. The first spare
-// occurrences are kept.
+// without returns a copy of the list with n occurrences of an element removed. The spare argument
+// is the number of leading occurrences to keep.
 func (w *writer) without(list collection.Body, one []byte, spare, n int) collection.List {
 	rest := w.items(list)
 	rest.DeleteFunc(0, func(item []byte) (removed, more bool) {
@@ -111,7 +111,7 @@ func (w *writer) without(list collection.Body, one []byte, spare, n int) collect
 	return rest
 }
 
-// rotate emits LMOVE if moving one element to the other end yields l, and reports whether it did.
+// rotate emits LMOVE and returns true if moving one element to the other end yields l.
 func (w *writer) rotate(key []byte, before collection.Body, l *collection.List) bool {
 	left, right := w.items(before), w.items(before)
 	end := left.Len() - 1

@@ -58,8 +58,8 @@ func (u *Server) Close() {
 	u.run.Wait()
 }
 
-// acquire returns the stream for replicas with or without field TTL support, or nil if the Server
-// is closed. The caller must call release.
+// acquire returns the stream that matches a replica's field TTL support, or nil if the Server is
+// closed. The caller must release the stream.
 func (u *Server) acquire(fieldTTLs bool) *stream {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -104,7 +104,7 @@ func (u *Server) Counts() Counts {
 type Status struct {
 	FieldTTLs bool // the stream carries field TTLs, for standby clusters
 	ID        string
-	Offset    int64  // end of the stream
+	Offset    int64  // offset of the end of the stream
 	Op        uint64 // last store operation that Offset covers; see Request.Since
 	Backlog   int64  // backlog size in bytes
 	Lost      bool   // some field TTLs could not be replicated

@@ -20,7 +20,7 @@ import (
 // CapaFieldTTLs is the REPLCONF capa value that announces support for hash field TTLs.
 const CapaFieldTTLs = "holdfast-lives"
 
-// Request holds the arguments of a replica's PSYNC or SYNC and of its preceding REPLCONF commands.
+// Request holds the arguments of a replica's REPLCONF and PSYNC (or SYNC) commands.
 type Request struct {
 	Addr string // remote address, for logs and INFO
 	Port string // listening port, if announced
@@ -29,14 +29,14 @@ type Request struct {
 	ID        string
 	Offset    int64
 	Plain     bool // the replica sent SYNC, so it expects no +FULLRESYNC and sends no ongoing ACKs
-	Marked    bool // supports EOF-marked RDB transfer
-	FieldTTLs bool // supports hash field TTLs
+	Marked    bool // the replica supports EOF-marked RDB transfer
+	FieldTTLs bool // the replica supports hash field TTLs
 	// Since is the last operation that a standby cluster has applied. If a partial sync is
-	// impossible, only keys changed after it are sent. 0 requests all keys.
+	// impossible, only the keys changed after that operation are sent. Zero requests all keys.
 	Since uint64
-	Clock int64 // the standby's cluster time in ms, sent with Since; see expiryMargin
-	// Once requests an RDB file without the stream. With Functions, the file contains only function
-	// libraries.
+	Clock int64 // the standby's cluster time in ms, sent along with Since; see expiryMargin
+	// Once requests only an RDB file and no replication stream. If Functions is also set, the file
+	// contains only function libraries.
 	Once, Functions bool
 }
 
@@ -154,7 +154,7 @@ func (s *stream) leave(f *follower) {
 	s.mu.followers = slices.DeleteFunc(s.mu.followers, func(other *follower) bool { return other == f })
 }
 
-// fullSync sends a frozen view, and attaches f to the stream at the offset of that view.
+// fullSync sends a frozen view and attaches f to the stream at that view's offset.
 func (u *Server) fullSync(to *idleConn, s *stream, f *follower, r *Request) error {
 	begun := make(chan int64, 1)
 	view := u.cfg.Store.StartJournal(s, func() {
@@ -168,7 +168,7 @@ func (u *Server) fullSync(to *idleConn, s *stream, f *follower, r *Request) erro
 	defer view.Release()
 	select { // ignore ctx, so that the deferred leave cannot run before f is attached
 	case <-s.done:
-		u.cfg.Store.StopJournal(s) // run may already have returned
+		u.cfg.Store.StopJournal(s) // the stream's goroutine may already have exited
 		return context.Canceled
 	case offset := <-begun:
 		if view.Unloaded() {
@@ -230,7 +230,6 @@ func (s *stream) send(ctx context.Context, to io.Writer, f *follower) error {
 	}
 }
 
-// readAcks processes REPLCONF ACK commands until the connection fails.
 func (f *follower) readAcks(from *idleConn, ended func()) {
 	defer ended()
 	in := resp.NewReader(from, resp.Limits{MaxBulk: 1 << 10, MaxArgs: 1 << 4, MaxQuery: 64 << 10})
@@ -257,7 +256,7 @@ func (f *follower) ack(offset int64) {
 	f.lastAck.Store(int64(clock.Mono()))
 }
 
-// slow reports whether the replica exceeds its output buffer limit. It runs about once a second.
+// slow reports whether the replica exceeds its output buffer limit. Call it about once a second.
 func (f *follower) slow(waiting int64, limit config.OutputLimit, now time.Duration) bool {
 	if limit.Soft == 0 || waiting <= limit.Soft {
 		f.overSince = 0

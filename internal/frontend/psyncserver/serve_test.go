@@ -48,7 +48,7 @@ func (s *testReplica) line(t *testing.T) string {
 	return strings.TrimSpace(line)
 }
 
-// keys reads and acknowledges the full sync.
+// keys reads and acknowledges the full sync and returns the keys in it.
 func (s *testReplica) keys(t *testing.T) (keys []string) {
 	t.Helper()
 	mark := strings.TrimPrefix(s.line(t), "$EOF:")
@@ -101,8 +101,8 @@ func newServer(t *testing.T, limit config.OutputLimit) (*Server, *testStore) {
 	return u, here
 }
 
-// P1: a replica receives each change once, in the full sync or in the stream. After a disconnect it
-// resumes at its offset if that is still in the backlog.
+// P1: A replica receives each change once, in the full sync or in the stream. After a disconnect,
+// it resumes at its offset if that offset is still in the backlog.
 func TestReplicasReceiveEachChangeOnce(t *testing.T) {
 	u, here := newServer(t, config.OutputLimit{})
 	here.line(t, "SET before 1")
@@ -143,8 +143,8 @@ func TestReplicasReceiveEachChangeOnce(t *testing.T) {
 	}
 }
 
-// P1: a standby that cannot resume receives only the changed keys, plus hashes of the unchanged
-// ones. Any node can serve it. A node that is behind the standby sends all keys.
+// P1: A standby that cannot resume receives only the changed keys, plus hashes of the unchanged
+// ones. Any node can serve the standby, but a node that is behind it sends all keys.
 func TestStandbyReceivesOnlyChangedKeys(t *testing.T) {
 	u, here := newServer(t, config.OutputLimit{})
 	for _, line := range []string{"SET a 1", "SET b 1", "SET gone 1", "SET timed 1", "SELECT 1", "SET swapped 1", "SELECT 0"} {
@@ -181,7 +181,8 @@ func TestStandbyReceivesOnlyChangedKeys(t *testing.T) {
 	}
 }
 
-// P7: a replica that does not read is disconnected when it exceeds the output buffer limit.
+// P7: A replica that does not read the stream is disconnected when it exceeds the output buffer
+// limit.
 func TestSlowReplicasAreDisconnected(t *testing.T) {
 	u, here := newServer(t, config.OutputLimit{Hard: 100_000})
 	s := connect(t, u, Request{})

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// stream is a replication stream. It is created when the first replica syncs, and closed once it
-// has had no replicas for keepStream. The state machine only enqueues changes; the run goroutine
-// translates them into commands.
+// stream is a replication stream. It is created when the first replica syncs and is closed after
+// keepStream has elapsed without any replica. The state machine only enqueues changes; the stream's
+// own goroutine translates them into commands.
 type stream struct {
 	server    *Server
 	fieldTTLs bool   // see Request
@@ -28,8 +28,8 @@ type stream struct {
 	mu struct {
 		sync.Mutex
 		queue     []queued
-		waiting   int64 // approximate memory of queue, in bytes
-		ended     bool  // done is closed
+		waiting   int64 // approximate memory of the queue, in bytes
+		ended     bool  // the done channel is closed
 		uses      int   // active Serve calls
 		unused    time.Duration
 		followers []*follower
@@ -37,7 +37,7 @@ type stream struct {
 	}
 	lost atomic.Bool // see warnLostTTLs
 
-	writer writer // writer, out and pinged are owned by run
+	writer writer // this field and the next two are owned by the stream's goroutine
 	out    []byte
 	pinged time.Duration
 }
@@ -77,7 +77,6 @@ func randomHex() string {
 	return hex.EncodeToString(b[:])
 }
 
-// Changed implements store.Journal.
 func (s *stream) Changed(changes []store.Change) {
 	size := int64(0)
 	for i := range changes {
@@ -97,7 +96,7 @@ func retainedBytes(c *store.Change) int64 {
 	return weight(&c.Before.Value)
 }
 
-// weight estimates how much of a value's memory a small change replaces.
+// weight estimates how much of a value's memory is replaced by a small change.
 func weight(v *store.Value) int64 {
 	if n := len(v.Bytes()); n > 0 || v.Len() == 0 {
 		return int64(n)
@@ -105,7 +104,6 @@ func weight(v *store.Value) int64 {
 	return treeBytes
 }
 
-// Lost implements store.Journal.
 func (s *stream) Lost() { s.end("a snapshot was installed") }
 
 func (s *stream) add(q queued, size int64) {
@@ -143,7 +141,6 @@ func (s *stream) endLocked(reason string) {
 	}
 }
 
-// run translates queued changes until the stream is closed.
 func (s *stream) run() {
 	defer s.forget()
 	ticker := time.NewTicker(maintainEvery)
@@ -194,7 +191,7 @@ func (s *stream) encode() {
 	}
 }
 
-// warnLostTTLs records, and logs once, that a field TTL could not be replicated.
+// warnLostTTLs records that a field TTL could not be replicated and logs a warning the first time.
 func (s *stream) warnLostTTLs() {
 	if !s.lost.Swap(true) {
 		s.server.cfg.Log.Warn("hash field TTLs are not replicated to Redis replicas, which receive Redis 7.0 commands")

@@ -11,14 +11,14 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// idle returns a stream for s whose run goroutine is not started.
+// idle returns a stream for s without starting its goroutine.
 func idle(s *testStore) (*Server, *stream) {
 	u := New(Config{Store: s.Store, Log: slog.New(slog.DiscardHandler), Limit: func() config.OutputLimit { return config.OutputLimit{} }})
 	return u, newStream(u, false)
 }
 
-// The memory of a large string is counted once, however often it is appended to. Otherwise appends
-// would overflow the queue and force replicas into repeated full syncs.
+// A large string's memory is counted once, no matter how often the string is appended to. Otherwise
+// appends would overflow the queue and force replicas into repeated full syncs.
 func TestAppendsToALargeStringDoNotCloseTheStream(t *testing.T) {
 	a := newTestStore(t)
 	a.line(t, "SET str "+strings.Repeat("x", 8<<20))
