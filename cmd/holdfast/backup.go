@@ -75,7 +75,7 @@ keep backups that no node can modify.` + connectionHelp,
 	set := cmd.Flags()
 	set.SortFlags = false
 	set.StringVar(&c.cfg.Dir, "from", "", "read the data directory `DIR` instead of --server")
-	set.StringVar(&c.cfg.EncryptionKeyFile, "encryption-key-file", "", "key `FILE` of an encrypted data directory")
+	set.StringVar(&c.cfg.EncryptionKeyFile, "encryption-key-file", "", "decrypt the data directory with the key in `FILE`")
 	set.StringArrayVar(&c.recipients, "recipient", nil, "encrypt to this age public `KEY` (repeatable)")
 	c.server.addFlags(set)
 	return cmd

@@ -53,7 +53,7 @@ files and renew again.`,
 	set := cmd.Flags()
 	set.StringVar(&o.dir, "dir", "certs", "store the certificates in `DIR`")
 	set.StringArrayVar(&o.nodes, "node", nil, "node name and its IPs or host names, as `NAME=ADDR,...` (repeatable)")
-	set.StringArrayVar(&o.clients, "client", nil, "client `NAME`, for an application or person (repeatable)")
+	set.StringArrayVar(&o.clients, "client", nil, "issue a client certificate for `NAME` (repeatable)")
 	set.IntVar(&o.days, "days", certDays, "validity period in `DAYS`")
 	set.BoolVar(&o.newKeys, "new-keys", false, "generate new private keys instead of reusing them")
 	set.BoolVar(&o.newAuthority, "new-authority", false, "replace the CA and renew all certificates")

@@ -26,14 +26,14 @@ type pitrOptions struct {
 func (o *pitrOptions) flags(timeFlag string) *pflag.FlagSet {
 	o.timeFlag = timeFlag
 	set := newFlagSet()
-	set.StringVar(&o.at, timeFlag, "", "point in cluster `TIME`, such as 2026-12-17T20:14:03Z")
+	set.StringVar(&o.at, timeFlag, "", "target `TIME` by the cluster clock, such as 2026-12-17T20:14:03Z")
 	set.StringArrayVar(&o.target.Match, "match", nil, "select only keys matching the glob `PATTERN` (repeatable)")
 	set.StringArrayVar(&o.target.Removed, "keep-removed", nil,
 		"omit keys deleted after TIME by `COMMAND[:USER]`, such\nas DEL:app (repeatable); \"none\" omits nothing")
 	set.StringVar(&o.deadlines, "deadlines", "keep",
 		"`MODE` for expire times: 'keep' leaves them unchanged,\n'shift' adds the time elapsed since TIME")
 	set.StringVar(&o.target.Identity, "identity", "", "age identity `FILE` for encrypted backups")
-	set.StringVar(&o.target.Cluster, "cluster", "", "cluster `ID`, if the backups cover several clusters")
+	set.StringVar(&o.target.Cluster, "cluster", "", "use the cluster with this `ID`, if there are several")
 	return set
 }
 
@@ -119,13 +119,13 @@ that ended after the copy was made are then restored too.`
 func (p program) restoreCommand() *cobra.Command {
 	var o restoreOptions
 	common, offline, online := newFlagSet(), newFlagSet(), newFlagSet()
-	common.StringVar(&o.target.Dir, "from", "", "data directory or backup location to use as the `SOURCE`")
+	common.StringVar(&o.target.Dir, "from", "", "read from `SOURCE`, a data directory or backup location")
 	common.AddFlagSet(o.flags("at"))
 	o.addIgnoreLater(offline)
 	offline.Lookup("ignore-later").Usage += " (--dir only)"
 	offline.BoolVar(&o.withSystem, "with-system", false, "also roll back users, settings and scripts (--dir only)")
 	online.BoolVar(&o.withPresent, "with-present", false, "also restore keys still in SOURCE (--server only)")
-	online.StringVar(&o.keyFile, "encryption-key-file", "", "key `FILE` of an encrypted data directory")
+	online.StringVar(&o.keyFile, "encryption-key-file", "", "decrypt the data directory with the key in `FILE`")
 	o.server.addFlags(online)
 	online.Lookup("server").DefValue = "" // --server selects the mode, so do not show a default
 	cmd := withDirectives(&cobra.Command{

@@ -37,7 +37,7 @@ or decrypt it if that directive is not set.`,
 		Example: `  holdfast rekey /etc/holdfast/holdfast.conf
   holdfast rekey /etc/holdfast/holdfast.conf --old-key /etc/holdfast/key.old`,
 	}, func(_ context.Context, args []string) error { return p.repair(args, p.rekey, oldKeyFile) })
-	cmd.Flags().StringVar(&oldKeyFile, "old-key", "", "`KEYFILE` that the data is currently encrypted with")
+	cmd.Flags().StringVar(&oldKeyFile, "old-key", "", "decrypt the existing data with the key in `KEYFILE`")
 	return cmd
 }
 
