@@ -215,7 +215,7 @@ func TestFailoverWaitsForALongScript(t *testing.T) {
 	}
 	nodes[0].Start()
 	c.WaitHealthy(scriptTimeout)
-	if harness.MasterTerm(t, next) != term || next.LogContains("failed to commit the first entries") {
+	if harness.MasterTerm(t, next) != term || next.LogContains("failed to commit its initial log entries") {
 		t.Errorf("new master did not keep its term:\n%s", next.Tail(4000))
 	}
 }
