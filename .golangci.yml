@@ -97,6 +97,8 @@ linters:
     rules:
       # The line limit applies to comments, not to code.
       - {linters: [lll], source: '^\s*([^/\s]|//nolint)'}
+      # Command handlers get their context from the connection or from cobra, not from their builder.
+      - {linters: [contextcheck], text: 'dataTable->|rootCommand->'}
       - {path: internal/sys/clock/, linters: [forbidigo]}
       - {path: cmd/, linters: [forbidigo], text: fmt}
       - {path: _test\.go, linters: [errcheck, funlen, gocognit, gosec, noctx, unparam]}

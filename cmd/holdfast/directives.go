@@ -21,8 +21,6 @@ const directiveArgs = "[FILE] [--DIRECTIVE VALUE]..."
 // withDirectives makes cmd accept directives in addition to its own flags. pflag cannot parse
 // redis-server's syntax (--bind a b), so run receives the directives unparsed and passes them to
 // config.Args.
-//
-//nolint:contextcheck // cobra passes the context through the command
 func withDirectives(cmd *cobra.Command, run func(ctx context.Context, args []string) error) *cobra.Command {
 	cmd.DisableFlagParsing, cmd.DisableFlagsInUseLine = true, true
 	cmd.ValidArgsFunction = completeDirectives

@@ -89,7 +89,7 @@ func (n *Node) openServers(cfg *config.Config, data *command.Table) error {
 	}
 	n.sentinel = respserver.New(port)
 	if port.Table, err = discovery.OutageTable(n.discovery, n.options); err != nil {
-		return fmt.Errorf("Sentinel outage command table: %w", err)
+		return fmt.Errorf("build the Sentinel outage command table: %w", err)
 	}
 	n.outage = respserver.New(port)
 	return nil

@@ -374,8 +374,8 @@ type visibility struct {
 
 func (m *visibility) conceals(now time.Duration) bool { return int64(now) < m.concealedUntil.Load() }
 
-// Conceal(true) prevents this node from being reported as master until Conceal(false) is called or
-// two election timeouts have passed. The node may still become master and serve clients.
+// Conceal sets whether this node is hidden from clients that look for the master. The setting
+// expires after two election timeouts. A concealed node may still become master and serve clients.
 func (n *Node) Conceal(on bool) {
 	var until time.Duration
 	if on {

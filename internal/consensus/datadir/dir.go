@@ -345,13 +345,13 @@ func Check(opts *Options) error {
 }
 
 // checkSecret validates the configured secret of a node that has no stored secret.
-func (c *Options) checkSecret(id *Identity) error {
+func (o *Options) checkSecret(id *Identity) error {
 	switch {
-	case len(c.Secret) > MaxSecretBytes:
+	case len(o.Secret) > MaxSecretBytes:
 		return fmt.Errorf("cluster secret is too long: %d bytes, maximum %d",
-			len(c.Secret), MaxSecretBytes)
-	case c.Secret != "" || c.Password != "":
-	case c.listed() || c.Join || c.Discover || c.Together || len(id.Peers) > 1:
+			len(o.Secret), MaxSecretBytes)
+	case o.Secret != "" || o.Password != "":
+	case o.listed() || o.Join || o.Discover || o.Together || len(id.Peers) > 1:
 		return errNoSecret
 	}
 	return nil

@@ -100,7 +100,6 @@ func statusReply(pairs []Pair) resp.Value {
 	return resp.Map(elems...)
 }
 
-//nolint:contextcheck // the context belongs to the connection, not to the caller of Commands
 func changeReply(c Conn, err error) resp.Value { return c.Outcome(c.Context(), err) }
 
 func warningReply(c Conn, warning string, err error) resp.Value {

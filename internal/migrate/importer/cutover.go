@@ -18,14 +18,14 @@ import (
 
 // The cut-over makes the cluster take the writes in place of the Redis. At no moment both do:
 //
-//  1. The log says which servers are going to refuse writes. From now on each master of the cluster knows
-//     that it must take that back if the cut-over does not end: see fences.go.
-//  2. The old replicas that Sentinels could make the master are fenced.
-//  3. The Redis holds up writes for some seconds (CLIENT PAUSE), and refuses them from then on. Its stream
-//     does not grow any more, but for its own pings and the keys that expire.
-//  4. When all of the stream is applied here, the log says that the cluster has taken over.
-//  5. The old Sentinels hear of the new master, if the import has begun with them, and the clients of the
-//     old servers are closed.
+//  1. The log records which servers will be fenced. From then on, every master knows that it must
+//     lift those fences if the cutover does not complete; see fences.go.
+//  2. The old replicas that the Sentinels could promote are fenced.
+//  3. The source pauses writes for a few seconds (CLIENT PAUSE) and rejects them afterward. Its
+//     stream then grows only by pings and expirations.
+//  4. Once the entire stream is applied here, the log records that the cluster has taken over.
+//  5. The old Sentinels, if the import used them, are told about the new master, and the clients of
+//     the old servers are disconnected.
 //
 // docs/adr/0050-cutover.md says what a kill leaves between any two of these steps.
 

@@ -21,8 +21,8 @@ import (
 
 // A promotion is a cut-over whose source can be fenced by one entry of its own log:
 //
-//  1. The log here says that the other cluster is to be fenced, so that each master of this one knows that
-//     it must take that back if the promotion does not end.
+//  1. The local log records that the other cluster will be fenced, so that every master knows that
+//     it must lift the fence if the promotion does not complete.
 //  2. The fence is in the log there: no master of that cluster takes writes from then on.
 //  3. When all of its stream is applied here, the log says that this cluster has taken over.
 //  4. The fence gets the name of the state that both have now. So the way back is short.
