@@ -89,7 +89,7 @@ func (s *Server) RecordScriptDenial(origin int64, c *command.Call, why acl.Denia
 	s.diag.aclLog.add(s, s.client(origin), scriptContext, &rejection)
 }
 
-// record adds a denial for c. It must be called on c's goroutine.
+// record logs a denial for client c. It must be called on that client's goroutine.
 func (l *aclLog) record(c *client, a *aclDenial) {
 	context := "toplevel"
 	if c.tx != nil || c.inExec() {

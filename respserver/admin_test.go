@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// fakeMembers records new secrets and returns err from every change.
+// fakeMembers records the secrets it is given. All of its changes return err.
 type fakeMembers struct {
 	secrets []string
 	err     error
@@ -53,8 +53,8 @@ func TestDeniedSecretIsNotLeaked(t *testing.T) {
 	}
 }
 
-// If FAILOVER ABORT cancels the handover that a RAFT command waits for, the outcome is known and
-// the connection stays open.
+// If FAILOVER ABORT cancels a handover while a RAFT command is waiting for it, the command's
+// outcome is known and the connection stays open.
 func TestAbortedHandoverIsNotInDoubt(t *testing.T) {
 	f := &fakeMembers{err: fmt.Errorf("nothing was changed: %w", context.Canceled)}
 	p := start(t, withAdmin(t, adminapi.Config{Members: f})).dial(t)

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// argLayout names the arguments of a command. It is derived from the documented syntax.
+// argLayout holds the names of a command's arguments. It is derived from the documented syntax.
 type argLayout struct {
 	positional []string            // arguments before the first option
 	options    map[string][]string // maps each upper-case keyword to the arguments that follow it
@@ -94,7 +94,8 @@ func truncateArg(text []byte, limit int) string {
 	return string(text[:limit]) + fmt.Sprintf("... (%d more bytes)", len(text)-limit)
 }
 
-// argNames returns the syntax name of each argument, or "" where it is unknown.
+// argNames returns each argument's name in the command's syntax, or "" for arguments whose name is
+// unknown.
 func (e *entry) argNames(args [][]byte) []string {
 	names := make([]string, len(args))
 	following := e.layout.positional

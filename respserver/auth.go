@@ -17,7 +17,8 @@ func (s *Server) users() *acl.Users {
 	return s.runtimeConfig().Users
 }
 
-// isPasswordless reports whether clients are logged in as the default user without a password.
+// isPasswordless reports whether clients are automatically logged in as the default user, without a
+// password.
 func isPasswordless(users *acl.Users) bool {
 	u := users.Find(acl.DefaultName)
 	return u != nil && u.Enabled() && u.NoPass()
@@ -33,9 +34,9 @@ type login struct {
 	upToDate bool
 }
 
-// isValid checks the login against the given user set. As in Redis, a client stays logged in when
-// its password changes or its user is disabled. However, the login is invalid if the user was
-// deleted and re-created, or if the password was already outdated at login.
+// isValid reports whether the login is still valid for the given user set. As in Redis, a client
+// stays logged in when its password changes or its user is disabled. However, the login is invalid
+// if the user was deleted and re-created, or if the password was already outdated at login.
 func (l *login) isValid(users *acl.Users) bool {
 	u := users.Find(l.name)
 	if u == nil || users.IsInterim() {
@@ -46,7 +47,7 @@ func (l *login) isValid(users *acl.Users) bool {
 
 type identity struct {
 	*login
-	users *acl.Users // the user set that the user field was taken from
+	users *acl.Users // the set in which user was looked up
 	user  *acl.User  // nil once the user is deleted
 }
 
@@ -124,7 +125,7 @@ func checkPassword(users *acl.Users, name, hash string) bool {
 const (
 	minAuthDelay = 30 * time.Millisecond
 	maxAuthDelay = time.Second
-	// delayStep is how often a delayed connection checks whether it should close.
+	// delayStep is how often a connection checks whether it should close during a login delay.
 	delayStep = 50 * time.Millisecond
 )
 
@@ -141,9 +142,9 @@ func (c *client) delayAuthFailure() {
 	}
 }
 
-// Trusted reports whether the client may stop the node and block or redirect other clients. The
-// client must be local or have logged in with a password, because the Sentinel port is often left
-// unprotected.
+// Trusted reports whether the client is allowed to stop the node or to block or redirect other
+// clients. Because the Sentinel port is often left unprotected, only local clients and those that
+// logged in with a password are trusted.
 func (c *client) Trusted() bool {
 	u := c.sess.identity.user
 	return c.sess.authorized && u != nil && !u.NoPass() || c.sock.IsLocal()

@@ -40,7 +40,8 @@ type client struct {
 
 	replica psyncserver.Request // REPLCONF and PSYNC parameters of a Redis replica
 
-	// current is the running local command. Its entry is nil if the segment records the statistics.
+	// current is the running local command. Its entry is nil if the segment, rather than callLocal,
+	// records the command's statistics.
 	current    step
 	blockedFor time.Duration // time that the running command has spent blocked
 
@@ -59,7 +60,7 @@ type session struct {
 	muted      muteMode
 	track      tracker
 	noTouch    bool           // reads do not update key access statistics
-	runtime    *RuntimeConfig // the configuration from which the current request limits were taken
+	runtime    *RuntimeConfig // source of the current request limits
 }
 
 type muteMode uint8
@@ -136,9 +137,9 @@ func (c *client) applyLimits() {
 
 // serve executes the client's commands until the connection closes.
 //
-// It loads the node's role before it checks whether the pipeline may run. A node that steps down
-// closes its connections first and publishes its new role afterwards, so a command sent to the
-// master is never served by a replica.
+// It loads the node's role before checking whether the pipeline may run. When a node steps down, it
+// closes its connections before publishing its new role. Together, these orderings ensure that a
+// command sent to the master is never served by a replica.
 func (c *client) serve() {
 	defer c.finish()
 	c.sock.KeepAlive(c.srv.runtimeConfig().KeepAlive)

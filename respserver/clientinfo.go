@@ -64,9 +64,9 @@ func (k *clientInfo) isListening() bool { return k.subscribed() || k.monitors.Lo
 // more commands.
 func (k *clientInfo) inTransaction() bool { return k.tx.multi.Load() >= 0 || k.tx.watched.Load() > 0 }
 
-// inHandshake reports whether the last command was a connection command such as AUTH or PING.
-// Clients send their actual command right afterwards, and many libraries do not retry it if the
-// connection closes.
+// inHandshake reports whether the last command was a connection command such as AUTH or PING. A
+// real command usually follows immediately, and many libraries do not retry it if the connection
+// closes.
 func (k *clientInfo) inHandshake() bool {
 	e := k.last.Load()
 	return e != nil && e.spec.ACL().In("connection")

@@ -18,8 +18,8 @@ type Shard interface {
 	MasterAddr(secure bool) string
 }
 
-// checkSlot checks a Redis Cluster client's command. It returns an error if the keys span several
-// slots, or a redirection if the command must run on the master.
+// checkSlot validates the hash slots of a Redis Cluster client's command. It returns an error if
+// the keys span several slots, or a redirection if the command must run on the master.
 func checkSlot(c *client, e *entry, args [][]byte) error {
 	if !c.cluster {
 		return nil
@@ -66,8 +66,8 @@ func slotOf(e *entry, args [][]byte) (int, error) {
 	return slot, err
 }
 
-// replicaMayServe reports whether a replica may execute the command, which is the case for shard
-// channel commands and for reads after READONLY.
+// replicaMayServe reports whether a replica may execute e. Replicas serve shard channel commands
+// and, after READONLY, reads.
 func (c *client) replicaMayServe(e *entry) bool {
 	switch {
 	case e.spec.Has(command.FlagPubSub):
@@ -118,7 +118,8 @@ func isRedirect(err error) bool {
 }
 
 // survivesStepDown reports whether the connection may stay open when the node stops being master.
-// Redis Cluster clients may stay because MOVED redirects them, with three exceptions:
+// Redis Cluster clients can stay connected because MOVED redirects them. There are three
+// exceptions:
 //   - A READONLY client could read older data than it has already seen.
 //   - A blocked command might never return.
 //   - A caching client would miss invalidations if the node is partitioned, so it may stay

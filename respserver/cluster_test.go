@@ -294,8 +294,8 @@ func TestReplicaRedirectsScripts(t *testing.T) {
 	runExchanges(t, p, []exchange{{script, "!MOVED 0 10.0.0.2:700"}, {"READONLY", "OK"}, {script, "1"}})
 }
 
-// P8: A command that blocks just after the node stepped down is also terminated, because it would
-// wait forever on a partitioned node.
+// P8: A command that starts blocking just after the node has stepped down is also terminated.
+// Otherwise it could wait forever on a partitioned node.
 func TestClusterClientsDoNotBlockOnFormerMaster(t *testing.T) {
 	w, clients := startFullStackCluster(t)
 	p := clients.dial(t)

@@ -62,7 +62,8 @@ func fixedUserSpecs() []*command.Spec {
 	}
 }
 
-// rejectDelUser fails if any of the named users exists. Otherwise it returns 0, as Redis does.
+// rejectDelUser returns an error if any of the named users exists. Otherwise it returns 0, as Redis
+// does.
 func rejectDelUser(conn command.Conn, args [][]byte) resp.Value {
 	users := conn.(*client).srv.users()
 	for _, name := range args[2:] {
@@ -172,7 +173,7 @@ func aclGenPass(_ command.Conn, args [][]byte) resp.Value {
 	return resp.BulkString(hex.EncodeToString(random)[:digits])
 }
 
-// aclDryRun reports a denial as a string rather than as an error.
+// aclDryRun implements ACL DRYRUN, which reports a denial as a string rather than as an error.
 func aclDryRun(conn command.Conn, args [][]byte) resp.Value {
 	srv := conn.(*client).srv
 	u := srv.users().Find(string(args[2]))
@@ -203,8 +204,8 @@ func aclDryRun(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// channelTable holds the Pub/Sub commands that some ports do not serve, so that ACL DRYRUN can
-// check channel rules on every port.
+// channelTable lets ACL DRYRUN check channel rules on every port. It holds the Pub/Sub commands
+// that some ports do not serve.
 var channelTable = sync.OnceValue(func() *command.Table {
 	spec := func(name string, arity int, channels command.Channels) *command.Spec {
 		s := serverSpec(name, arity, command.FlagPubSub, "7.0.0", func(_ command.Conn, args [][]byte) resp.Value {

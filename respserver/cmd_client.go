@@ -28,7 +28,8 @@ func clientSetName(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// maxLabel is the maximum length in bytes of a client or library name, which is kept in memory.
+// maxLabel is the maximum length in bytes of a client or library name. The server keeps these names
+// in memory.
 const maxLabel = 1 << 10
 
 // checkLabel checks that b is short enough and can appear in a CLIENT LIST line.
@@ -70,8 +71,8 @@ func parseOnOff(arg []byte) (on bool, err error) {
 	return false, resp.ErrSyntax
 }
 
-// noEvict implements CLIENT NO-EVICT. It does nothing but set the flag that CLIENT LIST shows,
-// because no client is exempt from the shared memory limits.
+// noEvict implements CLIENT NO-EVICT. It only sets the flag shown by CLIENT LIST; no client is
+// exempt from the shared memory limits.
 func noEvict(conn command.Conn, args [][]byte) resp.Value {
 	return switchFlag(conn, args[2], func(p *clientAttrs) *bool { return &p.noEvict })
 }

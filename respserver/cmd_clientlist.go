@@ -100,8 +100,8 @@ func (s *Server) secondsSince(since int64) int64 {
 	return (s.tick.Load() - since) * int64(clientconn.TickPeriod) / int64(time.Second)
 }
 
-// describeClient writes c's CLIENT LIST line, given its memory usage and the size of its unflushed
-// replies. It may be called from any goroutine.
+// describeClient writes c's CLIENT LIST line to w. u is the client's memory usage, and buffered is
+// the size of its unflushed replies. It may be called from any goroutine.
 func describeClient(w *strings.Builder, c *client, u usage, buffered int) {
 	last := "NULL"
 	if e := c.info.last.Load(); e != nil {
@@ -205,8 +205,8 @@ func clientKill(conn command.Conn, args [][]byte) resp.Value {
 	return resp.Int(k.apply(c))
 }
 
-// apply closes the matching connections and returns their number. The caller's own connection is
-// closed after the reply is sent.
+// apply closes the matching connections and returns how many there were. The caller's own
+// connection is closed after the reply is sent.
 func (k *killFilter) apply(caller *client) (n int64) {
 	for _, c := range caller.srv.clients() {
 		if !k.matches(c, caller) {

@@ -10,11 +10,11 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// clusterGroup is the group of commands reserved for Redis Cluster clients. Other clients may send
-// these commands to detect the server type.
+// clusterGroup is the group of commands reserved for Redis Cluster clients. Other clients sometimes
+// send them to detect the server type.
 const clusterGroup = "cluster"
 
-func asking(command.Conn, [][]byte) resp.Value { return resp.OK } // slots never migrate
+func asking(command.Conn, [][]byte) resp.Value { return resp.OK }
 
 func setReadOnly(allowed bool) handler {
 	return func(conn command.Conn, _ [][]byte) resp.Value {
@@ -89,8 +89,8 @@ const scanPauseFactor = 4
 
 func (s *slotCounts) recordScan(from, to time.Duration) { s.nextScan = to + scanPauseFactor*(to-from) }
 
-// withSlotCounts holds the scan lock, calls fn with database 0's per-slot key counts and returns
-// fn's reply. It returns an error reply if the local state is stale.
+// withSlotCounts calls fn with the per-slot key counts of database 0 while holding the scan lock,
+// and returns fn's reply. It returns an error reply if the local state is stale.
 func (l *localState) withSlotCounts(fn func(counts []int) resp.Value) resp.Value {
 	if !l.awaitReadBarrier() {
 		return errMasterDownReply

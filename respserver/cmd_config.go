@@ -68,7 +68,7 @@ func configSet(conn command.Conn, args [][]byte) resp.Value {
 	return c.runChange(func(ctx context.Context) error { return c.srv.cfg.Settings.Set(ctx, pairs) })
 }
 
-// runChange makes a change on behalf of the client's user. The change may involve the master and is
+// runChange calls change on behalf of the client's user. The call may contact the master and is
 // canceled if the client disconnects.
 func (c *client) runChange(change func(ctx context.Context) error) resp.Value {
 	c.lc.waitStart.Store(c.srv.waitTick.Load())

@@ -53,7 +53,7 @@ func TestConfigSetAnswersHalfClosedClients(t *testing.T) {
 	p.wantAll("OK")
 }
 
-// P7: CONFIG GET rejects patterns that are too many or too long to match quickly.
+// P7: CONFIG GET limits the number and length of its patterns so that matching stays fast.
 func TestConfigGetLimitsPatterns(t *testing.T) {
 	p := start(t).dial(t)
 	rejection := "!" + string(resp.ErrConfigPatterns)

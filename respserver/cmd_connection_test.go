@@ -22,7 +22,8 @@ func runExchanges(t *testing.T, p *peer, list []exchange) {
 
 const noAuth = "!NOAUTH Authentication required."
 
-// Before AUTH, only authentication commands are served. RESET returns to that state.
+// Until the client authenticates, only authentication commands are served. RESET logs the client
+// out.
 func TestCommandsRequireAuth(t *testing.T) {
 	p := start(t, withPassword).dial(t)
 	runExchanges(t, p, []exchange{
@@ -45,7 +46,7 @@ func TestCommandsRequireAuth(t *testing.T) {
 	p.wantClosed()
 }
 
-// HELLO authenticates, sets the name and switches the protocol atomically: all or nothing.
+// HELLO authenticates, sets the name and switches the protocol atomically.
 func TestHelloIsAllOrNothing(t *testing.T) {
 	p := start(t, withPassword).dial(t)
 	const refused = "!NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> " +
@@ -114,7 +115,7 @@ func TestQuitEndsThePipeline(t *testing.T) {
 	r.dial(t).want("GET a", "1")
 }
 
-// RESET restores all connection settings.
+// RESET restores all connection settings to their defaults.
 func TestResetRestoresDefaults(t *testing.T) {
 	p := start(t).dial(t)
 	runExchanges(t, p, []exchange{
@@ -133,7 +134,7 @@ func TestResetRestoresDefaults(t *testing.T) {
 	})
 }
 
-// CLIENT REPLY suppresses exactly the requested replies.
+// CLIENT REPLY suppresses only the replies that it is supposed to.
 func TestClientReply(t *testing.T) {
 	p := start(t).dial(t)
 	p.send("CLIENT REPLY SKIP", "SET a 1", "GET a", "CLIENT REPLY OFF", "GET a", "INCR a", "NOSUCH", "CLIENT REPLY SKIP", "GET a",
@@ -141,7 +142,7 @@ func TestClientReply(t *testing.T) {
 	p.wantAll("1", "OK", "2", "!ERR syntax error")
 }
 
-// CLIENT LIST has the same fields as in Redis.
+// CLIENT LIST reports the same fields as Redis does.
 func TestClientListDescribesConnections(t *testing.T) {
 	r := start(t)
 	p, q := r.dial(t), r.dial(t)

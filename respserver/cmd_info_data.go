@@ -128,8 +128,8 @@ func (r *infoReport) replication() {
 	r.psyncReplicas()
 }
 
-// psyncReplicas writes the fields for Redis replicas and standby clusters. The field names are
-// nonstandard because clients search the standard fields for replicas to read from.
+// psyncReplicas writes the fields for Redis replicas and standby clusters. It uses nonstandard
+// field names because clients use the standard fields to find replicas to read from.
 func (r *infoReport) psyncReplicas() {
 	if r.c.srv.cfg.Upstream == nil {
 		return

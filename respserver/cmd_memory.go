@@ -29,7 +29,7 @@ type footprint struct {
 	clients  int64 // buffered requests and replies
 	keys     int
 	limits   MemoryLimits
-	// Bytes used by scripts and functions, followed by their counts.
+	// Memory used by scripts and functions, in bytes.
 	scripts, functions                       int64
 	scriptCount, functionCount, libraryCount int
 }
@@ -65,7 +65,8 @@ func percent(part, whole int64) float64 { return 100 * float64(part) / float64(m
 
 func (f *footprint) fragmentation() float64 { return float64(f.resident) / float64(max(f.heap, 1)) }
 
-// memoryStats implements MEMORY STATS. Fields specific to Redis's allocator describe the Go heap.
+// memoryStats implements MEMORY STATS. Fields that describe the allocator in Redis describe the Go
+// heap here.
 func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
 	c := conn.(*client)
 	info := c.srv.cfg.Info.Info()
@@ -113,7 +114,7 @@ func memoryStats(conn command.Conn, _ [][]byte) resp.Value {
 
 func memoryDoctor(conn command.Conn, _ [][]byte) resp.Value {
 	const (
-		near      = 90 // percentage of a limit above which a warning is given
+		near      = 90 // warn when usage exceeds this percentage of a limit
 		smallHeap = 64 << 20
 		doubled   = 2
 	)

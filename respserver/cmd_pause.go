@@ -15,7 +15,8 @@ type pauseGate struct {
 	mu      sync.Mutex            // serializes updates of current
 }
 
-// pause is an immutable CLIENT PAUSE request. Its channel is closed when it is replaced or lifted.
+// pause is an immutable CLIENT PAUSE request. Its channel is closed when the pause is replaced or
+// lifted.
 type pause struct {
 	until   time.Duration // monotonic time
 	all     bool          // pause reads as well as writes
@@ -47,7 +48,7 @@ func (p *pauseGate) replace(old, next *pause) {
 	}
 }
 
-// blocks reports whether a command must wait, given whether the command may modify data.
+// blocks reports whether a command must wait. writes indicates that the command may modify data.
 func (p *pause) blocks(writes bool) bool {
 	return p != nil && (p.all || writes) && now() < p.until
 }
@@ -75,7 +76,8 @@ func (p *pauseGate) wait(writes bool, woken <-chan wakeup, result <-chan struct{
 	return true
 }
 
-// awaitPause blocks while CLIENT PAUSE applies to e. It returns false if the connection is closing.
+// awaitPause blocks while command e is paused by CLIENT PAUSE. It returns false if the connection
+// is closing.
 func (c *client) awaitPause(e *entry) bool {
 	at := c.srv.pause.current.Load()
 	if at == nil {
@@ -126,7 +128,7 @@ func clientPause(conn command.Conn, args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// maxPause prevents the end time of a pause from overflowing a Duration.
+// maxPause caps the length of a pause so that its end time cannot overflow a Duration.
 const maxPause = 100 * 365 * 24 * time.Hour
 
 func clientUnpause(conn command.Conn, _ [][]byte) resp.Value {

@@ -44,7 +44,7 @@ func (c *Contact) reply() resp.Value {
 	)
 }
 
-// ParseContact parses another node's reply to ContactOption.
+// ParseContact parses another node's reply to a REPLCONF request with ContactOption.
 func ParseContact(v resp.Value) (c Contact, err error) {
 	list := v.Elems()
 	for i := 0; i+1 < len(list); i += 2 {
@@ -186,7 +186,8 @@ func psync(conn command.Conn, args [][]byte) resp.Value {
 	return resp.None
 }
 
-// serveReplica streams to a client that has sent PSYNC until either side disconnects.
+// serveReplica sends the replication stream to a client that has issued PSYNC. It returns when
+// either side disconnects.
 func (c *client) serveReplica() {
 	c.pushes.stop()
 	c.out.Drain(closeTimeout)

@@ -54,7 +54,7 @@ func lastSave(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.Int(conn.(*client).srv.cfg.Persist.Status().LastUnix)
 }
 
-// bgSave starts a snapshot. SCHEDULE is ignored, because snapshots never wait for other jobs.
+// bgSave implements BGSAVE. SCHEDULE is ignored, because snapshots never wait for other jobs.
 func bgSave(conn command.Conn, args [][]byte) resp.Value {
 	s := conn.(*client).srv
 	switch {
@@ -137,7 +137,8 @@ func shutdown(conn command.Conn, args [][]byte) resp.Value {
 	return resp.None
 }
 
-// debugCommand supports only DEBUG SLEEP. Unlike in Redis, other connections are not blocked.
+// debugCommand implements DEBUG SLEEP, the only supported DEBUG subcommand. Unlike in Redis, it
+// does not block other connections.
 func debugCommand(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	allowed := c.srv.runtimeConfig().DebugCommand

@@ -276,8 +276,8 @@ func TestSaves(t *testing.T) {
 	eventually(t, "SAVE fails", func() bool { return p.do("SAVE") == "!ERR snapshot failed; check the node's log for details" })
 }
 
-// TIME returns cluster time, DEBUG is rejected unless enabled, and Redis Cluster commands are
-// rejected.
+// TIME returns cluster time. DEBUG is rejected unless enabled. Redis Cluster commands are rejected
+// on the regular port.
 func TestSmallServerCommands(t *testing.T) {
 	r := start(t)
 	r.node.clock.SetWall(1_234_567)

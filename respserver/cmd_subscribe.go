@@ -9,7 +9,8 @@ import (
 type topicKind struct {
 	pubsub.Kind
 
-	add, drop, message string // type names of the two confirmations and of messages
+	// Push types for subscribe confirmations, unsubscribe confirmations and messages.
+	add, drop, message string
 }
 
 var topicKinds = [pubsub.Kinds]topicKind{
@@ -42,8 +43,8 @@ func (p *pushes) onOverflow(s *pubsub.Subscriber) {
 	p.replies.closeSlow()
 }
 
-// deliver encodes the queued messages ahead of any later reply. If the client has lost permission
-// to read them, it closes the connection instead.
+// deliver encodes the queued messages so that they precede any later reply. If the client has lost
+// permission to read them, it closes the connection instead.
 func (p *pushes) deliver(s *pubsub.Subscriber, spare []pubsub.Message) []pubsub.Message {
 	messages := s.Take(spare)
 	if !p.isAuthorized() {
@@ -89,9 +90,9 @@ func (k *topicKind) subscribe(conn command.Conn, args [][]byte) resp.Value {
 	return resp.None
 }
 
-// unsubscribe sends one confirmation per channel, whether or not the client was subscribed. If no
-// channel is named, it removes all subscriptions of kind k, and sends a single confirmation if the
-// client had none.
+// unsubscribe sends one confirmation per named channel, whether or not the client was subscribed to
+// it. Without arguments, it removes all subscriptions of kind k; if there were none, it still sends
+// one confirmation.
 func (k *topicKind) unsubscribe(conn command.Conn, args [][]byte) resp.Value {
 	c := conn.(*client)
 	names := args[1:]
@@ -116,8 +117,8 @@ func (k *topicKind) unsubscribe(conn command.Conn, args [][]byte) resp.Value {
 	return resp.None
 }
 
-// syncMessages delivers all messages that the node has applied so that they precede the reply to a
-// later command. It returns false if the connection is closing.
+// syncMessages delivers all messages that the node has applied, ensuring that they arrive before
+// any later reply. It returns false if the connection is closing.
 func (c *client) syncMessages() bool {
 	if m := c.srv.cfg.Messages; m != nil && !c.state.wait(m.Settle) {
 		return false

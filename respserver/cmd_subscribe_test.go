@@ -168,8 +168,8 @@ func TestCloseClientsClosesSubscribers(t *testing.T) {
 	eventually(t, "the subscription is removed", func() bool { return hub.NumSubscribers(pubsub.ToChannel, "a") == 0 })
 }
 
-// The Sentinel port serves only Sentinel's commands and those that client libraries send on
-// connect.
+// The Sentinel port serves only Sentinel commands and the commands that client libraries send when
+// they connect.
 func TestSentinelPort(t *testing.T) {
 	r, _ := startSentinelPort(t, withPassword)
 	p := r.dial(t)
@@ -205,7 +205,7 @@ func TestSentinelPort(t *testing.T) {
 	}
 }
 
-// A data port works without a hub, except for SUBSCRIBE.
+// Without a hub, a data port supports everything except SUBSCRIBE.
 func TestServerWithoutHub(t *testing.T) {
 	r := start(t, func(c *respserver.Config) {
 		c.Hub = nil

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Each changed key is compared with every prefix, so unlike Redis we limit prefix count and length.
+// Unlike Redis, Holdfast limits the number and length of prefixes, because each changed key is
+// compared with every prefix.
 const (
 	maxPrefix   = 512 // bytes
 	maxPrefixes = 1024
@@ -50,14 +51,14 @@ func clientTracking(conn command.Conn, args [][]byte) resp.Value {
 			return resp.Err(resp.ErrRedirectNone)
 		}
 	}
-	c.pushes.openInbox() // fails only if the connection is closed, and then no inbox is needed
+	c.pushes.openInbox() // fails only on a closed connection, which needs no inbox
 	c.sess.track.start(call.want, call.prefixes)
 	return resp.OK
 }
 
-// redirectTarget returns the connection with the given ID, or nil if it may not receive c's
-// invalidations. A restricted user must not redirect invalidations to another user's client,
-// because a flood of them could disconnect that client.
+// redirectTarget returns the connection with the given ID, or nil if that connection may not
+// receive c's invalidations. A restricted user must not redirect invalidations to another user's
+// client, because a flood of them could disconnect that client.
 func (c *client) redirectTarget(id int64) *client {
 	target, u := c.srv.client(id), c.sess.identity.user
 	if target == nil || target.info.login.Load().name != c.User() && (u == nil || !u.Unrestricted()) {
@@ -66,8 +67,8 @@ func (c *client) redirectTarget(id int64) *client {
 	return target
 }
 
-// canSeeKeyNames reports whether u may see all key names that have one of the given prefixes. An
-// empty list stands for all keys. The check matters because key names often contain tokens.
+// canSeeKeyNames reports whether u may see all key names that start with any of the given prefixes.
+// An empty list matches all keys. Key names are sensitive because they often contain tokens.
 func canSeeKeyNames(u *acl.User, prefixes []string) bool {
 	if len(prefixes) == 0 {
 		return u.Covers("")
@@ -75,7 +76,7 @@ func canSeeKeyNames(u *acl.User, prefixes []string) bool {
 	return !slices.ContainsFunc(prefixes, func(p string) bool { return !u.Covers(p) })
 }
 
-// parse parses the options. The callback reports whether a client ID is a valid redirect target.
+// parse parses the options. It calls exists to check that the REDIRECT target is a valid client ID.
 func (t *trackingArgs) parse(options [][]byte, exists func(id int64) bool) error {
 	for i := 0; i < len(options); i++ {
 		more := i+1 < len(options)

@@ -23,7 +23,7 @@ type callCounts struct {
 	histogram latency.Histogram
 }
 
-// maxStatShards limits the memory used by histograms.
+// maxStatShards caps the number of shards to limit the memory used by histograms.
 const maxStatShards = 16
 
 func newStatShards(commands int) []statShard {
@@ -42,7 +42,7 @@ type callRun struct {
 	hits, misses int64
 }
 
-// add adds a run of calls to the counters and resets the run.
+// add adds the calls in s to the counters and then resets s.
 func (t *statShard) add(s *callRun) {
 	if s.entry == nil {
 		return

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// Oversized requests before AUTH get the same errors as from redis-server, whatever their size.
+// Before AUTH, the errors for oversized requests of any size match those of redis-server.
 func TestSizeLimitsBeforeAuthMatchRedis(t *testing.T) {
 	redis := testkit.StartRedis(t)
 	dialPeer(t, redis.Addr()).want("CONFIG SET requirepass secret", "OK")
@@ -35,8 +35,8 @@ func TestSizeLimitsBeforeAuthMatchRedis(t *testing.T) {
 	}
 }
 
-// INFO commandstats counts executed, failed and rejected calls as redis-server does, including for
-// commands that were only ever rejected.
+// INFO commandstats counts executed, failed and rejected calls as redis-server does, even for
+// commands whose every call was rejected.
 func TestCommandStatsMatchRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	stats := func(addr string) (lines []string) {
@@ -59,7 +59,7 @@ func TestCommandStatsMatchRedis(t *testing.T) {
 }
 
 // clientMemory summarizes the CLIENT LIST memory fields of each named client. It keeps the exact
-// value of qbuf but only the sign of the other fields, because they depend on the implementation.
+// value of qbuf. The other fields are implementation-dependent, so it keeps only their sign.
 func clientMemory(p *peer) string {
 	var clients []string
 	for line := range strings.Lines(p.do("CLIENT LIST")) {
@@ -147,8 +147,8 @@ func TestHardOutputLimitMatchesRedis(t *testing.T) {
 	}
 }
 
-// As in redis-server, watching a missing key aborts EXEC only if that key was created in the
-// meantime.
+// As in redis-server, if a watched key does not exist, EXEC is aborted only if the key is created
+// in the meantime.
 func TestWatchOfMissingKeyMatchesRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startFullStack(t)
 	for _, reads := range []bool{false, true} {

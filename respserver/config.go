@@ -28,7 +28,7 @@ type Config struct {
 	Identity Identity
 	// Sentinel is true for the Sentinel port.
 	Sentinel bool
-	// LocalReads skips leadership confirmation for reads. It corresponds to read-mode "local".
+	// LocalReads disables leadership confirmation for reads. It corresponds to read-mode "local".
 	LocalReads bool
 	// Runtime holds the initial runtime parameters; see Server.Reconfigure.
 	Runtime RuntimeConfig
@@ -59,8 +59,8 @@ type Config struct {
 	// server sets the threshold.
 	Latency *latency.Events
 
-	// Shutdown implements SHUTDOWN and is called once per command. If it returns nil, the
-	// connection closes without a reply, except after SHUTDOWN ABORT.
+	// Shutdown is called once for each SHUTDOWN command. If it returns nil, the connection closes
+	// without a reply, except after SHUTDOWN ABORT.
 	Shutdown func(mode ShutdownMode) error
 
 	// Waiters tracks blocked commands such as BLPOP. If it is nil, such commands never block.
@@ -69,11 +69,11 @@ type Config struct {
 	// WriteGuard returns an error if writes must be rejected because another server is the primary.
 	// It is called for every write and must be cheap. It may be nil.
 	WriteGuard func() error
-	// Outage explains why no master is known, or returns "". The explanation is appended to errors
+	// Outage returns the reason why no master is known, or "". The reason is appended to errors
 	// caused by the outage. Outage may be called for every command. It may be nil.
 	Outage func() string
-	// CheckMemory returns an error if the master has no memory for more data. It is called for
-	// every command that adds data and must be cheap. It may be nil.
+	// CheckMemory returns an error if the master is out of memory. It is called for every command
+	// that adds data and must be cheap. It may be nil.
 	CheckMemory func() error
 
 	// Level returns the cluster's apply level. Commands that need a higher level are rejected. It
@@ -95,9 +95,9 @@ type Config struct {
 	// WriteTimeout is how long a client may leave pending replies unread before it is disconnected.
 	// The default is 60s.
 	WriteTimeout time.Duration
-	// PendingBudget limits the total memory of replies queued for slow readers. Above the limit,
-	// those readers' connections stall. A second limit of the same size applies to the memory that
-	// stalled connections hold; see evictStalled. The default is 512 MiB.
+	// PendingBudget limits the total memory of replies queued for slow readers. Once it is
+	// exceeded, their connections stall. The memory held by stalled connections has a separate
+	// limit of the same size; see evictStalled. The default is 512 MiB.
 	PendingBudget int64
 	// RequestBudget limits the total memory of unexecuted requests: partial commands, queued
 	// transactions and watched keys. Above the limit, the clients that use the most are
@@ -108,7 +108,7 @@ type Config struct {
 	Log   *slog.Logger // nil disables logging
 }
 
-// Identity holds the facts about a node that do not change while it runs.
+// Identity holds node information that does not change at runtime.
 type Identity struct {
 	Version      string
 	RedisVersion string // emulated Redis version
@@ -122,7 +122,7 @@ type Identity struct {
 
 // RuntimeConfig holds the parameters that can change while the server runs.
 type RuntimeConfig struct {
-	// Users applies if Config.Users is nil. If both are nil, there is only a passwordless default
+	// Users is used if Config.Users is nil. If both are nil, there is only a passwordless default
 	// user.
 	Users        *acl.Users
 	ACLLogMaxLen int
@@ -138,7 +138,8 @@ type RuntimeConfig struct {
 	Timeout time.Duration
 	// KeepAlive is the TCP keepalive period. Zero disables it.
 	KeepAlive time.Duration
-	// Protected rejects remote clients as long as the default user needs no password.
+	// Protected enables protected mode, in which remote clients are rejected if the default user
+	// has no password.
 	Protected bool
 	// Requests limits request sizes. Zero fields default to resp.DefaultLimits.
 	Requests resp.Limits
@@ -146,7 +147,7 @@ type RuntimeConfig struct {
 	NormalOutput, PubSubOutput clientconn.OutputLimit
 	// TrackingKeys is the maximum number of keys in the tracking table. Zero means no limit.
 	TrackingKeys int
-	// DebugCommand enables DEBUG if it is "yes" or "local".
+	// DebugCommand enables the DEBUG command when set to "yes" or "local".
 	DebugCommand string
 	// ReplicaPriority is reported by INFO as slave_priority.
 	ReplicaPriority int

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// handle dispatches one command, which is rejected, queued in a transaction, run immediately, or
-// added to the segment.
+// handle dispatches one command. The command is either rejected, queued in a transaction, run
+// immediately or added to the segment.
 func (c *client) handle(args [][]byte) {
 	muted := c.sess.muted.next()
 	e, err := c.lookup(args)
@@ -40,8 +40,9 @@ func (c *client) handle(args [][]byte) {
 	c.route(&s)
 }
 
-// lookup returns the command's table entry (nil if unknown), and an error if the name or arity is
-// wrong. Clients usually repeat their previous command, so its entry is tried first.
+// lookup returns the command's table entry, or nil if there is none. It returns an error if the
+// name or argument count is wrong. Clients usually repeat their previous command, so that entry is
+// tried first.
 func (c *client) lookup(args [][]byte) (*entry, error) {
 	if e := c.info.last.Load(); e != nil && c.srv.renames == nil && e.spec.Matches(args) {
 		return e, nil
@@ -118,7 +119,8 @@ func (m *muteMode) next() bool {
 	return now != muteOff
 }
 
-// reject replies with err to a command that is not executed. e is nil for an unknown command.
+// reject sends err as the reply to command e without executing it. e is nil if the command is
+// unknown.
 func (c *client) reject(e *entry, err error, muted bool) {
 	if e != nil {
 		e.rejected.Add(1)
@@ -176,7 +178,7 @@ func (c *client) runLocal(s *step) {
 	c.replies.sendDeferred()
 }
 
-// The work limit does not apply to local commands, so these constants limit their replies instead.
+// Local commands are exempt from the work limit, so their replies have separate limits.
 const (
 	// maxLocalArgs limits the argument count of a command that builds one reply per argument.
 	maxLocalArgs = 16 << 10

@@ -17,7 +17,7 @@ const drainPolls = 4
 
 // StartDrain starts draining connections. A connection is closed as soon as all its commands are
 // answered, unless it has an open transaction or watched keys, or has just sent a handshake command
-// such as AUTH. New connections are accepted but held unserved. Redis Cluster clients are still
+// such as AUTH. New connections are accepted and put on hold. Redis Cluster clients are still
 // served where possible; see DrainClusterClients.
 func (s *Server) StartDrain() {
 	s.mu.Lock()
@@ -27,9 +27,9 @@ func (s *Server) StartDrain() {
 }
 
 // WaitDrained closes connections that have been idle for the quiet period. It returns true once all
-// connections are closed, or false if ctx is canceled. It does not wait for held connections, nor
-// for those running a membership change, because such a change waits for the handover. The last
-// argument is an earlier result of IdleTimes, or nil.
+// connections are closed, or false if ctx is canceled. It does not wait for held connections, or
+// for connections running a membership change, which itself waits for the handover. seen is an
+// earlier result of IdleTimes, or nil.
 func (s *Server) WaitDrained(ctx context.Context, quiet time.Duration, seen IdleTimes) bool {
 	for {
 		var left int
@@ -81,8 +81,9 @@ func (s *Server) IdleTimes() IdleTimes {
 }
 
 // closeIdle closes the connections that have been idle for long enough. It returns the connections
-// to check again and the number that the drain must still wait for. A connection with unsent
-// replies is not idle, because closing it would make the client repeat the command.
+// to check again and the number of connections that the drain is still waiting for. A connection
+// with unsent replies does not count as idle, because closing it would make the client repeat the
+// command.
 func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes, left int) {
 	next = make(IdleTimes)
 	at := now()
@@ -96,7 +97,8 @@ func (s *Server) closeIdle(seen IdleTimes, quiet time.Duration) (next IdleTimes,
 		before, known := seen[c]
 		pipelines := c.lc.pipelines.Load()
 		switch {
-		// A blocked command may wait forever and has not popped an element yet.
+		// A blocked command could wait forever. It has not popped an element yet, so nothing is
+		// lost.
 		case c.lc.asleep.Load():
 			next[c] = idleTime{pipelines, at}
 			c.lc.closeAfterReply()
@@ -139,7 +141,8 @@ func (s *Server) StopDrain() {
 	s.CloseHeld()
 }
 
-// holdIfDraining holds a new connection if a drain is in progress and reports whether it did.
+// holdIfDraining puts a new connection on hold during a drain. It returns false if there is no
+// drain.
 func (s *Server) holdIfDraining(sock *clientconn.Socket) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

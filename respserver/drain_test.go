@@ -108,7 +108,7 @@ func TestDrainLetsSlowReadersFinish(t *testing.T) {
 	p.wantClosed()
 }
 
-// An open transaction or watched keys keep the connection open until EXEC.
+// A connection with an open transaction or watched keys is not drained until EXEC.
 func TestDrainWaitsForTransactions(t *testing.T) {
 	for name, first := range map[string]string{"begun": "MULTI", "watched": "WATCH a"} {
 		t.Run(name, func(t *testing.T) {
@@ -154,15 +154,15 @@ func TestDrainHoldsNewConnections(t *testing.T) {
 	late := r.dial(t)
 	late.want("PING", "PONG")
 	late.want("SET a 1", "OK")
-	late.wantClosed() // the connection closes after its reply
+	late.wantClosed()
 	r.StopDrain()
 	p = r.dial(t)
 	p.want("SET a 1", "OK")
 	p.want("GET a", "1")
 }
 
-// P8: After AUTH, HELLO, SELECT or PING, a client sends its actual command. The connection is
-// closed only after that command or once the client goes idle.
+// P8: A client that sends AUTH, HELLO, SELECT or PING is about to send a real command, so the
+// connection is closed only after that command or once the client goes idle.
 func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 	r := start(t)
 	p, silent := r.dial(t), r.dial(t)
@@ -183,8 +183,8 @@ func TestDrainWaitsForCommandAfterHandshake(t *testing.T) {
 	silent.wantClosed()
 }
 
-// P8: Drained clients see EOF rather than a reset, even if they are sending a command at that time
-// or their connection was held with unread input. Such commands are not executed, and the server
+// P8: Drained clients see EOF rather than a reset, even if they are in the middle of sending a
+// command or were put on hold with unread input. Such commands are not executed, and the server
 // does not wait for these clients.
 func TestDrainedClientsSeeNoReset(t *testing.T) {
 	// The server lingers for only one second, so an attempt that takes too long is retried. A reset
@@ -228,7 +228,8 @@ func TestDrainedClientsSeeNoReset(t *testing.T) {
 	})
 }
 
-// expectEOF sends commands before and after reading EOF. Sending would fail after a reset.
+// expectEOF checks that the server closes the connection cleanly. It sends commands before and
+// after reading EOF, which would fail if the connection had been reset.
 func (p *peer) expectEOF() error {
 	commands := bytes.Repeat(encode("SET a 1"), 3)
 	_ = p.conn.SetWriteDeadline(time.Now().Add(testTimeout))
@@ -288,8 +289,8 @@ func (n limitedSubmitter) Submit(b *command.Batch) {
 	}
 }
 
-// Forwarded reads succeed whatever their combined reply size. Only a read whose own reply is too
-// large is rejected.
+// Forwarded reads succeed regardless of their combined reply size. A read is rejected only if its
+// own reply is too large.
 func TestForwardedReadsAreRetriedWhenBatchIsTooLarge(t *testing.T) {
 	r := start(t, withForwarding(fakeForwarder{}), func(c *respserver.Config) { c.Submit = limitedSubmitter{c.Submit.(*fakeNode), 2} })
 	p := r.dial(t)

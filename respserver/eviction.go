@@ -25,7 +25,7 @@ const (
 // rateLimiter limits how often clients can trigger a warning or an expensive operation.
 type rateLimiter struct{ last atomic.Int64 } // tick of the last event; 0 for none
 
-// allow reports whether the event may happen now, and records it if so.
+// allow reports whether an event is allowed at the given tick and, if so, records it.
 func (a *rateLimiter) allow(tick int64) bool {
 	last := a.last.Load()
 	return (last == 0 || tick-last >= rateLimitTicks) && a.last.CompareAndSwap(last, tick)
@@ -57,7 +57,7 @@ func (s *Server) evictForRequests() {
 	chosen := rankCandidates(all, func(c *client) (rank int64, may bool) {
 		size := c.in.requests.Load()
 		if !c.info.authorized.Load() {
-			return -size - total, size > small // rank it ahead of all authenticated clients
+			return -size - total, size > small // evict unauthenticated clients first
 		}
 		return -size, size > small
 	})
@@ -74,10 +74,10 @@ func (s *Server) evictForRequests() {
 	}
 }
 
-// evictStalled disconnects stalled clients until the memory held by the rest is within the budget.
-// It starts with the clients that have read nothing for a second, in descending order of memory
-// use. Clients that are still reading may together hold three times the budget. The last stalled
-// client is always spared so that a single reply of any size can be delivered.
+// evictStalled disconnects stalled clients until the remaining ones fit within the budget. Clients
+// that have read nothing for a second go first, starting with the one that uses the most memory.
+// Clients that are still reading are allowed a combined total of three times the budget. The last
+// stalled client is always spared so that a single reply of any size can be delivered.
 func (s *Server) evictStalled() {
 	const readingFactor, idleRank = 3, -1 << 60
 	s.limits.evicting.Lock()

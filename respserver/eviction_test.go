@@ -18,7 +18,8 @@ func partialSet(size int) []byte {
 	return append([]byte(head), bytes.Repeat([]byte{'x'}, size-1)...)
 }
 
-// flood sends the same bytes from many clients, some of which the server may disconnect meanwhile.
+// flood sends the same bytes from many clients. The server may disconnect some of them in the
+// process.
 func flood(t *testing.T, r *testServer, clients int, what []byte) []*peer {
 	t.Helper()
 	list := make([]*peer, clients)
@@ -29,8 +30,8 @@ func flood(t *testing.T, r *testServer, clients int, what []byte) []*peer {
 	return list
 }
 
-// P7: The partial commands of unauthenticated clients share a memory limit and affect neither
-// authenticated clients nor new logins.
+// P7: Partially sent commands from unauthenticated clients share one memory limit. They affect
+// neither authenticated clients nor new logins.
 func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
 	const budget = 4 << 20
 	r := start(t, withPassword, func(c *respserver.Config) { c.RequestBudget = budget })
@@ -110,8 +111,8 @@ func TestUnauthenticatedClientsAreEvictedAtMaxClients(t *testing.T) {
 	}
 }
 
-// P7: On a passwordless Sentinel port, idle clients other than subscribers are evicted at
-// maxclients.
+// P7: When a passwordless Sentinel port reaches maxclients, it evicts idle clients but not
+// subscribers.
 func TestIdleClientsAreEvictedOnPasswordlessSentinelPort(t *testing.T) {
 	const limit = 20
 	r, _ := startSentinelPort(t, func(c *respserver.Config) {

@@ -68,7 +68,7 @@ func fullTable(tb testing.TB) *command.Table {
 	return t
 }
 
-// startFullStack starts a server that is master in term 1.
+// startFullStack starts a server whose node is the master for term 1.
 func startFullStack(tb testing.TB, changes ...func(*respserver.Config, *raftfsm.ProposerConfig)) *fullStack {
 	tb.Helper()
 	table := fullTable(tb)
@@ -201,7 +201,7 @@ func TestLeadershipLossWithEntryInFlight(t *testing.T) {
 	}
 }
 
-// On step-down, entries that Raft holds are in doubt, queued requests are rejected, and idle
+// On step-down, entries already handed to Raft are in doubt, queued requests are rejected, and idle
 // connections and subscribers are closed.
 func TestStepDownCompletesAllRequests(t *testing.T) {
 	w := startFullStack(t)
@@ -279,7 +279,7 @@ func TestDroppedEntriesTimeOut(t *testing.T) {
 type droppingRaft struct {
 	raftfsm.Applier
 	drops atomic.Bool
-	ended chan struct{} // closed to resolve the dropped entries' futures
+	ended chan struct{} // closing it resolves the futures of dropped entries
 }
 
 func (f *droppingRaft) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
@@ -317,7 +317,7 @@ func TestTransactionInDoubtRunsNoLocals(t *testing.T) {
 	}
 }
 
-// EXEC is aborted by exactly those commands that modify a watched key.
+// A command aborts EXEC if and only if it modifies a watched key.
 func TestWatchOverTheLog(t *testing.T) {
 	w := startFullStack(t)
 	for name, change := range map[string]struct {

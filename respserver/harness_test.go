@@ -250,7 +250,7 @@ func (n *fakeNode) awaitHeld(tb testing.TB) {
 	}
 }
 
-// release completes the held batches.
+// release completes the held batches with outcome o.
 func (n *fakeNode) release(o command.Outcome) {
 	n.mu.Lock()
 	held := n.mu.held
@@ -317,7 +317,7 @@ func adminTable(tb testing.TB, admin *adminapi.Config) *command.Table {
 	return t
 }
 
-// start applies the given changes to the default configuration and starts a data port server.
+// start starts a data port server, using the default configuration with the given changes applied.
 func start(tb testing.TB, changes ...func(*respserver.Config)) *testServer {
 	tb.Helper()
 	n := newFakeNode()

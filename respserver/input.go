@@ -43,7 +43,8 @@ func (in *input) charge() {
 	}
 }
 
-// usage is the memory, in bytes, of a client's unexecuted requests. CLIENT LIST and INFO report it.
+// usage is the number of bytes held by a client's pending requests, as reported by CLIENT LIST and
+// INFO.
 type usage struct {
 	resp.Usage
 	memory int64 // including queued commands and watched keys
@@ -62,7 +63,7 @@ func (in *input) publish(u usage) {
 	in.info.update(func(p *clientAttrs) { p.usage = u })
 }
 
-// currentUsage returns the client's memory usage while it runs the command in args.
+// currentUsage returns the client's memory usage while it is running the command given by args.
 func (in *input) currentUsage(args [][]byte) usage {
 	u := usage{Usage: in.rd.Usage(), memory: in.memory()}
 	u.Args = 0

@@ -24,7 +24,7 @@ type Confirmer interface {
 
 // Forwarder supports WAIT and WATCH on a node that forwards commands to the master.
 type Forwarder interface {
-	// Written returns a log index that covers every completed forwarded command.
+	// Written returns a log index that covers all forwarded commands completed so far.
 	Written() uint64
 	// Versions returns the master's versions of the given keys, for WATCH.
 	Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, error)
@@ -56,7 +56,7 @@ type Pair = config.Setting
 type Settings interface {
 	// Get returns the settings that match a case-insensitive glob pattern, sorted by name.
 	Get(pattern string) []Pair
-	// Set changes either all of the settings or none. If ctx is canceled before Set completes, the
+	// Set changes the given settings atomically. If ctx is canceled before Set completes, the
 	// outcome is unknown.
 	Set(ctx context.Context, pairs []Pair) error
 	// Rewrite saves the changes made by Set to the configuration file.
@@ -116,7 +116,7 @@ type InfoSource interface {
 	Info() Info
 }
 
-// Info is the part of INFO that does not come from the server itself.
+// Info holds the INFO values that the node, rather than the server, provides.
 type Info struct {
 	Store   store.Stats
 	Expired int64 // keys expired since startup
@@ -143,14 +143,14 @@ type Messages interface {
 	Receivers(ctx context.Context, number uint64) (int, error)
 }
 
-// Joiner lets a node join a cluster when it knows only a member's data port.
+// Joiner lets a node join a cluster given only the data port address of one member.
 type Joiner interface {
 	// Contact returns the node's contact information. It must be cheap.
 	Contact() Contact
-	// Follow joins the cluster that the node at host:port belongs to, provided that no data is
-	// lost. The port is that node's data port. After a successful call, this node may disconnect
-	// its clients and restart. The first result is true if both nodes were already in the same
-	// cluster. Errors are sent to the client with the prefix "ERR ".
+	// Follow joins the cluster of the node whose data port is at host:port, provided that no data
+	// would be lost. After a successful call, this node may disconnect its clients and restart.
+	// Follow returns true if both nodes were already in the same cluster. Errors are sent to the
+	// client with the prefix "ERR ".
 	Follow(ctx context.Context, host string, port int) (already bool, err error)
 	// Lead implements REPLICAOF NO ONE. It returns nil if the node is the master, or will become
 	// master once enough peers join. Otherwise the error explains why the node remains a replica.

@@ -157,7 +157,8 @@ func TestParseInt(t *testing.T) {
 	}
 }
 
-// newLifecycle returns an in-memory connection's lifecycle and its client end.
+// newLifecycle returns the lifecycle of a new in-memory connection, along with the client end of
+// that connection.
 func newLifecycle(t *testing.T) (*lifecycle, net.Conn) {
 	t.Helper()
 	serverEnd, clientEnd := net.Pipe()
@@ -196,7 +197,8 @@ func TestCloseAfterReply(t *testing.T) {
 	}
 }
 
-// A blocked connection is woken, even if the close was requested before it blocked.
+// Closing wakes a blocked connection, even if the close was requested before the connection
+// blocked.
 func TestUnblock(t *testing.T) {
 	l, _ := newLifecycle(t)
 	l.begin(1)

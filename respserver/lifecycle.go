@@ -18,8 +18,8 @@ const (
 	stateClosed
 )
 
-// lifecycle controls when a connection closes. Other goroutines must use it to close the connection
-// so that in-flight commands are answered first. Except for the closing field, it is safe for
+// lifecycle controls when a connection closes. Other goroutines must close the connection through
+// it, so that in-flight commands are answered first. Except for the closing field, it is safe for
 // concurrent use.
 type lifecycle struct {
 	sock       *clientconn.Socket
@@ -27,15 +27,15 @@ type lifecycle struct {
 	bits       atomic.Uint32
 	lastActive atomic.Int64 // tick of the last read, or of the last change between idle and busy
 	pipelines  atomic.Int64 // number of pipelines started
-	waitStart  atomic.Int64 // waitTick when the wait for the log or cluster began, or 0
+	waitStart  atomic.Int64 // value of waitTick when the current log or cluster wait began, or 0
 	ctx        context.Context
 	cancel     context.CancelFunc
 	wake       chan wakeup // wakes a blocked command
 	asleep     atomic.Bool // the connection's goroutine is inside the sleep method
 	sleepMu    sync.Mutex  // serializes setAsleep and interruptSleep
 
-	// closing means that no further command runs and the connection will close. It is owned by the
-	// connection's goroutine.
+	// closing is true if the connection will close without running any more commands. It is owned
+	// by the connection's goroutine.
 	closing bool
 }
 
@@ -87,8 +87,8 @@ func (l *lifecycle) closeAfterReply() {
 	}
 }
 
-// closeGracefully asks the connection's own goroutine to close the connection, so that it can call
-// Server.linger. A busy connection sends its replies first.
+// closeGracefully signals the connection's goroutine to close the connection, which gives it a
+// chance to call Server.linger. A busy connection sends its replies first.
 func (l *lifecycle) closeGracefully() {
 	if l.bits.Or(stateClosing)&stateBusy == 0 {
 		l.sock.Interrupt()

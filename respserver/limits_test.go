@@ -115,7 +115,7 @@ func TestAcceptErrorsAreRetried(t *testing.T) {
 	dial("127.0.0.1:1").want("PING", "PONG")
 }
 
-// Connections beyond maxclients get an error and are counted as rejected.
+// Once maxclients is reached, new connections get an error and are counted as rejected.
 func TestMaxClients(t *testing.T) {
 	r := start(t, func(c *respserver.Config) { c.Runtime.MaxClients = 2 })
 	a, b := r.dial(t), r.dial(t)
@@ -157,7 +157,7 @@ func TestSlowSender(t *testing.T) {
 	slow.wantAll("OK", "1")
 }
 
-// A pipeline may be sent in full before its first reply is read.
+// A client can send an entire pipeline before reading any reply.
 func TestPipelineBeforeTheFirstRead(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
@@ -176,7 +176,7 @@ func TestPipelineBeforeTheFirstRead(t *testing.T) {
 	eventually(t, "nothing is pending", func() bool { return r.Stats().Buffers.Pending == 0 })
 }
 
-// slowReader sends a request that produces large replies and never reads them.
+// slowReader sends a request that produces large replies, then leaves the replies unread.
 func slowReader(t *testing.T, r *testServer, request []byte) {
 	t.Helper()
 	p := r.dial(t)

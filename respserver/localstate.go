@@ -27,8 +27,8 @@ func (l *localState) awaitReadBarrier() bool {
 const maxExpireRounds = 16
 
 // view runs the reads in fn and reports whether their results may be returned. If fn encounters
-// expired keys, view commits their deletion and runs fn again. Otherwise a later master might still
-// return those keys.
+// expired keys, view commits their deletion, so that a later master cannot return them, and runs fn
+// again.
 func (l *localState) view(db int, fn func(r *store.Reader)) bool {
 	expired := l.srv.cfg.Data.View(db, fn)
 	for round := 0; len(expired) > 0 && l.isLinearizable(); round++ {
@@ -55,8 +55,8 @@ func (l *localState) wait(fn func(ctx context.Context) error) bool {
 
 func (l *localState) checkMemory() error { return l.role.checkMemory(l.srv.cfg.CheckMemory) }
 
-// confirmedRole returns the role to report to the client. The node claims to be master only if
-// leadership is confirmed during the call. Otherwise it claims to be a replica that has no master.
+// confirmedRole returns the role to report to the client. The node is reported as master only if
+// leadership is confirmed during the call. Otherwise it is reported as a replica with no master.
 func (l *localState) confirmedRole() Role {
 	if l.srv.cfg.Roles == nil {
 		return Role{}

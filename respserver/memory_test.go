@@ -9,8 +9,8 @@ import (
 )
 
 // As in Redis, a master that is out of memory rejects commands that add data, as well as any
-// command sent after MULTI. Other reads and deletions succeed. EXEC fails if a command queued
-// earlier adds data. Rejected commands never reach the log.
+// command sent after MULTI. Reads and deletions outside a transaction succeed. EXEC fails if a
+// command queued earlier adds data. Rejected commands never reach the log.
 func TestWritesAreRejectedWhenOutOfMemory(t *testing.T) {
 	const oom = "!OOM command not allowed when used memory > 'maxmemory'."
 	var short atomic.Bool

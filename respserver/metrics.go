@@ -148,8 +148,8 @@ const (
 )
 
 // histogramBuckets returns cumulative call counts, keyed by upper bound in microseconds. To match
-// redis_exporter, the bounds are a subset of those in LATENCY HISTOGRAM. Unlike that command, it
-// includes empty buckets.
+// redis_exporter, the bounds are a subset of those in LATENCY HISTOGRAM, but empty buckets are
+// included.
 func histogramBuckets(histogram *latency.Distribution) map[float64]uint64 {
 	buckets := map[float64]uint64{}
 	steps, count := histogram.Steps(), int64(0)

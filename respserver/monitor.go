@@ -36,8 +36,8 @@ func monitorCommand(conn command.Conn, _ [][]byte) resp.Value {
 	return resp.OK // sent before any MONITOR line, because the reply lock is held
 }
 
-// startMonitor subscribes the client to executed commands. cmd is the MONITOR table entry, which is
-// kept for later ACL checks.
+// startMonitor starts streaming executed commands to the client. cmd is the table entry for
+// MONITOR; it is kept for later ACL checks.
 func (p *pushes) startMonitor(cmd *entry) {
 	s := p.srv.diag.monitors.NewSubscriber(pubsub.Plain, p.replies.closeSlow)
 	p.monitor = s
@@ -65,7 +65,7 @@ func (p *pushes) stopMonitor() {
 	}
 }
 
-// feedMonitors publishes a non-admin command and its sender's address to monitoring clients.
+// feedMonitors sends q and its sender's address to MONITOR clients. Admin commands are skipped.
 func (s *Server) feedMonitors(db int, from string, q *call) {
 	if q.Spec.Has(command.FlagAdmin) {
 		return

@@ -13,8 +13,8 @@ import (
 type precheck func(c *client, e *entry, args [][]byte) error
 
 // prechecks lists the checks in execution order, along with the commands that each applies to.
-// Unknown commands and arity errors have already been rejected by client.lookup. A rejection after
-// MULTI makes EXEC fail.
+// Unknown commands and wrong argument counts have already been caught by client.lookup. If a
+// command is rejected after MULTI, EXEC fails.
 var prechecks = [...]struct {
 	check     precheck
 	appliesTo func(*command.Spec) bool // nil for all commands
@@ -103,8 +103,9 @@ func checkPermission(c *client, e *entry, args [][]byte) error {
 	return e.spec.DenialError(denial, object)
 }
 
-// checkLoading rejects commands while the state is catching up after startup or being replaced by a
-// snapshot. The node may not have the cluster's users yet, so clients must not modify users either.
+// checkLoading rejects commands while the node is catching up after startup or installing a
+// snapshot. Changes to users are rejected too, because the node may not have the cluster's users
+// yet.
 func checkLoading(c *client, _ *entry, _ [][]byte) error {
 	if !c.state.role.Loading {
 		return nil
@@ -139,8 +140,8 @@ func checkWriteGuard(c *client, _ *entry, _ [][]byte) error {
 	return c.srv.cfg.WriteGuard()
 }
 
-// checkLevel rejects commands that an older release in the cluster does not support. If such a
-// command were submitted, the log or an older master would reject its whole batch.
+// checkLevel rejects commands that are not supported by the oldest release in the cluster. If such
+// a command were submitted, the log or an older master would reject its whole batch.
 func checkLevel(c *client, e *entry, _ [][]byte) error {
 	if c.srv.cfg.Level == nil || e.spec.Level <= c.srv.cfg.Level() {
 		return nil
@@ -148,8 +149,8 @@ func checkLevel(c *client, e *entry, _ [][]byte) error {
 	return resp.ErrLevel
 }
 
-// checkMemory rejects commands that add data when memory is exhausted. As in Redis, it then also
-// rejects any command after MULTI, because the transaction queue uses memory too.
+// checkMemory rejects commands that add data when memory is exhausted. As in Redis, commands sent
+// after MULTI are then rejected too, because queuing them uses memory.
 func checkMemory(c *client, e *entry, args [][]byte) error {
 	if !e.spec.Has(command.FlagDenyOOM) && (c.tx == nil || e.spec.Has(command.FlagNoQueue)) {
 		return nil

@@ -56,8 +56,9 @@ func (p *pushes) isAuthorized() bool {
 	return true
 }
 
-// closeIfRevoked closes the connection and returns true if the client's login is no longer valid or
-// its user may no longer receive the requested messages. It is safe for concurrent use.
+// closeIfRevoked closes the connection if the client's login is no longer valid or its user has
+// lost access to the requested messages. It reports whether it did so. It is safe for concurrent
+// use.
 func (p *pushes) closeIfRevoked(users *acl.Users) bool {
 	if l := p.info.login.Load(); l.isValid(users) {
 		u := users.Find(l.name)

@@ -21,9 +21,9 @@ type recorder struct {
 	slowThreshold time.Duration // copied from RuntimeConfig at the start of the pipeline
 }
 
-// count records an executed command, given its reply and its share of the segment's time. It is
-// called for every command, including those in transactions. The caller must also pass the command
-// to recordSlow if it may have been slow.
+// count records statistics for an executed command; share is its portion of the segment's time. It
+// is called for every command, including those in transactions. If the command may have been slow,
+// the caller must also pass it to recordSlow.
 func (r *recorder) count(q *call, reply resp.Value, share time.Duration) {
 	r.executed++
 	if q.entry != r.run.entry || share != r.run.elapsed {
@@ -42,7 +42,7 @@ func (r *recorder) count(q *call, reply resp.Value, share time.Duration) {
 	r.run.countLookups(q.entry.lookups, reply)
 }
 
-// countSingle records a command that ran outside a segment.
+// countSingle records statistics for a command that ran outside a segment.
 func (r *recorder) countSingle(q *call, reply resp.Value, elapsed time.Duration) {
 	r.count(q, reply, elapsed)
 	r.flush()
@@ -53,8 +53,8 @@ func (r *recorder) countSingle(q *call, reply resp.Value, elapsed time.Duration)
 
 func (r *recorder) flush() { r.shard.add(&r.run) }
 
-// recordSlow records a command if it was slow. It zeroes w so that the same delay is not attributed
-// to the following commands.
+// recordSlow records q if it was slow. It zeroes w so that the same delay is not attributed to the
+// following commands.
 func (r *recorder) recordSlow(q *call, w *timeBreakdown) {
 	r.srv.recordSlow(q, w, func() (from, name string) { return r.sock.RemoteAddr(), r.info.attrs().name })
 	w.waited, w.running = 0, 0

@@ -25,8 +25,8 @@ func (d *pipelineGen) pick(args ...string) string { return args[d.IntN(len(args)
 
 func (d *pipelineGen) key() string { return d.pick("a", "b", "c") }
 
-// line returns a random command. The command has exactly one reply, except in a connection's last
-// pipeline.
+// line returns a random command. Except in a connection's last pipeline, it only picks commands
+// that produce exactly one reply.
 func (d *pipelineGen) line() string {
 	switch n := d.IntN(20); {
 	case n < 8:
@@ -59,7 +59,8 @@ func (d *pipelineGen) data() string {
 		"EXPIRE "+k+" 1000", "TTL "+k, "RENAME "+k+" b", "GETRANGE "+k+" 0 0", "SETRANGE "+k+" 2 y", "TYPE "+k, "MOVE "+k+" 1")
 }
 
-// transaction favors commands that end a transaction, so that most commands run outside one.
+// transaction returns a random transaction command. It favors commands that end a transaction, so
+// that most other commands run outside one.
 func (d *pipelineGen) transaction() string {
 	line := d.pick("MULTI", "MULTI", "MULTI", "EXEC", "EXEC", "DISCARD", "WATCH "+d.key(), "WATCH "+d.key(), "WATCH", "UNWATCH", "EXEC x", "RESET", "MULTI x", "QUIT")
 	switch line {
@@ -75,8 +76,8 @@ func (d *pipelineGen) transaction() string {
 	return line
 }
 
-// pipeline returns up to n commands. The last pipeline of a connection ends with a marker that is
-// answered in any connection state.
+// pipeline returns up to n commands. A connection's last pipeline ends with a marker command that
+// gets a reply in any connection state.
 func (d *pipelineGen) pipeline(n int, last bool) (lines []string) {
 	d.last = last
 	for range 1 + d.IntN(n) {
@@ -111,8 +112,8 @@ func (p *peer) replies(n int) (list []string) {
 	return list
 }
 
-// Random pipelines on two interfering connections get exactly the same replies as from
-// redis-server.
+// Two connections send random pipelines that interfere with each other. The replies match those of
+// redis-server exactly.
 func TestPipelinesAgreeWithRedis(t *testing.T) {
 	rounds := 200
 	if testing.Short() {
@@ -168,8 +169,8 @@ func dialPeer(tb testing.TB, addr string) *peer {
 	return &peer{tb: tb, conn: conn}
 }
 
-// Valid and invalid connection and server commands get the same replies as from redis-server, in
-// both protocols. Each case uses a new connection.
+// Replies to valid and invalid connection and server commands match those of redis-server in both
+// RESP2 and RESP3. Each case uses a new connection.
 func TestCommandRepliesMatchRedis(t *testing.T) {
 	redis := testkit.StartRedis(t, "--enable-debug-command", "yes")
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Runtime.DebugCommand = "yes" })
@@ -385,7 +386,8 @@ func TestCommandRepliesMatchRedis(t *testing.T) {
 	}
 }
 
-// The Sentinel port replies like Redis Sentinel and supports no additional commands except QUIT.
+// The Sentinel port's replies match those of Redis Sentinel, and QUIT is its only additional
+// command.
 func TestSentinelPortMatchesRedisSentinel(t *testing.T) {
 	sentinel := testkit.StartSentinel(t, testkit.StartRedis(t), "mymaster")
 	r, _ := startSentinelPort(t)

@@ -37,11 +37,11 @@ const zeroCopyThreshold = 64 << 10
 // framingBytes approximates the wire overhead of a reply: the type byte, a digit and line endings.
 const framingBytes = 5
 
-// staticBufferSize is the part of a reply that Redis does not count toward the output limits.
+// staticBufferSize is the number of reply bytes that Redis does not count toward the output limits.
 const staticBufferSize = 16 << 10
 
-// put encodes a reply. As in Redis, a reply that alone exceeds the hard output limit is dropped and
-// the connection is closed. The shared argument may be true only if the reply's bytes are
+// put encodes a reply. As in Redis, if a single reply exceeds the hard output limit, it is dropped
+// and the connection is closed. The shared argument may be true only if the reply's bytes are
 // immutable. Stored values are immutable, but request bytes are overwritten by the next request.
 func (r *replyWriter) put(v resp.Value, shared bool) {
 	if (len(v.Bytes()) > staticBufferSize || v.Len() > 0) && r.err == nil {
@@ -56,7 +56,8 @@ func (r *replyWriter) put(v resp.Value, shared bool) {
 	r.out.Unsent = others
 }
 
-// encode encodes a reply or an element, flushing large buffers. It does nothing after an error.
+// encode encodes a reply or one of its elements, and flushes the buffer when it grows large. It
+// does nothing after an error.
 func (r *replyWriter) encode(v resp.Value, shared bool) {
 	if r.err != nil {
 		return

@@ -59,7 +59,7 @@ func TestWatchedKeysAreBounded(t *testing.T) {
 	p.want("WATCH "+strings.Repeat("y", 6000), "OK")
 }
 
-// Watching a key again, in the same or another database, does not hide a change.
+// Watching a key a second time, in the same or another database, does not mask an earlier change.
 func TestRewatchDoesNotHideChanges(t *testing.T) {
 	r := start(t)
 	p, other := r.dial(t), r.dial(t)
@@ -76,8 +76,8 @@ func TestRewatchDoesNotHideChanges(t *testing.T) {
 	p.wantAll("OK", "QUEUED", "null[]")
 }
 
-// Each large reply of a pipeline is encoded and released before the next read runs, so repeating
-// the command does not increase memory use.
+// In a pipeline, each large reply is encoded and released before the next read runs, so repeating a
+// command does not increase memory use.
 func TestLargeRepliesDoNotAccumulate(t *testing.T) {
 	const keys, times = 10_000, 40
 	var live []int // number of uncollected replies at each read

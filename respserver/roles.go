@@ -68,8 +68,8 @@ func (r *Role) masterAddr(c *client) (host string, port int) {
 // actsAsMaster reports whether clients can write and read the latest state through this node.
 func (r *Role) actsAsMaster() bool { return r.Master || r.Forward }
 
-// LacksDiskSpace reports whether there is too little disk space for a command. As the disk fills
-// up, commands that add data are rejected first. Other writes remain available for longer, so that
+// LacksDiskSpace reports whether there is too little disk space to run command s. As the disk fills
+// up, commands that add data are rejected first. Other writes are accepted for longer so that
 // clients can free space.
 func (r *Role) LacksDiskSpace(s *command.Spec) bool {
 	if s.Do.Route != command.RouteWrite && s.Do.Route != command.RouteReplicated {
@@ -85,8 +85,8 @@ func (r *Role) checkMemory(fn func() error) error {
 	return fn()
 }
 
-// CheckCapacity returns an error if the node lacks the memory or disk space for a request. Callers
-// pass Config.CheckMemory as the first argument.
+// CheckCapacity returns an error if the node lacks the memory or disk space for request q.
+// checkMemory should be Config.CheckMemory.
 func (r *Role) CheckCapacity(checkMemory func() error, q *command.Request) error {
 	rejection := r.checkMemory(checkMemory)
 	switch {

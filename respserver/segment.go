@@ -13,8 +13,8 @@ import (
 type stepKind uint8
 
 const (
-	stepAnswered stepKind = iota // already has its reply
-	stepLog                      // is submitted to the log as part of the batch
+	stepAnswered stepKind = iota // the reply is already known
+	stepLog                      // written to the log as part of the batch
 	stepRead                     // reads the state, either in a view or inline with a log entry
 	stepFrozen                   // reads a frozen view
 	stepExec                     // read-only transaction
@@ -74,9 +74,9 @@ type segment struct {
 	executing   bool
 
 	timing struct {
-		started  time.Duration // when the first step was added or replies were last encoded
-		running  time.Duration // when reads began to run after timing.started; 0 if none ran
-		measured time.Duration // total execution time that steps have reported since timing.started
+		started  time.Duration // time of the first step or of the last reply encoding
+		running  time.Duration // when reads started running; 0 if none since timing.started
+		measured time.Duration // execution time reported by the steps since timing.started
 		reason   waitReason    // what the steps wait for before they run
 		laps     latency.Laps  // measures the execution time of reads
 	}
@@ -89,14 +89,16 @@ type segment struct {
 }
 
 const (
-	// maxInlineArgs limits the argument count of an inline read, which blocks the state machine.
+	// maxInlineArgs limits the argument count of inline reads, because they block the state
+	// machine.
 	maxInlineArgs = 64
-	// maxViewReads and maxViewArgs limit the reads that share a view, because a view blocks writes.
+	// maxViewReads and maxViewArgs limit how many reads and arguments share one view, because
+	// writes are blocked while a view is open.
 	maxViewReads = 128
 	maxViewArgs  = 4096
 	// maxRetainedSteps limits the capacity of the step buffer that a connection keeps for reuse.
 	maxRetainedSteps = 128
-	// minPrefetchReads is the minimum number of reads in a view for prefetching to pay off.
+	// minPrefetchReads is the minimum number of reads per view at which prefetching pays off.
 	minPrefetchReads = 4
 )
 
@@ -373,7 +375,7 @@ func (c *client) runReads() {
 		return
 	}
 	if c.sess.track.on {
-		c.pushes.sendInvalidations() // the reads already reflect these changes, so invalidate first
+		c.pushes.sendInvalidations() // these reads will see the changes, so invalidate first
 		c.sess.track.remember(g.steps)
 	}
 	for g.cursor.to = 0; g.cursor.to < len(g.steps) && c.replies.err == nil; {
@@ -396,9 +398,9 @@ func (c *client) readChunk() {
 	}
 }
 
-// splitElapsed divides the time since replies were last encoded among n steps. If the total reaches
-// slowThreshold, it also returns a breakdown, which excludes any execution time that was measured
-// for individual steps.
+// splitElapsed divides the time elapsed since the last reply encoding evenly among n steps. If the
+// total reaches slowThreshold, it also returns a breakdown, which excludes any execution time that
+// was measured for individual steps.
 func (g *segment) splitElapsed(n int, slowThreshold time.Duration) (each time.Duration, slow *timeBreakdown) {
 	if n == 0 {
 		return 0, nil
@@ -423,9 +425,9 @@ func (g *segment) replyMemory(from, to int) (bytes int64) {
 	return bytes
 }
 
-// encode writes the replies of steps[from:to] and records their statistics. The time since replies
-// were last encoded is split among the commands. The slow log attributes their shared wait only to
-// the first command.
+// encode writes the replies of steps[from:to] and records their statistics. The time elapsed since
+// the previous encoding is split among the commands. In the slow log, their shared wait is
+// attributed only to the first command.
 func (c *client) encode(from, to int) {
 	g := &c.seg
 	share, slow := g.splitElapsed(min(g.logSteps+g.readSteps, to-from), c.record.slowThreshold)

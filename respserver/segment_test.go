@@ -55,8 +55,8 @@ func TestLongReadsDoNotRunInline(t *testing.T) {
 	}
 }
 
-// Random pipelines get the same replies as from a map-based model, regardless of how the commands
-// are grouped.
+// Replies to random pipelines match those of a map-based model, regardless of how the commands are
+// grouped.
 func TestPipelineAgreesWithModel(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 1))
@@ -120,8 +120,9 @@ func TestReplicaReadsLocallyAndRejectsWrites(t *testing.T) {
 	}
 }
 
-// A master that is low on disk space rejects writes before they reach the log, including an EXEC of
-// writes queued earlier. It keeps serving reads and accepts writes again once there is space.
+// A master that is low on disk space rejects writes before they reach the log, even if they were
+// queued in a transaction earlier. It keeps serving reads and accepts writes again once there is
+// space.
 func TestWritesAreRejectedWithoutDiskSpace(t *testing.T) {
 	const misconf = "!MISCONF Not enough disk space for the Raft log. Commands that may modify the data set are disabled until space is freed. Check the node logs for details."
 	r := start(t)
@@ -375,7 +376,7 @@ func TestPanicClosesOneConnection(t *testing.T) {
 	}
 }
 
-// CloseUnanswered sends earlier replies but no later ones.
+// After CloseUnanswered, earlier commands still get their replies but later ones do not.
 func TestCloseUnanswered(t *testing.T) {
 	bye := &command.Spec{
 		Name: "bye", Arity: 1, Group: "server",

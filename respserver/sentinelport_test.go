@@ -46,7 +46,7 @@ func TestPauseBlocksAllConnections(t *testing.T) {
 	}
 }
 
-// CLIENT PAUSE WRITE blocks commands that may be replicated until CLIENT UNPAUSE. A shorter pause
+// CLIENT PAUSE WRITE blocks may-replicate commands until CLIENT UNPAUSE is sent. A shorter pause
 // does not override a longer one.
 func TestUnpauseLiftsWritePause(t *testing.T) {
 	r, _ := startSentinelPort(t, withPublish(t))
@@ -81,7 +81,7 @@ func TestPausedConnectionsCanBeClosed(t *testing.T) {
 	eventually(t, "all clients are unregistered", func() bool { return r.Stats().Connected == 0 })
 }
 
-// remoteConn appears to come from another host.
+// remoteConn is a connection that appears to come from another host.
 type remoteConn struct{ net.Conn }
 
 func (remoteConn) RemoteAddr() net.Addr {
@@ -99,8 +99,8 @@ func (l remoteListener) Accept() (net.Conn, error) {
 	return remoteConn{c}, nil
 }
 
-// P7: A remote client that has given no password cannot stop the node, disrupt other clients or
-// list them. An authenticated client can.
+// P7: An unauthenticated remote client cannot stop the node, disrupt other clients or list them. An
+// authenticated client can.
 func TestUntrustedClientsCannotStopOrPause(t *testing.T) {
 	n := newFakeNode()
 	change := func(c *respserver.Config) { c.Shutdown = baseConfig(n).Shutdown }
@@ -148,8 +148,7 @@ func TestSentinelPortLimitsTrackingMemory(t *testing.T) {
 	eventually(t, "the connection is closed", func() bool { return r.Stats().Connected == 0 })
 }
 
-// As in Redis, ACL commands report the password hash if a password is set, and only to
-// authenticated clients.
+// As in Redis, ACL commands show the password hash, if there is one, only to authenticated clients.
 func TestACLShowsTheOnlyUser(t *testing.T) {
 	r, _ := startSentinelPort(t, withPassword)
 	p := r.dial(t)
@@ -173,8 +172,8 @@ func TestACLShowsTheOnlyUser(t *testing.T) {
 	}
 }
 
-// INFO has Redis Sentinel's fields in the same order, except for the compiler fields, followed by
-// Holdfast's additions.
+// INFO lists the same fields as Redis Sentinel, in the same order, except for the compiler fields.
+// Holdfast's own fields come last.
 func TestSentinelInfoFieldOrder(t *testing.T) {
 	r, _ := startSentinelPort(t)
 	text := r.dial(t).do("INFO")

@@ -58,9 +58,9 @@ type Server struct {
 		serving int // number of active Serve calls
 		// ending is non-nil while the server is stopping, and is closed once it has stopped.
 		ending chan struct{}
-		// Canceled when the last Serve call begins shutting down.
+		// serveCtx is canceled when the last Serve call begins shutting down.
 		serveCtx context.Context
-		// Canceled after serveCtx, once all connections have closed.
+		// jobs is canceled after serveCtx, once all connections have closed.
 		jobs                    context.Context
 		cancelServe, cancelJobs context.CancelFunc
 	}
@@ -149,7 +149,8 @@ func (s *Server) enter(ctx context.Context) {
 	s.tasks.jobs.Go(func() { s.housekeep(jobs) })
 }
 
-// leave unregisters a Serve call. The last call closes all connections and waits for them.
+// leave unregisters a Serve call. The last call to leave closes all connections and waits for them
+// to finish.
 func (s *Server) leave() {
 	s.mu.Lock()
 	s.mu.serving--
@@ -180,8 +181,8 @@ func (s *Server) leave() {
 	close(ending)
 }
 
-// Accept errors may be temporary, such as descriptor exhaustion or an aborted connection, so the
-// server retries with exponential backoff.
+// Accept can fail temporarily, for example on descriptor exhaustion or an aborted connection, so
+// the server retries with exponential backoff.
 const (
 	minAcceptBackoff = 5 * time.Millisecond
 	maxAcceptBackoff = time.Second
@@ -285,10 +286,10 @@ func (s *Server) appendClients(dst []*client) []*client {
 	return dst
 }
 
-// CloseClients closes the connections after the node has stopped being master. Idle connections are
-// closed immediately, and busy ones after their in-flight commands are answered. Input that arrives
-// later is never executed. Redis Cluster clients stay connected where possible. CloseClients does
-// not block.
+// CloseClients closes client connections. Call it when the node stops being master. Idle
+// connections are closed immediately, and busy ones after their in-flight commands are answered.
+// Input that arrives later is never executed. Redis Cluster clients stay connected where possible.
+// CloseClients does not block.
 func (s *Server) CloseClients() {
 	s.closeIf(func(c *client) bool { return !c.survivesStepDown() })
 }
@@ -311,7 +312,7 @@ func (s *Server) housekeep(ctx context.Context) {
 	defer t.Stop()
 	var all []*client
 	known := s.users()
-	counted := s.cfg.Timeouts.Now() // time up to which waitTick has advanced
+	counted := s.cfg.Timeouts.Now() // clock reading already accounted for in waitTick
 	for quiet := 0; ; quiet++ {
 		if quiet > quietTicks {
 			t.Stop()

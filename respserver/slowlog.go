@@ -47,7 +47,7 @@ type slowLog struct {
 }
 
 type slowEntry struct {
-	id, second   int64 // the "second" field is a Unix timestamp
+	id, second   int64 // second is a Unix timestamp
 	elapsed      time.Duration
 	args         []string // formatted for display; the last one is the time breakdown
 	client, name string
@@ -66,7 +66,7 @@ func minSlowThreshold(w *config.Monitoring) time.Duration {
 	return threshold
 }
 
-// recordSlow records a command if it was slow. The callback returns the client's address and name.
+// recordSlow records q if it was slow. describe returns the client's address and name.
 func (s *Server) recordSlow(q *call, w *timeBreakdown, describe func() (from, name string)) {
 	event := "command"
 	if q.Spec.Has(command.FlagFast) {

@@ -23,8 +23,8 @@ func withDiagnostics(change func(w *config.Monitoring)) func(*respserver.Config,
 	}
 }
 
-// slowCommands returns the SLOWLOG entries, oldest first. If the second argument is true, it strips
-// the time breakdown that Holdfast appends.
+// slowCommands returns the SLOWLOG entries, oldest first. If own is true, it strips the time
+// breakdown that Holdfast appends.
 func slowCommands(p *peer, own bool) (lines []string) {
 	p.tb.Helper()
 	p.send("SLOWLOG GET -1")
@@ -69,7 +69,7 @@ func TestSlowLogEntriesMatchRedis(t *testing.T) {
 	}
 }
 
-// SLOWLOG, LATENCY and MONITOR reply like redis-server.
+// The replies to SLOWLOG, LATENCY and MONITOR match those of redis-server.
 func TestSlowLogRepliesMatchRedis(t *testing.T) {
 	redis, w := testkit.StartRedis(t), startFullStack(t, withDiagnostics(func(w *config.Monitoring) { w.SlowerThan = time.Hour }))
 	for _, line := range []string{
@@ -219,8 +219,8 @@ func TestSlowMonitorsAreClosed(t *testing.T) {
 	t.Error("a client that never reads was not closed")
 }
 
-// MONITOR reports only the first few hundred commands that a script calls, because formatting them
-// prolongs the script, which blocks writes.
+// MONITOR reports only the first few hundred commands that a script calls, because writes are
+// blocked while they are being formatted.
 func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
 	w := startFullStack(t, withDiagnostics(func(*config.Monitoring) {}))
 	m, p := w.dial(t), w.dial(t)
@@ -235,7 +235,7 @@ func TestMonitorShowsTheFirstCommandsOfAScript(t *testing.T) {
 	}
 }
 
-// CLIENT LIST flags monitoring clients, and RESET leaves MONITOR mode.
+// CLIENT LIST shows a flag for monitoring clients, and RESET exits MONITOR mode.
 func TestResetStopsMonitor(t *testing.T) {
 	w := startFullStack(t, withDiagnostics(func(*config.Monitoring) {}))
 	m, p := w.dial(t), w.dial(t)

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// scrambledConn wraps a connection. Like TLS, it buffers input from the kernel and returns it in
-// smaller chunks. Each chunk holds at most one command.
+// scrambledConn is a connection wrapper that, like TLS, buffers input from the kernel and returns
+// it in smaller chunks. Each chunk holds at most one command.
 type scrambledConn struct {
 	net.Conn
 	plain []byte
@@ -107,7 +107,7 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 		runtime := baseConfig(r.node).Runtime
 		runtime.Timeout = time.Millisecond
 		r.Reconfigure(runtime)
-		idle.wantClosed() // proves that the timeout was checked for both clients
+		idle.wantClosed() // shows that the idle timeout has been checked for both clients
 		r.StartDrain()
 		r.node.setHold(false)
 		r.node.release(command.Replied)
@@ -116,8 +116,8 @@ func TestCommandsInsideAWrapperAreAnswered(t *testing.T) {
 	})
 }
 
-// A disconnect unblocks a command even if the wrapper and the kernel hold more input than the
-// read-ahead buffer.
+// A disconnect unblocks a command even if the wrapper and the kernel hold more input than fits in
+// the read-ahead buffer.
 func TestDisconnectIsDetectedThroughWrapper(t *testing.T) {
 	if !detectsHangUpBehindData {
 		t.Skip("requires POLLRDHUP")

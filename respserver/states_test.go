@@ -13,7 +13,7 @@ import (
 // connState is a state that a connection can be in when it is closed.
 type connState struct {
 	enter   func(t *testing.T, r *testServer, p *peer)
-	leave   func(r *testServer) // ends the connection's wait after it has been closed; may be nil
+	leave   func(r *testServer) // releases the closed connection from its wait; may be nil
 	answers []string            // replies expected before EOF
 	unread  bool                // the client does not read its replies
 	setUp   func(r *testServer) // runs before connecting
@@ -69,8 +69,8 @@ func states() map[string]connState {
 	}
 }
 
-// Whatever state a connection is in and however it is closed, in-flight commands are answered,
-// later ones are not executed, and the connection is cleaned up promptly.
+// In every connection state and for every way of closing, in-flight commands are answered, later
+// ones are not executed, and the connection is cleaned up promptly.
 func TestConnectionsCloseInEveryState(t *testing.T) {
 	closers := map[string]func(r *testServer, other *peer, id string){
 		"CLIENT KILL ID": func(_ *testServer, other *peer, id string) { other.want("CLIENT KILL ID "+id, ":1") },

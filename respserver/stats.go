@@ -64,8 +64,9 @@ type clientStats struct {
 	input, output              int64
 }
 
-// With at least minClientsForCache clients, the result of clientStats is cached for a tick. After a
-// failover, all clients reconnect at once, and some libraries start by sending INFO.
+// minClientsForCache is the number of clients at which the result of clientStats starts being
+// cached for a tick. This matters after a failover, when all clients reconnect at once and some
+// libraries start by sending INFO.
 const minClientsForCache = 500
 
 // clientStats aggregates statistics over all clients. The result may be up to one tick old.

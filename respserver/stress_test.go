@@ -116,13 +116,13 @@ func TestConnectionWithoutDescriptor(t *testing.T) {
 	eventually(t, "no output is pending", func() bool { return srv.Stats().Buffers.Pending == 0 })
 }
 
-// Changed request limits apply to existing connections.
+// New request limits also apply to existing connections.
 func TestReconfigureChangesRequestLimits(t *testing.T) {
 	r := start(t)
 	p := r.dial(t)
 	p.want("SET a "+strings.Repeat("v", 200), "OK")
 	r.Reconfigure(respserver.RuntimeConfig{Requests: resp.Limits{MaxBulk: 100}})
-	p.want("PING", "PONG") // applies the new limits to the next command
+	p.want("PING", "PONG") // the new limits take effect after this command
 	p.send("SET a " + strings.Repeat("v", 200))
 	p.wantAll("!ERR Protocol error: invalid bulk length")
 	p.wantClosed()

@@ -2,5 +2,5 @@
 
 package respserver
 
-// systemMemory returns 0, which means that the host's physical memory is unknown.
+// systemMemory returns 0 because the amount of physical memory is unknown on this platform.
 func systemMemory() int64 { return 0 }

@@ -12,7 +12,7 @@ type entry struct {
 	spec        *command.Spec
 	name        string // full name, such as "get" or "client|list"
 	lookups     lookupKind
-	isSelect    bool // SELECT changes a transaction's database as soon as it is queued
+	isSelect    bool // SELECT switches the transaction's database as soon as the command is queued
 	isExec      bool // rejecting EXEC discards the transaction
 	isCaching   bool // CLIENT CACHING need not wait for earlier commands
 	isTouch     bool // TOUCH updates access statistics even with NO-TOUCH

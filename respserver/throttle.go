@@ -6,10 +6,10 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// A script that was recently aborted is rejected with resp.ErrScriptThrottled. The client's own
-// connection retries it, so the delay neither holds up a queue nor counts toward a timeout.
+// A script that was recently aborted is rejected with resp.ErrScriptThrottled. It is retried on the
+// connection's goroutine, so the delay neither holds up a queue nor counts toward a timeout.
 
-// The pause between two attempts doubles from minThrottlePause to maxThrottlePause.
+// The pause between retries starts at minThrottlePause and doubles up to maxThrottlePause.
 const (
 	minThrottlePause = 10 * time.Millisecond
 	maxThrottlePause = 250 * time.Millisecond
@@ -17,14 +17,14 @@ const (
 
 var errThrottledReply = resp.Err(resp.ErrScriptThrottled)
 
-// throttled reports whether the step was rejected because it, or a later step of its batch, runs a
-// throttled script.
+// throttled reports whether s was rejected because of a throttled script, either in s itself or in
+// a later step of the same batch.
 func (s *step) throttled() bool {
 	return s.rejected && s.reply.IsError() && resp.Error(s.reply.Bytes()) == resp.ErrScriptThrottled
 }
 
-// rejectThrottled reports whether read step s is throttled and, if so, sets its reply. A script
-// that was just aborted keeps its original error when it is rerun because of expired keys.
+// rejectThrottled reports whether read step s is throttled and, if so, sets its reply. If a script
+// was just aborted and is being rerun because of expired keys, it keeps its original error.
 func (g *segment) rejectThrottled(s *step) bool {
 	if g.srv.cfg.Throttled == nil || s.tx == nil && !s.call.RunsScript() {
 		return false

@@ -80,8 +80,8 @@ func rememberCall(table *tracking.Table, id int64, q *command.Call) {
 	}
 }
 
-// invalidate handles a transaction that enables tracking. Its reads run before tracking takes
-// effect, so the keys that q read are invalidated immediately.
+// invalidate immediately invalidates the keys read by q if tracking was enabled inside tx. This is
+// necessary because the transaction's reads run before tracking takes effect.
 func (t *tracker) invalidate(tx *transaction, q *command.Call) {
 	if tx.covered || !t.covers() {
 		return
@@ -105,8 +105,8 @@ func keysRead(q *command.Call) [][]byte {
 	return keys
 }
 
-// endCaching clears CLIENT CACHING after the command or transaction that it applied to. Other
-// CLIENT commands may come in between.
+// endCaching clears the CLIENT CACHING flag once the command or transaction that it applies to has
+// run. CLIENT commands do not clear the flag.
 func (t *tracker) endCaching(name []byte) {
 	if !isKeyword(name, "CLIENT") {
 		t.caching = false
@@ -129,9 +129,9 @@ func (p *pushes) openInbox() bool {
 	return true
 }
 
-// sendInvalidations encodes the queued invalidations. The caller must hold the reply lock. No read
-// may be waiting for its reply to be encoded, because the client could then receive a stale value
-// after its invalidation.
+// sendInvalidations encodes the queued invalidations. The caller must hold the reply lock. It must
+// not be called between a read and the encoding of that read's reply, or the client could receive a
+// stale value after the invalidation.
 func (p *pushes) sendInvalidations() {
 	in := p.inbox.Load()
 	if in == nil {
@@ -151,7 +151,7 @@ func (p *pushes) sendInvalidations() {
 }
 
 // invalidation returns the push message for m, or resp.None if the client cannot receive it. A
-// RESP2 client must be subscribed and receives only redirected invalidations.
+// RESP2 client receives only redirected invalidations, and only while it is subscribed.
 func invalidation(m *tracking.Message, proto int, subscribed bool) resp.Value {
 	if m.Lost != 0 {
 		if proto < 3 {
@@ -194,11 +194,11 @@ type Invalidator struct {
 // NewInvalidator returns an Invalidator for table.
 func NewInvalidator(table *tracking.Table) *Invalidator { return &Invalidator{table: table} }
 
-// Watching reports whether any client has tracking enabled. It is a single atomic load.
+// Watching reports whether any client has tracking enabled. It costs a single atomic load.
 func (w *Invalidator) Watching() bool { return w.table.Watching() }
 
-// Changed reports the events of one unit, after it is applied and before it is answered. origin is
-// the ID of the local client that submitted the unit, or 0.
+// Changed is called with a log unit's events after the unit is applied but before its reply is
+// sent. origin is the ID of the local client that submitted the unit, or 0.
 func (w *Invalidator) Changed(origin int64, events []store.Event) {
 	flushed := false
 	for i := range events {

@@ -162,7 +162,7 @@ func TestCloseTrackingClosesOnlyListeners(t *testing.T) {
 	eventually(t, "no client is tracking", func() bool { return !w.tracked.Watching() })
 }
 
-// The statistics reflect tracking clients. RESET and disconnecting both stop tracking.
+// Tracking clients appear in the statistics. Tracking stops on RESET and on disconnect.
 func TestTrackingStopsOnResetAndDisconnect(t *testing.T) {
 	w := startFullStack(t)
 	a, b := w.dialRESP3(t), w.dialRESP3(t)
@@ -198,8 +198,8 @@ func TestPrefixesAreBounded(t *testing.T) {
 	a.want("CLIENT GETREDIR", ":-1")
 }
 
-// CLIENT TRACKING inside a transaction applies to the commands queued after it but is executed
-// last. The keys that those commands read are therefore invalidated immediately.
+// Inside a transaction, CLIENT TRACKING is executed last, although it applies to the commands
+// queued after it. The keys read by those commands are therefore invalidated immediately.
 func TestTrackingSwitchedOnInATransaction(t *testing.T) {
 	w := startFullStack(t)
 	a := w.dialRESP3(t)

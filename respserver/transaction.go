@@ -36,7 +36,7 @@ type transaction struct {
 const (
 	queuedOverhead = 64
 	argOverhead    = 24
-	// defaultQueueLimit limits the queue if MaxEntryBytes is not set.
+	// defaultQueueLimit is the queue's size limit when MaxEntryBytes is not set.
 	defaultQueueLimit = 64 << 20
 )
 
@@ -104,7 +104,8 @@ func (c *client) queue(s *step) {
 	c.sendReply(resp.Queued, s.muted)
 }
 
-// queueLimit returns the memory limit for a transaction's queue, and for its watched keys.
+// queueLimit returns the memory limit for a transaction's queued commands. The same limit applies
+// to its watched keys.
 func (t *RuntimeConfig) queueLimit() int {
 	if t.MaxEntryBytes > 0 {
 		return t.MaxEntryBytes
@@ -127,8 +128,8 @@ func (c *client) endTransaction() {
 // the EXEC reply. If the EXEC reply is suppressed, all of them are sent separately, because
 // SUBSCRIBE always replies.
 //
-// elapsed is the transaction's duration. The last argument is nil unless the transaction was slow.
-// It then breaks that duration down, excluding commands that were measured individually.
+// elapsed is the transaction's duration. If the transaction was slow, slow is the breakdown of that
+// duration, excluding commands that were measured individually; otherwise it is nil.
 func (c *client) finishExec(s *step, elapsed time.Duration, slow *timeBreakdown) resp.Value {
 	t := s.tx
 	if s.reply.Kind() != resp.KindArray {
@@ -193,8 +194,8 @@ func (c *client) localInExec(q *call, muted bool, budget *int64) resp.Value {
 func (c *client) inExec() bool { return c.seg.executing }
 
 const (
-	// maxWatched limits the number of watched keys. Their total size has the same limit as the
-	// transaction queue, because EXEC writes them to the log.
+	// maxWatched limits the number of watched keys. Because EXEC writes the keys to the log, their
+	// total size is subject to the same limit as the transaction queue.
 	maxWatched = 100_000
 	// watchSearchDepth is the number of watched keys that are searched for a duplicate.
 	watchSearchDepth = 64
@@ -206,7 +207,7 @@ type watchList struct {
 	size int // memory of the keys, in bytes
 }
 
-// missing returns the keys that are not watched yet, and their memory size. It searches only the
+// missing returns the keys that are not yet watched and the memory they need. It searches only the
 // first watchSearchDepth entries. Duplicates are harmless, because the version recorded by the
 // first WATCH is still checked.
 func (w *watchList) missing(db int, keys [][]byte) (names [][]byte, size int) {

@@ -61,8 +61,8 @@ func TestUnixSocketClients(t *testing.T) {
 	other.want("PING", "PONG")
 }
 
-// A blocked Unix socket client's disconnect is detected, even if the EOF follows more input than
-// the read-ahead buffer holds.
+// The server notices when a blocked Unix socket client disconnects, even if the EOF follows more
+// input than the read-ahead buffer holds.
 func TestBlockedUnixClientDisconnect(t *testing.T) {
 	if !detectsHangUpBehindData {
 		t.Skip("requires POLLRDHUP")

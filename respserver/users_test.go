@@ -41,8 +41,8 @@ func TestACLScript(t *testing.T) {
 	}
 }
 
-// P7: Once an ACL change is acknowledged, subscribers receive no message that the change forbids.
-// Subscribers that still have permission stay connected.
+// P7: Once an ACL change is acknowledged, subscribers receive no messages that the new rules
+// forbid. Subscribers that still have permission stay connected.
 func TestRevokedSubscribersAreClosed(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	w := startFullStack(t, func(c *respserver.Config, _ *raftfsm.ProposerConfig) { c.Hub = hub })
@@ -83,8 +83,8 @@ func TestRedirectIsLimitedToSameUser(t *testing.T) {
 	admin.want(redirect+strings.TrimPrefix(p.do("CLIENT ID"), ":"), "OK")
 }
 
-// P7: CLIENT TRACKING BCAST reveals key names, which may be tokens. It is limited to the user's key
-// patterns and stops when they are revoked.
+// P7: CLIENT TRACKING BCAST reveals key names, which may be tokens. Broadcasting is therefore
+// limited to the user's key patterns and stops when they are revoked.
 func TestBroadcastTrackingRespectsKeyPatterns(t *testing.T) {
 	w := startFullStack(t)
 	admin := w.dial(t)
@@ -146,8 +146,8 @@ func TestKeyEnumerationRespectsKeyPatterns(t *testing.T) {
 	}
 }
 
-// Failed logins are delayed with backoff. The delay affects neither valid logins from the same
-// address nor authenticated clients.
+// Failed logins are delayed with backoff. Authenticated clients and valid logins from the same
+// address are not delayed.
 func TestFailedLoginDelaysOnlyItsConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, srv, dial := serveMemory(t, withPassword)
@@ -184,8 +184,8 @@ func TestFailedLoginDelaysOnlyItsConnection(t *testing.T) {
 	})
 }
 
-// A flood of failed logins, each on a new connection to avoid the backoff, does not slow down other
-// clients. The result depends on the machine, so short runs skip this test.
+// A flood of failed logins does not slow down other clients. Each attempt uses a new connection to
+// bypass the backoff. The test is timing-sensitive, so it is skipped in short mode.
 func TestFloodOfBadLogins(t *testing.T) {
 	if testing.Short() || testkit.RaceEnabled {
 		t.Skip("timing-sensitive")
@@ -306,7 +306,8 @@ func TestLoginsAreCheckedWhenTheClustersUsersAreKnown(t *testing.T) {
 	valid.want("AUTH secret", "OK")
 	users.Store(secret)
 	valid.want("GET a", "b")
-	users.Store(respserver.PortUsers("another")) // as in Redis, a password change logs out no one
+	// As in Redis, changing a password does not log anyone out.
+	users.Store(respserver.PortUsers("another"))
 	valid.want("GET a", "b")
 }
 
@@ -332,7 +333,7 @@ func TestLoginWithStalePasswordIsRevoked(t *testing.T) {
 	}
 }
 
-// P7: A login as a deleted user does not carry over to a new user with the same name.
+// P7: If a user is deleted and recreated with the same name, existing logins do not carry over.
 func TestRecreatedUserDoesNotInheritLogins(t *testing.T) {
 	// With the fake clock, no tick runs between the changes and the next command.
 	synctest.Test(t, func(t *testing.T) {

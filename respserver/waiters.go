@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Waiters tracks the blocking commands, such as BLPOP, that this node's clients have sent. The log
-// determines how each one completes, and the local state machine reports the result here. It is
-// safe for concurrent use.
+// Waiters tracks blocking commands, such as BLPOP, sent by this node's clients. The log determines
+// how each command completes, and the local state machine reports the result to Waiters. It is safe
+// for concurrent use.
 type Waiters struct {
 	cfg WaitersConfig
 
@@ -73,7 +73,7 @@ func (w *Waiters) unregister(x *waiter) {
 	delete(w.mu.open, x.id)
 }
 
-// Ended is called by the state machine when any node's waiter completes.
+// Ended is called by the state machine when a waiter completes, regardless of which node owns it.
 func (w *Waiters) Ended(id store.WaitID, o command.Outcome, reply resp.Value) {
 	w.mu.Lock()
 	x := w.mu.open[id]
@@ -165,7 +165,7 @@ func (c *client) await(s *step) {
 	x := s.waiter
 	defer c.srv.cfg.Waiters.unregister(x)
 	switch {
-	case c.seg.inDoubt: // the command may have been committed anyway and may be blocked
+	case c.seg.inDoubt: // the command may still have been committed and may now be blocked
 		c.srv.cancelWaiter(x)
 		return
 	case s.reply.Kind() != resp.KindNone:
@@ -198,9 +198,9 @@ func (c *client) await(s *step) {
 
 var errUnblockedReply = resp.Err(resp.ErrUnblocked)
 
-// sleep waits until x completes or a nonzero timeout expires. If the wait was interrupted, the
-// second result gives the reason. The connection's goroutine waits inside a socket read, so a
-// blocked client needs no extra goroutine. Push messages are still delivered.
+// sleep waits until x completes or a nonzero timeout expires. If the wait is interrupted, it also
+// returns the reason. The connection's goroutine waits inside a socket read, so a blocked client
+// needs no extra goroutine. Push messages are still delivered.
 func (c *client) sleep(x *waiter, timeout time.Duration) (e waitResult, why wakeup) {
 	c.replies.mu.Unlock()
 	defer c.replies.mu.Lock()

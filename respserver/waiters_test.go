@@ -24,8 +24,8 @@ type blockingCase struct {
 	commands []string
 }
 
-// Blocked clients receive the same elements as from redis-server: in FIFO order, and only after a
-// transaction has finished.
+// As in redis-server, blocked clients are served in FIFO order, and never in the middle of a
+// transaction.
 func TestBlockingCommandsMatchRedis(t *testing.T) {
 	cases := []blockingCase{
 		{[]string{"BLPOP k 0"}, []string{"RPUSH k a b"}},
@@ -180,8 +180,8 @@ func TestBlockedClientsCanBeKilled(t *testing.T) {
 	q.want("EXISTS k", ":1")
 }
 
-// P5: When the master steps down, blocked clients are disconnected, and their waiters consume no
-// elements later.
+// P5: When the master steps down, blocked clients are disconnected, and their waiters do not
+// consume elements that are pushed later.
 func TestBlockedClientsAreClosedOnStepDown(t *testing.T) {
 	w := startFullStack(t)
 	p := w.dial(t)

@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Config holds the components that execute the commands. A command whose component is nil fails.
+// Config holds the components that execute the commands. If a component is nil, its commands return
+// an error.
 type Config struct {
 	Members  Members
 	Digests  DigestSource
@@ -27,7 +28,7 @@ type Config struct {
 	// StatusJSON returns the reply to RAFT STATUS JSON. It may block to query other nodes. It is
 	// required if Members is set.
 	StatusJSON func(ctx context.Context) []byte
-	// Skip implements RAFT SKIP. The last argument lists the IDs of members not to wait for.
+	// Skip implements RAFT SKIP. It does not wait for the members whose IDs are listed in without.
 	Skip func(ctx context.Context, request string, without []string) error
 }
 

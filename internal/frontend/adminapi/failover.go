@@ -21,7 +21,8 @@ type failoverArgs struct {
 	to, force bool
 }
 
-// parseFailover accepts each option once, in any order. ABORT must be the only option.
+// parseFailover parses the options of FAILOVER. Each may appear once, in any order. ABORT cannot be
+// combined with other options.
 func parseFailover(args [][]byte) (f failoverArgs, err error) {
 	for i := 0; i < len(args); i++ {
 		more := len(args) - i - 1

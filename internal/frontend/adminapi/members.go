@@ -14,9 +14,9 @@ type Members interface {
 	// Transfer hands leadership to the given node, or to any node if id is empty. It waits until
 	// the target is master.
 	Transfer(ctx context.Context, id string) error
-	// ChangeSecret rotates the cluster secret. If the argument is empty, the configured secret is
-	// used. ChangeSecret returns the nodes that have not received the new secret yet; the old one
-	// remains valid until they have.
+	// ChangeSecret rotates the cluster secret. If secret is empty, the configured secret is used.
+	// ChangeSecret returns the nodes that have not received the new secret yet; the old one remains
+	// valid until they have.
 	ChangeSecret(ctx context.Context, secret string) (pending []string, err error)
 }
 

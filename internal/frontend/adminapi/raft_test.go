@@ -60,7 +60,7 @@ func (f *fakeMembers) setErr(err error) {
 }
 
 // The RAFT command reports the node's status and passes membership changes through unmodified.
-// Errors get the prefix ERR.
+// Errors are prefixed with ERR.
 func TestRaftReportsAndChangesMembers(t *testing.T) {
 	f := &fakeMembers{}
 	p := newConn(t, adminapi.Config{Members: f, StatusJSON: func(context.Context) []byte { return []byte("{}") }})

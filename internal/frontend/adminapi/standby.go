@@ -15,7 +15,7 @@ import (
 // that it can take over if the primary is lost.
 type Standby interface {
 	// Follow starts replicating from the cluster at the given addresses. If that cluster has taken
-	// over from this one, setting discard allows this cluster's unreplicated writes to be dropped.
+	// over from this one and discard is true, this cluster's unreplicated writes may be dropped.
 	Follow(ctx context.Context, from []string, discard bool) error
 	// Status reports the cluster's standby state. It must be cheap.
 	Status() []Pair
@@ -29,8 +29,8 @@ type Standby interface {
 
 // PromoteOptions describes the risks that the operator accepts with STANDBY PROMOTE.
 type PromoteOptions struct {
-	// Since is the cluster time, in milliseconds, after which writes may be lost if the primary is
-	// unreachable. Zero permits no loss.
+	// Since is a cluster time in milliseconds. If the primary is unreachable, writes made after
+	// that time may be lost. Zero means that no loss is acceptable.
 	Since int64
 	Early bool // keys may expire early because of clock skew between the clusters
 }
@@ -39,11 +39,12 @@ type PromoteOptions struct {
 type FenceRequest struct {
 	Addrs   []string // host:port addresses of the new primary; empty to lift the fence
 	Cluster string   // ID of the new primary; empty if unknown
-	After   *uint64  // number that the previous fence must have; nil skips the check
+	After   *uint64  // expected number of the previous fence; nil skips the check
 	Moves   uint64   // number of takeovers; set if the new primary took over from another cluster
 	Mark    string   // see store.Fence
 	Forked  bool     // the new primary may lack writes that this cluster has
-	// Since is the cluster time in ms at which the clusters diverged, or 0 if unknown or unforked.
+	// Since is the cluster time, in milliseconds, at which the clusters diverged. It is 0 if that
+	// time is unknown or they have not diverged.
 	Since int64
 }
 
@@ -108,7 +109,8 @@ func promote(c Conn, s Standby, args [][]byte) resp.Value {
 	return changeReply(c, s.Promote(c.Context(), opts))
 }
 
-// parseTime returns an RFC 3339 timestamp as Unix milliseconds, or 0 if it is invalid.
+// parseTime converts an RFC 3339 timestamp to Unix milliseconds. It returns 0 if the timestamp is
+// invalid.
 func parseTime(arg []byte) int64 {
 	at, err := time.Parse(time.RFC3339, string(arg))
 	if err != nil {

@@ -27,8 +27,9 @@ const (
 	maxRetainedBuffer = 16 << 10  // largest buffer that an idle connection retains
 	FlushThreshold    = 256 << 10 // buffer size at which the caller should flush mid-pipeline
 	writeChunk        = 256 << 10 // bytes that a slow reader must consume to count as progress
-	MaxPending        = 128 << 20 // pending bytes at which a client's Flush should block
-	// Largest write that Flush performs itself if the socket supports only blocking writes.
+	MaxPending        = 128 << 20 // Flush should block once a client has this many bytes pending
+	// maxInlineWrite is the largest write that Flush performs inline on a socket that supports only
+	// blocking writes.
 	maxInlineWrite = 16 << 10
 	MinPending     = 64 << 10 // pending bytes allowed per client regardless of the pool's budget
 )
@@ -50,7 +51,8 @@ type Output struct {
 	pending     Account      // bytes queued for the writer
 	stalled     Account      // memory held while Flush is blocked; otherwise 0
 	progress    atomic.Int64 // tick of the last write progress
-	// Tick at which the pending bytes exceeded the soft limit; 0 while they are within it.
+	// overSoftSince is the tick at which the pending output exceeded the soft limit, or 0 if it is
+	// within the limit.
 	overSoftSince atomic.Int64
 	progressed    chan struct{} // signaled when the writer makes progress or fails
 	pool          *Pool
@@ -62,7 +64,7 @@ type Output struct {
 	}
 }
 
-// Pool holds the counters and the memory budget shared by the outputs of a server.
+// Pool holds the counters and the memory budget shared by all of a server's Outputs.
 type Pool struct {
 	tick    *atomic.Int64 // the server's current tick
 	pending atomic.Int64  // bytes queued for slow readers
@@ -72,8 +74,9 @@ type Pool struct {
 	evict   func()        // called when stalled memory exceeds the budget
 }
 
-// NewPool returns a Pool that reads the time from the tick counter. The budget applies separately
-// to pending bytes and to stalled outputs' memory; evict is called when the latter exceeds it.
+// NewPool returns a Pool that reads the time from tick. The budget applies separately to pending
+// bytes and to the memory held by stalled Outputs; evict is called when the latter exceeds the
+// budget.
 func NewPool(tick *atomic.Int64, budget int64, evict func()) *Pool {
 	return &Pool{tick: tick, budget: budget, evict: evict}
 }
@@ -141,7 +144,8 @@ func (o *Output) Flush(limit OutputLimit, maxPending int64) error {
 	return nil
 }
 
-// sendNow writes as much of Buf as it can without a long wait and returns the byte count.
+// sendNow writes as much of Buf as it can without blocking for long and returns the number of bytes
+// written.
 func (o *Output) sendNow() (n int, err error) {
 	switch {
 	case o.sock.canTryWrite():
@@ -157,8 +161,8 @@ func (o *Output) sendNow() (n int, err error) {
 
 // enqueue hands Buf to the writer goroutine and blocks while too much output is pending.
 func (o *Output) enqueue(limit OutputLimit, maxPending int64) error {
-	// The capacity is capped because a larger Buf is a stored value that is sent without copying.
-	// If a reply owns that value, Unsent already includes it.
+	// Clamp the capacity: a Buf larger than this is a stored value being sent without a copy. If a
+	// reply owns that value, it is already counted in Unsent.
 	n, held := int64(len(o.Buf)), int64(min(cap(o.Buf), 2*FlushThreshold))+o.Unsent
 	o.mu.Lock()
 	if err := o.mu.err; err != nil {
@@ -187,14 +191,14 @@ func (o *Output) enqueue(limit OutputLimit, maxPending int64) error {
 	return o.stall(held, maxPending)
 }
 
-// isFull reports whether Flush must block, given the pending bytes of this client and of all
-// clients.
+// isFull reports whether Flush must block. own is the number of bytes pending for this client, and
+// total is the number pending for all clients.
 func (o *Output) isFull(own, total, maxPending int64) bool {
 	return own > maxPending || total > o.pool.budget && own > MinPending
 }
 
-// stall blocks until the client has read enough of its output. The first argument is the memory
-// that the connection retains in the meantime, which the budget for pending bytes does not cover.
+// stall blocks until the client has read enough of its output. held is the memory that the
+// connection retains in the meantime; it is not covered by the budget for pending bytes.
 func (o *Output) stall(held, maxPending int64) error {
 	o.stalled.Set(held)
 	defer o.stalled.Set(0)
@@ -288,8 +292,8 @@ func (o *Output) abandon(err error) {
 
 func (o *Output) signal() { wake.Notify(o.progressed) }
 
-// Drain waits until nothing is pending, the connection fails or the timeout expires. It may consume
-// the signal that a blocked Flush is waiting for, so it signals again before returning.
+// Drain waits until nothing is pending, the connection fails or the timeout expires. Drain may
+// consume a wakeup meant for a blocked Flush, so it sends another before returning.
 func (o *Output) Drain(timeout time.Duration) {
 	if !o.writing.Load() {
 		return

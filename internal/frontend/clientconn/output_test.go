@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// newOutput returns an Output on an unbuffered in-memory connection, its pool and the client's end.
+// newOutput creates an Output on an unbuffered in-memory connection. It also returns the Output's
+// pool and the client end of the connection.
 func newOutput(t *testing.T) (*Output, *Pool, net.Conn) {
 	t.Helper()
 	server, client := net.Pipe()
@@ -109,8 +110,8 @@ func TestBlockedFlushReturnsDuringDrain(t *testing.T) {
 	}
 }
 
-// A blocked Flush also returns if it consumes the writer's last progress signal and Drain consumes
-// the error signal.
+// A blocked Flush still returns when it consumes the writer's last progress signal and Drain
+// consumes the error signal.
 func TestDrainForwardsLastSignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, _, _ := newOutput(t)
@@ -179,7 +180,7 @@ func TestHardLimit(t *testing.T) {
 		o, _, client := newOutput(t)
 		go func() { _, _ = io.Copy(io.Discard, client) }()
 		limit := OutputLimit{Hard: 100 << 10}
-		for range 50 { // half a MiB in total
+		for range 50 { // 500 KiB in total
 			o.Buf = make([]byte, 10<<10)
 			if err := o.Flush(limit, MaxPending); err != nil {
 				t.Fatal(err)

@@ -167,8 +167,8 @@ func (s *Socket) HasUnread() bool {
 	return len(s.ahead) > 0 || s.Readable()
 }
 
-// Readable reports whether the kernel holds unread data. While Read is blocked, the kernel is the
-// only place that can hold any. It is safe for concurrent use.
+// Readable reports whether the kernel holds unread data. While Read is blocked, no other layer can
+// have data buffered. It is safe for concurrent use.
 func (s *Socket) Readable() (readable bool) {
 	s.control(func(fd uintptr) {
 		n, err := peek(fd)

@@ -9,11 +9,11 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// Node IDs.
+// a, b and c are node IDs.
 var a, b, c = strings.Repeat("a", 40), strings.Repeat("b", 40), strings.Repeat("c", 40)
 
-// threeNodes returns a view from the second of three nodes. The first is the master, and the third
-// is down.
+// threeNodes returns a three-node cluster as seen by the second node. The first node is the master,
+// and the third is down.
 func threeNodes() View {
 	return View{Self: b, Master: a, Epoch: 7, Endpoint: config.EndpointIP, At: 5000, Nodes: []Node{
 		{ID: a, Host: "10.0.0.1", Port: 7000, TLSPort: 7001, BusPort: 17000, Live: Live{Seen: 4990, Offset: 90}},

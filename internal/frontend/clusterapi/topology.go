@@ -27,8 +27,8 @@ type replies struct {
 // maxAge is how long a Topology's statistics may be reused, in milliseconds.
 const maxAge = 1000
 
-// Renew returns the previous Topology, which may be nil, if it still matches v. Otherwise it
-// returns a new Topology, which takes ownership of v.Nodes.
+// Renew returns last if it is non-nil and still matches v. Otherwise it returns a new Topology,
+// which takes ownership of v.Nodes.
 func Renew(last *Topology, v View) *Topology {
 	if last != nil && last.view.same(&v) && v.At-last.view.At < maxAge && v.At >= last.view.At {
 		return last

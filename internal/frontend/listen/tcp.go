@@ -11,9 +11,10 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// Port listens on the given port at each address. On error it leaves no listener open. Optional
-// addresses that this host lacks are skipped, but at least one address must be available. If the
-// port is 0, the kernel picks one for the first address, and the other addresses use the same port.
+// Port listens on the given port at each address. On error, it closes any listeners it opened.
+// Optional addresses that are unavailable on this host are skipped, but at least one address must
+// be available. If the port is 0, the kernel picks one for the first address, and the other
+// addresses use the same port.
 func Port(ctx context.Context, addrs []config.BindAddress, port int) ([]net.Listener, error) {
 	var open []net.Listener
 	var missing error
@@ -54,7 +55,7 @@ func CheckPort(ctx context.Context, addrs []config.BindAddress, port int) error 
 	return err
 }
 
-// AnyPort listens on one port that is free on every address.
+// AnyPort picks a port that is free on all of the addresses and listens on it.
 func AnyPort(ctx context.Context, addrs []config.BindAddress) (open []net.Listener, err error) {
 	const tries = 16 // a port that is free on one address may be taken on another
 	for range tries {

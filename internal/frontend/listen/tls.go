@@ -74,7 +74,7 @@ type accepted struct {
 
 type handshake struct {
 	net.Conn               // a *Wire if the connection has a file descriptor
-	started  time.Duration // clock.Mono time
+	started  time.Duration // start of the handshake, from clock.Mono
 	listener *TLS
 }
 
@@ -229,8 +229,8 @@ func (l *TLS) handshake(h *handshake) {
 	}
 }
 
-// report counts a failed handshake. It logs at most once a minute because any peer can cause
-// failures. It ignores connections that close without sending data, as health checks do.
+// report records a failed handshake. It logs at most once a minute because any peer can cause
+// failures. Connections that close without sending data, such as health checks, are ignored.
 func (l *TLS) report(h *handshake, err error) {
 	if errors.Is(err, io.EOF) && h.silent() {
 		return

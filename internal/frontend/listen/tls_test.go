@@ -137,7 +137,7 @@ func TestCloseAbortsHandshakes(t *testing.T) {
 		ended <- err
 	}()
 	waiting := dial(t, l)
-	// Once this later connection is accepted, the waiting one must have been accepted too.
+	// Once this second connection is accepted, the first must have been accepted too.
 	if err := tls.Client(dial(t, l), clientConfig).HandshakeContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -66,7 +66,8 @@ func CheckUnix(path, dataDir string) error {
 	return durable.CheckFile(path)
 }
 
-// isSocket reports whether a socket exists at path. A file of another type is an error.
+// isSocket reports whether a socket exists at path. It returns an error if path is another type of
+// file.
 func isSocket(path string) (bool, error) {
 	info, err := os.Lstat(path)
 	switch {

@@ -66,7 +66,7 @@ type count struct {
 }
 
 // New returns a Feed for hub; the caller must call Run. If the Feed drops items, it removes all
-// subscriptions and then calls the given function, which must close the subscribers' connections.
+// subscriptions and then calls lost, which must close the subscribers' connections.
 func New(hub *pubsub.Hub, lost func()) *Feed {
 	f := &Feed{hub: hub, lost: lost, ready: make(chan struct{}, 1)}
 	f.selected.Store(&selection{})
@@ -92,7 +92,7 @@ func (f *Feed) Select(events string) {
 	f.selected.Store(s)
 }
 
-// Watching reports whether there are subscribers. It is a single atomic load.
+// Watching reports whether there are subscribers. It costs a single atomic load.
 func (f *Feed) Watching() bool { return f.hub.Active() }
 
 // Changed enqueues the messages and events produced by one log unit or by a read.
@@ -126,7 +126,7 @@ func (f *Feed) Skip() {
 	wake.Notify(f.ready)
 }
 
-// skipLocked drops the queue and records a gap, after which current subscribers receive nothing.
+// skipLocked drops the queue and records a gap. Existing subscribers receive nothing after a gap.
 func (f *Feed) skipLocked() { f.mu.queue, f.mu.bytes, f.mu.gap = nil, 0, true }
 
 // Run delivers queued items until ctx is canceled.
@@ -200,8 +200,9 @@ func (f *Feed) Settle(ctx context.Context) error {
 	return nil
 }
 
-// Receivers returns how many subscriptions on this node received a message. The node must already
-// have applied the message. Counts are retained for the last 65,536 messages.
+// Receivers returns how many subscriptions on this node received the message with the given number.
+// The node must already have applied that message. Counts are retained for the last 65,536
+// messages.
 func (f *Feed) Receivers(ctx context.Context, number uint64) (int, error) {
 	if err := f.Settle(ctx); err != nil {
 		return 0, err

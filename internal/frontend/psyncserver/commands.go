@@ -30,15 +30,15 @@ const (
 	maxArgBytes = 64 << 10
 )
 
-// A group of commands is wrapped in MULTI/EXEC only up to these sizes, in bytes, because a replica
-// buffers a whole transaction in memory. The limit is higher for a standby cluster, which may be
-// promoted at any time and so must never hold a partial group.
+// Size limits, in bytes, for wrapping a group of commands in MULTI/EXEC. They exist because a
+// replica buffers a whole transaction in memory. The limit is higher for a standby cluster, which
+// may be promoted at any time and so must never hold a partial group.
 const (
 	maxAtomic        = 1 << 20
 	maxAtomicStandby = 64 << 20
 )
 
-// group appends the commands for one atomic group of changes.
+// group appends the commands for one atomic group of changes to dst.
 func (w *writer) group(dst []byte, changes []store.Change) []byte {
 	w.out, w.commands = w.out[:0], 0
 	for i := 0; i < len(changes); i++ {
@@ -181,7 +181,8 @@ func (w *writer) key(key []byte, before, after *store.Content) {
 // minDiffBytes is the smallest string size for which an incremental update is attempted.
 const minDiffBytes = 256
 
-// updateString emits the update of a string. It reports whether the command also set the TTL.
+// updateString emits a command that updates a string value. It reports whether the command also
+// sets the TTL.
 func (w *writer) updateString(key []byte, before, after *store.Content) (whole bool) {
 	now := after.Value.Bytes()
 	if before.Value.Type() == store.TypeString {
@@ -237,7 +238,8 @@ func (w *writer) collection(key []byte, t store.Type, before, after collection.B
 	return true
 }
 
-// add appends an element's arguments to the pending command, emitting it first if it is full.
+// add appends an element's arguments to the pending command. If that command is already full, add
+// emits it and starts a new one.
 func (w *writer) add(name string, key []byte, args ...[]byte) {
 	if len(w.args)+len(args) > maxArgs || w.size > maxArgBytes {
 		w.end(name, key)

@@ -172,8 +172,8 @@ func TestTranslatedChangesAreEquivalent(t *testing.T) {
 	searchForDifference(t, func(commands [][]string) string { return differs(t, commands) })
 }
 
-// searchForDifference runs the given check on random commands and reports a minimized failing
-// sequence.
+// searchForDifference runs differs on random command sequences. If one fails, it is minimized and
+// reported.
 func searchForDifference(t *testing.T, differs func(commands [][]string) string) {
 	t.Helper()
 	rounds := 400
@@ -210,7 +210,7 @@ func TestTranslatedMergedChangesAreEquivalent(t *testing.T) {
 	searchForDifference(t, func(commands [][]string) string { return differs(t, inScripts(commands)) })
 }
 
-// P7: The journal keeps no intermediate values of a key that a script changes many times.
+// P7: If a script changes a key many times, the journal does not keep the intermediate values.
 func TestChangesOfAScriptAreMerged(t *testing.T) {
 	s := newTestStore(t)
 	s.follow()
@@ -222,7 +222,7 @@ func TestChangesOfAScriptAreMerged(t *testing.T) {
 	}
 }
 
-// P1: Changes are also merged across the scripts in a transaction, except for the changes of a
+// P1: Changes from different scripts in a transaction are also merged, except for those from a
 // script that is rolled back.
 func TestChangesOfAnAbortedScriptAreNotMerged(t *testing.T) {
 	s := newTestStore(t)

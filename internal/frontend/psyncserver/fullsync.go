@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// sendAll sends the view as an RDB file delimited by EOF marks. The first result is true if field
-// TTLs were omitted because the replica does not support them.
+// sendAll sends the view as an RDB file delimited by EOF marks. It reports whether field TTLs were
+// omitted because the replica does not support them.
 func (u *Server) sendAll(to io.Writer, view *store.Frozen, r *Request) (lost bool, err error) {
 	mark := randomHex()
 	if _, err := fmt.Fprintf(to, "$EOF:%s\r\n", mark); err != nil {

@@ -52,8 +52,8 @@ func (w *writer) push(key []byte, l *collection.List, from, to int) {
 	w.end("RPUSH", key)
 }
 
-// insert emits commands that insert n elements of the new list l, starting at the given index. n
-// may exceed 1 only at the head or tail of the list.
+// insert emits commands that insert n elements of the updated list l, starting at index at.
+// Multiple elements can only be inserted at the head or tail of the list.
 func (w *writer) insert(key []byte, l *collection.List, at, n int) {
 	switch after := l.Len() - at - n; {
 	case n == 0:
@@ -71,7 +71,7 @@ func (w *writer) insert(key []byte, l *collection.List, at, n int) {
 	}
 }
 
-// remove emits LREM and returns true if that command produces the new list l.
+// remove emits an LREM if that would produce the new list l, and reports whether it did.
 func (w *writer) remove(key []byte, before collection.Body, l *collection.List, first, last int) bool {
 	a := w.items(before)
 	removed := a.Len() - l.Len()
@@ -93,8 +93,8 @@ func (w *writer) remove(key []byte, before collection.Body, l *collection.List, 
 	return false
 }
 
-// without returns a copy of the list with n occurrences of an element removed. The spare argument
-// is the number of leading occurrences to keep.
+// without returns a copy of list with n occurrences of an element removed. The first spare
+// occurrences are kept.
 func (w *writer) without(list collection.Body, one []byte, spare, n int) collection.List {
 	rest := w.items(list)
 	rest.DeleteFunc(0, func(item []byte) (removed, more bool) {
@@ -111,7 +111,8 @@ func (w *writer) without(list collection.Body, one []byte, spare, n int) collect
 	return rest
 }
 
-// rotate emits LMOVE and returns true if moving one element to the other end yields l.
+// rotate emits an LMOVE if moving one element to the other end would produce l, and reports whether
+// it did.
 func (w *writer) rotate(key []byte, before collection.Body, l *collection.List) bool {
 	left, right := w.items(before), w.items(before)
 	end := left.Len() - 1

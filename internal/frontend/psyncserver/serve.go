@@ -35,8 +35,8 @@ type Request struct {
 	// impossible, only the keys changed after that operation are sent. Zero requests all keys.
 	Since uint64
 	Clock int64 // the standby's cluster time in ms, sent along with Since; see expiryMargin
-	// Once requests only an RDB file and no replication stream. If Functions is also set, the file
-	// contains only function libraries.
+	// If Once is set, the replica wants only an RDB file and no replication stream. If Functions is
+	// also set, the file contains only function libraries.
 	Once, Functions bool
 }
 
@@ -56,7 +56,7 @@ type follower struct {
 // idleTimeout is how long a replica may go without reading or writing.
 const idleTimeout = time.Minute
 
-// errNoMark rejects replicas older than Redis 4.0, which need the RDB size in advance.
+// errNoMark is returned to replicas older than Redis 4.0, which need the RDB size in advance.
 var errNoMark = resp.Error("ERR replication requires REPLCONF capa eof, which Redis 4.0 and later send")
 
 // Conn is a replica's connection. Close must be idempotent and safe to call concurrently.
@@ -65,7 +65,8 @@ type Conn interface {
 	Close()
 }
 
-// errUnloaded aborts a full sync that would be missing keys. The replica retries.
+// errUnloaded is returned when a full sync is aborted because it would be missing keys. The replica
+// then retries.
 var errUnloaded = errors.New("this node is installing a snapshot")
 
 // Serve replicates to conn until the connection fails or ctx is canceled. If the error is a
@@ -266,7 +267,7 @@ func (f *follower) slow(waiting int64, limit config.OutputLimit, now time.Durati
 	return limit.Hard > 0 && waiting > limit.Hard || f.overSince != 0 && now-f.overSince > limit.SoftFor
 }
 
-// idleConn wraps a connection and calls a function after idleTimeout without I/O.
+// idleConn is a connection wrapper whose timer fires after idleTimeout without I/O.
 type idleConn struct {
 	io.ReadWriter
 	timer *time.Timer
@@ -278,7 +279,7 @@ func (w *idleConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write writes in chunks, so that a slow but progressing replica resets the idle timer.
+// Write writes in chunks so that the idle timer is reset as long as a slow replica makes progress.
 func (w *idleConn) Write(p []byte) (n int, err error) {
 	for n < len(p) && err == nil {
 		var m int

@@ -144,7 +144,7 @@ func TestReplicasReceiveEachChangeOnce(t *testing.T) {
 }
 
 // P1: A standby that cannot resume receives only the changed keys, plus hashes of the unchanged
-// ones. Any node can serve the standby, but a node that is behind it sends all keys.
+// ones. Any node can serve the standby, but a node that lags behind the standby sends all keys.
 func TestStandbyReceivesOnlyChangedKeys(t *testing.T) {
 	u, here := newServer(t, config.OutputLimit{})
 	for _, line := range []string{"SET a 1", "SET b 1", "SET gone 1", "SET timed 1", "SELECT 1", "SET swapped 1", "SELECT 0"} {

@@ -52,7 +52,7 @@ type queued struct {
 
 const (
 	changeBytes   = 256       // approximate memory of a change, excluding its value
-	treeBytes     = 4 << 10   // approximate memory replaced by a small change to a large collection
+	treeBytes     = 4 << 10   // approximate memory copied when a large collection changes slightly
 	maxWaiting    = 256 << 20 // limit on the memory of untranslated changes, in bytes
 	keepBacklog   = 16 << 20  // bytes retained for partial resynchronization
 	keepStream    = time.Minute
@@ -96,7 +96,7 @@ func retainedBytes(c *store.Change) int64 {
 	return weight(&c.Before.Value)
 }
 
-// weight estimates how much of a value's memory is replaced by a small change.
+// weight estimates how many bytes of v are copied when it changes slightly.
 func weight(v *store.Value) int64 {
 	if n := len(v.Bytes()); n > 0 || v.Len() == 0 {
 		return int64(n)
