@@ -67,8 +67,8 @@ func updateKeys(b *testing.B, op func(tx *store.Tx, key []byte)) {
 	})
 }
 
-// BenchmarkSet overwrites a value, as every web request does to its session. The new value is the
-// only allocation.
+// BenchmarkSet measures overwriting a value, which is how every web request updates its session.
+// The new value is the only allocation.
 func BenchmarkSet(b *testing.B) {
 	updateKeys(b, func(tx *store.Tx, key []byte) {
 		tx.Set(key, store.StringValue(make([]byte, benchValue)), benchTTL*2)

@@ -13,13 +13,13 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// element models an element of a collection. A list item is named by its zero-padded index.
+// element models an element of a collection. The name of a list item is its zero-padded index.
 type element struct {
 	text       string // field value, list item, or score
 	expireTime int64  // hash fields only
 }
 
-// elements models a collection as a map from element names to elements. It is copied on write.
+// elements models a collection as a map keyed by element name. It is copied on write.
 type elements map[string]element
 
 func (m elements) sortedNames() []string { return slices.Sorted(maps.Keys(m)) }
@@ -41,7 +41,6 @@ func (m elements) withoutExpired(now int64) elements {
 	return left
 }
 
-// modelKey models a key.
 type modelKey struct {
 	typ        store.Type
 	value      string   // contents of a string key
@@ -57,7 +56,7 @@ func (k *modelKey) nextExpiry() int64 {
 	return k.expireTime
 }
 
-// at returns the key as a reader sees it at the given time and reports whether it exists.
+// at returns the key as a reader would see it at the given time, and reports whether it exists.
 func (k modelKey) at(now int64) (modelKey, bool) {
 	k.elements = k.elements.withoutExpired(now)
 	return k, (k.expireTime == 0 || k.expireTime > now) && (k.typ == store.TypeString || len(k.elements) > 0)
@@ -295,8 +294,8 @@ func TestUndoToRestoresSavepoint(t *testing.T) {
 	}
 }
 
-// P7: the expired fields of a large hash are filtered out only once, however many reads happen
-// before the fields are removed.
+// P7: the expired fields of a large hash are filtered out only once, no matter how many reads
+// happen before the fields are removed.
 func TestExpiredFieldsAreFilteredOnce(t *testing.T) {
 	const fields = 10_000
 	s := store.New(1)

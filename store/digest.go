@@ -36,12 +36,12 @@ func (s *Store) digestLocked() uint64 {
 	return sum
 }
 
-// recomputeStep is the number of keys that Recompute reads between calls of its callback.
+// recomputeStep is the number of keys that Recompute reads between calls to its callback.
 const recomputeStep = 4096
 
 // Recompute computes the view's digest from scratch. The result differs from Digest if memory is
-// corrupt or the incremental sums are wrong. Recompute calls the callback periodically and stops if
-// it returns an error. Both Recompute and Each consume the view, so only one of them can be used.
+// corrupt or the incremental sums are wrong. Recompute calls check periodically and stops if check
+// returns an error. Both Recompute and Each consume the view, so only one of them can be used.
 func (f *Frozen) Recompute(check func() error) (uint64, error) {
 	system := f.system
 	if system.Shared != nil {
@@ -79,7 +79,8 @@ func (f *Frozen) Recompute(check func() error) (uint64, error) {
 	return sum, nil
 }
 
-// digest computes a record's hash from scratch. It equals Entry.digest unless memory is corrupt.
+// digest computes a record's hash from scratch. The result equals Entry.digest unless memory is
+// corrupt.
 func (s *seeds) digest(rec *Record) uint64 {
 	return mixAll(s.hash([]byte(rec.Key)), rec.Value.recomputedSum(s.value), uint64(rec.Value.typ), uint64(rec.ExpireTime), rec.Version)
 }

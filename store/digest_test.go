@@ -19,8 +19,8 @@ func base() store.System {
 	}
 }
 
-// loaded returns a store loaded with the base state, some records and database metadata. The
-// callback, if not nil, can modify these before they are loaded.
+// loaded returns a store loaded with the base state, some records and database metadata. If edit is
+// not nil, it can modify them before they are loaded.
 func loaded(edit func(sys *store.System, records []store.Record, metas []store.DBMeta)) *store.Store {
 	sys := base()
 	records := []store.Record{
@@ -45,7 +45,7 @@ func loaded(edit func(sys *store.System, records []store.Record, metas []store.D
 	return s
 }
 
-// The digest changes with every part of the logical state.
+// Changing any part of the logical state changes the digest.
 func TestDigestCoversAllState(t *testing.T) {
 	type edit = func(sys *store.System, rs []store.Record, metas []store.DBMeta)
 	edits := map[string]edit{

@@ -32,7 +32,8 @@ const (
 	ClassEvicted // e
 )
 
-// ExpiredKey identifies an expired key, or a key with expired fields, that is awaiting cleanup.
+// ExpiredKey identifies a key that is awaiting cleanup because it has expired or contains expired
+// fields.
 type ExpiredKey struct {
 	DB         int
 	Key        string

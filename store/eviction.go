@@ -86,8 +86,8 @@ func (s *Store) SetCeiling(bytes int64) {
 // AboveCeiling reports whether the dataset size exceeds the ceiling. It is lock-free.
 func (s *Store) AboveCeiling() bool { return s.memory.aboveCeiling.Load() }
 
-// updatePressure refreshes Used, Pressure and AboveCeiling. Pressure and AboveCeiling are written
-// only when they change, because connections read them from every CPU.
+// updatePressure refreshes Used, Pressure and AboveCeiling. The last two are written only when they
+// change, because connections on every CPU read them.
 func (s *Store) updatePressure() {
 	s.used.Store(*s.total)
 	if above := *s.total > s.memory.ceiling.Load(); s.memory.aboveCeiling.Load() != above {
@@ -140,7 +140,7 @@ type Evictor struct {
 	policy policy
 	pool   []candidate // sorted by score, best candidate last
 	chosen map[EvictedKey]struct{}
-	steps  int // buckets visited by the current call of Choose
+	steps  int // buckets visited by the current call to Choose
 }
 
 type candidate struct {
@@ -153,11 +153,11 @@ const (
 	poolSize = 16
 	// maxSamples limits the number of keys sampled per eviction.
 	maxSamples = 64
-	// chooseTries limits the sampling rounds per eviction. A round may find only keys that were
-	// already chosen.
+	// chooseTries limits the number of sampling rounds per eviction. Several rounds may be needed,
+	// because a round may find only keys that were already chosen.
 	chooseTries = 8
-	// stepsPerLock is the number of buckets visited per lock acquisition, which takes about 50 µs.
-	// maxSteps is the number of buckets visited per call of Choose.
+	// stepsPerLock is the number of buckets visited per lock acquisition; visiting them takes about
+	// 50 µs. maxSteps limits the number of buckets visited per call to Choose.
 	stepsPerLock = 256
 	maxSteps     = 1 << 15
 )
@@ -178,11 +178,10 @@ func (v *Evictor) Excess() int64 {
 	return max(0, *s.total-s.sys.Settings.MaxMemory)
 }
 
-// Choose selects keys to evict until their total size reaches "need" (in bytes) or their number
-// reaches the limit. It returns the keys and their total size. The size may fall short, but at
-// least one key is returned if the policy allows any eviction. The "now" argument is the cluster
-// time in ms, and "samples" is the value of maxmemory-samples. Choose takes the shared lock
-// repeatedly but only briefly.
+// Choose selects keys to evict until their total size reaches need bytes or limit keys have been
+// selected. It returns the keys and their total size. The size may be less than need, but at least
+// one key is returned if the policy allows any eviction. now is the cluster time in ms, and samples
+// is the value of maxmemory-samples. Choose takes the shared lock repeatedly but only briefly.
 func (v *Evictor) Choose(now, need int64, limit, samples int) (list []EvictedKey, size int64) {
 	clear(v.chosen)
 	v.steps = 0
@@ -228,8 +227,8 @@ func (v *Evictor) next(now int64, samples int) (best candidate, found bool) {
 	return best, false
 }
 
-// isCurrent reports whether a candidate has been neither modified nor accessed since it was
-// sampled. The sample may be old.
+// isCurrent reports whether a candidate has not been modified or accessed since it was sampled,
+// which may have been long ago.
 func (v *Evictor) isCurrent(s *candidate, now int64) bool {
 	if s.DB >= len(v.store.dbs) {
 		return false

@@ -34,8 +34,8 @@ func write(s *store.Store, now int64, db int, key string, expireTime int64) {
 	})
 }
 
-// evict chooses and evicts keys until it has freed the given number of bytes. It returns the key
-// names, each prefixed with its database index.
+// evict chooses and evicts keys until it has freed need bytes. It returns the names of the evicted
+// keys, each prefixed with its database index.
 func evict(s *store.Store, now, need int64, samples int) (names []string) {
 	chosen, _ := store.NewEvictor(s, 7).Choose(now, need, math.MaxInt, samples)
 	events := s.Update(now, 1, func(tx *store.Tx) {
@@ -52,14 +52,15 @@ func evict(s *store.Store, now, need int64, samples int) (names []string) {
 	return names
 }
 
-// Each policy evicts the keys that it targets. A minority of the keys are good candidates, and with
-// enough samples nearly all evicted keys come from that group.
+// Each policy evicts the keys that it targets. Only a minority of the keys are good candidates, but
+// with enough samples, nearly all evicted keys come from that group.
 func TestPoliciesEvictTheirTargetKeys(t *testing.T) {
 	const keys, hour = 2000, 3_600_000
 	for _, policy := range []string{"allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"} {
 		s := limited(policy, 1)
 		for i := range keys {
-			// The "good" keys are old, rarely used, and expire soon. Half of all keys have a TTL.
+			// The "good" keys are old, rarely used, and about to expire. Half of all keys have a
+			// TTL.
 			name, at, ttl := "other", int64(evictNow), int64(2*hour)
 			if i%10 < 2 {
 				name, at, ttl = "good", evictNow-hour, hour/2

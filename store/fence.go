@@ -28,7 +28,7 @@ type Fence struct {
 	Moves  uint64 // the other cluster's StandbyState.Moves
 }
 
-// IsActive reports whether the fence blocks writes. A nil Fence does not.
+// IsActive reports whether the fence blocks writes. It returns false for a nil Fence.
 func (f *Fence) IsActive() bool { return f != nil && f.Addrs != "" }
 
 // MaxFenceBytes limits the total length of the strings in a Fence. It equals MaxImportBytes because
@@ -63,7 +63,7 @@ func ParseFence(text string) (*Fence, error) {
 // Fence returns the fence as of the last Update, or nil if none was ever set. It is lock-free.
 func (s *Store) Fence() *Fence { return s.published.fence.Load() }
 
-// Fence returns the fence, or nil if none was ever set.
+// Fence returns the current fence, or nil if none has ever been set.
 func (r *Reader) Fence() *Fence { return r.store.sys.Fence }
 
 // SetFence replaces the fence. The caller must not modify the new fence afterward.

@@ -19,8 +19,8 @@ type Record struct {
 	Version    uint64
 }
 
-// Live reports whether the key exists at the given time (ms). It returns false if the key or all of
-// its fields have expired.
+// Live reports whether the key exists at the given time (ms). It returns false if the key has
+// expired or all of its fields have.
 func (r *Record) Live(now int64) bool {
 	if r.ExpireTime != 0 && r.ExpireTime <= now {
 		return false
@@ -29,8 +29,8 @@ func (r *Record) Live(now int64) bool {
 }
 
 // ExtendTTLs returns a copy of the record in which all expire times are postponed by the given
-// number of milliseconds. Fields that have already expired as of "now" are omitted. The seed is
-// System.ValueSeed.
+// number of milliseconds. Fields that have already expired at time now are omitted. seed must be
+// the result of System.ValueSeed.
 func (r Record) ExtendTTLs(now, by int64, seed uint64) Record {
 	later := func(expireTime int64) int64 {
 		if expireTime == 0 {
@@ -74,7 +74,7 @@ type Frozen struct {
 	now     int64
 	waiters []*Waiter
 	dbs     []*frozenDB // indexed by database
-	user    *acl.User   // last result of the User method
+	user    *acl.User   // most recent result of the User method
 
 	unloaded bool
 }
@@ -99,7 +99,8 @@ type frozenDB struct {
 type chunks struct {
 	bits int // number of hash bits that select a chunk
 	// copiedAt holds, for each chunk, the number of the latest freeze that preceded a change to the
-	// chunk. Views up to that number already have a copy of the chunk if they need one.
+	// chunk. Views with that number or a lower one already have a copy of the chunk if they need
+	// it.
 	copiedAt []uint64
 }
 
@@ -157,7 +158,7 @@ func (f *Frozen) System() System { return f.system }
 // the latest applied timestamp, unless AdvanceTo has set a later time.
 func (f *Frozen) Now() int64 { return f.now }
 
-// AdvanceTo moves the view's time forward to the given time, if that is later, and returns f.
+// AdvanceTo sets the view's time to now, unless that would move it backward. It returns f.
 func (f *Frozen) AdvanceTo(now int64) *Frozen {
 	f.now = max(f.now, now)
 	return f
@@ -211,7 +212,8 @@ func (f *Frozen) Each(db int, fn func(rec Record) error) error {
 	return nil
 }
 
-// readChunk appends the next non-empty chunk's records to batch and reports whether it is the last.
+// readChunk appends the records of the next non-empty chunk to batch and reports whether that chunk
+// was the last.
 func (f *Frozen) readChunk(part *frozenDB, batch []record) (records []record, done bool) {
 	f.store.mu.RLock()
 	defer f.store.mu.RUnlock()

@@ -177,7 +177,8 @@ func TestDBMetaPreservesVersionsOfRemovedKeys(t *testing.T) {
 	}
 }
 
-// Readers, a writer and freezes run concurrently, and every view is complete. Run with -race.
+// When readers, a writer and freezes run concurrently, every view is still complete. Run with
+// -race.
 func TestConcurrentUse(t *testing.T) {
 	const keys = 2000
 	s := filled(t, keys)

@@ -2,7 +2,7 @@ package store
 
 import "github.com/dchest/siphash"
 
-// seeds holds the hash keys, which are derived from System.HashSeed.
+// seeds holds the secret keys for the hash functions. They are derived from System.HashSeed.
 type seeds struct {
 	key   [2]uint64 // for hashing keys
 	value uint64    // for value checksums

@@ -8,7 +8,7 @@ import (
 )
 
 // Import records the source and the progress of a data import. It is immutable: every change
-// creates a new Import and replaces slices instead of modifying them.
+// creates a new Import, and slices are replaced rather than modified in place.
 type Import struct {
 	// Version is incremented by every change. Each change specifies the version that it expects, so
 	// the change is applied at most once even if its log entry is proposed again.
@@ -43,12 +43,12 @@ type StandbyState struct {
 	// Mark identifies a position in the source cluster's history that has been fully applied here.
 	// Later writes may have been applied too.
 	Mark string
-	// Moves counts how often the sessions have moved between clusters. The count includes the move
-	// to the source and, after a promotion, the move to this cluster. If two clusters have each
-	// taken over from the other, the one with the higher count did so more recently.
+	// Moves counts how many times the sessions have moved between clusters. The count includes the
+	// move to the source and, after a promotion, the move to this cluster. If two clusters have
+	// each taken over from the other, the one with the higher count did so more recently.
 	Moves uint64
-	// ClockSkew is how far (ms) the local cluster time was ahead of the source's, or 0 if it was
-	// behind. Keys written at the source expire that much earlier here.
+	// ClockSkew is how far (ms) this cluster's time was ahead of the source's, or 0 if it was
+	// behind. Keys written at the source expire that much earlier on this cluster.
 	ClockSkew int64
 	// Unfenced lists the clusters that were unreachable when their sessions moved away and have not
 	// been fenced yet. A standby inherits the source's list and fences these clusters once it is
@@ -57,11 +57,11 @@ type StandbyState struct {
 	Forked   bool // the standby was promoted while the source may still have been accepting writes
 }
 
-// FencedServer describes a Redis server or a cluster that may have been made read-only. It records
-// the previous settings.
+// FencedServer describes a Redis server or a cluster that may have been made read-only, and records
+// its previous settings.
 type FencedServer struct {
-	// Addr is a Redis server's address. For a cluster, whose master may change, it is a
-	// comma-separated list of node addresses.
+	// Addr is the address of a Redis server. If the source is a cluster, Addr is a comma-separated
+	// list of its nodes' addresses, because the master may change.
 	Addr string
 	// Replicas and Lag hold a Redis server's previous min-slaves-to-write and min-slaves-max-lag
 	// settings.
@@ -89,7 +89,7 @@ const (
 	ImportStandby ImportMode = 3 // like ImportStream, but from another Holdfast cluster
 )
 
-// ImportPhase is the progress of an import. The values are part of the log format.
+// ImportPhase is the stage that an import has reached. The values are part of the log format.
 type ImportPhase uint8
 
 // Import phases, in their usual order.
@@ -98,22 +98,24 @@ const (
 	ImportFollowing ImportPhase = 2 // the source's writes are being applied continuously
 	ImportFenced    ImportPhase = 3 // cutover in progress: the source is being made read-only
 	ImportStopped   ImportPhase = 4 // halted because some data cannot be imported
-	ImportTakenOver ImportPhase = 5 // this cluster accepts writes; the source may have clients
+	ImportTakenOver ImportPhase = 5 // this cluster accepts writes; the source may still have clients
 	ImportDone      ImportPhase = 6
 	ImportAborted   ImportPhase = 7 // canceled before completion; see IsOver
 )
 
-// IsFollowing reports whether the source owns the keys. While it does, clients cannot write here,
-// and keys expire or are evicted only when the source removes them. It is false for a nil Import.
+// IsFollowing reports whether the source still owns the keys. If so, clients cannot write to this
+// cluster, and keys expire or are evicted only when the source removes them. It returns false for a
+// nil Import.
 func (i *Import) IsFollowing() bool { return i != nil && i.Phase < ImportTakenOver }
 
-// IsOver reports whether the import was aborted and needs no further action. It is always false for
-// an import from Redis. In that case Redis still has the sessions, but applications may already
-// point to this cluster, so writes stay blocked until an operator allows them.
+// IsOver reports whether the import was aborted and needs no further action. It always returns
+// false for an import from Redis. After such an import is aborted, Redis still has the sessions,
+// but applications may already point to this cluster, so writes stay blocked until an operator
+// allows them.
 func (i *Import) IsOver() bool { return i.Phase == ImportAborted && len(i.Fence) == 0 && i.IsStandby() }
 
-// Reclaims reports whether this import takes the sessions back from the cluster that set the given
-// fence. It is false for a nil Import.
+// Reclaims reports whether this import takes the sessions back from the cluster that set the fence
+// f. It returns false for a nil Import.
 func (i *Import) Reclaims(f *Fence) bool {
 	return i.IsStandby() && i.Phase == ImportTakenOver && i.Cluster == f.Cluster && i.Standby.Moves == f.Moves+1
 }
@@ -121,8 +123,8 @@ func (i *Import) Reclaims(f *Fence) bool {
 // Streams reports whether the source sends a replication stream.
 func (i *Import) Streams() bool { return i.Mode == ImportStream || i.Mode == ImportStandby }
 
-// IsStandby reports whether this cluster is, or most recently was, the standby of another. It is
-// false for a nil Import.
+// IsStandby reports whether this cluster is, or most recently was, a standby for another cluster.
+// It returns false for a nil Import.
 func (i *Import) IsStandby() bool { return i != nil && i.Mode == ImportStandby }
 
 // MaxImportBytes limits the encoded size of an Import's strings and lists. The counters are
@@ -204,21 +206,22 @@ func ParseImport(text string) (*Import, error) {
 	return i, nil
 }
 
-// Import returns the import as of the last Update, or nil if there is none. It is lock-free.
+// Import returns the import record as of the last Update, or nil if there is none. It is lock-free.
 func (s *Store) Import() *Import { return s.published.imported.Load() }
 
-// Import returns the import, or nil if there is none.
+// Import returns the import record, or nil if there is none.
 func (r *Reader) Import() *Import { return r.store.sys.Import }
 
-// SetImport replaces the import; nil clears it. The caller must not modify it afterward.
+// SetImport replaces the import record, or clears it if next is nil. The caller must not modify
+// next afterward.
 func (tx *Tx) SetImport(next *Import) {
 	tx.undo.saveSystem(tx.store.sys)
 	tx.store.sys.Import = next
 }
 
 // HasPassed reports whether a write must treat an expire time (ms) as being in the past. During an
-// import it is always false, because the source removes expired keys and may still extend their
-// TTLs.
+// import it always returns false, because the source is responsible for removing expired keys and
+// may still extend their TTLs.
 func (r *Reader) HasPassed(expireTime int64) bool { return expireTime <= r.now && !r.defersExpiry() }
 
 // defersExpiry reports whether expired keys are kept until the import source deletes them. Reads

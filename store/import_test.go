@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P1: an import record that was accepted stays parsable however large its counters grow. Otherwise
-// no node could restore its snapshot.
+// P1: once accepted, an import record can still be parsed no matter how large its counters grow.
+// Otherwise, no node could restore a snapshot that contains it.
 func TestImportWithLargeCountersIsParsable(t *testing.T) {
 	i := store.Import{Phase: store.ImportStopped, Source: "old:6379", StopReason: strings.Repeat("x", store.MaxImportBytes-18)}
 	if _, err := store.ParseImport(i.Encode()); err != nil {
@@ -27,7 +27,7 @@ func TestImportWithLargeCountersIsParsable(t *testing.T) {
 	}
 }
 
-// The lists of an import survive encoding, whatever their strings contain.
+// The list fields of an Import round-trip through encoding, whatever their strings contain.
 func TestImportListsRoundTrip(t *testing.T) {
 	i := store.Import{
 		Phase: store.ImportFenced, Sentinel: []string{"a:1", "with space"},

@@ -25,7 +25,7 @@ const (
 	Published // Text was published to the channel named by Key; Class is the message class
 )
 
-// Change is one modification of the data, or a pub/sub message that is ordered with the
+// Change is one modification of the data, or a pub/sub message that is delivered in order with the
 // modifications.
 type Change struct {
 	Kind          ChangeKind
@@ -43,7 +43,7 @@ type Content struct {
 }
 
 // StartJournal returns a frozen view and sends every later change to j until StopJournal is called.
-// The callback runs under the exclusive lock at the time of the freeze. StartJournal may be called
+// It calls begin under the exclusive lock at the time of the freeze. StartJournal may be called
 // repeatedly for the same journal.
 func (s *Store) StartJournal(j Journal, begin func()) *Frozen {
 	s.mu.Lock()
@@ -55,7 +55,7 @@ func (s *Store) StartJournal(j Journal, begin func()) *Frozen {
 	return s.freeze()
 }
 
-// StopJournal unregisters j. No method of j is called after it returns.
+// StopJournal unregisters j. After StopJournal returns, no more methods are called on j.
 func (s *Store) StopJournal(j Journal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -82,7 +82,7 @@ type merges struct {
 	overwritten []overwritten  // values that UndoTo must restore
 }
 
-// overwritten records the value that a merged change's After field had at a savepoint.
+// overwritten records the value that the After field of a merged change had at a savepoint.
 type overwritten struct {
 	at    int
 	after Content

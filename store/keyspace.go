@@ -15,7 +15,7 @@ const (
 	groupSize  = 64 // shards per group; a group has one occupancy word and one key count
 )
 
-// keyspace holds the keys of one database. It refers to neither the database index nor the store,
+// keyspace holds the keys of one database. It has no reference to the database index or the store,
 // because SWAPDB can move a keyspace to another index.
 type keyspace struct {
 	table    *table // nil until the first key is added
@@ -26,8 +26,8 @@ type keyspace struct {
 	total    *int64 // sum of the entry sizes in all of the store's keyspaces
 	digest   uint64 // sum of the entry digests
 
-	// maxVersion is the highest version of any existing or removed key. It is derived from data
-	// that snapshots contain, so it is the same after a restore.
+	// maxVersion is the highest version of any existing or removed key. It can be derived from the
+	// data in a snapshot, so it is the same after a restore.
 	maxVersion uint64
 
 	// removals holds, for each shard, the highest version of any removed key. It is nil until the
@@ -40,7 +40,7 @@ type keyspace struct {
 	chunks chunks      // set only while there are frozen views
 }
 
-// table occupies 160 KB, so it is allocated only for keyspaces that have keys.
+// A table occupies 160 KB, so it is allocated only for non-empty keyspaces.
 type table struct {
 	shards        [shardCount]shard
 	occupied      [shardCount / groupSize]uint64 // one bit per non-empty shard
@@ -140,8 +140,8 @@ func (ks *keyspace) assign(e *Entry, st state) {
 	ks.count(e)
 }
 
-// arm sets an entry's timer to its next expiry. An empty TTL index is first advanced to the given
-// time (ms).
+// arm sets an entry's timer to the entry's next expire time. If the TTL index is empty, arm first
+// advances it to now (ms).
 func (ks *keyspace) arm(e *Entry, now int64) {
 	expiry := e.nextExpiry()
 	if expiry == 0 {

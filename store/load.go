@@ -60,8 +60,8 @@ func (s *Store) LoadRecord(rec Record) {
 	keys.arm(e, s.sys.Timestamp)
 }
 
-// DigestRecord adds a key to the digest as LoadRecord would, but does not store it. Afterward the
-// store may be used only for Digest.
+// DigestRecord adds a key to the digest as LoadRecord would, but does not store the key. Afterward,
+// the store may be used only to compute its Digest.
 func (s *Store) DigestRecord(rec Record) {
 	keys := s.dbs[rec.DB].keys
 	keys.digest += s.entryOf(&rec).digest()

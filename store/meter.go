@@ -19,12 +19,13 @@ type Meter struct {
 
 func newMeter(limit int64) Meter { return Meter{limit: limit, outer: limit} }
 
-// Spend charges work. Call it before doing the work, and stop if Left is then negative.
+// Spend charges the given amount of work. Call it before doing the work, and stop if Left is
+// negative afterward.
 func (m *Meter) Spend(work int64) { m.work += work }
 
 // SpendTime is like Spend, but for work that allocates nothing. Within a script, such work counts
-// toward the script's limit but not the current command's, so a script with enough time can scan a
-// database of any size.
+// toward the script's limit but not toward the current command's limit. A script can therefore scan
+// a database of any size if its time limit allows.
 func (m *Meter) SpendTime(work int64) {
 	m.work += work
 	m.limit = min(m.limit+work, m.outer)
@@ -41,9 +42,9 @@ func (m *Meter) Work() int64 { return min(m.work, m.outer) }
 // retried with the full one. See Store.TryView.
 func (m *Meter) IsTrial() bool { return m.trial }
 
-// RunScript runs the callback with a work budget equal to the given limit minus the work of the
-// request's earlier scripts. The script's work is not charged to the request's other commands. The
-// callback receives the size in bytes of the earlier scripts' replies and returns the size of its
+// RunScript calls run with a work budget of limit minus the work already done by the request's
+// earlier scripts. The script's work is not charged to the request's other commands. The run
+// function receives the size in bytes of the earlier scripts' replies and returns the size of its
 // own reply.
 func (m *Meter) RunScript(limit int64, run func(earlierReplies int64) (reply int64)) {
 	left, start := m.Left(), m.work
@@ -58,7 +59,8 @@ func (m *Meter) RunScript(limit int64, run func(earlierReplies int64) (reply int
 	m.scriptReplies += run(m.scriptReplies)
 }
 
-// BeginCommand starts a command called by a script and limits it to MaxWork until EndCommand.
+// BeginCommand marks the start of a command called by a script. The command is limited to MaxWork
+// until EndCommand is called.
 func (m *Meter) BeginCommand() {
 	m.started, m.limit = m.work, min(m.outer, m.work+MaxWork)
 }

@@ -18,8 +18,8 @@ const modelDBs = 3
 // model behaves like a Store but uses plain maps.
 type model struct {
 	dbs [modelDBs]map[string]modelKey
-	// The "changes" field counts the changes to every key that ever existed, and "epochs" counts
-	// the changes to each database as a whole. Reader.Unchanged must detect both kinds.
+	// changes counts the modifications to each key that has ever existed, and epochs counts those
+	// that affect a whole database. Reader.Unchanged must detect both kinds.
 	changes [modelDBs]map[string]int
 	epochs  [modelDBs]int
 	members map[string]store.Member
@@ -86,7 +86,7 @@ func (m *model) changeMark(db int, key string) string {
 	return fmt.Sprint(m.changes[db][key], m.epochs[db])
 }
 
-// pair is a Store and its model, which receive the same random commands.
+// pair holds a Store and its model. Both receive the same random commands.
 type pair struct {
 	t      *testing.T
 	rnd    *rand.Rand
@@ -512,7 +512,7 @@ func (p *pair) flushBoth() {
 	}
 }
 
-// restore replaces the store with a copy rebuilt from a view, which must have the same digest.
+// restore replaces the store with a copy rebuilt from a view. The copy must have the same digest.
 func (p *pair) restore() {
 	p.t.Helper()
 	view := p.store.Freeze()

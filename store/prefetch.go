@@ -2,10 +2,10 @@ package store
 
 const prefetchBatch = 64
 
-// Prefetch loads the memory needed to look up keys into the CPU caches. A lookup is a chain of four
-// or five dependent reads. Prefetch performs each stage for all keys before moving to the next, so
-// that the cache misses overlap. Call it just before looking up several keys in the selected
-// database. Nil keys are allowed.
+// Prefetch warms the CPU caches with the memory needed to look up the given keys. A lookup is a
+// chain of four or five dependent reads. Prefetch performs each stage for all keys before moving to
+// the next, so that the cache misses overlap. Call it just before looking up several keys in the
+// selected database. Nil keys are allowed.
 func (r *Reader) Prefetch(keys [][]byte) {
 	ks := r.keys()
 	if ks.len == 0 {
@@ -24,7 +24,7 @@ func (r *Reader) Prefetch(keys [][]byte) {
 	}
 }
 
-// heads stores in into[i] the first entry of the bucket for hashes[i].
+// heads sets into[i] to the first entry in the bucket for hashes[i].
 func (ks *keyspace) heads(hashes []uint64, into []*Entry) {
 	for i, hash := range hashes {
 		into[i] = nil

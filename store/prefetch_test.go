@@ -27,7 +27,7 @@ func TestPrefetchHasNoSideEffects(t *testing.T) {
 	s.Update(1, 1, func(tx *Tx) {
 		tx.Set([]byte(""), StringValue([]byte("empty key")), 0)
 		for i, key := range keys {
-			// Every other key expires at time 40, before the read.
+			// Half of the keys expire at time 40, before the read.
 			tx.Set(key, StringValue(make([]byte, i%3*100)), int64(i%2)*40)
 		}
 	})

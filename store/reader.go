@@ -8,12 +8,12 @@ import (
 )
 
 // maxExpiredPerView limits the number of expired keys that one View reports. It is roughly the
-// number of keys that a few expiry ticks remove.
+// number of keys removed in a few expiry ticks.
 const maxExpiredPerView = 1024
 
-// Reader reads the store. It is valid only inside View or Update. Keys that have expired by the
-// reader's current time appear absent. Inside Update, a lookup also removes such a key and records
-// the event.
+// Reader provides read access to the store. It is valid only inside View or Update. Keys that have
+// expired by the reader's current time appear absent. Inside Update, a lookup also removes such a
+// key and records the event.
 type Reader struct {
 	Meter
 	store    *Store
@@ -99,8 +99,8 @@ func (r *Reader) Level() int { return max(r.store.sys.Level, 1) }
 
 func (r *Reader) keys() *keyspace { return r.store.dbs[r.db].keys }
 
-// handleExpired is called when a read finds a key that has expired or has expired fields. It
-// returns the entry without those fields, or nil if nothing is left.
+// handleExpired is called when a read finds a key that has expired or that contains expired fields.
+// It returns the entry without those fields, or nil if nothing is left.
 func (r *Reader) handleExpired(e *Entry) *Entry {
 	if r.tx != nil {
 		return r.tx.expire(r.db, e)
@@ -147,7 +147,7 @@ func (s *Store) dropPruned(e *Entry) {
 	}
 }
 
-// Used returns the total size of all keys and values in bytes, including the changes so far.
+// Used returns the total size of all keys and values in bytes, including any changes made so far.
 func (r *Reader) Used() int64 { return *r.store.total }
 
 // Hash returns a handle to the hash in e, or to an empty hash if e is nil. e must hold a hash. The

@@ -100,7 +100,7 @@ func compareEntries(a, b *Entry) int {
 
 const (
 	randomTries = 100 // number of expired keys that Random picks before it falls back to a scan
-	randomScan  = 512 // number of entries visited by that scan
+	randomScan  = 512 // number of entries visited by Random's fallback scan
 )
 
 // Random returns a live entry selected by rnd, or nil if there is none. The distribution is roughly
@@ -135,8 +135,9 @@ func (ks *keyspace) random(rnd uint64) *Entry {
 	return sh.random(mix(rnd))
 }
 
-// randomShard selects a shard with probability proportional to its key count. The arguments supply
-// the key counts: in total, per group of shards, and per shard.
+// randomShard selects a shard with probability proportional to its key count. total is the overall
+// key count, groups holds the count for each group of shards, and count returns the count for one
+// shard.
 func (t *table) randomShard(rnd uint64, total int, groups *[shardCount / groupSize]int, count func(sh *shard) int) *shard {
 	rank, _ := bits.Mul64(rnd, uint64(total))
 	left, group := int(rank), 0
@@ -182,7 +183,7 @@ func (ks *keyspace) randomExpiring(rnd uint64) (e *Entry, steps int) {
 	return sh.randomExpiring(mix(rnd))
 }
 
-// randomExpiring scans from a random bucket to the first bucket that has keys with a TTL and
+// randomExpiring starts at a random bucket, finds the first bucket that has keys with a TTL, and
 // returns one of those keys.
 func (sh *shard) randomExpiring(rnd uint64) (found *Entry, steps int) {
 	for at := int(rnd >> 32); found == nil; at++ {

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// scanAll runs a full iteration and returns the number of visits per key. The callback returns the
-// store to use for each step and may modify it.
+// scanAll runs a full iteration and returns the number of visits per key. Before each step it calls
+// next to get the store to scan; next may also modify that store.
 func scanAll(tb testing.TB, next func() *store.Store, count int) map[string]int {
 	tb.Helper()
 	visited := map[string]int{}

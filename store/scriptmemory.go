@@ -1,9 +1,9 @@
 package store
 
-// A script can run much longer than a command, so its work limit does not bound its memory. This
-// file tracks the memory that a script's changes hold until the script finishes: new values, undo
-// records, journal records and events. Old values are not counted, because they were already in
-// memory. Like the work charged, this memory total is the same on every node.
+// A script can run much longer than a command, so its work limit does not bound its memory usage.
+// This file tracks the memory that is retained for a script's changes until the script finishes:
+// new values, undo records, journal records and events. Old values are not counted, because they
+// were already in memory. Like the amount of work charged, the total is the same on every node.
 
 // Nominal sizes in bytes. They allow for the spare capacity of the slices that hold the records.
 const (
@@ -18,7 +18,7 @@ const (
 // more expensive insertions and removals in the middle.
 const listEndWork = 10_000
 
-// heldMemory tracks the memory held by the scripts of one Update.
+// heldMemory tracks the memory held by scripts during one Update.
 type heldMemory struct {
 	active bool  // the running command has nested commands; see Tx.BeginNested
 	bytes  int64 // total size of the values, keys and messages held

@@ -21,7 +21,7 @@ const (
 	ScriptRecent
 	// ScriptLibrary is the source code of a function library.
 	ScriptLibrary
-	// ScriptFunction is a function. Its text is the name of its library.
+	// ScriptFunction is a function registered by a library. Its text is the name of that library.
 	ScriptFunction
 	scriptKinds
 )
@@ -43,8 +43,8 @@ const (
 	refreshAfterUses = MaxRecentScripts / 2
 )
 
-// Scripts holds the scripts and functions of a cluster. It is immutable and safe for concurrent
-// use. A nil Scripts is empty.
+// Scripts holds a cluster's scripts and functions. It is immutable and safe for concurrent use. A
+// nil *Scripts is empty.
 type Scripts struct {
 	kinds [scriptKinds]scriptList
 	uses  uint64 // LRU clock of the recent scripts
@@ -200,8 +200,8 @@ func (s *Scripts) Each() iter.Seq[Script] {
 
 var errScripts = errors.New("malformed script list")
 
-// LoadScripts sets the scripts, which must be sorted as Scripts.Each yields them. It must be called
-// after LoadSystem.
+// LoadScripts sets the store's scripts. The list must be in the order used by Scripts.Each.
+// LoadScripts must be called after LoadSystem.
 func (s *Store) LoadScripts(list []Script) error {
 	var all Scripts
 	for i := range list {

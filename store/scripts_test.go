@@ -45,7 +45,7 @@ func TestRecentScriptsAreRetained(t *testing.T) {
 	}
 }
 
-// Script memory is limited, regardless of the number and size of the scripts.
+// The memory used by stored scripts is bounded, regardless of their number and size.
 func TestScriptMemoryIsLimited(t *testing.T) {
 	s := store.New(1)
 	const large = store.MaxScriptBytes / 4

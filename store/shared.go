@@ -49,8 +49,8 @@ var (
 	ErrSharedSize = errors.New("shared record is too large")
 )
 
-// SharedRecords holds the shared records of a cluster. It is immutable and safe for concurrent use.
-// A nil SharedRecords is empty.
+// SharedRecords holds a cluster's shared records. It is immutable and safe for concurrent use. A
+// nil *SharedRecords is empty.
 type SharedRecords struct {
 	byID    map[SharedID]Shared
 	digest  uint64 // sum of the record hashes

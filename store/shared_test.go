@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// userNames returns the sorted user names of a store, or "uninitialized".
+// userNames returns the sorted names of the users in s, or "uninitialized".
 func userNames(s *store.Store) string {
 	if s.Users() == nil {
 		return "uninitialized"
@@ -63,7 +63,8 @@ func TestSharedRecordsAreWrittenAtomically(t *testing.T) {
 	}
 }
 
-// P7: the numbers of records and tombstones are limited. The oldest tombstones are dropped.
+// P7: the number of records is limited, and so is the number of tombstones. The oldest tombstones
+// are dropped.
 func TestSharedRecordsHaveLimits(t *testing.T) {
 	s := store.New(1)
 	share := func(from, to int, change func(name string) store.SharedChange) (err error) {
@@ -102,7 +103,8 @@ func TestSharedRecordsHaveLimits(t *testing.T) {
 	}
 }
 
-// A user that is deleted and recreated gets a new creation version. Modifying a user preserves it.
+// A user that is deleted and recreated gets a new creation version. Modifying a user does not
+// change its creation version.
 func TestRecreatedUserGetsNewIdentity(t *testing.T) {
 	s := store.New(1)
 	share := func(changes ...store.SharedChange) uint64 {

@@ -31,7 +31,7 @@ func (s *Store) Stats(now int64) Stats {
 	return st
 }
 
-// averageTTL estimates the mean TTL from a sample of keys. The current time also determines where
+// averageTTL estimates the mean TTL from a sample of keys. The value of now also determines where
 // the sample starts.
 func (ks *keyspace) averageTTL(now int64) int64 {
 	if ks.expiring == 0 {

@@ -18,7 +18,7 @@ import (
 )
 
 // Store holds the databases and the system state. It is safe for concurrent use. View, Update and
-// Freeze take the store's lock; other methods that do so document it.
+// Freeze take the store's lock. Other methods that take the lock say so in their documentation.
 type Store struct {
 	mu   sync.RWMutex
 	used atomic.Int64 // total entry size; placed beside mu because every Update writes both
@@ -51,10 +51,10 @@ type published struct {
 	fence    atomic.Pointer[Fence]
 }
 
-// viewState is shared by concurrent calls of View.
+// viewState is shared by concurrent calls to View.
 type viewState struct {
 	readers sync.Pool
-	randoms atomic.Uint64        // counts calls of Random64 inside View
+	randoms atomic.Uint64        // counts calls to Random64 inside View
 	onMiss  func(events []Event) // callback registered by OnMiss
 	pruned  [8]atomic.Pointer[prunedHash]
 }
@@ -80,8 +80,8 @@ type content struct {
 // database is the numbered slot that holds a keyspace.
 type database struct {
 	keys *keyspace
-	// epoch is the number of the operation that last swapped the database or, after a flush, the
-	// highest version that the flush removed.
+	// epoch is the number of the operation that last swapped the database. After a flush, it is the
+	// highest version removed by the flush.
 	epoch uint64
 }
 
@@ -114,8 +114,8 @@ func (s *Store) View(now int64, db int, fn func(r *Reader)) []ExpiredKey {
 	return expired
 }
 
-// TryView is like View, but has a work limit of about two milliseconds. If fn exceeds the limit, ok
-// is false and the caller must discard fn's results.
+// TryView is like View, but limits fn to about two milliseconds' worth of work. If fn exceeds the
+// limit, ok is false and the caller must discard fn's results.
 func (s *Store) TryView(now int64, db int, fn func(r *Reader)) (expired []ExpiredKey, ok bool) {
 	return s.view(now, db, Meter{limit: trialWork, outer: trialWork, trial: true}, fn)
 }
@@ -160,14 +160,14 @@ func (s *Store) Update(timestamp int64, seed uint64, fn func(tx *Tx)) []Event {
 	return tx.events
 }
 
-// stepsPerCall limits the work of one call of Expired or Advance. A step takes about 100 ns, so the
+// stepsPerCall limits the work of one call to Expired or Advance. A step takes about 100 ns, so the
 // lock is held for well under a millisecond.
 const stepsPerCall = 4096
 
-// Expired appends to dst the keys that have expired by the given time (ms), up to the limit, and
-// reports whether it found all of them. Each call starts with a different database. Expired holds
-// the exclusive lock only briefly, so while the TTL index catches up, it may return an incomplete
-// or empty list. Later calls return the same keys again until they are removed.
+// Expired appends to dst up to limit keys that have expired by now (ms), and reports whether it
+// found all expired keys. Each call starts with a different database. Expired holds the exclusive
+// lock only briefly, so it may return an incomplete or empty list while the TTL index is catching
+// up. Later calls keep returning the same keys until they are removed.
 func (s *Store) Expired(dst []ExpiredKey, now int64, limit int) (expired []ExpiredKey, done bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,8 +225,8 @@ func (s *Store) Advance(now int64) (done bool) {
 	return done
 }
 
-// Replace installs the given store's state. That store must not be used afterward. Frozen views of
-// the old state remain valid.
+// Replace replaces the state of s with that of built, which must not be used afterward. Frozen
+// views of the old state remain valid.
 func (s *Store) Replace(built *Store) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -18,8 +18,8 @@ type System struct {
 	Timestamp int64     // latest applied timestamp, in ms
 	Ops       uint64    // operation counter: the last version used
 	Settings  Settings
-	Members   map[string]Member // indexed by node ID
-	// Level is the cluster's apply level. It is 0, which is treated as 1, until first raised.
+	Members   map[string]Member // keyed by node ID
+	// Level is the cluster's apply level. Until it is first raised, it is 0, which is treated as 1.
 	Level int
 	// Health maps each node ID to the node's state as reported to Sentinel clients. It is empty
 	// until a master records these states.
@@ -38,7 +38,7 @@ type System struct {
 // Health is the state of a node as recorded by the master.
 type Health struct {
 	Down bool // the node is not responding
-	// Deposed is set if the node was the master when it went down and has been down since.
+	// Deposed is set if the node was the master when it went down and has not come back since.
 	Deposed bool
 	Process uint64 // random ID of the node's process; 0 if the node was never seen
 }
@@ -67,10 +67,10 @@ const (
 	defaultScriptMemory = 64 << 20
 )
 
-// ScriptMilli returns the time limit of a script in nominal milliseconds.
+// ScriptMilli returns the script time limit in nominal milliseconds.
 func (s Settings) ScriptMilli() int64 { return cmp.Or(s.ScriptTimeLimitMilli, defaultScriptMilli) }
 
-// ScriptMemory returns the memory limit of a script in bytes.
+// ScriptMemory returns the script memory limit in bytes.
 func (s Settings) ScriptMemory() int64 { return cmp.Or(s.ScriptMemoryBytes, defaultScriptMemory) }
 
 // Member is the client-visible information about a node.

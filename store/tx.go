@@ -2,10 +2,10 @@ package store
 
 import "strings"
 
-// KeepTTL makes Tx.Set preserve the expire time of an existing key.
+// KeepTTL can be passed to Tx.Set as the expire time to preserve the TTL of an existing key.
 const KeepTTL = -1
 
-// Tx modifies the store. It is valid only inside Update.
+// Tx provides write access to the store. It is valid only inside Update.
 type Tx struct {
 	Reader
 	op         uint64 // version given to changed keys; 0 until Begin or the first change
@@ -40,22 +40,22 @@ func (tx *Tx) close() {
 	}
 }
 
-// start sets the point that Undo returns to.
+// start marks the point that Undo rolls back to.
 func (tx *Tx) start(db int) {
 	tx.undo.reset()
 	tx.op, tx.db, tx.held.active, tx.merges.overwritten = 0, db, false, nil
 	tx.undo.start = tx.Savepoint()
 }
 
-// Begin starts a command with database db selected. The changes that follow get a new version, and
-// Undo reverts them.
+// Begin starts a command with database db selected. Subsequent changes get a new version and can be
+// reverted with Undo.
 func (tx *Tx) Begin(db int) {
 	tx.start(db)
 	tx.version()
 }
 
-// BeginNested starts a command within the current one, with database db selected. The changes that
-// follow get a new version. Undo reverts them together with the rest of the outer command.
+// BeginNested starts a command within the current one, with database db selected. Subsequent
+// changes get a new version. Undo reverts them together with the rest of the outer command.
 func (tx *Tx) BeginNested(db int) {
 	tx.op, tx.db, tx.held.active = 0, db, true
 	tx.version()
@@ -71,8 +71,8 @@ func (tx *Tx) version() uint64 {
 }
 
 // Set stores v at key and returns the entry. expireTime is a cluster time in ms, 0 for no TTL, or
-// KeepTTL. Set copies key and takes ownership of v. If expireTime has passed, Set instead removes
-// the key, without an event, and returns nil.
+// KeepTTL. Set copies key and takes ownership of v. If expireTime has already passed, Set removes
+// the key without recording an event and returns nil.
 func (tx *Tx) Set(key []byte, v Value, expireTime int64) *Entry {
 	e := tx.set(key, v, expireTime)
 	if e != nil {
@@ -166,7 +166,7 @@ func (tx *Tx) Delete(key []byte) bool {
 	return true
 }
 
-// Expire removes the key or its expired fields and records the event, provided that the expire time
+// Expire removes the key or its expired fields and records the event, but only if the expire time
 // is unchanged and has passed. It reports whether it removed anything. It operates on database
 // v.DB, not on the selected database.
 func (tx *Tx) Expire(v ExpiredKey) bool {
@@ -206,8 +206,8 @@ func (tx *Tx) FlushAll() {
 	}
 }
 
-// Swap exchanges two databases in O(1). It changes the version of every key in both and records a
-// ClassFlushed event for each database.
+// Swap exchanges two databases in O(1). It changes the version of every key in both databases and
+// records a ClassFlushed event for each database.
 func (tx *Tx) Swap(a, b int) {
 	if a == b {
 		return
@@ -266,9 +266,9 @@ func (tx *Tx) Publish(class Class, channel, message []byte) (number uint64) {
 	return number
 }
 
-// ChangeSystem calls fn to modify the system state. fn may write to the maps of s but must not
-// retain them. Undo reverts the change. The timestamp and the operation counter never decrease, and
-// the hash seed can change only while there are no keys.
+// ChangeSystem calls fn to modify the system state. fn may modify the maps in s but must not retain
+// them. Undo reverts the change. The timestamp and the operation counter never decrease, and the
+// hash seed can change only while there are no keys.
 func (tx *Tx) ChangeSystem(fn func(s *System)) {
 	s := tx.store
 	old := s.sys
@@ -284,8 +284,8 @@ func (tx *Tx) ChangeSystem(fn func(s *System)) {
 }
 
 // reseed changes the hash seed and reports whether it succeeded. It fails if the store has any
-// keys. The per-shard removal versions are meaningless under a new seed, so reseed flushes the
-// databases that have any, which folds those versions into the epoch.
+// keys. The per-shard removal versions are meaningless under a new seed, so reseed flushes every
+// database that has such versions. Flushing folds them into the database's epoch.
 func (tx *Tx) reseed(seed [2]uint64) bool {
 	s := tx.store
 	for i := range s.dbs {
@@ -302,8 +302,8 @@ func (tx *Tx) reseed(seed [2]uint64) bool {
 	return true
 }
 
-// expire removes an expired entry, or an entry's expired fields, from database db and records the
-// event. It returns the entry if it still exists.
+// expire removes e from database db if e has expired, or otherwise removes its expired fields. It
+// records the event and returns e if it still exists.
 func (tx *Tx) expire(db int, e *Entry) *Entry {
 	if e.expired(tx.now) {
 		tx.remove(e)

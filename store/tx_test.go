@@ -221,7 +221,8 @@ func TestTimestampNeverDecreases(t *testing.T) {
 	})
 }
 
-// A panic undoes only the current command, releases the lock, and propagates.
+// After a panic, Update undoes only the current command, releases the lock, and propagates the
+// panic.
 func TestPanicUndoesTheCommand(t *testing.T) {
 	s := store.New(1)
 	var digest uint64
@@ -391,7 +392,7 @@ func TestHashSeedChangesOnlyWhileEmpty(t *testing.T) {
 	}
 }
 
-// Random64 is determined by the log entry's seed.
+// The results of Random64 depend only on the log entry's seed.
 func TestRandom64IsDeterministic(t *testing.T) {
 	generate := func(seed uint64) (a, b uint64) {
 		store.New(1).Update(1, seed, func(tx *store.Tx) { a, b = tx.Random64(), tx.Random64() })
@@ -471,7 +472,8 @@ func TestExpiredIsFairAcrossDatabases(t *testing.T) {
 	}
 }
 
-// Repeated calls of Advance reach the target time, after which Expired has no catching up to do.
+// Calling Advance repeatedly reaches the target time, after which Expired does not need to catch
+// up.
 func TestAdvanceReachesTargetTime(t *testing.T) {
 	s := store.New(2)
 	s.Update(1, 0, func(tx *store.Tx) {

@@ -7,7 +7,7 @@ type undo struct {
 	changes []change // oldest first
 	start   Savepoint
 	// These fields hold the value of len(changes) when the databases and the system state,
-	// respectively, were last saved. One copy of each suffices between two savepoints.
+	// respectively, were last saved. Each needs to be saved only once between two savepoints.
 	databases, system int
 	last              int    // len(changes) at the last savepoint
 	ops               uint64 // operation counter at the last savepoint
@@ -57,7 +57,8 @@ func (u *undo) saveSystem(sys System) {
 	}
 }
 
-// saveDatabases saves the databases before one is replaced and reports whether it made a copy.
+// saveDatabases saves a copy of dbs, if necessary, before a database is replaced. It reports
+// whether it made a copy.
 func (u *undo) saveDatabases(dbs []database) bool {
 	if u.databases > u.last {
 		return false
@@ -84,15 +85,15 @@ func (u *undo) truncate(n int) {
 	u.databases, u.system, u.last = min(u.databases, n), min(u.system, n), n
 }
 
-// Savepoint marks a point within a command that UndoTo can return to.
+// Savepoint marks a point within a command that UndoTo can roll back to.
 type Savepoint struct {
 	changes, events, recorded, merged int
 	held                              int64
 	ops, op, rng                      uint64
 }
 
-// Savepoint returns a savepoint for the current state. It is valid until the command completes or
-// UndoTo returns to an earlier savepoint.
+// Savepoint returns a savepoint for the current state. The savepoint is valid until the command
+// completes or UndoTo rolls back to an earlier one.
 func (tx *Tx) Savepoint() Savepoint {
 	tx.undo.last, tx.undo.ops = len(tx.undo.changes), tx.store.sys.Ops
 	return Savepoint{

@@ -9,8 +9,8 @@ import (
 )
 
 // UserRecord returns the shared record for a user. It contains the length-prefixed rules from
-// acl.User.Rules. The encoding is part of the replicated state, so changing how rules are spelled
-// requires a new apply level.
+// acl.User.Rules. The encoding is part of the replicated state, so changing the textual form of the
+// rules requires a new apply level.
 func UserRecord(u *acl.User) SharedChange {
 	var b []byte
 	for _, rule := range u.Rules() {
@@ -45,7 +45,7 @@ func parseUser(name, contents string) (*acl.User, error) {
 
 func initialUsers() *acl.Users { return acl.NewUsers(acl.Default()) }
 
-// users returns a copy of the given user set in which the changed users are reloaded from s.
+// users returns a copy of before in which the users affected by changes are reloaded from s.
 func (s *SharedRecords) users(before *acl.Users, changes []SharedChange) (*acl.Users, error) {
 	after := make([]*acl.User, 0, before.Len()+len(changes))
 	changed := make(map[string]bool, len(changes))
@@ -113,8 +113,8 @@ func (r *Reader) User(name string) *acl.User {
 	return r.lastUser.user
 }
 
-// CanSeeKey reports whether the user most recently returned by Reader.User may see a key's name. It
-// returns true if that user is nil.
+// CanSeeKey reports whether the user most recently returned by Reader.User may see the name of the
+// given key. It returns true if that user is nil.
 func (r *Reader) CanSeeKey(key string) bool {
 	if r.lastUser.user == nil {
 		return true
@@ -139,5 +139,6 @@ func (f *Frozen) CanSeeKey(key string) bool {
 	return sees
 }
 
-// HasUsers reports whether the cluster's users are initialized and permissions are thus enforced.
+// HasUsers reports whether the cluster's users have been initialized, and therefore whether
+// permissions are enforced.
 func (r *Reader) HasUsers() bool { return r.store.sys.Users != nil }

@@ -57,7 +57,8 @@ func CollectionValue(t Type, b collection.Body) Value {
 // Type returns the type of the value.
 func (v Value) Type() Type { return v.typ }
 
-// Bytes returns the bytes of a string value. They alias the value and must not be modified.
+// Bytes returns the contents of a string value. The result aliases the value and must not be
+// modified.
 func (v Value) Bytes() []byte { return unsafe.Slice(v.data, v.size)[:v.size:v.size] } //nolint:gosec // data has size bytes
 
 func (v Value) withCapacity() []byte { return unsafe.Slice(v.data, v.capacity)[:v.size] } //nolint:gosec // data has capacity bytes
@@ -76,7 +77,7 @@ func (v Value) Identical(o Value) bool {
 // Len returns the number of elements in a collection.
 func (v Value) Len() int { return int(v.elements) }
 
-// clipped returns v without spare capacity, so that no two values grow into the same memory.
+// clipped returns v without spare capacity, so that appending to one copy cannot overwrite another.
 func (v Value) clipped() Value {
 	v.capacity = v.size
 	return v
@@ -113,7 +114,7 @@ func (v Value) nextFieldExpiry() int64 {
 	return h.NextExpiry()
 }
 
-// withoutExpired returns the hash without the fields that have expired by the given time.
+// withoutExpired returns a copy of the hash that omits the fields that have expired by now.
 func (v Value) withoutExpired(now int64, seed uint64) Value {
 	h := collection.HashOf(v.Body(), seed)
 	h.Expire(now)
@@ -134,7 +135,8 @@ func (v Value) sum(seed uint64) uint64 {
 	return b.Hash(seed)
 }
 
-// recomputedSum computes the checksum from scratch. If memory is corrupt, it differs from v.sum.
+// recomputedSum computes the checksum from scratch. If memory is corrupt, the result differs from
+// v.sum.
 func (v Value) recomputedSum(seed uint64) uint64 {
 	if v.tree == nil {
 		return v.sum(seed)

@@ -14,10 +14,11 @@ import (
 // waiter is served when elements arrive.
 
 // WaitID identifies a waiter. Process is the nonzero random ID of the process that serves the
-// client, and Seq numbers that process's waiters from 1.
+// client. Seq is a per-process sequence number that starts at 1.
 type WaitID struct{ Process, Seq uint64 }
 
-// Waiter is an immutable record of a blocked call that awaits a given type at one of its keys.
+// Waiter is an immutable record of a blocked call that is waiting for one of its keys to hold a
+// value of a given type.
 type Waiter struct {
 	ID      WaitID
 	Since   uint64 // operation number set by Tx.Wait; the lowest is served first
@@ -40,15 +41,15 @@ type WaitKey struct {
 const (
 	MaxWaiters     = 100_000
 	MaxWaiterBytes = 32 << 20 // total size of keys and arguments, plus estimated overhead
-	// WaiterAllowance is the size up to which a waiter is exempt from MaxWaiterBytes, so that large
-	// waiters cannot lock out small ones.
+	// WaiterAllowance is the size up to which a waiter is exempt from MaxWaiterBytes. The exemption
+	// keeps large waiters from locking out small ones.
 	WaiterAllowance = 1 << 10
 
 	waiterOverhead = 300
 	argOverhead    = 100 // overhead per key or argument, in bytes
 )
 
-// ErrTooManyWaiters is returned for a waiter that would exceed the limits.
+// ErrTooManyWaiters is returned when adding a waiter would exceed the limits.
 var ErrTooManyWaiters = errors.New("store: too many blocked clients")
 
 // waiters indexes all blocked calls.
@@ -128,7 +129,7 @@ func (ws *waiters) list() []*Waiter {
 }
 
 // Wait registers w as of the current operation and takes ownership of the memory that w references.
-// Undo does not remove the waiter, so no later step of the operation may fail.
+// Undo does not remove the waiter, so the operation must not fail after calling Wait.
 func (tx *Tx) Wait(w Waiter) error {
 	ws := &tx.store.waiters
 	size := w.size()
@@ -152,8 +153,8 @@ func (tx *Tx) RemoveWaiter(id WaitID) bool {
 	return w != nil
 }
 
-// RemoveWaiters removes a process's waiters, or all waiters if the process ID is 0. It returns
-// their IDs in unspecified order.
+// RemoveWaiters removes the waiters of the given process, or all waiters if process is 0. It
+// returns their IDs in unspecified order.
 func (tx *Tx) RemoveWaiters(process uint64) (removed []WaitID) {
 	for id := range tx.store.waiters.byID {
 		if process == 0 || id.Process == process {
@@ -166,8 +167,8 @@ func (tx *Tx) RemoveWaiters(process uint64) (removed []WaitID) {
 	return removed
 }
 
-// NextWaiter returns the first waiter queued at p, or nil if there is none or the key holds no
-// value of the awaited type. It selects database p.DB.
+// NextWaiter returns the first waiter in the queue for p. It returns nil if the queue is empty or
+// the key does not hold a value of the awaited type. As a side effect, it selects database p.DB.
 func (tx *Tx) NextWaiter(p WaitKey) *Waiter {
 	tx.Select(p.DB)
 	queue := tx.store.waiters.byKey[p]
@@ -258,7 +259,8 @@ func (f *Frozen) Waiters() []*Waiter {
 	return f.waiters
 }
 
-// LoadWaiter adds a waiter to a new store. Waiters must be loaded in the order of Frozen.Waiters.
+// LoadWaiter adds a waiter to a new store. Waiters must be loaded in the order returned by
+// Frozen.Waiters.
 func (s *Store) LoadWaiter(w Waiter) {
 	s.waiters.add(&w)
 	s.countWaiters()

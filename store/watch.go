@@ -12,8 +12,8 @@ func (r *Reader) Version(key []byte) uint64 {
 	return absent | r.store.sys.Ops
 }
 
-// Versions returns each key's Version. It returns nil if the lookups would exceed the work limit or
-// the store is unloaded.
+// Versions returns the version of each key, as reported by Version. It returns nil if the lookups
+// would exceed the work limit or the store is unloaded.
 func (r *Reader) Versions(keys [][]byte) []uint64 {
 	if r.Spend(LookupWork * int64(len(keys))); r.Left() < 0 || r.Unloaded() {
 		return nil
@@ -25,16 +25,17 @@ func (r *Reader) Versions(keys [][]byte) []uint64 {
 	return list
 }
 
-// Unchanged reports whether the key has not been modified, nor its database swapped, since the
-// given version was obtained from Version. For an absent key it may report a spurious change. That
-// happens if another key in the same shard was written and removed, or if the database was written
+// Unchanged reports whether the key is still at the given version, which was obtained from Version.
+// Swapping the database counts as a change. For an absent key, Unchanged may report a spurious
+// change if another key in the same shard was written and removed, or if the database was written
 // to and then flushed.
 func (r *Reader) Unchanged(key []byte, version uint64) bool {
 	hash := r.store.seeds.hash(key)
 	if e := r.lookup(hash, key); e != nil {
 		return max(r.store.dbs[r.db].epoch, e.version) == version
 	}
-	// If the key was created and removed in the meantime, lastRemoval returns a later operation.
+	// If the key was created and removed in the meantime, lastRemoval returns a higher operation
+	// number.
 	return version&absent != 0 && r.lastRemoval(hash) <= version&^absent
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A watched absent key is unaffected by the removal of older keys in its shard. It counts as
-// changed if it was created in the meantime, even if it was removed again.
+// Watching an absent key is not affected by the removal of older keys in the same shard. The key
+// counts as changed if it was created in the meantime, even if it was later removed.
 func TestWatchOfAbsentKeyIgnoresOlderKeys(t *testing.T) {
 	const older = 20_000
 	name := []byte("absent")
@@ -55,7 +55,7 @@ func TestWatchOfAbsentKeyIgnoresOlderKeys(t *testing.T) {
 	}
 }
 
-// watched is a version recorded by WATCH, with the key's changeMark at that time.
+// watched holds the version that WATCH recorded for a key, and the key's changeMark at that time.
 type watched struct {
 	db      int
 	key     string
@@ -63,8 +63,8 @@ type watched struct {
 	mark    string
 }
 
-// checkWatched checks that Unchanged detects every change to a watched key, then watches another
-// key.
+// checkWatched checks that Unchanged detects every change to a watched key. It then starts watching
+// another key.
 func (p *pair) checkWatched() {
 	for _, w := range p.watch {
 		changed, unchanged := p.model.changeMark(w.db, w.key) != w.mark, false

@@ -52,7 +52,8 @@ type Index[T any] struct {
 	dueTail   **Timer[T] // points to the due list's last "next" field, or to the list head if empty
 }
 
-// level is one wheel: a timer list per slot, and a bit for each slot that may be occupied.
+// level is one level of the wheel. It has a timer list for each slot and a bitmap of the slots that
+// may be occupied.
 type level[T any] struct {
 	occupied [slots / wordSlots]uint64
 	slot     [slots]*Timer[T]
@@ -68,7 +69,7 @@ func New[T any]() *Index[T] {
 // Len returns the number of armed timers.
 func (x *Index[T]) Len() int { return x.armed }
 
-// Arm sets the deadline of t in ms, which must be positive. t may already be armed.
+// Arm sets t's deadline, which is in ms and must be positive. t may already be armed.
 func (x *Index[T]) Arm(t *Timer[T], deadline int64) {
 	switch {
 	case t.link == nil:
@@ -93,9 +94,9 @@ func (x *Index[T]) Disarm(t *Timer[T]) {
 	x.armed--
 }
 
-// Advance moves the wheel toward the given time (ms), taking no more steps than the budget allows.
-// A step visits an occupied slot or moves one timer. Advance returns the number of unused steps,
-// which is positive if the wheel has reached that time. The wheel never moves backward.
+// Advance moves the wheel toward now (ms), taking at most budget steps. Each step visits an
+// occupied slot or moves one timer. Advance returns the number of unused steps, which is positive
+// if the wheel has reached now. The wheel never moves backward.
 func (x *Index[T]) Advance(now int64, budget int) (left int) {
 	x.target = max(x.target, now)
 	if x.armed == 0 {
@@ -118,9 +119,9 @@ func (x *Index[T]) Advance(now int64, budget int) (left int) {
 	return budget
 }
 
-// Due advances the wheel like Advance, then appends expired timers to dst, oldest first, up to the
-// limit. Each returned timer counts as one step toward the budget. The timers stay armed, so later
-// calls return them again until they are disarmed. The second result reports whether the wheel has
+// Due advances the wheel like Advance, then appends up to limit expired timers to dst, oldest
+// first. Each returned timer uses one step of the budget. The timers stay armed, so later calls
+// return them again until they are disarmed. The second result reports whether the wheel has
 // reached the given time and all expired timers were returned.
 func (x *Index[T]) Due(dst []*Timer[T], now int64, limit, budget int) ([]*Timer[T], bool) {
 	reserved := min(limit, budget/2) // steps set aside for returning timers

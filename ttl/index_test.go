@@ -203,8 +203,8 @@ func TestEmptySlotsAreSkipped(t *testing.T) {
 	}
 }
 
-// A frequently re-armed timer, as used by a sliding session, costs steps only when the wheel
-// reaches its slot.
+// A timer that is re-armed frequently, as with sliding session expiry, consumes steps only when the
+// wheel reaches its slot.
 func TestSlidingDeadlineCostsFewSteps(t *testing.T) {
 	w := newWheel(t, 1)
 	const ttlMillis = 30 * 60_000
@@ -278,7 +278,7 @@ func TestDisarmIsIdempotent(t *testing.T) {
 	}
 }
 
-// Arming, moving a deadline in either direction, and disarming do not allocate.
+// Arming a timer, moving its deadline in either direction, and disarming it do not allocate.
 func TestRearmingAllocatesNothing(t *testing.T) {
 	index := ttl.New[int]()
 	var timer ttl.Timer[int]
@@ -303,7 +303,7 @@ func TestRearmingAllocatesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkSlide measures the per-request cost of a sliding session.
+// BenchmarkSlide measures the per-request cost of extending a session's deadline.
 func BenchmarkSlide(b *testing.B) {
 	const sessions, ttlMillis = 100_000, 30 * 60_000
 	index := ttl.New[int]()

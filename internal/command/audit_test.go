@@ -16,10 +16,10 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The cost audit runs every command that uses the store, giving it huge arguments, values and
-// collections. It then compares the command's resource usage with the work charged. Short runs
-// check only allocated bytes; other runs also check CPU time. Lua builtins are audited in package
-// script, and connection and server commands in package node.
+// The cost audit runs every command that uses the store with huge arguments, values and
+// collections. It then compares the command's resource usage with the work charged. With -short it
+// checks only allocated bytes; otherwise it also checks CPU time. Lua builtins are audited in
+// package script. Connection and server commands are audited in package node.
 
 const (
 	auditMany     = 500  // number of copies of a repeatable argument; Lua's unpack allows 8,000
@@ -131,7 +131,8 @@ func (a *audit) do(t *testing.T, args ...string) resp.Value {
 }
 
 // load creates the fixtures for each type: a small value, one with huge elements, one with a single
-// huge element, and one with many elements. Each key is prefixed with its command group.
+// huge element, and one with many elements. Each key name is prefixed with the name of a command
+// group.
 func (a *audit) load(t *testing.T) {
 	t.Helper()
 	huge := a.generator.HugeString()
@@ -194,7 +195,8 @@ func (a *audit) execute(args []string, times int) (cost testkit.Cost, work int64
 	c := command.Call{Args: byteArgs(args)}
 	c.Spec, _ = a.table.Lookup(c.Args)
 	if slices.Contains(args, "append") {
-		// APPEND takes amortized constant time, so let an unmeasured call reallocate the string.
+		// APPEND takes constant time only when amortized, so trigger the reallocation in a call
+		// that is not measured.
 		a.run("audit", byteArgs([]string{"APPEND", args[len(args)-2], "x"}))
 	}
 	a.update(func(tx *store.Tx) {

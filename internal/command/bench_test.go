@@ -11,7 +11,7 @@ import (
 // sink keeps the compiler from optimizing away benchmarked calls.
 var sink resp.Value
 
-// Common commands allocate only a copy of the value and, if they emit a second event, a larger
+// Common commands allocate only to copy the value and, if they emit a second event, to grow the
 // event list. The measurement includes command lookup and argument checking.
 func TestCommonCommandAllocations(t *testing.T) {
 	table := dataTable(t)

@@ -123,7 +123,7 @@ func getBit(r *store.Reader, op bitOp) resp.Value {
 	return resp.Int(int64(bitAt(b, op.offset)))
 }
 
-// bitsOp is a BITCOUNT or BITPOS over a range of the string at key.
+// bitsOp is a BITCOUNT or BITPOS call on a range of the string at key.
 type bitsOp struct {
 	rangeOp       // in bytes or bits, as specified by the unit field
 	unit    int64 // bits per range unit: 8 or 1
@@ -137,7 +137,7 @@ func (op *bitsOp) bits(b []byte) (from, to int64) {
 	return from * op.unit, to * op.unit
 }
 
-// parseUnit parses BYTE or BIT and returns its size in bits.
+// parseUnit parses BYTE or BIT and returns the size of that unit in bits.
 func parseUnit(arg []byte) (int64, error) {
 	switch {
 	case is(arg, "byte"):
@@ -219,8 +219,8 @@ func parseBitPos(args [][]byte) (bitsOp, error) {
 	return op, err
 }
 
-// bitPos replies -1 if the bit is not found. If the "end" argument is omitted, the string is
-// treated as padded with zeros.
+// bitPos replies with -1 if the bit is not found. If the "end" argument is omitted, the string is
+// treated as if it were padded with zeros.
 func bitPos(r *store.Reader, op bitsOp) resp.Value {
 	e, err := findString(r, op.key)
 	if err != nil || e == nil {
@@ -229,7 +229,7 @@ func bitPos(r *store.Reader, op bitsOp) resp.Value {
 	b := e.Value().Bytes()
 	from, to := op.bits(b)
 	r.Spend((to - from) / 8)
-	none := uint64(0) // a 64-bit word that does not contain the wanted bit
+	none := uint64(0) // a 64-bit word in which no bit has the wanted value
 	if op.bit == 0 {
 		none = math.MaxUint64
 	}
@@ -253,8 +253,8 @@ func bitPos(r *store.Reader, op bitsOp) resp.Value {
 type bitwiseOp struct {
 	to      []byte
 	keys    [][]byte
-	combine func(dst, b []byte) // merges b into dst, which is at least as long
-	last    func(dst, b []byte) // if not nil, is used instead of combine for the last key
+	combine func(dst, b []byte) // merges b into dst, which must be at least as long as b
+	last    func(dst, b []byte) // if not nil, used instead of combine for the last key
 	one     bool                // ONE: keep the bits that are set in exactly one string
 }
 

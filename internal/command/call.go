@@ -26,22 +26,23 @@ type Call struct {
 	ClusterMode bool
 	// NoTouch keeps reads from updating access times. It is not forwarded to other nodes.
 	NoTouch bool
-	// PriorArgs is set for a command called by a script. It is the total number of arguments in the
-	// script's earlier commands.
+	// PriorArgs is set if the command was called by a script. It is the total number of arguments
+	// in the script's earlier commands.
 	PriorArgs int32
 }
 
-// Observer is notified as calls execute. It provides what this package must not depend on: logging,
-// metrics and a clock.
+// Observer is notified as calls execute. It supplies logging, metrics and a clock, which this
+// package must not depend on directly.
 type Observer interface {
 	// Panicked is called while recovering from a panic in c. The call then replies with an error.
 	Panicked(c *Call)
 	// Ran is called after command i of a transaction has run. It receives the work charged for that
 	// command (see store.Meter) and may record the elapsed time with Exec.SetDuration.
 	Ran(x *Exec, i int, work int64)
-	// Called is like Ran, but for each command that a script calls. It must not retain c.
+	// Called is like Ran, but is invoked for each command that a script calls. It must not retain
+	// c.
 	Called(c *Call, reply resp.Value, work int64)
-	// Denied is called when a script calls a command that the user may not run. The last two
+	// Denied is called when a script calls a command that the user may not run. The why and object
 	// arguments are the results of Spec.Denies. Denied must not retain c or object.
 	Denied(c *Call, why acl.Denial, object []byte)
 }
@@ -84,9 +85,9 @@ func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
 
 // run executes the command's handler. For a read, tx is nil; for a write, r is tx.Reader.
 //
-// Every command is charged here for its arguments and for the data that it adds, and the store
-// charges for keys and values. A handler only has to charge for other work that grows with its
-// input. The cost audit (audit_test.go) finds missing charges.
+// run charges every command for its arguments and for the data that it adds, and the store charges
+// for keys and values. A handler only has to charge for other work that grows with its input. The
+// cost audit (audit_test.go) detects missing charges.
 func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	before, used := r.Work(), r.Used()
 	if r.Spend(c.Spec.Work(c.Args)); r.Left() < 0 {
@@ -101,8 +102,8 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 		return do.Script(newScriptContext(c, r, tx, o), c.Args)
 	case do.Apply != nil:
 		reply = do.Apply(tx, c.Args)
-		// Charge for all added data. A copied value may share memory with the original now, but
-		// will not after a restart.
+		// Charge for all added data. A copied value may share memory with the original for now, but
+		// it will have its own after a restart.
 		r.Spend(max(r.Used()-used-(r.Work()-before), 0))
 	case do.Read != nil:
 		reply = do.Read(r, c.Args)
@@ -138,7 +139,8 @@ func (c *Call) ReadFrozen(f *store.Frozen, o Observer) (reply resp.Value) {
 	return c.Spec.Do.Frozen(f, c.DB, c.Args)
 }
 
-// Write executes a logged command and undoes its changes if it panics or exceeds the work limit.
+// Write executes a command from the log and undoes its changes if it panics or exceeds the work
+// limit.
 func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 	if c.DB >= tx.Databases() {
 		return resp.Err(resp.ErrDBIndex)
@@ -170,8 +172,8 @@ func (c *Call) Write(tx *store.Tx, o Observer) (reply resp.Value) {
 }
 
 // CheckMemory returns an error if the command adds data and memory was low when the command was
-// proposed. The connection has already checked this, but earlier commands may have used up the
-// memory since then.
+// proposed. The connection has already made this check, but earlier commands may have used up the
+// remaining memory since then.
 func (c *Call) CheckMemory(r *store.Reader) error {
 	if !c.LowMemory || !c.Spec.Has(FlagDenyOOM) {
 		return nil
@@ -187,7 +189,8 @@ func (c *Call) panicked(o Observer) resp.Value {
 	return resp.Err(resp.ErrInternal)
 }
 
-// Exec is a transaction's body. Its commands run as one unit unless a watched key has changed.
+// Exec is the body of a transaction. Its commands run atomically, and only if no watched key has
+// changed.
 type Exec struct {
 	Queue []Call
 	Watch []Watched
@@ -215,8 +218,8 @@ func (x *Exec) Duration(i int) time.Duration {
 	return x.Durations[i]
 }
 
-// Watched is a key and its version at the time of WATCH. The transaction executes only if the
-// version is unchanged when EXEC is applied.
+// Watched records a key and the version that it had when WATCH was called. The transaction executes
+// only if the version is unchanged when EXEC is applied.
 type Watched struct {
 	DB      int
 	Key     []byte
@@ -231,7 +234,7 @@ func (x *Exec) Read(r *store.Reader, o Observer) resp.Value {
 			return resp.NullArray
 		}
 		r.Select(w.DB)
-		r.Peek(w.Key) // reports an expired key, whose removal must be committed first
+		r.Peek(w.Key) // Peek reports an expired key so that its removal is committed first
 		if !r.Unchanged(w.Key, w.Version) {
 			return resp.NullArray
 		}

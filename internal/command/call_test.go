@@ -29,8 +29,8 @@ func (w *recorder) Denied(*command.Call, acl.Denial, []byte) {}
 
 func panics(args [][]byte) resp.Value { return resp.Bulk(args[len(args)]) }
 
-// On every route, a call that panics replies with an error, and the panic's source location is
-// reported. A write that panics is rolled back.
+// Regardless of its route, a call that panics replies with an error, and the panic's source
+// location is reported. A write that panics is rolled back.
 func TestCallsRecoverFromPanics(t *testing.T) {
 	args := func(args [][]byte) ([][]byte, error) { return args, nil }
 	read := &command.Spec{Name: "read", Do: command.Reads(args, func(_ *store.Reader, a [][]byte) resp.Value { return panics(a) })}
@@ -89,8 +89,8 @@ func TestCallsRejectNonexistentDatabases(t *testing.T) {
 	})
 }
 
-// FUNCTION LIST may have to compile all libraries, so it runs on a frozen view. It gives the same
-// reply there as it does under the store's lock.
+// FUNCTION LIST may have to compile all libraries, so it runs on a frozen view. The reply must be
+// the same as when it runs under the store's lock.
 func TestFunctionsAreListedOutsideTheLock(t *testing.T) {
 	m := newMemory(t, 2)
 	ask(t, m, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() end)")

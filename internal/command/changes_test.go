@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// content is the client-visible state of a key, except for its idle time.
+// content is the client-visible state of a key, excluding its idle time.
 type content struct {
 	typ        store.Type
 	hash       uint64
 	expireTime int64
 }
 
-// allKeys returns all keys of a store, indexed by "database/name".
+// allKeys returns the contents of every key in s, as a map keyed by "database/name".
 func allKeys(s *store.Store) map[string]content {
 	all := map[string]content{}
 	for db := range limits.Databases {

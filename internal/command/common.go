@@ -47,7 +47,8 @@ func parseSubKey(args [][]byte) ([]byte, error) { return args[2], nil }
 
 func parseKeys(args [][]byte) ([][]byte, error) { return args[1:], nil }
 
-// find returns the key's entry, or nil if the key does not exist. It fails if the type is not t.
+// find returns the key's entry, or nil if the key does not exist. It returns an error if the key
+// holds a type other than t.
 func find(r *store.Reader, key []byte, t store.Type) (*store.Entry, error) {
 	e := r.Find(key)
 	if e != nil && e.Value().Type() != t {
@@ -56,8 +57,8 @@ func find(r *store.Reader, key []byte, t store.Type) (*store.Entry, error) {
 	return e, nil
 }
 
-// findFirst returns the first key that exists, or a nil entry if none does. It fails if that key is
-// not of type t.
+// findFirst returns the first key that exists and its entry, or a nil entry if none exists. It
+// returns an error if the key does not hold a value of type t.
 func findFirst(r *store.Reader, keys [][]byte, t store.Type) (key []byte, e *store.Entry, err error) {
 	for _, key := range keys {
 		if e, err := find(r, key, t); e != nil || err != nil {

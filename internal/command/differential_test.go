@@ -32,8 +32,8 @@ func TestRandomCommandsMatchRedis(t *testing.T) {
 	}
 }
 
-// difference runs commands on an empty store and on an empty Redis server. It describes the first
-// mismatch, or returns "" if there is none.
+// difference runs commands on an empty store and on an empty Redis server. It returns a description
+// of the first mismatch, or "" if there is none.
 func difference(t *testing.T, server *testkit.Redis, commands [][]string, proto int) string {
 	t.Helper()
 	oracle, err := script.DialWatched(server.Addr(), proto)

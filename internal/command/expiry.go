@@ -27,7 +27,7 @@ type expiry struct {
 	milli    int64
 	relative bool
 	given    bool
-	command  string // command name for the error message if the expire time overflows
+	command  string // command name, used in the error message if the expire time overflows
 }
 
 // parseExpiry parses a TTL or expire time. Zero and negative values are accepted only if lenient is
@@ -49,7 +49,7 @@ func parseExpiry(command string, text []byte, u timeUnit, lenient bool) (expiry,
 	return expiry{milli: n, relative: u.isRelative(), given: true, command: command}, nil
 }
 
-// resolve returns the absolute expire time, given the current time, or 0 if none was specified.
+// resolve returns the absolute expire time, or 0 if none was specified. now is the current time.
 func (m *expiry) resolve(now int64) (int64, error) {
 	switch {
 	case !m.given:

@@ -54,7 +54,7 @@ func fenceSet(sc *ScriptContext, args [][]byte) resp.Value {
 	}
 	next.Moves = max(next.Moves, moves)
 	switch {
-	case next.Forked: // cap the time, which comes from another clock or from an operator
+	case next.Forked: // cap the time, since it comes from another clock or an operator
 		next.CompleteUntil = min(next.CompleteUntil, sc.r.Now())
 	case current.IsActive(): // no writes have been accepted since the current fence was set
 		next.CompleteUntil = current.CompleteUntil

@@ -100,7 +100,7 @@ func (x *scripting) callFunction(sc *ScriptContext, c scriptCall) resp.Value {
 	return sc.runLimited(func() (resp.Value, error) { return x.engine.Call(sc, l, f, c.keys, c.args) })
 }
 
-// librariesOp is a call of FUNCTION LOAD or FUNCTION RESTORE.
+// librariesOp is a FUNCTION LOAD or FUNCTION RESTORE call.
 type librariesOp struct {
 	codes   []string
 	replace bool // overwrite existing libraries
@@ -155,8 +155,8 @@ func (x *scripting) restoreFunctions(tx *store.Tx, op librariesOp) resp.Value {
 	return resp.OK
 }
 
-// storeLibraries stores the libraries atomically and returns the last one's name. errExists is the
-// error to return if a library already exists.
+// storeLibraries stores the libraries atomically and returns the name of the last one. errExists is
+// the error to return if a library already exists.
 func (x *scripting) storeLibraries(tx *store.Tx, op librariesOp, errExists resp.Template) (name string, err error) {
 	before := tx.Savepoint()
 	if op.flush {
@@ -232,8 +232,8 @@ func parseFunctionList(args [][]byte) (op functionListOp, err error) {
 	return op, nil
 }
 
-// functionList returns the FUNCTION LIST handler. The command runs on a frozen view because after a
-// restart it has to compile the libraries, which is slow.
+// functionList returns the FUNCTION LIST handler. The command runs on a frozen view because it has
+// to compile the libraries after a restart, which is slow.
 func (x *scripting) functionList() Handler {
 	h := Reads(parseFunctionList, func(r *store.Reader, op functionListOp) resp.Value {
 		return x.listFunctions(r.Scripts(), matcher{pattern: op.pattern, left: matchWork, reader: r}, op)

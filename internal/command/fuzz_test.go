@@ -53,7 +53,7 @@ func FuzzCommands(f *testing.F) {
 		if rejected != nil && !reply.IsError() {
 			t.Fatalf("%q fails Check (%v) but executes", args, rejected)
 		}
-		// Scripts are exempt, because their writes before an error are not rolled back.
+		// Scripts are exempt, because writes made before an error are not rolled back.
 		if reply.IsError() && contents(m.store) != before && spec.Do.Script == nil {
 			t.Fatalf("%q fails with %s but changes the state", args, reply.Bytes())
 		}

@@ -107,8 +107,8 @@ func coordinates(p geohash.Point) resp.Value {
 	return resp.Array(number(p.Lon), number(p.Lat))
 }
 
-// geoOf returns a handler that replies with each member's position, using the format callback. The
-// "missing" argument is the reply for a nonexistent member.
+// geoOf returns a handler that replies with each member's position, as formatted by the format
+// callback. For a member that does not exist, the reply is the "missing" argument.
 func geoOf(missing resp.Value, format func(p geohash.Point) resp.Value) func(r *store.Reader, op namesOp) resp.Value {
 	return func(r *store.Reader, op namesOp) resp.Value {
 		e, err := find(r, op.key, store.TypeSortedSet)
@@ -142,7 +142,7 @@ func parseGeoDist(args [][]byte) (geoDistOp, error) {
 	return op, err
 }
 
-// parseLengthUnit parses a unit of length and returns its size in meters.
+// parseLengthUnit parses a unit of length and returns the number of meters per unit.
 func parseLengthUnit(arg []byte) (float64, error) {
 	switch {
 	case is(arg, "m"):

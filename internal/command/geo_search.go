@@ -76,7 +76,7 @@ func geoSearchSpecs() []*Spec {
 
 // geoForm describes the argument syntax of one search command.
 type geoForm struct {
-	area   bool // options specify the area; otherwise a circle follows the key
+	area   bool // the area is given by options instead of a circle that follows the key
 	member bool // the circle is centered on a member
 	store  storeMode
 }

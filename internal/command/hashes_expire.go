@@ -87,9 +87,9 @@ func hpersist(tx *store.Tx, op namesOp) resp.Value {
 	})
 }
 
-// changeFields calls the change callback for each named field that exists, stores the modified
-// hash, and replies with the results. The "missing" argument is the result for a nonexistent field.
-// The given event is recorded if a TTL changed.
+// changeFields calls change for each named field that exists, stores the modified hash, and replies
+// with the results. For a field that does not exist, the result is the "missing" argument. The
+// given event is recorded if a TTL changed.
 func changeFields(
 	tx *store.Tx, op namesOp, event string, missing resp.Value, change func(c *fieldChange, name []byte, f collection.Field) resp.Value,
 ) resp.Value {
@@ -135,7 +135,8 @@ func (c *fieldChange) delete(name []byte) {
 	c.removed = true
 }
 
-// commit stores the hash if it changed and records the given event, or "hdel" after a removal.
+// commit stores the hash if it has changed. It records the given event, or "hdel" if fields were
+// removed.
 func (c *fieldChange) commit(e *store.Entry, key []byte, event string) {
 	switch {
 	case c.removed:
@@ -207,9 +208,9 @@ func (m *expiry) resolveForField(now int64) (int64, error) {
 }
 
 // parseFieldOptions parses a command's options, in any order, and returns the arguments that follow
-// "FIELDS numfields". The number of arguments per field is given by width. The callback parses any
-// other option and returns the number of arguments consumed, or 0 if the option is unknown.
-// badNumber is the error to return if numfields is invalid.
+// "FIELDS numfields". width is the number of arguments per field, and badNumber is the error to
+// return if numfields is invalid. All other options are passed to the option callback, which
+// returns the number of arguments consumed, or 0 if the option is unknown.
 func parseFieldOptions(
 	args [][]byte, width int, badNumber error, option func(args [][]byte) (consumed int, err error),
 ) (fields [][]byte, err error) {

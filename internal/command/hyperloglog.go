@@ -102,7 +102,8 @@ func unionOf(r *store.Reader, keys [][]byte) (*hyperloglog.Union, error) {
 	return u, nil
 }
 
-// pfcount is read-only. Redis, by contrast, writes the estimate back to the key as a cache.
+// pfcount implements PFCOUNT as a read-only command. Redis, by contrast, caches the estimate by
+// writing it back to the key.
 func pfcount(r *store.Reader, keys [][]byte) resp.Value {
 	if len(keys) > 1 {
 		u, err := unionOf(r, keys)

@@ -30,8 +30,8 @@ const (
 )
 
 // importSpecs returns the internal operations for imports and fences. An import operation
-// atomically applies its effects and updates the import record. Its first argument is the version
-// that it expects the record to have (store.Import.Version).
+// atomically applies its effects and updates the import record. The operation's first argument is
+// the expected version of the record (store.Import.Version).
 func importSpecs() []*Spec {
 	spec := func(name string, arity int, summary, syntax string, run func(sc *ScriptContext, args [][]byte) resp.Value) *Spec {
 		return &Spec{
@@ -115,13 +115,15 @@ func importSet(sc *ScriptContext, args [][]byte) resp.Value {
 	case fenced && (next.IsFollowing() || next.Reclaims(sc.r.Fence())):
 		sc.setFence(&store.Fence{})
 	case current.IsStandby() && current.IsFollowing() && (next == nil || next.Phase == store.ImportAborted):
-		// The standby stops following its source, so its keys will go stale. Fence the cluster so
-		// that applications that still write here get errors instead of losing data.
+		// The standby is about to stop following its source, so its keys will become stale. Fence
+		// the cluster so that any application still writing to it gets errors instead of losing
+		// data.
 		sc.setFence(&store.Fence{Addrs: cmp.Or(strings.Join(current.Sentinel, " "), current.Source), Cluster: current.Cluster, Mark: current.Standby.Mark, CompleteUntil: current.CompleteUntil, ClockSkew: current.Standby.ClockSkew, Moves: current.Standby.Moves})
 	}
 	switch {
 	case next == nil:
-	case current == nil: // start high, so that an earlier import's pending steps cannot match
+	// Start at a high version so that an earlier import's pending steps cannot match.
+	case current == nil:
 		next.Version = sc.r.System().Ops
 	default:
 		next.Version = current.Version + 1
@@ -145,9 +147,9 @@ func (sc *ScriptContext) hasData() bool {
 	return sc.r.Scripts().Len(store.ScriptLibrary) > 0
 }
 
-// effectsWork is the work limit for all effects of one operation. The source has already executed
-// each effect, so one that exceeds the limit cannot simply be rejected: the importer must transfer
-// that change another way.
+// effectsWork is the work limit for all effects of one operation. An effect that exceeds the limit
+// cannot simply be rejected, because the source has already executed it. The importer must transfer
+// the change in some other way.
 const effectsWork = 2 * store.MaxWork
 
 // applyEffects applies encoded effects. If one fails, all are undone.
@@ -182,7 +184,7 @@ func decodeEffect(args [][]byte) (e Effect, rest [][]byte, err error) {
 	return Effect{DB: int(min(db, maxEffectDB)), Args: args[2 : 2+n]}, args[2+n:], nil
 }
 
-// maxEffectDB exceeds every valid database index.
+// maxEffectDB is larger than any valid database index.
 const maxEffectDB = 1 << 20
 
 // applyEffect executes a command from the source without permission checks. It ignores commands

@@ -59,7 +59,8 @@ func listReply(t *Table, options [][]byte) resp.Value {
 	if len(options) != 3 || !is(options[0], "filterby") {
 		return resp.Err(resp.ErrSyntax)
 	}
-	// Allow only a few milliseconds of matching, because the Sentinel port is often open to anyone.
+	// Limit pattern matching to a few milliseconds, because the Sentinel port is often open to
+	// anyone.
 	const commandListWork = 1 << 20
 	switch kind, arg := options[1], options[2]; {
 	case is(kind, "aclcat"):

@@ -50,7 +50,7 @@ func TestDumpRoundTripsThroughRedis(t *testing.T) {
 	}
 }
 
-// P7: a payload is rejected if it decompresses to far more than its size or has more elements than
+// P7: a payload is rejected if it is far larger when decompressed or if it has more elements than
 // one command may write.
 func TestRestoreRejectsOversizedPayloads(t *testing.T) {
 	m := newMemory(t, 2)

@@ -72,7 +72,7 @@ func expireEntry(tx *store.Tx, e *store.Entry, key []byte, expireTime int64) {
 		remove(tx, key)
 		return
 	}
-	// An import may pass a time before 1970. Store at least 1, because 0 means no TTL.
+	// An imported expire time may be before 1970. Clamp it to 1, because 0 means no TTL.
 	tx.SetExpireTime(e, max(expireTime, 1))
 	tx.Notify(store.ClassGeneric, "expire", key)
 }
@@ -92,7 +92,7 @@ func expireSpecs() []*Spec {
 	}
 }
 
-// expireFlags holds the conditions of the EXPIRE family.
+// expireFlags holds the conditions accepted by the EXPIRE family of commands.
 type expireFlags uint8
 
 const (
@@ -124,7 +124,8 @@ type expireOp struct {
 	flags  expireFlags
 }
 
-// parseExpire parses the conditions before the time, to report errors in the same order as Redis.
+// parseExpire returns a parser for the EXPIRE family. The conditions are parsed before the time so
+// that errors are reported in the same order as in Redis.
 func parseExpire(command string, u timeUnit) func(args [][]byte) (expireOp, error) {
 	return func(args [][]byte) (expireOp, error) {
 		op := expireOp{key: args[1]}

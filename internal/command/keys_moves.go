@@ -78,7 +78,7 @@ func (op *renameOp) apply(tx *store.Tx, e *store.Entry) {
 	tx.Notify(store.ClassGeneric, "rename_to", op.to)
 }
 
-// sameDB denotes the selected database in a copyOp.
+// sameDB is used in a copyOp to refer to the selected database.
 const sameDB = -1
 
 type copyOp struct {

@@ -56,7 +56,7 @@ func HelpSpec(container *Spec, since string) *Spec {
 	}
 }
 
-// atEntry returns a handler that passes a key's entry to the callback, or replies null if the key
+// atEntry returns a handler that calls inspect on a key's entry, or replies with null if the key
 // does not exist. The lookup does not update the key's access time.
 func atEntry(inspect func(r *store.Reader, e *store.Entry) resp.Value) func(r *store.Reader, key []byte) resp.Value {
 	return func(r *store.Reader, key []byte) resp.Value {

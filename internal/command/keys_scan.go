@@ -95,8 +95,8 @@ func frozenKeys(f *store.Frozen, db int, pattern []byte) resp.Value {
 	return nameList(list)
 }
 
-// These limits keep the matching of long patterns and keys from holding the lock for too long. A
-// call may spend about 100 ms, plus a per-key allowance that typical keys never exhaust.
+// These limits prevent a call from holding the lock for too long while matching long patterns and
+// keys. A call may spend about 100 ms, plus a per-key allowance that typical keys never exhaust.
 const (
 	matchWork   = 1 << 24
 	matchPerKey = 1 << 12
@@ -108,7 +108,7 @@ const (
 type matcher struct {
 	pattern []byte
 	left    glob.Work
-	reader  *store.Reader // its meter is charged for matching; may be nil
+	reader  *store.Reader // reader whose meter is charged for matching; may be nil
 }
 
 func (m *matcher) matches(name string) bool {
@@ -138,7 +138,7 @@ func (m *matcher) reply(v resp.Value) resp.Value {
 	return v
 }
 
-// scanOp is a call of SCAN, HSCAN, SSCAN or ZSCAN.
+// scanOp is a SCAN, HSCAN, SSCAN or ZSCAN call.
 type scanOp struct {
 	key      []byte // key of the collection; nil for SCAN
 	cursor   uint64
@@ -157,7 +157,7 @@ const (
 
 func parseScan(args [][]byte) (scanOp, error) { return parseScanOptions(args[1:], "type") }
 
-// parseElementScan returns a parser for HSCAN, SSCAN or ZSCAN. The argument names an additional
+// parseElementScan returns a parser for HSCAN, SSCAN or ZSCAN. extra is the name of an additional
 // option that the command accepts, if any.
 func parseElementScan(extra string) func(args [][]byte) (scanOp, error) {
 	return func(args [][]byte) (scanOp, error) {
@@ -248,7 +248,7 @@ func (op *scanOp) page(r *store.Reader) page {
 	return page{matcher: matcher{pattern: op.pattern, left: matchWork, reader: r}}
 }
 
-// includes charges for examining the named element and reports whether it belongs in the reply.
+// includes reports whether the named element belongs in the reply, and charges for the check.
 func (p *page) includes(name []byte) bool {
 	if p.reader.Spend(readWork); p.pattern != nil {
 		if p.reader.Spend(copyWork(len(name))); !p.matches(string(name)) {
@@ -267,7 +267,8 @@ func (op *scanOp) ofType(e *store.Entry) bool {
 	return op.typ == nil || equalFold(op.typ, e.Value().Type().String())
 }
 
-// randomKeyTries limits how many keys RANDOMKEY samples to find one that the user may see.
+// randomKeyTries limits how many keys RANDOMKEY samples while looking for one that the user may
+// see.
 const randomKeyTries = 1000
 
 func randomKey(r *store.Reader, _ none) resp.Value {

@@ -224,8 +224,8 @@ func (op *sortOp) choose(r *store.Reader, e *store.Entry) ([][]byte, error) {
 	return list, nil
 }
 
-// elements iterates over the value in e, starting at the given index. If sorting is disabled, DESC
-// reverses lists and sorted sets.
+// elements iterates over the elements of the collection in e, starting at index from. If sorting is
+// disabled, DESC reverses the order of lists and sorted sets.
 func (op *sortOp) elements(r *store.Reader, e *store.Entry, from int) iter.Seq[[]byte] {
 	reversed := op.unsorted && op.desc
 	switch e.Value().Type() {
@@ -328,8 +328,8 @@ func compareAlpha(a, b *sortItem) int {
 	return bytes.Compare(a.text, b.text)
 }
 
-// sortNumber parses a number as leniently as Redis's SORT: leading spaces are skipped, a NUL byte
-// terminates it, and an empty string is 0.
+// sortNumber parses a number as leniently as Redis's SORT does: leading spaces are skipped, a NUL
+// byte ends the number, and an empty string is 0.
 func sortNumber(text []byte) (float64, bool) {
 	text, _, _ = bytes.Cut(text, []byte{0})
 	if len(text) == 0 {

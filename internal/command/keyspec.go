@@ -2,7 +2,7 @@ package command
 
 import "github.com/holdfast/holdfast/internal/redis/decimal"
 
-// KeyAt locates a key among the arguments of a call.
+// KeyAt identifies the position of a key among a call's arguments.
 type KeyAt struct {
 	Pos   int // argument index; the command name is at 0
 	Flags KeyFlags
@@ -41,8 +41,8 @@ func (s *Spec) hasValidNumKeys(args [][]byte) bool {
 	return true
 }
 
-// NamesAllKeys reports whether a call accesses keys and KeysOf returns all of them. It is false for
-// FLUSHALL, scripts, and SORT with patterns, for example.
+// NamesAllKeys reports whether a call accesses at least one key and KeysOf returns every key that
+// it accesses. For example, it returns false for FLUSHALL, scripts, and SORT with patterns.
 func (s *Spec) NamesAllKeys(args [][]byte) bool {
 	for i := range s.Keys {
 		if k := &s.Keys[i]; k.Derived && k.Search(args) > 0 {

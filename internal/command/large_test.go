@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// large returns a store with an n-element collection of each type. The keys are "hash", "list",
-// "set" and "zset".
+// large returns a store that holds one collection of each type, each with n elements. The keys are
+// "hash", "list", "set" and "zset".
 func large(t *testing.T) (m *memory, n int) {
 	t.Helper()
 	m, n = newMemory(t, 2), 100_000
@@ -42,7 +42,7 @@ func large(t *testing.T) (m *memory, n int) {
 
 func elementName(i int) []byte { return fmt.Appendf(nil, "%016x", i) }
 
-// minCPUTime returns the lowest CPU time that fn takes over several attempts.
+// minCPUTime runs fn the given number of times and returns the lowest CPU time measured.
 func minCPUTime(tb testing.TB, attempts int, fn func()) time.Duration {
 	tb.Helper()
 	best := time.Hour
@@ -52,8 +52,8 @@ func minCPUTime(tb testing.TB, attempts int, fn func()) time.Duration {
 	return best
 }
 
-// Single-element commands take less than 20 µs, however large the collection. The test allows five
-// times that to tolerate a loaded machine.
+// Single-element commands take less than 20 µs regardless of the collection's size. The test allows
+// five times as long in case the machine is busy.
 func TestElementAccessInLargeValuesIsFast(t *testing.T) {
 	m, n := large(t)
 	rnd := rand.New(rand.NewPCG(1, 2))

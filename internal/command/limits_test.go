@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A string can grow to exactly the smaller of MaxBulkBytes and MaxEntryBytes.
+// A string can grow to exactly MaxBulkBytes or MaxEntryBytes, whichever is smaller.
 func TestStringsGrowUpToTheLimits(t *testing.T) {
 	m := newMemory(t, 2)
 	const limit = 3 << 20
@@ -103,7 +103,7 @@ func TestScanReturnsEveryPermanentKey(t *testing.T) {
 	}
 }
 
-// KEYS returns the same live keys from the store and from a frozen view.
+// KEYS returns the same live keys whether it reads the store or a frozen view.
 func TestKeysOnFrozenViewMatchesStore(t *testing.T) {
 	m := newMemory(t, 2)
 	for i := range 500 {
@@ -212,7 +212,8 @@ func TestRandomKeyEventuallyReturnsEveryKey(t *testing.T) {
 	}
 }
 
-// OBJECT IDLETIME counts from the last access. Inspecting a key's metadata is not an access.
+// OBJECT IDLETIME reports the time since the last access. Inspecting a key's metadata does not
+// count as an access.
 func TestIdleTimeCountsFromTheLastAccess(t *testing.T) {
 	m := newMemory(t, 2)
 	ask(t, m, "SET", "k", "v")

@@ -95,14 +95,15 @@ func lrange(r *store.Reader, op rangeOp) resp.Value {
 	return itemArray(l.From(from), to-from)
 }
 
-// indexOp addresses one index of a list. For LREM, the index field holds the count.
+// indexOp is a call that refers to one index in a list. For LREM, the index field holds the count.
 type indexOp struct {
 	key   []byte
 	index int64
 	item  []byte // the element argument, if the command takes one
 }
 
-// parseIndex rejects an invalid index even if the key is missing; Redis looks up the key first.
+// parseIndex rejects an invalid index even if the key does not exist, whereas Redis looks up the
+// key first.
 func parseIndex(args [][]byte) (indexOp, error) {
 	index, err := resp.ParseInt(args[2])
 	op := indexOp{key: args[1], index: index}
@@ -232,8 +233,8 @@ func ltrim(tx *store.Tx, op rangeOp) resp.Value {
 	return resp.OK
 }
 
-// occurrences iterates over the indexes at which the wanted item occurs. It starts at the given end
-// of the list and examines no more items than the limit allows.
+// occurrences iterates over the indexes at which want occurs in l. It starts at the given end of
+// the list and examines at most limit items.
 func occurrences(r *store.Reader, l *collection.List, want []byte, from end, limit int) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		examined := 0

@@ -54,7 +54,7 @@ func pushPopSpecs() []*Spec {
 	}
 }
 
-// end is one end of a list or sorted set.
+// end identifies one of the two ends of a list or sorted set.
 type end uint8
 
 const (
@@ -123,8 +123,8 @@ func (at end) drop(l *collection.List, n int) {
 
 const pushWork = 400
 
-// push returns a handler that pushes items onto one end of a list. The "create" argument specifies
-// whether a missing list is created.
+// push returns a handler that pushes items onto one end of a list. If create is true, the handler
+// creates the list if it does not exist.
 func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
 	return func(tx *store.Tx, op namesOp) resp.Value {
 		e, err := find(&tx.Reader, op.key, store.TypeList)
@@ -147,8 +147,8 @@ func push(at end, create bool) func(tx *store.Tx, op namesOp) resp.Value {
 	}
 }
 
-// popOp pops a single element from a collection. If the "many" field is set, it instead pops up to
-// the given count and replies with an array.
+// popOp is a call that pops a single element from a collection. If many is true, it pops up to
+// count elements instead and replies with an array.
 type popOp struct {
 	key   []byte
 	many  bool
@@ -200,7 +200,8 @@ func popItems(tx *store.Tx, e *store.Entry, key []byte, from end, n int64) resp.
 	return itemArray(from.items(&before), count)
 }
 
-// pop removes n items from this end of the list in e and returns the list as it was before.
+// pop removes n items from this end of the list in e and returns the list as it was before the
+// removal.
 func (at end) pop(tx *store.Tx, e *store.Entry, key []byte, n int) collection.List {
 	before, l := tx.List(e), tx.List(e)
 	tx.Spend(changeWork)
@@ -222,15 +223,15 @@ func itemArray(items iter.Seq[[]byte], n int) resp.Value {
 	})
 }
 
-// mpopOp pops elements from the first of its keys that holds a non-empty collection.
+// mpopOp is a call that pops elements from the first key that holds a non-empty collection.
 type mpopOp struct {
 	keys  [][]byte
 	from  end
 	count int64
 }
 
-// parseMPop parses "numkeys key [key ...] end [COUNT count]". The last two parameters are the
-// keywords allowed for "end".
+// parseMPop parses "numkeys key [key ...] end [COUNT count]", where "end" must be the keyword given
+// by first or last.
 func parseMPop(args [][]byte, first, last string) (mpopOp, error) {
 	n, err := parseAtLeast(1, args[0], resp.ErrNumKeys)
 	if err != nil {
@@ -285,7 +286,7 @@ func parseRPopLPush(args [][]byte) (lmoveOp, error) {
 	return lmoveOp{from: args[1], to: args[2], take: lastEnd, put: firstEnd}, nil
 }
 
-// lmove replies with the moved item, or null if the source is empty.
+// lmove replies with the moved item, or with null if the source list is empty.
 func lmove(tx *store.Tx, op lmoveOp) resp.Value {
 	source, err := find(&tx.Reader, op.from, store.TypeList)
 	if err != nil || source == nil {

@@ -48,7 +48,8 @@ func TestSearchesAreCharged(t *testing.T) {
 	}
 }
 
-// workOf executes a command and returns its reply and its work, excluding the charge for its keys.
+// workOf executes a command and returns its reply and the work charged, excluding the per-key
+// charge.
 func workOf(t *testing.T, m *memory, line ...string) (reply resp.Value, work int64) {
 	t.Helper()
 	args := byteArgs(line)
@@ -68,8 +69,8 @@ func workOf(t *testing.T, m *memory, line ...string) (reply resp.Value, work int
 	return reply, work
 }
 
-// Commands with 100,000 elements stay within the work limit, because applications use them for bulk
-// loads and deletes.
+// Commands with 100,000 elements must fit within the work limit, because applications use them for
+// bulk loads and deletes.
 func TestBulkCommandsFitWorkLimit(t *testing.T) {
 	const n = 100_000
 	m := newMemory(t, 2)

@@ -128,7 +128,8 @@ func readDouble(text []byte) (f float64, exact, ok bool) {
 
 func formatInt(n int64) []byte { return strconv.AppendInt(make([]byte, 0, 20), n, 10) }
 
-// parseAtLeast parses an integer. It returns err if the text is invalid or is below minValue.
+// parseAtLeast parses an integer. It returns err if the text is invalid or the integer is less than
+// minValue.
 func parseAtLeast(minValue int64, text []byte, err error) (int64, error) {
 	n, ok := decimal.Parse(text)
 	if !ok || n < minValue {

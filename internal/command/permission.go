@@ -6,9 +6,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// permit returns an error if u, the call's user, may not make the call. Nothing is checked unless
-// hasUsers is set. Checking an unrestricted user takes a few nanoseconds; pattern matching is
-// charged to m.
+// permit returns an error if the calling user u is not allowed to make the call. Nothing is checked
+// unless hasUsers is true. Checking an unrestricted user takes a few nanoseconds; pattern matching
+// is charged to m.
 //
 // Callers must look up u even for the server's own calls, because Reader.User also selects the user
 // that Reader.CanSeeKey checks.
@@ -23,12 +23,13 @@ func (c *Call) permit(u *acl.User, hasUsers bool, m *store.Meter) error {
 }
 
 // Permit returns an error reply if u may not call the command with args, which must have a valid
-// arity. A nil u stands for a deleted user, who has no permissions.
+// arity. A nil u represents a deleted user, who has no permissions.
 func (s *Spec) Permit(u *acl.User, args [][]byte) error {
 	return s.DenialError(s.Denies(u, args))
 }
 
-// DenialError converts the result of Denies to an error reply, or nil.
+// DenialError converts the results of Denies to an error reply. It returns nil if the call is
+// permitted.
 func (s *Spec) DenialError(d acl.Denial, object []byte) error {
 	switch d {
 	case acl.Permitted:
@@ -45,7 +46,7 @@ func (s *Spec) DenialError(d acl.Denial, object []byte) error {
 }
 
 // Denies returns the reason why u may not make a call, together with the offending key, channel or
-// option, which aliases args.
+// option. The returned object aliases args.
 func (s *Spec) Denies(u *acl.User, args [][]byte) (denial acl.Denial, object []byte) {
 	return s.denies(u, args, new(store.Meter))
 }

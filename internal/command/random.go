@@ -11,7 +11,7 @@ import (
 
 const randomWork = 200
 
-// randomOp is a call of HRANDFIELD, SRANDMEMBER or ZRANDMEMBER.
+// randomOp is an HRANDFIELD, SRANDMEMBER or ZRANDMEMBER call.
 type randomOp struct {
 	key    []byte
 	single bool  // no count was given: reply with one element or null
@@ -19,8 +19,8 @@ type randomOp struct {
 	pairs  bool  // include each element's value or score
 }
 
-// reply returns the reply for a collection of n elements. The callback returns the name of element
-// i and its value or score, both of which must be immutable.
+// reply returns the reply for a collection of n elements. The at callback returns the name and the
+// value or score of element i. Both must be immutable.
 func (op *randomOp) reply(r *store.Reader, n int, at func(i int) (name []byte, with resp.Value)) resp.Value {
 	if op.single {
 		if n == 0 {
@@ -47,8 +47,8 @@ func (op *randomOp) reply(r *store.Reader, n int, at func(i int) (name []byte, w
 	})
 }
 
-// parseRandom returns a parser for a randomOp. The argument names the option that requests values
-// or scores; it is "" if the command has no such option.
+// parseRandom returns a parser for a randomOp. pairs is the name of the option that requests values
+// or scores, or "" if the command has no such option.
 func parseRandom(pairs string) func(args [][]byte) (randomOp, error) {
 	return func(args [][]byte) (randomOp, error) {
 		op := randomOp{key: args[1], single: len(args) == 2}

@@ -40,7 +40,7 @@ func TestRandomFieldsAreDistinctAndUniform(t *testing.T) {
 	}
 }
 
-// A short request for an enormous reply is rejected.
+// A request that is small but would produce an enormous reply is rejected.
 func TestRandomFieldsAreBounded(t *testing.T) {
 	m := newMemory(t, 3)
 	ask(t, m, "HSET", "h", "f", "v")

@@ -18,8 +18,8 @@ const (
 	Replied                 // executed; Reply holds the command's reply
 	Rejected                // not executed and never will be; Reply holds the error
 	InDoubt                 // may or may not have been executed; Reply holds resp.ErrInDoubt
-	// Waiting means that a blocking request found no data and is now a waiter in the replicated
-	// state. This node learns the final result by applying later log entries.
+	// Waiting means that a blocking request found no data and has been registered as a waiter in
+	// the replicated state. This node learns the final result by applying later log entries.
 	Waiting
 )
 
@@ -34,8 +34,8 @@ type Request struct {
 	// Wait, if nonzero, allows a blocking command to become a waiter with this ID. Such a request
 	// must be alone in its batch.
 	Wait store.WaitID
-	// Tracked is set if the client caches the keys that the request's scripts read and therefore
-	// needs invalidation messages.
+	// Tracked is set if the client uses client-side caching and therefore needs invalidation
+	// messages for the keys that the request's scripts read.
 	Tracked bool
 
 	Reply   resp.Value // valid once Outcome is set
@@ -61,15 +61,15 @@ func (r *Request) Any(pred func(c *Call) bool) bool {
 	return false
 }
 
-// Heavy reports whether the request, judging by its arguments, may delay other requests by
-// milliseconds. An inline read is never heavy.
+// Heavy predicts from the arguments whether the request may delay other requests by milliseconds.
+// An inline read is never heavy.
 func (r *Request) Heavy() bool {
 	if r.Exec == nil {
 		return r.Spec.Do.Route != RouteRead && r.Spec.Do.Heavy != nil && r.Spec.Do.Heavy(r.Args)
 	}
 	return slices.ContainsFunc(r.Exec.Queue, func(q Call) bool {
-		// A read-only script runs only on the master, so the other nodes cannot measure its work
-		// and stop applying the entry early. Treat the script as heavy up front.
+		// A read-only script runs only on the master, so the other nodes cannot use its measured
+		// work to decide when to stop applying the entry. Treat the script as heavy up front.
 		readScript := q.RunsScript() && q.Spec.Do.Route == RouteRead
 		return readScript || q.Spec.Do.Heavy != nil && q.Spec.Do.Heavy(q.Args)
 	})
@@ -84,10 +84,10 @@ const MaxBatchReplyBytes = 16 << 20
 type Batch struct {
 	Requests []Request
 	// Abandoned, if not nil, reports whether the client has disconnected, in which case a delayed
-	// batch need not be executed. Once true, it stays true. It must be safe for concurrent use
-	// until the batch is done. Like Requests, it is owned by the submitter.
+	// batch need not be executed. Once it has returned true, it keeps returning true. It must be
+	// safe for concurrent use until the batch is done. Like Requests, it is owned by the submitter.
 	Abandoned func() bool
-	// Origin is the ID of the local connection that submits the batch, or 0.
+	// Origin is the ID of the local connection that submitted the batch, or 0 if there is none.
 	Origin int64
 	// ToMaster is set if the batch changes users and this node is a read-only replica, so the batch
 	// must be forwarded to the master.

@@ -19,7 +19,8 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "update testdata with the replies of a real redis-server")
 
-// Each test script produces exactly its expected replies and events on a store, in RESP2 and RESP3.
+// Each test script produces exactly the expected replies and events when run against a store, in
+// both RESP2 and RESP3.
 func TestScriptsAgainstTheStore(t *testing.T) {
 	for _, path := range scriptPaths(t) {
 		s := parsed(t, path)
@@ -34,7 +35,8 @@ func TestScriptsAgainstTheStore(t *testing.T) {
 	}
 }
 
-// The same scripts pass against a real redis-server, which validates their expectations.
+// The same test scripts pass against a real redis-server, which confirms that their expected
+// replies are correct.
 func TestScriptsAgainstRedis(t *testing.T) {
 	server := startOracle(t)
 	open := func(proto int) (script.Session, error) { return script.DialWatched(server.Addr(), proto) }
@@ -194,7 +196,8 @@ func (m *memory) dispatch(spec *command.Spec, db int, args [][]byte) resp.Value 
 	return reply
 }
 
-// read executes a read, removing any expired keys that it encounters before replying.
+// read executes a read command. Before replying, it removes any expired keys that the command
+// encountered.
 func (m *memory) read(spec *command.Spec, db int, args [][]byte) resp.Value {
 	var reply resp.Value
 	c := command.Call{Spec: spec, DB: db, Args: args}

@@ -133,8 +133,8 @@ func lookupScript(s *store.Scripts, name string) (text string, loaded, known boo
 	return text, false, known
 }
 
-// CompileScripts precompiles a restored state's scripts and libraries, which may take seconds. It
-// stops early if the callback returns false. Precompiling is optional, but without it the first
+// CompileScripts precompiles the scripts and libraries of a restored state. This may take seconds,
+// so it stops early if proceed returns false. Precompiling is optional, but without it the first
 // call to each script blocks other commands while the script compiles.
 func (t *Table) CompileScripts(stored *store.Scripts, proceed func() bool) {
 	if eval := t.ByName("eval"); eval != nil {
@@ -182,7 +182,7 @@ func (x *scripting) run(sc *ScriptContext, name, text string, loaded bool, c scr
 type ScriptMonitor interface {
 	// ScriptStarted returns the current time, which is passed back in ScriptRun.Started.
 	ScriptStarted() time.Duration
-	// ScriptEnded is called once for each call of ScriptStarted, even if the script panics.
+	// ScriptEnded is called once for each call to ScriptStarted, even if the script panics.
 	ScriptEnded(run ScriptRun)
 }
 
@@ -195,7 +195,8 @@ type ScriptRun struct {
 	Abort resp.Error
 }
 
-// MonitorScripts makes the table report every script run to m. Call it before t is used.
+// MonitorScripts makes the table notify m of every script execution. It must be called before t is
+// used.
 func (t *Table) MonitorScripts(m ScriptMonitor) { t.monitor = m }
 
 func (sc *ScriptContext) runMonitored(run scriptRunner, c scriptCall) resp.Value {
@@ -211,8 +212,8 @@ func (sc *ScriptContext) runMonitored(run scriptRunner, c scriptCall) resp.Value
 // RunsScript reports whether the call runs a script or a function.
 func (c *Call) RunsScript() bool { return c.Spec.Do.Script != nil }
 
-// ScriptName returns the lower-case SHA-1 or function name of the code that the call runs. It may
-// be called only if RunsScript returns true.
+// ScriptName returns, in lower case, the SHA-1 of the call's script or the name of its function. It
+// may be called only if RunsScript returns true.
 func (c *Call) ScriptName() string {
 	if c.Spec.Do.scriptSource {
 		return script.SHA1(c.Args[1])

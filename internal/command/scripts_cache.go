@@ -57,7 +57,7 @@ func killSpec(since, summary string) *Spec {
 	}
 }
 
-// parseFlushMode accepts and ignores [ASYNC | SYNC].
+// parseFlushMode returns a parser that accepts and ignores an optional ASYNC or SYNC argument.
 func parseFlushMode(errSyntax error) func(args [][]byte) (none, error) {
 	return func(args [][]byte) (none, error) {
 		if len(args) > 3 || len(args) == 3 && !is(args[2], "async") && !is(args[2], "sync") {

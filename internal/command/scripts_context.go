@@ -81,7 +81,8 @@ func (sc *ScriptContext) execute(c *Call) resp.Value {
 	return reply
 }
 
-// resolve looks up c.Spec and checks that the script may call it, in the same order as Redis does.
+// resolve looks up c.Spec and checks that the script may call the command. The checks run in the
+// same order as in Redis.
 func (sc *ScriptContext) resolve(c *Call) error {
 	spec, err := sc.outer.Spec.table.Lookup(c.Args)
 	switch {
@@ -122,7 +123,7 @@ func (s *Spec) Scriptable() bool {
 
 func (sc *ScriptContext) checkWritable() error { return CheckWritable(sc.r.Import(), sc.r.Fence()) }
 
-// checkSlot returns an error if a script may not make the call in cluster mode.
+// checkSlot returns an error if cluster mode does not allow the script to make the call c.
 func (sc *ScriptContext) checkSlot(c *Call) error {
 	slot, err := c.Spec.Slot(c.Args)
 	if err != nil {
@@ -139,7 +140,8 @@ func (sc *ScriptContext) checkSlot(c *Call) error {
 	return nil
 }
 
-// permit returns an error, and notifies o, if the script's user may not make the call.
+// permit checks that the script's user may make the call. If not, it notifies o and returns an
+// error.
 func (sc *ScriptContext) permit(c *Call, o Observer) error {
 	u := sc.r.User(c.User)
 	if c.User == "" || !sc.r.HasUsers() {
@@ -171,7 +173,8 @@ func (sc *ScriptContext) Permits(args [][]byte) (permitted, known bool) {
 	return sc.permit(&Call{Spec: spec, Args: args, User: sc.outer.User}, NopObserver{}) == nil, true
 }
 
-// applyFlags applies a script's declared flags. It returns an error if they forbid this call.
+// applyFlags applies a script's declared flags. It returns an error if the flags do not allow the
+// current call.
 func (sc *ScriptContext) applyFlags(f script.Flags) error {
 	reads := sc.outer.Spec.Do.Route == RouteRead
 	sc.readOnly = reads
@@ -204,7 +207,7 @@ func (sc *ScriptContext) Left() int64 { return sc.r.Left() }
 // Random64 returns the seed for the script's random numbers.
 func (sc *ScriptContext) Random64() uint64 { return sc.r.Random64() }
 
-// MemoryLeft returns the script's memory limit minus the memory held by its changes.
+// MemoryLeft returns the script's memory limit minus the memory held by the script's changes.
 func (sc *ScriptContext) MemoryLeft() int64 {
 	switch {
 	case sc.overrun:

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A script has its user's permissions, whichever keys it declares, and can query those permissions
-// with acl_check_cmd.
+// A script runs with its user's permissions, regardless of which keys it declares. It can query
+// those permissions with acl_check_cmd.
 func TestScriptsHaveThePermissionsOfTheirUser(t *testing.T) {
 	m := newMemory(t, 2)
 	u, err := acl.New("u").With("on", "nopass", "~a*", "+@all", "-del")

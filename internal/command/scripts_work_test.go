@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Scripts modeled on those of job queues and session libraries.
+// These scripts are modeled on those used by job queues and session libraries.
 const (
 	moveDueJobs = `local due = redis.call('zrangebyscore', 'delayed', '-inf', '+inf')
 		redis.call('zremrangebyrank', 'delayed', 0, #due - 1)
@@ -30,7 +30,7 @@ const (
 		until cursor == '0' return n`
 )
 
-// withJobs returns a store with 600-byte jobs in the sorted set "delayed".
+// withJobs returns a store whose sorted set "delayed" holds the given number of 600-byte jobs.
 func withJobs(tb testing.TB, jobs int) *memory {
 	tb.Helper()
 	m, args := newMemory(tb, 2), []string{"ZADD", "delayed"}
@@ -115,7 +115,7 @@ func TestChangesCountTowardTheScriptMemoryLimit(t *testing.T) {
 	}
 }
 
-// P7: the scripts of a transaction share the time and memory limits. A command called by a script
+// P7: all scripts in a transaction share the time and memory limits. A command called by a script
 // has the same work limit as any other command.
 func TestScriptLimitsApplyToTheWholeRequest(t *testing.T) {
 	m := newMemory(t, 2)
@@ -143,7 +143,7 @@ func TestScriptLimitsApplyToTheWholeRequest(t *testing.T) {
 }
 
 // Memory that one script has released is available to the next, so a transaction can add many jobs
-// with one script call per job. Pushing to and popping from a large list holds little memory.
+// with one script call per job. Pushes and pops on a large list retain little memory.
 func TestSmallChangesFitTheScriptMemoryLimit(t *testing.T) {
 	const addJob = `local id = redis.call('incr', 'id') redis.call('hset', id, 'data', ('x'):rep(100))
 		redis.call('lpush', 'wait', id) return redis.call('zadd', 'priority', 1, id)`

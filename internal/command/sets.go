@@ -60,7 +60,8 @@ func setReads() []*Spec {
 	}
 }
 
-// changeMembers returns a handler that adds or removes members and replies with the number changed.
+// changeMembers returns a handler that adds or removes members and replies with the number of
+// members added or removed.
 func changeMembers(change func(s *collection.Set, names [][]byte) int, event string) func(tx *store.Tx, op namesOp) resp.Value {
 	return func(tx *store.Tx, op namesOp) resp.Value {
 		e, err := find(&tx.Reader, op.key, store.TypeSet)

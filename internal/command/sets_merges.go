@@ -43,7 +43,7 @@ func setMerges() []*Spec {
 // setMerge is a set operation: union, intersection or difference.
 type setMerge struct {
 	merge func(sets []collection.Set) iter.Seq[[]byte]
-	// superset returns those input sets that together contain every member of the result.
+	// superset selects input sets whose union contains every member of the result.
 	superset func(sets []collection.Set) []collection.Set
 }
 
@@ -58,7 +58,8 @@ var (
 
 const mergeWork = 100
 
-// members iterates over the result of merging the given keys. The work is charged up front.
+// members iterates over the result of merging the sets at the given keys. The work is charged up
+// front.
 func (m setMerge) members(r *store.Reader, keys [][]byte) (iter.Seq[[]byte], error) {
 	sets := make([]collection.Set, len(keys))
 	for i, key := range keys {
@@ -107,7 +108,7 @@ func (m setMerge) write(event string) func(tx *store.Tx, keys [][]byte) resp.Val
 	}
 }
 
-// interCardOp is a call of SINTERCARD. A limit of 0 means no limit.
+// interCardOp is an SINTERCARD call. A limit of 0 means no limit.
 type interCardOp struct {
 	keys  [][]byte
 	limit int64

@@ -45,7 +45,7 @@ var crc16Table = func() (table [256]uint16) {
 	return table
 }()
 
-// SameSlot returns the common slot, or an error if the two slots differ. NoSlot matches any slot.
+// SameSlot returns the common slot of a and b, or an error if they differ. NoSlot matches any slot.
 func SameSlot(a, b int) (slot int, err error) {
 	switch {
 	case a == NoSlot:

@@ -52,7 +52,7 @@ func TestSlotsOfCalls(t *testing.T) {
 	}
 }
 
-// Redis Cluster clients may use neither other databases nor patterns that refer to other keys.
+// Redis Cluster clients cannot use other databases, or patterns that refer to other keys.
 func TestClusterModeRejectsCrossShardCalls(t *testing.T) {
 	table := dataTable(t)
 	for call, want := range map[string]error{

@@ -64,7 +64,7 @@ func memberReads() []*Spec {
 	}
 }
 
-// zaddOp sets or increments member scores in a sorted set.
+// zaddOp is a call that sets or increments the scores of sorted set members.
 type zaddOp struct {
 	key []byte
 	// nx only adds new members, and xx only updates existing ones. gt only raises a score, and lt
@@ -127,8 +127,8 @@ func parseZIncrBy(args [][]byte) (zaddOp, error) {
 	return zaddOp{key: args[1], increment: true, members: []collection.Member{{Name: args[3], Score: by}}}, nil
 }
 
-// permits reports whether the options allow setting a member's score. The last two arguments are
-// the member's current score and whether the member exists.
+// permits reports whether the options allow setting a member's score. found indicates whether the
+// member exists, and old is its current score.
 func (op *zaddOp) permits(score, old float64, found bool) bool {
 	if !found {
 		return !op.xx

@@ -13,7 +13,7 @@ import (
 // after the bound, or Len() if there is none.
 type rangeBound func(z *collection.SortedSet) int
 
-// lowest and highest are the bounds at the two ends of a sorted set.
+// lowest and highest are the bounds for the start and the end of a sorted set.
 func lowest(*collection.SortedSet) int { return 0 }
 
 func highest(z *collection.SortedSet) int { return z.Len() }
@@ -86,7 +86,7 @@ func mirrored(c rangeBound) rangeBound {
 	return func(z *collection.SortedSet) int { return z.Len() - c(z) }
 }
 
-// selection is a range of a sorted set, in ascending or descending order.
+// selection is a range within a sorted set, in ascending or descending order.
 type selection struct {
 	from, to rangeBound // low and high end, even for a reverse range
 	reverse  bool
@@ -94,7 +94,7 @@ type selection struct {
 	count    int64 // maximum number of members; negative for no limit
 }
 
-// members returns the selected members of z, which must not be modified afterward.
+// members returns the selected members of z. The caller must not modify z afterward.
 func (s *selection) members(z collection.SortedSet) memberSpan {
 	from, to := s.from(&z), s.to(&z)
 	n := int64(to - from)
@@ -149,8 +149,8 @@ func memberNames(n int, all iter.Seq[collection.Member]) resp.Value {
 	})
 }
 
-// memberPairs returns n members and their scores as a reply. KindPairs groups them in pairs, and
-// KindArray returns a flat list. The members must be immutable.
+// memberPairs returns n members and their scores as a reply. They are grouped in pairs if kind is
+// KindPairs and form a flat list if it is KindArray. The members must be immutable.
 func memberPairs(kind resp.Kind, n int, all iter.Seq[collection.Member]) resp.Value {
 	return resp.Lazy(kind, 2*n, func(yield func(resp.Value) bool) {
 		for m := range all {

@@ -80,7 +80,7 @@ type combineOp struct {
 	aggregate   aggregate // combines a member's scores from several sets
 	counted     bool      // AGGREGATE COUNT: every score is treated as 1
 	withScores  bool
-	limit       int64 // LIMIT of ZINTERCARD; 0 for none
+	limit       int64 // the LIMIT option of ZINTERCARD; 0 for none
 }
 
 // combination computes the members of the result. It may reorder its inputs.
@@ -183,8 +183,9 @@ func orZero(score float64) float64 {
 	return score
 }
 
-// source is one input of a combination: either a sorted set, or a plain set whose members all score
-// 1. Weighted scores are rounded before they are added, so the result is the same on every CPU.
+// source is one input to a combination: either a sorted set, or a plain set whose members all have
+// a score of 1. Weighted scores are rounded before they are added, so the result is the same on
+// every CPU.
 type source struct {
 	n       int
 	sorted  collection.SortedSet // used if plain is nil
@@ -228,7 +229,7 @@ func (s *source) all() iter.Seq[collection.Member] {
 	return mapped(s.plain.All(), func(name []byte) collection.Member { return collection.Member{Name: name, Score: 1} })
 }
 
-// score returns the weighted score of a member, which may be NaN.
+// score returns a member's weighted score. The result may be NaN.
 func (s *source) score(name []byte) (score float64, found bool) {
 	score = 1
 	if s.plain == nil {
@@ -287,7 +288,7 @@ func intersect(r *store.Reader, in []source, a aggregate) []collection.Member {
 }
 
 // eachCommon calls fn for each member that is in all inputs, until fn returns false. It sorts the
-// inputs by size and passes each member as it is stored in the smallest input.
+// inputs by size, and the members passed to fn come from the smallest input.
 func eachCommon(r *store.Reader, in []source, fn func(m collection.Member) bool) {
 	smallestFirst(in)
 	for m := range in[0].all() {

@@ -34,7 +34,7 @@ func TestLargeRangeRemovalFitsWorkLimit(t *testing.T) {
 	}
 }
 
-// Scores accept C's number syntax, which applications may rely on.
+// Scores may be written in C's number syntax, because applications may rely on that.
 func TestParseDoubleAcceptsCSyntax(t *testing.T) {
 	for text, want := range map[string]float64{
 		"1": 1, "+1.5": 1.5, "-.5": -0.5, "5.": 5, "1e3": 1000, "0x10": 16, "0X1p4": 16, "0x.8": 0.5, "1e-320": 1e-320, "0e999": 0, "-0x0": 0,

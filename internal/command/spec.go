@@ -22,7 +22,7 @@ const (
 	RouteWrite
 	// RouteLocal affects only the connection or the local node.
 	RouteLocal
-	// RouteReplicated is like RouteWrite, for commands that Redis does not flag as writes.
+	// RouteReplicated is like RouteWrite, but for commands that Redis does not flag as writes.
 	RouteReplicated
 )
 
@@ -85,11 +85,11 @@ type Keys struct {
 	// KeyNum, if positive, means that the argument at First is the number of keys and that the keys
 	// start at First+KeyNum.
 	KeyNum int
-	// Keyword, if not empty, precedes the keys. The search for it starts at First and runs backward
-	// if First is negative.
+	// Keyword, if not empty, is the argument that precedes the keys. The search for the keyword
+	// starts at First and runs backward if First is negative.
 	Keyword string
-	// Search, if not nil, returns the index of the single key, or 0 if there is none. COMMAND INFO
-	// reports such a specification as "unknown".
+	// Search, if not nil, returns the index of the only key argument, or 0 if there is none.
+	// COMMAND INFO reports such a specification as "unknown".
 	Search func(args [][]byte) int
 	// Derived means that Search finds a pattern, not a key. The pattern can expand to any key name,
 	// so the user needs permission for all keys.
@@ -146,9 +146,10 @@ type Spec struct {
 	table  *Table           // set by Join
 	acl    acl.Command      // set by Join
 	parent *Spec            // set by Join
-	subs   map[string]*Spec // Sub by name; set by Join
+	subs   map[string]*Spec // the specs in Sub, keyed by name; set by Join
 	// replies returns the command's entries for COMMAND INFO and COMMAND DOCS. They are built once
-	// and shared, because a short request can ask for them thousands of times. Set by Join.
+	// and shared, because a single short request can ask for them thousands of times. It is set by
+	// Join.
 	replies func() (info, docs resp.Value)
 }
 
@@ -169,10 +170,11 @@ type Handler struct {
 	// arity. Check is pure and never panics.
 	Check func(args [][]byte) error
 	// Prepare, if not nil, rewrites the arguments before they are queued, forwarded or executed. It
-	// hashes passwords and makes node-local settings explicit. It returns a new slice if anything
-	// changes.
+	// hashes passwords and makes node-local settings explicit. If it changes anything, it returns a
+	// new slice.
 	Prepare func(args [][]byte, allChannels bool) [][]byte
-	// Heavy, if not nil, predicts from the arguments whether a call delays others by milliseconds.
+	// Heavy, if not nil, predicts from the arguments whether a call will delay other commands by
+	// milliseconds.
 	Heavy func(args [][]byte) bool
 	// Read computes the reply from the state. It is set for RouteRead.
 	Read func(r *store.Reader, args [][]byte) resp.Value
@@ -183,11 +185,13 @@ type Handler struct {
 	FrozenMinKeys int
 	// Apply modifies the state and returns the reply. It is set for RouteWrite and RouteReplicated.
 	Apply func(tx *store.Tx, args [][]byte) resp.Value
-	// Script runs a script whose commands are executed by sc. It is set instead of Read or Apply.
+	// Script runs a script, using sc to execute the script's commands. It is set instead of Read or
+	// Apply.
 	Script func(sc *ScriptContext, args [][]byte) resp.Value
 	// scriptSource is set if the first argument is the script's source code, not its name.
 	scriptSource bool
-	// Wait, if not nil, describes what a blocking call waits for after Apply has replied null.
+	// Wait, if not nil, describes what a blocking call should wait for if Apply returns a null
+	// reply.
 	Wait func(args [][]byte) Wait
 	// Local executes the command on the connection or node. It is set for RouteLocal.
 	Local func(c Conn, args [][]byte) resp.Value
@@ -217,7 +221,8 @@ func Reads[T any](parse func(args [][]byte) (T, error), run func(r *store.Reader
 	}
 }
 
-// Writes returns a RouteWrite handler. The parser must be pure; the operation runs on every node.
+// Writes returns a RouteWrite handler. The parse function must be pure. The apply function runs on
+// every node.
 func Writes[T any](parse func(args [][]byte) (T, error), apply func(tx *store.Tx, op T) resp.Value) Handler {
 	return Handler{
 		Route: RouteWrite,
@@ -251,8 +256,8 @@ func checkOf[T any](parse func(args [][]byte) (T, error)) func(args [][]byte) er
 	}
 }
 
-// FirstKey returns the first key in args, or nil if there is none or it has no fixed position. The
-// result aliases args.
+// FirstKey returns the first key in args. It returns nil if there are no keys or if the first key
+// has no fixed position. The result aliases args.
 func (s *Spec) FirstKey(args [][]byte) []byte {
 	if len(s.Keys) == 0 {
 		return nil

@@ -71,7 +71,7 @@ func strlen(r *store.Reader, key []byte) resp.Value {
 	return errOr(err, resp.Int(int64(len(b))))
 }
 
-// rangeOp is an inclusive range of a string or list. Negative indexes count from the end.
+// rangeOp is an inclusive range within a string or list. Negative indexes count from the end.
 type rangeOp struct {
 	key        []byte
 	start, end int64
@@ -101,7 +101,7 @@ func (op *rangeOp) resolve(n int64) (from, to int64) {
 }
 
 // reversed reports whether both indexes are negative and in the wrong order. GETRANGE and BITCOUNT
-// treat such a range as empty, even if resolve would clamp it to the first byte.
+// treat such a range as empty, even if the resolve method would clamp it to the first byte.
 func (op *rangeOp) reversed() bool { return op.start < 0 && op.end < 0 && op.start > op.end }
 
 func getRange(r *store.Reader, op rangeOp) resp.Value {
@@ -152,7 +152,7 @@ type getExOp struct {
 }
 
 // parseGetEx rejects an invalid expire time even if the key does not exist, whereas Redis looks up
-// the key first and replies null.
+// the key first and replies with null.
 func parseGetEx(args [][]byte) (getExOp, error) {
 	op := getExOp{key: args[1]}
 	var number []byte

@@ -24,8 +24,8 @@ func growSpecs() []*Spec {
 	}
 }
 
-// alwaysFits is a string length that every configuration allows, so that most commands need not
-// read the settings.
+// alwaysFits is a string length that every configuration allows. It lets most commands skip reading
+// the settings.
 const alwaysFits = 1 << 20
 
 // fits reports whether a string may grow to n bytes.
@@ -87,7 +87,8 @@ func parseSetRange(args [][]byte) (setRangeOp, error) {
 	return setRangeOp{keyValueOp: keyValueOp{key: args[1], value: value}, offset: offset}, nil
 }
 
-// heavyOffset is the length above which padding a string makes a command heavy.
+// heavyOffset is the length threshold for padding: a command that pads a string beyond it counts as
+// heavy.
 const heavyOffset = 1 << 20
 
 // paddingWrites is like Writes, but for a command that may pad a string with zeros. The offset

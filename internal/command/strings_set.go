@@ -71,8 +71,8 @@ type setOp struct {
 	flags      setFlags
 }
 
-// parseSet accepts options in any order. It parses the expire time last, to report errors in the
-// same order as Redis.
+// parseSet parses SET's options, which may appear in any order. It parses the expire time last so
+// that errors are reported in the same order as in Redis.
 func parseSet(args [][]byte) (setOp, error) {
 	op := setOp{key: args[1], value: args[2]}
 	var number []byte
@@ -123,7 +123,7 @@ func expiryUnit(option []byte) timeUnit {
 	return 0
 }
 
-// setKeyFlags returns the key flags for a SET call, which also reads the key if GET is given.
+// setKeyFlags returns the key flags for a SET call. With the GET option, SET also reads the key.
 func setKeyFlags(args [][]byte) KeyFlags {
 	for i := 3; i < len(args); i++ {
 		if is(args[i], "get") {
@@ -189,7 +189,8 @@ func (op *setOp) checkExisting(tx *store.Tx) (reply resp.Value, done bool) {
 	return bulk(old), !op.meets(old)
 }
 
-// meets reports whether NX and XX are satisfied. old is nil if the key does not exist.
+// meets reports whether the NX and XX conditions are satisfied. old is nil if the key does not
+// exist.
 func (op *setOp) meets(old *store.Entry) bool {
 	return (op.flags&setNew == 0 || old == nil) && (op.flags&setExisting == 0 || old != nil)
 }

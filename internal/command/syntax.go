@@ -13,7 +13,7 @@ type Argument struct {
 	Name     string
 	Type     string // string, integer, double, key, pattern, unix-time, pure-token, oneof or block
 	Token    string // keyword before the value, or the whole argument for a pure-token
-	Key      int    // index of its key specification, or -1
+	Key      int    // index of the argument's key specification, or -1
 	Optional bool
 	Multiple bool
 	Tokens   bool       // the keyword is repeated with each value
@@ -139,7 +139,7 @@ func (p *syntaxParser) sequence() []Argument {
 	return args
 }
 
-// optional parses the contents of square brackets and appends them to the preceding arguments.
+// optional parses the arguments inside square brackets and appends them to before.
 func (p *syntaxParser) optional(before []Argument) []Argument {
 	a := p.group("]")
 	if a.Multiple {
@@ -221,7 +221,8 @@ func (p *syntaxParser) argument(word string) Argument {
 	return Argument{Name: word, Type: cmp.Or(argumentTypes[word], "string"), Key: -1}
 }
 
-// sameArgument reports whether its first argument repeats the second, possibly without the keyword.
+// sameArgument reports whether the argument "again" is a repetition of "before", possibly without
+// the keyword.
 func sameArgument(again, before Argument) bool {
 	return again.Name == before.Name && again.Type == before.Type && len(again.Args) == len(before.Args) &&
 		(again.Token == before.Token || again.Token == "")

@@ -130,9 +130,9 @@ func (k *Keys) validate() error {
 	return nil
 }
 
-// Lookup returns the command or subcommand that args calls and checks its arity. args must start
-// with the command name. The error is the reply for the client. After an arity error the spec is
-// still returned; after any other error it is nil. Lookup allocates only on error.
+// Lookup returns the command or subcommand named by args and checks its arity. args must start with
+// the command name. The returned error is the reply to send to the client. On an arity error the
+// spec is still returned; on any other error it is nil. Lookup allocates only on error.
 func (t *Table) Lookup(args [][]byte) (*Spec, error) {
 	s := t.find(args)
 	if s == nil {
@@ -197,10 +197,11 @@ func (s *Spec) Matches(args [][]byte) bool {
 // is none. It also finds internal operations.
 func (t *Table) ByName(canonical string) *Spec { return t.full[canonical] }
 
-// All iterates over the top-level commands that clients can call, sorted by name.
+// All iterates over the top-level commands that clients can call, in order of name.
 func (t *Table) All() iter.Seq[*Spec] { return slices.Values(t.sorted) }
 
-// Each is like All, but follows each container with its subcommands, sorted by name.
+// Each is like All, but also yields each container's subcommands, in order of name, right after the
+// container.
 func (t *Table) Each() iter.Seq[*Spec] {
 	return func(yield func(*Spec) bool) {
 		for _, s := range t.sorted {

@@ -157,7 +157,7 @@ func delUser(tx *store.Tx, names []string) resp.Value {
 	return resp.Int(int64(len(records)))
 }
 
-// Modes of ShareUsers.
+// Modes for ShareUsers.
 const (
 	// UsersAddMissing adds only users that have neither a record nor a tombstone.
 	UsersAddMissing = "missing"

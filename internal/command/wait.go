@@ -18,10 +18,10 @@ type Wait struct {
 	ForKey func(key []byte) [][]byte
 }
 
-// Waits is like Writes, but for a command that blocks until one of its keys has data. The first
-// parameter is the index of the timeout argument, counted from the end if negative. The apply
-// function pops the data, or replies null if there is none. The wait function returns the Wait for
-// a parsed call and leaves Timeout unset.
+// Waits is like Writes, but for a command that blocks until one of its keys has data. The timeout
+// parameter is the index of the command's timeout argument, counted from the end if negative. The
+// apply function pops the data, or replies with null if there is none. The wait function returns
+// the Wait for a parsed call, leaving Timeout unset.
 //
 // The client's node decides whether a call may block; see Request.Wait. Calls in a transaction
 // never block.
@@ -43,7 +43,7 @@ func Waits[T any](timeout int, parse func(args [][]byte) (T, error), apply func(
 	return h
 }
 
-// maxTimeout caps timeouts at a value that is effectively infinite.
+// maxTimeout is the upper limit for timeouts. It is effectively infinite.
 const maxTimeout = 100 * 365 * 24 * time.Hour
 
 // parseTimeout parses a timeout in fractional seconds. As in Redis, the timeout is rounded up to
@@ -63,7 +63,7 @@ func parseTimeout(arg []byte) (time.Duration, error) {
 	return time.Duration(min(ms, maxTimeout.Milliseconds())) * time.Millisecond, nil
 }
 
-// Waiter returns the call as a store.Waiter, which shares no memory with c.
+// Waiter converts the call to a store.Waiter. The result shares no memory with c.
 func (c *Call) Waiter(id store.WaitID) store.Waiter {
 	args := make([][]byte, len(c.Args))
 	for i, a := range c.Args {

@@ -18,7 +18,7 @@ func (s *Spec) Work(args [][]byte) int64 {
 	return argumentWork*int64(len(args)) + int64(bytes) + s.keyWork(args)
 }
 
-// keyWork returns the cost of a call's keys. A call without keys is charged for one.
+// keyWork returns the cost of a call's keys. A call without keys is charged as if it had one key.
 func (s *Spec) keyWork(args [][]byte) int64 {
 	keys, cost := 0, int64(store.KeyWork)
 	if s.Do.Route == RouteRead || len(s.Keys) > 0 && s.Keys[0].Flags&KeyRM != 0 {

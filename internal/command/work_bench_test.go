@@ -25,8 +25,8 @@ func cpuTime(tb testing.TB) time.Duration {
 }
 
 // BenchmarkWork reports nanoseconds per unit of work (see store.Meter), which should be about 1. A
-// command with a much higher ratio can block others for too long; one with a much lower ratio is
-// rejected although it would be fast.
+// command with a much higher ratio can block others for too long. One with a much lower ratio can
+// be rejected even though it would finish quickly.
 func BenchmarkWork(b *testing.B) {
 	const large, many = 300_000, 50_000
 	m := newMemory(b, 2)
@@ -37,7 +37,7 @@ func BenchmarkWork(b *testing.B) {
 		}
 	}
 	name := func(i int) string { return fmt.Sprintf("%016x", uint64(i)*0x9e3779b97f4a7c15) }
-	// The helper below appends more(i) to args for i = from, ..., from+n-1.
+	// The with helper appends more(i) to args for i = from, ..., from+n-1.
 	with := func(from, n int, more func(i int) []string, args ...string) []string {
 		args = slices.Clip(args)
 		for i := from; i < from+n; i++ {
