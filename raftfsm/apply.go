@@ -100,8 +100,8 @@ func (a *applier) begin(level uint64) { a.level, a.work, a.readWork = int(level)
 // nodes. The master puts the remaining requests into a later entry.
 func (a *applier) exhausted() bool { return a.work > maxEntryWork }
 
-// Keys are prefetched for prefetchUnits units at a time, if there are at least minPrefetchKeys
-// keys.
+// Keys are prefetched for a group of prefetchUnits units at a time. Groups with fewer than
+// minPrefetchKeys keys are skipped.
 const (
 	prefetchUnits   = 64
 	minPrefetchKeys = 4

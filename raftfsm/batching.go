@@ -48,7 +48,7 @@ func (c *batching) ready(q *partQueue, inFlight int) bool {
 	case clock.Mono() < c.until:
 		return false
 	}
-	// These clients do not follow up promptly, so lingering only adds latency. Back off.
+	// These clients do not send new requests promptly, so lingering only adds latency. Back off.
 	c.backoff = min(2*c.backoff+1, maxSkips)
 	c.expected, c.skips = 0, c.backoff
 	return true
@@ -56,9 +56,9 @@ func (c *batching) ready(q *partQueue, inFlight int) bool {
 
 func (c *batching) stop() { c.expected = 0 }
 
-// linger delays the next entry until the given number of batches is queued or a short timeout
-// expires. batches is the number of batches that just received replies or were queued in the
-// meantime. took is the last entry's latency.
+// linger delays the next entry until enough batches are queued or a short timeout expires. batches
+// is the number to wait for: those that just received replies plus those queued in the meantime.
+// took is the last entry's latency.
 func (c *batching) linger(batches int, took time.Duration, wake func()) {
 	if c.skips > 0 {
 		c.skips--

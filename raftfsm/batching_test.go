@@ -23,7 +23,8 @@ func lingering(c *batching) *batching {
 	return c
 }
 
-// While an entry is in flight, only a large queue is sent. An empty queue is never sent.
+// While an entry is in flight, queued requests are sent only if the queue is large. An empty queue
+// never produces an entry.
 func TestSmallBatchesAccumulateWhileEntryInFlight(t *testing.T) {
 	var c batching
 	for _, tc := range []struct {
@@ -44,8 +45,8 @@ func TestSmallBatchesAccumulateWhileEntryInFlight(t *testing.T) {
 	}
 }
 
-// After an entry is applied, the Proposer waits for as many batches as that entry held, unless the
-// queue is already large or the linger time has passed.
+// After an entry is applied, the Proposer waits until as many batches are queued as that entry
+// contained. It stops waiting if the queue is already large or the linger time has elapsed.
 func TestNextEntryLingersForRepliedClients(t *testing.T) {
 	c := lingering(&batching{})
 	if c.ready(queueOf(1, 1), 0) {
@@ -87,8 +88,8 @@ func TestLingerIsBounded(t *testing.T) {
 	}
 }
 
-// After repeated timeouts, the Proposer lingers only once in 65 entries, and one successful linger
-// resets the backoff. Calling ready several times before a send does not change this.
+// After repeated timeouts, the Proposer lingers only once every 65 entries, and one successful
+// linger resets the backoff. Calling ready several times before a send does not affect the backoff.
 func TestLingerBacksOffAfterTimeouts(t *testing.T) {
 	var c batching
 	send := func(q *partQueue) {

@@ -53,11 +53,11 @@ func joinBlocks(list []block, fixSums bool) []byte {
 	return out
 }
 
-// FixChecksums returns a modified snapshot with recomputed checksums.
+// FixChecksums recomputes the checksums of a snapshot that has been modified.
 func FixChecksums(encoded []byte) []byte { return joinBlocks(splitBlocks(encoded), true) }
 
-// manyBlocks returns a snapshot whose keys span several blocks, and its digest. Some records end
-// exactly at a block boundary.
+// manyBlocks returns a snapshot and its digest. The snapshot's keys span several blocks, and some
+// records end exactly at a block boundary.
 func manyBlocks(t *testing.T) ([]byte, uint64) {
 	t.Helper()
 	st := store.New(2)

@@ -3,9 +3,10 @@ package raftfsm
 import "github.com/holdfast/holdfast/store"
 
 // Checkpoints configures when the state is compared across nodes. All nodes pick the same entries
-// without coordination: those whose index crosses a multiple of the interval. The interval doubles
-// each time the data set doubles beyond checkpointBytes, so that computing digests never takes more
-// than a fixed share of the time spent applying the log.
+// without coordination: a checkpoint is taken whenever the log index reaches or passes a multiple
+// of the interval. Once the data set exceeds checkpointBytes, the interval doubles each time the
+// data set does, so that computing digests never takes more than a fixed share of the time spent
+// applying the log.
 type Checkpoints struct {
 	// Every is the interval in log entries; 0 disables checkpoints.
 	Every uint64
@@ -15,12 +16,12 @@ type Checkpoints struct {
 	Take func(index uint64, freeze func() *store.Frozen)
 }
 
-// checkpointBytes is the amount of data that may be digested per checkpoint interval
-// (Checkpoints.Every). Digesting that much takes about 50 ms of CPU time.
+// checkpointBytes is the maximum amount of data to hash per checkpoint interval
+// (Checkpoints.Every). Hashing that much takes about 50 ms of CPU time.
 const checkpointBytes = 64 << 20
 
-// crossed reports whether the index range (before, index] contains a checkpoint. The used function
-// returns the data set's size in bytes.
+// crossed reports whether the index range (before, index] contains a checkpoint. It calls used to
+// get the size of the data set in bytes.
 func (c *Checkpoints) crossed(before, index uint64, used func() int64) bool {
 	if c.Every == 0 || before/c.Every == index/c.Every {
 		return false
@@ -32,7 +33,8 @@ func (c *Checkpoints) crossed(before, index uint64, used func() int64) bool {
 	return before/every != index/every
 }
 
-// checkpoint calls Take if the current entry is a checkpoint. It takes the previous entry's index.
+// checkpoint calls Take if the current entry is a checkpoint. before is the index of the previous
+// entry.
 func (f *FSM) checkpoint(before uint64) {
 	suspect := f.cur.panicked
 	f.cur.panicked = false

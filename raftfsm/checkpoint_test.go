@@ -47,9 +47,9 @@ func randomLog(rnd *rand.Rand, n int) []logged {
 	return log
 }
 
-// Nodes that apply the same log take the same checkpoints with the same digests, however often they
-// restore snapshots. A node whose interval is a multiple of theirs takes a subset of the
-// checkpoints.
+// Nodes that apply the same log take the same checkpoints with the same digests, no matter how
+// often they restore snapshots. A node whose checkpoint interval is a multiple of the others' takes
+// a subset of their checkpoints.
 func TestCheckpointsAgreeAcrossNodes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 8))
 	log := randomLog(rnd, 900)
@@ -86,8 +86,9 @@ func TestCheckpointsAgreeAcrossNodes(t *testing.T) {
 	}
 }
 
-// The interval doubles with the data size, so a larger state's checkpoints are a subset of a
-// smaller state's. Nodes on either side of a size threshold therefore still share some checkpoints.
+// The interval doubles with the data size, so the checkpoints for a larger data set are a subset of
+// those for a smaller one. Nodes on either side of a size threshold therefore still share some
+// checkpoints.
 func TestCheckpointIntervalGrowsWithDataSize(t *testing.T) {
 	c := raftfsm.Checkpoints{Every: 10}
 	count := func(used int64) (n int) {

@@ -8,21 +8,21 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// clusterClock provides cluster time for reads and entry timestamps. Its results never decrease. It
-// is safe for concurrent use.
+// clusterClock provides cluster time for reads and entry timestamps. The times that it returns
+// never decrease. It is safe for concurrent use.
 //
 // Cluster time is clock.Boot plus an offset. Every time sample is stored as such an offset, because
 // an offset does not go stale.
 //
-// An entry may be applied long after it was created, even days after a restart. Its timestamp is
-// therefore only a lower bound: it can advance the estimate but does not make it trusted. The
-// estimate becomes trusted when:
+// An entry may be applied long after it was created, even days later in the case of a restart. Its
+// timestamp is therefore only a lower bound: it can advance the estimate but does not make it
+// trusted. The estimate becomes trusted when:
 //   - the confirmed master sends its time (observeMaster);
 //   - another node with a trusted estimate sends its time (observePeer); or
-//   - an establishing entry of this node is applied (established).
+//   - this node's own establishing entry is applied (established).
 //
 // A follower whose estimate is ahead of the master's slews back. The master assigns timestamps
-// itself, and only steer, which tracks the voters' wall clocks, changes its offset.
+// itself, so its offset is changed only by steer, which tracks the voters' wall clocks.
 type clusterClock struct {
 	clock  clock.Clock
 	offset atomic.Int64 // ns; cluster time minus clock.Boot
@@ -40,9 +40,9 @@ type clusterClock struct {
 
 		steering steering
 		reading  reading // last comparison with the voters' wall clocks
-		// provisional is set if this node became the master with neither a trusted estimate nor a
-		// majority of agreeing wall clocks. Once a majority agrees, cluster time follows it without
-		// waiting for stepDelay.
+		// provisional is set if, when this node became the master, it had no trusted estimate and
+		// no majority of the wall clocks agreed. Once a majority agrees, cluster time follows it
+		// without waiting for stepDelay.
 		provisional bool
 		steps       uint64 // number of corrections larger than tolerance
 	}
@@ -52,7 +52,7 @@ const (
 	// A replica that is ahead of the master slews back by at most 1/8 (2^-masterShift) of the
 	// elapsed time. That is faster than the master can slew, so the replica keeps up.
 	masterShift = 3
-	// maxBackStep limits how far one response from the master moves the estimate back.
+	// maxBackStep limits how far a single response from the master can move the estimate backward.
 	maxBackStep = 50 * time.Millisecond
 )
 
@@ -116,8 +116,9 @@ func (s *clusterClock) observeMaster(timestamp int64, requestedAt time.Duration)
 	}
 }
 
-// observePeer records a cluster time that a peer with a trusted estimate sent between requestedAt
-// (clock.Boot) and now. It is ignored once this node's estimate is trusted.
+// observePeer records the cluster time reported by a peer whose estimate is trusted. The peer sent
+// it between requestedAt (clock.Boot) and now. The report is ignored once this node's own estimate
+// is trusted.
 func (s *clusterClock) observePeer(timestamp int64, requestedAt time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,8 +152,8 @@ func (s *clusterClock) established() {
 	s.offset.Store(max(s.offset.Load(), s.mu.establishOffset))
 }
 
-// readiness implements FSM.ClockReadiness. Its second result is false only before the cluster's
-// first entry, and only until a majority of the wall clocks is known.
+// readiness implements FSM.ClockReadiness. enough is false only if the cluster has no entries yet
+// and no majority of the wall clocks is known.
 func (s *clusterClock) readiness(c Clocks) (all, enough bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

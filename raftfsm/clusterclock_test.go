@@ -67,8 +67,8 @@ func TestClusterTimeNeverDecreases(t *testing.T) {
 	}
 }
 
-// Commit latency does not slow the master's cluster time: after a thousand slow entries it still
-// matches the boot clock.
+// Commit latency does not make the master's cluster time fall behind: after a thousand slow
+// entries, it still matches the boot clock.
 func TestMasterDoesNotLoseTimeToLatency(t *testing.T) {
 	c, s := master(t)
 	start := s.now()
@@ -80,7 +80,7 @@ func TestMasterDoesNotLoseTimeToLatency(t *testing.T) {
 	wantNow(t, s, start+10_000)
 }
 
-// The master's time corrects a replica whose clock runs fast.
+// A replica whose clock runs fast is corrected by the time that the master sends.
 func TestReplicaClockDoesNotDrift(t *testing.T) {
 	c, s := newTestClock()
 	master := int64(baseTime)
@@ -95,7 +95,7 @@ func TestReplicaClockDoesNotDrift(t *testing.T) {
 	}
 }
 
-// Old entries and delayed responses do not pull a trusted estimate back.
+// Old entries and delayed responses do not move a trusted time estimate backward.
 func TestDelayedMessagesDoNotSlowClock(t *testing.T) {
 	c, s := newTestClock()
 	s.observeMaster(baseTime, c.Boot())
@@ -142,8 +142,8 @@ func TestUntrustedClockUsesMedian(t *testing.T) {
 	}
 }
 
-// Replayed entries are never mistaken for live ones, even if the replay runs at the original pace,
-// so downtime counts after a full cluster restart (P4).
+// Replayed entries are never mistaken for live ones, even if the replay runs at the original pace.
+// Cluster time therefore includes the downtime after a full cluster restart (P4).
 func TestReplayIsNotTrusted(t *testing.T) {
 	// election is the delay between the first entry or snapshot and the rest of the replay.
 	for _, election := range []time.Duration{0, 20 * time.Second} {
@@ -162,8 +162,9 @@ func TestReplayIsNotTrusted(t *testing.T) {
 	}
 }
 
-// Cluster time includes the time between creating and applying an establishing entry, which is
-// spent replaying the log and writing the entry. This holds even after abandoned attempts (P4).
+// Cluster time includes the time between creating an establishing entry and applying it. The node
+// spends that time replaying the log and writing the entry. This holds even after abandoned
+// attempts (P4).
 func TestEstablishLatencyCountsTowardClusterTime(t *testing.T) {
 	c, s := newTestClock()
 	for range 3 {
@@ -181,8 +182,8 @@ func TestEstablishLatencyCountsTowardClusterTime(t *testing.T) {
 	wantNow(t, s, c.WallMilli())
 }
 
-// A node that has followed a live master keeps the master's time, however wrong its own wall clock
-// is (P4).
+// A node that has followed a live master keeps the master's time, no matter how wrong its own wall
+// clock is (P4).
 func TestTrustedClockIgnoresTheWallClock(t *testing.T) {
 	for name, learn := range map[string]func(c *clock.Fake, s *clusterClock){
 		"observed":    func(c *clock.Fake, s *clusterClock) { s.observeMaster(baseTime, c.Boot()) },

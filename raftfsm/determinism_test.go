@@ -118,8 +118,8 @@ func parseRequest(table *command.Table, argv []string) (command.Request, bool) {
 	return command.Request{Call: command.Call{Spec: spec, Args: args}}, true
 }
 
-// usesRandomness reports whether the reply depends on the entry's random seed. The command may be
-// inside a script.
+// usesRandomness reports whether the reply to argv depends on the entry's random seed, including
+// when the random command is called from a script.
 func usesRandomness(argv []string) bool {
 	return slices.ContainsFunc(argv, func(arg string) bool {
 		arg = strings.ToUpper(arg)
@@ -166,8 +166,8 @@ func (r *rig) events() (all []string) {
 	return all
 }
 
-// The same requests produce the same replies, events and digest however they are batched, even if a
-// snapshot is restored between any two entries (P6).
+// The same requests produce the same replies, events and digest regardless of how they are batched,
+// even if a snapshot is restored between any two entries (P6).
 func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	testkit.SkipIfRace(t)
 	seed := uint64(time.Now().UnixNano())
@@ -214,8 +214,8 @@ func TestResultsAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	}
 }
 
-// replay applies the master's log to a fresh node that starts from another node's snapshot at a
-// random index.
+// replay applies the master's log to a fresh node, starting from a snapshot that another node took
+// at a random index.
 func (s *scenario) replay(t *testing.T, master *rig, rnd *rand.Rand) {
 	t.Helper()
 	log := append([]*raft.Log{{Index: 1, Term: 1, Data: raftfsm.EstablishEntry(wall, "c1", settings)}}, master.loop.Log()...)

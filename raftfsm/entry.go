@@ -13,9 +13,10 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Level is the highest apply level that this release supports. After the first release, any change
-// to an entry's result, and any new kind of unit, requires a new level. Entries are written at the
-// cluster's level, which a log entry raises once every node supports the new level.
+// Level is the highest apply level that this release supports. After the first release, a new level
+// is required for any new kind of unit and for any change to the result of applying an entry.
+// Entries are written at the cluster's level. Once every node supports a higher level, a log entry
+// raises the cluster's level.
 const Level = command.Level
 
 // firstLevel is a new cluster's apply level.
@@ -66,8 +67,8 @@ type entryHeader struct {
 	noMemory, noDisk bool     // see ProposerConfig.Short
 }
 
-// establishment is the payload of an establishing entry. Fields other than node take effect only in
-// the cluster's first such entry.
+// establishment is the payload of an establishing entry. Fields other than node are used only in
+// the cluster's first establishing entry.
 type establishment struct {
 	node      string
 	clusterID string

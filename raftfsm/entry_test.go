@@ -125,7 +125,7 @@ func TestEntryRoundTrip(t *testing.T) {
 	}
 }
 
-// SizeOf is a close upper bound on the size of the entry.
+// SizeOf returns a tight upper bound on the size of the entry.
 func TestSizeOfBoundsTheEntry(t *testing.T) {
 	for i, r := range sampleRequests() {
 		r.User = strings.Repeat("u", 10*i)

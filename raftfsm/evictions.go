@@ -7,14 +7,14 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Evictions share a log entry with the writes that need the space. The data set therefore exceeds
-// maxmemory by at most what a few entries add, and evictions need no extra entries. The master
-// chooses the keys and lists them in the entry, so that every node removes the same ones. See
-// docs/adr/0042-memory.md.
+// Evictions share a log entry with the writes that need the space. As a result, evictions need no
+// extra entries, and the data set never exceeds maxmemory by more than a few entries' worth of
+// data. The master chooses the keys and lists them in the entry, so that every node removes the
+// same ones. See docs/adr/0042-memory.md.
 
 const (
-	// maxEvicted is the maximum number of keys that one entry evicts. That frees enough memory for
-	// the entry's requests unless they are large, and takes about 10 ms.
+	// maxEvicted is the maximum number of keys that one entry evicts. Evicting that many keys takes
+	// about 10 ms and frees enough memory for the entry's requests, unless they are large.
 	maxEvicted = 4096
 	// defaultSamples is the default value of maxmemory-samples.
 	defaultSamples = 5
@@ -26,10 +26,10 @@ type evictionProgress struct {
 	excess int64 // smallest excess over maxmemory seen so far, in bytes
 }
 
-// evict chooses the keys that f will evict. If they do not free enough memory, later entries evict
-// more. If the excess comes from lowering maxmemory, requests continue in the meantime, because
-// catching up may take minutes. If it comes from new data, requests wait, because writes could
-// otherwise outpace eviction.
+// evict chooses the keys that f will evict. If that does not free enough memory, later entries
+// evict more. If memory is over the limit because maxmemory was lowered, requests continue in the
+// meantime, since catching up may take minutes. If new data is the cause, requests wait, since
+// writes could otherwise outpace eviction.
 func (p *Proposer) evict(f *proposal) []store.EvictedKey {
 	if f.establishes() {
 		p.eviction = evictionProgress{}
@@ -63,7 +63,8 @@ func (p *Proposer) evicting() bool {
 	return slices.ContainsFunc(p.mu.inFlight, func(f *proposal) bool { return f.sched.evicts })
 }
 
-// requestEviction triggers any necessary eviction even if no writes arrive.
+// requestEviction triggers eviction if it is needed, so that keys are evicted even when no writes
+// arrive.
 func (p *Proposer) requestEviction() {
 	if p.cfg.FSM.cfg.Store.Pressure() != store.MustEvict {
 		return

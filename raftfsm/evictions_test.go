@@ -69,8 +69,9 @@ func TestWritesEvictToMakeSpace(t *testing.T) {
 	eventually(t, "the master reports the same eviction count", func() bool { return r.fsm.Stats().Evicted == evicted })
 }
 
-// If a large value requires more evictions than fit into one entry, later requests wait until there
-// is space again. Only the first of those requests gets through, because it is already in flight.
+// If a large value requires more evictions than fit into one entry, later requests wait until
+// enough memory is free. The first of those requests is an exception, because it is already in
+// flight.
 func TestRequestsWaitForEvictions(t *testing.T) {
 	const limit = 8 << 20
 	r := newLimited(t, "allkeys-random", limit)
@@ -129,7 +130,7 @@ func TestRequestsProceedAfterLoweringMaxmemory(t *testing.T) {
 	eventually(t, "keys are evicted", func() bool { return r.fsm.Stats().Evicted > 0 })
 }
 
-// A pause, such as for a handover, does not wait until the data set has shrunk.
+// A pause, such as the one during a handover, does not wait for the data set to shrink.
 func TestPauseDoesNotWaitForEvictions(t *testing.T) {
 	r := newLimited(t, "", 0)
 	limit := r.shrink()
@@ -149,8 +150,8 @@ func TestPauseDoesNotWaitForEvictions(t *testing.T) {
 	}
 }
 
-// The establishing entry evicts nothing, because the new master may not have applied its
-// predecessor's evictions or a raised limit yet.
+// The establishing entry evicts nothing, because the new master may not yet have applied the
+// previous master's evictions or an increase in maxmemory.
 func TestEstablishingEntryEvictsNothing(t *testing.T) {
 	r := newLimited(t, "", 0)
 	r.shrink()

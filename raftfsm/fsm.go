@@ -85,7 +85,8 @@ type Config struct {
 	Fatal func(err error)
 	// Restoring is called after a snapshot has been verified and before it replaces the state.
 	Restoring func()
-	// ClusterID, if set, returns the cluster ID that snapshots must have; "" accepts any.
+	// ClusterID, if set, returns the cluster ID that snapshots must have. If it returns "", any ID
+	// is accepted.
 	ClusterID func() string
 	// Clocks returns recent samples of the voters' wall clocks and must be safe for concurrent use.
 	// If it is nil, this node is the only voter.
@@ -348,8 +349,9 @@ func (f *FSM) resize() {
 	}
 }
 
-// publish announces an applied entry to the Proposer's gate, the Sink, WaitApplied callers and the
-// Proposer, in that order, so that the Sink's changes are visible to anyone waiting for the entry.
+// publish announces an applied entry in this order: first to the Proposer's gate, then to the Sink,
+// then to WaitApplied callers, and finally to the Proposer. The order makes the Sink's changes
+// visible to anyone waiting for the entry.
 func (f *FSM) publish(p *proposal, u *Update) {
 	f.updateStats()
 	if u.Establishing && p != nil {
@@ -410,8 +412,8 @@ func (f *FSM) panicked(c *command.Call) {
 // Applied returns the index of the last applied entry, ignoring Raft's internal entries.
 func (f *FSM) Applied() uint64 { return f.applied.index.Load() }
 
-// RepliedIndex returns an index that covers every reply this node has sent. Requests complete while
-// their entry is being applied, so it may be ahead of Applied.
+// RepliedIndex returns an index that covers every reply this node has sent. The index may be ahead
+// of Applied, because requests complete while their entry is still being applied.
 func (f *FSM) RepliedIndex() uint64 { return max(f.applying.Load(), f.applied.index.Load()) }
 
 // WaitApplied blocks until the entry at index has been applied or ctx is done.
@@ -435,8 +437,8 @@ func (f *FSM) View(db int, fn func(r *store.Reader)) []store.ExpiredKey {
 	return f.cfg.Store.View(f.time.now(), db, fn)
 }
 
-// ViewFrozen runs fn with a view from Freeze. Calls run one at a time, because each may build a
-// reply that lists the whole database.
+// ViewFrozen calls fn with a view returned by Freeze. Calls are serialized, because each may build
+// a reply that lists the whole database.
 func (f *FSM) ViewFrozen(fn func(view *store.Frozen)) {
 	f.reads.frozen.Lock()
 	defer f.reads.frozen.Unlock()
@@ -445,10 +447,11 @@ func (f *FSM) ViewFrozen(fn func(view *store.Frozen)) {
 	fn(view)
 }
 
-// Freeze returns a frozen view of the current state, which the caller must release. On a replica
+// Freeze returns a frozen view of the current state, which the caller must release. On a replica,
 // the view uses the current cluster time, like View, so it never lists a key that a read has
-// reported as expired. On the master it uses the last applied timestamp, because no future master
-// can use an earlier time. Keys that expired since then stay listed until their removal commits.
+// reported as expired. On the master, it uses the last applied timestamp, because no future master
+// can use an earlier time. Keys that have expired since that timestamp are still listed until their
+// removal is committed.
 func (f *FSM) Freeze() *store.Frozen {
 	view := f.cfg.Store.Freeze()
 	if f.time.leading.Load() {
@@ -478,7 +481,7 @@ type Stats struct {
 	Expired  uint64 // keys expired
 	Evicted  uint64 // keys evicted
 	Panics   uint64 // recovered panics in commands
-	Steps    uint64 // large corrections of cluster time toward the majority of wall clocks
+	Steps    uint64 // times cluster time was stepped to match the majority's wall clocks
 	Work     uint64 // work units spent applying entries; a million take about 1 ms
 }
 

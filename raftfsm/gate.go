@@ -123,8 +123,8 @@ func (p *Proposer) failLeftovers(left leftovers) {
 }
 
 // Expire commits the removal of keys, at most 512 per entry, and returns nil once the removal is
-// applied locally. Concurrent calls share entries. A key is removed only if its expire time is
-// unchanged and has passed.
+// applied locally. Concurrent calls share entries. A key is removed only if its expire time has
+// passed and has not been changed.
 func (p *Proposer) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	ops := newTicks(keys)
 	p.mu.Lock()

@@ -15,7 +15,8 @@ func (r *rig) recordedHealth() (health map[string]store.Health) {
 	return health
 }
 
-// PutHealth replaces the health of all nodes. Snapshots and the digest include it.
+// PutHealth replaces the health records of all nodes. The records are included in snapshots and in
+// the digest.
 func TestHealthIsRecorded(t *testing.T) {
 	r := newMaster(t)
 	first := map[string]store.Health{"n1": {Process: 7}, "n2": {Down: true, Deposed: true, Process: 1 << 63}}
@@ -48,7 +49,8 @@ func TestHealthIsRecorded(t *testing.T) {
 	}
 }
 
-// An establishing entry names the new master and records its view of the nodes' health.
+// An establishing entry identifies the new master and records the health of each node as seen by
+// that master.
 func TestEstablishingEntryRecordsHealth(t *testing.T) {
 	seen := map[string]store.Health{"n1": {Process: 1}, "n2": {Down: true, Deposed: true}}
 	r := newMaster(t, func(c *raftfsm.ProposerConfig) { c.Health = func() map[string]store.Health { return seen } })

@@ -50,8 +50,8 @@ func hostileNumbers() [][]byte {
 	return append(list, []byte{0x80, 0x00}, bytes.Repeat([]byte{0xff}, 11), bytes.Repeat([]byte{0x80}, 9))
 }
 
-// hostileEntries calls the given function with modified entries. Each hostile number is tried at
-// every byte position, both replacing the byte and inserted before it.
+// hostileEntries calls try with modified entries. At every byte position, each hostile number is
+// tried twice: once in place of the byte, and once inserted before it.
 func hostileEntries(try func(what string, data []byte)) {
 	valid := smallEntry()
 	for at := range valid {
@@ -65,8 +65,8 @@ func hostileEntries(try func(what string, data []byte)) {
 	}
 }
 
-// Whatever numbers an entry contains, decoding either fails or round-trips. It never allocates more
-// than a small multiple of the entry's size (P7).
+// No matter what numbers an entry contains, it either fails to decode or survives a round trip.
+// Decoding never allocates more than a small multiple of the entry's size (P7).
 func TestHostileNumbersInEntries(t *testing.T) {
 	x := newEntryDecoder(Lookup)
 	tried, accepted := 0, 0

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// importRig is a master whose cluster is importing from a Redis server.
+// importRig is a rig whose node is the master of a cluster that is importing from a Redis server.
 type importRig struct {
 	*rig
 	table *command.Table
@@ -92,8 +92,8 @@ func TestImportStepsApplyExactlyOnce(t *testing.T) {
 }
 
 // A transaction from the source is never rejected as too expensive, because the source has already
-// executed it (P1). For example, renaming a large set on the source arrives as one transaction that
-// adds all its members.
+// executed it (P1). For example, when a large set is renamed on the source, the change arrives as
+// one transaction that adds all its members.
 func TestImportStepsAreExemptFromWorkLimit(t *testing.T) {
 	testkit.SkipIfRace(t)
 	r := newImportRig(t)
@@ -130,8 +130,8 @@ func TestImportAcceptsExpireTimesBefore1970(t *testing.T) {
 	r.replay(r.table)
 }
 
-// Keys are not removed by expiration during an import, because the source may have extended their
-// TTLs. They expire normally afterward (P1, P4).
+// Keys do not expire during an import, because the source may have extended their TTLs. They expire
+// normally afterward (P1, P4).
 func TestImportedKeysExpireOnlyBySource(t *testing.T) {
 	r := newImportRig(t)
 	end := r.fsm.Now() + 100
@@ -197,8 +197,8 @@ func TestImportReleasesWaiters(t *testing.T) {
 	r.replay(r.table)
 }
 
-// The replication stream imports only data, so a client of the source cannot use it to create a
-// user in the cluster.
+// Only data is imported from the replication stream, so a client of the source cannot use the
+// stream to create a user in the cluster.
 func TestImportCannotCreateUsers(t *testing.T) {
 	r := newImportRig(t)
 	r.submit(r.request("", bytes.Fields([]byte(strings.Join(command.ShareUsers(command.UsersAddMissing, nil), " ")))))
@@ -218,8 +218,9 @@ func TestImportRejectsCommandsAboveClusterLevel(t *testing.T) {
 	}
 }
 
-// A restored cluster does not inherit the original's import. It accepts writes, and it must not
-// start a cutover on the import source or disconnect the source's clients (P1).
+// A restored cluster does not continue an import that the original cluster was running. It accepts
+// writes, and it must not start a cutover on the import source or disconnect the source's clients
+// (P1).
 func TestRestoredClusterHasNoImport(t *testing.T) {
 	r := newImportRig(t)
 	wantOutcomes(t, r.submit(r.step(1, "set k v")), ok)

@@ -101,7 +101,7 @@ func TestInstallVerifiesBeforeDropping(t *testing.T) {
 	}
 }
 
-// A node that has dropped its keys and then cannot read the snapshot stops, instead of applying
+// If a node has dropped its keys and then cannot read the snapshot, it stops instead of applying
 // entries to an empty state.
 func TestFailedLoadStopsTheNode(t *testing.T) {
 	r, broken := follower(t), errors.New("broken disk")

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// However many clients send expensive reads, only one runs at a time (P7).
+// Only one expensive read runs at a time, no matter how many clients send them (P7).
 func TestExpensiveReadsRunOneAtATime(t *testing.T) {
 	r := newFSMWithTable(t, dataTable(t))
 	var running, limit atomic.Int64
@@ -39,7 +39,7 @@ func TestExpensiveReadsRunOneAtATime(t *testing.T) {
 	}
 }
 
-// The memory held by a pipeline's script replies is bounded: once it exceeds the limit, the
+// The memory used by a pipeline's script replies is bounded. Once it exceeds the limit, the
 // remaining requests are rejected so that they can be resubmitted (P7).
 func TestLargeScriptRepliesDeferRestOfPipeline(t *testing.T) {
 	table := dataTable(t)

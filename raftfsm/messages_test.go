@@ -53,7 +53,8 @@ func TestEventsAreAReplicatedSetting(t *testing.T) {
 	}
 }
 
-// Backups store entries with redacted messages, which must produce the same state.
+// Backups store entries with their messages redacted. Applying those entries must produce the same
+// state as applying the originals.
 func TestRedactedEntriesGiveSameState(t *testing.T) {
 	table, err := command.Join(command.DataSpecs(), command.PublishSpecs())
 	if err != nil {

@@ -29,7 +29,7 @@ func newRand(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 0))
 }
 
-// pausing is a master whose FSM blocks in the middle of an entry.
+// pausing is a rig whose node is the master and whose FSM blocks in the middle of an entry.
 type pausing struct {
 	*rig
 	pause  command.Request // the request that blocks
@@ -52,8 +52,8 @@ func newPausing(t *testing.T) pausing {
 	return p
 }
 
-// An entry that is being applied when leadership ends is reported as executed. StepDown does not
-// wait for it, and later requests fail immediately (P5).
+// If leadership is lost while an entry is being applied, the entry's requests are reported as
+// executed. StepDown does not wait for the entry, and later requests fail immediately (P5).
 func TestStepDownDuringApply(t *testing.T) {
 	r := newPausing(t)
 	inside := batch(set("a", "1"), r.pause, incr("n"), get("a"))
@@ -190,7 +190,7 @@ func TestStepDownWhileRaftIsBlocked(t *testing.T) {
 	}
 }
 
-// Entries that Raft never resolves delay other requests by at most the timeout (P8).
+// If Raft never resolves an entry, other requests are delayed by no more than the timeout (P8).
 func TestQueuedRequestsProceedAfterLostEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, began := newMaster(t), time.Now()
@@ -243,9 +243,9 @@ func TestLateEntryDoesNotTouchBatch(t *testing.T) {
 	})
 }
 
-// No matter when leadership is lost, a batch's executed requests come first, then those in doubt,
-// then the rejected ones. At most one of its entries is in doubt, and the state matches the
-// outcomes (P2, P5).
+// No matter when leadership is lost, a batch's outcomes are ordered: executed requests first, then
+// those in doubt, then rejected ones. At most one of the batch's entries is in doubt, and the state
+// matches the outcomes (P2, P5).
 func TestBatchOutcomesAreOrdered(t *testing.T) {
 	rnd := newRand(t)
 	r := newMaster(t)
@@ -383,7 +383,8 @@ type ledger struct {
 	submitted        atomic.Uint64
 }
 
-// write starts writers that alternate increments and reads until each has enough successes.
+// write starts writers that alternate between increments and reads. Each writer stops when it has
+// had enough successes.
 func (r *rig) write(wait *sync.WaitGroup, writers, enough int) *ledger {
 	k := &ledger{replied: make([]int, writers), inDoubt: make([]int, writers)}
 	for w := range writers {

@@ -89,7 +89,7 @@ func (p *Proposer) takePartsLocked(space int, force bool) (parts []part, size in
 	return parts, size
 }
 
-// takeChunkLocked dequeues as much as fits of the part at the given queue index.
+// takeChunkLocked dequeues the longest prefix that fits in space from the part at queue index at.
 func (p *Proposer) takeChunkLocked(at, space int, force bool) ([]part, int) {
 	head, size := prefix(p.mu.queue.parts[at].part, space, force)
 	if head.from == head.to {
@@ -118,9 +118,9 @@ func prefix(t part, space int, force bool) (head part, size int) {
 	return t, size
 }
 
-// measure returns the total and largest encoded size of the requests in t. Reads in transactions
-// are counted, which also limits the inline reads per entry. measure lowers t.limit so that an
-// expensive request is the last one in its entry.
+// measure returns the total encoded size of the requests in t and the size of the largest one.
+// Reads in transactions are included, which also limits the number of inline reads per entry.
+// measure lowers t.limit so that an expensive request is the last one in its entry.
 func (t *part) measure() (sum, largest int) {
 	for i := t.from; i < t.to; i++ {
 		r := &t.batch.Requests[i]

@@ -2,7 +2,8 @@ package raftfsm
 
 import "context"
 
-// pause is a period in which the Proposer accepts nothing although its gate is open.
+// pause represents a period during which the Proposer rejects new work even though its gate is
+// open.
 type pause struct {
 	drained chan struct{} // closed when nothing is queued or in flight, or the pause ends
 	closed  bool

@@ -73,8 +73,8 @@ func TestSoleVoterNeverTimesOutWrites(t *testing.T) {
 	wantOutcomes(t, b, ":1\r\n")
 }
 
-// Pause fails if the Proposer does not drain in time or the gate closes. The Proposer is no longer
-// paused after the next Establish.
+// Pause fails if the Proposer does not drain in time or if the gate closes. After the next
+// Establish, the Proposer is no longer paused.
 func TestPauseEndsWithTheGate(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Hold()

@@ -27,7 +27,8 @@ type part struct {
 	batch    *command.Batch
 	from, to int // requests [from, to)
 	total    int // batch length, cached because the submitter reuses the batch once it completes
-	// limit caps the requests per entry if they are known to be expensive; otherwise it is 0.
+	// limit is the maximum number of requests per entry if the requests are known to be expensive,
+	// and 0 otherwise.
 	limit int
 	// truncated is set if the entry's work budget ran out within this part. In that case the range
 	// ends just before the first request that was not applied.
@@ -147,9 +148,9 @@ func outcomeReply(o command.Outcome) resp.Value {
 type proposalTable struct {
 	mu   sync.Mutex
 	open map[proposalID]*proposal // guarded by mu
-	// The FSM goroutine calls the claimed hook before it applies a proposal and the applied hook
-	// afterward. For an establishing entry it calls the opened hook in between. NewProposer sets
-	// all three once, under mu.
+	// The FSM goroutine calls these hooks: claimed before it applies a proposal, applied afterward,
+	// and opened between the two for an establishing entry. NewProposer sets all three once, under
+	// mu.
 	claimed func(p *proposal)
 	applied func(p *proposal)
 	opened  func(p *proposal, term uint64)

@@ -36,7 +36,7 @@ const (
 	maxTickKeys = 512       // keys removed per tick
 	maxOps      = 64        // operations per entry, excluding ticks
 	maxOpBytes  = 128 << 10 // bytes of operations per entry; a larger operation is sent alone
-	maxInFlight = 2         // entries in flight; more would only make them smaller
+	maxInFlight = 2         // entries in flight; allowing more would only make entries smaller
 
 	// hardMaxBytes is the largest entry that the log store can read back. It is a safety net:
 	// callers reject requests above the lower max-entry-bytes limit before they call Submit.
@@ -54,15 +54,16 @@ type ProposerConfig struct {
 	Timeout time.Duration
 	// Timeouts is the clock that measures Timeout; nil means real time.
 	Timeouts *clock.Pausable
-	// Throttled, if set, reports whether a call must not run yet. If so, all unexecuted requests in
-	// the call's batch fail with resp.ErrScriptThrottled. It must be cheap.
+	// Throttled, if set, reports whether a call is not allowed to run yet. In that case, all
+	// unexecuted requests in the call's batch fail with resp.ErrScriptThrottled. The function must
+	// be cheap.
 	Throttled func(c *command.Call) bool
 	// Alone, if set, reports whether this node is the only one that can become the master. In that
-	// case proposals do not time out, however slow the disk is.
+	// case, proposals never time out, no matter how slow the disk is.
 	Alone func() bool
 	// ClusterID, Settings and HashSeed form the initial system state of a new cluster. ClusterID is
-	// called when this node becomes the master, which is after bootstrap. A zero HashSeed is
-	// replaced by a random one.
+	// not called until this node becomes the master, which happens after bootstrap. A zero HashSeed
+	// is replaced by a random one.
 	ClusterID func() string
 	HashSeed  [2]uint64
 	Settings  store.Settings
@@ -77,12 +78,13 @@ type ProposerConfig struct {
 }
 
 // Proposer turns submitted requests into log entries and is the only caller of Raft's Apply. A
-// single goroutine (Run) proposes everything that is queued as one entry, with at most two entries
-// in flight. All methods are safe for concurrent use.
+// single goroutine (Run) combines all queued work into one entry and proposes it, with at most two
+// entries in flight. All methods are safe for concurrent use.
 //
-// Two entries in flight never contain requests from the same batch. If a batch does not fit into
-// one entry, the remainder waits until the first part is applied and is rejected if that fails. A
-// request therefore never executes after an earlier one from the same connection was rejected.
+// The entries in flight never contain requests from the same batch. If a batch does not fit into
+// one entry, the remainder waits until the first part is applied, and is rejected if the first part
+// fails. A request therefore never executes after an earlier one from the same connection was
+// rejected.
 type Proposer struct {
 	cfg       ProposerConfig
 	process   uint64        // random ID that identifies this process in proposals
@@ -200,7 +202,8 @@ func (p *Proposer) admit(b *command.Batch, largest int) error {
 	return nil
 }
 
-// isKnown reports whether the FSM, and thus every node's FSM, can look up the command.
+// isKnown reports whether the local FSM can look up the command. If it can, so can every other
+// node's FSM.
 func (p *Proposer) isKnown(spec *command.Spec) bool {
 	return isApplicable(spec) && p.cfg.FSM.cfg.Lookup(spec.FullName()) == spec
 }
@@ -431,8 +434,8 @@ func (p *Proposer) removeLocked(f *proposal) {
 func (p *Proposer) await(f *proposal, future raft.ApplyFuture) {
 	err := future.Error()
 	if err == nil {
-		// The FSM has normally completed the proposal by now, unless the FSM has halted or did not
-		// recognize the entry.
+		// Normally the FSM has already completed the proposal. If not, the FSM has halted or did
+		// not recognize the entry.
 		if p.fail(f, command.InDoubt) {
 			p.closeGate(f.epoch)
 		}
@@ -555,7 +558,7 @@ func (p *Proposer) applied(f *proposal) {
 	p.notify()
 }
 
-// ProposerStats holds counters since startup and the current load.
+// ProposerStats holds cumulative counters and the current load.
 type ProposerStats struct {
 	Entries, Bytes    uint64 // entries proposed, and their total size
 	Requests          uint64 // client requests applied

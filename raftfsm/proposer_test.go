@@ -59,8 +59,8 @@ func TestEstablishOpensTheGateForItsTermOnly(t *testing.T) {
 	}
 }
 
-// cancelEstablish returns a rig whose establishing entry is applied after the caller has stopped
-// waiting, as happens when there is a long backlog.
+// cancelEstablish returns a rig in which the establishing entry is applied after Establish has
+// stopped waiting for it, as happens when there is a long backlog.
 func cancelEstablish(t *testing.T) *rig {
 	t.Helper()
 	r := newRig(t)
@@ -87,8 +87,8 @@ func TestCanceledEstablishLeavesGateClosed(t *testing.T) {
 	wantOutcomes(t, r.submit(set("k", "v")), ok)
 }
 
-// A Raft error rejects the requests only if they certainly were not executed; otherwise they are in
-// doubt (P5).
+// After a Raft error, requests are rejected only if they are known not to have been executed;
+// otherwise they are in doubt (P5).
 func TestOutcomeForEachRaftError(t *testing.T) {
 	for _, c := range []struct {
 		err    error
@@ -219,7 +219,7 @@ func TestStepDownCompletesEverythingImmediately(t *testing.T) {
 	wantOutcomes(t, r.submit(set("d", "1")), ok)
 }
 
-// A batch that spans several entries keeps its order and never has two entries in flight.
+// A batch that spans several entries is executed in order and never has two entries in flight.
 func TestLongBatchKeepsItsOrder(t *testing.T) {
 	r := newMaster(t)
 	var reqs []command.Request
@@ -326,7 +326,8 @@ func TestOversizedRequestIsRejected(t *testing.T) {
 	wantOutcomes(t, r.submit(get("a")), null)
 }
 
-// A command that the FSM could not apply is rejected before it can halt every node.
+// A command that the FSM would be unable to apply is rejected up front, because it would halt every
+// node.
 func TestUnreplicableCommandIsRejected(t *testing.T) {
 	r := newMaster(t)
 	internal := "rejected " + wire(resp.Err(resp.ErrInternal))
@@ -400,7 +401,7 @@ func TestEverythingIsRejectedAfterRunReturns(t *testing.T) {
 	}
 }
 
-// Keys are removed in ticks of up to 512, and only if they have expired and their expire time is
+// Each tick removes up to 512 keys. A key is removed only if it has expired and its expire time is
 // unchanged.
 func TestExpireRemovesOnlyExpiredKeys(t *testing.T) {
 	r := newMaster(t)
@@ -454,8 +455,9 @@ func TestMembersAndSettingsAreReplicated(t *testing.T) {
 	})
 }
 
-// Established is nonzero if and only if the gate is open. The node relies on this to know when to
-// reestablish the term and to keep clients away from a master that rejects every write (P8).
+// Established returns a nonzero term if and only if the gate is open. The node relies on this to
+// know when to propose another establishing entry, and to keep clients away from a master that
+// rejects every write (P8).
 func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 	r := cancelEstablish(t)
 	r.updatesThrough(1)
@@ -466,7 +468,7 @@ func TestEstablishedOnlyWhileGateIsOpen(t *testing.T) {
 	if got := r.prop.Established(); got != 1 {
 		t.Fatalf("established in term %d", got)
 	}
-	r.prop.StepDown() // as after briefly losing the quorum
+	r.prop.StepDown() // simulates a brief loss of quorum
 	if got := r.prop.Established(); got != 0 {
 		t.Fatalf("established in term %d after stepping down", got)
 	}

@@ -107,7 +107,7 @@ func (p *peer) follow() {
 	})
 }
 
-// master waits for a node that accepts a write.
+// master waits until one of the peers accepts a write, and returns that peer.
 func master(t *testing.T, peers []*peer) *peer {
 	t.Helper()
 	var m *peer

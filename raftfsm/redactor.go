@@ -18,9 +18,9 @@ func NewRedactor(lookup func(name string) *command.Spec) *Redactor {
 // publishMarker is a substring of the name of every command that publishes a message.
 const publishMarker = "publish"
 
-// Redact returns the entry with its message payloads zeroed. Lengths are preserved, so applying the
-// entry costs the same work. Messages published by scripts are not redacted. The input is never
-// modified; it is returned as is if it contains no messages.
+// Redact returns the entry with its message payloads zeroed. Lengths are preserved, so the entry
+// takes the same amount of work to apply. Messages published by scripts are not redacted. The input
+// is never modified; it is returned as is if it contains no messages.
 func (b *Redactor) Redact(data []byte) ([]byte, error) {
 	if !bytes.Contains(data, []byte(publishMarker)) {
 		return data, nil

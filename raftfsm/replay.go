@@ -40,8 +40,8 @@ type Replay struct {
 type ReplayOptions struct {
 	At  int64                 // target time: cluster time in ms
 	Key func(key string) bool // reports whether to recover key
-	// Stays reports whether keys that the given user and command removed after the target time
-	// should stay deleted. It does not apply to flushed databases.
+	// Stays reports whether keys should stay deleted if user removed them with cmd after the target
+	// time. It does not apply to flushed databases.
 	Stays func(user, cmd string) bool
 	// Missing limits the recovery to keys that no longer exist at the end of the log.
 	Missing bool
@@ -310,9 +310,9 @@ const (
 	keyBytes   = 4 << 20  // flush threshold within a large key
 )
 
-// write calls put for every selected key in the given number of databases and returns how many
-// selected keys were in higher-numbered ones. Each chunk that it writes holds whole commands and
-// starts with a SELECT, unless the chunk continues a large key.
+// write calls put for every selected key whose database number is less than databases. It returns
+// the number of selected keys in the other databases. Each chunk that it writes holds whole
+// commands and starts with a SELECT, unless it is the continuation of a large key.
 func (r *Replay) write(to io.Writer, databases int, put func(w *keyWriter, rec *store.Record)) (elsewhere int64, err error) {
 	var out []byte
 	last := -1 // the selected database

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// recorded is a log, with a model of the state after each entry.
+// recorded holds a log and a model of the state after each entry.
 type recorded struct {
 	entries    []*raft.Log
 	timestamps []int64
@@ -61,7 +61,7 @@ func (l *recorded) at(now int64) map[string]int64 {
 	return state
 }
 
-// record generates a minute of log with writes, deletions and TTLs.
+// record generates one minute's worth of log entries with writes, deletions and TTLs.
 func record(rnd *rand.Rand) *recorded {
 	l := &recorded{}
 	l.entries = append(l.entries, &raft.Log{Index: 1, Term: 1, Type: raft.LogCommand, Data: raftfsm.EstablishEntry(wall, "c1", settings)})
@@ -158,7 +158,8 @@ func TestReplayMatchesModel(t *testing.T) {
 	}
 }
 
-// dataCommands returns a lookup function for the data commands and a request builder.
+// dataCommands returns a function that looks up the data commands and a function that builds
+// requests.
 func dataCommands(t *testing.T) (lookup func(name string) *command.Spec, call func(name string, argv ...string) command.Request) {
 	t.Helper()
 	table, err := command.Join(command.DataSpecs())
@@ -168,7 +169,7 @@ func dataCommands(t *testing.T) (lookup func(name string) *command.Spec, call fu
 	return table.ByName, func(name string, argv ...string) command.Request { return req(table.ByName(name), argv...) }
 }
 
-// replayAll replays the whole log with the given commands.
+// replayAll replays the whole log, using lookup to find commands.
 func (l *recorded) replayAll(t *testing.T, lookup func(name string) *command.Spec, want raftfsm.ReplayOptions) *raftfsm.Replay {
 	t.Helper()
 	r := raftfsm.NewReplay(lookup, quiet(), want)
@@ -181,7 +182,7 @@ func (l *recorded) replayAll(t *testing.T, lookup func(name string) *command.Spe
 }
 
 // Keys removed after the target time are counted per user and command, even inside transactions and
-// scripts, and stay removed if requested. Expirations are not counted.
+// scripts. The removals can optionally be preserved. Expirations are not counted.
 func TestReplayCountsRemovals(t *testing.T) {
 	lookup, call := dataCommands(t)
 	l := &recorded{}
@@ -216,8 +217,8 @@ func TestReplayCountsRemovals(t *testing.T) {
 }
 
 // When restoring into a running cluster, a replay omits keys that still exist at the end of the
-// log. If the cluster lacks such a key, it was deleted on purpose later. Expired keys are omitted
-// too, unless key and field TTLs are extended by the elapsed time.
+// log: if such a key is missing from the cluster, it must have been deleted on purpose later.
+// Expired keys are omitted too, unless key and field TTLs are extended by the elapsed time.
 func TestReplayForRunningCluster(t *testing.T) {
 	lookup, call := dataCommands(t)
 	l := &recorded{}

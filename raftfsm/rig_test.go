@@ -42,7 +42,7 @@ type rig struct {
 	called   func()         // if set, called for each command run by a local client's script
 }
 
-// update is an Update with the entry's events.
+// update is an Update together with the entry's events.
 type update struct {
 	raftfsm.Update
 	Events []store.Event
@@ -122,7 +122,7 @@ func newFSMOf(tb testing.TB, c clock.Clock, lookup func(name string) *command.Sp
 	return r
 }
 
-// newRig returns a running Proposer that is not established yet.
+// newRig returns a rig whose Proposer is running but has not proposed an establishing entry yet.
 func newRig(tb testing.TB, change ...func(*raftfsm.ProposerConfig)) *rig {
 	tb.Helper()
 	r := newFSM(tb)
@@ -160,7 +160,7 @@ func (r *rig) runOver(applies loopback.FSM, change ...func(*raftfsm.ProposerConf
 	})
 }
 
-// newMaster returns a rig that is established in term 1.
+// newMaster returns a rig whose node is the established master for term 1.
 func newMaster(tb testing.TB, change ...func(*raftfsm.ProposerConfig)) *rig {
 	tb.Helper()
 	r := newRig(tb, change...)
@@ -274,7 +274,7 @@ func (r *rig) apply(index uint64, data []byte) any {
 	return r.fsm.Apply(&raft.Log{Index: index, Term: 1, Type: raft.LogCommand, Data: data})
 }
 
-// exclusively runs fn so that it does not overlap with Apply, as Raft would.
+// exclusively runs fn while no Apply call is running, as Raft does.
 func (r *rig) exclusively(fn func()) {
 	if r.loop != nil {
 		r.loop.Do(fn)

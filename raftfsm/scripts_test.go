@@ -81,7 +81,7 @@ func TestScriptsAreDeterministic(t *testing.T) {
 	wantOutcomes(t, b, ":160\r\n", ":2\r\n", ":3\r\n")
 }
 
-// Snapshots remain readable however long the names of a library and its functions are (P1).
+// Snapshots remain readable even if a library and its functions have very long names (P1).
 func TestLibrariesWithLongNamesAreInSnapshots(t *testing.T) {
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)
@@ -94,7 +94,8 @@ func TestLibrariesWithLongNamesAreInSnapshots(t *testing.T) {
 	wantOutcomes(t, r.submit(newRequest(t, table, "fcall", strings.Repeat("F", 100_000), "0")), ":3\r\n")
 }
 
-// A script in a transaction is one command: if it is aborted, the other commands still take effect.
+// A script in a transaction counts as one command: if it is aborted, the other commands still take
+// effect.
 func TestScriptsInTransactions(t *testing.T) {
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)
@@ -145,7 +146,8 @@ func TestCommandsCannotAddDataWhenMemoryIsLow(t *testing.T) {
 	r.replay(table)
 }
 
-// Node-local accounting must not change the result of a script, even if it panics (P6).
+// Node-local accounting must not change the result of a script, even if the accounting code panics
+// (P6).
 func TestAccountingPanicDoesNotAffectScript(t *testing.T) {
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)

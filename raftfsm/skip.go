@@ -14,7 +14,7 @@ import (
 // Guard detects requests that crash the process. Its methods are called on the FSM goroutine.
 type Guard interface {
 	// Admit is called before an entry is applied, and may block. It returns the data to apply in
-	// place of l.Data. An error halts the FSM.
+	// place of l.Data. If it returns an error, the FSM halts.
 	Admit(l *raft.Log) ([]byte, error)
 	// Executing is called before each unit runs, and Executed afterward. An entry's units are
 	// numbered from 0.
@@ -33,8 +33,8 @@ func (noGuard) Executing(int) {}
 // Executed does nothing.
 func (noGuard) Executed() {}
 
-// unitSkipped is a flag in the unit kind that marks a request as not to be executed. The flag never
-// appears in Raft's log. MarkSkipped sets it in the copy that goes to the FSM or to a backup.
+// unitSkipped is a flag in the unit kind that prevents a request from being executed. The flag
+// never appears in Raft's log. MarkSkipped sets it in the copy that goes to the FSM or to a backup.
 const unitSkipped = 0x80
 
 // MarkSkipped returns a copy of the entry in which the given units are marked as skipped, so that

@@ -135,9 +135,9 @@ func (f *FSM) load(r io.ReadCloser) (snapshotHeader, *store.Store, error) {
 }
 
 const (
-	// maxVerifiedValue limits the size, in bytes, of a collection that is built just to verify a
-	// snapshot. If the snapshot has a larger collection, the snapshot's digest is not checked until
-	// the loading pass.
+	// maxVerifiedValue is the size, in bytes, of the largest collection that is built in memory
+	// just to verify a snapshot. If the snapshot has a larger collection, its digest is not checked
+	// until it is loaded.
 	maxVerifiedValue = 16 << 20
 	// unpinTimeout limits how long unload waits for frozen views of the old keys to be released. A
 	// snapshot that is still being written holds such a view.
@@ -145,7 +145,7 @@ const (
 	unpinPoll    = 10 * time.Millisecond
 )
 
-// unload drops the keys and waits until their memory is free.
+// unload drops the keys and waits until their memory has been freed.
 func (f *FSM) unload() {
 	poll := time.NewTicker(unpinPoll)
 	defer poll.Stop()

@@ -113,7 +113,7 @@ func (b *blockWriter) out(p []byte) {
 	}
 }
 
-// begin flushes the current block and sets the kind of the following ones.
+// begin flushes the current block and sets the kind of subsequent blocks.
 func (b *blockWriter) begin(kind byte) {
 	b.flush()
 	b.block[0] = kind

@@ -186,7 +186,7 @@ func TestMalformedSnapshotIsRejected(t *testing.T) {
 	}
 }
 
-// Export writes nothing but RESP commands and fails if the snapshot is corrupt.
+// Export writes only RESP commands, and it fails if the snapshot is corrupt.
 func TestExportWritesOnlyCommands(t *testing.T) {
 	encoded := sampleSnapshot(t)
 	var out bytes.Buffer

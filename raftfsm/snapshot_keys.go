@@ -41,7 +41,7 @@ type keyWriter struct {
 	kind    byte // kind of the next record
 }
 
-// database writes the record that selects the database of the following keys.
+// database writes a record that selects db for the keys that follow.
 func (w *keyWriter) database(db int) {
 	w.record(recordSelect, 0, "SELECT", strconv.Itoa(db))
 }
@@ -144,7 +144,7 @@ type keyReader struct {
 
 	size int // total size of the current key's commands; tracked only if oversized is set
 	rec  store.Record
-	open bool // rec is being built and is complete when the next key starts
+	open bool // rec is being built; it is complete once the next key starts
 	typ  store.Type
 	hash collection.Hash // only the collection that matches typ is in use
 	list collection.List
@@ -230,7 +230,8 @@ func (k *keyReader) extend(args [][]byte) (err error) {
 	return nil
 }
 
-// skipOversized counts the command's bytes and reports whether the key is too large to verify.
+// skipOversized adds the command's size to the key's total and reports whether the key is too large
+// to verify.
 func (k *keyReader) skipOversized(args [][]byte) bool {
 	if k.oversized == nil {
 		return false

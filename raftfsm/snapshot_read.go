@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// blockReader reads a snapshot's blocks and returns only data with a valid checksum. It never
-// allocates more than one block beyond what it has read, whatever lengths the input declares.
+// blockReader reads a snapshot's blocks and returns only data with a valid checksum. No matter what
+// lengths the input declares, it never allocates more than one block beyond what it has read.
 type blockReader struct {
 	r       io.Reader
 	kind    byte   // kind of the current block
@@ -163,15 +163,15 @@ type visitor struct {
 	// scripts receives the scripts and functions, if there are any.
 	scripts func(list []store.Script) error
 	// waiter receives a blocked command in its logged form, along with the operation count at which
-	// it blocked. Setting it requires the lookup field. If it is nil, waiters are skipped.
+	// it blocked. If waiter is set, lookup must be set too. If it is nil, waiters are skipped.
 	waiter func(id store.WaitID, c *command.Call, since uint64) error
 	lookup func(name string) *command.Spec
 	dbMeta func(db int, s store.DBMeta) error
 	// command receives each raw command, which is valid only during the call.
 	command func(cmd []byte) error
 	key     func(rec store.Record) error
-	// oversized, if set, replaces the key callback for a collection whose total size exceeds
-	// maxVerifiedValue. It may be called more than once per key.
+	// oversized, if set, is called instead of key for a collection whose total size exceeds
+	// maxVerifiedValue. It may be called more than once for the same collection.
 	oversized func()
 	trailer   func(digest uint64) error
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// filled returns a master whose state has a bit of everything.
+// filled returns a master that has been populated with a variety of state.
 func filled(tb testing.TB) *rig {
 	tb.Helper()
 	r := newMaster(tb)
@@ -227,7 +227,7 @@ func TestSnapshotIgnoresLaterWrites(t *testing.T) {
 	}
 }
 
-// Keys and values with sizes around the block size survive a round trip.
+// Keys and values whose size is close to the block size survive a round trip.
 func TestRecordsMayCrossBlocks(t *testing.T) {
 	testkit.SkipIfRace(t)
 	r := newFSM(t)

@@ -27,19 +27,20 @@ const (
 	// jump after the process was paused.
 	maxSlewInterval = time.Second
 	// stepDelay is how long a majority must agree on a difference larger than tolerance before
-	// cluster time is corrected. The delay keeps sessions from expiring when clocks are adjusted
-	// one by one or are briefly wrong.
+	// cluster time is corrected. The delay prevents sessions from expiring early when clocks are
+	// adjusted one by one or are briefly wrong.
 	stepDelay = time.Minute
 )
 
 // reading is a comparison of the voters' wall clocks with an estimate of cluster time.
 type reading struct {
-	known    bool // a majority of the clocks is known
+	known    bool // a majority of the clocks are known
 	complete bool // all clocks are known
-	// ahead is the median of all clocks minus the estimate. If several medians are possible,
-	// because clocks are unknown or their number is even, the one nearest to the estimate is used.
+	// ahead is the difference between the median of all clocks and the estimate (median minus
+	// estimate). If several medians are possible, because some clocks are unknown or the number of
+	// clocks is even, the one nearest to the estimate is used.
 	ahead time.Duration
-	// agreed is set if a majority of all clocks is within tolerance of the median.
+	// agreed is set if a majority of all clocks are within tolerance of the median.
 	agreed bool
 }
 
@@ -71,12 +72,14 @@ func (c Clocks) read(offset time.Duration) reading {
 	return r
 }
 
-// steering decides how cluster time follows the wall clocks. It does not read any clock.
+// steering decides how to adjust cluster time toward the wall clocks. It never reads a clock
+// itself.
 type steering struct {
 	at    time.Duration // clock.Boot of the last reading
 	far   bool          // a majority agrees that cluster time is off by more than tolerance
 	since time.Duration // clock.Boot when that agreement started
-	// median is the median wall clock minus clock.Boot at the last reading that exceeded tolerance.
+	// median is the median wall clock time, minus clock.Boot, as of the last reading that exceeded
+	// tolerance.
 	median    time.Duration
 	following bool // cluster time is following that median
 }

@@ -11,7 +11,7 @@ import (
 // beat is the steering interval in tests. Fake clocks advance in whole milliseconds.
 const beat = 60 * time.Millisecond
 
-// master returns an established master's cluster clock, which agrees with its fake wall clock.
+// master returns a fake clock and the cluster clock of an established master. The two clocks agree.
 func master(t *testing.T) (*clock.Fake, *clusterClock) {
 	t.Helper()
 	c, s := newTestClock()
@@ -22,8 +22,8 @@ func master(t *testing.T) (*clock.Fake, *clusterClock) {
 	return c, s
 }
 
-// steerFor steers for the duration d with wall clocks at the given offsets from the fake clock, and
-// returns how far cluster time is ahead of that clock.
+// steerFor runs the steering for the duration d, with the wall clocks at the given offsets from the
+// fake clock. It returns how far cluster time is then ahead of the fake clock.
 func steerFor(c *clock.Fake, s *clusterClock, d time.Duration, voters int, ahead ...time.Duration) time.Duration {
 	for range d / beat {
 		c.Advance(beat)
@@ -43,7 +43,7 @@ func within(t *testing.T, what string, got, want, limit time.Duration) {
 	}
 }
 
-// The reading is consistent with every value that the unknown clocks could have.
+// The reading holds no matter what values the unknown clocks have.
 func TestReadingHoldsForAnyUnknownClocks(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 7))
 	far := []time.Duration{-1000 * time.Hour, 1000 * time.Hour}
@@ -74,7 +74,7 @@ func TestReadingHoldsForAnyUnknownClocks(t *testing.T) {
 	}
 }
 
-// complete fills in the unknown clocks.
+// complete returns c with each unknown clock set to the value with.
 func complete(c Clocks, with time.Duration) Clocks {
 	walls := append([]time.Duration(nil), c.Walls...)
 	for len(walls) < c.Voters {
@@ -168,8 +168,8 @@ func TestSlewIsBoundedAndTimeNeverGoesBack(t *testing.T) {
 	}
 }
 
-// If a majority of clocks stays more than a second ahead for a minute, cluster time steps forward
-// once.
+// If a majority of the clocks stay more than a second ahead for a minute, cluster time steps
+// forward once.
 func TestLargeForwardDifferenceStepsAfterDelay(t *testing.T) {
 	for name, seen := range map[string][]time.Duration{
 		"all":                {time.Hour, time.Hour, time.Hour},
@@ -186,8 +186,8 @@ func TestLargeForwardDifferenceStepsAfterDelay(t *testing.T) {
 	}
 }
 
-// The step delay restarts when the clocks stop agreeing or agree on a different time, so clocks
-// that are briefly set wrong do not expire sessions.
+// The step delay restarts when the clocks stop agreeing or agree on a different time. Briefly
+// setting the clocks wrong therefore does not cause sessions to expire.
 func TestAgreementMustLast(t *testing.T) {
 	c, s := master(t)
 	for range 10 {
@@ -199,8 +199,8 @@ func TestAgreementMustLast(t *testing.T) {
 	within(t, "after ten rounds", skewOf(c, s), 0, 0)
 }
 
-// Cluster time never decreases, so it runs 10% slower until it matches a majority that is behind.
-// That counts as one step.
+// Cluster time never decreases. If a majority of the clocks are behind, it runs 10% slower until it
+// matches them. The whole correction counts as one step.
 func TestLargeBackwardDifferenceIsSlewed(t *testing.T) {
 	c, s := master(t)
 	last := s.now()
@@ -217,7 +217,7 @@ func TestLargeBackwardDifferenceIsSlewed(t *testing.T) {
 }
 
 // A master that started without a reliable time source follows the wall clocks as soon as a
-// majority of them agrees. Later corrections wait for stepDelay as usual.
+// majority of them agree. Later corrections wait for stepDelay as usual.
 func TestProvisionalMasterFollowsFirstMajority(t *testing.T) {
 	c, s := newTestClock()
 	s.applied(baseTime)
@@ -237,8 +237,8 @@ func TestReplicaDoesNotSteer(t *testing.T) {
 	within(t, "replica", steerFor(c, s, 5*time.Minute, 3, 500*time.Millisecond, 500*time.Millisecond, 500*time.Millisecond), 0, 0)
 }
 
-// While the master slews back, entries in flight do not undo the correction, and a replica that
-// samples its time four times per election timeout keeps up.
+// While the master slews back, entries in flight do not undo the correction. A replica keeps up if
+// it samples the master's time four times per election timeout.
 func TestReplicaFollowsASlowingMaster(t *testing.T) {
 	for name, busy := range map[string]bool{"idle": false, "busy": true} {
 		t.Run(name, func(t *testing.T) {
@@ -266,7 +266,7 @@ func TestReplicaFollowsASlowingMaster(t *testing.T) {
 }
 
 // A node has all the information it needs to choose a timestamp once its estimate is trusted, a
-// majority of clocks agrees, or every clock is known.
+// majority of the clocks agree, or every clock is known.
 func TestClockReadiness(t *testing.T) {
 	c, s := newTestClock()
 	check := func(what string, clocks Clocks, all, enough bool) {

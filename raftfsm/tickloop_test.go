@@ -27,7 +27,8 @@ func (r *rig) removals() map[string]int {
 	return count
 }
 
-// If Raft stalls a tick, its keys are removed as soon as Raft recovers, and only once (P4).
+// If Raft stalls while a tick is in flight, the tick's keys are removed as soon as Raft recovers,
+// and only once (P4).
 func TestTicksResumeAfterRaftStall(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, r *rig) {
 		t.Helper()
@@ -139,9 +140,9 @@ func TestRunTicksReturnsWhileRaftIsStalled(t *testing.T) {
 	})
 }
 
-// Once an inline read has seen a key as expired, the key stays hidden on every node that applied
-// the entry, even before its removal is logged. This holds for a replica whose clock is hours
-// behind, for a restored node, and for a later command with an older timestamp (P4).
+// Once an inline read has treated a key as expired, the key stays hidden on every node that applied
+// the entry, even before its removal is logged. This is true even on a replica whose clock is hours
+// behind, on a node restored from a snapshot, and for a later command with an older timestamp (P4).
 func TestKeyHiddenFromInlineReadStaysHidden(t *testing.T) {
 	r := newMaster(t)
 	r.loop.Record()
@@ -183,8 +184,9 @@ func TestKeyHiddenFromInlineReadStaysHidden(t *testing.T) {
 	}
 }
 
-// An inline read uses the entry's timestamp rather than the current time. It returns a key that
-// expired while the entry was in flight, because a later master could return it too (P4).
+// An inline read uses the entry's timestamp rather than the current time. If a key expires while
+// the entry is in flight, the read still returns it, because a later master could return it too
+// (P4).
 func TestInlineReadUsesEntryTimestamp(t *testing.T) {
 	r := newMaster(t)
 	r.submit(setUntil("k", r.fsm.Now()+1000))
@@ -200,8 +202,8 @@ func TestInlineReadUsesEntryTimestamp(t *testing.T) {
 	wantOutcomes(t, r.submit(set("x", "2"), get("k")), ok, null)
 }
 
-// An inline read that sees an expired key does not wait for its removal, which is proposed
-// immediately afterward (P4).
+// An inline read that sees an expired key does not wait for the key to be removed. The removal is
+// proposed immediately afterward (P4).
 func TestInlineReadTriggersExpiration(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, r *rig) {
 		t.Helper()

@@ -11,15 +11,15 @@ const (
 	// expireBatch is the number of expired keys collected at a time: two ticks' worth, so that one
 	// tick is committed while the other is applied.
 	expireBatch = 2 * maxTickKeys
-	// maxWheelSteps limits how often one cycle advances the timing wheel without finding an expired
-	// key. Each step holds the store lock for a bounded time.
+	// maxWheelSteps limits how many times a cycle may advance the timing wheel without finding an
+	// expired key. Each step holds the store lock for a bounded time.
 	maxWheelSteps = 64
 )
 
-// RunTicks removes expired keys until ctx is done. It checks for them on every signal from the
-// beats channel and at least once per TickEvery. The master proposes removals until no expired keys
-// remain; other nodes only advance the timing wheel. The channel may be nil, but sharing the
-// caller's ticker saves an idle node one wakeup.
+// RunTicks removes expired keys until ctx is done. It checks for them whenever it receives from
+// beats, and at least once per TickEvery. The master proposes removals until no expired keys
+// remain; other nodes only advance the timing wheel. The beats channel may be nil, but sharing the
+// caller's ticker means that an idle node wakes up less often.
 func (p *Proposer) RunTicks(ctx context.Context, beats <-chan struct{}) error {
 	timer := time.NewTimer(p.cfg.TickEvery)
 	defer timer.Stop()

@@ -150,8 +150,8 @@ func TestKeysExpireAtSameIndexOnAllNodes(t *testing.T) {
 	})
 }
 
-// A follower neither proposes nor removes anything, but keeps its timing wheel current, so it finds
-// expired keys immediately if it becomes the master.
+// A follower neither proposes nor removes anything. It does keep its timing wheel current, so that
+// it can find expired keys immediately if it becomes the master.
 func TestFollowerOnlyAdvancesTimingWheel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newFSMOn(t, bubbleClock{start: time.Now()})

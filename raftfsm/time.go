@@ -20,8 +20,8 @@ func (f *FSM) ObserveMasterTime(clusterTime int64, requestedAt time.Duration) {
 	f.time.observeMaster(clusterTime, requestedAt)
 }
 
-// ObservePeerTime is like ObserveMasterTime, but for a time received from a replica whose TimeKnown
-// is true. It does nothing once this node's TimeKnown is true.
+// ObservePeerTime is like ObserveMasterTime, but for a time received from a replica that knows
+// cluster time (see TimeKnown). It does nothing once this node knows cluster time too.
 func (f *FSM) ObservePeerTime(clusterTime int64, requestedAt time.Duration) {
 	f.time.observePeer(clusterTime, requestedAt)
 }
@@ -30,7 +30,8 @@ func (f *FSM) ObservePeerTime(clusterTime int64, requestedAt time.Duration) {
 // its time or this node becomes the master.
 func (f *FSM) TimeKnown() bool { return f.time.isTrusted() }
 
-// Time returns the current cluster time in ms, or the local wall clock while TimeKnown is false.
+// Time returns the current cluster time in ms. While TimeKnown is false, it returns the local wall
+// clock time instead.
 func (f *FSM) Time() int64 {
 	if !f.time.isTrusted() {
 		return f.cfg.Clock.WallMilli()
@@ -41,17 +42,18 @@ func (f *FSM) Time() int64 {
 // ClusterClock returns cluster time minus clock.Boot, for comparison with wall clocks.
 func (f *FSM) ClusterClock() time.Duration { return time.Duration(f.time.offset.Load()) }
 
-// ClockReadiness reports whether this node has enough information to choose a timestamp for an
-// establishing entry, and whether it has all the information that could improve the choice. It pays
-// to wait briefly for more clocks, because a wrong timestamp forces cluster time to step later.
+// ClockReadiness reports what this node knows for choosing the timestamp of an establishing entry.
+// enough is true if it can choose one, and all is true if no further information could improve the
+// choice. It is worth waiting briefly for more clocks, because a wrong timestamp forces cluster
+// time to step later.
 func (f *FSM) ClockReadiness() (all, enough bool) { return f.time.readiness(f.clocks()) }
 
 // Steering is a comparison of cluster time with the voters' wall clocks.
 type Steering struct {
 	// Ahead is the median wall clock minus cluster time, or 0 if too few clocks are known.
 	Ahead time.Duration
-	// Agreed is set if a majority of the voters' wall clocks is within one second of the median.
-	// Cluster time follows them only in that case.
+	// Agreed is set if a majority of the voters' wall clocks are within one second of the median.
+	// Cluster time follows the wall clocks only in that case.
 	Agreed bool
 }
 

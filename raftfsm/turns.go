@@ -18,8 +18,9 @@ const slowApply = 10 * time.Millisecond
 
 // turns is the scheduling state for expensive requests. It is guarded by the Proposer's lock.
 type turns struct {
-	congested bool // the last entry exhausted its work budget; not cleared by an owed turn
-	owed      int  // number of parts at the head of the queue that get the next entry to themselves
+	// The last entry exhausted its work budget; entries for owed parts never clear it.
+	congested bool
+	owed      int // number of parts at the head of the queue that get the next entry to themselves
 }
 
 // requestKind identifies requests that are likely to have a similar cost.
@@ -40,14 +41,14 @@ func kindOf(r *command.Request) *requestKind {
 	return k
 }
 
-// Ranks that determine the order in which queued parts run after an expensive request.
+// After an expensive request, queued parts run in the order of these ranks.
 const (
 	rankUnrelated = iota
 	rankOtherScript
 	rankSameKind
 )
 
-// rank returns the rank of t after an expensive request of kind k.
+// rank returns the rank to give t after an expensive request of kind k has run.
 func (k *requestKind) rank(t *part) int {
 	rank, isScript := rankUnrelated, k.spec.Do.Script != nil
 	same := func(c *command.Call) bool {
@@ -65,7 +66,7 @@ func (k *requestKind) rank(t *part) int {
 	return rank
 }
 
-// giveTurnLocked reorders the queue after f is applied, if f ended with an expensive request.
+// giveTurnLocked reorders the queue if the applied proposal f ended with an expensive request.
 func (p *Proposer) giveTurnLocked(f *proposal) {
 	if f.expensive == nil {
 		if len(f.parts) > 0 && !f.sched.turn {
@@ -81,15 +82,16 @@ func (p *Proposer) giveTurnLocked(f *proposal) {
 	}
 	slices.SortStableFunc(light, func(a, b queued) int { return cmp.Compare(a.rank, b.rank) })
 	p.mu.turns = turns{congested: true}
-	// A turn is needed only if the next entry would be filled from the heavy parts. A turn that
-	// proved expensive is not followed by another, so that the heavy parts cannot starve.
+	// Other clients need a turn only if the next entry would be filled from the heavy parts. If a
+	// turn itself proves expensive, another one is not granted right away, so that the heavy parts
+	// cannot starve.
 	if p.mu.queue.heavy > 0 && p.mu.heavyNext && !f.sched.turn {
 		p.mu.turns.owed = unrelated
 	}
 }
 
 // awaitsTurnLocked reports whether queued requests must wait because the in-flight entry may be
-// expensive. Sending them now would commit to an order before giveTurnLocked can change it.
+// expensive. Sending them now would fix their order before giveTurnLocked could change it.
 func (p *Proposer) awaitsTurnLocked() bool {
 	return slices.ContainsFunc(p.mu.inFlight, func(f *proposal) bool {
 		slow := f.sched.claimedAt != 0 && clock.Mono()-f.sched.claimedAt > slowApply
@@ -110,8 +112,8 @@ func (p *Proposer) throttled(t *part) bool {
 	return false
 }
 
-// dropThrottled rejects the parts of f whose script was aborted while they were queued, along with
-// the rest of their batches. f must not have been sent.
+// dropThrottled rejects each part of f that calls a script that was aborted while the part was
+// queued. The rest of the part's batch is rejected too. f must not have been sent.
 func (p *Proposer) dropThrottled(f *proposal) {
 	f.parts = slices.DeleteFunc(f.parts, func(t part) bool {
 		if !p.throttled(&t) {

@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// endlessScript calls one command, which triggers rig.called, and then exceeds its time limit.
+// endlessScript runs one command, so that rig.called is invoked, and then loops until it exceeds
+// its time limit.
 const endlessScript = "redis.call('get', 'k') while true do end"
 
 // newWithShortScripts returns a master on which endlessScript exhausts an entry's work budget.
@@ -35,8 +36,8 @@ func (r *rig) fromClient(requests ...command.Request) *command.Batch {
 	return b
 }
 
-// A cheap request that arrives during an expensive script runs before the next expensive script,
-// even if that script was queued earlier (P7).
+// A cheap request that arrives while an expensive script is running executes before the next
+// expensive script, even if that script was queued earlier (P7).
 func TestOthersGetATurnBetweenExpensiveScripts(t *testing.T) {
 	testkit.SkipIfRace(t)
 	table := dataTable(t)

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// usersRig is a master with replicated users and the real commands.
+// usersRig is a rig whose node is the master, with replicated users and the real command table.
 type usersRig struct {
 	*rig
 	table *command.Table
@@ -32,7 +32,7 @@ func newUsersRig(t testing.TB) *usersRig {
 	return r
 }
 
-// tooEarly is the reply before the cluster's users are initialized.
+// tooEarly is the reply to requests made before the cluster's users are initialized.
 const tooEarly = "-" + string(resp.ErrLoading) + "\r\n"
 
 // share returns the request that loads users into the cluster.
@@ -88,7 +88,7 @@ func TestACLIsCheckedAtApplyTime(t *testing.T) {
 	}
 }
 
-// Snapshots preserve users and their deletions, and the digest covers them (P6).
+// Snapshots preserve users and user deletions, and the digest covers both (P6).
 func TestSnapshotPreservesUsers(t *testing.T) {
 	r := newUsersRig(t)
 	before := r.fsm.Digest()
@@ -118,8 +118,8 @@ func TestSnapshotPreservesUsers(t *testing.T) {
 	}
 }
 
-// Loading a file adds only users that have been neither set nor deleted before. In "only" mode it
-// replaces all users.
+// Loading a file adds a user only if that user has never been set or deleted. In "only" mode,
+// loading replaces all users.
 func TestLoadingUsersFromFile(t *testing.T) {
 	r := newUsersRig(t)
 	user := func(name string, rules ...string) *acl.User {
@@ -155,7 +155,7 @@ func TestLoadingUsersFromFile(t *testing.T) {
 	}
 }
 
-// BenchmarkManyUsers loads a file with the maximum of 10,000 users.
+// BenchmarkManyUsers loads a file with 10,000 users, the maximum.
 func BenchmarkManyUsers(b *testing.B) {
 	var list []*acl.User
 	for i := range 9_999 {

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// putValues stores an n-element value of each type in database 0. If an expire time is given, the
-// list expires at that time, and every fifth hash field expires then or shortly afterward.
+// putValues stores an n-element value of each type in database 0. If until is nonzero, the list
+// expires at that time, and every fifth hash field expires then or shortly afterward.
 func putValues(s *store.Store, n int, until int64) {
 	s.Update(0, 0, func(tx *store.Tx) {
 		tx.Begin(0)

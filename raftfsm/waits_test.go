@@ -52,7 +52,7 @@ func (w *waitRecorder) take() []string {
 	return list
 }
 
-// waitRig is a master with the real commands.
+// waitRig is a rig whose node is the master and uses the real command table.
 type waitRig struct {
 	*rig
 	table *command.Table
@@ -116,9 +116,9 @@ func (r *rig) digestIsValid() bool {
 	return err == nil && sum == f.Digest()
 }
 
-// A blocking command that finds nothing becomes a waiter in the replicated state, and the unit that
-// adds an element serves it before any later command. It completes exactly once: with an element,
-// or with nothing if it is canceled.
+// A blocking command that finds nothing becomes a waiter in the replicated state. A unit that adds
+// an element serves the waiter before any later command runs. The waiter completes exactly once:
+// with an element, or with nothing if it is canceled.
 func TestWaitersAreReplicated(t *testing.T) {
 	r := newWaitRig(t)
 	step := func(seq uint64, line, reply string, ended ...string) {
@@ -147,7 +147,7 @@ func TestWaitersAreReplicated(t *testing.T) {
 	if got := r.store.WaitIDs(); len(got) != 6 || !slices.Contains(got, store.WaitID{Process: 2, Seq: 7}) {
 		t.Errorf("waiters are %v, want 6", got)
 	}
-	// Cancels waiters 4 and 7.
+	// Cancel waiters 4 and 7.
 	if err := r.prop.EndWaits(t.Context(), store.WaitID{Process: 2}); err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +190,8 @@ func TestWaiterMemoryIsBounded(t *testing.T) {
 	}
 }
 
-// Small waiters are limited only by count, so large ones cannot crowd them out (P7).
+// Small waiters are subject only to a limit on their number, so large waiters cannot crowd them out
+// (P7).
 func TestLargeWaitersLeaveSpaceForSmallOnes(t *testing.T) {
 	r := newWaitRig(t)
 	seq := uint64(1)
@@ -206,8 +207,8 @@ func TestLargeWaitersLeaveSpaceForSmallOnes(t *testing.T) {
 	}
 }
 
-// SWAPDB checks every key that has a waiter. That counts as work, so few SWAPDB commands share an
-// entry (P7).
+// SWAPDB checks every key that has a waiter. These checks count toward the work budget, so only a
+// few SWAPDB commands fit into one entry (P7).
 func TestSwapDBWithManyWaitersIsBounded(t *testing.T) {
 	r := newWaitRig(t)
 	var keys strings.Builder
@@ -233,7 +234,7 @@ func TestSwapDBWithManyWaitersIsBounded(t *testing.T) {
 	}
 }
 
-// No waiter stays blocked on a key that has elements, whichever command added them.
+// No waiter stays blocked on a key that has elements, no matter which command added them.
 func TestNoWaiterBlocksOnAvailableData(t *testing.T) {
 	testkit.SkipIfRace(t)
 	seed := uint64(time.Now().UnixNano())
@@ -310,8 +311,8 @@ func randomActions(rnd *rand.Rand, length int) (actions []action) {
 	return actions
 }
 
-// play runs a scenario. The full function reports whether to send an action's requests as one
-// batch.
+// play runs a scenario. For each action, it calls full to decide whether to send the action's
+// requests as one batch.
 func (r *waitRig) play(actions []action, full func() bool, pause func()) (seen []string) {
 	r.t.Helper()
 	for _, a := range actions {
@@ -381,7 +382,7 @@ func TestWaitersAreIndependentOfBatchingAndSnapshots(t *testing.T) {
 	}
 }
 
-// replayWaits applies the master's log to another node that starts from a snapshot at a random
+// replayWaits applies the master's log to another node, starting from a snapshot taken at a random
 // entry.
 func (r *waitRig) replayWaits(rnd *rand.Rand) {
 	r.t.Helper()

@@ -46,9 +46,9 @@ func (w *watcher) take() []string {
 	return seen
 }
 
-// A watcher receives each unit's events before the request completes, along with the originating
-// connection's ID if the client is local. While the watcher is inactive, it is polled at most once
-// per unit and receives nothing.
+// A watcher receives each unit's events before the request completes. If the client is local, the
+// watcher also receives the connection's ID. An inactive watcher is polled at most once per unit
+// and receives nothing.
 func TestWatcherIsNotifiedBeforeReply(t *testing.T) {
 	r := newMaster(t)
 	w := r.watch

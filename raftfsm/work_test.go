@@ -124,7 +124,7 @@ func TestReadPanicDoesNotAffectLaterWrites(t *testing.T) {
 	wantOutcomes(t, b, "*3\r\n"+ok+"-"+string(resp.ErrInternal)+"\r\n:2\r\n")
 }
 
-// A transaction's work is limited identically on all nodes. The command that exceeds the limit is
+// All nodes enforce the same work limit on a transaction. The command that exceeds the limit is
 // rolled back, earlier ones take effect, and later ones are not attempted (P7).
 func TestTransactionWorkIsLimited(t *testing.T) {
 	table := dataTable(t)
@@ -158,8 +158,8 @@ func TestCommandWorkIsLimited(t *testing.T) {
 	r.replay(table)
 }
 
-// Some short commands are slow and are charged extra work: arithmetic on numbers with thousands of
-// digits, and writes to a database that was just flushed (P7).
+// Some commands are short but slow, so they are charged extra work: arithmetic on numbers with
+// thousands of digits, and writes to a database that was just flushed (P7).
 func TestShortButSlowCommandsCountAsWork(t *testing.T) {
 	table := dataTable(t)
 	for _, lines := range [][]string{
@@ -245,8 +245,8 @@ func TestReadWorkPerTransactionIsLimited(t *testing.T) {
 }
 
 // Each entry does a bounded amount of work and defers the rest to the next entry, without rejecting
-// or repeating anything. A cheap command waits for at most one expensive command per other client,
-// not for their whole pipelines (P7).
+// or repeating anything. A cheap command waits for at most one expensive command from each of the
+// other clients, not for their whole pipelines (P7).
 func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 	testkit.SkipIfRace(t)
 	table := dataTable(t)
@@ -298,8 +298,8 @@ func TestExpensiveCommandsTakeTurnsWithOthers(t *testing.T) {
 	}
 }
 
-// Requests deferred from an entry are rejected, not in doubt, if leadership is lost before they are
-// proposed again (P5).
+// If leadership is lost before deferred requests are proposed again, they are rejected rather than
+// left in doubt (P5).
 func TestDeferredRequestsAreRejectedOnLeadershipLoss(t *testing.T) {
 	table := dataTable(t)
 	r := newMasterWithTable(t, table)

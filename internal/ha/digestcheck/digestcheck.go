@@ -105,7 +105,7 @@ func (a *Checker) Run(ctx context.Context) error {
 	}
 }
 
-// close stops accepting checkpoints and releases a queued one.
+// close stops accepting checkpoints and releases the queued checkpoint, if any.
 func (a *Checker) close() {
 	if !a.busy.Swap(true) {
 		return
@@ -148,9 +148,9 @@ func (a *Checker) compare() {
 	}
 }
 
-// evaluate returns a description of any mismatch that has not been logged yet and, if this node
-// must stop, the reason. Either may be "". The alarm depends only on the latest checkpoint that
-// could be compared.
+// evaluate returns two strings, either of which may be empty: differences describes any mismatch
+// that has not been logged yet, and outvoted is the reason that this node must stop. The alarm
+// depends only on the latest checkpoint that could be compared.
 func (a *Checker) evaluate(voters []string) (differences, outvoted string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -213,7 +213,7 @@ func (a *Checker) Stats() Stats {
 	return a.mu.stats
 }
 
-// Digests returns the comparison at the last checkpoint, for RAFT DIGEST.
+// Digests returns the result of comparing the digests at the last checkpoint, for RAFT DIGEST.
 func (a *Checker) Digests() adminapi.DigestStatus {
 	voters := a.cfg.Cluster.View().Voters
 	a.mu.Lock()

@@ -64,8 +64,8 @@ func (a *Checker) Serve(conn net.Conn, id string) {
 	}
 }
 
-// format is the version of both the protocol and the digest algorithm, because digests from
-// different algorithms cannot be compared.
+// format is the version of the protocol. It also covers the digest algorithm, because digests
+// computed by different algorithms cannot be compared.
 const format = 1
 
 const digestSize = 3 * 8

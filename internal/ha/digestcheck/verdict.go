@@ -15,13 +15,14 @@ type digests struct {
 type verdict struct {
 	agree    []string // peers with the same digest, sorted
 	differ   []string // peers with a different digest, sorted
-	majority bool     // a majority of voters has this node's digest
-	// outvoted is set if a majority of voters agrees on a different digest. Only a minority of
+	majority bool     // a majority of voters have the same digest as this node
+	// outvoted is set if a majority of voters agree on a different digest. Only a minority of
 	// voters can be outvoted.
 	outvoted bool
 }
 
-// judge compares this node's computed digest with those of its peers. It works on non-voters too.
+// judge compares this node's computed digest with those of its peers. This node need not be a
+// voter.
 func judge(self string, own digests, others map[string]digests, voters []string) verdict {
 	var v verdict
 	votes := map[uint64]int{}
@@ -54,8 +55,8 @@ func judge(self string, own digests, others map[string]digests, voters []string)
 // recent holds one node's digests at its last checkpoints, oldest first.
 type recent []digests
 
-// maxRecent is the number of checkpoints stored per node. A node that lags further behind cannot be
-// compared.
+// maxRecent is the number of checkpoints stored per node. If a node lags further behind than that,
+// its digests cannot be compared.
 const maxRecent = 8
 
 // add inserts d, replacing any entry with the same index.

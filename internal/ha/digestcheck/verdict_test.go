@@ -12,7 +12,7 @@ import (
 // at7 returns the digests that a node with intact memory has at index 7.
 func at7(digest uint64) digests { return digests{index: 7, running: digest, computed: digest} }
 
-// A node stops if and only if a majority of voters agrees on a different digest. Any other mismatch
+// A node stops if and only if a majority of voters agree on a different digest. Any other mismatch
 // only raises an alarm.
 func TestVerdicts(t *testing.T) {
 	three, five := []string{"a", "b", "c"}, []string{"a", "b", "c", "d", "e"}
@@ -61,7 +61,7 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-// For any digests, fewer than half of the voters stop.
+// No combination of digests causes half or more of the voters to stop.
 func TestOnlyAMinorityEverStops(t *testing.T) {
 	for size := 1; size <= 5; size++ {
 		var voters []string
@@ -138,7 +138,7 @@ func TestDigestExchange(t *testing.T) {
 	}
 }
 
-// FuzzReadDigests checks that arbitrary input never causes a panic or too many digests.
+// FuzzReadDigests checks that arbitrary input never causes a panic or yields too many digests.
 func FuzzReadDigests(f *testing.F) {
 	f.Add(binary.BigEndian.AppendUint64([]byte{format, 1}, 1))
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -61,8 +61,8 @@ func (n *fixture) applyEntry(master string, term uint64, down ...string) {
 	n.events.Applied(&raftfsm.Update{Establishing: master != "", Master: master, Term: term}, &sys)
 }
 
-// P3: a new master appears in replies shortly before the event is published, and repeated checks do
-// not restart that delay. No event is published for the first master that a node sees.
+// P3: queries report a new master shortly before its event is published, and repeated checks do not
+// restart that delay. No event is published for the first master that a node sees.
 func TestRepliesComeBeforeEvents(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -135,9 +135,9 @@ func TestQueriesWaitForElection(t *testing.T) {
 	check("hold expired", &known, 0)
 }
 
-// If no health has been recorded yet, a new master is published once, as soon as queries return it,
-// with one +slave event per replica. The master at startup is not published, and nothing is
-// published before the node has caught up.
+// If no health has been recorded yet, a new master is published once, as soon as queries report it,
+// with one +slave event per replica. No event is published for the initial master or before the
+// node has caught up.
 func TestNewMasterIsPublishedOnce(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -205,7 +205,7 @@ func TestMasterIsPublishedAfterCatchUp(t *testing.T) {
 	}
 }
 
-// P3: changes are published in log order, and only once queries return the master that made them.
+// P3: changes are published in log order, but not until queries report the master that made them.
 // Changes made by a master that has since been replaced are dropped.
 func TestEventsFollowTheLog(t *testing.T) {
 	const failover = "+new-epoch +try-failover +elected-leader +selected-slave -role-change +promoted-slave +slave-reconf-done"
@@ -242,8 +242,8 @@ func TestEventsFollowTheLog(t *testing.T) {
 	}
 }
 
-// P8: a node whose log is behind publishes the master after two election timeouts and does not
-// repeat the event when the entry arrives.
+// P8: a node whose log is behind publishes the new master after two election timeouts. It does not
+// repeat the event when the establishing entry arrives.
 func TestMasterIsPublishedWithoutLogEntry(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -266,9 +266,9 @@ func TestMasterIsPublishedWithoutLogEntry(t *testing.T) {
 	}
 }
 
-// P8: if a node restores a snapshot that includes the current master's establishing entry, it still
-// publishes that master's later health records. It also knows which master it replaces if it is
-// elected.
+// P8: if a node restores a snapshot that covers the current master's establishing entry, it still
+// publishes the health changes that the master records later. If the node is then elected, it also
+// knows which master it is replacing.
 func TestEventsContinueAfterASnapshot(t *testing.T) {
 	n := newFixture(t)
 	l := subscribe(t, n)
@@ -308,8 +308,8 @@ func TestEventsContinueAfterASnapshot(t *testing.T) {
 	}
 }
 
-// P3, P8: a node's new address is published once for each master name. The event is sent when
-// queries return the new address, which can be later than the log entry.
+// P3, P8: a node's new address is published once for each master name. The event is not sent until
+// queries return the new address, which may be some time after the log entry is applied.
 func TestAddressChangeIsPublished(t *testing.T) {
 	n := newFixture(t, "one", "two")
 	l := subscribe(t, n)
@@ -391,8 +391,8 @@ func TestRepliesMatchRecordedHealth(t *testing.T) {
 	expect("a while later", false, false, true)
 }
 
-// While there is no master, the view reports the last one as gone. It never names this node as
-// master without confirmation.
+// While there is no master, the view reports the previous master as gone. It never reports this
+// node as the master until that is confirmed.
 func TestViewWithoutAMaster(t *testing.T) {
 	n := newFixture(t)
 	v := cluster.View{Self: "n1", Term: 5, Quorum: true, Ready: true, Leader: "n2", Voters: []string{"n1", "n2", "n3"}}

@@ -20,7 +20,8 @@ import (
 )
 
 // Events publishes cluster changes on the Sentinel port. The changes come from the log, so all
-// nodes see them in the same order. A node publishes a change only once its own replies reflect it.
+// nodes see them in the same order. A node does not publish a change until its own replies to
+// queries reflect that change.
 type Events struct {
 	settings *config.Settings
 	members  *registry.Registry
@@ -36,12 +37,13 @@ type Events struct {
 
 	// Owned by the Run goroutine.
 	published sentinelapi.View // the view that subscribers were last told about
-	// Whether all entries committed before this node started have been applied.
+	// caughtUp is set once all entries committed before this node started have been applied.
 	caughtUp bool
-	// A new master that appears in replies but has not been published yet.
+	// candidate is a new master that query replies already report but that has not been published
+	// yet.
 	candidate sighting
-	// behindSince is the time at which replies started to name a master that is not in the local
-	// log, or 0.
+	// behindSince is when query replies began to report a master that does not appear in the local
+	// log yet, or 0.
 	behindSince time.Duration
 }
 
@@ -50,10 +52,10 @@ func NewEvents(settings *config.Settings, members *registry.Registry, hub *pubsu
 	return &Events{settings: settings, members: members, hub: hub, clock: c, pending: make(chan struct{}, 1)}
 }
 
-// Notify tells Run that replies may have changed. Call it after every role refresh.
+// Notify tells Run that query replies may have changed. Call it after every role refresh.
 func (e *Events) Notify() { wake.Notify(e.pending) }
 
-// sighting records when a master first appeared in replies.
+// sighting records when a master first appeared in query replies.
 type sighting struct {
 	id string
 	at time.Duration // clock.Boot time
@@ -96,8 +98,9 @@ func (e *Events) Applied(u *raftfsm.Update, sys *store.System) {
 	e.mu.queue = append(e.mu.queue, next)
 }
 
-// identifyMaster fills in a term's master after a snapshot restore. A snapshot does not record the
-// master, even if it includes that master's establishing entry.
+// identifyMaster records which node is the master of term. This is needed after a snapshot restore,
+// because a snapshot does not record the master, even if it covers that master's establishing
+// entry.
 func (e *Events) identifyMaster(master string, term uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -125,8 +128,8 @@ func (e *Events) latest() (r logState, waiting bool) {
 	return e.mu.last, len(e.mu.queue) > 0
 }
 
-// take dequeues the states that can be published now that the given leader is reported as master.
-// It drops earlier masters' states. Later masters' states stay queued until those masters are
+// take dequeues the states that can be published now that leader is reported as the master. States
+// from earlier masters are dropped. States from later masters stay queued until those masters are
 // reported.
 func (e *Events) take(leader string) []logState {
 	e.mu.Lock()
@@ -145,9 +148,9 @@ func (e *Events) take(leader string) []logState {
 	return list
 }
 
-// Run publishes events until ctx is canceled. The view function returns the view that replies are
-// based on, or nil if that view is about to change. Notify is called on every heartbeat, which
-// limits how long an event can be delayed.
+// Run publishes events until ctx is canceled. It calls view to get the cluster view used to answer
+// queries; view returns nil if that view is about to change. Notify is called on every heartbeat,
+// which limits how long an event can be delayed.
 func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
 	for {
 		select {
@@ -171,7 +174,7 @@ func (e *Events) Run(ctx context.Context, view func() *cluster.View) error {
 // publishDelay is the time between the first reply that reports a new master and the corresponding
 // event. A client that both queries and subscribes must receive the reply first, because ioredis
 // with failoverDetector hangs forever if the event arrives during its query. ioredis sends that
-// query 50 ms after a disconnect, which during a handover is just before the new master is
+// query 50 ms after a disconnect. During a handover, that is just before the new master is
 // reported.
 const publishDelay = 100 * time.Millisecond
 
@@ -190,7 +193,7 @@ func (e *Events) delay(v *cluster.View) time.Duration {
 	return e.candidate.at + publishDelay - now
 }
 
-// publish publishes the changes that are already visible in replies.
+// publish publishes the changes that query replies already reflect.
 func (e *Events) publish(v *cluster.View) {
 	e.identifyMaster(v.Leader, v.LeaderTerm)
 	if !e.caughtUp || !v.Ready {
@@ -209,9 +212,9 @@ func (e *Events) publish(v *cluster.View) {
 	e.publishUnlogged(v)
 }
 
-// trackStartup tracks the cluster while this node catches up, without publishing the old log
-// entries. If the master has changed by the time the node has caught up, existing subscribers are
-// notified.
+// trackStartup follows cluster changes while this node catches up, without publishing events for
+// old log entries. If the master has changed by the time the node has caught up, existing
+// subscribers are notified.
 func (e *Events) trackStartup(v *cluster.View) {
 	now := e.drain()
 	if _, ok := e.members.Lookup(v, v.Leader); v.Leader == "" || !ok {
@@ -228,8 +231,9 @@ func (e *Events) trackStartup(v *cluster.View) {
 	}
 }
 
-// addressChanged reports whether a node's address differs from the published one. Replies use the
-// address that the node itself sent, which may arrive after the log entry.
+// addressChanged reports whether a node's address differs from the published one. Query replies use
+// the address that the node itself sent, and that address may arrive after the log entry is
+// applied.
 func (e *Events) addressChanged(v *cluster.View) bool {
 	for i := range e.published.Nodes {
 		known := &e.published.Nodes[i]
@@ -240,10 +244,11 @@ func (e *Events) addressChanged(v *cluster.View) bool {
 	return false
 }
 
-// publishUnlogged publishes a master that appears in replies but not in the local log, either
-// because the log is behind or because the establishing entry is in a snapshot. The log usually
-// catches up quickly, so publishUnlogged first waits two election timeouts. It does not wait if no
-// health has been recorded yet, because until then events are not derived from the log.
+// publishUnlogged publishes a master that query replies report but that does not appear in the
+// local log, either because the log is behind or because the establishing entry is in a snapshot.
+// The log usually catches up quickly, so publishUnlogged first waits for two election timeouts. It
+// does not wait if no health has been recorded yet, because until then events are not derived from
+// the log.
 func (e *Events) publishUnlogged(v *cluster.View) {
 	if e.published.Master == v.Leader {
 		e.behindSince = 0
@@ -275,8 +280,8 @@ func (e *Events) update(next sentinelapi.View) {
 	e.published = next
 }
 
-// view builds the view to publish. Nodes and their health come from the log, and addresses are the
-// same as in replies.
+// view builds the view to publish. Nodes and their health come from the log. Addresses are the same
+// as those in query replies.
 func (e *Events) view(v *cluster.View, r logState) sentinelapi.View {
 	view := sentinelapi.View{
 		Names: e.settings.Config().MasterNames, Term: max(r.term, e.published.Term), Self: v.Self,

@@ -36,7 +36,7 @@ type Config struct {
 	Failover func() error           // implements SENTINEL FAILOVER
 }
 
-// Source presents the cluster to the Sentinel port. It is safe for concurrent use.
+// Source provides the cluster state that the Sentinel port reports. It is safe for concurrent use.
 type Source struct {
 	cfg       Config
 	refreshed wake.Signal
@@ -50,7 +50,8 @@ func NewSource(cfg Config) *Source { return &Source{cfg: cfg} }
 // Notify wakes the queries that are waiting for a master. Call it after every role refresh.
 func (s *Source) Notify() { s.refreshed.Broadcast() }
 
-// StableView returns the view that replies are based on, or nil if its master is about to change.
+// StableView returns the cluster view used to answer queries, or nil if the master is about to
+// change.
 func (s *Source) StableView() *cluster.View {
 	v := &s.cfg.State().View
 	if s.cfg.Raft.View().Leader != v.Leader {
@@ -70,7 +71,7 @@ func (s *Source) Info() respserver.Info {
 func (s *Source) masterTimeout() time.Duration { return s.cfg.Settings.Config().MasterTimeout() }
 
 // View returns the current view. If this node is the leader, a quorum must confirm its leadership
-// after the call starts; otherwise the view has no master.
+// after the call starts. Without that confirmation, the view has no master.
 func (s *Source) View() sentinelapi.View {
 	v := s.confirmedView()
 	return s.Describe(&v)
@@ -91,8 +92,8 @@ func (s *Source) confirmedView() cluster.View {
 // Failover asks the master to hand over to another node.
 func (s *Source) Failover() error { return s.cfg.Failover() }
 
-// maxWait returns how long a query waits while no master is known. A normal election finishes
-// sooner.
+// maxWait returns the longest time that a query waits while no master is known. A normal election
+// takes less time than this.
 func (s *Source) maxWait() time.Duration { return 2 * s.masterTimeout() }
 
 // awaitView returns the cluster view, waiting briefly if a new master is expected. Without the
@@ -116,9 +117,9 @@ func (s *Source) awaitView() cluster.View {
 	}
 }
 
-// waitUntil returns the clock.Boot deadline for waiting for a better view than v, or 0 if there is
-// no reason to wait. A node without a quorum does not wait, because other nodes may have newer
-// information.
+// waitUntil returns the clock.Boot time until which a query should wait for a better view than v,
+// or 0 if there is no reason to wait. A node without a quorum does not wait, because other nodes
+// may have newer information.
 func (s *Source) waitUntil(v *cluster.View, now time.Duration) time.Duration {
 	state := s.cfg.State()
 	switch held := state.Held; {
@@ -195,9 +196,10 @@ func (s *Source) describeNode(v *cluster.View, m registry.Entry) sentinelapi.Nod
 	return node
 }
 
-// reconcileHealth makes a replica's state consistent with the published events. A replica is down
-// as long as the master records it as down. Once the master records it as up, it is reported as up
-// for a short grace period. After that, it is reported as up only if this node can reach it.
+// reconcileHealth makes a replica's reported state consistent with the published events. A replica
+// is reported as down for as long as the master records it as down. Once the master records it as
+// up, it is reported as up for a short grace period. After that, it is reported as up only if this
+// node can reach it.
 func (s *Source) reconcileHealth(node *sentinelapi.Node) {
 	h, ok := s.cfg.Members.Health()[node.ID]
 	if !ok || h.Down == node.Down {

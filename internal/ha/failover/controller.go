@@ -60,7 +60,7 @@ type ControllerConfig struct {
 type Controller struct {
 	cfg   ControllerConfig
 	roles *Roles
-	terms chan uint64 // passes RunEstablisher the term that needs an establishing entry
+	terms chan uint64 // tells RunEstablisher which term needs an establishing entry
 
 	// Owned by the Run goroutine.
 	cancelHandover context.CancelFunc
@@ -75,10 +75,10 @@ func NewController(cfg ControllerConfig) *Controller {
 // beatsPerTick is the number of heartbeats between calls to the OnTick functions.
 const beatsPerTick = 4
 
-// Run tracks the cluster view until ctx is canceled. Because timeouts expire without a
-// notification, Run also refreshes the role on every heartbeat. Sharing the cluster's heartbeat
-// timer means that an idle node wakes up less often. If the heartbeats stop, Run refreshes once per
-// election timeout.
+// Run tracks the cluster view until ctx is canceled. It also refreshes the role on every heartbeat,
+// because nothing notifies it when a timeout expires. Sharing the cluster's heartbeat timer means
+// that an idle node wakes up less often. If the heartbeats stop, Run refreshes once per election
+// timeout.
 func (c *Controller) Run(ctx context.Context) error {
 	r := c.roles
 	interval := r.cfg.Settings.Config().ElectionTimeout

@@ -178,8 +178,8 @@ func TestParkedCommandsSurviveViewChanges(t *testing.T) {
 	happens(mastership.Done{}, forward.Here)
 }
 
-// A deposed master and unreachable nodes are recorded as down. A node is up again only once it
-// answers a ping sent after it was marked down.
+// A deposed master and unreachable nodes are recorded as down. A node is not marked up again until
+// it answers a ping that was sent after it was marked down.
 func TestCurrentHealth(t *testing.T) {
 	n := newFixture(t)
 	timeout := n.roles.masterTimeout()

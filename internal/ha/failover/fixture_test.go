@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// fixture is a Controller for node n1 of a three-node cluster. It also fakes the Controller's
+// fixture holds a Controller for node n1 of a three-node cluster, and fakes the Controller's
 // dependencies. Tests supply the cluster views and advance the clock.
 type fixture struct {
 	clock      *clock.Fake

@@ -264,7 +264,7 @@ func (h *handover) moveClients(ctx context.Context) {
 // to this node. If a peer is not reached in time, it briefly keeps reporting this node as master.
 func (h *handover) holdAnswers(ctx context.Context) {
 	s := h.owner
-	// This timeout is shorter than the time for which the successor conceals its role.
+	// This timeout expires before the successor stops concealing its role.
 	ctx, cancel := context.WithTimeout(ctx, s.roles.masterTimeout()/4)
 	defer cancel()
 	var wg sync.WaitGroup

@@ -27,8 +27,8 @@ const (
 	// yieldInterval is the minimum time between two attempts to hand over because this node is
 	// unfit to be master.
 	yieldInterval = 2 * time.Second
-	// sentinelGrace is how long the Sentinel port stays open after a handover at shutdown, because
-	// the disconnected clients query it first.
+	// sentinelGrace is how long the Sentinel port stays open after a handover at shutdown. It is
+	// needed because clients query that port first after they are disconnected.
 	sentinelGrace = 100 * time.Millisecond
 	pollInterval  = 2 * time.Millisecond
 )

@@ -82,7 +82,7 @@ func (s *MemberSync) withTimeout(ctx context.Context) (context.Context, context.
 	return s.cfg.Timeouts.WithTimeout(ctx, s.cfg.Roles.cfg.Settings.Config().CommitTimeout())
 }
 
-// commitMembers commits the voters' records that differ from those in the log.
+// commitMembers commits the member record of each voter whose record in the log is out of date.
 func (s *MemberSync) commitMembers(ctx context.Context, v *cluster.View) {
 	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
@@ -111,8 +111,8 @@ func (s *MemberSync) raiseLevel(ctx context.Context, v *cluster.View) {
 	}
 }
 
-// currentHealth returns this node's assessment of every voter whose address is in the log. The
-// deposed argument is the ID of the master that has just failed, or "".
+// currentHealth returns this node's assessment of every voter whose address is in the log. deposed
+// is the ID of the master that has just failed, or "".
 func (s *MemberSync) currentHealth(v *cluster.View, deposed string) map[string]store.Health {
 	recorded, members := s.members.Health(), s.members.Committed()
 	health := make(map[string]store.Health, len(v.Voters))
@@ -160,8 +160,9 @@ func (s *MemberSync) HealthAtElection() map[string]store.Health {
 	return s.currentHealth(&v, deposed)
 }
 
-// commitHealth commits the nodes' health if it has changed. It also does so at least once per term,
-// because the new entry promptly tells the followers that the establishing entry was committed.
+// commitHealth commits the nodes' health if it has changed. It also commits at least once per term,
+// because replicating a new entry lets the followers learn promptly that the establishing entry was
+// committed.
 func (s *MemberSync) commitHealth(ctx context.Context, v *cluster.View) {
 	health, recorded := s.currentHealth(v, ""), s.members.Health()
 	if s.term == v.Term && maps.Equal(health, recorded) {

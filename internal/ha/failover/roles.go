@@ -97,7 +97,8 @@ func (r *Roles) Reset(wasMember bool) {
 // effect. They must not block or call Report. Call Subscribe before starting the Controller.
 func (r *Roles) Subscribe(fns ...func(prev, cur *State)) { r.onRefresh = append(r.onRefresh, fns...) }
 
-// OnTick registers a function to call once every few heartbeats. The rules of Subscribe apply.
+// OnTick registers fn to be called once every few heartbeats. The same rules apply as for
+// Subscribe.
 func (r *Roles) OnTick(fn func()) { r.onTick = append(r.onTick, fn) }
 
 // State returns the current state.

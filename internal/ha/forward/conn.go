@@ -28,8 +28,8 @@ var (
 	ErrUnsupported = errors.New("the master's release does not support this request")
 )
 
-// InDoubt converts the error from proposing a change into a client error. Any error other than a
-// resp.Error becomes resp.ErrInDoubt, because the change may still be committed.
+// InDoubt converts err, the result of proposing a change, into an error for the client. Any error
+// other than a resp.Error becomes resp.ErrInDoubt, because the change may still be committed.
 func InDoubt(err error) error {
 	if coded, ok := errors.AsType[resp.Error](err); ok {
 		return coded
@@ -85,7 +85,7 @@ type request struct {
 }
 
 // NewConn takes ownership of conn and returns a Conn, which the caller must close. Command timeouts
-// are measured on the given clock, or in real time if it is nil.
+// are measured on the timeouts clock, or in real time if timeouts is nil.
 func NewConn(conn net.Conn, timeouts *clock.Pausable) *Conn {
 	c := &Conn{conn: conn, timeouts: timeouts, wake: make(chan struct{}, 1)}
 	c.mu.sent = map[uint64]*request{}
@@ -199,7 +199,7 @@ func (c *Conn) markSent(x *request) bool {
 }
 
 // overtaken reports whether x is still awaiting its response although other responses have arrived
-// since it was sent. If so, the connection works and the writer is done reading x's batch.
+// since it was sent. If so, the connection is healthy, and the writer no longer needs x's batch.
 func (c *Conn) overtaken(x *request) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -249,9 +249,9 @@ func (c *Conn) post(w *bufio.Writer, x *request, buf []byte) bool {
 	return err == nil
 }
 
-// awaitCapacity waits until the peer is ready to read a request of size bytes. Sending it earlier
-// would stall the connection while a long script delays the responses, and a stalled connection is
-// closed. It returns false if the connection is closed.
+// awaitCapacity waits until the peer is ready to read a request of the given size. It returns false
+// if the connection is closed. Sending the request earlier could stall the connection while a long
+// script delays the responses, and a stalled connection gets closed.
 func (c *Conn) awaitCapacity(w *bufio.Writer, size int) bool {
 	for {
 		c.mu.Lock()
@@ -349,8 +349,8 @@ func (c *Conn) number(ctx context.Context, kind byte, encode func(dst []byte) []
 
 func emptyBody(dst []byte) []byte { return dst }
 
-// Index returns a read index: a log index that covers every reply the master had sent when the call
-// started. The master confirms its leadership first.
+// Index returns a read index: a log index that covers every reply that the master sent before the
+// call. The master confirms its leadership first.
 func (c *Conn) Index(ctx context.Context) (uint64, error) { return c.number(ctx, reqIndex, emptyBody) }
 
 // Expire asks the master to commit the removal of expired keys, and returns the resulting index.
@@ -363,7 +363,7 @@ func (c *Conn) AwaitMaster(ctx context.Context) (term uint64, err error) {
 	return c.number(ctx, reqMaster, emptyBody)
 }
 
-// Versions returns the confirmed master's versions of keys, for WATCH.
+// Versions returns the versions of keys for WATCH, as read on a confirmed master.
 func (c *Conn) Versions(ctx context.Context, db int, keys [][]byte) ([]uint64, error) {
 	body, err := c.enqueue(reqVersions, func(dst []byte) []byte { return appendCall(dst, db, keys) }).wait(ctx, respNumbers)
 	if err != nil {
@@ -392,7 +392,7 @@ func (c *Conn) HandOver(ctx context.Context, target string) error {
 	return err
 }
 
-// Conceal asks the peer to temporarily hide from clients that it has become the master.
+// Conceal asks the peer not to reveal to clients, for a short time, that it has become the master.
 func (c *Conn) Conceal(ctx context.Context) error {
 	_, err := c.number(ctx, reqConceal, emptyBody)
 	return err
@@ -404,8 +404,8 @@ func (c *Conn) Announce(ctx context.Context) error {
 	return err
 }
 
-// HoldAnswers asks the peer to briefly delay answering client queries for the master's address,
-// until it learns of a master with a higher term than the given one.
+// HoldAnswers asks the peer to briefly delay its replies to master address queries, until it learns
+// of a master in a later term.
 func (c *Conn) HoldAnswers(ctx context.Context, term uint64) error {
 	_, err := c.number(ctx, reqHold, func(dst []byte) []byte { return binary.AppendUvarint(dst, term) })
 	return err
@@ -429,8 +429,8 @@ type Part struct {
 	call     *request
 }
 
-// Send queues as many of b's requests as fit into one frame, starting at the given index. They must
-// not be modified until the part completes.
+// Send queues as many of b's requests as fit into one frame, starting at index from. The requests
+// must not be modified until the returned Part completes.
 func (c *Conn) Send(b *command.Batch, from int) *Part {
 	p := &Part{From: from, To: frameEnd(b.Requests, from)}
 	p.call = c.enqueue(reqUnits, func(dst []byte) []byte {
@@ -444,8 +444,8 @@ func (c *Conn) Send(b *command.Batch, from int) *Part {
 }
 
 // Wait returns the result of each request in the part, and a log index that covers them. It returns
-// ErrRefused or a resp.Error if none of the requests was or will be executed, and ErrUnknown after
-// any other failure, including a timeout.
+// ErrRefused or a resp.Error if the requests were not executed and never will be. It returns
+// ErrUnknown after any other failure, including a timeout.
 func (p *Part) Wait(c *Conn) (index uint64, list []Result, err error) {
 	ctx, cancel := c.timeouts.WithTimeout(context.Background(), responseTimeout)
 	defer cancel()

@@ -42,8 +42,8 @@ func (l *conns) add(id string, c *Conn) *Conn {
 	return c
 }
 
-// retire moves later requests to new connections and waits for the old ones to close. For each old
-// connection, it first calls replace with the peer's ID. The connection then closes after its last
+// retire directs future requests to new connections and waits for the old ones to close. It first
+// calls replace with the peer ID of each old connection. An old connection closes after its last
 // response or when the timeout expires.
 func (l *conns) retire(timeout time.Duration, replace func(id string)) {
 	l.mu.Lock()

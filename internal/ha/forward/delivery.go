@@ -34,13 +34,13 @@ func (d *delivery) late() bool {
 	return d.relay.cfg.HandingOver() || clock.Mono() > d.since+lateAfter
 }
 
-// blocks reports whether the batch is a blocking command such as BLPOP, which must not pop an
-// element for a disconnected client.
+// blocks reports whether the batch is a blocking command such as BLPOP. Such a command must not pop
+// an element for a disconnected client.
 func (d *delivery) blocks() bool { return d.batch.Requests[0].MayWait() }
 
 // abandoned reports whether the client has disconnected and, if so, marks the remaining requests as
-// in doubt. Clients disconnect when they learn of a new master and retry their commands there, so
-// the copies waiting here must not execute as well.
+// in doubt. When clients learn of a new master, they disconnect and retry their commands there, so
+// the original requests must not be executed too.
 func (d *delivery) abandoned() bool {
 	if d.batch.Abandoned == nil || !d.batch.Abandoned() {
 		return false
@@ -92,16 +92,17 @@ func (d *delivery) await(index uint64) {
 	}
 }
 
-// backoff waits before rejected requests are resent, doubling the delay each time. During a
-// handover the old master is still reported as the master for a while but rejects everything.
+// backoff waits before rejected requests are resent, doubling the delay each time. The delay is
+// needed during a handover, when the old master rejects everything but is still reported as the
+// master for a while.
 func (d *delivery) backoff() {
 	d.relay.stats.retries.Add(1)
 	d.wait = min(max(2*d.wait, retryPause), maxRetryPause)
 	clock.Sleep(d.relay.ctx, d.wait)
 }
 
-// send sends the remaining requests to the master, or rejects them if no master is reachable in
-// time. It returns false if the batch was instead rejected, abandoned or submitted locally.
+// send sends the remaining requests to the master. It returns false if the batch was abandoned, was
+// submitted locally, or was rejected because no master could be reached in time.
 func (d *delivery) send() bool {
 	r := d.relay
 	ctx, cancel := context.WithTimeout(r.ctx, max(0, d.until-clock.Mono()))
@@ -152,7 +153,7 @@ func (d *delivery) complete(list []Result) {
 	}
 }
 
-// resubmitted reports whether the server retries a client's request after this error.
+// resubmitted reports whether the server retries a client's request that failed with the error why.
 func resubmitted(why resp.Error) bool {
 	return why == resp.ErrDeferred || why == resp.ErrScriptThrottled
 }
@@ -177,7 +178,7 @@ func (d *delivery) reject() {
 	}
 }
 
-// end completes all pending requests before the given index.
+// end completes all pending requests whose index is less than to.
 func (d *delivery) end(to int, o command.Outcome, reply resp.Value) {
 	for d.from < to {
 		d.from++

@@ -145,8 +145,8 @@ func (e *Executor) readOne(ctx context.Context, q *command.Request) (reply resp.
 			reply = q.Read(r, e)
 		}
 	})
-	// If reply is an error, an earlier attempt already ran and aborted the script, and the read was
-	// retried only because it found expired keys. Keep that reply.
+	// If reply is an error, keep it: an earlier attempt already ran the script and aborted it, and
+	// the read was retried only because it found expired keys.
 	if throttled && !reply.IsError() {
 		return resp.None, resp.ErrScriptThrottled
 	}
@@ -172,7 +172,7 @@ func (e *Executor) Denied(c *command.Call, why acl.Denial, object []byte) {
 	e.cfg.Denied(0, c, why, object)
 }
 
-// maxExpireRounds limits how often a read is retried because it found expired keys.
+// maxExpireRounds limits how many times a read is retried after finding expired keys.
 const maxExpireRounds = 16
 
 // view runs fn. If fn finds expired keys, view removes them and runs fn again.
@@ -206,8 +206,9 @@ func (e *Executor) Index(ctx context.Context) (uint64, error) {
 	return readIndex(e.cfg.ServingTerm, e.cfg.FSM.RepliedIndex, func() error { return e.cfg.Confirm(ctx) })
 }
 
-// readIndex returns the replied index, provided that leadership is confirmed and the serving term
-// stays the same. An index from an earlier term could miss writes acknowledged by another master.
+// readIndex returns the index reported by replied, provided that leadership is confirmed and the
+// serving term stays the same. An index from an earlier term could miss writes acknowledged by
+// another master.
 func readIndex(serving, replied func() uint64, confirm func() error) (uint64, error) {
 	term := serving()
 	index := replied()

@@ -44,8 +44,8 @@ func TestForwardedReadsSurviveAPanic(t *testing.T) {
 	}
 }
 
-// P2: a read index taken before this node's current term as master may miss writes acknowledged by
-// the previous master, so it is rejected.
+// P2: a read index is rejected if it was obtained before this node's current term as master,
+// because it may not cover writes that the previous master acknowledged.
 func TestIndexFromEarlierTermIsRejected(t *testing.T) {
 	var term, applied uint64
 	serving, replied := func() uint64 { return term }, func() uint64 { return applied }

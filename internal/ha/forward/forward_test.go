@@ -100,7 +100,7 @@ func (m *fakeMaster) Versions(_ context.Context, db int, keys [][]byte) ([]uint6
 	return list, m.err()
 }
 
-// rig is a connection to a server backed by a fake master.
+// rig holds a connection to a server that is backed by a fake master.
 type rig struct {
 	*forward.Conn
 	master    *fakeMaster
@@ -274,7 +274,7 @@ func TestBrokenConnectionLeavesWhatWasSentInDoubt(t *testing.T) {
 	}
 }
 
-// If one request times out, such as a very large read, only that request is in doubt. Other
+// If one request, such as a very large read, times out, only that request is in doubt. Other
 // requests on the connection still succeed (P5, P7).
 func TestSlowResponseDoesNotAffectOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/forward"
 )
 
-// While the timeout clock is paused, commands wait as long as the master takes, even if there are
+// While the timeout clock is paused, commands wait for the master indefinitely, even if there are
 // more of them than the master reads at a time (P5).
 func TestCommandsWaitWhileTimeoutsArePaused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

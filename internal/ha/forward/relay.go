@@ -24,7 +24,7 @@ const (
 )
 
 const (
-	// masterTimeout is how long a command waits for a master that accepts it.
+	// masterTimeout is how long a command waits for a master to accept it.
 	masterTimeout = 2 * time.Second
 	// retryPause is the initial delay between attempts. It doubles up to maxRetryPause.
 	retryPause    = 2 * time.Millisecond
@@ -63,10 +63,10 @@ type RelayConfig struct {
 // and during a handover they are parked. They are forwarded to the master after a handover, or at
 // all times if replica-mode is set to "forward". A Relay is safe for concurrent use.
 //
-// A forwarded read is retried if no response arrives. Other commands are retried only if they
-// definitely were not executed, because they were never sent or were rejected by a node that is not
-// the master. Local reads are served once this node has applied everything that the master had
-// applied when the read arrived.
+// A forwarded read is retried if no response arrives. Other commands are retried only if they are
+// known not to have been executed: either they were never sent, or they were rejected by a node
+// that is not the master. Local reads are served once this node has applied everything that the
+// master had applied when the read arrived.
 type Relay struct {
 	cfg     RelayConfig
 	ctx     context.Context // canceled by Close
@@ -92,7 +92,8 @@ func NewRelay(cfg RelayConfig) *Relay {
 	return r
 }
 
-// Close cancels deliveries and waits for them. Later commands go to the local Proposer.
+// Close cancels the running deliveries and waits for them to finish. Later commands go to the local
+// Proposer.
 func (r *Relay) Close() {
 	r.stop()
 	r.SetRoute(Here)
@@ -144,7 +145,8 @@ func (r *Relay) SetRoute(to Route) {
 	}
 }
 
-// dropIfAbandoned completes a parked batch and returns true if its client has disconnected.
+// dropIfAbandoned completes the parked batch b if its client has disconnected, and reports whether
+// it did so.
 func dropIfAbandoned(b *command.Batch) bool {
 	b.Start()
 	d := delivery{batch: b, total: len(b.Requests)}
@@ -236,7 +238,7 @@ func (r *Relay) Versions(ctx context.Context, db int, keys [][]byte) (list []uin
 }
 
 // Confirm returns nil once the local state includes every write that the master had acknowledged
-// when the call started.
+// before the call.
 func (r *Relay) Confirm(ctx context.Context) error {
 	return r.syncWithMaster(ctx, r.cfg.Confirm, (*Conn).Index)
 }
@@ -249,9 +251,9 @@ func (r *Relay) Expire(ctx context.Context, keys []store.ExpiredKey) error {
 	})
 }
 
-// syncWithMaster calls the local function if this node is the master. Otherwise it calls the remote
-// function to get a log index from the master and waits until that index is applied locally. It
-// retries until masterTimeout elapses.
+// syncWithMaster calls local if this node is the master. Otherwise it calls remote to get a log
+// index from the master, and waits until that index is applied locally. It retries until
+// masterTimeout elapses.
 func (r *Relay) syncWithMaster(ctx context.Context, local func(ctx context.Context) error, remote func(c *Conn, ctx context.Context) (uint64, error)) error {
 	if r.Route() == Here {
 		err := local(ctx)
@@ -299,7 +301,7 @@ func (r *Relay) CallMaster(ctx context.Context, local func(ctx context.Context, 
 	}
 }
 
-// retry calls an idempotent function until it succeeds or masterTimeout elapses.
+// retry calls try until it succeeds or masterTimeout elapses. try must be idempotent.
 func (r *Relay) retry(ctx context.Context, try func(ctx context.Context) error) error {
 	ctx, cancel := r.cfg.Timeouts.WithTimeout(ctx, masterTimeout)
 	defer cancel()
@@ -361,9 +363,9 @@ func (r *Relay) reconnect(id string) {
 	}
 }
 
-// Disconnect closes the connection to a peer that has stopped responding to pings. In-flight
-// requests are immediately marked as in doubt. TCP would take seconds to report the loss, long
-// after a new master has been elected.
+// Disconnect closes the connection to a peer that has stopped responding to pings, so that
+// in-flight requests are marked as in doubt immediately. TCP would take seconds to detect the
+// failure, long after a new master has been elected.
 func (r *Relay) Disconnect(id string) {
 	r.conns.mu.Lock()
 	defer r.conns.mu.Unlock() // the lock ensures that wg.Go happens before Close waits

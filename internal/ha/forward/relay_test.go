@@ -120,7 +120,7 @@ func (f *fakePeer) awaitPending(tb testing.TB) {
 	})
 }
 
-// relayRig is the Relay of node n1, with a fake local Proposer and fake peers.
+// relayRig wraps the Relay of node n1, with a fake local Proposer and fake peers.
 type relayRig struct {
 	*Relay
 	tb          testing.TB
@@ -256,7 +256,8 @@ func TestParkedCommandsUseNextRoute(t *testing.T) {
 	}
 }
 
-// A command rejected by a non-master is executed exactly once on the master.
+// A command that is rejected by a node other than the master is retried, and runs exactly once on
+// the master.
 func TestRejectedCommandsAreRetried(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Rejected)
@@ -313,8 +314,8 @@ func TestReadsWithoutResponseAreRetried(t *testing.T) {
 	}
 }
 
-// A replaced connection stays open until its last response, while later commands use the new one
-// (P8).
+// A replaced connection stays open until its last response arrives. Later commands use the new
+// connection (P8).
 func TestRenewLosesNoResponse(t *testing.T) {
 	r := newRelayRig(t)
 	r.SetRoute(ToMaster)
@@ -345,8 +346,8 @@ func TestRenewLosesNoResponse(t *testing.T) {
 	}
 }
 
-// Requests sent to a node that stops responding are in doubt immediately and are not retried. Later
-// commands go to the next master (P5, P8).
+// When a node stops responding, the requests sent to it are immediately marked as in doubt and are
+// not retried. Later commands go to the next master (P5, P8).
 func TestDisconnectFailsRequestsImmediately(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Pending)
@@ -369,7 +370,7 @@ func TestDisconnectFailsRequestsImmediately(t *testing.T) {
 	}
 }
 
-// The Relay soon abandons an unreachable master for the next one (P8).
+// The Relay quickly gives up on an unreachable master and moves on to the next one (P8).
 func TestDialToDeadMasterTimesOut(t *testing.T) {
 	testkit.Retry(t, 5, func(t testing.TB) {
 		r := newRelayRig(t)
@@ -445,7 +446,7 @@ func TestWaitingForMasterBacksOff(t *testing.T) {
 	})
 }
 
-// Commands that the old master keeps rejecting also back off (P8).
+// Retries also back off when the old master keeps rejecting a command (P8).
 func TestRetriesOnOldMasterBackOff(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].set(command.Rejected)
@@ -460,8 +461,8 @@ func TestRetriesOnOldMasterBackOff(t *testing.T) {
 	r.want(b, command.Replied)
 }
 
-// A command is rejected in time even if the reported master has stepped down and no quorum can
-// elect another (P8).
+// A command is rejected within the timeout even if the reported master has stepped down and there
+// is no quorum to elect another (P8).
 func TestRetriesEventuallyTimeOut(t *testing.T) {
 	t.Parallel()
 	r := newRelayRig(t)
@@ -499,8 +500,8 @@ func TestNewMasterCountsItsOwnReplicas(t *testing.T) {
 	}
 }
 
-// Parked commands of a disconnected client are not executed on any route, because the client has
-// retried them elsewhere (P8).
+// If a client disconnects, its parked commands are not executed on any route, because the client
+// has retried them elsewhere (P8).
 func TestAbandonedCommandsAreDropped(t *testing.T) {
 	for w, name := range map[Route]string{Here: "here", ToMaster: "remote"} {
 		t.Run(name, func(t *testing.T) {
@@ -518,7 +519,7 @@ func TestAbandonedCommandsAreDropped(t *testing.T) {
 	}
 }
 
-// A client may half-close its connection after sending its commands, and they still execute. There
+// Commands are still executed if the client half-closes its connection after sending them. There
 // are two exceptions: commands sent during a handover, because the client may have moved to the new
 // master, and blocking commands, which must not pop an element for a client that may be gone.
 func TestHalfClosedClientsAreServed(t *testing.T) {
@@ -536,12 +537,13 @@ func TestHalfClosedClientsAreServed(t *testing.T) {
 	}
 	scenario(t, true, store.WaitID{}, command.InDoubt)
 	scenario(t, false, store.WaitID{Process: 1, Seq: 1}, command.InDoubt)
-	testkit.Retry(t, 10, func(t testing.TB) { // after lateAfter the client counts as gone
+	// The client is considered disconnected after lateAfter.
+	testkit.Retry(t, 10, func(t testing.TB) {
 		scenario(t, false, store.WaitID{}, command.Replied)
 	})
 }
 
-// Commands that are waiting for a master when their client disconnects are not executed (P8).
+// If a client disconnects while its commands are waiting for a master, they are not executed (P8).
 func TestCommandsAbandonedDuringRetryAreDropped(t *testing.T) {
 	for name, unsent := range map[string]func(r *relayRig){
 		"refused":   func(r *relayRig) { r.nodes["n2"].set(command.Rejected) },
@@ -566,7 +568,8 @@ func TestCommandsAbandonedDuringRetryAreDropped(t *testing.T) {
 	}
 }
 
-// Confirm and Expire wait until the master's index is applied locally.
+// Confirm and Expire wait until this node has applied the log up to the index returned by the
+// master.
 func TestReadsWaitForTheMastersIndex(t *testing.T) {
 	r := newRelayRig(t)
 	r.nodes["n2"].index = 1234

@@ -81,15 +81,16 @@ func (s *Server) addConns(peer string, delta int) int {
 }
 
 const (
-	// Reading from a connection pauses while its outstanding requests reach either limit.
+	// The server stops reading from a connection while its outstanding requests are at either
+	// limit.
 	maxOpen        = 4096
 	maxOpenBytes   = 256 << 20
 	requestTimeout = 5 * time.Second // for requests other than units and administrative requests
 	adminTimeout   = 3 * time.Minute // for administrative requests
 )
 
-// Serve handles a peer's requests until the connection closes, then waits for the requests in
-// progress, which have their own timeouts.
+// Serve handles a peer's requests until the connection closes. It then waits for the requests that
+// are still in progress; each has its own timeout.
 func (s *Server) Serve(conn net.Conn, peer string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &peerConn{srv: s, out: timeoutConn{conn, writeTimeout}, ctx: ctx}
@@ -97,7 +98,7 @@ func (s *Server) Serve(conn net.Conn, peer string) {
 	s.addConns(peer, 1)
 	err := p.read(bufio.NewReader(conn))
 	if s.addConns(peer, -1) == 0 {
-		s.cfg.Disconnected(peer) // before a push can serve one of the peer's waiters
+		s.cfg.Disconnected(peer) // must run before a push can serve one of the peer's waiters
 	}
 	_ = conn.Close() // the peer no longer reads responses
 	cancel()
@@ -251,7 +252,7 @@ func (p *peerConn) versions(d *decoder) (finish func() response, err error) {
 	}, nil
 }
 
-// number returns a function that responds with the number computed by the given callback.
+// number returns a function that calls get and responds with the resulting number.
 func (p *peerConn) number(timeout time.Duration, get func(ctx context.Context) (uint64, error)) func() response {
 	return func() response {
 		ctx, cancel := p.srv.cfg.Timeouts.WithTimeout(p.ctx, timeout)

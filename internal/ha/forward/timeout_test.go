@@ -54,8 +54,8 @@ func TestWriteTimesOutIfPeerDoesNotRead(t *testing.T) {
 	})
 }
 
-// No command that follows a deferred one is executed, even if it did not fit into the same frame
-// (P5).
+// Once a command is deferred, none of the commands after it are executed, not even those that did
+// not fit into the same frame (P5).
 func TestDeferredCommandsAreNotOvertaken(t *testing.T) {
 	r := newRelayRig(t)
 	r.SetRoute(ToMaster)

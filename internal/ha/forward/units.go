@@ -37,7 +37,7 @@ const (
 )
 
 const (
-	maxUnits    = 1024      // per frame
+	maxUnits    = 1024      // maximum units per frame
 	frameTarget = 512 << 10 // frame size beyond which no unit is added
 	execName    = "exec"
 )
@@ -111,8 +111,8 @@ func sizeOfArgs(args [][]byte) int {
 	return size
 }
 
-// frameEnd returns the index after the last request that fits into a frame, given the index of the
-// frame's first request. A large request is sent alone.
+// frameEnd returns the index just past the last request that fits into a frame starting at index
+// from. A large request is sent alone.
 func frameEnd(requests []command.Request, from int) int {
 	size := 0
 	for i := from; i < len(requests); i++ {

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// A blocking command is forwarded with its waiter ID and returns the Waiting outcome. A waiter ID
-// on any other command is rejected.
+// A blocking command is forwarded with its waiter ID and gets the Waiting outcome. Any other
+// command is rejected if it has a waiter ID.
 func TestBlockingCommandIsForwarded(t *testing.T) {
 	r := connect(t)
 	r.master.outcome = command.Waiting

@@ -39,10 +39,11 @@ func (f *Finder) Find(ctx context.Context) (cluster.JoinTarget, error) {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		err = op.Err // omit the local port, which differs on every attempt
 		if op.Op == "remote error" {
-			err = fmt.Errorf("it rejected this node's certificate or TLS settings: %w", err)
+			err = fmt.Errorf("the server rejected this node's certificate or TLS settings: %w", err)
 		}
 	}
-	self, _ := registry.RunID(f.dir) // a node that cannot read its run ID does not start
+	// Ignore the error: the node would not have started without its run ID.
+	self, _ := registry.RunID(f.dir)
 	switch {
 	case err != nil:
 		return cluster.JoinTarget{}, fmt.Errorf("cannot query the replicaof target at %s: %w", at, err)

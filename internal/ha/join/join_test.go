@@ -80,7 +80,7 @@ func TestRejectedCertificateIsReported(t *testing.T) {
 		return nil, &net.OpError{Op: "remote error", Err: errors.New("tls: expired certificate")}
 	}}}
 	_, err := f.Find(t.Context())
-	const want = "cannot query the replicaof target at h port 1: it rejected this node's certificate or TLS settings: tls: expired certificate"
+	const want = "cannot query the replicaof target at h port 1: the server rejected this node's certificate or TLS settings: tls: expired certificate"
 	if err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}

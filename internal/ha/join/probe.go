@@ -92,8 +92,7 @@ func (p *Prober) exchange(conn net.Conn) (Server, error) {
 	return classify(reply, login, func() (resp.Value, error) { return call("ROLE") })
 }
 
-// classify interprets the reply to REPLCONF. The login argument is the reply to AUTH, if AUTH was
-// sent.
+// classify interprets the reply to REPLCONF. login is the reply to AUTH, if that command was sent.
 func classify(reply, login resp.Value, role func() (resp.Value, error)) (Server, error) {
 	if !reply.IsError() {
 		c, err := respserver.ParseContact(reply)

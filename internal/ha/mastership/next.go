@@ -34,7 +34,7 @@ const (
 	StopNode
 )
 
-// Errors for rejected events, which leave the state unchanged.
+// Errors returned for rejected events. A rejected event leaves the state unchanged.
 var (
 	ErrNotMaster   = errors.New("this node is not the master")
 	ErrHandingOver = errors.New("a leadership handover is already in progress")
@@ -113,8 +113,8 @@ func (o Observed) apply(m *machine) {
 	}
 }
 
-// stepDownReason returns why the master must step down, or "" if there is no reason. The cluster
-// package must confirm the master by AgreeBy and keep confirming it afterward.
+// stepDownReason returns why the master must step down, or "" if it need not. The cluster package
+// must confirm the master's leadership by AgreeBy and keep confirming it afterward.
 func (o *Observed) stepDownReason(s *State) string {
 	switch {
 	case !s.Master():
@@ -129,7 +129,7 @@ func (o *Observed) stepDownReason(s *State) string {
 }
 
 // stepDown gives up mastership. Connections are closed before the role changes, so that a client
-// never talks to a master and then to a replica on the same connection. During a handover,
+// never sees the node change from master to replica on one connection. During a handover,
 // connections stay open and their commands are forwarded.
 func (m *machine) stepDown(why string) {
 	m.Phase, m.Why = Follower, why
@@ -203,7 +203,7 @@ func (e Attempted) apply(m *machine) {
 }
 
 // HoldAnswers reports that the master of Term, or of an earlier term, is handing over. This node
-// must not direct clients to that master, which is turning them away.
+// must not direct clients to that master, because the master is turning them away.
 type HoldAnswers struct {
 	Term  uint64
 	Until time.Duration

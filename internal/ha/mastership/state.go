@@ -15,7 +15,7 @@ package mastership
 
 import "time"
 
-// Phase is a node's progress toward being the master of a term.
+// Phase indicates how far a node has progressed toward becoming the master in a term.
 type Phase uint8
 
 // Phases, in order.
@@ -28,8 +28,8 @@ const (
 	Serving
 )
 
-// Step is the progress of a planned handover on the old master, whose Phase changes from Serving to
-// Follower along the way.
+// Step is the current stage of a planned handover on the old master. During the handover, that
+// node's Phase changes from Serving to Follower.
 type Step uint8
 
 // Handover steps. Every step except NoHandover runs a job that reports back with a Done event.
@@ -73,7 +73,7 @@ type State struct {
 	LastReported    time.Duration // last time at which LastMaster was still current
 	MasterlessSince time.Duration // when the master became unknown; 0 while one is known
 
-	// Restarted is set from a restart until the node has caught up. The node may have been the
+	// Restarted is set after a restart, until the node has caught up. The node may have been the
 	// master before, so clients may still be routed to it.
 	Restarted     bool
 	MistakenUntil time.Duration // until this time, clients may mistake this node for the master
@@ -102,9 +102,9 @@ func (s *State) MistakenForMaster(now time.Duration) bool {
 	return !s.Master() && (s.Restarted || now < s.MistakenUntil)
 }
 
-// ForwardTarget returns the node to forward commands to, given the master that is reported to
-// clients ("" if none) and the current term. A successor accepts forwarded commands before it is
-// reported to clients.
+// ForwardTarget returns the node to forward commands to. leader is the master that is reported to
+// clients, or "" if there is none, and term is the current term. A successor starts accepting
+// forwarded commands before it is reported to clients.
 func (s *State) ForwardTarget(leader string, term uint64) string {
 	if leader == "" && s.Successor.Term >= term {
 		return s.Successor.ID

@@ -55,7 +55,7 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// play runs the events of a transcript and returns it with the actual output.
+// play runs the events in a transcript and returns the transcript with the actual output filled in.
 func play(t *testing.T, text string) []byte {
 	t.Helper()
 	var out bytes.Buffer
@@ -126,7 +126,7 @@ func (s *harness) number(text string) uint64 {
 	return n
 }
 
-// change applies NAME=VALUE to the observation. "after" advances the clock.
+// change applies a NAME=VALUE pair to the observation. The name "after" advances the clock.
 func (s *harness) change(text string) {
 	name, value, _ := strings.Cut(text, "=")
 	flags := map[string]*bool{
@@ -197,8 +197,7 @@ func (s *harness) format(todo []mastership.Action) string {
 	return text
 }
 
-// checkStep checks the invariants of a transition. The open parameter is the term for which the
-// gate was open.
+// checkStep checks the invariants of a transition. open is the term for which the gate was open.
 func checkStep(t testing.TB, prev, next *mastership.State, open uint64, todo []mastership.Action) {
 	t.Helper()
 	before := func(a mastership.Action) bool {

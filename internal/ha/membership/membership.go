@@ -33,10 +33,10 @@ type Config struct {
 	Handovers *failover.Handovers
 	Log       *slog.Logger
 
-	// CallMaster passes a removal, demotion or replacement to Change on the master.
+	// CallMaster sends a removal, demotion or replacement to the master, which passes it to Change.
 	CallMaster func(ctx context.Context, c *adminapi.MemberChange) error
 
-	// Advice and MismatchedUsers supply two fields of RAFT STATUS.
+	// Advice and MismatchedUsers return the values of the corresponding RAFT STATUS fields.
 	Advice          func() string
 	MismatchedUsers func() []string
 }
@@ -189,8 +189,8 @@ func (m *Manager) Transfer(ctx context.Context, id string) error {
 	}
 }
 
-// changeSelf changes the master's own membership by handing over and asking the new master to make
-// the change. If there is no successor, it makes the change itself.
+// changeSelf changes the master's own membership. It hands over to another node and asks that node
+// to make the change. If there is no successor, this node makes the change itself.
 func (m *Manager) changeSelf(ctx context.Context, c *adminapi.MemberChange) error {
 	if _, err := m.cfg.Handovers.Successor(""); errors.Is(err, failover.ErrNoSuccessor) {
 		return m.apply(ctx, c)

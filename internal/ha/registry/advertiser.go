@@ -28,7 +28,7 @@ type Advertiser struct {
 	raftAddr func() string                // address at which peers reach this node, or ""
 	lookup   func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
-	// Whether a remote client may have been given a local address.
+	// unreachable is set if a remote client may have been given a local address.
 	unreachable atomic.Bool
 	warned      atomic.Pointer[store.Member] // the member record that the last warning was about
 
@@ -121,9 +121,9 @@ func (a *Advertiser) replaceLocal(c *config.Config, m *store.Member) {
 	}
 }
 
-// monitoredName returns this node's host name from the "sentinel monitor" directive, which is often
-// the only name that its certificate is valid for. It returns "" if clients should not receive host
-// names or if replica-announce-ip is set.
+// monitoredName returns this node's host name from the "sentinel monitor" directive. That name is
+// often the only one that the node's certificate is valid for. It returns "" if clients should not
+// receive host names or if replica-announce-ip is set.
 func (a *Advertiser) monitoredName(ctx context.Context, c *config.Config, m *store.Member) string {
 	name, _, err := net.SplitHostPort(c.Monitor.Addr)
 	own, notIP := netip.ParseAddr(m.DataHost)
@@ -139,8 +139,8 @@ func (a *Advertiser) monitoredName(ctx context.Context, c *config.Config, m *sto
 	return name
 }
 
-// resolve returns an IP address for name. It keeps the previous address as long as the name still
-// resolves to it or the lookup fails. If the name has never resolved, it returns the name itself.
+// resolve returns an IP address for name. It keeps the previous address if the name still resolves
+// to it or if the lookup fails. If the name has never been resolved, it returns the name itself.
 func (a *Advertiser) resolve(ctx context.Context, name string) string {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -162,8 +162,8 @@ func (a *Advertiser) resolve(ctx context.Context, name string) string {
 	return a.resolved[name]
 }
 
-// preferredAddr picks the address that clients are most likely to reach. It prefers routable
-// addresses, and among those IPv4.
+// preferredAddr picks the address that clients are most likely to be able to reach. It prefers
+// routable addresses first, and then IPv4 over IPv6.
 func preferredAddr(addrs []netip.Addr) netip.Addr {
 	score := func(ip netip.Addr) (s int) {
 		if !ip.IsLoopback() && !ip.IsLinkLocalUnicast() {
@@ -229,8 +229,9 @@ func hasRemotePeers(c *config.Config) bool {
 	})
 }
 
-// warnLocal logs a warning if m has an address that would direct remote clients to their own
-// machine. It does not repeat the warning for an unchanged record, and is safe for concurrent use.
+// warnLocal logs a warning if m has a local address, which would make remote clients connect to
+// their own machine. It does not repeat the warning for an unchanged record. It is safe for
+// concurrent use.
 func (a *Advertiser) warnLocal(m *store.Member, why string) {
 	if !IsLocalHost(m.DataHost) && !IsLocalHost(m.SentinelHost) {
 		return

@@ -73,8 +73,9 @@ func TestHostnamesAreAdvertisedAsConfigured(t *testing.T) {
 	}
 }
 
-// With announce-hostnames, a node advertises the host name under which sentinel.conf monitors it,
-// as in Redis Sentinel. Other nodes with the same file keep advertising their IP addresses.
+// With announce-hostnames, a node advertises the host name that the monitor directive in
+// sentinel.conf uses for it, as in Redis Sentinel. Other nodes with the same file keep advertising
+// their IP addresses.
 func TestMonitoredHostnameIsAdvertised(t *testing.T) {
 	names := map[string][]string{"first.example": {"192.0.2.1"}}
 	for _, tt := range []struct{ bind, hostnames, want string }{
@@ -128,8 +129,8 @@ func (c fakeConn) RemoteAddr() net.Addr {
 
 func (c fakeConn) LocalAddr() net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(c.to)) }
 
-// A node warns once about advertising a local address, but only if it has remote peers or a remote
-// client connects.
+// A node warns once about advertising a local address, but only if it has remote peers or if a
+// remote client connects.
 func TestLocalAddressWarning(t *testing.T) {
 	const warning = "advertising a local address"
 	peers := func(addr string) []string {

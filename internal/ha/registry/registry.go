@@ -35,7 +35,7 @@ type Registry struct {
 
 	mu struct {
 		sync.Mutex
-		// clock.Boot time at which each node was last marked up or down.
+		// healthChanged holds the clock.Boot time at which each node was last marked up or down.
 		healthChanged map[string]time.Duration
 	}
 }
@@ -168,7 +168,8 @@ func (r *Registry) Local() Entry {
 	return e
 }
 
-// Lookup returns the entry that a node has sent, falling back to the one in the log.
+// Lookup returns the entry that node id has sent. If there is none, it returns the node's entry
+// from the log.
 func (r *Registry) Lookup(v *cluster.View, id string) (Entry, bool) {
 	if id == r.local.self.ID {
 		return r.Local(), true
@@ -192,10 +193,11 @@ func (r *Registry) Priority(v *cluster.View, id string) int {
 	return defaultPriority
 }
 
-// SetPromotion records how the local node became master, for inclusion in its record.
+// SetPromotion stores how the local node became master, so that the node's record can include it.
 func (r *Registry) SetPromotion(c *status.Change) { r.promotion.Store(c) }
 
-// Promotion returns how the leader in v last became master, or nil if that is unknown.
+// Promotion returns the record of how the leader in v last became master, or nil if that is
+// unknown.
 func (r *Registry) Promotion(v *cluster.View) *status.Change {
 	if p := v.Peer(v.Leader); p != nil {
 		return r.peerRecord(p).attrs.Promotion
@@ -216,7 +218,7 @@ func (r *Registry) SetSystem(sys *store.System) {
 	r.system.Store(sys)
 }
 
-// HealthAge returns how long ago the log last marked a node as up or down.
+// HealthAge returns the time since node id was last marked as up or down in the log.
 func (r *Registry) HealthAge(id string) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()

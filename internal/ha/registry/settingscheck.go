@@ -17,8 +17,9 @@ import (
 )
 
 // SettingsCheck detects configuration drift. Some per-node settings should be equal on all nodes,
-// or clients would see a difference after a failover; nodes compare them by exchanging hashes. It
-// also detects when the replicated settings override those that this node was started with.
+// or clients would see a difference after a failover. Nodes compare these settings by exchanging
+// hashes. SettingsCheck also detects when the replicated settings override those that this node was
+// started with.
 type SettingsCheck struct {
 	log        *slog.Logger
 	registry   *Registry
@@ -32,8 +33,8 @@ type SettingsCheck struct {
 	compared   bool // whether Compare has already checked for overridden settings
 }
 
-// NewSettingsCheck returns a SettingsCheck. The configured argument holds the values that the
-// node's own configuration specifies for the replicated settings.
+// NewSettingsCheck returns a SettingsCheck. configured holds the values that the node's own
+// configuration specifies for the replicated settings.
 func NewSettingsCheck(log *slog.Logger, r *Registry, configured store.Settings, secret func() string) *SettingsCheck {
 	return &SettingsCheck{log: log, registry: r, configured: configured, secret: secret}
 }
@@ -76,7 +77,7 @@ func hashCommon(c *config.Config, secret string) map[string]string {
 }
 
 // secretKey is the map key for a hash that depends only on the cluster secret. During a rotation,
-// this hash identifies peers that use a different secret and whose other hashes therefore cannot be
+// this hash reveals which peers use a different secret. The other hashes from those peers cannot be
 // compared.
 const secretKey = ""
 

@@ -110,7 +110,7 @@ func (w *WallClocks) warn(list []Skew, master bool) {
 // Await waits until cluster time is known well enough to timestamp an establishing entry, and
 // returns false if ctx is done first. A node that has followed a master already knows the time.
 // After a full cluster restart, the node needs clock readings from all voters or from a quorum
-// whose clocks agree. After four election timeouts, it uses the readings that it has.
+// whose clocks agree. After four election timeouts, it proceeds with whatever readings it has.
 func (w *WallClocks) Await(ctx context.Context, election time.Duration) bool {
 	if all, _ := w.fsm.ClockReadiness(); all {
 		return true

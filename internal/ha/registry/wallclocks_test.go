@@ -27,8 +27,8 @@ func newTestWallClocks(out io.Writer) (*WallClocks, *clock.Fake) {
 	return w, fake
 }
 
-// P4: a node that knows neither cluster time nor the wall clocks must wait before it establishes a
-// term. A node that knows cluster time does not wait.
+// P4: a node that knows neither cluster time nor the wall clocks must wait before it proposes an
+// establishing entry. A node that knows cluster time does not wait.
 func TestAwaitRequiresClusterTime(t *testing.T) {
 	w, _ := newTestWallClocks(t.Output())
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)

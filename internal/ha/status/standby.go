@@ -16,8 +16,8 @@ type Standby struct {
 }
 
 // MaxAhead is how far, in ms, a standby's cluster time may be ahead of the primary's at promotion.
-// It allows each cluster to be off by a second. Expire times were set by the primary's clock, so
-// sessions expire early by that difference.
+// It allows for a clock error of one second in each cluster. Expire times are based on the
+// primary's clock, so sessions expire early if the standby is ahead.
 const MaxAhead = 2 * maxClockSkew
 
 // Values of Standby.Role.
@@ -107,7 +107,7 @@ func (c *Cluster) healthyAdvice() string {
 	return text
 }
 
-// describe explains where the cluster replicates from and what to do next.
+// describe returns text that says which source the cluster replicates from and what to do next.
 func (s *Standby) describe() string {
 	switch {
 	case s.Role == Importer && s.Copying:

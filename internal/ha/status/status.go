@@ -22,7 +22,8 @@ type Cluster struct {
 	Nodes []Node `json:"nodes"`
 	// Masters lists the recent master changes, newest first.
 	Masters []Change `json:"masters"`
-	// Standby is the cluster's role in an import or standby pair; nil if it has none.
+	// Standby describes the cluster's role in an import or a standby pair. It is nil if the cluster
+	// is in neither.
 	Standby *Standby `json:"standby"`
 }
 
@@ -47,7 +48,7 @@ type Node struct {
 // MarshalJSON encodes the node and its health as one flat object.
 func (n Node) MarshalJSON() ([]byte, error) { return json.Marshal(n.flat()) }
 
-// UnmarshalJSON decodes the format of MarshalJSON.
+// UnmarshalJSON decodes the format that MarshalJSON produces.
 func (n *Node) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, n.flat()) }
 
 func (n *Node) flat() any {
@@ -63,14 +64,15 @@ type Health struct {
 	Free  *int64 `json:"disk-free"`      // free bytes for the data directory; nil if unknown
 	Low   bool   `json:"disk-low"`       // free space is below the threshold
 	Clock *int64 `json:"clock-ahead-ms"` // wall clock minus cluster time; nil if unknown
-	// Cert is the number of seconds until the node's earliest certificate expiry. It is nil if that
-	// is unknown or TLS is off.
+	// Cert is the number of seconds until the first of the node's certificates expires. It is nil
+	// if that is unknown or TLS is off.
 	Cert *int64 `json:"certificate-ends-s"`
 
 	// SlowSync is the sync latency in ms if the disk is too slow for election-timeout, otherwise 0.
 	SlowSync int64 `json:"slow-sync-ms"`
 
-	// Restorable is how far back the node's files allow point-in-time recovery; nil if unknown.
+	// Restorable is how far back, in ms, point-in-time recovery can go using the node's files. It
+	// is nil if unknown.
 	Restorable *int64 `json:"restorable-ms"`
 	// Backup is the last backup's age in ms. Only a master with backups enabled sets it.
 	Backup *int64 `json:"backup-age-ms"`
@@ -128,8 +130,8 @@ func (c Change) String() string {
 
 const maxChanges = 8
 
-// Merge combines the change lists of several nodes into one change per term, newest first. A change
-// with a reason takes precedence.
+// Merge combines the change lists of several nodes into one list with one change per term, newest
+// first. Within a term, a change that has a reason is preferred.
 func Merge(lists ...[]Change) []Change {
 	all := slices.Concat(lists...)
 	slices.SortStableFunc(all, func(a, b Change) int {
@@ -149,7 +151,7 @@ func (c *Cluster) Find(id string) *Node {
 	return nil
 }
 
-// voters returns the number of voters, how many of them respond, and the quorum size.
+// voters returns the number of voters, how many of them are responding, and the quorum size.
 func (c *Cluster) voters() (all, up, needed int) {
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; n.Votes {

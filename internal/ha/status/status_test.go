@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ha/status"
 )
 
-// cluster returns n1's view of a healthy cluster of nodes n1, n2, … after applying the given
-// change. The last node is the master.
+// cluster builds n1's view of a healthy cluster of nodes n1, n2, …, in which the last node is the
+// master. It applies change to the view and returns it.
 func cluster(size int, change func(c *status.Cluster)) *status.Cluster {
 	c := &status.Cluster{ReportedBy: "n1", ID: "c", Quorum: true, Master: "n" + string(rune('0'+size))}
 	for i := range size {
@@ -33,7 +33,7 @@ func markDown(c *status.Cluster, since int64, numbers ...int) {
 	}
 }
 
-// Each problem has its own advice, and the most severe one takes precedence.
+// Each problem has its own advice, and the most severe problem takes precedence.
 func TestAdviceForEachProblem(t *testing.T) {
 	runbook, err := os.ReadFile("../../../docs/runbook.md")
 	if err != nil {
@@ -252,7 +252,8 @@ recent master changes
 	}
 }
 
-// Nodes record different master changes, and not all of them know the reasons.
+// Different nodes record different master changes, and not every node knows the reason for a
+// change.
 func TestMergeKeepsTheReasons(t *testing.T) {
 	var long []status.Change
 	for term := uint64(20); term > 8; term-- {

@@ -123,8 +123,8 @@ func noQuorum(c *Cluster) string {
 	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all), needed, c.remedy("Start "+start+"."))
 }
 
-// ifCertExpired wraps a check for unresponsive nodes so that it applies only if a certificate has
-// expired. The nodes may then be running but unable to connect.
+// ifCertExpired wraps advise, a check for unresponsive nodes, so that it runs only if a certificate
+// has expired. In that case, the nodes may be running but unable to connect.
 func ifCertExpired(advise func(c *Cluster) string) func(c *Cluster) string {
 	return func(c *Cluster) string {
 		if len(c.expiredCerts()) == 0 {
@@ -138,8 +138,8 @@ func (c *Cluster) expiredCerts() []string {
 	return c.nodeIDs(func(n *Node) bool { return n.Health.Cert != nil && *n.Health.Cert <= 0 })
 }
 
-// remedy advises renewing a certificate if one has expired. Otherwise it returns the given advice
-// to start nodes.
+// remedy returns advice to renew a certificate if one has expired. Otherwise it returns start,
+// which tells the operator to start nodes.
 func (c *Cluster) remedy(start string) string {
 	if expired := c.expiredCerts(); len(expired) > 0 {
 		return "A certificate on " + joinNames(expired, "and") + " has expired, so the nodes cannot connect to each other. " + renewAdvice
@@ -202,12 +202,12 @@ func (c *Cluster) describeLowDisks() string {
 		}
 	}
 	if len(parts) == 0 {
-		return "a majority of the nodes is low on disk space"
+		return "a majority of the nodes are low on disk space"
 	}
 	return joinNames(parts, "and")
 }
 
-// fatalRequest is like the paused check but applies only if the paused nodes cause an outage.
+// fatalRequest is like paused, but it reports a problem only if the paused nodes cause an outage.
 func fatalRequest(c *Cluster) string {
 	_, _, needed := c.voters()
 	if c.pausesMajority() || c.Master == "" && c.votersPast(c.pausedBefore()) < needed {
@@ -245,7 +245,8 @@ func paused(c *Cluster) string {
 	return fmt.Sprintf("Request %s has crashed %s twice. %s", request, strings.Join(ids, ", "), remedy)
 }
 
-// pausedBefore returns the ID of the request that made a node pause, or "" if none is paused.
+// pausedBefore returns the ID of the request that caused a node to pause, or "" if no node is
+// paused.
 func (c *Cluster) pausedBefore() string {
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Health.Paused != "" }); i >= 0 {
 		return c.Nodes[i].Health.Paused
@@ -253,13 +254,13 @@ func (c *Cluster) pausedBefore() string {
 	return ""
 }
 
-// pausesMajority reports whether every majority includes a paused node.
+// pausesMajority reports whether the voters that are not paused are too few to form a majority.
 func (c *Cluster) pausesMajority() bool {
 	all, _, needed := c.voters()
 	return all-len(c.nodeIDs(func(n *Node) bool { return n.Votes && n.Health.Paused != "" })) < needed
 }
 
-// votersPast counts the responding voters that have applied a request.
+// votersPast counts the responding voters that have applied the request with the given ID.
 func (c *Cluster) votersPast(request string) int {
 	return len(c.nodeIDs(func(n *Node) bool { return n.Votes && n.Responding && n.hasApplied(request) }))
 }
@@ -339,8 +340,8 @@ func slowElection(c *Cluster) string {
 	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes are lost.", forDuration(c.NoMasterMillis), advice)
 }
 
-// majoritySkew detects a majority of clocks that agree with each other but not with cluster time.
-// Cluster time is then about to be corrected to match them.
+// majoritySkew detects when a majority of the clocks agree with each other but not with cluster
+// time. In that case, cluster time is about to be corrected to match them.
 func majoritySkew(c *Cluster) string {
 	_, _, needed := c.voters()
 	for i := range c.Nodes {

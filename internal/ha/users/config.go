@@ -11,7 +11,7 @@ import (
 )
 
 // userList holds the configured users of one port. It omits the "default" user if the configuration
-// sets only its password.
+// only sets that user's password.
 type userList []*acl.User
 
 var errTwoSources = errors.New("users can be defined by user directives or in an ACL file, but not both")
@@ -63,7 +63,7 @@ func Warnings(c *config.Config) (warnings []string) {
 }
 
 // withoutChannelRules returns the names of the enabled users whose rules do not mention channels.
-// It takes the same sources as readUsers, which reports any errors in them.
+// It reads the same sources as readUsers and leaves error reporting to that function.
 func withoutChannelRules(lines [][]string, path string) (names []string) {
 	if path != "" {
 		text, _ := os.ReadFile(path) //nolint:gosec // path from the configuration
@@ -117,8 +117,8 @@ func parseUsers(lines [][]string, allChannels bool) (userList, error) {
 	return list, nil
 }
 
-// with returns the port's users. The "default" user gets the given password, unless the list
-// defines that user.
+// with returns the users in p. Unless p defines the "default" user, that user is added with the
+// given password.
 func (p userList) with(password string) *acl.Users {
 	u, err := acl.Default().With(passwordRules(password)...)
 	if err != nil {

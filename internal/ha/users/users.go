@@ -102,8 +102,8 @@ func (u *Manager) Notify() {
 	}
 }
 
-// Run adds the configured users that the cluster lacks. It does so once per process start and
-// returns when ctx is canceled.
+// Run adds any configured users that are missing from the cluster. It does so once after startup,
+// and returns when ctx is canceled.
 func (u *Manager) Run(ctx context.Context) error {
 	for {
 		select {
@@ -169,7 +169,8 @@ func (u *Manager) configuredUsers() func(yield func(*acl.User) bool) {
 	}
 }
 
-// Mismatched returns the names of the configured users that the cluster has changed or deleted.
+// Mismatched returns the names of the configured users that have been changed or deleted in the
+// cluster.
 func (u *Manager) Mismatched() (names []string) {
 	replicated := u.cfg.Store.Users()
 	if replicated == nil {
@@ -183,7 +184,8 @@ func (u *Manager) Mismatched() (names []string) {
 	return names
 }
 
-// Unsaved returns the names of the cluster's users that this node's configuration lacks.
+// Unsaved returns the names of users that exist in the cluster but not in this node's
+// configuration.
 func (u *Manager) Unsaved() (names []string) {
 	configured := u.configured.Load()
 	for actual := range u.Users().All() {
@@ -288,7 +290,7 @@ func (u *Manager) Load(ctx context.Context) error {
 
 var errSave = errors.New("There was an error trying to save the ACLs. Please check the server logs for more information") //nolint:staticcheck // Redis's wording
 
-// Save writes the users in effect to the ACL file.
+// Save writes the current users to the ACL file.
 func (u *Manager) Save(context.Context) error {
 	if u.cfg.Loading() {
 		return resp.ErrLoading // the users may be stale
