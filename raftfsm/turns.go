@@ -18,7 +18,8 @@ const slowApply = 10 * time.Millisecond
 
 // turns is the scheduling state for expensive requests. It is guarded by the Proposer's lock.
 type turns struct {
-	// The last entry exhausted its work budget; entries for owed parts never clear it.
+	// congested is set if the last entry exhausted its work budget. Applying an entry that holds
+	// the owed parts does not clear it.
 	congested bool
 	owed      int // number of parts at the head of the queue that get the next entry to themselves
 }
