@@ -9,8 +9,8 @@ import (
 )
 
 // asyncWriter writes log lines in the background, so that a stopped terminal, an unread pipe or a
-// hung disk cannot block the node. If its queue is full, it drops lines and logs how many. Only
-// Write is safe for concurrent use.
+// hung disk cannot block the node. If its queue is full, it drops lines and later logs how many
+// were dropped. Only Write is safe for concurrent use.
 type asyncWriter struct {
 	out     io.Writer
 	queue   chan []byte // a nil line tells run to exit
@@ -52,7 +52,8 @@ func (w *asyncWriter) run() {
 	}
 }
 
-// close flushes the queue and reports whether that finished in time. Call it only once.
+// close flushes the queue and reports whether the flush finished within flushTimeout. Call it only
+// once.
 func (w *asyncWriter) close() bool {
 	limit := time.NewTimer(flushTimeout)
 	defer limit.Stop()

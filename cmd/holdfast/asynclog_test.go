@@ -23,8 +23,8 @@ func (s *blockedWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// P7: logging does not block if the output stalls. When the output resumes, it receives the queued
-// lines and the number of dropped lines.
+// P7: logging does not block if the output stalls. When the output resumes, the queued lines are
+// written, along with the number of dropped lines.
 func TestLoggingDoesNotBlock(t *testing.T) {
 	const extra = 10
 	out := &blockedWriter{started: make(chan struct{}, 1), resume: make(chan struct{})}

@@ -22,7 +22,8 @@ const snapshotInterval = 24 * time.Hour
 type backupCall struct {
 	prog  program
 	store backup.Store
-	// cfg locates a stopped node's files. If cfg.Dir is empty, a running node is used instead.
+	// cfg specifies where a stopped node's files are. If cfg.Dir is empty, a running node is used
+	// instead.
 	cfg        *config.Config
 	server     server
 	recipients []string
@@ -56,7 +57,7 @@ the checksums are verified unless --identity is given.`,
 		Short: "List, verify, prune or save backups",
 		Long: `Manage backups. LOCATION is a directory or an S3-compatible bucket, as in the
 backup-to directive. If backup-to is set, the master saves backups automatically.
-Use "holdfast restore --from LOCATION" to restore any point in time that they cover.`,
+Use "holdfast restore --from LOCATION" to restore to any point in time covered by the backups.`,
 		Example: `  holdfast backup list /backups
   holdfast backup prune /backups --keep 168h`,
 	}, list, verify, prune, c.saveCommand())
@@ -74,7 +75,7 @@ keep backups that no node can modify.` + connectionHelp,
 	})
 	set := cmd.Flags()
 	set.SortFlags = false
-	set.StringVar(&c.cfg.Dir, "from", "", "read the data directory `DIR` instead of --server")
+	set.StringVar(&c.cfg.Dir, "from", "", "read the data directory `DIR` instead of using --server")
 	set.StringVar(&c.cfg.EncryptionKeyFile, "encryption-key-file", "", "decrypt the data directory with the key in `FILE`")
 	set.StringArrayVar(&c.recipients, "recipient", nil, "encrypt to this age public `KEY` (repeatable)")
 	c.server.addFlags(set)

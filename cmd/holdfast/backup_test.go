@@ -27,7 +27,8 @@ func (shortLog) Snapshot(context.Context, bool) (*backup.Snapshot, error) {
 
 func (shortLog) SnapshotBefore(uint64) (*backup.Snapshot, error) { return nil, backup.ErrGone }
 
-// compactedLog is shortLog at a later time, with the intervening entries missing.
+// compactedLog represents shortLog at a later time, after the intervening entries have been
+// compacted away.
 type compactedLog struct{ shortLog }
 
 func (compactedLog) Last() uint64 { return 9 }

@@ -63,7 +63,7 @@ files and renew again.`,
 func (o certsOptions) run(out io.Writer, now time.Time) error {
 	requests := o.requests()
 	if len(requests) == 0 && pki.Empty(o.dir) {
-		return fmt.Errorf("no certificates in %s to renew; to create some, pass for example --node n1=10.0.0.1 --client app", o.dir)
+		return fmt.Errorf("no certificates in %s to renew; to create certificates, pass flags such as --node n1=10.0.0.1 --client app", o.dir)
 	}
 	authority, err := pki.OpenAuthority(o.dir, now)
 	if err != nil {
@@ -131,7 +131,7 @@ func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fre
 		short = short || !c.Until.Before(authority.Until())
 	}
 	if short {
-		fmt.Fprint(out, "\nThe validity period was shortened because the CA expires on that day. Replace the CA before then with --new-authority.\n")
+		fmt.Fprint(out, "\nThe validity period was shortened to end when the CA expires. Replace the CA before then with --new-authority.\n")
 	}
 	if authority.Created() {
 		fmt.Fprintf(out, "\nCreated a new CA. Its private key is %s.\nAnyone with that file can issue certificates that your nodes accept, so keep it off the nodes.\n", authority.KeyPath())

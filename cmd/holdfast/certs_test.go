@@ -43,7 +43,8 @@ func TestCertsIssuesAndRenews(t *testing.T) {
 	}
 }
 
-// Invalid arguments or an empty directory cause an error, and no files are created.
+// The certs command fails without creating any files if its arguments are invalid or the directory
+// is empty.
 func TestCertsRejectsInvalidArguments(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	for want, args := range map[string][]string{

@@ -22,7 +22,7 @@ func (p program) checkConfigCommand() *cobra.Command {
 		Use:   "check-config [FILE]... [--DIRECTIVE VALUE]...",
 		Short: "Validate a redis.conf and sentinel.conf without starting a node",
 		Long: `Show how Holdfast handles each line of a config file and a sentinel.conf, and
-summarize the resulting node. Exits with code 2 if the node would not start.`,
+summarize the resulting setup. The exit code is 2 if the node would not start.`,
 		Example: "  holdfast check-config /etc/redis/redis.conf /etc/redis/sentinel.conf",
 	}, p.checkConfig)
 }
@@ -56,7 +56,7 @@ func (p program) explainFiles(args []string) (*config.Config, []config.Row, erro
 	src := p.baseSources()
 	sentinel := ""
 	for _, path := range files {
-		text, err := os.ReadFile(path) //nolint:gosec // the caller's file
+		text, err := os.ReadFile(path) //nolint:gosec // the path is supplied by the user
 		if err != nil {
 			return nil, nil, err
 		}
@@ -76,7 +76,7 @@ func (p program) explainFiles(args []string) (*config.Config, []config.Row, erro
 	return config.Explain(src)
 }
 
-// describe prints a summary of the node that cfg configures.
+// describe prints a summary of the node configuration cfg.
 func describe(w io.Writer, cfg *config.Config) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "\ndata port\t%s\n", formatPorts(cfg.Port, cfg.TLS.Port))
@@ -86,7 +86,7 @@ func describe(w io.Writer, cfg *config.Config) {
 	fmt.Fprintf(table, "metrics port\t%s\n", formatPorts(cfg.MetricsPort, 0))
 	fmt.Fprintf(table, "master name\t%s\n", strings.Join(cfg.MasterNames, ", "))
 	if cfg.ReplicaOf != "" {
-		fmt.Fprintf(table, "joins the cluster of\t%s\n", cfg.ReplicaOf)
+		fmt.Fprintf(table, "cluster to join\t%s\n", cfg.ReplicaOf)
 	}
 	_ = table.Flush()
 	for _, warning := range cfg.Warnings {

@@ -18,7 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// server holds the connection flags for a running node. Flag names follow redis-cli where possible.
+// server holds the flags for connecting to a running node. Flag names follow redis-cli where
+// possible.
 type server struct {
 	addr, user        string
 	tls, insecure     bool
@@ -37,8 +38,8 @@ const (
 	maxReplyBytes = 80 << 20 // the largest replies contain log entries
 )
 
-// passwordVars are the environment variables that supply the password, in order of precedence. The
-// second one lets commands run in a node's environment without any extra setup.
+// passwordVars are the environment variables that supply the password, in order of precedence.
+// Thanks to the second one, commands need no extra setup when run in a node's environment.
 var passwordVars = [...]string{"REDISCLI_AUTH", config.EnvName("requirepass")}
 
 func (s *server) addFlags(set *pflag.FlagSet) {
@@ -123,7 +124,7 @@ func (s *server) login(ctx context.Context, c *connection, environ []string) err
 	}
 	_, err := c.do(ctx, "AUTH", cmp.Or(s.user, "default"), password)
 	if err != nil && s.user == "" && strings.Contains(err.Error(), "without any password configured") {
-		return nil // this server needs no password, so it was probably set for another one
+		return nil // this server has no password; ours was probably meant for another
 	}
 	return err
 }
@@ -135,8 +136,8 @@ type connection struct {
 	secure bool // whether the connection uses TLS
 }
 
-// do sends a command and returns the reply, or a resp.Error for an error reply. Canceling ctx
-// closes the connection.
+// do sends a command and returns the reply. An error reply is returned as a resp.Error. Canceling
+// ctx closes the connection.
 func (c *connection) do(ctx context.Context, args ...string) (resp.Value, error) {
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	_, err := c.Write(resp.AppendRequest(nil, args...))

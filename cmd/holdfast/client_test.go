@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast/holdfast/internal/security/pki"
 )
 
-// serveFake runs a fake server on l that replies with handler. It returns a function that drains
-// the commands received so far.
+// serveFake runs a fake server on l that calls handler to produce each reply. It returns a function
+// that drains the commands received so far.
 func serveFake(t *testing.T, l net.Listener, handler func(command string) resp.Value) (received func() []string) {
 	t.Helper()
 	commands := make(chan string, 100)

@@ -98,7 +98,8 @@ Run "holdfast COMMAND --help" for a command's flags and examples, and
 `)
 }
 
-// suggestCommand rejects a first argument that looks like a misspelled command and is not a file.
+// suggestCommand returns an error with a suggestion if the first argument looks like a misspelled
+// command and is not the name of a file.
 func suggestCommand(root *cobra.Command, args []string) error {
 	if len(args) == 0 || !namePattern.MatchString(args[0]) || strings.HasPrefix(args[0], "-") {
 		return nil

@@ -78,7 +78,8 @@ func TestUsageErrorsDoNotEchoValues(t *testing.T) {
 	})
 }
 
-// Directives use redis-server's syntax, even if a value is also the name of a command or flag.
+// Directives are parsed with redis-server's syntax, even if a value is also the name of a command
+// or flag.
 func TestRedisServerSyntax(t *testing.T) {
 	o := runProgram(t, nil, nil, os.DevNull, "--port", "7000", "--bind", "a", "b")
 	if o.cfg == nil || o.cfg.Port != 7000 || len(o.cfg.Bind) != 2 {

@@ -91,7 +91,7 @@ func releaseParent(environ []string) error {
 }
 
 // writePid writes the process ID to path and returns a function that removes the file. It does
-// nothing if path is empty, and only logs errors.
+// nothing if path is empty. Errors are logged rather than returned.
 func writePid(path string, log *slog.Logger) (remove func()) {
 	if path == "" {
 		return func() {}

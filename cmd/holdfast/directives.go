@@ -34,7 +34,8 @@ func withDirectives(cmd *cobra.Command, run func(ctx context.Context, args []str
 	return cmd
 }
 
-// parseOwnFlags parses the arguments that are defined in the flag set and returns the others.
+// parseOwnFlags parses the flags in args that the flag set defines and returns the remaining
+// arguments.
 func parseOwnFlags(flags *pflag.FlagSet, args []string) (rest []string, err error) {
 	if slices.Contains(args, "--help") || slices.Contains(args, "-h") {
 		return nil, pflag.ErrHelp
@@ -72,7 +73,8 @@ func completeDirectives(_ *cobra.Command, _ []string, typed string) (list []cobr
 	return list, cobra.ShellCompDirectiveDefault
 }
 
-// loadConfig loads the configuration from the environment and from args; see directiveArgs.
+// loadConfig loads the configuration from the environment and from args, whose syntax is given by
+// directiveArgs.
 func (p program) loadConfig(args []string) (*config.Config, error) {
 	files, flags, err := config.Args(args)
 	if err != nil {

@@ -24,7 +24,7 @@ func (p program) healthcheckCommand() *cobra.Command {
 		Use:   "healthcheck " + directiveArgs,
 		Short: "Check whether the local node is healthy",
 		Long: `Query /healthz on the local node's metrics port, which is taken from the node's
-config file, environment and directives. Exits with code 1 if the node is unhealthy.
+config file, environment and directives. The exit code is 1 if the node is unhealthy.
 A node that is running but not ready counts as healthy, because a restart would not help.`,
 		Example: `  holdfast healthcheck
   holdfast healthcheck /etc/holdfast/holdfast.conf`,
@@ -47,8 +47,9 @@ func (p program) healthcheck(ctx context.Context, args []string) error {
 	return nil
 }
 
-// checkEndpoint returns nil if a GET of path on the metrics port returns 200. It retries if the
-// connection is closed without a response, which happens when the port has too many connections.
+// checkEndpoint returns nil if a GET request for path on the metrics port succeeds with status 200.
+// It retries if the connection is closed without a response, which happens when the port has too
+// many connections.
 func checkEndpoint(ctx context.Context, cfg *config.Config, path string) error {
 	if cfg.MetricsPort == 0 {
 		return errors.New("healthcheck needs the metrics port, but metrics-port is 0")

@@ -140,7 +140,7 @@ func (o importOptions) copy(ctx context.Context, p program, data *redisfiles.Dat
 	return written, err
 }
 
-// target holds the cluster's limits and state that affect an import.
+// target holds the limits and state of the destination cluster that are relevant to an import.
 type target struct {
 	databases int
 	maxBytes  int64 // maximum size of a string or collection element
@@ -237,8 +237,8 @@ func (c *recordStats) report(out io.Writer, path string, data *redisfiles.Data) 
 
 // target queries the master for its limits and state.
 func (w *writer) target(ctx context.Context) (t target, err error) {
-	// Check up front that the user may run SELECT. Otherwise keys would be written to the wrong
-	// database.
+	// Check up front that the user may run SELECT. If SELECT were denied later, keys would be
+	// written to the wrong database.
 	if _, err := w.conn.do(ctx, "SELECT", "0"); err != nil {
 		return t, err
 	}

@@ -11,8 +11,9 @@ func (p program) importStartCommand() *cobra.Command {
 		Use:   "start",
 		Short: "Start replicating from a running Redis server",
 		Long: `Migrate from a running Redis or Valkey server without losing sessions. The cluster
-must be empty. It first reads all data and reports anything it cannot import, then
-replicates from the source, which keeps serving until "holdfast import cutover".
+must be empty. It first reads all of the source's data and reports anything it cannot
+import, then starts replicating. The source keeps serving clients until you run
+"holdfast import cutover".
 Nodes authenticate to the source with the masteruser and masterauth directives, or
 with requirepass if masterauth is not set.
 
@@ -72,7 +73,7 @@ writes may be lost.`,
 		Example: `  holdfast import cutover --server 10.0.0.4:6379
   holdfast import cutover --stopped`,
 	}
-	cmd.Flags().BoolVar(&stopped, "stopped", false, "confirm that no application writes to the source")
+	cmd.Flags().BoolVar(&stopped, "stopped", false, "confirm that nothing is still writing to the source")
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "cut over even though the source is unreachable")
 	return p.sendToMaster(cmd, func() ([]string, error) {
 		if stopped && acceptLoss {

@@ -35,7 +35,8 @@ func writeAOF(t *testing.T, commands ...string) string {
 	return path
 }
 
-// masterReply replies like a master with the given INFO keyspace section.
+// masterReply returns a fake master's reply to command. Its INFO reply contains the given keyspace
+// section.
 func masterReply(command, keyspace string) resp.Value {
 	switch {
 	case command == "ROLE":
@@ -60,7 +61,8 @@ func writes(commands []string) (list []string) {
 	return list
 }
 
-// The import writes nothing if the cluster has keys or data would be lost, unless a flag allows it.
+// Unless a flag overrides the check, the import writes nothing if the cluster already has keys or
+// if any data would be lost.
 func TestImportRequiresConfirmation(t *testing.T) {
 	all := writeAOF(t, "SET k v PXAT 1800000001000", "SET due v PXAT 1800000000000", "SELECT 1", "RPUSH l a")
 	some := writeAOF(t, "SET k v", "XADD s 1-1 f v", "SET long "+strings.Repeat("v", 101), "SELECT 4", "SET k v")

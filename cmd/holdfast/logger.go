@@ -9,7 +9,7 @@ import (
 )
 
 // newLogger returns the process logger, which appends to cfg.LogFile or, if that is empty, writes
-// to stderr. Its level follows cfg.Verbosity. Call done to flush and close the log.
+// to stderr. The log level tracks cfg.Verbosity. Call done to flush and close the log.
 func newLogger(cfg *config.Config, stderr io.Writer) (logger *slog.Logger, done func(), err error) {
 	out, closeFile := stderr, func() {}
 	if cfg.LogFile != "" {

@@ -23,8 +23,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// startProcess starts a node from a shell, after running the shell commands in prepare (for
-// example, to lower limits). It waits until the node is master and then closes the node's log pipe.
+// startProcess runs the shell commands in prepare (for example, to lower limits) and then starts a
+// node from the same shell. It waits until the node is master and then closes the node's log pipe.
 func startProcess(t *testing.T, prepare string, args ...string) *exec.Cmd {
 	t.Helper()
 	args = append([]string{"-c", prepare + ` exec "$0" "$@"`, os.Args[0], "--dir", t.TempDir()}, args...)

@@ -51,7 +51,7 @@ func (p program) printReply(reply resp.Value, err error) error {
 	return nil
 }
 
-// doOnMaster sends a command to the master, which it locates through s.
+// doOnMaster locates the master by querying s and sends the command to it.
 func (s *server) doOnMaster(ctx context.Context, environ []string, args ...string) (resp.Value, error) {
 	c, err := s.dial(ctx, environ)
 	if err != nil {

@@ -26,14 +26,14 @@ type pitrOptions struct {
 func (o *pitrOptions) flags(timeFlag string) *pflag.FlagSet {
 	o.timeFlag = timeFlag
 	set := newFlagSet()
-	set.StringVar(&o.at, timeFlag, "", "target `TIME` by the cluster clock, such as 2026-12-17T20:14:03Z")
+	set.StringVar(&o.at, timeFlag, "", "target `TIME` on the cluster clock, such as 2026-12-17T20:14:03Z")
 	set.StringArrayVar(&o.target.Match, "match", nil, "select only keys matching the glob `PATTERN` (repeatable)")
 	set.StringArrayVar(&o.target.Removed, "keep-removed", nil,
 		"omit keys deleted after TIME by `COMMAND[:USER]`, such\nas DEL:app (repeatable); \"none\" omits nothing")
 	set.StringVar(&o.deadlines, "deadlines", "keep",
 		"`MODE` for expire times: 'keep' leaves them unchanged,\n'shift' adds the time elapsed since TIME")
 	set.StringVar(&o.target.Identity, "identity", "", "age identity `FILE` for encrypted backups")
-	set.StringVar(&o.target.Cluster, "cluster", "", "use the cluster with this `ID`, if there are several")
+	set.StringVar(&o.target.Cluster, "cluster", "", "use the cluster with this `ID` if the source has several")
 	return set
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/pitr"
 )
 
-// The export and restore commands pass on their flags, and export writes nothing but keys to
+// The export and restore commands forward their flags, and export writes nothing but keys to
 // stdout.
 func TestPITRArguments(t *testing.T) {
 	at := time.Date(2026, 12, 17, 20, 14, 3, 0, time.UTC)

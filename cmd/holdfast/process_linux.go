@@ -11,7 +11,7 @@ import (
 
 // disableCoreDumps prevents a crash from writing passwords and tokens to disk. RLIMIT_CORE alone
 // does not stop dumps that are piped to a handler. Clearing the dumpable flag stops those too, and
-// also prevents the user's other processes from reading this process's memory.
+// also prevents other processes of the same user from reading this process's memory.
 func disableCoreDumps() error {
 	return errors.Join(
 		unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{}),

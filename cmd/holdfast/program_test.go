@@ -64,8 +64,8 @@ func runProgram(t *testing.T, environ []string, err error, args ...string) outco
 	return o
 }
 
-// Flags override the environment, and the environment overrides the file. The file may be anywhere
-// among the flags.
+// Flags override the environment, and the environment overrides the file. The file name may appear
+// anywhere among the flags.
 func TestArgumentsReachTheNode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "holdfast.conf")
 	if err := os.WriteFile(file, []byte("port 1\ntimeout 1\nmaxclients 1\n"), 0o600); err != nil {
@@ -142,8 +142,8 @@ func TestLogger(t *testing.T) {
 	}
 }
 
-// The recover command passes on --accept-loss and the configuration, and prints the report even on
-// error.
+// The recover command forwards --accept-loss and the configuration, and prints the report even if
+// recovery fails.
 func TestRecoverCommand(t *testing.T) {
 	o := runProgram(t, nil, nil, "recover", "--dir", "d", "--accept-loss=abc.1")
 	if o.code != exitOK || o.cfg != nil || o.accept != "abc.1" || o.stdout != "report of d" {

@@ -26,7 +26,7 @@ func (h remedyError) Unwrap() error { return h.error }
 // alertExpired is the TLS certificate_expired alert.
 const alertExpired = 45
 
-// withRemedy adds advice to errors with a known cause. Pass secure as true for TLS connections.
+// withRemedy adds advice to errors with a known cause. Set secure if the connection uses TLS.
 func withRemedy(err error, secure bool) error {
 	replyErr, _ := errors.AsType[resp.Error](err)
 	invalid, _ := errors.AsType[x509.CertificateInvalidError](err)

@@ -23,7 +23,7 @@ var _ backup.Source = (*remoteLog)(nil)
 
 var errMalformedReply = errors.New("malformed reply from the server")
 
-// openLog fetches the node's cluster ID and commit index.
+// openLog returns a remoteLog for conn, after fetching the node's cluster ID and commit index.
 func openLog(ctx context.Context, conn *connection) (*remoteLog, error) {
 	r := &remoteLog{ctx: ctx, conn: conn}
 	last, err := r.fetch(1)

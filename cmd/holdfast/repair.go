@@ -23,7 +23,7 @@ changes nothing; it prints how far the node's log extends and how to proceed.`,
 		Example: `  holdfast recover /etc/holdfast/holdfast.conf --dir /var/lib/holdfast
   holdfast recover /etc/holdfast/holdfast.conf --accept-loss CLUSTER-ID`,
 	}, func(_ context.Context, args []string) error { return p.repair(args, p.recover, clusterID) })
-	cmd.Flags().StringVar(&clusterID, "accept-loss", "", "confirm the recovery with the current `CLUSTER-ID`")
+	cmd.Flags().StringVar(&clusterID, "accept-loss", "", "confirm the recovery by giving the current `CLUSTER-ID`")
 	return cmd
 }
 
@@ -41,7 +41,7 @@ or decrypt it if that directive is not set.`,
 	return cmd
 }
 
-// repair runs op on the data directory of a stopped node and prints its report, even on error.
+// repair runs op on the data directory of a stopped node and prints the report, even if op fails.
 func (p program) repair(args []string, op func(*config.Config, *slog.Logger, string) (string, error), value string) error {
 	cfg, err := p.loadConfig(args)
 	if err != nil {

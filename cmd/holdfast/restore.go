@@ -54,13 +54,14 @@ func (p program) restoreKeys(ctx context.Context, s *server, cfg *config.Config,
 	return report, nil
 }
 
-// poolSize is the number of parallel connections. The master commits a connection's commands before
-// it reads more from that connection, so several connections are needed to keep it busy.
+// poolSize is the number of parallel connections. The master does not read more from a connection
+// until the previous commands are committed, so several connections are needed to keep the master
+// busy.
 const poolSize = 8
 
-// connPool spreads exported commands over several connections, which close when ctx is done. It
-// connects on the first write, because the export takes a while to start and the master may change
-// in the meantime.
+// connPool spreads exported commands over several connections, which are closed when ctx is done.
+// It does not connect until the first write, because the export takes a while to start and the
+// master may change in the meantime.
 type connPool struct {
 	ctx    context.Context
 	to     *writer
@@ -93,7 +94,7 @@ func (p *connPool) open() error {
 	return nil
 }
 
-// send writes chunks to c until the channel is closed, then a final PING.
+// send writes chunks to c until p.chunks is closed, and then sends a final PING.
 func (p *connPool) send(c *connection) error {
 	for chunk := range p.chunks {
 		if _, err := c.Write(chunk); err != nil {
@@ -119,7 +120,8 @@ func (p *connPool) Write(commands []byte) (int, error) {
 	}
 }
 
-// finish waits for all replies, or aborts if err is not nil, and closes the connections.
+// finish waits for all replies and then closes the connections. If err is not nil, it closes them
+// immediately.
 func (p *connPool) finish(err error) (sum replyCounts) {
 	if err != nil {
 		p.close()

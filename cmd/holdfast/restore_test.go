@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// An online restore counts each key exactly once, whatever the reply, and fails if the connections
-// close.
+// An online restore counts each key exactly once, regardless of the reply, and fails if the
+// connections are closed early.
 func TestOnlineRestoreCountsKeys(t *testing.T) {
 	for _, c := range []struct {
 		keys        int

@@ -37,8 +37,8 @@ a log line. Without arguments, list the sections.`,
 	}
 }
 
-// searchRunbook prints the section that the search text names or, if there is none, looks for
-// sections that contain the text.
+// searchRunbook prints the section whose name is wanted or, if there is none, looks for sections
+// that contain that text.
 func (p program) searchRunbook(wanted string) error {
 	var found []section
 	for _, s := range sections(docs.Runbook) {

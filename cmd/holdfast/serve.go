@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/node"
 )
 
-// nodeRunner runs a node and reports its state to systemd or a waiting parent process.
+// nodeRunner runs a node and reports the node's state to systemd or to a waiting parent process.
 type nodeRunner struct {
 	environ []string
 	started bool // the parent process has already been released

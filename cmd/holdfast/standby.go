@@ -73,7 +73,7 @@ func (p program) standbyFenceCommand() *cobra.Command {
 	var to, cluster, since string
 	cmd := &cobra.Command{
 		Use:   "fence --to HOST:PORT,...",
-		Short: "Make a replaced cluster reject writes",
+		Short: "Make a cluster reject writes after another has taken over",
 		Long: `Make a cluster reject writes because another cluster has taken over its sessions.
 A promoted standby does this automatically as soon as it can reach the old primary.
 Clients see the --to addresses in error replies.
@@ -85,7 +85,7 @@ active cluster is lost.`,
 	set := cmd.Flags()
 	set.StringVar(&to, "to", "", "the active cluster's data ports, as `HOST:PORT,...`")
 	set.StringVar(&cluster, "cluster", "", "the active cluster's `ID`, as shown by \"standby status\"")
-	set.StringVar(&since, "since", "", "`TIME` after which this cluster may lack the active one's writes")
+	set.StringVar(&since, "since", "", "`TIME` after which this cluster may be missing the active cluster's writes")
 	return p.sendToMaster(cmd, func() ([]string, error) {
 		if to == "" {
 			return nil, usagef("--to is required")
@@ -112,14 +112,14 @@ func (p program) standbyPromoteCommand() *cobra.Command {
 		Short: "Fail over to the standby",
 		Long: `Fence the primary and make the standby accept writes, without losing data. If the
 primary is unreachable, show how many seconds of writes may be lost and prompt for
-confirmation. This command can also promote a fenced cluster if its replacement is lost.
+confirmation. This command can also promote a fenced cluster if the active cluster is lost.
 
 If the standby's clocks are ahead of the primary's, sessions would expire early, so
 the promotion requires --early.`,
 		Example: `  holdfast standby promote --server 10.1.0.1:6379
   holdfast standby promote --server 10.1.0.1:6379 --accept-loss 30`,
 	}
-	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "maximum `SECONDS` of lost writes; if negative, prompt")
+	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "accept losing up to `SECONDS` of writes; if negative, prompt")
 	cmd.Flags().BoolVar(&o.early, "early", false, "promote even if sessions would expire early")
 	return o.attach(cmd, func(ctx context.Context) error {
 		reply, err := o.doOnMaster(ctx, p.environ, o.request()...)

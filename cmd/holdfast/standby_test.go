@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// A promotion that may lose writes requires confirmation. The forced request then includes the
-// timestamp that the operator saw.
+// A promotion that may lose writes requires confirmation. The subsequent forced promotion request
+// includes the timestamp that was shown to the operator.
 func TestPromoteConfirmsDataLoss(t *testing.T) {
 	l := listen(t)
 	requests := serveFake(t, l, func(line string) resp.Value {

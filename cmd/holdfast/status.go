@@ -84,8 +84,8 @@ func (p program) pollStatus(ctx context.Context, s *server, asJSON bool) (text s
 	return note + c.Text(), c.Verdict.Level
 }
 
-// statusFromPeers queries the nodes that the server cannot reach. It returns the status from the
-// first one that reports a master, or nil.
+// statusFromPeers queries the nodes that s cannot reach. It returns the status from the first one
+// that reports a master, or nil if none does.
 func (p program) statusFromPeers(ctx context.Context, s *server, c *status.Cluster) *status.Cluster {
 	for i := range c.Nodes {
 		if c.Nodes[i].Responding || c.Nodes[i].Address == "" {

@@ -19,13 +19,13 @@ const socketVariable = "NOTIFY_SOCKET"
 const (
 	// checkEvery is the interval at which readiness is polled.
 	checkEvery = 100 * time.Millisecond
-	// During a slow start, the startup timeout is extended by extendBy every extendEvery.
+	// During a slow start, the startup timeout is extended by extendBy at intervals of extendEvery.
 	extendEvery = 5 * time.Second
 	extendBy    = 30 * time.Second
 	// openTimeout is the time allowed for loading the data directory.
 	openTimeout = 15 * time.Minute
-	// quorumTimeout is how long a starting node waits for a quorum. It then reports readiness
-	// anyway, because the other nodes may be waiting for this one to start.
+	// quorumTimeout is how long a starting node waits for a quorum. After that, the node reports
+	// readiness anyway, because the other nodes may be waiting for it to start.
 	quorumTimeout = 10 * time.Second
 )
 
@@ -115,8 +115,8 @@ func (s *systemd) monitor(ctx context.Context, n instance) {
 	}
 }
 
-// awaitReady reports readiness once the node is ready or has lacked a quorum for quorumTimeout.
-// Until then, it keeps extending the startup timeout.
+// awaitReady notifies systemd of readiness once the node is ready or has been without a quorum for
+// quorumTimeout. Until then, it keeps extending the startup timeout.
 func (s *systemd) awaitReady(ctx context.Context, n instance) {
 	check := time.NewTicker(s.checkEvery)
 	defer check.Stop()

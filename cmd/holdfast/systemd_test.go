@@ -36,7 +36,7 @@ func setenv(t *testing.T, entries ...string) {
 
 func newManager(t *testing.T) *manager {
 	t.Helper()
-	// t.TempDir can exceed the length limit of a socket path.
+	// A path under t.TempDir can exceed the length limit for socket paths.
 	path := filepath.Join(os.TempDir(), "holdfast-"+rand.Text()[:8])
 	t.Cleanup(func() { _ = os.Remove(path) })
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -192,7 +192,7 @@ func TestWatchdogStopsWhileNodeIsStuck(t *testing.T) {
 	}
 }
 
-// Notifications depend on the supervised directive and NOTIFY_SOCKET.
+// Whether notifications are sent depends on the supervised directive and NOTIFY_SOCKET.
 func TestSupervised(t *testing.T) {
 	m := newManager(t)
 	here, nowhere := "NOTIFY_SOCKET="+m.path, "NOTIFY_SOCKET="+filepath.Join(t.TempDir(), "none")

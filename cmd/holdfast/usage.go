@@ -9,12 +9,12 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// exitError sets the exit code of a command that has already printed its outcome.
+// exitError carries the exit code of a command that has already printed its result.
 type exitError int
 
 func (e exitError) Error() string { return fmt.Sprintf("exit code %d", int(e)) }
 
-// usageError is an invalid command line or configuration. Its text must not contain argument
+// usageError indicates an invalid command line or configuration. Its text must not contain argument
 // values, because they may be secrets.
 type usageError struct{ error }
 
@@ -23,7 +23,8 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 // namePattern matches arguments that look like a command or flag name and so are safe to echo.
 var namePattern = regexp.MustCompile(`^[a-z-]{1,40}$`)
 
-// flagError converts a pflag error, which may quote a value, into a usageError that does not.
+// flagError converts a pflag error into a usageError, omitting any flag value that the original
+// error quotes.
 func flagError(err error) error {
 	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
 		return usagef("flag --%s needs a value", e.GetFlag().Name)

@@ -81,7 +81,8 @@ func (w *writer) try(ctx context.Context, addr string) error {
 	return errors.Join(cmp.Or(err, errNoMaster), conn.Close())
 }
 
-// addNode records a node address from a ROLE reply. parts starts with the host and port.
+// addNode records a node address from a ROLE reply. The first two elements of parts are the host
+// and port.
 func (w *writer) addNode(parts []resp.Value) {
 	if len(parts) < 2 {
 		return
@@ -153,7 +154,7 @@ func appendCommand(dst []byte, args [][]byte) []byte {
 	return resp.Array(elems...).Append(dst, 2)
 }
 
-// flush sends the pending commands and returns the first error reply. After an error, the
+// flush sends the pending commands and returns the first error reply, if any. After an error, the
 // connection is unusable.
 func (w *writer) flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout)

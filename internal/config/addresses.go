@@ -13,7 +13,7 @@ import (
 type BindAddress struct {
 	Network string // "tcp4" or "tcp6" for an IP address, "tcp" for a host name
 	Host    string // IP address or host name, without brackets
-	// Optional lets the node start even if the machine does not have the address.
+	// Optional allows the node to start even if the address is not available on this machine.
 	Optional bool
 }
 
@@ -32,7 +32,7 @@ func (b BindAddress) isLoopback() bool {
 // net.Listen; otherwise the IPv6 wildcard socket also claims the IPv4 port.
 func (c *Config) BindAddresses() []BindAddress { return parseBinds(c.Bind) }
 
-// SentinelBindAddresses is like BindAddresses for the Sentinel port.
+// SentinelBindAddresses is like BindAddresses, but for the Sentinel port.
 func (c *Config) SentinelBindAddresses() []BindAddress {
 	if len(c.SentinelBind) == 0 {
 		return c.BindAddresses()

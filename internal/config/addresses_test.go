@@ -129,7 +129,7 @@ func TestLocalHost(t *testing.T) {
 
 func hostPort(host string, port int) string { return fmt.Sprintf("%s %d", host, port) }
 
-// master-name accepts a comma- or space-separated list and is shown comma-separated.
+// master-name accepts a comma- or space-separated list, and its value is displayed with commas.
 func TestMasterNames(t *testing.T) {
 	for text, want := range map[string][]string{
 		"":                      {"mymaster"},

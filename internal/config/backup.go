@@ -40,7 +40,7 @@ var backupDirectives = []Directive{
 	},
 	{
 		Name: "backup-recipient", Group: groupBackup, Common: true,
-		Short: "Public age keys to encrypt backups to.",
+		Short: "The age public keys used to encrypt backups.",
 		Long: "Separate multiple keys with spaces. Public keys start with `age1`; generate one with `age-keygen`. Nodes never need the private key, so store it elsewhere. " +
 			"Without a recipient, backups are not encrypted.",
 		kind: stringKind("age1…", func(c *Config) *string { return &c.Backup.Recipients }, checkRecipients),

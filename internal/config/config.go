@@ -15,9 +15,10 @@ import (
 type Config struct {
 	// Client listeners.
 	Port          int      // data port, 0 for none
-	Bind          []string // addresses to listen on, as written; see BindAddresses
+	Bind          []string // addresses to listen on, unparsed; see BindAddresses
 	ProtectedMode bool     // reject non-local clients if no password is set
-	// Path of a Unix socket that serves the same commands as Port, "" for none.
+	// UnixSocket is the path of a Unix socket that serves the same commands as Port, or "" for
+	// none.
 	UnixSocket          string
 	UnixSocketPerm      int    // mode of UnixSocket; 0 applies the umask
 	RequirePass         string // data port password, "" for none
@@ -44,23 +45,23 @@ type Config struct {
 	MemoryLimit      int64 // process limit in bytes, 0 for none, or MemoryLimitAuto
 
 	// Scripts and functions.
-	ScriptTimeLimit   int   // nominal ms, enforced by counting work rather than time
+	ScriptTimeLimit   int   // nominally in ms, but enforced by counting work rather than time
 	ScriptMemoryLimit int64 // bytes
 
 	// Redis Cluster clients.
 	ClusterEnabled                          bool // the data port serves only cluster clients
 	ClusterClientPort, ClusterClientTLSPort int  // dedicated ports, 0 for none
 	// ClusterAnnounceIP is the advertised host; "" selects the data port's host.
-	// ClusterAnnounceHostname is an additional name, and ClusterEndpoint selects which of the two
-	// clients use.
+	// ClusterAnnounceHostname is an additional name. ClusterEndpoint determines which of these two
+	// is used by clients.
 	ClusterAnnounceIP, ClusterAnnounceHostname, ClusterEndpoint string
 	// These are the advertised ports; 0 selects the corresponding listening port.
 	ClusterAnnouncePort, ClusterAnnounceTLSPort int
 
-	// The Sentinel port.
+	// Sentinel port settings.
 	SentinelPort int      // 0 for none
 	SentinelBind []string // nil to use Bind
-	// SentinelProtected rejects non-local clients if no password is set.
+	// SentinelProtected restricts the port to local clients if no password is set.
 	SentinelProtected    bool
 	SentinelRequirePass  string   // "" for none
 	SentinelAnnounceIP   string   // "" to use the data port's host
@@ -70,7 +71,7 @@ type Config struct {
 	// IP addresses instead of host names.
 	SentinelResolveHostnames, SentinelAnnounceHostnames bool
 
-	// The cluster.
+	// Cluster settings.
 	NodeID          string   // "" to generate one; required if Peers is set
 	Peers           []Peer   // all nodes including this one; empty for a single-node cluster
 	Join            []string // Raft addresses of a cluster to join; cannot be combined with Peers
@@ -100,7 +101,7 @@ type Config struct {
 	MasterAuth       string
 	TLS              TLS
 	SentinelTLS      TLS
-	// Either TLSReplication or TLSCluster enables TLS between nodes.
+	// Setting either TLSReplication or TLSCluster enables TLS between nodes.
 	TLSReplication, TLSCluster bool
 	MetricsTLS                 bool
 	EncryptionKeyFile          string // key for encryption at rest, "" for none
@@ -108,15 +109,15 @@ type Config struct {
 	Monitoring Monitoring
 	Backup     Backup
 
-	// Settings from a Redis and Sentinel deployment.
+	// Settings carried over from a Redis and Sentinel deployment.
 	SentinelConfig string // path of a sentinel.conf, "" for none
-	ReplicaOf      string // "host port"; the node joins the cluster that serves this data port
+	ReplicaOf      string // "host port" of the data port of a node in the cluster to join
 	Monitor        Monitor
-	// Foreign stores, for CONFIG GET, the Redis directives that were set but have no effect. It is
-	// sorted by name.
+	// Foreign holds the Redis directives that were set but have no effect, so that CONFIG GET can
+	// return them. It is sorted by name.
 	Foreign []Setting
 
-	// The process.
+	// Process settings.
 	Dir         string
 	MetricsPort int // 0 for none
 	Supervised  string
@@ -202,7 +203,7 @@ func (c *Config) finalize() {
 	}
 }
 
-// Common returns the per-node directives that should be equal on all nodes.
+// Common returns the per-node directives that should have the same value on all nodes.
 func (c *Config) Common() (list []Setting) {
 	for i := range directives {
 		if d := &directives[i]; d.Common {
@@ -230,8 +231,8 @@ func SlogLevel(loglevel string) slog.Level {
 }
 
 // NodePassword returns the password from which the cluster secret is derived if cluster-secret is
-// not set. It prefers masterauth, which Redis replicas authenticate with and which is therefore the
-// same on all nodes.
+// not set. It prefers masterauth, because Redis replicas authenticate with that password, so it is
+// the same on all nodes.
 func (c *Config) NodePassword() string { return cmp.Or(c.MasterAuth, c.RequirePass) }
 
 // CommitTimeout returns how long a node waits for its own log entries to be committed.

@@ -22,8 +22,8 @@ type Directive struct {
 	// Replicated directives have one cluster-wide value. It is initialized from the first master's
 	// configuration, and CONFIG SET changes it on all nodes.
 	Replicated bool
-	// Common directives are set per node but should be equal on all nodes; otherwise clients see
-	// different behavior after a failover. Nodes warn if their values differ.
+	// Common directives are set per node but should have the same value on all nodes; otherwise
+	// clients see different behavior after a failover. Nodes log a warning if their values differ.
 	Common bool
 	// Secret keeps the value out of logs and errors. Hidden also keeps it out of CONFIG GET.
 	Secret, Hidden bool
@@ -64,12 +64,12 @@ func find(name string) *Directive {
 // Bounds for directive values.
 const (
 	mib = 1 << 20
-	// maxEntry keeps entries readable: the log store can write entries over 64 MiB but cannot read
-	// them back.
+	// maxEntry is capped because the log store can write entries over 64 MiB but cannot read them
+	// back.
 	maxEntry = 60 * mib
-	// minBulk is the lowest limit that Redis accepts for buffers and arguments.
+	// minBulk is the smallest value that Redis accepts for the buffer and argument size limits.
 	minBulk = mib
-	// maxDatabases limits the memory that an empty node allocates.
+	// maxDatabases is capped to limit the memory that an empty node allocates.
 	maxDatabases   = 1024
 	allPermissions = 0o777
 	minElection    = 50 * time.Millisecond
@@ -136,7 +136,7 @@ var networkDirectives = []Directive{
 		Name: "replica-announce-ip", Aliases: []string{"slave-announce-ip"}, Group: groupNetwork,
 		Mutable: true,
 		Short:   "Host that this node advertises to clients.",
-		Long: "Defaults to the first of: the host in `raft-announce`, this node's entry in `peers`, the first specific non-loopback address in `bind`, the address at which `sentinel-config` monitors this node, or 127.0.0.1. " +
+		Long: "Defaults to the first of these that is available: the host in `raft-announce`, this node's entry in `peers`, the first specific non-loopback address in `bind`, the address at which `sentinel-config` monitors this node, or 127.0.0.1. " +
 			"Prefer an IP address, because some clients compare it with the address they are connected to. Nodes reach each other through `raft-announce` or `peers` instead. " +
 			"For clients outside a container network, set the externally forwarded address.",
 		kind: stringKind("host", func(c *Config) *string { return &c.ReplicaAnnounceIP }, checkHost),
@@ -183,9 +183,9 @@ var clientDirectives = []Directive{
 	},
 	{
 		Name: "client-query-buffer-limit", Group: groupClients, Default: "1gb", Mutable: true,
-		Short: "Maximum size of a client's received but unexecuted commands.",
+		Short: "Maximum total size of the commands received from a client but not yet executed.",
 		Long: "All data port clients also share a limit of 512 MiB, which includes queued transactions and watched keys. " +
-			"Above it, the node disconnects unauthenticated clients first, then those that use the most memory.",
+			"When that limit is exceeded, the node disconnects unauthenticated clients first, then those that use the most memory.",
 		kind: memoryKind(func(c *Config) *int64 { return &c.ClientQueryBufferLimit }, minBulk, math.MaxInt64),
 	},
 	{
@@ -231,7 +231,7 @@ var sentinelDirectives = []Directive{
 	},
 	{
 		Name: "sentinel-requirepass", Group: groupSentinel, Mutable: true, Common: true, Secret: true,
-		Short: "Password of the Sentinel port.",
+		Short: "Password for the Sentinel port.",
 		Long:  "Independent of the data port's password. Client libraries usually call it `sentinelPassword`. Without it, the port accepts clients from any host, as Redis Sentinel does.",
 		kind:  stringKind("text", func(c *Config) *string { return &c.SentinelRequirePass }, nil),
 	},
@@ -243,7 +243,7 @@ var sentinelDirectives = []Directive{
 	},
 	{
 		Name: "sentinel-announce-port", Group: groupSentinel, Default: "0", Mutable: true,
-		Short: "Port that this node advertises for its Sentinel port.",
+		Short: "Port number that this node advertises as its Sentinel port.",
 		Long:  "0 means `sentinel-port`.",
 		kind:  portKind(func(c *Config) *int { return &c.SentinelAnnouncePort }),
 	},
@@ -314,12 +314,12 @@ var clusterDirectives = []Directive{
 	{
 		Name: "election-timeout", Group: groupCluster, Default: "250ms", Common: true,
 		Short: "Time without contact from the master before an election starts.",
-		Long:  "A failover takes two to three times this long. Increase the timeout if the metrics show that the slowest disk syncs take more than a quarter of it.",
+		Long:  "A failover takes two to three times this long. Increase this value if the metrics show that the slowest disk syncs take more than a quarter of the timeout.",
 		kind:  durationKind(func(c *Config) *time.Duration { return &c.ElectionTimeout }, minElection, maxElection),
 	},
 	{
 		Name: "max-entry-bytes", Group: groupCluster, Default: "32mb", Replicated: true,
-		Short: "Maximum log entry size, which limits commands, transactions and values.",
+		Short: "Maximum log entry size, which also limits the size of commands, transactions and values.",
 		Long:  "At most 60mb. Larger commands are rejected without being executed.",
 		kind:  memoryKind(func(c *Config) *int64 { return &c.MaxEntryBytes }, minBulk, maxEntry),
 	},
@@ -397,7 +397,7 @@ var processDirectives = []Directive{
 	},
 	{
 		Name: "metrics-port", Group: groupProcess, Default: "9121",
-		Short: "HTTP port for the status page at /, /metrics, /healthz, /readyz and /leader.",
+		Short: "HTTP port for the status page (/) and for /metrics, /healthz, /readyz and /leader.",
 		Long:  "0 disables it. If another process, such as a Redis exporter, is using the default port, the node logs a warning and starts without metrics.",
 		kind:  portKind(func(c *Config) *int { return &c.MetricsPort }),
 	},
@@ -431,7 +431,7 @@ var processDirectives = []Directive{
 	},
 }
 
-// orEmpty returns a check that also accepts "".
+// orEmpty wraps check so that it also accepts the empty string.
 func orEmpty(check func(string) error) func(string) error {
 	return func(arg string) error {
 		if arg == "" {

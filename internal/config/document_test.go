@@ -41,7 +41,7 @@ Redis directives that Holdfast does not have are accepted; they are listed at th
 with the config files of an existing installation, see [migration.md](migration.md).
 `
 
-// document returns the contents of docs/configuration.md.
+// document generates the contents of docs/configuration.md.
 func document() string {
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(preamble, "~", "`"))
@@ -105,7 +105,7 @@ type reason struct {
 	names []string
 }
 
-// reasons groups the foreign directives by the reason that they have no effect.
+// reasons groups the foreign directives by the reason why they have no effect.
 func reasons() (list []reason) {
 	for d := range redisconf.All() {
 		if d.Support() == redisconf.Supported {

@@ -18,7 +18,7 @@ func eventsKind(field func(c *Config) *string) kind {
 	return scalar[string]{label: "letters", field: field, parse: parseEvents, format: func(v string) string { return v }}
 }
 
-// parseEvents normalizes the class letters and drops those that have no effect.
+// parseEvents normalizes a string of event class letters and drops the letters that have no effect.
 func parseEvents(arg string) (string, error) {
 	if strings.Trim(arg, "A"+allEvents+otherEvents+unsupportedEvents) != "" {
 		return "", errors.New("Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.") //nolint:staticcheck // Redis's wording

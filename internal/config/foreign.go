@@ -41,7 +41,7 @@ func groupByReason(all []unused) (list []Unused) {
 	return list
 }
 
-// foreign accepts a foreign directive and returns its status for check-config.
+// foreign handles a foreign directive and returns the status that check-config shows for it.
 func (l *loader) foreign(f *redisconf.Directive, args []string) (status string, err error) {
 	value, err := parseForeign(f, args)
 	if err != nil {
@@ -68,8 +68,9 @@ const (
 // bundledModules are the modules that the default redis.conf of Redis 8 loads.
 var bundledModules = []string{"redisbloom.so", "redisearch.so", "redistimeseries.so", "rejson.so"}
 
-// module handles a loadmodule line. Bundled modules are ignored, because Redis loads them by
-// default and they may well be unused. Any other module was added deliberately, so it is an error.
+// module handles a loadmodule line. Modules bundled with Redis are ignored, because Redis loads
+// them by default and they may well be unused. Any other module must have been added deliberately,
+// so it causes an error.
 func (l *loader) module(args []string) (status string, err error) {
 	if len(args) == 0 {
 		return "", fmt.Errorf("%s: %w", loadModule, errCount)
@@ -153,7 +154,7 @@ func Unimplemented(list []Setting) (names []string) {
 	return names
 }
 
-// splitValue splits a single-string value into arguments.
+// splitValue splits a value given as a single string into arguments.
 func splitValue(f *redisconf.Directive, value string) ([]string, error) {
 	if f.Syntax != redisconf.List || value == "" {
 		return []string{value}, nil

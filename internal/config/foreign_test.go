@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// defaultsOf returns a config file with all defaults of a Redis or Valkey version, and the
-// directive names in it.
+// defaultsOf returns the text of a config file that lists all defaults of the given Redis or Valkey
+// version, along with the names of the directives in that file.
 func defaultsOf(t *testing.T, version string) (text string, names []string) {
 	t.Helper()
 	file, err := os.ReadFile(filepath.Join("testdata", version+".conf"))
@@ -26,8 +26,9 @@ func defaultsOf(t *testing.T, version string) (text string, names []string) {
 	return string(file), names
 }
 
-// A file with every Redis or Valkey default loads, and each line is honored or explained. CONFIG
-// GET accepts every name, and CONFIG GET * lists all Redis 7.2 directives.
+// A file that lists every Redis or Valkey default loads successfully, and each line is either
+// honored or explained. CONFIG GET accepts every name, and CONFIG GET * lists all Redis 7.2
+// directives.
 func TestEveryRedisDirectiveIsAccepted(t *testing.T) {
 	for version, lowest := range map[string]int{"redis-7.2": 190, "redis-8.8": 210, "valkey-9.1": 230} {
 		text, names := defaultsOf(t, version)
@@ -125,8 +126,8 @@ func TestUnsupportedLinesAreRejected(t *testing.T) {
 	}
 }
 
-// CONFIG SET accepts whatever Redis accepts, but for unimplemented features CONFIG GET shows the
-// value in effect.
+// CONFIG SET accepts whatever Redis accepts, but for an unimplemented feature, CONFIG GET shows the
+// value that is actually in effect.
 func TestSetForeignDirectives(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	if err := set(s, "maxmemory-clients", "1gb", "HZ", "50", "slave-lazy-flush", "yes", "port", "6379"); err != nil {
@@ -167,8 +168,8 @@ func TestIncludes(t *testing.T) {
 	wantError(t, err, "/data/more/b.conf:1: include: open /data/gone.conf")
 }
 
-// The --include flag reads files at its position among the flags. Relative paths are resolved
-// against an earlier --dir.
+// Files named by --include are read at the point where the flag appears on the command line.
+// Relative paths are resolved against an earlier --dir.
 func TestIncludeFlag(t *testing.T) {
 	load := func(args ...string) (*config.Config, error) {
 		src := files(map[string]string{

@@ -63,7 +63,8 @@ func dump(c *config.Config) string {
 	return b.String()
 }
 
-// The loader never panics, and an accepted file is valid and round-trips through dump.
+// The loader never panics. If it accepts a file, the configuration is valid and survives a round
+// trip through dump.
 func FuzzFile(f *testing.F) {
 	for _, seed := range []string{
 		"", "port 1", "PORT 1\r\n#x\n", `requirepass "\x41\n\"" `, "bind * -::* ::1", "bind",

@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// OutputLimit limits a client's output buffer.
+// OutputLimit limits the size of a client's output buffer. Sizes are in bytes.
 type OutputLimit struct {
-	Hard    int64         // bytes at which the client is disconnected immediately, 0 for no limit
-	Soft    int64         // bytes at which the client is disconnected after SoftFor, 0 for no limit
+	Hard    int64         // size at which the client is disconnected immediately, 0 for no limit
+	Soft    int64         // size at which the client is disconnected after SoftFor, 0 for no limit
 	SoftFor time.Duration // how long Soft may be exceeded
 }
 
@@ -35,8 +35,8 @@ func (l *OutputLimits) class(name string) *OutputLimit {
 	return nil
 }
 
-// outputLimits parses client-output-buffer-limit. A value changes only the classes that it names,
-// so each class can be configured on a separate line.
+// outputLimits parses client-output-buffer-limit. Each value changes only the classes that it
+// names, so each class can be configured on a separate line.
 type outputLimits struct{}
 
 // Redis's errors for client-output-buffer-limit.

@@ -15,8 +15,9 @@ type Setting struct {
 	Name, Value string
 }
 
-// Sources lists the inputs of a configuration. Precedence increases in this order: defaults, File,
-// the sentinel-config file, Environ, Flags. Within a source, the last value wins.
+// Sources lists the inputs from which a configuration is loaded. From lowest to highest, the
+// precedence is: defaults, File, the sentinel-config file, Environ, Flags. Within a source, the
+// last value wins.
 type Sources struct {
 	File    string    // config file path, "" for none
 	Lines   []string  // extra lines, read after File; an element must not contain a newline
@@ -128,8 +129,9 @@ func (l *loader) files() redisconf.Files {
 	return files
 }
 
-// include reads the files named by --include. As in Redis, their lines take effect at the flag's
-// position, and relative paths are resolved against the "dir" directive if it is already set.
+// include reads the files named by --include. As in Redis, their lines take effect at the point
+// where the flag appears, and relative paths are resolved against the "dir" directive if it is
+// already set.
 func (l *loader) include(pattern string) error {
 	dir, sentinel := "", l.c.SentinelConfig
 	if l.explicit["dir"] {
@@ -174,7 +176,7 @@ func (l *loader) putLines(
 	}
 }
 
-// nameOf returns the line's directive name, or "?" if it might be a misplaced secret.
+// nameOf returns the line's directive name, or "?" if the first word might be a misplaced secret.
 func nameOf(line redisconf.Line) string {
 	if len(line.Args) == 0 || !looksLikeName(line.Args[0]) {
 		return "?"
@@ -193,7 +195,7 @@ func (l *loader) rebase(dir string) {
 			continue
 		}
 		if path := d.kind.get(l.c); path != "" && !filepath.IsAbs(path) {
-			// Validate reports invalid paths.
+			// The error is ignored because Validate reports invalid paths later.
 			_ = d.kind.set(l.c, []string{filepath.Join(dir, path)})
 		}
 	}
@@ -281,8 +283,8 @@ func (l *loader) deriveRaftPort() {
 
 const envPrefix = "HOLDFAST_"
 
-// envTests lists the test suite's variables. Nodes started by tests inherit them, but they are not
-// directives.
+// envTests lists the environment variables used by the test suite. Nodes started by tests inherit
+// them, but they are not directives.
 var envTests = []string{"HOLDFAST_BIN", "HOLDFAST_FULL"}
 
 // EnvName returns the name of the environment variable for a directive.
@@ -303,10 +305,10 @@ func environSettings(environ []string) (list []override) {
 	return list
 }
 
-// isServiceLink reports whether Kubernetes injected the variable for a service whose name starts
-// with "holdfast": HOLDFAST_SERVICE_HOST, HOLDFAST_PORT=tcp://10.0.0.1:6379,
-// HOLDFAST_PORT_6379_TCP_ADDR and so on (see "Environment variables" in
-// kubernetes.io/docs/concepts/services-networking/service).
+// isServiceLink reports whether the variable is one that Kubernetes injects for a service whose
+// name starts with "holdfast", such as HOLDFAST_SERVICE_HOST, HOLDFAST_PORT=tcp://10.0.0.1:6379 or
+// HOLDFAST_PORT_6379_TCP_ADDR. See "Environment variables" in
+// kubernetes.io/docs/concepts/services-networking/service.
 func isServiceLink(name, value string) bool {
 	for _, scheme := range []string{"tcp://", "udp://", "sctp://"} {
 		if strings.HasPrefix(value, scheme) {

@@ -138,7 +138,7 @@ func TestEveryDirectiveHasEnvironmentVariable(t *testing.T) {
 	}
 }
 
-// Unknown names are rejected in every source, with a suggestion.
+// Unknown directive names are rejected in every source, and the error suggests a correction.
 func TestUnknownNamesAreRejectedWithSuggestion(t *testing.T) {
 	for name, load := range map[string]func() error{
 		"holdfast.conf:2: unknown directive 'raft-prot'; did you mean 'raft-port'?": func() error {

@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// NoEviction is the maxmemory-policy that never evicts keys.
+// NoEviction is the maxmemory-policy value under which keys are never evicted.
 const NoEviction = "noeviction"
 
 // MemoryLimitAuto is the MemoryLimit value that selects the process's cgroup limit.
@@ -16,7 +16,7 @@ const groupMemory = "Memory"
 var memoryDirectives = []Directive{
 	{
 		Name: "maxmemory", Group: groupMemory, Default: "0", Mutable: true, Replicated: true,
-		Short: "Maximum size of keys and values.",
+		Short: "Maximum total size of all keys and values.",
 		Long: "Above the limit, `maxmemory-policy` applies. 0 means no limit. " +
 			"As in Redis, this limits the dataset, which INFO reports as `used_memory_dataset`; use `memory-limit` to limit the process.",
 		kind: memoryKind(func(c *Config) *int64 { return &c.MaxMemory }, 0, math.MaxInt64),
@@ -54,7 +54,7 @@ var memoryDirectives = []Directive{
 		Long: "`auto` uses the cgroup limit of the container or service, if any; 0 means no limit. " +
 			"The limit covers everything: keys and values, garbage, client buffers and snapshots in progress. " +
 			"As usage approaches the limit, the master rejects commands that add data, to avoid an OOM kill; no keys are evicted. " +
-			"It also does so if too many other nodes report low memory. GOMEMLIMIT is set accordingly, unless the environment sets it.",
+			"The master also rejects them if too many other nodes report low memory. GOMEMLIMIT is derived from the limit, unless it is already set in the environment.",
 		kind: memoryLimitKind(func(c *Config) *int64 { return &c.MemoryLimit }),
 	},
 }

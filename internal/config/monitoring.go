@@ -35,7 +35,7 @@ var monitoringDirectives = []Directive{
 	{
 		Name: "slowlog-log-slower-than", Group: groupMonitoring, Default: "10000", Mutable: true,
 		Short: "Threshold in microseconds for recording a command in SLOWLOG.",
-		Long: "Measured from reading the command to replying, so it includes waiting time; see [the runbook](runbook.md#a-command-was-slow). " +
+		Long: "The duration is measured from when the node reads the command until it replies, so it includes waiting time; see [the runbook](runbook.md#a-command-was-slow). " +
 			"0 records all commands, and -1 disables SLOWLOG.",
 		kind: timeUnitKind(func(c *Config) *time.Duration { return &c.Monitoring.SlowerThan }, time.Microsecond, -1),
 	},
@@ -56,7 +56,7 @@ var monitoringDirectives = []Directive{
 	},
 	{
 		Name: "shown-arguments", Group: groupMonitoring, Default: ArgumentsHidden, Mutable: true,
-		Short: "How much of keys and values SLOWLOG and MONITOR reveal.",
+		Short: "How much of each key and value is shown by SLOWLOG and MONITOR.",
 		Long: "Command names, options and counts are always shown; passwords never are. " +
 			"Because session IDs and session data are secrets, `none` shows a key only up to its first colon and a value only as its length. " +
 			"`keys` shows full keys, and `all` also shows values.",
@@ -83,7 +83,8 @@ var monitoringDirectives = []Directive{
 // minSlowArgs leaves room for the command name and the note on how many arguments were omitted.
 const minSlowArgs = 2
 
-// timeUnitKind accepts a duration, written as an integer number of units that must be at least lo.
+// timeUnitKind accepts a duration expressed as an integer multiple of unit. The integer must be at
+// least lo.
 func timeUnitKind(field func(c *Config) *time.Duration, unit time.Duration, lo int64) kind {
 	limit := math.MaxInt64 / int64(unit)
 	return scalar[time.Duration]{
@@ -129,8 +130,8 @@ func (percentiles) set(c *Config, args []string) error {
 
 var errPercentile = errors.New("the percentiles must be numbers from 0 to 100")
 
-// IsSecret reports whether a directive's value must not be shown. That includes unknown names,
-// which may be misspelled password directives.
+// IsSecret reports whether a directive's value must not be shown. It returns true for unknown
+// names, because they may be misspelled password directives.
 func IsSecret(name string) bool {
 	if d := find(name); d != nil {
 		return d.Secret

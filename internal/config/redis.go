@@ -39,7 +39,7 @@ var redisDirectives = []Directive{
 		Name: "replicaof", Aliases: []string{"slaveof"}, Group: groupRedis,
 		Short: "Host and data port of a node in the cluster to join.",
 		Long: "Used only at first start; after that, the data directory determines the cluster. " +
-			"The node waits for a Holdfast node at that address and sends no commands that modify the server, in case it is a real Redis server. " +
+			"The node waits for a Holdfast node to appear at that address. Because the server there might be a real Redis server, the node sends no commands that would modify it. " +
 			"If the address is the node's own, the node waits for REPLICAOF; see [migration.md](migration.md#kubernetes-operators).",
 		kind: hostPort{},
 	},

@@ -64,7 +64,7 @@ func (s *Settings) Rewrite(text []byte, state ClusterState) []byte {
 	return rewrite(text, edits)
 }
 
-// RewriteSentinel is like Rewrite for the sentinel-config file.
+// RewriteSentinel is like Rewrite, but for the sentinel-config file.
 func (s *Settings) RewriteSentinel(text []byte) []byte {
 	c := s.Config()
 	var edits []edit
@@ -107,7 +107,8 @@ func (c *Config) edit(directive string) edit {
 	return edit{matches: matchNames(names...), line: names[0] + " " + value}
 }
 
-// sentinelEdit is like edit for sentinel.conf, where a name may consist of two words.
+// sentinelEdit is like edit, but for sentinel.conf, where a directive name may consist of two
+// words.
 func (c *Config) sentinelEdit(directive string) edit {
 	name := sentinelName(directive)
 	_, value := c.fileForm(directive)
@@ -159,7 +160,7 @@ func userEdits(users [][]string) []edit {
 	return append(edits, edit{matches: matchNames("user", "requirepass")})
 }
 
-// rewrite applies the edits. If several match a line, the first one wins.
+// rewrite applies the edits to text. If several edits match a line, the first one wins.
 func rewrite(text []byte, edits []edit) []byte {
 	lines := slices.Collect(strings.Lines(string(text)))
 	which := make([]int, len(lines)) // for each line, the index of the matching edit, or -1
@@ -199,7 +200,7 @@ func rewrite(text []byte, edits []edit) []byte {
 // rewriteMarker precedes the lines that CONFIG REWRITE appends.
 const rewriteMarker = "# Written by CONFIG REWRITE"
 
-// appendEdits appends the edits that did not replace an existing line.
+// appendEdits appends to text the lines of the edits that did not replace an existing line.
 func appendEdits(text string, edits []edit, last []int) string {
 	var added []string
 	for i, e := range edits {

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/config"
 )
 
-// setAndRewrite returns the config file after CONFIG SET with the given name-value pairs and CONFIG
-// REWRITE.
+// setAndRewrite runs CONFIG SET with the given name-value pairs, followed by CONFIG REWRITE, and
+// returns the resulting config file.
 func setAndRewrite(t *testing.T, text string, state config.ClusterState, args ...string) string {
 	t.Helper()
 	c, err := fromFile(text)
@@ -23,8 +23,8 @@ func setAndRewrite(t *testing.T, text string, state config.ClusterState, args ..
 	return string(s.Rewrite([]byte(text), state))
 }
 
-// CONFIG REWRITE touches only the directives changed by CONFIG SET, and the new file loads with the
-// new values.
+// CONFIG REWRITE touches only the directives changed by CONFIG SET, and loading the rewritten file
+// yields the new values.
 func TestRewriteKeepsCommentsAndOrder(t *testing.T) {
 	const before = `# of the team
 port 7000
@@ -106,8 +106,8 @@ func TestRewrittenLinesWinOverIncludes(t *testing.T) {
 	}
 }
 
-// The cluster's users, whose passwords are hashed, replace those in the file, and the cluster
-// secret is added. If aclfile is set, users are not written.
+// Rewrite replaces the users in the file with the cluster's users, with hashed passwords, and adds
+// the cluster secret. If aclfile is set, users are not written.
 func TestRewriteSavesUsersAndClusterSecret(t *testing.T) {
 	const before = "requirepass s3cret\nuser old on >x\nuser App on >s3cret ~*\nmasterauth m\nhz 10\n"
 	state := config.ClusterState{

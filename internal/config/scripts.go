@@ -4,7 +4,7 @@ import "fmt"
 
 const groupScripts = "Scripts and functions"
 
-// Bounds of the script limits.
+// Allowed ranges for the script limits.
 const (
 	maxScriptMilli      = 60_000
 	minScriptMemory     = 8 * mib
@@ -33,8 +33,8 @@ var scriptDirectives = []Directive{
 	},
 }
 
-// EffectiveMemoryLimit returns memory-limit in bytes, or 0 if there is none. If memory-limit is
-// "auto", it returns the argument, which is the process's cgroup limit.
+// EffectiveMemoryLimit returns memory-limit in bytes, or 0 if there is no limit. If memory-limit is
+// "auto", it returns machine, which is the process's cgroup limit.
 func (c *Config) EffectiveMemoryLimit(machine int64) int64 {
 	if c.MemoryLimit == MemoryLimitAuto {
 		return machine

@@ -18,8 +18,8 @@ const (
 	sentinelKeyword = "sentinel"        // prefix of Sentinel-specific lines
 )
 
-// sentinelPortNames maps the sentinel.conf directives that configure the Sentinel port to their
-// native names.
+// sentinelPortNames maps the sentinel.conf directives that configure the Sentinel port to the
+// equivalent Holdfast directives.
 var sentinelPortNames = map[string]string{
 	"port":           "sentinel-port",
 	"bind":           "sentinel-bind",
@@ -203,7 +203,7 @@ func (l *loader) chooseMaster() {
 		return
 	}
 	l.c.Monitor = selected[0].Monitor
-	// An invalid address has already been reported.
+	// The error is ignored because an invalid address has already been reported.
 	host, _, _ := net.SplitHostPort(l.c.Monitor.Addr)
 	l.c.Monitor.IsLocal = net.ParseIP(host) != nil && slices.Contains(l.ownAddresses(), l.c.Monitor.Addr)
 	if !l.explicit["master-name"] {

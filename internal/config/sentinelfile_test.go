@@ -61,8 +61,8 @@ sentinel known-replica sessions 10.0.0.1 6379
 	}
 }
 
-// If sentinel.conf has several masters, a node selects those that list its own address or its
-// replicaof address.
+// If sentinel.conf has several masters, a node selects the masters whose entries list the node's
+// own address or its replicaof address.
 func TestMasterSelection(t *testing.T) {
 	const masters = "sentinel monitor a 10.0.0.1 6379 2\nsentinel monitor b 10.0.0.1 6380 2\nsentinel monitor c Host.example 6379 2\n" +
 		"sentinel known-replica c 10.0.0.1 7000\n"

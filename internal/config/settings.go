@@ -27,7 +27,7 @@ type Settings struct {
 	}
 }
 
-// NewSettings returns Settings that take ownership of c.
+// NewSettings returns a new Settings, which takes ownership of c.
 func NewSettings(c *Config) *Settings {
 	s := new(Settings)
 	s.current.Store(c)
@@ -43,8 +43,8 @@ func (s *Settings) Config() *Config { return s.current.Load() }
 type Submit func(ctx context.Context, next *Config, list []Setting) error
 
 // OnChange registers fn to be called after every change, with no lock held. Calls may overlap or
-// repeat, so fn must depend only on its argument. The last call to return always has the latest
-// configuration.
+// repeat, so fn must depend only on its argument. Whichever call returns last has always received
+// the latest configuration.
 func (s *Settings) OnChange(fn func(c *Config)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +76,8 @@ func (s *Settings) Get(pattern string) []Setting {
 	return found
 }
 
-// matchWork limits the glob matching work in one Get. Once it is exhausted, no further names match.
+// matchWork is the budget for glob matching in a single call to Get. Once the budget is exhausted,
+// no further names match.
 const matchWork = 1 << 22
 
 // item is one entry of a CONFIG GET reply.
@@ -117,11 +118,11 @@ var allItems = sync.OnceValue(func() []item {
 	return list
 })
 
-// Set changes either all of the directives or none of them. Errors use Redis's wording, without the
-// ERR prefix.
+// Set applies either all of the settings in list or none of them. Errors use Redis's wording,
+// without the ERR prefix.
 //
-// Replicated directives are only submitted; Adopt applies them once they are committed. If ctx is
-// done before then, Set returns and the change may still take effect.
+// For replicated directives, Set only submits the change; Adopt applies it once it is committed. If
+// ctx is done before then, Set returns, but the change may still take effect.
 func (s *Settings) Set(ctx context.Context, list []Setting) error {
 	changes, err := resolve(list)
 	if err != nil {
@@ -192,7 +193,7 @@ func (s *Settings) submit(ctx context.Context, replicated changes, next *Config)
 	return nil
 }
 
-// replace atomically swaps the current configuration for fn's result.
+// replace atomically replaces the current configuration with the one that fn returns.
 func (s *Settings) replace(fn func(c *Config) (*Config, error)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -243,8 +244,8 @@ func setError(name string, err error) error {
 	return fmt.Errorf("CONFIG SET failed (possibly related to argument '%s') - %w", name, err)
 }
 
-// resolve looks up the directives without parsing their values, because Redis checks that all names
-// can be set before it checks any value.
+// resolve looks up the directives but does not parse their values, because Redis checks that every
+// directive is settable before it validates any value.
 func resolve(settings []Setting) (changes, error) {
 	list := make(changes, 0, len(settings))
 	for _, s := range settings {

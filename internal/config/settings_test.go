@@ -90,7 +90,7 @@ func TestSetIsAllOrNothing(t *testing.T) {
 	}
 }
 
-// CONFIG GET matches names and patterns case-insensitively and sorts by name.
+// CONFIG GET matches names and patterns case-insensitively and sorts the results by name.
 func TestGet(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	for pattern, want := range map[string][]config.Setting{
@@ -136,7 +136,7 @@ func TestGetShowsNoSecret(t *testing.T) {
 	}
 }
 
-// CONFIG SET accepts the CONFIG GET value of every mutable directive.
+// For every mutable directive, CONFIG SET accepts the value that CONFIG GET returns.
 func TestSetAcceptsGetOutput(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	s.OnSubmit(func(context.Context, *config.Config, []config.Setting) error { return nil })
@@ -154,8 +154,9 @@ func TestSetAcceptsGetOutput(t *testing.T) {
 	}
 }
 
-// Watchers run without a lock, after the log level is updated. A watcher that races with another
-// change is called again, so its last call sees the latest configuration.
+// Watchers are called with no lock held, after the log level has been updated. If the configuration
+// changes again during a call, the watcher is called again, so its last call sees the latest
+// configuration.
 func TestWatchersSeeChanges(t *testing.T) {
 	c := config.Default()
 	c.Verbosity = new(slog.LevelVar)
@@ -217,7 +218,7 @@ func TestReplicatedDirectives(t *testing.T) {
 	wantError(t, err, "argument must be between 1048576 and 33554432 inclusive")
 }
 
-// Preview returns Set's result or error without applying it.
+// Preview returns the configuration or error that Set would produce, without applying the change.
 func TestPreview(t *testing.T) {
 	s := config.NewSettings(config.Default())
 	before := s.Config()

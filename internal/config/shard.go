@@ -16,7 +16,7 @@ var shardDirectives = []Directive{
 		Name: "cluster-client-port", Group: groupShard, Default: "0",
 		Short: "Port for Redis Cluster clients.",
 		Long: "Clients see a single shard that owns all slots; see [clients.md](clients.md#redis-cluster). Set it on every node. 0 disables it. " +
-			"This is not Redis's `cluster-port`, which is the cluster bus.",
+			"This is not Redis's `cluster-port`, which is used for the cluster bus.",
 		kind: portKind(func(c *Config) *int { return &c.ClusterClientPort }),
 	},
 	{
@@ -41,7 +41,7 @@ var shardDirectives = []Directive{
 	{
 		Name: "cluster-announce-port", Group: groupShard, Default: "0", Mutable: true,
 		Short: "Port that this node advertises to Redis Cluster clients.",
-		Long:  "0 means the listening port.",
+		Long:  "0 advertises the port that the node listens on.",
 		kind:  portKind(func(c *Config) *int { return &c.ClusterAnnouncePort }),
 	},
 	{

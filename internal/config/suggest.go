@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// unknownDirective returns the error for an unknown name, with a suggestion if possible. It omits
-// anything that does not look like a name, because that could be a misplaced secret.
+// unknownDirective returns the error for an unknown directive name, with a suggestion if possible.
+// If the text does not look like a directive name, the error omits it, because it could be a
+// misplaced secret.
 func unknownDirective(name string) error {
 	if !looksLikeName(name) {
 		return errors.New("unknown directive")

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// TLS holds the TLS settings of one port, named as in redis.conf.
+// TLS holds the TLS settings of one port. The field names follow redis.conf.
 type TLS struct {
 	Port        int    // 0 for none
 	CertFile    string // PEM certificate chain
@@ -146,7 +146,7 @@ var nodeTLSDirectives = []Directive{
 	{
 		Name: "tls-replication", Default: "no",
 		Short: "Use TLS between nodes.",
-		Long:  "Must be the same on every node, so stop all nodes before changing it. Both sides present a certificate signed by a CA in `tls-ca-cert-file` or `tls-ca-cert-dir`. It also applies to the connection to the `replicaof` address.",
+		Long:  "Must be the same on every node, so stop all nodes before changing it. Both sides present a certificate signed by a CA in `tls-ca-cert-file` or `tls-ca-cert-dir`. This setting also applies to the connection to the `replicaof` address.",
 		kind:  boolKind(func(c *Config) *bool { return &c.TLSReplication }),
 	},
 	{

@@ -29,7 +29,7 @@ var userDirectives = []Directive{
 	},
 	{
 		Name: "acllog-max-len", Group: groupUsers, Default: "128", Mutable: true,
-		Short: "Maximum number of denied commands and failed logins in ACL LOG.",
+		Short: "Maximum number of denied commands and failed logins kept in ACL LOG.",
 		kind:  intKind(func(c *Config) *int { return &c.ACLLogMaxLen }, 0, maxACLLog),
 	},
 	{

@@ -57,7 +57,7 @@ func TestBulkLengthIsCappedByEntrySize(t *testing.T) {
 	wantError(t, c.Validate(), "proto-max-bulk-len: must not exceed max-entry-bytes (16777216)")
 }
 
-// Redis log levels map to slog levels in the same order.
+// The mapping from Redis log levels to slog levels preserves their order.
 func TestLogLevels(t *testing.T) {
 	for name, want := range map[string]slog.Level{
 		"debug": slog.LevelDebug, "verbose": slog.LevelDebug + 2, "notice": slog.LevelInfo, "warning": slog.LevelWarn,

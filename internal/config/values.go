@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/redisconf"
 )
 
-// Value errors, in Redis's wording where Redis has an equivalent.
+// Errors for invalid values. They use Redis's wording where Redis has an equivalent error.
 var (
 	errCount    = errors.New("wrong number of arguments")
 	errInteger  = errors.New("argument couldn't be parsed into an integer")
@@ -27,7 +27,7 @@ type kind interface {
 	name() string // describes the accepted values in the documentation
 	// set parses args into c. On error, c is unchanged.
 	set(c *Config, args []string) error
-	// get returns the value in CONFIG GET form, which set accepts.
+	// get returns the value in CONFIG GET format. Passing the result to set is always valid.
 	get(c *Config) string
 	// multi reports whether the directive accepts multiple arguments.
 	multi() bool
@@ -182,8 +182,8 @@ func enumKind(field func(c *Config) *string, values ...string) kind {
 
 const pathLabel = "path"
 
-// stringKind accepts any string that the optional check function accepts. That function's errors
-// must not contain the string, because it may be secret.
+// stringKind accepts any string that passes check, which may be nil. Errors returned by check must
+// not contain the string, because it may be secret.
 func stringKind(label string, field func(c *Config) *string, check func(string) error) kind {
 	return scalar[string]{
 		label: label,

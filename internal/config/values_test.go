@@ -120,7 +120,7 @@ func TestOutputBufferLimitsAreCumulative(t *testing.T) {
 	}
 }
 
-// Peers are separated by commas or spaces, with IPv6 addresses in brackets.
+// Peers are separated by commas or spaces, and IPv6 addresses are enclosed in brackets.
 func TestPeers(t *testing.T) {
 	const rest = "\nnode-id a\ncluster-secret s\n"
 	want := []config.Peer{{ID: "a", Addr: "db-1.example:1"}, {ID: "b_2.c", Addr: "[2001:db8::1]:65535"}, {ID: "c", Addr: "[fe80::1%eth0]:2"}}

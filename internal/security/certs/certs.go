@@ -19,9 +19,11 @@ import (
 
 const (
 	// pollInterval is how often the files are read. Contents are compared rather than modification
-	// times, because Kubernetes updates a secret by swapping a symlink above the files.
+	// times, because Kubernetes updates a secret by swapping a symlink to the directory that holds
+	// the files.
 	pollInterval = 3 * time.Second
-	// Warnings start when a certificate has less than warnBefore left, and repeat every warnPeriod.
+	// Warnings start when a certificate is within warnBefore of expiring, and repeat every
+	// warnPeriod.
 	warnBefore, warnPeriod = 30 * 24 * time.Hour, 24 * time.Hour
 	// overlap is how long peers may still use certificates and CAs that this node has replaced.
 	overlap = 24 * time.Hour
@@ -51,8 +53,8 @@ type Reloader struct {
 	}
 }
 
-// New loads the certificates and fails if any is unusable. It calls the options function now and on
-// every reload. The port name is used in log messages.
+// New loads the certificates and fails if any is unusable. It calls options immediately and again
+// on every reload. The port argument identifies the port in log messages.
 func New(port string, options func() Options, c clock.Clock, log *slog.Logger) (*Reloader, error) {
 	k := &Reloader{port: port, options: options, clock: c, log: log}
 	s, err := load(options())
@@ -66,7 +68,7 @@ func New(port string, options func() Options, c clock.Clock, log *slog.Logger) (
 	return k, nil
 }
 
-// Check returns an error if the settings or the files that they name are unusable.
+// Check returns an error if the options in u, or the files they refer to, are unusable.
 func Check(u Options) error {
 	_, err := load(u)
 	return err
@@ -80,7 +82,7 @@ func (k *Reloader) Run(ctx context.Context) error {
 	return nil
 }
 
-// Reload switches to the files on disk if they have changed and are valid. Otherwise it keeps the
+// Reload loads the certificate files if they have changed and are valid. Otherwise it keeps the
 // current certificates. Established connections are not affected.
 func (k *Reloader) Reload() {
 	k.mu.Lock()
@@ -122,8 +124,8 @@ func (k *Reloader) reportFailure(err error) {
 	}
 }
 
-// warn logs a warning about certificates that are about to expire. It does so once a day, and
-// immediately when one expires.
+// warn logs a warning about certificates that are about to expire. It does so once a day, and also
+// as soon as a certificate expires.
 func (k *Reloader) warn() {
 	now, list := k.clock.Boot(), k.Expiries()
 	expired := slices.ContainsFunc(list, func(e Expiry) bool { return e.Left <= 0 })
@@ -152,8 +154,8 @@ type Expiry struct {
 	Left   time.Duration
 }
 
-// Expiries returns the remaining validity of the server certificate, the client certificate if it
-// differs, and the CA that expires first.
+// Expiries returns the remaining validity of the server certificate, of the client certificate if
+// it is a different one, and of the CA certificate that expires first.
 func (k *Reloader) Expiries() (list []Expiry) {
 	s, wall := k.current.Load(), time.UnixMilli(k.clock.WallMilli())
 	add := func(kind, file string, c *x509.Certificate) {
@@ -172,6 +174,6 @@ func (k *Reloader) Expiries() (list []Expiry) {
 // Clients returns the TLS configuration for new client connections.
 func (k *Reloader) Clients() *tls.Config { return k.current.Load().clients }
 
-// Monitors is like Clients, but a client certificate is optional because load balancer probes have
-// none.
+// Monitors is like Clients, but a client certificate is optional because load balancer probes do
+// not present one.
 func (k *Reloader) Monitors() *tls.Config { return k.current.Load().monitors }

@@ -76,8 +76,8 @@ func mustNotConnect(t *testing.T, why string, client, server *tls.Config) {
 	}
 }
 
-// New files are used as soon as the certificate and the key match. Until then the current ones stay
-// in use and one warning is logged.
+// New files are used as soon as the certificate matches the key. Until then, the current
+// certificate stays in use and a single warning is logged.
 func TestChangedFilesAreReloadedWhenTheyMatch(t *testing.T) {
 	ca := authority.New(t)
 	k, dir, log := newReloader(t, ca, authority.CertSpec{})
@@ -152,7 +152,8 @@ func TestClientsAreAskedForCertificates(t *testing.T) {
 	own, none := ca.Client(t), ca.Client(t)
 	none.Certificates = nil
 	foreign := ca.Client(t)
-	// By default, crypto/tls omits a certificate whose CA the server does not list.
+	// By default, a crypto/tls client does not send its certificate unless the server lists the
+	// issuing CA as acceptable.
 	foreign.Certificates = nil
 	foreign.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		return &other.Client(t).Certificates[0], nil
@@ -171,7 +172,8 @@ func TestClientsAreAskedForCertificates(t *testing.T) {
 	}
 }
 
-// P7: a peer's certificate must be signed by a trusted CA and match the key usage and host.
+// P7: a peer's certificate must be signed by a trusted CA, have the right key usage, and be valid
+// for the host.
 func TestPeersMustPresentAValidCertificate(t *testing.T) {
 	ca := authority.New(t)
 	a, _, _ := newReloader(t, ca, authority.CertSpec{Names: []string{"127.0.0.1", "a.example"}})

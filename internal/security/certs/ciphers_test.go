@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// OpenSSL cipher lists select the same suites here, as far as Go supports them.
+// A cipher list selects the same suites as it does in OpenSSL, except for those that Go does not
+// support.
 func TestOpenSSLCipherLists(t *testing.T) {
 	const gcm = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384 TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256 TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"
 	for list, want := range map[string]string{
@@ -36,7 +37,7 @@ func TestOpenSSLCipherLists(t *testing.T) {
 	}
 }
 
-// DEFAULT includes no suite that Go considers insecure.
+// The DEFAULT cipher list does not include any suite that Go considers insecure.
 func TestDefaultCiphersAreSecure(t *testing.T) {
 	ids, err := parseCiphers("DEFAULT")
 	if err != nil {

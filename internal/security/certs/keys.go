@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
-	"crypto/des" //nolint:gosec // keys that openssl has encrypted with it must be readable
+	"crypto/des" //nolint:gosec // needed to read keys that OpenSSL encrypted with 3DES
 	"crypto/pbkdf2"
-	"crypto/sha1" //nolint:gosec // the same
+	"crypto/sha1" //nolint:gosec // needed for the default PRF of PBKDF2
 	"crypto/sha256"
 	"crypto/sha512"
 	"crypto/x509"
@@ -104,7 +104,7 @@ var encryptions = map[string]encryption{
 	"1.2.840.113549.3.7":      {24, des.NewTripleDESCipher},
 }
 
-// maxIterations limits the CPU time that a corrupt file can consume.
+// maxIterations limits the CPU time that can be spent on decrypting a corrupt key file.
 const maxIterations = 100_000_000
 
 // decryptPKCS8 decrypts a private key in OpenSSL's format: PBES2 with PBKDF2 and AES or 3DES.

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// password decrypts the files in testdata, which OpenSSL generated from a single key.
+// password is the password of the key files in testdata, all of which were generated from the same
+// key with OpenSSL.
 const password = "wonder"
 
 func readKey(t *testing.T, name, password string) (*ecdsa.PrivateKey, error) {

@@ -31,7 +31,7 @@ type set struct {
 
 	clients, monitors *tls.Config
 
-	previous *set // the replaced set during the overlap period, or nil
+	previous *set // the set that this one replaced; nil outside the overlap period
 }
 
 // pair is a certificate with its private key.
@@ -111,7 +111,8 @@ func (s *set) configure() error {
 	return nil
 }
 
-// loadPair reads a certificate and its key. Errors name the directives, which start with prefix.
+// loadPair reads a certificate and its key. The prefix is prepended to the directive names in error
+// messages.
 func loadPair(prefix, certFile, keyFile, password string, sum io.Writer) (pair, error) {
 	if certFile == "" || keyFile == "" {
 		return pair{}, fmt.Errorf("%scert-file and %skey-file are required", prefix, prefix)
@@ -137,7 +138,7 @@ func loadPair(prefix, certFile, keyFile, password string, sum io.Writer) (pair, 
 	return pair{keyPair, certFile}, nil
 }
 
-// readFile reads a file and also writes its contents to the checksum.
+// readFile reads a file and also writes its contents to sum.
 func readFile(path string, sum io.Writer) ([]byte, error) {
 	f, err := os.Open(path) //nolint:gosec // the path comes from the configuration
 	if err != nil {
@@ -228,8 +229,8 @@ func parseAuthorities(text []byte) (list []*x509.Certificate, err error) {
 	}
 }
 
-// firstToExpire returns the CA that expires first. An expired CA is ignored if a valid one exists,
-// since it has presumably been superseded.
+// firstToExpire returns the CA certificate that expires first. If any CA is still valid, expired
+// ones are ignored, since they have presumably been superseded.
 func (s *set) firstToExpire(now time.Time) (first *x509.Certificate) {
 	for _, c := range s.authorities {
 		switch {

@@ -18,7 +18,7 @@ import (
 // trusts. The server lists its trusted CAs in the handshake. The client lists them in ALPN, because
 // crypto/tls has no equivalent field for clients.
 
-// sets returns s and, during the overlap period, the set that it replaced.
+// sets returns s and, during the overlap period, the set that s replaced.
 func (s *set) sets() []*set {
 	if s.previous == nil {
 		return []*set{s}
@@ -89,7 +89,8 @@ func (k *Reloader) Replica(host string) *tls.Config {
 	return c
 }
 
-// maxAdvertisedCAs limits the CAs that a dialer lists in ALPN. A cluster normally has one or two.
+// maxAdvertisedCAs limits the number of CAs that a dialer lists in ALPN. A cluster normally has one
+// or two.
 const maxAdvertisedCAs = 32
 
 // caID identifies a CA by a hash of its public key.

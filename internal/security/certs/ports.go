@@ -47,7 +47,7 @@ func OpenPorts(s *config.Settings, c clock.Clock, log *slog.Logger) (p Ports, er
 	return p, nil
 }
 
-// All returns the certificates that are in use, by port name.
+// All returns the Reloaders that are in use, keyed by port name.
 func (p *Ports) All() map[string]*Reloader {
 	all := map[string]*Reloader{"data": p.Data, "sentinel": p.Sentinel}
 	maps.DeleteFunc(all, func(_ string, k *Reloader) bool { return k == nil })
@@ -94,8 +94,8 @@ func CheckPorts(c *config.Config) error {
 
 var errUpdate = errors.New("Unable to update TLS configuration. Check server logs.") //nolint:staticcheck // Redis's wording
 
-// CheckChange rejects a CONFIG SET that would break TLS. The cause contains file names, so it is
-// logged instead of being returned to the client.
+// CheckChange returns an error if a CONFIG SET would break TLS. The underlying error contains file
+// names, so it is logged instead of being returned to the client.
 func CheckChange(next *config.Config, changes []config.Setting, log *slog.Logger) error {
 	i := slices.IndexFunc(changes, func(s config.Setting) bool {
 		return strings.Contains(strings.ToLower(s.Name), "tls-")

@@ -7,7 +7,8 @@ import (
 )
 
 // signing limits concurrent private key operations so that one CPU stays free for connected
-// clients. Any unauthenticated peer can trigger a signature, which takes a millisecond with RSA.
+// clients. Any unauthenticated peer can trigger a signing operation, which takes a millisecond with
+// RSA.
 var signing = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1))
 
 type throttledKey struct{ crypto.Signer }
@@ -29,7 +30,7 @@ func (k throttledKey) Sign(random io.Reader, digest []byte, opts crypto.SignerOp
 	return k.Signer.Sign(random, digest, opts)
 }
 
-// decryptingKey is a throttled RSA key.
+// decryptingKey is a throttledKey that can also decrypt, as RSA keys can.
 type decryptingKey struct {
 	throttledKey
 	decrypter crypto.Decrypter

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// blockingKey blocks in Sign until it is released.
+// blockingKey is a key whose Sign method blocks until the test releases it.
 type blockingKey struct {
 	crypto.Signer
 	started, release chan struct{}
@@ -18,8 +18,8 @@ func (k blockingKey) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) 
 	return nil, nil
 }
 
-// P7: the number of concurrent signatures is limited, however many handshakes start. The others
-// wait their turn.
+// P7: the number of concurrent signing operations is limited, no matter how many handshakes start.
+// Excess handshakes wait their turn.
 func TestSignaturesAreThrottled(t *testing.T) {
 	held := blockingKey{started: make(chan struct{}), release: make(chan struct{})}
 	done, all := make(chan error), cap(signing)+3

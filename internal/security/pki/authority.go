@@ -33,7 +33,7 @@ const (
 const (
 	// authorityValidity is long because replacing the CA requires work on every host.
 	authorityValidity = 10 * 365 * 24 * time.Hour
-	// clockSkew backdates certificates for hosts whose clocks are behind.
+	// clockSkew is how far certificates are backdated, to allow for hosts whose clocks are behind.
 	clockSkew = time.Hour
 )
 
@@ -87,13 +87,13 @@ func OpenAuthority(dir string, now time.Time) (*Authority, error) {
 	return a, nil
 }
 
-// Created reports whether the CA was just created.
+// Created reports whether the CA was newly created rather than loaded from disk.
 func (a *Authority) Created() bool { return a.created }
 
 // KeyPath returns the path of the private key.
 func (a *Authority) KeyPath() string { return a.path(authorityKey) }
 
-// Until returns the CA's expiry time. No certificate that it signs is valid for longer.
+// Until returns the CA's expiry time. No certificate signed by the CA is valid beyond this time.
 func (a *Authority) Until() time.Time { return a.current.cert.NotAfter }
 
 // Previous returns the path of the previous CA's certificate, or "" if no previous CA is trusted.
@@ -106,9 +106,9 @@ func (a *Authority) Previous() string {
 
 func (a *Authority) path(file string) string { return filepath.Join(a.dir, authorityDir, file) }
 
-// Replace creates a new CA, cross-signed by the current one. Hosts with old and new certificates
-// trust each other, so the new files can be rolled out in any order. Deleting the previous CA's
-// files ends the overlap. OpenAuthority recovers from an interrupted Replace.
+// Replace creates a new CA, cross-signed by the current one. Hosts with old certificates and hosts
+// with new ones trust each other, so the new files can be rolled out in any order. This overlap
+// ends when the previous CA's files are deleted. If Replace is interrupted, OpenAuthority recovers.
 func (a *Authority) Replace() error {
 	if a.created {
 		return nil
@@ -183,7 +183,8 @@ func (a *Authority) trusted() [][]byte {
 	return list
 }
 
-// sign returns a certificate, followed by the cross-certificate if there is a previous CA.
+// sign issues a certificate for key. If there is a previous CA, the returned chain also includes
+// the cross-certificate.
 func (a *Authority) sign(o Request, key crypto.PublicKey) (until time.Time, chain [][]byte, err error) {
 	cert, err := a.template(o.Name)
 	if err != nil {
@@ -197,7 +198,7 @@ func (a *Authority) sign(o Request, key crypto.PublicKey) (until time.Time, chai
 	}
 	cert.KeyUsage = x509.KeyUsageDigitalSignature
 	cert.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-	if o.Node { // a node is both a server and a client of its peers
+	if o.Node { // a node acts as both a server and a client to its peers
 		cert.ExtKeyUsage = append(cert.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 		setAddresses(cert, slices.Concat(o.Addresses, loopbackAddresses))
 	}
@@ -222,7 +223,7 @@ func loadOrCreateKey(path string, replace bool) (crypto.Signer, error) {
 			return key, err
 		}
 	}
-	// Redis and all client libraries support P-256.
+	// P-256 is used because Redis and all client libraries support it.
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err

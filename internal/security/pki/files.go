@@ -30,7 +30,7 @@ func encodeKey(key crypto.Signer) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der}), err
 }
 
-// readBlock returns the first PEM block of a file, which must have the given type.
+// readBlock returns the contents of the first PEM block in a file. The block must be of type kind.
 func readBlock(path, kind string) ([]byte, error) {
 	text, err := os.ReadFile(path) //nolint:gosec // the operator chose the directory
 	if err != nil {
@@ -87,7 +87,8 @@ func readSigner(certPath, keyPath string) (*signer, error) {
 	return &signer{cert: cert, key: key}, nil
 }
 
-// checkName rejects names that are unusable as a directory name or a common name.
+// checkName rejects names that cannot be used as a directory name or as a certificate's common
+// name.
 func checkName(name string) error {
 	const longest = 64 // limit of an X.509 common name
 	invalid := func(r rune) bool {

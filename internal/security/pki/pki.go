@@ -41,8 +41,9 @@ type Issued struct {
 type Request struct {
 	Name string // node or client name; also names the directory
 	Node bool
-	// Addresses are the node's IP addresses and host names. If it is empty, the existing
-	// certificate's addresses are kept; a first certificate uses Name as its address.
+	// Addresses lists the node's IP addresses and host names. If it is empty, the existing
+	// certificate's addresses are kept or, if there is no certificate yet, Name is used as the
+	// address.
 	Addresses []string
 	Validity  time.Duration
 	NewKey    bool // replace an existing private key
@@ -133,7 +134,7 @@ func kindOf(cert *x509.Certificate) string {
 // loopbackAddresses are included in every node certificate, for local clients.
 var loopbackAddresses = []string{"localhost", "127.0.0.1", "::1"}
 
-// addressesOf returns a certificate's SANs, except loopbackAddresses.
+// addressesOf returns the subject alternative names of cert, excluding those in loopbackAddresses.
 func addressesOf(cert *x509.Certificate) []string {
 	var list []string
 	for _, ip := range cert.IPAddresses {

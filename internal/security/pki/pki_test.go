@@ -86,8 +86,8 @@ func TestOpenSSLAcceptsTheCertificates(t *testing.T) {
 	}
 }
 
-// Renewal extends the validity but keeps the CA and the addresses. It also keeps the key, unless
-// NewKey is set.
+// Renewal extends the validity period but keeps the CA and the addresses. It also keeps the key,
+// unless NewKey is set.
 func TestRenewalKeepsKeysAndAddresses(t *testing.T) {
 	dir, now := t.TempDir(), time.Now().Add(-year/2)
 	first := issue(t, open(t, dir, now), pki.Request{Name: "n1", Node: true, Addresses: []string{"10.0.0.1", "n1.example"}})
@@ -129,8 +129,8 @@ func TestPrivateKeysArePrivate(t *testing.T) {
 	}
 }
 
-// The CA can be replaced online: hosts with old and new certificates trust each other until the
-// previous CA is removed.
+// The CA can be replaced online: hosts with old certificates and hosts with new ones trust each
+// other until the previous CA is removed.
 func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	subdir := issue(t, open(t, dir, now), pki.Request{Name: "n1", Node: true}).Dir
@@ -166,7 +166,7 @@ func TestCAIsReplacedWithoutDowntime(t *testing.T) {
 	}
 }
 
-// A replacement interrupted between any two file writes leaves a working CA.
+// If Replace is interrupted between any two file writes, the CA still works.
 func TestInterruptedReplacementRecovers(t *testing.T) {
 	now := time.Now()
 	whole := t.TempDir()

@@ -11,7 +11,8 @@ import (
 	"slices"
 )
 
-// errNoKey does not quote the file's contents, which may be secret.
+// errNoKey is returned for a malformed key. It does not quote the file's contents, which may be
+// secret.
 var errNoKey = fmt.Errorf("the key must be %d random bytes, either raw or encoded as base64 or hex", KeySize)
 
 // errPassphrase is returned for a key of 32 printable characters, which is probably a passphrase.

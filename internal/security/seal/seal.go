@@ -1,8 +1,8 @@
 // Package seal provides authenticated encryption for data at rest, as single records or as streams.
 //
 // It uses XChaCha20-Poly1305 with random nonces. Every record and stream is bound to a context:
-// associated data that is not stored but is required for decryption. This detects a record that was
-// substituted for another.
+// associated data that is not stored but is required for decryption. As a result, substituting one
+// record for another is detected.
 package seal
 
 import (
@@ -28,7 +28,8 @@ const Overhead = chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead
 // context.
 var ErrAuthentication = errors.New("decryption failed: wrong key or corrupt data")
 
-// Key is an encryption key. It is safe for concurrent use, and package fmt never prints it.
+// Key is an encryption key. It is safe for concurrent use, and formatting it with package fmt never
+// reveals the key material.
 type Key struct {
 	raw  []byte
 	aead cipher.AEAD
@@ -50,7 +51,7 @@ func keyOf(raw []byte) *Key {
 	return &Key{raw, aead}
 }
 
-// For deterministically derives a subkey for a purpose, using HKDF.
+// For derives a subkey for the given purpose. The derivation uses HKDF and is deterministic.
 func (k *Key) For(purpose string) *Key {
 	raw, err := hkdf.Expand(sha256.New, k.raw, purpose, KeySize)
 	if err != nil {

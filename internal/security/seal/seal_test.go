@@ -15,8 +15,8 @@ import (
 	"testing/iotest"
 )
 
-// A record can be opened only with its own key and context. Sealing the same plaintext twice
-// produces different records.
+// A record can be opened only with the key and context it was sealed with. Sealing the same
+// plaintext twice produces different records.
 func TestRecordRequiresKeyAndContext(t *testing.T) {
 	key, context := NewKey(), []byte("entry 7")
 	for _, plain := range []string{"", "token", strings.Repeat("long ", 10_000)} {
@@ -51,7 +51,7 @@ func TestRecordRequiresKeyAndContext(t *testing.T) {
 	}
 }
 
-// An unwrapped key equals the original, including its derived subkeys.
+// An unwrapped key equals the original and derives the same subkeys.
 func TestWrappedKeyIsTheSame(t *testing.T) {
 	master, key := NewKey(), NewKey()
 	wrapped := master.Wrap(key, []byte("keys"))
@@ -113,7 +113,7 @@ func TestKeyIsNotPrinted(t *testing.T) {
 	}
 }
 
-// sealed encrypts the plaintext as a stream, using writes of an odd size.
+// sealed encrypts plain as a stream, using odd-sized writes.
 func sealed(tb testing.TB, key *Key, plain []byte, context string) []byte {
 	tb.Helper()
 	var to bytes.Buffer
@@ -129,7 +129,8 @@ func sealed(tb testing.TB, key *Key, plain []byte, context string) []byte {
 	return to.Bytes()
 }
 
-// Streams with lengths around chunk boundaries round-trip, and PlainSize returns their length.
+// Streams whose length is at or near a chunk boundary survive a round trip, and PlainSize returns
+// their plaintext length.
 func TestStreamsAreReadBack(t *testing.T) {
 	key := NewKey()
 	for _, size := range []int{0, 1, chunkSize - 1, chunkSize, chunkSize + 1, 2 * chunkSize, 3*chunkSize + 7} {
@@ -204,8 +205,8 @@ func TestStreamsReturnIOErrors(t *testing.T) {
 	}
 }
 
-// However a stream is corrupted, reading yields either the original plaintext or a prefix of it
-// followed by an error.
+// No matter how a stream is corrupted, reading it yields either the original plaintext, or a prefix
+// of the plaintext followed by an error.
 func FuzzStream(f *testing.F) {
 	key := keyOf(make([]byte, KeySize))
 	plain := bytes.Repeat([]byte("0123456789"), chunkSize/10+100)
@@ -224,7 +225,7 @@ func FuzzStream(f *testing.F) {
 	})
 }
 
-// Arbitrary bytes never open as a record and never make ParseKey panic.
+// Open rejects arbitrary bytes, and ParseKey never panics on them.
 func FuzzRecord(f *testing.F) {
 	key := NewKey()
 	f.Add([]byte{}, []byte("context"))

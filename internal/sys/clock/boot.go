@@ -55,7 +55,7 @@ func (c *bootClock) measure(distance, before time.Duration) time.Duration {
 	return mono + lead
 }
 
-// raise increases lead to at least n and returns the result.
+// raise increases lead to at least n and returns the new value.
 func (c *bootClock) raise(n int64) time.Duration {
 	for {
 		lead := c.lead.Load()

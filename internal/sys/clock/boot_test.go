@@ -93,7 +93,8 @@ func TestBootClockRechecksPeriodically(t *testing.T) {
 	}
 }
 
-// Preemption during a measurement makes the clock lag, so the next reading measures again.
+// If a measurement is preempted, the clock may lag, so the next reading triggers another
+// measurement.
 func TestBootClockRetriesInterruptedMeasurement(t *testing.T) {
 	m, b := newMachine()
 	b.exact = func() time.Duration {

@@ -45,8 +45,8 @@ func exact() time.Duration {
 	return now
 }
 
-// CountsSuspend reports whether Exact includes time spent suspended. If not, time-based promises
-// such as leases are unsafe.
+// CountsSuspend reports whether Exact includes time spent suspended. If it does not, time-based
+// guarantees such as leases are unsafe.
 func CountsSuspend() bool {
 	_, ok := bootTime()
 	return ok

@@ -7,8 +7,8 @@ import (
 )
 
 // Pausable is a monotonic clock that can be paused, for timeouts that must not count expected
-// delays. The zero value is a running clock. Timers of a nil *Pausable use real time. It is safe
-// for concurrent use.
+// delays. It is safe for concurrent use, and the zero value is a running clock. Timers created from
+// a nil *Pausable use real time.
 type Pausable struct {
 	mu     sync.Mutex
 	holds  int           // number of Pause calls without a matching Resume
@@ -34,7 +34,7 @@ func (p *Pausable) Resume() {
 	}
 }
 
-// Now returns Mono minus the time for which the clock has been paused.
+// Now returns Mono() minus the total time the clock has spent paused.
 func (p *Pausable) Now() time.Duration {
 	if p == nil {
 		return Mono()
@@ -47,7 +47,8 @@ func (p *Pausable) Now() time.Duration {
 	return Mono() - p.paused
 }
 
-// minRecheck keeps a timer that was paused just before its deadline from spinning.
+// minRecheck prevents a timer from spinning if the clock is paused just before the timer's
+// deadline.
 const minRecheck = 10 * time.Millisecond
 
 // Timer is a timer on a Pausable clock. It is safe for concurrent use.
@@ -70,7 +71,7 @@ func (p *Pausable) AfterFunc(d time.Duration, fn func()) *Timer {
 	return t
 }
 
-// check fires the timer if its deadline has passed, and otherwise waits for the remaining time.
+// check fires the timer if its deadline has passed, and otherwise rearms it for the remaining time.
 func (t *Timer) check() {
 	t.mu.Lock()
 	left := t.deadline - t.clock.Now()

@@ -1,12 +1,12 @@
 package clock
 
-// stepDivisor limits how much a single gap between timestamps counts: at most age/stepDivisor.
+// stepDivisor caps the contribution of a single gap between timestamps at age/stepDivisor.
 const stepDivisor = 4
 
-// CountRecent returns how many trailing timestamps are at most age older than the last one. The
-// timestamps must be in recording order and in the same unit as age. So that a clock jump cannot
-// make all of them look old, it ignores backward steps and the largest forward step, and caps every
-// other step at age/4.
+// CountRecent returns the number of trailing timestamps that are within age of the last one. The
+// timestamps must be in recording order and in the same unit as age. To prevent a clock jump from
+// making all of them look old, it ignores backward steps and the largest forward step, and caps
+// each remaining step at age/4.
 func CountRecent(timestamps []int64, age int64) int {
 	var passed, longest int64
 	for i := len(timestamps) - 2; i >= 0; i-- {

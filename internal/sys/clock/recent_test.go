@@ -7,7 +7,7 @@ import (
 )
 
 // A single clock jump in either direction does not make timestamps look old, and repeated jumps
-// count only partially.
+// count only partially toward their age.
 func TestCountRecentToleratesClockJumps(t *testing.T) {
 	for _, c := range []struct {
 		timestamps []int64

@@ -14,7 +14,7 @@ func AppendBytes[T ~[]byte | ~string](dst []byte, b T) []byte {
 	return append(dst, b...)
 }
 
-// Len returns the encoded size of the uvarint n.
+// Len returns the size of n when encoded as a uvarint.
 func Len(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
 
 // BytesLen returns the encoded size of a length-prefixed string of n bytes.
@@ -36,8 +36,8 @@ func (r *Reader) Fail() {
 // Done reports whether the input was well-formed and has been fully consumed.
 func (r *Reader) Done() bool { return !r.Bad && len(r.Rest) == 0 }
 
-// Uvarint reads a uvarint. Non-minimal encodings are malformed, so each value has exactly one
-// encoding.
+// Uvarint reads a uvarint. Non-minimal encodings are treated as malformed, so that each value has
+// exactly one encoding.
 func (r *Reader) Uvarint() uint64 {
 	if len(r.Rest) > 0 && r.Rest[0] < 0x80 {
 		n := uint64(r.Rest[0])
@@ -79,7 +79,7 @@ func (r *Reader) Byte() byte {
 }
 
 // Count reads the length of a list whose elements take at least one byte each. A count that exceeds
-// the remaining input is malformed, so it cannot cause a huge allocation.
+// the remaining input is treated as malformed, to prevent huge allocations.
 func (r *Reader) Count() int {
 	n := r.Uvarint()
 	if n > uint64(len(r.Rest)) {

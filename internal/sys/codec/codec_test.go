@@ -24,7 +24,7 @@ func TestFields(t *testing.T) {
 	}
 }
 
-// Lengths beyond the end of the input and non-minimal varints are malformed.
+// Non-minimal varints, and lengths that extend past the end of the input, are treated as malformed.
 func TestMalformedFields(t *testing.T) {
 	for _, b := range [][]byte{{0x81, 0x00}, {3, 'a', 'b'}, {0xff, 0xff, 0xff, 0xff, 0x0f, 'a'}, {0x80}, nil} {
 		r := codec.Reader{Rest: b}

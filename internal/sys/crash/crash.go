@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Location returns the function, file and line that panicked. Call it from the deferred function
-// that recovers. The panic value is omitted because it may contain user data.
+// Location returns the function, file and line where the current panic occurred. Call it from the
+// deferred function that recovers. The panic value is omitted because it may contain user data.
 func Location() string {
 	var pcs [32]uintptr
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(1, pcs[:])])

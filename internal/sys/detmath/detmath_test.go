@@ -83,7 +83,7 @@ func TestResultsAreCorrectlyRounded(t *testing.T) {
 			t.Errorf("%s(%v) is %v, %v ulp off (seed %d)", name, x, got, off/unit, seed)
 		}
 	}
-	// Each inverse function is checked by one step of Newton's method from its result.
+	// Each inverse function is checked by applying one step of Newton's method to its result.
 	for range n {
 		x := (rnd.Float64() - 0.5) * math.Pow(2, float64(4-rnd.IntN(40)))
 		e := exactExp(exact(x))

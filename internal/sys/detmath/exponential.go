@@ -73,7 +73,8 @@ func Log10(x float64) float64 {
 	return log(x).times(log10e).hi
 }
 
-// logSpecial returns the logarithm of an x that is zero, negative, infinite or NaN.
+// logSpecial returns the logarithm for the special cases where x is zero, negative, infinite or
+// NaN.
 func logSpecial(x float64) float64 {
 	switch {
 	case x == 0:

@@ -2,7 +2,7 @@ package detmath
 
 import "math"
 
-// Asin returns the arcsine of s, in [-pi/2, pi/2].
+// Asin returns the arcsine of s. The result is in [-pi/2, pi/2].
 func Asin(s float64) float64 {
 	if s == 0 {
 		return s
@@ -11,7 +11,7 @@ func Asin(s float64) float64 {
 	return math.Copysign(angle.hi, s)
 }
 
-// Acos returns the arccosine of c, in [0, pi].
+// Acos returns the arccosine of c. The result is in [0, pi].
 func Acos(c float64) float64 {
 	_, angle := asinAcos(math.Abs(c))
 	if c < 0 {
@@ -52,7 +52,7 @@ func asinReduced(s pair) pair {
 	return plus(approx, step-float64(step*step*s.hi/(2*cosine)))
 }
 
-// Atan returns the arctangent of t, in [-pi/2, pi/2].
+// Atan returns the arctangent of t. The result is in [-pi/2, pi/2].
 func Atan(t float64) float64 { return Atan2(t, 1) }
 
 // Atan2 returns the angle between the positive x axis and the point (x, y).
@@ -83,8 +83,8 @@ func oneIfInfinite(x float64) float64 {
 	return 0
 }
 
-// atanRatio returns the arctangent of height/width, in [0, pi/2]. At least one argument must be
-// nonzero.
+// atanRatio returns the arctangent of height/width. The result is in [0, pi/2]. At least one
+// argument must be nonzero.
 func atanRatio(height, width float64) pair {
 	if height > width {
 		return halfPi.pair().minus(atanRatio(width, height))

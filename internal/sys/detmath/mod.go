@@ -5,8 +5,8 @@ import (
 	"math/bits"
 )
 
-// Mod returns the remainder of x/y with the sign of x. It is exact like math.Mod, but stays fast if
-// x is much larger than y.
+// Mod returns the remainder of x/y with the sign of x. Like math.Mod it is exact, but it stays fast
+// when x is much larger than y.
 func Mod(x, y float64) float64 {
 	switch {
 	case y == 0 || math.IsInf(x, 0) || math.IsNaN(x) || math.IsNaN(y):
@@ -24,7 +24,7 @@ func Mod(x, y float64) float64 {
 	return math.Copysign(math.Ldexp(float64(rest), power), x)
 }
 
-// decompose returns the 53-bit integer n and the exponent such that |x| = n * 2^power.
+// decompose returns a 53-bit integer n and an exponent, power, such that |x| = n * 2^power.
 func decompose(x float64) (n uint64, power int) {
 	fraction, power := math.Frexp(math.Abs(x))
 	return uint64(fraction * (1 << 53)), power - 53

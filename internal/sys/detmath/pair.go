@@ -1,11 +1,11 @@
 // Package detmath implements elementary math functions with bit-identical results on every machine.
 //
 // The results of package math differ in the last digits between architectures, because some
-// functions are written in assembly and because Go may fuse a multiplication and an addition. Here,
-// every product that feeds an addition is either rounded by an explicit conversion or computed
-// exactly. The functions work with more than 80 bits and round once, so results are almost always
-// correctly rounded. They differ from the C library only where its result is not correctly rounded,
-// which is a few percent of cases at most.
+// functions are written in assembly and because Go may fuse a multiplication and an addition. In
+// this package, every product that feeds an addition is either rounded by an explicit conversion or
+// computed exactly. The functions work with more than 80 bits of precision and round once, so
+// results are almost always correctly rounded. They differ from the C library's results only where
+// those are not correctly rounded, which happens in a few percent of cases at most.
 package detmath
 
 import "math"

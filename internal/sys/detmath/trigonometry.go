@@ -59,8 +59,8 @@ func reduce(angle float64) (rest pair, quarters int) {
 	return halfPi.subtractFrom(pair{hi: angle}, n), int(n)
 }
 
-// reduceLarge is reduce for angles above 1000, using Payne-Hanek reduction: it skips the bits of
-// 2/pi that contribute only whole turns or are lost in rounding.
+// reduceLarge is the variant of reduce for angles above 1000. It uses Payne-Hanek reduction, which
+// skips the bits of 2/pi that contribute only whole turns or are lost in rounding.
 func reduceLarge(angle float64) (rest pair, quarters int) {
 	n, power := decompose(angle)
 	first := power - 2 + 64 // index in twoOverPi of the first bit that contributes less than a turn
@@ -74,7 +74,7 @@ func reduceLarge(angle float64) (rest pair, quarters int) {
 		product[i], carry = low, high+over
 	}
 	// The product is the remaining fraction of a turn. Its top two bits are the quadrant, and the
-	// third rounds to the nearest quadrant boundary.
+	// third bit is used to round to the nearest quadrant boundary.
 	quarters = int((product[0]>>61 + 1) >> 1)
 	part := pair{hi: math.Ldexp(float64(int64(product[0]<<2)>>32), -32)}
 	for i, chunk := range [...]uint64{

@@ -14,8 +14,8 @@ const (
 	maySearch = 1
 )
 
-// CheckDir verifies that this process could create files in dir, creating dir first if it is
-// missing. It does not modify the file system.
+// CheckDir verifies that this process could create files in dir or, if dir is missing, that it
+// could create dir. It does not modify the file system.
 func CheckDir(dir string) error {
 	err := syscall.Access(dir+"/", mayWrite|maySearch)
 	if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// suffix is appended to the temporary file's name. It is constant, so repeated crashes leave at
-// most one temporary file per path.
+// suffix is appended to a path to name its temporary file. It is constant, so repeated crashes
+// leave at most one temporary file per path.
 const suffix = ".tmp"
 
 // WriteFile atomically and durably replaces the file at path with one that only the owner can
@@ -56,7 +56,7 @@ func replace(path string, data []byte, finish func(tmp string) error) error {
 }
 
 func write(path string, data []byte) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, ownerOnly) //nolint:gosec // the caller's file
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, ownerOnly) //nolint:gosec // the path is chosen by the caller
 	if err != nil {
 		return err
 	}
@@ -106,10 +106,10 @@ func (s *Writeback) Close() error {
 	return s.file.Close()
 }
 
-// Sync syncs a file's contents or a directory's entries. A new file needs both, because a crash can
-// lose the directory entry of a synced file.
+// Sync syncs a file's contents or a directory's entries. For a new file, sync both the file and its
+// directory, because a crash can lose the directory entry even if the file was synced.
 func Sync(path string) error {
-	f, err := os.Open(path) //nolint:gosec // the caller's file
+	f, err := os.Open(path) //nolint:gosec // the path is chosen by the caller
 	if err != nil {
 		return err
 	}
@@ -129,8 +129,9 @@ func SyncTree(root string) error {
 
 // Remove deletes a file or directory tree at about 1 GiB per second. It truncates large files in
 // steps, because some file systems stall all other writes while freeing a lot of space, especially
-// with the discard mount option. Processes that have such a file open lose its contents. Files with
-// other hard links, as after cp -l, are not truncated.
+// with the discard mount option. As a result, a process that has such a file open can no longer
+// read its contents. Files that have other hard links, such as those made by cp -l, are not
+// truncated.
 func Remove(path string) error {
 	err := filepath.WalkDir(path, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
@@ -151,7 +152,7 @@ func shrink(path string) (err error) {
 		step  = 16 << 20
 		pause = 5 * time.Millisecond
 	)
-	f, err := os.OpenFile(path, os.O_WRONLY, 0) //nolint:gosec // the caller's file
+	f, err := os.OpenFile(path, os.O_WRONLY, 0) //nolint:gosec // the path is chosen by the caller
 	if err != nil {
 		return err
 	}
@@ -188,8 +189,8 @@ func Restrict(path string) (changed bool, err error) {
 	return changed, err
 }
 
-// CopyOwner changes the owner of path and everything below it to match the reference file, like. It
-// does nothing unless the process runs as root. CLI commands need it because they often run as a
+// CopyOwner gives path and everything below it the same owner as the file named by like. It does
+// nothing unless the process runs as root. CLI commands need it because they often run as a
 // different user than the node whose files they write.
 func CopyOwner(path, like string) error {
 	info, err := os.Stat(like)
@@ -236,7 +237,7 @@ func walkInside(path string, visit func(root *os.Root, path string, info fs.File
 // supported. On error, a partial file may remain.
 func Reserve(path string, size int64) error {
 	const chunk = 1 << 20
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, ownerOnly) //nolint:gosec // the caller's file
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, ownerOnly) //nolint:gosec // the path is chosen by the caller
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ func startWriteback(f *os.File) {
 }
 
 // Allocate reserves disk space for the first size bytes of an empty file. It returns
-// errors.ErrUnsupported if the kernel, a sandbox or the file system does not support that.
+// errors.ErrUnsupported if the kernel, a sandbox or the file system does not support preallocation.
 func Allocate(f *os.File, size int64) error {
 	const tries = 100 // on tmpfs, any signal interrupts the call
 	err := error(syscall.EINTR)

@@ -26,8 +26,8 @@ func names(t *testing.T, dir string) (list []string) {
 	return list
 }
 
-// WriteFile handles longer, shorter and empty contents, leaves no temporary file, and sets mode
-// 0600.
+// WriteFile replaces a file with longer, shorter or empty contents, leaves no temporary file
+// behind, and sets the mode to 0600.
 func TestWriteFileReplacesContents(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f")
@@ -136,7 +136,8 @@ func TestSync(t *testing.T) {
 	}
 }
 
-// Remove deletes trees with files of any size, but preserves symlink targets and other hard links.
+// Remove deletes a directory tree regardless of file sizes, and leaves symlink targets and other
+// hard links to the files intact.
 func TestRemove(t *testing.T) {
 	dir := t.TempDir()
 	tree, kept := filepath.Join(dir, "tree"), filepath.Join(dir, "kept")

@@ -53,8 +53,8 @@ func TestWriteFileReportsWritebackErrors(t *testing.T) {
 	if at < 0 {
 		t.Fatal("the second part of the file is not contiguous")
 	}
-	// A fresh file system puts the file in the same blocks. Make writes to them fail by punching a
-	// hole in the image and filling the tmpfs that holds it.
+	// A freshly created file system allocates the same blocks to the file. Make writes to those
+	// blocks fail by punching a hole in the image and filling the tmpfs that holds it.
 	sh(empty + `fallocate -p -o ` + strconv.Itoa(at) + ` -l ` + strconv.Itoa(part) + ` image; cat /dev/zero > rest || true; mount -o loop image disk`)
 	if durable.WriteFile(path, data) != nil {
 		return

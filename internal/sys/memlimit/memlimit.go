@@ -1,12 +1,13 @@
 // Package memlimit reports the process's memory usage and cgroup limit, and tunes the garbage
-// collector to match.
+// collector accordingly.
 package memlimit
 
 import (
 	"math"
 	"runtime/metrics"
 
-	// The module's root package would set GOMEMLIMIT on import; this one has no side effects.
+	// Importing the module's root package would set GOMEMLIMIT; this subpackage has no side
+	// effects.
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
@@ -51,13 +52,13 @@ func NewMeter() *Meter {
 	return m
 }
 
-// Usage is a measurement of memory usage.
+// Usage is a snapshot of the process's memory usage.
 type Usage struct {
 	// Live is the heap size after the last garbage collection, in bytes.
 	Live int64
 	// Other is non-heap memory such as stacks, in bytes.
 	Other int64
-	// Cycle is the number of the last garbage collection.
+	// Cycle is the sequence number of the last garbage collection.
 	Cycle uint64
 }
 

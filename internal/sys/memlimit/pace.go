@@ -16,21 +16,22 @@ type Pacer struct {
 }
 
 const (
-	// smallHeap is the largest heap that keeps Go's default GOGC of 100.
+	// smallHeap is the largest heap size for which Go's default GOGC of 100 is used.
 	smallHeap   = 64 << 20
 	maxPercent  = 100
 	minPercent  = 32
 	percentStep = 5
-	// Percent of the limit given to the Go runtime; the rest is left for kernel overhead.
+	// runtimeShare is the percentage of the limit given to the Go runtime; the rest is left for
+	// kernel overhead.
 	runtimeShare   = 90
 	wholeInPercent = 100
 )
 
-// Pace sets GOGC and GOMEMLIMIT for a live heap of the given size and a process memory limit (0 for
+// Pace sets GOGC and GOMEMLIMIT based on the live heap size and the process memory limit (0 for
 // none), both in bytes. It may block on a garbage collection.
 //
-// Larger heaps get a lower GOGC, because they would otherwise need twice as much memory as the
-// data. This makes collection more expensive, but large heaps are collected rarely.
+// Larger heaps get a lower GOGC, because the process would otherwise need twice as much memory as
+// its data. This makes garbage collection more expensive, but large heaps are rarely collected.
 func (p *Pacer) Pace(live, limit int64) {
 	if percent := percentFor(live); !p.KeepPercent && percent != p.percent {
 		p.percent = percent

@@ -7,8 +7,9 @@ import (
 	"syscall"
 )
 
-// These variants use package syscall, which is portable. It also tells the race detector that a
-// write happens before the matching read, which matters if both ends are in one process.
+// These variants use package syscall, which is portable. That package also tells the race detector
+// that a write happens before the matching read, which matters if both ends are in the same
+// process.
 
 func read(fd uintptr, b []byte) (int, syscall.Errno) { return result(syscall.Read(int(fd), b)) }
 

@@ -61,8 +61,8 @@ const (
 	notifyEventFD = 1 // IOCB_FLAG_RESFD
 )
 
-// NewDisk returns a Disk after probing the system calls it needs. The error names the call that the
-// kernel, a sandbox or a limit (fs.aio-max-nr) rejected.
+// NewDisk probes the system calls that a Disk needs and returns a new Disk. If a call is rejected
+// by the kernel or a sandbox, or exceeds a limit (fs.aio-max-nr), the error names that call.
 func NewDisk() (*Disk, error) {
 	d := &Disk{}
 	d.ops = &d.op
@@ -76,7 +76,8 @@ func NewDisk() (*Disk, error) {
 	}
 	d.fd, d.eventFD = uint32(fd), os.NewFile(uintptr(fd), "eventfd")
 	d.wait, err = NewSocket(d.eventFD)
-	err = errors.Join(err, d.eventFD.SetReadDeadline(time.Time{})) // fails if the poller does not support it
+	// Fails if the poller does not support eventfds.
+	err = errors.Join(err, d.eventFD.SetReadDeadline(time.Time{}))
 	if err = errors.Join(err, d.probe()); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -110,8 +111,8 @@ func (d *Disk) events(n uintptr) (uintptr, syscall.Errno) {
 	}
 }
 
-// Close waits for the operation in flight and releases all resources. Later operations return
-// ErrNotStarted.
+// Close waits for any in-flight operation to finish and releases all resources. Subsequent
+// operations return ErrNotStarted.
 func (d *Disk) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

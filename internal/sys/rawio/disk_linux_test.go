@@ -146,7 +146,7 @@ func TestDiskFailsAfterLostCompletion(t *testing.T) {
 	}
 }
 
-// A closed Disk starts no operation, even if another Disk has reused its AIO context.
+// A closed Disk does not start any operations, even if another Disk has reused its AIO context.
 func TestClosedDisk(t *testing.T) {
 	f := directFile(t, block)
 	d, err := NewDisk()

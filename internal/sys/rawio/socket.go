@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Socket reads and writes a net connection or any other non-blocking descriptor. The connection's
-// deadlines and Close work as usual. Socket does not allocate and is safe for concurrent use.
+// Socket reads from and writes to a network connection or any other non-blocking descriptor. The
+// connection's deadlines and Close work as usual. Socket does not allocate and is safe for
+// concurrent use.
 type Socket struct {
 	raw      syscall.RawConn
 	in, out  transfer
@@ -27,7 +28,7 @@ type transfer struct {
 	errno syscall.Errno
 }
 
-// NewSocket returns a Socket for conn, which the caller must close.
+// NewSocket returns a Socket for conn. The caller remains responsible for closing conn.
 func NewSocket(conn syscall.Conn) (*Socket, error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -61,7 +62,7 @@ func (s *Socket) Read(b []byte) (int, error) {
 // Write writes all of b.
 func (s *Socket) Write(b []byte) (int, error) { return s.send(b, s.write) }
 
-// TryWrite writes as much of b as it can without blocking, possibly nothing.
+// TryWrite writes as much of b as it can without blocking. It may write nothing.
 func (s *Socket) TryWrite(b []byte) (int, error) { return s.send(b, s.tryWrite) }
 
 func (s *Socket) send(b []byte, write func(fd uintptr) bool) (int, error) {
@@ -84,7 +85,7 @@ func (t *transfer) end() {
 	t.mu.Unlock()
 }
 
-// readFrom is called by the poller until it gets data, EOF or an error.
+// readFrom is called repeatedly by the poller until a read returns data, EOF or an error.
 func (s *Socket) readFrom(fd uintptr) (done bool) {
 	s.in.step(read, fd)
 	return s.in.errno != unix.EAGAIN

@@ -30,8 +30,8 @@ func (s *Signal) Broadcast() {
 	}
 }
 
-// Notify wakes the single receiver of c without blocking. The channel must have capacity 1, so
-// pending notifications coalesce.
+// Notify wakes the single receiver of c without blocking. The channel must have a capacity of 1, so
+// that pending notifications coalesce.
 func Notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
