@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast/holdfast/internal/node"
 )
 
-// Options configures a node. The zero value is a single-node cluster that stores its data in ./data
-// and listens on the standard Redis and Sentinel ports.
+// Options configures a node. The zero value describes a single-node cluster that stores its data in
+// ./data and listens on the standard Redis and Sentinel ports.
 type Options struct {
 	// ConfigFile is the path of a configuration file in redis.conf syntax. It is optional.
 	ConfigFile string
@@ -30,11 +30,12 @@ type Options struct {
 	// elements that contain a newline. Environment variables are not read.
 	Directives []string
 
-	// Data, Sentinel and Metrics select where clients connect. They do not affect the TLS ports or
-	// the Unix socket, which always follow the directives.
+	// Data, Sentinel and Metrics specify where clients connect. They do not affect the TLS ports or
+	// the Unix socket, which are always configured by directives.
 	Data, Sentinel, Metrics Endpoint
-	// Raft, if not nil, is used instead of raft-port for connections from other nodes. The address
-	// must match this node's entry in the "peers" directive, or "raft-announce".
+	// Raft, if not nil, is used instead of raft-port for connections from other nodes. The
+	// listener's address must match either this node's entry in the "peers" directive or the
+	// "raft-announce" directive.
 	Raft []net.Listener
 
 	// Logger receives the node's log. If it is nil, nothing is logged. The logfile and loglevel
@@ -42,7 +43,7 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// An Endpoint selects where a node listens for one of its ports. The zero Endpoint uses the port
+// An Endpoint specifies where a node listens for one of its ports. The zero Endpoint uses the port
 // and the bind addresses from the configuration.
 type Endpoint struct{ endpoint node.Endpoint }
 
@@ -116,8 +117,8 @@ func (n *Node) Ready(ctx context.Context) error { return n.instance.Ready(ctx) }
 // error explains why the node was not ready.
 func (n *Node) WaitReady(ctx context.Context) error { return n.instance.WaitReady(ctx) }
 
-// VerifyMaster returns nil if a quorum confirms, after the call starts, that this node is the
-// master.
+// VerifyMaster returns nil if a quorum confirms that this node is the master. Only confirmations
+// obtained after the call starts count.
 func (n *Node) VerifyMaster(ctx context.Context) error { return n.instance.VerifyMaster(ctx) }
 
 // Dial opens an in-process connection to the data port, even if that port is disabled. The node
@@ -150,8 +151,8 @@ type RestartError struct{ restart *node.RestartError }
 // Error implements the error interface.
 func (e *RestartError) Error() string { return e.restart.Error() }
 
-// Reopen is like [Open], but uses the configuration that the stopped node left behind in place of
-// opts.ConfigFile and opts.Directives. The stopped node has closed its listeners, so opts must not
+// Reopen is like [Open], but it ignores opts.ConfigFile and opts.Directives and uses the
+// configuration left by the stopped node. That node has closed its listeners, so opts must not
 // reuse them.
 func (e *RestartError) Reopen(opts Options) (*Node, error) {
 	return open(opts.nodeConfig(e.restart.Directives))

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// timeout is generous for anything that takes milliseconds on an idle machine.
+// timeout is a generous limit for operations that normally take milliseconds on an idle machine.
 const timeout = 20 * time.Second
 
 func TestMain(m *testing.M) {

@@ -10,8 +10,9 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// changes returns the subcommands that reconfigure a real Sentinel. A node only ever monitors its
-// own cluster, so those that add or remove a master validate their arguments and then fail.
+// changes returns the subcommands that would reconfigure a real Sentinel. A node only ever monitors
+// its own cluster, so the subcommands that add or remove a master validate their arguments and then
+// fail.
 func (a api) changes() []*command.Spec {
 	with := func(s *command.Spec, arity int, syntax string) *command.Spec {
 		s.Arity, s.Syntax = arity, syntax
@@ -33,8 +34,8 @@ func (a api) changes() []*command.Spec {
 	}
 }
 
-// trustReporter is implemented by connections that may be allowed to make changes that affect other
-// clients. All other connections are untrusted.
+// trustReporter is implemented by connections that can be trusted to make changes that affect other
+// clients. Connections that do not implement it are untrusted.
 type trustReporter interface {
 	// Trusted reports whether the client is authenticated or local.
 	Trusted() bool
@@ -72,7 +73,8 @@ func (a api) monitor(c command.Conn, args [][]byte) resp.Value {
 
 func remove(command.Conn, *View) resp.Value { return resp.Err(resp.ErrFixedMaster) }
 
-// patternWork limits the cost of pattern matching. Once it is exhausted, no further name matches.
+// patternWork is the work budget for pattern matching. Once it is exhausted, the remaining names
+// are treated as not matching.
 const patternWork = 1 << 16
 
 func (a api) reset(c command.Conn, args [][]byte) resp.Value {
@@ -142,7 +144,8 @@ func (a api) debug(c command.Conn, args [][]byte) resp.Value {
 	return resp.Map(f...)
 }
 
-// debugError returns the first argument error, or ErrFixedTimeouts if the arguments are valid.
+// debugError returns the error for the first invalid argument, or ErrFixedTimeouts if all arguments
+// are valid.
 func debugError(args [][]byte) error {
 	for i := 0; i < len(args); i += 2 {
 		known := slices.ContainsFunc(timings(), func(t timing) bool {

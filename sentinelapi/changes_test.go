@@ -172,8 +172,8 @@ func TestSetIsReportedBack(t *testing.T) {
 	}
 }
 
-// CONFIG GET lists each matching parameter once, in Redis 7.2 order, ignoring case, and reflects
-// CONFIG SET. Errors from SetParams reach the client.
+// CONFIG GET matches names case-insensitively and lists each match once, in the same order as Redis
+// 7.2. It reflects changes made by CONFIG SET. Errors from SetParams are sent to the client.
 func TestConfigGetReflectsConfigSet(t *testing.T) {
 	m := newMemory()
 	ask := func(line string) string { return text(run(t, m, m, &conn{}, "SENTINEL CONFIG "+line)) }

@@ -109,7 +109,7 @@ func (a api) failover() *command.Spec {
 	})
 }
 
-// slaves returns the deprecated alias of REPLICAS.
+// slaves returns the spec of SENTINEL SLAVES, the deprecated alias of SENTINEL REPLICAS.
 func (a api) slaves() *command.Spec {
 	s := a.named("slaves", "2.8.0", "O(N) where N is the number of replicas.", "Lists the replicas of a master.", replicas)
 	s.Deprecated, s.ReplacedBy = "5.0.0", "`SENTINEL REPLICAS`"
@@ -125,7 +125,8 @@ func (a api) roleSpec() *command.Spec {
 	}
 }
 
-// publishSpec returns Sentinel's restricted PUBLISH, which accepts only hello messages.
+// publishSpec returns the spec of Sentinel's restricted PUBLISH command, which accepts only hello
+// messages.
 func publishSpec() *command.Spec {
 	return &command.Spec{
 		Name: "publish", Arity: 3, Channels: command.OneChannel, Flags: command.FlagPubSub | command.FlagLoading | command.FlagStale | command.FlagFast | command.FlagMayReplicate,
@@ -137,7 +138,8 @@ func publishSpec() *command.Spec {
 }
 
 // getMasterAddr closes the connection if no master is known, so that the client tries the next
-// Sentinel. The old address would be wrong, and many clients give up after a null reply.
+// Sentinel. Returning the old address would be wrong, and many clients give up if they get a null
+// reply.
 func getMasterAddr(c command.Conn, v *View) resp.Value {
 	m := v.master()
 	if !v.MasterKnown || m == nil {

@@ -38,7 +38,7 @@ func Diff(prev, next View) []Message {
 	return d.list
 }
 
-// diff collects the events of a change.
+// diff collects the events that describe the change from one view to the next.
 type diff struct {
 	prev, next *View
 	moved      bool // the master's address changed, so all replicas are announced again
@@ -81,7 +81,7 @@ func (d *diff) failover(was, is *Node) {
 	}
 }
 
-// switchMaster adds +switch-master and the new list of replicas.
+// switchMaster adds the +switch-master event and the events that announce the new replicas.
 func (d *diff) switchMaster(was *Node) {
 	to := d.next.address()
 	d.add("+switch-master", d.next.Name, was.Data.Host, was.Data.port(), to.Host, to.port())
@@ -94,8 +94,8 @@ func (d *diff) slaves() {
 	}
 }
 
-// plain repeats the events from the given channels on channels whose names lack the leading plus
-// sign.
+// plain duplicates the events on the given channels, dropping the leading plus sign from each
+// channel name.
 func (d *diff) plain(channels ...string) {
 	for _, channel := range channels {
 		i := slices.IndexFunc(d.list, func(m Message) bool { return m.Channel == channel })
@@ -174,7 +174,7 @@ func (d *diff) both(channel string, n *Node) {
 	d.add(channel, d.next.sentinelInstance(n))
 }
 
-// down reports whether events treat n as down. The view's master never counts as down.
+// down reports whether n counts as down when generating events. The view's master never does.
 func (v *View) down(n *Node) bool { return n.Down && n.ID != v.Master }
 
 // instanceOf describes a node, as master or replica, in the format of event payloads.

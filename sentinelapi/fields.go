@@ -30,8 +30,8 @@ type instance struct {
 	sDownFor, oDownFor         int64
 }
 
-// flags returns the flags field, which clients filter on. A healthy instance's only flag is its
-// kind.
+// flags returns the flags field, which clients use to filter instances. For a healthy instance, it
+// contains only the instance's kind.
 func (i *instance) flags() string {
 	var parts []string
 	if i.sDown {

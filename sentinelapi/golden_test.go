@@ -82,7 +82,7 @@ func inState(state string) sentinelapi.View {
 	return v
 }
 
-// source is a fixed view.
+// source is a Source that always returns the same view.
 type source sentinelapi.View
 
 func (s source) View() sentinelapi.View { return sentinelapi.View(s) }
@@ -130,7 +130,7 @@ func run(t *testing.T, src sentinelapi.Source, settings sentinelapi.Settings, c 
 	return spec.Do.Local(c, args)
 }
 
-// Fields and patterns of values that vary between runs.
+// The fields and value patterns that vary between runs.
 var (
 	ages = []string{
 		"link-pending-commands", "last-ping-sent", "last-ok-ping-reply", "last-ping-reply", "s-down-time", "o-down-time",
@@ -140,7 +140,7 @@ var (
 	identity = regexp.MustCompile(`^[0-9a-f]{40}$`)
 )
 
-// shape renders a reply with its types, replacing ages and IDs by placeholders and sorting
+// shape renders a reply with its types. It replaces ages and IDs with placeholders and sorts the
 // instances.
 func shape(v resp.Value) string {
 	var parts []string

@@ -36,7 +36,7 @@ type Summary struct {
 	Failover error
 }
 
-// Summary summarizes the view.
+// Summary returns the master's statistics for monitoring.
 func (v *View) Summary() Summary {
 	s := Summary{
 		Address: v.address().String(), Status: v.status(),

@@ -118,7 +118,7 @@ func TestUnreachableMasterIsSubjectivelyDown(t *testing.T) {
 	}
 }
 
-// CKQUORUM returns Redis's errors for a missing quorum and a missing majority.
+// CKQUORUM returns the same errors as Redis when there is no quorum or no majority.
 func TestCkquorumErrors(t *testing.T) {
 	tests := []struct {
 		down, quorum int
@@ -187,7 +187,8 @@ func moved(to string) sentinelapi.View {
 	return v
 }
 
-// Changes produce Sentinel's events in Sentinel's order. An unchanged view produces none.
+// Changes to the view produce the same events as Redis Sentinel, in the same order. An unchanged
+// view produces none.
 func TestDiffAnnouncesChanges(t *testing.T) {
 	without := setup()
 	without.MasterKnown = false

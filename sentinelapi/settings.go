@@ -22,7 +22,8 @@ type Settings interface {
 	SetOptions(name string, change func(o *Options), events []Message)
 	// Params returns the supported SENTINEL CONFIG parameters.
 	Params() []Param
-	// SetParams atomically sets parameters listed by Params. The error is sent to the client.
+	// SetParams atomically sets some of the parameters that Params lists. Any error it returns is
+	// sent to the client.
 	SetParams(params []Param) error
 }
 
@@ -35,7 +36,7 @@ type configParam struct {
 	unused bool
 }
 
-// configParams returns all parameters in the order of CONFIG GET.
+// configParams returns all parameters in the order in which CONFIG GET lists them.
 func configParams() []configParam {
 	yesNo := func(v string) bool { return strings.EqualFold(v, "yes") || strings.EqualFold(v, "no") }
 	return []configParam{

@@ -13,7 +13,7 @@ import (
 // View is one node's immutable view of the cluster at a point in time. MasterKnown means that the
 // master was confirmed recently enough to be reported to clients. Durations are in milliseconds.
 type View struct {
-	// Name is the master name to report, one of Names; see For.
+	// Name is the master name to report. It is one of Names; see View.For.
 	Name  string
 	Names []string // all master names, in listing order
 	Term  uint64   // reported as config-epoch
@@ -25,8 +25,8 @@ type View struct {
 	// Nodes lists the members in a stable order. It includes the last known master until a new one
 	// is known.
 	Nodes []Node
-	// Recorded means that node states come from the Raft log, so they are the same on all nodes and
-	// Diff can describe a failover.
+	// Recorded is set if the node states come from the Raft log. They are then the same on all
+	// nodes, and Diff can describe a failover.
 	Recorded bool
 	Quorum   int // usable nodes required for a failover
 	// DownAfter is how long a node must be silent before it counts as down.
@@ -96,7 +96,7 @@ type Addr struct {
 	TLSPort int // port for TLS clients; 0 if it equals Port
 }
 
-// For returns the address for TLS or plaintext clients.
+// For returns the address that a client should use, depending on whether it connects with TLS.
 func (a Addr) For(tls bool) Addr {
 	if tls && a.TLSPort != 0 {
 		a.Port = a.TLSPort
@@ -118,8 +118,8 @@ type Source interface {
 	// View returns the current view. It names this node as master only if the node's leadership was
 	// confirmed during the call, so it may block for a limited time. It is safe for concurrent use.
 	View() View
-	// Failover starts a handover without waiting for it to finish. The error is sent to the client.
-	// It is safe for concurrent use.
+	// Failover starts a handover without waiting for it to finish. Any error it returns is sent to
+	// the client. It is safe for concurrent use.
 	Failover() error
 }
 

@@ -43,7 +43,7 @@ func TestReleaseBuildsHaveNoFaultHooks(t *testing.T) {
 	}
 }
 
-// Function main only wires up dependencies, so main.go should stay short.
+// The main function only wires up dependencies, so main.go should stay short.
 func TestMainIsShort(t *testing.T) {
 	const maxLines = 40
 	text, err := fs.ReadFile(tree(), "cmd/holdfast/main.go")
@@ -55,7 +55,7 @@ func TestMainIsShort(t *testing.T) {
 	}
 }
 
-// Each rule reports its violations and accepts valid code.
+// Each rule reports code that violates it and accepts valid code.
 func TestRulesFindViolations(t *testing.T) {
 	const own = `"` + module + `/`
 	for _, c := range []struct {

@@ -69,7 +69,7 @@ func parse(t *testing.T, root fs.FS) []source {
 	return list
 }
 
-// skip returns fs.SkipDir for directories that cannot contain packages of this module.
+// skip returns fs.SkipDir for directories that cannot contain any of this module's packages.
 func skip(root fs.FS, name string, entry fs.DirEntry) error {
 	if name == "." {
 		return nil

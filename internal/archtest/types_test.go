@@ -22,7 +22,7 @@ const (
 // configRecord matches the names of configuration structs, which are exempt from the field limit.
 var configRecord = regexp.MustCompile(`(Config|Options|Spec)$`)
 
-// oversized maps each type or package that may exceed the limits to the reason for the exception.
+// oversized lists the types and packages that are exempt from the limits, with the reason for each.
 var oversized = map[string]string{
 	"internal/consensus/cluster.Node": "wires up the components of a Raft node and is their single API",
 	"internal/migrate/importer":       "the package is to be redesigned",

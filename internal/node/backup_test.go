@@ -43,7 +43,7 @@ func (m *member) write(rng *rand.Rand, keys map[string]string) {
 	}
 }
 
-// exportStrings returns the string keys at a point in time.
+// exportStrings returns the string keys and their values as of the target time.
 func (m *member) exportStrings(p pitr.Target) (map[string]string, error) {
 	var out bytes.Buffer
 	if _, _, err := Export(m.tb.Context(), &m.cfg, m.logger(), p, &out); err != nil {
@@ -65,7 +65,7 @@ func listBackups(tb testing.TB, target string) (backup.Store, []backup.Backup) {
 	return s, all
 }
 
-// Offline backups, taken while the node is stopped, can restore every recorded point in time, and
+// Backups taken while the node is stopped can be restored to every recorded point in time, and
 // their snapshots are consistent with the log. A corrupt backup is rejected.
 func TestBackupsOfAStoppedNode(t *testing.T) {
 	t.Parallel()

@@ -19,9 +19,9 @@ import (
 
 // Check reports whether the current user could start a node with configuration c on this machine.
 // It returns the warnings that the node would log and any errors that would stop it. It validates c
-// as Open does but changes nothing. The server being replaced is usually still running, so Check
-// tolerates ports and a data directory that are in use, and it reads neither the log nor the
-// snapshots.
+// in the same way as Open but changes nothing. The server being replaced is usually still running,
+// so it is not an error if the ports or the data directory are in use. Check does not read the log
+// or the snapshots.
 func Check(ctx context.Context, c *config.Config) (warnings []string, err error) {
 	_, usersErr := users.Read(c)
 	_, backups := pitr.NewWriter(c)

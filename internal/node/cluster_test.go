@@ -19,8 +19,8 @@ type writer struct {
 	count atomic.Int64 // number of acknowledged writes
 }
 
-// write sets increasing values until the stop channel is closed. It rediscovers the master after a
-// disconnect.
+// write sets the key to increasing values until the stop channel is closed. It rediscovers the
+// master after a disconnect.
 func (w *writer) write(all []*member, stop <-chan struct{}) {
 	var sentinels []string
 	for _, m := range all {
@@ -170,8 +170,8 @@ func TestLostQuorum(t *testing.T) {
 }
 
 // testLostQuorum stops all nodes except one with the given role. Timing-dependent failures are
-// reported to t and cause a retry. All other failures are reported to the first argument and always
-// fail the test.
+// reported to t and cause a retry. Other failures are reported to the always parameter and fail the
+// test.
 func testLostQuorum(always, t testing.TB, role string, times []string) {
 	t.Helper()
 	all := trio(t, nil, times...)
@@ -243,7 +243,7 @@ func checkNoQuorum(always, t testing.TB, m *member) {
 	}
 }
 
-// Cluster-wide settings are changed on the master, reach every node, and cause no warning.
+// Cluster-wide settings that are changed on the master reach every node without causing a warning.
 func TestReplicatedSettings(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
@@ -275,8 +275,8 @@ func TestReplicatedSettings(t *testing.T) {
 	})
 }
 
-// doOnMaster retries a command until the master accepts it or rejects it as too large. A stalled
-// disk may cause an election meanwhile.
+// doOnMaster retries a command until the master accepts it or rejects it as too large. Retries are
+// needed because a stalled disk may trigger an election.
 func doOnMaster(t *testing.T, all []*member, args ...string) (id string, err error) {
 	t.Helper()
 	testkit.Eventually(t, soon, args[0]+" is accepted or rejected", func() error {

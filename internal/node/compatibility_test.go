@@ -65,8 +65,8 @@ func TestACLRulesAcceptAllRedisCommands(t *testing.T) {
 	}
 }
 
-// reasonFor returns why a command is not supported: an entry of reasons, or the summary of a
-// command that is always rejected. It returns "" for a supported command.
+// reasonFor explains why a command is not supported, using either its entry in the reasons table
+// or, for a command that is always rejected, its summary. It returns "" for a supported command.
 func reasonFor(t *testing.T, table *command.Table, c redisCommand, used map[string]bool) string {
 	t.Helper()
 	if s := table.ByName(c.name); s != nil {
@@ -107,7 +107,7 @@ scripts and random commands that cover all types, options and invalid arguments.
 	testkit.CheckDocument(t, "compatibility.md", b.String(), *rewrite)
 }
 
-// writeCommands lists the supported Redis commands, and the reasons for the unsupported ones.
+// writeCommands lists the supported Redis commands and explains why the others are unsupported.
 func writeCommands(t *testing.T, b *bytes.Buffer) {
 	t.Helper()
 	table, used := tables(t)["data"], map[string]bool{}
@@ -144,7 +144,8 @@ and the commands specific to Holdfast.
 	writeGrouped(b, missing)
 }
 
-// writeGrouped writes one table row per description, sorted by command.
+// writeGrouped writes one table row for each group of commands that share a description. The rows
+// are sorted by command name.
 func writeGrouped(b *bytes.Buffer, commands map[string][]string) {
 	for _, names := range commands {
 		slices.Sort(names)
@@ -155,7 +156,7 @@ func writeGrouped(b *bytes.Buffer, commands map[string][]string) {
 	}
 }
 
-// writeReplies lists the intentional reply differences that the test scripts declare.
+// writeReplies lists the intentional differences in replies, as declared by the test scripts.
 func writeReplies(t *testing.T, b *bytes.Buffer) {
 	t.Helper()
 	b.WriteString(`
@@ -190,7 +191,7 @@ that it is missing. CONFIG SET cannot change ports or addresses. The only other 
 	writeGrouped(b, commands)
 }
 
-// writeDescriptions lists where COMMAND output differs from redis-server's.
+// writeDescriptions lists the differences between Holdfast's COMMAND output and redis-server's.
 func writeDescriptions(b *bytes.Buffer) {
 	b.WriteString(`
 ## Descriptions that differ
@@ -280,7 +281,7 @@ func writeTested(b *bytes.Buffer, libraries []sessions.Library, first string) {
 	}
 }
 
-// runsIn returns the command that tests a library.
+// runsIn returns the make command that runs the tests for l.
 func runsIn(l sessions.Library) string {
 	if l.Popular {
 		return "`make test`"

@@ -24,8 +24,8 @@ const defaultNodeID = "n1"
 // at the front because a StatefulSet's pod names differ only at the end.
 const maxHostInID = 40
 
-// nodeID returns the configured or stored node ID, or generates one from the host name and the run
-// ID. A node that loses its data directory therefore gets a new ID.
+// nodeID returns the configured or stored node ID. If there is none, it generates one from the host
+// name and the run ID, so a node that loses its data directory gets a new ID.
 func nodeID(c *config.Config) (string, error) {
 	if id, err := fixedNodeID(c); id != "" || err != nil {
 		return id, err

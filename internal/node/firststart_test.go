@@ -16,7 +16,7 @@ import (
 )
 
 // If node-id is not set, a node generates an ID and keeps it across configuration changes. Only a
-// standalone node defaults to n1.
+// standalone node defaults to the ID "n1".
 func TestGeneratedNodeIDIsPersistent(t *testing.T) {
 	id := func(c config.Config) string {
 		t.Helper()
@@ -80,7 +80,7 @@ func TestNeedsPeerToBootstrap(t *testing.T) {
 func TestStartingNodeDoesNotLeaveCluster(t *testing.T) {
 	t.Parallel()
 	m := single(t)
-	// The node becomes master before it is ready, so poll.
+	// Poll, because the node becomes master before it is ready.
 	testkit.Eventually(t, soon, "an empty node may leave", m.node.checkLeave)
 	m.dial().MustDo(t, "ACL", "SETUSER", "app", "on")
 	if err := m.node.checkLeave(); err == nil || !strings.Contains(err.Error(), "app") {

@@ -27,7 +27,7 @@ func TestStoppingMasterHandsOver(t *testing.T) {
 		old := waitMaster(t, all...)
 		c := old.dial()
 		c.MustDo(t, "SET", "a", "1")
-		c.MustDo(t, "WATCH", "a") // a watched key delays the disconnect for as long as possible
+		c.MustDo(t, "WATCH", "a") // watching a key postpones the disconnect for as long as possible
 		old.halt()
 		rest := others(all, old)
 		next, err := (&testkit.Client{}), errors.New("no master")
@@ -226,7 +226,7 @@ func TestMasterResumesAfterFailedHandover(t *testing.T) {
 	})
 }
 
-// A handover that waits for an unreachable successor times out without affecting clients.
+// If the successor is unreachable, the handover times out without affecting clients.
 func TestHandoverWaitsForItsSuccessor(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
@@ -289,8 +289,8 @@ func TestOneHandoverAtATime(t *testing.T) {
 }
 
 // RAFT TRANSFER hands over to the named voter, or to any voter if none is named, and replies once
-// that node is master. Invalid requests are rejected with a reason. A replica's error includes the
-// master's address.
+// that node is master. Invalid requests are rejected with a reason. On a replica, the error
+// includes the master's address.
 func TestRaftTransfer(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {
@@ -370,8 +370,9 @@ func TestReplicaPriority(t *testing.T) {
 	})
 }
 
-// A master that is being demoted hands over first, and the new master performs the demotion. The
-// command returns when both steps are done. A master without an eligible successor keeps serving.
+// A master that is being demoted first hands over leadership, and the new master then performs the
+// demotion. The command returns when both steps are done. A master without an eligible successor
+// keeps serving.
 func TestMasterHandsOverBeforeDemotion(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {

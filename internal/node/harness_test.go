@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// soon is a generous timeout for anything that takes milliseconds on an idle machine.
+// soon is a generous timeout for operations that normally take milliseconds on an idle machine.
 const soon = 20 * time.Second
 
 // TestMain fails the package if a test leaks a goroutine. It ignores goroutines that wait for an

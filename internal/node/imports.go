@@ -16,8 +16,8 @@ func (n *Node) newImporter(table *command.Table) *importer.Importer {
 }
 
 // importSource returns the connection settings for the source server at addr. Like a Redis replica,
-// each node takes the credentials from its own configuration, so the log never contains the
-// password.
+// each node takes the credentials from its own configuration, so the password is never stored in
+// the Raft log.
 func (n *Node) importSource(addr string) *psyncclient.Server {
 	c := n.settings.Config()
 	return &psyncclient.Server{

@@ -17,14 +17,14 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Config holds the arguments of Open. The zero value is a single-node cluster with the default
-// directives.
+// Config holds the arguments to Open. The zero value configures a single-node cluster with the
+// default directives.
 type Config struct {
-	// Directives are the node's settings, or nil for config.Default. Open makes a shallow copy, so
-	// the slices and pointers in it must not be modified afterward.
+	// Directives holds the node's settings; nil means config.Default. Open makes a shallow copy, so
+	// any slices and pointers it contains must not be modified afterward.
 	Directives *config.Config
-	// Data, Sentinel and Metrics select where clients connect. They do not affect the TLS ports or
-	// the Unix socket, which always follow the directives.
+	// Data, Sentinel and Metrics specify where clients connect. They do not affect the TLS ports or
+	// the Unix socket, which are always configured by directives.
 	Data, Sentinel, Metrics Endpoint
 	// Raft, if not nil, is used instead of raft-port. Open takes ownership of the listeners. Their
 	// address must match the "peers" or "raft-announce" directive.
@@ -76,7 +76,8 @@ type Instance struct {
 	node *Node
 	stop context.CancelFunc
 	done chan struct{} // closed when the node has stopped
-	// err is why the node stopped, or nil after Close or SHUTDOWN. It is set before done is closed.
+	// err is the reason the node stopped, or nil after Close or SHUTDOWN. It is set before done is
+	// closed.
 	err error
 }
 
@@ -96,8 +97,9 @@ func Open(cfg Config) (*Instance, error) {
 	return i, nil
 }
 
-// Close stops the node gracefully and releases its resources. It returns the cause if the node had
-// already failed, or a RestartError after REPLICAOF. Subsequent calls return the same result.
+// Close stops the node gracefully and releases its resources. If the node has already failed, Close
+// returns the cause. After REPLICAOF, it returns a RestartError. Subsequent calls return the same
+// result.
 func (i *Instance) Close() error {
 	i.stop()
 	<-i.done
@@ -141,8 +143,8 @@ func (i *Instance) WaitReady(ctx context.Context) error {
 	}
 }
 
-// VerifyMaster returns nil if a quorum confirms, after the call starts, that this node is the
-// master.
+// VerifyMaster returns nil if a quorum confirms that this node is the master. Only confirmations
+// obtained after the call starts count.
 func (i *Instance) VerifyMaster(ctx context.Context) error { return i.node.status.VerifyMaster(ctx) }
 
 // HasQuorum reports whether this node is in contact with a quorum.

@@ -90,8 +90,8 @@ func TestStuckNodeIsNotAlive(t *testing.T) {
 	}
 }
 
-// Run opens a node and closes it when ctx is canceled or the node stops. It returns the reason why
-// the node failed to start or had to stop.
+// Run opens a node and closes it when ctx is canceled or the node stops. It returns an error if the
+// node failed to start or stopped unexpectedly.
 func Run(ctx context.Context, cfg *config.Config, log *slog.Logger, version string) error {
 	i, err := Open(Config{Directives: cfg, Log: log, Version: version})
 	if err != nil {

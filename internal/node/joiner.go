@@ -40,8 +40,8 @@ func (j joiner) Contact() respserver.Contact {
 	return c
 }
 
-// RestartError means that the node stopped because REPLICAOF told it to join another cluster. The
-// caller must reopen the node with the new Directives.
+// RestartError is returned when the node has stopped because REPLICAOF told it to join another
+// cluster. The caller must reopen the node with the new Directives.
 type RestartError struct{ Directives *config.Config }
 
 func (*RestartError) Error() string {
@@ -81,9 +81,9 @@ func (j joiner) Follow(ctx context.Context, host string, port int) (already bool
 }
 
 // followAsMember handles REPLICAOF on a member of a multi-node cluster. Such a node never leaves
-// its cluster, so a target in another cluster is refused with the given error. An empty target may
-// be a wiped member that a Kubernetes operator has just promoted, so it is invited into this
-// cluster before it can bootstrap a new one.
+// its cluster, so if the target belongs to another cluster, the rejection error is returned. An
+// empty target may be a wiped member that a Kubernetes operator has just promoted, so it is invited
+// into this cluster before it can bootstrap a new one.
 func (j joiner) followAsMember(ctx context.Context, f *join.Finder, rejection error) (bool, error) {
 	target, err := f.Find(ctx)
 	v := j.n.raft.View()
@@ -106,9 +106,9 @@ func (j joiner) followAsMember(ctx context.Context, f *join.Finder, rejection er
 	return false, rejection
 }
 
-// retarget changes the replicaof directive if the node was started with that directive and has no
-// cluster yet. It reports whether it made the change. An empty target makes the node bootstrap a
-// cluster.
+// retarget changes the replicaof directive, provided that the node was started with it and has not
+// joined a cluster yet. It reports whether it made the change. If target is empty, the node
+// bootstraps a new cluster.
 func (n *Node) retarget(target string) bool {
 	if n.replicaOf == "" || n.raft.View().Cluster != "" {
 		return false
@@ -163,7 +163,7 @@ func (n *Node) directives() *config.Config {
 	return &c
 }
 
-// checkLeave returns an error if leaving the cluster would lose members, data or users.
+// checkLeave returns an error if members, data or users would be lost by leaving the cluster.
 func (n *Node) checkLeave() error {
 	v := n.raft.View()
 	if others := len(v.Members) - 1; others > 0 {
@@ -185,8 +185,8 @@ func (n *Node) checkLeave() error {
 	return nil
 }
 
-// restart leaves the cluster after the node has stopped. If data or members were added since
-// REPLICAOF replied, the node restarts with its old configuration instead.
+// restart removes the stopped node from its cluster. If data or members have been added since
+// REPLICAOF returned, the node restarts with its old configuration instead.
 func (n *Node) restart(next *config.Config) error {
 	err := n.checkLeave()
 	if err == nil {

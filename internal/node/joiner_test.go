@@ -27,7 +27,7 @@ func TestProbeReturnsRaftAddresses(t *testing.T) {
 	}
 }
 
-// A probe authenticates with masterauth, and its error explains what is missing.
+// A probe authenticates with masterauth. If it cannot, the error explains what is missing.
 func TestProbeAuthenticates(t *testing.T) {
 	t.Parallel()
 	m := single(t)

@@ -78,8 +78,8 @@ func TestShutdownAnswersCommandsInFlight(t *testing.T) {
 	})
 }
 
-// partial describes a partly answered pipeline. It returns "" if all of the commands or none of
-// them were answered.
+// partial returns a description of a partially answered pipeline, or "" if either all or none of
+// its commands were answered.
 func partial(replies, depth int) string {
 	if replies == 0 || replies == depth {
 		return ""
@@ -102,7 +102,7 @@ func TestMasterReturnsInTheSameTerm(t *testing.T) {
 	if err := idle.WaitClosed(soon); err != nil {
 		t.Error(err)
 	}
-	// Retry, because the connections are closed before the role changes.
+	// Retry, because the node closes client connections before its role changes.
 	testkit.Eventually(t, soon, "writes succeed", func() error {
 		_, err := m.do("SET", "k", "v")
 		return err
@@ -112,8 +112,8 @@ func TestMasterReturnsInTheSameTerm(t *testing.T) {
 	}
 }
 
-// If the Proposer closes its own gate, the master promptly reopens it, instead of remaining a
-// master that rejects writes.
+// If the Proposer closes its own gate, the master promptly reopens it so that it does not keep
+// rejecting writes.
 func TestClosedGateIsReopened(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -126,8 +126,8 @@ func TestClosedGateIsReopened(t *testing.T) {
 	}
 }
 
-// Entries of the maximum size are committed even while key expirations are proposed continuously.
-// The expirations may be batched into the same entry.
+// Maximum-size entries are committed even while a steady stream of key expirations is being
+// proposed, some of which may be batched into the same entry.
 func TestLargestEntriesCommitAlongsideTicks(t *testing.T) {
 	t.Parallel()
 	m := single(t, "max-entry-bytes", "2mb", "proto-max-bulk-len", "2mb")
@@ -208,8 +208,8 @@ func (m *member) holdState() (free func()) {
 	return free
 }
 
-// P5: a change of cluster-wide settings with an unknown outcome returns INDOUBT, and takes effect
-// if it is committed later.
+// P5: if the outcome of a change to cluster-wide settings is unknown, the client gets INDOUBT. The
+// change takes effect if it is committed later.
 func TestSettingInDoubt(t *testing.T) {
 	t.Parallel()
 	m := single(t, "election-timeout", "100ms")
@@ -229,7 +229,7 @@ func TestSettingInDoubt(t *testing.T) {
 // but the change still takes effect.
 func TestSettingOutlivesItsClient(t *testing.T) {
 	t.Parallel()
-	m := single(t, "election-timeout", "1s") // CONFIG SET may wait for 20 s
+	m := single(t, "election-timeout", "1s") // lets CONFIG SET wait for up to 20 s
 	c, other := m.dial(), m.dial()
 	free := m.holdState()
 	if err := c.Send("CONFIG", "SET", "proto-max-bulk-len", "2mb"); err != nil {
@@ -316,8 +316,8 @@ func TestGroupStopsTogether(t *testing.T) {
 	})
 }
 
-// SAVE and BGSAVE take a snapshot, which INFO and LASTSAVE reflect. They succeed even if nothing
-// has changed.
+// SAVE and BGSAVE take a snapshot and update INFO and LASTSAVE. They succeed even if nothing has
+// changed.
 func TestSnapshotsOnDemand(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -353,8 +353,8 @@ func TestSnapshotsOnDemand(t *testing.T) {
 	}
 }
 
-// Like the other ports, the Raft port listens on every bind address, regardless of their order.
-// Optional addresses may be unavailable.
+// Like the other ports, the Raft port listens on all bind addresses, in whatever order they are
+// listed. Optional addresses may be unavailable.
 func TestRaftPortFollowsBind(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil, "bind", "-192.0.2.1 127.0.0.2 127.0.0.1", "protected-mode", "no")

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast/holdfast/internal/ops/limits"
 )
 
-// Endpoint selects where a node listens for one of its ports. The zero value follows the
-// directives.
+// Endpoint specifies where a node listens for one of its ports. The zero value uses the configured
+// addresses and port.
 type Endpoint struct {
 	mode      endpointMode
 	listeners []net.Listener
@@ -70,8 +70,8 @@ func (s *sockets) all() []net.Listener {
 	return list
 }
 
-// clientPort describes a TCP port for clients. Its open field points to where the port's listeners
-// are stored.
+// clientPort describes a TCP port for clients. The open field points to the variable that receives
+// the port's listeners.
 type clientPort struct {
 	name  string
 	addrs []config.BindAddress
@@ -141,7 +141,7 @@ func (n *Node) listen(cfg *Config) error {
 	return nil
 }
 
-// listen opens the endpoint. addrs and port come from the directives.
+// listen opens the endpoint's listeners, given the configured addresses and port.
 func (e *Endpoint) listen(addrs []config.BindAddress, port int) ([]net.Listener, error) {
 	switch e.mode {
 	case disabled:

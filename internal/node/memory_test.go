@@ -48,8 +48,8 @@ func TestScriptMemoryAccounting(t *testing.T) {
 	}
 }
 
-// Concurrent changes to different cluster-wide settings all take effect, although each log entry
-// holds all of the settings.
+// Concurrent changes to different cluster-wide settings all take effect, even though each log entry
+// contains the complete set of settings.
 func TestConcurrentSettingChanges(t *testing.T) {
 	t.Parallel()
 	m := single(t)

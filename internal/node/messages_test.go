@@ -38,8 +38,8 @@ func nextMessages(tb testing.TB, c *testkit.Client, n int) (payloads []string) {
 }
 
 // Messages published on any node, including read-only and forwarding replicas, reach the
-// subscribers of all nodes exactly once and in the same order. Each reply counts only the
-// subscribers of its own node.
+// subscribers on all nodes exactly once and in the same order. The reply to PUBLISH counts only
+// local subscribers.
 func TestMessagesReachAllNodesInOneOrder(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"redis", "forward"} {

@@ -54,8 +54,8 @@ func (m *member) scrape() map[string]*dto.MetricFamily {
 	return families
 }
 
-// find returns the value of the metric with the given label values, which must be in the order of
-// the /metrics output.
+// find returns the value of the metric with the given label values. They must be listed in the same
+// order as in the /metrics output.
 func find(page map[string]*dto.MetricFamily, name string, labels ...string) (float64, error) {
 	for _, m := range page[name].GetMetric() {
 		var got []string

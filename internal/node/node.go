@@ -1,5 +1,5 @@
 // Package node builds the components of a node, connects them, and starts and stops them in order.
-// Applications embed a node through the root package instead.
+// To embed a node, applications should use the root package rather than this one.
 package node
 
 import (
@@ -41,7 +41,7 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Node holds all components of a running node. Only this package refers to it.
+// Node holds all components of a running node. It is not used outside this package.
 type Node struct {
 	log          *slog.Logger
 	version      string
@@ -111,7 +111,8 @@ type Node struct {
 	supervisor string // name of the process supervisor, reported in INFO
 	memory     *limits.Memory
 	files      int // number of file descriptors available for clients
-	// The data port's current client limit, kept so that only changes are logged.
+	// The data port's current client limit. It is stored so that a warning is logged only when it
+	// changes.
 	clients atomic.Int64
 }
 
@@ -251,8 +252,8 @@ func (n *Node) buildInMemory(c *config.Config) {
 	n.events = discovery.NewEvents(n.settings, n.members, n.hub, n.clock)
 }
 
-// close releases the caller's listeners and everything that build opened. All components must have
-// stopped.
+// close releases the caller's listeners and everything that was opened by Node.build. All
+// components must have stopped.
 func (n *Node) close() error {
 	listen.Close(n.sockets.all())
 	if n.raft == nil {

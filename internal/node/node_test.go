@@ -54,7 +54,8 @@ func TestSingleNodeServesAndRestarts(t *testing.T) {
 	}
 }
 
-// SHUTDOWN stops the node as a signal does, without an error or a reply.
+// SHUTDOWN stops the node just as a signal would. The node exits without an error, and the client
+// gets no reply.
 func TestShutdownStopsNode(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"SHUTDOWN", "SHUTDOWN NOSAVE", "SHUTDOWN SAVE"} {
@@ -110,7 +111,7 @@ func TestOccupiedDefaultMetricsPortIsTolerated(t *testing.T) {
 	}
 }
 
-// A node that is stopped before it serves exits without an error.
+// A node that is stopped before it starts serving exits without an error.
 func TestStopDuringStartup(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithCancel(t.Context())

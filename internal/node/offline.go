@@ -37,7 +37,7 @@ func Recover(cfg *config.Config, log *slog.Logger, accept string) (report string
 	return pitr.Recover(c, accept)
 }
 
-// Export writes the keys as they were at the target time, as Redis commands. See
+// Export writes Redis commands that recreate the keys as of the target time. See
 // [pitr.Offline.Export].
 func Export(
 	ctx context.Context, cfg *config.Config, log *slog.Logger, t pitr.Target, to io.Writer,
@@ -49,13 +49,14 @@ func Export(
 	return o.Export(ctx, t, to)
 }
 
-// Restore creates the data directory in cfg with the state at the target time. See
-// [pitr.Offline.Restore].
+// Restore creates the data directory specified by cfg and fills it with the state as of the target
+// time. See [pitr.Offline.Restore].
 func Restore(
 	ctx context.Context, cfg *config.Config, log *slog.Logger, t pitr.Target, withSystem bool,
 ) (report string, err error) {
 	own := *cfg
-	if own.NodeID == "" && len(own.Peers) == 0 { // generating an ID would write to the new directory
+	// Generating an ID would write to the new directory.
+	if own.NodeID == "" && len(own.Peers) == 0 {
 		own.NodeID = cmp.Or(datadir.StoredID(t.Dir), defaultNodeID)
 	}
 	o, err := offline(cfg, log)

@@ -25,8 +25,8 @@ const (
 	requestOnBehalf = "for"
 )
 
-// serveRequest executes a peer's request and returns a log index that covers its effect. It returns
-// forward.ErrRefused if this node is not the master.
+// serveRequest executes a peer's request and returns a log index by which the request has taken
+// effect. It returns forward.ErrRefused if this node is not the master.
 func (n *Node) serveRequest(ctx context.Context, args []string) (uint64, error) {
 	if !n.roles.Role().Master {
 		return 0, forward.ErrRefused
@@ -77,7 +77,7 @@ func (n *Node) serveSettings(ctx context.Context, args []string) error {
 	}
 	var list []config.Setting
 	for pair := range slices.Chunk(args[1:], 2) {
-		// A change of requirepass is sent as requestUsers instead.
+		// Changes to requirepass are sent as requestUsers instead.
 		if !config.IsReplicated(pair[0]) || pair[0] == requirePass {
 			return forward.ErrUnsupported
 		}
@@ -86,12 +86,12 @@ func (n *Node) serveSettings(ctx context.Context, args []string) error {
 	return n.putSettings(ctx, list)
 }
 
-// callMaster executes a request on the master and returns a log index that covers its effect. It
-// retries only if the request was definitely not executed.
+// callMaster executes a request on the master and returns a log index by which the request has
+// taken effect. It retries only if the request was definitely not executed.
 //
-// A request on behalf of a client includes the user name so that the master can check the user's
-// current permissions. Such a request is rejected while this node is loading, because its copy of
-// the ACL users may be stale.
+// A request made on behalf of a client includes the user name so that the master can check the
+// user's current permissions. Such requests are rejected while this node is loading, because its
+// copy of the ACL users may be stale.
 func (n *Node) callMaster(ctx context.Context, args ...string) (index uint64, err error) {
 	if by, known := respserver.CallerFromContext(ctx); known {
 		if n.roles.Role().Loading {

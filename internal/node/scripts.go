@@ -26,9 +26,9 @@ func (n *Node) followScriptLimits(old, now *config.Config) {
 	}
 }
 
-// compileTimeout limits precompilation after a snapshot restore. Compiling the largest allowed set
-// of scripts takes a second or two, unless a library does a lot of work before registering its
-// functions.
+// compileTimeout limits the time spent precompiling scripts after a snapshot restore. Compiling the
+// largest allowed set of scripts takes a second or two, unless a library does a lot of work before
+// registering its functions.
 const compileTimeout = 10 * time.Second
 
 // precompileScripts compiles the scripts in each restored snapshot so that clients do not have to

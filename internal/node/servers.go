@@ -163,7 +163,7 @@ func (n *Node) dataPortConfig(cfg *config.Config, table *command.Table, self res
 }
 
 // sentinelBudget limits the total memory used by all Sentinel clients, in bytes. Requests,
-// subscriptions and tracking may each use this much, and unread replies a quarter as much. The
+// subscriptions and tracking each get the full budget; unread replies get a quarter of it. The
 // limit is low because the port is often unauthenticated.
 const sentinelBudget = 32 << 20
 

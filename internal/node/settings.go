@@ -80,8 +80,8 @@ func replicatedSettings(c *config.Config) store.Settings {
 	}
 }
 
-// adoptSettings applies replicated settings from the log. Nothing else changes them on a running
-// node.
+// adoptSettings applies replicated settings from the log. This is the only way that they can change
+// on a running node.
 func adoptSettings(settings *config.Settings, s store.Settings) {
 	if s == (store.Settings{}) || s == replicatedSettings(settings.Config()) {
 		return
@@ -96,8 +96,8 @@ func adoptSettings(settings *config.Settings, s store.Settings) {
 
 var errSettingOnReplica = errors.New("only the master can change a cluster-wide setting")
 
-// errPasswordNotAlone rejects a CONFIG SET that could not be atomic, because the password and the
-// other replicated settings are committed in separate log entries.
+// errPasswordNotAlone is returned when a CONFIG SET cannot be applied atomically, because the
+// password and the other replicated settings are committed in separate log entries.
 var errPasswordNotAlone = errors.New("requirepass cannot be changed together with other cluster-wide settings")
 
 const requirePass = "requirepass"

@@ -8,8 +8,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// A password changed on only one node would lock out all clients after the next failover. Every
-// node reports the mismatch until it is resolved and logs it once, without revealing the password.
+// Changing the password on only one node would lock out all clients after the next failover. Every
+// node logs the mismatch once and keeps reporting it until it is resolved, without revealing the
+// password.
 func TestPasswordMismatchIsReported(t *testing.T) {
 	t.Parallel()
 	all := trio(t, nil)

@@ -192,8 +192,8 @@ type clusterSource struct{ n *Node }
 
 var _ cluster.Source = clusterSource{}
 
-// Established returns the term in which this node serves as master, or 0. A leader that is not
-// serving must not be reported as master.
+// Established returns the term in which this node is serving as master, or 0 if it is not. A Raft
+// leader that is not serving must not be reported as master.
 func (s clusterSource) Established() uint64 { return s.n.roles.ServingTerm() }
 
 func (s clusterSource) Applied() uint64 { return s.n.fsm.Applied() }
@@ -236,7 +236,7 @@ func (n *Node) Applied(u raftfsm.Update) {
 }
 
 // beforeRestore runs before a snapshot replaces the state. It disconnects tracking clients and
-// subscribers, which would miss the skipped invalidations and messages.
+// subscribers, which would otherwise miss the invalidations and messages in the skipped entries.
 func (n *Node) beforeRestore() {
 	n.log.Info("restoring snapshot")
 	n.messages.Skip()

@@ -71,7 +71,7 @@ func (s *stopper) shutdown(mode respserver.ShutdownMode) error {
 		ctx, cancel := context.WithTimeout(context.Background(), saveTimeout)
 		defer cancel()
 		if err := s.save(ctx); err != nil && !mode.Force {
-			s.log.Error("SHUTDOWN SAVE cannot take a snapshot", "err", err)
+			s.log.Error("SHUTDOWN SAVE failed to take a snapshot", "err", err)
 			return resp.ErrShutdown
 		}
 	}

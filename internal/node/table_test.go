@@ -66,8 +66,8 @@ func TestScriptsCallRenamedCommands(t *testing.T) {
 	}
 }
 
-// Each command has exactly one route, and only the handlers for that route. A command that only
-// groups subcommands has no route.
+// Each command has exactly one route and defines only the handlers for that route. A command that
+// merely groups subcommands has no route.
 func TestEveryCommandHasExactlyOneRoute(t *testing.T) {
 	type parts struct{ check, read, frozen, apply, local bool }
 	want := map[command.Route]parts{

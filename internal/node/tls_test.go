@@ -23,8 +23,8 @@ type tlsPort struct {
 	request, reply string
 }
 
-// openTLSNode starts a node that uses the certificate in dir on every port, and returns the ports
-// for clients.
+// openTLSNode starts a node that uses the certificate in dir on every port. It returns the node's
+// client ports.
 func openTLSNode(t *testing.T, dir string, directives ...string) []tlsPort {
 	t.Helper()
 	first := testkit.Ports(t)
@@ -79,7 +79,7 @@ func (p tlsPort) checkWithOpenSSL(t *testing.T, dir string, flags ...string) {
 	}
 }
 
-// OpenSSL clients are served with every key type and every protocol version on every client port.
+// OpenSSL clients can connect to every client port with every key type and protocol version.
 func TestOpenSSLWithEveryKeyTypeVersionAndPort(t *testing.T) {
 	t.Parallel()
 	modern := []string{"-tls1_2", "-tls1_3"}
@@ -108,7 +108,7 @@ func TestOpenSSLWithEveryKeyTypeVersionAndPort(t *testing.T) {
 	}
 }
 
-// RSA key exchange, which decrypts with the private key, works if tls-ciphers names it.
+// RSA key exchange, which decrypts with the private key, works if it is enabled in tls-ciphers.
 func TestOpenSSLWithRSAKeyExchange(t *testing.T) {
 	t.Parallel()
 	const suite = "AES128-GCM-SHA256"

@@ -88,8 +88,8 @@ func TestConfiguredUsersApply(t *testing.T) {
 	}
 }
 
-// Each node adds those of its configured users that the cluster lacks. Users and passwords can be
-// changed on any node.
+// Each node adds any of its configured users that do not exist in the cluster yet. Users and
+// passwords can be changed on any node.
 func TestNodesAddTheirUsers(t *testing.T) {
 	t.Parallel()
 	all := trio(t, map[string][]string{"n1": {"user", "a on >a ~* +@all"}, "n2": {"user", "b on >b ~* +@all"}})
@@ -218,8 +218,8 @@ func TestSentinelPortHasItsOwnUsers(t *testing.T) {
 	}
 }
 
-// P7: the master checks the permissions for a forwarded change, because the replica may not know
-// yet that they were revoked.
+// P7: the master checks the user's permissions for a forwarded change, because the replica may not
+// know yet that they have been revoked.
 func TestMasterChecksPermissionsOfForwardedRequests(t *testing.T) {
 	t.Parallel()
 	m := singleWith(t, withUsers("default off", "root on >toor +@all ~*", "shop on >shop +@all -config ~*"))

@@ -38,8 +38,8 @@ func (n *Node) serveEndWait(ctx context.Context, process, seq string) error {
 }
 
 // endWaitsOf removes a peer's waiters after its forwarding connection has closed. The peer's
-// clients are probably gone, so elements popped for them would be lost. If the peer is still alive,
-// it disconnects those clients.
+// clients are probably gone, so any elements popped for them would be lost. If the peer is in fact
+// still alive, it will disconnect those clients.
 func (n *Node) endWaitsOf(peer string) {
 	v := n.raft.View()
 	p := v.Peer(peer)

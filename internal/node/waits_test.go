@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// P5: a waiter whose client is gone is soon removed, even if its node failed to remove it at the
-// disconnect, so no element is lost. Waiters that still have clients remain.
+// P5: a waiter whose client is gone is removed promptly, even if its node failed to remove it when
+// the client disconnected, so no element is lost. Waiters whose clients are still connected remain.
 func TestOrphanedWaitersAreRemoved(t *testing.T) {
 	t.Parallel()
 	withStableMaster(t, func(t testing.TB, times []string) {

@@ -35,8 +35,8 @@ type Position struct {
 // Link is a replication connection to a Redis server. Only Ack and Close are safe for concurrent
 // use.
 type Link struct {
-	// Full indicates a full sync: call Copy before Next. Changes indicates that the sync omits the
-	// keys for which Unchanged reports true.
+	// Full is set for a full sync, in which case Copy must be called before Next. Changes is set if
+	// the sync omits unchanged keys; see Unchanged.
 	Full, Changes bool
 
 	unchanged struct { // complete once Copy has returned
@@ -59,13 +59,14 @@ const (
 	// idleTimeout is how long the server may stay silent. By default, Redis sends a PING every ten
 	// seconds.
 	idleTimeout = 60 * time.Second
-	// valkeyVersion is the version reported to Valkey servers. Package rdb can read its RDB format.
+	// valkeyVersion is the version reported to Valkey servers. Package rdb can read the RDB format
+	// of that version.
 	valkeyVersion = "9.0.0"
 )
 
 // Follow starts replicating at the given position, falling back to a full sync if the server cannot
-// continue from there. A command or transaction larger than limit bytes causes ErrStream. The Link
-// acknowledges its offset every second until the caller closes it.
+// continue from there. The stream fails with ErrStream if a command or transaction is larger than
+// limit bytes. The Link acknowledges its offset every second until the caller closes it.
 func (s *Server) Follow(ctx context.Context, from Position, limit int64) (*Link, error) {
 	c, err := s.Connect(ctx)
 	if err != nil {
@@ -91,7 +92,8 @@ func (s *Server) Follow(ctx context.Context, from Position, limit int64) (*Link,
 	return l, nil
 }
 
-// ErrRefused means that the server does not support replication, or denies it to this user.
+// ErrRefused is returned when the server does not support replication or does not allow this user
+// to replicate.
 var ErrRefused = errors.New("the server refuses replication")
 
 // wrapRefusal wraps err in ErrRefused if it is an unknown-command or permission error.
@@ -208,8 +210,8 @@ func (l *Link) Unchanged(db int, key string) bool {
 // Omitted returns the number of keys that the full sync omitted.
 func (l *Link) Omitted() int { return len(l.unchanged.names) }
 
-// Next blocks until more data arrives and returns the steps that it completes, if any. Their
-// arguments are valid until the next call. Next returns ErrStream if reconnecting would not help.
+// Next blocks until more data arrives and returns any steps that are now complete. Their arguments
+// are valid until the next call. Next returns ErrStream if reconnecting would not help.
 func (l *Link) Next() ([]Step, error) {
 	commands, err := l.in.ReadPipeline()
 	if IsReply(err) || errors.Is(err, resp.ErrQueryLimit) {

@@ -35,8 +35,8 @@ func TestKeepalivesPreventTimeout(t *testing.T) {
 // emptyRDB is an RDB file without keys.
 const emptyRDB = "REDIS0009\xff\x00\x00\x00\x00\x00\x00\x00\x00"
 
-// fakeLink returns a link to a fake server that responds to PSYNC by calling send to write a full
-// sync.
+// fakeLink returns a link to a fake server. When the server receives PSYNC, it calls send to write
+// the full sync.
 func fakeLink(t *testing.T, send func(to io.Writer)) *Link {
 	t.Helper()
 	here, there := net.Pipe()

@@ -27,11 +27,11 @@ const (
 	argSize     = 32
 )
 
-// ErrStream means that the stream cannot be read past this position, so a full sync is required.
+// ErrStream is returned when the rest of the stream cannot be read, so a full sync is required.
 var ErrStream = errors.New("the replication stream contains an invalid or oversized command")
 
-// steps processes commands that start at the given offset and returns the steps that they complete.
-// Outside transactions, the steps share their arguments with the commands.
+// steps processes a batch of commands, starting at the given stream offset, and returns the steps
+// that are now complete. Outside transactions, the steps' arguments alias those of the commands.
 func (s *stream) steps(offset int64, commands []resp.Command) ([]Step, error) {
 	var list []Step
 	for i := range commands {

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// commands converts lines to stream commands with a size of ten bytes each.
+// commands converts lines to stream commands, each with its Size set to 10.
 func commands(lines ...string) (list []resp.Command) {
 	for _, line := range lines {
 		list = append(list, resp.Command{Args: bytes.Fields([]byte(line)), Size: 10})
@@ -39,8 +39,8 @@ func TestNewerCommandsAreRewritten(t *testing.T) {
 	}
 }
 
-// P1: a step is one atomic change in the selected database, and it ends where the next one starts.
-// A transaction may arrive in several reads that reuse the same buffer.
+// P1: each step is a single atomic change to the selected database and ends where the next step
+// starts. A transaction may be split across several reads that reuse the same buffer.
 func TestStreamIsSplitIntoSteps(t *testing.T) {
 	s := stream{limit: 1 << 10}
 	first := commands("SELECT 3", "INCR a", "PING", "multi", "INCR b", "SELECT 4")

@@ -11,7 +11,7 @@ import (
 type changes struct {
 	table *command.Table
 	seed  maphash.Seed
-	names map[uint64]struct{} // key hashes; a collision only loads an extra key into memory
+	names map[uint64]struct{} // key hashes; a collision merely causes an extra key to be loaded
 	all   *bool               // set if a command may have modified any key
 }
 

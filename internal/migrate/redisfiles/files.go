@@ -1,8 +1,9 @@
 // Package redisfiles reads the persistence files of Redis and Valkey: an RDB file, an append-only
 // file (AOF), or an AOF directory. It yields the keys as rdb records and never modifies the files.
 //
-// Many AOF commands, such as INCR, depend on the previous value. They are first executed against an
-// in-memory store, so the records hold final values and the caller can safely retry writing them.
+// Many AOF commands, such as INCR, depend on a key's previous value. The commands are therefore
+// replayed against an in-memory store first, so that the records hold final values and the caller
+// can safely retry writing them.
 package redisfiles
 
 import (
@@ -55,7 +56,7 @@ func Open(ctx context.Context, path string) (*Data, error) {
 		}
 		return replayFiles(ctx, parts)
 	}
-	f, err := os.Open(path) //nolint:gosec // the caller's file
+	f, err := os.Open(path) //nolint:gosec // the path comes from the caller
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +84,7 @@ func (d *Data) Close() error {
 // Metadata returns the server's auxiliary fields, such as redis-ver; see rdb.Stream.
 func (d *Data) Metadata() map[string]string { return d.metadata }
 
-// Warnings returns messages about the files for the operator.
+// Warnings returns any warnings about the files that should be shown to the operator.
 func (d *Data) Warnings() []string { return d.warnings }
 
 // Records passes each record to the callback and stops at the first read or callback error. It may
@@ -156,7 +157,7 @@ func findManifest(dir string) (string, error) {
 // readManifest returns the paths of the files that make up an AOF, in order. Each line consists of
 // name-value pairs: file NAME seq NUMBER type b|i|h.
 func readManifest(path string) (parts []string, err error) {
-	text, err := os.ReadFile(path) //nolint:gosec // the caller's file
+	text, err := os.ReadFile(path) //nolint:gosec // the path comes from the caller
 	if err != nil {
 		return nil, err
 	}

@@ -113,7 +113,7 @@ func TestAOFCommandsAreReplayed(t *testing.T) {
 	}
 }
 
-// Before version 7.0, Redis logs RESTORE with a relative TTL. That TTL counts from the time the
+// Before version 7.0, Redis logs RESTORE with a relative TTL, which is measured from the time the
 // file is read.
 func TestRestoreWithRelativeTTL(t *testing.T) {
 	const payload = "\x00\x01v\n\x00\x91\b\xce\xb2\x198\x8a\xce" // from redis-server 7.0

@@ -29,8 +29,8 @@ const databases = 256
 // the replay, because the AOF records their deletion explicitly.
 const replayTime = 1
 
-// replay holds the state that results from an AOF. Keys that were not modified since the last
-// rewrite stay on disk.
+// replay holds the state produced by replaying an AOF. Keys that have not been modified since the
+// last rewrite stay on disk.
 type replay struct {
 	parts   []part
 	changed changes
@@ -57,7 +57,7 @@ type part struct {
 // openParts opens the given files. The caller must close them, even after an error.
 func openParts(paths []string) (list []part, err error) {
 	for _, path := range paths {
-		f, err := os.Open(path) //nolint:gosec // the caller's file
+		f, err := os.Open(path) //nolint:gosec // the path comes from the caller
 		if err != nil {
 			return list, err
 		}
@@ -127,8 +127,8 @@ func replayParts(ctx context.Context, parts []part) (*Data, error) {
 	return d, nil
 }
 
-// read passes each key in the file's RDB preamble to base, and then each command to run. It returns
-// io.ErrUnexpectedEOF if the file ends in the middle of a command.
+// read calls the base function for each key in the file's RDB preamble, and then the run function
+// for each command. It returns io.ErrUnexpectedEOF if the file ends in the middle of a command.
 func (p *replay) read(ctx context.Context, f part, base func(r *rdb.Record) error, run func(args [][]byte) error) error {
 	src := &source{ctx: ctx, in: io.NewSectionReader(f, 0, f.size)}
 	in := bufio.NewReaderSize(src, bufferSize)
@@ -193,7 +193,7 @@ func noEOF(err error) error {
 
 func skipRecord(*rdb.Record) error { return nil }
 
-// errStop stops reading a file early.
+// errStop is returned by a callback to stop reading a file early.
 var errStop = errors.New("stop reading")
 
 func (p *replay) readPreamble(in *bufio.Reader, do func(r *rdb.Record) error) error {
@@ -217,10 +217,10 @@ func (p *replay) readPreamble(in *bufio.Reader, do func(r *rdb.Record) error) er
 	}
 }
 
-// isUnmodified reports whether no command affects a preamble record.
+// isUnmodified reports whether the preamble record r is a key that the commands leave untouched.
 func (p *replay) isUnmodified(r *rdb.Record) bool { return r.Library == nil && !p.changed.has(r.Key) }
 
-// load adds a preamble record to the store if commands may modify it.
+// load adds the preamble record r to the store if any command may modify it.
 func (p *replay) load(r *rdb.Record) error {
 	if p.isUnmodified(r) {
 		return nil
@@ -274,7 +274,7 @@ func (p *replay) run(args [][]byte) error {
 }
 
 // withAbsoluteTTL converts the relative TTL of a RESTORE command, as logged before Redis 7.0, to an
-// expire time. The TTL counts from the current time.
+// absolute expire time by adding the current time.
 func withAbsoluteTTL(args [][]byte) [][]byte {
 	if len(args) < 4 || !strings.EqualFold(string(args[0]), "restore") {
 		return args

@@ -38,8 +38,8 @@ type Config struct {
 
 // TLS configures HTTPS. Its functions must be safe for concurrent use.
 type TLS struct {
-	// Config is called for each connection, so that certificates can be rotated. The result must
-	// allow clients without a certificate.
+	// Config is called for each connection, so that certificates can be rotated. The configuration
+	// it returns must accept clients that present no certificate.
 	Config func() *tls.Config
 	// Private reports whether all paths except the health checks require a client certificate.
 	Private func() bool
@@ -58,8 +58,8 @@ const (
 // checks lists the health check paths, which never require a client certificate.
 var checks = []string{"/healthz", "/readyz", "/leader"}
 
-// Handler returns the handler for all paths. Health checks answer GET and HEAD with 200, or with
-// 503 and the reason.
+// Handler returns the handler for all paths. Health checks respond to GET and HEAD with status 200
+// on success, or with status 503 and the reason on failure.
 func Handler(cfg Config) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", page)
@@ -80,8 +80,8 @@ func Handler(cfg Config) http.Handler {
 	return mux
 }
 
-// requireCertificate rejects clients that have no certificate whenever private() is true. The
-// health checks are exempt.
+// requireCertificate rejects clients without a certificate whenever the private function returns
+// true. The health checks are exempt.
 func requireCertificate(pages http.Handler, private func() bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !slices.Contains(checks, r.URL.Path) && private() && len(r.TLS.PeerCertificates) == 0 {
@@ -118,7 +118,7 @@ type gatherLog struct{ log *slog.Logger }
 func (g gatherLog) Println(v ...any) {
 	for _, item := range v {
 		if err, ok := item.(error); ok {
-			g.log.Warn("cannot gather all metrics", "err", err)
+			g.log.Warn("failed to gather some metrics", "err", err)
 		}
 	}
 }

@@ -79,7 +79,7 @@ func TestStuckCheckFails(t *testing.T) {
 	})
 }
 
-// Other paths and methods are rejected.
+// Unknown paths and unsupported methods are rejected.
 func TestNothingElseIsServed(t *testing.T) {
 	tests := []struct {
 		method, path string

@@ -32,22 +32,22 @@ type Snapshot struct {
 type Source interface {
 	// Last returns the index of the last committed entry.
 	Last() uint64
-	// Entry reads a committed entry. It returns ErrGone if the log does not contain it.
+	// Entry reads a committed entry. It returns ErrGone if the entry is not in the log.
 	Entry(index uint64) (Entry, error)
-	// Snapshot opens a snapshot that is as recent as possible. The caller must close its contents.
-	// Passing again=true indicates that the previous snapshot could not be saved. The source may
-	// then return the same snapshot, since taking a new one is expensive.
+	// Snapshot opens the most recent snapshot possible. The caller must close its contents. If
+	// again is true, the previous snapshot could not be saved, and the source may return the same
+	// one to avoid the cost of taking another.
 	Snapshot(ctx context.Context, again bool) (*Snapshot, error)
-	// SnapshotBefore opens the last retained snapshot before index, or else the first one after it.
-	// The caller must close its contents. It returns ErrGone if the log does not reach back to any
-	// retained snapshot.
+	// SnapshotBefore opens the last retained snapshot before index or, if there is none, the first
+	// one after it. The caller must close its contents. SnapshotBefore returns ErrGone if the log
+	// does not reach back to any retained snapshot.
 	SnapshotBefore(index uint64) (*Snapshot, error)
 }
 
 // Errors returned when reading.
 var (
-	// ErrGone means that an entry is no longer in the log.
+	// ErrGone is returned when an entry is no longer in the log.
 	ErrGone = errors.New("entry is no longer in the log")
-	// ErrCorrupt means that a file differs from what was written.
+	// ErrCorrupt is returned when a file's contents differ from what was written.
 	ErrCorrupt = errors.New("corrupt backup")
 )

@@ -27,8 +27,8 @@ const startTime = 1_800_000_000_000
 
 func timeOf(index uint64) int64 { return startTime + 1000*int64(index) }
 
-// history is a fake Source whose entry i contains "entry i". Its snapshot is the number of entries,
-// followed by padding.
+// history is a fake Source in which the entry at index i is "entry i". Its snapshots contain the
+// number of entries, followed by padding.
 type history struct {
 	first, last uint64
 	term        uint64
@@ -75,8 +75,7 @@ func (h *history) SnapshotBefore(index uint64) (*backup.Snapshot, error) {
 
 func (h *history) state(index uint64) string { return fmt.Sprint(index, strings.Repeat("s", h.large)) }
 
-// check verifies that h matches the backup's last snapshot before the given time, as well as the
-// log that follows that snapshot.
+// check verifies that the last snapshot saved before the given time, and the log after it, match h.
 func (h *history) check(target backup.Store, keys backup.Keys, at int64) error {
 	all, err := backup.List(context.Background(), target)
 	if err != nil {
@@ -226,8 +225,8 @@ func (p *rejectingStore) Write(ctx context.Context, name string, contents []byte
 	return p.Store.Write(ctx, name, contents)
 }
 
-// If the store can be listed but rejects snapshots, for example because it is full, the node takes
-// one snapshot rather than one per attempt. The log is still saved if the store accepts it.
+// If the store can be listed but rejects snapshots, for example because it is full, the node reuses
+// one snapshot for all attempts. The log is still saved if the store accepts it.
 func TestRejectedSnapshotIsTakenOnce(t *testing.T) {
 	target := &rejectingStore{open(t, testkit.MemoryDir(t)), "part-"}
 	w, h := writer(target, io.Discard), &history{first: 1, last: 10, term: 1}
@@ -342,7 +341,7 @@ func TestDeletedBackupRestarts(t *testing.T) {
 	}
 }
 
-// A new master that initially cannot read its log continues the backup later.
+// If a new master cannot read its log at first, it resumes the backup later.
 func TestBackupResumesAfterReadError(t *testing.T) {
 	target := open(t, testkit.MemoryDir(t))
 	h := &history{first: 1, last: 10, term: 1}

@@ -17,7 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// bucket is a Store under a prefix of an S3-compatible bucket.
+// bucket is a Store that keeps its files under a prefix in an S3-compatible bucket.
 type bucket struct {
 	client *minio.Client
 	name   string
@@ -91,8 +91,8 @@ func (b *bucket) list(ctx context.Context, dir string, recursive bool, found fun
 	return ctx.Err()
 }
 
-// Read implements Store. It retries truncated responses, because minio only retries requests that
-// get no response, and a restore reads thousands of files.
+// Read implements Store. It retries truncated responses, because a restore reads thousands of files
+// and the minio client only retries requests that get no response.
 func (b *bucket) Read(ctx context.Context, name string) (contents []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -35,8 +35,7 @@ func seen(paths *sync.Map, path string) bool {
 }
 
 // fakeStore starts an S3-compatible server with an empty bucket. The server truncates the first
-// read of each file and responds with 503 once. It rejects all requests while the returned flag is
-// set.
+// read of each file and responds with 503 once. It rejects all requests while down is set.
 func fakeStore(t *testing.T, name string) (url string, down *atomic.Bool) {
 	t.Helper()
 	backend := s3mem.New()

@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// Backup is a contiguous part of a cluster's history. Any time between From and To can be restored.
+// Backup is a contiguous part of a cluster's history. It can be restored to any time between From
+// and To.
 type Backup struct {
 	Cluster  string
 	From, To int64 // cluster time in ms
@@ -46,7 +47,7 @@ func (b *Backup) files() []file {
 	return list
 }
 
-// List returns the backups in a store, oldest first. It only reads file names.
+// List returns the backups in a store, oldest first. It looks only at file names, not contents.
 func List(ctx context.Context, s Store) ([]Backup, error) {
 	files, err := appendFiles(ctx, s, "", nil)
 	if err != nil {
@@ -55,13 +56,14 @@ func List(ctx context.Context, s Store) ([]Backup, error) {
 	return backupsOf(files), nil
 }
 
-// Gap is a period between two of a cluster's backups that cannot be restored from either.
+// Gap is a period between two consecutive backups of a cluster that neither of them covers.
 type Gap struct {
 	Cluster  string
 	From, To int64 // cluster time in ms
 }
 
-// Gaps returns the gaps between backups, oldest first. The list must be sorted as List returns it.
+// Gaps returns the gaps between backups, oldest first. The list must be in the order returned by
+// List.
 func Gaps(list []Backup) (gaps []Gap) {
 	end := map[string]int64{} // end time of the latest backup so far, by cluster ID
 	for i := range list {
@@ -74,8 +76,8 @@ func Gaps(list []Backup) (gaps []Gap) {
 	return gaps
 }
 
-// listTails returns a cluster's backups, sorted by descending end time. Each contains only its last
-// snapshot and the subsequent log, because listing years of files would be slow.
+// listTails returns a cluster's backups, sorted by descending end time. Each result includes only
+// the last snapshot and the log after it, because listing years' worth of files would be slow.
 func listTails(ctx context.Context, s Store, cluster string, copied bool) (all []*Backup, err error) {
 	clusters, err := s.Dirs(ctx, "")
 	for _, id := range clusters {
@@ -164,8 +166,8 @@ func backupsOf(files []file) (all []Backup) {
 	return all
 }
 
-// chains links the files of one directory into backups. There is more than one backup only if files
-// are missing.
+// chains assembles the files in one directory into backups. A directory yields more than one backup
+// only if files are missing.
 type chains struct {
 	snapshots []file
 	parts     map[sum]file
@@ -189,7 +191,7 @@ func (c *chains) add(f file) {
 }
 
 // link determines the successor of each log file. If two nodes briefly saved the same entries in
-// separate files, the chain that reaches further wins.
+// separate files, it picks the chain that extends further.
 func (c *chains) link() {
 	slices.SortFunc(c.log, func(a, b file) int { return cmp.Or(cmp.Compare(b.first, a.first), bytes.Compare(a.sum[:], b.sum[:])) })
 	c.next, c.fresh, c.reach = map[sum]int{}, map[uint64]int{}, make([]uint64, len(c.log))
@@ -207,8 +209,8 @@ func (c *chains) link() {
 	}
 }
 
-// keepLongest records file i under key, unless the file already recorded there starts a chain that
-// is at least as long.
+// keepLongest sets among[key] to file i, unless the existing entry starts a chain that is at least
+// as long.
 func keepLongest[K comparable](c *chains, i int, among map[K]int, key K) {
 	if other, ok := among[key]; !ok || c.reach[i] > c.reach[other] {
 		among[key] = i
@@ -246,7 +248,7 @@ func (c *chains) logAfter(s *file) (chain []file) {
 	return chain
 }
 
-// complete returns the snapshot with manifest f, if all its parts exist.
+// complete returns the snapshot whose manifest is f and reports whether all of its parts exist.
 func (c *chains) complete(f file) (s storedSnapshot, ok bool) {
 	s.file = f
 	for before, n := f.before, f.first; before != noSum || n > 0; n-- {
@@ -261,8 +263,8 @@ func (c *chains) complete(f file) (s storedSnapshot, ok bool) {
 	return s, true
 }
 
-// isConsistent reports whether snapshot s is consistent with the backup's log. A snapshot saved by
-// a clone of the cluster is not; see Writer.detectClone.
+// isConsistent reports whether snapshot s is consistent with the backup's log. It returns false for
+// a snapshot that was saved by a clone of the cluster; see Writer.detectClone.
 func (b *Backup) isConsistent(s *file) bool {
 	at, _ := slices.BinarySearchFunc(b.log, s.last, func(f file, last uint64) int { return cmp.Compare(f.last, last) })
 	return !slices.ContainsFunc(b.log[max(at-1, 0):min(at+1, len(b.log))], func(f file) bool { return f.contradicts(s) })

@@ -49,7 +49,7 @@ func TestOfflineBackupIsKeptSeparate(t *testing.T) {
 }
 
 // After all disks are rolled back, cluster time briefly resumes from the rollback point and then
-// jumps. The period after that point must still be restored from the earlier backup.
+// jumps forward. Restores to a time after the rollback point must still use the earlier backup.
 func TestDiskRollbackHidesNoBackup(t *testing.T) {
 	target := open(t, testkit.MemoryDir(t))
 	h := &history{first: 1, last: 10, term: 1}
@@ -78,8 +78,8 @@ func TestDiskRollbackHidesNoBackup(t *testing.T) {
 	}
 }
 
-// After all disks are rolled back, the log may regain its old length with the same terms before the
-// new master saves anything. The new master must not append to the old backup.
+// After all disks are rolled back, the log may grow back to its old length, with the same terms,
+// before the new master saves anything. The new master must not append to the old backup.
 func TestRolledBackLogStartsNewBackup(t *testing.T) {
 	target := open(t, testkit.MemoryDir(t))
 	h := &history{first: 1, last: 10, term: 1}
@@ -98,17 +98,17 @@ func TestRolledBackLogStartsNewBackup(t *testing.T) {
 	}
 }
 
-// slowed returns a log whose entries, from the given index on, are the given number of milliseconds
-// apart.
+// slowed returns a copy of h whose entries, starting at the given index, are spaced by the given
+// number of milliseconds.
 func slowed(h *history, from uint64, every int64) *retimed {
 	return &retimed{h, func(index uint64) int64 {
 		return timeOf(min(index, from)) + int64(index-min(index, from))*every
 	}}
 }
 
-// A cluster and a clone of its disks save to the same location with the same ID. The clone detects
-// this and switches to another ID, whether it continued the backup or started a new one, and
-// regardless of its write rate. Both histories remain fully restorable.
+// A cluster and a clone of its disks save to the same location under the same ID. The clone must
+// detect this and switch to a new ID, regardless of its write rate and of whether it appended to
+// the existing backup or started a new one. Both histories remain fully restorable.
 func TestCloneSwitchesBackupID(t *testing.T) {
 	for name, c := range map[string]struct{ lag, more uint64 }{
 		"the same backup": {0, 8}, "another backup": {5, 8}, "a busy copy": {0, 8000},

@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Store is a backup location. Implementations are safe for concurrent use.
+// Store is a backup location. Implementations must be safe for concurrent use.
 type Store interface {
-	// List calls found with the name and size of each file under dir, or in the whole store if dir
-	// is empty. It may report many unrelated files.
+	// List calls the found function with the name and size of each file under dir, or in the whole
+	// store if dir is empty. The listing may include many files that are not part of any backup.
 	List(ctx context.Context, dir string, found func(name string, size int64)) error
 	// Dirs returns the sorted names of the subdirectories of dir, or of the root if dir is empty.
 	Dirs(ctx context.Context, dir string) ([]string, error)
@@ -99,11 +99,11 @@ func (f directory) Read(_ context.Context, name string) ([]byte, error) {
 }
 
 // minFreeBytes is the space that backups leave free on their volume, which may also hold a node's
-// files. A node rejects writes when only a quarter of this amount is left. Both thresholds are
-// lower on small volumes.
+// files. By comparison, a node starts rejecting writes when a quarter of this amount is left. Both
+// thresholds are lower on small volumes.
 const minFreeBytes = 1 << 30
 
-// Write implements Store. It fails rather than fill the volume.
+// Write implements Store. It returns an error instead of filling up the volume.
 func (f directory) Write(_ context.Context, name string, contents []byte) error {
 	path := f.path(name)
 	dir := filepath.Dir(path)

@@ -29,9 +29,9 @@ const (
 type file struct {
 	dir  string // CLUSTER/BACKUP
 	kind kind
-	// In a log file, first and last are the indexes of its first and last entries. In a snapshot
-	// file, the last field is the index of the last included entry. The first field is then the
-	// 1-based part number or, in the manifest, the number of parts.
+	// For a log file, first and last are the indexes of its first and last entries. For a snapshot
+	// file, last is the index of the last entry included, and first is the 1-based part number (or,
+	// for the manifest, the number of parts).
 	first, last uint64
 	term        uint64 // term of the last entry
 	at          int64  // cluster time of the last entry, in ms
@@ -53,13 +53,13 @@ const copiedMark = "-copy"
 
 func isCopied(backup string) bool { return strings.HasSuffix(backup, copiedMark) }
 
-// aloneMark is the name suffix of a backup that a cluster started because a clone with the same ID
-// wrote to its previous backup. The previous backup may contain the clone's data after the point of
-// divergence.
+// aloneMark is appended to the name of a backup that was started because a clone with the same ID
+// wrote to the cluster's previous backup. That previous backup may contain the clone's data after
+// the point of divergence.
 const aloneMark = "-alone"
 
-// precedes reports whether the writer of the first backup directory takes precedence over the
-// writer of the second. If both use the same cluster ID, the writer with precedence keeps that ID.
+// precedes reports whether the writer of the backup in dir takes precedence over the writer of the
+// other backup. If both use the same cluster ID, the one with precedence keeps it.
 func precedes(dir, other string) bool {
 	if alone := strings.HasSuffix(dir, aloneMark); alone != strings.HasSuffix(other, aloneMark) {
 		return alone
@@ -73,7 +73,7 @@ func parseBackupDir(dir string) (at int64, index uint64) {
 	fields := strings.Split(path.Base(dir), "-")
 	when, err := time.Parse(timeInNames, fields[0])
 	if err != nil || len(fields) < 2 {
-		return 0, 0 // not a name that a Writer creates
+		return 0, 0 // not a name that a Writer would create
 	}
 	index, _ = strconv.ParseUint(fields[1], 10, 64)
 	return when.UnixMilli(), index
@@ -86,7 +86,7 @@ const cloneMark = ".apart-"
 // sum is a truncated SHA-256 hash.
 type sum [16]byte
 
-// noSum marks a file without a predecessor.
+// noSum is the predecessor checksum of a file that has no predecessor.
 var noSum sum
 
 func sumOf(contents []byte) sum {
@@ -97,10 +97,10 @@ func sumOf(contents []byte) sum {
 func formatTime(at int64) string { return time.UnixMilli(at).UTC().Format(timeInNames) }
 func dayOf(at int64) string      { return formatTime(at)[:dayInNames] }
 
-// day returns the file's directory.
+// day returns the per-day directory that contains the file.
 func (f *file) day() string { return f.dir + "/" + dayOf(f.at) }
 
-// head returns the name without the checksum, which is also the file's first line.
+// head returns the file's name without the checksum. The same string is the first line of the file.
 func (f *file) head() string {
 	return fmt.Sprintf("%s/%s-%012d-%012d-%d-%s-%x", f.day(), f.kind, f.first, f.last, f.term, formatTime(f.at), f.before)
 }
@@ -113,8 +113,8 @@ func (f *file) name() string {
 	return name
 }
 
-// parse parses a file name and reports whether it is a backup file. The result does not retain
-// name, because there may be millions of files.
+// parse parses a file name and reports whether it names a backup file. The result holds no
+// reference to the name string, which saves memory when there are millions of files.
 func parse(name string) (f file, ok bool) {
 	whole, tmp := strings.CutSuffix(name, unfinished)
 	day, base := path.Split(whole)

@@ -13,10 +13,11 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// Prune deletes those of a cluster's files that are not needed to restore any time within the given
-// retention period, and returns how many it deleted. The period is measured back from the newest
-// backup, so nothing is lost when backups stop. Other clusters are never affected, not even a trial
-// restore that shares this cluster's history. Prune can be interrupted and called again.
+// Prune deletes a cluster's files that are no longer needed to restore to any point within the
+// given retention period, and returns the number deleted. The period is measured back from the
+// newest backup, so nothing is lost if backups stop. Other clusters are never affected, even those
+// created by a trial restore from this cluster's history. It is safe to interrupt Prune and call it
+// again.
 func Prune(ctx context.Context, s Store, cluster string, keep time.Duration) (removed int, err error) {
 	backups, err := takeInventory(ctx, s, cluster, keep)
 	if err != nil {
@@ -48,8 +49,8 @@ func PruneAll(ctx context.Context, s Store, keep time.Duration) (removed int, er
 	return removed, nil
 }
 
-// remove deletes files and returns how many it deleted. It works concurrently, because buckets have
-// high latency and hold thousands of files per day.
+// remove deletes files and returns the number deleted. It deletes them concurrently, because
+// buckets have high latency and gain thousands of files per day.
 func remove(ctx context.Context, s Store, files []file) (int, error) {
 	var wg sync.WaitGroup
 	var next, removed atomic.Int64
@@ -74,18 +75,17 @@ func remove(ctx context.Context, s Store, files []file) (int, error) {
 	return int(removed.Load()), errors.Join(errs...)
 }
 
-// leftoverAfter is the age at which a backup without a complete snapshot is deleted. A younger one
-// may still be in progress.
+// leftoverAfter is the age at which a backup without a complete snapshot is deleted. Until then,
+// the snapshot may still be in progress.
 const leftoverAfter = 24 * time.Hour
 
-// inventory describes a backup without its log files, of which there may be millions.
+// inventory describes a backup. It omits the log files, since there may be millions of them.
 type inventory struct {
 	dir       string
 	snapshots []file // manifests and parts
 	last      int64  // time of the latest file, in ms
-	// base is the log index of the oldest snapshot to retain: 0 to retain everything, and
-	// math.MaxUint64 to retain nothing. The until field is the latest timestamp, in ms, that an
-	// obsolete file can have.
+	// base is the log index of the oldest snapshot to retain; 0 retains everything and
+	// math.MaxUint64 retains nothing. No obsolete file has a timestamp later than until, in ms.
 	base  uint64
 	until int64
 }
@@ -112,7 +112,7 @@ func takeInventory(ctx context.Context, s Store, cluster string, keep time.Durat
 		return nil, err
 	}
 	slices.Sort(times)
-	// Returns the timestamp of the earliest file that is no older than the given age.
+	// since returns the timestamp of the earliest file that is no older than the given age.
 	since := func(age time.Duration) int64 { return times[len(times)-clock.CountRecent(times, age.Milliseconds())] }
 	for _, b := range all {
 		b.plan(since(keep), since(leftoverAfter))
@@ -120,9 +120,9 @@ func takeInventory(ctx context.Context, s Store, cluster string, keep time.Durat
 	return all, nil
 }
 
-// plan determines which files are needed to restore any point in the retention period, whose start
-// is the first argument. If a part is temporarily missing from the listing, its snapshot counts as
-// incomplete, so the previous snapshot and all later files are retained.
+// plan determines which files are needed to restore to any point in the retention period, which
+// starts at the time given by since. If a part is temporarily missing from the listing, its
+// snapshot counts as incomplete, so the previous snapshot and all later files are retained.
 func (b *inventory) plan(since, leftover int64) {
 	// This yields one backup per snapshot, since no log files connect the snapshots.
 	whole := backupsOf(b.snapshots)

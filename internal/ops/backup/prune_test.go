@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// faultyStore hides one file from listings and fails after a number of deletions.
+// faultyStore hides one file from listings and starts failing after a set number of deletions.
 type faultyStore struct {
 	backup.Store
 	hides   string
@@ -94,7 +94,7 @@ func (r *retimed) SnapshotBefore(index uint64) (*backup.Snapshot, error) {
 	return s, err
 }
 
-// jumped returns a log whose clock jumps a year ahead at the given index.
+// jumped returns a log whose clock jumps forward by a year at the given index.
 func jumped(h *history, from uint64) *retimed {
 	return &retimed{h, func(index uint64) int64 {
 		if index < from {

@@ -26,10 +26,10 @@ type RestorePoint struct {
 	log   []file
 }
 
-// Choose returns the backup from which to restore the given time. A time after the last backup
-// selects that backup. Choose prefers backups that cover the time and do not have Copied set. Among
-// those, it picks the one that ends last, which records the most subsequent changes. See also
-// Backup.continues.
+// Choose returns the backup to use for a restore to the given time. If that time is after the end
+// of the last backup, it returns the last backup. Choose prefers backups that cover the time and do
+// not have Copied set. Among those, it picks the one that ends last, because it records the most
+// later changes. See also Backup.continues.
 func Choose(list []Backup, at int64) (*Backup, error) {
 	var best *Backup
 	next := int64(0) // start of the first later backup
@@ -54,8 +54,8 @@ func Choose(list []Backup, at int64) (*Backup, error) {
 	return nil, errors.New("there are no backups")
 }
 
-// better reports whether b is a better choice than the other backup for restoring the given time.
-// Both backups must start before that time.
+// better reports whether b is a better choice than the other backup for a restore to the given
+// time. Both backups must start before that time.
 func (b *Backup) better(other *Backup, at int64) bool {
 	switch sure := b.covers(at); {
 	case sure != other.covers(at):
@@ -72,17 +72,17 @@ func (b *Backup) better(other *Backup, at int64) bool {
 // covers reports whether the backup extends to the given time and contains only committed entries.
 func (b *Backup) covers(at int64) bool { return b.To >= at && !b.Copied }
 
-// continues reports whether b can belong to the same log as an earlier backup. That is not the case
-// if all disks were rolled back, because the same indexes then recur at later times. Cluster time
-// resumes from the rollback point, so the new backup appears to cover a period although it lacks
-// that period's writes.
+// continues reports whether b can belong to the same log as the earlier backup, ended. It cannot if
+// all disks were rolled back, because the same indexes are then reused at later times. Cluster time
+// resumes from the rollback point, so the new backup appears to cover a period whose writes it does
+// not contain.
 func (b *Backup) continues(ended *Backup) bool {
 	end := ended.last()
 	return b.To >= ended.To && !slices.ContainsFunc(b.files(), func(f file) bool { return f.contradicts(end) })
 }
 
-// RestorePoints returns the backup's snapshots, oldest first, each with the log up to the end of
-// the backup. The given keys are used for decryption.
+// RestorePoints returns one restore point per snapshot, oldest first. Each includes the log from
+// its snapshot to the end of the backup. The given keys are used for decryption.
 func (b *Backup) RestorePoints(s Store, keys Keys) []RestorePoint {
 	list := make([]RestorePoint, len(b.snapshots))
 	for i, st := range b.snapshots {
@@ -240,7 +240,7 @@ func readOne(ctx context.Context, s Store, f *file) ([]byte, error) {
 	return stored, nil
 }
 
-// Check verifies the checksums of all files in the backup. It needs no key.
+// Check verifies the checksums of all files in the backup. It does not require the decryption key.
 func (b *Backup) Check(ctx context.Context, s Store) error {
 	for _, err := range read(ctx, s, b.files(), func(f *file, stored []byte) ([]byte, error) { return nil, check(f, stored) }) {
 		if err != nil {

@@ -7,8 +7,8 @@ import (
 )
 
 // timeoutStore wraps a directory that may be on an unresponsive file server. System calls cannot be
-// canceled, so each runs in a goroutine that the caller abandons on timeout. This lets the node
-// shut down.
+// canceled, so each runs in a goroutine that the caller abandons on timeout. Otherwise, a hung call
+// would prevent the node from shutting down.
 type timeoutStore struct {
 	directory
 	calls chan struct{} // semaphore for calls in flight

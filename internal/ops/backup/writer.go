@@ -21,8 +21,8 @@ import (
 // triggers an early save.
 const ChunkBytes = 8 << 20
 
-// logBytes is the target size of a log file, unless a single entry is larger. It exceeds ChunkBytes
-// so that large files are not routinely followed by tiny ones.
+// logBytes is the target size of a log file, although a single entry may exceed it. It is larger
+// than ChunkBytes so that large files are not routinely followed by tiny ones.
 const logBytes = ChunkBytes + ChunkBytes/4
 
 // Writer keeps one cluster's backups up to date. Set its exported fields before the first call to
@@ -43,8 +43,8 @@ type Writer struct {
 	dir      string // directory of the current backup, or ""
 	tip      file   // last log file or snapshot of the current backup
 	snapshot file   // last snapshot of the current backup
-	// ended is the last file of an earlier backup that this log does not continue. It is reset when
-	// a new backup starts.
+	// ended is the last file of an earlier backup that the current log cannot extend. It is reset
+	// when a new backup starts.
 	ended file
 	gap   Gap // most recent gap, or zero
 
@@ -52,7 +52,7 @@ type Writer struct {
 	clone cloneState
 }
 
-// retryState carries a failed snapshot upload over to the next attempt.
+// retryState holds the state that is needed to retry a failed snapshot upload.
 type retryState struct {
 	notBefore int64  // cluster time of the next attempt, in ms
 	again     bool   // whether the last attempt to save a snapshot failed
@@ -76,10 +76,10 @@ type part struct {
 	plain sum // checksum before encryption
 }
 
-// Save saves all committed entries that the store lacks, plus a snapshot if the last one is older
-// than w.Every. It resumes where this or another writer stopped. If the log no longer reaches back
-// that far, Save warns about the gap and starts a new backup. Save reports whether it saved a
-// snapshot. It may be called again after an error.
+// Save saves all committed entries that are not yet in the store, and also a snapshot if the last
+// one is older than w.Every. It resumes where this or another writer left off. If the log no longer
+// reaches back that far, Save warns about the gap and starts a new backup. Save reports whether it
+// saved a snapshot. It may be called again after an error.
 func (w *Writer) Save(ctx context.Context, from Source) (saved bool, err error) {
 	if w.dir != "" {
 		_, err := w.Store.Read(ctx, w.snapshot.name())
@@ -125,10 +125,11 @@ const snapshotRetry = 10 * time.Minute
 // cloneCheckMilli is the interval between checks for a clone. Each check lists a day's files.
 const cloneCheckMilli = 60_000
 
-// detectClone checks whether another cluster with the same ID saves to the same location and, if
-// so, calls w.separate. This happens when all disks are copied and both clusters run. A master that
-// was just deposed may lack the newest entries, so two consecutive checks must agree. Backups with
-// lower precedence are ignored, because it is their writer that must switch to a new ID.
+// detectClone checks whether another cluster with the same ID is saving to the same location and,
+// if so, calls w.separate. This happens when a cluster's disks are all copied and both clusters
+// keep running. A master that was just deposed may lack the newest entries, so two consecutive
+// checks must agree. Backups with lower precedence are ignored, because their writer is the one
+// that must switch to a new ID.
 func (w *Writer) detectClone(ctx context.Context, from Source) error {
 	if w.tip.at < w.clone.nextCheck {
 		return nil
@@ -161,8 +162,8 @@ func (w *Writer) detectClone(ctx context.Context, from Source) error {
 	return w.separate(ctx, from)
 }
 
-// isForeign reports whether f belongs to a different log than the source's or extends past the end
-// of the source's log.
+// isForeign reports whether f belongs to a different log or extends past the end of the source's
+// log.
 func isForeign(from Source, f *file) bool {
 	if f.last > from.Last() {
 		return true
@@ -172,9 +173,9 @@ func isForeign(from Source, f *file) bool {
 }
 
 // separate ends the backup that this cluster shares with a clone. Each cluster starts a new backup
-// from the point of divergence, so neither hides the other's data. The cluster that saved the last
-// common entry is the original and keeps its ID. If both were restarted at that point, neither can
-// be identified as the original and both get a new ID.
+// from the point of divergence, so that neither hides the other's data. The cluster that saved the
+// last common entry is considered the original and keeps its ID. If both were restarted at that
+// point, there is no way to tell which is the original, so both get new IDs.
 func (w *Writer) separate(ctx context.Context, from Source) error {
 	days, err := w.Store.Dirs(ctx, w.dir)
 	var files []file
@@ -205,8 +206,8 @@ func (w *Writer) separate(ctx context.Context, from Source) error {
 	return nil
 }
 
-// resume finds the backup that this log continues. That need not be the backup that ends last,
-// because after a disk rollback the old backup temporarily extends further than the new one.
+// resume finds the backup that the current log extends. This is not necessarily the one that ends
+// last: after a disk rollback, the old backup temporarily reaches further than the new one.
 func (w *Writer) resume(ctx context.Context, from Source) error {
 	all, err := listTails(ctx, w.Store, w.Cluster, w.Copied)
 	if err != nil {
@@ -259,8 +260,8 @@ func lastGap(all []*Backup, cluster string) (last Gap) {
 // Gap returns the most recent gap in the cluster's backups as of the last Save, or zero.
 func (w *Writer) Gap() Gap { return w.gap }
 
-// startBackup records that a new backup has started with the given snapshot and logs any
-// discontinuity with the previous backup.
+// startBackup records that a new backup has started with the given snapshot. It logs any
+// discontinuity between the previous backup and the new one.
 func (w *Writer) startBackup(snap *file) {
 	end := w.ended
 	w.dir, w.tip, w.clone.latest = snap.dir, *snap, max(w.clone.latest, snap.at)
@@ -272,7 +273,7 @@ func (w *Writer) startBackup(snap *file) {
 		w.Log.Warn("the backup has a gap that cannot be restored, because the missing entries are no longer in the log",
 			"from", clock.FormatMilli(end.at), "to", clock.FormatMilli(snap.at))
 	default:
-		w.Log.Warn("starting a new backup because the log does not continue the previous one; the disks may have been rolled back",
+		w.Log.Warn("starting a new backup because the log is not a continuation of the previous backup; the disks may have been rolled back",
 			"ended", clock.FormatMilli(end.at), "from", clock.FormatMilli(snap.at))
 	}
 }
@@ -281,9 +282,9 @@ func (w *Writer) startBackup(snap *file) {
 // catches up with the previous master's clock.
 const maxClockLagEntries = 100
 
-// containsFile reports whether the log contains the last entry of f, which implies, as in Raft,
-// that all earlier entries match. Comparing terms is not enough, because terms recur at different
-// times after all disks are rolled back. It returns ErrGone if the entry is outside the log's
+// containsFile reports whether the log contains the last entry of f. As in Raft, this implies that
+// all earlier entries match. Comparing terms is not enough, because terms are reused at later times
+// if all disks are rolled back. containsFile returns ErrGone if the entry is outside the log's
 // range.
 func containsFile(from Source, f *file) (bool, error) {
 	if f.last == 0 {
@@ -293,7 +294,8 @@ func containsFile(from Source, f *file) (bool, error) {
 	if err != nil || e.Term != f.term {
 		return false, err
 	}
-	// A file's time is the maximum over all entries so far, and some entries have no time.
+	// A file's timestamp is the latest of all entry timestamps so far, and some entries have no
+	// timestamp.
 	for index := f.last - 1; e.At < f.at && index > 0 && f.last-index <= maxClockLagEntries; index-- {
 		e, err = from.Entry(index)
 		if errors.Is(err, ErrGone) {
@@ -332,8 +334,8 @@ func (w *Writer) saveLog(ctx context.Context, from Source) error {
 	return nil
 }
 
-// saveSnapshot saves a snapshot that is newer than the last one: first its parts, then its
-// manifest. It reports whether it saved one.
+// saveSnapshot saves a snapshot if there is one newer than the last, and reports whether it did. It
+// writes the parts before the manifest.
 func (w *Writer) saveSnapshot(ctx context.Context, from Source) (saved bool, err error) {
 	s, err := w.open(ctx, from)
 	if err != nil {
@@ -380,9 +382,9 @@ func (w *Writer) saveSnapshot(ctx context.Context, from Source) (saved bool, err
 	return true, w.saveLog(ctx, from)
 }
 
-// open opens the snapshot to save. When a new backup must start where another ended, open prefers
-// an older retained snapshot whose subsequent log is still available. This keeps the gap as short
-// as possible.
+// open opens the snapshot to save. When a new backup follows one that has ended, open prefers an
+// older retained snapshot, provided that the log after it is still available. This minimizes the
+// gap between the two backups.
 func (w *Writer) open(ctx context.Context, from Source) (*Snapshot, error) {
 	if w.dir != "" || w.clone.split == 0 && w.ended.at == 0 {
 		return from.Snapshot(ctx, w.retry.again)
@@ -417,9 +419,9 @@ func (w *Writer) verify(ctx context.Context, snap *file) error {
 	return errors.New("the store does not list the snapshot that was just written")
 }
 
-// saveParts saves a snapshot's parts and records them in its manifest, skipping those that the last
-// attempt saved. It saves the log between parts so that a large snapshot does not delay log
-// backups.
+// saveParts saves a snapshot's parts and records them in its manifest. It skips any parts that the
+// previous attempt already saved. Between parts, it saves the log, so that a large snapshot does
+// not delay log backups.
 func (w *Writer) saveParts(ctx context.Context, snap *file, contents io.Reader, from Source) error {
 	for chunk := new(bytes.Buffer); ; chunk.Reset() {
 		n, err := io.CopyN(chunk, contents, ChunkBytes)

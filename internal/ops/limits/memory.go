@@ -1,5 +1,5 @@
-// Package limits keeps a node within its resource limits: memory, file descriptors, and the time
-// that scripts may use.
+// Package limits keeps a node within its limits on memory, file descriptors and script running
+// time.
 package limits
 
 import (
@@ -41,8 +41,9 @@ type Memory struct {
 	low      bool   // whether the low-memory error has been logged
 }
 
-// NewMemory returns a Memory that has taken its first measurement. If ownsProcess is set, it also
-// paces the garbage collector. peersLow reports whether too many other nodes are low on memory.
+// NewMemory returns a Memory after taking an initial measurement. If ownsProcess is set, the Memory
+// also paces the garbage collector. peersLow reports whether too many other nodes are low on
+// memory.
 func NewMemory(
 	log *slog.Logger, settings *config.Settings, state *store.Store, ownsProcess bool, peersLow func() bool,
 ) *Memory {
@@ -61,14 +62,17 @@ func NewMemory(
 func MachineMemory() int64 { return memlimit.Limit() }
 
 const (
-	// memoryBeats is the number of heartbeats between measurements, which are about 250 ms apart.
+	// memoryBeats is the number of heartbeats between measurements. This works out to one
+	// measurement about every 250 ms.
 	memoryBeats = 3
 	// fullPercent is the percentage of the limit above which the node is low on memory. The rest is
 	// headroom for garbage and for allocations that are not measured until the next GC cycle.
 	fullPercent = 75
-	// overcountPercent is the share of the limit that may be double-counted before a GC is forced.
+	// overcountPercent is how much memory, as a percentage of the limit, may be counted twice
+	// before a GC is forced.
 	overcountPercent = 5
-	// recoveredPercent is the share of the limit below which recovery is logged.
+	// recoveredPercent is the usage, as a percentage of the limit, below which the node logs that
+	// memory has recovered.
 	recoveredPercent = 70
 )
 
@@ -95,7 +99,7 @@ func (m *Memory) Run(ctx context.Context) error {
 	}
 }
 
-// measure estimates the memory in use and sets how far the dataset may grow until the next
+// measure estimates the memory in use and sets how much the dataset may grow before the next
 // measurement. Garbage is not counted, because the runtime frees it before the limit is reached.
 func (m *Memory) measure() {
 	limit := m.settings.Config().EffectiveMemoryLimit(m.machine)
@@ -124,9 +128,9 @@ func (m *Memory) measure() {
 	}
 }
 
-// inUse returns the memory that the process needs and the dataset's share of it. The total is known
-// only as of the last GC cycle, so it is adjusted by an upper bound on the dataset's growth since
-// then.
+// inUse returns the total memory that the process needs and how much of it is the dataset. The
+// total is measured only at GC cycles, so an upper bound on the dataset's growth since the last
+// cycle is added to it.
 func (m *Memory) inUse() (all, data int64) {
 	need := m.meter.Read()
 	data = m.state.Used()
@@ -138,7 +142,7 @@ func (m *Memory) inUse() (all, data int64) {
 	return max(need.Live+data-m.dataAtGC, data) + need.Other, data
 }
 
-// Refusal returns the error with which the master currently rejects new data, or nil.
+// Refusal returns the error for writes that add data, or nil if the master currently accepts them.
 func (m *Memory) Refusal() error {
 	switch {
 	case m.state.Pressure() == store.OutOfMemory:

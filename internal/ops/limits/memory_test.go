@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// Data that was added after the last measurement but before the last GC cycle, as in a snapshot
-// restore, must not be counted twice. Otherwise the node would reject writes with half its memory
-// free.
+// Data that was added after the last measurement but before the last GC cycle, as happens during a
+// snapshot restore, must not be counted twice. Otherwise the node would reject writes while half of
+// its memory is free.
 func TestRestoredDataIsCountedOnce(t *testing.T) {
 	const size, limit = 128 << 20, 320 << 20
 	c := config.Default()

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// throttleFactor limits a repeatedly aborted script to running for one tenth of the time.
+	// throttleFactor ensures that a repeatedly aborted script runs for at most a tenth of the time.
 	throttleFactor = 10
 	// abortLogInterval is the minimum time between two log lines about aborted scripts.
 	abortLogInterval = 10 * time.Second
 	// longScript is the running time after which health checks stop waiting for a script.
 	longScript = 100 * time.Millisecond
-	// hungScript is ten times the highest script-time-limit. If a script runs this long, the limit
-	// has failed to stop it, and the node fails its liveness check.
+	// hungScript is ten times the highest allowed script-time-limit. If a script runs this long,
+	// the limit has failed to stop it, and the node fails its liveness check.
 	hungScript = 10 * time.Minute
 )
 
@@ -30,8 +30,8 @@ type ScriptMonitor struct {
 	log    *slog.Logger
 	master func() bool // reports whether this node is the master
 
-	// Timeouts is the clock for all timeouts that depend on a state machine. It is paused while a
-	// script runs on any node.
+	// Timeouts is the clock for timeouts that wait on a state machine. It is paused while a script
+	// is running on any node.
 	Timeouts clock.Pausable
 	// remote is set while a script on another node has paused Timeouts. It is owned by the caller
 	// of SetRemote.
@@ -45,9 +45,9 @@ type ScriptMonitor struct {
 	throttleEnd atomic.Int64 // clock.Mono time after which no script is throttled
 	mu          struct {
 		sync.Mutex
-		// This map holds, by script name, the clock.Mono time at which each script may run again.
-		// It stays small because each entry lives only for a fixed multiple of its script's running
-		// time.
+		// The until map holds the clock.Mono time at which each script may run again, keyed by
+		// script name. It stays small because each entry expires after a fixed multiple of the
+		// script's running time.
 		until      map[string]time.Duration
 		nextLog    time.Duration // earliest clock.Mono time of the next log line
 		suppressed int           // aborts since the last log line
@@ -168,9 +168,9 @@ func (m *ScriptMonitor) holdsStore() bool {
 // a long script. The zero value is ready to use. A Bypassable is safe for concurrent use.
 type Bypassable[T any] struct{ last atomic.Pointer[T] }
 
-// Get returns the result of read(). While a long script holds the store's lock, it instead returns
-// the previous result, or the zero value if there is none. Callers share the result and must not
-// modify it.
+// Get calls read and returns its result. While a long script holds the store's lock, it returns the
+// previous result instead, or the zero value if there is none. The result is shared between callers
+// and must not be modified.
 func (b *Bypassable[T]) Get(m *ScriptMonitor, read func() T) (value T) {
 	fresh := make(chan T, 1)
 	if !m.holdsStore() {

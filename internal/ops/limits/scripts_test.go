@@ -27,14 +27,14 @@ func scriptCall(t *testing.T, name, arg string) *command.Call {
 }
 
 // An aborted script is throttled for nine times its running time, whether it is called by source or
-// by hash. The penalties of overlapping runs add up. Several aborts share one log line, which omits
-// the script's source.
+// by hash. Penalties for overlapping runs add up. Several aborts are reported in a single log line,
+// which omits the script's source.
 func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
 	const text = "while true do end"
 	eval, other := scriptCall(t, "eval", text), scriptCall(t, "eval", "return 1")
 	bySHA := scriptCall(t, "evalsha_ro", strings.ToUpper(script.SHA1(text)))
 	synctest.Test(t, func(t *testing.T) {
-		for clock.Mono() < 0 { // the fake clock starts before the process start time
+		for clock.Mono() < 0 { // the fake clock initially reads earlier than the process start time
 			testkit.Pause(t.Context(), -clock.Mono())
 		}
 		var log bytes.Buffer
@@ -84,7 +84,7 @@ func TestThrottleLeavesATenthOfTheTime(t *testing.T) {
 	})
 }
 
-// Health checks stop bypassing a script that has run far beyond its time limit.
+// Once a script has run far beyond its time limit, health checks no longer bypass it.
 func TestHungScriptIsNotBypassed(t *testing.T) {
 	var m ScriptMonitor
 	m.ScriptStarted()

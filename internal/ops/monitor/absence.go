@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/respserver"
 )
 
-// absence measures periods without a master as seen by this node, from the last contact with one
-// master until a master is known again.
+// absence measures how long this node is without a master, from its last contact with the old
+// master until it learns of the next one.
 type absence struct {
 	master string        // the last master, or ""
 	seen   time.Duration // clock.Boot time of the last contact with that master

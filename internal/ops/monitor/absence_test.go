@@ -43,7 +43,7 @@ func TestNoMasterWarningIgnoresTimeBeforeJoin(t *testing.T) {
 	const start = time.Hour
 	var a alarm
 	for _, at := range []struct {
-		now     time.Duration // since startup; there is never a master
+		now     time.Duration // time since startup; no master is ever known
 		cluster string
 		warn    bool
 	}{

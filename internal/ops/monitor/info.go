@@ -48,8 +48,8 @@ func (m *Monitor) storeStats() storeStats {
 	})
 }
 
-// raftLines returns the Raft section of INFO. The supported argument is this release's highest
-// apply level.
+// raftLines returns the Raft section of INFO. The highest apply level that this release supports is
+// passed in supported.
 func raftLines(v *cluster.View, fsm *raftfsm.FSM, digest uint64, supported int) []respserver.Pair {
 	role := "follower"
 	if v.Local.RaftLeader {

@@ -93,7 +93,7 @@ const (
 
 type collector struct {
 	monitor *Monitor
-	// One description for each element of the global metrics and families lists.
+	// Descriptors for the package-level metrics and families lists, one per element.
 	metrics, families []*prometheus.Desc
 }
 
@@ -143,8 +143,8 @@ func (m *Monitor) Registry() *prometheus.Registry {
 	return r
 }
 
-// Describe sends the descriptions of the metrics that this package defines. It needs no running
-// node.
+// Describe sends the descriptors of the metrics that this package defines. It does not require a
+// running node.
 func Describe(ch chan<- *prometheus.Desc) {
 	newCollector(nil).Describe(ch)
 	for _, c := range NewTimings(nil).collectors() {

@@ -96,10 +96,10 @@ type Monitor struct {
 // New returns a Monitor. The caller must call SetServers before the node starts.
 func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 
-// SetServers completes the Monitor's construction.
+// SetServers supplies the components that are built after the Monitor.
 func (m *Monitor) SetServers(s Servers) { m.servers = s }
 
-// ErrNotReady means that the node has failed its readiness check.
+// ErrNotReady is returned when the node fails its readiness check.
 var ErrNotReady = errors.New("the node has not caught up with the cluster")
 
 // Ready returns nil if this node can serve clients.
@@ -115,7 +115,7 @@ func (m *Monitor) Ready(context.Context) error {
 	return nil
 }
 
-// VerifyMaster returns nil if this node is the master, as confirmed after the call started.
+// VerifyMaster returns nil if this node is confirmed to be the master after the call starts.
 func (m *Monitor) VerifyMaster(ctx context.Context) error {
 	if !m.cfg.Roles.Role().Master || m.cfg.Raft.Confirm(ctx) != nil {
 		return mastership.ErrNotMaster
@@ -123,7 +123,7 @@ func (m *Monitor) VerifyMaster(ctx context.Context) error {
 	return nil
 }
 
-// ErrStuck means that the node has failed its liveness check.
+// ErrStuck is returned when the node fails its liveness check.
 var ErrStuck = errors.New("the node has stopped refreshing its cluster view")
 
 // Alive returns nil if the role was refreshed within the given time. Both masters and replicas

@@ -55,7 +55,7 @@ func (m *Monitor) Refresh(_, cur *failover.State) {
 	}
 }
 
-// trackMaster records a new master, along with the reason that it reported for its promotion.
+// trackMaster records a new master, along with the reason it gave for its promotion.
 func (m *Monitor) trackMaster(v *cluster.View) {
 	known := m.recentMasters()
 	if v.Leader == "" || len(known) > 0 && known[0].Term >= v.LeaderTerm {
@@ -70,8 +70,8 @@ func (m *Monitor) trackMaster(v *cluster.View) {
 }
 
 const (
-	// warnAfter is how long the node may be without a master before it warns. It is longer than a
-	// normal election.
+	// warnAfter is how long the node can go without a master before it logs a warning. It is longer
+	// than a normal election takes.
 	warnAfter    = 5 * time.Second
 	warnInterval = time.Minute
 )
@@ -102,8 +102,8 @@ func (m *Monitor) warn(v *cluster.View, elapsed time.Duration) {
 	}
 }
 
-// Outage explains why no master is known, or returns "" if one is. The text goes into error
-// replies, so it is cached for a second.
+// Outage explains why no master is known. It returns "" if there is a known master. The text is
+// included in error replies, so it is cached for a second.
 func (m *Monitor) Outage() string {
 	v := m.cfg.Raft.View()
 	if v.Leader != "" {

@@ -16,7 +16,7 @@ type Timings struct {
 	fsync, round, snapshot prometheus.Histogram
 }
 
-// NewTimings returns empty histograms that report to delays.
+// NewTimings returns a Timings with empty histograms. Observations are also reported to delays.
 func NewTimings(delays *latency.Events) *Timings {
 	return &Timings{
 		delays: delays,
@@ -38,8 +38,7 @@ func NewTimings(delays *latency.Events) *Timings {
 	}
 }
 
-// Observe returns callbacks that feed the histograms. They also call onSnapshot after each
-// snapshot.
+// Observe returns callbacks that feed the histograms. The snapshot callback also calls onSnapshot.
 func (t *Timings) Observe(onSnapshot func(took time.Duration, err error)) cluster.Observe {
 	return cluster.Observe{
 		StoreLogs: func(d time.Duration) {

@@ -24,7 +24,7 @@ type trend struct {
 	last totals // totals at the last point; owned by the caller of add
 }
 
-// trendPoint covers the interval since the previous point.
+// trendPoint holds the statistics for the interval since the previous point.
 type trendPoint struct {
 	latency, writes float64 // mean command latency in µs; commands applied per second
 	memory, keys    int64   // bytes used; number of keys

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/store"
 )
 
-// The trend covers the last hour, each point covers one interval, and a counter reset does not
-// produce a bogus point.
+// The trend covers the last hour, with one point per interval. A counter reset does not produce a
+// bogus point.
 func TestTrendCoversLastHour(t *testing.T) {
 	var tr trend
 	data := store.Stats{UsedBytes: 7, Databases: []store.DBStats{{Keys: 3}, {Keys: 2}}}

@@ -98,9 +98,9 @@ func openBackup(ctx context.Context, p *Target) (history, error) {
 	return backupHistory{b.Before(p.At.UnixMilli(), location, keys), ctx}, nil
 }
 
-// choose returns the backup from which p.At can be restored. A trial restore may have saved backups
-// alongside those of the original cluster. In that case, p.Cluster must be the full ID of one of
-// the two clusters.
+// choose returns the backup to use for a restore to p.At. A cluster created by a trial restore may
+// have saved its backups alongside those of the original cluster. In that case, p.Cluster must be
+// the full ID of one of the two.
 func (p *Target) choose(all []backup.Backup) (*backup.Backup, error) {
 	at := p.At.UnixMilli()
 	b, err := backup.Choose(all, at)
@@ -157,8 +157,9 @@ func (b backupHistory) Each(_ uint64, fn func(e *raft.Log) error) error {
 
 func (backupHistory) Close() error { return nil }
 
-// VerifyBackup restores each snapshot of a backup into a scratch store and applies the subsequent
-// log, which must produce the next snapshot. Encrypted backups require keys.
+// VerifyBackup restores each snapshot in a backup into a scratch store and applies the log that
+// follows it. The result must match the next snapshot. Decryption keys are required if the backup
+// is encrypted.
 func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, location backup.Store, keys backup.Keys) error {
 	var digest uint64 // result of applying the log up to the next snapshot
 	list := b.RestorePoints(location, keys)
@@ -184,5 +185,5 @@ func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, location ba
 	return nil
 }
 
-// errNextSnapshot stops the replay at the next snapshot.
+// errNextSnapshot is returned to stop the replay when it reaches the next snapshot.
 var errNextSnapshot = errors.New("the log has reached the next snapshot")

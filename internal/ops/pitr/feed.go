@@ -28,7 +28,8 @@ var _ adminapi.BackupSource = (*Feed)(nil)
 
 const (
 	chunkBytes = 1 << 20
-	// idleTimeout is how long an unread snapshot stays open. An open snapshot occupies disk space.
+	// idleTimeout is how long a snapshot stays open without being read. An open snapshot occupies
+	// disk space.
 	idleTimeout = 5 * time.Minute
 )
 
@@ -37,8 +38,8 @@ var errOtherReader = errors.New("the snapshot is no longer open: either another 
 // NewFeed returns a Feed that reads from l.
 func NewFeed(l *Log) *Feed { return &Feed{raft: l.Raft, from: l.source()} }
 
-// ReadLog returns committed entries starting at the given index. The chunk is empty if they have
-// been compacted or are not committed yet.
+// ReadLog returns committed entries starting at the given index. The chunk is empty if the
+// requested entries have been compacted or are not committed yet.
 func (p *Feed) ReadLog(from uint64) (adminapi.LogChunk, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,7 +85,8 @@ func (p *Feed) ReadSnapshot(ctx context.Context, offset int64) (chunk adminapi.S
 	return chunk, err
 }
 
-// open opens the newest snapshot. A client that is still reading another one must start over.
+// open opens the newest snapshot. Any client that is still reading a previously opened snapshot
+// must start over.
 func (p *Feed) open(ctx context.Context) error {
 	err := p.closeLocked()
 	if err == nil {

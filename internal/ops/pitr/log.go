@@ -1,6 +1,6 @@
 // Package pitr implements continuous backups, point-in-time recovery and disaster recovery.
 // Scheduler and Feed read the log of a running node; Offline works on the files of a stopped node
-// and on backups. The backup format belongs to package backup.
+// and on backups. The backup format is defined in package backup.
 package pitr
 
 import (

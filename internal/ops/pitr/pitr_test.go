@@ -32,8 +32,8 @@ func TestPruneDoesNotBlock(t *testing.T) {
 	s.pruning <- struct{}{} // waits for the background goroutine
 }
 
-// A trial restore saves its backups alongside the original cluster's, and the two clusters share a
-// history. The operator must choose which one to restore.
+// A cluster created by a trial restore saves its backups alongside those of the original cluster,
+// and the two share a history. The operator must choose which one to restore.
 func TestOverlappingClustersRequireAChoice(t *testing.T) {
 	all := []backup.Backup{{Cluster: "c", From: 10, To: 90}, {Cluster: "c.copy", From: 50, To: 95}, {Cluster: "c.next", From: 100, To: 200}}
 	for _, c := range []struct {

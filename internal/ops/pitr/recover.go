@@ -8,9 +8,10 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
-// Recover turns a stopped node into a single-node cluster. It is the last resort when most of the
-// cluster's disks are permanently lost. It changes nothing unless the accept argument is the
-// confirmation value from a previous report. The report describes the findings or the outcome.
+// Recover turns a stopped node into a single-node cluster. It is the last resort when a majority of
+// the cluster's disks are permanently lost. It changes nothing unless the accept argument matches
+// the confirmation value from a previous report. The returned report describes either what Recover
+// found or what it did.
 func Recover(c *datadir.Options, accept string) (report string, err error) {
 	found, err := datadir.Recover(c, accept)
 	switch {

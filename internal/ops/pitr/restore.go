@@ -42,8 +42,8 @@ type Target struct {
 	Identity string    // age key file for encrypted backups, or ""
 	At       time.Time // in cluster time
 	Match    []string  // key patterns; empty selects all keys
-	// Removed lists the commands, as COMMAND or COMMAND:USER, whose deletions after the target time
-	// are preserved. The value "none" undoes all deletions.
+	// Removed lists the commands, in the form COMMAND or COMMAND:USER, whose deletions after the
+	// target time must not be undone. The value "none" undoes all deletions.
 	Removed []string
 	// Shift adds the time elapsed since the target time to all expire times.
 	Shift bool
@@ -53,7 +53,7 @@ type Target struct {
 	Into *LiveCluster
 
 	stopAt       uint64 // see raftfsm.ReplayOptions.StopAt
-	laterBackups bool   // whether there are later backups that do not continue the chosen one
+	laterBackups bool   // whether later backups exist that belong to a different log
 }
 
 // LiveCluster describes the running cluster into which keys are restored.
@@ -61,14 +61,15 @@ type LiveCluster struct {
 	Now       time.Time // current cluster time
 	MaxBytes  int64     // maximum size of a command argument
 	Databases int
-	// All, if set, also restores keys that still existed at the end of the log, although their
-	// sessions may have been logged out since then.
+	// All, if set, also restores keys that still existed at the end of the log, even though their
+	// users may have logged out since then.
 	All bool
 }
 
-// Export writes the keys as they were at the target time, as Redis commands. It does not modify the
-// source. Commands for a running cluster never overwrite existing keys. Export returns the number
-// of keys, and a report for the operator that lists the deletions since the target time.
+// Export writes Redis commands that recreate the keys as of the target time. It does not modify the
+// source. If the commands are meant for a running cluster, they never overwrite existing keys.
+// Export returns the number of keys and a report for the operator that lists the deletions since
+// the target time.
 func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64, report string, err error) {
 	h, r, err := o.replay(ctx, &p)
 	if err != nil {
@@ -99,9 +100,10 @@ func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64
 	return n.Keys, report, nil
 }
 
-// Restore creates a single-node cluster in c.Dir, which must be new, with the keys as they were at
-// the target time. If withSystem is set, users, settings and scripts are also restored to that
-// time. Otherwise their latest versions are used. The report is for the operator.
+// Restore creates a single-node cluster in c.Dir, which must be a new directory, and fills it with
+// the keys as of the target time. If withSystem is set, users, settings and scripts are also
+// restored to that time; otherwise their latest versions are used. Restore returns a report for the
+// operator.
 func (o Offline) Restore(ctx context.Context, c *datadir.Options, p Target, withSystem bool) (report string, err error) {
 	h, r, err := o.replay(ctx, &p)
 	if err != nil {
@@ -163,7 +165,7 @@ func (o Offline) open(ctx context.Context, p *Target) (history, error) {
 func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.Replay, err error) {
 	now := clock.System{}.WallMilli()
 	if end := time.UnixMilli(now).Add(time.Minute); p.At.After(end) { // allow for clock skew
-		p.At = end // a future time selects the latest state and must not cause keys to expire
+		p.At = end // a future time means "latest state" and must not expire any keys
 	}
 	if h, err = o.open(ctx, p); err != nil {
 		return nil, nil, err
@@ -201,8 +203,8 @@ type nodeHistory struct {
 	table  *command.Table
 }
 
-// Each calls fn for each entry, starting at the given index. It marks skipped requests in each
-// entry first.
+// Each calls fn for each entry, starting at the given index. Skipped requests are marked as such
+// before the entry is passed to fn.
 func (h nodeHistory) Each(first uint64, fn func(e *raft.Log) error) error {
 	return h.History.Each(first, func(e *raft.Log) (err error) {
 		e.Data, err = raftfsm.MarkSkipped(h.table.ByName, e.Data, h.record.Skipped(e.Term, e.Index))
@@ -215,8 +217,8 @@ func (h nodeHistory) Each(first uint64, fn func(e *raft.Log) error) error {
 
 func (h nodeHistory) id() string { return h.Cluster }
 
-// restore loads the last intact snapshot before the target time. If there is none, the log must be
-// complete from its first entry.
+// restore loads the last intact snapshot before the target time. If there is none, the log must
+// reach back to the very first entry.
 func (h nodeHistory) restore(p *Target, r *raftfsm.Replay) (next uint64, err error) {
 	list, err := h.Snapshots().List()
 	if err != nil {
@@ -294,7 +296,7 @@ func (p *Target) keepsRemoved(user, cmd string) bool {
 	return slices.ContainsFunc(p.Removed, func(pattern string) bool { return matchesRemoval(pattern, user, cmd) })
 }
 
-// keepNone is the value of Removed that undoes all deletions.
+// keepNone is the Target.Removed value that means "undo all deletions".
 const keepNone = "none"
 
 func matchesRemoval(pattern, user, cmd string) bool {
@@ -303,7 +305,7 @@ func matchesRemoval(pattern, user, cmd string) bool {
 }
 
 // checkRemovals returns an error if the restore would undo deletions, such as logouts, and the
-// operator has not specified which of them to preserve.
+// operator has not specified which deletions to preserve.
 func (p *Target) checkRemovals(r *raftfsm.Replay) error {
 	list := r.Removals()
 	wrong := p.firstUnmatched(list)
@@ -353,7 +355,7 @@ func (p *Target) deletionReport(r *raftfsm.Replay) string {
 			"Logouts and password changes in those entries are not taken into account.\n", humanize.Comma(n), why)
 	}
 	if p.laterBackups {
-		b.WriteString("There are later backups, but they do not continue this one. Later deletions, such as logouts,\n" +
+		b.WriteString("There are later backups, but they belong to a different log. Later deletions, such as logouts,\n" +
 			"and later password changes are therefore not taken into account.\n")
 	}
 	removals := r.Removals()

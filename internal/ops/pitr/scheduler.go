@@ -45,7 +45,7 @@ const (
 // SchedulerConfig configures a Scheduler.
 type SchedulerConfig struct {
 	Source *Log
-	// Template for each term's writer; backups are disabled if its Store is nil.
+	// Writer is the template for each term's writer. Backups are disabled if its Store is nil.
 	Writer   backup.Writer
 	Settings *config.Settings
 	IsMaster func() bool
@@ -63,8 +63,8 @@ func NewScheduler(cfg SchedulerConfig) *Scheduler {
 	return s
 }
 
-// NewWriter returns a writer for the backup directives in c, without performing any I/O. Its Store
-// is nil if backups are disabled.
+// NewWriter returns a writer configured from the backup directives in c. It performs no I/O. The
+// writer's Store is nil if backups are disabled.
 func NewWriter(c *config.Config) (w backup.Writer, err error) {
 	if c.Backup.To == "" {
 		return w, nil
@@ -99,7 +99,7 @@ func (s *Scheduler) Refresh() {
 	}
 }
 
-// Run saves backups while this node is the master, until ctx is canceled.
+// Run saves backups whenever this node is the master. It returns when ctx is canceled.
 func (s *Scheduler) Run(ctx context.Context) error {
 	var w backup.Writer
 	from := s.cfg.Source.source()
@@ -114,7 +114,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 		if !master {
 			continue
 		}
-		if first { // other masters may have saved in the meantime
+		if first { // other masters may have written backups in the meantime
 			w = s.cfg.Writer
 			w.Cluster = s.cfg.Source.Raft.View().Cluster
 		}
@@ -126,8 +126,8 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	}
 }
 
-// prune deletes backups older than backup-keep. It runs in the background, because there may be
-// millions of files and the log must be saved in the meantime.
+// prune deletes backups older than backup-keep. It runs in the background, because deleting
+// millions of files must not hold up saving the log.
 func (s *Scheduler) prune(ctx context.Context, w *backup.Writer) {
 	keep := s.cfg.Settings.Config().Backup.Retention
 	if keep == 0 {
@@ -164,8 +164,8 @@ func (s *Scheduler) startAttempt(ctx context.Context) (term context.Context, fir
 	return s.mu.term, first, true
 }
 
-// finishAttempt records the outcome of an attempt. It logs persistent failures and reports whether
-// it did.
+// finishAttempt records the outcome of an attempt. It logs a warning if failures persist, and
+// reports whether it logged one.
 func (s *Scheduler) finishAttempt(term context.Context, err error, gap backup.Gap) (warned bool) {
 	if term.Err() != nil {
 		return false // this node is no longer master, so the outcome is irrelevant

@@ -33,7 +33,8 @@ func NewSnapshots(c clock.Clock, fsm *raftfsm.FSM, take func(context.Context) er
 	}
 }
 
-// Save takes a snapshot and waits for it. It also succeeds if the last snapshot is still current.
+// Save takes a snapshot and waits for it to complete. It succeeds even if nothing has changed since
+// the last snapshot.
 func (s *Snapshots) Save(ctx context.Context) error {
 	s.count(1)
 	defer s.count(-1)
