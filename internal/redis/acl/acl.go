@@ -64,8 +64,8 @@ func (u *User) Unrestricted() bool { return u.unrestricted.full() }
 func (u *User) Permits(c Command) bool { return u.unrestricted.has(c) }
 
 // Check returns the part of a call that is not permitted, and the index of the offending key or
-// channel. If no selector permits the call, Check reports the denial of the selector that passed
-// the most checks, as Redis does.
+// channel. If no selector permits the call, the result comes from the selector that passed the most
+// checks, as in Redis.
 func (u *User) Check(c *Call) (d Denial, at int) {
 	if u.unrestricted.has(c.Command) {
 		return Permitted, 0

@@ -80,7 +80,7 @@ func TestSameAsComparesPermissions(t *testing.T) {
 	}
 }
 
-// An invalid rule returns Redis's error text, with any password redacted.
+// An invalid rule produces the same error text as in Redis, with any password redacted.
 func TestInvalidRulesReturnRedisErrors(t *testing.T) {
 	for rules, want := range map[string]string{
 		"nonsense":      "'nonsense': Syntax error",
@@ -155,8 +155,8 @@ func TestOneSelectorMustPermitWholeCall(t *testing.T) {
 	}
 }
 
-// A client's subscription pattern could match more channels than the ACL pattern, so the two
-// patterns must be identical.
+// A client's subscription pattern must be identical to the ACL pattern, because otherwise it could
+// match channels that the ACL pattern does not.
 func TestChannelPatternsMustMatchLiterally(t *testing.T) {
 	u := user(t, "+psubscribe", "&news.*")
 	for pattern, want := range map[string]acl.Denial{"news.*": acl.Permitted, "news.a": acl.DeniedChannel, "*": acl.DeniedChannel} {
@@ -181,7 +181,7 @@ func TestPermitsRequiresAllKeysAndChannels(t *testing.T) {
 	}
 }
 
-// Passwords are stored as hashes, and a user without a password rejects every login.
+// Passwords are stored as hashes, and every login fails for a user that has no password.
 func TestPasswordsAreStoredHashed(t *testing.T) {
 	u := user(t, acl.HashRule(">pw"), ">other")
 	if !u.Accepts(pw) || !u.Accepts(acl.Hash("other")) || u.Accepts(acl.Hash(pw)) || u.Accepts("") {

@@ -27,7 +27,8 @@ func (c Command) Categories() []string {
 	return names
 }
 
-// In reports whether the command belongs to a category. The name is case-insensitive.
+// In reports whether the command belongs to the given category. Category names are
+// case-insensitive.
 func (c Command) In(category string) bool {
 	i := categoryIndex(category)
 	return i >= 0 && catalog.list[c].categories&(1<<i) != 0
@@ -39,7 +40,8 @@ func Categories() []string { return slices.Clone(categoryNames[:numListed]) }
 // numListed is the number of Redis 7.2 categories. ACL CAT lists only those.
 const numListed = 21
 
-// categoryNames lists the Redis 7.2 categories in ACL CAT order, then those added in Redis 8.
+// categoryNames lists the Redis 7.2 categories in ACL CAT order, followed by those added in Redis
+// 8.
 var categoryNames = [...]string{
 	"keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo",
 	"stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
@@ -97,9 +99,9 @@ func (s *commandSet) fill() {
 type commandInfo struct {
 	name       string
 	categories uint32     // bit set, indexed like categoryNames
-	parent     Command    // for a subcommand, its container command
+	parent     Command    // container command, if this is a subcommand
 	container  bool       // has subcommands
-	affected   commandSet // this command and its subcommands, all of which a rule for it affects
+	affected   commandSet // what a rule for this command covers: itself and its subcommands
 }
 
 type commands struct {

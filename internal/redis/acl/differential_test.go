@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// generator produces random rules, some of them invalid, and calls that exercise them.
+// generator produces random rules (some of them invalid) and random calls to check against those
+// rules.
 type generator struct{ *rand.Rand }
 
 func (d generator) pick(words ...string) string { return words[d.IntN(len(words))] }
@@ -177,7 +178,7 @@ func describeUser(u *acl.User) string {
 	for _, s := range u.Selectors()[1:] {
 		parts = append(parts, s.Keys+" / "+s.Channels)
 	}
-	// Redis prints %RW~* as ~*, although it cannot parse that output back.
+	// Redis prints %RW~* as ~*, even though it cannot parse the resulting output.
 	return strings.ReplaceAll(strings.Join(parts, "; "), "%RW~*", "~*")
 }
 

@@ -74,8 +74,8 @@ func MentionsChannels(rules []string) bool {
 	})
 }
 
-// AllChannels rewrites rules so that new selectors, and users after a "reset" rule, start with
-// access to all channels. It is used when acl-pubsub-default is set to allchannels.
+// AllChannels rewrites rules so that every new selector starts with access to all channels, as does
+// the user after a "reset" rule. It is used when acl-pubsub-default is set to allchannels.
 func AllChannels(rules []string) []string {
 	var all []string
 	for _, r := range rules {

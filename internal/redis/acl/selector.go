@@ -91,8 +91,9 @@ func (s *selector) permitsAllKeys(use Access) bool {
 	return slices.ContainsFunc(s.keys, func(k keyPattern) bool { return k.pattern == "*" && k.use&use == use })
 }
 
-// permitsChannel reports whether s permits a channel or pattern. A pattern must equal one of the
-// selector's patterns, because it could otherwise match channels that the user may not read.
+// permitsChannel reports whether s permits a channel or pattern. A requested pattern must be
+// identical to one of the selector's patterns, because it could otherwise match channels that the
+// user may not read.
 func (s *selector) permitsChannel(work *glob.Work, name []byte, pattern bool) bool {
 	for _, p := range s.channels {
 		if pattern && p == string(name) || !pattern && matches(work, p, name) {
@@ -155,14 +156,15 @@ func (s *selector) keyRules() []string {
 	for i, k := range s.keys {
 		rules[i] = k.rule()
 		if rules[i] == "~*" && len(s.keys) > 1 {
-			rules[i] = "%RW~*" // "~*" would not parse back, because no other pattern may follow it
+			// "~*" would be a parse error, because no other pattern may follow it.
+			rules[i] = "%RW~*"
 		}
 	}
 	return rules
 }
 
 // covers reports whether the pattern matches every key with the given prefix. It recognizes only
-// patterns that consist of a literal followed by *.
+// patterns that consist of a literal followed by "*".
 func (k *keyPattern) covers(prefix string) bool {
 	start, ok := strings.CutSuffix(k.pattern, "*")
 	return ok && !strings.ContainsAny(start, `*?[\`) && strings.HasPrefix(prefix, start)

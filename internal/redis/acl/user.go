@@ -22,16 +22,17 @@ const hashSize = 2 * sha256.Size
 type User struct {
 	name         string
 	on           bool
-	nopass       bool     // any password is accepted; hashes is empty
-	hashes       []string // password hashes
-	sanitize     string   // most recent payload sanitization rule, or ""
+	nopass       bool // any password is accepted; hashes is empty
+	hashes       []string
+	sanitize     string // most recent payload sanitization rule, or ""
 	selectors    []selector
 	unrestricted commandSet // commands permitted regardless of keys and channels
 	size         int        // length of the rules in bytes
 	createdAt    uint64     // see CreatedAt
 }
 
-// New returns a user as ACL SETUSER creates it: disabled, with no passwords or permissions.
+// New returns a user in the same initial state as one created by ACL SETUSER: disabled, with no
+// passwords or permissions.
 func New(name string) *User {
 	u := &User{name: name, selectors: []selector{{}}}
 	u.finalize()
@@ -63,7 +64,7 @@ func (u *User) WithCreatedAt(operation uint64) *User {
 	return &next
 }
 
-// NoPass reports whether any password is accepted.
+// NoPass reports whether the user can authenticate with an arbitrary password.
 func (u *User) NoPass() bool { return u.nopass }
 
 // With returns a copy of u with the rules applied in order. A selector may span several arguments.
@@ -134,8 +135,8 @@ func (u *User) finalize() {
 	u.size = len(u.String())
 }
 
-// Rules returns the rules that rebuild u from New(u.Name()), as printed by ACL LIST. Passwords
-// appear only as hashes.
+// Rules returns the rules that ACL LIST prints for u. Applying them to New(u.Name()) recreates u.
+// Passwords appear only as hashes.
 func (u *User) Rules() []string {
 	rules := u.Flags()
 	for _, h := range u.hashes {

@@ -8,7 +8,8 @@ import (
 // Applying changes as a batch is cheaper than applying them individually, because the batch is
 // sorted first and each block is then copied only once.
 
-// batchThreshold is the batch size up to which applying the changes one at a time is faster.
+// batchThreshold is the largest batch size for which it is faster to apply the changes one at a
+// time.
 const batchThreshold = 16
 
 // AddAll adds copies of the given members and returns how many were new.
@@ -37,7 +38,7 @@ func (s *Set) DeleteAll(names [][]byte) (deleted int) {
 	return before - s.Len()
 }
 
-// mergeAll adds the named set members, or removes them if remove is true.
+// mergeAll adds the given members to a set, or removes them if remove is true.
 func (t *tree) mergeAll(names [][]byte, remove bool) {
 	l := loader{t: t, elems: make([]pending, 0, len(names))}
 	for _, name := range names {
@@ -46,7 +47,8 @@ func (t *tree) mergeAll(names [][]byte, remove bool) {
 	l.merge()
 }
 
-// SetAll sets fields from alternating names and values. It returns the number of new fields.
+// SetAll sets the fields in pairs, which holds alternating names and values. It returns the number
+// of new fields.
 func (h *Hash) SetAll(pairs [][]byte) (added int) {
 	before := h.Len()
 	if len(pairs) <= 2*batchThreshold {
@@ -205,7 +207,7 @@ func (t *tree) merge(s *subtree, elems []pending) {
 		return
 	}
 	n := t.writable(s)
-	for len(elems) > 0 { // go backward, because a change shifts the children after it
+	for len(elems) > 0 { // iterate backward, because a change shifts later children
 		last := &elems[len(elems)-1]
 		i := t.childFor(n, last.sortKey, t.kind.name(last.data))
 		from := 0
@@ -221,9 +223,9 @@ func (t *tree) merge(s *subtree, elems []pending) {
 	s.recount()
 }
 
-// mergeChild merges elements into a subtree and returns the non-empty subtrees that replace it. To
-// avoid copying a block that holds a single large element, it puts the preceding and following
-// elements into separate blocks.
+// mergeChild merges elements into a subtree and returns the non-empty subtrees that replace it. If
+// the subtree is a block with a single large element, the elements that sort before and after it go
+// into separate blocks, so that the large block is not copied.
 func (t *tree) mergeChild(child subtree, elems []pending) []subtree {
 	parts := []subtree{child}
 	if child.isSingleLarge() {
@@ -270,7 +272,7 @@ func (t *tree) mergeBlock(s *subtree, elems []pending) {
 }
 
 // splitAround returns the parts of a block that sort before and after e. found reports whether the
-// block has an element with e's name, which belongs to neither part.
+// block has an element with the same name as e. Such an element is left out of both parts.
 func (t *tree) splitAround(block []byte, e *pending) (before, after []byte, found bool) {
 	name := t.kind.name(e.data)
 	for rest := block; len(rest) > 0; {

@@ -15,10 +15,10 @@ const (
 	maxBytes    = 4096
 )
 
-// fits reports whether n elements with the given total packed size fit into one block.
+// fits reports whether n elements with the given total packed size fit in one block.
 func fits(n, size int) bool { return n <= 1 || n <= maxElements && size <= maxBytes }
 
-// element is an element given as separate parts, so that each part is copied only once, directly
+// element holds the parts of an element separately, so that each part is copied only once, directly
 // into the block.
 type element [3][]byte
 

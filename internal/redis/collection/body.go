@@ -7,7 +7,7 @@ import (
 // Body holds a collection's contents. It is immutable and safe for concurrent use. The zero Body is
 // empty.
 type Body struct {
-	// Block holds the elements if they fit into one block.
+	// Block holds the elements if they fit in one block.
 	Block []byte
 	// Tree holds the elements if they need more than one block.
 	Tree *Tree
@@ -23,7 +23,7 @@ type Tree struct {
 	named    subtree // for a sorted set, the same elements ordered by name hash
 }
 
-// Size returns the elements' memory use in bytes. The result depends only on the contents.
+// Size returns the memory used by the elements, in bytes. The result depends only on the contents.
 func (b *Body) Size() int64 {
 	if b.Tree == nil {
 		return int64(len(b.Block))
@@ -31,8 +31,8 @@ func (b *Body) Size() int64 {
 	return b.Tree.elements.memory() + b.Tree.named.memory()
 }
 
-// memory estimates the size in bytes of a tree that holds the summarized elements. On average,
-// blocks have 1/16 spare capacity and inner nodes use 4 bytes per element.
+// memory estimates the size in bytes of the tree that s summarizes. On average, blocks have 1/16
+// spare capacity and inner nodes use 4 bytes per element.
 func (s *summary) memory() int64 { return int64(s.bytes) + int64(s.bytes)/16 + 4*int64(s.n) }
 
 // Hash returns a hash of the contents. Collections with the same kind, seed and contents have the
@@ -44,7 +44,8 @@ func (b *Body) Hash(seed uint64) uint64 {
 	return b.Tree.elements.hash
 }
 
-// Recompute computes the hash from scratch. The result differs from Hash if memory is corrupt.
+// Recompute computes the hash from scratch. If memory has been corrupted, the result differs from
+// that of Hash.
 func (b *Body) Recompute(seed uint64) uint64 {
 	if b.Tree == nil {
 		return xxh3.HashSeed(b.Block, seed)
@@ -94,12 +95,13 @@ const (
 	cursorShift = 64 - cursorBits
 )
 
-// smallScan is the size up to which a scan returns the whole collection in one call, as Redis does
-// for small collections.
+// smallScan is the largest collection size for which a scan returns all elements in one call, as
+// Redis does for small collections.
 const smallScan = maxElements
 
-// scan calls fn for the elements in name hash order, starting at cursor. It visits count elements,
-// plus any that share the last element's cursor. It returns the next cursor, or 0 at the end.
+// scan calls fn for the elements in the order of their name hashes, starting at cursor. It visits
+// count elements, plus any that have the same cursor as the last of them. It returns the next
+// cursor, or 0 at the end.
 func (t *tree) scan(cursor uint64, count int, fn func(elem []byte)) (next uint64) {
 	if cursor >= 1<<cursorBits {
 		return 0

@@ -7,9 +7,9 @@ import (
 )
 
 // Versions of a collection share most of their blocks, so the cost of diffing two versions depends
-// on the size of the difference and barely on the size of the collection.
+// mainly on the size of the difference rather than the size of the collection.
 
-// HashChanges compares an old and a new version of a hash, which must have the same seed. It calls
+// HashChanges compares an old and a new version of a hash. Both must have the same seed. It calls
 // the removed callback for each deleted field and the set callback for each new or changed field.
 // For a new field, old is the zero Field.
 func HashChanges(before, after *Hash, removed func(name []byte), set func(old, f Field)) {
@@ -25,8 +25,8 @@ func HashChanges(before, after *Hash, removed func(name []byte), set func(old, f
 	})
 }
 
-// SetChanges compares an old and a new version of a set, which must have the same seed. It calls
-// the removed callback for each deleted member and the added callback for each new one.
+// SetChanges compares an old and a new version of a set. Both must have the same seed. It calls the
+// removed callback for each deleted member and the added callback for each new one.
 func SetChanges(before, after *Set, removed, added func(name []byte)) {
 	differences(&before.t, &after.t, func(old, now []byte) {
 		if now == nil {
@@ -53,8 +53,8 @@ func SortedSetChanges(before, after *SortedSet, removed, added func(m Member)) {
 // prefix and suffix do not overlap.
 func CommonItems(a, b *List) (first, last int) {
 	limit := min(a.Len(), b.Len())
-	// Count the shared subtrees first. Other items may be equal by chance, and must not count
-	// toward both the prefix and the suffix.
+	// Count the shared subtrees first. Other items may be equal by chance and must not be counted
+	// in both the prefix and the suffix.
 	first = a.t.common(&b.t, limit, false, true)
 	last = a.t.common(&b.t, limit-first, true, true)
 	first = a.t.common(&b.t, limit-last, false, false)
@@ -62,9 +62,9 @@ func CommonItems(a, b *List) (first, last int) {
 	return first, last
 }
 
-// common returns the length, capped at limit, of the two trees' common prefix, or of their common
-// suffix if back is true. If shared is true, it counts only shared subtrees and compares no
-// elements.
+// common returns the length of the two trees' common prefix, or of their common suffix if back is
+// true. The result is capped at limit. If shared is true, common counts only shared subtrees and
+// does not compare elements.
 func (t *tree) common(o *tree, limit int, back, shared bool) (n int) {
 	a, b := t.newDiffIter(back), o.newDiffIter(back)
 	for n < limit {
@@ -81,8 +81,8 @@ func (t *tree) common(o *tree, limit int, back, shared bool) (n int) {
 }
 
 // differences calls fn, in order, for the elements that differ between two trees. The trees must
-// not be lists. Elements with the same name and sort key are passed as a pair. For an element that
-// only one tree has, the other argument is nil.
+// not be lists. Elements with the same name and sort key are passed as a pair. If an element is in
+// only one of the trees, the other argument is nil.
 func differences(before, after *tree, fn func(old, now []byte)) {
 	a, b := before.newDiffIter(false), after.newDiffIter(false)
 	for {

@@ -15,10 +15,10 @@ type kind uint8
 
 const (
 	items   kind = iota // list items, in list order
-	fields              // hash fields, by name hash
-	members             // set members, by name hash
-	scored              // sorted set members, by score
-	named               // sorted set members, by name hash
+	fields              // hash fields, ordered by name hash
+	members             // set members, ordered by name hash
+	scored              // sorted set members, ordered by score
+	named               // sorted set members, ordered by name hash
 )
 
 // scoreSize is the size of the score that precedes the name in a sorted set element.
@@ -96,7 +96,7 @@ func (k kind) expireTime(elem []byte) int64 {
 	return expireTime
 }
 
-// scoreKey maps a score to a sort key with the same order. -0 maps to the same key as 0.
+// scoreKey maps a score to a sort key, preserving order. Negative zero maps to the same key as 0.
 func scoreKey(score float64) uint64 {
 	bits := math.Float64bits(score + 0)
 	if bits>>63 != 0 {

@@ -37,15 +37,15 @@ func fieldOf(elem []byte) (f Field) {
 	return f
 }
 
-// All iterates over the fields in name hash order.
+// All iterates over the fields, ordered by the hash of their names.
 func (h *Hash) All() iter.Seq[Field] {
 	return func(yield func(Field) bool) {
 		h.t.root.forward(0, func(elem []byte) bool { return yield(fieldOf(elem)) })
 	}
 }
 
-// Scan calls fn for about count fields starting at cursor, and returns the next cursor, or 0 at the
-// end. A field that exists throughout an iteration is visited exactly once.
+// Scan calls fn for approximately count fields, starting at cursor. It returns the next cursor, or
+// 0 at the end. A field that exists throughout an iteration is visited exactly once.
 func (h *Hash) Scan(cursor uint64, count int, fn func(f Field)) uint64 {
 	return h.t.scan(cursor, count, func(elem []byte) { fn(fieldOf(elem)) })
 }
@@ -78,6 +78,6 @@ func (h *Hash) NextExpiry() int64 {
 	return h.t.root.expiry
 }
 
-// Expire removes the fields that have expired as of now, a Unix time in milliseconds. It is cheap
+// Expire removes the fields that have expired by the given time, in Unix milliseconds. It is cheap
 // if no field has expired.
 func (h *Hash) Expire(now int64) { h.t.expire(now) }

@@ -63,10 +63,10 @@ type pending struct {
 	sortKey uint64
 	data    []byte
 	order   uint32 // insertion order
-	deleted bool   // marks a deletion, for which only the name in data is used
+	deleted bool   // if set, this is a deletion and only the name in data is used
 }
 
-// add adds a new element by copying and concatenating the given parts.
+// add copies and concatenates the given parts to form a new element.
 func (l *loader) add(parts ...[]byte) {
 	const minArena, maxArena = 1 << 10, 64 << 10
 	size := 0

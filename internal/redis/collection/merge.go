@@ -81,7 +81,8 @@ func Difference(sets []Set) iter.Seq[[]byte] {
 	}
 }
 
-// walkerHeap is a min-heap of unfinished walkers, ordered by their current elements.
+// walkerHeap is a min-heap of the walkers that still have elements, ordered by their current
+// element.
 type walkerHeap []*walker
 
 var _ heap.Interface = (*walkerHeap)(nil)

@@ -2,7 +2,7 @@ package collection
 
 import "iter"
 
-// Set is a set of members. The zero Set must not be used.
+// Set is a collection of distinct members. The zero Set must not be used.
 type Set struct{ t tree }
 
 // SetOf returns a handle to the set stored in b.

@@ -10,7 +10,7 @@ import (
 // SortedSet must not be used.
 type SortedSet struct {
 	t tree
-	// names indexes the same elements by name. It is empty as long as the set fits into one block.
+	// names indexes the same elements by name. It is empty as long as the set fits in one block.
 	names tree
 }
 
@@ -169,8 +169,9 @@ func (z *SortedSet) Delete(name []byte) bool {
 	return s.found
 }
 
-// DeleteRange removes the members in [from, to). In a large set, this takes a few microseconds per
-// removed member or a few tens of nanoseconds per member of the whole set, whichever is less.
+// DeleteRange removes the members in [from, to). In a large set, this takes either a few
+// microseconds per removed member or a few tens of nanoseconds per member of the set, whichever
+// total is smaller.
 func (z *SortedSet) DeleteRange(from, to int) {
 	if from >= to {
 		return
@@ -190,7 +191,7 @@ func (z *SortedSet) DeleteRange(from, to int) {
 }
 
 // pruneNames removes the members in [from, to) from the name index. It scans the entire index and
-// recognizes those members by their score and name.
+// uses each member's score and name to decide whether it is in the range.
 func (z *SortedSet) pruneNames(from, to int) {
 	low, high := z.t.at(from), z.t.at(to-1)
 	lowest, highest := binary.BigEndian.Uint64(low), binary.BigEndian.Uint64(high)
@@ -214,8 +215,8 @@ func (z *SortedSet) reindex(from, n int, remove bool) {
 }
 
 // syncIndex must be called after the elements have changed. It drops the name index if the set fits
-// into one block, and builds the index if the set has just outgrown one block. In all other cases
-// it returns true, and the caller must apply the same change to the index.
+// in one block, and builds the index if the set has just outgrown one block. In all other cases it
+// returns true, and the caller must apply the same change to the index.
 func (z *SortedSet) syncIndex() bool {
 	if z.t.root.node == nil {
 		z.names.root, z.names.owner = subtree{}, nil

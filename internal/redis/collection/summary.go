@@ -13,10 +13,10 @@ type summary struct {
 	expiry int64  // earliest expire time; 0 for none
 }
 
-// base is the B in the polynomial hash. It is odd, so none of its powers is 0.
+// base is the constant B of the polynomial hash. It is odd, so none of its powers is 0.
 const base = 0x9e3779b97f4a7c15
 
-// add extends s with the summary of the sequence that follows it.
+// add extends s with next, which summarizes the elements that directly follow those of s.
 func (s *summary) add(next *summary) {
 	if s.n == 0 {
 		*s = *next

@@ -19,8 +19,8 @@ type tree struct {
 	owner *byte
 }
 
-// subtree is either a block or an inner node. A modification sets power to 0, which marks hash and
-// expiry as stale until finish recomputes them.
+// subtree is either a block or an inner node. Modifying a subtree sets its power field to 0, which
+// marks the hash and expiry fields as stale until finish recomputes them.
 type subtree struct {
 	summary
 	sortKey uint64 // sort key of the first element; not set for the root
@@ -389,7 +389,7 @@ func (s *subtree) backward(from int, fn func(elem []byte) bool) bool {
 
 func (s *summary) hasExpired(now int64) bool { return s.expiry != 0 && s.expiry <= now }
 
-// expire removes the elements that have expired as of now.
+// expire removes the elements that have expired by the given time.
 func (t *tree) expire(now int64) {
 	if t.finish(); !t.root.hasExpired(now) {
 		return
@@ -427,7 +427,7 @@ func (t *tree) pruneIn(s *subtree, descend func(s *summary) bool, remove func(el
 
 func (s *subtree) pruneBlock(remove func(elem []byte) bool) {
 	var kept []byte
-	n, from := s.n, 0 // "from" is the offset of the first element not yet copied to the new block
+	n, from := s.n, 0 // from is the offset of the first element not yet copied to the new block
 	for rest := s.block; len(rest) > 0; {
 		at := len(s.block) - len(rest)
 		var elem []byte

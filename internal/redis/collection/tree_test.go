@@ -93,7 +93,7 @@ func phases() []int {
 	return []int{30, 3000, 100, 20000, 60, 500, 3}
 }
 
-// A hash matches a map-based model, and earlier versions do not change.
+// A hash behaves like a map-based model, and modifying it does not affect earlier versions.
 func TestHashMatchesModel(t *testing.T) {
 	rnd := random(t)
 	model := map[string]Field{}
@@ -165,7 +165,7 @@ func TestHashMatchesModel(t *testing.T) {
 		}
 		old, before = body, maps.Clone(model)
 	}
-	// The same contents inserted in a different order have the same hash and size.
+	// Inserting the same contents in a different order gives the same hash and size.
 	other := HashOf(Body{}, seed)
 	for _, name := range slices.Sorted(maps.Keys(before)) {
 		other.Set(before[name])
@@ -175,7 +175,7 @@ func TestHashMatchesModel(t *testing.T) {
 	}
 }
 
-// A list matches a slice-based model.
+// A list behaves like a slice-based model.
 func TestListMatchesModel(t *testing.T) {
 	rnd := random(t)
 	var model []string
@@ -405,7 +405,7 @@ func TestScanVisitsEachOnce(t *testing.T) {
 	}
 }
 
-// Sort keys have the same order as their scores.
+// Sort keys preserve the order of the scores.
 func TestScoreKeysPreserveOrder(t *testing.T) {
 	scores := []float64{math.Inf(-1), -math.MaxFloat64, -1, -math.SmallestNonzeroFloat64, 0, math.SmallestNonzeroFloat64, 1, 1.5, math.Inf(1)}
 	for i, score := range scores {

@@ -50,7 +50,7 @@ func (w *walker) next() {
 	w.sortKey = w.tree.sortKey(w.elem)
 }
 
-// compare compares the current elements of two unfinished walkers.
+// compare compares the current elements of two walkers, neither of which may be done.
 func (w *walker) compare(o *walker) int {
 	if c := cmp.Compare(w.sortKey, o.sortKey); c != 0 {
 		return c
@@ -76,7 +76,7 @@ func (w *walker) skip(key uint64) {
 		if len(subtrees) == 0 || subtrees[0].sortKey >= key {
 			continue
 		}
-		// The last subtree that starts before the key may contain it.
+		// The key can be in the last subtree that starts before it.
 		i := sort.Search(len(subtrees), func(i int) bool { return subtrees[i].sortKey >= key }) - 1
 		w.stack = append(w.stack[:level], subtrees[i+1:])
 		if s := &subtrees[i]; s.node != nil {

@@ -29,14 +29,14 @@ func (p Point) Valid() bool {
 	return p.Lon >= -maxLon && p.Lon <= maxLon && p.Lat >= -maxLat && p.Lat <= maxLat
 }
 
-// Encode returns the code for a valid position. The code identifies a cell of at most 0.6 m by 0.6
-// m.
+// Encode returns the code for a valid position. The code identifies a cell whose sides are at most
+// 0.6 meters long.
 func Encode(p Point) uint64 {
 	c := cellOf(p, steps, maxLat)
 	return interleave(c.x, c.y)
 }
 
-// Decode returns the center of the cell identified by code. Invalid codes also decode to some
+// Decode returns the center of the cell identified by code. Even an invalid code decodes to some
 // position.
 func Decode(code uint64) Point {
 	x, y := split(code)
@@ -59,7 +59,8 @@ func Text(p Point) []byte {
 	return append(text, alphabet[0]) // the 52 bits fill only 10 characters, so pad the 11th
 }
 
-// cell is a cell in a grid of 2^step columns and rows, numbered from the southwest corner.
+// cell is a position in a grid with 2^step columns and as many rows, numbered from the southwest
+// corner.
 type cell struct {
 	x, y uint32
 	step int

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/glob"
 )
 
-// The expected results come from redis-server 7.0.15 (KEYS with the subject as the only key, and
-// PSUBSCRIBE for the pattern *).
+// The expected results come from redis-server 7.0.15. They were obtained by running KEYS with the
+// subject as the only key or, for the pattern *, with PSUBSCRIBE.
 func TestMatchAgreesWithRedis(t *testing.T) {
 	tests := []struct {
 		pattern, s string
@@ -244,7 +244,7 @@ func TestBudgetLimitsMatching(t *testing.T) {
 	long := strings.Repeat("a", 1000)
 	for _, test := range []struct {
 		pattern, s string
-		minCost    glob.Work // lower bound on the cost
+		minCost    glob.Work
 	}{
 		{"*" + long[:500] + "b", long, 200_000},
 		{"*[" + strings.Repeat("b", 500) + "]", long, 500_000},

@@ -24,7 +24,7 @@ const (
 	count      = 1 << indexBits // number of registers
 	headerSize = 16
 	denseSize  = headerSize + count*registerBits/8
-	sparseMax  = 3000 // size in bytes above which a sketch becomes dense, as in Redis by default
+	sparseMax  = 3000 // size in bytes above which a sketch becomes dense (Redis's default)
 	// maxSize is the size of the largest possible valid sketch.
 	maxSize = headerSize + 2*count
 )

@@ -83,7 +83,8 @@ func (s *Sketch) raiseSparse(index int, rank uint8, from position) (next positio
 	return next, true, nil
 }
 
-// mergeRuns merges adjacent runs of equal rank among the five runs starting at a byte offset.
+// mergeRuns looks at the five runs that start at the given byte offset and merges adjacent runs of
+// equal rank.
 func (s *Sketch) mergeRuns(at int) {
 	for range 5 {
 		r, err := s.runAt(at)

@@ -1,5 +1,5 @@
-// Package latency records latency spikes, such as slow disk writes, and latency histograms. It is
-// independent of what is being measured.
+// Package latency records latency spikes, such as slow disk writes, and maintains latency
+// histograms. It is independent of what is being measured.
 package latency
 
 import (
@@ -36,8 +36,8 @@ type series struct {
 	worst   time.Duration
 }
 
-// NewEvents returns an empty Events. The given function must return the current Unix time.
-// Recording is disabled until SetThreshold is called.
+// NewEvents returns an empty Events. The function passed in must return the current Unix time in
+// seconds. Recording is disabled until SetThreshold is called.
 func NewEvents(second func() int64) *Events {
 	e := &Events{second: second}
 	e.mu.series = map[string]*series{}
@@ -50,8 +50,9 @@ func (e *Events) SetThreshold(d time.Duration) { e.threshold.Store(int64(d)) }
 // Threshold returns the current threshold.
 func (e *Events) Threshold() time.Duration { return time.Duration(e.threshold.Load()) }
 
-// Record adds a sample if the duration reaches the threshold. Otherwise it costs only one atomic
-// load. Callers must use few distinct names, because each one is retained until Reset.
+// Record adds a sample if the duration reaches the threshold. If it does not, the call costs only
+// one atomic load. Callers must keep the number of distinct names small, because each name is
+// retained until Reset.
 func (e *Events) Record(name string, took time.Duration) {
 	threshold := e.Threshold()
 	if threshold == 0 || took < threshold {
@@ -88,15 +89,15 @@ func (e *Events) History(name string) (samples []Sample, worst time.Duration) {
 	return slices.Clone(s.samples), s.worst
 }
 
-// Names returns the sorted names of the recorded events.
+// Names returns the names of the recorded events in sorted order.
 func (e *Events) Names() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Sorted(maps.Keys(e.mu.series))
 }
 
-// Reset deletes the named events, ignoring case, or all events if no name is given. It returns the
-// number of events deleted.
+// Reset deletes the named events, or all events if no name is given. Names are case-insensitive. It
+// returns the number of events deleted.
 func (e *Events) Reset(names ...string) (n int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -39,7 +39,7 @@ type Distribution struct {
 	counts [buckets]int64
 }
 
-// Merge adds the counts of h.
+// Merge adds the counts in h to the distribution.
 func (s *Distribution) Merge(h *Histogram) {
 	for i := range h.counts {
 		n := h.counts[i].Load()
@@ -65,8 +65,8 @@ type Step struct {
 	Count int64
 }
 
-// Steps returns cumulative counts for power-of-two bounds starting at 1,024 ns, omitting bounds
-// that add no samples.
+// Steps returns cumulative counts for power-of-two bounds starting at 1,024 ns. It omits any bound
+// whose count is the same as the previous one.
 func (s *Distribution) Steps() (steps []Step) {
 	next, sum, last := 0, int64(0), int64(0)
 	for limit := time.Duration(1024); last < s.Total; limit *= 2 {

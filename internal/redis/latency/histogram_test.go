@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/latency"
 )
 
-// distributionOf splits the durations between two histograms and merges them.
+// distributionOf splits the durations between two histograms and then merges the histograms.
 func distributionOf(all []time.Duration) (s latency.Distribution) {
 	var parts [2]latency.Histogram
 	for i, d := range all {
@@ -21,7 +21,7 @@ func distributionOf(all []time.Duration) (s latency.Distribution) {
 	return s
 }
 
-// For any input, a percentile overestimates the exact value by at most 1/16.
+// For any input, a reported percentile exceeds the exact value by at most 1/16.
 func TestPercentileErrorIsBounded(t *testing.T) {
 	for range 200 {
 		all := make([]time.Duration, 1+rand.IntN(1000))
@@ -44,8 +44,8 @@ func TestPercentileErrorIsBounded(t *testing.T) {
 	}
 }
 
-// Steps reports the exact number of durations below each power of two and stops after the longest
-// duration.
+// Steps reports the exact number of durations below each power of two, and stops once it has
+// covered the longest duration.
 func TestStepsAreCumulative(t *testing.T) {
 	all := []time.Duration{-5, 0, 1023, 1024, 5000, 5001, 1 << 20, 1<<20 - 1, time.Hour}
 	s := distributionOf(all)

@@ -42,8 +42,8 @@ var endless = map[string]string{
 	"length":         `local t = {} for i = 0, 40 do t[2^i] = 1 end while true do local n = #t end`,
 }
 
-// Every script is aborted deterministically when its budget is exhausted. Until then it allocates
-// at most a small multiple of the budget, in bytes.
+// Every script is aborted deterministically when its budget is exhausted. The number of bytes it
+// allocates before then is at most a small multiple of the budget.
 func TestEndlessProgramsExhaustBudget(t *testing.T) {
 	testkit.SkipIfRace(t)
 	const work = 5_000_000

@@ -52,7 +52,7 @@ func Compile(name, source string) (chunk *Chunk, err error) {
 		c.failExpected(tokEOF)
 	}
 	b.closeFunction()
-	// The source length accounts for the string constants.
+	// The length of the source stands in for the size of the string constants.
 	return &Chunk{b.proto, len(source) + b.proto.size()}, nil
 }
 
@@ -60,7 +60,7 @@ func Compile(name, source string) (chunk *Chunk, err error) {
 type compiler struct {
 	lexer
 	interned map[string]Value // ensures that equal strings share one object
-	depth    int              // current statement and expression nesting
+	depth    int              // current nesting depth of statements and expressions
 }
 
 func (c *compiler) intern(s string) Value {

@@ -1,6 +1,6 @@
 package lua
 
-// exprKind describes where an expression's value is located. It determines the meaning of the field
+// exprKind describes where an expression's value is located. It determines the meaning of
 // expression.at.
 type exprKind int
 
@@ -23,7 +23,7 @@ const (
 )
 
 // expression describes a partially compiled expression, like expdesc in Lua 5.1. whenTrue and
-// whenFalse are its short-circuit exits, which still have to be patched.
+// whenFalse hold its short-circuit jumps, which have yet to be patched.
 type expression struct {
 	kind      exprKind
 	at        int

@@ -48,8 +48,8 @@ func (s *State) join(values []Value) int {
 	return n
 }
 
-// concatMeta concatenates two values with the __concat metamethod. It needs the right operand's
-// register to name the variable in error messages.
+// concatMeta concatenates two values with the __concat metamethod. register is the right operand's
+// register, which is used to name the variable in error messages.
 func (s *State) concatMeta(left, right Value, register int) (Value, error) {
 	method := s.metamethod(left, eventConcat)
 	if method.IsNil() {

@@ -3,7 +3,8 @@ package lua
 import "errors"
 
 // prepareLoop converts the initial value, limit and step of a numeric for loop to numbers. It
-// subtracts the step from the initial value, because opForLoop adds it first.
+// subtracts the step from the initial value, because opForLoop adds the step before the first
+// iteration.
 func (s *State) prepareLoop(loop []Value) error {
 	for i, what := range [...]string{"initial value", "limit", "step"} {
 		n, ok := s.ToNumber(loop[i])

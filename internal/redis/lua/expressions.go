@@ -171,8 +171,8 @@ func (b *builder) adjust(wanted, n int, last *expression) {
 	}
 }
 
-// call compiles the arguments of a call and the call itself. The function is in the topmost
-// register, or just below the receiver for a method call.
+// call compiles a call and its arguments. The function is in the topmost register or, for a method
+// call, just below the receiver.
 func (b *builder) call(f *expression) {
 	line := b.line
 	var last expression
@@ -278,7 +278,8 @@ func (b *builder) constructor() expression {
 	return table
 }
 
-// flush loads the latest item into a register and stores the pending items once a batch is full.
+// flush loads the latest item into a register. If that completes a batch, it also stores the
+// pending items.
 func (b *builder) flush(list *arrayItems) {
 	if list.last.kind == exprVoid {
 		return

@@ -27,8 +27,8 @@ func (s *State) Func(f Builtin, upvalues ...Value) Value {
 	return Value{header: &fn.header}
 }
 
-// Return copies a Builtin's results into a reused buffer, which is valid until the next call to
-// Return.
+// Return copies a Builtin's results into a reusable buffer and returns it. The buffer is valid
+// until the next call to Return.
 func (s *State) Return(results ...Value) []Value {
 	s.results = append(s.results[:0], results...)
 	return s.results

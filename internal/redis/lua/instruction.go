@@ -37,10 +37,10 @@ const (
 	opLessEqual  // like opEqual, for <=
 	opTest       // if bool(R(a)) != (c != 0), skip the next instruction, which is a jump
 	opTestSet    // like opTest for R(b), but sets R(a) = R(b) if the jump is taken
-	opCall       // R(a), … = R(a)(R(a+1), …) with b-1 arguments and c-1 results, see below
+	opCall       // R(a), … = R(a)(R(a+1), …) with b-1 arguments and c-1 results; see below
 	opTailCall   // return R(a)(R(a+1), …); an opReturn of all results follows
 	opReturn     // return the b-1 values starting at R(a)
-	opForLoop    // R(a) += R(a+2); if that is within the limit R(a+1), R(a+3) = R(a) and jump by wide
+	opForLoop    // R(a) += R(a+2); if within the limit R(a+1), set R(a+3) = R(a) and jump by wide
 	opForPrepare // R(a) -= R(a+2); jump by wide
 	// R(a+3), … = R(a)(R(a+1), R(a+2)) with c results; if R(a+3) is nil, skip the next jump.
 	opForIn
@@ -80,7 +80,7 @@ type prototype struct {
 	constants []Value
 	nested    []*prototype
 	upvalues  []upvalueDesc // variables of enclosing functions
-	locals    []local       // for error messages
+	locals    []local       // local variables, used in error messages
 	source    string        // chunk name passed to Compile
 	line      int           // line of the definition; 0 for the main function
 	registers int           // frame size

@@ -90,8 +90,8 @@ type lexer struct {
 	numeralWork int64 // work spent on numerals so far
 }
 
-// maxNumeralWork limits the cost of parsing a chunk's numeric literals. Reaching the limit takes a
-// very large number of literals that are not exactly representable as a float64.
+// maxNumeralWork limits the cost of parsing a chunk's numeric literals. A chunk can reach the limit
+// only if it has a very large number of literals that are not exactly representable as a float64.
 const maxNumeralWork = 50_000_000
 
 // fail aborts compilation with a syntax error.
@@ -108,7 +108,7 @@ func (s *lexer) syntaxError(message string) {
 	switch s.token.kind {
 	case tokName, tokNumber:
 		near = s.source[s.start:s.pos]
-	case tokString: // Lua quotes the string with its escape sequences decoded
+	case tokString: // like Lua, quote the string with its escape sequences decoded
 		near = s.source[s.start:s.start+1] + s.token.text + s.source[s.pos-1:s.pos]
 	default: // use the token's name
 	}

@@ -2,7 +2,7 @@ package lua
 
 import "strings"
 
-// MaxValues limits a Builtin's combined number of arguments and results.
+// MaxValues limits the combined number of arguments and results of a Builtin.
 const MaxValues = 8000
 
 // Member is a named library function.
@@ -11,7 +11,8 @@ type Member struct {
 	Call Builtin
 }
 
-// Library returns a table of the given functions. Their order affects the table's iteration order.
+// Library returns a table of the given functions. The order of the arguments affects the table's
+// iteration order.
 func (s *State) Library(members ...Member) *Table {
 	library := s.NewTable(0, len(members))
 	for _, m := range members {

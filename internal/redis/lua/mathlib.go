@@ -131,7 +131,7 @@ func mathRandomseed(s *State, args []Value) ([]Value, error) {
 // generator implements POSIX lrand48 for math.random.
 type generator uint64 // only the low 48 bits are used
 
-// Seed seeds the generator behind math.random.
+// Seed seeds the generator used by math.random.
 func (s *State) Seed(seed uint32) { s.random = generator(seed)<<16 | 0x330e }
 
 // next returns a number in [0, 1).

@@ -3,16 +3,16 @@ package lua
 // Memory accounting.
 //
 // A run is limited by its live memory, not by its total allocations, so a long loop can produce any
-// amount of garbage. Go's garbage collector cannot provide that number, because it must be
-// identical on every machine. Instead, every allocation is added to an estimate. Whenever the
-// estimate has grown by a quarter of the free memory, the interpreter traverses the reachable
-// objects and replaces the estimate with their total size.
+// amount of garbage. The live size must be identical on every machine, so it cannot come from Go's
+// garbage collector. Instead, every allocation is added to an estimate. Whenever the estimate has
+// grown by a quarter of the free memory, the interpreter traverses the reachable objects and
+// replaces the estimate with their total size.
 //
 // The traversal runs only between instructions. A builtin that does not call back into Lua can
-// therefore keep the objects that it is building in Go variables.
+// therefore use Go variables to hold the objects that it is building.
 
-// Nominal object sizes in bytes. They are upper bounds for 64-bit platforms and do not depend on
-// the platform.
+// Nominal object sizes in bytes. They are upper bounds on the actual sizes on 64-bit platforms, and
+// the same values are used on every platform.
 const (
 	stringBytes   = 48  // a string, excluding its contents
 	tableBytes    = 128 // a table, excluding its array and hash parts
@@ -28,11 +28,11 @@ const (
 type memory struct {
 	limit int64
 	used  int64 // the size found by the last traversal, plus all allocations since
-	// untilTraversal is how much may be allocated before the next traversal.
+	// untilTraversal is the number of bytes that may be allocated before the next traversal.
 	untilTraversal int64
-	// external counts the used bytes that are held outside Lua values; see State.AddExternal.
+	// external is the number of bytes in use outside Lua values; see State.AddExternal.
 	external int64
-	// buffered counts the used bytes that are held in the Buffers of running builtins.
+	// buffered is the number of bytes in use by the Buffers of running builtins.
 	buffered int64
 	roots    []Value // see State.Pin
 	// epoch is the mark used by the last traversal. It is 0 only before the first run.
@@ -49,7 +49,7 @@ func (s *State) Allocate(n int64) {
 	s.Spend(n)
 }
 
-// AddExternal accounts for n bytes that the run holds outside of Lua values. They stay counted
+// AddExternal accounts for n bytes that the run holds outside of Lua values. The bytes are counted
 // until the run ends or a call with a negative n releases them. Like Spend, AddExternal aborts the
 // run if a limit is exceeded.
 func (s *State) AddExternal(n int64) {
@@ -77,7 +77,7 @@ func (s *State) grow(n int64) {
 }
 
 // checkLimits is called between instructions. It aborts the run if the work budget is exhausted.
-// Once enough has been allocated, it also recomputes the memory in use.
+// Once enough memory has been allocated, it also recomputes the memory in use.
 func (s *State) checkLimits() {
 	if s.left|s.memory.untilTraversal < 0 {
 		s.traverse()
@@ -134,7 +134,8 @@ func (w *walker) visitAll(values []Value) {
 	}
 }
 
-// expand counts a table, function or coroutine and visits the values that it refers to.
+// expand adds the size of a table, function or coroutine to the total and visits the values that it
+// refers to.
 func (w *walker) expand(v Value) {
 	switch v.Kind() {
 	case KindTable:
@@ -160,9 +161,9 @@ func (w *walker) expand(v Value) {
 	}
 }
 
-// thread counts t's memory, including the stack slots above the top, because those slots also keep
-// their values alive. It clears all other stale references, so that the garbage collector frees
-// everything that is not counted.
+// thread adds t's memory to the total. This includes the stack slots above the top, because they
+// also keep their values alive. It clears all other stale references, so that the garbage collector
+// frees everything that is not counted.
 func (w *walker) thread(t *thread) {
 	for _, old := range t.oldStacks {
 		clear(old)

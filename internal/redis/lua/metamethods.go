@@ -28,8 +28,8 @@ var (
 
 func eventName(s string) *luaString { return &luaString{header{kind: KindString}, s} }
 
-// SetStringMeta sets the metatable shared by all strings. It freezes meta, because scripts can
-// reach the table and it outlives a run.
+// SetStringMeta sets the metatable shared by all strings. It freezes meta, because the table is
+// reachable from scripts and outlives each run.
 func (s *State) SetStringMeta(meta *Table) {
 	meta.Freeze()
 	s.stringMeta = meta

@@ -127,8 +127,8 @@ func hasPrefixFold(text, letters string) bool {
 // digitWork is the cost of parsing one digit.
 const digitWork = 20
 
-// NumberWork returns the cost of having parsed text into the number n. Numbers that overflow to
-// infinity or underflow to 0 are the most expensive.
+// NumberWork returns the cost of parsing text, given the resulting number n. Numbers that overflow
+// to infinity or underflow to 0 are the most expensive.
 func NumberWork(n float64, text string) int64 {
 	work := int64(len(text)) * digitWork
 	if n != 0 && !math.IsInf(n, 0) {

@@ -90,8 +90,8 @@ func (m *matcher) match(s, p int) int {
 	return end
 }
 
-// matchItem matches the pattern item at p and returns the next subject and pattern offsets. It
-// returns more == false if it has also processed the rest of the pattern.
+// matchItem matches the pattern item at p and returns the next subject and pattern offsets. If it
+// has also processed the rest of the pattern, more is false.
 func (m *matcher) matchItem(s, p int) (end, next int, more bool) {
 	following := m.byteAt(p + 1)
 	switch c := m.pattern[p]; {
@@ -211,7 +211,7 @@ func (m *matcher) setEnd(p int) int {
 	return p + 1
 }
 
-// matchesClass reports whether the subject has a byte at s that matches pattern[p:after].
+// matchesClass reports whether the subject byte at s exists and matches the class pattern[p:after].
 func (m *matcher) matchesClass(s, p, after int) bool {
 	m.state.Spend(byteWork * int64(after-p))
 	if s >= len(m.subject) {
@@ -255,7 +255,7 @@ func inSet(c byte, set string) bool {
 }
 
 // inClass reports whether c is in the class with the given letter. An uppercase letter denotes the
-// complement, and any other character matches itself.
+// complement of the class. A character that does not name a class matches only itself.
 func inClass(c, class byte) bool {
 	letter := isAlpha(c)
 	digit := '0' <= c && c <= '9'
@@ -319,7 +319,7 @@ func (m *matcher) endCapture(s, p int) int {
 	return end
 }
 
-// matchBalanced implements %bxy, whose delimiters x and y are at p.
+// matchBalanced implements %bxy. The delimiters x and y are at pattern offset p.
 func (m *matcher) matchBalanced(s, p int) int {
 	if p+1 >= len(m.pattern) {
 		return m.fail("unbalanced pattern")
@@ -343,7 +343,8 @@ func (m *matcher) matchBalanced(s, p int) int {
 	return noMatch
 }
 
-// matchFrontier implements %f: it matches between a byte outside the set at p and a byte inside it.
+// matchFrontier implements %f, which matches the position between a byte that is not in the set and
+// a byte that is. The set starts at pattern offset p.
 func (m *matcher) matchFrontier(s, p int) (end, next int, more bool) {
 	if m.byteAt(p) != '[' {
 		return m.fail("missing '[' after '%f' in pattern"), p, false

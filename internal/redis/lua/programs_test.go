@@ -35,7 +35,7 @@ return texts(pcall(f))`
 // result recorded from redis-server.
 var programFiles = []string{"testdata/programs.txt", "testdata/libraries.txt"}
 
-// budget is enough work for every test program that terminates.
+// budget is a work limit high enough for every test program that terminates.
 const budget = 50_000_000
 
 // interpreter runs programs sequentially in one State.
@@ -115,7 +115,7 @@ func checkFile(t *testing.T, file string, redis *testkit.Client) {
 	}
 }
 
-// normalize masks the legitimate differences from Redis: addresses and the sign of NaN.
+// normalize masks the expected differences from Redis: memory addresses and the sign of NaN.
 func normalize(result string) string {
 	return regexp.MustCompile(`-nan|0x[0-9a-f]{12,}`).ReplaceAllString(result, "nan")
 }

@@ -22,7 +22,7 @@ type generator struct {
 	*rand.Rand
 	b     strings.Builder
 	depth int
-	loops int // loop nesting of the current statement
+	loops int // loop nesting depth of the current statement
 }
 
 func (a *generator) pick(choices ...string) string { return choices[a.IntN(len(choices))] }

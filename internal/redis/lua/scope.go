@@ -49,7 +49,8 @@ func (b *builder) removeLocals(from int) {
 	b.active = b.active[:from]
 }
 
-// declare brings new locals into scope, in the registers after the active ones.
+// declare brings new locals into scope and assigns them the registers that follow the active
+// locals.
 func (b *builder) declare(names ...string) {
 	b.checkLimit(len(b.active)+len(names), maxLocals, "local variables")
 	for _, name := range names {
@@ -99,7 +100,8 @@ func (b *builder) resolve(name *luaString) (expression, bool) {
 	return expression{kind: exprUpvalue, at: at}, at != noVariable
 }
 
-// addUpvalue makes a variable of the enclosing function an upvalue and returns its index.
+// addUpvalue captures a variable of the enclosing function as an upvalue and returns the upvalue's
+// index.
 func (b *builder) addUpvalue(name *luaString, variable expression) int {
 	local := variable.kind == exprLocal
 	if local {
@@ -110,14 +112,14 @@ func (b *builder) addUpvalue(name *luaString, variable expression) int {
 	return len(b.proto.upvalues) - 1
 }
 
-// markCaptured records, in the block that declares it, that the local in the given register is used
-// as an upvalue.
+// markCaptured records that the local in the given register is used as an upvalue. The flag is set
+// on the block that declares the local.
 func (b *builder) markCaptured(register int) {
 	block := b.block
 	for block != nil && block.locals > register {
 		block = block.outer
 	}
-	if block != nil { // function-level locals are closed on return
+	if block != nil { // function-level locals are closed when the function returns
 		block.captured = true
 	}
 }

@@ -1,6 +1,6 @@
 package lua
 
-// Work is measured in nominal nanoseconds. An allocation costs one unit per byte: see Allocate.
+// Work is measured in nominal nanoseconds. An allocation costs one unit per byte; see Allocate.
 const (
 	instructionWork = 4
 	callWork        = 50
@@ -12,13 +12,13 @@ const (
 	markWork        = 30   // per object marked by memory accounting
 	hopWork         = 25   // per link of an __index or __newindex chain
 	countWork       = 4    // per slot and node of a table that is rehashed
-	sourceWork      = 100  // per byte of compiled source
+	sourceWork      = 100  // per byte of source code compiled
 	minSourceBytes  = 20   // added to the source length as the fixed cost of compiling
 	compareSpeed    = 16   // bytes compared per unit of work
 )
 
-// firstObjectID is where object IDs start in each run. Objects created before the first run, such
-// as the libraries, have lower IDs.
+// firstObjectID is the first object ID assigned in each run. Objects created before the first run,
+// such as the libraries, have lower IDs.
 const firstObjectID = 1 << 16
 
 // State is an interpreter that runs one script at a time. It is not safe for concurrent use.
@@ -33,19 +33,19 @@ type State struct {
 	depth       int    // current depth of nested invoke and resume calls
 	main        *thread
 	thread      *thread // the running thread
-	stringMeta  *Table  // metatable of strings
-	// The iterator functions of pairs and ipairs.
+	stringMeta  *Table  // metatable shared by all strings
+	// Iterator functions returned by pairs and ipairs.
 	pairsNext, ipairsNext Value
 	iterPos               int       // position reached by the last pairs step
 	program               function  // main function of the run; unreachable from scripts
 	results               []Value   // reusable buffer for Return
-	random                generator // generator behind math.random
+	random                generator // generator used by math.random
 }
 
 // aborted is the panic value that unwinds a run after it exceeds a limit.
 type aborted struct{}
 
-// NewState returns a State without libraries. No limits apply before the first Begin.
+// NewState returns a State with no libraries loaded. No limits apply until the first call to Begin.
 func NewState() *State {
 	const unlimited = 1 << 62
 	s := &State{left: unlimited, memory: memory{limit: unlimited, untilTraversal: unlimited}}
@@ -63,7 +63,7 @@ func (s *State) Begin(work, bytes int64) {
 	s.Seed(0)
 }
 
-// End drops the values of the last run, so that they can be garbage collected.
+// End releases the values left over from the last run, so that they can be garbage collected.
 func (s *State) End() {
 	s.reset()
 	t := s.main
@@ -75,7 +75,7 @@ func (s *State) End() {
 		s.memory.roots = nil
 	}
 	clear(s.memory.roots)
-	clear(t.stack) // memory accounting must not find values of an earlier run
+	clear(t.stack) // memory accounting must not see values from an earlier run
 	clear(t.frames[:cap(t.frames)])
 	clear(s.results[:cap(s.results)])
 	t.peakFrames, s.program = 0, function{}

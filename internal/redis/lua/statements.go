@@ -241,7 +241,7 @@ func (b *builder) genericFor(name string) {
 	b.patch(jumps{b.jump()}, start+1)
 }
 
-// loopBody compiles a for loop's body. The loop variables are fresh in each iteration.
+// loopBody compiles a for loop's body. Each iteration gets its own copy of the loop variables.
 func (b *builder) loopBody(names ...string) {
 	b.enterBlock(false)
 	b.declare(names...)

@@ -251,7 +251,7 @@ func stringGsub(s *State, args []Value) ([]Value, error) {
 }
 
 // replace appends the replacement for a match: the expanded string, or the result of the table
-// lookup or function call. A nil or false result keeps the original text.
+// lookup or function call. If that result is nil or false, the original text is kept.
 func (m *matcher) replace(b *Buffer, replacement Value, start, end int) error {
 	var result Value
 	switch replacement.Kind() {

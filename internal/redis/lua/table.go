@@ -59,7 +59,7 @@ func (t *Table) Frozen() bool { return t.frozen }
 // Meta returns the metatable, or nil. Table methods such as Get and Set never invoke metamethods.
 func (t *Table) Meta() *Table { return t.meta }
 
-// SetMeta sets the metatable. nil removes it.
+// SetMeta sets the metatable, or removes it if meta is nil.
 func (t *Table) SetMeta(meta *Table) {
 	if !t.frozen {
 		t.meta = meta
@@ -137,7 +137,7 @@ func (t *Table) Replace(name string, value Value) {
 }
 
 // slot returns the value slot for key. A new key is inserted even if its value stays nil, so that
-// the table grows exactly when Lua's would.
+// the table grows at exactly the same points as in Lua.
 func (t *Table) slot(key Value) (*Value, error) {
 	if t.frozen {
 		return nil, errFrozen
@@ -159,7 +159,8 @@ func (t *Table) slot(key Value) (*Value, error) {
 	return t.add(key), nil
 }
 
-// Len returns a border of t, like the # operator: an n such that t[n] is set and t[n+1] is nil.
+// Len returns a border of t, as the # operator does. A border is an index n such that t[n] is set
+// and t[n+1] is nil.
 func (t *Table) Len() int {
 	if n := len(t.array); n > 0 && t.array[n-1].IsNil() {
 		t.charge(bits.Len(uint(n)))
@@ -172,15 +173,15 @@ func (t *Table) Len() int {
 	for !t.Index(absent).IsNil() {
 		present = absent
 		if absent *= 2; absent > math.MaxInt32 {
-			break // only a deliberately crafted table reaches this point
+			break // reachable only with a deliberately crafted table
 		}
 	}
 	t.charge(4 * bits.Len(uint(absent)))
 	return t.border(present, absent)
 }
 
-// border finds a border by binary search between two indices. The first must be 0 or an index in
-// use, and the second must be unused.
+// border finds a border by binary search between two indices. The index present must be 0 or in
+// use, and the index absent must be unused.
 func (t *Table) border(present, absent int) int {
 	for absent-present > 1 {
 		middle := (present + absent) / 2

@@ -4,7 +4,7 @@ import "math/bits"
 
 const maxArray = 1 << 26
 
-// mainPosition returns the node that key hashes to. The hash part must not be empty.
+// mainPosition returns the index of the node that key hashes to. The hash part must not be empty.
 func (t *Table) mainPosition(key Value) int {
 	size := uint32(len(t.nodes))
 	switch key.Kind() {
@@ -69,8 +69,9 @@ func (t *Table) findString(key *luaString) int {
 	}
 }
 
-// charge adds the cost of a long search to the run's work, because a script can choose keys that
-// all collide. If that exhausts the budget, the run is aborted at the next budget check.
+// charge adds the cost of a long search to the run's work. This is needed because a script can
+// choose keys that all collide. If the charge exhausts the budget, the run is aborted at the next
+// budget check.
 func (t *Table) charge(steps int) {
 	if steps > 4 && t.owner != nil {
 		t.owner.left -= int64(steps) * stepWork
@@ -107,7 +108,7 @@ func (t *Table) add(key Value) *Value {
 	return &taken.value
 }
 
-// freeNode returns the highest node that has never held a key, or -1.
+// freeNode returns the index of the last node that has never held a key, or -1 if there is none.
 func (t *Table) freeNode() int {
 	for t.free > 0 {
 		t.free--
@@ -118,7 +119,8 @@ func (t *Table) freeNode() int {
 	return -1
 }
 
-// rehash resizes the table to fit its entries plus a new key, and returns the new key's value slot.
+// rehash resizes the table to hold its current entries plus a new key, and returns the value slot
+// for that key.
 func (t *Table) rehash(key Value) *Value {
 	t.resize(t.computeSizes(key))
 	slot, _ := t.slot(key) // cannot fail: the caller has validated key

@@ -92,7 +92,7 @@ func TestErrorsReportSourceAndLine(t *testing.T) {
 	}
 }
 
-// Repeated runs in one State return the same result and cost the same work.
+// Repeated runs in one State return the same result and use the same amount of work.
 func TestRunsAreIndependent(t *testing.T) {
 	interp := newInterpreter(t, `
 local t = {} for i = 1, 2000 do t[i] = function(...) return ... end end

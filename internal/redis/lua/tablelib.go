@@ -171,8 +171,8 @@ func tableSort(s *State, args []Value) ([]Value, error) {
 	return nil, list.err
 }
 
-// sorter implements Lua 5.1's median-of-three quicksort exactly, because scripts can observe the
-// order of comparisons and of equal elements.
+// sorter implements Lua 5.1's median-of-three quicksort exactly, because scripts can observe both
+// the sequence of comparisons and the final order of equal elements.
 type sorter struct {
 	state *State
 	table *Table

@@ -9,7 +9,7 @@ import (
 // Kind is the type of a Lua value.
 type Kind uint8
 
-// The kinds of values.
+// Value kinds.
 const (
 	KindNil Kind = iota
 	KindBoolean
@@ -37,8 +37,8 @@ type Value struct {
 // header is the first field of every object.
 type header struct {
 	kind Kind
-	// mark is the epoch of the last traversal that counted the object. It stays 0 for objects that
-	// do not belong to a run, such as constants and libraries.
+	// mark is the epoch of the last traversal that counted the object. It stays 0 for objects such
+	// as constants and libraries, which do not belong to a run.
 	mark uint16
 	// hash is the object's hash as a table key. For a string it is the hash of the bytes, or 0
 	// until that is computed. For other objects it is the object ID.
@@ -50,7 +50,7 @@ type luaString struct {
 	bytes string
 }
 
-// userdata is an object that has nothing but an identity and an optional metatable.
+// userdata is an object that has only an identity and an optional metatable.
 type userdata struct {
 	header
 	meta *Table
@@ -83,7 +83,7 @@ func String(s string) Value {
 	return Value{header: &(&luaString{header{kind: KindString}, s}).header}
 }
 
-// TableValue returns t as a value, or nil if t is nil.
+// TableValue returns t as a Value. A nil t becomes Lua nil.
 func TableValue(t *Table) Value {
 	if t == nil {
 		return Value{}
@@ -108,13 +108,14 @@ func (v Value) Truthy() bool { return v.header != nil && v.header != &falseHeade
 // IsNumber reports whether the value is a number.
 func (v Value) IsNumber() bool { return v.header == &numberHeader }
 
-// Number returns the number, or 0 for other kinds. ToNumber also converts strings.
+// Number returns the number, or 0 for other kinds. Use ToNumber to convert strings as well.
 func (v Value) Number() float64 { return v.number }
 
 // IsString reports whether the value is a string.
 func (v Value) IsString() bool { return v.Kind() == KindString }
 
-// Str returns the contents of a string, or "" for other kinds. ToString also converts numbers.
+// Str returns the contents of a string, or "" for other kinds. Use ToString to convert numbers as
+// well.
 func (v Value) Str() string {
 	if v.Kind() != KindString {
 		return ""

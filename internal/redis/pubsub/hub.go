@@ -21,15 +21,15 @@ type Kind uint8
 const (
 	ToChannel Kind = iota
 	ToPattern      // all channels that match a pattern
-	ToShard        // a shard channel; these have their own namespace and match no pattern
+	ToShard        // a shard channel, which has a separate namespace and never matches patterns
 	Kinds          // number of kinds
 )
 
-// Message is a message as delivered to one subscription. All receivers share the payload, so it
+// Message is a message delivered to one subscription. The payload is shared by all receivers and
 // must not be modified.
 type Message struct {
 	Kind    Kind
-	Pattern string // the matching pattern, for ToPattern
+	Pattern string // the pattern that matched, if Kind is ToPattern
 	Channel string
 	Payload []byte
 }
@@ -66,7 +66,7 @@ type Hub struct {
 	mu     sync.Mutex // guards the fields below and most Subscriber fields
 	limits Limits
 	topics [Kinds]map[string]*topic
-	total  int64 // memory of all subscribers, in bytes
+	total  int64 // memory used by all subscribers, in bytes
 
 	patterns patternIndex
 	messages uint64 // number of published messages that went through pattern matching
@@ -77,16 +77,16 @@ type Hub struct {
 type topic struct {
 	name    string
 	members map[*Subscriber]struct{}
-	elem    *list.Element // patterns only: element in the patternIndex group
-	order   uint64        // patterns only: delivery order
+	elem    *list.Element // element in the patternIndex group (patterns only)
+	order   uint64        // delivery order (patterns only)
 }
 
-// nameOverhead estimates the memory of a subscription, excluding its name, in bytes.
+// nameOverhead is the estimated size of a subscription in bytes, excluding its name.
 const nameOverhead = 300
 
 func cost(name string) int64 { return nameOverhead + int64(len(name)) }
 
-// NewHub returns a hub without subscribers.
+// NewHub returns a hub with no subscribers.
 func NewHub(limits Limits) *Hub {
 	h := &Hub{limits: limits, budget: newBucket(hubScale)}
 	h.patterns.groups = map[string]*list.List{}
@@ -99,7 +99,7 @@ func NewHub(limits Limits) *Hub {
 // Active reports whether any subscription exists. It costs one atomic load.
 func (h *Hub) Active() bool { return h.active.Load() }
 
-// SetLimits changes the limits, effective from the next message.
+// SetLimits changes the limits. The new limits apply starting with the next message.
 func (h *Hub) SetLimits(limits Limits) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -157,8 +157,8 @@ func (h *Hub) publish(to Kind, channel string, payload []byte, include func(a Au
 	return receivers
 }
 
-// overTotalLocked reports whether adding the given number of bytes to s would exceed both
-// Limits.Total and the subscriber's Reserve.
+// overTotalLocked reports whether s would exceed both Limits.Total and its Reserve if it grew by
+// the given number of bytes.
 func (h *Hub) overTotalLocked(s *Subscriber, more int64) bool {
 	return h.limits.Total > 0 && h.total+more > h.limits.Total && s.bytes+s.names+more > Reserve
 }
@@ -177,7 +177,7 @@ func (h *Hub) Interrupt() {
 	}
 }
 
-// Names returns the sorted channels or patterns of kind k that have subscribers.
+// Names returns, in sorted order, the channels or patterns of kind k that have subscribers.
 func (h *Hub) Names(k Kind) []string {
 	h.mu.Lock()
 	names := slices.Collect(maps.Keys(h.topics[k]))
@@ -186,11 +186,11 @@ func (h *Hub) Names(k Kind) []string {
 	return names
 }
 
-// listWork is the work limit for one call of Matching.
+// listWork is the work limit for a single call to Matching.
 const listWork = 1 << 24
 
-// Matching filters names in place, keeping those that match the pattern. It returns complete ==
-// false if the work limit was reached.
+// Matching filters names in place, keeping those that match the pattern. If it reaches the work
+// limit, complete is false.
 func Matching(names []string, pattern string) (matching []string, complete bool) {
 	work := glob.Work(listWork)
 	matching = slices.DeleteFunc(names, func(name string) bool { return !glob.MatchWithin(&work, pattern, name) })

@@ -79,8 +79,8 @@ func TestShardChannelsAreSeparate(t *testing.T) {
 	check(t, "messages", show(s.Take(nil)), []string{"c|s", "c|m", "c|c|m"})
 }
 
-// Interrupt closes subscribers that have subscriptions, without calling their overflow callbacks.
-// Other subscribers can still subscribe afterward.
+// Interrupt closes the subscribers that have subscriptions and does not call their overflow
+// callbacks. Subscribers without subscriptions can still subscribe afterward.
 func TestInterruptClosesSubscribers(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	one := hub.NewSubscriber(pubsub.Plain, func() { t.Error("unexpected overflow callback") })
@@ -156,7 +156,7 @@ func TestOverflowClosesOnlySlowSubscriber(t *testing.T) {
 		notified := 0
 		slow, fast := hub.NewSubscriber(pubsub.Plain, func() { notified++ }), hub.NewSubscriber(pubsub.Plain, nil)
 		slow.Subscribe(pubsub.ToChannel, "c")
-		// With two subscriptions, one message hits the limit twice.
+		// Because slow has two subscriptions, a single message exceeds its limit twice.
 		slow.Subscribe(pubsub.ToPattern, "*")
 		fast.Subscribe(pubsub.ToChannel, "c")
 		got := 0
@@ -201,7 +201,8 @@ func TestSubscriptionNamesAreBounded(t *testing.T) {
 	}
 }
 
-// A very expensive pattern does not block publishers, because the pattern's subscribers are closed.
+// A very expensive pattern does not block publishers, because the hub closes the pattern's
+// subscribers.
 func TestExpensivePatternsDoNotBlockPublish(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	closed := 0
@@ -276,7 +277,7 @@ func TestUnsubscribingManyPatternsIsFast(t *testing.T) {
 	})
 }
 
-// SetLimits takes effect from the next message.
+// Limits changed with SetLimits apply starting with the next message.
 func TestSetLimitsAppliesToOpenSubscribers(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	closed := false
@@ -507,8 +508,8 @@ func TestSubscribersShareTotalLimit(t *testing.T) {
 	check(t, "left", hub.Cost(), int64(0))
 }
 
-// PublishTo reaches only one audience's channel and pattern subscribers, whereas Publish reaches
-// every audience.
+// PublishTo reaches the channel and pattern subscribers of only one audience, whereas Publish
+// reaches every audience.
 func TestPublishToReachesOneAudience(t *testing.T) {
 	hub := pubsub.NewHub(pubsub.Limits{})
 	plain, secure := hub.NewSubscriber(pubsub.Plain, nil), hub.NewSubscriber(pubsub.TLS, nil)

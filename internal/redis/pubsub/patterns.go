@@ -41,8 +41,8 @@ const (
 // maxIndexed is the maximum length of an indexed literal prefix.
 const maxIndexed = 128
 
-// patternIndex groups patterns by their literal prefix, so that a pattern costs nothing for
-// channels that do not start with that prefix.
+// patternIndex groups patterns by their literal prefix, so that a pattern adds no cost when a
+// message is published to a channel without that prefix.
 type patternIndex struct {
 	groups  map[string]*list.List // lists of *topic, keyed by literal prefix
 	lengths [maxIndexed + 1]int   // number of patterns for each prefix length
@@ -93,10 +93,10 @@ func (x *patternIndex) candidates(channel string, visit func(t *topic)) {
 	}
 }
 
-// bucket is a token bucket for matching work.
+// bucket is a token bucket that limits the work spent on pattern matching.
 type bucket struct {
 	tokens  glob.Work
-	filled  time.Duration // clock.Mono of the last refill
+	filled  time.Duration // clock.Mono reading at the last refill
 	message uint64        // value of Hub.messages at the last refill
 }
 
@@ -112,8 +112,8 @@ type matcher struct {
 	exhausted []*Subscriber // to be closed by the caller
 }
 
-// refill adds the tokens that a bucket has earned from elapsed time and published messages since
-// its last refill.
+// refill adds the tokens that b has earned since its last refill, based on the time elapsed and the
+// number of messages published.
 func (m *matcher) refill(b *bucket, scale glob.Work) {
 	earned := glob.Work((m.now-b.filled)/refillPeriod) +
 		glob.Work(m.hub.messages-b.message)*messageWork
@@ -130,8 +130,8 @@ func (m *matcher) available(s *Subscriber) glob.Work {
 	return s.base + max(0, min(s.budget.tokens, m.hub.budget.tokens))
 }
 
-// charge runs the callback with s's available budget, from which the callback subtracts the work it
-// performs. It reports whether the budget covered both that work and the fixed cost.
+// charge calls the callback with the budget available to s, and the callback subtracts the work it
+// performs. charge reports whether the budget covered both that work and the fixed cost.
 func (m *matcher) charge(s *Subscriber, fixed glob.Work, do func(left *glob.Work)) bool {
 	if s.Exhausted() {
 		return false
@@ -153,8 +153,8 @@ func (m *matcher) charge(s *Subscriber, fixed glob.Work, do func(left *glob.Work
 	return left > 0
 }
 
-// matches reports whether t matches the channel. It charges the work to the first of t's
-// subscribers that has enough budget.
+// matches reports whether the pattern t matches the channel. It charges the work to the first
+// subscriber of t that has enough budget.
 func (m *matcher) matches(t *topic) (matched bool) {
 	match := func(left *glob.Work) { matched = glob.MatchWithin(left, t.name, m.channel) }
 	for s := range t.members {

@@ -14,7 +14,8 @@ import (
 
 const sessionEvent = "__keyspace@0__:spring:session:expires:0123456789abcdef0123456789abcdef"
 
-// subscribe returns a subscriber with n patterns, built by formatting consecutive numbers.
+// subscribe returns a subscriber with n patterns, which it builds by substituting consecutive
+// numbers into format.
 func subscribe(hub *pubsub.Hub, format string, first, n int) *pubsub.Subscriber {
 	s := hub.NewSubscriber(pubsub.Plain, nil)
 	for i := range n {

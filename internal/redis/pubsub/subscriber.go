@@ -18,7 +18,8 @@ type Subscriber struct {
 	hub      *Hub
 	audience Audience
 	overflow func()
-	// Signaled when messages may be queued; closed when the subscriber closes.
+	// ready is signaled when there may be messages in the queue. It is closed when the subscriber
+	// is closed.
 	ready chan struct{}
 
 	exhausted atomic.Bool // see Exhausted
@@ -37,7 +38,7 @@ type Subscriber struct {
 // and plaintext clients.
 type Audience uint8
 
-// Audiences.
+// Subscriber audiences.
 const (
 	Plain Audience = iota
 	TLS
@@ -93,7 +94,7 @@ func (s *Subscriber) notifyOverflow() {
 	}
 }
 
-// Names returns the sorted channels or patterns of kind k that s is subscribed to.
+// Names returns, in sorted order, the channels or patterns of kind k that s is subscribed to.
 func (s *Subscriber) Names(k Kind) []string {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
@@ -111,8 +112,9 @@ func (s *Subscriber) Len(k Kind) int {
 // closed when the subscriber is closed.
 func (s *Subscriber) Ready() <-chan struct{} { return s.ready }
 
-// Take removes and returns all queued messages, in publication order. To reuse memory, the caller
-// may pass in the previous result and must then stop using that slice. The argument may be nil.
+// Take removes and returns all queued messages, in the order in which they were published. To reuse
+// memory, the caller may pass the previous result as spare and must not use that slice afterward.
+// spare may be nil.
 func (s *Subscriber) Take(spare []Message) []Message {
 	clear(spare)
 	if cap(spare) > maxReusedQueue {
@@ -150,7 +152,7 @@ func (s *Subscriber) closeLocked() bool {
 	return true
 }
 
-// enqueueLocked queues m for an open subscriber. It returns false if the queue is full.
+// enqueueLocked queues m for s, which must be open. It returns false if the queue is full.
 func (s *Subscriber) enqueueLocked(m Message) bool {
 	bytes := s.bytes + m.cost()
 	if s.hub.limits.exceeded(bytes, len(s.queue)+1) || s.hub.overTotalLocked(s, m.cost()) {

@@ -59,7 +59,7 @@ func (r *Record) restore(payload []byte) [][]byte {
 	return args
 }
 
-// commands batches the elements of a value into commands.
+// commands splits the elements of a value into batches and emits a command for each batch.
 type commands struct {
 	record   *Record
 	kind     Kind

@@ -78,8 +78,8 @@ func check(payload []byte, minBody int) error {
 	return nil
 }
 
-// RDB type codes. The types from codeListZip to codeSetPack, and codeHashTTLPack, pack their
-// elements into one or more strings.
+// RDB type codes. For codeListZip through codeSetPack, and for codeHashTTLPack, the elements are
+// packed into one or more strings.
 const (
 	codeString       = 0
 	codeList         = 1

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// ParseDump converts a DUMP reply from Redis or Valkey into a Record without a key. It returns
+// ParseDump converts a DUMP reply from Redis or Valkey into a Record with no key set. It returns
 // ErrFooter if the payload is corrupt or its version is unsupported.
 func ParseDump(dump []byte, maxSize int64) (r Record, err error) {
 	body := len(dump) - footerSize
@@ -40,7 +40,7 @@ func Functions(codes []string) []byte {
 }
 
 // ReadFunctions returns the library sources in a FUNCTION DUMP payload, decompressing at most
-// budget bytes. The error is ErrFooter, ErrFormat or ErrTooLarge.
+// budget bytes. On failure it returns ErrFooter, ErrFormat or ErrTooLarge.
 func ReadFunctions(payload []byte, budget int64) (codes []string, err error) {
 	if err := check(payload, 0); err != nil {
 		return nil, err

@@ -19,9 +19,9 @@ type File struct {
 
 const flushSize = 64 << 10
 
-// NewFile starts an RDB file. The two flags declare whether it will contain function libraries
-// (Redis 7.0 or later) and hash field TTLs (Redis 7.4 or later). If both are false, Redis 5 can
-// read the file.
+// NewFile starts an RDB file. The two flags specify whether the file will contain function
+// libraries (Redis 7.0 or later) and hash field TTLs (Redis 7.4 or later). If both are false, Redis
+// 5 can read the file.
 func NewFile(to io.Writer, libraries, fieldTTLs bool) *File {
 	version := plainVersion
 	switch {

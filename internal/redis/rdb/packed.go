@@ -9,7 +9,7 @@ import "iter"
 // Each entry consists of the previous entry's length, an encoding or length, and the data.
 func (r *Reader) zipList(packed []byte) iter.Seq[[]byte] {
 	return r.packed(packed, 4+4+2, 8, func(c *cursor) []byte {
-		if c.byte() == 254 { // the previous entry's length follows in 4 bytes
+		if c.byte() == 254 { // the previous entry's length is in the next 4 bytes
 			c.take(4)
 		}
 		switch first := c.byte(); {
@@ -41,7 +41,8 @@ func (r *Reader) zipList(packed []byte) iter.Seq[[]byte] {
 //
 //	total size (4 bytes), entry count (2), entries, 0xff
 //
-// Each entry consists of an encoding or length, the data, and a trailer with the size of both.
+// Each entry consists of an encoding or length, the data, and a trailer that holds their combined
+// size.
 func (r *Reader) listPack(packed []byte) iter.Seq[[]byte] {
 	return r.packed(packed, 4+2, 4, func(c *cursor) []byte {
 		before := len(c.b)
@@ -106,7 +107,8 @@ func bigEndian(b []byte) (n uint64) {
 //
 //	field count (1 byte), alternating fields and values, 0xff
 //
-// Each string is prefixed with its length. A value's prefix also counts the padding bytes after it.
+// Each string is prefixed with its length. A value's prefix also gives the number of padding bytes
+// that follow the value.
 func (r *Reader) zipMap(packed []byte) iter.Seq[[]byte] {
 	const end, long = 255, 254
 	return func(yield func([]byte) bool) {

@@ -182,8 +182,8 @@ func TestPayloadRoundTrip(t *testing.T) {
 
 // A decompression bomb is rejected before any memory is allocated for it.
 func TestDecompressionIsBounded(t *testing.T) {
-	// The first payload has 12 bytes and claims to expand to 1 GiB. The second claims a plausible
-	// size that exceeds the budget.
+	// The first payload is 12 bytes long and claims to expand to 1 GiB. The second claims a
+	// plausible size that exceeds the budget.
 	for want, body := range map[error]string{
 		rdb.ErrFormat:   "\x00\xc3\x04\x80\x40\x00\x00\x00\x00aaaa",
 		rdb.ErrTooLarge: "\x00\xc3\x09\x42\x00\x01aa\xe0\xf6\x00\x01aa\x20\x00",

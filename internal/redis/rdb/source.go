@@ -19,7 +19,7 @@ type source struct {
 }
 
 // capture runs the callback and returns the bytes that it consumed, which are valid until the next
-// call. It returns fits == false if they exceed the budget.
+// call. If they exceed the budget, fits is false.
 func (s *source) capture(budget int64, consume func()) (captured []byte, fits bool) {
 	s.captured, s.budget = s.captured[:0], budget
 	consume()

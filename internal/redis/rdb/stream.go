@@ -78,7 +78,7 @@ const (
 // codeValkeyHash is Valkey 9's type code for a hash with field TTLs.
 const codeValkeyHash = 22
 
-// layouts describes the record structure for each code; see source.skipLayout.
+// layouts maps each type code to the structure of its record; see source.skipLayout.
 var layouts = map[byte]string{
 	codeString: "s",
 	codeList:   "(s)", codeSet: "(s)", codeHash: "(ss)", codeScores: "(s8)", codeScoreStrings: "(st)",
@@ -99,12 +99,12 @@ var layouts = map[byte]string{
 	codeSlotInfo: "lll", codeModuleAux: "lllm", codeSizes: "ll",
 }
 
-// Aux returns the file's auxiliary fields, such as redis-ver and ctime. They are complete after the
-// first call to Next. The Stream owns the map.
+// Aux returns the file's auxiliary fields, such as redis-ver and ctime. All of them are available
+// after the first call to Next. The Stream owns the map.
 func (s *Stream) Aux() map[string]string { return s.aux }
 
-// Next returns the next record, whose slices belong to the caller. After the last record it returns
-// io.EOF if the checksum matches. All errors are permanent.
+// Next returns the next record. The caller owns the record's slices. After the last record, Next
+// returns io.EOF if the checksum matches. All errors are permanent.
 func (s *Stream) Next() (Record, error) {
 	if s.err != nil {
 		return Record{}, s.err
@@ -232,7 +232,8 @@ func newPayload(code byte, value []byte, maxSize int64) ([]byte, error) {
 	return w.Payload(), nil
 }
 
-// reencodeHash converts a hash from an encoding that RESTORE rejects into a valid payload.
+// reencodeHash takes a hash in an encoding that RESTORE does not accept and converts it to a valid
+// payload.
 func reencodeHash(code byte, value []byte, budget int64) ([]byte, error) {
 	n, first := 0, int64(0)
 	read := func(do func(e *Element)) error {
@@ -292,8 +293,8 @@ func (s *Stream) readString() ([]byte, error) {
 	return bytes.Clone(text), nil
 }
 
-// readAux reads an auxiliary field. For an unchangedAux field it returns the key fingerprints. It
-// stores a limited number of other fields in s.aux, truncating long names and values.
+// readAux reads an auxiliary field. For an unchangedAux field it returns the key fingerprints.
+// Other fields are stored in s.aux, up to a fixed number, with long names and values truncated.
 func (s *Stream) readAux() (unchanged []uint64) {
 	const maxFields, maxLen = 64, 256
 	var pair [2][]byte

@@ -13,7 +13,7 @@ type Writer struct {
 	minExpire int64 // earliest expire time of any field; 0 for none
 }
 
-// NewWriter starts the payload for a value with n elements. sizeHint is its approximate size in
+// NewWriter starts the payload for a value with n elements. sizeHint is the approximate size in
 // bytes. minExpire is the earliest expire time of any field, or 0 for none.
 func NewWriter(kind Kind, n, sizeHint int, minExpire int64) *Writer {
 	w := &Writer{b: make([]byte, 0, sizeHint), kind: kind, version: plainVersion, minExpire: minExpire}
@@ -41,7 +41,8 @@ func (w *Writer) Add(e *Element) {
 	w.writeValue(e, w.writeString)
 }
 
-// writeTTL writes a field's expire time relative to the earliest one, if the hash has field TTLs.
+// writeTTL writes a field's expire time as an offset from the earliest expire time. It does nothing
+// if the hash has no field TTLs.
 func (w *Writer) writeTTL(e *Element) {
 	if w.minExpire == 0 {
 		return

@@ -18,9 +18,9 @@ var (
 	unimplemented    = &Reason{NotImplemented, "the feature is not implemented yet"}
 )
 
-// directives lists the directives of Redis 6 to 8 and Valkey 7 to 9. Hidden marks both the
-// directives that Redis itself hides and those that Redis 7 lacks. Holdfast implements the
-// directives in the first group, and package config holds their full definitions.
+// directives lists the directives of Redis 6 to 8 and Valkey 7 to 9. Hidden is set for directives
+// that Redis itself hides and for those that do not exist in Redis 7. Holdfast implements the
+// directives in the first group; their full definitions are in package config.
 var directives = []Directive{
 	{Name: "acl-pubsub-default"},
 	{Name: "aclfile", Immutable: true},

@@ -10,8 +10,8 @@ import (
 // Line is a directive and its arguments, as read from a configuration file.
 type Line struct {
 	File   string
-	Number int      // 1-based
-	Args   []string // the lower-case directive name, followed by its arguments
+	Number int      // 1-based line number
+	Args   []string // the lowercase directive name, followed by its arguments
 	Err    error    // parse or include error; if set, Args may be incomplete
 }
 
@@ -67,7 +67,7 @@ type reader struct {
 	lines []Line
 	count int    // files read so far
 	bytes int    // bytes read so far
-	dir   string // base for relative paths; Redis changes directory as soon as it reads "dir"
+	dir   string // base for relative paths; as in Redis, a "dir" directive changes it immediately
 }
 
 func (r *reader) readFile(path string, depth int) error {
@@ -103,7 +103,7 @@ func (r *reader) readFile(path string, depth int) error {
 	return nil
 }
 
-// add records a line. It drops successful "include" directives, which have already been expanded.
+// add records a line. It omits "include" directives that were expanded successfully.
 func (r *reader) add(line Line) {
 	if line.Err == nil && line.Args[0] == "include" {
 		return

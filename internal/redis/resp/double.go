@@ -6,10 +6,11 @@ import (
 	"strconv"
 )
 
-// maxExactInt is the magnitude below which an integral double is formatted as an integer.
+// maxExactInt is the limit for integer formatting: a whole number of smaller magnitude is formatted
+// as an integer.
 const maxExactInt = 1 << 62
 
-// AppendDouble appends f in the format of Redis 7.2: the fewest digits that round-trip, with an
+// AppendDouble appends f as Redis 7.2 formats it, using the fewest digits that round-trip and an
 // exponent only to avoid long runs of zeros. (Redis 7.0 writes 17 digits.)
 func AppendDouble(dst []byte, f float64) []byte {
 	switch {

@@ -17,7 +17,7 @@ type Error string
 func (e Error) Error() string { return string(e) }
 
 // Err converts err to an error reply. It replaces line breaks with spaces and, unless err has type
-// Error, adds the code ERR.
+// Error, prefixes the text with ERR.
 func Err(err error) Value {
 	text := err.Error()
 	if _, ok := err.(Error); !ok { //nolint:errorlint // only an unwrapped Error starts with its own code
@@ -132,8 +132,8 @@ const (
 	ErrWeights           = Error("ERR One or more scores can't be converted into double")
 )
 
-// ParseInt parses an integer argument. Like Redis, it accepts only the canonical decimal form, and
-// returns ErrNotInteger otherwise.
+// ParseInt parses an integer argument. Like Redis, it accepts only the canonical decimal form. For
+// anything else it returns ErrNotInteger.
 func ParseInt(arg []byte) (int64, error) {
 	n, ok := decimal.Parse(arg)
 	if !ok {
@@ -165,7 +165,7 @@ func UnknownCommand(args [][]byte) Error {
 }
 
 const (
-	redactMinLen    = 8  // names up to this length are too short to hold a token
+	redactMinLen    = 8  // names up to this length are too short to contain a token
 	redactSearchLen = 32 // number of leading bytes searched for a separator
 	redactKeepLen   = 4  // number of bytes retained if there is no separator
 )
@@ -233,12 +233,12 @@ func NoArea(name []byte) Error {
 	return Error("ERR exactly one of BYRADIUS and BYBOX can be specified for " + string(name))
 }
 
-// UnsupportedOption returns the error for an unknown option of the EXPIRE family.
+// UnsupportedOption returns the error for an unknown option to a command in the EXPIRE family.
 func UnsupportedOption(option []byte) Error {
 	return Error("ERR Unsupported option " + truncate(RedactOption(option), maxEchoLen))
 }
 
-// UnknownArgument returns the error for an unknown option of the hash field expiration commands.
+// UnknownArgument returns the error for an unknown option to a hash field expiration command.
 func UnknownArgument(option []byte) Error {
 	return Error("ERR unknown argument: " + truncate(RedactOption(option), maxEchoLen))
 }
@@ -274,39 +274,42 @@ const (
 	// ErrCommitTimeout means that a command was not committed in time, although the node is still
 	// the leader.
 	ErrCommitTimeout = Error("INDOUBT timed out waiting for a quorum to commit the command; it may or may not have been executed")
-	// ErrInternal is the reply to a command that panicked. Its changes have been rolled back.
+	// ErrInternal is the reply to a command that panicked. The command's changes have been rolled
+	// back.
 	ErrInternal = Error("ERR internal error")
-	// ErrSkipped is the reply to a request that an operator skipped with RAFT SKIP because it
-	// crashed the server.
+	// ErrSkipped is the reply to a request that crashed the server and that an operator then
+	// skipped with RAFT SKIP.
 	ErrSkipped = Error("ERR the request crashed the server and was skipped")
-	// ErrEntryTooBig rejects a command whose log entry would exceed max-entry-bytes.
+	// ErrEntryTooBig is returned when a command's log entry would exceed max-entry-bytes.
 	ErrEntryTooBig = Error("ERR command exceeds max-entry-bytes")
-	// ErrDisk rejects a write because disk space is low on this node or on too many of its peers.
-	// It uses the same code as Redis's disk errors.
+	// ErrDisk is returned for a write when disk space is low on this node or on too many of its
+	// peers. It uses the same code as Redis's disk errors.
 	ErrDisk = Error("MISCONF Not enough disk space for the Raft log. Commands that may modify the data set are disabled until space is freed. Check the node logs for details.")
-	// ErrMemoryLimit rejects a command that adds data when this node or too many of its peers are
-	// close to the process memory limit. It uses the same code as ErrOOM.
+	// ErrMemoryLimit is returned for a command that adds data when this node or too many of its
+	// peers are close to the process memory limit. It uses the same code as ErrOOM.
 	ErrMemoryLimit = Error("OOM command not allowed when used memory > 'memory-limit'.")
-	// ErrConfigPatterns rejects a CONFIG GET whose patterns would take too long to match.
+	// ErrConfigPatterns is returned when the patterns of a CONFIG GET would take too long to match.
 	ErrConfigPatterns = Error("ERR CONFIG GET accepts at most 1024 patterns totaling 16 KiB")
-	// ErrPattern rejects a pattern whose matching would block other clients for too long.
+	// ErrPattern is returned when matching a pattern would block other clients for too long.
 	ErrPattern = Error("ERR pattern is too expensive to match against names of this length")
-	// ErrWork rejects a command that would block other clients for too long, either alone or
+	// ErrWork is returned when a command would block other clients for too long, either alone or
 	// together with the earlier commands in its transaction.
 	ErrWork = Error("ERR command or transaction exceeds the work limit")
-	// ErrTooManyBlocked rejects a blocking command because too many clients are already blocked.
+	// ErrTooManyBlocked is returned for a blocking command when too many clients are already
+	// blocked.
 	ErrTooManyBlocked = Error("ERR too many blocked clients")
-	// ErrLCSLong rejects strings for which LCS would need too much memory.
+	// ErrLCSLong is returned when the strings are so long that LCS would need too much memory.
 	ErrLCSLong = Error("ERR strings are too long for LCS")
-	// ErrRequestTooBig rejects a command that is too large to forward to the master.
+	// ErrRequestTooBig is returned when a command is too large to forward to the master.
 	ErrRequestTooBig = Error("ERR command is too large to forward; send it directly to the master")
-	// ErrReplyTooBig rejects a forwarded read whose reply is too large to send back to the client's
-	// node.
+	// ErrReplyTooBig is returned when the reply to a forwarded read is too large to send back to
+	// the client's node.
 	ErrReplyTooBig = Error("ERR reply is too large to forward; send the command directly to the master")
-	// ErrDeferred rejects pipelined commands because the replies to earlier scripts hold too much
-	// memory. The client's node resubmits the commands once it has started sending those replies.
+	// ErrDeferred is returned for pipelined commands when the replies to earlier scripts use too
+	// much memory. The client's node resubmits the commands once it has started sending those
+	// replies.
 	ErrDeferred = Error("ERR replies to earlier commands in the pipeline use too much memory")
-	// ErrMasterDown rejects a read because this node cannot reach a quorum, so the result might be
-	// stale. A Redis replica that has lost its master uses the same code.
+	// ErrMasterDown is returned for a read when this node cannot reach a quorum and the result
+	// might therefore be stale. A Redis replica that has lost its master uses the same code.
 	ErrMasterDown = Error("MASTERDOWN Could not confirm this read with a quorum of nodes. It is safe to retry.")
 )

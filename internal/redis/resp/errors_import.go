@@ -2,8 +2,8 @@ package resp
 
 import "strings"
 
-// readOnly is the prefix of errors that make clients look for another master. It matches the error
-// of a Redis replica.
+// readOnly is the prefix of the errors that make clients look for another master. It matches the
+// error that a Redis replica returns.
 const readOnly = "READONLY You can't write against a read only replica: "
 
 // Errors related to importing from a Redis server.
@@ -14,7 +14,7 @@ const (
 	ErrImportChanged  = Error("ERR The import state has changed since this step was submitted")
 	ErrImportNotEmpty = Error("ERR The cluster has keys or functions, which an import would replace. " +
 		"Remove them first with FLUSHALL and FUNCTION FLUSH")
-	// ImportUnknown reports an unsupported command in the source's replication stream.
+	// ImportUnknown is the error for an unsupported command in the source's replication stream.
 	ImportUnknown = Template("ERR The source Redis server executed %, which is not supported")
 )
 
@@ -27,8 +27,7 @@ const (
 		"Save those writes with 'holdfast export', or drop them with --discard (STANDBY START … DISCARD)")
 )
 
-// ErrFenceChanged rejects a fence update because the fence was modified after the update was
-// prepared.
+// ErrFenceChanged is returned if the fence was modified after an update to it was prepared.
 const ErrFenceChanged = Error("ERR The fence was modified concurrently")
 
 // StandbyOf returns the error for a write to a standby cluster. addr is the address of the primary

@@ -2,7 +2,7 @@ package resp
 
 import "strings"
 
-// Script and function errors from Redis.
+// Script and function errors taken from Redis.
 const (
 	ErrNoScript          = Error("NOSCRIPT No matching script. Please use EVAL.")
 	ErrNotBusy           = Error("NOTBUSY No scripts in execution right now.")
@@ -71,11 +71,13 @@ const (
 	ErrScriptCommandWork = Error("ERR Script exceeded the work limit of a single command and was rolled back")
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
-	// ErrScriptThrottled rejects a batch that contains a recently aborted script. The client's node
-	// retries the batch, so a client sees this error only if its connection is closing.
+	// ErrScriptThrottled is returned for a batch that contains a recently aborted script. The
+	// client's node retries the batch, so a client sees this error only if its connection is
+	// closing.
 	ErrScriptThrottled = Error("TRYAGAIN Not executed: waiting for a recently aborted script")
 	// ErrScriptDebug is the reply to SCRIPT DEBUG.
 	ErrScriptDebug = Error("ERR SCRIPT DEBUG is not supported because scripts run on every node. Use redis-server to debug scripts.")
-	// ErrFunctionsFull rejects a library that would exceed the storage limit for functions.
+	// ErrFunctionsFull is returned when loading a library would exceed the storage limit for
+	// functions.
 	ErrFunctionsFull = Error("ERR Function storage limit reached. Remove unused libraries with FUNCTION DELETE.")
 )

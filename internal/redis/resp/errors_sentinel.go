@@ -4,7 +4,7 @@ import "strconv"
 
 // Sentinel errors. The texts match Redis Sentinel exactly.
 const (
-	// ErrNoSuchMaster rejects a master name that does not belong to this cluster.
+	// ErrNoSuchMaster is returned for a master name that does not belong to this cluster.
 	ErrNoSuchMaster     = Error("ERR No such master with that name")
 	ErrHelloOnly        = Error("ERR Only HELLO messages are accepted by Sentinel instances.")
 	ErrUnknownFailure   = Error("ERR Unknown failure simulation specified")
@@ -18,13 +18,14 @@ const (
 	ErrMonitorDuplicate = Error("ERR Duplicate master name.")
 )
 
-// Sentinel port errors specific to Holdfast.
+// Holdfast-specific errors returned on the Sentinel port.
 const (
 	// ErrFixedMaster is the reply to SENTINEL MONITOR and SENTINEL REMOVE.
 	ErrFixedMaster = Error("ERR a node monitors only its own cluster; use the master-name directive to set the master names")
 	// ErrFixedTimeouts is the reply to SENTINEL DEBUG with arguments.
 	ErrFixedTimeouts = Error("ERR timeouts cannot be changed with this command; they are derived from the election-timeout directive")
-	// ErrNodeCredentials rejects the credentials that Sentinels use to authenticate to each other.
+	// ErrNodeCredentials is returned for an attempt to set the credentials that Sentinels use to
+	// authenticate to each other.
 	ErrNodeCredentials = Error("ERR sentinel-user and sentinel-pass are not supported; nodes authenticate to each other with cluster-secret")
 	// ErrNoSimulation is the reply to SENTINEL SIMULATE-FAILURE.
 	ErrNoSimulation = Error("ERR failure simulation is not supported")
@@ -33,7 +34,8 @@ const (
 	ErrUntrusted = Error("NOPERM this command is restricted to local clients because the Sentinel port has no password; set sentinel-requirepass")
 )
 
-// Errors of SENTINEL CONFIG SET, SET and DEBUG. The texts match Redis Sentinel exactly.
+// Errors returned by SENTINEL CONFIG SET, SENTINEL SET and SENTINEL DEBUG. The texts match Redis
+// Sentinel exactly.
 const (
 	SentinelConfigUnknown = QuotedTemplate("ERR Invalid argument % to SENTINEL CONFIG SET")
 	SentinelConfigTwice   = QuotedTemplate("ERR Duplicate argument % to SENTINEL CONFIG SET")
@@ -45,8 +47,8 @@ const (
 	SentinelDebugValue    = QuotedTemplate("ERR Invalid argument % for SENTINEL DEBUG %")
 )
 
-// NoQuorum returns the SENTINEL CKQUORUM error for too few usable nodes. The quorum and majority
-// arguments indicate whether each threshold was reached.
+// NoQuorum returns the error that SENTINEL CKQUORUM replies with when too few nodes are usable. The
+// quorum and majority arguments indicate whether each threshold was reached.
 func NoQuorum(usable int, quorum, majority bool) Error {
 	text := "NOQUORUM " + strconv.Itoa(usable) + " usable Sentinels. "
 	if !quorum {

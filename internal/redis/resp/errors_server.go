@@ -42,15 +42,16 @@ const (
 
 // Server errors specific to Holdfast.
 const (
-	// ErrClientAttrTooLong rejects an overlong client name, library name or library version.
+	// ErrClientAttrTooLong is returned when a client name, library name or library version is too
+	// long.
 	ErrClientAttrTooLong = Error("ERR client name or library attribute exceeds 1024 bytes")
-	// ErrTooManyWatched rejects a WATCH that would exceed the memory limit for watched keys.
+	// ErrTooManyWatched is returned when a WATCH would exceed the memory limit for watched keys.
 	ErrTooManyWatched = Error("ERR too many watched keys")
 	// ErrFixedUsers is the reply to ACL SETUSER and ACL DELUSER on the Sentinel port.
 	ErrFixedUsers = Error("ERR Sentinel port users are defined in the configuration; change sentinel-acl-user or sentinel-requirepass instead")
 	// ErrSaveFailed is the reply to a failed SAVE. The cause is logged.
 	ErrSaveFailed = Error("ERR snapshot failed; check the node's log for details")
-	// ErrNoMasterLink tells a Redis replica to retry its sync later.
+	// ErrNoMasterLink is sent to a Redis replica that should retry its sync later.
 	ErrNoMasterLink = Error("NOMASTERLINK Can't SYNC while not connected with my master")
 	// ErrProtected is the only reply that a remote client receives in protected mode.
 	ErrProtected = Error("DENIED Holdfast is running in protected mode because no password is set, so only local connections are " +
@@ -85,8 +86,8 @@ func Subscribed(name string) Error {
 	return Error("ERR Can't execute '" + name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 }
 
-// SpecialCharacters returns the error for a value of the named client attribute that would break
-// the CLIENT LIST format.
+// SpecialCharacters returns the error for a client attribute whose value would break the CLIENT
+// LIST format. The argument names the attribute.
 func SpecialCharacters(what string) Error {
 	return Error("ERR " + what + " cannot contain spaces, newlines or special characters.")
 }
@@ -129,10 +130,10 @@ func OptionDenied(option []byte, command string) Error {
 
 // ACL errors specific to Holdfast.
 const (
-	// ErrTooManyUsers rejects a change that would exceed the limit on users or rules.
+	// ErrTooManyUsers is returned when a change would exceed the limit on users or rules.
 	ErrTooManyUsers = Error("ERR too many ACL users or rules")
-	// ErrLevel rejects a command because some nodes run a release that is too old to apply it.
+	// ErrLevel is returned when some nodes run a release that is too old to apply the command.
 	ErrLevel = Error("ERR this command requires a newer release on all nodes of the cluster")
-	// ErrPlainPassword rejects a forwarded rule that contains a plaintext password.
+	// ErrPlainPassword is returned when a forwarded rule contains a plaintext password.
 	ErrPlainPassword = Error("ERR passwords must be hashed before they are forwarded")
 )

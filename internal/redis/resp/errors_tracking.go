@@ -14,8 +14,8 @@ const (
 	ErrSwitchOpt       = Error("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
 )
 
-// Tracking errors specific to Holdfast. They enforce limits that keep the cost of matching a key
-// against prefixes low.
+// Tracking errors specific to Holdfast. They are returned when a request exceeds the limits that
+// keep prefix matching cheap.
 const (
 	ErrPrefixTooLong   = Error("ERR prefix exceeds the maximum length of 512 bytes")
 	ErrTooManyPrefixes = Error("ERR too many prefixes")

@@ -24,15 +24,15 @@ func splitInline(line []byte, emit func(at, size int)) (ok bool) {
 	}
 }
 
-// argDecoder decodes one argument in place. The write offset (out) never passes the read offset
+// argDecoder decodes one argument in place. The write offset (out) never overtakes the read offset
 // (in).
 type argDecoder struct {
 	line    []byte
 	in, out int
 }
 
-// read decodes to the end of the argument. A quote may open anywhere in an argument, but the
-// closing quote must end it.
+// read decodes the rest of the argument. An opening quote may appear anywhere in an argument, but
+// the closing quote must be its last character.
 func (w *argDecoder) read() (ok bool) {
 	for w.in < len(w.line) {
 		c := w.line[w.in]

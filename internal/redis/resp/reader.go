@@ -30,8 +30,8 @@ type Limits struct {
 	Unauthenticated bool
 }
 
-// DefaultLimits returns Redis's limits: 512 MiB per argument, and 1,048,576 arguments and 1 GiB per
-// command.
+// DefaultLimits returns Redis's limits: an argument may be up to 512 MiB, and a command may have up
+// to 1,048,576 arguments totaling 1 GiB.
 func DefaultLimits() Limits {
 	return Limits{MaxBulk: redisBulk, MaxArgs: 1 << 20, MaxQuery: 1 << 30}
 }
@@ -99,7 +99,7 @@ type Reader struct {
 
 // sizing adapts a Reader's buffer size to recent traffic.
 type sizing struct {
-	target     int // buffer size that recent reads need
+	target     int // desired buffer size, based on recent reads
 	smallReads int // consecutive reads that filled less than a quarter of the target size
 }
 
@@ -186,7 +186,7 @@ func (r *Reader) parse() {
 	}
 }
 
-// multibulk parses a command's array header and arguments. It returns false if more data is needed.
+// multibulk parses a command's array header and arguments. It returns false if it needs more data.
 func (r *Reader) multibulk() (whole bool, err error) {
 	line, err := r.header(ErrProtoMultibulkLine)
 	if line == nil {
@@ -205,7 +205,7 @@ func (r *Reader) multibulk() (whole bool, err error) {
 	return r.arguments()
 }
 
-// arguments parses the current command's arguments as far as they have arrived.
+// arguments parses as many of the current command's arguments as have arrived.
 func (r *Reader) arguments() (whole bool, err error) {
 	for r.left > 0 {
 		if r.bulk < 0 {
@@ -246,8 +246,8 @@ func (r *Reader) bulkHeader() (whole bool, err error) {
 }
 
 // lengthError returns the error for a header whose length n is invalid or over the limit. n is 0 if
-// the header is not a number. Before AUTH, Redis uses a separate error if an authenticated client
-// could have sent the length, that is, if n is at most authLimit.
+// the header is not a number. Before AUTH, Redis returns a different error if the length would be
+// valid for an authenticated client, that is, if n is at most authLimit.
 func (r *Reader) lengthError(n, authLimit int64, invalid, unauthenticated Error) Error {
 	if r.limits.Unauthenticated && n > 0 && n <= authLimit {
 		return unauthenticated
@@ -264,7 +264,7 @@ func errProtoType(got byte) Error {
 }
 
 // header returns the line at r.next without its CRLF, or nil if the line is incomplete. Like Redis,
-// it accepts any byte after the CR.
+// it does not check that the byte after the CR is an LF.
 func (r *Reader) header(tooBig Error) ([]byte, error) {
 	cr, err := r.find('\r', tooBig)
 	if cr < 0 || cr+1 == r.end {
@@ -273,8 +273,8 @@ func (r *Reader) header(tooBig Error) ([]byte, error) {
 	return r.buf[r.next:cr:cr], nil
 }
 
-// find returns the index of the first c at or after r.next, or -1 if none has arrived yet. The
-// result does not depend on how the stream was fragmented.
+// find returns the index of the first occurrence of c at or after r.next, or -1 if none has arrived
+// yet. The result does not depend on how the stream was fragmented.
 func (r *Reader) find(c byte, tooBig Error) (int, error) {
 	limit := min(r.end, r.next+maxLine+1)
 	i := bytes.IndexByte(r.buf[r.scanned:limit], c)
@@ -351,9 +351,9 @@ func (r *Reader) fill() error {
 	return io.ErrNoProgress
 }
 
-// adapt updates the target buffer size so that a whole pipeline just fits. It is given the size of
-// the last read and the space that was available for that read. Large arguments are ignored because
-// they do not predict the size of the next command.
+// adapt updates the target buffer size so that it is just large enough for a whole pipeline. n is
+// the size of the last read, and free is the space that was available for it. Large arguments are
+// ignored because they do not predict the size of the next command.
 func (r *Reader) adapt(n, free int) {
 	s := &r.sizing
 	switch {
@@ -368,9 +368,9 @@ func (r *Reader) adapt(n, free int) {
 	}
 }
 
-// compact moves an incomplete command to the front of the buffer, resizing the buffer if needed. It
-// either moves only bytes from the last read or grows the buffer by at least half, so the total
-// cost is linear in the bytes read.
+// compact moves an incomplete command to the front of the buffer, resizing the buffer if needed.
+// Each call either moves only the bytes from the last read or grows the buffer by at least half, so
+// the total cost is linear in the number of bytes read.
 func (r *Reader) compact() {
 	used, size := r.end-r.start, len(r.buf)
 	switch {

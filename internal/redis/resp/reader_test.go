@@ -241,7 +241,7 @@ func TestReaderWorkIsLinear(t *testing.T) {
 	}
 }
 
-// After a large command the reader frees its memory before it waits for the next one.
+// After a large command, the reader frees its memory before waiting for the next command.
 func TestReaderShrinks(t *testing.T) {
 	tests := []struct{ name, stream string }{
 		{"big value", wire("SET", "k", strings.Repeat("v", 8<<20))},
@@ -270,7 +270,7 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-// Appending to an argument does not overwrite another one.
+// Appending to one argument does not overwrite another.
 func TestReaderArgumentsCannotGrowIntoEachOther(t *testing.T) {
 	r := resp.NewReader(strings.NewReader(wire("SET", "a", "b")), small())
 	cmds, err := r.ReadPipeline()
@@ -319,7 +319,7 @@ func (s *steps) Read(p []byte) (int, error) {
 	return copy(p, step.data), step.err
 }
 
-// After a protocol error every later call returns the same error.
+// After a protocol error, every later call returns the same error.
 func TestReaderProtocolErrorIsPermanent(t *testing.T) {
 	r := resp.NewReader(strings.NewReader("*x\r\n"+wire("PING")), small())
 	for range 3 {
@@ -340,7 +340,7 @@ type emptySource struct{}
 
 func (emptySource) Read([]byte) (int, error) { return 0, nil }
 
-// loop is a source that repeats the same bytes.
+// loop is a source that repeats the same bytes forever.
 type loop struct {
 	data []byte
 	at   int
@@ -355,7 +355,7 @@ func (l *loop) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// Small commands allocate nothing once the buffers have grown.
+// Once the buffers have grown, reading small commands does not allocate.
 func TestReaderDoesNotAllocatePerCommand(t *testing.T) {
 	for _, stream := range []string{wire("SET", "key:1234", strings.Repeat("v", 100)), "PING\r\n"} {
 		r := resp.NewReader(&loop{data: []byte(stream)}, small())
@@ -373,8 +373,8 @@ func TestReaderDoesNotAllocatePerCommand(t *testing.T) {
 	}
 }
 
-// For any input and any chunking, the reader returns the same commands and error as for a single
-// chunk, and never panics.
+// For any input, the reader never panics, and it returns the same commands and error no matter how
+// the input is split into chunks.
 func FuzzReaderIgnoresChunking(f *testing.F) {
 	f.Add([]byte(wire("SET", "k", "v")+"PING\r\n"), []byte{1, 2, 3}, false)
 	f.Add([]byte("*2\r\n$1\r\na\r\n$100\r\nb\r\n*0\r\n"), []byte{5}, false)

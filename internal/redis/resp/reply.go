@@ -10,8 +10,8 @@ import (
 )
 
 // ReadReply reads one RESP2 reply, using at most limit bytes of memory. The reply's kind is
-// KindSimple, KindError, KindInt, KindBulk, KindNull, KindNullArray or KindArray. The error is
-// ErrMalformed or a read error from r.
+// KindSimple, KindError, KindInt, KindBulk, KindNull, KindNullArray or KindArray. On failure it
+// returns ErrMalformed or the read error from r.
 func ReadReply(r *bufio.Reader, limit int) (Value, error) {
 	p := replyReader{src: r, left: limit}
 	return p.value(0)

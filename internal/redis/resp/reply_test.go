@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// ReadReply parses the output of Value.Append.
+// ReadReply can parse the output of Value.Append.
 func TestReadReplyRoundTrip(t *testing.T) {
 	want := resp.Array(
 		resp.OK, resp.Err(resp.ErrNoAuth), resp.Int(-7), resp.BulkString("a\r\nb"), resp.BulkString(""), resp.Null, resp.NullArray,
@@ -28,8 +28,8 @@ func TestReadReplyRoundTrip(t *testing.T) {
 	}
 }
 
-// Replies from a non-Redis or malicious server fail with ErrMalformed without exceeding the memory
-// limit.
+// Reading a reply from a non-Redis or malicious server fails with ErrMalformed and stays within the
+// memory limit.
 func TestReadReplyRejectsGarbage(t *testing.T) {
 	for _, text := range []string{
 		"HTTP/1.1 400 Bad Request\r\n", "\r\n", "+\n", "$5\r\nabcdefg\r\n", "$-2\r\n", "*-2\r\n", ":x\r\n", "$1000\r\n", "*1000\r\n",
@@ -47,7 +47,7 @@ func TestReadReplyRejectsGarbage(t *testing.T) {
 	}
 }
 
-// Reader parses the output of AppendRequest.
+// Reader can parse the output of AppendRequest.
 func TestAppendRequestRoundTrip(t *testing.T) {
 	b := resp.AppendRequest(nil, "SET", "k", "a\r\nb", "")
 	cmds, err := resp.NewReader(bytes.NewReader(b), resp.DefaultLimits()).ReadPipeline()

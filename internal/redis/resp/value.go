@@ -52,7 +52,7 @@ type Value struct {
 // elements holds an aggregate reply's elements. In maps and pairs, keys and values alternate.
 type elements struct {
 	list []Value
-	// lazy, if not nil, generates the n elements, and the list field is unused.
+	// If lazy is not nil, it generates the n elements and list is unused.
 	lazy iter.Seq[Value]
 	n    int
 }
@@ -72,8 +72,9 @@ const (
 	unknownMemory = 1 << 32
 )
 
-// Memory returns, in constant time, an upper bound on the bytes that the reply keeps alive. This
-// includes bytes shared with the store or other replies, unless AtMost has excluded them.
+// Memory returns an upper bound on the number of bytes that the reply keeps alive, in constant
+// time. The bound includes bytes shared with the store or with other replies, unless they were
+// excluded with AtMost.
 func (v Value) Memory() int64 {
 	switch v.kind {
 	case KindInt, KindBool, KindDouble:
@@ -99,8 +100,8 @@ func (v Value) Size(overhead, limit int64) int64 {
 	return size
 }
 
-// AtMost returns a copy of v for which Memory reports at most n bytes. It is for callers that know
-// how much they allocated to build the reply.
+// AtMost returns a copy of v for which Memory reports at most n bytes. It is intended for callers
+// that know how much memory they allocated to build the reply.
 func (v Value) AtMost(n int64) Value {
 	if v.Memory() > n {
 		v.num = max(n, 0) - int64(len(v.str))
@@ -111,7 +112,7 @@ func (v Value) AtMost(n int64) Value {
 // Lazy returns an array, map, set or pairs reply whose elements are generated each time it is
 // encoded. A long reply therefore uses no memory until it is sent, and needs no lock if seq reads
 // only immutable data. seq must yield exactly n elements, alternating keys and values for maps and
-// pairs. The result's Memory is unknown and is reported as very large.
+// pairs. The size of the reply is unknown, so Memory returns a very large number for it.
 func Lazy(kind Kind, n int, seq iter.Seq[Value]) Value {
 	return Value{kind: kind, num: unknownMemory, elems: &elements{lazy: seq, n: n}}
 }
@@ -271,7 +272,7 @@ func (v Value) Append(dst []byte, proto int) []byte {
 	}
 }
 
-// append2 encodes the kinds that RESP2 lacks or encodes differently from RESP3.
+// append2 appends the RESP2 encoding of a kind that RESP2 lacks or encodes differently from RESP3.
 func (v Value) append2(dst []byte) []byte {
 	switch v.kind {
 	case KindNull:
@@ -291,7 +292,7 @@ func (v Value) append2(dst []byte) []byte {
 	}
 }
 
-// append3 encodes the kinds that RESP3 added.
+// append3 appends the RESP3 encoding of a kind that was added in RESP3.
 func (v Value) append3(dst []byte) []byte {
 	switch v.kind {
 	case KindNull, KindNullArray:

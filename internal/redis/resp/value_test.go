@@ -51,7 +51,7 @@ func TestAppendEncodesBothProtocols(t *testing.T) {
 	}
 }
 
-// Err adds the code ERR if there is none, and removes line breaks.
+// Err adds the ERR prefix to an error that has no code, and removes line breaks.
 func TestErrHasCodeAndOneLine(t *testing.T) {
 	tests := []struct {
 		err  error
@@ -190,8 +190,8 @@ func TestDecodeRejectsInvalidInput(t *testing.T) {
 	}
 }
 
-// A decoded reply survives another encode and decode round trip. The decoder never panics and reads
-// no more bytes than it reports.
+// A decoded reply is unchanged after it is encoded and decoded again. The decoder never panics or
+// reads more bytes than it reports.
 func FuzzDecodeRoundTrip(f *testing.F) {
 	for _, seed := range []string{
 		"+OK\r\n", "-ERR x\r\n", ":-1\r\n", "$-1\r\n", "$3\r\na\r\n\r\n", "*-1\r\n", "_\r\n", "#t\r\n", ",1.5\r\n", ",nan\r\n",

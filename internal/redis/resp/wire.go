@@ -61,8 +61,8 @@ func uvarintSize(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
 // ErrMalformed means that the input is not a valid reply.
 var ErrMalformed = errors.New("resp: malformed reply")
 
-// MaxDepth is the maximum nesting depth of aggregates in the wire format. Commands use only a few
-// levels, but scripts may return more.
+// MaxDepth is the maximum nesting depth of aggregates in the wire format. Command replies are only
+// a few levels deep, but scripts may return deeper ones.
 const MaxDepth = 128
 
 // ParseWire decodes the value at the start of b and returns the number of bytes consumed, or

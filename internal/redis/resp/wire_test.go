@@ -27,7 +27,7 @@ func wireValues() []resp.Value {
 }
 
 // In both protocol versions, a forwarded value has the same encoding as the original. WireSize
-// predicts the size of the wire format.
+// returns the size of the value in the wire format.
 func TestWirePreservesKinds(t *testing.T) {
 	for _, v := range wireValues() {
 		wire := v.AppendWire([]byte("before"))[len("before"):]

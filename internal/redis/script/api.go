@@ -1,7 +1,7 @@
 package script
 
 import (
-	"crypto/sha1" //nolint:gosec // the names of scripts are SHA-1 in Redis's protocol
+	"crypto/sha1" //nolint:gosec // Redis identifies scripts by SHA-1
 	"encoding/hex"
 	"strings"
 
@@ -39,7 +39,8 @@ func versionNumber(version string) (n float64) {
 	return n
 }
 
-// newAPITable returns a "redis" table with the given functions, redis.log and the constants.
+// newAPITable returns a "redis" table that contains the given functions, plus redis.log and the API
+// constants.
 func (r *runner) newAPITable(functions ...lua.Member) *lua.Table {
 	t := r.state.Library(append(functions, lua.Member{Name: "log", Call: r.log})...)
 	for _, c := range []struct {

@@ -39,7 +39,7 @@ func (*auditHost) Permits([][]byte) (permitted, known bool) { return true, true 
 
 func (*auditHost) MemoryLeft() int64 { return 64 << 20 }
 
-// builtins returns the functions that are reachable from a table, by their qualified names.
+// builtins returns the functions that are reachable from t, keyed by qualified name.
 func builtins(t *lua.Table, prefix string) map[string]lua.Value {
 	found := map[string]lua.Value{}
 	for key, v := range t.All() {
@@ -55,7 +55,7 @@ func builtins(t *lua.Table, prefix string) map[string]lua.Value {
 
 type builtinAudit struct {
 	runner *runner
-	huge   []lua.Value // the arguments of auditPrelude
+	huge   []lua.Value // arguments passed to auditPrelude
 	chunks map[string]*lua.Chunk
 }
 
@@ -90,7 +90,7 @@ func (a *builtinAudit) call(t *testing.T, f lua.Value, expressions []string) (co
 		a.chunks[source] = chunk
 	}
 	r, s := a.runner, a.runner.state
-	const limit = 3_000_000 // keeps calls with quadratic cost short
+	const limit = 3_000_000 // bounds the running time of calls with quadratic cost
 	_ = r.run(&auditHost{loadHost{left: limit}}, func() {
 		r.registry.bodies = map[string]lua.Value{}
 		args, err := s.Run(a.chunks[source], r.globals, a.huge...)
@@ -113,9 +113,9 @@ func (a *builtinAudit) call(t *testing.T, f lua.Value, expressions []string) (co
 	return cost, work, failure
 }
 
-// explore calls the given function with every list of up to three arguments. The function returns
-// the builtin's error message. If the builtin rejects the last argument of a list, explore does not
-// extend that list.
+// explore calls try with every list of up to three arguments. The callback returns the builtin's
+// error message. If the builtin rejects the last argument of a list, explore does not extend that
+// list.
 func explore(args []string, try func(args []string) string) {
 	if strings.Contains(try(args), fmt.Sprintf("bad argument #%d ", len(args))) || len(args) == 3 {
 		return

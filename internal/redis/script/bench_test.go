@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// BenchmarkLibraries measures scripts that each make one library call 1,000 times.
+// BenchmarkLibraries measures scripts that each call one library function 1,000 times.
 func BenchmarkLibraries(b *testing.B) {
 	engine := script.New(testkit.OracleVersion)
 	for _, call := range []string{

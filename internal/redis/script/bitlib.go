@@ -26,7 +26,8 @@ func bitLibrary(s *lua.State) *lua.Table {
 	)
 }
 
-// bitArgument converts argument i to 32 bits, rounding fractions and discarding higher bits.
+// bitArgument converts argument i to a 32-bit integer, rounding any fraction and discarding the
+// higher bits.
 func bitArgument(a *lua.Arguments, i int) uint32 {
 	const noFraction = 1<<52 + 1<<51 // adding this leaves the integer in the low mantissa bits
 	return uint32(float64Bits(a.Number(i) + noFraction))

@@ -11,14 +11,14 @@ import (
 
 // jsonSettings holds the cjson options that scripts can change. Each run starts with the defaults.
 type jsonSettings struct {
-	sparseConvert int // 1 encodes excessively sparse arrays as objects; 0 rejects them
+	sparseConvert int // 1 to encode excessively sparse arrays as objects, 0 to reject them
 	sparseRatio   int // maximum ratio of array length to element count; 0 for no limit
 	sparseSafe    int // arrays up to this length are never excessively sparse
 	encodeDepth   int
 	decodeDepth   int
 	encodeInvalid int // how to encode NaN and infinities; one of the invalid* constants
-	decodeInvalid int // 1 accepts non-JSON numbers such as 0x10 and nan
-	digits        int // number precision
+	decodeInvalid int // 1 to accept non-JSON numbers such as 0x10 and nan
+	digits        int // significant digits of an encoded number
 	keepBuffer    int // stored for compatibility, but has no effect
 }
 
@@ -61,7 +61,8 @@ func jsonLibrary(s *lua.State, c *jsonSettings) *lua.Table {
 	return library
 }
 
-// intSetter returns a builtin that optionally updates an integer setting and returns its value.
+// intSetter returns a builtin that updates an integer setting if it is given an argument, and
+// returns the setting's value.
 func intSetter(setting *int, low, high int) lua.Builtin {
 	return func(s *lua.State, args []lua.Value) ([]lua.Value, error) {
 		a := jsonArguments(s, args, 1)
@@ -93,7 +94,8 @@ func (c *jsonSettings) setSparseArray(s *lua.State, args []lua.Value) ([]lua.Val
 	), a.Err
 }
 
-// jsonArguments returns a checker for args that rejects more than limit arguments.
+// jsonArguments returns a checker for args. It records an error if there are more than limit
+// arguments.
 func jsonArguments(s *lua.State, args []lua.Value, limit int) lua.Arguments {
 	a := s.Arguments(args)
 	if len(args) > limit {
@@ -157,7 +159,7 @@ type jsonEncoder struct {
 	*jsonSettings
 	lua.Buffer
 	state *lua.State
-	slots int // Lua stack slots that cjson would use; limits nesting
+	slots int // Lua stack slots that cjson would use, which limits the nesting depth
 	err   error
 }
 

@@ -35,10 +35,10 @@ type jsonDecoder struct {
 	settings *jsonSettings
 	state    *lua.State
 	data     string
-	at       int       // offset after the current token
-	token    jsonToken // current token
+	at       int // offset after the current token
+	token    jsonToken
 	depth    int
-	slots    int // Lua stack slots that cjson would use; limits nesting
+	slots    int // Lua stack slots that cjson would use, which limits the nesting depth
 	err      error
 }
 
@@ -63,8 +63,7 @@ func (d *jsonDecoder) value() lua.Value {
 	}
 }
 
-// descend enters an object or array, which needs the given number of stack slots while it is
-// parsed.
+// descend enters an object or array. The argument is the number of stack slots needed to parse it.
 func (d *jsonDecoder) descend(values int) *lua.Table {
 	d.depth++
 	if d.err == nil && (d.depth > d.settings.decodeDepth || d.slots+values > lua.MaxValues) {

@@ -130,7 +130,7 @@ func (p *packer) integer(n int64) {
 	}
 }
 
-// table appends an array if the keys are 1 to n, and a map otherwise.
+// table appends t as an array if its keys are 1 to n, and as a map otherwise.
 func (p *packer) table(t *lua.Table, depth int) {
 	entries, last, list := 0, 0., true
 	for key := range t.All() {
@@ -223,7 +223,7 @@ func unpackStream(s *lua.State, a *lua.Arguments, limit, offset int) ([]lua.Valu
 type msgpackReader struct {
 	state *lua.State
 	data  string // remaining input
-	slots int    // number of values not yet stored in a table; limits nesting
+	slots int    // number of values not yet stored in a table, which limits the nesting depth
 	err   error
 }
 
@@ -273,7 +273,8 @@ func (u *msgpackReader) value() lua.Value {
 	return u.typedValue(code)
 }
 
-// typedValue reads a value whose first byte is a pure type code, with no embedded value or length.
+// typedValue reads a value whose first byte holds only a type code, with no embedded value or
+// length.
 func (u *msgpackReader) typedValue(code byte) lua.Value {
 	switch code {
 	case 0xc0:

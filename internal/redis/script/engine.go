@@ -21,7 +21,7 @@ type Host interface {
 // Budget tracks a script's remaining work and memory. Commands that the script calls are charged to
 // the same budget.
 type Budget interface {
-	// Spend charges work in nominal nanoseconds.
+	// Spend charges the given amount of work, measured in nominal nanoseconds.
 	Spend(work int64)
 	// Left returns the remaining work. The script is aborted once the result is negative.
 	Left() int64
@@ -72,9 +72,9 @@ type cache[T interface{ Size() int }] struct {
 	bytes   int          // size of the sources and compiled code; guarded by mu
 }
 
-// maxCacheBytes limits the size of a cache. A full cache is cleared, and scripts are recompiled on
-// demand. This is rare: unless their code is unusually dense, all the scripts that a cluster can
-// store fit into the cache.
+// maxCacheBytes limits the size of a cache. When a cache fills up, it is cleared and scripts are
+// recompiled on demand. This is rare, because the cache can hold all the scripts that a cluster can
+// store, unless their code is unusually dense.
 const maxCacheBytes = 32 << 20
 
 func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {
@@ -99,7 +99,8 @@ func (c *cache[T]) get(text string, compile func() (T, error)) (T, error) {
 	return compiled, nil
 }
 
-// Run runs s against h. The error is ErrWork or ErrMemory. Run does not retain keys or args.
+// Run runs s against h. It returns ErrWork or ErrMemory if the script exceeds a limit. Run does not
+// retain keys or args.
 func (e *Engine) Run(h Host, s *Script, keys, args [][]byte) (resp.Value, error) {
 	r := e.idle.Get().(*runner)
 	var reply resp.Value

@@ -118,8 +118,8 @@ var (
 	address   = regexp.MustCompile(`0x[0-9a-f]{12}`)
 )
 
-// normalize masks the legitimate differences: addresses, and the sign of NaN, which is
-// CPU-dependent in Redis.
+// normalize masks the expected differences: memory addresses and the sign of NaN, which depends on
+// the CPU in Redis.
 func normalize(text string) string {
 	return address.ReplaceAllString(signOfNaN.ReplaceAllString(text, "$1"), "0x")
 }

@@ -53,8 +53,8 @@ type registry struct {
 }
 
 // parseLibraryHeader parses the first line of a library, "#!lua name=…". The returned body starts
-// with that line's newline, so that line numbers are preserved. The error can be sent to the client
-// as is.
+// with the newline that ends this line, so that line numbers are preserved. The error can be sent
+// to the client as is.
 func parseLibraryHeader(code string) (name, body string, err error) {
 	if !strings.HasPrefix(code, "#!") {
 		return "", "", resp.ErrLibraryMissing
@@ -96,8 +96,8 @@ func isValidName(text string) bool {
 }
 
 // Limits on a library's top-level code, which registers the library's functions. The limits are not
-// configurable, because a library that was accepted once must compile on every node at any later
-// time.
+// configurable, because once a library has been accepted, every node must always be able to compile
+// it.
 const (
 	maxLibraryWork  = 50_000_000 // nominal nanoseconds
 	maxLibraryBytes = 8 << 20
@@ -162,8 +162,9 @@ func (r *runner) setLibraryAPI(api lua.Value) {
 	r.libraryGlobals.Replace("server", api)
 }
 
-// Call calls function f of library l against h. The error is ErrWork or ErrMemory. The library's
-// top-level code runs again before each call, so no state persists between calls.
+// Call calls function f of library l against h. It returns ErrWork or ErrMemory if the function
+// exceeds a limit. The library's top-level code runs again before each call, so no state persists
+// between calls.
 func (e *Engine) Call(h Host, l *Library, f *Function, keys, args [][]byte) (resp.Value, error) {
 	r := e.idle.Get().(*runner)
 	var reply resp.Value

@@ -100,8 +100,8 @@ func TestScriptsCannotExceedTheMemoryLimit(t *testing.T) {
 	}
 }
 
-// Neither garbage nor repeated references to one value count toward the limit, and uncounted memory
-// is actually freed.
+// Neither garbage nor repeated references to one value count toward the limit, and memory that is
+// not counted is actually freed.
 func TestGarbageDoesNotCountTowardTheMemoryLimit(t *testing.T) {
 	testkit.SkipIfRace(t)
 	const loop = `for i = 1, 5e5 do `

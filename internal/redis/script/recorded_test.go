@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// recordedReplies pairs scripts with the replies of redis-server 7.0.15. Errors omit the trailing
-// script position, and arrays are flattened to one string.
+// recordedReplies pairs scripts with the replies from redis-server 7.0.15. The trailing script
+// position is omitted from errors, and arrays are flattened to one string.
 var recordedReplies = []struct{ code, want string }{
 	{`return cjson.encode({a={1,2,{b=cjson.null}}, t=true})`, "{\"a\":[1,2,{\"b\":null}],\"t\":true}"},
 	{`return cjson.encode({'x/y"\\\n\127', 1.5, 1e15, -0})`, "[\"x\\/y\\\"\\\\\\n\\u007f\",1.5,1e+15,-0]"},

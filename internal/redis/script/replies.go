@@ -29,7 +29,7 @@ func (r *runner) toLua(v resp.Value) lua.Value {
 	}
 }
 
-// toLuaRESP2 converts the reply types that RESP2 lacks, for a script that uses RESP2.
+// toLuaRESP2 converts a reply of a RESP3-only type to a Lua value for a script that uses RESP2.
 func (r *runner) toLuaRESP2(v resp.Value) lua.Value {
 	switch v.Kind() {
 	case resp.KindDouble:
@@ -45,7 +45,7 @@ func (r *runner) toLuaRESP2(v resp.Value) lua.Value {
 	}
 }
 
-// toLuaRESP3 converts the reply types that RESP2 lacks, for a script that uses RESP3.
+// toLuaRESP3 converts a reply of a RESP3-only type to a Lua value for a script that uses RESP3.
 func (r *runner) toLuaRESP3(v resp.Value) lua.Value {
 	switch v.Kind() {
 	case resp.KindDouble:
@@ -160,7 +160,7 @@ func (r *runner) chargeCopy(text string) string {
 }
 
 // toReply converts a script's return value to a reply. A table can refer to the same large value
-// many times, so each copy is charged before it is made.
+// many times, so toReply charges for each copy before making it.
 func (r *runner) toReply(v lua.Value, depth int) resp.Value {
 	r.state.Allocate(valueBytes)
 	switch v.Kind() {

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-// runner is an interpreter with its libraries. It runs one script at a time, and no script can
-// modify any state that later scripts see.
+// runner is an interpreter with its libraries loaded. It runs one script at a time, and no script
+// can modify any state that later scripts see.
 type runner struct {
 	engine         *Engine
 	state          *lua.State
@@ -41,8 +41,8 @@ func newRunner(e *Engine) *runner {
 // maxRetainedArgBytes is the size of the largest argument buffer that is reused between commands.
 const maxRetainedArgBytes = 64 << 10
 
-// run calls fn within h's limits and then returns r to the pool. The error is ErrWork or ErrMemory.
-// If the host panics, r is in an unknown state and is discarded.
+// run calls fn under h's limits and then returns r to the pool. It returns ErrWork or ErrMemory if
+// a limit is exceeded. If the host panics, r is in an unknown state and is discarded.
 func (r *runner) run(h Host, fn func()) error {
 	r.host, r.proto, r.syncedWork, r.memoryLeft = h, 2, h.Left(), h.MemoryLeft()
 	r.state.Begin(r.syncedWork, r.memoryLeft)

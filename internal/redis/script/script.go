@@ -72,8 +72,8 @@ func compile(name, text string) (*Script, error) {
 	return &Script{Flags: flags, name: name, chunk: chunk}, nil
 }
 
-// cutShebang parses the optional first line "#!lua flags=…". The returned code starts with that
-// line's newline, so that line numbers are preserved.
+// cutShebang parses the optional first line "#!lua flags=…". The returned code starts with the
+// newline that ends this line, so that line numbers are preserved.
 func cutShebang(text string) (flags Flags, code string, err error) {
 	if !strings.HasPrefix(text, "#!") {
 		return Undeclared, text, nil

@@ -98,7 +98,7 @@ func (l *structFormat) padding(at int, option byte, size int) int {
 	return (size - at&(size-1)) & (size - 1)
 }
 
-// control applies an option that has no value, such as byte order or alignment.
+// control applies an option that does not pack or unpack a value, such as byte order or alignment.
 func (l *structFormat) control(option byte) {
 	switch option {
 	case ' ':
@@ -235,7 +235,7 @@ type unpacker struct {
 	values []lua.Value
 }
 
-// has reports whether size bytes remain, and records an error if not.
+// has reports whether at least size bytes remain, and records an error if not.
 func (u *unpacker) has(size int) bool {
 	enough := size <= len(u.data) && uint(u.at) <= uint(len(u.data)-size)
 	if !enough {
@@ -278,7 +278,7 @@ func (u *unpacker) value(option byte, size int) int {
 }
 
 // countedString implements the "c0" option. It uses the previously decoded value as a length and
-// replaces that value with a string of this length.
+// replaces it with a string of that length.
 func (u *unpacker) countedString() int {
 	last := len(u.values) - 1
 	if last >= 0 {

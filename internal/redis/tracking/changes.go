@@ -16,8 +16,8 @@ type Change struct {
 }
 
 // Changed sends invalidations to the keys' readers and to broadcast clients with a matching prefix.
-// It must be called after the changes are applied, in the order of the changes, and from one
-// goroutine at a time.
+// It must be called after the changes have been applied, in the order in which they were applied,
+// and from one goroutine at a time.
 func (t *Table) Changed(changes []Change) {
 	var over overflows
 	t.mu.Lock()
@@ -31,7 +31,7 @@ func (t *Table) Changed(changes []Change) {
 	over.notify()
 }
 
-// Stale sends invalidations for the keys to the given connection. It is used for replies that were
+// Stale sends the given connection an invalidation for each key. It is used for replies that were
 // computed before the connection enabled tracking.
 func (t *Table) Stale(id int64, keys []string) {
 	var over overflows
@@ -120,8 +120,8 @@ func (t *Table) broadcastLocked(changes []Change, over *overflows) {
 	}
 }
 
-// coalesce returns one change per key, sorted by key. Origin is 0 if several connections changed
-// the key.
+// coalesce returns one change per key, sorted by key. If several connections changed a key, the
+// Origin of its change is 0.
 func coalesce(changes []Change) []Change {
 	list := slices.Clone(changes)
 	slices.SortFunc(list, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
@@ -138,7 +138,8 @@ func coalesce(changes []Change) []Change {
 	return kept
 }
 
-// changedByOthers returns the changed keys, except those that only the given connection changed.
+// changedByOthers returns the changed keys, omitting those that were changed only by the given
+// connection.
 func changedByOthers(changes []Change, id int64) (keys []string) {
 	for i := range changes {
 		if changes[i].Origin != id {

@@ -41,7 +41,7 @@ type Inbox struct {
 	table    *Table
 	id       int64
 	overflow func()
-	ready    chan struct{} // signaled when messages may be queued; closed when the inbox closes
+	ready    chan struct{} // signaled when there may be messages; closed with the inbox
 
 	// Guarded by the table's lock.
 	queue  []Message
@@ -77,8 +77,8 @@ func (t *Table) Remove(id int64) {
 // closed when the inbox is closed.
 func (in *Inbox) Ready() <-chan struct{} { return in.ready }
 
-// Take removes and returns all queued messages, in order. To reuse memory, the caller may pass in
-// the previous result and must then stop using that slice. The argument may be nil.
+// Take removes and returns all queued messages, in order. To reuse memory, the caller may pass the
+// previous result as spare and must not use that slice afterward. spare may be nil.
 func (in *Inbox) Take(spare []Message) []Message {
 	clear(spare)
 	if cap(spare) > maxReusedQueue {
@@ -123,7 +123,7 @@ func (in *Inbox) closeLocked() {
 // overflows collects the inboxes that were closed for exceeding the limits.
 type overflows []*Inbox
 
-// add closes an inbox and records it. The caller must hold the table's lock.
+// add closes the inbox and appends it to o. The caller must hold the table's lock.
 func (o *overflows) add(in *Inbox) {
 	in.closeLocked()
 	*o = append(*o, in)

@@ -41,23 +41,23 @@ const (
 	trimBatch         = 1024 // keys evicted per lock acquisition
 	manyReaders       = 8    // a key with more readers than this stores them in a map
 	maxQueuedMessages = 1 << 20
-	prefixBytes       = 200 // memory of a prefix, excluding its name
+	prefixBytes       = 200 // memory used by a prefix, excluding its name
 )
 
 // Table holds the tracking state for all of a server's connections. It is safe for concurrent use.
 type Table struct {
-	active atomic.Int64 // number of tracking connections
+	active atomic.Int64 // number of connections with tracking enabled
 
 	mu struct {
 		sync.Mutex // guards the fields below, and those of Inbox and tracked
 		limits     Limits
 		keys       map[string]*readers
-		items      int   // total readers across all keys
+		items      int   // number of readers, summed over all keys
 		bytes      int64 // memory used by keys
 		clients    map[int64]*tracked
 		inboxes    map[int64]*Inbox
 		prefixes   prefixes
-		total      int64 // memory of all queues and prefixes, in bytes
+		total      int64 // memory used by all queues and prefixes, in bytes
 	}
 }
 
@@ -159,8 +159,8 @@ func (t *Table) trackLocked(id int64, o Options, over *overflows) {
 	}
 }
 
-// overTotalLocked reports whether adding the given number of bytes to the inbox would exceed both
-// Limits.TotalBytes and the connection's Reserve.
+// overTotalLocked reports whether the inbox would exceed both Limits.TotalBytes and the
+// connection's Reserve if it grew by the given number of bytes.
 func (t *Table) overTotalLocked(in *Inbox, more int64) bool {
 	own, limit := in.bytes+more, t.mu.limits.TotalBytes
 	if c := t.mu.clients[in.id]; c != nil {
@@ -239,11 +239,11 @@ func (t *Table) readLocked(id int64, key []byte) {
 	}
 }
 
-// Stats holds table statistics.
+// Stats holds statistics about a Table.
 type Stats struct {
-	Clients  int // tracking connections
+	Clients  int // connections with tracking enabled
 	Keys     int // keys in the table
-	Items    int // total readers across all keys
+	Items    int // number of readers, summed over all keys
 	Prefixes int // broadcast prefixes
 }
 

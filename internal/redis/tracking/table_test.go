@@ -16,7 +16,7 @@ type fixture struct {
 	*tracking.Table
 	t      *testing.T
 	boxes  map[int64]*tracking.Inbox
-	closed map[int64]int // number of overflow calls per connection
+	closed map[int64]int // number of overflow callbacks per connection
 }
 
 func newFixture(t *testing.T, limits tracking.Limits) *fixture {
@@ -131,8 +131,8 @@ func TestKeyWithManyReaders(t *testing.T) {
 	b.wantStats(tracking.Stats{Clients: many})
 }
 
-// A NoLoop connection is not notified of its own change. It caches the value it wrote, so it is
-// notified of the next change by another connection.
+// A NoLoop connection is not notified of its own change. Because it caches the value it wrote, it
+// must still be notified when another connection changes the key.
 func TestNoLoopSkipsOnlyOwnChanges(t *testing.T) {
 	b := newFixture(t, tracking.Limits{})
 	b.track(1, tracking.Options{NoLoop: true})
@@ -166,8 +166,8 @@ func TestBroadcastSharesKeySlice(t *testing.T) {
 	}
 }
 
-// A broadcast connection receives one message per prefix with all changed keys, whether or not it
-// has read them. NoLoop omits its own changes.
+// A broadcast connection receives one message per prefix, listing all changed keys whether or not
+// it has read them. With NoLoop, the connection's own changes are omitted.
 func TestPrefixesAreBroadcast(t *testing.T) {
 	b := newFixture(t, tracking.Limits{})
 	b.track(1, tracking.Options{Broadcast: true, Prefixes: []string{"a:", "b:"}})
@@ -264,8 +264,8 @@ func TestRedirection(t *testing.T) {
 	}
 }
 
-// A flush sends every connection one message and empties the table. A second flush adds no message
-// while the first is still queued.
+// A flush sends one message to every connection and empties the table. A second flush does not add
+// a message while the first message is still queued.
 func TestFlushNotifiesAllConnections(t *testing.T) {
 	b := newFixture(t, tracking.Limits{})
 	b.open(4)
