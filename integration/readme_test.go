@@ -74,7 +74,7 @@ func readmeSetup(t testing.TB) setup {
 	return s
 }
 
-// composeSetup returns the setup of deploy/compose.yaml.
+// composeSetup returns the setup described by deploy/compose.yaml.
 func composeSetup(t testing.TB) setup {
 	t.Helper()
 	text := harness.ReadRepoFile(t, "deploy/compose.yaml")
@@ -96,7 +96,7 @@ func composeSetup(t testing.TB) setup {
 	return s
 }
 
-// kubernetesSetup returns the setup of deploy/kubernetes/holdfast.yaml.
+// kubernetesSetup returns the setup described by deploy/kubernetes/holdfast.yaml.
 func kubernetesSetup(t testing.TB) setup {
 	t.Helper()
 	text := harness.ReadRepoFile(t, "deploy/kubernetes/holdfast.yaml")

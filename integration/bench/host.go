@@ -21,7 +21,7 @@ type host struct {
 	failed   bool
 }
 
-// errFatal marks the panic that Fatal raises and guard recovers.
+// errFatal is wrapped by the panic value that Fatal raises and guard recovers.
 var errFatal = errors.New("failed")
 
 func newHost(out io.Writer) *host { return &host{out: out} }

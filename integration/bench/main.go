@@ -25,7 +25,7 @@
 //
 //	go run ./integration/bench publish
 //
-// The scripts subcommand compares releasing locks through a Lua script with a plain DEL:
+// The scripts subcommand compares two ways of releasing a lock, a Lua script and a plain DEL:
 //
 //	go run ./integration/bench scripts
 //

@@ -29,7 +29,7 @@ func fill(sys system, opts options) error {
 		return err
 	}
 	defer client.Close()
-	// Older releases do not support scripts.
+	// Load the script only if it is needed, because older releases do not support scripts.
 	if slices.ContainsFunc(opts.cells, func(c cell) bool { return c.op == "EVALSHA" }) {
 		if _, err := client.Do("SCRIPT", "LOAD", release); err != nil {
 			return err

@@ -22,8 +22,8 @@ type valueShape struct {
 	name string
 	keys int // number of keys to create
 	per  int // number of elements per value if usage is reported per element; otherwise 1
-	// write returns the commands that write value i. Each value is written in two rounds, and the
-	// second round replaces its contents with different data of the same length.
+	// write returns the commands that write value i. Each value is written in two rounds; the
+	// second replaces the contents with different data of the same length.
 	write func(i, round int) [][]string
 }
 

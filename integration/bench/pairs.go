@@ -85,9 +85,9 @@ func measureInTurn(systems []system, c cell, opts options) ([]result, error) {
 	return all, nil
 }
 
-// writePairs prints the ratios of CPU time and throughput between the current build and the
-// baseline, for each workload. Each ratio is the median over all paired runs and comes with its 95%
-// confidence interval.
+// writePairs prints, for each workload, the current build's CPU time and throughput as ratios to
+// the baseline. Each ratio is the median over all paired runs and is shown with its 95% confidence
+// interval.
 func writePairs(out io.Writer, opts options, all []result) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nCurrent build compared with %s, %d paired runs:\n\n", opts.against, opts.rounds)
@@ -119,8 +119,8 @@ func ratios(now, before []result, metric func(result) float64) []float64 {
 
 // medianInterval returns the median of values, which must not be empty, and its 95% confidence
 // interval. The bounds are order statistics: the number of values below the true median is
-// binomially distributed, whatever the distribution of the values. Fewer than six values cannot
-// reach 95% confidence, so the interval is then their full range.
+// binomially distributed, whatever the distribution of the values. With fewer than six values, 95%
+// confidence is unattainable, so the interval is their full range.
 func medianInterval(values []float64) (mid, low, high float64) {
 	sorted := slices.Sorted(slices.Values(values))
 	n := len(sorted)

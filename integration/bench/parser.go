@@ -8,7 +8,8 @@ import (
 	"strconv"
 )
 
-// maxLine limits the first line of a reply, such as an error message or a length prefix.
+// maxLine is the maximum length of a reply's first line, such as an error message or a length
+// prefix.
 const maxLine = 4096
 
 // parser counts the replies in a RESP stream without storing them. It supports only the reply types

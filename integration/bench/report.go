@@ -70,7 +70,7 @@ func rounds(all []result, system string, c cell) []result {
 	return results
 }
 
-// median returns a system's round with the median throughput for cell c.
+// median returns the result of the round in which system had its median throughput for cell c.
 func median(all []result, system string, c cell) (result, bool) {
 	results := rounds(all, system, c)
 	if len(results) == 0 {

@@ -25,10 +25,10 @@ type resident struct {
 }
 
 // runResident loads the given number of sessions into redis-server and a single-node Holdfast
-// cluster, and prints their resident memory and CPU time per write. If the "against" argument names
-// a commit, it also measures Holdfast built at that commit. Each round measures all servers in
-// turn. CPU time is reported as a mean because a round contains only a few garbage collections and
-// at most one snapshot.
+// cluster, and prints their resident memory and CPU time per write. If against names a commit,
+// Holdfast is also measured at that commit. Each round measures all servers in turn. CPU time is
+// reported as a mean because a round contains only a few garbage collections and at most one
+// snapshot.
 func runResident(sessions, rounds int, against string, out, progress io.Writer) error {
 	h := newHost(progress)
 	defer h.close()

@@ -3,7 +3,7 @@
 package main
 
 import (
-	"crypto/sha1" //nolint:gosec // the names of scripts are SHA-1 in Redis's protocol
+	"crypto/sha1" //nolint:gosec // script names are SHA-1 digests
 	"encoding/hex"
 	"flag"
 	"fmt"
@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// release is the Lua script with which lock libraries release a lock.
+// release is the Lua script that lock libraries use to release a lock.
 const release = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`
 
 // releaseOps returns the two operations to compare: the release script and a plain DEL.
@@ -45,8 +45,8 @@ func parseScripts(args []string, usage io.Writer) (options, error) {
 	return o, nil
 }
 
-// runScripts compares releasing locks through a script with a plain DEL. Each measurement starts a
-// fresh system because it consumes the locks.
+// runScripts compares two ways of releasing a lock: a script and a plain DEL. Each measurement uses
+// up the locks, so it starts with a fresh system.
 func runScripts(opts options, out, progress io.Writer) error {
 	var all []result
 	for range opts.rounds {

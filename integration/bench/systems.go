@@ -191,8 +191,8 @@ func startHoldfast(h *host, opts options, name string, ops []op) system {
 	return sys
 }
 
-// startNodes starts a three-node cluster and also returns the master's index. If nodeArgs is not
-// nil, it supplies extra flags for each node.
+// startNodes starts a three-node cluster and returns it along with the master's index. If nodeArgs
+// is not nil, it supplies extra flags for each node.
 func startNodes(h *host, opts options, name string, ops []op, nodeArgs func(i int) []string) (sys system, master int) {
 	var proxy *delayProxy
 	if opts.delay > 0 {

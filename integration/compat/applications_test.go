@@ -32,11 +32,11 @@ func startExpress(t testing.TB, c *testkit.Cluster) *clientlib.Program {
 	return job
 }
 
-// maxPageTime limits both page latency and outage length. It is generous in short runs, where tests
-// share the machine.
+// maxPageTime is the limit for both page latency and outage length. It is generous in short runs,
+// where tests share the machine.
 var maxPageTime = harness.Pick(time.Minute, 2*time.Second)
 
-// runExpressWithKills reports lost sessions to strict, and failures that may be retried to t.
+// runExpressWithKills reports lost sessions to strict. Other failures go to t and may be retried.
 func runExpressWithKills(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -72,8 +72,8 @@ func TestExpressSurvivesRollingRestart(t *testing.T) {
 	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { runExpressWithRestarts(t, try) })
 }
 
-// runExpressWithRestarts reports lost sessions to strict. It reports other failures to t, where
-// they can be retried, because an unexpected election also makes pages fail.
+// runExpressWithRestarts reports lost sessions to strict. Other failures go to t and may be
+// retried, because an unexpected election also makes page requests fail.
 func runExpressWithRestarts(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})

@@ -192,9 +192,9 @@ func TestQueuesSurviveMasterChanges(t *testing.T) {
 // libraryConsumers is the number of library consumers: three each for go-redis and redis-py.
 const libraryConsumers = 6
 
-// runQueues pushes elements through the queues while it calls disrupt, using name as the element
-// prefix. It returns the acknowledged elements that were never delivered, the number of connections
-// closed without a reply, and the go-redis errors.
+// runQueues pushes elements prefixed with name through the queues while disrupt runs. It returns
+// the acknowledged elements that were never delivered, the number of connections closed without a
+// reply, and the go-redis errors.
 func runQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (lost []string, closed int, failures []error) {
 	t.Helper()
 	s := &consumers{taken: map[string]int{}}
@@ -232,7 +232,8 @@ func runQueues(t *testing.T, c *testkit.Cluster, name string, disrupt func()) (l
 			time.Sleep(time.Millisecond)
 		}
 	})
-	time.Sleep(500 * time.Millisecond) // run undisturbed before and after the disruption
+	// Let the consumers run normally before and after the disruption.
+	time.Sleep(500 * time.Millisecond)
 	disrupt()
 	c.WaitHealthy(harness.Timeout)
 	time.Sleep(500 * time.Millisecond)

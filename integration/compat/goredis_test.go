@@ -52,7 +52,7 @@ func TestGoRedisFollowsTheMaster(t *testing.T) {
 
 // goRedisGap is the longest acceptable time without a write: the failover time plus the library's
 // own delay. If its Sentinel dies along with the master, go-redis keeps dialing that Sentinel for
-// 2.5 s before trying another. Short runs allow more time for a busy machine.
+// 2.5 s before trying another. The limit is higher in short runs because the machine may be busy.
 var goRedisGap = harness.Pick(8*time.Second, 5*time.Second)
 
 // goRedisJob runs workers that continuously write new keys.

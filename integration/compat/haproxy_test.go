@@ -48,8 +48,8 @@ func startProxy(t testing.TB, config string) {
 	testkit.NewProcess(t, testkit.Command{Name: "haproxy", Path: "haproxy", Args: []string{"-db", "-f", path}, Dir: dir}).Start()
 }
 
-// waitProxyReady waits until HAProxy routes every connection to the master. Until its first health
-// checks it treats all servers as healthy and balances across them.
+// waitProxyReady waits until HAProxy routes every connection to the master. Before its first health
+// checks complete, HAProxy treats all servers as healthy and balances connections across them.
 func waitProxyReady(t testing.TB, addr string) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "HAProxy routes to the master", func() error {
@@ -71,8 +71,8 @@ func waitProxyReady(t testing.TB, addr string) {
 
 // P1, P8: clients behind HAProxy keep working after a handover and a master crash, and lose no
 // writes. The test uses the configuration in docs/clients.md, both with and without on-marked-down,
-// which operators often omit. The clients keep using a connection as long as it returns replies,
-// even READONLY errors.
+// which operators often omit. The clients keep using a connection as long as they get replies on
+// it, even READONLY errors.
 func TestClientsBehindHAProxyFollowTheMaster(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {

@@ -68,8 +68,9 @@ func checkReplicaLag(t testing.TB, m *testkit.Client, replicas []string) {
 	}
 }
 
-// checkInvalidations checks a tracking client on a forwarding node. A write that the client made
-// before reading the key must not invalidate the key, but another client's later write must.
+// checkInvalidations checks the invalidations that a tracking client receives on a forwarding node.
+// The client's own write, made before it read the key, must not invalidate the key, but a later
+// write by another client must.
 func checkInvalidations(t testing.TB, c *testkit.Cluster, addr string) {
 	t.Helper()
 	testkit.MustDial(t, addr).MustDo(t, "CONFIG", "SET", "replica-mode", "forward")

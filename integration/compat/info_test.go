@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P8: a replica rejects writes and replies to other commands like a Redis replica.
+// P8: a replica behaves like a Redis replica: it rejects writes and gives the same replies to other
+// commands.
 func TestReplicaRepliesMatchRedis(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -80,9 +81,9 @@ func sections(text string) map[string][]string {
 	return found
 }
 
-// P8: INFO has Redis's sections plus "# Raft" and contains the fields that clients and tools read.
-// A section that exists in Redis has no additional fields, except for those that are listed in
-// holdfastFields or have "holdfast" in their name.
+// P8: INFO has the same sections as in Redis, plus "# Raft", and contains the fields that clients
+// and tools read. The sections shared with Redis have no extra fields, except for those that are
+// listed in holdfastFields or have "holdfast" in their name.
 func TestInfoFieldsMatchRedis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -156,8 +157,8 @@ var newerFields = []string{
 // holdfastFields lists the fields that Holdfast adds to Redis's INFO sections.
 var holdfastFields = []string{"go_version", "node_id", "pending_output_bytes", "internal_errors", "memory_limit", "memory_limit_human"}
 
-// The metrics port serves metrics under the names that Redis dashboards use, and health endpoints
-// for load balancers. Every healthy node is live and ready, and exactly one is the leader.
+// The metrics port serves health endpoints for load balancers, and metrics under the names that
+// Redis dashboards use. Every healthy node is live and ready, and exactly one is the leader.
 func TestMetricsAndHealthEndpoints(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")

@@ -57,7 +57,7 @@ func dialLazily(n *testkit.Node) func(args ...string) error {
 
 const lastMessage = "end"
 
-// Messages are published on the master and through read-only replicas while the master is killed.
+// The master is killed while messages are being published on it and through read-only replicas.
 // Subscriptions on the surviving nodes stay intact: a plain client, go-redis and redis-py each
 // receive every acknowledged message exactly once and in the same order.
 func TestSubscriptionsOutliveTheMaster(t *testing.T) {
@@ -245,7 +245,7 @@ func checkExpiredEvents(t testing.TB, m *testkit.Client, n *testkit.Node) {
 		}
 		late = append(late, testkit.Now()-accessed)
 	}
-	// In short runs, this test shares the machine with others.
+	// Short runs get a looser limit because other tests share the machine.
 	limit := harness.Pick(time.Second, 10*time.Millisecond)
 	if median := harness.Quantile(late, 0.5); median > limit {
 		t.Errorf("median delay of the expired event = %v", median)

@@ -56,7 +56,7 @@ func maskValue(field, text string) string {
 	return addrPattern.ReplaceAllString(text, "(address)")
 }
 
-// outline returns the outline of a reply. It sorts lists of instances, because Redis Sentinel
+// outline summarizes a reply for comparison. It sorts lists of instances, because Redis Sentinel
 // returns them in no particular order.
 func outline(r testkit.Reply) []string {
 	if r.Type == '$' && strings.Contains(string(r.Text), "\r\n") {
@@ -285,8 +285,8 @@ func compareSentinelPorts(t testing.TB) {
 // down-after-milliseconds.
 type endpoint struct{ sentinel, master, downAfter string }
 
-// compareAll compares the replies of two Sentinels and adds each documented difference that it
-// observes to the "seen" set. It retries to filter out transient differences.
+// compareAll compares the replies of two Sentinels and records in seen each documented difference
+// that it finds. It retries to filter out transient differences.
 func compareAll(t testing.TB, ours, theirs endpoint, seen map[string]bool) {
 	t.Helper()
 	differences := undocumentedDiffs(t, ours, theirs, seen)

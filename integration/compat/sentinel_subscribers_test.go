@@ -23,7 +23,8 @@ type subscriber struct {
 	parse     func(channel, payload string) (moved bool, to string)
 }
 
-// subscribers models libraries that subscribe to Sentinels but cannot be installed for the tests.
+// subscribers models the libraries that subscribe to Sentinel events but cannot be installed in the
+// test environment.
 var subscribers = []subscriber{
 	{"Jedis", "AUTH P", "SUBSCRIBE +switch-master", func(_, payload string) (bool, string) {
 		fields := strings.Split(payload, " ")
@@ -95,7 +96,7 @@ func checkHandoverMessages(t testing.TB, s *deployment.System) {
 	}
 }
 
-// waitForSwitch reads messages until the library would recognize one as a master change.
+// waitForSwitch reads messages until one arrives that the library would treat as a master change.
 func (s subscriber) waitForSwitch(c *testkit.Client) (to string, err error) {
 	for {
 		r, err := c.ReadWithin(5 * time.Second)
@@ -112,9 +113,9 @@ func (s subscriber) waitForSwitch(c *testkit.Client) (to string, err error) {
 	}
 }
 
-// P3, P8: without a quorum, a query for the master never returns null or an error reply, and soon
-// stops returning an address. Instead, the node closes or refuses connections, which makes every
-// library try the next Sentinel. Queries succeed again once the quorum is restored.
+// P3, P8: without a quorum, a query for the master never returns null or an error reply, and it
+// soon stops returning an address. From then on, the node closes or refuses connections, which
+// makes every library try the next Sentinel. Queries succeed again once the quorum is restored.
 func TestSentinelQueriesWithoutQuorum(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -156,7 +157,7 @@ func TestSentinelQueriesWithoutQuorum(t *testing.T) {
 
 // P3, P8: during an election, every query for the master receives a reply, possibly after a delay.
 // The replies name the old master at first and the new master later. On a busy machine the election
-// may outlast a query's timeout, so short runs need only one success in four attempts.
+// may outlast a query's timeout, so short runs allow four attempts.
 func TestSentinelQueriesDuringElection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")

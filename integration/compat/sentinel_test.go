@@ -140,8 +140,8 @@ func repliesTo(args []string) int {
 
 // P8: after a failover, each surviving Sentinel port first reports the new master in its replies.
 // It then publishes +switch-master with both addresses, followed by +slave for each replica. The
-// test retries after a second election or if a node is slow. Otherwise, a wrong event fails the
-// test.
+// test retries if there is a second election or a node is slow; in all other cases, a wrong event
+// fails it.
 func TestSwitchMasterIsPublished(t *testing.T) {
 	test := t
 	testkit.Retry(t, 5, func(t testing.TB) {
@@ -235,8 +235,8 @@ func retryNetworkErrors(t testing.TB, query func() error) {
 
 // P3, P8: like Redis Sentinel, the other nodes report a killed master as disconnected as soon as
 // their connections to it close. Otherwise a library that queries a Sentinel after losing its
-// connection would be sent back to the dead node, and some libraries would then wait forever. To
-// tolerate a busy machine, short runs need only one success in several attempts.
+// connection would be sent back to the dead node, and some libraries would then wait forever. Short
+// runs allow several attempts because the machine may be busy.
 func TestKilledMasterIsReportedDisconnected(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
 	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {
@@ -253,7 +253,7 @@ func TestKilledMasterIsReportedDisconnected(t *testing.T) {
 		}
 		old.Kill9()
 		killed := testkit.Now()
-		// Let the nodes notice the closed connections, even on busy CPUs.
+		// Give the nodes time to notice the closed connections, even on a busy machine.
 		time.Sleep(50 * time.Millisecond)
 		testkit.Eventually(t, harness.Timeout, "the other nodes report a new master", func() error {
 			moved := 0

@@ -113,7 +113,7 @@ func (r *replay) do(t testing.TB, conn string, args []string) testkit.Reply {
 // diffReplies describes how two replies to the same command differ, or returns "" if they match.
 func diffReplies(name string, args []string, want, got testkit.Reply) string {
 	switch name {
-	case "info", "time", "wait": // redis-server has no replicas
+	case "info", "time", "wait": // the reference redis-server has no replicas
 		if want.Type == got.Type && len(want.Elems) == len(got.Elems) {
 			return ""
 		}

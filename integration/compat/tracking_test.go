@@ -49,7 +49,6 @@ func (c *cachingClient) next() (testkit.Reply, error) {
 	}
 }
 
-// do sends a command and reads its reply.
 func (c *cachingClient) do(args ...string) (testkit.Reply, error) {
 	if err := c.Send(args...); err != nil {
 		return testkit.Reply{}, err
@@ -82,8 +81,8 @@ func TestCachesOnAllNodesAreNeverStale(t *testing.T) {
 	}
 }
 
-// checkCaches reports stale values to strict. It reports other failures to t, where they can be
-// retried, because an unexpected election closes connections.
+// checkCaches reports stale values to strict. Other failures go to t and may be retried, because an
+// unexpected election closes connections.
 func checkCaches(strict, t testing.TB, mode string) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", mode}})
@@ -146,7 +145,7 @@ func checkCaches(strict, t testing.TB, mode string) {
 func TestCutOffForwardingReplicaClosesTrackingClients(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}, Args: []string{"--replica-mode", "forward"}})
-	testkit.Retry(t, 3, func(t testing.TB) { // an unexpected election closes clients too
+	testkit.Retry(t, 3, func(t testing.TB) { // an unexpected election would also disconnect clients
 		at := c.WaitHealthy(harness.Timeout)
 		replica := c.Nodes[(at+1)%3]
 		caching := dialCaching(t, replica.Addr())
@@ -343,8 +342,8 @@ func compareReplicationInfo(t testing.TB) {
 	}
 }
 
-// roleTypes returns the types and non-numeric strings in a ROLE reply. For a nested list it uses
-// only the first element.
+// roleTypes returns the types and non-numeric strings in a ROLE reply. Only the first element of a
+// nested list is included.
 func roleTypes(r testkit.Reply) []string {
 	var all []string
 	for i, e := range r.Elems {

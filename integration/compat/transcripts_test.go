@@ -15,8 +15,8 @@ import (
 )
 
 // transcript holds the exact commands that a library sends on a new connection and what its parser
-// requires of each reply. The libraries cannot be installed for the tests, so the transcripts were
-// derived from their source code; docs/clients.md lists the versions.
+// requires of each reply. These libraries cannot be installed in the test environment, so the
+// transcripts were derived from their source code; docs/clients.md lists the versions.
 type transcript struct {
 	client string
 	port   string // sentinel, master or replica
@@ -306,14 +306,14 @@ func (tr transcript) run(t testing.TB, addr string, e expectation, pipelined boo
 	}
 }
 
-// is checks for an exact reply, given in the format of testkit.Reply.String.
+// is returns a check that expects exactly the reply want, in the format of testkit.Reply.String.
 func is(want string) check {
 	return func(_ expectation, r testkit.Reply) error { return testkit.Check(r.String() == want, "want %s", want) }
 }
 
 var ok = is("+OK")
 
-// isError checks for an error with the given prefix.
+// isError returns a check that expects an error reply with the given prefix.
 func isError(prefix string) check {
 	return func(_ expectation, r testkit.Reply) error {
 		return testkit.Check(r.Type == '-' && strings.HasPrefix(string(r.Text), prefix), "want an error starting with %s", prefix)
@@ -342,7 +342,7 @@ func isText(e expectation, r testkit.Reply) error {
 	return testkit.Check(!r.Null && (r.Type == '$' || r.Type == '=' && e.protocol == 3), "want a string")
 }
 
-// info checks for CRLF-terminated lines with the given prefixes.
+// info returns a check that expects CRLF-terminated lines with the given prefixes.
 func info(lines ...string) check {
 	return func(e expectation, r testkit.Reply) error {
 		if err := isText(e, r); err != nil {
@@ -365,7 +365,8 @@ func (e expectation) mapType() byte {
 	return '*'
 }
 
-// hello checks the HELLO fields that clients may read. A Sentinel's reply has no role field.
+// hello returns a check for the HELLO fields that clients may read. A Sentinel's reply has no role
+// field.
 func hello(mode, role string) check {
 	return func(e expectation, r testkit.Reply) error {
 		fields := r.Map()
@@ -392,7 +393,7 @@ func role(want string) check {
 	}
 }
 
-// setting checks for a single name-value pair with the given name.
+// setting returns a check that expects a single name-value pair with the given name.
 func setting(name string) check {
 	return func(e expectation, r testkit.Reply) error {
 		return testkit.Check(r.Type == e.mapType() && len(r.Elems) == 2 && string(r.Elems[0].Text) == name && r.Elems[1].Type == '$', "want %s with its value", name)
@@ -429,7 +430,7 @@ func (e expectation) instance(r testkit.Reply, fields []string) error {
 	return nil
 }
 
-// isMaster checks for a healthy master.
+// isMaster returns a check that expects a healthy master.
 func isMaster(fields ...string) check {
 	return func(e expectation, r testkit.Reply) error {
 		m := r.Map()
@@ -439,7 +440,7 @@ func isMaster(fields ...string) check {
 	}
 }
 
-// masters checks for a list of one master.
+// masters returns a check that expects a list with exactly one master.
 func masters(fields ...string) check {
 	return func(e expectation, r testkit.Reply) error {
 		if r.Type != '*' || len(r.Elems) != 1 {
@@ -449,7 +450,7 @@ func masters(fields ...string) check {
 	}
 }
 
-// replicas checks for a list of two healthy replicas of the master.
+// replicas returns a check that expects a list of the master's two healthy replicas.
 func replicas(fields ...string) check {
 	return func(e expectation, r testkit.Reply) error {
 		var found []string
@@ -468,7 +469,7 @@ func replicas(fields ...string) check {
 	}
 }
 
-// sentinels checks for a list of two Sentinels with different addresses.
+// sentinels returns a check that expects a list of two Sentinels with different addresses.
 func sentinels(fields ...string) check {
 	return func(e expectation, r testkit.Reply) error {
 		found := map[string]bool{}

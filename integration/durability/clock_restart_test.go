@@ -11,8 +11,8 @@ import (
 )
 
 // P4: after all nodes restart, cluster time is correct from the first reply, however long the log
-// replay and the first append take. Sessions expire on time, and no node warns about a correct
-// clock. Short runs use a slow disk instead of a long log.
+// replay and the first append take. Sessions expire on time, and no node logs a spurious clock
+// warning. Short runs use a slow disk instead of a long log.
 func TestTimeIsCorrectAfterRestart(t *testing.T) {
 	// In short runs, TestRestartAndCatchUpWithManyKeys covers the three-node case.
 	for _, size := range harness.Pick([]int{1}, []int{1, 3}) {

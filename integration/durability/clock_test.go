@@ -70,8 +70,8 @@ func checkClusterTime(t testing.TB, c *testkit.Cluster) {
 	}
 }
 
-// timeError returns the smallest clock error that is consistent with a TIME reply, which was
-// generated at some point between request and response.
+// timeError sends a TIME query and returns the smallest clock error that is consistent with the
+// reply. The server may have read its clock at any point between the request and the response.
 func timeError(query func() (testkit.Reply, error)) (time.Duration, error) {
 	before := time.Now()
 	at, err := query()
@@ -100,8 +100,8 @@ func becomeMaster(t testing.TB, c *testkit.Cluster, i int) {
 	t.Fatalf("%s was never elected", c.Nodes[i].ID)
 }
 
-// watchExpiryDuring calls act while it watches keys on the master. It returns once all keys should
-// have expired and reports failures as watchExpiry does.
+// watchExpiryDuring watches keys on the master while act runs. It returns once all keys should have
+// expired, and it reports failures the same way as watchExpiry.
 func watchExpiryDuring(strict, t testing.TB, c *testkit.Cluster, spans []watchedKey, act func()) {
 	t.Helper()
 	var stop atomic.Bool
@@ -213,8 +213,8 @@ func restartAll(strict, t testing.TB) {
 	}
 }
 
-// P4: once a majority of wall clocks have agreed on a later time for a minute, cluster time steps
-// forward to match them. A warning and a metric report the step.
+// P4: once a majority of wall clocks have agreed for a minute that cluster time is behind, cluster
+// time steps forward to match them. The step is reported in a warning and a metric.
 func TestAgreedStepIsFollowedAfterAMinute(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("takes more than a minute")

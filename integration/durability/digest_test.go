@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P6: after a bit flip in its memory, a master or replica logs an error and exits with a nonzero
-// code at the next checkpoint. The other nodes keep serving. After a restart, the node's state
-// matches the log again.
+// P6: when a bit flips in the memory of a master or replica, the node logs an error and exits with
+// a nonzero code at the next checkpoint. The other nodes keep serving. After a restart, the node's
+// state matches the log again.
 func TestFlippedBitStopsTheNode(t *testing.T) {
 	harness.Parallel(t)
 	const every = 200
@@ -62,7 +62,8 @@ func TestFlippedBitStopsTheNode(t *testing.T) {
 	}
 }
 
-// waitDigestsAgree writes past a checkpoint and waits until all nodes agree on its digest.
+// waitDigestsAgree writes enough entries to pass a checkpoint and waits until all nodes agree on
+// the checkpoint's digest.
 func waitDigestsAgree(t testing.TB, c *testkit.Cluster, every int) {
 	t.Helper()
 	m := harness.NewRetryClient(t, c)

@@ -127,7 +127,7 @@ func TestFullDiskStopsTheNode(t *testing.T) {
 	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { fullDisk(t, try) })
 }
 
-// fullDisk reports lost writes to strict, and failures that may be retried to t.
+// fullDisk reports lost writes to strict. Other failures go to t and may be retried.
 func fullDisk(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})

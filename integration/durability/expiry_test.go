@@ -30,9 +30,9 @@ func TestMassExpiry(t *testing.T) {
 	})
 }
 
-// massExpiry writes keys that expire a given number of seconds after the first write. It reports
-// differences between the nodes' logs to strict. Other failures go to t, where they can be retried,
-// because writes and reads may be slow on a busy machine.
+// massExpiry writes keys that expire delay seconds after the first write. Differences between the
+// nodes' logs are reported to strict. Other failures go to t and may be retried, because writes and
+// reads can be slow on a busy machine.
 func massExpiry(strict, t testing.TB, delay int) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})
@@ -84,8 +84,8 @@ func massExpiry(strict, t testing.TB, delay int) {
 	}
 }
 
-// fillWave writes keys that all expire within the same second, the given number of seconds from
-// now. It returns that second in cluster time.
+// fillWave writes keys that all expire within the same second, delay seconds from now. It returns
+// that second in cluster time.
 func fillWave(t testing.TB, c *testkit.Cluster, keys, delay int) (expireAt int64) {
 	t.Helper()
 	seconds, _ := strconv.ParseInt(string(harness.NewRetryClient(t, c).MustDo(t, "TIME").Elems[0].Text), 10, 64)
@@ -159,9 +159,9 @@ func parseSample(info map[string]string) (s sample) {
 	return s
 }
 
-// compareWithLogs stops the nodes and replays their logs. Every log must remove each key at the
-// same index and agree with the INFO samples. Violations are reported to strict. If no sample was
-// taken while the keys were expiring, that is reported to t.
+// compareWithLogs stops the nodes and replays their logs. Each key must expire at the same index in
+// every log, and the logs must agree with the INFO samples. Violations are reported to strict. If
+// no sample was taken while the keys were expiring, the failure is reported to t.
 func compareWithLogs(strict, t testing.TB, c *testkit.Cluster, seen [][]sample, keys int) {
 	t.Helper()
 	for _, n := range c.Nodes {
@@ -252,9 +252,8 @@ type watchedKey struct {
 	resurrection bool // a reappearance has been reported
 }
 
-// P4: a key is readable until at least 250 ms before its expire time. It disappears within 250 ms
-// after that time on the master and within 1 s on a replica, and it never reappears. The same holds
-// across a failover.
+// P4: a key disappears no more than 250 ms before its expire time, and no more than 250 ms after it
+// on the master or 1 s after it on a replica. It never reappears. The same holds across a failover.
 func TestKeysExpireOnTime(t *testing.T) {
 	harness.Parallel(t)
 	for _, kill := range []bool{false, true} {
@@ -338,16 +337,16 @@ func writeExpiringKeys(t testing.TB, c *testkit.Cluster, n int, shortest, longes
 	return spans
 }
 
-// reader describes a node to read keys from and how long that node may still return a key after it
-// has expired.
+// reader describes a node to read keys from, and how long after a key's expiry that node may still
+// return the key.
 type reader struct {
 	connect func() (*testkit.Client, error)
 	late    time.Duration
 }
 
-// watchExpiry reads all keys repeatedly. It reports keys that expire early or reappear to strict.
-// It reports keys that expire late to t, which allows a retry, because a busy machine can delay
-// expiry.
+// watchExpiry reads all keys repeatedly. A key that expires early or reappears is reported to
+// strict. A key that expires late is reported to t, which allows a retry, because a busy machine
+// can delay expiry.
 func watchExpiry(strict, t testing.TB, stop *atomic.Bool, at reader, spans []watchedKey) {
 	t.Helper()
 	const early = 250 * time.Millisecond

@@ -18,9 +18,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// P1: between the arrival of a SET at the master and the reply, a majority of nodes write the
-// command to a log file and sync that file, as shown by strace. Tracing slows the nodes and may
-// cause elections, so the test allows several attempts. A premature reply always fails the test.
+// P1: strace shows that a majority of nodes write a SET to a log file and sync that file before the
+// master replies. Tracing slows the nodes and may cause elections, so the test allows several
+// attempts. A premature reply always fails the test.
 func TestReplyComesAfterSyncOnMajority(t *testing.T) {
 	harness.Parallel(t)
 	for _, logStore := range []string{"wal", "boltdb"} {
@@ -90,8 +90,8 @@ func syncedBeforeReply(t testing.TB, c *testkit.Cluster, calls [][]call, master 
 	return nil
 }
 
-// exchange returns when the command containing marker was read from a client connection and when
-// its reply was written, in seconds since the epoch.
+// exchange returns the times at which the command containing marker was read from a client
+// connection and its reply was written, in seconds since the epoch.
 func exchange(list []call, marker string) (arrival, reply float64, ok bool) {
 	socket := ""
 	for _, k := range list {
@@ -167,7 +167,7 @@ func TestFilesAreSyncedBeforeReadAfterCrash(t *testing.T) {
 	}
 }
 
-// traceWrapper returns a script that runs binary and traces its reads and syncs to out.
+// traceWrapper returns a script that runs binary and writes a trace of its reads and syncs to out.
 func traceWrapper(t testing.TB, binary, out string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "traced")

@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// diskSize is large enough for twice the 256 MiB free space threshold, the reserve and a few log
-// segments. lowSpace is below the threshold but above the level at which nodes release the reserve,
-// which is a quarter of the threshold.
+// diskSize has room for twice the 256 MiB free-space threshold, plus the reserve and a few log
+// segments. lowSpace is below the threshold, but above the level at which nodes release the reserve
+// (a quarter of the threshold).
 const (
 	diskSize  = 1200 << 20
 	lowSpace  = 120 << 20
@@ -48,9 +48,9 @@ func hasReserve(n *testkit.Node) bool {
 	return err == nil
 }
 
-// P1, P5: when the master's file system drops below the free space threshold, the master hands
-// over. When all file systems are below it, writes are rejected, but reads are served, a new master
-// can be elected and the reserve is kept. Writes resume once space is freed.
+// P1, P5: when the free space on the master's file system drops below the threshold, the master
+// hands over. When all nodes are below the threshold, writes are rejected, but reads are still
+// served, a new master can be elected and the reserve is kept. Writes resume once space is freed.
 func TestFullFileSystemsRejectWrites(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {

@@ -36,7 +36,7 @@ type logReplay struct {
 // Watching implements raftfsm.Watcher.
 func (r *logReplay) Watching() bool { return true }
 
-// Changed records the keys that an entry expired.
+// Changed records the keys that expired during an entry.
 func (r *logReplay) Changed(_ int64, events []store.Event) {
 	for i := range events {
 		if events[i].Class == store.ClassExpired {

@@ -60,7 +60,7 @@ func TestNewerDataDirectoryIsRejected(t *testing.T) {
 }
 
 // compareContents fails the test if any file was changed, removed or added. It ignores the apply
-// marker, which every start updates.
+// marker, which is updated on every startup.
 func compareContents(t testing.TB, before, after map[string]string) {
 	t.Helper()
 	for _, files := range []map[string]string{before, after} {
@@ -95,7 +95,7 @@ func contents(t testing.TB, dir string) map[string]string {
 			return err
 		}
 		var text []byte
-		// All other .db files are Bolt files.
+		// Every .db file except stable.db is a Bolt file.
 		if filepath.Ext(path) == ".db" && entry.Name() != "stable.db" {
 			text, err = boltContents(path)
 		} else {

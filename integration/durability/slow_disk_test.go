@@ -13,9 +13,11 @@ import (
 )
 
 // P8: with one follower suspended, every write waits for the other follower's disk. If one sync per
-// second takes 200 ms on that disk, the master keeps its role and clients see no errors. A busy
-// machine may cause an election, so short runs allow several attempts. Each attempt is shorter
-// than the previous one, because an election caused by the slow sync would occur within seconds.
+// second takes 200 ms on that disk, the master keeps its role and clients see no errors.
+//
+// A busy machine may cause an election, so short runs allow several attempts, each shorter than the
+// last. Even a short attempt is meaningful: an election caused by the slow sync would occur within
+// seconds.
 func TestSlowFollowerCausesNoElection(t *testing.T) {
 	test, tries := t, 0
 	testkit.Retry(t, harness.Pick(6, 1), func(t testing.TB) {
@@ -44,7 +46,7 @@ func TestSlowFollowerCausesNoElection(t *testing.T) {
 }
 
 // writeSlowly increments counters for the given duration on a master whose follower has a slow
-// disk. It reports wrong values to the parent test, so they are not retried.
+// disk. A wrong value fails the parent test, so that a retry cannot mask it.
 func writeSlowly(t, test testing.TB, master *testkit.Node, length time.Duration) {
 	t.Helper()
 	start := testkit.Now()

@@ -51,7 +51,7 @@ func record(t testing.TB, n *testkit.Node) *recorder {
 	return r
 }
 
-// from returns the recorded events, omitting the given number of initial ones.
+// from returns the recorded events, starting at index skip.
 func (r *recorder) from(skip int) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -69,8 +69,8 @@ func (r *recorder) readErr() error {
 	return r.err
 }
 
-// expectEvents checks that each recorder receives exactly the events in want, in order. The "after"
-// argument maps each recorder to the number of earlier events to ignore.
+// expectEvents checks that each recorder receives exactly the events in want, in order. The keys of
+// after are the recorders, and the values are the numbers of earlier events to ignore.
 func expectEvents(t testing.TB, what string, after map[*recorder]int, want []string) {
 	t.Helper()
 	for r, skip := range after {
@@ -215,7 +215,7 @@ func checkHandoverEvents(t testing.TB, c *testkit.Cluster, from *testkit.Node, o
 	return to
 }
 
-// failoverEvents returns the events of a failover from one node to another.
+// failoverEvents returns the events expected for a failover from one node to another.
 func failoverEvents(c *testkit.Cluster, from, to, other *testkit.Node, crash bool) []string {
 	moved := fmt.Sprintf("mymaster 127.0.0.1 %d 127.0.0.1 %d", from.Port, to.Port)
 	var events []string
@@ -237,8 +237,8 @@ func failoverEvents(c *testkit.Cluster, from, to, other *testkit.Node, crash boo
 	return append(events, "switch-master "+moved, "failover-end "+masterName(from), "selected-slave "+slave(to, from))
 }
 
-// checkFlag sends the given SENTINEL subcommand to n and checks that the instance on the given port
-// is listed with the given flag.
+// checkFlag checks that, in n's reply to the SENTINEL subcommand named by list, the instance on
+// port has the given flag.
 func checkFlag(t testing.TB, n *testkit.Node, list string, port int, flag string) {
 	t.Helper()
 	for _, e := range testkit.MustDial(t, n.SentinelAddr()).MustDo(t, "SENTINEL", list, testkit.MasterName).Elems {

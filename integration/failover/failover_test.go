@@ -107,7 +107,8 @@ func checkSuspendedMaster(t testing.TB, c *testkit.Cluster) {
 	}
 	ws := workload.StartWriters(t, c, 16, "stop")
 	time.Sleep(300 * time.Millisecond)
-	// Start over, because the readers are now connected to a replica, which may serve stale data.
+	// If the master has changed, start over: the readers are now connected to a replica, which may
+	// serve stale data.
 	if c.WaitMaster(harness.Timeout) != old {
 		ws.Stop()
 		checkSuspendedMaster(t, c)

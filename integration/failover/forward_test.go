@@ -24,8 +24,8 @@ func TestForwardedScripts(t *testing.T) {
 	replica := func() string { return c.Nodes[(c.WaitHealthy(harness.Timeout)+1)%len(c.Nodes)].Addr() }
 	// Skip these scripts, because replies such as ROLE and HELLO depend on the node's role.
 	nodeSpecific := []string{"server", "failover", "auth", "raft", "replication", "import", "standby"}
-	// A replica sends invalidations when it applies a change, which may be after the reply, and it
-	// cannot tell which client made the change.
+	// Also skip the tracking scripts. A replica sends invalidations when it applies a change, which
+	// may be after the reply, and it cannot tell which client made the change.
 	nodeSpecific = append(nodeSpecific, "tracking2", "tracking3", "tracking_noloop")
 	for _, path := range differential.ScriptPaths(t) {
 		s, err := script.Parse(path)
@@ -45,8 +45,8 @@ func TestForwardedScripts(t *testing.T) {
 	}
 }
 
-// P2, P5: histories of non-Sentinel clients on all three nodes are linearizable across master
-// crashes and handovers.
+// P2, P5: when non-Sentinel clients use all three nodes, their histories are linearizable across
+// master crashes and handovers.
 func TestForwardedHistoriesAreLinearizable(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -74,14 +74,13 @@ func TestForwardedHistoriesAreLinearizable(t *testing.T) {
 	workload.CheckLinearizableWith(t, c, nemesis, func(i int) workload.Client { return &harness.NodeClient{Addr: c.Nodes[i%len(c.Nodes)].Addr()} })
 }
 
-// P5, P8: during a handover, no command fails for clients of the forwarding replicas.
+// P5, P8: clients of the forwarding replicas see no errors during a handover.
 func TestHandoverUnderForwardedLoad(t *testing.T) {
 	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { handoverUnderForwardedLoad(t, try) })
 }
 
-// handoverUnderForwardedLoad reports lost or duplicated increments to strict. It reports other
-// failures to t, where they can be retried, because an unexpected election also makes commands
-// fail.
+// handoverUnderForwardedLoad reports lost or duplicated increments to strict. Other failures go to
+// t and may be retried, because an unexpected election also makes commands fail.
 func handoverUnderForwardedLoad(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
@@ -135,7 +134,7 @@ func handoverUnderForwardedLoad(strict, t testing.TB) {
 	})
 }
 
-// On a forwarding replica, WAIT returns the number of the master's replicas that have this
+// On a forwarding replica, WAIT returns how many of the master's replicas have received the
 // connection's writes.
 func TestForwardedWait(t *testing.T) {
 	testkit.Retry(t, harness.Attempts(), checkForwardedWait)
@@ -173,7 +172,7 @@ func TestForwardedLargeValuesAndPipelines(t *testing.T) {
 	})
 }
 
-// checkLargeRequests reports wrong replies to strict. It reports errors to t, because an election
+// checkLargeRequests reports wrong replies to strict. Errors go to t instead, because an election
 // may cause them.
 func checkLargeRequests(strict, t testing.TB, r *testkit.Client, try int) {
 	t.Helper()
@@ -239,8 +238,8 @@ func checkForwardedLowDisk(t testing.TB) {
 }
 
 // On a forwarding replica, CONFIG SET applies node settings locally and cluster settings on all
-// nodes. It rejects invalid values as the master does. If forwarding is off, only the master can
-// change cluster settings.
+// nodes. The replica rejects the same invalid values as the master. If forwarding is off, only the
+// master can change cluster settings.
 func TestForwardedConfigSet(t *testing.T) {
 	testkit.Retry(t, harness.Attempts(), checkForwardedConfig) // retry if the master changes
 }

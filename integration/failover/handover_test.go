@@ -18,14 +18,14 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// handoverGap returns how long a handover may stall all clients. Short runs allow more time
-// for a busy machine.
+// handoverGap returns the maximum time that a handover may stall all clients. The limit is higher
+// in short runs because the machine may be busy.
 func handoverGap() time.Duration { return harness.Pick(500*time.Millisecond, 150*time.Millisecond) }
 
-// runHandoverTest calls run while workers increment counters. An unexpected election closes
-// connections, so commands fail and go-redis resends the unanswered ones. Short runs therefore
-// allow several attempts. A lost increment always fails the test. So does a duplicated increment or
-// a stale read, unless there was an unexpected election or a slow handover.
+// runHandoverTest calls run while workers increment counters. Short runs allow several attempts,
+// because an unexpected election closes connections, which makes commands fail and go-redis resend
+// the unanswered ones. A lost increment always fails the test. So does a duplicated increment or a
+// stale read, unless there was an unexpected election or a slow handover.
 func runHandoverTest(t *testing.T, run func(t testing.TB, c *testkit.Cluster, j *counterLoad)) {
 	t.Helper()
 	test := t
@@ -113,8 +113,8 @@ func (j *counterLoad) failover(t testing.TB, c *testkit.Cluster, command int) ti
 	})
 }
 
-// P8: RAFT TRANSFER hands over to each node in turn without failed or duplicated commands. The
-// target is master by the time the command replies.
+// P8: RAFT TRANSFER hands over to each node in turn, and no command fails or is duplicated. The
+// target is already master when the reply arrives.
 func TestTransferToEachNode(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		for range harness.Pick(4, 12) {
@@ -134,7 +134,7 @@ func TestTransferToEachNode(t *testing.T) {
 }
 
 // P8: a handover to a hung node is aborted, and no command fails. If the node hangs just as it
-// starts its election, clients stall as long as after a crash.
+// starts its election, clients stall for as long as they would after a crash.
 func TestHandoverToAHungNodeIsAborted(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		old := c.WaitHealthy(harness.Timeout)
@@ -158,8 +158,8 @@ func TestHandoverToAHungNodeIsAborted(t *testing.T) {
 	})
 }
 
-// P8: a master that is removed from the cluster first hands over, then replies once it has been
-// removed, and then exits.
+// P8: when the master is told to remove itself from the cluster, it hands over, replies once the
+// removal is complete, and exits.
 func TestRemovedMasterHandsOver(t *testing.T) {
 	runHandoverTest(t, func(t testing.TB, c *testkit.Cluster, j *counterLoad) {
 		old := c.WaitHealthy(harness.Timeout)
@@ -185,8 +185,8 @@ func TestRemovedMasterHandsOver(t *testing.T) {
 	})
 }
 
-// checkGap calls handOver and checks the reply gap that it returns. Short runs allow three attempts
-// because the machine may be busy.
+// checkGap calls handOver, which returns the longest gap between replies, and checks that gap.
+// Short runs allow three attempts because the machine may be busy.
 func (j *counterLoad) checkGap(t testing.TB, handOver func() time.Duration) {
 	t.Helper()
 	for left := harness.Pick(2, 0); ; left-- {
@@ -224,7 +224,7 @@ func (j *counterLoad) changeMaster(t testing.TB, c *testkit.Cluster, old, target
 // counterLoad runs workers on a go-redis failover client. Each worker increments its own key, both
 // directly and in transactions, and reads it back.
 type counterLoad struct {
-	test   testing.TB // receives lost increments, which are never retried
+	test   testing.TB // lost increments are reported here, so that a retry cannot mask them
 	client *redis.Client
 	stop   atomic.Bool
 	wait   sync.WaitGroup
@@ -234,7 +234,7 @@ type counterLoad struct {
 	errs    []string
 	wrong   []string        // duplicated increments and stale reads
 	done    []time.Duration // reply times
-	took    []time.Duration // latency of each reply, in the same order as the reply times
+	took    []time.Duration // latency of each reply; parallel to done
 	counts  map[string]int64
 	inDoubt map[string]bool // keys for which a command failed
 

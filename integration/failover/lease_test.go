@@ -37,7 +37,7 @@ func waitLease(t testing.TB, c *testkit.Cluster, want string) *testkit.Node {
 }
 
 // P2: when read-mode is set to "lease", reads and ROLE need no probe round. Replicas hold no lease,
-// and RAFT STATUS and the metrics report why.
+// and both RAFT STATUS and the metrics give the reason.
 func TestReadsUseTheLease(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})
 	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { readWithLease(t, try, c) })
@@ -47,7 +47,7 @@ func TestReadsUseTheLease(t *testing.T) {
 	})
 }
 
-// readWithLease reports wrong values to strict, and failures that may be retried to t.
+// readWithLease reports wrong values to strict. Other failures go to t and may be retried.
 func readWithLease(strict, t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	n := waitLease(t, c, "on")
@@ -81,8 +81,8 @@ func readWithLease(strict, t testing.TB, c *testkit.Cluster) {
 	}
 }
 
-// waitLeaseOff waits until a node's metrics report that its lease is off for the given reason. On
-// every poll, it calls the node function to select the node.
+// waitLeaseOff waits until a node's metrics report that its lease is off for the given reason. It
+// calls node before every poll to choose which node to check.
 func waitLeaseOff(t testing.TB, reason string, node func() (*testkit.Node, error)) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "the lease is off: "+reason, func() error {
@@ -151,7 +151,7 @@ func TestLinearizableWithLeases(t *testing.T) {
 	}
 }
 
-// waitLeaseUsed waits until the master has served a read from its lease.
+// waitLeaseUsed waits until the master has served a read under its lease.
 func waitLeaseUsed(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, "leases are used", func() error {
@@ -162,7 +162,7 @@ func waitLeaseUsed(t testing.TB, c *testkit.Cluster) {
 	})
 }
 
-// P2: a master that resumes after a suspension does not serve reads from its expired lease.
+// P2: a master that resumes after a suspension does not serve reads under its expired lease.
 func TestSuspendedMasterWithLeaseServesNoStaleReads(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: leaseFlags()})

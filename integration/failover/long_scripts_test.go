@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// spinScript loops ARGV[1] times. It uses modulo, which is slow relative to the work charged
-	// for it.
+	// spinScript loops ARGV[1] times. It uses modulo, which takes a long time but counts little
+	// toward the script's work limit.
 	spinScript = "local x = 0 for i = 1, tonumber(ARGV[1]) do x = (x + i) % 7 end return 1"
 	// scriptTimeout is how long to wait for a reply that is delayed by a long script.
 	scriptTimeout = 5 * time.Minute
@@ -124,8 +124,8 @@ func healthProbes(t *testing.T, n *testkit.Node) (probes []func() error) {
 	return probes
 }
 
-// P5, P8: a script that outlasts the timeouts of proposals, forwarded commands and blocked clients
-// causes no failover and no error. Health checks do not wait for it.
+// P5, P8: a script that runs longer than the timeouts for proposals, forwarded commands and blocked
+// clients causes no failover and no errors. Health checks do not wait for the script to finish.
 func TestLongScriptCausesNoFailover(t *testing.T) {
 	_, nodes := scriptCluster(t)
 	master, replica := nodes[0], nodes[1]
@@ -268,7 +268,7 @@ func TestAbortedScriptIsThrottled(t *testing.T) {
 			return testkit.Now() - start
 		}
 		for _, n := range nodes[:2] {
-			// A stall during the first run would mask the throttling.
+			// Retry, because a stall during the first run would mask the throttling.
 			testkit.Retry(t, 5, func(t testing.TB) {
 				limit ^= 1 // changing the limit resets the throttle
 				admin.MustDo(t, "CONFIG", "SET", "script-time-limit", strconv.Itoa(limit))

@@ -30,7 +30,7 @@ type partition struct {
 	flap  bool // the network fails and recovers repeatedly
 }
 
-// partitions lists the network faults of a three-node cluster.
+// partitions lists the network faults to inject into a three-node cluster.
 var partitions = []partition{
 	{name: "master isolated", paths: func(n *testkit.Network, m, _, _ int) []testkit.Path { return n.Isolate(m) }},
 	{name: "replica isolated", paths: func(n *testkit.Network, _, a, _ int) []testkit.Path { return n.Isolate(a) }},
@@ -48,7 +48,8 @@ var partitions = []partition{
 	{name: "loss", paths: func(n *testkit.Network, _, _, _ int) []testkit.Path { return n.Lossy(30) }},
 }
 
-// inject applies the fault for a while, heals the network and lets the cluster run.
+// inject applies the fault for a while, then heals the network and gives the cluster time to run
+// normally.
 func (p partition) inject(t testing.TB, c *testkit.Cluster, n *testkit.Network, random *rand.Rand) {
 	t.Helper()
 	m := c.WaitMaster(harness.Timeout)
@@ -93,8 +94,8 @@ func partitionNemesis(t testing.TB, c *testkit.Cluster, n *testkit.Network) func
 	}
 }
 
-// P2, P3: histories of GET, SET and INCR on a few keys are linearizable under every partition
-// between nodes, while clients can still reach all nodes.
+// P2, P3: histories of GET, SET and INCR on a few keys are linearizable under every kind of
+// partition between nodes. Clients can reach all nodes throughout.
 func TestLinearizableUnderPartitions(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -135,9 +136,9 @@ func TestForwardedHistoriesAreLinearizableUnderPartitions(t *testing.T) {
 	}
 }
 
-// P1, P8: no acknowledged write is lost when the master is partitioned from its peers, or from its
-// clients as well. A client that retries immediately can write again within 700 ms at the median,
-// 1.2 s at p95 and 2 s at worst. The same holds for clients of a forwarding replica.
+// P1, P8: no acknowledged write is lost when the master is partitioned from its peers, or from both
+// its peers and its clients. A client that retries immediately can write again within 700 ms at the
+// median, 1.2 s at p95 and 2 s at worst. The same holds for clients of a forwarding replica.
 func TestPartitionedMasterIsReplaced(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P2, P3, P5: with two of three nodes down, the survivor rejects reads and writes, or closes the
-// connection, within one second. No port reports a master without flagging it as down. Once a
-// second node returns, the cluster serves again with no data lost.
+// P2, P3, P5: within one second of losing the other two nodes, the survivor rejects reads and
+// writes or closes the connection. No port reports a master without flagging it as down. Once a
+// second node returns, the cluster serves clients again and no data has been lost.
 //
 // A busy machine may miss the one-second limit, so short runs allow several attempts. The test
 // always fails if a write succeeds or if a master is still reported later.
@@ -99,8 +99,8 @@ func expectRejected(t testing.TB, since time.Duration, client *testkit.Client, a
 	return nil
 }
 
-// checkNoMaster checks that no port reports a master. SENTINEL MASTER and MASTERS may still list
-// one if they flag it as down.
+// checkNoMaster checks that no port reports a master. SENTINEL MASTER and SENTINEL MASTERS may
+// still list one, provided that it is flagged as down.
 func checkNoMaster(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	for _, i := range c.Alive() {
@@ -119,8 +119,8 @@ func checkNoMaster(t testing.TB, c *testkit.Cluster) {
 	}
 }
 
-// masterFlags returns the master's flags from SENTINEL MASTER and MASTERS, if the Sentinel port
-// replies.
+// masterFlags returns the master's flags as reported by SENTINEL MASTER and SENTINEL MASTERS, if
+// the Sentinel port replies.
 func masterFlags(sentinel string) []string {
 	client, err := testkit.Dial(sentinel, 500*time.Millisecond)
 	if err != nil {

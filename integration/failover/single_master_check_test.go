@@ -15,8 +15,8 @@ func (s span) String() string {
 	return fmt.Sprintf("%.3f…%.3f s", s.from.Seconds(), s.to.Seconds())
 }
 
-// claim is a reply or event in which one node reports a master. For a reply, the span starts when
-// the request was sent. For an event, it starts when the event was received.
+// claim is a reply or event in which a node says which node is the master. Its span starts when the
+// request was sent or, for an event, when the event was received.
 type claim struct {
 	by, master string // IDs of the reporting node and the reported master
 	via        string
@@ -95,8 +95,8 @@ func within(list []span, s span) bool {
 }
 
 // check returns the violations of P3: writes accepted by two masters, and claims that were false
-// throughout their span. A claim about another node may be up to maxAge out of date. It also
-// returns the number of claims for which the history has enough evidence.
+// throughout their span. A claim about another node may be up to maxAge out of date. The checked
+// result is the number of claims that the history had enough evidence to verify.
 func (h *observations) check(maxAge time.Duration) (wrong []string, checked int) {
 	wrong = h.splitBrain()
 	known := h.masterships()
@@ -150,7 +150,7 @@ func (h *observations) splitBrain() (wrong []string) {
 	return wrong
 }
 
-// The P3 checker reports violations and nothing else.
+// The P3 checker reports every violation and has no false positives.
 func TestSingleMasterChecker(t *testing.T) {
 	const ms = time.Millisecond
 	at := func(from, to int) span { return span{time.Duration(from) * ms, time.Duration(to) * ms} }

@@ -26,8 +26,8 @@ const (
 	maxLateReplies   = 40
 )
 
-// watcher continuously queries every port of a cluster for the master, increments a counter on
-// every node and subscribes to every Sentinel port.
+// watcher continuously asks every port of a cluster which node is the master, increments a counter
+// on every node and subscribes to every Sentinel port.
 type watcher struct {
 	nodes []*testkit.Node
 	ids   map[string]string // node IDs by data port address
@@ -99,8 +99,8 @@ func (w *watcher) loop(n *testkit.Node, addr string, queries ...string) {
 	})
 }
 
-// query sends one query and returns the connection to use next, or nil if a new one is needed. A
-// slow reply is left to a separate goroutine.
+// query sends one query and returns the connection to use next, or nil if a new one is needed. If
+// the reply is slow, a separate goroutine waits for it.
 func (w *watcher) query(n *testkit.Node, conn *testkit.Client, args []string, late chan struct{}) *testkit.Client {
 	from := testkit.Now()
 	if conn.Send(args...) != nil {
@@ -210,7 +210,8 @@ func mastersIn(n *testkit.Node, args []string, r testkit.Reply) []string {
 	return at(string(r.Elems[0].Text), string(r.Elems[1].Text))
 }
 
-// listen receives a node's +switch-master events and immediately writes to each new master.
+// listen subscribes to n's +switch-master events and sends a write to each new master as soon as it
+// is announced.
 func (w *watcher) listen(n *testkit.Node) {
 	for w.ctx.Err() == nil {
 		conn, err := testkit.Dial(n.SentinelAddr(), lateReplyTimeout)
@@ -229,7 +230,6 @@ func (w *watcher) listen(n *testkit.Node) {
 	}
 }
 
-// handleSwitch handles one +switch-master event.
 func (w *watcher) handleSwitch(n *testkit.Node, conn *testkit.Client) {
 	m, err := conn.Read()
 	now := testkit.Now()
@@ -251,8 +251,8 @@ func (w *watcher) handleSwitch(n *testkit.Node, conn *testkit.Client) {
 }
 
 // prematureSwitches returns the +switch-master events after which the new master rejected a write.
-// It excuses a node that had accepted a write shortly before, because that node may have been
-// deposed again before the test read the event.
+// It ignores a rejection if the node had accepted a write shortly before, because the node may have
+// been deposed again before the test read the event.
 func (w *watcher) prematureSwitches() (wrong []string) {
 	for _, r := range w.rejections {
 		taken := slices.ContainsFunc(w.history.acks, func(a ack) bool {
@@ -265,8 +265,8 @@ func (w *watcher) prematureSwitches() (wrong []string) {
 	return wrong
 }
 
-// checkCoverage returns an error if the observations are too few to be conclusive, given the number
-// of master changes.
+// checkCoverage returns an error if there are too few observations to be conclusive for the given
+// number of master changes.
 func (w *watcher) checkCoverage(changes int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -295,9 +295,8 @@ func tryWrite(addr string) error {
 	return err
 }
 
-// recordDisturbance records a disturbance of n that has just ended. The "start" argument is when a
-// handover began. For a silent disturbance, "from" is the time after which n cannot have acted as
-// master.
+// recordDisturbance records a disturbance of n that has just ended. For a handover, start is when
+// it began. For a silent disturbance, from is the time after which n cannot have acted as master.
 func (w *watcher) recordDisturbance(d *disturbance, n *testkit.Node, start, from time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -310,8 +309,8 @@ func (w *watcher) recordDisturbance(d *disturbance, n *testkit.Node, start, from
 	}
 }
 
-// A disturbance forces a master change: inject applies it to the master and heal reverts it. During
-// a silent disturbance, the master does not reply. A planned disturbance is a handover.
+// A disturbance forces a master change: inject applies it to the master and heal reverts it. It is
+// silent if the master stops replying, and planned if it is a handover.
 type disturbance struct {
 	name         string
 	silent       bool
@@ -393,10 +392,10 @@ func resumeReplica(_ testing.TB, c *testkit.Cluster, n *testkit.Node) {
 const maxClaimAge = 500 * time.Millisecond
 
 // P3: a watcher queries every data and Sentinel port every 5 ms during master crashes, suspensions,
-// partitions, handovers and clean shutdowns. A node that claims to be master was master at some
-// point between request and reply. A peer that it reports as master was master within the last two
-// election timeouts. Two masters never accept writes at the same time, and +switch-master is
-// published only once the new master accepts writes.
+// partitions, handovers and clean shutdowns. A node that claims to be master must have been master
+// at some point between request and reply. A peer that it reports as master must have been master
+// within the last two election timeouts. Two masters never accept writes at the same time, and
+// +switch-master is published only once the new master accepts writes.
 func TestOneMasterAtATime(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Tags: []string{"faults"}})
 	harness.WaitHealthRecord(t)
@@ -404,7 +403,7 @@ func TestOneMasterAtATime(t *testing.T) {
 	rounds := harness.Pick(1, 8)
 	enough := rounds * len(disturbances())
 	changes := 0
-	// A busy machine yields few checkable claims, so allow extra rounds.
+	// On a busy machine, few claims can be verified, so allow extra rounds.
 	for round := range rounds + 3 {
 		if round >= rounds && w.checkCoverage(enough) == nil {
 			break

@@ -80,7 +80,8 @@ func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
 	})
 }
 
-// P8: a candidate with a fast disk does not keep interrupting the only voter, whose disk is slow.
+// P8: a candidate with a fast disk does not keep interrupting the only other voter, whose disk is
+// slow.
 func TestMasterIsElectedWithOneFastDisk(t *testing.T) {
 	harness.Parallel(t)
 	c := slowSyncCluster(t, 500*time.Millisecond, func(i int) bool { return i > 0 })
@@ -92,7 +93,7 @@ func TestMasterIsElectedWithOneFastDisk(t *testing.T) {
 	t.Logf("election took %v", failoverTime(t, c, c.Nodes[2]))
 }
 
-// P8: the worst of 10 failovers stays within its limit on slow disks.
+// P8: on slow disks, even the slowest of 10 failovers finishes within the limit.
 func TestFailoverTimeWithSlowSyncs(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("timing-sensitive test; requires HOLDFAST_FULL=1")

@@ -64,8 +64,8 @@ func waitBootstrapped(t testing.TB, c *testkit.Cluster) string {
 	return ""
 }
 
-// P1: writes acknowledged by a single node reach all three after two more nodes join. Nothing is
-// lost if the first node is killed right after the third becomes a voter.
+// P1: writes acknowledged by a single-node cluster are replicated to two nodes that join later.
+// Nothing is lost if the first node is killed right after the third becomes a voter.
 func TestSingleNodeGrowsToThree(t *testing.T) {
 	harness.Parallel(t)
 	c := newSeededCluster(t, testkit.ClusterOptions{})
@@ -93,8 +93,8 @@ func TestSingleNodeGrowsToThree(t *testing.T) {
 	}
 }
 
-// P1, P3: three empty nodes with Redis and Sentinel config files bootstrap one cluster in any start
-// order. No node serves until a second one is up.
+// P1, P3: three empty nodes with Redis and Sentinel config files form a single cluster, whatever
+// order they start in. No node serves clients until a second one is up.
 func TestNodesStartInAnyOrder(t *testing.T) {
 	harness.Parallel(t)
 	for _, order := range harness.Pick([][]int{{0, 1, 2}, {2, 1, 0}}, [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}) {

@@ -23,7 +23,7 @@ type hosts struct {
 	file string // mounted over /etc/hosts
 }
 
-// mountHosts makes the names resolve to the network's hosts inside the sandbox.
+// mountHosts mounts an /etc/hosts file in the sandbox that resolves names to the network's hosts.
 func mountHosts(t testing.TB, n *testkit.Network, names []string) hosts {
 	t.Helper()
 	h := hosts{t: t, file: filepath.Join(t.TempDir(), "hosts")}
@@ -53,9 +53,10 @@ func (h hosts) write(n *testkit.Network, names []string) {
 	}
 }
 
-// P8: a node that returns with a new address is reachable without restarting its peers, because
+// P8: when a node comes back with a new address, its peers can reach it without a restart, because
 // they resolve its name on every dial. The test moves the master under write load. Full test runs
-// do so repeatedly and then move all nodes together. Go caches /etc/hosts for five seconds.
+// do so repeatedly and then move all nodes together. Note that Go caches /etc/hosts for five
+// seconds.
 func TestHostNamesResolveToNewAddresses(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {

@@ -15,8 +15,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// retryOnMaster retries a command on the master until the command succeeds or the done callback
-// returns true.
+// retryOnMaster retries a command on the master until the command succeeds or done returns true.
 func retryOnMaster(t testing.TB, nodes []*testkit.Node, done func(addr string) bool, args ...string) {
 	t.Helper()
 	c := &testkit.Cluster{Nodes: nodes}
@@ -47,7 +46,7 @@ func TestEveryNodeIsReplacedUnderLoad(t *testing.T) {
 	testkit.Retry(t, harness.Attempts(), func(try testing.TB) { replaceEveryMachine(t, try) })
 }
 
-// replaceEveryMachine reports lost writes to strict, and failures that may be retried to t.
+// replaceEveryMachine reports lost writes to strict. Other failures go to t and may be retried.
 func replaceEveryMachine(strict, t testing.TB) {
 	t.Helper()
 	c := harness.StartCluster(t, testkit.ClusterOptions{})

@@ -69,7 +69,7 @@ func (p *pods) slaveOf(i, master int) error {
 	return err
 }
 
-// promote sends SLAVEOF NO ONE to the master and then SLAVEOF to the replicas, without a pause.
+// promote sends SLAVEOF NO ONE to the master, immediately followed by SLAVEOF to the replicas.
 func (p *pods) promote(master int, replicas ...int) {
 	p.t.Helper()
 	harness.MustQuery(p.t, p.Nodes[master], "SLAVEOF", "NO", "ONE")
@@ -178,8 +178,8 @@ func TestOperatorReconnectsMovedPods(t *testing.T) {
 	p.checkData(id)
 }
 
-// P1, P3: two wiped pods do not replace a cluster that still has a surviving member, whichever pod
-// the operator promotes.
+// P1, P3: two wiped pods do not form a new cluster while a member of the old one survives,
+// whichever pod the operator promotes.
 func TestOperatorCannotReplaceASurvivor(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {

@@ -40,11 +40,11 @@ const (
 // share the machine.
 var maxCutoverOutage = harness.Pick(30*time.Second, 5*time.Second)
 
-// P1, P4, P8: an application migrates, without configuration changes, from Redis with two replicas
-// and three Sentinels to the cluster. All users stay logged in, each acknowledged increment is
-// applied once, and the outage is under 5 s. The application then follows a failover in the
-// cluster. Finally, after an accidental FLUSHALL, "holdfast restore" recovers the data as of one
-// second earlier.
+// P1, P4, P8: an application migrates to the cluster from a Redis deployment with two replicas and
+// three Sentinels, without any configuration changes. All users stay logged in, each acknowledged
+// increment is applied once, and the outage is under 5 s. The application then survives a failover
+// in the cluster. Finally, after an accidental FLUSHALL, "holdfast restore" recovers the data from
+// one second earlier.
 func TestApplicationsSurviveCutover(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {
@@ -74,7 +74,8 @@ type migration struct {
 	nodes []*testkit.Node // the target cluster's nodes
 }
 
-// run runs holdfast against the cluster's master, with the password that both systems use.
+// run runs a holdfast subcommand against the cluster's master, using the password shared by both
+// systems.
 func (m *migration) run(args ...string) (string, error) {
 	m.t.Helper()
 	args = append(args, "--server", m.target.Machines[m.target.WaitMaster(m.t, -1)].Data)
@@ -99,7 +100,7 @@ func (m *migration) waitProgress(what string) {
 	testkit.Eventually(m.t, clientlib.RecoveryTimeout, what, func() error { return m.app.CheckResumed(after, 50) })
 }
 
-// master connects to the cluster's master.
+// master returns a new connection to the cluster's master.
 func (m *migration) master() *testkit.Client {
 	m.t.Helper()
 	c, err := deployment.DefaultCredentials.Dial(m.target.Machines[m.target.WaitMaster(m.t, -1)].Data, deployment.DefaultCredentials.Data)
@@ -185,7 +186,7 @@ func (m *migration) checkCounter(fault sourceFault) (acknowledged, counter int) 
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	// Add the increment that preceded "ready".
+	// Include the increment that the application sent before it reported "ready".
 	acknowledged = 1 + m.app.AcknowledgedUpTo(int64(counter))
 	if counter < acknowledged || fault == noFault && counter != acknowledged {
 		m.t.Errorf("counter = %d after %d acknowledged increments", counter, acknowledged)
@@ -222,7 +223,7 @@ func (m *migration) cutOver(first *deployment.Machine, fault sourceFault) {
 	})
 }
 
-// flushAndRestore runs FLUSHALL and then restores the data as of one second earlier.
+// flushAndRestore runs FLUSHALL and then restores the data to its state one second earlier.
 func (m *migration) flushAndRestore(holdfast *testkit.Client) {
 	m.t.Helper()
 	second := harness.WaitNextSecond(m.t, holdfast)

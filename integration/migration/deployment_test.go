@@ -35,9 +35,9 @@ var deployedPasswords = map[string]string{
 	"operator": "uP7kE2mZx4HvB", "peer": "qN5fD8wLc3JyS", "lookup": "tR6gB1hVk9XeM",
 }
 
-// redisDeployment is a set of three machines, provisioned for Redis and Sentinel the way a
-// deployment tool would. Each machine has a private root directory. Applications run on a fourth
-// machine, along with the test.
+// redisDeployment is a set of three machines, provisioned for Redis and Sentinel as if by a
+// deployment tool. Each machine has a private root directory. Applications run on a fourth machine,
+// along with the test.
 type redisDeployment struct {
 	roots       []string // root directory of each machine
 	network     *testkit.Network

@@ -38,7 +38,7 @@ func redisDir(t testing.TB, redis *testkit.Client) string {
 	return redis.MustDo(t, "CONFIG", "GET", "dir").Strings()[1]
 }
 
-// P3: importing the files of a Redis server that has run random commands reproduces its data,
+// P3: after a Redis server has run random commands, importing its files reproduces its data,
 // including expire times to the millisecond. The append-only file consists of a base file and the
 // commands that followed it.
 func TestRedisFilesAreImported(t *testing.T) {
@@ -134,7 +134,7 @@ func TestFileImportSurvivesFailover(t *testing.T) {
 	}
 }
 
-// P1: killing "holdfast import" at any point loses nothing, and the next invocation resumes or
+// P1: no data is lost if "holdfast import" is killed at any point. The next invocation resumes or
 // finishes the import.
 func TestImportCommandsMayBeKilled(t *testing.T) {
 	harness.Parallel(t)
@@ -163,8 +163,7 @@ func TestImportCommandsMayBeKilled(t *testing.T) {
 		_ = cmd.Process.Kill()
 		t.Logf("%s was killed after %v: %v", args[0], after, cmd.Wait())
 	}
-	// The until function repeats a command until the import reaches the given phase, as an operator
-	// would.
+	// Repeat a command, as an operator would, until the import reaches the given phase.
 	until := func(phase string, args ...string) {
 		t.Helper()
 		testkit.Eventually(t, harness.Timeout, "the import is "+phase, func() error {

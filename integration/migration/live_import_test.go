@@ -44,7 +44,8 @@ type incrementer struct {
 	count atomic.Int64 // acknowledged increments
 	worst atomic.Int64 // longest interval between acknowledgments, in nanoseconds
 	wrong atomic.Pointer[string]
-	// Acknowledgment times on the testkit.Now clock; read only after run returns.
+	// times holds the acknowledgment times on the testkit.Now clock. Do not read it until run has
+	// returned.
 	times []time.Duration
 }
 

@@ -1,5 +1,5 @@
-// Package migration_test checks moving data and configuration from Redis to Holdfast and back, and
-// promoting a standby cluster.
+// Package migration_test tests the migration of data and configuration from Redis to Holdfast and
+// back, and the promotion of a standby cluster.
 package migration_test
 
 import (

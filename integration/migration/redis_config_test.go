@@ -45,9 +45,9 @@ func migrationCommands(t testing.TB) (check, start []string) {
 	return found[0], found[1]
 }
 
-// The commands in docs/migration.md start a node from the unmodified config files of Debian's
-// redis-server and redis-sentinel packages. The node runs as a daemon and uses Redis's directories.
-// CONFIG REWRITE preserves the comments in the files.
+// The commands in docs/migration.md start a node from the unmodified config files that ship with
+// Debian's redis-server and redis-sentinel packages. The node runs as a daemon and uses Redis's
+// directories. CONFIG REWRITE preserves the comments in the files.
 func TestPackagedFilesStartANode(t *testing.T) {
 	if !harness.Sandbox(t) {
 		return

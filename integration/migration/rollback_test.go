@@ -17,7 +17,7 @@ import (
 // redisReplica is a Redis server that replicates from a Holdfast node.
 type redisReplica struct {
 	c     *testkit.Cluster
-	node  int // index of the node it replicates from
+	node  int // index of the node that Redis replicates from
 	redis *testkit.Redis
 }
 

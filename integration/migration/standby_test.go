@@ -75,10 +75,11 @@ func (c *incrementer) waitProgress(t *testing.T, more int64) {
 	})
 }
 
-// P1: a standby follows the primary cluster through a failover and is then promoted as planned,
-// with each acknowledged increment applied once. The old primary becomes the standby, and is
-// promoted again after the new primary is killed under load. That promotion loses no more data than
-// the command predicts. A replaced cluster rejects writes with an error that names its successor.
+// P1: a standby follows the primary cluster through a failover and then takes over in a planned
+// promotion. Each acknowledged increment is applied once. The old primary becomes the standby, and
+// is promoted in turn after the new primary is killed under load. That promotion loses no more data
+// than the command predicts. A replaced cluster rejects writes with an error that names its
+// successor.
 func TestStandbyTakesOver(t *testing.T) {
 	harness.Parallel(t)
 	login := []string{"--user", "follower on >secret " + followerRules(t), "--masteruser", "follower", "--masterauth", "secret"}

@@ -26,9 +26,9 @@ func TestStartFromRedisDeployment(t *testing.T) {
 }
 
 // P1, P8: Holdfast also starts from config files that Redis and Sentinel have used and then
-// rewritten after a failover. This also proves that the test's files are valid for Redis. Redis's
-// data files are left untouched. The test spends most of its time waiting until Sentinel is ready
-// for a failover, so it requires HOLDFAST_FULL=1.
+// rewritten after a failover. As a side effect, this shows that the test's files are valid for
+// Redis. Redis's data files are left untouched. The test is slow because it has to wait until
+// Sentinel is ready for a failover, so it requires HOLDFAST_FULL=1.
 func TestStartFromUsedRedisDeployment(t *testing.T) {
 	if !harness.Long() {
 		t.Skip("requires HOLDFAST_FULL=1")
@@ -76,7 +76,7 @@ func sandboxWithApplication(t *testing.T) bool {
 }
 
 // checkSessionsSurvive kills and restarts the master while the application is serving users. It
-// reports lost sessions to strict, and failures that may be retried to t.
+// reports lost sessions to strict. Other failures go to t and may be retried.
 func (d *redisDeployment) checkSessionsSurvive(strict, t testing.TB, s *deployment.System) {
 	t.Helper()
 	job := d.startApplication(t)

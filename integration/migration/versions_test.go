@@ -18,7 +18,7 @@ import (
 // sourceServer is a Redis or Valkey binary on the PATH.
 type sourceServer struct {
 	path, name string // name is, for example, "Redis 7.0.15"
-	major      int    // major version of Redis that it is compatible with
+	major      int    // the Redis major version that the server is compatible with
 }
 
 // sourceServers returns one binary for each version of redis-server or valkey-server on the PATH.
@@ -48,8 +48,8 @@ func sourceServers(t testing.TB) (list []sourceServer) {
 	return list[:harness.Pick(1, len(list))]
 }
 
-// newerWrites lists commands that were added after Redis 7.0. Servers that lack one simply reject
-// it.
+// newerWrites lists commands that were added after Redis 7.0. Older servers simply reject the ones
+// they do not know.
 var newerWrites = strings.Split(strings.TrimSpace(`
 HSET timed a 1 b 2 c 3 d 4
 HPEXPIREAT timed 33177117420000 FIELDS 2 a b

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// markTime returns a cluster time that is after all previous writes and before all later ones.
+// markTime returns a cluster time that falls after all writes so far and before any future write.
 func markTime(t testing.TB, c *testkit.Client) time.Time {
 	t.Helper()
 	now := func() int64 {
@@ -92,7 +92,8 @@ func TestBackupsContinueAfterFailover(t *testing.T) {
 			t.Errorf("point %d: got %v\nwant %v", i, got, points[i].keys)
 		}
 	}
-	// "backup save" on another machine gets the same data from any node, including on a second run.
+	// When run from another machine, "backup save" gets the same data from every node. So does a
+	// second run.
 	elsewhere := testkit.MemoryDir(t)
 	client = testkit.MustDial(t, c.Nodes[c.WaitMaster(harness.Timeout)].Addr())
 	for run := range 2 {

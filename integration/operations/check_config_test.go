@@ -18,7 +18,7 @@ import (
 type startupCase struct {
 	conf    string
 	files   map[string]string
-	before  string // if set, a node first runs in the directory with this configuration
+	before  string // if set, a node is first run in the directory with this configuration
 	wantErr string // substring of the error; empty if the node starts
 	warning string // substring of the warning about channels; empty if there is none
 }

@@ -46,7 +46,8 @@ func startCrashing(t *testing.T, opts testkit.ClusterOptions, crashing ...int) *
 	return c
 }
 
-// sendFatal sends a fatal write between two others in one pipeline, so that they share an entry.
+// sendFatal pipelines a fatal write between two harmless writes, so that all three end up in the
+// same log entry.
 func sendFatal(t *testing.T, n *testkit.Node) {
 	t.Helper()
 	pipeline := testkit.AppendCommand(nil, "SET", "before", "1")
@@ -106,7 +107,7 @@ func runCrashing(t *testing.T, args ...string) (stdout []byte, stderr string, er
 	return stdout, report.String(), err
 }
 
-// checkExport compares the export of a data directory or a backup with the expected keys.
+// checkExport exports a data directory or a backup and checks that the exported keys match want.
 func checkExport(
 	t *testing.T, from string, at time.Time, want map[string]string, more ...string,
 ) error {
@@ -118,7 +119,7 @@ func checkExport(
 		"export: %v, got %v, want %v\n%s", err, got, want, report)
 }
 
-// checkRestore restores a new node and compares its keys with the expected ones.
+// checkRestore restores a backup to a new node and checks that the node's keys match want.
 func checkRestore(t *testing.T, from string, at time.Time, want map[string]string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "restored")
@@ -200,9 +201,9 @@ func rebuild(t *testing.T, n *testkit.Node) {
 	n.Start()
 }
 
-// A node that was down during RAFT SKIP learns of the decision before it reaches the fatal request.
-// It skips the request even if it would no longer cause a crash. Exports and restores never execute
-// the request, before or after the decision.
+// A node that was down during RAFT SKIP learns of the skip before it reaches the fatal request, and
+// skips the request even if it would no longer cause a crash. Exports and restores never execute
+// the request, either before or after RAFT SKIP.
 func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 	harness.Parallel(t)
 	backups := testkit.MemoryDir(t)
@@ -287,7 +288,8 @@ func TestSkipIsRejectedOnceApplied(t *testing.T) {
 	}
 }
 
-// A node that was declared down but did apply the skipped request exits when it returns.
+// If a node was declared down but had in fact applied the skipped request, it exits when it comes
+// back.
 func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
@@ -310,8 +312,8 @@ func TestNodeThatAppliedSkippedRequestStops(t *testing.T) {
 }
 
 // If the request crashes a majority of nodes, "holdfast status" suggests running "holdfast recover"
-// and RAFT SNAPSHOT. After both, a new node that would crash on the request joins without executing
-// it.
+// and RAFT SNAPSHOT. Once both have been run, a new node can join without executing the request,
+// which would otherwise crash it.
 func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{}, 0, 1)
@@ -348,7 +350,7 @@ func TestRecoverFromSurvivorOfFatalRequest(t *testing.T) {
 	})
 }
 
-// makeMaster transfers the leadership to the node with the given index.
+// makeMaster transfers leadership to node i.
 func makeMaster(t *testing.T, c *testkit.Cluster, i int) {
 	t.Helper()
 	testkit.Eventually(t, harness.Timeout, c.Nodes[i].ID+" is master", func() error {
@@ -361,8 +363,8 @@ func makeMaster(t *testing.T, c *testkit.Cluster, i int) {
 	})
 }
 
-// A single node pauses after it is killed twice while executing a harmless request. It then shuts
-// down cleanly and executes the request after a restart.
+// A lone node pauses after being killed twice while executing a harmless request. It can then be
+// shut down cleanly, and it executes the request after a restart.
 func TestRestartRetriesSuspectedRequest(t *testing.T) {
 	harness.Parallel(t)
 	c := startCrashing(t, testkit.ClusterOptions{Size: 1}, 0)

@@ -28,8 +28,8 @@ func cpuLimit(isMaster bool) float64 {
 	return harness.Pick(0.03, idleCPU)
 }
 
-// An idle node uses at most 2% of a core and 60 MiB. Each node needs to pass only one of several
-// measurements.
+// An idle node uses at most 2% of a core and 60 MiB of memory. Several measurements are taken, and
+// each node needs to pass only one.
 func TestIdleClusterResourceUsage(t *testing.T) {
 	const span = 4 * time.Second
 	c := harness.StartCluster(t, testkit.ClusterOptions{})

@@ -63,8 +63,8 @@ func (m *images) make(target string, flags ...string) {
 	m.run(m.tree, "make", target, "VERSION=test", "BUILDER="+strings.Join(builder, " "))
 }
 
-// toolchain creates a base image from this machine's shell. It returns the flags that build with
-// that image and the local Go installation instead of the official image.
+// toolchain creates a base image from this machine's shell. It returns build flags that select this
+// image and the local Go installation instead of the official image.
 func (m *images) toolchain() []string {
 	m.t.Helper()
 	name := m.buildah("from", "scratch")

@@ -12,8 +12,8 @@ import (
 
 // P1, P5, P7: 31 MiB values work. Commands that would make an entry or value exceed max-entry-bytes
 // are rejected before they reach the log. All acknowledged writes survive a restart of all nodes.
-// Short runs use one node, because on a busy machine three nodes would hold an election before
-// such an entry is replicated.
+// Short runs use one node, because on a busy machine replicating such a large entry is slow enough
+// to trigger an election.
 func TestLargeValues(t *testing.T) {
 	harness.Parallel(t)
 	c := harness.StartCluster(t, testkit.ClusterOptions{Size: harness.Pick(1, 3)})

@@ -97,9 +97,9 @@ func checkHTTPOK(t testing.TB, url string) {
 	}
 }
 
-// A Unix socket serves redis-cli and go-redis, even if the TCP port is disabled. A node replaces a
-// stale socket left by a killed node, but not a socket that is in use. It removes its socket on
-// shutdown.
+// redis-cli and go-redis can connect through a Unix socket, even if the TCP port is disabled. A
+// node replaces a stale socket left by a killed node, but not a socket that is in use. It removes
+// its socket on shutdown.
 func TestUnixSocket(t *testing.T) {
 	harness.Parallel(t)
 	if testing.Short() {

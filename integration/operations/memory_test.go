@@ -57,8 +57,8 @@ func (n *fullNode) checkSessions(t *testing.T, when string) {
 	}
 }
 
-// fill writes new values of the given size until they total about the given number of bytes. It
-// returns how many writes were rejected.
+// fill writes roughly the given number of bytes as new values of the given size. It returns the
+// number of rejected writes.
 func (n *fullNode) fill(t *testing.T, bytes, size int) (rejected int) {
 	t.Helper()
 	const clients = 8
@@ -106,9 +106,9 @@ func (n *fullNode) checkEviction(t *testing.T, policy string, maxMemory, size in
 	t.Logf("%s: %d writes rejected, %s keys evicted so far, peak %d MB", policy, rejected, info["evicted_keys"], harness.PeakRSS(t, n.Pid())>>20)
 }
 
-// Under every policy, a node that is continuously filled rejects writes or evicts keys, and the
-// process never exceeds memory-limit. Neither noeviction nor memory-limit evicts sessions that have
-// a TTL.
+// Under every policy, a node that keeps receiving new data either rejects writes or evicts keys,
+// and the process never exceeds memory-limit. Sessions that have a TTL are not evicted under
+// noeviction, or because memory-limit is reached.
 func TestFullNodeStaysWithinMemoryLimit(t *testing.T) {
 	harness.Parallel(t)
 	const (

@@ -64,7 +64,7 @@ func readText(t testing.TB, path string) string {
 	return string(text)
 }
 
-// monitor is a Prometheus server that runs with the files in deploy/prometheus.
+// monitor is a Prometheus server configured with the files in deploy/prometheus.
 type monitor struct{ url string }
 
 // startPrometheus starts a Prometheus server that scrapes c.

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// The Debian package installs on an overlay of this machine's file system, and a node serves
-// clients with the package's user, configuration and command line. Removing the package keeps the
-// data.
+// The Debian package can be installed (on an overlay of this machine's file system). A node started
+// with the package's user, configuration and command line serves clients. Removing the package
+// leaves the data in place.
 func TestDebianPackageServes(t *testing.T) {
 	harness.Parallel(t)
 	if !harness.Sandbox(t) {
@@ -51,7 +51,8 @@ func TestDebianPackageServes(t *testing.T) {
 	if page := shell(t, "zcat", "/usr/share/man/man8/holdfast.8.gz"); !strings.Contains(page, `\-\-port `) {
 		t.Errorf("the man page does not describe the directives:\n%s", page)
 	}
-	// The bash-completion package may be missing, so stub its helper that splits the command line.
+	// The bash-completion package may not be installed, so stub out the helper that splits the
+	// command line.
 	complete := `. /usr/share/bash-completion/completions/holdfast
 		_get_comp_words_by_ref() { cur=$0 prev=holdfast words=(holdfast "$0") cword=1; }
 		__start_holdfast 2>/dev/null; echo ${COMPREPLY[*]}`

@@ -95,7 +95,8 @@ func TestRestoreAfterFlushAll(t *testing.T) {
 	c.WaitHealthy(harness.Timeout)
 }
 
-// modelSession models one session as its hash fields. A string value is stored under the field "".
+// modelSession is the expected state of one session, represented as hash fields. A string value is
+// stored under the field "".
 type modelSession struct {
 	fields   map[string]string
 	expireAt int64 // Unix milliseconds; 0 for no TTL
@@ -135,7 +136,7 @@ func applyToModel(state map[string]modelSession, args []string) {
 	}
 }
 
-// executed is a command and the cluster time of its execution in Unix milliseconds.
+// executed records a command and the cluster time at which it ran, in Unix milliseconds.
 type executed struct {
 	at   int64
 	args []string

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// queryOnce queries a Sentinel port for the master on a new connection from the given local
-// address, and returns the latency.
+// queryOnce opens a new connection from the given local address to a Sentinel port, asks for the
+// master, and returns the latency.
 func queryOnce(addr string, from net.IP) (time.Duration, error) {
 	start := testkit.Now()
 	dialer := net.Dialer{Timeout: 5 * time.Second, LocalAddr: &net.TCPAddr{IP: from}}
@@ -52,7 +52,7 @@ func queryAtRate(t testing.TB, addr string, count int) []time.Duration {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for i := range count {
-		// The ticker drops late ticks, so pace the clients by the clock.
+		// A ticker drops ticks when the receiver is slow, so pace the clients by elapsed time.
 		for testkit.Now()-start < time.Duration(i)*time.Millisecond {
 			<-tick.C
 		}

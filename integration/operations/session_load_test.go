@@ -43,8 +43,8 @@ func TestSessionsExpireUnderLoad(t *testing.T) {
 	}, sessions.Limits{Answered: 0.5})
 }
 
-// runSessions runs a load against a new cluster and checks the result. If only the performance
-// limits were missed, a short run retries with half the load.
+// runSessions runs a load against a new cluster and checks the result. In short runs, it retries
+// with half the load if only the performance limits were missed.
 func runSessions(t testing.TB, opts sessions.Options, limits sessions.Limits) {
 	t.Helper()
 	testkit.Retry(t, harness.Attempts(), func(try testing.TB) {
@@ -53,8 +53,8 @@ func runSessions(t testing.TB, opts sessions.Options, limits sessions.Limits) {
 	})
 }
 
-// loadSessions reports wrong replies and lost writes to strict, and failures that may be retried to
-// t.
+// loadSessions reports wrong replies and lost writes to strict. Other failures go to t and may be
+// retried.
 func loadSessions(strict, t testing.TB, opts sessions.Options, limits sessions.Limits) {
 	t.Helper()
 	opts.Seed, opts.Progress = rand.Uint64(), t.Output()

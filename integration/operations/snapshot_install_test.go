@@ -13,10 +13,11 @@ import (
 )
 
 // P1, P7: in a cluster whose memory is full, a follower installs a snapshot and restarts from it
-// without exceeding memory-limit. Its clients see a key's old value or LOADING, never a miss.
+// without exceeding memory-limit. Its clients get either a key's old value or a LOADING error; no
+// key ever appears to be missing.
 func TestFollowerInstallsASnapshotWithinMemoryLimit(t *testing.T) {
 	const limit = 400 << 20
-	// The longer election timeout keeps the master in place while the machine is busy.
+	// The longer election timeout prevents spurious elections on a busy machine.
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--memory-limit", fmt.Sprint(limit), "--election-timeout", "1s"}})
 	at := c.WaitHealthy(harness.Timeout)
 	leader, follower := c.Nodes[at], c.Nodes[(at+1)%3]

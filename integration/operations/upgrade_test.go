@@ -19,8 +19,8 @@ func level(t testing.TB, n *testkit.Node) string {
 	return testkit.ParseInfo(string(harness.MustQuery(t, n, "INFO", "raft").Text))["raft_apply_level"]
 }
 
-// checkLevelOneRules checks that an upgraded node still follows apply level 1: it rejects the new
-// command, and only that command, including in transactions and scripts.
+// checkLevelOneRules checks that an upgraded node still follows the rules of apply level 1. The
+// node must reject the new command, even in transactions and scripts, and accept all others.
 func checkLevelOneRules(t testing.TB, n *testkit.Node) {
 	t.Helper()
 	rejected := "-" + string(resp.ErrLevel)

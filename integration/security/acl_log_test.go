@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// denyInScripts uses the admin connection to create a restricted user. It then sends scripts to
-// addr that trigger every kind of ACL denial.
+// denyInScripts uses the admin connection to create a restricted user. It then runs scripts on addr
+// to trigger every kind of ACL denial.
 func denyInScripts(t *testing.T, admin *testkit.Client, addr string) {
 	t.Helper()
 	admin.MustDo(t, "ACL", "LOG", "RESET")
@@ -42,7 +42,8 @@ func denyInScripts(t *testing.T, admin *testkit.Client, addr string) {
 	}
 }
 
-// aclLog returns the comparable fields of the entries in ACL LOG, and their client-info.
+// aclLog reads ACL LOG. For each entry, it returns the fields that can be compared across servers
+// and, separately, the client-info field.
 func aclLog(t *testing.T, c *testkit.Client) (entries, clients []string) {
 	t.Helper()
 	for _, e := range c.MustDo(t, "ACL", "LOG", "100").Elems {

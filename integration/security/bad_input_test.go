@@ -155,8 +155,8 @@ func resident(t testing.TB, c *testkit.Cluster) []int64 {
 	return list
 }
 
-// checkUnharmed checks that the probe was served and that all nodes are still running with bounded
-// memory growth.
+// checkUnharmed checks that the probe got replies, that all nodes are still running, and that their
+// memory growth is bounded.
 func (p *probe) checkUnharmed(t testing.TB) {
 	t.Helper()
 	testkit.Eventually(t, 10*time.Second, "the probe is served", func() error {

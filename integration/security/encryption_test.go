@@ -19,7 +19,7 @@ import (
 // encryptedNode is a node whose encryption keys change between starts.
 type encryptedNode struct{ *harness.ConfigNode }
 
-// serve starts the node, passes a client to the callback and then stops the node.
+// serve starts the node, calls use with a connected client and then stops the node.
 func (n encryptedNode) serve(t *testing.T, use func(c *testkit.Client)) {
 	t.Helper()
 	n.Start()
@@ -122,8 +122,7 @@ func TestEncryptRekeyAndDecrypt(t *testing.T) {
 	n.serve(t, has)
 }
 
-// eachFile passes the contents of every file under dir to the callback, with trailing zeros
-// removed.
+// eachFile calls do for every file under dir, passing the file's contents without trailing zeros.
 func eachFile(t *testing.T, dir string, do func(path string, text []byte)) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {

@@ -115,7 +115,7 @@ func TestNoRequestKillsANode(t *testing.T) {
 }
 
 // restart checks that all nodes are alive, then kills and restarts them and checks that they serve
-// again.
+// clients again.
 func (h *target) restart(t *testing.T) {
 	t.Helper()
 	for _, n := range h.Nodes {
@@ -170,8 +170,8 @@ func (h *target) attackWithReplies(t *testing.T) {
 	h.client.MustDo(t, "DEL", "huge")
 }
 
-// attackWithData sends pipelines that pass the initial memory check, because that check runs before
-// any of their commands has allocated memory.
+// attackWithData sends pipelines that get past the initial memory check, which runs before any
+// command in the pipeline has allocated memory.
 func (h *target) attackWithData(t *testing.T) {
 	t.Helper()
 	var copies, ranges [][]string

@@ -17,7 +17,7 @@ import (
 // credentials that members authenticate with.
 type impostor struct {
 	flags      []string
-	dropSecret bool     // remove the stored secret from the data directory
+	dropSecret bool     // whether to remove the stored secret from the data directory
 	logged     []string // fragments of the line that members log about the impostor
 }
 
@@ -50,7 +50,8 @@ func TestImpostorsCannotReplicateOrVote(t *testing.T) {
 	}
 }
 
-// checkExcluded replaces a member with the impostor, writes value and kills the master.
+// checkExcluded checks that the cluster excludes the impostor. It replaces a member with the
+// impostor, writes value and kills the master.
 func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) {
 	t.Helper()
 	at := c.WaitHealthy(harness.Timeout)
@@ -72,7 +73,7 @@ func (s impostor) checkExcluded(t testing.TB, c *testkit.Cluster, value string) 
 	})
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "later", value)
 
-	master.Kill9() // the remaining node could win only with the impostor's vote
+	master.Kill9() // the remaining node could win an election only with the impostor's vote
 	for end := testkit.Now() + 2*time.Second; testkit.Now() < end; testkit.Pause(t.Context(), 50*time.Millisecond) {
 		for _, left := range []*testkit.Node{other, n} {
 			if role, err := testkit.Role(left.Addr()); err == nil && role == "master" {

@@ -105,7 +105,8 @@ var inPlainText = map[string][]string{
 	"disk":    {"key", "value", "argument", "secret", "next secret"},
 }
 
-// findSecrets runs a cluster that handles all the secrets, and returns where each was found.
+// findSecrets runs a cluster, passes all the secrets through it, and returns the places where each
+// secret was found.
 func findSecrets(t *testing.T, network *testkit.Network, protected bool) map[string][]string {
 	t.Helper()
 	p, names := newCanaries()
@@ -145,7 +146,7 @@ func findSecrets(t *testing.T, network *testkit.Network, protected bool) map[str
 	return at.found
 }
 
-// useSecrets uses the secrets as applications and operators would.
+// useSecrets sends the secrets to the cluster the way applications and operators would.
 func useSecrets(t *testing.T, c *testkit.Cluster, m int, p *canaries) {
 	t.Helper()
 	for _, n := range c.Nodes { // replicas forward the commands
@@ -169,8 +170,8 @@ func useSecrets(t *testing.T, c *testkit.Cluster, m int, p *canaries) {
 	testkit.MustDial(t, c.Nodes[m].Addr()).MustDo(t, "RAFT", "SECRET", p.nextSecret)
 }
 
-// checkErrorsRedacted sends every application command with a secret as its arguments. No error may
-// echo the secret, because applications log errors.
+// checkErrorsRedacted sends every application command with secret in place of its arguments. No
+// error may echo the secret, because applications log errors.
 func checkErrorsRedacted(t *testing.T, addr, secret string) {
 	t.Helper()
 	client, rejected := testkit.MustDial(t, addr), 0

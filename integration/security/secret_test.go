@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/workload"
 )
 
-// P1, P7: if cluster-secret is not set, nodes derive the secret from masterauth and keep working
-// after masterauth is edited in their config files. A node that then loses its disk knows only the
-// new password, and is rejected until RAFT SECRET is run on the master. No password is logged.
+// P1, P7: if cluster-secret is not set, nodes derive the secret from masterauth. They keep working
+// after masterauth is changed in their config files. A node that then loses its disk knows only the
+// new password, so it is rejected until RAFT SECRET is run on the master. No password is logged.
 func TestSecretIsDerivedFromMasterauth(t *testing.T) {
 	harness.Parallel(t)
 	dir := t.TempDir()

@@ -48,8 +48,9 @@ func (i *persistentClient) run(ctx context.Context) {
 	}
 }
 
-// P7: once ACL SETUSER has replied, the master executes nothing that the new rules forbid, whether
-// it comes from an already authenticated connection or is forwarded by another node.
+// P7: once ACL SETUSER has replied, the master executes no command that the new rules forbid, even
+// if the command comes from a connection that was already authenticated or is forwarded by another
+// node.
 func TestRevokedPermissionAppliesImmediately(t *testing.T) {
 	c := harness.StartCluster(t, testkit.ClusterOptions{Args: []string{"--replica-mode", "forward"}})
 	c.WaitHealthy(harness.Timeout)

@@ -64,7 +64,7 @@ type browser struct {
 	mu sync.Mutex
 	// responses holds the time of the most recent response with each status. It is guarded by mu.
 	responses map[int]time.Duration
-	failure   string // guarded by mu: error of the most recent failed visit
+	failure   string // error from the most recent failed visit; guarded by mu
 }
 
 // page is a response body.
@@ -73,8 +73,8 @@ type page struct {
 	Visits int
 }
 
-// responseTimeout exceeds the timeout of every library, because a request that the browser
-// abandoned could still modify the session later.
+// responseTimeout is longer than every library's own timeout. Otherwise a request that the browser
+// had abandoned could still modify the session later.
 const responseTimeout = 90 * time.Second
 
 // command returns the command line that runs the library's test application.
@@ -169,8 +169,8 @@ func (b *browser) post(path string) (status int, p page, err error) {
 	return status, p, err
 }
 
-// must requests a page, retrying while the application fails for lack of a master. It fails the
-// test unless the response has status want.
+// must requests a page, retrying as long as the application fails because there is no master. It
+// fails the test unless the response has status want.
 func (b *browser) must(t testing.TB, method, path string, want int) page {
 	t.Helper()
 	var p page
@@ -207,8 +207,8 @@ func (b *browser) check(p page, minVisits int) error {
 		"%s: the session of %s has user %q and %d visits, want at least %d", b.app.title(), b.user, p.User, p.Visits, minVisits)
 }
 
-// checkResponse returns an error unless post has received a response with the given status after
-// the given time. It is safe for concurrent use.
+// checkResponse checks that, since the given time, some call to post has received a response with
+// the given status. It is safe for concurrent use.
 func (b *browser) checkResponse(status int, after time.Duration) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -232,7 +232,7 @@ func (a *application) logIn(t testing.TB, users int) {
 	}
 }
 
-// report fails the test without a retry if err is not nil.
+// report fails the test if err is not nil. The failure is not retried.
 func (a *application) report(err error) {
 	if err != nil {
 		a.test.Error(err)
@@ -253,8 +253,8 @@ func (a *application) browse(ctx context.Context, visit func(b *browser) error) 
 	}
 }
 
-// logOut logs out every second user, checks that the other sessions are intact, and returns how
-// many remain.
+// logOut logs out half of the users, checks that the other sessions are intact, and returns how
+// many sessions remain.
 func (a *application) logOut(t testing.TB) (left int) {
 	t.Helper()
 	ended := map[string]bool{}
@@ -321,8 +321,8 @@ func expireKeys(t testing.TB, c *testkit.Client, keys []string) {
 	})
 }
 
-// The browser detects a session that is missing, belongs to another user or has too low a visit
-// count. A failed request may still have been counted.
+// The browser detects a session that is missing, belongs to another user or has a visit count that
+// is too low. It allows for a failed request having been counted.
 func TestBrowserDetectsWrongSessions(t *testing.T) {
 	responses := []struct {
 		status int

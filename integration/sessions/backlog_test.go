@@ -63,7 +63,7 @@ func (s backlogServer) output(t *testing.T, program string, args ...string) stri
 	return string(out)
 }
 
-// want checks the integer reply to a command.
+// want sends a command and checks that the reply is the expected integer.
 func (s backlogServer) want(t *testing.T, want int, args ...string) {
 	t.Helper()
 	c := testkit.MustDial(t, s.addr)
@@ -99,7 +99,7 @@ func TestLaravelDrainsDueJobs(t *testing.T) {
 	})
 }
 
-// Bull's clean removes 5,000 jobs in a single script call.
+// Bull's clean method removes 5,000 jobs in a single script call.
 func TestBullCleansBacklog(t *testing.T) {
 	const jobs = "5000"
 	onBacklogServers(t, func(t *testing.T, s backlogServer) {

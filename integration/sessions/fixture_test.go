@@ -52,7 +52,7 @@ func run(t *testing.T, libraries []sessions.Library, groupSize int, scenario fun
 	}
 }
 
-// fixture is a cluster on which applications run.
+// fixture is the cluster that the applications use.
 type fixture struct {
 	*testkit.Cluster
 

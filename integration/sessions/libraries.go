@@ -23,7 +23,8 @@ type Library struct {
 	LosesJobs bool
 }
 
-// Libraries lists the session libraries. All lists are in the order of docs/compatibility.md.
+// Libraries lists the session libraries. Like the other lists, it follows the order in
+// docs/compatibility.md.
 var Libraries = []Library{
 	{Name: "connect-redis over ioredis", Version: "7.1.1", Program: "node/express.js", Args: []string{"connect-redis7", "ioredis"}},
 	{Name: "connect-redis over node-redis", Version: "7.1.1", Program: "node/express.js", Args: []string{"connect-redis7", "redis"}},

@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// lockTTL is the TTL of a lock. It exceeds the duration of a test.
+// lockTTL is long enough that a lock never expires during a test.
 const lockTTL = 2 * time.Minute
 
-// contest is a lock that the visitors of two application servers compete for.
+// contest is a scenario in which the visitors of two application servers compete for a lock.
 type contest struct {
 	sessions.Library
 	servers []*application
@@ -81,7 +81,7 @@ func TestLocksStayExclusiveAcrossFailover(t *testing.T) {
 	})
 }
 
-// newContest starts two servers of an application that uses a lock.
+// newContest starts two instances of an application that uses a lock.
 func (s *fixture) newContest(strict, t testing.TB, l sessions.Library, database int) *contest {
 	t.Helper()
 	c := &contest{Library: l, test: strict}
@@ -110,8 +110,7 @@ func eachContest(t testing.TB, contests []*contest, what string, cond func(c *co
 	})
 }
 
-// checkRejected returns an error unless some visitor failed to acquire the lock after the given
-// time.
+// checkRejected checks that at least one visitor failed to acquire the lock after the given time.
 func (c *contest) checkRejected(after time.Duration) error {
 	var missing []error
 	for _, a := range c.servers {
@@ -124,8 +123,8 @@ func (c *contest) checkRejected(after time.Duration) error {
 	return errors.Join(missing...)
 }
 
-// visitOnce visits an application and records the response status. It always returns nil because
-// the contest detects violations.
+// visitOnce visits an application and records the response status. It always returns nil; lock
+// violations are detected by the contest instead.
 func (b *browser) visitOnce() error {
 	_, _, _ = b.post("/")
 	return nil

@@ -21,7 +21,7 @@ type queue struct {
 	*application
 
 	mu     sync.Mutex
-	queued []string       // jobs whose enqueueing was acknowledged; guarded by mu
+	queued []string       // jobs that were successfully enqueued; guarded by mu
 	runs   map[string]int // number of runs by job; guarded by mu
 }
 

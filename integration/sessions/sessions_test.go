@@ -17,24 +17,24 @@ const (
 	appsPerCluster = 12
 )
 
-// P1, P8: users log in to one web application per session library, and the master is killed while
-// they browse. No user is logged out and no acknowledged session change is lost. Every second user
-// then logs out, which deletes only those sessions, and the remaining sessions expire.
+// P1, P8: each session library has its own web application. Users log in, and the master is killed
+// while they browse. No user is logged out and no acknowledged session change is lost. Half of the
+// users then log out, which deletes only their sessions, and the remaining sessions expire.
 func TestSessionLibrariesKeepUsersLoggedIn(t *testing.T) {
 	all := selectLibraries(t, sessions.Libraries)
 	run(t, slices.DeleteFunc(all, func(l sessions.Library) bool { return l.Everywhere }), appsPerCluster, sessionScenario)
 }
 
-// P1, P8: the same scenario with Spring Session, Laravel and Django, and two browsers per user.
-// "Log out everywhere" in one browser deletes both sessions, even though they were created before
-// the failover.
+// P1, P8: this runs the scenario above with Spring Session, Laravel and Django, using two browsers
+// per user. "Log out everywhere" in one browser deletes both sessions, even though they were
+// created before the failover.
 func TestUsersLogOutEverywhere(t *testing.T) {
 	all := selectLibraries(t, sessions.Libraries)
 	run(t, slices.DeleteFunc(all, func(l sessions.Library) bool { return !l.Everywhere }), appsPerCluster, sessionScenario)
 }
 
-// sessionScenario runs the applications through a failover. It reports lost sessions and changes to
-// strict, and failures that a busy machine can cause to t.
+// sessionScenario runs the applications through a failover. Lost sessions and lost changes are
+// reported to strict. Failures that a busy machine can cause are reported to t.
 func sessionScenario(strict, t testing.TB, libraries []sessions.Library) {
 	t.Helper()
 	s := newFixture(t, nil)

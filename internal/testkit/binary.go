@@ -40,7 +40,7 @@ func Main(m *testing.M) int {
 	return code
 }
 
-// Binary returns the path of the holdfast binary, which is built once per test process and set of
+// Binary returns the path of the holdfast binary. Each test process builds it once for each set of
 // build tags. If there are no tags, HOLDFAST_BIN can name a prebuilt binary.
 func Binary(tb testing.TB, tags ...string) string {
 	tb.Helper()
@@ -58,8 +58,8 @@ func Program(tb testing.TB, dir string) string {
 	return buildOnce(tb, strings.ReplaceAll(dir, "/", "-"), func() source { return source{Root(), dir, ""} })
 }
 
-// BinaryAt returns the path of holdfast as of a commit of this repository, built once per test
-// process. It skips the test if the commit is missing, as in a shallow clone.
+// BinaryAt returns the path of a holdfast binary built from the given commit. The binary is built
+// once per test process. BinaryAt skips the test if the commit is missing, as in a shallow clone.
 func BinaryAt(tb testing.TB, commit string) string {
 	tb.Helper()
 	return buildOnce(tb, commit, func() source {
@@ -158,7 +158,7 @@ func builtDir(tb testing.TB) string {
 	return built.dir
 }
 
-// Root returns the module root directory that encloses the working directory.
+// Root returns the root of the module that contains the working directory.
 func Root() string {
 	dir, err := os.Getwd()
 	for err == nil {

@@ -82,8 +82,8 @@ func (c *Capture) add(frame []byte) {
 	}
 }
 
-// Stop stops recording and returns the payload of each direction of each connection in transmission
-// order, keyed by a human-readable name.
+// Stop stops recording and returns the captured streams, keyed by a human-readable name. Each
+// stream is the payload sent in one direction of a connection, in transmission order.
 func (c *Capture) Stop() map[string][]byte {
 	_ = c.socket.Close()
 	<-c.done

@@ -16,8 +16,8 @@ type Cost struct {
 	CPU   time.Duration // CPU time of the calling thread
 }
 
-// Measure calls fn and returns its cost. Allocations by other goroutines are included, so they must
-// be negligible.
+// Measure calls fn and returns its cost. Allocations by other goroutines are counted too, so the
+// caller must keep them negligible.
 func Measure(fn func()) Cost {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -43,7 +43,8 @@ const (
 	cpuSlack     = 50_000
 )
 
-// Auditor compares measured resource usage with the work charged for it.
+// Auditor compares an operation's measured resource usage with the work that was charged for the
+// operation.
 type Auditor struct {
 	// Reference is the CPU time per unit of work, in nanoseconds, of a reference operation in the
 	// same test run. Zero disables the CPU check.

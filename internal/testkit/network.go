@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Outside is the index that denotes the test process in a Path.
+// Outside is the host index that stands for the test process in a Path.
 const Outside = -1
 
 // Network is a virtual switch that connects hosts and the test process. Each host is a network
@@ -132,9 +132,9 @@ func (n *Network) Host(i int) *Host { return n.hosts[i] }
 // Addr returns the host's address.
 func (h *Host) Addr() string { return h.addr }
 
-// Do calls f on a thread in the host's network namespace. Processes that f starts, and connections
-// that it opens to an IP address, use that namespace. Other goroutines and DNS lookups do not use
-// it. Do may be called from any goroutine.
+// Do calls f on a thread in the host's network namespace. The namespace applies to processes that f
+// starts and to connections that it opens by IP address, but not to other goroutines or DNS
+// lookups. Do may be called from any goroutine.
 func (h *Host) Do(f func() error) error {
 	runtime.LockOSThread()
 	if err := enterNetwork(h.ns); err != nil {

@@ -2,8 +2,9 @@ package testkit
 
 import "testing"
 
-// SkipIfRace skips a single-goroutine test under the race detector, which would slow it down
-// without finding anything. "make test" also runs such packages without the race detector.
+// SkipIfRace skips the test if the race detector is enabled. Use it for single-goroutine tests,
+// which the detector would only slow down. "make test" also runs such packages without the race
+// detector.
 func SkipIfRace(tb testing.TB) {
 	tb.Helper()
 	if RaceEnabled {

@@ -211,7 +211,7 @@ func (p *Process) WaitExit(limit time.Duration) int {
 	}
 }
 
-// Tail returns up to the last n bytes of output.
+// Tail returns the last n bytes of output, or all of it if there is less.
 func (p *Process) Tail(n int64) string {
 	file, err := os.Open(p.log)
 	if err != nil {

@@ -68,7 +68,8 @@ func Sandbox(t *testing.T) bool {
 	return false
 }
 
-// needSandbox fails the test outside a Sandbox, where it would modify the real machine.
+// needSandbox fails the test unless it is running in a Sandbox. This keeps callers from modifying
+// the real machine.
 func needSandbox(tb testing.TB) {
 	tb.Helper()
 	if os.Getenv(sandboxEnv) == "" {
@@ -87,5 +88,4 @@ func runTool(tb testing.TB, args ...string) {
 	}
 }
 
-// itoa formats n in decimal.
 func itoa[T ~int | ~int64](n T) string { return strconv.FormatInt(int64(n), 10) }

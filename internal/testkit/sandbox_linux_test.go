@@ -91,7 +91,7 @@ func TestNetworkPartitions(t *testing.T) {
 	n.MustSet(testkit.BothWays(0, 2)...)
 	check("bridged by 1", "0 1", "1 0", "1 2", "2 1")
 	n.MustSet(n.Lossy(50)...)
-	// Tolerance is over 5 standard deviations.
+	// The tolerance is more than five standard deviations.
 	if got := countDelivered(t, socks[0], socks[1], 200); got < 60 || got > 140 {
 		t.Errorf("%d of 200 packets arrived at 50%% loss", got)
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// serve starts a fake server and returns its address. On each connection, the server sends the next
-// reply after each read and closes the connection after the last one.
+// serve starts a fake server and returns its address. On each connection, the server answers each
+// read with the next reply, and closes the connection when it runs out of replies.
 func serve(t *testing.T, replies ...string) string {
 	t.Helper()
 	var cfg net.ListenConfig
@@ -262,11 +262,11 @@ func (r *fakeTB) Fatalf(string, ...any) { r.failed = true }
 func (r *fakeTB) Failed() bool          { return r.failed }
 func (r *fakeTB) Logf(string, ...any)   {}
 
-// Retry repeats a function until it passes or reaches the limit, running each attempt's cleanups
-// before the next attempt. A failure reported on the parent test stops the retries.
+// Retry repeats a function until it passes or the attempts run out, and runs each attempt's
+// cleanups before the next attempt. A failure reported on the parent test stops the retries.
 func TestRetry(t *testing.T) {
 	for name, c := range map[string]struct {
-		// Number of the first attempt that passes, and the expected number of attempts.
+		// passes is the first attempt that passes; attempts is the expected number of attempts.
 		passes, attempts int
 		permanent        bool
 		failed           bool

@@ -29,8 +29,8 @@ func Poll(ctx context.Context, cond func() error) error {
 	}
 }
 
-// Eventually polls cond and fails the test unless cond returns nil within limit. The "what"
-// argument describes the condition in the failure message.
+// Eventually polls cond and fails the test unless cond returns nil within limit. The failure
+// message uses what to describe the condition.
 func Eventually(tb testing.TB, limit time.Duration, what string, cond func() error) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)

@@ -12,7 +12,7 @@ import (
 const (
 	// batchSize is the pipeline depth for creating and verifying sessions. A batch is about 100 KB.
 	batchSize = 100
-	// batchTimeout is the timeout for the replies to one batch.
+	// batchTimeout is how long to wait for the replies to one batch.
 	batchTimeout = 20 * time.Second
 	// maxLost is how many times a batchClient may lose its connection while writes are in flight.
 	maxLost = 20

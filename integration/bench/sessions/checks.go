@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// checks returns the reads that verify the entire model against the server. They must run after the
-// load, when no write is in flight.
+// checks returns the read commands that verify the entire model against the server. They must run
+// after the load has finished, when no write is in flight.
 func (b *model) checks() []command {
 	var list []command
 	for _, s := range b.live {
@@ -81,7 +81,7 @@ func (b *model) checkEnded(ids []int) command {
 	})
 }
 
-// check returns a read command that passes its reply to verify and counts as one checked reply.
+// check returns a read command that passes its reply to verify and increments b.checked.
 func (b *model) check(args []string, verify func(r testkit.Reply, at span)) command {
 	return command{kind: read, args: args, onReply: func(r testkit.Reply, at span) {
 		b.checked++

@@ -31,7 +31,7 @@ type event struct {
 	name string
 	typ  eventType
 	at   time.Duration // on the testkit.Now clock
-	// Longest time without a reply between this event and the next handover or kill.
+	// gap is the longest time without a reply between this event and the next handover or kill.
 	gap [kinds]time.Duration
 }
 
@@ -134,7 +134,7 @@ func (c *collector) secondLocked(due time.Duration) *second {
 	return &c.mu.seconds[min(max(i, 0), len(c.mu.seconds)-1)]
 }
 
-// answered records a successful command, given its scheduled time and its completion time.
+// answered records a successful command that was scheduled for due and completed at done.
 func (c *collector) answered(k kind, due, done time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -155,8 +155,8 @@ func (c *collector) answered(k kind, due, done time.Duration) {
 	c.mu.last[k] = max(c.mu.last[k], done)
 }
 
-// atKillLocked reports whether a command was in flight during a kill or scheduled in the following
-// kill window.
+// atKillLocked reports whether a command was in flight during a kill or was scheduled within
+// killWindow after one.
 func (c *collector) atKillLocked(due, done time.Duration) bool {
 	for _, e := range c.mu.events {
 		if e.typ == killed && due < e.at+killWindow && done >= e.at {
@@ -180,8 +180,8 @@ func (c *collector) recordRetry(due time.Duration) {
 	c.secondLocked(due).retries++
 }
 
-// unknown records a write whose outcome is unknown, given its scheduled time and the time it
-// failed.
+// unknown records a write whose outcome is unknown. The write was scheduled for due and failed at
+// done.
 func (c *collector) unknown(due, done time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

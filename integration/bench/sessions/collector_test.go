@@ -65,8 +65,8 @@ func TestGapsAfterFaults(t *testing.T) {
 	}
 }
 
-// The report shows latencies, faults and the seconds around each fault, and Failures applies the
-// limits.
+// The report shows latencies, faults and per-second statistics around each fault. Failures checks
+// the results against the limits.
 func TestReportOutputAndLimits(t *testing.T) {
 	o := Options{Sessions: 2, Connections: 1, Rate: 1, Duration: 20 * time.Second, TTL: time.Minute, Kill: true, Handover: HandoverNone, Seed: 7}
 	c := newCollector(0, o)
@@ -108,7 +108,7 @@ func TestReportOutputAndLimits(t *testing.T) {
 	}
 }
 
-// An abandoned command fails the run, but is not a correctness violation because a busy machine can
+// An abandoned command fails the run. It is not a correctness violation, because a busy machine can
 // cause it.
 func TestAbandonedCommandIsNotViolation(t *testing.T) {
 	o := Options{Rate: 1, Duration: time.Second}

@@ -20,8 +20,8 @@ type fake struct {
 		sync.Mutex
 
 		keys map[string]string
-		// override supplies the reply to a data command if it returns true. An empty reply closes
-		// the connection.
+		// override is called for each data command. If it returns true, its reply is used instead
+		// of the normal one. An empty reply closes the connection.
 		override func(args []string) (string, bool)
 	}
 }

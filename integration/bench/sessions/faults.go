@@ -47,7 +47,8 @@ const (
 	exitTimeout = 20 * time.Second
 	// queryTimeout is the timeout for a single query to a node.
 	queryTimeout = 2 * time.Second
-	// transferTimeout limits both a single RAFT TRANSFER and the time spent retrying it.
+	// transferTimeout is the timeout for a single RAFT TRANSFER, and also how long to keep retrying
+	// it.
 	transferTimeout = 10 * time.Second
 	// queryAttempts is the number of attempts for a query that receives no reply.
 	queryAttempts = 5
@@ -118,7 +119,7 @@ func (f *faults) master(ctx context.Context) (*testkit.Node, error) {
 	return node, err
 }
 
-// untilEnd derives a context that expires at the end of the run.
+// untilEnd returns a child of ctx that expires at the end of the run.
 func (f *faults) untilEnd(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, f.col.start+f.opts.Duration-testkit.Now())
 }

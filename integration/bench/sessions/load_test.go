@@ -114,7 +114,7 @@ func TestValuesAreRecognized(t *testing.T) {
 	}
 }
 
-// Keys are unique and as long as those of real session libraries.
+// Keys are unique and have the same lengths as the keys of real session libraries.
 func TestKeysAreDistinct(t *testing.T) {
 	v := newValues(1)
 	seen := map[string]bool{}

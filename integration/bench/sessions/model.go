@@ -45,8 +45,8 @@ func (s session) mayBeGone(at span) bool { return at.done >= s.earliest-slack }
 // mustBeGone reports whether the session must have expired before the command was sent.
 func (s session) mustBeGone(at span) bool { return at.sent > s.latest+slack }
 
-// doubt is a session that had a write with an unknown outcome. Its writer stops using the session,
-// because that write could still be executed after any later one.
+// doubt is a session for which a write had an unknown outcome. The writer stops using such a
+// session, because the in-doubt write could still take effect after a later one.
 type doubt struct {
 	session
 	newer  bool // the key may hold the next version
@@ -66,11 +66,11 @@ type model struct {
 	cursor         string // cursor of the SCAN in progress
 
 	checked    int // number of replies checked against the model
-	mismatches int // number of mismatches
+	mismatches int // number of replies that disagreed with the model
 	findings   []string
 }
 
-// maxFindings limits the mismatch descriptions recorded per writer.
+// maxFindings is the maximum number of mismatch descriptions recorded per writer.
 const maxFindings = 5
 
 // newModels returns one model per connection and divides the sessions among them.
@@ -87,7 +87,7 @@ func newModels(o Options) []*model {
 	return all
 }
 
-// vacant returns the number of sessions needed to reach the quota.
+// vacant returns the number of additional sessions needed to reach the quota.
 func (b *model) vacant() int { return b.quota - len(b.live) }
 
 // mismatch records a reply that contradicts the model.
@@ -121,8 +121,8 @@ func (b *model) markInDoubt(i int, d doubt) {
 // seconds returns the TTL as a command argument.
 func (b *model) seconds() string { return strconv.Itoa(int(b.ttl / time.Second)) }
 
-// touched returns s with new bounds on its expire time, for a TTL that was set during the given
-// span.
+// touched returns s with the bounds on its expire time updated for a TTL that was set during the
+// span at.
 func (b *model) touched(s session, at span) session {
 	s.earliest, s.latest = at.sent+b.ttl, at.done+b.ttl
 	return s
@@ -172,7 +172,7 @@ func (b *model) checkStored(r testkit.Reply, s session) {
 	}
 }
 
-// get returns a GET of a random session.
+// get returns a GET command for a random session.
 func (b *model) get(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
@@ -185,7 +185,7 @@ func (b *model) get(random *rand.Rand) command {
 	}
 }
 
-// mget returns an MGET of a random range of sessions.
+// mget returns an MGET command for a random range of sessions.
 func (b *model) mget(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
@@ -230,7 +230,7 @@ func (b *model) checkValue(s session, r testkit.Reply, at span) {
 	}
 }
 
-// expire returns an EXPIRE that renews the TTL of a random session.
+// expire returns an EXPIRE command that renews the TTL of a random session.
 func (b *model) expire(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
@@ -250,7 +250,7 @@ func (b *model) expire(random *rand.Rand) command {
 	}
 }
 
-// del returns a DEL of a random session, simulating a logout.
+// del returns a DEL command for a random session, simulating a logout.
 func (b *model) del(random *rand.Rand) command {
 	if len(b.live) == 0 {
 		return b.login()
@@ -281,7 +281,7 @@ func (b *model) existed(i int, r testkit.Reply, at span) bool {
 	return n != 0
 }
 
-// scan returns the next SCAN of an iteration over the keyspace.
+// scan returns the next SCAN command in an ongoing scan of the keyspace.
 func (b *model) scan(*rand.Rand) command {
 	return command{
 		kind: read,

@@ -29,8 +29,7 @@ func missing() testkit.Reply { return testkit.Reply{Type: '$', Null: true} }
 // at returns a one-millisecond span that starts at the given time.
 func at(sent time.Duration) span { return span{sent, sent + time.Millisecond} }
 
-// wantFound checks that the model has exactly one finding per substring, and that each finding
-// contains its substring.
+// wantFound checks that the model's findings match the given substrings one-to-one.
 func wantFound(t *testing.T, b *model, substrings ...string) {
 	t.Helper()
 	if b.mismatches != len(substrings) {

@@ -19,7 +19,7 @@ type progress struct {
 	length int // length of the line currently on the terminal
 }
 
-// showProgress prints progress until ctx is done.
+// showProgress prints a status line every second until ctx is done.
 func showProgress(ctx context.Context, col *collector, o Options) {
 	p := &progress{out: o.Progress, live: o.Live}
 	ticker := time.NewTicker(time.Second)
@@ -38,7 +38,7 @@ func showProgress(ctx context.Context, col *collector, o Options) {
 	}
 }
 
-// show prints each event since the previous call on its own line, followed by a status line. On a
+// show prints the events since the previous call, one per line, followed by a status line. On a
 // terminal, the status line overwrites the previous one.
 func (p *progress) show(col *collector, now time.Duration) {
 	col.mu.Lock()

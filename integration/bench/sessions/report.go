@@ -65,11 +65,11 @@ func newReport(o Options, c *collector, all []*model) *Report {
 	return r
 }
 
-// maxShownFindings limits the mismatches listed in a report.
+// maxShownFindings is the maximum number of mismatches listed in a report.
 const maxShownFindings = 10
 
-// Violations returns the correctness failures, which a busy machine cannot explain: replies that
-// contradict the model, and unexpected error replies.
+// Violations returns the correctness failures: replies that contradict the model, and unexpected
+// error replies. These cannot be blamed on a busy machine.
 func (r *Report) Violations() []string {
 	var list []string
 	if n := r.totals.mismatches; n > 0 {
@@ -179,7 +179,7 @@ func (r *Report) writeEvents(b *strings.Builder) {
 	}
 }
 
-// quantile formats percentile q of a microsecond histogram in milliseconds.
+// quantile formats percentile q of h in milliseconds. The values in h are in microseconds.
 func quantile(h *hdrhistogram.Histogram, q float64) string {
 	return millis(time.Duration(h.ValueAtQuantile(q)) * time.Microsecond)
 }

@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	// drainTimeout is how long overdue commands may still be sent after the scheduled end of the
+	// drainTimeout is the grace period for sending overdue commands after the scheduled end of the
 	// run.
 	drainTimeout = 30 * time.Second
-	// masterTimeout limits the search for a master before and after the load.
+	// masterTimeout is how long to wait for a master before and after the load.
 	masterTimeout = 30 * time.Second
 )
 
@@ -37,8 +37,8 @@ type Options struct {
 	Kill        bool          // kill the master 40% into the run
 	Handover    Handover      // how to replace the master 60% into the run
 	Seed        uint64        // random seed
-	Progress    io.Writer     // receives a status line every second
-	// Set if Progress is a terminal, where each line overwrites the previous one.
+	Progress    io.Writer     // receives one status line per second
+	// Live is set if Progress is a terminal, in which case each line overwrites the previous one.
 	Live bool
 }
 
@@ -173,7 +173,7 @@ func fill(ctx context.Context, find func() (string, error), all []*model) error 
 	return err
 }
 
-// fillSome creates the sessions of each model that it receives from the todo channel.
+// fillSome creates the sessions of each model that it receives from todo.
 func fillSome(ctx context.Context, find func() (string, error), todo <-chan *model) error {
 	l := &batchClient{find: find}
 	defer l.close()

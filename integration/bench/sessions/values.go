@@ -8,8 +8,8 @@ import (
 	"strconv"
 )
 
-// values derives keys and values from a session's ID and version, so that neither has to be stored.
-// It is immutable.
+// values derives keys and values from a session's ID and version, so that the keys and values do
+// not have to be stored. It is immutable.
 type values struct {
 	seed   uint64
 	filler []byte
@@ -58,7 +58,6 @@ var keyStyles = [...]struct {
 	length int
 }{{"sess:", 32}, {"PHPREDIS_SESSION:", 26}, {"spring:session:sessions:", 36}, {"2::", 64}}
 
-// key returns the key of a session.
 func (v *values) key(id int) string {
 	style := keyStyles[id%len(keyStyles)]
 	b := make([]byte, 0, len(style.prefix)+style.length+16)
@@ -69,7 +68,7 @@ func (v *values) key(id int) string {
 	return string(b[:len(style.prefix)+style.length])
 }
 
-// size returns the length in bytes of the given session version.
+// size returns the size in bytes of session id at the given version.
 func (v *values) size(id, version int) int {
 	x := mix(v.seed, uint64(id), uint64(version), 1)
 	fraction := float64(x>>11) / (1 << 53)
@@ -83,8 +82,8 @@ func (v *values) size(id, version int) int {
 	return maxValue
 }
 
-// value returns the data of the given session version: a header line that identifies the version,
-// followed by pseudorandom filler.
+// value returns the data for the given version of a session: a header line that identifies the
+// version, followed by pseudorandom filler.
 func (v *values) value(id, version int) string {
 	b := appendHeader(make([]byte, 0, maxValue), id, version)
 	return string(append(b, v.rest(id, version, len(b))...))
@@ -105,7 +104,7 @@ func (v *values) rest(id, version, header int) []byte {
 	return v.filler[from : from+uint64(size-header)]
 }
 
-// matches reports whether text is exactly the given session version.
+// matches reports whether text is exactly the value of session id at the given version.
 func (v *values) matches(text []byte, id, version int) bool {
 	var buf [64]byte
 	header := appendHeader(buf[:0], id, version)

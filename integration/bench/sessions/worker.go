@@ -12,12 +12,12 @@ import (
 const (
 	// commandTimeout is the reply timeout, similar to that of common client libraries.
 	commandTimeout = 3 * time.Second
-	// giveUpAfter is how long after its scheduled time a command may still be retried.
+	// giveUpAfter is how long to keep retrying a command, measured from its scheduled time.
 	giveUpAfter = 10 * time.Second
 	// retryPause is the mean delay before retrying a rejected command.
 	retryPause = 20 * time.Millisecond
-	// maxLookups limits concurrent master lookups. It models the number of application processes
-	// that share the connections.
+	// maxLookups is the maximum number of concurrent master lookups. It represents the number of
+	// application processes that the connections are spread across.
 	maxLookups = 8
 )
 

@@ -181,7 +181,7 @@ func TestBatchClientReconnects(t *testing.T) {
 	}
 }
 
-// A server that acknowledges writes without storing them is detected.
+// The model detects a server that acknowledges writes without storing them.
 func TestDroppedWritesAreDetected(t *testing.T) {
 	f := newFake(t)
 	var n atomic.Int64

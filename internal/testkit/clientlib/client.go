@@ -61,8 +61,8 @@ func (s *Scenario) StartClients(t testing.TB, libraries []Library, sentinels []s
 	}
 }
 
-// runConcurrently calls f(0) through f(n-1) concurrently. Afterward it stops the test if the test
-// has failed.
+// runConcurrently calls f(0) through f(n-1) concurrently and waits for them. It then stops the test
+// if a failure has been reported.
 func runConcurrently(t testing.TB, n int, f func(i int)) {
 	t.Helper()
 	var wait sync.WaitGroup
@@ -76,8 +76,8 @@ func runConcurrently(t testing.TB, n int, f func(i int)) {
 }
 
 // startClient starts a client and waits until it has incremented and read its counter. During an
-// election some libraries fail and others increment twice; in that case the client is restarted
-// with a new counter. A value that is too low always fails the test.
+// election, some libraries fail and others increment twice. If either happens, the client is
+// restarted with a new counter. A value that is too low always fails the test.
 func (s *Scenario) startClient(t testing.TB, l Library, sentinels []string, as deployment.Credentials) *Client {
 	t.Helper()
 	const attempts = 3
@@ -164,7 +164,7 @@ func (c *Client) listen(out io.Reader) {
 }
 
 // Request sends a request to the program and returns the response. It retries a failed request
-// until the timeout, because most libraries do not retry commands.
+// until limit has elapsed, because most libraries do not retry commands.
 func (c *Client) Request(t testing.TB, request string, limit time.Duration) string {
 	t.Helper()
 	const pause = 200 * time.Millisecond
@@ -322,8 +322,8 @@ func (c *Client) failed(from, to time.Duration) map[string]int {
 	return sum
 }
 
-// countLost returns the number of acknowledged increments and how many of them were lost. The "end"
-// argument is the counter's final value. An increment was lost if a later increment returned the
+// countLost returns the number of acknowledged increments and how many of them were lost, given
+// that the counter's final value is end. An increment was lost if a later increment returned the
 // same value, or if its value exceeds the final value.
 func countLost(acks []ack, end int64) (acknowledged, lost int) {
 	var kept []int64

@@ -59,15 +59,15 @@ func Build(t testing.TB, libraries []Library) []Library {
 	return list
 }
 
-// radixMaxOutage allows for radix polling too early, before the new master is elected, and having
-// to wait for its next poll. Short runs allow for two such early polls.
+// radixMaxOutage covers the case where radix polls before the new master is elected and has to wait
+// for its next poll. Short runs allow for two such early polls.
 var radixMaxOutage = harness.Pick(13*time.Second, 8*time.Second)
 
 // detectorFails is the FailureReason of libraries that occasionally drop their connection during a
 // handover, which fails the increment in flight.
 const detectorFails = "disconnects if +switch-master arrives during master discovery"
 
-// Batch is a group of clients that share a cluster and its faults.
+// Batch is a group of clients that run against the same cluster and see the same faults.
 type Batch struct {
 	Name      string
 	Libraries []Library

@@ -28,7 +28,7 @@ func (s *Scenario) CheckClient(t testing.TB, c *Client) {
 	}
 }
 
-// checkPhase returns an error if checkAttempt fails for every run of the named phase.
+// checkPhase returns an error only if checkAttempt fails for all runs of the named phase.
 func (s *Scenario) checkPhase(c *Client, name string) error {
 	var err error
 	for i, p := range s.Phases {
@@ -54,7 +54,8 @@ func (s *Scenario) checkAttempt(c *Client, i int) error {
 		"%s: increments failed during a handover: %v", c.Name, failed)
 }
 
-// outages returns c's longest outage in each phase. If a phase was repeated, its best run counts.
+// outages returns c's longest outage in each phase. If a phase was repeated, the best result is
+// used.
 func (s *Scenario) outages(c *Client) map[string]time.Duration {
 	list := map[string]time.Duration{}
 	for i, p := range s.Phases {

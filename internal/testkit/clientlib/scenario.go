@@ -170,7 +170,7 @@ func (s *Scenario) WaitRecovered(t testing.TB, after time.Duration) {
 	}
 }
 
-// waitAcks waits until c has had n increments acknowledged after the given time.
+// waitAcks waits until n of c's increments have been acknowledged after the given time.
 func (s *Scenario) waitAcks(t testing.TB, c *Client, after time.Duration, n int, limit time.Duration) error {
 	t.Helper()
 	ctx, cancel := harness.WithTimeout(t, limit)
@@ -257,8 +257,8 @@ func (s *Scenario) HandOver(t testing.TB) {
 const noQuorumDuration = 2 * time.Second
 
 // waitIdle waits until the programs have reported the replies that were in flight during a kill. It
-// returns after half a second without an acknowledgment, or after three seconds. It counts polls
-// rather than elapsed time, because the programs also stall when the test machine does.
+// returns after half a second without an acknowledgment, or after three seconds at most. It counts
+// polls rather than elapsed time, because the programs also stall when the test machine does.
 func (s *Scenario) waitIdle(t testing.TB) {
 	t.Helper()
 	const polls, limit = 50, 3 * time.Second

@@ -27,8 +27,7 @@ type Login struct{ User, Password string }
 // certificate.
 type TLSFiles struct{ CA, Cert, Key string }
 
-// Environ appends the variables from which the programs in integration/clients read their
-// credentials.
+// Environ appends to environ the variables that pass c to the programs in integration/clients.
 func (c Credentials) Environ(environ []string) []string {
 	environ = append(environ,
 		"REDIS_USER="+c.Data.User, "REDIS_PASSWORD="+c.Data.Password,

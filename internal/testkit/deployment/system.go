@@ -201,7 +201,7 @@ func (s *System) master() (int, error) {
 	return found, testkit.Check(string(role.Elems[0].Text) == "master", "ROLE of the master = %v", role)
 }
 
-// WaitMaster waits for a master and returns its index, which must differ from old. Pass -1 to
+// WaitMaster waits until a machine other than old is the master, and returns its index. Pass -1 to
 // accept any master.
 func (s *System) WaitMaster(t testing.TB, old int) int {
 	t.Helper()

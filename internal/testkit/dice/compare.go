@@ -95,8 +95,8 @@ func hasInvalidArgs(args []string) bool {
 	return err == nil && spec.Do.Check(argv) != nil
 }
 
-// isEarlyReply reports whether Redis may have sent reply before validating all arguments, because
-// the key is missing or has the wrong type.
+// isEarlyReply reports whether reply is one that Redis may send before validating all arguments,
+// when the key is missing or has the wrong type.
 func isEarlyReply(reply string) bool {
 	reply, _, _ = strings.Cut(reply, " script: ") // strip the location that script errors append
 	return strings.HasPrefix(reply, "-WRONGTYPE ") || strings.HasPrefix(reply, "-ERR The specified keys must ") ||

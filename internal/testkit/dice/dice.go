@@ -145,7 +145,7 @@ func (d Dice) options(n int, options ...string) []string {
 		case "COUNT", "IDLETIME", "FREQ", "MAXLEN", "MINMATCHLEN":
 			out = append(out, d.index())
 		case "RANK":
-			// Avoid MinInt64, for which LPOS replies differently than in Redis.
+			// Avoid MinInt64, because the LPOS reply for that value differs from Redis's.
 			out = append(out, strings.Replace(d.index(), "-9223372036854775808", "-9223372036854775807", 1))
 		}
 	}

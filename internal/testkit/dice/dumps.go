@@ -7,8 +7,8 @@ var dumpPayloads = []string{
 	"\x00\x05hello\t\x00\xb3\x80\x8e\xba1\xb2C\xbc",
 }
 
-// dumpGenerators generate RESTORE commands. DUMP is omitted because its payloads differ from those
-// of Redis; the tests in package command compare the decoded values.
+// dumpGenerators generate RESTORE commands. DUMP is omitted because its payloads differ from
+// Redis's; the tests in package command compare the decoded values instead.
 var dumpGenerators = []generator{
 	func(d Dice) []string {
 		return with([]string{"RESTORE", d.key(), d.pick("0", "0", "0", "-1", "100000", "x"), d.pick(dumpPayloads...)},

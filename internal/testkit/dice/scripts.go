@@ -21,7 +21,8 @@ var inspectingScripts = []string{
 	"local ok, r = xpcall(function() return redis.call(unpack(ARGV)) end, function(e) return e.err end) return {ok, r}",
 }
 
-// unscriptable lists commands that Holdfast scripts cannot call or that are not data commands.
+// unscriptable lists the commands that are never wrapped in a script, either because Holdfast
+// scripts cannot call them or because they are not data commands.
 var unscriptable = strings.Fields("SELECT OBJECT MEMORY")
 
 // script wraps command in a random script, unless the command is unscriptable.

@@ -11,9 +11,9 @@ func (d Dice) member() string {
 	return d.pick("m1", "m2", "m3", "m4", "m5", "m6", "", "10", "x\x00y", "nx")
 }
 
-// score returns a random score, which is occasionally invalid. It never returns -0, because
-// Holdfast normalizes that to 0. It never returns 1e999, because once Redis has parsed that value,
-// its SORT may reject valid numbers.
+// score returns a random score, which is occasionally invalid. It never returns -0, which Holdfast
+// normalizes to 0, or 1e999, because after Redis has parsed that value, SORT may reject valid
+// numbers.
 func (d Dice) score() string {
 	if d.IntN(20) == 0 {
 		return d.pick("nan", "x", "", " 1")

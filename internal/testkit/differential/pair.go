@@ -13,7 +13,8 @@ import (
 // Seed seeds the random commands. Set it with -dice to reproduce a failure.
 var Seed = flag.Uint64("dice", rand.Uint64(), "seed for the random commands that are compared with redis-server")
 
-// CommandsPerRound is the number of commands after which the datasets are compared and flushed.
+// CommandsPerRound is the number of commands in a round. After each round, the datasets are
+// compared and flushed.
 const CommandsPerRound = 2000
 
 // Pair holds one connection to Holdfast and one to redis-server.

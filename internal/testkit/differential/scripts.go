@@ -21,7 +21,7 @@ func StartRedis(t testing.TB) *testkit.Redis {
 }
 
 // RunScript runs s against the server at addr(). On a busy machine the script's keys may expire too
-// early, so it retries a few times, each time on an empty store.
+// early, so RunScript makes several attempts, each on an empty store.
 func RunScript(t testing.TB, s *script.Script, addr func() string, opt script.Options) {
 	t.Helper()
 	testkit.Retry(t, 5, func(t testing.TB) {

@@ -1,5 +1,5 @@
-// Package extreme generates calls with extreme arguments for the cost audit. It works only from
-// command syntax, so a new command is covered as soon as it declares its syntax.
+// Package extreme generates calls with extreme arguments for the cost audit. It relies only on
+// command syntax, so a new command is covered as soon as its syntax is declared.
 package extreme
 
 import (
@@ -10,11 +10,11 @@ import (
 	"github.com/holdfast/holdfast/internal/command"
 )
 
-// several is a repetition count large enough to reach a command's batch path, but small enough that
-// the work charged for it does not mask other costs.
+// several is a repetition count that is large enough to exercise a command's batch code path, but
+// small enough that the work charged for the repetitions does not mask other costs.
 const several = 20
 
-// Generator generates calls. All fields except Values must be set.
+// Generator generates command calls with extreme arguments. All fields except Values must be set.
 type Generator struct {
 	Huge int // size of a huge argument in bytes
 	Many int // repetition count for repeatable arguments
@@ -23,14 +23,14 @@ type Generator struct {
 	Values map[string][]string
 }
 
-// Calls returns calls to the command: an ordinary call for each form of its syntax, calls that
-// repeat each repeatable part, and a call for each extreme value of each argument. Every key
-// argument is set to the given key. Many calls are invalid on purpose, because rejecting a call
-// must also be cheap.
+// Calls generates invocations of the command described by spec: an ordinary call for each form of
+// its syntax, calls that repeat each repeatable part, and a call for each extreme value of each
+// argument. All key arguments are set to key. Many calls are invalid on purpose, because rejecting
+// a call must also be cheap.
 func (g *Generator) Calls(spec *command.Spec, key string) (calls [][]string) {
 	args, _ := spec.Arguments() // Join has validated the syntax
 	name := strings.Split(spec.FullName(), "|")
-	repeated, varied := form{}, form{} // repeat and vary each argument in only one form
+	repeated, varied := form{}, form{} // each argument is repeated and varied in only one form
 	for _, f := range forms(args) {
 		plain := builder{Generator: g, form: f, key: key}
 		plain.addAll(args)

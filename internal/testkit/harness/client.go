@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// RetryTimeout limits how long a command is retried.
+// RetryTimeout is how long to keep retrying a command.
 const RetryTimeout = time.Minute
 
 // A Doer executes commands and fails the test if it receives no reply.
@@ -84,8 +84,8 @@ func ReplyErrors(replies []testkit.Reply) []error {
 	return list
 }
 
-// DoOnMaster retries a command until the reply comes from a node that is still master afterward.
-// The command may be executed more than once.
+// DoOnMaster sends a command to the master, retrying until the node that replied is still master
+// afterward. The command may be executed more than once.
 func DoOnMaster(t testing.TB, c *testkit.Cluster, args ...string) testkit.Reply {
 	t.Helper()
 	return PipelineOnMaster(t, c, args)[0]
@@ -176,6 +176,6 @@ func (p *NodeClient) Close() {
 	}
 }
 
-// RetryPause is how long clients back off while there is no master, which leaves the nodes enough
+// RetryPause is how long clients back off while there is no master, so that the nodes have enough
 // CPU time for the election.
 const RetryPause = 2 * time.Millisecond

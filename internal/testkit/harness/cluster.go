@@ -31,8 +31,8 @@ func WaitEqualInfo(t testing.TB, c *testkit.Cluster, fields ...string) {
 	})
 }
 
-// RetryWhileMaster calls act until the call succeeds or n is no longer master. It is for operations
-// that the master may reject while the cluster is degraded.
+// RetryWhileMaster calls act until it succeeds or n is no longer master. Use it for operations that
+// the master may reject while the cluster is degraded.
 func RetryWhileMaster(t testing.TB, c *testkit.Cluster, n *testkit.Node, act func() error) {
 	t.Helper()
 	testkit.Eventually(t, 15*time.Second, "the operation succeeds", func() error {

@@ -48,11 +48,11 @@ const (
 	AmpleSpace    = 10 << 30
 )
 
-// DiskFullPrefix is the prefix of the error that rejects writes when disk space is low.
+// DiskFullPrefix is the prefix of the error returned for writes when disk space is low.
 const DiskFullPrefix = "MISCONF Not enough disk space"
 
-// WaitWritesRejected waits until the master rejects writes for lack of disk space but still serves
-// reads.
+// WaitWritesRejected waits until the master rejects writes because it is low on disk space but
+// still serves reads.
 func WaitWritesRejected(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	testkit.Eventually(t, Timeout, "writes are rejected and reads are served", func() error {

@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// RepoPath returns the absolute form of a path that is relative to the repository root.
+// RepoPath converts a path relative to the repository root into an absolute path.
 func RepoPath(path string) string { return filepath.Join(testkit.Root(), path) }
 
-// ReadRepoFile returns the contents of a file, given its path from the repository root.
+// ReadRepoFile returns the contents of the file at path, which is relative to the repository root.
 func ReadRepoFile(t testing.TB, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(RepoPath(path))
@@ -22,8 +22,8 @@ func ReadRepoFile(t testing.TB, path string) string {
 	return string(text)
 }
 
-// Between returns the part of text between the first occurrence of the begin marker and the next
-// occurrence of the end marker. It fails the test if either marker is missing.
+// Between returns the part of text between the first occurrence of begin and the next occurrence of
+// end. It fails the test if either is missing.
 func Between(t testing.TB, text, begin, end string) string {
 	t.Helper()
 	_, rest, found := strings.Cut(text, begin)

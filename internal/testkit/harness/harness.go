@@ -26,9 +26,9 @@ func Pick[T any](short, full T) T {
 	return short
 }
 
-// Parallel marks a test that tolerates a busy machine. Such tests run in parallel after the
+// Parallel marks a test as able to tolerate a busy machine. Such tests run in parallel after the
 // package's serial tests. They spend most of their time waiting, so "make test" runs four at a time
-// even with fewer CPUs. In full test runs, every test runs alone.
+// even on machines with fewer CPUs. In full test runs, every test runs alone.
 func Parallel(t *testing.T) {
 	t.Helper()
 	if !Long() {
@@ -80,7 +80,7 @@ func Sandbox(t *testing.T) bool {
 // MiB is one mebibyte in bytes.
 const MiB = 1 << 20
 
-// WithTimeout derives a context with a timeout from the test's context.
+// WithTimeout returns a child of the test's context with the given timeout.
 func WithTimeout(t testing.TB, timeout time.Duration) (context.Context, context.CancelFunc) {
 	t.Helper()
 	return context.WithTimeout(t.Context(), timeout)

@@ -1,7 +1,7 @@
 package reference
 
-// Data lists how the data port differs from redis-server 7.0.15. The list is published in
-// docs/compatibility.md.
+// Data lists the ways in which the data port differs from redis-server 7.0.15. The list is
+// published in docs/compatibility.md.
 var Data = Differences{
 	"acl":     {"subcommands": sortedByName},
 	"client":  {"subcommands": "includes subcommands added after Redis 7.0; " + sortedByName},
@@ -35,7 +35,7 @@ var Data = Differences{
 	"setbit":                  {"arguments": "the value is documented as a string, as in other commands"},
 }
 
-// Sentinel lists how the Sentinel port differs from redis-sentinel 7.0.15.
+// Sentinel lists the ways in which the Sentinel port differs from redis-sentinel 7.0.15.
 var Sentinel = Differences{
 	"acl":      {"subcommands": sortedByName},
 	"client":   {"subcommands": "includes subcommands added after Redis 7.0; " + sortedByName},

@@ -54,7 +54,8 @@ func Compare(t *testing.T, table *command.Table, ours, redis DoFunc, differences
 	}
 }
 
-// describe returns a server's metadata for a command by field, or nil if the command is unknown.
+// describe returns a server's metadata for a command, keyed by field name, or nil if the command is
+// unknown.
 func describe(t *testing.T, do DoFunc, name string) map[string]string {
 	t.Helper()
 	info := do("COMMAND", "INFO", name).Elems[0]

@@ -126,7 +126,6 @@ func (s *Script) Differences() []Difference {
 	return all
 }
 
-// parser holds the state for parsing a script.
 type parser struct {
 	script *Script
 	next   directives // directives for the next command
@@ -135,7 +134,6 @@ type parser struct {
 
 var stepLine = regexp.MustCompile(`^([a-z][a-z0-9]*)?(>|<$| closed$| close$)(.*)$`)
 
-// line parses one line.
 func (p *parser) line(i int, line string) error {
 	if line == "" || strings.HasPrefix(line, "#") && !isBool(line) {
 		p.blank = true

@@ -51,8 +51,8 @@ func renderAll(elems []testkit.Reply) string {
 	return strings.Join(parts, " ")
 }
 
-// Sorted returns r with potentially unordered contents sorted: arrays of bulk strings, arrays of
-// arrays, and map entries.
+// Sorted returns a copy of r in which arrays of bulk strings, arrays of arrays and map entries are
+// sorted, because their order may vary.
 func Sorted(r testkit.Reply) testkit.Reply {
 	r.Elems = slices.Clone(r.Elems)
 	for i := range r.Elems {

@@ -53,7 +53,8 @@ var errUnsupported = errors.New("step not supported by this session")
 // Options configures a script run.
 type Options struct {
 	Proto int // protocol version of the expected replies: 2 or 3
-	// Set if the session talks to the real redis-server; skips steps marked @since or @differs.
+	// Oracle is set if the session talks to a real redis-server. Steps marked @since or @differs
+	// are then skipped.
 	Oracle bool
 }
 

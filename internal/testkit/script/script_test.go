@@ -164,7 +164,7 @@ func TestRunReportsMismatches(t *testing.T) {
 	}
 }
 
-// An invalid or misplaced line is rejected with its line number.
+// An invalid or misplaced line causes an error that includes its line number.
 func TestParseRejectsInvalidLines(t *testing.T) {
 	for text, line := range map[string]string{
 		"+OK":               "1:",
@@ -239,7 +239,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// Wildcards match correctly, including several on one line.
+// Wildcards match correctly, even if there are several on one line.
 func TestWildcards(t *testing.T) {
 	for _, c := range []struct {
 		want, got string

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit/harness"
 )
 
-// Fill writes n keys, named prefix followed by 1 through n, over several connections. It returns
-// the elapsed time.
+// Fill writes the keys <prefix>1 through <prefix>n over several connections. It returns the elapsed
+// time.
 func Fill(t testing.TB, c *testkit.Cluster, prefix string, n int) time.Duration {
 	t.Helper()
 	const clients, batchSize = 8, 500

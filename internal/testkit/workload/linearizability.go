@@ -102,7 +102,7 @@ type Client interface {
 	Close()
 }
 
-// checkTimeout limits the search for a linearization of one history.
+// checkTimeout is how long the checker may search for a linearization of one history.
 const checkTimeout = 2 * time.Minute
 
 // CheckLinearizableWith is like CheckLinearizable but obtains its clients from dial. If the check

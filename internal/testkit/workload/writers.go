@@ -22,7 +22,8 @@ type Writers struct {
 	wait   sync.WaitGroup
 }
 
-// Writer is one client of Writers. Its goroutine owns the fields until Writers.Stop returns.
+// Writer is a single client in a Writers workload. Its goroutine owns the fields until Writers.Stop
+// returns.
 type Writer struct {
 	Key      string
 	Tried    int
@@ -108,7 +109,7 @@ func (ws *Writers) Verify(t testing.TB, c harness.Doer) {
 	}
 }
 
-// ReadAll reads the keys named prefix followed by 1 through n and returns their values by number. A
+// ReadAll reads the keys <prefix>1 through <prefix>n and returns their values, keyed by number. A
 // missing key yields "".
 func ReadAll(t testing.TB, c harness.Doer, prefix string, n int) map[int]string {
 	t.Helper()

@@ -32,8 +32,8 @@ const (
 	defaultInterval = 100 * time.Millisecond
 	// timeout applies to each command.
 	timeout = 5 * time.Second
-	// replicaReads is the number of reads per "replica" request, because some libraries pick a
-	// different node for each read.
+	// replicaReads is the number of reads per "replica" request. Several are needed because some
+	// libraries pick a different node for each read.
 	replicaReads = 20
 )
 
@@ -151,8 +151,7 @@ func (c Client) handle(out io.Writer, request string) {
 	}
 }
 
-// report calls f and prints its result. The line starts with the "event" argument if f succeeds and
-// with the "failed" argument otherwise.
+// report calls f and prints its result, prefixed with event on success or with failed on error.
 func report(out io.Writer, event, failed string, f func(context.Context) (int64, error)) {
 	n, err := withTimeout(f)
 	if err != nil {

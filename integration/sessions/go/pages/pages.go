@@ -111,7 +111,7 @@ func Handler(open func(w http.ResponseWriter, r *http.Request) Session) http.Han
 	})
 }
 
-// Work runs the critical section by requesting the URL in WORK.
+// Work runs the critical section by fetching the URL in $WORK.
 func Work(ctx context.Context) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, os.Getenv("WORK"), nil)
 	if err != nil {
@@ -128,7 +128,7 @@ func Work(ctx context.Context) error {
 	return nil
 }
 
-// Serve serves the handler until the process is killed.
+// Serve serves HTTP requests with h until the process is killed.
 func Serve(h http.Handler) {
 	log.Fatal(http.ListenAndServe(Settings.Addr, h))
 }

@@ -1,6 +1,6 @@
-// Spring is a test application that sends the same commands as Spring Session, which itself needs a
-// JVM and is not installed for the tests. Each session is a hash, and a set indexes each user's
-// sessions.
+// Spring is a test application that sends the same commands as Spring Session. The real library
+// needs a JVM and is not installed for the tests. Each session is a hash, and each user's sessions
+// are indexed in a set.
 package main
 
 import (
@@ -60,8 +60,9 @@ func (s *session) Begin(v pages.Visitor) error {
 	return s.client.SAdd(s.ctx, index+v.User, s.id).Err()
 }
 
-// changeID renames the session's keys. An anonymous session has no "expires" key yet. Spring
-// Session detects this from the error text, so any other text makes the login fail.
+// changeID renames the session's keys. An anonymous session has no "expires" key yet, so that
+// rename fails. Spring Session recognizes this case by the error message, and any other message
+// makes the login fail.
 func (s *session) changeID() error {
 	old := s.id
 	s.id = rand.Text()
