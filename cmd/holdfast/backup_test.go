@@ -87,7 +87,7 @@ func TestBackupArguments(t *testing.T) {
 		{"--help", exitOK, "holdfast backup prune"},
 		{"verify LOCATION/none", exitFailed, "no backups found"},
 		{"verify LOCATION --identity LOCATION/none", exitFailed, "no such file"},
-		{"save LOCATION --from LOCATION/none", exitFailed, "contains no data of a cluster member"},
+		{"save LOCATION --from LOCATION/none", exitFailed, "contains no cluster member data"},
 		{"save LOCATION --from LOCATION --recipient hunter2", exitFailed, "--recipient"},
 		{"", exitUsage, "expected a subcommand: list, verify, prune, save"},
 		{"list", exitUsage, "expected one argument: the backup location"},

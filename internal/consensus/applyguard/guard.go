@@ -69,7 +69,8 @@ func Open(dir string, pause time.Duration) (*Guard, error) {
 }
 
 func mapMarker(path string) ([]byte, error) {
-	// Writing allocates the block now; a store into a hole would raise SIGBUS on a full disk.
+	// Writing the file allocates its block now. With a sparse file, a write to the mapping would
+	// raise SIGBUS on a full disk.
 	if info, err := os.Stat(path); err != nil || info.Size() != markerBytes {
 		if err := durable.WriteFile(path, make([]byte, markerBytes)); err != nil {
 			return nil, err
@@ -97,10 +98,10 @@ func (g *Guard) storeRecord() {
 	g.words[wordPinned].Store(pinned)
 }
 
-// Admit is called before an entry is applied and returns the units to skip. If the entry contains a
-// request on which the node has crashed twice, Admit calls the fatal callback. If the callback
-// returns true, Admit blocks until the request is skipped, the pause expires, or Stop is called. In
-// the last case, it returns ErrStopped.
+// Admit must be called before an entry is applied, and returns the units to skip. If the entry
+// contains a request on which the node has crashed twice, Admit calls fatal. If fatal returns true,
+// Admit blocks until the request is skipped, the pause expires, or Stop is called. After Stop, it
+// returns ErrStopped.
 func (g *Guard) Admit(term, index uint64, fatal func(r Request) (pause bool)) ([]int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -166,7 +167,7 @@ func (g *Guard) Paused() (r Request, paused bool) {
 
 func (g *Guard) pausedLocked() bool { return g.retry != nil && g.record.Fatal() && !g.stopped }
 
-// Skipped returns the units of an entry that must not be executed.
+// Skipped returns the units to skip when applying the entry at the given term and index.
 func (g *Guard) Skipped(term, index uint64) []int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -180,9 +181,9 @@ func (g *Guard) appliedLocked(r Request) bool {
 }
 
 // Prepare returns nil if this node agrees to skip r or has already skipped it. The node agrees only
-// if it has never applied r and is paused before it. Otherwise the error is ErrApplied or
-// ErrNotPaused. Agreeing restarts the pause. If pin is set, the pause lasts until r is skipped,
-// even across restarts.
+// if it has never applied r and is currently paused just before r. Otherwise Prepare returns
+// ErrApplied or ErrNotPaused. If the node agrees, the pause timer restarts. If pin is true, the
+// pause lasts until r is skipped, even across restarts.
 func (g *Guard) Prepare(r Request, pin bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -203,9 +204,9 @@ func (g *Guard) Prepare(r Request, pin bool) error {
 	return g.Sync()
 }
 
-// Skip durably stores the decision to skip r and reports whether it was new. The error wraps
-// ErrApplied if this node has applied r, in which case its state has diverged from the cluster's.
-// While r's entry is being applied, the outcome is undecided and the error wraps ErrNotPaused.
+// Skip durably stores the decision to skip r and reports whether the decision is new. If this node
+// has already applied r, its state has diverged from the cluster's and the error wraps ErrApplied.
+// If r's entry is still being applied, the outcome is undecided and the error wraps ErrNotPaused.
 func (g *Guard) Skip(r Request) (added bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

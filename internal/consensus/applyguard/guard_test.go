@@ -84,8 +84,8 @@ func TestPauseExpires(t *testing.T) {
 	})
 }
 
-// A node agrees to skip a request only while it is paused before it. Once pinned, it never executes
-// the request, regardless of elapsed time and restarts.
+// A node agrees to skip a request only while it is paused just before that request. Once pinned,
+// the node never executes the request, no matter how much time passes or how often it restarts.
 func TestPinnedNodeWaitsForTheDecision(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, r := t.TempDir(), request(t, "3-10-2")
@@ -127,7 +127,8 @@ func TestPinnedNodeWaitsForTheDecision(t *testing.T) {
 	})
 }
 
-// A node remembers that it applied a request, even if it crashes on it while replaying its log.
+// A node remembers that it applied a request, even if the same request later crashes the node
+// during log replay.
 func TestAppliedRequestIsNeverSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, r := t.TempDir(), request(t, "3-10-2")

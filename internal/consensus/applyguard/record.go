@@ -89,8 +89,8 @@ const (
 
 // Record is a node's persistent history of executed, fatal and skipped requests.
 type Record struct {
-	// Suspect is the request during which the process has crashed Crashes times. Crashes is 0 if
-	// there is no suspect or the node has since applied it.
+	// Suspect is the request that was executing when the process crashed, and Crashes is the number
+	// of such crashes. Crashes is 0 if there is no suspect or the node has since applied it.
 	Suspect Request
 	Crashes uint64
 
@@ -140,7 +140,7 @@ func (r *Record) addProcess(last Request) {
 	case !executing:
 	case last == r.Suspect:
 		r.Crashes++
-	case !r.Fatal(): // a fatal suspect is not replaced by a crash on an earlier request
+	case !r.Fatal(): // keep a fatal suspect even if the node later crashes on an earlier request
 		r.Suspect, r.Crashes = last, 1
 	}
 }
@@ -156,7 +156,7 @@ func (r *Record) Blocked() uint64 {
 	return r.Suspect.Index()
 }
 
-// Skipped returns the units of an entry that must not be executed.
+// Skipped returns the units to skip when applying the entry at the given term and index.
 func (r *Record) Skipped(term, index uint64) (units []int) {
 	for _, s := range r.skipped {
 		if s.in(term, index) {
@@ -166,7 +166,7 @@ func (r *Record) Skipped(term, index uint64) (units []int) {
 	return units
 }
 
-// Remove deletes the record from a directory that no longer belongs to a cluster.
+// Remove deletes the record from the data directory of a node that no longer belongs to a cluster.
 func Remove(dir string) error {
 	return errors.Join(
 		os.RemoveAll(filepath.Join(dir, markerFile)), os.RemoveAll(filepath.Join(dir, skippedFile)))

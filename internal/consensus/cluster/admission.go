@@ -11,26 +11,27 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// ErrForeignCluster stops a node whose data directory belongs to a different cluster.
+// ErrForeignCluster is returned when a node stops because its data directory belongs to a different
+// cluster.
 var ErrForeignCluster = errors.New("the data directory belongs to a different cluster than this node's peers. If the peers have lost their disks, keep this directory, because it may be the only copy of the data. " +
 	"If \"holdfast recover\" was run by mistake, empty this directory and restart the node (see docs/runbook.md)")
 
-// ErrDuplicate stops a node whose ID is in use by another running process.
+// ErrDuplicate is returned when a node stops because another running process is using its ID.
 var ErrDuplicate = errors.New("another process with this node's ID is running")
 
-// ErrRemoved stops a node that is no longer a member of its cluster.
+// ErrRemoved is returned when a node stops because it is no longer a member of its cluster.
 var ErrRemoved = errors.New(`this node was removed from its cluster; to add it again, empty its data directory and restart it with "join" set`)
 
 // gracePeriod is how long a process is presumed alive after it was last seen. A node tolerates
-// being rejected as a duplicate for this long, so that a process that just exited does not lock out
-// its successor.
+// being rejected as a duplicate for this long, so that a restarted node is not locked out by its
+// previous process.
 const gracePeriod = 3 * time.Second
 
 // admission tracks which peers reject this node's connections. Only authenticated rejections count.
 // It is safe for concurrent use.
 type admission struct {
 	mu sync.Mutex
-	// Maps each rejecting peer to the ID of the foreign cluster that it belongs to.
+	// clusters maps each rejecting peer to the ID of the foreign cluster that it belongs to.
 	clusters   map[string]string
 	duplicates map[string]time.Duration // when each peer first reported a duplicate ID (clock.Mono)
 }
@@ -46,8 +47,9 @@ func (a *admission) accepted(peer string) {
 	delete(a.duplicates, peer)
 }
 
-// rejected records a rejection. It returns an error if this node must stop because most nodes
-// belong to the same foreign cluster or a peer keeps seeing another process with this node's ID.
+// rejected records a rejection. It returns an error if this node must stop, either because most
+// nodes belong to the same foreign cluster or because a peer keeps seeing another process with this
+// node's ID.
 func (a *admission) rejected(peer string, r *peerconn.RejectedError, nodes int) error {
 	now := clock.Mono()
 	a.mu.Lock()

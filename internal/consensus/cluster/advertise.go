@@ -7,8 +7,8 @@ import (
 	"strconv"
 )
 
-// advertisedAddr returns this node's configured address, or else the address learned from peer
-// connections. It returns "" if neither is known.
+// advertisedAddr returns this node's configured address, falling back to the address learned from
+// peer connections. It returns "" if neither is known.
 func (h *host) advertisedAddr() string {
 	if addr := h.cfg.advertisedAddr(); addr != "" {
 		return addr
@@ -22,7 +22,8 @@ func (h *host) advertisedAddr() string {
 // AdvertisedAddr returns the address at which peers reach this node, or "" if it is not known yet.
 func (n *Node) AdvertisedAddr() string { return n.advertisedAddr() }
 
-// ownPeer returns this node's entry in a Raft configuration, which requires a non-empty address.
+// ownPeer returns this node's entry for a Raft configuration. Raft requires a non-empty address, so
+// the node ID is used as a fallback.
 func (h *host) ownPeer() Peer {
 	return Peer{ID: h.cfg.NodeID, Addr: cmp.Or(h.advertisedAddr(), h.cfg.NodeID)}
 }
@@ -48,7 +49,8 @@ func (n *network) learnAddr(conn net.Conn) {
 	}
 }
 
-// keepAddr reports whether to keep the learned address when a connection has another local IP.
+// keepAddr reports whether to keep the learned address last when a connection uses a different
+// local IP, seen.
 func keepAddr(last string, seen net.IP) bool {
 	host, _, err := net.SplitHostPort(last)
 	ip := net.ParseIP(host)

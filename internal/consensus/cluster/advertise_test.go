@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// A learned address is kept while this machine has it, unless it is a loopback address.
+// A learned address is kept as long as it is still assigned to this machine, unless it is a
+// loopback address.
 func TestLearnedAddressIsStable(t *testing.T) {
 	for _, tt := range []struct {
 		last, seen string

@@ -17,8 +17,8 @@ import (
 )
 
 // If a node was added later or was down for a long time, its log starts after the snapshot that it
-// received. If it becomes master, it may need earlier entries for a backup that fell behind while
-// the backup target was unavailable. It fetches those entries from a peer.
+// received. If it then becomes master, it may need earlier entries to bring the backup up to date
+// after an outage of the backup target. It fetches those entries from a peer.
 
 const kindEntries = "entries"
 
@@ -27,7 +27,7 @@ const (
 	entriesTimeout = 30 * time.Second
 )
 
-// logBackfill fetches entries older than the local log from peers. It is safe for concurrent use.
+// logBackfill asks peers for entries that predate the local log. It is safe for concurrent use.
 type logBackfill struct {
 	net *network
 
@@ -71,7 +71,7 @@ func (e *logBackfill) entry(ctx context.Context, index uint64, into *raft.Log) e
 	return nil
 }
 
-// fetch requests entries starting at index from p. It returns at least one entry or an error.
+// fetch asks p for the entries starting at index. It returns at least one entry or an error.
 func (e *logBackfill) fetch(ctx context.Context, p *peer, index uint64) (list []raft.Log, err error) {
 	ctx, cancel := context.WithTimeout(ctx, entriesTimeout)
 	defer cancel()

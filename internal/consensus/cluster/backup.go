@@ -18,8 +18,9 @@ func (n *Node) OpenSnapshot(ctx context.Context, reuse bool) (*raft.SnapshotMeta
 	return n.store.Snapshots.OpenNewest()
 }
 
-// OpenSnapshotBefore opens the newest snapshot that precedes index, or else the oldest snapshot.
-// The log must continue from that snapshot. If no snapshot qualifies, the metadata is nil.
+// OpenSnapshotBefore opens the newest snapshot that precedes index, falling back to the oldest
+// snapshot. A snapshot qualifies only if there is no gap between it and the log. If none qualifies,
+// the returned metadata is nil.
 func (n *Node) OpenSnapshotBefore(index uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	first, err := n.store.Disk.FirstIndex()
 	if err != nil {

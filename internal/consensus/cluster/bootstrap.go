@@ -25,14 +25,15 @@ import (
 // one:
 //
 //  1. An empty node queries all listed peers. Once all are "empty" or "ready" with the same peer
-//     list, it stores the list and the cluster ID and becomes "ready". The node with the lowest ID
-//     generates the cluster ID, and the others copy it from a ready node.
-//  2. A ready node writes the first Raft configuration once all peers are "ready" or "formed" with
-//     the same cluster ID.
+//     list, it stores the list and the cluster ID and becomes "ready". The node with the lowest
+//     ID generates the cluster ID, and the others copy it from a ready node.
+//  2. A ready node writes the first Raft configuration once all peers are "ready" or "formed"
+//     with the same cluster ID.
 //
-// Nothing can be committed until two nodes have taken the second step, and after the first one has,
-// no empty node can find all its peers ready. So an empty node that finds a formed peer has lost
-// its disk or was never a member. It must not vote until it is added as a new member (see join.go).
+// Nothing can be committed until two nodes have taken the second step. As soon as one node has
+// taken it, no empty node can find all its peers ready. So an empty node that finds a formed peer
+// has lost its disk or was never a member. It must not vote until it is added as a new member (see
+// join.go).
 
 type bootstrapState struct {
 	stage   datadir.Stage
@@ -81,7 +82,8 @@ type bootstrapper struct {
 	waiting    atomic.Pointer[string] // human-readable reason for waiting, or ""
 	since      time.Duration          // when this node started listening for notices (clock.Mono)
 	lastNotice atomic.Pointer[notice] // the last notice received while empty, or nil
-	// rival is another cluster's notice, received after this node bootstrapped its own, or nil.
+	// rival is a notice that arrived from another cluster after this node bootstrapped its own
+	// cluster, or nil.
 	rival atomic.Pointer[notice]
 	// foreign is a cluster whose master has confirmed that this node is not a member, or "".
 	// Notices from that cluster are stale.
@@ -219,7 +221,8 @@ func rejectingCluster(err error) string {
 	return ""
 }
 
-// formedPeer returns a peer that already belongs to a cluster and the reason an empty node waits.
+// formedPeer returns a peer that already belongs to a cluster, and a message that explains why this
+// empty node must wait.
 func formedPeer(states map[string]bootstrapState) (id, wait string) {
 	for _, id := range slices.Sorted(maps.Keys(states)) {
 		if s := states[id]; s.stage == datadir.StageFormed || s.stage == datadir.StageJoining {
@@ -311,7 +314,8 @@ func (f *bootstrapper) bootstrap() error {
 	return f.advance(datadir.StageFormed, id.ClusterID)
 }
 
-// setWaiting shows in the View and the log why there is no cluster yet; "" clears the reason.
+// setWaiting logs why there is no cluster yet and shows the reason in the View. An empty string
+// clears the reason.
 func (f *bootstrapper) setWaiting(reason string) { f.wait("cluster is not bootstrapped yet", reason) }
 
 // setJoining is like setWaiting for a node that is not a voter yet.

@@ -15,10 +15,10 @@ import (
 
 // Bootstrapping without a static peer list.
 //
-// An empty node may be new, or a member that has lost its disk, in which case bootstrapping would
-// create a second cluster. So it first waits briefly for notices, which members keep sending to the
-// addresses they know (see notice.go). A node that receives one joins the sender's cluster and
-// replaces the member that it used to be.
+// An empty node may be new, or it may be a member that has lost its disk. In the second case,
+// bootstrapping would create a second cluster. The node therefore first waits briefly for notices,
+// which members keep sending to the addresses they know (see notice.go). If it receives one, it
+// joins the sender's cluster and replaces its own former membership.
 //
 // With Config.Together, the node also waits until a second empty node asks to join. It then
 // bootstraps a single-node cluster and adds the second node, but serves no clients until that node
@@ -114,8 +114,8 @@ func (f *bootstrapper) stepJoin(ctx context.Context) error {
 		return f.stepSolo(ctx)
 	}
 	addrs := target.Addrs
-	// Prefer the members that sent a notice over the configured addresses, which may point to a
-	// node that is gone or has also lost its disk.
+	// Prefer the members listed in a notice to the configured addresses, which may point to a node
+	// that is gone or has also lost its disk.
 	switch c := f.lastNotice.Load(); {
 	case c == nil:
 	case target.Cluster == "":

@@ -37,7 +37,8 @@ func TestDecideSolo(t *testing.T) {
 	}
 }
 
-// A notice survives a round trip, except for members that do not fit. Invalid notices are rejected.
+// A notice survives an encoding round trip, although members that do not fit are dropped. Invalid
+// notices are rejected.
 func TestNoticeEncoding(t *testing.T) {
 	c := notice{cluster: "C", master: true, member: "n1", members: []Peer{{ID: "n2", Addr: "a:1"}, {ID: "n3", Addr: "b:1"}}}
 	got, err := parseNotice(c.encode())

@@ -60,8 +60,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// bootstrapModel simulates three nodes that bootstrap under a given order of events. The events
-// include crashes, which lose no data, and disk wipes.
+// bootstrapModel simulates three nodes bootstrapping a cluster, driven by a sequence of events. The
+// events include crashes, which lose no data, and disk wipes.
 type bootstrapModel struct {
 	nodes [3]bootstrapState
 	// promised is set once two nodes are formed at the same time. A vote or entry counts toward a
@@ -107,8 +107,9 @@ func (m *bootstrapModel) formed() (count int) {
 	return count
 }
 
-// For any order of events, a wiped node never bootstraps again once two nodes have been formed at
-// the same time, because they may have committed entries. All formed nodes are in the same cluster.
+// Regardless of the order of events, a wiped node never bootstraps again once two nodes have been
+// in StageFormed at the same time, because those nodes may have committed entries. All formed nodes
+// are in the same cluster.
 func FuzzBootstrapIsSafe(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 0, 1, 2, 0, 1, 2})
 	f.Add([]byte{0, 1, 2, 0, 9, 1, 2, 0})

@@ -34,8 +34,8 @@ type clockSample struct {
 	rtt  time.Duration
 }
 
-// replaces reports whether the newer sample s should replace old. A sample with a shorter round
-// trip is more accurate, so it is kept until it is older than maxAge.
+// replaces reports whether the newer sample s should replace old. A shorter round trip makes a
+// sample more accurate, so a more accurate old sample is kept until its age exceeds maxAge.
 func (s clockSample) replaces(old clockSample, maxAge time.Duration) bool {
 	return old.sent == 0 || s.rtt <= old.rtt || s.sent-old.sent > maxAge
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// With either log store, three empty nodes bootstrap a cluster, elect a leader that all of them
-// report, and replicate writes.
+// With either log store, three empty nodes bootstrap a cluster, agree on a leader, and replicate
+// writes.
 func TestThreeNodesBootstrapElectAndReplicate(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
@@ -63,7 +63,7 @@ func TestViewReportsHandover(t *testing.T) {
 	})
 }
 
-// After the leader fails, a new one is elected with every acknowledged write, and the old one
+// After the leader fails, the newly elected leader has every acknowledged write, and the old leader
 // returns as a follower.
 func TestFailoverKeepsAcknowledgedWrites(t *testing.T) {
 	t.Parallel()
@@ -131,8 +131,8 @@ func TestNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 	}
 }
 
-// An isolated leader stops claiming leadership. A node without a quorum reports a master for at
-// most two election timeouts.
+// An isolated leader stops claiming leadership. A node that has lost its quorum stops reporting a
+// master within two election timeouts.
 func TestMinorityReportsNoMaster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -157,8 +157,8 @@ func TestMinorityReportsNoMaster(t *testing.T) {
 	c.eventually("the old leader reports the current one", func() bool { return old.node.View().Leader == c.leader().id })
 }
 
-// A leader that can send but not receive steps down, because it can neither commit nor be
-// confirmed.
+// A leader that can send but not receive steps down, because it can neither commit entries nor
+// confirm its leadership.
 func TestLeaderThatCannotReceiveStepsDown(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -206,8 +206,8 @@ func TestAppendsResumeAfterOutage(t *testing.T) {
 	})
 }
 
-// A node that returns with a new address is reached there, and the leader commits the address to
-// the configuration.
+// If a node comes back with a new address, its peers reach it at that address, and the leader
+// commits the address to the configuration.
 func TestNodeIsReachedAtItsNewAddress(t *testing.T) {
 	t.Parallel()
 	if testkit.RaceEnabled {

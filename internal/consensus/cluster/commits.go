@@ -40,7 +40,8 @@ func (c *commitNotifier) advanced() {
 	c.notify()
 }
 
-// notify schedules an empty append that carries the commit index, unless an entry follows soon.
+// notify schedules an empty append that carries the commit index. The append is skipped if an entry
+// follows soon.
 func (c *commitNotifier) notify() {
 	if c.isolated.Load() {
 		c.signal.Broadcast()
@@ -76,12 +77,12 @@ func (t *transport) sendCommits(ctx context.Context, p *peer) {
 	}
 }
 
-// sendCommit sends the commit index to p if p has entries that it does not know to be committed. On
-// failure, Raft's next append carries the index.
+// sendCommit sends the commit index to p if p has entries that it does not yet know are committed.
+// If sending fails, Raft's next append carries the index.
 func (t *transport) sendCommit(p *peer) {
 	args, needed := p.commitUpdate(t.leader.raftNode().CommitIndex())
-	// Read the term after the commit index. If this node is still the leader in the append's term,
-	// the index refers to this node's log and not to another leader's.
+	// Read the term only after reading the commit index. If this node is still the leader in the
+	// append's term, the index refers to this node's log and not to another leader's.
 	term, leads := t.leader.electedTerm()
 	if !needed || !leads || args.Term != term || t.checkMaySend(p) != nil {
 		return

@@ -36,15 +36,16 @@ var errBusy = errors.New("a snapshot is already in progress")
 
 var errNoSpace = errors.New("not enough disk space for a snapshot")
 
-// A snapshot is triggered once replaying the log would take about 10 s, or ten times as long as
-// taking the snapshot if that is longer.
+// A snapshot is triggered once replaying the log would take about 10 s or ten times as long as
+// taking the snapshot, whichever is longer.
 const (
 	snapshotWork = 10_000_000_000
 	workPerByte  = 10 // work units needed to snapshot one byte of the dataset
 )
 
-// compaction takes the snapshots that let Raft truncate the log: when the log has grown large or
-// expensive to replay, when space is scarce, and on request. It is safe for concurrent use.
+// compaction takes the snapshots that let Raft truncate the log. It takes one when the log has
+// become large or expensive to replay, when space is scarce, or on request. It is safe for
+// concurrent use.
 type compaction struct {
 	host   *host
 	store  *datadir.Dir
@@ -120,7 +121,8 @@ func (c *compaction) maybeSnapshot(r *raft.Raft) {
 	}
 }
 
-// needed reports whether the log since the last snapshot is too large or too slow to replay.
+// needed reports whether a snapshot is needed because the log since the last one is too large or
+// too slow to replay.
 func (c *compaction) needed(r *raft.Raft) bool {
 	dataset := c.host.cfg.Log.DatasetBytes()
 	return c.store.Logs.Stats().SinceSnapshot >= staggered(max(c.host.cfg.Log.SnapshotBytes, dataset), positionOf(c.host.cfg.NodeID, r)) ||
@@ -167,7 +169,8 @@ func (c *compaction) reclaimable(need int64) int64 {
 	return free
 }
 
-// snapshotUnless starts a snapshot unless noSpace is non-nil. tryStart must have succeeded.
+// snapshotUnless starts a snapshot unless noSpace is non-nil. The caller must first have called
+// tryStart successfully.
 func (c *compaction) snapshotUnless(r *raft.Raft, noSpace error) {
 	if noSpace != nil {
 		c.host.log.Warn("cannot compact the log", "err", noSpace)
@@ -177,8 +180,8 @@ func (c *compaction) snapshotUnless(r *raft.Raft, noSpace error) {
 	c.snapshot(r, maxTrailing, func(error) {})
 }
 
-// Snapshot takes a snapshot and truncates the log. It succeeds if nothing has changed since the
-// last one. Canceling ctx does not abort the snapshot.
+// Snapshot takes a snapshot and truncates the log. It is not an error if nothing has changed since
+// the last snapshot. Canceling ctx does not abort the snapshot.
 func (n *Node) Snapshot(ctx context.Context) error {
 	c := n.compaction
 	r := c.leader.raftNode()
@@ -209,8 +212,8 @@ func (n *Node) Snapshot(ctx context.Context) error {
 	}
 }
 
-// snapshot takes a snapshot in the background, retaining at most limit trailing entries. tryStart
-// must have succeeded.
+// snapshot takes a snapshot in the background and retains at most limit trailing entries. The
+// caller must first have called tryStart successfully.
 func (c *compaction) snapshot(r *raft.Raft, limit int64, done func(error)) {
 	start := clock.Mono()
 	grown, worked := c.store.Logs.Stats().SinceSnapshot, c.host.cfg.Log.Work()

@@ -2,7 +2,7 @@ package cluster
 
 import "testing"
 
-// Nodes use different snapshot thresholds, none above the configured one.
+// Each node uses a different snapshot threshold, and none exceeds the configured threshold.
 func TestSnapshotsAreStaggered(t *testing.T) {
 	const limit = 512 << 20
 	seen := map[int64]bool{}

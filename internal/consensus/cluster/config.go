@@ -41,11 +41,11 @@ type Config struct {
 	// node can connect.
 	Password string
 
-	// Discover locates the cluster to join, as an alternative to Join. Its error describes what the
-	// node is waiting for. It may be nil.
+	// Discover locates the cluster to join, as an alternative to Join. If it returns an error, the
+	// error describes what the node is waiting for. Discover may be nil.
 	Discover func(ctx context.Context) (JoinTarget, error)
-	// If Together is set, an empty node that has no Peers bootstraps only when a second empty node
-	// asks to join. It serves clients only once that node is a voter. See bootstrap_solo.go.
+	// Together makes an empty node without Peers wait to bootstrap until a second empty node asks
+	// to join. Clients are not served until the second node is a voter. See bootstrap_solo.go.
 	Together bool
 
 	EncryptionKeyFile string // master key file; "" for no encryption at rest
@@ -80,13 +80,13 @@ type Config struct {
 	Flip func(db int, key []byte) bool
 }
 
-// Gossip is state that a node must receive before it exchanges anything else with a peer, even
-// log entries. It is sent in the handshake. Its methods are safe for concurrent use.
+// Gossip is state that a node must receive before it exchanges anything else with a peer, including
+// log entries. It is sent in the handshake. Implementations must be safe for concurrent use.
 type Gossip interface {
 	// Local returns this node's state, encoded in at most 2 KiB.
 	Local() []byte
-	// Merge merges the state of an authenticated node of the same cluster and reports whether any
-	// of it was new. An error rejects the connection.
+	// Merge merges the state of an authenticated node in the same cluster and reports whether any
+	// of it was new. If Merge returns an error, the connection is rejected.
 	Merge(remote []byte) (changed bool, err error)
 }
 
@@ -95,7 +95,7 @@ type JoinTarget struct {
 	Addrs   []string // Raft addresses of the cluster
 	Cluster string   // cluster ID; "" if there is none yet or it is unknown
 	Wait    string   // status to show until the node is added; "" for the default
-	// Bootstrap is set if there is no cluster to join because this node was told to start one. The
+	// Bootstrap is set if this node was told to start a new cluster instead of joining one. The
 	// node then behaves as if Config.Together were set.
 	Bootstrap bool
 }

@@ -24,10 +24,10 @@ const (
 
 // confirmer runs probe rounds, which ask the voters for their current term. If a majority,
 // including this node, is still in the term that this node leads, then no other leader was elected
-// before the round started. That leader's voters would have stored a higher term, and any two
-// majorities overlap (Raft thesis, section 6.4, with term probes instead of heartbeats). This does
-// not depend on clocks. A response counts only if it carries the round's nonce and arrives on an
-// authenticated connection.
+// before the round started. Otherwise the nodes that voted for that leader would have stored a
+// higher term, and any two majorities overlap (Raft thesis, section 6.4, with term probes instead
+// of heartbeats). This argument does not depend on clocks. A response counts only if it carries the
+// round's nonce and arrives on an authenticated connection.
 //
 // One round is in flight at a time. Callers that arrive during a round share the next one, which is
 // started by the goroutine that reads the last response of the current round.
@@ -186,7 +186,7 @@ func (c *confirmer) widen(r *round) (targets []*link) {
 	return targets
 }
 
-// send must be called without holding the lock.
+// send probes the peers on the given links. The caller must not hold c.mu.
 func (c *confirmer) send(nonce uint64, to []*link) {
 	if len(to) == 0 {
 		return

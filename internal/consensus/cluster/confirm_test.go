@@ -82,8 +82,8 @@ func TestOtherVoterConfirmsWhenTheFirstIsSilent(t *testing.T) {
 	})
 }
 
-// An isolated leader is never confirmed again, even if it still believes that it leads, and even if
-// delayed responses arrive after a new leader was elected.
+// An isolated leader is never confirmed again, even if it still considers itself the leader and
+// delayed responses reach it after a new leader is elected.
 func TestStaleResponsesNeverConfirmDeposedLeader(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, checkStaleResponses)

@@ -101,8 +101,8 @@ func leftovers(dir string) (list []string) {
 	return list
 }
 
-// P1: a follower killed at any step of a snapshot installation restarts, and its directory can be
-// recovered. A recovery can also be killed at any step.
+// P1: if a follower is killed at any step of a snapshot installation, it can restart and its
+// directory can be recovered. The recovery also survives a kill at any step.
 func TestSnapshotInstallSurvivesKillAtAnyStep(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
@@ -208,8 +208,8 @@ func checkFailedRecovery(t *testing.T, o childTask, old string) {
 	}
 }
 
-// checkRecovery recovers the task's node from the given cluster. It checks that the node can serve
-// requests regardless of the step at which the recovery is killed.
+// checkRecovery recovers the task's node, whose cluster ID is old. It checks that the node can
+// serve requests no matter at which step the recovery is killed.
 func checkRecovery(t *testing.T, o childTask, old string) {
 	t.Helper()
 	o.Recover = old
@@ -293,8 +293,8 @@ func TestJoinResumesAfterAnyStep(t *testing.T) {
 	c.awaitValue(m, "k", "v")
 }
 
-// A node that is killed while leaving its cluster serves clients after a restart, either with its
-// old data or as a new cluster.
+// If a node is killed while leaving its cluster, it serves clients again after a restart, either
+// with its old data or as a new cluster.
 func TestLeaveResumesAfterAnyStep(t *testing.T) {
 	t.Parallel()
 	m := single(t, nil)
@@ -321,8 +321,8 @@ func TestLeaveResumesAfterAnyStep(t *testing.T) {
 	}
 }
 
-// P1, P3: an initial master that is killed at any step of bootstrapping with a second node resumes
-// with that node.
+// P1, P3: if an initial master is killed at any step while bootstrapping with a second node, it
+// resumes the bootstrap with the same node.
 func TestBootstrapResumesAfterAnyStep(t *testing.T) {
 	t.Parallel()
 	hasIdentity := func(m *member, substr string) func() bool {

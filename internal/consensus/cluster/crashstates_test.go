@@ -23,8 +23,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// childEnv makes the test binary run a childTask instead of the tests, in a separate process that
-// can be stopped at any point.
+// childEnv is the environment variable that makes the test binary run a childTask instead of the
+// tests. The task runs in a separate process so that it can be stopped at any point.
 const childEnv = "HOLDFAST_TEST_APART"
 
 // childTask describes what a child process does with a data directory.
@@ -114,10 +114,10 @@ func (m *member) round(i int) error {
 // with other system calls are captured when they are synced.
 const steps = "mkdirat,renameat,unlinkat,pwrite64,ftruncate,fallocate,io_submit,fsync"
 
-// crashStates runs a task in a child process, stops it after each step and copies its data
-// directory. The copies are the states that a kill could leave behind. Newly created files are also
-// captured half written. crashStates returns when the process exits, and it kills the process once
-// the done callback returns true.
+// crashStates runs a task in a child process, pausing it after each step to copy its data
+// directory. The copies are the states that a kill could leave behind, including ones in which a
+// new file is only half written. crashStates kills the process once done returns true, and returns
+// when the process has exited.
 func crashStates(t testing.TB, o childTask, done func() bool) (dirs []string) {
 	t.Helper()
 	if testkit.RaceEnabled {
@@ -231,8 +231,8 @@ func halve(t testing.TB, path string) {
 	}
 }
 
-// scanDir returns a fingerprint of each file below dir. The fingerprint of a bolt database is its
-// meta pages.
+// scanDir returns a fingerprint of each file under dir. For a bolt database, the meta pages serve
+// as the fingerprint.
 func scanDir(t testing.TB, dir string) map[string]string {
 	t.Helper()
 	seen := map[string]string{}

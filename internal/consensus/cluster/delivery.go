@@ -15,8 +15,8 @@ import (
 // elect a leader without the undelivered entries.
 
 const (
-	// abstainTimeouts is the number of election timeouts for which a leader that stepped down does
-	// not campaign. It has the longest log, so it would otherwise win again.
+	// abstainTimeouts is how many election timeouts a leader waits after stepping down before it
+	// campaigns again. Without the wait it would be reelected, because it has the longest log.
 	abstainTimeouts = 16
 	// If the network is just as bad for the next leader, stepping down helps only briefly, so the
 	// interval between step-downs grows exponentially within these limits.
@@ -53,8 +53,8 @@ func (d *delivery) failed(p *peer, term uint64) {
 		"peer receives heartbeats but not entries; the network may be dropping large packets (check the MTU)", "node", p.id)
 }
 
-// watch steps down if a quorum responds but does not receive entries, provided that the other nodes
-// can form a quorum without this one.
+// watch makes the leader step down if a quorum responds to it but does not receive its entries. It
+// does so only if the other nodes can form a quorum on their own.
 func (d *delivery) watch(now time.Duration) {
 	term, leads := d.leader.electedTerm()
 	responding, reached := uint64(selfBit), uint64(selfBit)

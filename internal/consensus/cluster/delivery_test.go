@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// If the network drops large packets from every node, changing the master does not help, so a node
-// soon backs off to stepping down at most once an hour.
+// If the network drops large packets from every node, changing the master does not help. A node
+// therefore backs off quickly, until it steps down at most once an hour.
 func TestStepDownBacksOff(t *testing.T) {
 	var s stepDownBackoff
 	count := func(from, to time.Duration) (n int) {

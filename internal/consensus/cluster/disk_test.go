@@ -91,8 +91,8 @@ type jumping struct {
 
 func (j jumping) Boot() time.Duration { return j.System.Boot() + time.Duration(j.ahead.Load()) }
 
-// A sole voter remains leader however long an append hangs, because no node could take over. The
-// write succeeds when the disk responds.
+// A sole voter remains the leader no matter how long an append hangs, because no node could take
+// over. The write succeeds once the disk responds.
 func TestSoleVoterWaitsForItsDisk(t *testing.T) {
 	t.Parallel()
 	var ahead, ticks atomic.Int64
@@ -275,8 +275,8 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	}
 }
 
-// A short log of expensive commands would slow down every restart, so their total cost triggers a
-// snapshot.
+// A snapshot is triggered by the total cost of the logged commands, because even a short log of
+// expensive commands would slow down every restart.
 func TestWorkTriggersSnapshot(t *testing.T) {
 	t.Parallel()
 	var work atomic.Uint64

@@ -31,7 +31,8 @@ type electionTimer struct {
 	}
 }
 
-// voteTimeout returns how long to wait for votes, given the sync latency and failed campaigns.
+// voteTimeout returns how long to wait for votes, given the sync latency and the number of failed
+// campaigns.
 func voteTimeout(base, sync time.Duration, failed int) time.Duration {
 	return min((base+electionSyncs*sync)<<min(failed, maxBackoff), base<<maxBackoff)
 }

@@ -44,7 +44,7 @@ func filesContaining(dir, text string) (list []string, err error) {
 	return list, err
 }
 
-// P1, P7: an encrypted node can be killed at any step. No file reveals the data, and the node
+// P1, P7: if an encrypted node is killed at any step, none of its files contain plaintext, and it
 // restarts with every acknowledged write.
 func TestEncryptedNodeLeaksNothingAtAnyStep(t *testing.T) {
 	o := childTask{ID: "n1", Dir: filepath.Join(testkit.MemoryDir(t), "n1"), Rounds: 1, Key: mustKey(t, "\x01")}
@@ -66,8 +66,8 @@ func restartEncrypted(o childTask, dir string) error {
 	return errors.Join(err, bad)
 }
 
-// P1: "holdfast rekey" can be killed at any step. The node then either starts with the new key or
-// tells the operator to rerun the command. In the end, no file contains plaintext.
+// P1: if "holdfast rekey" is killed at any step, the node either starts with the new key or tells
+// the operator to rerun the command. Afterward, no file contains plaintext.
 func TestRekeySurvivesKillAtAnyStep(t *testing.T) {
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt} {
 		t.Run(store, func(t *testing.T) {
@@ -105,7 +105,8 @@ func TestRekeySurvivesKillAtAnyStep(t *testing.T) {
 	}
 }
 
-// A node does not start with a missing or wrong key, and still starts with the right one afterward.
+// A node refuses to start with a missing or wrong key, but can still start with the right key
+// afterward.
 func TestNodeRejectsWrongKey(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) { cfg.EncryptionKeyFile = mustKey(t, "\x01") })
@@ -136,8 +137,8 @@ func TestNodeRejectsWrongKey(t *testing.T) {
 	}
 }
 
-// At startup, the node makes its files accessible only to their owner. Unrelated files are left
-// unchanged, and so is a directory that contains any.
+// At startup, the node makes its files accessible only to their owner. It does not change unrelated
+// files or a directory that contains them.
 func TestStartRestrictsOwnFiles(t *testing.T) {
 	t.Parallel()
 	for _, foreign := range []bool{false, true} {

@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// BreakLog makes each log append call the given function first and fail if it returns an error. It
-// must be called before Run.
+// BreakLog makes each log append call err first and fail if the result is not nil. It must be
+// called before Run.
 func (n *Node) BreakLog(err func() error) {
 	disk := n.store.Disk.(*hookedStore)
 	disk.Store = failingStore{disk.Store, err}
@@ -89,7 +89,7 @@ func (n *Node) MayVote(term uint64, candidate string) error {
 	return n.promise.mayVote(vote{term, candidate})
 }
 
-// StartupPromise returns how long after startup the node withholds all votes.
+// StartupPromise returns how long after startup the node refuses to vote.
 func (n *Node) StartupPromise() time.Duration {
 	n.promise.mu.Lock()
 	defer n.promise.mu.Unlock()
@@ -203,7 +203,8 @@ func (n *Node) StartRotation(ctx context.Context, secret string, to ...string) e
 	return err
 }
 
-// StepRotation takes the next step and sends it only to the given members.
+// StepRotation takes the next step of the secret rotation and sends the new set only to the given
+// members.
 func (n *Node) StepRotation(ctx context.Context, to ...string) error {
 	err := n.rotation.step(ctx)
 	for _, id := range to {

@@ -139,7 +139,7 @@ func (h *hooks) delayElapsed(every int64) bool {
 	return now-last >= every && h.delayed.CompareAndSwap(last, now)
 }
 
-// afterAppend fails an append whose data has already been written.
+// afterAppend injects a failure after an append's data has been written.
 func (h *hooks) afterAppend() error {
 	if plan := h.plan.Load(); plan != nil && plan.Store == "fsync" {
 		return fmt.Errorf("fsync: %w", unix.EIO)
@@ -147,7 +147,8 @@ func (h *hooks) afterAppend() error {
 	return nil
 }
 
-// partitioned applies a peer's send delay and returns an error if the peer is partitioned off.
+// partitioned sleeps for the peer's injected send delay and returns an error if an injected
+// partition makes the peer unreachable.
 func (h *hooks) partitioned(peer string) error {
 	plan := h.plan.Load()
 	if plan == nil {

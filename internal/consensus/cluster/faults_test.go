@@ -49,7 +49,7 @@ func TestLogFaultsStopTheNode(t *testing.T) {
 	}
 }
 
-// An append hangs until the fault is removed.
+// An injected hang blocks an append until the fault is removed.
 func TestFaultHangCanBeCleared(t *testing.T) {
 	m := single(t, nil)
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })

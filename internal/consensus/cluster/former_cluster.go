@@ -20,7 +20,7 @@ import (
 
 const (
 	formerTries = 3 // number of attempts that must find no quorum
-	// Overall limit, in case nodes accept connections but never respond.
+	// formerTimeout limits the whole check, in case nodes accept connections but never respond.
 	formerTimeout = 2 * time.Minute
 )
 

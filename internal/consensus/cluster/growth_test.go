@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// unlistedCluster prepares, but does not start, n1 and further nodes that join it. No node has a
-// static peer list. If the together flag is set, n1 does not bootstrap alone.
+// unlistedCluster prepares n1 and the nodes that will join it, without starting them. No node has a
+// static peer list. If together is true, n1 does not bootstrap alone.
 func unlistedCluster(t *testing.T, together bool, others ...string) *testCluster {
 	t.Helper()
 	c := emptyCluster(t)
@@ -180,8 +180,8 @@ func TestWipedInitialMasterWaitsForQuorum(t *testing.T) {
 	c.awaitValue(first, "k", "v")
 }
 
-// A node that joined and then lost its disk returns with a new ID and replaces its old member
-// entry.
+// A node that joined and then lost its disk comes back with a new ID, which replaces its old ID in
+// the membership.
 func TestWipedJoinerRejoins(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, true, "n2", "n3")
@@ -217,9 +217,9 @@ func TestLostSecondNodeIsReplaced(t *testing.T) {
 	c.awaitValue(c.members["n5"], "k", "v")
 }
 
-// P3: a wiped node that bootstrapped a new cluster while it was unreachable stops as soon as its
-// old cluster's master finds it, and keeps its files. This holds with a new ID and with the old
-// one.
+// P3: if a wiped node bootstraps a new cluster while it is unreachable, it stops as soon as the
+// master of its old cluster finds it. The node keeps its files. This holds whether it has a new ID
+// or its old one.
 func TestSecondClusterStopsWhenOriginalReturns(t *testing.T) {
 	t.Parallel()
 	for _, id := range []string{"n1", "n4"} {
@@ -357,7 +357,7 @@ func TestNodeWithDataDoesNotJoin(t *testing.T) {
 	c.awaitValue(m, "k", "v")
 }
 
-// A node without a secret has no Raft port and reports why nodes cannot join.
+// A node without a secret does not open its Raft port, and reports why other nodes cannot join.
 func TestNodeWithoutSecretCannotBeJoined(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false)
@@ -375,8 +375,8 @@ func TestNodeWithoutSecretCannotBeJoined(t *testing.T) {
 	}
 }
 
-// If the master cannot reach a node's Raft port, the node would receive no entries. It is therefore
-// not added and reports the reason.
+// A node is not added if the master cannot reach its Raft port, because it would receive no
+// entries. The node reports why it was not added.
 func TestUnreachableNodeIsNotAdded(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false, "n2")
@@ -390,7 +390,7 @@ func TestUnreachableNodeIsNotAdded(t *testing.T) {
 	}
 }
 
-// A member whose configuration points to another cluster stays in its own and logs a warning.
+// A member that is configured to join another cluster stays in its own cluster and logs a warning.
 func TestMemberStaysInItsCluster(t *testing.T) {
 	t.Parallel()
 	c := unlistedCluster(t, false, "n2")
@@ -408,8 +408,8 @@ func TestMemberStaysInItsCluster(t *testing.T) {
 	c.eventually("a warning", func() bool { return log.has("points to a node of a different cluster") })
 }
 
-// P1, P3: despite repeated partitions during bootstrap, three nodes form one cluster that has every
-// acknowledged write.
+// P1, P3: despite repeated partitions during bootstrap, three nodes form a single cluster and lose
+// no acknowledged writes.
 func TestPartitionsDuringBootstrap(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())

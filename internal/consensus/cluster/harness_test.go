@@ -25,7 +25,7 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// machine is a test state machine: a map and the term of the last establishing entry.
+// machine is a test state machine that holds a map and the term of the last establishing entry.
 type machine struct {
 	restores atomic.Int64
 
@@ -240,7 +240,7 @@ func (c *testCluster) startBroken(id string, err func() error) *member {
 	return c.start(id)
 }
 
-// makeLeader isolates other leaders until m is elected.
+// makeLeader repeatedly isolates the current leader until m is elected.
 func (c *testCluster) makeLeader(m *member) {
 	c.t.Helper()
 	for {
@@ -301,7 +301,7 @@ func (m *machine) establish(node *cluster.Node, ended <-chan struct{}) {
 	}
 }
 
-// kill stops a node, if it is running, and waits for it.
+// kill stops a node, if it is running, and waits for it to exit.
 func (c *testCluster) kill(id string) {
 	c.t.Helper()
 	m := c.members[id]
@@ -393,7 +393,8 @@ func (c *testCluster) join(id string, through ...string) *member {
 	return m
 }
 
-// awaitVoters waits until the given nodes are ready and are exactly the voters.
+// awaitVoters waits until the given nodes are ready and the voter set consists of exactly those
+// nodes.
 func (c *testCluster) awaitVoters(ids ...string) {
 	c.t.Helper()
 	c.eventually(fmt.Sprintf("the voters are %v", ids), func() bool {
@@ -408,8 +409,8 @@ func (c *testCluster) awaitVoters(ids ...string) {
 }
 
 // change retries a membership change on the leader until it succeeds. A leader may fail after
-// applying the change, so a retry also counts as successful if its error contains the text that
-// indicates an already applied change.
+// applying the change, so a retry also counts as successful if its error message contains the
+// substring applied.
 func (c *testCluster) change(what, applied string, f func(ctx context.Context, n *cluster.Node) error) {
 	c.t.Helper()
 	var last error
@@ -461,7 +462,7 @@ func eventually(tb testing.TB, what string, cond func() bool) {
 	}
 }
 
-// rounds returns its first argument in short runs and its second argument otherwise.
+// rounds returns short if the -short flag is set, and full otherwise.
 func rounds(short, full int) int {
 	if testing.Short() {
 		return short

@@ -56,9 +56,9 @@ func (t *transport) heartbeat(p *peer, target raft.ServerAddress, args *raft.App
 		select {
 		case <-h.done:
 			if h.err != nil && h == earlier {
-				// An earlier call's heartbeat to a busy peer has timed out. Returning the error
-				// would make Raft back off, and the delay until the next call could exceed its
-				// leader lease.
+				// The heartbeat that an earlier call sent to this busy peer has timed out.
+				// Returning the error would make Raft back off, and the delay until the next call
+				// could exceed Raft's leader lease timeout.
 				h = t.inFlightHeartbeat(p, target, args)
 				continue
 			}

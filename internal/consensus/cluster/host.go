@@ -28,9 +28,9 @@ type host struct {
 	pingTick      wake.Signal   // broadcast every pingInterval
 	ctx           context.Context
 	stop          context.CancelCauseFunc // cancels ctx; only the first cause is recorded
-	// Tracks the node's goroutines, including connection handlers.
+	// wg tracks the node's goroutines, including connection handlers.
 	wg sync.WaitGroup
-	// Number of components that have not finished shutting down.
+	// unfinished counts the components that have not finished shutting down.
 	unfinished atomic.Int32
 
 	learnedAddr atomic.Pointer[string] // this node's address as learned from connections

@@ -16,15 +16,16 @@ import (
 // Joining an existing cluster:
 //
 //   - An empty node asks to be added. If it has a member's ID, that member's disk was lost, so the
-//     leader first commits its removal. Votes and acknowledgments from the old disk then never
-//     count together with those from the new one. A node that missed the removal cannot win an
-//     election with the empty node's vote, because a majority that excludes the empty node has
-//     committed it. The leader then adds the node as a nonvoter and sends it the cluster ID and the
-//     current term. Only then does the node start Raft.
+//     leader first commits that member's removal. This ensures that votes and acknowledgments from
+//     the old and new disks are never counted together. A node that missed the removal cannot win
+//     an election with the empty node's vote, because a majority that excludes the empty node has
+//     committed the removal. The leader then adds the node as a nonvoter and sends it the cluster
+//     ID and the current term. Only then does the node start Raft.
 //   - The node asks to be promoted. The leader agrees once the node keeps up with the log (see
-//     progress.go) and reports that it would not start without its files.
-//   - A node that a peer rejects as unknown asks the leader whether it is still a member, and stops
-//     if it is not.
+//     progress.go) and has reached StageFormed, in which it refuses to start if its Raft files are
+//     missing.
+//   - If a peer rejects a node as unknown, the node asks the leader whether it is still a member,
+//     and stops if it is not.
 
 // join asks the nodes at addrs to add this empty node. If that fails, the View shows the given
 // reason for waiting together with the error.
@@ -47,7 +48,7 @@ func (f *bootstrapper) join(ctx context.Context, addrs []string, wait string) er
 	}
 	switch {
 	case err == nil:
-	// The reason for waiting already explains this error.
+	// The wait message already explains this error.
 	case wait != "" && strings.HasSuffix(err.Error(), (&peerconn.RejectedError{Verdict: peerconn.NoCluster}).Error()):
 		f.setJoining(wait)
 	default:
@@ -66,7 +67,8 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 		return f.store.Update(func(id *datadir.Identity) {
 			id.FormerCluster = claim
 			if c := f.lastNotice.Load(); c != nil {
-				// Store the members, because notices stop once the old member is removed.
+				// Store the member list, because notices stop arriving once the old member is
+				// removed.
 				id.Peers = c.members
 			}
 		})
@@ -83,7 +85,8 @@ func (f *bootstrapper) handleJoinResponse(response byte, rest *peerconn.Decoder)
 	if err != nil {
 		return err
 	}
-	// Store the term first. If its term were older, this node could be mistaken for the old voter.
+	// Store the term first. With an older term, this node could be mistaken for the voter it
+	// replaces.
 	if err := f.store.Stable.SetTerm(e.term); err != nil {
 		return &datadir.WriteError{Err: err}
 	}

@@ -13,7 +13,7 @@ type leadership struct {
 	raft        atomic.Pointer[raft.Raft] // nil until Raft starts
 	highestTerm atomic.Uint64             // highest term seen on any peer
 	stalled     atomic.Bool               // a log append is hung
-	// Last term in which this node stepped down; see delivery.go.
+	// steppedDown is the last term in which this node stepped down; see delivery.go.
 	steppedDown atomic.Uint64
 
 	reloading sync.Mutex // serializes reconfigure

@@ -62,7 +62,7 @@ type lease struct {
 type grant struct {
 	term   uint64
 	quorum *quorum
-	// Start of the lease; a quorum has acknowledged appends sent at or after this time.
+	// sent is the start of the lease. A quorum has acknowledged appends sent at or after this time.
 	sent timestamp
 }
 
@@ -126,7 +126,8 @@ func (l *lease) validAt(now timestamp, term uint64, q *quorum) bool {
 
 func (l *lease) now() timestamp { return timestamp{l.host.cfg.Clock.Exact(), clock.Mono()} }
 
-// confirms reports whether the lease proves leadership at some point during the call.
+// confirms reports whether the lease proves that this node was the leader at some point during the
+// call.
 func (l *lease) confirms() bool {
 	if l.length == 0 {
 		return false

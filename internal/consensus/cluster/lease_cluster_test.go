@@ -171,8 +171,8 @@ func TestLeaseWithOneNodeDown(t *testing.T) {
 	c.awaitLease()
 }
 
-// Between the expiry of its lease and stepping down, a leader reports that no quorum has
-// acknowledged its appends.
+// After its lease expires and until it steps down, a leader reports that no quorum has acknowledged
+// its appends.
 func TestLeaseExpiresWithoutAcks(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, withLeases)
@@ -220,8 +220,8 @@ func TestHandoverMovesTheLease(t *testing.T) {
 	})
 }
 
-// P2: after a failed handover the leader has no lease for the rest of the term, because its
-// TimeoutNow may still be in flight. Probe rounds confirm it.
+// P2: after a failed handover, the leader has no lease for the rest of the term, because its
+// TimeoutNow may still be in flight. It uses probe rounds to confirm its leadership instead.
 func TestFailedHandoverLeavesNoLease(t *testing.T) {
 	t.Parallel()
 	retry(t, withLeases, func(t testing.TB, c *testCluster) {
@@ -313,8 +313,8 @@ func TestFollowersWithholdVotesWhileInContact(t *testing.T) {
 	c.leaderAmong(rest[0].id, rest[1].id)
 }
 
-// P2: after the election timeout is lowered, a restarted node withholds all votes for the old
-// timeout, and uses the new one from then on.
+// P2: after the election timeout is lowered, a restarted node refuses to vote until the old timeout
+// has elapsed. From then on, it uses the new timeout.
 func TestRestartedNodeHonorsLongerPromise(t *testing.T) {
 	t.Parallel()
 	const long, short = 4 * testElection, testElection / 2
@@ -390,8 +390,8 @@ func TestRestartedVoterKeepsLeasePromise(t *testing.T) {
 	}
 }
 
-// P2: a delayed TimeoutNow wins no votes from nodes that are in contact with the leader, even if
-// its recipient has lost contact.
+// P2: a campaign started by a delayed TimeoutNow wins no votes from nodes that are in contact with
+// the leader, even if the candidate itself has lost contact.
 func TestDelayedTimeoutNowWinsNoPeerVotes(t *testing.T) {
 	t.Parallel()
 	retry(t, withLeases, func(t testing.TB, c *testCluster) {

@@ -12,7 +12,7 @@ const ms = time.Millisecond
 // at returns a timestamp in which both clocks read d.
 func at(d time.Duration) timestamp { return timestamp{d, d} }
 
-// leaseFixture is an 80 ms lease with the peers n2 to n5.
+// leaseFixture holds an 80 ms lease and four peers, n2 to n5.
 type leaseFixture struct {
 	lease
 	peers []*peer
@@ -43,7 +43,7 @@ func voters(masks ...uint64) *quorum {
 	return q
 }
 
-// P2: a lease runs from the send time of the append that completes a quorum.
+// P2: a lease starts at the send time of the append whose acknowledgment completes a quorum.
 func TestLeaseStartsAtQuorumSendTime(t *testing.T) {
 	for name, c := range map[string]struct {
 		q     *quorum
@@ -109,7 +109,7 @@ func TestLeaseExpiresByEitherClock(t *testing.T) {
 	}
 }
 
-// P2: every condition is necessary for a valid lease.
+// P2: a lease is invalid if any one of its conditions is not met.
 func TestLeaseRequiresEveryCondition(t *testing.T) {
 	q := voters(7)
 	now := at(20 * ms)
@@ -182,8 +182,8 @@ func TestSoleVoterHasLease(t *testing.T) {
 	}
 }
 
-// P2: for any election timeout, a lease measured by the slowest clock that the kernel allows
-// expires before the timeout measured by the fastest clock.
+// P2: for any election timeout, a lease timed by the slowest clock that the kernel allows expires
+// before an election timeout timed by the fastest clock.
 func TestLeaseToleratesClockDrift(t *testing.T) {
 	const off = 0.1005
 	for _, election := range []time.Duration{minElection, 50 * ms, 50*ms + 999*time.Microsecond, 250 * ms, 10 * time.Second} {
@@ -207,8 +207,8 @@ func leaseNode(t *testing.T) *Node {
 	return n
 }
 
-// renewed reports whether n1 has a lease in term 3 after n2 acknowledges an append. It calls the
-// meanwhile function while the append is in flight.
+// renewed reports whether n1 has a lease in term 3 after n2 acknowledges an append. The meanwhile
+// callback runs while the append is in flight.
 func renewed(n *Node, meanwhile func(n2 *peer)) bool {
 	p := n.roster.peer("n2")
 	c := n.lease.claim(p)
@@ -252,7 +252,7 @@ func TestAcksFromUnknownProcessesDoNotCount(t *testing.T) {
 	}
 }
 
-// There is no lease while any voter's promise is unknown or differs.
+// There is no lease while any voter's promise is unknown or has a different election timeout.
 func TestLeaseNeedsEveryVotersPromise(t *testing.T) {
 	for want, reported := range map[string]peerPromise{
 		"n3 has not responded yet":            {},
@@ -278,7 +278,7 @@ func TestLeaseNeedsEveryVotersPromise(t *testing.T) {
 	}
 }
 
-// Ping replies report the election timeout during which the peer promises not to vote.
+// A ping response carries the peer's election timeout, which is how long it promises not to vote.
 func TestPingsCarryLeasePromises(t *testing.T) {
 	l, c := testLink(t)
 	for election, want := range map[time.Duration]string{100 * ms: "", 250 * ms: "has an election timeout of 250ms"} {

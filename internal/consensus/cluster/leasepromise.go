@@ -17,12 +17,12 @@ import (
 // The lease promise: after hearing from a leader, a node does not vote for anyone, including
 // itself, for one election timeout. Every node makes the promise, because any leader may use
 // leases. Raft has a similar rule but forgets the leader on restart and on some state changes, so
-// the promise is enforced where votes are stored. It runs from Raft's last contact, which Raft
-// records before it acknowledges an append. Raft also records a contact when it votes or steps
-// down, which only extends the promise.
+// the promise is enforced where votes are stored. The timeout is measured from Raft's last contact
+// time, which Raft records before it acknowledges an append. Raft also updates that time when it
+// votes or steps down, which can only extend the promise.
 //
-//   - A new process does not know what its predecessor acknowledged, so it does not vote for one
-//     election timeout, or for its predecessor's timeout if that was longer.
+//   - A new process does not know what its predecessor acknowledged, so it refuses to vote until
+//     one election timeout has elapsed. If the predecessor had a longer timeout, that one applies.
 //   - The promise is waived in a handover. The leader releases its lease for the rest of its term
 //     and tells the successor before asking it to campaign. The successor sets LeadershipTransfer
 //     in its vote requests only for the very next term, so a delayed TimeoutNow cannot break a
@@ -72,8 +72,8 @@ type vote struct {
 
 var errPromised = errors.New("vote withheld: this node has just started or recently heard from a leader")
 
-// mayVote returns an error if a vote must not be granted now. Raft calls it from its main loop,
-// which also records contacts with the leader.
+// mayVote returns an error if vote v must not be granted now. Raft calls it from its main loop, the
+// same goroutine that records contact with the leader.
 func (p *leasePromise) mayVote(v vote) error {
 	if p.waived(v, p.host.cfg.NodeID) {
 		return nil
@@ -90,8 +90,8 @@ func (p *leasePromise) mayVote(v vote) error {
 	return p.stable.SetLeasePromise(uint64(p.host.cfg.ElectionTimeout.Milliseconds()))
 }
 
-// forbids reports whether this node must not vote at the given clock.Mono time. The silent
-// parameter is the time since the node last heard from a leader.
+// forbids reports whether this node must not vote at time now (clock.Mono). silent is the time
+// since the node last heard from a leader.
 func (p *leasePromise) forbids(now, silent, election time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -125,7 +125,8 @@ func (p *leasePromise) mayCampaign(term uint64) bool {
 	return p.mu.released+1 == term
 }
 
-// recordVoteRequest must be called before Raft handles the request.
+// recordVoteRequest remembers r if it is part of a handover. It must be called before Raft handles
+// r.
 func (p *leasePromise) recordVoteRequest(r *raft.RequestVoteRequest) {
 	if !r.LeadershipTransfer {
 		return
@@ -161,8 +162,8 @@ type peerPromise struct {
 	election time.Duration
 }
 
-// missingPromise explains why the peer's promise cannot support a lease with the given election
-// timeout. It returns "" if the promise is sufficient.
+// missingPromise returns the reason why the peer's promise is not sufficient for a lease with the
+// given election timeout, or "" if it is sufficient.
 func (p *peer) missingPromise(election time.Duration) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -61,7 +61,8 @@ func (l *link) ping(now time.Duration) {
 	l.send(binary.BigEndian.AppendUint64(frame, last.hash))
 }
 
-// completePing records a response and returns the send time of the ping with this nonce.
+// completePing records the response to the ping with the given nonce and returns when that ping was
+// sent.
 func (l *link) completePing(nonce uint64) (time.Duration, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -67,8 +67,9 @@ func respond(t *testing.T, l *link, r *report) {
 	}
 }
 
-// A peer's wall clock is assumed to be read halfway through the round trip. The fastest response
-// within an election timeout wins, and samples expire after two election timeouts.
+// The peer is assumed to read its wall clock halfway through the round trip. Within an election
+// timeout, the sample with the shortest round trip is kept. Samples expire after two election
+// timeouts.
 func TestPeerWallClockSamples(t *testing.T) {
 	l, c := testLink(t)
 	ping := func(took time.Duration, ahead int64) {

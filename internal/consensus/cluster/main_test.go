@@ -10,9 +10,9 @@ import (
 	"go.uber.org/goleak"
 )
 
-// parallelTests is the default for -parallel. These tests mostly wait for elections, so it can
-// exceed the number of CPUs. With many more, nodes would miss heartbeats and hold unexpected
-// elections.
+// parallelTests is the default for -parallel. It can exceed the number of CPUs because these tests
+// mostly wait for elections. With a much higher value, nodes would miss heartbeats and hold
+// unexpected elections.
 //
 // Every test that starts nodes calls t.Parallel, unless it changes process-wide state such as the
 // clock offsets.
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/raft.(*deferError).Error"))
 }
 
-// limitParallelism applies parallelTests unless -parallel was given.
+// limitParallelism sets -parallel to parallelTests unless the flag was given explicitly.
 func limitParallelism() error {
 	flag.Parse()
 	given := false

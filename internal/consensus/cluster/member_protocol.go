@@ -109,7 +109,8 @@ func describeFailure(addr string, err error) string {
 }
 
 // requestLeader tries the nodes at addrs in turn, following redirects, until a leader responds. It
-// returns the response type and a decoder for the payload. The error lists each node's failure.
+// returns the response type and a decoder for the payload. If no leader responds, the error lists
+// each node's failure.
 func (n *network) requestLeader(ctx context.Context, addrs []string, request []byte) (response byte, f peerconn.Decoder, err error) {
 	type target struct{ addr, id string }
 	var queue []target

@@ -47,7 +47,7 @@ func (a *memberServer) handle(hello *peerconn.Hello, request []byte) []byte {
 type joinRequest struct {
 	joins         bool   // the node is configured or was invited to join
 	formerCluster string // the cluster whose master has recognized the node as a former member
-	// The member that, according to a notice, is expected at the node's address.
+	// member is the ID of the member that a notice said was expected at the node's address.
 	member string
 }
 
@@ -79,9 +79,10 @@ func (a *memberServer) handleJoin(ctx context.Context, hello *peerconn.Hello, e 
 	return added.encode()
 }
 
-// handleUnverified responds to an empty node that received a notice for a member but was not found
-// at that member's address. If the member is reachable elsewhere, the notice was stale. Otherwise
-// the node may be that member after a disk wipe, so it must not bootstrap a cluster.
+// handleUnverified responds to an empty node that received a notice naming the member former,
+// although the node was not found at that member's address. If the member is reachable elsewhere,
+// the notice was stale. Otherwise the node may be that member after a disk wipe, so it must not
+// bootstrap a cluster.
 func (a *memberServer) handleUnverified(ctx context.Context, former string) []byte {
 	if p := a.roster.peer(former); p != nil {
 		if _, err := a.bootstrap.query(ctx, p); err != nil {

@@ -27,7 +27,8 @@ var errChanging = errors.New("another membership change is in progress")
 
 var errLagging = errors.New("has not caught up yet")
 
-// ErrChangeUnknown indicates that a membership change may still be committed.
+// ErrChangeUnknown is returned when the outcome of a membership change is unknown. The change may
+// still be committed.
 var ErrChangeUnknown = errors.New("the outcome of the membership change is unknown")
 
 // Membership changes the cluster's members. Changes run one at a time, on a leader confirmed by a
@@ -72,7 +73,7 @@ func (m *Membership) Remove(ctx context.Context, id string) error {
 	return m.change(ctx, func(c *change) error { return c.remove(ctx, id) })
 }
 
-// Replace waits until the new node has caught up, promotes it and removes the old one.
+// Replace waits until the new node has caught up, promotes it, and then removes the old node.
 func (m *Membership) Replace(ctx context.Context, old, with string) error {
 	for {
 		err := m.change(ctx, func(c *change) error {
@@ -127,9 +128,9 @@ func (m *Membership) Hold(ctx context.Context) (release func(), err error) {
 	}
 }
 
-// formerMember returns the ID of the member that an empty node used to be, or "". It matches by ID
-// or by address and verifies an address match by sending a notice to that address. The noticed
-// parameter is the member named in the notice that the node received.
+// formerMember returns the member ID that the empty node had before, or "" if it was not a member.
+// It matches by ID or by address, and verifies an address match by sending a notice to that
+// address. noticed is the member named in the notice that the node received.
 func (m *Membership) formerMember(ctx context.Context, hello *peerconn.Hello, noticed string) string {
 	members := m.roster.members()
 	if _, member := find(members, hello.From); member {
@@ -160,7 +161,8 @@ func idHost(id string) string {
 
 // predecessor returns the unreachable voter that has the same host name and Raft port as the empty
 // node, or "". A recreated pod keeps only its host name and port, and every dead voter left behind
-// would make a quorum harder to reach. A host name that several members share never matches.
+// would make a quorum harder to reach. If several members share the host name, none of them
+// matches.
 func (m *Membership) predecessor(members []Member, hello *peerconn.Hello) string {
 	host := idHost(hello.From)
 	same := slices.DeleteFunc(slices.Clone(members), func(old Member) bool {
@@ -178,8 +180,8 @@ func (m *Membership) predecessor(members []Member, hello *peerconn.Hello) string
 	return p.id
 }
 
-// readmit adds a node that is known to be empty. If it used to be a member, that member's disk is
-// gone, so the member is removed first.
+// readmit adds a node that is known to be empty. If the node was a member before it lost its disk,
+// the old membership entry is removed first.
 func (m *Membership) readmit(ctx context.Context, hello *peerconn.Hello, former string) (joinResponse, error) {
 	var e joinResponse
 	err := m.change(ctx, func(c *change) error {
@@ -208,7 +210,8 @@ func (m *Membership) readmit(ctx context.Context, hello *peerconn.Hello, former 
 	return e, err
 }
 
-// change runs f exclusively. It requires confirmed leadership and a committed configuration.
+// change runs f while no other membership change can run. It requires confirmed leadership and a
+// committed configuration.
 func (m *Membership) change(ctx context.Context, f func(c *change) error) error {
 	if m.net.closed() {
 		return errors.New("other nodes cannot join: this node has no cluster secret, so its Raft port is closed")

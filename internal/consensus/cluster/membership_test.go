@@ -37,8 +37,8 @@ func TestJoinerIsAddedAndPromoted(t *testing.T) {
 	}
 }
 
-// A joined node finds its peers from its data directory after a restart, even if the nodes it
-// joined through are gone.
+// After a restart, a node that joined the cluster reads its peer list from its data directory, so
+// the seed nodes no longer need to exist.
 func TestJoinerRestartsWithoutSeedNodes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -97,8 +97,8 @@ func hasMember(n *cluster.Node, id string) bool {
 	return false
 }
 
-// A node that was removed while it was down stops every time it is started. If its directory is
-// emptied, it waits, tells the operator what to do, and rejoins once it is added.
+// A node that was removed while it was down stops every time it is started. Once its directory is
+// emptied, the node waits and tells the operator what to do. It rejoins when the operator adds it.
 func TestNodeRemovedWhileDownStops(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -128,8 +128,8 @@ func TestNodeRemovedWhileDownStops(t *testing.T) {
 	c.awaitValue(gone, "k2", "v")
 }
 
-// A member's old directory is rejected after a node with an empty disk has replaced it, because it
-// lacks what the replacement acknowledged.
+// After a node with an empty disk replaces a member, the member's old directory is rejected,
+// because it lacks the entries that the new node has acknowledged.
 func TestReplacedMembersDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)

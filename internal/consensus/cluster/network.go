@@ -156,7 +156,7 @@ func (n *network) connect(ctx context.Context, addr, id, kind string) (*peerconn
 	if err != nil {
 		return nil, err
 	}
-	// Repeat the acceptor's check; from the acceptor's point of view, the remote ID is its own.
+	// Repeat the acceptor's check from its point of view, with the remote cluster ID as its own.
 	if v := checkClusters(c.Remote.Cluster, n.store.ClusterID(), kind); v != peerconn.Accepted {
 		err = &peerconn.RejectedError{Verdict: v, Authenticated: true, Cluster: c.Remote.Cluster}
 	} else {

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// Cluster IDs mismatch only if both are set and differ, because a bootstrapping node may not have
-// an ID yet.
+// Two cluster IDs conflict only if both are set and they differ, because a bootstrapping node may
+// not have an ID yet.
 func TestClustersAreCompared(t *testing.T) {
 	for _, c := range []struct {
 		own, other, kind string

@@ -29,7 +29,8 @@ type notice struct {
 	members []Peer // the other members, including the sender
 }
 
-// encode omits members that do not fit in a frame; the recipient needs only one reachable member.
+// encode serializes the notice. It omits members that do not fit in a frame, because the recipient
+// needs only one reachable member.
 func (c *notice) encode() []byte {
 	b := []byte{0}
 	if c.master {
@@ -69,7 +70,8 @@ func (c *notice) addrs() (list []string) {
 	return list
 }
 
-// ErrSecondCluster stops a node that bootstrapped a new cluster while it belonged to another one.
+// ErrSecondCluster is returned when a node stops because it bootstrapped a new cluster while it
+// still belonged to another one.
 var ErrSecondCluster = errors.New("another active cluster has a member at this node's address, so this node must have lost its disk and bootstrapped a new cluster. " +
 	"To rejoin that cluster, empty the data directory. To keep the new data, run RAFT REMOVE for that member on the other cluster's master")
 
@@ -84,7 +86,7 @@ type notifier struct {
 
 // dialFailed sends a notice to a peer's address if the dial failed because the node there has a
 // different ID or does not recognize this node. It sends at most one notice per election timeout.
-// This cluster's own nodes are not notified, because they reject a dial only after a removal or
+// Nodes in the same cluster are not notified, because they reject a dial only after a removal or
 // when their configuration is stale.
 func (s *notifier) dialFailed(ctx context.Context, p *peer, err error) {
 	own := datadir.BaseID(s.net.store.ClusterID())
@@ -116,16 +118,17 @@ func (s *notifier) notify(ctx context.Context, p *peer, id string) (bootstrapSta
 	return s.send(ctx, p.address(), id, p.id)
 }
 
-// Invite asks the empty node at a Raft address to join this node's cluster instead of bootstrapping
-// or joining a new one. A node that already belongs to a cluster ignores the invitation. A nil
-// error means that the invitation was delivered.
+// Invite asks the empty node at the Raft address addr to join this node's cluster instead of
+// bootstrapping or joining a new cluster. A node that already belongs to a cluster ignores the
+// invitation. A nil error means that the invitation was delivered.
 func (n *Node) Invite(ctx context.Context, addr string) error {
 	_, err := n.notifier.send(ctx, addr, peerconn.AnyNode, peerconn.AnyNode)
 	return err
 }
 
-// Advertise sends this node's address to the member at addr. The member dials back, which tells
-// this node the member's address. A nil error means that the address was delivered.
+// Advertise sends this node's address to the member at addr. The member dials back, and this node
+// learns the member's address from that connection. A nil error means that this node's address was
+// delivered.
 func (n *Node) Advertise(ctx context.Context, addr string) error {
 	return n.Invite(ctx, addr) // a member ignores the invitation; the handshake carries the address
 }
@@ -163,7 +166,7 @@ func (f *bootstrapper) handleNotice(by string, c *notice) {
 	case f.host.cfg.listed() || datadir.BaseID(id.ClusterID) == datadir.BaseID(c.cluster) || *f.foreign.Load() == c.cluster:
 	case id.Stage == datadir.StageEmpty:
 		old := f.lastNotice.Swap(c)
-		// If the notice names this node's own ID, the node has simply just been added.
+		// A notice that names this node's own ID only means that the node was just added.
 		if (old == nil || old.cluster != c.cluster) && c.member != f.host.cfg.NodeID && !c.isInvitation() {
 			f.host.log.Warn("data directory is empty, but a cluster has a member at this node's address", "cluster", c.cluster, "member", c.member, "caller", by)
 		}

@@ -136,8 +136,8 @@ func (s blockingRestore) Restore(r io.ReadCloser) error {
 	return s.machine.Restore(r)
 }
 
-// A node that is stopped while restoring its snapshot gives up waiting after a timeout, does not
-// close files that are still in use, and never starts Raft.
+// If a node is stopped while it is restoring its snapshot, it waits for the restore only until the
+// shutdown timeout. It does not close files that are still in use, and never starts Raft.
 func TestStopWhileASnapshotIsRestored(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for the shutdown timeout")
@@ -178,7 +178,7 @@ func TestStopWhileASnapshotIsRestored(t *testing.T) {
 	}
 }
 
-// endless is a machine whose snapshot continues until a write fails.
+// endless is a machine whose snapshot keeps writing until a write fails.
 type endless struct {
 	*machine
 	started chan struct{}
@@ -227,8 +227,8 @@ func TestOpenRejectsMissingRaftState(t *testing.T) {
 	for name, tc := range map[string]struct {
 		snapshot bool
 		path     string
-		// change corrupts the file at path; fresh is the same file on a node that has never
-		// bootstrapped.
+		// change corrupts the file at path. fresh is the path of the corresponding file on a node
+		// that has never bootstrapped.
 		change func(path, fresh string) error
 		want   string
 	}{
@@ -280,7 +280,7 @@ func replace(path, fresh string) error {
 	return errors.Join(os.RemoveAll(path), os.Rename(fresh, path))
 }
 
-// editIdentity modifies node.json of a closed node.
+// editIdentity modifies a closed node's node.json file.
 func editIdentity(t *testing.T, dir string, change func(map[string]any)) {
 	t.Helper()
 	path := filepath.Join(dir, "node.json")

@@ -39,7 +39,7 @@ type peer struct {
 		progress           progress    // how well the peer keeps up with this node's log
 		progressTerm       uint64      // the term in which the progress was sampled
 		promise            peerPromise // last reported lease promise
-		// raft is the process that receives Raft RPCs. It is zero before the first dial.
+		// raft identifies the process that receives Raft RPCs. It is zero before the first dial.
 		raft [16]byte
 
 		matchedAppend raft.AppendEntriesRequest // an empty append that follows all acknowledged entries
@@ -128,8 +128,8 @@ func (p *peer) touch(instance [16]byte, now time.Duration) {
 	}
 }
 
-// disconnected records that a process closed a connection, so that a new process with its ID is
-// accepted immediately.
+// disconnected records that the given process closed a connection, so that a new process with the
+// same node ID is accepted immediately.
 func (p *peer) disconnected(instance [16]byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -199,7 +199,8 @@ func (p *peer) acked(term uint64) uint64 {
 	return p.mu.matchedAppend.PrevLogEntry
 }
 
-// commitUpdate returns an empty append carrying the commit index and whether the peer needs it.
+// commitUpdate returns an empty append that carries the commit index, and reports whether the peer
+// needs it.
 func (p *peer) commitUpdate(commit uint64) (a raft.AppendEntriesRequest, needed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

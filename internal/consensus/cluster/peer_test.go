@@ -32,7 +32,8 @@ func TestAcksAreResetWithTheTerm(t *testing.T) {
 	}
 }
 
-// A follower is sent the commit index once, and only up to what it has acknowledged in this term.
+// The commit index is sent to a follower only once and is capped at the last index that the
+// follower has acknowledged in this term.
 func TestCommitIsSentUpToAckedIndex(t *testing.T) {
 	p := &peer{id: "n2"}
 	p.matched(&raft.AppendEntriesRequest{

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// probes handles term probes and pings. It is safe for concurrent use, except for syncLinks.
+// probes handles term probes and pings. All methods except syncLinks are safe for concurrent use.
 type probes struct {
 	host    *host
 	net     *network
@@ -121,7 +121,7 @@ func (s *probes) serve(c *peerconn.Conn) {
 	}
 }
 
-// report builds a ping response. The argument is the hash of the requester's cached info record.
+// report builds a ping response. has is the hash of the info record that the requester has cached.
 func (s *probes) report(has uint64) report {
 	level := s.views.space.Level()
 	r := report{

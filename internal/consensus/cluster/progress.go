@@ -11,7 +11,7 @@ import (
 // disk within an election timeout (Raft thesis, section 4.2.1). The leader samples this at every
 // ping interval, three times per election timeout. Every node lags occasionally under load, so a
 // node qualifies if it is up to date in the latest sample and in three quarters of the last
-// trialSamples.
+// trialSamples samples.
 const (
 	lagSamples   = 3  // samples per election timeout
 	trialSamples = 24 // 2 s with the default election timeout
@@ -32,7 +32,7 @@ func (p progress) caughtUp() bool {
 	return p&1 == 1 && bits.OnesCount32(uint32(p)&(1<<trialSamples-1)) >= trialSamples*3/4
 }
 
-// commitHistory holds the commit indexes of the last samples, oldest first.
+// commitHistory holds the commit index at each of the most recent samples, oldest first.
 type commitHistory [lagSamples]uint64
 
 func (g *commitHistory) push(index uint64) (oldest uint64) {
@@ -42,8 +42,8 @@ func (g *commitHistory) push(index uint64) (oldest uint64) {
 	return oldest
 }
 
-// watchProgress samples which peers have acknowledged everything that was committed an election
-// timeout ago. It is called once per ping interval.
+// watchProgress records which peers have acknowledged every entry that was committed as of one
+// election timeout ago. It is called once per ping interval.
 func (m *Membership) watchProgress(r *raft.Raft, now time.Duration) {
 	goal := m.commitHistory.push(r.CommitIndex())
 	term, leads := m.leader.electedTerm()

@@ -24,7 +24,7 @@ type voterSet struct {
 // selfBit is this node's bit in quorum masks.
 const selfBit = 1
 
-// met reports whether the nodes in acks are a majority of every set.
+// met reports whether the nodes in acks form a majority in every voter set.
 func (q *quorum) met(acks uint64) bool {
 	if q == nil || len(q.sets) == 0 {
 		return false
@@ -58,7 +58,8 @@ func (q *quorum) with(s voterSet, commit uint64) *quorum {
 	return next
 }
 
-// newVoterSet converts a Raft configuration. The roster sets the mask when it adopts the result.
+// newVoterSet converts a Raft configuration to a voterSet. The mask is set later, when the roster
+// adopts the set.
 func newVoterSet(index uint64, c *raft.Configuration) voterSet {
 	s := voterSet{index: index, members: membersOf(c)}
 	for _, m := range s.members {

@@ -20,7 +20,7 @@ func raftConfig(h *host) *raft.Config {
 	c.CommitTimeout = h.cfg.ElectionTimeout / 3
 	c.MaxAppendEntries = 64
 	c.ShutdownOnRemove = false
-	// Never reached, because this package triggers snapshots itself.
+	// Raft never reaches this threshold, because this package triggers snapshots itself.
 	c.SnapshotThreshold = math.MaxUint64
 	c.SnapshotInterval = time.Hour
 	c.TrailingLogs = minTrailing

@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// belongsTo changes the owner of a node's files if the test runs as root. It returns a function
-// that checks that the files still have that owner.
+// belongsTo changes the owner of a node's files if the test runs as root. The returned function
+// verifies that the files still have that owner.
 func belongsTo(t *testing.T, dir string, user uint32) (check func()) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -43,9 +43,9 @@ func belongsTo(t *testing.T, dir string, user uint32) (check func()) {
 	}
 }
 
-// Given the consent token, Recover turns a node whose cluster has lost its quorum into a
-// single-node cluster with that node's data. Old members cannot connect to it, but empty nodes can
-// join.
+// If a cluster has lost its quorum, Recover with the consent token turns one of its nodes into a
+// single-node cluster that keeps the node's data. Old members cannot connect to the new cluster,
+// but empty nodes can join it.
 func TestRecoverStartsNewIncarnation(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{cluster.LogStoreWAL, cluster.LogStoreBolt}[:rounds(1, 2)] {
@@ -118,7 +118,7 @@ func TestRecoveredNodeServesAlone(t *testing.T) {
 	c.awaitValue(m, "k", "v")
 }
 
-// Recover rejects a directory that is in use or has no member's data.
+// Recover rejects a directory that is in use or does not belong to a cluster member.
 func TestRecoverRejectsUnusableDirectory(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
@@ -129,13 +129,13 @@ func TestRecoverRejectsUnusableDirectory(t *testing.T) {
 	}
 	empty := m.cfg
 	empty.Dir = testkit.MemoryDir(t)
-	if _, err := datadir.Recover(dirOptions(empty), ""); err == nil || !strings.Contains(err.Error(), "no data of a cluster member") {
+	if _, err := datadir.Recover(dirOptions(empty), ""); err == nil || !strings.Contains(err.Error(), "no cluster member data") {
 		t.Errorf("an empty directory: %v", err)
 	}
 }
 
 // P3: a node that was recovered by mistake while the other nodes still had a quorum never serves
-// clients, however slow its machine is. It stops and reports the remedy.
+// clients, even on a slow machine. It stops with an error that explains how to fix the mistake.
 func TestMistakenRecoveryReportsRemedy(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)

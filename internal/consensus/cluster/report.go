@@ -36,7 +36,8 @@ type report struct {
 	full      bool // disk is almost full
 	lowMemory bool
 	script    bool // a script is running and may block the state machine
-	// Time since the node's last successful probe round started. It is valid only for a master.
+	// age is the time since the node's last successful probe round started. It is valid only for a
+	// master.
 	age         time.Duration
 	election    time.Duration
 	applied     uint64
@@ -73,7 +74,7 @@ func flagIf(set bool, flag byte) byte {
 	return 0
 }
 
-// noAge is the encoded age of a node that has never confirmed its term.
+// noAge is sent in place of the age if the node has never confirmed its term.
 const noAge = ^uint32(0)
 
 func (r *report) append(b []byte) []byte {

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
 )
 
-// Reports survive a round trip. Ages are rounded up so that they never appear more recent.
+// Reports survive a round trip. Ages are rounded up so that a confirmation never appears more
+// recent than it is.
 func TestReportRoundTrip(t *testing.T) {
 	for _, r := range []report{
 		{term: 8, low: true, full: true, election: time.Second, wall: maxWall},

@@ -107,8 +107,8 @@ func (c *compaction) countRetained(list []*raft.SnapshotMeta) int {
 	return n
 }
 
-// firstRetained returns the first log index to retain: the one after the oldest snapshot, or 1
-// while the cluster is younger than the retention period.
+// firstRetained returns the first log index to retain. That is the index after the oldest snapshot,
+// or 1 while the cluster is younger than the retention period.
 func (c *compaction) firstRetained() uint64 {
 	list, err := c.store.Snapshots.List()
 	if err != nil || len(list) == 0 {

@@ -37,8 +37,8 @@ func (machineTimes) Snapshot(from io.Reader) (at int64, err error) {
 	return at, err
 }
 
-// Old snapshots and log entries are retained for the configured period, across restarts, while
-// there is space. A clock jump removes nothing.
+// As long as there is enough space, old snapshots and log entries are retained for the configured
+// period, even across restarts. A clock jump does not cause any of them to be removed.
 func TestLogRetention(t *testing.T) {
 	t.Parallel()
 	var d disk
@@ -133,8 +133,8 @@ func TestLogRetention(t *testing.T) {
 	})
 }
 
-// A node starts from an older snapshot and the log if newer snapshots are corrupt. It also starts
-// after two snapshots of the same state.
+// If the newer snapshots are corrupt, a node starts from an older snapshot and the log. It can also
+// restart after taking two snapshots of the same state.
 func TestOlderSnapshotsReplaceCorruptOnes(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) {
@@ -251,8 +251,8 @@ func TestOldEntriesAreFetchedFromPeers(t *testing.T) {
 	}
 }
 
-// A node starts even if its oldest log segment, which only point-in-time recovery needs, was
-// deleted.
+// A node starts even if its oldest log segment was deleted, because that segment is needed only for
+// point-in-time recovery.
 func TestNodeStartsWithoutOldSegments(t *testing.T) {
 	t.Parallel()
 	m := single(t, func(cfg *cluster.Config) {

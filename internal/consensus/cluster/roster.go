@@ -61,12 +61,13 @@ func (r *roster) addresses() (addrs []string) {
 // members returns the members of the latest configuration, sorted by ID.
 func (r *roster) members() []Member { return r.quorum.Load().latest().members }
 
-// needsOthers reports whether the latest configuration has more than one voter, so that this node
-// cannot form a quorum alone.
+// needsOthers reports whether the latest configuration has more than one voter, in which case this
+// node cannot form a quorum alone.
 func (r *roster) needsOthers() bool { return r.quorum.Load().latest().voters >= 2 }
 
-// diskHangs reports whether a log append is taking so long that another node should lead. A sole
-// voter waits for its disk, as Redis does, because no node could take over.
+// diskHangs reports whether a log append is taking so long that another node should take over as
+// leader. It is always false on a sole voter, which waits for its disk as Redis does, because no
+// node could take over.
 func (r *roster) diskHangs() bool { return r.store.Logs.Stalled(stallLimit) && r.needsOthers() }
 
 // bitAllocator assigns quorum mask bits round-robin. A bit is reused only after all other bits have
@@ -75,7 +76,8 @@ type bitAllocator struct{ last int }
 
 const maskBits = 64
 
-// next returns an unused bit other than selfBit, or else 0, which never counts toward a quorum.
+// next returns an unused bit other than selfBit. If none is left, it returns 0, which never counts
+// toward a quorum.
 func (p *bitAllocator) next(used uint64) uint64 {
 	if used|selfBit == math.MaxUint64 {
 		return 0
@@ -156,8 +158,8 @@ func (r *roster) adopt(set voterSet, commit uint64) {
 		members = append(members, s.members...)
 	}
 	if id := r.store.Identity(); set.index < id.JoinIndex {
-		// This node is still replaying old configurations. The members at the time it was added are
-		// more likely to be reachable.
+		// This node is still replaying old configurations. The nodes that were members when it was
+		// added are more likely to be reachable.
 		members = append(members, asMembers(id.Peers)...)
 	}
 	r.setPeers(members)
@@ -210,8 +212,8 @@ func (r *roster) onTruncate(first uint64) {
 }
 
 // refresh drops obsolete configurations and adopts any configuration that arrived in a snapshot.
-// Raft does not expose its configuration's index, so the roster observes configurations as they are
-// appended, truncated or read at startup.
+// Raft does not expose the index of its configuration, so the roster tracks configurations itself
+// as they are appended, truncated or read at startup.
 func (r *roster) refresh(node *raft.Raft) {
 	latest := r.quorum.Load().latest()
 	if !latest.usedBy(node) {

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 )
 
-// Bits are unique, never equal selfBit, and are reused only after all other bits. If no bit is
-// left, a node gets 0 and never counts toward a quorum.
+// Bits are unique and never equal selfBit. A freed bit is reused only after all other bits have
+// been used. If no bit is left, a node gets 0 and never counts toward a quorum.
 func TestBitsAreAllocatedRoundRobin(t *testing.T) {
 	var p bitAllocator
 	var used uint64
@@ -109,8 +109,7 @@ func FuzzJoinResponse(f *testing.F) {
 	})
 }
 
-// P7: a follower handles any membership request from an authenticated node without panicking or
-// acting as the leader.
+// P7: no membership request from an authenticated node makes a follower panic or act as the leader.
 func FuzzMemberRequests(f *testing.F) {
 	for _, seed := range [][]byte{{reqReachable}, {reqJoin, 1, 0}, {reqPromote}, {reqCheckMember}, {}, {'x', 255}} {
 		f.Add(seed)

@@ -131,8 +131,8 @@ func (s *secretRotation) step(ctx context.Context) error {
 	})
 }
 
-// replace switches the leader to the secret set returned by the successor function, which may be
-// the current set. It blocks membership changes while it runs.
+// replace switches the leader to the secret set that successor returns, which may be the current
+// set. It blocks membership changes while it runs.
 func (s *secretRotation) replace(ctx context.Context, successor func(old *datadir.SecretSet, term uint64) (datadir.SecretSet, error)) error {
 	release, err := s.membership.Hold(ctx)
 	if err != nil {
@@ -260,7 +260,7 @@ func (s *secretRotation) recordStored(id string, r setVersion) {
 	s.stored[id] = r
 }
 
-// serve stores a leader's secret set and responds with the set that this node then has.
+// serve stores the secret set sent by a leader and responds with this node's resulting set.
 func (s *secretRotation) serve(c *peerconn.Conn) {
 	err := c.RespondSealed(func(request []byte) ([]byte, error) {
 		theirs, err := datadir.ParseSecretSet(request)

@@ -172,8 +172,8 @@ func TestSecretChangeSurvivesALostLeader(t *testing.T) {
 	}
 }
 
-// P3: an isolated leader starts a rotation that no other node sees, and its successor starts
-// another. All nodes adopt the later one.
+// P3: an isolated leader starts a rotation that no other node sees, and its successor starts a
+// second one. All nodes adopt the second rotation.
 func TestTwoLeadersChangeTheSecret(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {

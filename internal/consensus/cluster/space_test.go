@@ -39,10 +39,12 @@ func reserved(m *member) int64 {
 	return st.Blocks * 512
 }
 
-// The disk becomes low when free space drops below the threshold, and stays low until twice the
-// threshold is free. It becomes full below half the threshold, and stays full until the threshold
-// is free. The level persists across restarts. The reserve does not count as free space. It is
-// released at a quarter of the threshold, and recreated once twice the threshold would remain free.
+// The space level becomes low when free space drops below the threshold, and stays low until twice
+// the threshold is free. It becomes full below half the threshold, and stays full until free space
+// is back at the threshold. The level persists across restarts.
+//
+// The reserve does not count as free space. It is released when free space drops to a quarter of
+// the threshold, and recreated once that would leave twice the threshold free.
 func TestSpaceLevelHysteresis(t *testing.T) {
 	t.Parallel()
 	var d disk
@@ -106,7 +108,7 @@ func restart(t *testing.T, m *member) {
 	}
 }
 
-// A shortage of inodes counts like a shortage of bytes.
+// A shortage of inodes is treated like a shortage of bytes.
 func TestInodeShortageCountsAsLowSpace(t *testing.T) {
 	t.Parallel()
 	var d disk
@@ -226,7 +228,7 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 	var d disk
 	m := single(t, func(cfg *cluster.Config) {
 		d.watch(cfg)
-		// JSON encodes a zero byte in six bytes.
+		// JSON uses six bytes to encode a zero byte.
 		cfg.Log.DatasetBytes = func() int64 { return 6 * threshold / 16 }
 	})
 	eventually(t, "leadership", func() bool { return confirm(m, time.Second) == nil })

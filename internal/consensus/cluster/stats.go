@@ -26,7 +26,7 @@ type LogStats struct {
 	P999 time.Duration // 99.9th percentile latency of the last 2,000 appends
 }
 
-// DiskStats describes the disk of the data directory.
+// DiskStats describes the disk that holds the data directory.
 type DiskStats struct {
 	Free    int64 // free bytes, excluding the reserve; 0 if not monitored
 	Low     bool

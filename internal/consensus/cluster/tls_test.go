@@ -110,8 +110,9 @@ func TestNothingIsReadableBetweenNodesWithTLS(t *testing.T) {
 	}
 }
 
-// P7: a node can neither receive data nor participate if its certificate is from another CA or it
-// does not use TLS, even if it has the secret and the cluster's data. The failure is logged.
+// P7: a node that does not use TLS, or whose certificate is from another CA, can neither receive
+// data nor participate. This holds even if it has the secret and the cluster's data. The failure is
+// logged.
 func TestForeignCertificatesAreRejected(t *testing.T) {
 	t.Parallel()
 	ca, log := authority.New(t), new(tap)

@@ -84,8 +84,8 @@ func (n *Node) CheckSuccessor(id string) error {
 	return nil
 }
 
-// AwaitFollower waits until the given node has acknowledged everything that was committed at the
-// time of the call, so that it lacks at most the newest entries.
+// AwaitFollower waits until the given node has acknowledged every entry that was committed at the
+// time of the call. After that, the node can be missing only the newest entries.
 func (n *Node) AwaitFollower(ctx context.Context, id string) error {
 	r := n.raftNode()
 	if r == nil || n.roster.peer(id) == nil {
@@ -133,9 +133,9 @@ func (n *Node) Transfer(ctx context.Context, id string) error {
 	})
 }
 
-// AwaitTransferEnd is called after a failed Transfer. It returns nil once Raft has committed an
-// entry, which proves that this node still leads. ErrStuck means that Raft will never accept
-// entries again and the process must be restarted.
+// AwaitTransferEnd waits for the outcome of a failed Transfer. It returns nil once Raft has
+// committed an entry, which proves that this node is still the leader. It returns ErrStuck if Raft
+// will never accept entries again, in which case the process must be restarted.
 func (n *Node) AwaitTransferEnd(ctx context.Context) error {
 	const longest = rpcTimeout + 2*time.Second // Raft's request to the successor times out by then
 	ctx, cancel := context.WithTimeout(ctx, longest)

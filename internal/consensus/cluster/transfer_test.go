@@ -149,7 +149,8 @@ func (c *testCluster) checkAwaitFollower(l, stopped, live *member) {
 }
 
 // P3: no node reports a concealed leader as master. The other nodes keep reporting the old leader,
-// but not for longer than they would after a failure. The old leader does not report itself.
+// but only for as long as they would if it had failed. The old leader stops reporting itself as
+// master.
 func TestOldLeaderIsReportedWhileSuccessorIsConcealed(t *testing.T) {
 	t.Parallel()
 	retry(t, nil, func(t testing.TB, c *testCluster) {

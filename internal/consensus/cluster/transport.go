@@ -26,7 +26,8 @@ const (
 	resumeTries = rpcPool + 1 // every pooled connection may have gone stale
 	stallLimit  = 2 * time.Second
 	heartbeats  = 2 // heartbeats per election timeout when the leader is idle
-	// A peer's heartbeats are delayed once it has been sent no entries for this long.
+	// idleAfter is how long a peer must go without being sent entries before its heartbeats are
+	// delayed.
 	idleAfter = 2 * time.Second
 )
 
@@ -155,14 +156,16 @@ func newTransport(n *Node) *transport {
 	}
 }
 
-// SetHeartbeatHandler disables Raft's heartbeat fast path, which changes term and state outside the
-// main loop and can make logs diverge (hashicorp/raft#695). Raft calls it after reading its state
-// and before starting its goroutines, which is when the stores must be started.
+// SetHeartbeatHandler ignores the handler, which disables Raft's heartbeat fast path. That path
+// changes the term and state outside the main loop and can make logs diverge (hashicorp/raft#695).
+//
+// It also starts the stores, because Raft calls it at the right moment: after reading its state and
+// before starting its goroutines.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) { t.store.Start() }
 
-// Consumer returns the channel of inbound RPCs. It rejects an append if one of its entries was
-// corrupted in transit, so that the leader resends it. Raft would otherwise trust the corrupt
-// entry's term and truncate its own log.
+// Consumer returns the channel of inbound RPCs. An append with an entry that was corrupted in
+// transit is rejected before it reaches the channel, so that the leader resends it. Raft would
+// otherwise trust the corrupt entry's term and truncate its own log.
 func (t *transport) Consumer() <-chan raft.RPC {
 	checked := make(chan raft.RPC)
 	t.host.wg.Go(func() {
@@ -223,11 +226,11 @@ func checkRequest(command any) error {
 	return nil
 }
 
-// skipCompacted trims from an append the entries that a local snapshot covers. A leader resends an
-// append if the response was lost, for example because of a slow disk. If the local log has since
-// been truncated or starts with that append, Raft would not find the previous entry and would
-// reject the append. The leader would then send its snapshot, which is older than this node's
-// state, and this node would receive nothing until the next snapshot.
+// skipCompacted removes the entries that a local snapshot covers from the append a. A leader
+// resends an append if the response was lost, for example because of a slow disk. If the local log
+// has since been truncated, or if it starts with that append, Raft would not find the previous
+// entry and would reject the append. The leader would then send its snapshot, which is older than
+// this node's state, and this node would receive nothing until the next snapshot.
 func (t *transport) skipCompacted(a *raft.AppendEntriesRequest) {
 	if r := t.leader.raftNode(); a.PrevLogEntry == 0 || r != nil && a.PrevLogEntry == r.LastIndex() {
 		return // the common case
@@ -237,8 +240,9 @@ func (t *transport) skipCompacted(a *raft.AppendEntriesRequest) {
 	}
 }
 
-// trimBefore removes the entries that precede the local log's first index (0 if the log is empty).
-// Those entries are committed, so every leader has the same ones and Raft need not compare them.
+// trimBefore removes from a the entries that precede first, the local log's first index (0 if the
+// log is empty). Those entries are committed, so every leader has the same ones and Raft need not
+// compare them.
 func trimBefore(a *raft.AppendEntriesRequest, first uint64) {
 	if a.PrevLogEntry >= first {
 		return
@@ -249,8 +253,8 @@ func trimBefore(a *raft.AppendEntriesRequest, first uint64) {
 	a.PrevLogEntry, a.PrevLogTerm = 0, 0
 }
 
-// errStalled fails appends while the leader's disk hangs. Raft would otherwise continue to send
-// heartbeats and empty appends (hashicorp/raft#503), so the leader would appear healthy.
+// errStalled is returned for appends while the leader's disk is hung. Raft would otherwise continue
+// to send heartbeats and empty appends (hashicorp/raft#503), so the leader would appear healthy.
 var errStalled = errors.New("append not sent: a write to the local log is hung")
 
 // AppendEntries sends entries or a heartbeat.
@@ -327,10 +331,10 @@ func (t *transport) delayHeartbeat(p *peer, term uint64) {
 	}
 }
 
-// send performs one AppendEntries RPC. A success renews the lease and counts as contact with the
-// peer, matching what Raft records on the peer's side. The kernel closes a connection that makes no
-// progress for peerconn.UserTimeout. If that happens to an append with entries although smaller
-// requests succeed, send assumes that the network drops large packets.
+// send performs one AppendEntries RPC. A successful RPC renews the lease and counts as contact with
+// the peer, matching what Raft records on the peer's side. The kernel closes a connection that
+// makes no progress for peerconn.UserTimeout. If that happens to an append with entries while
+// smaller requests still succeed, send assumes that the network drops large packets.
 func (t *transport) send(p *peer, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	c, start := t.lease.claim(p), clock.Mono()
 	err := t.NetworkTransport.AppendEntries(raft.ServerID(p.id), target, args, resp)
@@ -347,15 +351,17 @@ func (t *transport) send(p *peer, target raft.ServerAddress, args *raft.AppendEn
 	return err
 }
 
-// isHeartbeat distinguishes heartbeats from appends in the same way as Raft.
+// isHeartbeat reports whether a is a heartbeat rather than an append, using the same test as Raft.
 func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 	return a.PrevLogEntry == 0 && a.PrevLogTerm == 0 && len(a.Entries) == 0 && a.LeaderCommitIndex == 0
 }
 
-// limitAppend truncates an append to rpcBytes, because Raft limits only the number of entries. Raft
-// checks the request afterward to see which entries were sent. limitAppend also caps the commit
-// index at the last entry. Raft reads the commit index after choosing the entries, so a follower
-// could otherwise commit unverified entries from an earlier leader.
+// limitAppend truncates an append to rpcBytes, because Raft limits only the number of entries. This
+// is safe because Raft checks the request afterward to see which entries were sent.
+//
+// limitAppend also caps the commit index at the last entry. Raft reads the commit index after
+// choosing the entries, so a follower could otherwise commit unverified entries from an earlier
+// leader.
 func limitAppend(a *raft.AppendEntriesRequest) {
 	size := 0
 	for i, e := range a.Entries {

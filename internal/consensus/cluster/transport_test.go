@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast/holdfast/internal/consensus/raftlog"
 )
 
-// P8: a rejected append does not delay heartbeats, because the peer records no contact for it and
-// would start an election.
+// P8: a rejected append does not delay heartbeats. The peer does not count such an append as
+// contact with the leader, so it would otherwise start an election.
 func TestRejectedAppendIsNotContact(t *testing.T) {
 	open := func() *raft.NetworkTransport {
 		n, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, 10*time.Second, io.Discard)
@@ -44,8 +44,8 @@ func TestRejectedAppendIsNotContact(t *testing.T) {
 	}
 }
 
-// P1, P6: the commit index of an append never exceeds its last entry. The follower's later entries
-// may come from another leader, and Raft would apply them.
+// P1, P6: the commit index of an append never exceeds the index of its last entry. Otherwise Raft
+// would apply the follower's later entries, which may have come from another leader.
 func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 	for name, c := range map[string]struct {
 		prev, commit, want uint64

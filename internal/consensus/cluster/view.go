@@ -149,14 +149,15 @@ func (s *views) stable() bool {
 	return v.Ready && v.Quorum && v.Leader != "" && !s.awaitingLeader() && !slices.ContainsFunc(v.Peers, func(p PeerView) bool { return !p.Contact })
 }
 
-// awaitingLeader reports whether a term has just started and its leader is still unknown, so that
-// clients cannot find the master.
+// awaitingLeader reports whether a term has just started and its leader is still unknown, in which
+// case clients cannot find the master.
 func (s *views) awaitingLeader() bool {
 	v := s.latest.Load()
 	return len(s.roster.others()) > 0 && v.Local.TermAge < 4*s.host.contactWindow() && v.LeaderTerm < v.Term
 }
 
-// publish builds a new view. If this node has lost leadership, it fails the pending probe rounds.
+// publish builds a new view. If this node has lost leadership, publish also fails the pending probe
+// rounds.
 func (s *views) publish() {
 	old := s.latest.Load()
 	v := s.observe(s.host.cfg.Clock.Boot())

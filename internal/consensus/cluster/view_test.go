@@ -39,7 +39,7 @@ func idleNode(t *testing.T) (*Node, *clock.Fake) {
 }
 
 // A peer is reported as master for two election timeouts after its last successful round started.
-// This period includes the response's transit time and the view's age.
+// The response's transit time and the view's age count against this period.
 func TestMasterIsReportedForTwoElectionTimeouts(t *testing.T) {
 	n, now := idleNode(t)
 	sent := now.Boot()
@@ -142,7 +142,7 @@ func TestChangedSignalsOnlySignificantChanges(t *testing.T) {
 	}
 }
 
-// A view shows each node's process, and a new process counts as a change.
+// A view identifies the process running on each node, and a new process counts as a view change.
 func TestViewShowsProcesses(t *testing.T) {
 	n, now := idleNode(t)
 	n.roster.peer("n2").recordHello(&peerconn.Hello{Instance: [16]byte{1}}, now.Boot(), time.Minute)

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// fastPingFactor multiplies the ping rate while the leader is unknown.
+// fastPingFactor is the factor by which the ping rate increases while the leader is unknown.
 const fastPingFactor = 12
 
 // watch keeps the View up to date, refreshing it on request and at every ping interval. It also

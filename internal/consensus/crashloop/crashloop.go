@@ -105,7 +105,8 @@ func (h *Handler) SnapshotTaken() {
 	}
 }
 
-// Admit pauses before a fatal request. It marks skipped requests in the entry data that it returns.
+// Admit pauses if the entry contains a fatal request. It returns the entry's data with any skipped
+// requests marked.
 func (h *Handler) Admit(l *raft.Log) ([]byte, error) {
 	skipped, err := h.Guard.Admit(l.Term, l.Index, func(r applyguard.Request) bool {
 		return h.report(l, r)
@@ -166,7 +167,7 @@ func (h *Handler) Merge(remote []byte) (changed bool, err error) {
 
 func (h *Handler) decide(r applyguard.Request) (added bool, err error) {
 	if added, err = h.Skip(r); added {
-		h.log.Warn("request is skipped on all nodes", "request", r.String())
+		h.log.Warn("request will be skipped on all nodes", "request", r.String())
 	}
 	return added, err
 }

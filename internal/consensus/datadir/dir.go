@@ -52,7 +52,8 @@ type Options struct {
 // listed reports whether the initial members are configured statically.
 func (o *Options) listed() bool { return len(o.Peers) > 1 }
 
-// ownPeer returns this node's entry in a Raft configuration, which requires a non-empty address.
+// ownPeer returns this node's entry for a Raft configuration. Raft requires a non-empty address, so
+// the node ID is used as a fallback.
 func (o *Options) ownPeer() Peer { return Peer{o.NodeID, cmp.Or(o.Addr, o.NodeID)} }
 
 // Dir is an open, locked data directory.

@@ -26,7 +26,7 @@ type History struct {
 }
 
 // ErrNoNode indicates that a directory is not the data directory of a cluster member.
-var ErrNoNode = errors.New("no data of a cluster member")
+var ErrNoNode = errors.New("no cluster member data")
 
 // OpenHistory opens the data directory dir. keyFile is the path of the master key, or "" if the
 // files are not encrypted. The node cannot start until the History is closed.

@@ -33,7 +33,8 @@ type Peer struct {
 	Addr string // host:port of the Raft port; host names are resolved on every dial
 }
 
-// formatVersion is the data directory format. Directories of any other version are rejected.
+// formatVersion is the version of the data directory format. Directories with any other version are
+// rejected.
 const formatVersion = 2
 
 // Stage is a node's progress in bootstrapping or joining a cluster. It only ever advances.
@@ -147,8 +148,9 @@ var ownFiles = map[string]bool{
 	RunIDFile: true, ApplyMarkerFile: true, SkippedFile: true,
 }
 
-// restrict removes group and other permissions, which copied files may have, from the node's files.
-// It leaves unrelated files unchanged, and also the directory itself if it contains such files.
+// restrict removes group and other permissions from the node's files, which may have gained them
+// when they were copied. It does not change unrelated files, and it changes the directory itself
+// only if there are no unrelated files in it.
 func (d *directory) restrict() (changed bool, err error) {
 	entries, err := os.ReadDir(d.path)
 	alone := true
@@ -190,8 +192,8 @@ func (d *directory) loadIdentity() (id Identity, err error) {
 	return id, err
 }
 
-// StoredID returns the ID of the node that owns a data directory, or "" if it cannot be read. Open
-// reports any error.
+// StoredID returns the ID of the node that owns a data directory, or "" if the ID cannot be read.
+// Read errors are left for Open to report.
 func StoredID(dir string) string {
 	id, err := (&directory{path: dir}).loadIdentity()
 	if err != nil || id.Left {

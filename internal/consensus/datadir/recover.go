@@ -43,12 +43,12 @@ var ErrNoConsent = errors.New("nothing was changed")
 
 // Recover turns a stopped node into a single-node cluster. The cluster ID gets a new incarnation,
 // so that nodes of the old cluster cannot connect, vote or acknowledge entries. Committed entries
-// that the directory lacks are lost, and its uncommitted entries are kept. Unless accept matches
-// the Consent of the state found, Recover returns that state with ErrNoConsent and changes nothing.
+// that the directory lacks are lost, and its uncommitted entries are kept. If accept does not match
+// found.Consent, Recover changes nothing and returns found with ErrNoConsent.
 //
-// Recover first reads everything that the node will need, including a trial restore of the
-// snapshot. A single write of the identity is then the commit point. If Recover is interrupted
-// after that, the next call or the next start of the node completes the work.
+// Recover first reads everything that the node will need and does a trial restore of the snapshot.
+// It then commits by writing the identity once. If Recover is interrupted after that, the next call
+// or the next start of the node completes the work.
 func Recover(opts *Options, accept string) (found Recovery, err error) {
 	s := newDir(opts)
 	defer func() { err = errors.Join(err, s.Close()) }()
@@ -60,7 +60,7 @@ func Recover(opts *Options, accept string) (found Recovery, err error) {
 	}()
 	id := s.identity.Load()
 	if id.Stage != StageFormed {
-		return Recovery{}, fmt.Errorf("%s contains no data of a cluster member", opts.Dir)
+		return Recovery{}, fmt.Errorf("%s contains no cluster member data", opts.Dir)
 	}
 	if err := s.checkFiles(); err != nil {
 		return Recovery{}, err

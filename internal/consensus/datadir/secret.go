@@ -71,8 +71,9 @@ func (r *SecretSet) Latest() []byte {
 	return r.Secrets[0]
 }
 
-// StartRotation returns the set that the given term's leader creates to introduce a new secret. If
-// the node is the only member, the new secret replaces the old one immediately.
+// StartRotation returns the secret set with which the leader of the given term introduces a new
+// secret. If alone is true, the node is the only member, and the new secret replaces the old one
+// immediately.
 func (r *SecretSet) StartRotation(secret []byte, term uint64, alone bool) SecretSet {
 	next := SecretSet{Format: secretFormat, Term: term, Step: r.Step + 1, Secrets: [][]byte{secret}, Retired: slices.Clone(r.Retired)}
 	next.Retired = slices.DeleteFunc(next.Retired, func(name string) bool { return name == peerconn.Fingerprint(secret) })
@@ -95,8 +96,8 @@ func (r *SecretSet) NextStep(term uint64) SecretSet {
 	return next
 }
 
-// supersededBy reports whether a node should replace r with the given set. Sets from different
-// config files are unordered, so the leader's set wins.
+// supersededBy reports whether a node should replace r with the given set. There is no order
+// between sets that come from different config files, so in that case the leader's set wins.
 func (r *SecretSet) supersededBy(to *SecretSet, fromLeader bool) bool {
 	return to.newer(r) || fromLeader && !r.newer(to) && !r.equal(to)
 }
@@ -222,8 +223,8 @@ func (k *Keyring) Current() *SecretSet { return &k.keys.Load().SecretSet }
 // Keys returns the accepted handshake keys, starting with the one to dial with.
 func (k *Keyring) Keys() [][]byte { return k.keys.Load().accepted }
 
-// Adopt stores r and starts using it if it supersedes the current set. fromLeader breaks ties
-// between sets that come from different config files.
+// Adopt stores and activates r if r supersedes the current set. fromLeader breaks ties between sets
+// that come from different config files.
 func (k *Keyring) Adopt(r *SecretSet, fromLeader bool) (changed bool, err error) {
 	if err := r.check(); err != nil {
 		return false, err

@@ -75,8 +75,8 @@ func (m *rotationModel) act(id int) {
 	}
 }
 
-// P1, P3: under any interleaving of leader changes, delayed steps and exchanges, every member
-// accepts the secret that every other member dials with, and all converge on one secret.
+// P1, P3: under any interleaving of leader changes, delayed steps and exchanges, each member
+// accepts the dialing secret of every other member, and all members converge on one secret.
 func FuzzSecretChange(f *testing.F) {
 	f.Add([]byte{3, 1, 2, 3, 1, 2, 3, 1, 2})
 	f.Add([]byte{3, 1, 7, 0, 2, 4, 3, 0, 2, 4, 6, 1, 2, 5, 3})

@@ -23,8 +23,8 @@ type sealedSecrets struct {
 
 func (d *directory) secretPath() string { return filepath.Join(d.path, secretFile) }
 
-// readSecrets returns the stored secret set (nil if there is none) and whether it is encrypted. The
-// argument is the data encryption key, or nil if encryption is disabled.
+// readSecrets returns the stored secret set (nil if there is none) and whether it is encrypted. key
+// is the data encryption key, or nil if encryption is disabled.
 func (d *directory) readSecrets(key *seal.Key) (r *SecretSet, sealed bool, err error) {
 	var stored struct {
 		SecretSet

@@ -49,7 +49,7 @@ const (
 	SpaceFull            // the master rejects all client writes
 )
 
-// next returns the level that follows s for the given free space, with hysteresis.
+// next returns the new level, given the current level s and the free space. It applies hysteresis.
 func (s SpaceLevel) next(free, threshold int64) SpaceLevel {
 	switch {
 	case free < threshold/2:
@@ -117,8 +117,9 @@ func (s *Space) start() {
 	s.refresh()
 }
 
-// Run checks free space periodically until ctx is canceled. It calls changed() when the level
-// changes and reclaim() while space is scarce. A hung disk blocks only this goroutine.
+// Run checks free space periodically until ctx is canceled. It calls the changed callback when the
+// level changes, and the reclaim callback while space is scarce. A hung disk blocks only this
+// goroutine.
 func (s *Space) Run(ctx context.Context, changed, reclaim func()) {
 	if s.cfg.Threshold == 0 {
 		return
@@ -238,7 +239,8 @@ func (s *Space) Free() (bytes int64, reserved bool) {
 // maxSegments limits the number of retained log segments, each of which is an open file.
 const maxSegments = 256
 
-// AllowsRetention reports whether the retained history may grow and still leave the needed space.
+// AllowsRetention reports whether the retained history may grow while still leaving need bytes
+// free.
 func (s *Space) AllowsRetention(need int64) bool {
 	dir := filepath.Join(s.dir, raftDir)
 	return s.canRetain.Load() && s.Fits(need) && raftlog.Segments(dir) <= maxSegments && raftlog.BoltSize(dir) <= s.maxBoltBytes.Load()

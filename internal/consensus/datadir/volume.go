@@ -28,9 +28,9 @@ func volumeOf(dir string) (Volume, error) {
 	}, nil
 }
 
-// Each of the following is limited to the volume size divided by its constant: a log segment, the
-// log between snapshots, the trailing log for slow followers, and the low-space threshold. The
-// defaults are not affected on volumes of 4 GiB or more.
+// These constants limit several sizes to a fraction (1/n) of the volume: a log segment, the log
+// between snapshots, the trailing log for slow followers, and the low-space threshold. On volumes
+// of 4 GiB or more, the defaults are within these limits.
 const (
 	segmentShare   = 64
 	logShare       = 8
@@ -68,8 +68,8 @@ func (v *Volume) LimitLog(snapshot, trailing int64) (int64, int64) {
 	return min(snapshot, max(v.Size/logShare, minSegment)), min(trailing, max(v.Size/trailShare, minSegment))
 }
 
-// lowInodes is the number of free inodes that is equivalent to the byte threshold. On small file
-// systems, an eighth of all inodes is used instead.
+// lowInodes is the low-space threshold for free inodes. On small file systems, an eighth of all
+// inodes is used instead.
 const lowInodes = 256
 
 // inodeBytes converts the free inodes to an equivalent number of free bytes, which is unlimited if
@@ -82,8 +82,9 @@ func (v *Volume) inodeBytes(threshold int64) int64 {
 	return v.FreeFiles * threshold / few
 }
 
-// Log retention must leave free the larger of two amounts: retentionThresholds times the
-// low-space threshold, and 1/retentionShare of the volume (capped at maxRetentionHeadroom bytes).
+// Log retention must leave some space free: retentionThresholds times the low-space threshold or
+// 1/retentionShare of the volume, whichever is larger. The second amount is capped at
+// maxRetentionHeadroom bytes.
 const (
 	retentionThresholds  = 4
 	retentionShare       = 4

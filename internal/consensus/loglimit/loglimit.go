@@ -46,7 +46,8 @@ func (l *Logger) write(key string, atLeast time.Duration, level slog.Level, msg 
 	l.log.Info(msg, args...)
 }
 
-// limiter decides which repeated messages to log. Its zero value is safe for concurrent use.
+// limiter decides which repeated messages to log. The zero value is ready to use and safe for
+// concurrent use.
 type limiter struct {
 	mu      sync.Mutex
 	entries map[string]entry // stale entries are pruned when a key is added

@@ -83,9 +83,9 @@ func TestRepeatedLinesAreBounded(t *testing.T) {
 	}
 }
 
-// Raft errors become warnings, except for locally closed connections. Routine election messages
-// become debug messages, and Raft's debug output is dropped. Repeats are suppressed and formats are
-// expanded.
+// Raft errors are logged as warnings, except for errors about locally closed connections. Routine
+// election messages are logged at debug level, and Raft's debug output is dropped. Repeated
+// messages are suppressed, and format strings are expanded.
 func TestRaftLinesAreLimited(t *testing.T) {
 	var out strings.Builder
 	l := Raft(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})))

@@ -36,7 +36,8 @@ type Node interface {
 	Hello() Hello
 	// Admit decides whether to accept an authenticated dialer.
 	Admit(Hello) Verdict
-	// MergeGossip is called after a dialer is admitted. An error closes the connection.
+	// MergeGossip is called after a dialer is admitted. If it returns an error, the connection is
+	// closed.
 	MergeGossip(*Hello) error
 	// Rejected is called for each rejected dialer. The hello may be unauthenticated.
 	Rejected(from net.Addr, h *Hello, err *RejectedError)

@@ -119,8 +119,8 @@ func TestRelayedProofIsRejected(t *testing.T) {
 	if err := writeFrame(d, out.encode()); err != nil {
 		t.Fatal(err)
 	}
-	// The attacker makes a victim dial it and forwards the victim's proof, which covers different
-	// nonces.
+	// The attacker gets a victim to dial it and forwards the victim's proof, but that proof was
+	// computed over different nonces.
 	d2, a2 := pipe(t)
 	go func() { _, _ = dialHandshake(d2, DeriveKey("s"), testHello("n1", "n2", "raft")) }()
 	if _, err := readFrame(a2, make([]byte, MaxFrame)); err != nil {
@@ -229,7 +229,7 @@ func (s scriptedConn) Read(b []byte) (int, error)  { return s.r.Read(b) }
 func (s scriptedConn) Write(b []byte) (int, error) { return len(b), nil }
 func (s scriptedConn) Close() error                { return nil }
 
-// No input authenticates without the secret or causes a panic.
+// Without the secret, no input can authenticate. No input causes a panic.
 func FuzzHandshake(f *testing.F) {
 	h := testHello("n1", "n2", "raft")
 	var good bytes.Buffer

@@ -25,8 +25,8 @@ type listener struct {
 	}
 }
 
-// Listen calls open() to create the listening sockets. If that fails, any sockets that it returned
-// are closed. Listen must be called before the endpoint is used concurrently.
+// Listen creates the listening sockets by calling open. If open fails, Listen closes any sockets
+// that it returned. Listen must be called before the endpoint is used concurrently.
 func (e *Endpoint) Listen(open func() ([]net.Listener, error)) error {
 	sockets, err := open()
 	if err == nil && len(sockets) == 0 {

@@ -38,8 +38,8 @@ func (c *slowConn) Read(b []byte) (int, error) {
 	return 0, os.ErrDeadlineExceeded
 }
 
-// A large request may take any time as long as it progresses. A request that is stuck, or delivered
-// but unanswered, fails at the next deadline.
+// A large request may take arbitrarily long, provided that it makes progress. A request that is
+// stuck, or that was delivered but not answered, fails at the next deadline.
 func TestRequestsTimeOutOnlyWithoutProgress(t *testing.T) {
 	for name, c := range map[string]struct {
 		conn     slowConn

@@ -66,7 +66,7 @@ func tlsFailure(err error) string {
 	return ""
 }
 
-// logTLSFailure logs err if it is a TLS failure, and reports whether it is.
+// logTLSFailure logs err and returns true if err is a TLS failure.
 func (e *Endpoint) logTLSFailure(direction, addr string, err error) bool {
 	cause := tlsFailure(err)
 	if cause == "" {

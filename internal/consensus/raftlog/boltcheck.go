@@ -43,8 +43,8 @@ func checkBolt(path string) (err error) {
 	return nil
 }
 
-// bbolt's file layout. Every page starts with a header, which is followed by a boltMeta in the
-// first two pages and by an element table in the others.
+// These constants describe bbolt's file layout. Every page starts with a header. In the first two
+// pages the header is followed by a boltMeta, and in all others by an element table.
 const (
 	boltMagic      = 0xED0CDAED
 	boltPageHead   = 16

@@ -32,8 +32,8 @@ func mustFiles(t *testing.T, dir string) map[string][]byte {
 	return files
 }
 
-// eachChange flips a bit in the files in dir at intervals of step bytes, calling check after each
-// flip. It skips most zero bytes, which are usually unused.
+// eachChange flips one bit every step bytes in each file in dir, and calls check after each flip.
+// It skips most zero bytes, which are usually unused.
 func eachChange(t *testing.T, dir string, step int, check func(change string)) {
 	t.Helper()
 	files := mustFiles(t, dir)
@@ -53,9 +53,9 @@ func eachChange(t *testing.T, dir string, step int, check func(change string)) {
 	}
 }
 
-// Whichever byte of the log is corrupted, every entry is either read back intact or causes an error
-// (P1). The only exception is the byte that ends the last write, whose loss is indistinguishable
-// from a torn write.
+// P1: no matter which byte of the log is corrupted, reading an entry either returns it intact or
+// fails. The only exception is the final byte of the last write, because losing it is
+// indistinguishable from a torn write.
 func TestLogCorruptionIsDetected(t *testing.T) {
 	// Test fewer bytes of the WAL, because it is slower to open.
 	for kind, step := range map[string]int{WAL: 13, Bolt: 1, WAL + encrypted: 31} {

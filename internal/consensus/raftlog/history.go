@@ -28,8 +28,8 @@ type History struct {
 	tmpDir      string
 }
 
-// OpenHistory opens the Raft directory dir, whose log store is of the given kind. The master key is
-// nil if the files are not encrypted. The caller must call Close.
+// OpenHistory opens the Raft directory dir, whose log store is of the given kind. master is the
+// master key, or nil if the files are not encrypted. The caller must call Close.
 func OpenHistory(kind, dir string, master *seal.Key, log hclog.Logger) (*History, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

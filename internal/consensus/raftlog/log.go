@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
-// entryOverhead is how far an entry may exceed Config.MaxBytes, so that Raft's own entries, such as
-// configuration changes, always fit.
+// entryOverhead is the number of bytes by which an entry may exceed Config.MaxBytes, so that Raft's
+// own entries, such as configuration changes, always fit.
 const entryOverhead = 64 << 10
 
 // Config configures a Log. The callbacks run on Raft's goroutines; all but Fail may be nil.
@@ -121,7 +121,7 @@ func (l *Log) LastIndex() (uint64, error) {
 	return l.disk.LastIndex()
 }
 
-// GetLog reads an entry. A corrupt entry stops the node.
+// GetLog reads an entry. If the entry is corrupt, the node stops.
 func (l *Log) GetLog(index uint64, into *raft.Log) error {
 	if index <= l.hidden.Load() {
 		if l.started.Load() {
@@ -159,8 +159,8 @@ func (l *Log) GetLog(index uint64, into *raft.Log) error {
 	return l.replay(into)
 }
 
-// mustExist reports whether the entry at index must be in the log, so that its absence means
-// corruption. This can be decided only during startup, when nothing truncates the log.
+// mustExist reports whether the entry at index must be in the log, in which case its absence means
+// corruption. This can be determined only during startup, when nothing truncates the log.
 func (l *Log) mustExist(index uint64) bool {
 	first, err := l.disk.FirstIndex()
 	last, otherErr := l.disk.LastIndex()
@@ -207,9 +207,9 @@ func (l *Log) read(index uint64, into *raft.Log) error {
 // StoreLog appends one entry.
 func (l *Log) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs appends entries. It returns once they are on disk, or earlier on a leader (see
-// writebehind.go). There is no timeout, because an abandoned append that completed later would
-// corrupt the log.
+// StoreLogs appends entries. It returns once they are on disk, except that it may return earlier on
+// a leader (see writebehind.go). There is no timeout, because an abandoned append that completed
+// later would corrupt the log.
 func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if l.failed.Load() {
 		return errBroken
@@ -268,8 +268,8 @@ func (l *Log) write(entries []*raft.Log, size int64) error {
 	return nil
 }
 
-// record updates the statistics for an append. It reports whether this is at least the second slow
-// append among the last thousand.
+// record updates the statistics for an append. It reports whether the append was slow and at least
+// one other of the last thousand appends was too.
 func (l *Log) record(entries int, size int64, took time.Duration) (slow bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

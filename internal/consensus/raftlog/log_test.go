@@ -20,7 +20,7 @@ import (
 // segmentBytes is the WAL segment size in tests.
 const segmentBytes = 8 << 20
 
-// encrypted is a suffix for a store kind that enables encryption with testKey.
+// encrypted can be appended to a store kind to enable encryption with testKey.
 const encrypted = " encrypted"
 
 var testKey = seal.NewKey()
@@ -116,7 +116,7 @@ func TestEntriesRoundTrip(t *testing.T) {
 	}
 }
 
-// Appends must create little garbage, because garbage collection is slow with a large heap.
+// Appends must generate very little garbage, because garbage collection is slow with a large heap.
 func TestAppendDoesNotAllocateForData(t *testing.T) {
 	const size, times = 10_000, 50
 	s := mustOpen(t, WAL, t.TempDir(), new(error)).disk
@@ -279,8 +279,8 @@ func TestOutstandingGrowsWhileAppendHangs(t *testing.T) {
 	}
 }
 
-// Every slow append is counted, but Config.Slow is called only if another one occurred within the
-// last thousand appends.
+// Every slow append is counted, but Config.Slow is called only if there was another slow append
+// among the last thousand.
 func TestSlowAppendsAreReported(t *testing.T) {
 	var failed error
 	s := mustOpen(t, WAL, t.TempDir(), &failed)
@@ -385,7 +385,7 @@ func TestCacheHoldsNewestEntries(t *testing.T) {
 	}
 }
 
-// The percentile ignores the slowest append in a thousand, and old samples age out.
+// The 99.9th percentile ignores the slowest of every thousand appends, and old samples age out.
 func TestLatencyP999(t *testing.T) {
 	var l latencies
 	if got := l.p999(); got != 0 {

@@ -81,7 +81,7 @@ func Rekey(r RekeyOptions) (RekeyResult, error) {
 	return Decrypted, r.rewrite(key, nil)
 }
 
-// Suffixes of the Raft directory during a rewrite.
+// Suffixes appended to the Raft directory's name during a rewrite.
 const (
 	rewrittenSuffix = ".rewritten" // new files; complete once the .replaced directory exists
 	replacedSuffix  = ".replaced"  // old files
@@ -252,7 +252,8 @@ func copySnapshot(to, from *Snapshots, id string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, data.Close()) }()
-	// The transport is used only to encode addresses, which it does the same way as the real one.
+	// Raft uses the transport only to encode addresses, and the in-memory transport encodes them
+	// the same way as the real one.
 	_, trans := raft.NewInmemTransport("")
 	sink, err := to.Create(m.Version, m.Index, m.Term, m.Configuration, m.ConfigurationIndex, trans)
 	if err != nil {

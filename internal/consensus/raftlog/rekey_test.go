@@ -62,7 +62,7 @@ func contentsAt(index uint64) string {
 	return strings.Repeat(fmt.Sprintf("%s at %d ", token, index), 5000)
 }
 
-// mustBeIntact verifies everything written by the filled helper.
+// mustBeIntact verifies that the data written by filled is still intact.
 func mustBeIntact(t *testing.T, kind, dir string, master *seal.Key) {
 	t.Helper()
 	key, err := OpenKey(dir, master)
@@ -151,8 +151,8 @@ func TestRekeyChangesHowFilesAreEncrypted(t *testing.T) {
 	}
 }
 
-// OpenKey rejects a wrong key, a missing key, and any key if the files are plaintext. No file is
-// changed.
+// OpenKey fails without changing any file if the key is wrong or missing, or if a key is given for
+// plaintext files.
 func TestWrongKeyIsRejected(t *testing.T) {
 	key := seal.NewKey()
 	for name, c := range map[string]struct {
@@ -233,8 +233,8 @@ func TestFailedRekeyChangesNothing(t *testing.T) {
 	}
 }
 
-// An encrypted entry is rejected if its index, term, type or data was changed, and so is a
-// plaintext entry.
+// An encrypted entry is rejected if its index, term, type or data was changed. A plaintext entry is
+// also rejected.
 func TestEncryptedEntriesAreAuthenticated(t *testing.T) {
 	dir := t.TempDir()
 	disk, err := openStore(Bolt+encrypted, dir)

@@ -34,8 +34,8 @@ func (l *Log) Clear() error {
 	return l.disk.DeleteRange(first, last)
 }
 
-// Continue appends the first entry of a new term, unless it is already present. A log that does not
-// end just before the entry predates a snapshot and is cleared first.
+// Continue appends e, the first entry of a new term, unless it is already present. If the log does
+// not end just before e, it predates a snapshot and is cleared first.
 func (l *Log) Continue(e *raft.Log) error {
 	last, err := l.disk.LastIndex()
 	if err != nil {

@@ -28,7 +28,8 @@ func (l *Log) hide(last uint64) error {
 // Hide hides the entries up to the given index from Raft. It must be called before Raft starts.
 func (l *Log) Hide(last uint64) { l.hidden.Store(last) }
 
-// Trim removes the hidden entries before Config.Oldest. It may be called at any time.
+// Trim removes the hidden entries that precede the index returned by Config.Oldest. It may be
+// called at any time.
 func (l *Log) Trim() error {
 	last := l.hidden.Load()
 	if l.cfg.Oldest != nil {
@@ -50,9 +51,11 @@ func (l *Log) Trim() error {
 }
 
 // DropLostSegments removes missing or corrupt WAL segments, and all earlier ones, from the segment
-// list, provided that they end before the needed index. It returns the number removed. An operator
-// may have deleted old segments to free space. Only point-in-time recovery needs them, but the log
-// cannot be opened while they are listed. dir is the Raft directory; the log must not be open.
+// list, provided that they end before index needed. It returns the number of segments removed. dir
+// is the Raft directory, and the log must not be open.
+//
+// An operator may have deleted old segments to free space. Only point-in-time recovery needs them,
+// but the log cannot be opened while they are listed.
 func DropLostSegments(dir string, needed uint64) (lost int, err error) {
 	dir = filepath.Join(dir, walDir)
 	if !exists(dir) {

@@ -23,7 +23,7 @@ func (r *deleteRecorder) DeleteRange(first, last uint64) error {
 }
 
 // Entries that Raft has deleted stay on disk, hidden from Raft, for as long as retention requires.
-// They are also removed from disk when Raft deletes its entire log.
+// However, they are removed when Raft deletes its entire log.
 func TestHiddenEntries(t *testing.T) {
 	for _, kind := range []string{WAL, Bolt} {
 		t.Run(kind, func(t *testing.T) {

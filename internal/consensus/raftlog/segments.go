@@ -34,8 +34,8 @@ func (f *firstError) note(err error) error {
 	return err
 }
 
-// Create creates a segment. On failure raft-wal only logs the error and rejects the next append
-// because the tail is sealed, so the error is recorded for walStore.cause.
+// Create creates a segment and records any error for walStore.cause. Otherwise the error would be
+// lost, because raft-wal only logs it and then rejects the next append with ErrSealed.
 func (s *segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	w, err := s.Filer.Create(info)
 	return tail{w, &s.entries}, s.failed.note(err)
@@ -65,9 +65,9 @@ func newSegments(dir string, files types.VFS) *segments {
 
 func (s *segments) copies() string { return filepath.Join(s.dir, copyDir) }
 
-// RecoverTail opens the newest segment for appending. If it is sealed, it is replaced by an
-// unsealed copy. The next append seals the copy, and raft-wal then creates the next segment as
-// usual.
+// RecoverTail opens the newest segment for appending. If the segment is sealed, RecoverTail
+// replaces it with an unsealed copy. The next append seals the copy, and raft-wal then creates the
+// next segment as usual.
 func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
 	if err := s.checkTail(info); err != nil {
 		return nil, err

@@ -48,8 +48,9 @@ func mustHold(t *testing.T, w Store, last uint64) {
 	}
 }
 
-// sealTail appends entry i to a closed log so that it seals the tail, as if the node were killed
-// before creating the next segment. It returns the file and the byte range written.
+// sealTail appends entry i, which seals the tail segment of a closed log. This simulates a node
+// that was killed before it created the next segment. sealTail returns the segment's path and the
+// byte range written.
 func sealTail(t *testing.T, dir string, i uint64) (path string, from, to int64) {
 	t.Helper()
 	var meta metadb.BoltMetaDB

@@ -21,10 +21,10 @@ import (
 	"github.com/holdfast/holdfast/internal/sys/durable"
 )
 
-// Snapshots is a raft.SnapshotStore with one directory per snapshot. It extends the file store of
-// hashicorp/raft v1.7.3 by removing the remains of failed snapshots, checksumming the metadata
-// (configuration and log position), and optionally encrypting the contents. It is safe for
-// concurrent use.
+// Snapshots is a raft.SnapshotStore with one directory per snapshot. Unlike the hashicorp/raft
+// v1.7.3 file store that it wraps, it cleans up after failed snapshots, checksums the metadata
+// (configuration and log position), and optionally encrypts the contents. It is safe for concurrent
+// use.
 type Snapshots struct {
 	*raft.FileSnapshotStore
 	// Keep returns how many snapshots to retain, given a list sorted newest first. It is called
@@ -41,8 +41,8 @@ type Snapshots struct {
 	opened string         // ID of the most recently opened snapshot
 }
 
-// MinSnapshots is the number of snapshots that a node needs, so that it can fall back to the older
-// one if the newest is corrupt.
+// MinSnapshots is the minimum number of snapshots to keep. It lets a node fall back to the older
+// snapshot if the newest is corrupt.
 const MinSnapshots = 2
 
 // OpenSnapshots opens the snapshot store in the Raft directory. key is the data key from OpenKey.
@@ -164,10 +164,10 @@ func (s *Snapshots) OpenNewest() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return s.Open(list[0].ID)
 }
 
-// OpenBefore opens the newest snapshot that precedes index, or else the oldest one. The second
-// argument is the log's first index; snapshots that would leave a gap before it are ignored. The
-// metadata is nil if no snapshot qualifies. In that case the log can be replayed from an empty
-// state if it starts at index 1.
+// OpenBefore opens the newest snapshot that precedes index, falling back to the oldest one. first
+// is the log's first index; a snapshot is ignored if there is a gap between it and the log. If no
+// snapshot qualifies, the returned metadata is nil. In that case the log can be replayed from an
+// empty state, provided that it starts at index 1.
 func (s *Snapshots) OpenBefore(index, first uint64) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	list, err := s.List()
 	if err != nil {
@@ -198,7 +198,7 @@ func (s *Snapshots) RemoveOld() error {
 	return s.retain(func([]*raft.SnapshotMeta) int { return 1 })
 }
 
-// retain removes all but the newest keep(list) snapshots.
+// retain removes all but the newest n snapshots, where n is the result of keep.
 func (s *Snapshots) retain(keep func(list []*raft.SnapshotMeta) int) error {
 	list, err := s.List()
 	if err != nil {
@@ -207,8 +207,9 @@ func (s *Snapshots) retain(keep func(list []*raft.SnapshotMeta) int) error {
 	return s.remove(list[min(keep(list), len(list)):])
 }
 
-// remove deletes snapshots. A snapshot that is being read is deleted when its last reader closes.
-// Some snapshots may already be gone, because pruning and low-disk cleanup can pick the same ones.
+// remove deletes the snapshots in list. A snapshot that is being read is deleted when its last
+// reader is closed. Some snapshots may already be gone, because pruning and low-disk cleanup can
+// select the same ones.
 func (s *Snapshots) remove(list []*raft.SnapshotMeta) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The remains of failed snapshots are removed when the next snapshot ends, whatever its outcome.
-// Snapshots in progress and unrelated files are left alone.
+// Files left behind by failed snapshots are removed when the next snapshot ends, whether or not it
+// succeeds. Snapshots in progress and unrelated files are left alone.
 func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	s, err := OpenSnapshots(dir, nil, hclog.NewNullLogger())

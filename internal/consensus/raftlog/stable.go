@@ -39,7 +39,7 @@ type Stable struct {
 	}
 }
 
-// The keys that Raft uses. No others are supported.
+// These are the keys that Raft uses. No other keys are supported.
 const (
 	keyTerm          = "CurrentTerm"
 	keyVoteTerm      = "LastVoteTerm"
@@ -50,9 +50,9 @@ func unknownKey(k []byte) error { return fmt.Errorf("stable store: unknown key %
 
 var _ raft.StableStore = (*Stable)(nil)
 
-// OpenStable opens or creates the store in the Raft directory. It rejects a vote that is ahead of
-// the current term, because a node always stores a term before voting in it. key is the data key
-// from OpenKey. The stop function is called if a write fails.
+// OpenStable opens or creates the store in the Raft directory. It fails if the stored vote is for a
+// term later than the current term, because a node always stores a term before voting in it. key is
+// the data key from OpenKey. stop is called if a write fails.
 func OpenStable(dir string, key *seal.Key, stop func(error)) (*Stable, error) {
 	if key != nil {
 		key = key.For(forVotes)

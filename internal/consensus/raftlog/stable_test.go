@@ -33,8 +33,8 @@ func (s *Stable) read(t *testing.T) (term uint64, candidate string) {
 	return term, string(c)
 }
 
-// A crash between the two steps in which Raft stores a vote leaves the old vote intact, never the
-// new term with the old candidate.
+// Raft stores a vote in two steps. A crash between them leaves the old vote intact and never pairs
+// the new term with the old candidate.
 func TestVoteIsStoredAtomically(t *testing.T) {
 	dir := t.TempDir()
 	s := mustStable(t, dir)
@@ -86,8 +86,8 @@ func TestVoteAheadOfTermIsRejected(t *testing.T) {
 	}
 }
 
-// An election costs one sync for the term and one for the vote, and storing the same value again
-// costs none. Neither overwrites the lease promise.
+// An election costs one sync for the term and one for the vote. Storing the same value again needs
+// no sync. Neither write changes the lease promise.
 func TestTermAndVoteCostOneSyncEach(t *testing.T) {
 	dir := t.TempDir()
 	s := mustStable(t, dir)

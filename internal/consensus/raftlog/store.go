@@ -92,7 +92,7 @@ func (s *walStore) StoreLogs(entries []*raft.Log) error {
 	return s.cause(s.WAL.StoreLogs(s.segments.entries.stage(entries)))
 }
 
-// cause replaces ErrSealed with the underlying error if creating the next segment had failed.
+// cause replaces ErrSealed with the underlying error if the next segment could not be created.
 func (s *walStore) cause(err error) error {
 	if first := s.segments.failed.err.Load(); errors.Is(err, wal.ErrSealed) && first != nil {
 		return fmt.Errorf("create next WAL segment: %w", *first)
@@ -131,8 +131,8 @@ func boltAt(path string) (*raftboltdb.BoltStore, error) {
 	})
 }
 
-// boltOptions returns options that stop bbolt from writing the freelist on every commit. bbolt
-// rebuilds the freelist when it opens the file.
+// boltOptions returns options that stop bbolt from writing the freelist on every commit. Instead,
+// bbolt rebuilds the freelist when it opens the file.
 func boltOptions() *bbolt.Options {
 	return &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: time.Second}
 }

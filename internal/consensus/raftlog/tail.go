@@ -88,8 +88,9 @@ func isTorn(data []byte, from, to int) bool {
 	return false
 }
 
-// hasLaterCommit reports whether a complete write follows the one at the given offset, proving that
-// the earlier one completed too. User data can resemble commit frames, so the scan is limited.
+// hasLaterCommit reports whether a complete write follows the write at offset from, which proves
+// that the earlier write also completed. The amount of scanning is capped, because user data can
+// resemble commit frames.
 func hasLaterCommit(data []byte, from int) bool {
 	for at, left := from, 1<<30; at+frameAlign <= len(data) && left > 0; at += frameAlign {
 		if data[at] != segment.FrameCommit {

@@ -27,7 +27,7 @@ type writeBehind struct {
 	bytes   int64       // command bytes queued or being written
 	last    uint64      // highest index ever enqueued
 	writing bool        // the writer goroutine is running
-	broken  bool        // a write failed, so the first field no longer advances
+	broken  bool        // a write failed, so writeBehind.first no longer advances
 }
 
 // enqueue queues entries and runs the write function in a new goroutine unless one is already
@@ -52,8 +52,8 @@ func (b *writeBehind) enqueue(entries []*raft.Log, size int64, write func()) boo
 	return true
 }
 
-// next returns the next batch to write. It is called once the previous batch, of the given size,
-// has reached the disk. An empty result stops the writer.
+// next returns the next batch to write. It is called once the previous batch has reached the disk;
+// size is the size of that batch. If the result is empty, the writer exits.
 func (b *writeBehind) next(size int64) []*raft.Log {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,8 +96,8 @@ func (b *writeBehind) wait(index uint64) bool {
 	return first == 0 || first > index
 }
 
-// Await blocks until the log is durable up to index. It returns an error if a write has failed
-// before reaching that index.
+// Await blocks until the log is durable up to index. It returns an error if a write fails before
+// the log reaches that index.
 func (l *Log) Await(index uint64) error {
 	if !l.behind.wait(index) {
 		return errBroken

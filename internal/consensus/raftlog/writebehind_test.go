@@ -88,8 +88,8 @@ func TestLeaderWritesBehind(t *testing.T) {
 	}
 }
 
-// StoreLogs waits until the new entries and all earlier ones are on disk if an entry is not a
-// command, the node is a follower, or the leader can commit alone (P1).
+// P1: if an entry is not a command, the node is a follower, or the leader can commit alone,
+// StoreLogs waits until the new entries and all earlier ones are on disk.
 func TestWriteBehindIsLimitedToLeaderCommands(t *testing.T) {
 	no := func() bool { return false }
 	for name, change := range map[string]func(s *Log, e *raft.Log){

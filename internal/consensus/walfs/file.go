@@ -82,8 +82,8 @@ func (f *file) WriteAt(p []byte, at int64) (int, error) {
 	return done, nil
 }
 
-// writeBlocks writes as much of p as fits into the buffer, in whole blocks, rewriting the existing
-// bytes around p in the first and last block.
+// writeBlocks writes as much of p as fits in the buffer. It writes whole blocks, so it also
+// rewrites the existing bytes that surround p in the first and last blocks.
 func (f *file) writeBlocks(p []byte, at int64) (int, error) {
 	first := at - at%block
 	before := int(at - first)

@@ -17,7 +17,8 @@ const probeName = "try"
 // support, or returns "" if there are none. The log works without them, but more slowly.
 func (d *FS) Unavailable() string { return strings.Join(d.unavailable, "; ") }
 
-// probe detects unavailable features. It ignores a full disk, which the first log write reports.
+// probe detects unavailable features. It ignores disk-full errors, because the first log write will
+// report them.
 func (d *FS) probe() error {
 	path := filepath.Join(d.path, probeName)
 	if err := os.RemoveAll(path); err != nil {

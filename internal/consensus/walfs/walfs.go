@@ -31,7 +31,7 @@ const (
 	readyName = "next.ready" // the preallocated segment
 	fileMode  = 0o600
 
-	zeroBytes = 256 << 10 // preallocation writes zeroBytes at intervals of zeroEvery
+	zeroBytes = 256 << 10 // preallocation writes this many zeros every zeroEvery
 	zeroEvery = 2 * time.Millisecond
 )
 
@@ -118,7 +118,8 @@ func (d *FS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	return f, nil
 }
 
-// takeReady renames the preallocated segment to path and reports whether one of that size existed.
+// takeReady renames the preallocated segment to path if it has the given size, and reports whether
+// it did so.
 func (d *FS) takeReady(path string, size uint64) (bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

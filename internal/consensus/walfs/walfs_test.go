@@ -403,7 +403,7 @@ func TestLogSurvivesKill(t *testing.T) {
 func copyLog(t *testing.T, dir string) string {
 	t.Helper()
 	to := t.TempDir()
-	// The segments and the metadata database.
+	// The pattern matches the segments and the metadata database.
 	files, err := filepath.Glob(filepath.Join(dir, "*wal*"))
 	if err != nil || len(files) < 2 {
 		t.Fatal(files, err)
