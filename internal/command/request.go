@@ -89,8 +89,8 @@ type Batch struct {
 	Abandoned func() bool
 	// Origin is the ID of the local connection that submitted the batch, or 0 if there is none.
 	Origin int64
-	// ToMaster is set if the batch changes users and this node is a read-only replica, so the batch
-	// must be forwarded to the master.
+	// ToMaster is set if the batch modifies ACL users and this node is a read-only replica, so the
+	// batch must be forwarded to the master.
 	ToMaster bool
 
 	left atomic.Int32

@@ -184,8 +184,8 @@ func orZero(score float64) float64 {
 }
 
 // source is one input to a combination: either a sorted set, or a plain set whose members all have
-// a score of 1. Weighted scores are rounded before they are added, so the result is the same on
-// every CPU.
+// a score of 1. Each weighted score is converted to float64 before it is summed, which prevents a
+// fused multiply-add from making the result CPU-dependent.
 type source struct {
 	n       int
 	sorted  collection.SortedSet // used if plain is nil

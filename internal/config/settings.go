@@ -232,7 +232,7 @@ type change struct {
 
 type changes []change
 
-// Per-directive errors of CONFIG SET.
+// Errors that CONFIG SET returns for individual directives.
 var (
 	errImmutable = errors.New("can't set immutable config")
 	errProtected = errors.New("can't set protected config")

@@ -15,15 +15,15 @@ import (
 
 // Joining an existing cluster:
 //
-//   - An empty node asks to be added. If it has a member's ID, that member's disk was lost, so the
-//     leader first commits that member's removal. This ensures that votes and acknowledgments from
+//   - An empty node asks to be added. If its ID belongs to a member, that member must have lost its
+//     disk, so the leader first commits its removal. This ensures that votes and acknowledgments of
 //     the old and new disks are never counted together. A node that missed the removal cannot win
 //     an election with the empty node's vote, because a majority that excludes the empty node has
 //     committed the removal. The leader then adds the node as a nonvoter and sends it the cluster
 //     ID and the current term. Only then does the node start Raft.
-//   - The node asks to be promoted. The leader agrees once the node keeps up with the log (see
-//     progress.go) and has reached StageFormed, in which it refuses to start if its Raft files are
-//     missing.
+//   - The node asks to be promoted. The leader agrees once the node has caught up (see
+//     progress.go) and reached StageFormed. From then on, the node refuses to start if its Raft
+//     files are missing.
 //   - If a peer rejects a node as unknown, the node asks the leader whether it is still a member,
 //     and stops if it is not.
 
