@@ -21,7 +21,7 @@ func Args(args []string) (files []string, flags []Setting, err error) {
 		}
 		name, value, joined := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
 		if !strings.HasPrefix(arg, "--") || name == "" {
-			return nil, nil, errors.New("directives start with two dashes, as in --port 6379")
+			return nil, nil, errors.New("command-line directives start with two dashes, as in --port 6379")
 		}
 		many, known := flagArity(name)
 		if !known {

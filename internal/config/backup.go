@@ -22,14 +22,14 @@ var backupDirectives = []Directive{
 		Short: "Backup destination: a directory or an S3-compatible bucket.",
 		Long: "Specify a bucket by URL, with the regional host and an optional prefix: `https://s3.eu-central-1.amazonaws.com/BUCKET/PREFIX`. " +
 			"Credentials come from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, from `~/.aws/credentials` or `AWS_SHARED_CREDENTIALS_FILE`, or from the instance role. " +
-			"A directory should be shared by all nodes, for example on a file server. The master saves the log every 10 seconds or every 8 MiB. " +
+			"If you use a directory, it should be shared by all nodes, for example on a file server. The master backs up the Raft log every 10 seconds or every 8 MiB. " +
 			"See [the runbook](runbook.md#back-up-restore-move).",
 		kind: stringKind("directory or URL", func(c *Config) *string { return &c.Backup.To }, orEmpty(checkPath)),
 	},
 	{
 		Name: "backup-every", Group: groupBackup, Default: "24h",
 		Short: "Interval between full snapshots in a backup.",
-		Long:  "The saved log covers all changes between snapshots. More frequent snapshots make restores faster but use more space.",
+		Long:  "Changes between snapshots are backed up from the Raft log. More frequent snapshots make restores faster but use more space.",
 		kind:  durationKind(func(c *Config) *time.Duration { return &c.Backup.Every }, time.Minute, maxRetention),
 	},
 	{
@@ -41,7 +41,7 @@ var backupDirectives = []Directive{
 	{
 		Name: "backup-recipient", Group: groupBackup, Common: true,
 		Short: "The age public keys used to encrypt backups.",
-		Long: "Separate multiple keys with spaces. Public keys start with `age1`; generate one with `age-keygen`. Nodes never need the private key, so store it elsewhere. " +
+		Long: "Separate multiple keys with spaces. Public keys start with `age1`; generate a key pair with `age-keygen`. Nodes never need the private key, so store it elsewhere. " +
 			"Without a recipient, backups are not encrypted.",
 		kind: stringKind("age1…", func(c *Config) *string { return &c.Backup.Recipients }, checkRecipients),
 	},

@@ -117,7 +117,7 @@ var networkDirectives = []Directive{
 	{
 		Name: "unixsocketperm", Group: groupNetwork, Default: "0",
 		Short: "Permissions of `unixsocket`, in octal.",
-		Long:  "0 applies the process's umask. Clients need write permission to connect: 770 allows the node's group, and 777 allows everyone.",
+		Long:  "If 0, the process's umask determines the permissions. Clients need write permission to connect: 770 grants it to the socket's owner and group, and 777 to everyone.",
 		kind:  octalKind(func(c *Config) *int { return &c.UnixSocketPerm }, allPermissions),
 	},
 	{
@@ -138,7 +138,7 @@ var networkDirectives = []Directive{
 		Short:   "Host that this node advertises to clients.",
 		Long: "Defaults to the first of these that is available: the host in `raft-announce`, this node's entry in `peers`, the first specific non-loopback address in `bind`, the address at which `sentinel-config` monitors this node, or 127.0.0.1. " +
 			"Prefer an IP address, because some clients compare it with the address they are connected to. Nodes reach each other through `raft-announce` or `peers` instead. " +
-			"For clients outside a container network, set the externally forwarded address.",
+			"For clients outside a container network, set it to the externally reachable address.",
 		kind: stringKind("host", func(c *Config) *string { return &c.ReplicaAnnounceIP }, checkHost),
 	},
 	{
@@ -153,8 +153,8 @@ var clientDirectives = []Directive{
 	{
 		Name: "maxclients", Group: groupClients, Default: "10000", Mutable: true,
 		Short: "Maximum number of connected clients per port.",
-		Long: "Additional connections are rejected, unless the node can close an unauthenticated client instead. " +
-			"On a Sentinel port without a password, it can also close an idle client that has no subscriptions.",
+		Long: "At the limit, new connections are rejected unless the node can disconnect an unauthenticated client to make room. " +
+			"On a Sentinel port without a password, it can also disconnect an idle client that has no subscriptions.",
 		kind: intKind(func(c *Config) *int { return &c.MaxClients }, 1, math.MaxUint32),
 	},
 	{
@@ -192,15 +192,15 @@ var clientDirectives = []Directive{
 		Name: "client-output-buffer-limit", Group: groupClients, Mutable: true,
 		Default: "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60",
 		Short:   "Output buffer size at which a client is disconnected.",
-		Long: "Each group consists of a class (`normal`, `replica` or `slave`, `pubsub`), a hard limit, a soft limit, and the seconds for which the soft limit may be exceeded. " +
-			"A single reply above the hard limit is not sent and also disconnects the client. Classes that are not listed keep their limits. " +
+		Long: "Specify four values per client class: the class (`normal`, `pubsub`, or `replica`/`slave`), a hard limit, a soft limit, and the number of seconds for which the soft limit may be exceeded. " +
+			"If a single reply exceeds the hard limit, the client is disconnected without receiving it. Classes that are not listed keep their limits. " +
 			"The replica class has no effect, because nodes replicate over the Raft port.",
 		kind: outputLimits{},
 	},
 	{
 		Name: "tracking-table-max-keys", Group: groupClients, Default: "1000000", Mutable: true,
 		Short: "Maximum number of keys tracked for client-side caching (CLIENT TRACKING).",
-		Long:  "Above the limit, random keys are dropped and their clients receive an invalidation. 0 means no limit, but the table never exceeds about 256 MiB.",
+		Long:  "Above the limit, random keys are dropped and the clients tracking them receive an invalidation message. 0 means no limit, but the table never exceeds about 256 MiB.",
 		kind:  intKind(func(c *Config) *int { return &c.TrackingTableMaxKeys }, 0, math.MaxInt),
 	},
 	{
@@ -232,7 +232,7 @@ var sentinelDirectives = []Directive{
 	{
 		Name: "sentinel-requirepass", Group: groupSentinel, Mutable: true, Common: true, Secret: true,
 		Short: "Password for the Sentinel port.",
-		Long:  "Independent of the data port's password. Client libraries usually call it `sentinelPassword`. Without it, the port accepts clients from any host, as Redis Sentinel does.",
+		Long:  "Independent of the data port's password. Client libraries usually call it `sentinelPassword`. If no password is set, the port accepts clients from any host, as Redis Sentinel does.",
 		kind:  stringKind("text", func(c *Config) *string { return &c.SentinelRequirePass }, nil),
 	},
 	{
@@ -272,7 +272,7 @@ var clusterDirectives = []Directive{
 	{
 		Name: "node-id", Group: groupCluster,
 		Short: "Unique name of this node in the cluster.",
-		Long:  "If `peers` is set, this directive is required and must match one of its entries. Otherwise, a node without an ID generates one at first start and stores it in its data directory. A standalone node is named n1.",
+		Long:  "If `peers` is set, this directive is required and must match one of its entries. Without `peers`, a node that has no ID generates one at first start and stores it in its data directory. A standalone node is named n1.",
 		kind:  stringKind("id", func(c *Config) *string { return &c.NodeID }, orEmpty(checkID)),
 	},
 	{
@@ -284,7 +284,7 @@ var clusterDirectives = []Directive{
 	},
 	{
 		Name: "join", Group: groupCluster,
-		Short: "Raft addresses of an existing cluster to join.",
+		Short: "Raft addresses of nodes in an existing cluster to join.",
 		Long: "Use it instead of `peers` on a node with an empty data directory: `10.0.0.1:16379,10.0.0.2:16379`. One reachable address is enough. " +
 			"The node becomes a voter once it has caught up. `raft-announce` must also be set, unless `bind` lists a specific address. " +
 			"The directive is not needed after the first start, but it is harmless.",
@@ -306,7 +306,7 @@ var clusterDirectives = []Directive{
 		Name: "cluster-secret", Group: groupCluster, Secret: true, Hidden: true,
 		Short: "Shared secret that nodes use to authenticate each other.",
 		Long: "Must be the same on every node. If unset, it is derived from `masterauth`, or else from `requirepass`, which must then be the same on every node. " +
-			"A node stores the secret in its data directory and uses the stored one on later starts; to change it with RAFT SECRET, see [the runbook](runbook.md#change-the-secret-between-the-nodes). " +
+			"A node stores the secret in its data directory and reuses it after a restart; to change it with RAFT SECRET, see [the runbook](runbook.md#change-the-secret-between-the-nodes). " +
 			"The secret does not encrypt traffic, so use TLS or keep the Raft port on a trusted network. " +
 			"Set it in a file or the environment, because flags are visible to all local users.",
 		kind: stringKind("text", func(c *Config) *string { return &c.ClusterSecret }, nil),
@@ -320,7 +320,7 @@ var clusterDirectives = []Directive{
 	{
 		Name: "max-entry-bytes", Group: groupCluster, Default: "32mb", Replicated: true,
 		Short: "Maximum log entry size, which also limits the size of commands, transactions and values.",
-		Long:  "At most 60mb. Larger commands are rejected without being executed.",
+		Long:  "Must be at most 60mb. Commands that exceed the limit are rejected without being executed.",
 		kind:  memoryKind(func(c *Config) *int64 { return &c.MaxEntryBytes }, minBulk, maxEntry),
 	},
 	{
@@ -344,19 +344,19 @@ var clusterDirectives = []Directive{
 		Short: "How a replica handles client commands.",
 		Long: "With `redis`, it serves possibly stale reads and rejects writes, like a Redis replica. " +
 			"With `forward`, it forwards commands to the master, so clients with a single address or behind a load balancer can use any node, and reads are as fresh as on the master. " +
-			"ROLE reports slave in both modes.",
+			"ROLE reports `slave` in both modes.",
 		kind: enumKind(func(c *Config) *string { return &c.ReplicaMode }, ReplicaRedis, ReplicaForward),
 	},
 	{
 		Name: "replica-priority", Aliases: []string{"slave-priority"}, Group: groupCluster, Default: "100", Mutable: true,
 		Short: "Priority for becoming master in a handover. Lower is preferred; 0 means never.",
-		Long:  "The up-to-date node with the lowest value becomes master. A node with priority 0 can still win an election, but it hands over as soon as another node is up to date.",
+		Long:  "The up-to-date node with the lowest value becomes master. A node with priority 0 can still win an election, but it transfers leadership as soon as another node is up to date.",
 		kind:  intKind(func(c *Config) *int { return &c.ReplicaPriority }, 0, math.MaxInt32),
 	},
 	{
 		Name: "handover-hold", Group: groupCluster, Default: "1s", Mutable: true,
 		Short: "How long the old master keeps serving its clients after a handover.",
-		Long:  "It forwards their commands to the new master and closes each connection once it has been idle for 20 ms. Remaining connections are closed after this time.",
+		Long:  "The old master forwards commands to the new master and closes each connection once it has been idle for 20 ms. Any remaining connections are closed when this period ends.",
 		kind:  durationKind(func(c *Config) *time.Duration { return &c.HandoverHold }, minHold, maxHold),
 	},
 	{
@@ -368,14 +368,14 @@ var clusterDirectives = []Directive{
 	{
 		Name: "log-keep", Group: groupCluster, Default: "24h",
 		Short: "Retention period of the log and old snapshots, for point-in-time recovery.",
-		Long: "`holdfast export` and `holdfast restore` can recover any state in this period, such as the second before a FLUSHALL. " +
+		Long: "`holdfast export` and `holdfast restore` can recover the data as of any time in this period, such as one second before a FLUSHALL. " +
 			"Retention is shortened as needed to keep a quarter of the volume free (16 GiB on large volumes) and the retained log under 8 GiB. `0s` disables retention.",
 		kind: durationKind(func(c *Config) *time.Duration { return &c.LogRetention }, 0, maxRetention),
 	},
 	{
 		Name: "digest-every", Group: groupCluster, Default: "50000", Common: true,
-		Short: "Number of log entries between state digest comparisons.",
-		Long:  "Above 64 MiB of data, the interval grows with the dataset. A node stops if its state differs from the majority's. 0 disables the check.",
+		Short: "Number of log entries between checks that all nodes have the same data.",
+		Long:  "For datasets over 64 MiB, the interval grows with the dataset size. A node shuts down if the digest of its data differs from the majority's. 0 disables the check.",
 		kind:  intKind(func(c *Config) *int { return &c.DigestEvery }, 0, math.MaxInt32),
 	},
 }

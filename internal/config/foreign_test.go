@@ -116,7 +116,7 @@ func TestUnsupportedLinesAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		"loadmodule /a/b.so x":     "holdfast.conf:1: loadmodule: Holdfast cannot load modules",
 		"role reader ~a +@read":    "holdfast.conf:1: role: ACL roles are not supported yet",
-		"sentinel monitor a b 1 2": "holdfast.conf:1: sentinel: this line belongs in the sentinel-config file",
+		"sentinel monitor a b 1 2": "holdfast.conf:1: sentinel: this line belongs in sentinel.conf; move it there and set sentinel-config to that file's path",
 		"appendfsync sometimes":    "holdfast.conf:1: appendfsync: argument(s) must be one of the following: everysec, always, no",
 		"save 900":                 "holdfast.conf:1: save: Invalid save parameters",
 		"hz fast":                  "holdfast.conf:1: hz: argument couldn't be parsed into an integer",

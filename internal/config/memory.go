@@ -38,13 +38,13 @@ var memoryDirectives = []Directive{
 	},
 	{
 		Name: "lfu-log-factor", Group: groupMemory, Default: "10", Mutable: true, Common: true,
-		Short: "How slowly a key's LFU counter grows with use.",
+		Short: "Controls how fast a key's LFU counter grows; higher values make it grow more slowly.",
 		Long:  "Each node counts accesses independently, at most once per key per second. OBJECT FREQ shows the counter, from 0 to 255.",
 		kind:  intKind(func(c *Config) *int { return &c.LFULogFactor }, 0, math.MaxInt32),
 	},
 	{
 		Name: "lfu-decay-time", Group: groupMemory, Default: "1", Mutable: true, Common: true,
-		Short: "Idle minutes after which a key's LFU counter is decremented.",
+		Short: "Number of minutes a key must be idle before its LFU counter is decremented.",
 		Long:  "0 disables decay.",
 		kind:  intKind(func(c *Config) *int { return &c.LFUDecayTime }, 0, math.MaxInt32),
 	},
@@ -52,7 +52,7 @@ var memoryDirectives = []Directive{
 		Name: "memory-limit", Group: groupMemory, Default: "auto", Mutable: true,
 		Short: "Maximum amount of memory that the process may use.",
 		Long: "`auto` uses the cgroup limit of the container or service, if any; 0 means no limit. " +
-			"The limit covers everything: keys and values, garbage, client buffers and snapshots in progress. " +
+			"The limit covers everything: keys and values, memory awaiting garbage collection, client buffers and snapshots in progress. " +
 			"As usage approaches the limit, the master rejects commands that add data, to avoid an OOM kill; no keys are evicted. " +
 			"The master also rejects them if too many other nodes report low memory. GOMEMLIMIT is derived from the limit, unless it is already set in the environment.",
 		kind: memoryLimitKind(func(c *Config) *int64 { return &c.MemoryLimit }),

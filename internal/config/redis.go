@@ -23,7 +23,7 @@ var redisDirectives = []Directive{
 	{
 		Name: "sentinel-config", Group: groupRedis,
 		Short: "Path of a sentinel.conf that configures the cluster and the Sentinel port.",
-		Long: "Its port, address, user and TLS settings apply to the Sentinel port. `sentinel monitor` sets `master-name`. " +
+		Long: "The file's port, address, user and TLS settings apply to the Sentinel port. `sentinel monitor` sets `master-name`. " +
 			"If the file monitors several masters, the node selects the one whose master or replica address matches its own address or the `replicaof` address. " +
 			"See [migration.md](migration.md).",
 		kind: pathKind(func(c *Config) *string { return &c.SentinelConfig }),
@@ -32,14 +32,14 @@ var redisDirectives = []Directive{
 		Name: "rename-command", Group: groupRedis, Secret: true, Hidden: true,
 		Short: "Rename or disable a command on the data port.",
 		Long: "Can be repeated. An empty name (`\"\"`) disables the command. " +
-			"Unlike in Redis, scripts can still call it by its original name; use ACL rules such as `-flushall`, which also apply to scripts.",
+			"Unlike in Redis, scripts can still call the command by its original name; to block it in scripts too, use an ACL rule such as `-flushall`.",
 		kind: renames{},
 	},
 	{
 		Name: "replicaof", Aliases: []string{"slaveof"}, Group: groupRedis,
 		Short: "Host and data port of a node in the cluster to join.",
 		Long: "Used only at first start; after that, the data directory determines the cluster. " +
-			"The node waits for a Holdfast node to appear at that address. Because the server there might be a real Redis server, the node sends no commands that would modify it. " +
+			"The node waits for a Holdfast node to appear at that address. The address might still belong to a Redis server, so the node sends no commands that would modify that server. " +
 			"If the address is the node's own, the node waits for REPLICAOF; see [migration.md](migration.md#kubernetes-operators).",
 		kind: hostPort{},
 	},

@@ -19,7 +19,7 @@ var scriptDirectives = []Directive{
 		Name: "script-time-limit", Group: groupScripts, Default: "1000",
 		Mutable: true, Replicated: true,
 		Short: "Approximate run time in milliseconds after which a script is aborted and rolled back.",
-		Long: "The limit is enforced by counting work rather than measuring time, so that all nodes abort a script at the same instruction; the real time depends on the machine. " +
+		Long: "The limit is enforced by estimating the cost of each operation rather than reading a clock, so that all nodes abort a script at the same instruction; the actual run time depends on the machine. " +
 			"Other clients wait while a script runs. `busy-reply-threshold` and `lua-time-limit` do not affect this limit. See [scripts.md](scripts.md#time-limit).",
 		kind: intKind(func(c *Config) *int { return &c.ScriptTimeLimit }, 1, maxScriptMilli),
 	},
@@ -27,7 +27,7 @@ var scriptDirectives = []Directive{
 		Name: "script-memory-limit", Group: groupScripts, Default: "64mb",
 		Mutable: true, Replicated: true,
 		Short: "Memory that a script may use before it is aborted and rolled back.",
-		Long:  "At least 8mb. A value above the default is rejected if it exceeds a quarter of the node's `memory-limit`.",
+		Long:  "Must be at least 8mb. A value above the default is rejected if it exceeds a quarter of the node's `memory-limit`.",
 		kind: memoryKind(func(c *Config) *int64 { return &c.ScriptMemoryLimit },
 			minScriptMemory, maxScriptMemory),
 	},

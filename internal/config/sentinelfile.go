@@ -196,7 +196,7 @@ func (l *loader) chooseMaster() {
 			selected = l.mastersAt(l.ownAddresses())
 		}
 		if len(selected) == 0 {
-			l.errs = append(l.errs, fmt.Errorf("sentinel monitor: none of the %d masters matches this node's address or the replicaof address; set master-name to select one", len(l.masters)))
+			l.errs = append(l.errs, fmt.Errorf("sentinel monitor: none of the %d monitored masters matches this node's address or the replicaof address; set master-name to select one", len(l.masters)))
 		}
 	}
 	if len(selected) == 0 {

@@ -81,7 +81,7 @@ func TestMasterSelection(t *testing.T) {
 		}
 	}
 	_, err := config.Load(both("port 9", masters))
-	wantError(t, err, "none of the 3 masters matches this node's address")
+	wantError(t, err, "none of the 3 monitored masters matches this node's address")
 }
 
 // A standalone node that listens on a wildcard address advertises the address that sentinel.conf

@@ -28,7 +28,7 @@ var shardDirectives = []Directive{
 	{
 		Name: "cluster-enabled", Group: groupShard, Default: "no",
 		Short: "Serve Redis Cluster clients on `port`, `tls-port` and `unixsocket`.",
-		Long: "Intended for config files from a Redis Cluster. Other clients then receive MOVED from replicas and can use only one database. " +
+		Long: "Intended for reusing the config files of a Redis Cluster. When enabled, even clients without cluster support receive MOVED from replicas and can use only one database. " +
 			"A new node also needs `peers`, `join` or `replicaof`, or `node-id` if it is the first or only node.",
 		kind: boolKind(func(c *Config) *bool { return &c.ClusterEnabled }),
 	},
@@ -41,7 +41,7 @@ var shardDirectives = []Directive{
 	{
 		Name: "cluster-announce-port", Group: groupShard, Default: "0", Mutable: true,
 		Short: "Port that this node advertises to Redis Cluster clients.",
-		Long:  "0 advertises the port that the node listens on.",
+		Long:  "If 0, the node advertises the port that it listens on.",
 		kind:  portKind(func(c *Config) *int { return &c.ClusterAnnouncePort }),
 	},
 	{
@@ -57,7 +57,7 @@ var shardDirectives = []Directive{
 	{
 		Name: "cluster-preferred-endpoint-type", Group: groupShard, Default: EndpointIP, Mutable: true,
 		Short: "Type of endpoint that Redis Cluster clients are told to connect to.",
-		Long: "`ip` uses `cluster-announce-ip`. `hostname` uses `cluster-announce-hostname`, which TLS certificates may require. " +
+		Long: "`ip` uses `cluster-announce-ip`. `hostname` uses `cluster-announce-hostname`, which may be needed for TLS certificate verification. " +
 			"With `unknown-endpoint`, clients reuse the host that they connected to.",
 		kind: enumKind(func(c *Config) *string { return &c.ClusterEndpoint }, EndpointIP, EndpointHostname, EndpointUnknown),
 	},

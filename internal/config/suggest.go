@@ -26,7 +26,7 @@ func unknownDirective(name string) error {
 var unknownReasons = map[string]string{
 	loadModule:      "Holdfast cannot load modules",
 	"role":          "ACL roles are not supported yet; add the role's rules to each user",
-	sentinelKeyword: "this line belongs in the sentinel-config file",
+	sentinelKeyword: "this line belongs in sentinel.conf; move it there and set sentinel-config to that file's path",
 }
 
 func looksLikeName(name string) bool {

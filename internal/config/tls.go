@@ -67,7 +67,7 @@ func tlsDirectives(port string, of func(c *Config) *TLS) []Directive {
 		},
 		{
 			Name: "tls-cert-file", Short: "Server certificate, in PEM format.",
-			Long: "Append any intermediate certificates. Certificate and key files are reloaded when they change, without closing connections.",
+			Long: "Append any intermediate certificates to the file. Certificate and key files are reloaded when they change, without closing connections.",
 			kind: path(func(t *TLS) *string { return &t.CertFile }),
 		},
 		{Name: "tls-key-file", Short: "Private key of the server certificate, in PEM format.", kind: path(func(t *TLS) *string { return &t.KeyFile })},

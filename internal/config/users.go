@@ -35,7 +35,7 @@ var userDirectives = []Directive{
 	{
 		Name: "acl-pubsub-default", Group: groupUsers, Default: ResetChannels, Mutable: true,
 		Short: "Whether new users can access all channels or none.",
-		Long:  "Redis 6 granted access to all channels. Unless this directive is set, the node warns about configured users whose rules do not mention channels.",
+		Long:  "In Redis 6, new users could access all channels by default. Unless this directive is set, the node warns about configured users whose rules do not mention channels.",
 		kind:  enumKind(func(c *Config) *string { return &c.ACLPubSubDefault }, ResetChannels, AllChannels),
 	},
 	{
