@@ -79,7 +79,7 @@ func text(v resp.Value) string {
 // Invalid arguments produce the same errors, in the same order, as in redis-sentinel 7.0.15.
 // Arguments added in 7.2 are accepted too. Unsupported changes are rejected only after validation.
 func TestArgumentErrorsMatchSentinel(t *testing.T) {
-	const fixed = "-ERR a node monitors only its own cluster; use the master-name directive to set the master names"
+	const fixed = "-ERR masters cannot be added or removed because a node monitors only its own cluster; use the master-name directive to name it"
 	const config = "-ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET <param> <value> [<param> <value> ...] are supported."
 	const denied = "-ERR Reconfiguration of scripts path is denied for security reasons. Check the deny-scripts-reconfig configuration directive in your Sentinel configuration"
 	for line, want := range map[string]string{

@@ -19,7 +19,7 @@ const (
 var (
 	errNameSpace = errors.New("Usernames can't contain spaces or null characters") //nolint:staticcheck // Redis's wording
 	errName      = errors.New("user names must be 1 to 255 bytes long")
-	errUsers     = errors.New("cannot have more than 10000 users")
+	errUsers     = errors.New("the number of ACL users cannot exceed 10000")
 	errUsersSize = errors.New("the total size of all ACL rules cannot exceed 16 MiB")
 )
 

@@ -194,7 +194,7 @@ func (s *Stream) readKeyValue(code byte, r Record) (Record, error) {
 	}
 	r.DB = s.db
 	if code == codeModule {
-		r.Unsupported = "value of the module type " + moduleName(s.in.length())
+		r.Unsupported = "value of module type " + moduleName(s.in.length())
 	} else {
 		r.Unsupported = unsupportedTypes[code]
 	}
@@ -215,7 +215,7 @@ func (s *Stream) readKeyValue(code byte, r Record) (Record, error) {
 }
 
 // tooLargeFormat is the format string that describes an oversized value in Record.Unsupported.
-const tooLargeFormat = "value of more than %d bytes"
+const tooLargeFormat = "value larger than %d bytes"
 
 var unsupportedTypes = map[byte]string{
 	codeModule: "value of a module", codeArray: "array",

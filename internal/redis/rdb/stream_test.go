@@ -95,10 +95,10 @@ func TestReadsEveryRecordKind(t *testing.T) {
 		"zipmap":      {"\x09\x01k\x0e\x02\x01f\x01\x02v\x00\x00\x02gg\x00\x00\xff", rdb.Record{Key: []byte("k")}},
 		"number":      {"\x00\xc0\x05\x01v", rdb.Record{Key: []byte("5")}},
 		"empty key":   {"\x00\x00\x01v", rdb.Record{Key: []byte{}}},
-		"large value": {"\x00\x01k\x80\x00\x10\x00\x01" + strings.Repeat("v", sizeLimit+1), rdb.Record{Key: []byte("k"), Unsupported: "value of more than 1048576 bytes"}},
+		"large value": {"\x00\x01k\x80\x00\x10\x00\x01" + strings.Repeat("v", sizeLimit+1), rdb.Record{Key: []byte("k"), Unsupported: "value larger than 1048576 bytes"}},
 		"module": {
 			"\x07\x01k\x81\x24\x5e\x09\x3e\x2f\xe4\x50\x03\x01\x05\x02\x05\x05\x01a\x04abcdefgh\x03abcd\x00",
-			rdb.Record{Key: []byte("k"), Unsupported: "value of the module type JF4JPi_kU"},
+			rdb.Record{Key: []byte("k"), Unsupported: "value of module type JF4JPi_kU"},
 		},
 	} {
 		list, err := records(stream(withTrailer("REDIS0009" + c.bytes)))

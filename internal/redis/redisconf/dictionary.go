@@ -135,10 +135,10 @@ var sentinelDirectives = []SentinelDirective{
 
 // Reasons why Sentinel directives have no effect.
 var (
-	reportedOnly   = &Reason{Superseded, "SENTINEL MASTER reports these values, but election-timeout controls when a new master is elected"}
+	reportedOnly   = &Reason{Superseded, "the value is only reported by SENTINEL MASTER; failover timing is controlled by election-timeout"}
 	noLogin        = &Reason{NotApplicable, "nodes authenticate each other with cluster-secret and need no user account"}
-	sentinelState  = &Reason{NotApplicable, "this is state saved by Sentinel; the cluster maintains its own"}
-	noScripts      = &Reason{Superseded, "SENTINEL SET never changes scripts"}
+	sentinelState  = &Reason{NotApplicable, "Sentinel uses this directive to save its state; Holdfast tracks cluster state itself"}
+	noScripts      = &Reason{Superseded, "script paths can never be changed with SENTINEL SET"}
 	noHooks        = &Reason{NotImplemented, "Holdfast does not run external scripts; subscribe to events on the Sentinel port instead"}
 	raftMonitoring = &Reason{NotApplicable, "nodes monitor each other through Raft rather than with Redis commands"}
 )

@@ -4,17 +4,17 @@ package redisconf
 var (
 	durable          = &Reason{Superseded, "every write is persisted on a majority of nodes before it is acknowledged"}
 	gracefulShutdown = &Reason{Superseded, "a master hands over leadership before it shuts down, and no acknowledged write is lost"}
-	neverChanged     = &Reason{NotApplicable, "CONFIG SET never changes dir or dbfilename in Holdfast"}
+	neverChanged     = &Reason{NotApplicable, "Holdfast never allows CONFIG SET to change dir or dbfilename"}
 	ownFormats       = &Reason{NotApplicable, "Holdfast uses its own log and snapshot formats"}
 	raftReplication  = &Reason{NotApplicable, "nodes replicate through Raft"}
 	encodings        = &Reason{NotApplicable, "each data type has a single in-memory encoding"}
 	runtime          = &Reason{NotApplicable, "the Go runtime manages threads, timers and memory reclamation"}
 	redisProcess     = &Reason{NotApplicable, "specific to the Redis server process and its logging"}
-	masterEvicts     = &Reason{NotApplicable, "the master selects keys to evict and removes them together with the writes that need the memory"}
+	masterEvicts     = &Reason{NotApplicable, "the master chooses which keys to evict and removes them as part of the write that needs the memory"}
 	singleShard      = &Reason{NotApplicable, "specific to the Redis Cluster bus and sharding; Holdfast has a single shard, replicated through Raft"}
 	goTLS            = &Reason{NotApplicable, "Go's TLS library manages these settings"}
 	autoReload       = &Reason{Superseded, "certificates are reloaded automatically when their files change"}
-	neverBusy        = &Reason{NotApplicable, "clients wait for a running script instead of receiving BUSY, and script-time-limit aborts long scripts"}
+	neverBusy        = &Reason{NotApplicable, "clients wait for a running script instead of receiving BUSY, and scripts that exceed script-time-limit are aborted"}
 	unimplemented    = &Reason{NotImplemented, "the feature is not implemented yet"}
 )
 

@@ -279,7 +279,7 @@ const (
 	ErrInternal = Error("ERR internal error")
 	// ErrSkipped is the reply to a request that crashed the server and that an operator then
 	// skipped with RAFT SKIP.
-	ErrSkipped = Error("ERR the request crashed the server and was skipped")
+	ErrSkipped = Error("ERR this request was skipped by an operator because it previously crashed the server")
 	// ErrEntryTooBig is returned when a command's log entry would exceed max-entry-bytes.
 	ErrEntryTooBig = Error("ERR command exceeds max-entry-bytes")
 	// ErrDisk is returned for a write when disk space is low on this node or on too many of its
@@ -294,7 +294,7 @@ const (
 	ErrPattern = Error("ERR pattern is too expensive to match against names of this length")
 	// ErrWork is returned when a command would block other clients for too long, either alone or
 	// together with the earlier commands in its transaction.
-	ErrWork = Error("ERR command or transaction exceeds the work limit")
+	ErrWork = Error("ERR command or transaction exceeds the work limit (it would block other clients for too long)")
 	// ErrTooManyBlocked is returned for a blocking command when too many clients are already
 	// blocked.
 	ErrTooManyBlocked = Error("ERR too many blocked clients")

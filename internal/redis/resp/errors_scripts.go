@@ -68,13 +68,13 @@ const (
 	ErrScriptWork = Error("ERR Script exceeded script-time-limit and was rolled back")
 	// ErrScriptCommandWork is the reply to a script that was aborted because one of its commands
 	// exceeded the per-command work limit.
-	ErrScriptCommandWork = Error("ERR Script exceeded the work limit of a single command and was rolled back")
+	ErrScriptCommandWork = Error("ERR Script called a command that would block other clients for too long, so the script was rolled back")
 	// ErrScriptMemory is the reply to a script that was aborted because it used too much memory.
 	ErrScriptMemory = Error("ERR Script exceeded script-memory-limit and was rolled back")
 	// ErrScriptThrottled is returned for a batch that contains a recently aborted script. The
 	// client's node retries the batch, so a client sees this error only if its connection is
 	// closing.
-	ErrScriptThrottled = Error("TRYAGAIN Not executed: waiting for a recently aborted script")
+	ErrScriptThrottled = Error("TRYAGAIN Not executed: a recently aborted script is being throttled")
 	// ErrScriptDebug is the reply to SCRIPT DEBUG.
 	ErrScriptDebug = Error("ERR SCRIPT DEBUG is not supported because scripts run on every node. Use redis-server to debug scripts.")
 	// ErrFunctionsFull is returned when loading a library would exceed the storage limit for

@@ -21,7 +21,7 @@ const (
 // Holdfast-specific errors returned on the Sentinel port.
 const (
 	// ErrFixedMaster is the reply to SENTINEL MONITOR and SENTINEL REMOVE.
-	ErrFixedMaster = Error("ERR a node monitors only its own cluster; use the master-name directive to set the master names")
+	ErrFixedMaster = Error("ERR masters cannot be added or removed because a node monitors only its own cluster; use the master-name directive to name it")
 	// ErrFixedTimeouts is the reply to SENTINEL DEBUG with arguments.
 	ErrFixedTimeouts = Error("ERR timeouts cannot be changed with this command; they are derived from the election-timeout directive")
 	// ErrNodeCredentials is returned for an attempt to set the credentials that Sentinels use to

@@ -18,7 +18,7 @@ const (
 // keep prefix matching cheap.
 const (
 	ErrPrefixTooLong   = Error("ERR prefix exceeds the maximum length of 512 bytes")
-	ErrTooManyPrefixes = Error("ERR too many prefixes")
+	ErrTooManyPrefixes = Error("ERR too many tracking prefixes")
 )
 
 // PrefixOverlap returns the error for two overlapping prefixes. The second argument describes the
