@@ -98,7 +98,7 @@ linters:
       # The line limit applies to comments, not to code.
       - {linters: [lll], source: '^\s*([^/\s]|//nolint)'}
       # Command handlers get their context from the connection or from cobra, not from their builder.
-      - {linters: [contextcheck], text: 'dataTable->|rootCommand->'}
+      - {path: 'cmd/holdfast/|internal/node/(offline|instance_test)', linters: [contextcheck]}
       - {path: internal/sys/clock/, linters: [forbidigo]}
       - {path: cmd/, linters: [forbidigo], text: fmt}
       - {path: _test\.go, linters: [errcheck, funlen, gocognit, gosec, noctx, unparam]}

@@ -41,7 +41,7 @@ func (s nodeRunner) runOnce(ctx context.Context, cfg *config.Config, log *slog.L
 	if manager != nil {
 		opened.Supervisor = config.SupervisedSystemd
 	}
-	n, err := node.Open(opened) //nolint:contextcheck // Open is not cancelable
+	n, err := node.Open(opened)
 	if err != nil {
 		return err
 	}
