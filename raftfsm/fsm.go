@@ -398,7 +398,7 @@ func (f *FSM) denied(c *command.Call, why acl.Denial, object []byte) {
 func (f *FSM) recoverAccounting(c *command.Call) {
 	if recover() != nil {
 		f.stats.panics.Add(1)
-		f.cfg.Log.Error("script command accounting panicked", "cmd", c.Spec.FullName(), "location", crash.Location())
+		f.cfg.Log.Error("panic while recording statistics for a command called by a script", "cmd", c.Spec.FullName(), "location", crash.Location())
 	}
 }
 

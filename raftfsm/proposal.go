@@ -16,7 +16,7 @@ import (
 var (
 	// ErrRefused means that the operation was not and will not be executed, because this node is
 	// not the established master.
-	ErrRefused = errors.New("raftfsm: rejected: this node is not the established master")
+	ErrRefused = errors.New("raftfsm: rejected: this node is not the master or is not ready yet")
 	// ErrUnknown means that the operation may or may not have been executed, because leadership was
 	// lost or a quorum did not confirm it in time.
 	ErrUnknown = errors.New("raftfsm: outcome unknown: leadership was lost or the commit timed out")

@@ -129,7 +129,7 @@ func (f *FSM) load(r io.ReadCloser) (snapshotHeader, *store.Store, error) {
 		return h, nil, err
 	}
 	defer again.Close()
-	f.cfg.Log.Info("snapshot verified; dropping the old keys to load it", "index", h.index)
+	f.cfg.Log.Info("snapshot verified; discarding the current keys before loading it", "index", h.index)
 	f.unload()
 	return f.rebuild(again, false)
 }
@@ -152,7 +152,7 @@ func (f *FSM) unload() {
 	giveUpAt := clock.Mono() + unpinTimeout
 	for pinned := f.cfg.Store.Unload(); pinned(); <-poll.C {
 		if clock.Mono() > giveUpAt {
-			f.cfg.Log.Warn("loading the snapshot needs extra memory because the old keys are still in use")
+			f.cfg.Log.Warn("loading the snapshot will use extra memory because the old keys are still in use")
 			break
 		}
 	}

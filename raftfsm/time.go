@@ -71,7 +71,7 @@ func (f *FSM) Steer() {
 	case c.step && r.ahead > 0:
 		f.cfg.Log.Warn("stepping cluster time forward to match a majority of wall clocks", "by", r.ahead)
 	case c.step:
-		f.cfg.Log.Warn("cluster time is ahead of a majority of wall clocks; slowing it by 10% until they match",
+		f.cfg.Log.Warn("cluster time is ahead of a majority of wall clocks; slowing cluster time by 10% until they catch up",
 			"by", -r.ahead, "for", -r.ahead*slewDivisor)
 	}
 }

@@ -162,7 +162,7 @@ func TestRunbookRecoversFromFatalRequest(t *testing.T) {
 
 	testkit.Eventually(t, harness.Timeout, "status suggests the remedy", func() error {
 		out, _, _ := runCrashing(t, "status", "--server", c.Nodes[0].Addr())
-		want := "n1, n2, n3 twice. If it crashes all nodes, send RAFT SKIP " + request
+		want := "n1, n2, n3 to crash twice. If it crashes all nodes, send RAFT SKIP " + request
 		return testkit.Check(bytes.Contains(out, []byte(want)), "%s", out)
 	})
 	if got := skipAsDocumented(t, c.Nodes[1], request+"0"); !strings.HasPrefix(got, "ERR ") {

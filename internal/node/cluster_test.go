@@ -267,7 +267,7 @@ func TestReplicatedSettings(t *testing.T) {
 			if r, err := c.Read(); err != nil || !strings.Contains(r.String(), "invalid bulk length") {
 				t.Errorf("%s: oversized bulk string returned %v, %v", m.cfg.NodeID, r, err)
 			}
-			if got := strings.Contains(m.log.String(), "cluster settings override"); got {
+			if got := strings.Contains(m.log.String(), "cluster-wide settings are overriding"); got {
 				t.Errorf("%s warned about a deliberate change", m.cfg.NodeID)
 			}
 		}

@@ -91,7 +91,7 @@ func (j joiner) followAsMember(ctx context.Context, f *join.Finder, rejection er
 		// If all members have changed their addresses, this is the only way for them to find each
 		// other.
 		if err := j.n.raft.Advertise(ctx, target.Addrs[0]); err != nil {
-			j.n.log.Warn("cannot reach the REPLICAOF target",
+			j.n.log.Warn("failed to reach the REPLICAOF target",
 				"addr", target.Addrs[0], "err", err)
 		}
 	}
@@ -100,7 +100,7 @@ func (j joiner) followAsMember(ctx context.Context, f *join.Finder, rejection er
 	case target.Cluster == v.Cluster && v.Leader != v.Self:
 		return true, nil
 	case target.Cluster == "" && j.n.raft.Invite(ctx, target.Addrs[0]) == nil:
-		return false, fmt.Errorf("this node stays in its cluster: the node at %s is empty "+
+		return false, fmt.Errorf("this node did not leave its cluster: the node at %s is empty "+
 			"and was invited to join this cluster instead", f.Target())
 	}
 	return false, rejection
@@ -149,10 +149,10 @@ func (j joiner) Lead() error {
 		// If this command failed, the Kubernetes operator would promote the next pod, which may
 		// have been wiped. Replying OK makes the operator point the other pods at this one, which
 		// has the data.
-		n.log.Warn("REPLICAOF NO ONE cannot promote a member: the master must be elected by a quorum")
+		n.log.Warn("ignoring REPLICAOF NO ONE: the master must be elected by a quorum")
 		return nil
 	}
-	return errors.New("this node remains a replica. Use FAILOVER on the master to promote it, or RAFT REMOVE to remove it from the cluster")
+	return errors.New("a replica cannot promote itself. Use FAILOVER on the master to promote this node, or RAFT REMOVE to remove it from the cluster")
 }
 
 // directives returns a copy of the current configuration, omitting node-id unless it was
@@ -167,7 +167,7 @@ func (n *Node) directives() *config.Config {
 func (n *Node) checkLeave() error {
 	v := n.raft.View()
 	if others := len(v.Members) - 1; others > 0 {
-		return fmt.Errorf("this node belongs to a cluster with %d other nodes, so nothing was changed. To move it, run RAFT REMOVE on the master "+
+		return fmt.Errorf("this node belongs to a cluster with %d other nodes, so nothing was changed. To move it to another cluster, run RAFT REMOVE on the master "+
 			`and restart this node with an empty data directory and the "replicaof" directive`, others)
 	}
 	if v.Cluster != "" && !v.Ready && !n.raft.Bootstrapping() {
@@ -193,7 +193,7 @@ func (n *Node) restart(next *config.Config) error {
 		err = datadir.Leave(next.Dir)
 	}
 	if err != nil {
-		n.log.Error("REPLICAOF failed; the node stays in its cluster", "err", err)
+		n.log.Error("REPLICAOF failed; this node remains in its current cluster", "err", err)
 		next = n.directives()
 	}
 	return &RestartError{next}

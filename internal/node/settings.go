@@ -45,7 +45,7 @@ func (c configCommand) Set(ctx context.Context, list []config.Setting) error {
 		}
 	}
 	if names := config.Unimplemented(list); err == nil && len(names) > 0 {
-		c.n.log.Warn("CONFIG SET changed directives that have no effect yet", "directives", strings.Join(names, " "))
+		c.n.log.Warn("CONFIG SET changed directives that are not implemented yet and have no effect", "directives", strings.Join(names, " "))
 	}
 	if coded, ok := errors.AsType[resp.Error](err); ok {
 		return coded

@@ -28,7 +28,7 @@ func newStopper(log *slog.Logger) *stopper {
 	return &stopper{log: log, failed: make(chan error, 1), requested: make(chan struct{}, 1)}
 }
 
-var errState = errors.New("the state machine cannot continue")
+var errState = errors.New("fatal state machine error")
 
 func (s *stopper) fail(err error) {
 	select {

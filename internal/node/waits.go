@@ -102,7 +102,7 @@ func (n *Node) endOrphanedWaits(ctx context.Context) {
 	}
 	for process := range gone {
 		if n.proposer.EndWaits(ctx, store.WaitID{Process: process}) == nil {
-			n.log.Info("removed an unresponsive node's blocked clients")
+			n.log.Info("removed blocked clients that were connected to an unresponsive node")
 		}
 	}
 }

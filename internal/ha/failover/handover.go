@@ -216,7 +216,7 @@ func (h *handover) settle() mastership.Result {
 		h.notify(fmt.Errorf("the handover failed and this node lost leadership: %w", h.err))
 		return mastership.Failed
 	}
-	s.cfg.Log.Info("this node is still the master")
+	s.cfg.Log.Info("handover failed; this node is still the master")
 	h.notify(fmt.Errorf("the handover failed and this node is still the master: %w", h.err))
 	return mastership.OK
 }

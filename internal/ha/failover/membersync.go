@@ -107,7 +107,7 @@ func (s *MemberSync) raiseLevel(ctx context.Context, v *cluster.View) {
 	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
 	if s.cfg.Proposer.RaiseLevel(ctx, to) == nil {
-		s.cfg.Log.Info("apply level raised; releases that do not support it can no longer join", "level", to)
+		s.cfg.Log.Info("apply level raised; nodes running releases that do not support this level can no longer join", "level", to)
 	}
 }
 

@@ -198,7 +198,7 @@ func (e *Executor) Versions(ctx context.Context, db int, keys [][]byte) (list []
 	return list, err
 }
 
-var errExpiryBacklog = errors.New("keys expire faster than they are removed")
+var errExpiryBacklog = errors.New("keys are expiring faster than they can be removed")
 
 // Index returns the read index. It reads the index first, and then confirms with a quorum that this
 // node is still the master.

@@ -53,10 +53,10 @@ func (f *Finder) Find(ctx context.Context) (cluster.JoinTarget, error) {
 	case target.Kind == KindSentinel:
 		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is a Sentinel port; use the node's data port", at)
 	case target.RunID == self:
-		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is this node itself; send "+
+		return cluster.JoinTarget{}, fmt.Errorf("the replicaof target at %s is this node itself; to form a cluster, send "+
 			"REPLICAOF NO ONE to one node and REPLICAOF HOST PORT to the others", at)
 	case target.Addr == "":
-		return cluster.JoinTarget{}, fmt.Errorf("the node at %s has no Raft port; set cluster-secret, masterauth or requirepass on it", at)
+		return cluster.JoinTarget{}, fmt.Errorf("the node at %s has no Raft port because it has no secret configured; set cluster-secret, masterauth or requirepass on it", at)
 	}
 	found := cluster.JoinTarget{Addrs: append([]string{target.Addr}, target.Members...), Cluster: target.Cluster}
 	switch {
@@ -64,7 +64,7 @@ func (f *Finder) Find(ctx context.Context) (cluster.JoinTarget, error) {
 	case target.ReplicaOf == "":
 		found.Wait = "the node at " + at + " must bootstrap its cluster first"
 	default:
-		found.Wait = fmt.Sprintf("the node at %s has no cluster either and is waiting for "+
+		found.Wait = fmt.Sprintf("the node at %s has not joined a cluster either and is waiting for "+
 			"the node at %s; one node must start without replicaof "+
 			"or receive REPLICAOF NO ONE", at, target.ReplicaOf)
 	}

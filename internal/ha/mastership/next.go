@@ -38,7 +38,7 @@ const (
 var (
 	ErrNotMaster   = errors.New("this node is not the master")
 	ErrHandingOver = errors.New("a leadership handover is already in progress")
-	ErrNoHandover  = errors.New("no handover can be aborted now")
+	ErrNoHandover  = errors.New("no handover is in progress, or it is too late to abort it")
 )
 
 // Event is an input to the state machine.

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast/holdfast/internal/redis/resp"
 )
 
-var errNoSecret = errors.New("this node has no cluster-secret, masterauth or requirepass; pass the new secret as an argument")
+var errNoSecret = errors.New("no new secret given, and this node has no cluster-secret, masterauth or requirepass to use instead; pass the secret as an argument")
 
 // ChangeSecret rotates the cluster secret and returns the nodes that the rotation is still waiting
 // for.

@@ -147,7 +147,7 @@ func (a *Advertiser) resolve(ctx context.Context, name string) string {
 	addrs, err := a.lookup(ctx, "ip", name)
 	if err != nil || len(addrs) == 0 {
 		if !a.failing[name] {
-			a.log.Warn("cannot resolve the advertised host name", "name", name, "err", err)
+			a.log.Warn("failed to resolve the advertised host name", "name", name, "err", err)
 		}
 		a.failing[name] = true
 		if last, ok := a.resolved[name]; ok {

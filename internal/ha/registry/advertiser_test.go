@@ -113,7 +113,7 @@ func TestAdvertisedAddressTracksDNS(t *testing.T) {
 			t.Errorf("%v: advertised %v, next refresh in %v, want %s", step.addrs, a.hosts(), next, step.want)
 		}
 	}
-	if got := strings.Count(log.String(), "cannot resolve"); got != 2 {
+	if got := strings.Count(log.String(), "failed to resolve"); got != 2 {
 		t.Errorf("got %d warnings, want 2:\n%s", got, log)
 	}
 }

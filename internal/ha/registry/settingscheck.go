@@ -108,7 +108,7 @@ func (s *SettingsCheck) Compare(v *cluster.View) {
 	if sys := s.registry.System(); v.Ready && sys != nil && sys.Settings != (store.Settings{}) && !s.compared {
 		s.compared = true
 		if s.Overridden() {
-			s.log.Warn("cluster settings override this node's configuration",
+			s.log.Warn("cluster-wide settings are overriding this node's configuration",
 				"cluster", fmt.Sprintf("%+v", sys.Settings), "node", fmt.Sprintf("%+v", s.configured))
 			if warning := config.EvictionWarning(sys.Settings.MaxMemory, sys.Settings.Policy); warning != "" {
 				s.log.Warn(warning)

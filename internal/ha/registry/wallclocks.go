@@ -122,7 +122,7 @@ func (w *WallClocks) Await(ctx context.Context, election time.Duration) bool {
 		}
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		w.log.Warn("cannot establish leadership without wall clock readings from a quorum")
+		w.log.Warn("cannot become master yet: timed out waiting for wall clock readings from a quorum")
 	}
 	return false
 }

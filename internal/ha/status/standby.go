@@ -43,14 +43,14 @@ func aborted(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Role != Aborted {
 		return ""
 	}
-	return fmt.Sprintf("WRITES REJECTED: the import from Redis at %s was aborted, and that server holds the sessions. Point applications at it. Run \"holdfast import start\" to import again, or \"holdfast import abort\" to accept writes here without those sessions.", c.Standby.Other)
+	return fmt.Sprintf("WRITES REJECTED: the import from Redis at %s was aborted, so the sessions are on Redis. Point applications at Redis. Run \"holdfast import start\" to import again, or \"holdfast import abort\" to accept writes here without those sessions.", c.Standby.Other)
 }
 
 func fenced(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Role != Fenced {
 		return ""
 	}
-	return fmt.Sprintf("WRITES REJECTED: the sessions have moved to the cluster at %s. Point applications at it. Run \"holdfast standby start\" to turn this cluster into a standby, or \"holdfast standby promote\" to take over if the other cluster is lost.", c.Standby.Other)
+	return fmt.Sprintf("WRITES REJECTED: the sessions have moved to the cluster at %s. Point applications at that cluster. Run \"holdfast standby start\" to turn this cluster into a standby, or \"holdfast standby promote\" to take over if the other cluster is lost.", c.Standby.Other)
 }
 
 func unfencedPrimary(c *Cluster) string {
@@ -64,7 +64,7 @@ func unfencedSource(c *Cluster) string {
 	if c.Standby == nil || c.Standby.Role != Imported {
 		return ""
 	}
-	return fmt.Sprintf("The Redis server at %s has not responded since the cutover and may accept writes when it comes back. If it is gone for good, run \"holdfast import abort\" to forget it.", c.Standby.Other)
+	return fmt.Sprintf("The Redis server at %s has not responded since the cutover and may accept writes when it comes back. If it is gone for good, run \"holdfast import abort\" to stop tracking it.", c.Standby.Other)
 }
 
 func replicationStopped(c *Cluster) string {
@@ -113,7 +113,7 @@ func (s *Standby) describe() string {
 	case s.Role == Importer && s.Copying:
 		return fmt.Sprintf("it is copying keys from Redis at %s. Keep applications on Redis for now.", s.Other)
 	case s.Role == Importer:
-		return fmt.Sprintf("it is replicating from Redis at %s. Run \"holdfast import cutover\" when you are ready to move applications.", s.Other)
+		return fmt.Sprintf("it is replicating from Redis at %s. Run \"holdfast import cutover\" when you are ready to switch applications to this cluster.", s.Other)
 	case s.Copying:
 		return fmt.Sprintf("it is copying keys from the cluster at %s to become its standby. Keep applications on the primary.", s.Other)
 	default:

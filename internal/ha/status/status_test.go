@@ -84,9 +84,9 @@ func TestAdviceForEachProblem(t *testing.T) {
 			"an election on slow disks", 3, func(c *status.Cluster) {
 				c.Master, c.NoMasterMillis, c.Nodes[0].Health.SlowSync, c.Nodes[2].Health.SlowSync = "", 6000, 500, 480
 			},
-			status.NoService, "NO MASTER for 6 s. Slow disk: a sync takes 500 ms on n1 and 480 ms on n3. Use a faster disk, ",
+			status.NoService, "NO MASTER for 6 s. Slow disk: fsync is taking 500 ms on n1 and 480 ms on n3. Use a faster disk, ",
 		},
-		{"a slow disk", 3, func(c *status.Cluster) { c.Nodes[1].Health.SlowSync = 100 }, status.Degraded, "Slow disk: a sync takes 100 ms on n2. "},
+		{"a slow disk", 3, func(c *status.Cluster) { c.Nodes[1].Health.SlowSync = 100 }, status.Degraded, "Slow disk: fsync is taking 100 ms on n2. "},
 		{"large packets are lost", 3, func(c *status.Cluster) { c.Nodes[2].Health.Blocked = true }, status.NoService, "WRITES STALLED: "},
 		{
 			"disk full", 3, func(c *status.Cluster) {
@@ -104,7 +104,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 			status.NoService, "NEW DATA REJECTED: the disk on n1 has too little space and the disk on n2 has too little space. ",
 		},
 		{"memory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesMemory }, status.NoService, "NEW DATA REJECTED: memory usage is close to memory-limit"},
-		{"maxmemory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesKeys }, status.NoService, "NEW DATA REJECTED: maxmemory is reached."},
+		{"maxmemory", 3, func(c *status.Cluster) { c.Nodes[2].Health.Refuses = status.RefusesKeys }, status.NoService, "NEW DATA REJECTED: maxmemory has been reached."},
 		{"digests differ", 3, func(c *status.Cluster) { c.Nodes[0].Health.Differs = true }, status.Degraded, "Data has diverged: "},
 		{
 			"one of three down", 3, func(c *status.Cluster) { markDown(c, 42_000, 2) },
@@ -120,7 +120,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 		},
 		{
 			"a node starts", 3, func(c *status.Cluster) { c.Nodes[1].Ready, c.Nodes[1].Behind = false, 1234 },
-			status.Degraded, "n2 is catching up and is 1234 entries behind. Wait for it before stopping another node.",
+			status.Degraded, "n2 is catching up and is 1234 entries behind. Let it finish before stopping another node.",
 		},
 		{
 			"a disk is low", 3, func(c *status.Cluster) {
@@ -132,11 +132,11 @@ func TestAdviceForEachProblem(t *testing.T) {
 			"two of three clocks are wrong", 3, func(c *status.Cluster) {
 				c.Nodes[0].Health.Clock, c.Nodes[2].Health.Clock = new(int64(3600_100)), new(int64(3600_000))
 			},
-			status.Degraded, "The clocks on n1 and n3 are 60 min ahead, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, ",
+			status.Degraded, "The clocks on n1 and n3 are 60 min ahead, and cluster time will be adjusted to match this majority within a minute. If these clocks are wrong, correct one of them immediately, ",
 		},
 		{
 			"expired certificate, one node down", 3, func(c *status.Cluster) { markDown(c, 8000, 2); c.Nodes[0].Health.Cert = new(int64(-8)) },
-			status.Degraded, "n2 has not responded for 8 s. A certificate on n1 has expired, so the nodes cannot connect to each other. Renew it: ",
+			status.Degraded, "n2 has not responded for 8 s. A certificate on n1 has expired, so the nodes cannot connect to each other. Renew it (see ",
 		},
 		{
 			"expired certificate, no quorum", 3, func(c *status.Cluster) {
@@ -144,7 +144,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 				markDown(c, 8000, 2, 3)
 				c.Nodes[0].Health.Cert = new(int64(-8))
 			},
-			status.NoService, "NO MASTER for 8 s: 1 of 3 nodes responding, 2 required. A certificate on n1 has expired, so the nodes cannot connect to each other. Renew it: ",
+			status.NoService, "NO MASTER for 8 s: 1 of 3 nodes responding, 2 required. A certificate on n1 has expired, so the nodes cannot connect to each other. Renew it (see ",
 		},
 		{"a clock is wrong by an hour", 3, func(c *status.Cluster) { c.Nodes[1].Health.Clock = new(int64(7_199_995)) }, status.Degraded, "The clock on n2 is 2 h ahead. "},
 		{"a clock is wrong", 3, func(c *status.Cluster) { c.Nodes[1].Health.Clock = new(int64(-3200)) }, status.Degraded, "The clock on n2 is 3 s behind. "},
@@ -182,7 +182,7 @@ func TestAdviceForEachProblem(t *testing.T) {
 		},
 		{
 			"an import", 1, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Importer, Other: "old:1"} },
-			status.Healthy, `This cluster is read-only: it is replicating from Redis at old:1. Run "holdfast import cutover" when you are ready to move applications. n1 is master.`,
+			status.Healthy, `This cluster is read-only: it is replicating from Redis at old:1. Run "holdfast import cutover" when you are ready to switch applications to this cluster. n1 is master.`,
 		},
 		{
 			"an import that has stopped", 1, func(c *status.Cluster) {
@@ -281,7 +281,7 @@ func TestRemedyForFatalRequest(t *testing.T) {
 		{"paa", "rebuild the paused node", status.Degraded},
 		{"ppaaa", "rebuild the paused node", status.Degraded},
 		{"ppa", `"holdfast recover" on n3, start that node, and send it RAFT SN`, status.NoService},
-		{"pa", "are lost, even acknowledged ones", status.NoService},
+		{"pa", "will be lost, even acknowledged ones", status.NoService},
 		{"pda", "Start any node that is down", status.Degraded},
 	} {
 		c := cluster(len(tc.nodes), func(c *status.Cluster) {

@@ -147,7 +147,7 @@ func (c *Cluster) remedy(start string) string {
 	return start
 }
 
-const renewAdvice = "Renew it: see \"holdfast certs --help\"."
+const renewAdvice = "Renew it (see \"holdfast certs --help\")."
 
 func noMaster(c *Cluster) string {
 	all, up, _ := c.voters()
@@ -164,7 +164,7 @@ func writesStalled(c *Cluster) string {
 	if len(c.nodeIDs(func(n *Node) bool { return n.Health.Blocked })) == 0 {
 		return ""
 	}
-	return "WRITES STALLED: log entries are not reaching a quorum, although small messages are. Check the MTU of the network between the nodes."
+	return "WRITES STALLED: log entries are not reaching a quorum, although small messages are getting through. Check the MTU of the network between the nodes."
 }
 
 func (c *Cluster) masterRejects() string {
@@ -189,7 +189,7 @@ func memoryRejection(c *Cluster) string {
 	case RefusesMemory:
 		return "NEW DATA REJECTED: memory usage is close to memory-limit. Raise the limit or delete keys."
 	case RefusesKeys:
-		return "NEW DATA REJECTED: maxmemory is reached. Raise the limit, enable eviction with maxmemory-policy, or delete keys."
+		return "NEW DATA REJECTED: maxmemory has been reached. Raise the limit, enable eviction with maxmemory-policy, or delete keys."
 	}
 	return ""
 }
@@ -229,20 +229,20 @@ func paused(c *Cluster) string {
 	var remedy string
 	switch _, _, needed := c.voters(); {
 	case len(survivors) == 0:
-		remedy = "If it crashes all nodes, send RAFT SKIP " + request + " to one of them."
+		remedy = "If it crashes all nodes, send RAFT SKIP " + request + " to one of them to skip the request."
 	case c.votersPast(request) >= needed:
-		remedy = "A majority has applied it, so rebuild the paused node."
+		remedy = "A majority of the nodes applied it successfully, so rebuild the paused node."
 	case c.pausesMajority():
 		remedy = "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped. " +
-			"Too few nodes are left to rebuild the others. Stop all nodes, run \"holdfast " +
+			"Too few healthy nodes remain to rebuild the paused ones. Stop all nodes, run \"holdfast " +
 			"recover\" on " + joinNames(survivors, "or") + ", start that node, and send it " +
-			"RAFT SNAPSHOT before you add the others. Writes missing from its log are lost, even " +
-			"acknowledged ones: read the runbook first."
+			"RAFT SNAPSHOT before you add the others back. Writes missing from its log will be lost, even " +
+			"acknowledged ones, so read the runbook first."
 	default:
 		remedy = "It was applied by " + joinNames(survivors, "and") + ", so it cannot be skipped. " +
 			"Start any node that is down and wait until every node has either applied the request or paused."
 	}
-	return fmt.Sprintf("Request %s has crashed %s twice. %s", request, strings.Join(ids, ", "), remedy)
+	return fmt.Sprintf("Request %s has caused %s to crash twice. %s", request, strings.Join(ids, ", "), remedy)
 }
 
 // pausedBefore returns the ID of the request that caused a node to pause, or "" if no node is
@@ -305,7 +305,7 @@ func unresponsive(c *Cluster) string {
 func catchingUp(c *Cluster) string {
 	for i := range c.Nodes {
 		if n := &c.Nodes[i]; !n.Ready {
-			return fmt.Sprintf("%s is catching up and is %d entries behind. Wait for it before stopping another node.", n.ID, n.Behind)
+			return fmt.Sprintf("%s is catching up and is %d entries behind. Let it finish before stopping another node.", n.ID, n.Behind)
 		}
 	}
 	return ""
@@ -328,7 +328,7 @@ func slowDisk(c *Cluster) string {
 	if len(parts) == 0 {
 		return ""
 	}
-	return "Slow disk: a sync takes " + joinNames(parts, "and") + ". Use a faster disk, or raise election-timeout to four times the sync time."
+	return "Slow disk: fsync is taking " + joinNames(parts, "and") + ". Use a faster disk, or raise election-timeout to four times the fsync latency."
 }
 
 // slowElection reports slow disks as the likely reason that there is no master.
@@ -353,7 +353,7 @@ func majoritySkew(c *Cluster) string {
 			return n.Votes && n.Health.Clock != nil && *n.Health.Clock-*first <= maxClockSkew && *first-*n.Health.Clock <= maxClockSkew
 		})
 		if len(alike) >= max(needed, 2) {
-			return fmt.Sprintf("The clocks on %s are %s, and cluster time will follow this majority within a minute. If they are wrong, correct one of them immediately, because sessions expire by cluster time.", joinNames(alike, "and"), formatSkew(*first))
+			return fmt.Sprintf("The clocks on %s are %s, and cluster time will be adjusted to match this majority within a minute. If these clocks are wrong, correct one of them immediately, because cluster time determines when sessions expire.", joinNames(alike, "and"), formatSkew(*first))
 		}
 	}
 	return ""
@@ -397,7 +397,7 @@ func backupGap(c *Cluster) string {
 		return ""
 	}
 	gap := *master.Health.Gap
-	return fmt.Sprintf("The backups have a gap of %s, from %s to %s, because those log entries were deleted before they could be saved. Raise log-keep if the backup target may be down that long again.",
+	return fmt.Sprintf("The backups have a gap of %s, from %s to %s, because the log entries for that period were deleted before they could be saved. Raise log-keep if the backup target may be down that long again.",
 		formatDuration(gap.To-gap.From), formatTime(gap.From), formatTime(gap.To))
 }
 

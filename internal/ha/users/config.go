@@ -49,7 +49,7 @@ func sentinelUsers(c *config.Config) (userList, error) {
 func Warnings(c *config.Config) (warnings []string) {
 	warn := func(port string, names []string, remedy string) {
 		if len(names) > 0 {
-			warnings = append(warnings, fmt.Sprintf("the following %s port users have no channel "+
+			warnings = append(warnings, fmt.Sprintf("the following users on the %s port have no channel "+
 				"permissions and cannot use pub/sub, although Redis 6 granted them all channels: "+
 				"%s; %s", port, strings.Join(names, ", "), remedy))
 		}

@@ -116,9 +116,9 @@ func (u *Manager) Run(ctx context.Context) error {
 			if names := u.Mismatched(); len(names) > 0 {
 				remedy := "run CONFIG REWRITE to update the config file"
 				if u.File() != nil {
-					remedy = "run ACL SAVE to update the ACL file, or ACL LOAD to apply it"
+					remedy = "run ACL SAVE to update the ACL file, or ACL LOAD to apply the file to the cluster"
 				}
-				u.cfg.Log.Warn("the cluster overrides the rules or passwords of some configured users; "+remedy,
+				u.cfg.Log.Warn("some locally configured users have different rules or passwords in the cluster, which takes precedence; "+remedy,
 					"users", strings.Join(names, " "))
 			}
 		}
@@ -304,7 +304,7 @@ func (u *Manager) Save(context.Context) error {
 		err = durable.WriteFile(path, text)
 	}
 	if err != nil {
-		u.cfg.Log.Error("cannot write the ACL file", "err", err)
+		u.cfg.Log.Error("failed to write the ACL file", "err", err)
 		return errSave
 	}
 	u.Saved(now)
