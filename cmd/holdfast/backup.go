@@ -51,7 +51,7 @@ the checksums are verified unless --identity is given.`,
 		Short:   "Delete backup files that are outside the retention period",
 		Example: "  holdfast backup prune /backups --keep 168h",
 	})
-	prune.Flags().DurationVar(&c.retention, "keep", 0, "keep the files needed to restore any time in the last `DURATION`")
+	prune.Flags().DurationVar(&c.retention, "keep", 0, "keep the files needed to restore to any time in the last `DURATION`")
 	return commandGroup(&cobra.Command{
 		Use:   "backup",
 		Short: "List, verify, prune or save backups",
@@ -66,10 +66,10 @@ Use "holdfast restore --from LOCATION" to restore to any point in time covered b
 func (c *backupCall) saveCommand() *cobra.Command {
 	cmd := c.subcommand(c.save, &cobra.Command{
 		Use:   "save LOCATION",
-		Short: "Update a backup from a running or stopped node",
-		Long: `Add the data that the backup is missing, from a running node or, with --from, from
-a stopped node's data directory or a copy of it. Run this on a separate machine to
-keep backups that no node can modify.` + connectionHelp,
+		Short: "Create or update a backup from a running or stopped node",
+		Long: `Copy any data that is not yet backed up to LOCATION. Data is read from a running node
+or, with --from, from a stopped node's data directory or a copy of it. Run this on a
+separate machine to keep backups that no node can modify.` + connectionHelp,
 		Example: `  holdfast backup save /backups --server 10.0.0.2:6379 --recipient age1...
   holdfast backup save /backups --from /var/lib/holdfast`,
 	})
@@ -154,7 +154,7 @@ func (c *backupCall) verify(ctx context.Context) error {
 
 func (c *backupCall) prune(ctx context.Context) error {
 	if c.retention <= 0 {
-		return usagef("--keep needs a duration such as 168h")
+		return usagef("--keep requires a duration such as 168h")
 	}
 	removed, err := backup.PruneAll(ctx, c.store, c.retention)
 	fmt.Fprintf(c.prog.stdout, "removed %d files\n", removed)
@@ -181,8 +181,8 @@ func (c *backupCall) save(ctx context.Context) error {
 	return c.list(ctx)
 }
 
-const offlineBackupNote = `This backup comes from a single node's files. If that node lost contact with the cluster before it
-stopped, its last entries were never acknowledged, so the backup is stored separately from the cluster's backups.
+const offlineBackupNote = `This backup comes from a single node's files and is stored separately from the cluster's backups,
+because it may include writes that were never acknowledged if the node lost contact with the cluster before stopping.
 `
 
 func (c *backupCall) saveRunning(ctx context.Context, w *backup.Writer) error {

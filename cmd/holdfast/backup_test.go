@@ -91,7 +91,7 @@ func TestBackupArguments(t *testing.T) {
 		{"save LOCATION --from LOCATION --recipient hunter2", exitFailed, "--recipient"},
 		{"", exitUsage, "expected a subcommand: list, verify, prune, save"},
 		{"list", exitUsage, "expected one argument: the backup location"},
-		{"prune LOCATION", exitUsage, "--keep needs a duration"},
+		{"prune LOCATION", exitUsage, "--keep requires a duration"},
 		{"save LOCATION --server 127.0.0.1:1", exitFailed, "refused"},
 		{"list LOCATION --such 1", exitUsage, "--such"},
 	} {

@@ -39,7 +39,7 @@ none are given. The first run creates a certificate authority (CA). Each node an
 client gets a directory containing tls.crt, tls.key and ca.crt.
 
 After --new-authority, both CAs are trusted until you delete the previous CA's
-files and renew again.`,
+files and run "holdfast certs" again.`,
 		Example: `  holdfast certs --node n1=10.0.0.1,n1.example.com --node n2=10.0.0.2 --client app
   holdfast certs    # renew all certificates`,
 		Args: noArgs,
@@ -55,7 +55,7 @@ files and renew again.`,
 	set.StringArrayVar(&o.nodes, "node", nil, "node name and its IPs or host names, as `NAME=ADDR,...` (repeatable)")
 	set.StringArrayVar(&o.clients, "client", nil, "issue a client certificate for `NAME` (repeatable)")
 	set.IntVar(&o.days, "days", certDays, "validity period in `DAYS`")
-	set.BoolVar(&o.newKeys, "new-keys", false, "generate new private keys instead of reusing them")
+	set.BoolVar(&o.newKeys, "new-keys", false, "generate new private keys instead of reusing the old ones")
 	set.BoolVar(&o.newAuthority, "new-authority", false, "replace the CA and renew all certificates")
 	return cmd
 }
@@ -134,10 +134,10 @@ func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fre
 		fmt.Fprint(out, "\nThe validity period was shortened to end when the CA expires. Replace the CA before then with --new-authority.\n")
 	}
 	if authority.Created() {
-		fmt.Fprintf(out, "\nCreated a new CA. Its private key is %s.\nAnyone with that file can issue certificates that your nodes accept, so keep it off the nodes.\n", authority.KeyPath())
+		fmt.Fprintf(out, "\nCreated a new CA. Its private key was saved to %s.\nAnyone with that file can issue certificates that your nodes accept, so keep it off the nodes.\n", authority.KeyPath())
 	}
 	if previous := authority.Previous(); previous != "" {
-		fmt.Fprintf(out, "\nThe previous CA is still trusted. After installing all the new files, delete\n%s.* and renew again.\n", strings.TrimSuffix(previous, ".crt"))
+		fmt.Fprintf(out, "\nThe previous CA is still trusted. After installing all the new files, delete\n%s.* and run this command again to stop trusting it.\n", strings.TrimSuffix(previous, ".crt"))
 	}
 	fmt.Fprint(out, "\nCopy each node's files to its machine, and make tls.key readable only by the holdfast user:\n")
 	for _, c := range list {
@@ -149,7 +149,7 @@ func printIssued(out io.Writer, authority *pki.Authority, list []pki.Issued, fre
 		printTLSSetup(out, list)
 		return
 	}
-	fmt.Fprint(out, "Running nodes reload the new files without a restart.\n")
+	fmt.Fprint(out, "Running nodes will load the new files without a restart.\n")
 }
 
 func printTLSSetup(out io.Writer, list []pki.Issued) {
@@ -163,7 +163,7 @@ func printTLSSetup(out io.Writer, list []pki.Issued) {
 	}
 	if at := slices.IndexFunc(list, func(c pki.Issued) bool { return !c.Node }); at >= 0 {
 		file := func(name string) string { return path.Join(list[at].Dir, name) }
-		fmt.Fprintf(out, "\nClients connect with the files in their directory:\n  redis-cli --tls --cacert %s --cert %s --key %s -h %s\n",
+		fmt.Fprintf(out, "\nConnect each client using the files in its own directory:\n  redis-cli --tls --cacert %s --cert %s --key %s -h %s\n",
 			file(pki.AuthorityFile), file(pki.CertFile), file(pki.KeyFile), host)
 	}
 }

@@ -28,7 +28,7 @@ func TestCheckConfig(t *testing.T) {
 	for _, want := range []string{
 		`redis.conf:1 +port +honored`, `redis.conf:2 +appendfsync +exceeded: every write`, `redis.conf:4 +syslog-enabled +not yet`,
 		`sentinel.conf:1 +port +sentinel-port`, `sentinel.conf:2 +sentinel monitor +master-name`, `sentinel.conf:3 +sentinel auth-pass +no effect`,
-		`data port +7000`, `Sentinel port +27000`, `raft port +17000`, `metrics port +none`, `master name +sessions`, `cluster to join +10.0.0.1 7000`,
+		`data port +7000`, `Sentinel port +27000`, `Raft port +17000`, `metrics port +none`, `master name +sessions`, `cluster to join +10.0.0.1 7000`,
 	} {
 		if !regexp.MustCompile(want).MatchString(o.stdout) {
 			t.Errorf("output is missing %q:\n%s", want, o.stdout)

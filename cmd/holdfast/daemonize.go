@@ -98,7 +98,7 @@ func writePid(path string, log *slog.Logger) (remove func()) {
 	}
 	const worldReadable = 0o644
 	if err := os.WriteFile(path, []byte(strconv.Itoa(os.Getpid())+"\n"), worldReadable); err != nil {
-		log.Warn("cannot write the pidfile", "err", err)
+		log.Warn("failed to write the pidfile", "err", err)
 		return func() {}
 	}
 	return func() { _ = os.Remove(path) }

@@ -52,7 +52,7 @@ func (p program) healthcheck(ctx context.Context, args []string) error {
 // many connections.
 func checkEndpoint(ctx context.Context, cfg *config.Config, path string) error {
 	if cfg.MetricsPort == 0 {
-		return errors.New("healthcheck needs the metrics port, but metrics-port is 0")
+		return errors.New("healthcheck needs the metrics port, which is disabled (metrics-port is 0)")
 	}
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()

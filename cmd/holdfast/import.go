@@ -39,7 +39,7 @@ modified. The import first reports their contents and anything it cannot load.
 Keys keep their expire times, and expired keys are skipped. For an append-only
 file, keys changed since the last rewrite are held in this process's memory.
 
-If the import is interrupted, repeat it with --replace. The exit code is 0 on
+If the import is interrupted, rerun it with --replace. The exit code is 0 on
 success, 1 on failure and 2 for invalid arguments.`,
 		Example: `  holdfast import --from-file /var/lib/redis/dump.rdb --server 10.0.0.4:6379
   holdfast import start --from 10.0.0.1:6379 --server 10.0.0.4:6379`,
@@ -89,7 +89,7 @@ func (o importOptions) run(ctx context.Context, p program) error {
 	written, err := o.copy(ctx, p, data, w, t)
 	took := (clock.System{}.Boot() - start).Seconds()
 	if err != nil {
-		return fmt.Errorf("failed after %d keys: %w; retry with --replace", written, err)
+		return fmt.Errorf("import failed after %d keys: %w; retry with --replace to overwrite the partial import", written, err)
 	}
 	fmt.Fprintf(p.stdout, "keys written: %d, in %.1f s\n", written, took)
 	return nil

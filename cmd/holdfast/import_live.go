@@ -18,7 +18,7 @@ Nodes authenticate to the source with the masteruser and masterauth directives, 
 with requirepass if masterauth is not set.
 
 With --from-sentinel, the Sentinels direct applications to the cluster after the
-cutover, so applications need no new settings.
+cutover, so they do not need to be reconfigured.
 
 Scan mode repeatedly copies all keys with SCAN, DUMP and PTTL. It is selected
 automatically for Redis Cluster, Redis before 7.0, and managed services that reject
@@ -33,7 +33,7 @@ shows how long that will take.`,
 	set.StringVar(&sentinel, "from-sentinel", "", "`HOST:PORT` of a Sentinel that monitors the master")
 	set.StringVar(&name, "name", "", "master `NAME` for --from-sentinel")
 	set.StringVar(&cluster, "from-cluster", "", "`HOST:PORT` of any Redis Cluster node")
-	set.BoolVar(&scan, "by-scan", false, "use scan mode instead of replication")
+	set.BoolVar(&scan, "by-scan", false, "copy keys with SCAN instead of using replication")
 	return p.sendToMaster(cmd, func() (request []string, err error) {
 		switch {
 		case from != "" && sentinel+name+cluster == "":
@@ -63,11 +63,11 @@ func (p program) importCutoverCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cutover",
 		Short: "Switch writes from the Redis server to the cluster",
-		Long: `Make the cluster accept writes in place of the source. The source pauses writes
-briefly, rejects them from then on, and disconnects its clients.
+		Long: `Switch writes from the source Redis server to the cluster. The source briefly pauses
+writes, then starts rejecting them and disconnects its clients.
 
-The cutover requires --stopped if the source cannot be made to reject writes. This
-applies to managed services, and to Redis before 7.0 if applications use scripts.
+If the source cannot be made to reject writes, stop all writers and pass --stopped.
+This applies to managed services, and to Redis before 7.0 if applications use scripts.
 Before using --accept-loss, run "holdfast import status" to see how many seconds of
 writes may be lost.`,
 		Example: `  holdfast import cutover --server 10.0.0.4:6379
@@ -90,7 +90,7 @@ func (p program) importAbortCommand() *cobra.Command {
 		Short: "Cancel the import and empty the cluster",
 		Long: `Cancel an import before its cutover. The source keeps running, and the cluster is
 emptied. The cluster keeps rejecting writes, because applications may already point
-to it. Start another import, or abort a second time to use the empty cluster.`,
+to it. Start another import, or abort again to let the empty cluster accept writes.`,
 		Example: "  holdfast import abort --server 10.0.0.4:6379",
 	}, fixedRequest("IMPORT", "abort"))
 }

@@ -29,7 +29,7 @@ func (o *pitrOptions) flags(timeFlag string) *pflag.FlagSet {
 	set.StringVar(&o.at, timeFlag, "", "target `TIME` on the cluster clock, such as 2026-12-17T20:14:03Z")
 	set.StringArrayVar(&o.target.Match, "match", nil, "select only keys matching the glob `PATTERN` (repeatable)")
 	set.StringArrayVar(&o.target.Removed, "keep-removed", nil,
-		"omit keys deleted after TIME by `COMMAND[:USER]`, such\nas DEL:app (repeatable); \"none\" omits nothing")
+		"omit keys deleted after TIME by `COMMAND[:USER]`, such\nas DEL:app (repeatable); \"none\" omits no keys")
 	set.StringVar(&o.deadlines, "deadlines", "keep",
 		"`MODE` for expire times: 'keep' leaves them unchanged,\n'shift' adds the time elapsed since TIME")
 	set.StringVar(&o.target.Identity, "identity", "", "age identity `FILE` for encrypted backups")
@@ -67,9 +67,9 @@ func (p program) exportCommand() *cobra.Command {
 	var o pitrOptions
 	cmd := withDirectives(&cobra.Command{
 		Use:   "export --until TIME [flags] " + directiveArgs,
-		Short: "Export keys as of a point in time, as Redis commands",
-		Long: `Write the keys as of TIME to stdout, as commands for "redis-cli --pipe". A report of
-the commands that deleted keys after TIME goes to stderr.
+		Short: "Export a point-in-time copy of the keys as Redis commands",
+		Long: `Write the keys that existed at TIME to stdout as commands for "redis-cli --pipe".
+A report of the commands that deleted keys after TIME goes to stderr.
 
 The --dir directive names the source: a stopped node's data directory, a copy of it,
 or a backup location. The source is not modified. If the data directory is
@@ -106,12 +106,12 @@ type restoreOptions struct {
 const restoreHelp = `Restore keys as of TIME from a stopped node's data directory, a copy of it, or a
 backup location. The source is not modified.
 
-With --server, write the keys that were deleted after TIME to a running cluster.
-Otherwise, create the data directory of a new cluster at --dir; this mode also
+With --server, keys deleted after TIME are written back to a running cluster.
+Otherwise, a data directory for a new cluster is created at --dir; this mode also
 accepts the new node's config file and directives.
 
 Both modes report the commands that deleted keys after TIME. Those deletions may be
-logouts, so nothing is written until you choose which to preserve with --keep-removed.
+logouts, so nothing is written until --keep-removed specifies which keys stay deleted.
 
 Use --with-present if the source is a copy that predates the data loss. Sessions
 that ended after the copy was made are then restored too.`
@@ -124,13 +124,13 @@ func (p program) restoreCommand() *cobra.Command {
 	o.addIgnoreLater(offline)
 	offline.Lookup("ignore-later").Usage += " (--dir only)"
 	offline.BoolVar(&o.withSystem, "with-system", false, "also roll back users, settings and scripts (--dir only)")
-	online.BoolVar(&o.withPresent, "with-present", false, "also restore keys still in SOURCE (--server only)")
+	online.BoolVar(&o.withPresent, "with-present", false, "also restore keys never deleted in SOURCE (--server only)")
 	online.StringVar(&o.keyFile, "encryption-key-file", "", "decrypt the data directory with the key in `FILE`")
 	o.server.addFlags(online)
 	online.Lookup("server").DefValue = "" // --server selects the mode, so do not show a default
 	cmd := withDirectives(&cobra.Command{
 		Use:   "restore --from SOURCE --at TIME (--server HOST:PORT | --dir NEW) [flags]",
-		Short: "Restore keys as of a point in time",
+		Short: "Restore keys to their state at a point in time",
 		Long:  restoreHelp + connectionHelp,
 		Example: `  holdfast restore --from /backups --at 2026-12-17T20:14:03Z --server 10.0.0.2:6379 \
       --keep-removed DEL:app

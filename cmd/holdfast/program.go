@@ -85,6 +85,6 @@ func logUnused(logger *slog.Logger, list []config.Unused) {
 			logger.Warn("ignoring unimplemented directives: "+u.Reason, "directives", names)
 			continue
 		}
-		logger.Info("directives have no effect: "+u.Reason, "directives", names)
+		logger.Info("ignoring directives that have no effect: "+u.Reason, "directives", names)
 	}
 }

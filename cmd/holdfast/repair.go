@@ -19,11 +19,11 @@ func (p program) recoverCommand() *cobra.Command {
 of the nodes is permanently lost. Any writes that this node did not receive are lost.
 
 Pass the node's usual config file and directives. Without --accept-loss, the command
-changes nothing; it prints how far the node's log extends and how to proceed.`,
+changes nothing; it prints where the node's log ends and how to proceed.`,
 		Example: `  holdfast recover /etc/holdfast/holdfast.conf --dir /var/lib/holdfast
   holdfast recover /etc/holdfast/holdfast.conf --accept-loss CLUSTER-ID`,
 	}, func(_ context.Context, args []string) error { return p.repair(args, p.recover, clusterID) })
-	cmd.Flags().StringVar(&clusterID, "accept-loss", "", "confirm the recovery by giving the current `CLUSTER-ID`")
+	cmd.Flags().StringVar(&clusterID, "accept-loss", "", "accept possible data loss; pass the current `CLUSTER-ID` to confirm")
 	return cmd
 }
 

@@ -45,11 +45,11 @@ func (p program) restoreKeys(ctx context.Context, s *server, cfg *config.Config,
 	case err != nil && pool.conns == nil: // nothing was sent
 		return report, err
 	case err != nil:
-		return report, fmt.Errorf("the restore may be incomplete; run the command again promptly to write the remaining keys: %w", err)
+		return report, fmt.Errorf("the restore may be incomplete; rerun the command as soon as possible to write the remaining keys: %w", err)
 	}
 	report += fmt.Sprintf("%d keys were written. %d already existed and were left unchanged.\n", keys-got.existing-got.failed, got.existing)
 	if got.firstErr != nil {
-		return report, fmt.Errorf("%d keys were not written: %w; run the command again promptly", got.failed, got.firstErr)
+		return report, fmt.Errorf("%d keys were not written: %w; rerun the command as soon as possible to retry them", got.failed, got.firstErr)
 	}
 	return report, nil
 }

@@ -43,7 +43,7 @@ func TestOnlineRestoreCountsKeys(t *testing.T) {
 		{30, func(string) resp.Value {
 			runtime.Goexit() // closes the connection after all keys have been sent
 			return resp.None
-		}, "", "may be incomplete; run the command again"},
+		}, "", "may be incomplete; rerun the command"},
 		{0, func(string) resp.Value { return resp.OK }, "0 keys were written", ""},
 	} {
 		l := listen(t)

@@ -31,7 +31,7 @@ func (s nodeRunner) run(ctx context.Context, cfg *config.Config, log *slog.Logge
 
 func (s nodeRunner) runOnce(ctx context.Context, cfg *config.Config, log *slog.Logger, version string) error {
 	if err := disableCoreDumps(); err != nil {
-		log.Warn("cannot disable core dumps; a crash could write passwords and tokens to disk", "err", err)
+		log.Warn("failed to disable core dumps; a crash could write passwords and tokens to disk", "err", err)
 	}
 	manager, err := newSystemd(cfg.Supervised, log)
 	if err != nil {
@@ -48,7 +48,7 @@ func (s nodeRunner) runOnce(ctx context.Context, cfg *config.Config, log *slog.L
 	defer writePid(cfg.PidFile, log)()
 	if !s.started {
 		if err := releaseParent(s.environ); err != nil {
-			log.Warn("cannot detach from the terminal", "err", err)
+			log.Warn("failed to detach from the terminal", "err", err)
 		}
 	}
 	monitorCtx, stop := context.WithCancel(ctx)

@@ -18,10 +18,10 @@ import (
 func (p program) standbyCommand() *cobra.Command {
 	return commandGroup(&cobra.Command{
 		Use:   "standby",
-		Short: "Run a cluster as a standby of another, or promote it",
+		Short: "Set up, monitor or promote a standby cluster",
 		Long: `Replicate a primary cluster to a standby cluster, usually in another data center,
-and fail over to it. --server names the cluster to act on: the standby, except for
-fence and unfence.`,
+and fail over to the standby. Point --server at the standby, except with "fence"
+and "unfence", where it selects the cluster to fence or unfence.`,
 		Example: `  holdfast standby start --from 10.0.0.1:6379 --server 10.1.0.1:6379
   holdfast standby promote --server 10.1.0.1:6379`,
 	}, p.standbyStartCommand(), p.sendToMaster(&cobra.Command{
@@ -37,8 +37,8 @@ fence and unfence.`,
 		Example: "  holdfast standby stop --server 10.1.0.1:6379",
 	}, fixedRequest("STANDBY", "STOP")), p.standbyFenceCommand(), p.sendToMaster(&cobra.Command{
 		Use:     "unfence",
-		Short:   "Make a fenced cluster accept writes again",
-		Long:    "Remove the fence, so that the cluster accepts writes as an independent cluster.",
+		Short:   "Allow a fenced cluster to accept writes again",
+		Long:    "Allow a fenced cluster or a stopped standby to accept writes as an independent cluster.",
 		Example: "  holdfast standby unfence --server 10.0.0.1:6379",
 	}, fixedRequest("STANDBY", "UNFENCE")))
 }
@@ -55,12 +55,12 @@ authenticate to the primary with the masteruser and masterauth directives, or wi
 requirepass if masterauth is not set.
 
 --discard is required if this cluster may have keys that the primary lacks. That can
-happen if this cluster was replaced while it was unreachable, or if it previously
-replicated from a different cluster.`,
+happen if this cluster used to be the primary and its standby was promoted while it
+was unreachable, or if it previously replicated from a different cluster.`,
 		Example: "  holdfast standby start --from 10.0.0.1:6379,10.0.0.2:6379 --server 10.1.0.1:6379",
 	}
-	cmd.Flags().StringVar(&from, "from", "", "the primary's data or Sentinel ports, as `HOST:PORT,...`")
-	cmd.Flags().BoolVar(&discard, "discard", false, "discard keys that the primary may not have")
+	cmd.Flags().StringVar(&from, "from", "", "the primary's data or Sentinel addresses, as `HOST:PORT,...`")
+	cmd.Flags().BoolVar(&discard, "discard", false, "discard this cluster's keys even if the primary lacks them")
 	return p.sendToMaster(cmd, func() ([]string, error) {
 		if from == "" {
 			return nil, usagef("--from is required")
@@ -73,17 +73,17 @@ func (p program) standbyFenceCommand() *cobra.Command {
 	var to, cluster, since string
 	cmd := &cobra.Command{
 		Use:   "fence --to HOST:PORT,...",
-		Short: "Make a cluster reject writes after another has taken over",
-		Long: `Make a cluster reject writes because another cluster has taken over its sessions.
-A promoted standby does this automatically as soon as it can reach the old primary.
-Clients see the --to addresses in error replies.
+		Short: "Stop a cluster from accepting writes after a failover",
+		Long: `Make a cluster reject writes because another cluster (the active one) has taken over.
+A promoted standby fences the old primary automatically as soon as it can reach it.
+The fenced cluster's error replies direct clients to the --to addresses.
 
-With both --cluster and --since, the fenced cluster can be promoted again if the
+Pass both --cluster and --since so that the fenced cluster can be promoted if the
 active cluster is lost.`,
 		Example: "  holdfast standby fence --server 10.0.0.1:6379 --to 10.1.0.1:6379,10.1.0.2:6379",
 	}
 	set := cmd.Flags()
-	set.StringVar(&to, "to", "", "the active cluster's data ports, as `HOST:PORT,...`")
+	set.StringVar(&to, "to", "", "addresses of the active cluster's nodes (data port), as `HOST:PORT,...`")
 	set.StringVar(&cluster, "cluster", "", "the active cluster's `ID`, as shown by \"standby status\"")
 	set.StringVar(&since, "since", "", "`TIME` after which this cluster may be missing the active cluster's writes")
 	return p.sendToMaster(cmd, func() ([]string, error) {
@@ -110,16 +110,16 @@ func (p program) standbyPromoteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "promote",
 		Short: "Fail over to the standby",
-		Long: `Fence the primary and make the standby accept writes, without losing data. If the
+		Long: `Stop writes on the primary (fence it) and promote the standby without data loss. If the
 primary is unreachable, show how many seconds of writes may be lost and prompt for
 confirmation. This command can also promote a fenced cluster if the active cluster is lost.
 
 If the standby's clocks are ahead of the primary's, sessions would expire early, so
-the promotion requires --early.`,
+the promotion is refused unless you pass --early.`,
 		Example: `  holdfast standby promote --server 10.1.0.1:6379
   holdfast standby promote --server 10.1.0.1:6379 --accept-loss 30`,
 	}
-	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "accept losing up to `SECONDS` of writes; if negative, prompt")
+	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "accept losing up to `SECONDS` of writes; if negative, ask for confirmation")
 	cmd.Flags().BoolVar(&o.early, "early", false, "promote even if sessions would expire early")
 	return o.attach(cmd, func(ctx context.Context) error {
 		reply, err := o.doOnMaster(ctx, p.environ, o.request()...)
@@ -162,10 +162,10 @@ If you can reach the primary now, stop its nodes or fence it first:
 
 Type "yes" to promote this cluster anyway: `, reason, since, missing, cmp.Or(at["follows"], strings.Fields(at["sessions-at"] + " HOST:PORT")[0]), at["this-cluster"], at["cluster"], cmp.Or(at["fence-since"], since))
 		if line, _ := bufio.NewReader(p.stdin).ReadString('\n'); strings.TrimSpace(line) != "yes" {
-			return resp.None, errors.New("nothing was changed")
+			return resp.None, errors.New("promotion canceled; nothing was changed")
 		}
 	} else if missing > o.maxLoss {
-		return resp.None, fmt.Errorf("nothing was changed: %d seconds of writes may be missing. %s", missing, reason)
+		return resp.None, fmt.Errorf("standby not promoted: %d seconds of writes may be missing, more than --accept-loss allows. %s", missing, reason)
 	}
 	return o.doOnMaster(ctx, p.environ, o.request("SINCE", since)...)
 }

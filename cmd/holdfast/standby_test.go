@@ -40,7 +40,7 @@ func TestPromoteConfirmsDataLoss(t *testing.T) {
 		{"promote", "y\n", exitFailed, "nothing was changed"},
 		{"promote", "", exitFailed, "nothing was changed"},
 		{"promote --accept-loss 12", "", exitOK, "OK\n"},
-		{"promote --accept-loss 11", "", exitFailed, "12 seconds of writes may be missing. No master answers: x."},
+		{"promote --accept-loss 11", "", exitFailed, "12 seconds of writes may be missing, more than --accept-loss allows. No master answers: x."},
 		{"status", "", exitOK, "follows:"},
 		{"start --from a:1,b:2 --discard", "", exitOK, "OK\n"},
 		{"stop", "", exitFailed, "no"},

@@ -27,8 +27,8 @@ func (p program) statusCommand() *cobra.Command {
 	var asJSON, watch bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show cluster health and the recommended action",
-		Long: `Show the recommended action, the state of each node, and the most recent masters.
+		Short: "Show cluster health and any recommended action",
+		Long: `Show the state of each node, recent master changes, and any recommended action.
 You can query any node, even one that has lost contact with the others.
 
 Exit codes:

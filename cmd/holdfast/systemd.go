@@ -44,7 +44,7 @@ type systemd struct {
 	checkEvery, extendEvery, quorumTimeout time.Duration
 }
 
-var errNoSystemd = errors.New(`"supervised systemd" is configured, but ` + socketVariable + " is not set; the service needs Type=notify")
+var errNoSystemd = errors.New(`"supervised systemd" is configured, but ` + socketVariable + " is not set; set Type=notify in the systemd unit file")
 
 // newSystemd returns a notifier, or nil if the process is not supervised by systemd. It extends the
 // startup timeout to allow for loading the data directory. Errors are not fatal to the node.
