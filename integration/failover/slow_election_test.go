@@ -70,7 +70,7 @@ func TestMasterIsElectedWithVerySlowSyncs(t *testing.T) {
 	t.Logf("failover took %v", failoverTime(t, c, old))
 	old.Start()
 	n := c.Nodes[c.WaitHealthy(slowDiskTimeout)]
-	if !n.LogContains("slow disk delays elections", n.DataDir) {
+	if !n.LogContains("slow disk is delaying elections", n.DataDir) {
 		t.Error("log does not report the slow disk")
 	}
 	testkit.Eventually(t, harness.Timeout, "RAFT STATUS reports the slow disk", func() error {

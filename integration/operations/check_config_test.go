@@ -42,7 +42,7 @@ var startupCases = map[string]startupCase{
 	"restart":               {before: "node-id a"},
 	"another node's dir":    {before: "node-id a", conf: "node-id b", wantErr: "belongs to node a"},
 	"another log store": {
-		before: "node-id a", conf: "log-store boltdb", wantErr: "cannot be opened as",
+		before: "node-id a", conf: "log-store boltdb", wantErr: "uses log store wal",
 	},
 	"data, then replicaof": {
 		before: "masterauth pw", conf: "masterauth pw\nreplicaof 192.0.2.1 6379",

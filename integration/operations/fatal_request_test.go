@@ -233,7 +233,7 @@ func TestSkippedRequestHoldsForBackupsAndAbsentNodes(t *testing.T) {
 	checkRestore(t, absent.DataDir, earlier, old)
 
 	got := skipAsDocumented(t, present[0], request)
-	if !strings.Contains(got, absent.ID+" does not answer") {
+	if !strings.Contains(got, absent.ID+" is not responding") {
 		t.Fatalf("RAFT SKIP with a node down = %s", got)
 	}
 	got = skipAsDocumented(t, present[0], request, "WITHOUT", absent.ID, present[1].ID)
@@ -270,7 +270,7 @@ func TestSkipIsRejectedOnceApplied(t *testing.T) {
 	harness.NewRetryClient(t, c).MustDo(t, "SET", "new", "1")
 	testkit.Eventually(t, harness.Timeout, "RAFT SKIP is rejected because of n2", func() error {
 		got := skipAsDocumented(t, c.Nodes[0], request, "WITHOUT", "n2")
-		return testkit.Check(strings.Contains(got, "n2 has applied the request"), "%s", got)
+		return testkit.Check(strings.Contains(got, "n2 has already applied the request"), "%s", got)
 	})
 	// The paused node usually wins the next election, and must then hand over.
 	for _, n := range c.Nodes[1:] {

@@ -31,7 +31,7 @@ func TestDeniedSystemCalls(t *testing.T) {
 		{"io_destroy", testkit.SyscallFilter{Call: unix.SYS_IO_DESTROY}, ""},
 		{"fallocate", testkit.SyscallFilter{Call: unix.SYS_FALLOCATE}, "fallocate"},
 		{"fadvise64", testkit.SyscallFilter{Call: unix.SYS_FADVISE64}, ""},
-		{"statfs", testkit.SyscallFilter{Call: unix.SYS_STATFS}, "cannot determine free disk space"},
+		{"statfs", testkit.SyscallFilter{Call: unix.SYS_STATFS}, "failed to determine free disk space"},
 		{"O_DIRECT", testkit.SyscallFilter{Call: unix.SYS_OPENAT, Arg: 2, Bits: unix.O_DIRECT}, "O_DIRECT"},
 		{"CLOCK_BOOTTIME", testkit.SyscallFilter{Call: unix.SYS_CLOCK_GETTIME, Bits: unix.CLOCK_BOOTTIME}, "CLOCK_BOOTTIME"},
 	} {

@@ -24,9 +24,9 @@ import (
 
 // Errors returned when a request cannot be skipped or an entry cannot be applied.
 var (
-	ErrApplied   = errors.New("has applied the request")
-	ErrNotPaused = errors.New("is not paused before the request")
-	ErrStopped   = errors.New("the node stopped while it was paused before a fatal request")
+	ErrApplied   = errors.New("has already applied the request")
+	ErrNotPaused = errors.New("is not paused at the request")
+	ErrStopped   = errors.New("the node stopped while paused at a request that previously crashed it")
 )
 
 // Guard tracks the state machine's position in the log. The position is written to a shared memory

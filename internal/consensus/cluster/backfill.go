@@ -53,7 +53,7 @@ func (e *logBackfill) entry(ctx context.Context, index uint64, into *raft.Log) e
 		for _, p := range e.net.roster.others() {
 			read, err := e.fetch(ctx, p, index)
 			if err != nil {
-				e.net.host.log.Debug("cannot fetch old entries from peer", "node", p.id, "index", index, "err", err)
+				e.net.host.log.Debug("failed to fetch old entries from peer", "node", p.id, "index", index, "err", err)
 				continue
 			}
 			e.buffered = read

@@ -41,11 +41,11 @@ func decideSolo(o *soloState) (next datadir.Stage, wait string) {
 	case o.stage == datadir.StageReady:
 		return datadir.StageFormed, ""
 	case o.together && !o.open:
-		return "", "this node needs a second node to bootstrap, but no node can connect without a cluster secret"
+		return "", "this node needs a second node to bootstrap, but no node can connect because no cluster secret is configured"
 	case o.open && o.waited < o.minWait:
 		return "", "checking whether this node belongs to an existing cluster"
 	case o.together && o.second == "":
-		return "", `waiting for a second node whose "replicaof" points to this node; an initial master does not bootstrap alone, because it may have lost its disk`
+		return "", `waiting for a second node whose "replicaof" points to this node; this node will not bootstrap alone, because it may be a former master that lost its disk`
 	}
 	return datadir.StageReady, ""
 }
@@ -80,7 +80,7 @@ func (f *bootstrapper) stepSolo(ctx context.Context) error {
 		if c.isInvitation() {
 			return f.join(ctx, c.addrs(), "cluster "+c.cluster+" has invited this node")
 		}
-		return f.join(ctx, c.addrs(), fmt.Sprintf("cluster %s has a member at this node's address, but this node's data directory is empty: "+
+		return f.join(ctx, c.addrs(), fmt.Sprintf("cluster %s lists this node's address as a member, but this node's data directory is empty: "+
 			"waiting for the master to replace that member with this node", c.cluster))
 	}
 	o := soloState{

@@ -23,7 +23,7 @@ func TestDecideSolo(t *testing.T) {
 		"initial master waits for a second node":    {soloState{stage: datadir.StageEmpty, open: true, waited: time.Hour, together: true}, "", "second node"},
 		"initial master bootstraps with a second":   {soloState{stage: datadir.StageEmpty, open: true, waited: minWait, together: true, second: "n2"}, datadir.StageReady, ""},
 		"initial master waits for notices first":    {soloState{stage: datadir.StageEmpty, open: true, together: true, second: "n2"}, "", "existing cluster"},
-		"missing secret is reported":                {soloState{stage: datadir.StageEmpty, together: true}, "", "without a cluster secret"},
+		"missing secret is reported":                {soloState{stage: datadir.StageEmpty, together: true}, "", "no cluster secret is configured"},
 		"bootstrap resumes after a kill":            {soloState{stage: datadir.StageReady, open: true, together: true}, datadir.StageFormed, ""},
 		"standalone bootstrap resumes after a kill": {soloState{stage: datadir.StageReady}, datadir.StageFormed, ""},
 	} {

@@ -46,9 +46,9 @@ func (c *change) checkQuorum(after []Member) error {
 	}
 	switch {
 	case voters == 0:
-		return errors.New("no voter would remain")
+		return errors.New("the change would leave the cluster with no voters")
 	case live <= voters/2:
-		return fmt.Errorf("only %d of %d voters would be reachable, which is not a quorum", live, voters)
+		return fmt.Errorf("only %d of %d voters would be reachable after the change, which is not a quorum", live, voters)
 	}
 	return nil
 }

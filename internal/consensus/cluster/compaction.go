@@ -110,7 +110,7 @@ func (c *compaction) finish(err error) {
 
 func (c *compaction) checkSpace() error {
 	if need := c.host.cfg.Log.DatasetBytes(); !c.space.Fits(need) {
-		return fmt.Errorf("%w: it may need %d bytes", errNoSpace, need)
+		return fmt.Errorf("%w: up to %d bytes may be needed", errNoSpace, need)
 	}
 	return nil
 }
@@ -137,7 +137,7 @@ func (c *compaction) reclaim() {
 		return
 	}
 	if err := c.store.Snapshots.RemoveOld(); err != nil {
-		c.host.log.Warn("cannot remove old snapshot", "err", err)
+		c.host.log.Warn("failed to remove old snapshot", "err", err)
 	}
 	if c.host.cfg.Log.Retention > 0 && c.store.Logs.Trim() != nil {
 		return // the node is stopping
@@ -173,7 +173,7 @@ func (c *compaction) reclaimable(need int64) int64 {
 // tryStart successfully.
 func (c *compaction) snapshotUnless(r *raft.Raft, noSpace error) {
 	if noSpace != nil {
-		c.host.log.Warn("cannot compact the log", "err", noSpace)
+		c.host.log.Warn("failed to compact the log", "err", noSpace)
 		c.finish(noSpace)
 		return
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrNotMaster indicates that this node is not, or is no longer, the established leader.
-var ErrNotMaster = errors.New("this node is not the established leader")
+var ErrNotMaster = errors.New("this node is not the master")
 
 // ErrUnconfirmed indicates that a probe round timed out without a quorum.
 var ErrUnconfirmed = errors.New("a quorum of voters did not respond in time")

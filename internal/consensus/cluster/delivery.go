@@ -25,7 +25,7 @@ const (
 )
 
 var (
-	errUndelivered = errors.New("append not sent: stepping down because entries do not reach a quorum")
+	errUndelivered = errors.New("append not sent: stepping down because log entries are not reaching a quorum")
 	errAbstains    = errors.New("this node has just stepped down")
 )
 
@@ -50,7 +50,7 @@ func (d *delivery) failed(p *peer, term uint64) {
 	p.recordDelivery(false, term, clock.Mono())
 	d.failures.Add(1)
 	d.host.limited.Log("undelivered "+p.id, slog.LevelWarn,
-		"peer receives heartbeats but not entries; the network may be dropping large packets (check the MTU)", "node", p.id)
+		"peer is receiving heartbeats but not log entries; the network may be dropping large packets (check the MTU)", "node", p.id)
 }
 
 // watch makes the leader step down if a quorum responds to it but does not receive its entries. It
@@ -76,7 +76,7 @@ func (d *delivery) watch(now time.Duration) {
 	}
 	d.abstainUntil.Store(int64(now + abstainTimeouts*d.host.cfg.ElectionTimeout))
 	d.leader.steppedDown.Store(term)
-	d.host.log.Warn("stepping down: heartbeats reach a quorum, but entries do not", "term", term)
+	d.host.log.Warn("stepping down: heartbeats are reaching a quorum, but log entries are not", "term", term)
 }
 
 // allow reports whether this node may step down now, and if so starts the next backoff period.

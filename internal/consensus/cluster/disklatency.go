@@ -57,7 +57,7 @@ func (d *diskLatency) voteSynced(took time.Duration) {
 	d.mu.votes.add(took, d.threshold(), clock.Mono())
 	d.mu.Unlock()
 	if took > d.threshold() {
-		d.host.limited.Log("slow vote", slog.LevelWarn, "slow disk delays elections; use a faster disk or raise election-timeout",
+		d.host.limited.Log("slow vote", slog.LevelWarn, "slow disk is delaying elections; use a faster disk or raise election-timeout",
 			"dir", d.host.cfg.Dir, "sync", took, "election_timeout", d.host.cfg.ElectionTimeout)
 	}
 }

@@ -44,7 +44,7 @@ func (f *bootstrapper) checkFormerCluster(ctx context.Context) error {
 		if attempts >= formerTries || now-start > formerTimeout {
 			return f.store.Update(func(id *datadir.Identity) { id.FormerVoters = nil })
 		}
-		f.setWaiting("checking whether the former cluster is still running without this node")
+		f.setWaiting("checking whether this node's former cluster is still running without it")
 		if !clock.Sleep(ctx, f.host.cfg.ElectionTimeout/2) {
 			return ctx.Err()
 		}

@@ -169,7 +169,7 @@ func TestWipedInitialMasterWaitsForQuorum(t *testing.T) {
 	}
 	c.start("n2")
 	c.eventually("the node detects that it was wiped", func() bool {
-		return strings.Contains(first.node.View().Local.Waiting, "has a member at this node's address")
+		return strings.Contains(first.node.View().Local.Waiting, "lists this node's address as a member")
 	})
 	pause(5 * testElection)
 	if first.node.RaftStarted() {
@@ -327,7 +327,7 @@ func TestWipedInitialMasterWaitsWhileUnreachable(t *testing.T) {
 	first := c.wipe("n1", "n4")
 	c.start("n4")
 	c.eventually("the node detects that it was wiped", func() bool {
-		return strings.Contains(first.node.View().Local.Waiting, "has a member at this node's address")
+		return strings.Contains(first.node.View().Local.Waiting, "lists this node's address as a member")
 	})
 	pause(5 * testElection)
 	if id := first.node.View().Cluster; id != "" && id != old {

@@ -121,11 +121,11 @@ func (f *bootstrapper) maintainOnce(ctx context.Context) error {
 	_, leading := f.net.leader.establishedTerm()
 	switch {
 	case id.AwaitsSecond && latest.voters >= 2 && latest.index <= f.net.leader.raftNode().CommitIndex():
-		f.host.log.Info("second node is a voter; cluster is now serving")
+		f.host.log.Info("second node has become a voter; the cluster is now serving clients")
 		f.setWaiting("")
 		return f.store.Update(func(id *datadir.Identity) { id.AwaitsSecond = false })
 	case id.AwaitsSecond:
-		f.wait("cluster is not serving yet", "the second node is not a voter yet")
+		f.wait("cluster is not serving clients yet", "the second node is not a voter yet")
 	case f.membersChanged(&latest):
 		return f.store.Update(func(id *datadir.Identity) { id.Peers = peersOf(latest.members) })
 	case id.Stage == datadir.StageJoining && f.net.leader.raftNode().LastIndex() > 0:

@@ -30,7 +30,7 @@ func (l *leadership) reconfigure(change func(c *raft.ReloadableConfig)) {
 	c := r.ReloadableConfig()
 	change(&c)
 	if err := r.ReloadConfig(c); err != nil {
-		l.host.log.Warn("cannot reload Raft configuration", "err", err)
+		l.host.log.Warn("failed to reload Raft configuration", "err", err)
 	}
 }
 

@@ -177,7 +177,7 @@ func (l *lease) acknowledged(c claim, term uint64) {
 // election timeout. It returns "" if there is no such voter.
 func (l *lease) missingPromise(q *quorum) string {
 	if q == nil {
-		return "the configuration is not known yet"
+		return "the cluster membership is not known yet"
 	}
 	for i := range q.sets {
 		for _, id := range q.sets[i].ids {
@@ -242,7 +242,7 @@ func (l *lease) statistics() LeaseStats {
 	case !ok:
 		s.Reason, s.Detail = LeaseReplica, "this node is not the master"
 	case l.released.Load() >= term:
-		s.Reason, s.Detail = LeaseReleased, "a handover was started in this term"
+		s.Reason, s.Detail = LeaseReleased, "the lease was released for a planned failover in this term"
 	case l.validAt(now, term, q):
 	default:
 		s.Reason, s.Detail = LeaseNoAcks, fmt.Sprintf("no quorum has acknowledged an append within %v", l.length)

@@ -86,7 +86,7 @@ func (a *memberServer) handleJoin(ctx context.Context, hello *peerconn.Hello, e 
 func (a *memberServer) handleUnverified(ctx context.Context, former string) []byte {
 	if p := a.roster.peer(former); p != nil {
 		if _, err := a.bootstrap.query(ctx, p); err != nil {
-			return rejection(fmt.Errorf("%s is unreachable, and the master did not find this node at that member's address", former))
+			return rejection(fmt.Errorf("this node may be member %s with an empty disk, but the master could not verify this at the member's address", former))
 		}
 	}
 	return []byte{respNotMember}

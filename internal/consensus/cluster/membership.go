@@ -187,7 +187,7 @@ func (m *Membership) readmit(ctx context.Context, hello *peerconn.Hello, former 
 	err := m.change(ctx, func(c *change) error {
 		if _, member := find(c.members, former); member {
 			if p := m.roster.peer(former); p != nil && p.inContact(m.host.cfg.Clock.Boot(), max(gracePeriod, m.host.contactWindow())) {
-				return fmt.Errorf("%s was reachable a moment ago: waiting to confirm that it is gone", former)
+				return fmt.Errorf("%s was reachable a moment ago: waiting to confirm that it is down before replacing it", former)
 			}
 			m.host.log.Warn("member returned with an empty disk; removing and re-adding it", "member", former, "node", hello.From, "addr", hello.Addr)
 			if err := c.remove(ctx, former); err != nil {

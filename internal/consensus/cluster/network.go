@@ -193,7 +193,7 @@ func (n *network) responder(response func(hello *peerconn.Hello, request []byte)
 	return func(c *peerconn.Conn) {
 		err := c.Respond(func(request []byte) []byte { return response(&c.Remote, request) })
 		if err != nil {
-			n.host.log.Debug("cannot send response to peer", "node", c.Remote.From, "kind", c.Remote.Kind, "err", err)
+			n.host.log.Debug("failed to send response to peer", "node", c.Remote.From, "kind", c.Remote.Kind, "err", err)
 		}
 	}
 }

@@ -160,7 +160,7 @@ func (n *Node) listen() error {
 	if err == nil || n.cfg.listed() || n.cfg.joins() || n.cfg.Together || id.AwaitsSecond || len(id.Peers) > 1 || id.JoinIndex > 0 {
 		return err
 	}
-	n.log.Warn("cannot open the Raft port; no other node can join this cluster", "err", err)
+	n.log.Warn("failed to open the Raft port, so no other node can join this cluster", "err", err)
 	return nil
 }
 

@@ -72,8 +72,8 @@ func (c *notice) addrs() (list []string) {
 
 // ErrSecondCluster is returned when a node stops because it bootstrapped a new cluster while it
 // still belonged to another one.
-var ErrSecondCluster = errors.New("another active cluster has a member at this node's address, so this node must have lost its disk and bootstrapped a new cluster. " +
-	"To rejoin that cluster, empty the data directory. To keep the new data, run RAFT REMOVE for that member on the other cluster's master")
+var ErrSecondCluster = errors.New("another active cluster lists this node's address as a member, so this node must have lost its disk and bootstrapped a new cluster. " +
+	"To rejoin the original cluster, empty the data directory. To keep the new data, run RAFT REMOVE for the old member on the original cluster's master")
 
 // notifier sends and receives notices. It is safe for concurrent use.
 type notifier struct {
@@ -100,7 +100,7 @@ func (s *notifier) dialFailed(ctx context.Context, p *peer, err error) {
 	}
 	state, err := s.notify(ctx, p, peerconn.AnyNode)
 	if err != nil {
-		s.host.log.Debug("cannot notify the node at a member's address", "node", p.id, "err", err)
+		s.host.log.Debug("failed to notify the node at a member's address", "node", p.id, "err", err)
 		return
 	}
 	p.lastNotice.Store(int64(now))
@@ -168,13 +168,13 @@ func (f *bootstrapper) handleNotice(by string, c *notice) {
 		old := f.lastNotice.Swap(c)
 		// A notice that names this node's own ID only means that the node was just added.
 		if (old == nil || old.cluster != c.cluster) && c.member != f.host.cfg.NodeID && !c.isInvitation() {
-			f.host.log.Warn("data directory is empty, but a cluster has a member at this node's address", "cluster", c.cluster, "member", c.member, "caller", by)
+			f.host.log.Warn("data directory is empty, but an existing cluster lists this node's address as a member", "cluster", c.cluster, "member", c.member, "caller", by)
 		}
 	case id.Stage != datadir.StageFormed || id.JoinIndex > 0 || c.isInvitation():
 	case c.master || c.cluster == id.Rival:
 		f.rival.Store(c)
 	default:
-		f.host.limited.Log("call "+c.cluster, slog.LevelWarn, "another cluster that currently has no master has a member at this node's address; "+
+		f.host.limited.Log("call "+c.cluster, slog.LevelWarn, "another cluster that currently has no master lists this node's address as a member; "+
 			"if this node lost its disk, that cluster may have data that is missing here", "cluster", c.cluster, "member", c.member, "caller", by)
 	}
 }
@@ -204,7 +204,7 @@ func (f *bootstrapper) waitOutRival(ctx context.Context) error {
 		if clock.Mono()-f.since >= f.host.noticeWait() {
 			return f.store.Update(func(id *datadir.Identity) { id.Rival = "" })
 		}
-		f.setWaiting("checking whether another cluster still has a member at this node's address")
+		f.setWaiting("checking whether another cluster still lists this node's address as a member")
 		if !clock.Sleep(ctx, f.host.cfg.ElectionTimeout/2) {
 			return ctx.Err()
 		}

@@ -60,7 +60,7 @@ func TestOpenRejectsInvalidSetup(t *testing.T) {
 		}
 	})
 	expectError("another node", "belongs to node solo", func(c *cluster.Config) { c.NodeID = "other" })
-	expectError("another store", "log store is wal", func(c *cluster.Config) { c.Log.Store = cluster.LogStoreBolt })
+	expectError("another store", "uses log store wal", func(c *cluster.Config) { c.Log.Store = cluster.LogStoreBolt })
 	expectError("unknown store", "log store", func(c *cluster.Config) { c.Log.Store = "paper" })
 	expectError("too big", "maximum entry size", func(c *cluster.Config) { c.Log.MaxEntryBytes = 1 << 30 })
 	editIdentity(t, dir, func(id map[string]any) { id["format"] = 99 })

@@ -163,7 +163,7 @@ func (n *Node) ChangeSecret(ctx context.Context, secret string) (waitsFor []stri
 	ctx, cancel := context.WithTimeout(ctx, rotationTimeout)
 	defer cancel()
 	if err := s.proceed(ctx); err != nil { // a member may have a newer set
-		s.host.log.Debug("cannot synchronize the cluster secret before rotating it", "err", err)
+		s.host.log.Debug("failed to synchronize the cluster secret before rotating it", "err", err)
 	}
 	if err := s.start(ctx, []byte(secret)); err != nil {
 		return nil, err
@@ -268,13 +268,13 @@ func (s *secretRotation) serve(c *peerconn.Conn) {
 			return nil, err
 		}
 		if err := s.adopt(theirs, true); err != nil {
-			s.host.log.Error("cannot store the cluster secret", "err", err)
+			s.host.log.Error("failed to store the cluster secret", "err", err)
 			return nil, err
 		}
 		return json.Marshal(s.keyring.Current())
 	})
 	if err != nil {
-		s.host.log.Debug("cannot exchange the cluster secret", "node", c.Remote.From, "err", err)
+		s.host.log.Debug("failed to exchange the cluster secret", "node", c.Remote.From, "err", err)
 	}
 }
 

@@ -255,7 +255,7 @@ func trimBefore(a *raft.AppendEntriesRequest, first uint64) {
 
 // errStalled is returned for appends while the leader's disk is hung. Raft would otherwise continue
 // to send heartbeats and empty appends (hashicorp/raft#503), so the leader would appear healthy.
-var errStalled = errors.New("append not sent: a write to the local log is hung")
+var errStalled = errors.New("append not sent: a write to the local log has stalled")
 
 // AppendEntries sends entries or a heartbeat.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {

@@ -74,6 +74,6 @@ func (n *Node) onPingTick(ctx context.Context) {
 // warnSlow warns that the disk is too slow for the election timeout. Heartbeats wait for appends,
 // so a few slow appends in a row make this node appear to be down.
 func (n *Node) warnSlow(took time.Duration) {
-	n.limited.Log("slow", slog.LevelWarn, "log appends are slow for this election timeout; use a faster disk or raise election-timeout",
+	n.limited.Log("slow", slog.LevelWarn, "log appends are too slow for the election timeout; use a faster disk or raise election-timeout",
 		"dir", n.cfg.Dir, "took", took, "election_timeout", n.cfg.ElectionTimeout)
 }

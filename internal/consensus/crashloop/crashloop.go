@@ -93,7 +93,7 @@ func (h *Handler) transferLeadership(ctx context.Context, r applyguard.Request) 
 			if err == nil {
 				return
 			}
-			h.log.Warn("paused node cannot transfer leadership", "to", id, "err", err)
+			h.log.Warn("failed to transfer leadership away from this paused node", "to", id, "err", err)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func (h *Handler) transferLeadership(ctx context.Context, r applyguard.Request) 
 // SnapshotTaken syncs the apply marker, because entries in a snapshot can no longer be skipped.
 func (h *Handler) SnapshotTaken() {
 	if err := h.Sync(); err != nil {
-		h.log.Warn("cannot sync the apply marker", "err", err)
+		h.log.Warn("failed to sync the apply marker", "err", err)
 	}
 }
 
@@ -130,7 +130,7 @@ func (h *Handler) report(l *raft.Log, r applyguard.Request) bool {
 			"index", l.Index, "entry_time", clock.FormatMilli(at))
 		return false
 	}
-	h.log.Error("node crashed twice on the same request and is paused before it; "+
+	h.log.Error("node crashed twice on the same request and has paused to avoid applying it again; "+
 		"see holdfast runbook crash-loop",
 		"request", r.String(), "index", l.Index, "cmd", info.Command, "user", info.User,
 		"entry_time", clock.FormatMilli(at), "retry_in", fatalPause)
@@ -201,7 +201,7 @@ func (h *Handler) SkipRequest(ctx context.Context, id string, down []string) err
 		_, err = h.decide(r)
 	}
 	if err != nil {
-		return fmt.Errorf("nodes stay paused until RAFT SKIP succeeds: %w", err)
+		return fmt.Errorf("nodes will stay paused until RAFT SKIP succeeds: %w", err)
 	}
 	// The handshake of each new connection carries the decision.
 	if err := h.round(ctx, &v, skipRequest{r, false}, down); err != nil {
@@ -221,7 +221,7 @@ func checkDown(v *cluster.View, down []string) error {
 	}
 	remaining := slices.DeleteFunc(slices.Clone(v.Voters), func(id string) bool { return slices.Contains(down, id) })
 	if len(remaining) <= len(v.Voters)/2 {
-		return errors.New("request not skipped: a majority of the voters must agree")
+		return errors.New("request not skipped: a majority of the voters must agree, but WITHOUT excludes too many")
 	}
 	return nil
 }
@@ -240,7 +240,7 @@ func (h *Handler) round(
 			if m.ID == v.Self {
 				responses[i] = h.respond(q)
 			} else if h.call(ctx, m.ID, q, &responses[i]) != nil {
-				responses[i].Refusal = "does not answer: start that node or add WITHOUT " + m.ID
+				responses[i].Refusal = "is not responding: start that node or add WITHOUT " + m.ID
 			}
 		})
 	}
@@ -249,7 +249,7 @@ func (h *Handler) round(
 	for i, m := range v.Members {
 		switch a := responses[i]; {
 		case a.Applied:
-			return fmt.Errorf("%s has applied the request: see holdfast runbook crash-loop", m.ID)
+			return fmt.Errorf("%s has already applied the request, so it cannot be skipped: see holdfast runbook crash-loop", m.ID)
 		case a.Refusal != "" && !slices.Contains(down, m.ID):
 			refusals = append(refusals, m.ID+" "+a.Refusal)
 		}

@@ -113,9 +113,9 @@ func (s *Dir) lock() error {
 	}
 	switch open, err := s.dir.restrict(); {
 	case err != nil:
-		s.log.Warn("cannot restrict permissions of the data directory; other users may be able to read it", "dir", s.dir.path, "err", err)
+		s.log.Warn("failed to restrict data directory permissions; other users may be able to read it", "dir", s.dir.path, "err", err)
 	case open:
-		s.log.Info("restricted permissions of the data directory to its owner", "dir", s.dir.path)
+		s.log.Info("restricted data directory permissions to the owner only", "dir", s.dir.path)
 	}
 	id, err := s.dir.readIdentity(s.opts)
 	s.identity.Store(&id)

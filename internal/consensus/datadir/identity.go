@@ -208,15 +208,15 @@ func (id *Identity) check(path string, c *Options) error {
 	case id.NodeID != c.NodeID:
 		return fmt.Errorf("%s belongs to node %s, not to %s", path, id.NodeID, c.NodeID)
 	case id.LogStore != c.LogStore:
-		return fmt.Errorf("%s: the log store is %s and cannot be opened as %s", path, id.LogStore, c.LogStore)
+		return fmt.Errorf("%s: the data directory uses log store %s, but %s is configured", path, id.LogStore, c.LogStore)
 	case id.Stage != StageEmpty && id.Stage != StageReady && !id.HasCluster(),
 		(id.Stage == StageEmpty) != (id.ClusterID == ""):
 		return fmt.Errorf("%s is corrupt: stage %q with cluster ID %q", path, id.Stage, id.ClusterID)
 	case id.Stage == StageReady && joins:
 		return fmt.Errorf("%s: this node has started to bootstrap its own cluster; empty the data directory to join another one", path)
 	case id.Stage == StageFormed && id.JoinIndex == 0 && len(id.Peers) == 1 && joins:
-		return fmt.Errorf("%s belongs to a single-node cluster that has its own data, so nothing was changed. "+
-			"To keep that data, start the node without \"join\" or \"replicaof\". To join another cluster, empty the directory", path)
+		return fmt.Errorf("%s belongs to a single-node cluster that has its own data, so the node cannot join another cluster. "+
+			"To keep that data, start the node without \"join\" or \"replicaof\". To discard it and join, empty the directory", path)
 	case id.Stage == StageReady && (c.listed() || len(id.Peers) > 1) && !slices.Equal(id.Peers, c.Peers):
 		return fmt.Errorf("%s: bootstrap was started with a different peer list. Restore that list, or empty all data directories if no node has served clients yet", path)
 	}

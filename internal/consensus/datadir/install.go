@@ -31,7 +31,7 @@ func (s *Dir) CompleteInstall() (restored bool, err error) {
 	}
 	s.log.Info("completing interrupted snapshot installation", "snapshot", newest.ID)
 	if err := s.restore(newest.ID); err != nil {
-		s.log.Warn("cannot restore the snapshot; using the log and the previous snapshot", "err", err)
+		s.log.Warn("failed to restore the snapshot; falling back to the log and the previous snapshot", "err", err)
 		return false, nil
 	}
 	return true, s.Logs.Clear()

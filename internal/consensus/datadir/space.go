@@ -145,7 +145,7 @@ func (s *Space) Run(ctx context.Context, changed, reclaim func()) {
 func (s *Space) refresh() (changed bool) {
 	v, err := s.cfg.volumeOf(s.dir)
 	if s.unknown.Swap(err != nil) != (err != nil) && err != nil {
-		s.log.Warn("cannot determine free disk space", "err", err)
+		s.log.Warn("failed to determine free disk space", "err", err)
 	}
 	if err != nil {
 		return false
@@ -185,11 +185,11 @@ func (s *Space) logChange(old, now SpaceLevel) {
 	case now == SpaceOK:
 		s.log.Info("disk space has recovered", attrs...)
 	case now == SpaceFull:
-		s.log.Error("disk is almost full; the master rejects all writes if its own disk or too many replicas' disks are almost full", attrs...)
+		s.log.Error("disk is almost full; all writes are rejected while the master or too many replicas are in this state", attrs...)
 	case old == SpaceOK:
-		s.log.Error("disk space is low; if it is low on the master or on too many replicas, only writes that remove data are accepted", attrs...)
+		s.log.Error("disk space is low; while the master or too many replicas are low on space, only writes that remove data are accepted", attrs...)
 	default:
-		s.log.Warn("disk is no longer almost full, but space is still low; the master accepts writes that remove data", attrs...)
+		s.log.Warn("disk is no longer almost full, but space is still low; writes that remove data are allowed again", attrs...)
 	}
 }
 
@@ -207,7 +207,7 @@ func (s *Space) saveLevel(now SpaceLevel) {
 		err = os.WriteFile(path, []byte(fullMarker), owner)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Warn("cannot persist the disk space level", "err", err)
+		s.log.Warn("failed to persist the disk space level", "err", err)
 	}
 }
 
@@ -274,12 +274,12 @@ func (s *Space) createReserve() {
 	}
 	s.retryAt = now + reserveRetry
 	_ = os.Remove(s.reservePath()) // remove any partial file
-	s.log.Warn("cannot reserve disk space", "bytes", s.cfg.Reserve, "err", err)
+	s.log.Warn("failed to reserve disk space", "bytes", s.cfg.Reserve, "err", err)
 }
 
 func (s *Space) releaseReserve() {
 	if err := os.Remove(s.reservePath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Error("cannot delete the reserve file", "err", err)
+		s.log.Error("failed to delete the file that reserves disk space", "err", err)
 		return
 	}
 	s.reserved.Store(false)

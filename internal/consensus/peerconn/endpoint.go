@@ -101,7 +101,7 @@ func (e *Endpoint) accept(ctx context.Context, socket net.Listener, wg *sync.Wai
 			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			e.cfg.Log.Log("accept", slog.LevelWarn, "cannot accept peer connection", "err", err)
+			e.cfg.Log.Log("accept", slog.LevelWarn, "failed to accept peer connection", "err", err)
 			if !clock.Sleep(ctx, 50*time.Millisecond) {
 				return
 			}

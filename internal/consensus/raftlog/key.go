@@ -28,7 +28,7 @@ type wrappedKey struct {
 	Key    []byte `json:"key"` // the data key, encrypted with the master key
 }
 
-var errWrongKey = errors.New("the data files were encrypted with a different key: set encryption-key-file to that key")
+var errWrongKey = errors.New("the data files were encrypted with a different key: set encryption-key-file to the key they were encrypted with")
 
 // ErrNoKey means that the files are encrypted but no master key was provided.
 var ErrNoKey = errors.New("the data files are encrypted but no key is configured: set encryption-key-file")

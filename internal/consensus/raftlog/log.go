@@ -220,7 +220,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 			return l.fail(fmt.Errorf("append log entry %d: %w", e.Index, err))
 		}
 		if n := int64(len(e.Data)); n > l.cfg.MaxBytes+entryOverhead {
-			return l.fail(fmt.Errorf("log entry %d has %d bytes, exceeding the limit of %d", e.Index, n, l.cfg.MaxBytes))
+			return l.fail(fmt.Errorf("log entry %d is %d bytes, which exceeds the limit of %d", e.Index, n, l.cfg.MaxBytes))
 		}
 		l.reportConfiguration(e)
 	}
