@@ -94,7 +94,7 @@ func (s *Server) Follow(ctx context.Context, from Position, limit int64) (*Link,
 
 // ErrRefused is returned when the server does not support replication or does not allow this user
 // to replicate.
-var ErrRefused = errors.New("the server refuses replication")
+var ErrRefused = errors.New("the server rejected the replication request")
 
 // wrapRefusal wraps err in ErrRefused if it is an unknown-command or permission error.
 func wrapRefusal(err error) error {

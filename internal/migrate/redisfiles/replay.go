@@ -116,7 +116,7 @@ func replayParts(ctx context.Context, parts []part) (*Data, error) {
 			err = io.ErrUnexpectedEOF
 		}
 		if errors.Is(err, io.ErrUnexpectedEOF) && i == len(parts)-1 {
-			d.warnings = append(d.warnings, filepath.Base(f.Name())+" is truncated. Its last command is ignored, as it would be by Redis.")
+			d.warnings = append(d.warnings, filepath.Base(f.Name())+" is truncated. Ignoring the incomplete last command, as Redis would.")
 			err = nil
 		}
 		if err != nil {
@@ -144,7 +144,7 @@ func (p *replay) read(ctx context.Context, f part, base func(r *rdb.Record) erro
 		case errors.Is(err, io.EOF):
 			return nil
 		case errors.Is(err, resp.ErrMalformed):
-			return fmt.Errorf("corrupt at byte %d; run redis-check-aof for details", at)
+			return fmt.Errorf("the file is corrupt at byte %d; run redis-check-aof for details", at)
 		case err != nil:
 			return err
 		}

@@ -42,7 +42,7 @@ func openBucket(target string) (Store, error) {
 	name, prefix, _ := strings.Cut(strings.Trim(u.Path, "/"), "/")
 	switch {
 	case u.User != nil:
-		return nil, errors.New("the bucket URL must not contain credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+		return nil, errors.New("the bucket URL must not contain credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead")
 	case u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || name == "" || u.RawQuery != "":
 		return nil, errors.New("the bucket URL must have the form https://s3.eu-central-1.amazonaws.com/BUCKET/PREFIX")
 	}

@@ -118,7 +118,7 @@ func (f directory) Write(_ context.Context, name string, contents []byte) error 
 		return err
 	}
 	if block := uint64(volume.Bsize); volume.Bavail*block < min(volume.Blocks*block/4, minFreeBytes) {
-		return fmt.Errorf("%w: backups must leave 1 GiB or a quarter of the volume free, whichever is less", syscall.ENOSPC)
+		return fmt.Errorf("%w: backups require at least 1 GiB of free space (or 25%% of the volume, if that is less)", syscall.ENOSPC)
 	}
 	return durable.WriteFile(path, contents)
 }

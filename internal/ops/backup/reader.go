@@ -47,7 +47,7 @@ func Choose(list []Backup, at int64) (*Backup, error) {
 	case best != nil && (best.To >= at || next == 0):
 		return best, nil
 	case best != nil:
-		return nil, fmt.Errorf("no backup covers %s: one ends at %s, and the next starts at %s", clock.FormatMilli(at), clock.FormatMilli(best.To), clock.FormatMilli(next))
+		return nil, fmt.Errorf("no backup covers %s: the previous backup ends at %s, and the next starts at %s", clock.FormatMilli(at), clock.FormatMilli(best.To), clock.FormatMilli(next))
 	case next != 0:
 		return nil, fmt.Errorf("the backups only go back to %s, not to %s", clock.FormatMilli(next), clock.FormatMilli(at))
 	}
@@ -131,7 +131,7 @@ func (p *RestorePoint) Open(ctx context.Context) (io.ReadCloser, error) {
 				"is no longer supported; export it with that version", d.Release)
 		}
 		if d.Format != format || d.Streams != 1 {
-			return nil, fmt.Errorf("the backup needs a newer release: it was written by %s", d.Release)
+			return nil, fmt.Errorf("the backup needs a newer release of Holdfast: it was written by version %s", d.Release)
 		}
 	}
 	next, stop := iter.Pull2(read(ctx, p.store, p.state.parts, p.keys.unpack))

@@ -113,7 +113,7 @@ func (w *Writer) Save(ctx context.Context, from Source) (saved bool, err error) 
 	if w.dir == "" || saved || err == nil || errors.Is(err, ErrGone) || ctx.Err() != nil {
 		return saved, err
 	}
-	w.Log.Warn("cannot back up a snapshot; the log is still being saved", "err", err)
+	w.Log.Warn("failed to back up a snapshot; continuing to back up the log", "err", err)
 	w.retry.notBefore = w.tip.at + snapshotRetry.Milliseconds()
 	return false, w.saveLog(ctx, from)
 }
@@ -196,7 +196,7 @@ func (w *Writer) separate(ctx context.Context, from Source) error {
 		}
 	}
 	w.dir, w.clone.sightings = "", 0
-	const both = "another cluster with the same ID and history saves to this backup location, so one is a clone of the other. "
+	const both = "another cluster with the same ID and history is writing to this backup location, so one is a clone of the other. "
 	if shared && w.clone.split-1 > w.clone.resumedAt {
 		w.Log.Warn(both + "Starting a new backup; the other cluster will change its backup ID")
 		return nil
@@ -270,7 +270,7 @@ func (w *Writer) startBackup(snap *file) {
 	case end.at == 0, end.last == snap.last && end.term == snap.term:
 	case end.at < snap.at:
 		w.gap = Gap{w.Cluster, end.at, snap.at}
-		w.Log.Warn("the backup has a gap that cannot be restored, because the missing entries are no longer in the log",
+		w.Log.Warn("the backup has a gap because entries were removed from the log before they were saved; times within the gap cannot be restored",
 			"from", clock.FormatMilli(end.at), "to", clock.FormatMilli(snap.at))
 	default:
 		w.Log.Warn("starting a new backup because the log is not a continuation of the previous backup; the disks may have been rolled back",
@@ -416,7 +416,7 @@ func (w *Writer) verify(ctx context.Context, snap *file) error {
 		}
 	}
 	w.retry.parts = nil
-	return errors.New("the store does not list the snapshot that was just written")
+	return errors.New("the snapshot that was just written is missing from the backup location's file listing")
 }
 
 // saveParts saves a snapshot's parts and records them in its manifest. It skips any parts that the

@@ -121,7 +121,7 @@ func (m *Memory) measure() {
 	switch attrs := []any{"in_use", inUse, "limit", limit}; {
 	case !m.low && inUse > full:
 		m.low = true
-		m.log.Error("memory is low. While the master or too many other nodes are low on memory, only writes that delete data are accepted", attrs...)
+		m.log.Error("memory is low; if this node is the master or too many nodes are low on memory, only writes that delete data are accepted", attrs...)
 	case m.low && inUse < limit/100*recoveredPercent:
 		m.low = false
 		m.log.Info("memory usage is back to normal", attrs...)

@@ -92,7 +92,7 @@ func (m *ScriptMonitor) recordAbort(run command.ScriptRun) {
 	case resp.ErrScriptMemory:
 		limit, count = "script-memory-limit", &m.memoryAborts
 	case resp.ErrScriptCommandWork:
-		limit = "work of one command"
+		limit = "per-command cost limit"
 	default:
 	}
 	count.Add(1)

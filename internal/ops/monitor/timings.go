@@ -27,7 +27,7 @@ func NewTimings(delays *latency.Events) *Timings {
 		}),
 		round: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "holdfast_probe_round_seconds",
-			Help:    "Duration of probe rounds that confirmed this node as master.",
+			Help:    "Duration of successful leadership checks (probe rounds).",
 			Buckets: prometheus.ExponentialBuckets(20e-6, 2, 16), // 20 µs to 0.65 s
 		}),
 		snapshot: prometheus.NewHistogram(prometheus.HistogramOpts{

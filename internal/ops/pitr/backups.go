@@ -37,7 +37,7 @@ func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
 	}
 	if index := record.Blocked(); index != 0 && record.Fatal() {
 		last = min(last, index-1)
-		o.Log.Warn("the backup stops before a request that has crashed the node twice", "request", record.Suspect.String())
+		o.Log.Warn("ending the backup just before a request that has crashed the node twice", "request", record.Suspect.String())
 	}
 	w.Cluster, w.Copied = h.Cluster, true
 	_, err = w.Save(ctx, &logSource{
@@ -119,7 +119,7 @@ func (p *Target) choose(all []backup.Backup) (*backup.Backup, error) {
 		if other.From > b.From {
 			other, b = b, other
 		}
-		return nil, fmt.Errorf("two clusters with a common history saved backups at the same time, so one is a copy of the other. Use --cluster to select %s (%s to %s) "+
+		return nil, fmt.Errorf("the backups come from two clusters, one cloned from the other, that were running at the same time. Use --cluster to select %s (%s to %s) "+
 			"or %s (%s to %s)",
 			other.Cluster, clock.FormatMilli(other.From), clock.FormatMilli(other.To), b.Cluster, clock.FormatMilli(b.From), clock.FormatMilli(b.To))
 	}

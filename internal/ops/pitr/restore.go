@@ -317,14 +317,14 @@ func (p *Target) checkRemovals(r *raftfsm.Replay) error {
 		switch {
 		case x.User == "" && x.Command != raftfsm.Imported || x.Whole || x.Stays:
 		case wrong != "":
-			return fmt.Errorf("nothing was written: --keep-removed %s matches none of these deletions, and %s would be undone", wrong, describeRemoval(x))
+			return fmt.Errorf("restore not started: --keep-removed %s matches none of the listed deletions, so %s would be undone", wrong, describeRemoval(x))
 		default:
 			pattern := x.Command
 			if x.User != "" {
 				pattern += ":" + x.User
 			}
-			return fmt.Errorf("nothing was written. Specify which of these deletions were intentional, for example --keep-removed %s. "+
-				"Those keys stay deleted. Use --keep-removed none to undo all deletions", pattern)
+			return fmt.Errorf("restore not started: specify which of the listed deletions were intentional, for example --keep-removed %s. "+
+				"Keys removed by intentional deletions stay deleted. Use --keep-removed none to undo all deletions", pattern)
 		}
 	}
 	return nil
@@ -349,21 +349,21 @@ func (p *Target) deletionReport(r *raftfsm.Replay) string {
 	if n := r.Ignored(); n > 0 {
 		why := "the node crashed on the first of them"
 		if p.IgnoreLater {
-			why = "of --ignore-later"
+			why = "--ignore-later was specified"
 		}
-		fmt.Fprintf(&b, "%s later log entries were not executed because %s.\n"+
-			"Logouts and password changes in those entries are not taken into account.\n", humanize.Comma(n), why)
+		fmt.Fprintf(&b, "%s later log entries were not replayed because %s.\n"+
+			"Logouts and password changes in those entries are not reflected in the restored data.\n", humanize.Comma(n), why)
 	}
 	if p.laterBackups {
 		b.WriteString("There are later backups, but they belong to a different log. Later deletions, such as logouts,\n" +
-			"and later password changes are therefore not taken into account.\n")
+			"and later password changes are therefore not reflected in the restored data.\n")
 	}
 	removals := r.Removals()
 	if len(removals) == 0 {
 		b.WriteString("No keys were deleted after that time, except by expiration.\n")
 		return b.String()
 	}
-	fmt.Fprintf(&b, "Deletions since %s, which are undone unless noted otherwise:\n", clock.FormatMilli(p.At.UnixMilli()))
+	fmt.Fprintf(&b, "Deletions since %s, which the restore undoes unless noted otherwise:\n", clock.FormatMilli(p.At.UnixMilli()))
 	for _, x := range removals {
 		fmt.Fprintf(&b, "  %s: %s keys, first deleted at %s", describeRemoval(&x), humanize.Comma(x.Keys), clock.FormatMilli(x.First))
 		if x.Stays {

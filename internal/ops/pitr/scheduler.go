@@ -142,7 +142,7 @@ func (s *Scheduler) prune(ctx context.Context, w *backup.Writer) {
 	go func() {
 		defer func() { <-s.pruning }()
 		if _, err := backup.Prune(ctx, location, cluster, keep); err != nil && ctx.Err() == nil {
-			s.cfg.Log.Warn("cannot delete old backups", "err", err)
+			s.cfg.Log.Warn("failed to delete old backups", "err", err)
 		}
 	}()
 }

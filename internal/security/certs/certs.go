@@ -120,7 +120,7 @@ func (k *Reloader) reportFailure(err error) {
 	}
 	if !k.mu.logged {
 		k.mu.logged = true
-		k.log.Warn("cannot load the new TLS certificates; keeping the current ones", "port", k.port, "err", err)
+		k.log.Warn("failed to load the new TLS certificates; keeping the current ones", "port", k.port, "err", err)
 	}
 }
 

@@ -91,7 +91,7 @@ func TestChangedFilesAreReloadedWhenTheyMatch(t *testing.T) {
 	for range 4 {
 		k.Reload()
 	}
-	if k.current.Load().server.Leaf != before || strings.Count(log.String(), "cannot load") != 1 {
+	if k.current.Load().server.Leaf != before || strings.Count(log.String(), "failed to load") != 1 {
 		t.Errorf("a certificate without its key: %s", log)
 	}
 	write(t, filepath.Join(dir, authority.KeyFile), key)

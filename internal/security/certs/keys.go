@@ -115,7 +115,7 @@ func decryptPKCS8(der, password []byte) ([]byte, error) {
 	}
 	var how pbes2
 	if !key.Algorithm.Algorithm.Equal(oidPBES2) {
-		return nil, fmt.Errorf("the key is encrypted with %s; convert it with \"openssl pkcs8 -topk8 -v2 aes256\"", key.Algorithm.Algorithm)
+		return nil, fmt.Errorf("the key is encrypted with unsupported algorithm %s; convert it with \"openssl pkcs8 -topk8 -v2 aes256\"", key.Algorithm.Algorithm)
 	}
 	if _, err := asn1.Unmarshal(key.Algorithm.Parameters.FullBytes, &how); err != nil {
 		return nil, fmt.Errorf("encrypted key: %w", err)

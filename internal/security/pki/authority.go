@@ -63,7 +63,7 @@ func OpenAuthority(dir string, now time.Time) (*Authority, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if existing, err := a.Existing(); err != nil || len(existing) > 0 {
-			return nil, errors.Join(err, fmt.Errorf("%s contains certificates, but their CA is missing from %s; restore it", dir, a.path("")))
+			return nil, errors.Join(err, fmt.Errorf("%s contains certificates, but the CA that issued them is missing from %s; restore the CA from a backup", dir, a.path("")))
 		}
 		if err := os.MkdirAll(a.path(""), ownerOnly); err != nil {
 			return nil, err
@@ -80,7 +80,7 @@ func OpenAuthority(dir string, now time.Time) (*Authority, error) {
 		}
 		a.previous = nil // Replace was interrupted before writing the new key
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("the CA's private key %s is missing; restore it", a.path(authorityKey))
+		return nil, fmt.Errorf("the CA's private key %s is missing; restore it from a backup", a.path(authorityKey))
 	case err != nil:
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (a *Authority) Replace() error {
 		return nil
 	}
 	if a.previous != nil {
-		return fmt.Errorf("the previous CA is still trusted; remove %s and %s first", a.path(previousCert), a.path(previousKey))
+		return fmt.Errorf("cannot replace the CA again while the previous CA is still trusted; remove %s and %s first", a.path(previousCert), a.path(previousKey))
 	}
 	key, err := encodeKey(a.current.key)
 	if err != nil {

@@ -63,11 +63,11 @@ func readKey(path string) (crypto.Signer, error) {
 	}
 	key, err := x509.ParsePKCS8PrivateKey(der)
 	if err != nil {
-		return nil, fmt.Errorf("%s is not a private key", path)
+		return nil, fmt.Errorf("%s does not contain a valid private key", path)
 	}
 	signer, ok := key.(crypto.Signer)
 	if !ok {
-		return nil, fmt.Errorf("%s is not a signing key", path)
+		return nil, fmt.Errorf("%s does not contain a signing key", path)
 	}
 	return signer, nil
 }
@@ -96,7 +96,7 @@ func checkName(name string) error {
 	}
 	switch {
 	case name == "" || len(name) > longest || strings.ContainsFunc(name, invalid) || name[0] == '.' || name[0] == '-':
-		return errors.New("a name must consist of 1 to 64 letters, digits, dots, dashes and underscores")
+		return errors.New("a name must consist of 1 to 64 letters, digits, dots, dashes or underscores")
 	case name == authorityDir:
 		return fmt.Errorf("%q is reserved for the CA's directory", name)
 	}
