@@ -160,7 +160,7 @@ func clientSpec() *command.Spec {
 			withDocs(clientSub("getname", 2, 0, "2.6.9", clientGetName), "", "Returns the connection name."),
 			withDocs(clientSub("id", 2, 0, "5.0.0", clientID), "", "Returns the connection's client ID."),
 			info, kill, list,
-			withDocs(clientSub("no-evict", 3, admin, "7.0.0", noEvict), "<ON | OFF>", "Sets the connection's no-evict flag."),
+			withDocs(clientSub("no-evict", 3, admin, "7.0.0", noEvict), "<ON | OFF>", "Sets the connection's no-evict flag, which is shown by CLIENT LIST but has no other effect."),
 			touch,
 			withDocs(clientSub("reply", 3, 0, "3.2.0", clientReply), "<ON | OFF | SKIP>", "Controls whether the server replies to commands."),
 			setInfo,

@@ -176,6 +176,6 @@ func ClusterSpecs(more ...*command.Spec) []*command.Spec {
 		cluster,
 		spec("asking", command.FlagFast, asking, "Always returns OK, because slots never migrate."),
 		spec("readonly", anytime, setReadOnly(true), "Allows replicas to serve the connection's reads."),
-		spec("readwrite", anytime, setReadOnly(false), "Reverts READONLY, so that replicas redirect the connection to the master."),
+		spec("readwrite", anytime, setReadOnly(false), "Undoes READONLY so that replicas redirect the connection to the master."),
 	}
 }

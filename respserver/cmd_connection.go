@@ -217,7 +217,7 @@ func ConnectionSpecs() []*command.Spec {
 	pingSpec.Do.InScript = pingInScript
 	echoSpec := connectionSpec("echo", 2, command.FlagLoading|command.FlagStale|fast, "1.0.0", echo)
 	echoSpec.Do.InScript = func(_ *store.Reader, args [][]byte) resp.Value { return echo(nil, args) }
-	echoSpec.Syntax, echoSpec.Summary = "message", "Returns the message."
+	echoSpec.Syntax, echoSpec.Summary = "message", "Returns the given message."
 	quitSpec := connectionSpec("quit", -1, always|command.FlagSubscribed|command.FlagNoQueue, "1.0.0", quit)
 	quitSpec.Summary = "Closes the connection after pending replies are sent."
 	resetSpec := connectionSpec("reset", 1, always|command.FlagSubscribed|command.FlagNoQueue, "6.2.0", resetConn)

@@ -128,15 +128,15 @@ func memoryDoctor(conn command.Conn, _ [][]byte) resp.Value {
 		}
 	}
 	add(f.limits.Max > 0 && percent(f.data, f.limits.Max) > near,
-		"The dataset uses %s, close to maxmemory (%s). The eviction policy is %s.", humanBytes(f.data), humanBytes(f.limits.Max), f.limits.Policy)
+		"The dataset is using %s, which is close to maxmemory (%s). The eviction policy is %s.", humanBytes(f.data), humanBytes(f.limits.Max), f.limits.Policy)
 	add(f.limits.Limit > 0 && percent(f.resident, f.limits.Limit) > near,
-		"The process uses %s of its %s limit. New data is rejected once live memory exceeds three quarters of the limit.", humanBytes(f.resident), humanBytes(f.limits.Limit))
+		"The process is using %s of its %s limit. New data is rejected once live memory exceeds three quarters of the limit.", humanBytes(f.resident), humanBytes(f.limits.Limit))
 	add(f.limits.Max == 0 && f.limits.Limit == 0,
-		"No memory limit is set, so the process will be killed if the dataset outgrows the host. Set maxmemory or memory-limit.")
+		"No memory limit is set, so the process will be killed if the dataset outgrows the host's memory. Set maxmemory or memory-limit.")
 	add(f.clients > f.data && f.clients > smallHeap,
-		"Client buffers hold %s of pending requests and unread replies. Use CLIENT LIST to find the clients.", humanBytes(f.clients))
+		"Client buffers are holding %s of pending requests and unread replies. Run CLIENT LIST to find the clients responsible.", humanBytes(f.clients))
 	add(f.resident > smallHeap && f.resident > doubled*(f.data+f.clients),
-		"The process uses %s, more than twice the size of the dataset and client buffers. MEMORY PURGE releases unused memory.", humanBytes(f.resident))
+		"The process is using %s, more than twice the size of the dataset and client buffers. Run MEMORY PURGE to release unused memory.", humanBytes(f.resident))
 	if len(advice) == 0 {
 		return resp.Verbatim("No memory issues detected.\n")
 	}

@@ -220,10 +220,10 @@ func replicationSpecs() []*command.Spec {
 	const syncing = command.FlagAdmin | command.FlagNoScript | command.FlagNoAsyncLoading | command.FlagNoMulti
 	conf := withDocs(serverSpec("replconf", -1, flagsAdmin|command.FlagAllowBusy|command.FlagSystem, "3.0.0", replconf),
 		"", "An internal command for configuring replication and discovering the Raft address.")
-	after := withDocs(serverSpec("psync", -3, syncing, "2.8.0", psync), "replicationid offset", "Streams changes to a Redis replica from an offset, after a full sync if necessary.")
+	after := withDocs(serverSpec("psync", -3, syncing, "2.8.0", psync), "replicationid offset", "Streams changes to a Redis replica from an offset, performing a full sync first if necessary.")
 	sync := withDocs(serverSpec("sync", 1, syncing, "1.0.0", psync), "", "Sends the dataset to a Redis replica, then streams changes.")
 	const syntax = "<host port | NO ONE>"
-	const summary = "Makes an empty node join another node's cluster, or bootstrap a new one."
+	const summary = "Joins an empty node to the given node's cluster, or bootstraps a new cluster with NO ONE."
 	// These commands are allowed while loading, because the node has not joined a cluster yet.
 	of := withDocs(serverSpec("replicaof", 3, flagsAdmin, "5.0.0", replicaOf), syntax, summary)
 	slave := withDocs(serverSpec("slaveof", 3, flagsAdmin, "1.0.0", replicaOf), syntax, summary)

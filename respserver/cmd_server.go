@@ -183,7 +183,7 @@ func ServerSpecs() []*command.Spec {
 	info := infoSpec()
 	role := withDocs(serverSpec("role", 1, flagsAnytime|command.FlagNoScript|command.FlagFast, "2.8.12", role),
 		"", "Returns the node's replication role and state.")
-	clock := withDocs(serverSpec("time", 1, flagsAnytime|command.FlagFast, "2.6.0", timeCommand), "", "Returns the cluster time.")
+	clock := withDocs(serverSpec("time", 1, flagsAnytime|command.FlagFast, "2.6.0", timeCommand), "", "Returns the current time according to the cluster's clock.")
 	clock.Tips = []string{"nondeterministic_output"}
 	clock.Do.InScript = func(r *store.Reader, _ [][]byte) resp.Value { return timeReply(r.Now()) }
 	lastSave := withDocs(serverSpec("lastsave", 1, flagsAnytime|command.FlagFast, "1.0.0", lastSave), "", "Returns the Unix timestamp of the last completed snapshot.")

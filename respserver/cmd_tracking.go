@@ -218,11 +218,11 @@ func clientGetRedir(conn command.Conn, _ [][]byte) resp.Value {
 func trackingSpecs() []*command.Spec {
 	track := withDocs(clientSub("tracking", -3, 0, "6.0.0", clientTracking),
 		"<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
-		"Controls invalidation messages for client-side caching.")
+		"Enables or disables invalidation messages for client-side caching.")
 	track.Complexity = "O(1). Some options may introduce additional complexity."
 	return slices.Clip([]*command.Spec{
-		withDocs(clientSub("caching", 3, 0, "6.0.0", clientCaching), "<YES | NO>", "Controls whether the keys of the next command are tracked."),
-		withDocs(clientSub("getredir", 2, 0, "6.0.0", clientGetRedir), "", "Returns the ID of the client that receives the connection's invalidations."),
+		withDocs(clientSub("caching", 3, 0, "6.0.0", clientCaching), "<YES | NO>", "Controls whether the keys read by the next command are tracked."),
+		withDocs(clientSub("getredir", 2, 0, "6.0.0", clientGetRedir), "", "Returns the ID of the client that receives the connection's invalidation messages."),
 		track,
 		withDocs(clientSub("trackinginfo", 2, 0, "6.2.0", clientTrackingInfo), "", "Returns the connection's tracking settings."),
 	})

@@ -22,14 +22,14 @@ type advice struct{ event, meaning, remedy string }
 var eventAdvice = []advice{
 	{
 		"command", "a command took a long time from request to reply",
-		"SLOWLOG GET shows the slow commands and whether they were running or waiting. Process less data per command: use SCAN instead of KEYS, and ranges instead of whole collections.",
+		"Run SLOWLOG GET to see which commands were slow and whether they spent the time running or waiting. Process less data per command: use SCAN instead of KEYS, and ranges instead of whole collections.",
 	},
 	{
 		"fast-command", "a normally fast command was slow",
-		"The command was waiting for something else. Check the other events, the CPU load, and any long-running commands.",
+		"The delay was probably not caused by the command itself. Check the other latency events, the CPU load, and any long-running commands.",
 	},
 	{
-		EventLogSync, "a write to the local log was slow, including its fsync",
+		EventLogSync, "writing and syncing the local Raft log was slow",
 		"The disk is slow or busy. Put the data directory on a dedicated local SSD, and check for other processes that write to it. The master waits only for the fastest quorum, so one slow disk out of three is harmless unless it belongs to the master.",
 	},
 	{
@@ -37,16 +37,16 @@ var eventAdvice = []advice{
 		"Snapshots do not block commands. If commands are slow while snapshots are being written, the disk or the CPU is overloaded.",
 	},
 	{
-		EventConfirmation, "leadership confirmation was slow, which delays reads",
-		`A peer or the network between the nodes is slow. If read-mode is set to "lease", most reads need no round trip to other nodes.`,
+		EventConfirmation, "reads were delayed while the master confirmed its leadership with the other nodes",
+		`A peer or the network between the nodes is slow. Set read-mode to "lease" so that most reads avoid the round trip to other nodes.`,
 	},
 	{
-		EventNoMaster, "no master was known, so clients had to wait",
-		"The node's log shows why the master changed. Check whether a node was killed, starved of CPU, or cut off from the network.",
+		EventNoMaster, "clients had to wait because this node knew of no master",
+		"See this node's log for why the master changed. Check whether any node was killed, starved of CPU, or cut off from the network.",
 	},
 	{
 		EventHandover, "clients waited during a planned handover to another node",
-		"Pauses shorter than a second need no action.",
+		"No action is needed if the pauses are shorter than a second.",
 	},
 }
 

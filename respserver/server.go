@@ -353,7 +353,7 @@ func (s *Server) housekeep(ctx context.Context) {
 func (s *Server) enforceTimeouts(c *client, tick int64, t *RuntimeConfig) {
 	waited := c.lc.waitingFor(s.waitTick.Load())
 	if waited > clientconn.Ticks(s.cfg.CommandTimeout) && !s.cfg.Roles.Role().Alone {
-		s.cfg.Log.Warn("abandoning command: timed out waiting for the log or the cluster", "client", c.id)
+		s.cfg.Log.Warn("abandoning command: timed out waiting for the Raft log or the cluster", "client", c.id)
 		c.lc.cancel()
 	}
 	if c.lc.is(stateBlocked) && !c.lc.asleep.Load() && c.sock.HungUp() {
@@ -369,7 +369,7 @@ func (s *Server) enforceTimeouts(c *client, tick int64, t *RuntimeConfig) {
 	}
 	// Skip closed connections whose goroutine has not exited yet, to avoid counting them twice.
 	if !c.lc.is(stateClosed) && c.out.Busy() && c.out.TooSlow(tick, c.replies.limit(), clientconn.Ticks(timeout)) {
-		s.cfg.Log.Info("closing client: replies not read in time", "client", c.id)
+		s.cfg.Log.Info("closing client: it is not reading its replies fast enough", "client", c.id)
 		c.replies.closeSlow()
 	}
 }

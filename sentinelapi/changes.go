@@ -28,7 +28,7 @@ func (a api) changes() []*command.Spec {
 		with(a.plain("monitor", "2.8.4", "O(1)", "Not supported: a node monitors only its own cluster.", a.monitor), 6, "name ip port quorum"),
 		a.named("remove", "2.8.4", "O(1)", "Not supported: master names are set by the master-name directive.", remove),
 		with(a.plain("reset", "2.8.4", "O(N) where N is the number of masters.", "Returns the number of matching master names. Has no other effect.", a.reset), 3, "pattern"),
-		with(a.plain("set", "2.8.4", "O(N) where N is the number of options.", "Sets the options reported for a master.", a.set), -5, "master-name option value [option value ...]"),
+		with(a.plain("set", "2.8.4", "O(N) where N is the number of options.", "Sets the option values that Sentinel reports for a master.", a.set), -5, "master-name option value [option value ...]"),
 		with(a.plain("simulate-failure", "3.2.0", "O(1)", "Not supported: failures cannot be simulated.", simulateFailure),
 			-3, "<CRASH-AFTER-ELECTION | CRASH-AFTER-PROMOTION | HELP> [CRASH-AFTER-ELECTION] [CRASH-AFTER-PROMOTION] [HELP]"),
 	}

@@ -42,16 +42,16 @@ type handler = func(c command.Conn, args [][]byte) resp.Value
 // queries returns the read-only subcommands.
 func (a api) queries() []*command.Spec {
 	const perNode, perMaster = "O(N) where N is the number of nodes.", "O(N) where N is the number of masters."
-	cache := a.plain("info-cache", "3.2.0", "O(N) where N is the number of instances.", "Returns the known INFO fields of masters and their replicas.", a.infoCache)
+	cache := a.plain("info-cache", "3.2.0", "O(N) where N is the number of instances.", "Returns the available INFO fields for masters and their replicas.", a.infoCache)
 	cache.Arity, cache.Syntax = -3, "master-name [master-name ...]"
 	down := a.plain("is-master-down-by-addr", "2.8.4", "O(1)", "Reports whether the master at an address is down.", a.isMasterDown)
 	down.Arity, down.Syntax = 6, "ip port current-epoch runid"
 	return []*command.Spec{
-		a.named("ckquorum", "2.8.4", perNode, "Checks whether enough nodes are usable for a failover.", ckquorum),
+		a.named("ckquorum", "2.8.4", perNode, "Checks whether enough nodes are available to perform a failover.", ckquorum),
 		a.named("get-master-addr-by-name", "2.8.4", "O(1)", "Returns the address of the master. Closes the connection if no master is known.", getMasterAddr),
 		cache, down,
 		a.named("master", "2.8.4", "O(1)", "Returns the state of a master.", master),
-		a.plain("masters", "2.8.4", perMaster, "Returns the state of the master under each of its names.", a.masters),
+		a.plain("masters", "2.8.4", perMaster, "Returns the state of the master, with one entry per configured master name.", a.masters),
 		a.plain("myid", "6.2.0", "O(1)", "Returns the ID of this Sentinel.", a.myID),
 		a.plain("pending-scripts", "2.8.4", "O(1)", "Returns an empty list, because notification scripts are not supported.", pendingScripts),
 		a.named("replicas", "5.0.0", "O(N) where N is the number of replicas.", "Lists the replicas of a master.", replicas),
@@ -120,7 +120,7 @@ func (a api) roleSpec() *command.Spec {
 	return &command.Spec{
 		Name: "role", Arity: 1, Flags: command.FlagNoScript | command.FlagLoading | command.FlagStale | command.FlagFast,
 		Group: "server", Since: "2.8.12", Complexity: "O(1)", PerNode: true,
-		Summary: "Returns the role (sentinel) and the master names.",
+		Summary: "Returns the node's role, which is always sentinel, and the names of the monitored masters.",
 		Do:      command.Locally(a.role),
 	}
 }
@@ -132,7 +132,7 @@ func publishSpec() *command.Spec {
 		Name: "publish", Arity: 3, Channels: command.OneChannel, Flags: command.FlagPubSub | command.FlagLoading | command.FlagStale | command.FlagFast | command.FlagMayReplicate,
 		Group: "pubsub", Since: "2.0.0", PerNode: true, Syntax: "channel message",
 		Complexity: "O(1)",
-		Summary:    "Accepts only hello messages from other Sentinels.",
+		Summary:    "Accepts hello messages from other Sentinels and rejects all other messages.",
 		Do:         command.Locally(publish),
 	}
 }

@@ -37,14 +37,14 @@ func bitSpecs() []*Spec {
 		},
 		{
 			Name: "bitpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.7", Complexity: "O(N) in the number of bytes examined",
-			Summary: "Returns the offset of the first 1 or 0 bit in a string, optionally within a range.",
+			Summary: "Returns the offset of the first set (1) or clear (0) bit in a string, optionally within a range.",
 			Syntax:  "key bit [start [end [BYTE | BIT]]]",
 			Do:      Reads(parseBitPos, bitPos),
 		},
 		{
 			Name: "bitop", Arity: -4, Flags: FlagDenyOOM, Since: "2.6.0", Complexity: "O(N) in the lengths of the strings",
 			Keys:    []Keys{{Flags: KeyOW | KeyUpdate, First: 2, Step: 1}, {Flags: KeyRO | KeyAccess, First: 3, Last: -1, Step: 1}},
-			Summary: "Applies a bitwise AND, OR, XOR, NOT, DIFF, DIFF1, ANDOR or ONE to strings and stores the result in a key.",
+			Summary: "Performs a bitwise operation (AND, OR, XOR, NOT, DIFF, DIFF1, ANDOR or ONE) on strings and stores the result in a key.",
 			Syntax:  "operation destkey key [key ...]",
 			Do:      Writes(parseBitwise, combineBits),
 		},

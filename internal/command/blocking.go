@@ -26,30 +26,30 @@ func blockingListSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "blpop", Arity: -3, Flags: FlagNoScript | FlagBlocking, Keys: blockingPopKeys(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
-			Summary: "Pops the head element of the first non-empty list, blocking until one is available.", Syntax: "key [key ...] timeout",
+			Summary: "Pops the head element of the first non-empty list, blocking until an element is available.", Syntax: "key [key ...] timeout",
 			Do: Waits(-1, parseAnyPop(firstEnd), popWithKey, waitForAny(store.TypeList)),
 		},
 		{
 			Name: "brpop", Arity: -3, Flags: FlagNoScript | FlagBlocking, Keys: blockingPopKeys(), Since: "2.0.0", Complexity: "O(N) in the number of keys",
-			Summary: "Pops the tail element of the first non-empty list, blocking until one is available.", Syntax: "key [key ...] timeout",
+			Summary: "Pops the tail element of the first non-empty list, blocking until an element is available.", Syntax: "key [key ...] timeout",
 			Do: Waits(-1, parseAnyPop(lastEnd), popWithKey, waitForAny(store.TypeList)),
 		},
 		{
 			Name: "blmpop", Arity: -5, Flags: FlagBlocking | FlagMovableKeys, Keys: blockingMPopKeys(), Since: "7.0.0", Complexity: perKeyAndElement,
-			Summary: "Pops elements from either end of the first non-empty list, blocking until one is available.",
+			Summary: "Pops elements from either end of the first non-empty list, blocking until an element is available.",
 			Syntax:  "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
 			Do:      Waits(1, parseCountedPop("left", "right"), lmpop, waitForCounted(store.TypeList)),
 		},
 		{
 			Name: "blmove", Arity: 6, Flags: FlagDenyOOM | FlagNoScript | FlagBlocking, Keys: moves, Since: "6.2.0", Complexity: "O(1)",
-			Summary: "Moves an element from one list to another and returns it, blocking until one is available.",
+			Summary: "Moves an element from one list to another and returns it, blocking until an element is available.",
 			Syntax:  "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout",
 			Do:      Waits(-1, parseLMove, lmove, waitForSource),
 		},
 		{
 			Name: "brpoplpush", Arity: 4, Flags: FlagDenyOOM | FlagNoScript | FlagBlocking, Keys: moves, Since: "2.2.0", Complexity: "O(1)",
 			Deprecated: "6.2.0", ReplacedBy: "`BLMOVE` with the `RIGHT` and `LEFT` arguments",
-			Summary: "Moves the tail element of a list to the head of another, blocking until one is available.",
+			Summary: "Moves the tail element of a list to the head of another, blocking until an element is available.",
 			Syntax:  "source destination timeout",
 			Do:      Waits(-1, parseRPopLPush, lmove, waitForSource),
 		},
@@ -61,7 +61,7 @@ func blockingSortedSetSpecs() []*Spec {
 		return &Spec{
 			Name: name, Arity: -3, Flags: FlagNoScript | FlagBlocking | FlagFast, Keys: blockingPopKeys(), Since: "5.0.0",
 			Complexity: "O(log(N)) in the size of the sorted set",
-			Summary:    "Pops the " + which + "-scoring member of the first non-empty sorted set, blocking until one is available.",
+			Summary:    "Pops the " + which + "-scoring member of the first non-empty sorted set, blocking until a member is available.",
 			Syntax:     "key [key ...] timeout",
 			Do:         Waits(-1, parseAnyPop(from), popMemberWithKey, waitForAny(store.TypeSortedSet)),
 		}
@@ -71,7 +71,7 @@ func blockingSortedSetSpecs() []*Spec {
 		pop("bzpopmax", "highest", lastEnd),
 		{
 			Name: "bzmpop", Arity: -5, Flags: FlagBlocking | FlagMovableKeys, Keys: blockingMPopKeys(), Since: "7.0.0", Complexity: perKeyAndElement,
-			Summary: "Pops the lowest- or highest-scoring members of the first non-empty sorted set, blocking until one is available.",
+			Summary: "Pops the lowest- or highest-scoring members of the first non-empty sorted set, blocking until a member is available.",
 			Syntax:  "timeout numkeys key [key ...] <MIN | MAX> [COUNT count]",
 			Do:      Waits(1, parseCountedPop("min", "max"), zmpop, waitForCounted(store.TypeSortedSet)),
 		},

@@ -49,7 +49,7 @@ func (x *scripting) functionSpecs() []*Spec {
 		"Returns the number of loaded libraries and functions.", "", Reads(parseNone, functionStats))
 	stats.Flags |= FlagAllowBusy
 	functions.Sub = []*Spec{
-		writes("delete", 3, 0, "Removes a library together with its functions.", "library-name", Writes(parseSubKey, deleteLibrary)),
+		writes("delete", 3, 0, "Deletes a library and its functions.", "library-name", Writes(parseSubKey, deleteLibrary)),
 		reads("dump", 2, nil, "Serializes all libraries for FUNCTION RESTORE, in a Redis-compatible format.", "", Reads(parseNone, dumpFunctions)),
 		writes("flush", -2, 0, "Removes every library.", "[ASYNC | SYNC]",
 			Writes(parseFlushMode(resp.ErrFunctionFlush), func(tx *store.Tx, _ none) resp.Value {
@@ -57,7 +57,7 @@ func (x *scripting) functionSpecs() []*Spec {
 				return resp.OK
 			})),
 		HelpSpec(functions, "7.0.0"),
-		killSpec("7.0.0", "Always replies NOTBUSY, because only script-time-limit can stop a function."),
+		killSpec("7.0.0", "Always replies NOTBUSY, because a running function stops early only when it exceeds script-time-limit."),
 		reads("list", -2, []string{"nondeterministic_output_order"}, "Lists the loaded libraries and their functions.", "[LIBRARYNAME library-name-pattern] [WITHCODE]",
 			x.functionList()),
 		writes("load", -3, FlagDenyOOM, "Loads a function library from source code.", "[REPLACE] function-code",

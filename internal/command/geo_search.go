@@ -21,9 +21,9 @@ func geoSearchSpecs() []*Spec {
 		count   = " [COUNT count [ANY]]"
 		with    = " [WITHCOORD] [WITHDIST] [WITHHASH]"
 		area    = "<FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius" + unit + " | BYBOX width height" + unit + ">"
-		circle  = "Finds the members within a radius of a coordinate."
-		around  = "Finds the members within a radius of another member."
-		storing = " Can store the result in a key."
+		circle  = "Finds the members within a given distance of a longitude and latitude."
+		around  = "Finds the members within a given distance of another member."
+		storing = " Optionally stores the result in a key."
 	)
 	read, result := oneKey(KeyRO|KeyAccess), KeyOW|KeyUpdate
 	stores := func(first int) []Keys {

@@ -81,7 +81,7 @@ func hashReads() []*Spec {
 			Summary: "Counts the fields in a hash.", Syntax: "key",
 			Do: Reads(parseKey, lengthOf(store.TypeHash)),
 		},
-		whole(Spec{Name: "hgetall", Summary: "Returns every field of a hash with its value."}, resp.KindMap, true, true),
+		whole(Spec{Name: "hgetall", Summary: "Returns all fields and values of a hash."}, resp.KindMap, true, true),
 		whole(Spec{Name: "hkeys", Summary: "Returns the field names of a hash."}, resp.KindArray, true, false),
 		whole(Spec{Name: "hvals", Summary: "Returns the field values of a hash."}, resp.KindArray, false, true),
 	}
@@ -196,7 +196,7 @@ func hashScanSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "hscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: nondeterministic(), Complexity: "O(COUNT) per call",
-			Summary: "Iterates over the fields of a hash with a cursor.",
+			Summary: "Iterates over the fields of a hash using a cursor.",
 			Syntax:  "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
 			Do:      Reads(parseElementScan("novalues"), hscan),
 		},

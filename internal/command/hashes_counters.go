@@ -17,11 +17,11 @@ func hashCounters() []*Spec {
 	return []*Spec{
 		counter(Spec{
 			Name: "hincrby", Since: "2.0.0", Syntax: "key field increment",
-			Summary: "Adds an integer to the value of a hash field. A missing field starts at 0.",
+			Summary: "Increments the integer stored in a hash field by the given amount. A missing field is treated as 0.",
 		}, Writes(parseAddField, hincrby)),
 		counter(Spec{
 			Name: "hincrbyfloat", Since: "2.6.0", Syntax: "key field number",
-			Summary: "Adds a floating-point number to the value of a hash field. A missing field starts at 0.",
+			Summary: "Increments the number stored in a hash field by a floating-point value. A missing field is treated as 0.",
 		}, Writes(parseAddFieldFloat, hincrbyfloat)),
 	}
 }

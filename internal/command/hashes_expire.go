@@ -32,8 +32,8 @@ func fieldTTLSpecs() []*Spec {
 	return []*Spec{
 		query(Spec{Name: "httl", Summary: "Returns the remaining TTL of hash fields in seconds."}, nondeterministic(), ttlSeconds),
 		query(Spec{Name: "hpttl", Summary: "Returns the remaining TTL of hash fields in milliseconds."}, nondeterministic(), ttlMillis),
-		query(Spec{Name: "hexpiretime", Summary: "Returns when hash fields expire, as Unix time in seconds."}, nil, unixSeconds),
-		query(Spec{Name: "hpexpiretime", Summary: "Returns when hash fields expire, as Unix time in milliseconds."}, nil, unixMillis),
+		query(Spec{Name: "hexpiretime", Summary: "Returns the expiration time of hash fields as a Unix timestamp in seconds."}, nil, unixSeconds),
+		query(Spec{Name: "hpexpiretime", Summary: "Returns the expiration time of hash fields as a Unix timestamp in milliseconds."}, nil, unixMillis),
 		named(Spec{Name: "hpersist", Keys: oneKey(KeyRW | KeyUpdate), Summary: "Removes the TTL from hash fields."},
 			Writes(parseFieldNames, hpersist)),
 	}
@@ -156,8 +156,8 @@ func fieldExpireSpecs() []*Spec {
 	return []*Spec{
 		expiring(Spec{Name: "hexpire", Summary: "Sets the TTL of hash fields in seconds."}, "seconds", ttlSeconds),
 		expiring(Spec{Name: "hpexpire", Summary: "Sets the TTL of hash fields in milliseconds."}, "milliseconds", ttlMillis),
-		expiring(Spec{Name: "hexpireat", Summary: "Makes hash fields expire at a Unix time in seconds."}, "unix-time-seconds", unixSeconds),
-		expiring(Spec{Name: "hpexpireat", Summary: "Makes hash fields expire at a Unix time in milliseconds."}, "unix-time-milliseconds", unixMillis),
+		expiring(Spec{Name: "hexpireat", Summary: "Sets the expiration time of hash fields to a Unix timestamp in seconds."}, "unix-time-seconds", unixSeconds),
+		expiring(Spec{Name: "hpexpireat", Summary: "Sets the expiration time of hash fields to a Unix timestamp in milliseconds."}, "unix-time-milliseconds", unixMillis),
 	}
 }
 

@@ -41,9 +41,9 @@ func importSpecs() []*Spec {
 		}
 	}
 	return []*Spec{
-		spec(importStepName, -6, "Applies commands from the import source and records the progress.",
+		spec(importStepName, -6, "Applies commands from the import source and records the import's progress.",
 			"change offset db keys complete [db count arg [arg ...] ...]", importStep),
-		spec(importSetName, -3, "Replaces the import record.", "change record [db count arg [arg ...] ...]", importSet),
+		spec(importSetName, -3, "Replaces the stored state of the import.", "change record [db count arg [arg ...] ...]", importSet),
 		spec(fenceSetName, 3, "Sets or lifts the fence that blocks client writes.", "number record", fenceSet),
 	}
 }

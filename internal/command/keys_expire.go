@@ -21,8 +21,8 @@ func ttlSpecs() []*Spec {
 	return []*Spec{
 		query(Spec{Name: "ttl", Since: "1.0.0", Summary: "Returns the remaining TTL of a key in seconds."}, nondeterministic(), ttlSeconds),
 		query(Spec{Name: "pttl", Since: "2.6.0", Summary: "Returns the remaining TTL of a key in milliseconds."}, nondeterministic(), ttlMillis),
-		query(Spec{Name: "expiretime", Since: "7.0.0", Summary: "Returns when a key expires, as Unix time in seconds."}, nil, unixSeconds),
-		query(Spec{Name: "pexpiretime", Since: "7.0.0", Summary: "Returns when a key expires, as Unix time in milliseconds."}, nil, unixMillis),
+		query(Spec{Name: "expiretime", Since: "7.0.0", Summary: "Returns the expiration time of a key as a Unix timestamp in seconds."}, nil, unixSeconds),
+		query(Spec{Name: "pexpiretime", Since: "7.0.0", Summary: "Returns the expiration time of a key as a Unix timestamp in milliseconds."}, nil, unixMillis),
 		{
 			Name: "persist", Arity: 2, Flags: FlagFast, Keys: oneKey(KeyRW | KeyUpdate), Since: "2.2.0", Complexity: "O(1)",
 			Summary: "Removes the TTL from a key.", Syntax: "key",
@@ -87,8 +87,8 @@ func expireSpecs() []*Spec {
 	return []*Spec{
 		expiring(Spec{Name: "expire", Since: "1.0.0", Summary: "Sets the TTL of a key in seconds."}, "seconds", ttlSeconds),
 		expiring(Spec{Name: "pexpire", Since: "2.6.0", Summary: "Sets the TTL of a key in milliseconds."}, "milliseconds", ttlMillis),
-		expiring(Spec{Name: "expireat", Since: "1.2.0", Summary: "Makes a key expire at a Unix time in seconds."}, "unix-time-seconds", unixSeconds),
-		expiring(Spec{Name: "pexpireat", Since: "2.6.0", Summary: "Makes a key expire at a Unix time in milliseconds."}, "unix-time-milliseconds", unixMillis),
+		expiring(Spec{Name: "expireat", Since: "1.2.0", Summary: "Sets the expiration time of a key to a Unix timestamp in seconds."}, "unix-time-seconds", unixSeconds),
+		expiring(Spec{Name: "pexpireat", Since: "2.6.0", Summary: "Sets the expiration time of a key to a Unix timestamp in milliseconds."}, "unix-time-milliseconds", unixMillis),
 	}
 }
 

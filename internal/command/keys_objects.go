@@ -9,7 +9,7 @@ import (
 func introspectionSpecs(memorySubs []*Spec) []*Spec {
 	object := &Spec{
 		Name: "object", Arity: -2, Group: "generic", Since: "2.2.3", Complexity: "Depends on subcommand.",
-		Summary: "Inspects the internals of values.",
+		Summary: "A container for object introspection commands.",
 	}
 	inspect := func(name, since, summary string, run func(r *store.Reader, e *store.Entry) resp.Value) *Spec {
 		return &Spec{

@@ -23,7 +23,7 @@ func scanSpecs() []*Spec {
 		{
 			Name: "scan", Arity: -2, Since: "2.8.0", Complexity: "O(COUNT) per call",
 			Tips:    []string{"nondeterministic_output", "request_policy:special"},
-			Summary: "Iterates over the keys of the selected database with a cursor.",
+			Summary: "Iterates over the keys in the selected database using a cursor.",
 			Syntax:  "cursor [MATCH pattern] [COUNT count] [TYPE type]",
 			Do:      alwaysHeavy(Reads(parseScan, scan)),
 		},

@@ -35,7 +35,7 @@ func listReads() []*Spec {
 		},
 		{
 			Name: "lpos", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "6.0.6", Complexity: "O(N) in the number of elements examined",
-			Summary: "Finds the indexes at which an element occurs in a list.",
+			Summary: "Returns the indexes of matching elements in a list.",
 			Syntax:  "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
 			Do:      Reads(parseLPos, lpos),
 		},

@@ -48,9 +48,9 @@ func (x *scripting) runSpecs() []*Spec {
 	eval.Do.scriptSource, evalRO.Do.scriptSource = true, true
 	return []*Spec{
 		eval,
-		spec("evalsha", "2.6.0", byName, "Runs a cached Lua script, identified by its SHA-1.", parseShaCall, x.evalSha),
+		spec("evalsha", "2.6.0", byName, "Runs a cached Lua script, identified by its SHA-1 digest.", parseShaCall, x.evalSha),
 		evalRO,
-		reads(spec("evalsha_ro", "7.0.0", byName, "Runs a cached read-only Lua script, identified by its SHA-1.", parseShaCall, x.evalSha)),
+		reads(spec("evalsha_ro", "7.0.0", byName, "Runs a cached read-only Lua script, identified by its SHA-1 digest.", parseShaCall, x.evalSha)),
 	}
 }
 

@@ -24,7 +24,7 @@ func setRandomSpecs() []*Spec {
 		},
 		{
 			Name: "sscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: nondeterministic(), Complexity: "O(COUNT) per call",
-			Summary: "Iterates over the members of a set with a cursor.", Syntax: "key cursor [MATCH pattern] [COUNT count]",
+			Summary: "Iterates over the members of a set using a cursor.", Syntax: "key cursor [MATCH pattern] [COUNT count]",
 			Do: Reads(parseElementScan(""), sscan),
 		},
 	}

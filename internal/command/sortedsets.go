@@ -24,7 +24,7 @@ func memberWrites() []*Spec {
 		},
 		{
 			Name: "zincrby", Arity: 4, Flags: FlagDenyOOM | FlagFast, Keys: oneKey(KeyRW | KeyAccess | KeyUpdate), Since: "1.2.0",
-			Complexity: "O(log(N))", Summary: "Adds a number to the score of a sorted set member. A missing member starts at 0.", Syntax: "key increment member",
+			Complexity: "O(log(N))", Summary: "Increments the score of a sorted set member by the given amount. A missing member starts with a score of 0.", Syntax: "key increment member",
 			Do: Writes(parseZIncrBy, zadd),
 		},
 		{
@@ -268,7 +268,7 @@ func memberScanSpecs() []*Spec {
 	return []*Spec{
 		{
 			Name: "zscan", Arity: -3, Keys: oneKey(KeyRO | KeyAccess), Since: "2.8.0", Tips: nondeterministic(), Complexity: "O(COUNT) per call",
-			Summary: "Iterates over the members and scores of a sorted set with a cursor.",
+			Summary: "Iterates over the members and scores of a sorted set using a cursor.",
 			Syntax:  "key cursor [MATCH pattern] [COUNT count]",
 			Do:      Reads(parseElementScan(""), zscan),
 		},

@@ -18,7 +18,7 @@ func combineSpecs() []*Spec {
 		union     = "O(N)+O(M*log(M)) with N members in all sets and M in the result"
 		inter     = "O(N*K)+O(M*log(M)) with N members in the smallest of K sets and M in the result"
 		diff      = "O(N*K)+O(M*log(M)) with N members in the first of K sets and M in the result"
-		plainSets = "Members of plain sets have a score of 1."
+		plainSets = "Members of unsorted input sets are given a score of 1."
 	)
 	from := func(first int) Keys { return Keys{Flags: KeyRO | KeyAccess, First: first, KeyNum: 1, Step: 1} }
 	read := func(name string, f combineForm, s Spec) *Spec {

@@ -25,7 +25,7 @@ func rangeReads() []*Spec {
 	}
 	return []*Spec{
 		read("zrange", rangeForm{}, Spec{
-			Since: "1.2.0", LexBounds: true, Summary: "Returns the members of a sorted set in a rank, score or lexicographic range.",
+			Since: "1.2.0", LexBounds: true, Summary: "Returns the members of a sorted set within a range, by rank, score or lexicographic order.",
 			Syntax: "key start stop [BYSCORE | BYLEX] [REV]" + limit + " [WITHSCORES]",
 		}),
 		read("zrevrange", rangeForm{kind: rankRange, reverse: true}, Spec{
@@ -42,15 +42,15 @@ func rangeReads() []*Spec {
 		}),
 		read("zrangebylex", rangeForm{kind: lexRange}, Spec{
 			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `BYLEX` argument", LexBounds: true,
-			Summary: "Returns the members of a sorted set in a lexicographic range. Assumes equal scores.", Syntax: "key min max" + limit,
+			Summary: "Returns the members of a sorted set in a lexicographic range. Assumes that all members have the same score.", Syntax: "key min max" + limit,
 		}),
 		read("zrevrangebylex", rangeForm{kind: lexRange, reverse: true}, Spec{
 			Since: "2.8.9", Deprecated: "6.2.0", ReplacedBy: "`ZRANGE` with the `REV` and `BYLEX` arguments", LexBounds: true,
-			Summary: "Returns the members of a sorted set in a lexicographic range, in descending order. Assumes equal scores.", Syntax: "key max min" + limit,
+			Summary: "Returns the members of a sorted set in a lexicographic range, in descending order. Assumes that all members have the same score.", Syntax: "key max min" + limit,
 		}),
 		count("zcount", scoreRange, Spec{Since: "2.0.0", Summary: "Counts the members of a sorted set in a score range."}),
 		count("zlexcount", lexRange, Spec{
-			Since: "2.8.9", LexBounds: true, Summary: "Counts the members of a sorted set in a lexicographic range. Assumes equal scores.",
+			Since: "2.8.9", LexBounds: true, Summary: "Counts the members of a sorted set in a lexicographic range. Assumes that all members have the same score.",
 		}),
 	}
 }
@@ -70,12 +70,12 @@ func rangeWrites() []*Spec {
 		}),
 		remove("zremrangebylex", lexRange, Spec{
 			Since: "2.8.9", LexBounds: true,
-			Summary: "Removes the members in a lexicographic range. Assumes equal scores. The key is deleted when the sorted set becomes empty.", Syntax: "key min max",
+			Summary: "Removes the members in a lexicographic range. Assumes that all members have the same score. The key is deleted when the sorted set becomes empty.", Syntax: "key min max",
 		}),
 		{
 			Name: "zrangestore", Arity: -5, Flags: FlagDenyOOM, Keys: twoKeys(KeyOW|KeyUpdate, KeyRO|KeyAccess), Since: "6.2.0",
 			Complexity: "O(log(N)+M) with M members stored", LexBounds: true,
-			Summary: "Copies a rank, score or lexicographic range of a sorted set to another key.",
+			Summary: "Copies a range of sorted set members, selected by rank, score or lexicographic order, to another key.",
 			Syntax:  "dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]",
 			Do:      Writes(parseZRangeStore, zrangeStore),
 		},

@@ -17,23 +17,23 @@ func counterSpecs() []*Spec {
 	return []*Spec{
 		counter(Spec{
 			Name: "incr", Arity: 2, Since: "1.0.0", Syntax: "key",
-			Summary: "Adds 1 to the integer stored at a key. A missing key starts at 0.",
+			Summary: "Increments the integer stored at a key by 1. A missing key is treated as 0.",
 		}, Writes(parseStep(1), add)),
 		counter(Spec{
 			Name: "decr", Arity: 2, Since: "1.0.0", Syntax: "key",
-			Summary: "Subtracts 1 from the integer stored at a key. A missing key starts at 0.",
+			Summary: "Decrements the integer stored at a key by 1. A missing key is treated as 0.",
 		}, Writes(parseStep(-1), add)),
 		counter(Spec{
 			Name: "incrby", Arity: 3, Since: "1.0.0", Syntax: "key increment",
-			Summary: "Adds an amount to the integer stored at a key. A missing key starts at 0.",
+			Summary: "Increments the integer stored at a key by the given amount. A missing key is treated as 0.",
 		}, Writes(parseIncrBy, add)),
 		counter(Spec{
 			Name: "decrby", Arity: 3, Since: "1.0.0", Syntax: "key decrement",
-			Summary: "Subtracts an amount from the integer stored at a key. A missing key starts at 0.",
+			Summary: "Decrements the integer stored at a key by the given amount. A missing key is treated as 0.",
 		}, Writes(parseDecrBy, add)),
 		counter(Spec{
 			Name: "incrbyfloat", Arity: 3, Since: "2.6.0", Syntax: "key number",
-			Summary: "Adds a floating-point amount to the number stored at a key. A missing key starts at 0.",
+			Summary: "Increments the number stored at a key by a floating-point value. A missing key is treated as 0.",
 		}, Writes(parseAddFloat, addFloat)),
 	}
 }

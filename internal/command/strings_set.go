@@ -11,7 +11,7 @@ func setSpecs() []*Spec {
 		{
 			Name: "set", Arity: -3, Flags: FlagDenyOOM, Since: "1.0.0", Complexity: "O(1)",
 			Keys:    []Keys{{Flags: KeyRW | KeyAccess | KeyUpdate | KeyVariableFlags, First: 1, Step: 1, Vary: setKeyFlags}},
-			Summary: "Stores a string at a key, with optional TTL and existence conditions.",
+			Summary: "Sets the string value of a key, optionally with a TTL or only if the key does or does not exist.",
 			Syntax: "key value [NX | XX] [GET] " +
 				"[EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
 			Do: Writes(parseSet, set),

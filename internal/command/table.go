@@ -50,7 +50,7 @@ func (t *Table) add(s *Spec) []error {
 	s.subs = make(map[string]*Spec, len(s.Sub))
 	for _, sub := range s.Sub {
 		if sub.parent != nil && sub.parent != s {
-			errs = append(errs, fmt.Errorf("command %s: cannot also be a subcommand of %s", sub.FullName(), s.Name))
+			errs = append(errs, fmt.Errorf("command %s: already has a parent and cannot also be a subcommand of %s", sub.FullName(), s.Name))
 		}
 		sub.parent = s
 		errs = append(errs, t.register(sub)...)
@@ -80,11 +80,11 @@ func (s *Spec) validate() error {
 	case s.Name == "" || len(s.Name) > maxName:
 		return errors.New("name is empty or too long")
 	case s.Name != lowerName(s.Name):
-		return errors.New("name is not lower case")
+		return errors.New("name must be lowercase")
 	case s.Arity == 0:
 		return errors.New("missing arity")
 	case s.parent != nil && s.Arity > -2 && s.Arity < 2:
-		return errors.New("arity does not include the container's name")
+		return errors.New("subcommand arity must count both the command and subcommand names")
 	}
 	if err := s.Do.validate(len(s.Sub) > 0); err != nil {
 		return err

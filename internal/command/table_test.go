@@ -35,7 +35,7 @@ func TestJoinRejectsInvalidSpecs(t *testing.T) {
 	for fault, list := range map[string][]*command.Spec{
 		"duplicate name":        {good(), good()},
 		"empty or too long":     with(func(s *command.Spec) { s.Name = "" }),
-		"not lower case":        with(func(s *command.Spec) { s.Name = "Good" }),
+		"must be lowercase":     with(func(s *command.Spec) { s.Name = "Good" }),
 		"missing arity":         with(func(s *command.Spec) { s.Arity = 0 }),
 		"missing handler":       with(func(s *command.Spec) { s.Do = command.Handler{} }),
 		"not match the route":   with(func(s *command.Spec) { s.Do.Route = command.RouteWrite }),
@@ -44,7 +44,7 @@ func TestJoinRejectsInvalidSpecs(t *testing.T) {
 		"invalid start":         with(func(s *command.Spec) { s.Keys = []command.Keys{{Flags: command.KeyRO, First: -1, Step: 1}} }),
 		"set Vary":              with(func(s *command.Spec) { s.Keys = []command.Keys{{Flags: command.KeyVariableFlags, First: 1, Step: 1}} }),
 		"brackets":              with(func(s *command.Spec) { s.Syntax = "key [x" }),
-		"container's name":      {{Name: "box", Arity: -2, Sub: []*command.Spec{{Name: "sub", Arity: 1, Do: local()}}}},
+		"subcommand arity":      {{Name: "box", Arity: -2, Sub: []*command.Spec{{Name: "sub", Arity: 1, Do: local()}}}},
 		"box|sub: duplicate":    {{Name: "box", Arity: -2, Sub: []*command.Spec{{Name: "sub", Arity: 2, Do: local()}, {Name: "sub", Arity: 2, Do: local()}}}},
 	} {
 		_, err := command.Join(list)

@@ -36,14 +36,14 @@ type CutoverOptions struct {
 func (a api) importSpec() *command.Spec {
 	return container("import", "A container for commands that import data from a running Redis server.",
 		stateSpec("start", -3, "<host:port [BYSCAN] | SENTINEL host:port name [BYSCAN] | CLUSTER host:port>",
-			"Starts replicating from a Redis server if all of its data is supported.", a.withImporter(importStart)),
+			"Checks that all data on a Redis server can be imported, then starts replicating from it.", a.withImporter(importStart)),
 		stateSpec("status", 2, "", "Returns the progress of the import.",
 			a.withImporter(func(c Conn, i Importer, _ [][]byte) resp.Value {
 				return statusReply(i.Status(c.Context()))
 			})),
-		stateSpec("cutover", -2, "[STOPPED | ACCEPTLOSS]", "Starts accepting writes in place of the source server.",
+		stateSpec("cutover", -2, "[STOPPED | ACCEPTLOSS]", "Switches over from the source server, so that this cluster starts accepting writes.",
 			a.withImporter(importCutover)),
-		stateSpec("abort", 2, "", "Cancels the import and deletes the imported keys. The source keeps serving.",
+		stateSpec("abort", 2, "", "Cancels the import and deletes the imported keys. The source server continues to serve clients.",
 			a.withImporter(func(c Conn, i Importer, _ [][]byte) resp.Value {
 				warning, err := i.Abort(c.Context())
 				return warningReply(c, warning, err)

@@ -15,22 +15,22 @@ func (a api) raftSpec() *command.Spec {
 	snapshot := nodeSpec("snapshot", 2, "", "Takes a snapshot and compacts the log.",
 		func(c Conn, _ [][]byte) resp.Value { return c.Save() })
 	snapshot.Complexity = "O(N) where N is the total number of keys in all databases"
-	secret := nodeSpec("secret", -2, "[secret]", "Rotates the cluster secret. Defaults to the configured secret.",
+	secret := nodeSpec("secret", -2, "[secret]", "Changes the cluster secret to the given value, or to the configured one if none is given.",
 		a.withMembers(a.raftSecret))
 	secret.Flags |= command.FlagSkipMonitor | command.FlagSkipSlowlog
-	digest := nodeSpec("digest", 2, "", "Compares the nodes' state digests at the last checkpoint.", a.raftDigest)
+	digest := nodeSpec("digest", 2, "", "Checks that all nodes held the same data at the last checkpoint by comparing their digests.", a.raftDigest)
 	digest.Flags &^= command.FlagNoMulti
 	return container("raft", "A container for Raft cluster commands.",
 		nodeSpec("status", -2, "[JSON]", "Returns the node's Raft status, or the status of all nodes as JSON.",
 			a.withMembers(a.raftStatus)),
 		nodeSpec("members", 2, "", "Lists the cluster members.", a.withMembers(a.raftMembers)),
-		nodeSpec("add", 4, "id host:port", "Adds a node with an empty data directory to the cluster.", change(AddMember)),
+		nodeSpec("add", 4, "id host:port", "Adds a node to the cluster. The node's data directory must be empty.", change(AddMember)),
 		nodeSpec("remove", 3, "id", "Permanently removes a node from the cluster.", change(RemoveMember)),
 		nodeSpec("replace", 4, "old new", "Waits for a new node to become a voter, then removes the old node.", change(ReplaceMember)),
 		nodeSpec("demote", 3, "id", "Demotes a voter to a learner.", change(DemoteMember)),
 		nodeSpec("promote", 3, "id", "Promotes an up-to-date learner to a voter.", change(PromoteMember)),
 		nodeSpec("transfer", -2, "[id]", "Transfers the master role to another node.", a.withMembers(a.raftTransfer)),
-		nodeSpec("read", -3, "<index | STATE offset>", "Reads a chunk of the log or of a new snapshot, for backups.", a.raftRead),
+		nodeSpec("read", -3, "<index | STATE offset>", "Returns a chunk of the Raft log or of a new snapshot. Used for backups.", a.raftRead),
 		nodeSpec("skip", -3, "request [WITHOUT id [id ...]]", "Skips a request that causes every node to crash.", a.raftSkip),
 		secret, snapshot, digest,
 	)

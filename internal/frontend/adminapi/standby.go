@@ -56,19 +56,19 @@ func StreamMark(history string, op uint64) string {
 
 func (a api) standbySpec() *command.Spec {
 	return container("standby", "A container for standby cluster commands.",
-		stateSpec("start", -3, "host:port[,host:port ...] [DISCARD]", "Runs this cluster as a standby of another.",
+		stateSpec("start", -3, "host:port[,host:port ...] [DISCARD]", "Starts replicating from another cluster as its standby.",
 			a.withStandby(standbyStart)),
 		stateSpec("status", 2, "", "Returns the standby state of this cluster.",
 			a.withStandby(func(_ Conn, s Standby, _ [][]byte) resp.Value { return statusReply(s.Status()) })),
 		stateSpec("promote", -2, "[SINCE timestamp] [EARLY]", "Promotes this standby cluster to primary.", a.withStandby(promote)),
-		stateSpec("stop", 2, "", "Stops replicating from the primary cluster. Writes are rejected until STANDBY UNFENCE.",
+		stateSpec("stop", 2, "", "Stops replicating from the primary cluster. Writes are rejected until you run STANDBY UNFENCE.",
 			a.withStandby(func(c Conn, s Standby, _ [][]byte) resp.Value {
 				warning, err := s.Stop(c.Context())
 				return warningReply(c, warning, err)
 			})),
 		stateSpec("fence", -3, "host:port[,host:port ...] [CLUSTER id] [AFTER number] [MOVES number] [MARK mark | FORKED [SINCE timestamp]]",
 			"Makes this cluster reject writes because another cluster is the primary.", a.withStandby(fence)),
-		stateSpec("unfence", -2, "[AFTER number]", "Makes a fenced cluster accept writes again.", a.withStandby(fence)),
+		stateSpec("unfence", -2, "[AFTER number]", "Undoes STANDBY FENCE so that this cluster accepts writes again.", a.withStandby(fence)),
 	)
 }
 

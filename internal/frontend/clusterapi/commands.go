@@ -50,7 +50,7 @@ func Commands(src Source) []*command.Spec {
 		},
 		{
 			Name: "shards", Arity: 2, Since: "7.0.0", Tips: random, Complexity: nodes,
-			Summary: "Describes the nodes of the only shard.", Do: command.Locally(a.shards),
+			Summary: "Returns details of the cluster's single shard and its nodes.", Do: command.Locally(a.shards),
 		},
 		{
 			Name: "slaves", Arity: 3, Flags: command.FlagAdmin, Since: "3.0.0", Tips: random, Complexity: "O(1)",

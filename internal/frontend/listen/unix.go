@@ -124,7 +124,7 @@ func removeStale(path string) error {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return os.Remove(path)
 	}
-	return fmt.Errorf("check whether the socket is in use: %w", err)
+	return fmt.Errorf("failed to check whether the socket is in use: %w", err)
 }
 
 // unixListener removes its socket file on Close, unless the file has been replaced.

@@ -34,7 +34,7 @@ const maxBuffered = 64 << 10
 
 var (
 	errOverrun       = errors.New("TLS write buffer is full: the client is not reading")
-	errLongHandshake = fmt.Errorf("client handshake exceeds %d bytes", maxHandshakeBytes)
+	errLongHandshake = fmt.Errorf("client's TLS handshake exceeds %d bytes", maxHandshakeBytes)
 )
 
 // newWire returns a Wire whose writes block until setEstablished is called.

@@ -57,7 +57,7 @@ type follower struct {
 const idleTimeout = time.Minute
 
 // errNoMark is returned to replicas older than Redis 4.0, which need the RDB size in advance.
-var errNoMark = resp.Error("ERR replication requires REPLCONF capa eof, which Redis 4.0 and later send")
+var errNoMark = resp.Error("ERR replication requires REPLCONF capa eof; use a replica running Redis 4.0 or later")
 
 // Conn is a replica's connection. Close must be idempotent and safe to call concurrently.
 type Conn interface {

@@ -114,7 +114,7 @@ func (s *stream) add(q queued, size int64) {
 	}
 	s.mu.queue = append(s.mu.queue, q)
 	if s.mu.waiting += size; s.mu.waiting > maxWaiting {
-		s.endLocked("the change queue overflowed")
+		s.endLocked("too many changes were queued for replication")
 		return
 	}
 	wake.Notify(s.more)
@@ -194,7 +194,7 @@ func (s *stream) encode() {
 // warnLostTTLs records that a field TTL could not be replicated and logs a warning the first time.
 func (s *stream) warnLostTTLs() {
 	if !s.lost.Swap(true) {
-		s.server.cfg.Log.Warn("hash field TTLs are not replicated to Redis replicas, which receive Redis 7.0 commands")
+		s.server.cfg.Log.Warn("hash field TTLs are not replicated to Redis replicas because the stream is limited to Redis 7.0 commands")
 	}
 }
 
@@ -228,7 +228,7 @@ func (s *stream) maintain(now time.Duration) {
 		if !f.slow(end-f.at, limit, now) {
 			continue
 		}
-		s.server.cfg.Log.Warn("disconnecting a Redis replica that exceeds client-output-buffer-limit", "addr", f.addr, "bytes", end-f.at)
+		s.server.cfg.Log.Warn("disconnecting a Redis replica that exceeded client-output-buffer-limit", "addr", f.addr, "bytes", end-f.at)
 		f.stop()
 	}
 	s.mu.Unlock()
