@@ -46,7 +46,7 @@ func (p *pushes) startMonitor(cmd *entry) {
 	s.Subscribe(pubsub.ToChannel, monitorChannel)
 }
 
-// writeLines encodes the queued lines, unless the client's user may no longer see them.
+// writeLines encodes the queued lines, or drops them if the user has lost permission to see them.
 func (p *pushes) writeLines(s *pubsub.Subscriber) {
 	lines := s.Take(nil)
 	if !p.isAuthorized() {

@@ -223,7 +223,9 @@ func TestFailedRekeyChangesNothing(t *testing.T) {
 		t.Fatal("a corrupt snapshot was copied")
 	}
 	after := mustFiles(t, filepath.Dir(dir))
-	for path := range before { // opening a log rewrites its segment list
+	for path := range before {
+		// Skip the .db file: it holds the segment list, which is rewritten whenever the log is
+		// opened.
 		if !bytes.Equal(before[path], after[path]) && filepath.Ext(path) != ".db" {
 			t.Errorf("%s has changed", path)
 		}

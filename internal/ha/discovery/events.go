@@ -244,11 +244,11 @@ func (e *Events) addressChanged(v *cluster.View) bool {
 	return false
 }
 
-// publishUnlogged publishes a master that query replies report but that does not appear in the
-// local log, either because the log is behind or because the establishing entry is in a snapshot.
-// The log usually catches up quickly, so publishUnlogged first waits for two election timeouts. It
-// does not wait if no health has been recorded yet, because until then events are not derived from
-// the log.
+// publishUnlogged announces a master that this node already reports to clients but has not seen in
+// its local log, either because the log is behind or because the master's first entry is in a
+// snapshot. The log usually catches up quickly, so it first waits two election timeouts. It skips
+// the wait if there is no health record yet, because events are not derived from the log until
+// then.
 func (e *Events) publishUnlogged(v *cluster.View) {
 	if e.published.Master == v.Leader {
 		e.behindSince = 0

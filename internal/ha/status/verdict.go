@@ -120,7 +120,7 @@ func noQuorum(c *Cluster) string {
 	case missing < len(down):
 		start = fmt.Sprintf("%d of %s", missing, joinNames(down, "and"))
 	}
-	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all), needed, c.remedy("Start "+start+"."))
+	return fmt.Sprintf("NO MASTER%s: %s, %d required. %s No acknowledged writes have been lost.", forDuration(c.NoMasterMillis), responding(up, all), needed, c.remedy("Start "+start+"."))
 }
 
 // ifCertExpired wraps advise, a check for unresponsive nodes, so that it runs only if a certificate
@@ -155,9 +155,9 @@ func noMaster(c *Cluster) string {
 	case c.Master != "":
 		return ""
 	case c.NoMasterMillis < longElection:
-		return fmt.Sprintf("NO MASTER%s: %s, enough to elect one. Wait a few seconds. No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all))
+		return fmt.Sprintf("NO MASTER%s: %s, enough to elect a new master. Wait a few seconds. No acknowledged writes have been lost.", forDuration(c.NoMasterMillis), responding(up, all))
 	}
-	return fmt.Sprintf("NO MASTER%s, despite %s. Check the node logs to find out why elections are failing. No acknowledged writes are lost.", forDuration(c.NoMasterMillis), responding(up, all))
+	return fmt.Sprintf("NO MASTER%s, despite %s. Check the node logs to find out why elections are failing. No acknowledged writes have been lost.", forDuration(c.NoMasterMillis), responding(up, all))
 }
 
 func writesStalled(c *Cluster) string {
@@ -337,7 +337,7 @@ func slowElection(c *Cluster) string {
 	if c.Master != "" || advice == "" {
 		return ""
 	}
-	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes are lost.", forDuration(c.NoMasterMillis), advice)
+	return fmt.Sprintf("NO MASTER%s. %s No acknowledged writes have been lost.", forDuration(c.NoMasterMillis), advice)
 }
 
 // majoritySkew detects when a majority of the clocks agree with each other but not with cluster

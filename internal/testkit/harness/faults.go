@@ -51,8 +51,8 @@ const (
 // DiskFullPrefix is the prefix of the error returned for writes when disk space is low.
 const DiskFullPrefix = "MISCONF Not enough disk space"
 
-// WaitWritesRejected waits until the master rejects writes because it is low on disk space but
-// still serves reads.
+// WaitWritesRejected waits until the master is rejecting writes due to low disk space while still
+// serving reads.
 func WaitWritesRejected(t testing.TB, c *testkit.Cluster) {
 	t.Helper()
 	testkit.Eventually(t, Timeout, "writes are rejected and reads are served", func() error {
