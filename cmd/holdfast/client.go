@@ -43,7 +43,7 @@ const (
 var passwordVars = [...]string{"REDISCLI_AUTH", config.EnvName("requirepass")}
 
 func (s *server) addFlags(set *pflag.FlagSet) {
-	set.StringVar(&s.addr, "server", defaultServer, "`HOST:PORT` of any node (use its data port)")
+	set.StringVar(&s.addr, "server", defaultServer, "`HOST:PORT` of any node's data port")
 	set.StringVar(&s.user, "user", "", "authenticate as the ACL user `NAME`")
 	set.BoolVar(&s.tls, "tls", false, "connect with TLS")
 	set.StringVar(&s.caCert, "cacert", "", "TLS CA certificate `FILE` (default: system roots)")

@@ -119,7 +119,7 @@ the promotion is refused unless you pass --early.`,
 		Example: `  holdfast standby promote --server 10.1.0.1:6379
   holdfast standby promote --server 10.1.0.1:6379 --accept-loss 30`,
 	}
-	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "accept losing up to `SECONDS` of writes; if negative, ask for confirmation")
+	cmd.Flags().Int64Var(&o.maxLoss, "accept-loss", -1, "accept losing up to `SECONDS` of writes; -1 prompts")
 	cmd.Flags().BoolVar(&o.early, "early", false, "promote even if sessions would expire early")
 	return o.attach(cmd, func(ctx context.Context) error {
 		reply, err := o.doOnMaster(ctx, p.environ, o.request()...)

@@ -205,7 +205,7 @@ func TestMissingCAIsAnError(t *testing.T) {
 		if err := os.Remove(filepath.Join(dir, "authority", name)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := pki.OpenAuthority(dir, now); err == nil || !strings.Contains(err.Error(), "restore it") {
+		if _, err := pki.OpenAuthority(dir, now); err == nil || !strings.Contains(err.Error(), "is missing") {
 			t.Errorf("without %s: %v", name, err)
 		}
 	}
