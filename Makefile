@@ -98,7 +98,7 @@ test-full: deps ## do a full test run (HOLDFAST_FULL=1); takes two hours on an i
 	$(GO) test -timeout 60m $(UNIT) # includes tests skipped under -race, which take measurements or start processes
 	$(MAKE) --no-print-directory fuzz FUZZTIME=$(FULLFUZZ)
 	CGO_ENABLED=1 $(GO) test -race -pgo=off -timeout 60m $(RACED)
-	GOOS=darwin GOARCH=arm64 $(GO) vet ./...
+	GOOS=darwin GOARCH=arm64 $(GO) vet -pgo=off ./...
 
 deps: ## install test dependencies (Debian packages, Node modules)
 	@deploy/test-deps.sh
@@ -112,7 +112,7 @@ race: ## run the unit tests with the race detector, except single-threaded packa
 	CGO_ENABLED=1 $(GO) test -race -pgo=off -short -timeout 20m $(RACED)
 
 portable: ## vet for macOS, and test its fallbacks on this machine
-	GOOS=darwin $(GO) vet ./...
+	GOOS=darwin $(GO) vet -pgo=off ./...
 	$(GO) test -short -pgo=off -tags portable . $(PORTED)
 
 cover: ## write unit test coverage to cover.html
