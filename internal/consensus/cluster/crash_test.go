@@ -115,7 +115,7 @@ func TestSnapshotInstallSurvivesKillAtAnyStep(t *testing.T) {
 			dirs := crashStates(t, o, func() bool {
 				return slices.ContainsFunc(c.live(), func(m *member) bool { return m.node.Acked(o.ID) >= m.fsm.Applied() })
 			})
-			if len(dirs) < 9 { // boltdb, which has no segment files, yields the fewest states
+			if len(dirs) < 10 {
 				t.Fatalf("only %d crash states", len(dirs))
 			}
 			m := c.members[o.ID]
