@@ -44,7 +44,9 @@ func never() bool { return false }
 // forEachState calls f for each directory, a few at a time.
 func forEachState(t *testing.T, dirs []string, f func(dir string) error) {
 	t.Helper()
-	if len(dirs) < 10 {
+	// The shortest task, a recovery with boltdb, has nine states. Any fewer means that steps were
+	// missed.
+	if len(dirs) < 9 {
 		t.Fatalf("only %d crash states", len(dirs))
 	}
 	var wg sync.WaitGroup
