@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,46 +33,50 @@ const gracePeriod = 3 * time.Second
 type admission struct {
 	mu sync.Mutex
 	// clusters maps each rejecting peer to the ID of the foreign cluster that it belongs to.
-	clusters   map[string]string
-	duplicates map[string]time.Duration // when each peer first reported a duplicate ID (clock.Mono)
+	clusters   map[*peer]string
+	duplicates map[*peer]time.Duration // when each peer first reported a duplicate ID (clock.Mono)
 }
 
 func newAdmission() admission {
-	return admission{clusters: map[string]string{}, duplicates: map[string]time.Duration{}}
+	return admission{clusters: map[*peer]string{}, duplicates: map[*peer]time.Duration{}}
 }
 
-func (a *admission) accepted(peer string) {
+func (a *admission) accepted(p *peer) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	delete(a.clusters, peer)
-	delete(a.duplicates, peer)
+	delete(a.clusters, p)
+	delete(a.duplicates, p)
 }
 
 // rejected records a rejection. It returns an error if this node must stop, either because most
 // nodes belong to the same foreign cluster or because a peer keeps seeing another process with this
-// node's ID.
-func (a *admission) rejected(peer string, r *peerconn.RejectedError, nodes int) error {
+// node's ID. Only rejections from the given members count: a removed peer may still be dialed, and
+// its address may belong to another cluster by then.
+func (a *admission) rejected(p *peer, r *peerconn.RejectedError, members []*peer) error {
+	if !slices.Contains(members, p) {
+		return nil
+	}
 	now := clock.Mono()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch r.Verdict {
 	case peerconn.WrongCluster:
-		a.clusters[peer] = r.Cluster
+		a.clusters[p] = r.Cluster
 		together := 0
-		for _, c := range a.clusters {
-			if c == r.Cluster {
+		for other, c := range a.clusters {
+			if c == r.Cluster && slices.Contains(members, other) {
 				together++
 			}
 		}
-		if together > nodes/2 {
+		if nodes := len(members) + 1; together > nodes/2 {
 			return ErrForeignCluster
 		}
 	case peerconn.Duplicate:
-		since, known := a.duplicates[peer]
+		since, known := a.duplicates[p]
 		if !known {
-			a.duplicates[peer] = now
+			a.duplicates[p] = now
 		} else if now-since > gracePeriod {
-			return fmt.Errorf("%w: reported by node %s", ErrDuplicate, peer)
+			return fmt.Errorf("%w: reported by node %s", ErrDuplicate, p.id)
 		}
 	default:
 	}
@@ -99,7 +104,7 @@ func (n *network) dialFailed(p *peer, addr string, err error) {
 	if !r.Authenticated {
 		return
 	}
-	why := n.admission.rejected(p.id, r, len(n.roster.others())+1)
+	why := n.admission.rejected(p, r, n.roster.currentPeers())
 	if errors.Is(why, ErrForeignCluster) {
 		why = fmt.Errorf("%w (local cluster %s, peers' cluster %s)", why, own, r.Cluster)
 	}

@@ -70,6 +70,19 @@ func (n *Node) RaftAddress(id string) string {
 
 func (n *Node) Members() []Member { return n.roster.members() }
 
+// DialListedPeer dials a node from Config.Peers even if it is no longer in the roster, like a dial
+// that was in progress when the roster changed.
+func (n *Node) DialListedPeer(ctx context.Context, id string) error {
+	c, err := n.net.dial(ctx, n.roster.newPeer(Member{ID: id}, 0), kindProbe)
+	if err != nil {
+		return err
+	}
+	return c.Close()
+}
+
+// StopCause returns the error that is stopping the node, or nil.
+func (n *Node) StopCause() error { return n.net.host.cause() }
+
 // WantsVote reports whether the stored identity says that the node awaits promotion.
 func (n *Node) WantsVote() bool { return n.store.Identity().WantsVote }
 

@@ -185,7 +185,7 @@ func (n *network) dial(ctx context.Context, p *peer, kind string) (*peerconn.Con
 		n.dialFailed(p, addr, err)
 		return nil, err
 	}
-	n.admission.accepted(p.id)
+	n.admission.accepted(p)
 	return conn, nil
 }
 

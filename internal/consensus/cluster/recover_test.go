@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast/holdfast/internal/consensus/cluster"
 	"github.com/holdfast/holdfast/internal/consensus/datadir"
+	"github.com/holdfast/holdfast/internal/consensus/peerconn"
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
@@ -94,6 +95,39 @@ func TestRecoverStartsNewIncarnation(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A recovered node dials its former peers until its new configuration is committed. Their
+// rejections must not stop it, even if they arrive late.
+func TestRecoveredNodeIgnoresRejectionFromFormerPeer(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, nil)
+	c.put("k", "v")
+	for _, id := range c.ids {
+		c.awaitValue(c.members[id], "k", "v")
+	}
+	old := c.leader().node.View().Cluster
+	for _, id := range c.ids {
+		c.kill(id)
+	}
+	m := c.members["n1"]
+	if _, err := datadir.Recover(dirOptions(m.cfg), old); err != nil {
+		t.Fatal(err)
+	}
+	c.start("n2") // n2 still belongs to the old cluster
+	c.start("n1")
+	c.eventually("n1 leads without peers", func() bool {
+		v := m.node.View()
+		return v.IsLeader && len(v.Peers) == 0
+	})
+	c.eventually("n2 rejects n1", func() bool {
+		var r *peerconn.RejectedError
+		return errors.As(m.node.DialListedPeer(t.Context(), "n2"), &r) && r.Verdict == peerconn.WrongCluster
+	})
+	if err := m.node.StopCause(); err != nil {
+		t.Fatalf("n1 stopped: %v", err)
+	}
+	c.put("alone", "v")
 }
 
 // An initial master that was waiting for a second node serves alone after recovery.

@@ -51,6 +51,21 @@ func (r *roster) peer(id string) *peer { return r.peers.Load().byID[id] }
 // others returns the peers sorted by ID. The slice must not be modified.
 func (r *roster) others() []*peer { return r.peers.Load().list }
 
+// currentPeers returns the peers in the latest configuration. Unlike others, it omits nodes whose
+// removal is not yet known to be committed, which after a restart includes every node removed since
+// the last snapshot. It returns all peers until this node has a configuration at least as recent as
+// the one that added it. The slice must not be modified.
+func (r *roster) currentPeers() []*peer {
+	latest := r.quorum.Load().latest()
+	if len(latest.members) == 0 || latest.index < r.store.Identity().JoinIndex {
+		return r.others()
+	}
+	return slices.DeleteFunc(slices.Clone(r.others()), func(p *peer) bool {
+		_, member := find(latest.members, p.id)
+		return !member
+	})
+}
+
 func (r *roster) addresses() (addrs []string) {
 	for _, p := range r.others() {
 		addrs = append(addrs, p.address())

@@ -42,27 +42,53 @@ func newTestRoster(t *testing.T, id string, i datadir.Identity) *roster {
 	return newRoster(testStore(t, i), &leadership{host: newHost(Config{NodeID: id})}, func(*peer) *link { return nil })
 }
 
+// allVoters returns the configuration at the given index in which all the given nodes vote.
+func allVoters(index uint64, ids ...string) voterSet {
+	s := voterSet{index: index, ids: ids, voters: len(ids)}
+	for _, id := range ids {
+		s.members = append(s.members, Member{ID: id, Addr: id + ":1", Voter: true})
+	}
+	return s
+}
+
+func peerIDs(peers []*peer) (ids []string) {
+	for _, p := range peers {
+		ids = append(ids, p.id)
+	}
+	return ids
+}
+
+// At startup the commit index is unknown, so the roster holds the members of every configuration in
+// the log. Only those in the latest one are current.
+func TestCurrentPeersOmitRemovedMembers(t *testing.T) {
+	joined := datadir.Identity{Stage: datadir.StageFormed, JoinIndex: 5, Peers: []Peer{{ID: "n3", Addr: "n3:1"}}}
+	r := newTestRoster(t, "n1", joined)
+	check := func(when string, want ...string) {
+		t.Helper()
+		if got := peerIDs(r.currentPeers()); !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", when, got, want)
+		}
+	}
+	r.seed()
+	check("without a configuration", "n3")
+	r.adopt(allVoters(1, "n2"), 0)
+	check("before this node was added", "n2", "n3")
+	r.adopt(allVoters(5, "n1", "n2", "n3"), 0)
+	r.adopt(allVoters(7, "n1", "n3"), 0)
+	check("after a removal", "n3")
+	if r.peer("n2") == nil {
+		t.Error("n2 left the roster before its removal was committed")
+	}
+}
+
 // Remaining members keep their bit and state across configuration changes. A quorum must satisfy
 // every configuration that still applies.
 func TestRosterFollowsTheConfiguration(t *testing.T) {
 	r := newTestRoster(t, "n1", datadir.Identity{Stage: datadir.StageFormed})
-	set := func(index uint64, ids ...string) voterSet {
-		s := voterSet{index: index, ids: ids, voters: len(ids)}
-		for _, id := range ids {
-			s.members = append(s.members, Member{ID: id, Addr: id + ":1", Voter: true})
-		}
-		return s
-	}
-	names := func() (list []string) {
-		for _, p := range r.others() {
-			list = append(list, p.id)
-		}
-		return list
-	}
-	r.adopt(set(1, "n1", "n2", "n3"), 1)
+	r.adopt(allVoters(1, "n1", "n2", "n3"), 1)
 	kept := r.peer("n2")
-	r.adopt(set(5, "n1", "n2", "n4"), 4) // not committed yet, so both configurations apply
-	if got := names(); !slices.Equal(got, []string{"n2", "n3", "n4"}) || r.peer("n2") != kept {
+	r.adopt(allVoters(5, "n1", "n2", "n4"), 4) // not committed yet, so both configurations apply
+	if got := peerIDs(r.others()); !slices.Equal(got, []string{"n2", "n3", "n4"}) || r.peer("n2") != kept {
 		t.Errorf("before the commit: %v", got)
 	}
 	q := r.quorum.Load()
@@ -70,8 +96,8 @@ func TestRosterFollowsTheConfiguration(t *testing.T) {
 		t.Error("a majority of only one configuration was accepted")
 	}
 	gone := r.peer("n3").bit
-	r.adopt(set(5, "n1", "n2", "n4"), 5)
-	if got := names(); !slices.Equal(got, []string{"n2", "n4"}) || r.quorum.Load().met(selfBit|gone) {
+	r.adopt(allVoters(5, "n1", "n2", "n4"), 5)
+	if got := peerIDs(r.others()); !slices.Equal(got, []string{"n2", "n4"}) || r.quorum.Load().met(selfBit|gone) {
 		t.Errorf("after the commit: %v", got)
 	}
 	r.onTruncate(5)
