@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -28,7 +29,9 @@ type heartbeat struct {
 	resp raft.AppendEntriesResponse
 	err  error
 
-	// Owned by Raft's heartbeat goroutine:
+	// mu guards the fields below. Raft briefly runs two heartbeat goroutines for a peer that is
+	// removed and then added again.
+	mu           sync.Mutex
 	lastProgress time.Duration // when the first heartbeat was missed or the peer last made progress
 	applied      uint64        // the peer's applied index at its last ping
 }
@@ -37,6 +40,8 @@ type heartbeat struct {
 // although it has not answered the heartbeat. A running script counts as progress, because it
 // blocks the peer's Raft loop once the state machine's queue is full.
 func (h *heartbeat) excuses(now time.Duration, applied uint64, script bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	if applied > h.applied || script {
 		h.applied, h.lastProgress = applied, now
 	}
@@ -85,7 +90,9 @@ func (t *transport) inFlightHeartbeat(p *peer, target raft.ServerAddress, args *
 		select {
 		case <-last.done:
 			if last.err != nil {
+				last.mu.Lock()
 				next.lastProgress, next.applied = last.lastProgress, last.applied
+				last.mu.Unlock()
 			}
 		default:
 			return last

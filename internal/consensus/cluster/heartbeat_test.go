@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"sync"
 	"testing"
 	"time"
 )
@@ -36,4 +37,19 @@ func TestFollowersThatRunAScriptAreExcused(t *testing.T) {
 	if h.excuses(end+busyLimit, 7, false) {
 		t.Error("the follower is still excused long after the script")
 	}
+}
+
+// Raft does not wait for a removed peer's heartbeat goroutine to exit. If the peer is added again
+// at once, two goroutines wait for the same heartbeat.
+func TestHeartbeatIsSafeForConcurrentUse(t *testing.T) {
+	h := &heartbeat{}
+	var wg sync.WaitGroup
+	for applied := range uint64(2) {
+		wg.Go(func() {
+			if !h.excuses(time.Hour, applied, true) {
+				t.Error("the follower is not excused")
+			}
+		})
+	}
+	wg.Wait()
 }
