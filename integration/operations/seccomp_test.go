@@ -23,17 +23,19 @@ func TestDeniedSystemCalls(t *testing.T) {
 	for i, call := range []struct {
 		name string
 		testkit.SyscallFilter
-		message string // expected in the log
+		// message is expected in the log. It must not be just the name, which other warnings print
+		// as part of the temporary directory.
+		message string
 	}{
-		{"io_setup", testkit.SyscallFilter{Call: unix.SYS_IO_SETUP}, "io_setup"},
-		{"io_submit", testkit.SyscallFilter{Call: unix.SYS_IO_SUBMIT}, "io_submit"},
-		{"io_getevents", testkit.SyscallFilter{Call: unix.SYS_IO_GETEVENTS}, "io_getevents"},
+		{"io_setup", testkit.SyscallFilter{Call: unix.SYS_IO_SETUP}, "io_setup: "},
+		{"io_submit", testkit.SyscallFilter{Call: unix.SYS_IO_SUBMIT}, "io_submit: "},
+		{"io_getevents", testkit.SyscallFilter{Call: unix.SYS_IO_GETEVENTS}, "io_getevents: "},
 		{"io_destroy", testkit.SyscallFilter{Call: unix.SYS_IO_DESTROY}, ""},
-		{"fallocate", testkit.SyscallFilter{Call: unix.SYS_FALLOCATE}, "fallocate"},
+		{"fallocate", testkit.SyscallFilter{Call: unix.SYS_FALLOCATE}, "fallocate: "},
 		{"fadvise64", testkit.SyscallFilter{Call: unix.SYS_FADVISE64}, ""},
 		{"statfs", testkit.SyscallFilter{Call: unix.SYS_STATFS}, "failed to determine free disk space"},
-		{"O_DIRECT", testkit.SyscallFilter{Call: unix.SYS_OPENAT, Arg: 2, Bits: unix.O_DIRECT}, "O_DIRECT"},
-		{"CLOCK_BOOTTIME", testkit.SyscallFilter{Call: unix.SYS_CLOCK_GETTIME, Bits: unix.CLOCK_BOOTTIME}, "CLOCK_BOOTTIME"},
+		{"O_DIRECT", testkit.SyscallFilter{Call: unix.SYS_OPENAT, Arg: 2, Bits: unix.O_DIRECT}, "direct I/O (O_DIRECT)"},
+		{"CLOCK_BOOTTIME", testkit.SyscallFilter{Call: unix.SYS_CLOCK_GETTIME, Bits: unix.CLOCK_BOOTTIME}, "denies access to CLOCK_BOOTTIME"},
 	} {
 		for _, errno := range harness.Pick([]syscall.Errno{errnos[i%2]}, errnos) {
 			t.Run(call.name+"/"+unix.ErrnoName(errno), func(t *testing.T) {
