@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -53,18 +54,21 @@ func (a *admission) accepted(p *peer) {
 // node's ID. Only rejections from the given members count: a removed peer may still be dialed, and
 // its address may belong to another cluster by then.
 func (a *admission) rejected(p *peer, r *peerconn.RejectedError, members []*peer) error {
-	if !slices.Contains(members, p) {
+	removed := func(p *peer) bool { return !slices.Contains(members, p) }
+	if removed(p) {
 		return nil
 	}
 	now := clock.Mono()
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	maps.DeleteFunc(a.clusters, func(p *peer, _ string) bool { return removed(p) })
+	maps.DeleteFunc(a.duplicates, func(p *peer, _ time.Duration) bool { return removed(p) })
 	switch r.Verdict {
 	case peerconn.WrongCluster:
 		a.clusters[p] = r.Cluster
 		together := 0
-		for other, c := range a.clusters {
-			if c == r.Cluster && slices.Contains(members, other) {
+		for _, c := range a.clusters {
+			if c == r.Cluster {
 				together++
 			}
 		}
