@@ -44,6 +44,21 @@ func belongsTo(t *testing.T, dir string, user uint32) (check func()) {
 	}
 }
 
+// writeAndKillAll replicates a write to every node and then kills them all. It returns the cluster
+// ID.
+func (c *testCluster) writeAndKillAll(k, v string) (clusterID string) {
+	c.t.Helper()
+	c.put(k, v)
+	for _, id := range c.ids {
+		c.awaitValue(c.members[id], k, v)
+	}
+	clusterID = c.leader().node.View().Cluster
+	for _, id := range c.ids {
+		c.kill(id)
+	}
+	return clusterID
+}
+
 // If a cluster has lost its quorum, Recover with the consent token turns one of its nodes into a
 // single-node cluster that keeps the node's data. Old members cannot connect to the new cluster,
 // but empty nodes can join it.
@@ -53,14 +68,7 @@ func TestRecoverStartsNewIncarnation(t *testing.T) {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, func(cfg *cluster.Config) { cfg.Log.Store = store })
-			c.put("k", "v")
-			for _, id := range c.ids {
-				c.awaitValue(c.members[id], "k", "v")
-			}
-			old := c.leader().node.View().Cluster
-			for _, id := range c.ids {
-				c.kill(id)
-			}
+			old := c.writeAndKillAll("k", "v")
 			m := c.members["n1"]
 			owned := belongsTo(t, m.cfg.Dir, 1234)
 			found, err := datadir.Recover(dirOptions(m.cfg), "no")
@@ -102,14 +110,7 @@ func TestRecoverStartsNewIncarnation(t *testing.T) {
 func TestRecoveredNodeIgnoresRejectionFromFormerPeer(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
-	c.put("k", "v")
-	for _, id := range c.ids {
-		c.awaitValue(c.members[id], "k", "v")
-	}
-	old := c.leader().node.View().Cluster
-	for _, id := range c.ids {
-		c.kill(id)
-	}
+	old := c.writeAndKillAll("k", "v")
 	m := c.members["n1"]
 	if _, err := datadir.Recover(dirOptions(m.cfg), old); err != nil {
 		t.Fatal(err)
