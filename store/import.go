@@ -219,9 +219,9 @@ func (tx *Tx) SetImport(next *Import) {
 	tx.store.sys.Import = next
 }
 
-// HasPassed reports whether a write must treat an expire time (ms) as being in the past. During an
-// import it always returns false, because the source is responsible for removing expired keys and
-// may still extend their TTLs.
+// HasPassed reports whether a key with the given expire time (ms) has already expired. In a write
+// transaction during an import it always returns false, because the source is responsible for
+// deleting expired keys and may still extend their TTLs.
 func (r *Reader) HasPassed(expireTime int64) bool { return expireTime <= r.now && !r.defersExpiry() }
 
 // defersExpiry reports whether expired keys are kept until the import source deletes them. Reads
