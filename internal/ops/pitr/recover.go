@@ -50,7 +50,7 @@ Proceed only if a majority of the members is permanently lost:
 2. Run this command on each of them, without --accept-loss.
 3. Choose the node whose last entry has the highest term and, among those, the highest index.
 4. Empty the data directories of all other nodes before starting them. They can never rejoin this
-      cluster with their old data.
+   cluster with their old data.
 
 To confirm, add --accept-loss=%s
 `, dir, id, found.Cluster, found.Index, found.Term, strings.Join(members, ", "), corruption, found.Consent())
