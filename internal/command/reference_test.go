@@ -6,19 +6,8 @@ import (
 	"testing"
 
 	"github.com/holdfast/holdfast/internal/testkit"
-	"github.com/holdfast/holdfast/internal/testkit/reference"
 	"github.com/holdfast/holdfast/internal/testkit/script"
 )
-
-// COMMAND describes the data commands exactly as a real Redis server does, so client libraries see
-// no difference and redis-cli shows the same hints.
-func TestCommandInfoMatchesRedis(t *testing.T) {
-	client := testkit.MustDial(t, startOracle(t).Addr())
-	mem := newMemory(t, 2)
-	reference.Compare(t, mem.table,
-		func(args ...string) testkit.Reply { return ask(t, mem, args...) },
-		func(args ...string) testkit.Reply { return client.MustDo(t, args...) }, reference.Data)
-}
 
 // Unknown-command and arity errors match Redis byte for byte, even for unusual names. Long
 // arguments are truncated earlier than in Redis; see resp.UnknownCommand.

@@ -198,7 +198,8 @@ func writeDescriptions(b *bytes.Buffer) {
 
 COMMAND INFO and COMMAND DOCS describe every command as redis-server 7.0.15 does: arity, flags,
 categories, tips, key specifications, version, group and arguments. The summaries are Holdfast's,
-and key specifications have no notes. These parts differ:
+and key specifications have no notes. As in Redis, the order of subcommands is unspecified. These
+parts differ:
 
 | command | part | difference |
 | --- | --- | --- |

@@ -3,19 +3,8 @@ package reference
 // Data lists the ways in which the data port differs from redis-server 7.0.15. The list is
 // published in docs/compatibility.md.
 var Data = Differences{
-	"acl":     {"subcommands": sortedByName},
-	"client":  {"subcommands": "includes subcommands added after Redis 7.0; " + sortedByName},
-	"cluster": {"subcommands": "omits subcommands that reconfigure a Redis Cluster; " + sortedByName},
-	"command": {"subcommands": sortedByName},
-	"config":  {"subcommands": sortedByName},
-	"latency": {"subcommands": sortedByName},
-	"memory":  {"subcommands": "omits subcommands specific to the Redis allocator"},
-	"object":  {"subcommands": sortedByName},
-	"pubsub":  {"subcommands": sortedByName},
-	"slowlog": {"subcommands": sortedByName},
-
-	"function": {"subcommands": sortedByName},
-	"script":   {"subcommands": sortedByName},
+	"client":  {"subcommands": "includes subcommands added after Redis 7.0"},
+	"cluster": {"subcommands": "omits subcommands that reconfigure a Redis Cluster"},
 
 	"replicaof": {"flags": "allowed while a node is waiting for its cluster"},
 	"slaveof":   {"flags": "allowed while a node is waiting for its cluster"},
@@ -37,10 +26,7 @@ var Data = Differences{
 
 // Sentinel lists the ways in which the Sentinel port differs from redis-sentinel 7.0.15.
 var Sentinel = Differences{
-	"acl":      {"subcommands": sortedByName},
-	"client":   {"subcommands": "includes subcommands added after Redis 7.0; " + sortedByName},
-	"command":  {"subcommands": sortedByName},
-	"sentinel": {"subcommands": sortedByName},
+	"client": {"subcommands": "includes subcommands added after Redis 7.0"},
 
 	"client|kill":               {"arguments": "the filters are documented as a single argument"},
 	"command|getkeys":           {"arguments": "Redis documents no arguments"},
@@ -50,5 +36,3 @@ var Sentinel = Differences{
 	"sentinel|info-cache":       {"arguments": "the arguments are master names"},
 	"sentinel|simulate-failure": {"arguments": "Redis documents the choices without tokens"},
 }
-
-const sortedByName = "sorted by name"

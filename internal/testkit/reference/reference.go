@@ -69,12 +69,24 @@ func describe(t *testing.T, do DoFunc, name string) map[string]string {
 	for i, part := range infoFields {
 		parts[part] = script.Render(withoutNotes(info.Elems[i]))
 	}
+	parts["subcommands"] = sortedNames(info.Elems[slices.Index(infoFields, "subcommands")])
 	documented := do("COMMAND", "DOCS", name).Elems[1].Map()
 	for _, part := range append(docsFields, "summary") {
 		parts[part] = script.Render(documented[part])
 	}
 	parts["arguments"] = outline(documented["arguments"])
 	return parts
+}
+
+// sortedNames returns the names of a command's subcommands. Redis lists them in hash table order,
+// which changes each time it starts. Their other fields are compared under their full names.
+func sortedNames(subcommands testkit.Reply) string {
+	names := make([]string, len(subcommands.Elems))
+	for i, sub := range subcommands.Elems {
+		names[i] = string(sub.Elems[0].Text)
+	}
+	slices.Sort(names)
+	return strings.Join(names, " ")
 }
 
 // withoutNotes removes the free-text notes from key specifications. The flags carry the same
