@@ -78,8 +78,8 @@ func closedWithin(conn net.Conn, d time.Duration) bool {
 	return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// P7: When silent clients fill the handshake pool, a new client is still served, and only a few of
-// the silent ones are evicted.
+// P7: When silent clients fill the handshake pool, a new client is still served, and only the
+// oldest silent one is evicted.
 func TestSilentClientsDoNotBlockHandshakes(t *testing.T) {
 	l, clientConfig := listenTLS(t)
 	served := make(chan net.Conn, 1)
@@ -98,14 +98,13 @@ func TestSilentClientsDoNotBlockHandshakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = (<-served).Close() }()
-	gone := 0
-	for _, c := range silent {
-		if closedWithin(c, time.Millisecond) {
-			gone++
-		}
+	if !closedWithin(silent[0], handshakeTimeout/2) { // a later close would be the timeout
+		t.Error("the oldest silent client was not evicted")
 	}
-	if gone == 0 || gone > poolSize/2 {
-		t.Errorf("%d of %d silent clients were evicted", gone, len(silent))
+	for i := 1; i < len(silent); i++ {
+		if closedWithin(silent[i], time.Millisecond) {
+			t.Fatalf("silent client %d was also evicted", i)
+		}
 	}
 }
 
