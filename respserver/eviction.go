@@ -40,37 +40,49 @@ type sharedLimits struct {
 	purge                                      rateLimiter // for MEMORY PURGE
 }
 
-// evictForRequests disconnects clients until request memory is somewhat below the budget.
-// Unauthenticated clients are evicted first, then those that use the most memory. Clients that use
-// less than half the average are spared.
+// evictForRequests disconnects clients until request memory is somewhat below the budget, starting
+// with those that use the most. Unauthenticated clients go first. Authenticated clients are evicted
+// only if they exceed the budget on their own, and never if they use less than half the average.
 func (s *Server) evictForRequests() {
 	s.limits.evicting.Lock()
 	defer s.limits.evicting.Unlock()
-	total := s.limits.requests.Load()
-	excess := total - s.cfg.RequestBudget
-	if excess <= 0 {
+	budget := s.cfg.RequestBudget
+	if s.limits.requests.Load() <= budget {
 		return // another connection already freed enough
 	}
-	excess += s.cfg.RequestBudget / freedFraction
+	// Read each size once, so that the total agrees with the ranking while clients come and go.
 	all := s.clients()
-	small := total / int64(2*len(all)+1)
-	chosen := rankCandidates(all, func(c *client) (rank int64, may bool) {
+	var anonymous, authenticated []candidate // ranked by negated size
+	var total int64
+	for _, c := range all {
 		size := c.in.requests.Load()
-		if !c.info.authorized.Load() {
-			return -size - total, size > small // evict unauthenticated clients first
+		total += size
+		switch {
+		case !c.info.authorized.Load():
+			anonymous = append(anonymous, candidate{c, -size})
+		case evictable(c):
+			authenticated = append(authenticated, candidate{c, -size})
 		}
-		return -size, size > small
-	})
-	for _, c := range chosen {
-		if excess <= 0 {
-			break
-		}
-		excess += c.client.in.requests.Set(0)
-		c.client.lc.closeAfterReply()
-		s.stats.evicted.Add(1)
 	}
 	if s.limits.memory.allow(s.tick.Load()) {
 		s.cfg.Log.Warn("closing clients: pending requests exceed the memory budget", "bytes", total)
+	}
+	evict := func(list []candidate, spared int64, disconnect func(*lifecycle)) {
+		slices.SortFunc(list, byRank)
+		for _, c := range list {
+			size := -c.rank
+			if size <= spared || total <= budget-budget/freedFraction {
+				return
+			}
+			total -= size
+			c.client.in.requests.Set(0)
+			disconnect(&c.client.lc)
+			s.stats.evicted.Add(1)
+		}
+	}
+	evict(anonymous, 0, (*lifecycle).close) // do not wait for replies that may never be read
+	if total > budget {
+		evict(authenticated, total/int64(2*len(all)+1), (*lifecycle).closeAfterReply)
 	}
 }
 
@@ -116,9 +128,13 @@ func (s *Server) evictStalled() {
 // may evict any client that has no subscriptions.
 func (s *Server) evictIdle() bool {
 	open := s.cfg.Sentinel && isPasswordless(s.users())
-	idle := rankCandidates(s.clients(), func(c *client) (rank int64, may bool) {
-		return c.lc.lastActive.Load(), !c.info.authorized.Load() || open && !c.info.subscribed()
-	})
+	var idle []candidate
+	for _, c := range s.clients() {
+		if evictable(c) && (!c.info.authorized.Load() || open && !c.info.subscribed()) {
+			idle = append(idle, candidate{c, c.lc.lastActive.Load()})
+		}
+	}
+	slices.SortFunc(idle, byRank)
 	chosen := idle[:min(len(idle), evictBatch)]
 	for _, c := range chosen {
 		c.client.lc.close()
@@ -136,18 +152,8 @@ type candidate struct {
 	rank   int64
 }
 
-// rankCandidates returns the eligible clients, lowest rank first. It skips clients that are
-// executing commands, because they will soon release their memory. Clients that are being delayed
-// after a failed login remain eligible.
-func rankCandidates(all []*client, rankOf func(c *client) (rank int64, may bool)) []candidate {
-	var list []candidate
-	for _, c := range all {
-		if rank, may := rankOf(c); may && (!c.lc.is(stateBusy) || c.info.authDelayed.Load()) {
-			list = append(list, candidate{c, rank})
-		}
-	}
-	slices.SortFunc(list, byRank)
-	return list
-}
+// evictable reports whether c is idle or is being delayed after a failed login. A client that is
+// executing commands will soon release its memory.
+func evictable(c *client) bool { return !c.lc.is(stateBusy) || c.info.authDelayed.Load() }
 
 func byRank(a, b candidate) int { return cmp.Compare(a.rank, b.rank) }

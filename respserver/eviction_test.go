@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast/holdfast/internal/frontend/clientconn"
 	"github.com/holdfast/holdfast/internal/redis/resp"
 	"github.com/holdfast/holdfast/respserver"
 )
@@ -41,6 +42,39 @@ func TestUnfinishedCommandsBeforeAuthAreBounded(t *testing.T) {
 	flood(t, r, 100, append([]byte("*10\r\n"), bytes.Repeat([]byte("$16384\r\n"+string(bytes.Repeat([]byte{'x'}, 16384))+"\r\n"), 9)...))
 	eventually(t, "unauthenticated clients are evicted", func() bool { return r.Stats().Closed.Evicted >= 80 })
 	r.dial(t).want("AUTH sesame", "OK")
+	p.sendBytes([]byte("x\r\n"))
+	p.wantAll("OK")
+}
+
+// P7: Small unauthenticated requests cannot displace an authenticated one, even if it takes up
+// nearly the whole budget.
+func TestSmallUnauthenticatedRequestsAreEvictedFirst(t *testing.T) {
+	const budget, size = 4 << 20, 3900 << 10
+	r := start(t, withPassword, func(c *respserver.Config) { c.RequestBudget = budget })
+	p := r.dial(t)
+	p.want("AUTH sesame", "OK")
+	p.sendBytes(partialSet(size))
+	eventually(t, "the request is read", func() bool { return r.Stats().Net.In >= size })
+	flood(t, r, 40, partialSet(8<<10))
+	eventually(t, "a client is evicted", func() bool { return r.Stats().Closed.Evicted > 0 })
+	p.sendBytes([]byte("x\r\n"))
+	p.wantAll("OK")
+}
+
+// P7: An unauthenticated client cannot avoid eviction by stalling in the middle of a pipeline.
+func TestStalledUnauthenticatedClientsAreEvictedFirst(t *testing.T) {
+	const budget = 1 << 20
+	r := start(t, withPassword, func(c *respserver.Config) { c.RequestBudget = budget })
+	_, dial := serveUnix(t, r)
+	stalled := dial()
+	go func() { // blocks until the client is evicted, because it reads no replies
+		_, _ = stalled.conn.Write(bytes.Repeat(encode("PING"), 200_000))
+	}()
+	eventually(t, "the client stalls", func() bool { return r.Stats().Buffers.Pending > clientconn.MinPending })
+	p := r.dial(t)
+	p.want("AUTH sesame", "OK")
+	p.sendBytes(partialSet(budget - 8<<10))
+	eventually(t, "a client is evicted", func() bool { return r.Stats().Closed.Evicted > 0 })
 	p.sendBytes([]byte("x\r\n"))
 	p.wantAll("OK")
 }
