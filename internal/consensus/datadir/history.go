@@ -74,7 +74,7 @@ func (h *History) unlock() error {
 	if h.lock == nil {
 		return nil
 	}
-	return h.lock.Close()
+	return unlockAndClose(h.lock)
 }
 
 // Close closes the files and releases the lock.

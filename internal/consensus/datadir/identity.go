@@ -169,7 +169,13 @@ func (d *directory) restrict() (changed bool, err error) {
 	return changed || found, err
 }
 
-func (d *directory) release() error { return d.lock.Close() }
+func (d *directory) release() error { return unlockAndClose(d.lock) }
+
+// unlockAndClose releases a file's lock and closes the file. Closing alone is not enough: a child
+// process that has been forked but has not yet called exec would keep the lock.
+func unlockAndClose(f *os.File) error {
+	return errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_UN), f.Close())
+}
 
 func (d *directory) raftPath() string { return filepath.Join(d.path, raftDir) }
 
