@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -11,8 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast/holdfast/internal/config"
+	"github.com/holdfast/holdfast/internal/consensus/datadir"
 	"github.com/holdfast/holdfast/internal/node"
 	"github.com/holdfast/holdfast/internal/ops/backup"
+	"github.com/holdfast/holdfast/internal/sys/clock"
 )
 
 // snapshotInterval is how often "backup save" includes a full snapshot.
@@ -41,8 +45,11 @@ func (p program) backupCommand() *cobra.Command {
 	verify := c.subcommand(c.verify, &cobra.Command{
 		Use:   "verify LOCATION",
 		Short: "Check that all backups can be restored",
-		Long: `Read all backups and restore each snapshot in memory. For encrypted backups, only
-the checksums are verified unless --identity is given.`,
+		Long: `Read all backups, restore each snapshot in memory and replay the log after it, then
+print the newest restorable instant. The exit code is 1 if a file is corrupt or missing.
+
+For encrypted backups, only the checksums are verified unless --identity is given.
+The identity must then decrypt the newest backup; it need not decrypt older ones.`,
 		Example: "  holdfast backup verify /backups --identity key.txt",
 	})
 	verify.Flags().StringVar(&c.identity, "identity", "", "age identity `FILE` for encrypted backups")
@@ -97,26 +104,39 @@ func (c *backupCall) subcommand(run func(ctx context.Context) error, cmd *cobra.
 }
 
 func (c *backupCall) list(ctx context.Context) error {
-	all, err := backup.List(ctx, c.store)
+	catalog, err := backup.List(ctx, c.store)
 	if err != nil {
 		return err
 	}
 	table := tabwriter.NewWriter(c.prog.stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "FROM\tTO\tSNAPSHOTS\tMB\tCLUSTER")
-	for i := range all {
-		b := &all[i]
+	for i := range catalog.Backups {
+		b := &catalog.Backups[i]
 		fmt.Fprintf(table, "%s\t%s\t%d\t%.1f\t%s\n", formatSeconds(b.From), formatSeconds(b.To), b.Snapshots(), float64(b.Bytes)/1e6, b.Cluster)
 	}
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	c.printGaps(all)
+	c.printGaps(&catalog)
 	return nil
 }
 
-func (c *backupCall) printGaps(all []backup.Backup) {
-	for _, gap := range backup.Gaps(all) {
-		fmt.Fprintf(c.prog.stdout, "%s to %s: no backup of cluster %s\n", formatSeconds(gap.From), formatSeconds(gap.To), gap.Cluster)
+// printGaps prints the periods that cannot be restored and the snapshots that lack a part.
+func (c *backupCall) printGaps(catalog *backup.Catalog) {
+	out := c.prog.stdout
+	for _, gap := range backup.Gaps(catalog.Backups) {
+		fmt.Fprintf(out, "%s to %s: no backup of cluster %s\n", formatSeconds(gap.From), formatSeconds(gap.To), gap.Cluster)
+	}
+	for _, hole := range catalog.Holes {
+		if hole.From == 0 {
+			fmt.Fprintf(out, "MISSING FILES: cluster %s has no complete snapshot\n", hole.Cluster)
+			continue
+		}
+		fmt.Fprintf(out, "MISSING FILES: the backup chain of cluster %s ends at %s, but was saved until %s\n",
+			hole.Cluster, clock.FormatMilli(hole.From), clock.FormatMilli(hole.To))
+	}
+	for _, name := range catalog.Incomplete {
+		fmt.Fprintf(out, "MISSING FILES: snapshot %s lacks a part\n", name)
 	}
 }
 
@@ -128,28 +148,61 @@ func (c *backupCall) verify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	all, err := backup.List(ctx, c.store)
-	if err == nil && len(all) == 0 {
-		err = errors.New("no backups found")
-	}
+	catalog, err := backup.List(ctx, c.store)
 	if err != nil {
 		return err
 	}
-	logger := c.prog.warningLogger()
-	c.printGaps(all)
-	for i := range all {
-		b, done := &all[i], "intact, restored in memory"
-		err := node.VerifyBackup(ctx, b, c.store, keys, logger)
-		if errors.Is(err, backup.ErrEncrypted) {
-			done = "checksums match; pass --identity to decrypt the backup and test a restore"
-			err = b.Check(ctx, c.store)
-		}
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(c.prog.stdout, "%s to %s: %s\n", formatSeconds(b.From), formatSeconds(b.To), done)
+	var problems []error
+	if len(catalog.Holes)+len(catalog.Incomplete) > 0 {
+		problems = append(problems, errors.New("backup files are missing"))
+	} else if len(catalog.Backups) == 0 {
+		return errors.New("no backups found")
 	}
-	return nil
+	c.printGaps(&catalog)
+	newest := map[string]int64{} // by cluster ID
+	for i := range catalog.Backups {
+		b := &catalog.Backups[i]
+		superseded := slices.ContainsFunc(catalog.Backups, func(later backup.Backup) bool {
+			return datadir.BaseID(later.Cluster) == datadir.BaseID(b.Cluster) && later.To > b.To
+		})
+		end, result, err := c.verifyOne(ctx, b, keys, superseded)
+		if err != nil {
+			problems, result = append(problems, err), "FAILED"
+		}
+		fmt.Fprintf(c.prog.stdout, "%s to %s: %s\n", formatSeconds(b.From), formatSeconds(b.To), result)
+		newest[b.Cluster] = max(newest[b.Cluster], end)
+	}
+	for _, cluster := range slices.Sorted(maps.Keys(newest)) {
+		instant := "none"
+		if newest[cluster] != 0 {
+			instant = clock.FormatMilli(newest[cluster])
+		}
+		fmt.Fprintf(c.prog.stdout, "newest restorable instant of cluster %s: %s\n", cluster, instant)
+	}
+	return errors.Join(problems...)
+}
+
+// verifyOne verifies a backup and returns its newest restorable instant, or 0 if it has none. A
+// superseded backup may be encrypted to earlier recipients, which is not an error.
+func (c *backupCall) verifyOne(
+	ctx context.Context, b *backup.Backup, keys backup.Keys, superseded bool,
+) (newest int64, result string, err error) {
+	err = node.VerifyBackup(ctx, b, c.store, keys, c.prog.warningLogger())
+	switch {
+	case err == nil:
+		return b.To, "intact, restored in memory", nil
+	case errors.Is(err, backup.ErrEncrypted):
+		newest, err = b.Check(ctx, c.store)
+		return newest, "checksums match; pass --identity to decrypt the backup and test a restore", err
+	case errors.Is(err, backup.ErrWrongKey) && superseded:
+		_, err = b.Check(ctx, c.store)
+		return 0, "checksums match; encrypted to other recipients, so this identity cannot restore it", err
+	case errors.Is(err, backup.ErrCorrupt):
+		if newest, corrupt := b.Check(ctx, c.store); corrupt != nil {
+			return newest, "", corrupt
+		}
+	}
+	return 0, "", err
 }
 
 func (c *backupCall) prune(ctx context.Context) error {

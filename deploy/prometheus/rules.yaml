@@ -82,18 +82,34 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is failing to take snapshots, so its log keeps growing."
           runbook: docs/runbook.md#the-disk-fills
-      - alert: HoldfastBackupLate
-        expr: holdfast_backup_age_seconds > 600
+      # The backup alerts aggregate by job, so that a change of master does not reset them.
+      - alert: HoldfastNoBackup
+        expr: max by (job) (holdfast_backup_restorable_timestamp_seconds) == 0
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The last backup is {{ $value | humanizeDuration }} old."
-          runbook: docs/runbook.md#no-backup-can-be-saved
+          summary: Backups are enabled, but no restorable backup is known.
+          runbook: docs/runbook.md#backup-failures
+      - alert: HoldfastBackupLate
+        expr: max by (job) (holdfast_backup_age_seconds < Inf) > 600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest restorable backup is {{ $value | humanizeDuration }} old."
+          runbook: docs/runbook.md#backup-failures
+      - alert: HoldfastBackupAlarm
+        expr: max by (job, reason) (holdfast_backup_alarm) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups need attention: {{ $labels.reason }}. Run holdfast status."
+          runbook: docs/runbook.md#backup-failures
       - alert: HoldfastBackupGap
         expr: holdfast_backup_gap_seconds > 0
         labels: {severity: warning}
         annotations:
           summary: "The backups have a gap of {{ $value | humanizeDuration }}. Point-in-time recovery is not possible within it."
-          runbook: docs/runbook.md#no-backup-can-be-saved
+          runbook: docs/runbook.md#backup-failures
       - alert: HoldfastSlowDisk
         expr: holdfast_fsync_p999_seconds > holdfast_election_timeout_seconds / 4
         for: 5m

@@ -32,6 +32,8 @@ tests:
       # Backing up a large dataset takes minutes.
       - {series: 'holdfast_backup_age_seconds{job="holdfast", instance="a"}', values: '9x59 stale'}
       - {series: 'holdfast_backup_age_seconds{job="holdfast", instance="b"}', values: '_x61 0+60x5 9x54'}
+      - {series: 'holdfast_backup_restorable_timestamp_seconds{job="holdfast", instance="b"}', values: '_x61 0x5 4000+60x54'}
+      - {series: 'holdfast_backup_alarm{job="holdfast", instance="b", reason="failing"}', values: '_x61 1 0x59'}
       - {series: 'holdfast_fsync_p999_seconds{job="holdfast", instance="b"}', values: '0.02x121'}
       - {series: 'holdfast_election_timeout_seconds{job="holdfast", instance="b"}', values: '0.25x121'}
       - {series: 'holdfast_log_append_outstanding_seconds{job="holdfast", instance="b"}', values: '0.01x121'}
@@ -87,6 +89,10 @@ tests:
       - {eval_time: 2h, alertname: HoldfastDiskFills, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastSnapshotsFail, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastSnapshotsFail, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastNoBackup, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastNoBackup, exp_alerts: []}
+      - {eval_time: 62m, alertname: HoldfastBackupAlarm, exp_alerts: []}
+      - {eval_time: 2h, alertname: HoldfastBackupAlarm, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastBackupLate, exp_alerts: []}
       - {eval_time: 2h, alertname: HoldfastBackupLate, exp_alerts: []}
       - {eval_time: 62m, alertname: HoldfastBackupGap, exp_alerts: []}
@@ -314,10 +320,39 @@ tests:
       - eval_time: 12m
         alertname: HoldfastBackupLate
         exp_alerts:
-          - exp_labels: {severity: warning, job: holdfast, instance: b}
+          - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: "The last backup is 12m 0s old."
-              runbook: docs/runbook.md#no-backup-can-be-saved
+              summary: "The newest restorable backup is 12m 0s old."
+              runbook: docs/runbook.md#backup-failures
+
+  - name: No backup was ever saved, and the master changes.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_backup_restorable_timestamp_seconds{job="holdfast", instance="a"}', values: '0x7 stale'}
+      - {series: 'holdfast_backup_restorable_timestamp_seconds{job="holdfast", instance="b"}', values: '_x8 0x7'}
+      - {series: 'holdfast_backup_age_seconds{job="holdfast", instance="b"}', values: '_x8 Inf Inf Inf Inf'}
+    alert_rule_test:
+      - {eval_time: 11m, alertname: HoldfastBackupLate, exp_alerts: []}
+      - eval_time: 11m
+        alertname: HoldfastNoBackup
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: Backups are enabled, but no restorable backup is known.
+              runbook: docs/runbook.md#backup-failures
+
+  - name: A clone saves to the same backup location.
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_backup_alarm{job="holdfast", instance="b", reason="conflict"}', values: '0 1x9'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: HoldfastBackupAlarm
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, reason: conflict}
+            exp_annotations:
+              summary: "Backups need attention: conflict. Run holdfast status."
+              runbook: docs/runbook.md#backup-failures
 
   - name: The backup target was down for longer than the log retention period.
     interval: 1m
@@ -331,7 +366,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: "The backups have a gap of 2h 0m 0s. Point-in-time recovery is not possible within it."
-              runbook: docs/runbook.md#no-backup-can-be-saved
+              runbook: docs/runbook.md#backup-failures
 
   - name: An fsync takes a third of the election timeout.
     interval: 1m

@@ -84,7 +84,7 @@ func TestBackupsContinueAfterFailover(t *testing.T) {
 		return testkit.Check(exportStrings(t, target, time.Unix(endOfTime, 0))["last"] == "one", "not yet")
 	})
 	out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "verify", target).CombinedOutput()
-	if err != nil || strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "intact, restored") {
+	if err != nil || strings.Count(string(out), "\n") != 2 || !strings.Contains(string(out), "intact, restored") { // one backup and its end
 		t.Errorf("verify: %v\n%s", err, out)
 	}
 	for _, i := range rng.Perm(len(points))[:harness.Pick(10, 100)] {
@@ -101,6 +101,9 @@ func TestBackupsContinueAfterFailover(t *testing.T) {
 		client.MustDo(t, "SET", "last", keys["last"])
 		testkit.Eventually(t, harness.Timeout, "the node has the last write", func() error {
 			out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "backup", "save", elsewhere, "--server", c.Nodes[run].Addr()).CombinedOutput()
+			if strings.Contains(string(out), "this node is behind") {
+				return err
+			}
 			if err != nil || strings.Count(string(out), "\n") != 2 { // a header and one backup
 				t.Fatalf("save: %v\n%s", err, out)
 			}
@@ -108,8 +111,8 @@ func TestBackupsContinueAfterFailover(t *testing.T) {
 			return testkit.Check(maps.Equal(got, keys), "backup has %v, want %v", got, keys)
 		})
 	}
-	out, err = exec.CommandContext(t.Context(), testkit.Binary(t), "status", "--server", c.Nodes[0].Addr()).CombinedOutput()
-	if err != nil || !strings.Contains(string(out), " ago") {
-		t.Errorf("status: %v\n%s", err, out)
-	}
+	testkit.Eventually(t, harness.Timeout, "status is healthy", func() error {
+		out, err := exec.CommandContext(t.Context(), testkit.Binary(t), "status", "--server", c.Nodes[0].Addr()).CombinedOutput()
+		return testkit.Check(err == nil && strings.Contains(string(out), "backups are restorable up to"), "%v\n%s", err, out)
+	})
 }

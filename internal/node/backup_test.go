@@ -58,11 +58,11 @@ func listBackups(tb testing.TB, target string) (backup.Store, []backup.Backup) {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	all, err := backup.List(tb.Context(), s)
+	catalog, err := backup.List(tb.Context(), s)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return s, all
+	return s, catalog.Backups
 }
 
 // Backups taken while the node is stopped can be restored to every recorded point in time, and

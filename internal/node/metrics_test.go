@@ -82,6 +82,7 @@ func mustFind(tb testing.TB, page map[string]*dto.MetricFamily, name string, lab
 // onlyOn lists the metrics that are present only for one role or with one feature enabled.
 var onlyOn = map[string]string{
 	"holdfast_certificate_expiry_seconds": "TLS", "holdfast_backup_age_seconds": "backup-to", "holdfast_backup_gap_seconds": "backup-to",
+	"holdfast_backup_restorable_timestamp_seconds": "backup-to", "holdfast_backup_alarm": "backup-to",
 	"redis_slave_info": "slave", "redis_master_link_up": "slave", "redis_master_last_io_seconds_ago": "slave",
 	"redis_connected_slave_offset_bytes": "master", "redis_connected_slave_lag_seconds": "master",
 }

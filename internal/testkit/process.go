@@ -68,6 +68,9 @@ func NewProcess(tb testing.TB, c Command) *Process {
 // SetPath sets the executable for subsequent starts.
 func (p *Process) SetPath(path string) { p.path = path }
 
+// AddArgs appends command-line arguments for the next Start.
+func (p *Process) AddArgs(args ...string) { p.args = append(slices.Clip(p.args), args...) }
+
 // SetHostname sets the host name for subsequent starts. It requires a Sandbox.
 func (p *Process) SetHostname(name string) { p.hostname = name }
 

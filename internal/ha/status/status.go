@@ -74,11 +74,8 @@ type Health struct {
 	// Restorable is how far back, in ms, point-in-time recovery can go using the node's files. It
 	// is nil if unknown.
 	Restorable *int64 `json:"restorable-ms"`
-	// Backup is the last backup's age in ms. Only a master with backups enabled sets it.
-	Backup *int64 `json:"backup-age-ms"`
-	// Gap is the most recent gap in the backups; nil unless the node is the master and a gap ended
-	// within the last day.
-	Gap *Gap `json:"backup-gap"`
+	// Backup is nil unless the node has backups enabled. Only the master fills it in.
+	Backup *Backup `json:"backup"`
 
 	Refuses string `json:"refuses"` // a Refuses* constant, or "" if all writes are accepted
 	Blocked bool   `json:"blocked"` // log entries do not reach a quorum, although heartbeats do
@@ -88,12 +85,6 @@ type Health struct {
 	Paused string `json:"paused-before,omitempty"`
 
 	Standbys []StandbyLink `json:"standbys"` // standby clusters that replicate from this node
-}
-
-// Gap is a period that no backup covers, in Unix ms.
-type Gap struct {
-	From int64 `json:"from"`
-	To   int64 `json:"to"`
 }
 
 // Node roles.

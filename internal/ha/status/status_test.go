@@ -206,9 +206,6 @@ func TestAdviceForEachProblem(t *testing.T) {
 		{"import from an unreachable source", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Imported, Other: "old:1"} }, status.Degraded, "The Redis server at old:1 has not responded since the cutover and "},
 		{"aborted import", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Aborted, Other: "old:1"} }, status.NoService, "WRITES REJECTED: the import from Redis at old:1 was aborted"},
 		{"fenced", 3, func(c *status.Cluster) { c.Standby = &status.Standby{Role: status.Fenced, Other: "b:1, b:2"} }, status.NoService, "WRITES REJECTED: the sessions have moved to the cluster at b:1, b:2. "},
-		{"a gap", 3, func(c *status.Cluster) { c.Nodes[2].Health.Gap = &status.Gap{From: 0, To: 7_200_000} }, status.Degraded, "The backups have a gap of 2 h, from 1970-01-01 00:00:00Z to 1970-01-01 02:00:00Z"},
-		{"backups fail", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(720_000)) }, status.Degraded, "The last backup is 12 min old. Check the log on n3"},
-		{"backups work", 3, func(c *status.Cluster) { c.Nodes[2].Health.Backup = new(int64(9_000)) }, status.Healthy, "Healthy"},
 		{"a certificate is new", 3, func(c *status.Cluster) { c.Nodes[1].Health.Cert = new(int64(80 * 86400)) }, status.Healthy, "Healthy"},
 	} {
 		got := cluster(s.size, s.change).Judge()
@@ -229,7 +226,7 @@ func TestText(t *testing.T) {
 		c.Nodes[0].Health.Free, c.Nodes[0].Health.Clock = nil, nil
 		c.Nodes[1].Address, c.Nodes[1].Version, c.Nodes[1].Health.Cert = "10.0.0.2:6379", "1.2\x1b[31m", new(int64(7_000_000))
 		c.Nodes[1].Health.Restorable = new(int64(84_000_000))
-		c.Nodes[2].Health.Backup = new(int64(9_400))
+		c.Nodes[2].Health.Backup = &status.Backup{Restorable: 1_766_499_990_600, AgeMillis: 9_400}
 		c.At = 1_766_500_000_000
 		c.Masters = []status.Change{{Term: 7, Master: "n3", At: 1_766_499_000_000, Why: "n1 did not respond for 260 ms"}}
 	})
@@ -242,6 +239,7 @@ n1    down     -              -         42 s ago   0       -          -       - 
 n2    replica  10.0.0.2:6379  1.2?[31m  now        0       20 GB      +0.0 s  81 days      -        23 h ago
 n3    master   -              -         now        0       20 GB      +0.0 s  -            9 s ago  -
 
+backups are restorable up to 2025-12-23 14:26:30Z
 reported by n1 at 2025-12-23 14:26:40Z
 
 recent master changes
@@ -317,7 +315,7 @@ func TestNodeJSONIsFlat(t *testing.T) {
 	const want = `{"id":"n1","role":"","votes":false,"answers":false,"silent-ms":0,"address":"",` +
 		`"version":"","ready":false,"applied":7,"behind":0,"disk-free":9,"disk-low":false,` +
 		`"clock-ahead-ms":null,"certificate-ends-s":null,"slow-sync-ms":0,"restorable-ms":null,` +
-		`"backup-age-ms":null,"backup-gap":null,"refuses":"","blocked":false,"differs":false,` +
+		`"backup":null,"refuses":"","blocked":false,"differs":false,` +
 		`"paused-before":"1-2-3","standbys":null}`
 	if got, err := json.Marshal(n); err != nil || string(got) != want {
 		t.Errorf("Marshal = %s, %v; want %s", got, err, want)

@@ -24,6 +24,9 @@ func (c *Cluster) Text() string {
 		fmt.Fprintln(table, strings.Join(row[:], "\t"))
 	}
 	_ = table.Flush() // a strings.Builder cannot fail
+	if backup := c.masterBackup(); backup != nil && backup.Restorable != 0 {
+		fmt.Fprintf(&b, "\nbackups are restorable up to %s", formatTime(backup.Restorable))
+	}
 	fmt.Fprintf(&b, "\nreported by %s", printable(c.ReportedBy))
 	if c.At != 0 {
 		fmt.Fprintf(&b, " at %s", formatTime(c.At))
@@ -83,8 +86,8 @@ func (n *Node) row() Row {
 			cells[8] = formatDuration(*n.Health.Cert * second)
 		}
 	}
-	if n.Health.Backup != nil {
-		cells[9] = formatDuration(*n.Health.Backup) + " ago"
+	if b := n.Health.Backup; b != nil && b.Restorable != 0 {
+		cells[9] = formatDuration(b.AgeMillis) + " ago"
 	}
 	if n.Health.Restorable != nil {
 		cells[10] = formatDuration(*n.Health.Restorable) + " ago"

@@ -32,9 +32,8 @@ const (
 	day    = int64(24 * 60 * 60)
 
 	longElection    = 10 * second // an election that takes longer needs attention
-	maxBackupAge    = 300 * second
-	maxClockSkew    = second   // nodes log a warning at the same threshold
-	certWarnSeconds = 14 * day // seconds before expiry to start warning
+	maxClockSkew    = second      // nodes log a warning at the same threshold
+	certWarnSeconds = 14 * day    // seconds before expiry to start warning
 )
 
 // checks lists the possible problems, most severe first, each with its runbook section. A check
@@ -70,8 +69,7 @@ var checks = []struct {
 	{Degraded, "slow-disk", slowDisk},
 	{Degraded, "a-clock-is-wrong", clockSkew},
 	{Degraded, "a-certificate-ends", certExpiry},
-	{Degraded, "no-backup-can-be-saved", oldBackup},
-	{Degraded, "no-backup-can-be-saved", backupGap},
+	{Degraded, "backup-failures", backupProblem},
 }
 
 // Judge returns the verdict for the most severe problem.
@@ -381,24 +379,6 @@ func certExpiry(c *Cluster) string {
 		}
 	}
 	return ""
-}
-
-func oldBackup(c *Cluster) string {
-	master := c.Find(c.Master)
-	if master == nil || master.Health.Backup == nil || *master.Health.Backup < maxBackupAge {
-		return ""
-	}
-	return fmt.Sprintf("The last backup is %s old. Check the log on %s to find out why backups are failing.", formatDuration(*master.Health.Backup), master.ID)
-}
-
-func backupGap(c *Cluster) string {
-	master := c.Find(c.Master)
-	if master == nil || master.Health.Gap == nil {
-		return ""
-	}
-	gap := *master.Health.Gap
-	return fmt.Sprintf("The backups have a gap of %s, from %s to %s, because the log entries for that period were deleted before they could be saved. Raise log-keep if the backup target may be down that long again.",
-		formatDuration(gap.To-gap.From), formatTime(gap.From), formatTime(gap.To))
 }
 
 func responding(up, all int) string {

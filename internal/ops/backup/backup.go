@@ -44,10 +44,13 @@ type Source interface {
 	SnapshotBefore(index uint64) (*Snapshot, error)
 }
 
-// Errors returned when reading.
+// Errors returned when reading and saving.
 var (
 	// ErrGone is returned when an entry is no longer in the log.
 	ErrGone = errors.New("entry is no longer in the log")
 	// ErrCorrupt is returned when a file's contents differ from what was written.
 	ErrCorrupt = errors.New("corrupt backup")
+	// ErrConflict is returned when the location holds a backup that has the cluster's ID but does
+	// not belong to its log.
+	ErrConflict = errors.New("the backup location holds a different history under this cluster's ID")
 )

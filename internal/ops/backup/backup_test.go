@@ -77,7 +77,7 @@ func (h *history) state(index uint64) string { return fmt.Sprint(index, strings.
 
 // check verifies that the last snapshot saved before the given time, and the log after it, match h.
 func (h *history) check(target backup.Store, keys backup.Keys, at int64) error {
-	all, err := backup.List(context.Background(), target)
+	all, err := listBackups(context.Background(), target)
 	if err != nil {
 		return err
 	}
@@ -109,6 +109,11 @@ func (h *history) check(target backup.Store, keys backup.Keys, at int64) error {
 		err = fmt.Errorf("the log ends with %d, too early for %d", next-1, at)
 	}
 	return err
+}
+
+func listBackups(ctx context.Context, s backup.Store) ([]backup.Backup, error) {
+	catalog, err := backup.List(ctx, s)
+	return catalog.Backups, err
 }
 
 // unreliable is a store whose writes randomly fail, either before or after taking effect.
@@ -169,7 +174,7 @@ func TestWritersLeaveNoGap(t *testing.T) {
 		if _, err := writer(target, &logs).Save(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
-		all, err := backup.List(t.Context(), target)
+		all, err := listBackups(t.Context(), target)
 		if err != nil || len(all) == 0 {
 			t.Fatal(all, err)
 		}
@@ -179,8 +184,8 @@ func TestWritersLeaveNoGap(t *testing.T) {
 				t.Errorf("seed %d: %v", seed, err)
 			}
 		}
-		if strings.Contains(logs.String(), "gap") {
-			t.Errorf("seed %d: %s", seed, logs.String())
+		if c := catalog(t, target); strings.Contains(logs.String(), "gap") || strings.Contains(logs.String(), "missing") || len(c.Holes)+len(c.Incomplete) > 0 {
+			t.Errorf("seed %d: holes %v, incomplete %v, logged %s", seed, c.Holes, c.Incomplete, logs.String())
 		}
 	}
 }
@@ -202,7 +207,7 @@ func TestLogIsSavedWithoutSnapshot(t *testing.T) {
 		if _, err := w.Save(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
-		all, err := backup.List(t.Context(), target)
+		all, err := listBackups(t.Context(), target)
 		if err != nil || len(all) != 1 || all[0].Snapshots() != step.states || all[0].To != timeOf(h.last) {
 			t.Errorf("at %d: %+v, %v", step.last, all, err)
 		}
@@ -306,7 +311,7 @@ func TestLogContinuesAfterSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	all, err := backup.List(t.Context(), target)
+	all, err := listBackups(t.Context(), target)
 	if err != nil || len(all) != 1 || all[0].Snapshots() != 2 || all[0].To != timeOf(h.last) {
 		t.Fatalf("%d backups, %v", len(all), err)
 	}
@@ -336,7 +341,7 @@ func TestDeletedBackupRestarts(t *testing.T) {
 		}
 		h.last += 3
 	}
-	if n := strings.Count(logs.String(), "backup files were deleted"); n != 2 {
+	if n := strings.Count(logs.String(), "backup files are missing"); n != 2 {
 		t.Errorf("logged %d times: %s", n, logs.String())
 	}
 }
@@ -355,7 +360,7 @@ func TestBackupResumesAfterReadError(t *testing.T) {
 		}
 		h.last++
 	}
-	if all, err := backup.List(t.Context(), target); err != nil || len(all) != 1 {
+	if all, err := listBackups(t.Context(), target); err != nil || len(all) != 1 {
 		t.Errorf("%+v, %v", all, err)
 	}
 }
@@ -374,7 +379,7 @@ func TestForgedNamesCauseNoCycle(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if all, err := backup.List(t.Context(), open(t, dir)); err != nil || len(all) != 1 {
+	if all, err := listBackups(t.Context(), open(t, dir)); err != nil || len(all) != 1 {
 		t.Errorf("%+v, %v", all, err)
 	}
 }
@@ -467,7 +472,7 @@ func TestCorruptionIsDetected(t *testing.T) {
 				if err := os.Rename(path, other); err != nil {
 					t.Fatal(err)
 				}
-				if all, err := backup.List(t.Context(), target); err != nil || len(all) == 1 && all[0].To == at && h.check(target, keys, at) == nil {
+				if all, err := listBackups(t.Context(), target); err != nil || len(all) == 1 && all[0].To == at && h.check(target, keys, at) == nil {
 					t.Errorf("renaming %s was not detected: %v", path, err)
 				}
 				if err := os.Rename(other, path); err != nil {
@@ -482,7 +487,7 @@ func TestCorruptionIsDetected(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := h.check(target, backup.Keys{other}, at); err == nil || errors.Is(err, backup.ErrCorrupt) || !strings.Contains(err.Error(), "decrypt") {
+				if err := h.check(target, backup.Keys{other}, at); !errors.Is(err, backup.ErrWrongKey) {
 					t.Errorf("with another key: %v", err)
 				}
 			}

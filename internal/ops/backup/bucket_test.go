@@ -88,7 +88,7 @@ func TestBucketStoresBackups(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if all, err := backup.List(t.Context(), open(t, url)); err != nil || len(all) != 0 {
+	if all, err := listBackups(t.Context(), open(t, url)); err != nil || len(all) != 0 {
 		t.Errorf("without the prefix there are %+v, %v", all, err)
 	}
 	if n, err := backup.PruneAll(t.Context(), target, time.Second); err != nil || n == 0 {

@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 )
 
 // Backup is a contiguous part of a cluster's history. It can be restored to any time between From
@@ -47,16 +45,74 @@ func (b *Backup) files() []file {
 	return list
 }
 
-// List returns the backups in a store, oldest first. It looks only at file names, not contents.
-func List(ctx context.Context, s Store) ([]Backup, error) {
-	files, err := appendFiles(ctx, s, "", nil)
-	if err != nil {
-		return nil, err
-	}
-	return backupsOf(files), nil
+// Catalog describes the contents of a backup location.
+type Catalog struct {
+	Backups []Backup // oldest first
+	// Holes are the periods that were backed up but cannot be restored, because files are missing.
+	// Each starts at the end of a backup, or at 0 if its cluster has no backup left.
+	Holes []Gap
+	// Incomplete lists the manifests of the snapshots that lack a part.
+	Incomplete []string
 }
 
-// Gap is a period between two consecutive backups of a cluster that neither of them covers.
+// List returns the catalog of a store. It looks only at file names, not contents.
+func List(ctx context.Context, s Store) (Catalog, error) {
+	files, err := appendFiles(ctx, s, "", nil)
+	if err != nil {
+		return Catalog{}, err
+	}
+	c := Catalog{Backups: backupsOf(files)}
+	snapshots := &chains{parts: map[sum]file{}}
+	for _, f := range files {
+		if f.isSaved() {
+			c.addHole(f.cluster(), f.at)
+		}
+		if !f.unfinished && f.kind != kindLog {
+			snapshots.add(f)
+		}
+	}
+	for _, f := range snapshots.snapshots {
+		if _, ok := snapshots.complete(f); !ok {
+			c.Incomplete = append(c.Incomplete, f.name())
+		}
+	}
+	seen := map[string]bool{}
+	for i := range c.Backups {
+		b := &c.Backups[i]
+		if seen[b.last().dir] { // the log in this directory does not reach the snapshot
+			c.addHole(b.Cluster, b.From-1)
+		}
+		seen[b.last().dir] = true
+	}
+	return c, nil
+}
+
+// addHole records that a cluster saved its state as of the given time, unless a backup covers that
+// time. Times before the cluster's oldest backup are ignored, because Prune deletes a snapshot
+// before the log that follows it.
+func (c *Catalog) addHole(cluster string, at int64) {
+	hole, later := Gap{Cluster: cluster, To: at}, false
+	for i := range c.Backups {
+		switch b := &c.Backups[i]; {
+		case b.Cluster != cluster:
+		case b.From > at:
+			later = true
+		case b.To >= at:
+			return
+		default:
+			hole.From = max(hole.From, b.To)
+		}
+	}
+	i := slices.IndexFunc(c.Holes, func(g Gap) bool { return g.Cluster == cluster && g.From == hole.From })
+	switch {
+	case i >= 0:
+		c.Holes[i].To = max(c.Holes[i].To, at)
+	case hole.From != 0 || !later:
+		c.Holes = append(c.Holes, hole)
+	}
+}
+
+// Gap is a period that none of a cluster's backups covers.
 type Gap struct {
 	Cluster  string
 	From, To int64 // cluster time in ms
@@ -76,63 +132,75 @@ func Gaps(list []Backup) (gaps []Gap) {
 	return gaps
 }
 
-// listTails returns a cluster's backups, sorted by descending end time. Each result includes only
-// the last snapshot and the log after it, because listing years' worth of files would be slow.
-func listTails(ctx context.Context, s Store, cluster string, copied bool) (all []*Backup, err error) {
-	clusters, err := s.Dirs(ctx, "")
-	for _, id := range clusters {
-		if id != cluster && !strings.HasPrefix(id, cluster+cloneMark) {
-			continue
-		}
-		dirs, bad := backupDirs(ctx, s, id, copied)
-		err = errors.Join(err, bad)
-		for _, dir := range dirs {
-			b, bad := listTail(ctx, s, dir)
-			if err = errors.Join(err, bad); b != nil {
-				all = append(all, b)
-			}
-		}
-	}
+// tails describes the ends of a cluster's backups.
+type tails struct {
+	// backups is sorted by descending end time. Each includes only its last snapshot and the log
+	// after it, because listing years' worth of files would be slow.
+	backups []*Backup
+	saved   uint64 // highest log index in any file, even one that no backup reaches
+	listed  int    // number of files listed
+}
+
+func listTails(ctx context.Context, s Store, cluster string, copied bool) (*tails, error) {
+	names, err := s.Dirs(ctx, cluster)
 	if err != nil {
 		return nil, fmt.Errorf("list backups: %w", err)
 	}
-	slices.SortStableFunc(all, func(a, b *Backup) int { return cmp.Compare(b.To, a.To) })
-	return all, nil
-}
-
-// backupDirs returns the directories of a cluster's backups, oldest first.
-func backupDirs(ctx context.Context, s Store, cluster string, copied bool) (dirs []string, err error) {
-	names, err := s.Dirs(ctx, cluster)
+	t := &tails{}
 	for _, name := range names {
-		if isCopied(name) == copied {
-			dirs = append(dirs, cluster+"/"+name)
+		if isCopied(name) != copied {
+			continue
+		}
+		if err := t.add(ctx, s, cluster+"/"+name); err != nil {
+			return nil, err
 		}
 	}
-	return dirs, err
+	slices.SortStableFunc(t.backups, func(a, b *Backup) int { return cmp.Compare(b.To, a.To) })
+	return t, nil
 }
 
-// listTail is like listTails for the single backup in dir.
-func listTail(ctx context.Context, s Store, dir string) (*Backup, error) {
+// add lists the days of the backup in dir, newest first, until it finds a complete snapshot.
+func (t *tails) add(ctx context.Context, s Store, dir string) error {
 	days, err := s.Dirs(ctx, dir)
+	if err != nil {
+		return fmt.Errorf("list backups: %w", err)
+	}
 	var files []file
 	for _, day := range slices.Backward(days) {
-		if err != nil {
-			return nil, err
-		}
-		later := len(files)
+		later, hasManifest := len(files), false
 		if files, err = appendFiles(ctx, s, dir+"/"+day, files); err != nil {
-			return nil, err
+			return err
 		}
-		if !slices.ContainsFunc(files[later:], func(f file) bool { return f.kind == kindManifest }) {
+		for _, f := range files[later:] {
+			t.listed++
+			if f.isSaved() {
+				t.saved, hasManifest = max(t.saved, f.last), hasManifest || f.kind == kindManifest
+			}
+		}
+		if !hasManifest {
 			continue
 		}
 		if all := backupsOf(files); len(all) > 0 {
 			last := &all[len(all)-1]
-			last.From, _ = parseBackupDir(dir)
-			return last, nil
+			last.From = startOf(dir)
+			t.backups = append(t.backups, last)
+			break
 		}
 	}
-	return nil, err
+	return nil
+}
+
+// lastGap returns the most recent gap between the backups, or zero.
+func (t *tails) lastGap() (last Gap) {
+	var list []Backup
+	for _, b := range t.backups {
+		list = append(list, *b)
+	}
+	slices.SortFunc(list, func(a, b Backup) int { return cmp.Compare(a.From, b.From) })
+	for _, g := range Gaps(list) {
+		last = g
+	}
+	return last
 }
 
 // appendFiles appends the backup files under dir, or in the whole store if dir is empty.
@@ -264,7 +332,7 @@ func (c *chains) complete(f file) (s storedSnapshot, ok bool) {
 }
 
 // isConsistent reports whether snapshot s is consistent with the backup's log. It returns false for
-// a snapshot that was saved by a clone of the cluster; see Writer.detectClone.
+// a snapshot that was saved by a clone of the cluster before it noticed the conflict.
 func (b *Backup) isConsistent(s *file) bool {
 	at, _ := slices.BinarySearchFunc(b.log, s.last, func(f file, last uint64) int { return cmp.Compare(f.last, last) })
 	return !slices.ContainsFunc(b.log[max(at-1, 0):min(at+1, len(b.log))], func(f file) bool { return f.contradicts(s) })

@@ -73,6 +73,9 @@ func (keys Keys) unpack(f *file, contents []byte) ([]byte, error) {
 			return nil, ErrEncrypted
 		}
 		r, err := age.Decrypt(bytes.NewReader(contents), keys...)
+		if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey {
+			err = ErrWrongKey
+		}
 		if err == nil {
 			contents, err = io.ReadAll(r)
 		}
@@ -99,6 +102,9 @@ func (keys Keys) unpack(f *file, contents []byte) ([]byte, error) {
 
 // ErrEncrypted is returned when an encrypted backup is read without a key.
 var ErrEncrypted = errors.New("the backup is encrypted: pass the age key file with --identity")
+
+// ErrWrongKey is returned when none of the given keys decrypts a backup.
+var ErrWrongKey = errors.New("the backup is encrypted to other recipients: add their key to the --identity file")
 
 // Recipients parses a space-separated list of age public keys.
 func Recipients(fields string) ([]age.Recipient, error) {

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast/holdfast/internal/testkit"
 )
 
-// If the log no longer reaches back to the backup or has diverged from it, the writer starts a new
-// backup. The gap is as short as the log allows, and the next master reports it too.
+// If the log no longer reaches back to the backup, the writer starts a new backup. The gap is as
+// short as the log allows, and the next master reports it too.
 func TestGapsAreReported(t *testing.T) {
 	for name, change := range map[string]func(h *history) (logged string, gap int64){
 		"compacted log": func(h *history) (string, int64) {
@@ -24,14 +24,6 @@ func TestGapsAreReported(t *testing.T) {
 		"nothing is missing": func(h *history) (string, int64) {
 			h.first, h.last, h.kept = 13, 30, []uint64{12}
 			return "", 0
-		},
-		"an older disk": func(h *history) (string, int64) {
-			h.last = 11
-			return "rolled back", 0
-		},
-		"another timeline": func(h *history) (string, int64) {
-			h.last, h.term = 30, 2
-			return "the backup has a gap", timeOf(30)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -50,22 +42,19 @@ func TestGapsAreReported(t *testing.T) {
 			}
 			for range 2 { // the second writer simulates the next master
 				w := writer(target, &logs)
-				if _, err := w.Save(t.Context(), h); err != nil || w.Gap() != gap {
-					t.Errorf("%v, the gap is %+v, want %+v", err, w.Gap(), gap)
+				if got := save(t, w, h).Gap; got != gap {
+					t.Errorf("the gap is %+v, want %+v", got, gap)
 				}
 			}
 			if lines := strings.Count(logs.String(), "\n"); !strings.Contains(logs.String(), logged) || lines != min(1, len(logged)) {
 				t.Errorf("logged %q", logs.String())
 			}
-			all, err := backup.List(t.Context(), target)
+			all, err := listBackups(t.Context(), target)
 			if err != nil || len(all) != 2 {
 				t.Fatalf("%+v, %v", all, err)
 			}
 			if gaps := backup.Gaps(all); (len(gaps) > 0) != (end != 0) || end != 0 && gaps[0] != gap {
 				t.Errorf("Gaps() = %+v, want %+v", gaps, gap)
-			}
-			if h.last < 30 {
-				return
 			}
 			if _, err := backup.Choose(all, timeOf(15)); end != 0 && (err == nil || !strings.Contains(err.Error(), "no backup covers")) {
 				t.Errorf("in the gap: %v", err)

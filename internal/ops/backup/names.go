@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 	"unique"
+
+	"filippo.io/age"
 )
 
 type kind string
@@ -53,35 +55,30 @@ const copiedMark = "-copy"
 
 func isCopied(backup string) bool { return strings.HasSuffix(backup, copiedMark) }
 
-// aloneMark is appended to the name of a backup that was started because a clone with the same ID
-// wrote to the cluster's previous backup. That previous backup may contain the clone's data after
-// the point of divergence.
-const aloneMark = "-alone"
-
-// precedes reports whether the writer of the backup in dir takes precedence over the writer of the
-// other backup. If both use the same cluster ID, the one with precedence keeps it.
-func precedes(dir, other string) bool {
-	if alone := strings.HasSuffix(dir, aloneMark); alone != strings.HasSuffix(other, aloneMark) {
-		return alone
+// recipientsMark returns the part of a backup's name that identifies its recipients, regardless of
+// their order.
+func recipientsMark(to []age.Recipient) string {
+	if len(to) == 0 {
+		return "-plain"
 	}
-	return dir < other
+	keys := make([]string, len(to))
+	for i, r := range to {
+		keys[i] = fmt.Sprint(r) // the public key
+	}
+	slices.Sort(keys)
+	hash := sumOf([]byte(strings.Join(slices.Compact(keys), " ")))
+	return fmt.Sprintf("-%x", hash[:8])
 }
 
-// parseBackupDir extracts the first snapshot's time (in ms) and log index from the name of a backup
-// directory.
-func parseBackupDir(dir string) (at int64, index uint64) {
-	fields := strings.Split(path.Base(dir), "-")
-	when, err := time.Parse(timeInNames, fields[0])
-	if err != nil || len(fields) < 2 {
-		return 0, 0 // not a name that a Writer would create
+// startOf returns the time of the first snapshot of the backup in dir, in ms.
+func startOf(dir string) int64 {
+	text, _, _ := strings.Cut(path.Base(dir), "-")
+	when, err := time.Parse(timeInNames, text)
+	if err != nil {
+		return 0 // not a name that a Writer would create
 	}
-	index, _ = strconv.ParseUint(fields[1], 10, 64)
-	return when.UnixMilli(), index
+	return when.UnixMilli()
 }
-
-// cloneMark is part of a clone's backup ID. It separates the original cluster ID from the time at
-// which the clone switched to the new ID; see Writer.detectClone.
-const cloneMark = ".apart-"
 
 // sum is a truncated SHA-256 hash.
 type sum [16]byte
@@ -145,5 +142,9 @@ func (f *file) contradicts(other *file) bool {
 	return f.last <= other.last && (f.at > other.at || f.term > other.term) ||
 		f.last >= other.last && (f.at < other.at || f.term < other.term)
 }
+
+// isSaved reports whether f proves that a backup once reached f.last. A part does not, because its
+// snapshot may never have been completed.
+func (f *file) isSaved() bool { return !f.unfinished && f.kind != kindPart }
 
 func (f *file) cluster() string { return path.Dir(f.dir) }

@@ -125,13 +125,6 @@ func TestPrunePreservesRetentionPeriod(t *testing.T) {
 	}
 	files := paths(t, dir)
 	seen := &countingStore{Store: target}
-	w.Store = seen
-	if _, err := w.Save(t.Context(), h); err != nil {
-		t.Error(err)
-	}
-	if n := int(seen.names.Load()); n != 0 {
-		t.Errorf("continuing master listed %d files, want 0", n)
-	}
 	next := writer(seen, io.Discard)
 	next.Every = w.Every
 	if _, err := next.Save(t.Context(), h); err != nil {
@@ -149,6 +142,9 @@ func TestPrunePreservesRetentionPeriod(t *testing.T) {
 	}
 	whole := func() {
 		t.Helper()
+		if c := catalog(t, target); len(c.Holes)+len(c.Incomplete) > 0 {
+			t.Errorf("pruning looks like damage: %v, %v", c.Holes, c.Incomplete)
+		}
 		for at := timeOf(h.last - day); at <= timeOf(h.last); at += 4 * 3_600_000 {
 			if err := h.check(target, nil, at); err != nil {
 				t.Error(err)
@@ -184,7 +180,7 @@ func TestPrunePreservesRetentionPeriod(t *testing.T) {
 	if _, err := w.Save(t.Context(), h); err != nil {
 		t.Error(err)
 	}
-	if list, err := backup.List(t.Context(), target); err != nil || len(list) != 1 {
+	if list, err := listBackups(t.Context(), target); err != nil || len(list) != 1 {
 		t.Errorf("%+v, %v", list, err)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/sys/clock"
@@ -29,7 +28,7 @@ type RestorePoint struct {
 // Choose returns the backup to use for a restore to the given time. If that time is after the end
 // of the last backup, it returns the last backup. Choose prefers backups that cover the time and do
 // not have Copied set. Among those, it picks the one that ends last, because it records the most
-// later changes. See also Backup.continues.
+// later changes.
 func Choose(list []Backup, at int64) (*Backup, error) {
 	var best *Backup
 	next := int64(0) // start of the first later backup
@@ -57,29 +56,14 @@ func Choose(list []Backup, at int64) (*Backup, error) {
 // better reports whether b is a better choice than the other backup for a restore to the given
 // time. Both backups must start before that time.
 func (b *Backup) better(other *Backup, at int64) bool {
-	switch sure := b.covers(at); {
-	case sure != other.covers(at):
+	if sure := b.covers(at); sure != other.covers(at) {
 		return sure
-	case sure && b.Cluster == other.Cluster && !b.continues(other) && !other.continues(b):
-		if alone := strings.HasSuffix(b.last().dir, aloneMark); alone != strings.HasSuffix(other.last().dir, aloneMark) {
-			return alone
-		}
-		return b.From < other.From
 	}
-	return b.To > other.To
+	return b.To >= other.To
 }
 
 // covers reports whether the backup extends to the given time and contains only committed entries.
 func (b *Backup) covers(at int64) bool { return b.To >= at && !b.Copied }
-
-// continues reports whether b can belong to the same log as the earlier backup, ended. It cannot if
-// all disks were rolled back, because the same indexes are then reused at later times. Cluster time
-// resumes from the rollback point, so the new backup appears to cover a period whose writes it does
-// not contain.
-func (b *Backup) continues(ended *Backup) bool {
-	end := ended.last()
-	return b.To >= ended.To && !slices.ContainsFunc(b.files(), func(f file) bool { return f.contradicts(end) })
-}
 
 // RestorePoints returns one restore point per snapshot, oldest first. Each includes the log from
 // its snapshot to the end of the backup. The given keys are used for decryption.
@@ -166,11 +150,26 @@ func (c *partReader) Close() error {
 	return nil
 }
 
-// Each calls fn for each entry after the snapshot, in order, and returns the first error. fn may
-// retain the entry's data.
+// BrokenError reports a corrupt or missing file. The backup before that file is usable.
+type BrokenError struct {
+	End int64 // newest restorable instant before the file, in ms of cluster time
+	Err error
+}
+
+func (e *BrokenError) Error() string {
+	return fmt.Sprintf("the backup chain ends at %s: %v", clock.FormatMilli(e.End), e.Err)
+}
+
+func (e *BrokenError) Unwrap() error { return e.Err }
+
+// Each calls fn for each entry after the snapshot, in order, and returns the first error, which is
+// a *BrokenError if a file is corrupt. fn may retain the entry's data.
 func (p *RestorePoint) Each(ctx context.Context, fn func(e *Entry) error) error {
-	i := 0
+	i, end := 0, p.At
 	for payload, err := range read(ctx, p.store, p.log, p.keys.unpack) {
+		if errors.Is(err, ErrCorrupt) {
+			return &BrokenError{end, err}
+		}
 		if err != nil {
 			return err
 		}
@@ -183,7 +182,7 @@ func (p *RestorePoint) Each(ctx context.Context, fn func(e *Entry) error) error 
 		if err != nil {
 			return err
 		}
-		i++
+		i, end = i+1, p.log[i].at
 	}
 	return nil
 }
@@ -194,7 +193,7 @@ const (
 )
 
 // read fetches files concurrently, passes each to the open function, and yields the results in
-// order. It stops at the first error.
+// order.
 func read(ctx context.Context, s Store, files []file, open func(f *file, stored []byte) ([]byte, error)) iter.Seq2[[]byte, error] {
 	type result struct {
 		payload []byte
@@ -220,7 +219,7 @@ func read(ctx context.Context, s Store, files []file, open func(f *file, stored 
 		for i := range files {
 			r := <-results[i]
 			results[i] = nil
-			if !yield(r.payload, r.err) || r.err != nil {
+			if !yield(r.payload, r.err) {
 				return
 			}
 			if i+concurrency < len(files) {
@@ -240,12 +239,32 @@ func readOne(ctx context.Context, s Store, f *file) ([]byte, error) {
 	return stored, nil
 }
 
-// Check verifies the checksums of all files in the backup. It does not require the decryption key.
-func (b *Backup) Check(ctx context.Context, s Store) error {
-	for _, err := range read(ctx, s, b.files(), func(f *file, stored []byte) ([]byte, error) { return nil, check(f, stored) }) {
-		if err != nil {
-			return err
+// Check verifies the checksums of all files in the backup, which does not require the decryption
+// key. It returns the newest instant that the intact files can restore, in ms of cluster time, or 0
+// if there is none. If files are corrupt, the error wraps ErrCorrupt and names all of them.
+func (b *Backup) Check(ctx context.Context, s Store) (newest int64, err error) {
+	files, corrupt, i := b.files(), map[sum]bool{}, 0
+	var errs []error
+	for _, err := range read(ctx, s, files, func(f *file, stored []byte) ([]byte, error) { return nil, check(f, stored) }) {
+		if errors.Is(err, ErrCorrupt) {
+			corrupt[files[i].sum], errs = true, append(errs, err)
+		} else if err != nil {
+			return 0, err
 		}
+		i++
 	}
-	return nil
+	isCorrupt := func(f file) bool { return corrupt[f.sum] }
+	limit := b.To // a restore to a later time would start from a corrupt snapshot
+	for _, p := range slices.Backward(b.RestorePoints(s, nil)) {
+		if isCorrupt(p.state.file) || slices.ContainsFunc(p.state.parts, isCorrupt) {
+			limit = p.At - 1
+			continue
+		}
+		newest = p.At
+		for i := 0; i < len(p.log) && !isCorrupt(p.log[i]); i++ {
+			newest = p.log[i].at
+		}
+		break
+	}
+	return min(newest, limit), errors.Join(errs...)
 }

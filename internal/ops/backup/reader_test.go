@@ -48,13 +48,13 @@ func TestCheckReadsConcurrently(t *testing.T) {
 		}
 		h.last++
 	}
-	all, err := backup.List(t.Context(), target)
+	all, err := listBackups(t.Context(), target)
 	if err != nil || len(all) != 1 {
 		t.Fatal(all, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := all[0].Check(ctx, &countingStore{Store: target, pair: make(chan struct{})}); err != nil {
+	if _, err := all[0].Check(ctx, &countingStore{Store: target, pair: make(chan struct{})}); err != nil {
 		t.Error(err)
 	}
 }

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"filippo.io/age"
@@ -29,7 +29,7 @@ const logBytes = ChunkBytes + ChunkBytes/4
 // Save. It is not safe for concurrent use.
 type Writer struct {
 	Store   Store
-	Cluster string // cluster ID; Save appends a suffix if this cluster turns out to be a clone
+	Cluster string // cluster ID
 	Release string // Holdfast version, recorded in manifests
 	Every   time.Duration
 	To      []age.Recipient // encryption recipients; nil for no encryption
@@ -38,18 +38,29 @@ type Writer struct {
 	// cluster saves itself.
 	Copied bool
 	Log    *slog.Logger
+	// Notify, if set, is called during Save whenever the progress may have changed.
+	Notify func(Progress)
 
-	known    bool   // whether the store has been listed and the backup still exists
 	dir      string // directory of the current backup, or ""
 	tip      file   // last log file or snapshot of the current backup
 	snapshot file   // last snapshot of the current backup
-	// ended is the last file of an earlier backup that the current log cannot extend. It is reset
-	// when a new backup starts.
+	// ended is the last file of an earlier backup that this writer cannot extend. It is reset when
+	// a new backup starts.
 	ended file
-	gap   Gap // most recent gap, or zero
 
-	retry retryState
-	clone cloneState
+	progress  Progress
+	unaudited int // calls to Save that may still skip the audit
+	retry     retryState
+}
+
+// Progress is what a Writer knows about its cluster's backups.
+type Progress struct {
+	// Restorable is the end of the unbroken chain from a complete snapshot that is encrypted to the
+	// writer's recipients, in ms of cluster time. It is 0 if no such chain is known.
+	Restorable int64
+	// Broken is set from the time that files are found missing until a Save succeeds.
+	Broken bool
+	Gap    Gap // most recent gap, or zero
 }
 
 // retryState holds the state that is needed to retry a failed snapshot upload.
@@ -59,17 +70,6 @@ type retryState struct {
 	parts     []part // parts of that snapshot that were saved
 }
 
-// cloneState is used to detect another cluster that saves under the same ID.
-type cloneState struct {
-	// resumedAt is the index of the last entry saved by the previous writer, or 0 if this writer
-	// started the backup.
-	resumedAt uint64
-	split     uint64 // index at which the clone diverged; reset when a new backup starts
-	nextCheck int64  // cluster time of the next check, in ms
-	latest    int64  // files up to this time, in ms, are known not to belong to a clone
-	sightings int    // consecutive checks that found a clone
-}
-
 // part is a saved chunk of an incomplete snapshot.
 type part struct {
 	file
@@ -77,32 +77,43 @@ type part struct {
 }
 
 // Save saves all committed entries that are not yet in the store, and also a snapshot if the last
-// one is older than w.Every. It resumes where this or another writer left off. If the log no longer
-// reaches back that far, Save warns about the gap and starts a new backup. Save reports whether it
-// saved a snapshot. It may be called again after an error.
+// one is older than w.Every. It resumes at the end of the unbroken chain in the store, so entries
+// whose files were lost are saved again. It starts a new backup if the log no longer reaches back
+// that far or the recipients have changed. If the store holds a different history of the cluster,
+// Save writes nothing and returns ErrConflict.
+//
+// Save reports whether it saved a snapshot. It may be called again after an error.
 func (w *Writer) Save(ctx context.Context, from Source) (saved bool, err error) {
-	if w.dir != "" {
-		_, err := w.Store.Read(ctx, w.snapshot.name())
-		// Check that the snapshot still exists, because the log is useless without it.
-		w.known = err == nil
+	if w.unaudited--; w.dir == "" || w.unaudited < 0 {
+		err = w.audit(ctx, from)
+		w.report()
 	}
-	if !w.known {
-		if err := w.resume(ctx, from); err != nil {
-			return false, err
-		}
-		w.known = true
+	if err == nil {
+		saved, err = w.extend(ctx, from)
 	}
+	w.progress.Broken = w.progress.Broken && err != nil
+	w.report()
+	return saved, err
+}
+
+// report publishes the progress.
+func (w *Writer) report() {
+	w.progress.Restorable = 0
 	if w.dir != "" {
-		err := w.saveLog(ctx, from)
-		if err != nil && !errors.Is(err, ErrGone) {
-			return false, err
-		}
-		if err != nil {
+		w.progress.Restorable = w.tip.at
+	}
+	if w.Notify != nil {
+		w.Notify(w.progress)
+	}
+}
+
+// extend saves the new entries, and a snapshot if one is due.
+func (w *Writer) extend(ctx context.Context, from Source) (saved bool, err error) {
+	if w.dir != "" {
+		switch err := w.saveLog(ctx, from); {
+		case errors.Is(err, ErrGone):
 			w.ended, w.dir = w.tip, ""
-		}
-	}
-	if w.dir != "" {
-		if err := w.detectClone(ctx, from); err != nil {
+		case err != nil:
 			return false, err
 		}
 	}
@@ -122,159 +133,90 @@ func (w *Writer) Save(ctx context.Context, from Source) (saved bool, err error) 
 // for both the node and the store.
 const snapshotRetry = 10 * time.Minute
 
-// cloneCheckMilli is the interval between checks for a clone. Each check lists a day's files.
-const cloneCheckMilli = 60_000
+// filesPerSave limits the average cost of audits to about one listing request per Save. The more
+// files an audit lists, the more calls to Save skip the next one.
+const filesPerSave = 1000
 
-// detectClone checks whether another cluster with the same ID is saving to the same location and,
-// if so, calls w.separate. This happens when a cluster's disks are all copied and both clusters
-// keep running. A master that was just deposed may lack the newest entries, so two consecutive
-// checks must agree. Backups with lower precedence are ignored, because their writer is the one
-// that must switch to a new ID.
-func (w *Writer) detectClone(ctx context.Context, from Source) error {
-	if w.tip.at < w.clone.nextCheck {
-		return nil
-	}
-	w.clone.nextCheck = w.tip.at + cloneCheckMilli
-	latest, found := w.clone.latest, false
-	dirs, err := backupDirs(ctx, w.Store, w.Cluster, w.Copied)
-	for _, dir := range dirs {
-		days, bad := w.Store.Dirs(ctx, dir)
-		if bad != nil || len(days) == 0 || days[len(days)-1] < dayOf(w.clone.latest) || dir != w.dir && precedes(w.dir, dir) {
-			err = errors.Join(err, bad)
-			continue
-		}
-		files, bad := appendFiles(ctx, w.Store, dir+"/"+days[len(days)-1], nil)
-		err = errors.Join(err, bad)
-		for i := range files {
-			latest = max(latest, files[i].at)
-			found = found || files[i].at > w.clone.latest && isForeign(from, &files[i])
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("check for other writers: %w", err)
-	}
-	if w.clone.sightings++; !found {
-		w.clone.sightings, w.clone.latest = 0, latest
-	}
-	if w.clone.sightings < 2 {
-		return nil
-	}
-	return w.separate(ctx, from)
-}
-
-// isForeign reports whether f belongs to a different log or extends past the end of the source's
-// log.
-func isForeign(from Source, f *file) bool {
-	if f.last > from.Last() {
-		return true
-	}
-	same, err := containsFile(from, f)
-	return err == nil && !same
-}
-
-// separate ends the backup that this cluster shares with a clone. Each cluster starts a new backup
-// from the point of divergence, so that neither hides the other's data. The cluster that saved the
-// last common entry is considered the original and keeps its ID. If both were restarted at that
-// point, there is no way to tell which is the original, so both get new IDs.
-func (w *Writer) separate(ctx context.Context, from Source) error {
-	days, err := w.Store.Dirs(ctx, w.dir)
-	var files []file
-	for _, day := range days[max(0, len(days)-2):] {
-		if err == nil {
-			files, err = appendFiles(ctx, w.Store, w.dir+"/"+day, files)
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("check for other writers: %w", err)
-	}
-	_, first := parseBackupDir(w.dir)
-	w.clone.split = first + 1
-	shared := false
-	for i := range files {
-		if f := &files[i]; f.kind == kindLog && isForeign(from, f) && (!shared || f.first < w.clone.split) {
-			w.clone.split, shared = f.first, true
-		}
-	}
-	w.dir, w.clone.sightings = "", 0
-	const both = "another cluster with the same ID and history is writing to this backup location, so one is a clone of the other. "
-	if shared && w.clone.split-1 > w.clone.resumedAt {
-		w.Log.Warn(both + "Starting a new backup; the other cluster will change its backup ID")
-		return nil
-	}
-	w.Cluster += cloneMark + formatTime(w.tip.at)
-	w.Log.Warn(both+"This cluster is continuing under a new backup ID; pass it as --cluster when restoring", "cluster", w.Cluster)
-	return nil
-}
-
-// resume finds the backup that the current log extends. This is not necessarily the one that ends
-// last: after a disk rollback, the old backup temporarily reaches further than the new one.
-func (w *Writer) resume(ctx context.Context, from Source) error {
-	all, err := listTails(ctx, w.Store, w.Cluster, w.Copied)
+// audit derives the writer's position from the files in the store instead of from what the writer
+// remembers having saved.
+func (w *Writer) audit(ctx context.Context, from Source) error {
+	t, err := listTails(ctx, w.Store, w.Cluster, w.Copied)
 	if err != nil {
 		return err
 	}
-	had := w.dir != ""
-	w.dir = ""
-	if len(all) > 0 {
-		w.clone.latest = max(w.clone.latest, all[0].To)
-	}
-	for _, b := range all {
-		tip := b.last()
-		same, err := containsFile(from, tip)
-		if err != nil && !errors.Is(err, ErrGone) {
-			return err
+	own, err := w.findOwn(from, t.backups)
+	if err != nil {
+		if errors.Is(err, ErrConflict) {
+			w.dir, w.tip = "", file{}
 		}
-		if same {
-			if !had || tip.sum != w.tip.sum {
-				w.clone.resumedAt = tip.last
-			}
-			w.Cluster, w.dir, w.tip, w.snapshot = b.Cluster, tip.dir, *tip, b.snapshots[len(b.snapshots)-1].file
-			w.clone.split, w.ended = 0, file{}
-			w.gap = lastGap(all, w.Cluster)
-			return nil
-		}
+		return err
 	}
-	switch {
-	case len(all) > 0:
-		w.ended = *all[0].last()
-	case had:
-		w.Log.Warn("backup files were deleted externally; starting a new backup")
+	var end file
+	if len(t.backups) > 0 {
+		end = *t.backups[0].last()
 	}
+	if saved := max(t.saved, w.tip.last); end.last < saved && !w.progress.Broken {
+		w.progress.Broken = true
+		w.Log.Warn("backup files are missing; repairing the backup", "restorable_index", end.last, "saved_index", saved)
+	}
+	w.dir, w.ended = "", end
+	if own != nil {
+		w.dir, w.ended = own.last().dir, file{}
+		w.tip, w.snapshot = *own.last(), own.snapshots[len(own.snapshots)-1].file
+	}
+	w.progress.Gap, w.unaudited = t.lastGap(), t.listed/filesPerSave
 	return nil
 }
 
-func lastGap(all []*Backup, cluster string) (last Gap) {
-	var own []Backup
-	for _, b := range all {
-		if b.Cluster == cluster {
-			own = append(own, *b)
+// findOwn returns the first of the backups that the writer can extend, or nil. It returns
+// ErrConflict if any of them ends with an entry that differs from the log or lies beyond its end.
+func (w *Writer) findOwn(from Source, backups []*Backup) (own *Backup, err error) {
+	for _, b := range backups {
+		tip := b.last()
+		same := tip.dir == w.dir && tip.sum == w.tip.sum
+		if !same && tip.last <= from.Last() {
+			same, err = containsFile(from, tip)
+			if errors.Is(err, ErrGone) {
+				continue // too old to compare
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+		if !same && !w.Copied { // the files of two nodes may differ in their uncommitted entries
+			return nil, conflictWith(tip)
+		}
+		if same && own == nil && strings.HasSuffix(tip.dir, w.dirSuffix()) {
+			own = b
 		}
 	}
-	slices.SortFunc(own, func(a, b Backup) int { return cmp.Compare(a.From, b.From) })
-	for _, g := range Gaps(own) {
-		last = g
-	}
-	return last
+	return own, nil
 }
 
-// Gap returns the most recent gap in the cluster's backups as of the last Save, or zero.
-func (w *Writer) Gap() Gap { return w.gap }
+func conflictWith(tip *file) error {
+	return fmt.Errorf("%w: %s ends with entry %d, which is not in this node's log. Either a clone of the "+
+		"cluster saves to the same location, the disks were rolled back, or this node is behind; "+
+		"see \"Backup conflict\" in the runbook", ErrConflict, tip.dir, tip.last)
+}
 
-// startBackup records that a new backup has started with the given snapshot. It logs any
-// discontinuity between the previous backup and the new one.
+// dirSuffix returns the name suffix of the backups that this writer starts and extends. It includes
+// the recipients, so that a key that decrypts one file of a backup decrypts all of them.
+func (w *Writer) dirSuffix() string {
+	if w.Copied {
+		return recipientsMark(w.To) + copiedMark
+	}
+	return recipientsMark(w.To)
+}
+
+// startBackup records that a new backup has started with the given snapshot, and warns if the
+// previous backup ends before it.
 func (w *Writer) startBackup(snap *file) {
 	end := w.ended
-	w.dir, w.tip, w.clone.latest = snap.dir, *snap, max(w.clone.latest, snap.at)
-	w.ended, w.clone.resumedAt, w.clone.split = file{}, 0, 0
-	switch {
-	case end.at == 0, end.last == snap.last && end.term == snap.term:
-	case end.at < snap.at:
-		w.gap = Gap{w.Cluster, end.at, snap.at}
-		w.Log.Warn("the backup has a gap because entries were removed from the log before they were saved; times within the gap cannot be restored",
+	w.dir, w.tip, w.ended = snap.dir, *snap, file{}
+	if end.at != 0 && end.at < snap.at && end.last != snap.last {
+		w.progress.Gap = Gap{w.Cluster, end.at, snap.at}
+		w.Log.Warn("the backup has a gap because the previous backup cannot be continued; times within the gap cannot be restored",
 			"from", clock.FormatMilli(end.at), "to", clock.FormatMilli(snap.at))
-	default:
-		w.Log.Warn("starting a new backup because the log is not a continuation of the previous backup; the disks may have been rolled back",
-			"ended", clock.FormatMilli(end.at), "from", clock.FormatMilli(snap.at))
 	}
 }
 
@@ -330,6 +272,7 @@ func (w *Writer) saveLog(ctx context.Context, from Source) error {
 			return err
 		}
 		w.tip = next
+		w.report()
 	}
 	return nil
 }
@@ -353,13 +296,7 @@ func (w *Writer) saveSnapshot(ctx context.Context, from Source) (saved bool, err
 	}
 	snap := file{dir: w.dir, kind: kindManifest, last: s.Index, term: s.Term, at: s.At, before: noSum}
 	if w.dir == "" {
-		snap.dir = fmt.Sprintf("%s/%s-%d", w.Cluster, formatTime(s.At), s.Index)
-		switch {
-		case w.Copied:
-			snap.dir += copiedMark
-		case w.clone.split > 0:
-			snap.dir += fmt.Sprintf("-%d%s", w.clone.split, aloneMark)
-		}
+		snap.dir = fmt.Sprintf("%s/%s-%d%s", w.Cluster, formatTime(s.At), s.Index, w.dirSuffix())
 	}
 	w.retry.again = true
 	if err := w.saveParts(ctx, &snap, s.Contents, from); err != nil {
@@ -386,19 +323,23 @@ func (w *Writer) saveSnapshot(ctx context.Context, from Source) (saved bool, err
 // older retained snapshot, provided that the log after it is still available. This minimizes the
 // gap between the two backups.
 func (w *Writer) open(ctx context.Context, from Source) (*Snapshot, error) {
-	if w.dir != "" || w.clone.split == 0 && w.ended.at == 0 {
+	if w.dir != "" || w.ended.at == 0 {
 		return from.Snapshot(ctx, w.retry.again)
 	}
-	s, err := from.SnapshotBefore(max(w.clone.split, w.ended.last+1))
+	s, err := from.SnapshotBefore(w.ended.last + 1)
 	if err != nil {
 		return from.Snapshot(ctx, w.retry.again)
 	}
 	at := file{last: s.Index, term: s.Term, at: s.At}
-	if w.clone.split > 0 || s.Index >= w.ended.last && !at.contradicts(&w.ended) {
+	diverged := at.contradicts(&w.ended)
+	if !diverged && (!w.Copied || s.Index >= w.ended.last) {
 		return s, nil
 	}
 	if err := s.Contents.Close(); err != nil {
 		return nil, err
+	}
+	if !w.Copied {
+		return nil, conflictWith(&w.ended)
 	}
 	return from.Snapshot(ctx, w.retry.again)
 }

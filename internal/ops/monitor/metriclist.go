@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"math"
 	"os"
 	"strconv"
 	"syscall"
@@ -125,15 +126,29 @@ var families = []family{
 		send(1, roleName(s.role.Master), command.RedisVersion, "standalone", c.MaxMemoryPolicy, strconv.Itoa(c.Port),
 			s.m.cfg.Members.Self().RunID, s.m.cfg.Members.Self().Version, s.view.Self, s.view.Cluster)
 	}},
-	{"holdfast_backup_age_seconds", "Seconds since the backup was last fully up to date. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {
-		if age, known := s.m.cfg.Backups.Age(); known {
-			send(age.Seconds())
+	{"holdfast_backup_restorable_timestamp_seconds", "Newest instant that the backups can restore, in seconds since the Unix epoch; 0 if none is known. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {
+		if b, known := s.m.cfg.Backups.Status(); known {
+			send(float64(b.Restorable) / 1000)
+		}
+	}},
+	{"holdfast_backup_age_seconds", "Seconds since the restorable backup was last up to date; +Inf if no restorable backup is known. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {
+		switch b, known := s.m.cfg.Backups.Status(); {
+		case b.Restorable != 0:
+			send(b.Age.Seconds())
+		case known:
+			send(math.Inf(1))
+		}
+	}},
+	{"holdfast_backup_alarm", "1 if the last attempt to save failed (failing), the location holds a different history of this cluster (conflict), or files were lost within the last hour (damaged). Present only on the master, and only if backup-to is set.", []string{"reason"}, func(s *sample, send func(float64, ...string)) {
+		if b, known := s.m.cfg.Backups.Status(); known {
+			send(boolValue(b.Failing), "failing")
+			send(boolValue(b.Conflict), "conflict")
+			send(boolValue(b.Damaged), "damaged")
 		}
 	}},
 	{"holdfast_backup_gap_seconds", "Length of the last gap in the backups if it ended within the last day, otherwise 0. Present only on the master, and only if backup-to is set.", nil, func(s *sample, send func(float64, ...string)) {
-		if _, known := s.m.cfg.Backups.Age(); known {
-			gap := s.m.cfg.Backups.Gap()
-			send(float64(gap.To-gap.From) / 1000)
+		if b, known := s.m.cfg.Backups.Status(); known {
+			send(float64(b.Gap.To-b.Gap.From) / 1000)
 		}
 	}},
 	{"redis_db_keys", "Number of keys, by database.", []string{"db"}, func(s *sample, send func(float64, ...string)) {

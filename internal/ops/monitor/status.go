@@ -258,12 +258,22 @@ func (m *Monitor) selfStatus() *response {
 	if role := m.cfg.Roles.Role(); role.Master {
 		s.Node.Health.Refuses = m.rejection(role.DiskFull, role.DiskLow)
 	}
-	if age, known := m.cfg.Backups.Age(); known {
-		ms := age.Milliseconds()
-		s.Node.Health.Backup = &ms
+	s.Node.Health.Backup = m.backupStatus()
+	return s
+}
+
+// backupStatus returns nil if backups are disabled, and an empty status on a replica.
+func (m *Monitor) backupStatus() *status.Backup {
+	if !m.cfg.Backups.Enabled() {
+		return nil
 	}
-	if gap := m.cfg.Backups.Gap(); gap.To != 0 {
-		s.Node.Health.Gap = &status.Gap{From: gap.From, To: gap.To}
+	b, _ := m.cfg.Backups.Status()
+	s := &status.Backup{Restorable: b.Restorable, Failing: b.Failing, Conflict: b.Conflict, Damaged: b.Damaged}
+	if b.Restorable != 0 {
+		s.AgeMillis = b.Age.Milliseconds()
+	}
+	if b.Gap.To != 0 {
+		s.Gap = &status.Gap{From: b.Gap.From, To: b.Gap.To}
 	}
 	return s
 }

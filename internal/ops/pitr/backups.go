@@ -57,12 +57,14 @@ func (o Offline) SaveBackup(ctx context.Context, w *backup.Writer) (err error) {
 type backupHistory struct {
 	point *backup.RestorePoint
 	ctx   context.Context // cancels reads
+	// target is the time that Each must reach. If it is nil, Each must reach the end of the log.
+	target *Target
 }
 
 var _ history = backupHistory{}
 
 // openBackup opens the backup that covers p.At. If p.At is later than the last backup, openBackup
-// sets it to the end of that backup.
+// sets it to the end of that backup, unless later files prove that part of the backup is missing.
 func openBackup(ctx context.Context, p *Target) (history, error) {
 	location, err := backup.Open(p.Dir)
 	if err != nil {
@@ -72,16 +74,18 @@ func openBackup(ctx context.Context, p *Target) (history, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := backup.List(ctx, location)
+	catalog, err := backup.List(ctx, location)
 	if err != nil {
 		return nil, err
 	}
-	if len(all) == 0 {
+	all := slices.DeleteFunc(slices.Clone(catalog.Backups), func(b backup.Backup) bool { return !p.selects(b.Cluster) })
+	holes := slices.DeleteFunc(catalog.Holes, func(g backup.Gap) bool { return !p.selects(g.Cluster) })
+	switch {
+	case len(all) == 0 && len(holes) > 0:
+		return nil, fmt.Errorf("no backup in %s can be restored, because snapshot files are missing", p.Dir)
+	case len(catalog.Backups) == 0:
 		return nil, fmt.Errorf("%s contains neither a node's data files nor backups", p.Dir)
 	}
-	all = slices.DeleteFunc(all, func(b backup.Backup) bool {
-		return p.Cluster != "" && p.Cluster != b.Cluster && p.Cluster != datadir.BaseID(b.Cluster)
-	})
 	if found := baseIDs(all); len(found) > 1 {
 		return nil, fmt.Errorf("%s contains backups of several clusters: use --cluster to select one of %s", p.Dir, strings.Join(found, ", "))
 	}
@@ -92,10 +96,33 @@ func openBackup(ctx context.Context, p *Target) (history, error) {
 	for i := range all {
 		p.laterBackups = p.laterBackups || all[i].To > b.To
 	}
+	if slices.ContainsFunc(holes, func(g backup.Gap) bool { return g.To > b.To }) {
+		if err := p.endLogAt(&backup.BrokenError{End: b.To, Err: errMissingFiles}); err != nil {
+			return nil, err
+		}
+	}
 	if end := time.UnixMilli(b.To); p.At.After(end) {
 		p.At = end // the log records no expirations after this point
 	}
-	return backupHistory{b.Before(p.At.UnixMilli(), location, keys), ctx}, nil
+	return backupHistory{b.Before(p.At.UnixMilli(), location, keys), ctx, p}, nil
+}
+
+var errMissingFiles = errors.New("backup files after that time are missing")
+
+// selects reports whether p.Cluster matches the given cluster ID.
+func (p *Target) selects(cluster string) bool {
+	return p.Cluster == "" || p.Cluster == cluster || p.Cluster == datadir.BaseID(cluster)
+}
+
+// endLogAt handles a break in the backup chain. A break before the target time is an error, and a
+// later one is recorded for the report.
+func (p *Target) endLogAt(broken *backup.BrokenError) error {
+	if broken.End < p.At.UnixMilli() {
+		return fmt.Errorf("cannot reach %s: %w; choose a time no later than the end of the chain",
+			clock.FormatMilli(p.At.UnixMilli()), broken)
+	}
+	p.broken = broken
+	return nil
 }
 
 // choose returns the backup to use for a restore to p.At. A cluster created by a trial restore may
@@ -150,9 +177,13 @@ func (b backupHistory) restore(_ *Target, r *raftfsm.Replay) (next uint64, err e
 }
 
 func (b backupHistory) Each(_ uint64, fn func(e *raft.Log) error) error {
-	return b.point.Each(b.ctx, func(e *backup.Entry) error {
+	err := b.point.Each(b.ctx, func(e *backup.Entry) error {
 		return fn(&raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Type), Data: e.Data})
 	})
+	if broken, ok := errors.AsType[*backup.BrokenError](err); ok && b.target != nil {
+		return b.target.endLogAt(broken)
+	}
+	return err
 }
 
 func (backupHistory) Close() error { return nil }
@@ -164,7 +195,7 @@ func (o Offline) VerifyBackup(ctx context.Context, b *backup.Backup, location ba
 	var digest uint64 // result of applying the log up to the next snapshot
 	list := b.RestorePoints(location, keys)
 	for i := range list {
-		from, r := backupHistory{&list[i], ctx}, raftfsm.NewReplay(o.Table.ByName, o.Log, raftfsm.ReplayOptions{At: math.MaxInt64})
+		from, r := backupHistory{point: &list[i], ctx: ctx}, raftfsm.NewReplay(o.Table.ByName, o.Log, raftfsm.ReplayOptions{At: math.MaxInt64})
 		next, err := from.restore(nil, r)
 		if err == nil && i > 0 && r.Digest() != digest {
 			err = fmt.Errorf("%w: the snapshot taken at %s does not match the preceding log", backup.ErrCorrupt, clock.FormatMilli(list[i].At))

@@ -54,6 +54,7 @@ type Target struct {
 
 	stopAt       uint64 // see raftfsm.ReplayOptions.StopAt
 	laterBackups bool   // whether later backups exist that belong to a different log
+	broken       error  // why the log ends early, although after the target time; may be nil
 }
 
 // LiveCluster describes the running cluster into which keys are restored.
@@ -353,6 +354,9 @@ func (p *Target) deletionReport(r *raftfsm.Replay) string {
 		}
 		fmt.Fprintf(&b, "%s later log entries were not replayed because %s.\n"+
 			"Logouts and password changes in those entries are not reflected in the restored data.\n", humanize.Comma(n), why)
+	}
+	if p.broken != nil {
+		fmt.Fprintf(&b, "WARNING: %v.\nLater logouts and password changes are not reflected in the restored data.\n", p.broken)
 	}
 	if p.laterBackups {
 		b.WriteString("There are later backups, but they belong to a different log. Later deletions, such as logouts,\n" +

@@ -2,6 +2,7 @@ package pitr
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -23,22 +24,27 @@ type Scheduler struct {
 
 	mu struct {
 		sync.Mutex
-		// saved is the clock.Boot time up to which all commits are backed up, or 0 on a replica.
-		saved   time.Duration
+		master  bool
 		started time.Duration      // start of the last attempt
 		bytes   uint64             // log size at the start of the last attempt
 		first   bool               // whether the next attempt is this master's first
-		gap     backup.Gap         // most recent gap known to this master
-		failed  bool               // whether the last attempt failed
-		warned  time.Duration      // time of the last warning, or 0
+		outcome outcome            // reset whenever this node becomes master
 		term    context.Context    // canceled when this node stops being master
 		end     context.CancelFunc // cancels term
 	}
 }
 
+// outcome is the result of a master's attempts. Its int64 fields are cluster times in ms, or 0.
+type outcome struct {
+	backup.Progress
+	complete int64         // time up to which all commits are backed up
+	damaged  int64         // last time at which the backup was broken
+	err      error         // error of the last attempt
+	warned   time.Duration // time of the last warning about err, or 0
+}
+
 const (
 	saveEvery = 10 * time.Second
-	warnAfter = 30 * time.Second // how long failures must persist before they are logged
 	warnEvery = 10 * time.Minute
 )
 
@@ -81,7 +87,7 @@ func NewWriter(c *config.Config) (w backup.Writer, err error) {
 
 // Refresh must be called on every heartbeat and whenever the node's role may have changed.
 func (s *Scheduler) Refresh() {
-	if s.cfg.Writer.Store == nil {
+	if !s.Enabled() {
 		return
 	}
 	master, now, bytes := s.cfg.IsMaster(), s.cfg.Clock.Boot(), s.cfg.Source.Raft.LogBytes()
@@ -89,12 +95,12 @@ func (s *Scheduler) Refresh() {
 	defer s.mu.Unlock()
 	switch {
 	case !master:
-		s.mu.saved = 0
+		s.mu.master = false
 		s.mu.end()
-	case s.mu.saved == 0:
-		s.mu.saved, s.mu.first, s.mu.failed, s.mu.warned = now, true, false, 0
+	case !s.mu.master:
+		s.mu.master, s.mu.first, s.mu.outcome = true, true, outcome{}
 		wake.Notify(s.due)
-	case now-s.mu.started >= saveEvery, bytes-s.mu.bytes >= backup.ChunkBytes && !s.mu.failed:
+	case now-s.mu.started >= saveEvery, bytes-s.mu.bytes >= backup.ChunkBytes && s.mu.outcome.err == nil:
 		wake.Notify(s.due)
 	}
 }
@@ -117,10 +123,14 @@ func (s *Scheduler) Run(ctx context.Context) error {
 		if first { // other masters may have written backups in the meantime
 			w = s.cfg.Writer
 			w.Cluster = s.cfg.Source.Raft.View().Cluster
+			w.Notify = func(p backup.Progress) { s.observe(term, p) }
 		}
+		start := s.cfg.Source.FSM.Time()
 		savedSnapshot, err := w.Save(term, from)
-		// Also prune after a persistent failure, because the store may be full.
-		if warned := s.finishAttempt(term, err, w.Gap()); savedSnapshot || warned {
+		// Also prune after a failure, because the store may be full. After a conflict, the files
+		// may belong to another cluster.
+		warned := s.finishAttempt(term, start, err)
+		if savedSnapshot || warned && !errors.Is(err, backup.ErrConflict) {
 			s.prune(term, &w)
 		}
 	}
@@ -153,7 +163,7 @@ func (s *Scheduler) startAttempt(ctx context.Context) (term context.Context, fir
 	now, bytes := s.cfg.Clock.Boot(), s.cfg.Source.Raft.LogBytes()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.saved == 0 {
+	if !s.mu.master {
 		return nil, false, false
 	}
 	if first, s.mu.first = s.mu.first, false; first {
@@ -164,53 +174,90 @@ func (s *Scheduler) startAttempt(ctx context.Context) (term context.Context, fir
 	return s.mu.term, first, true
 }
 
-// finishAttempt records the outcome of an attempt. It logs a warning if failures persist, and
-// reports whether it logged one.
-func (s *Scheduler) finishAttempt(term context.Context, err error, gap backup.Gap) (warned bool) {
+// observe records the progress of the writer that belongs to the given term.
+func (s *Scheduler) observe(term context.Context, p backup.Progress) {
+	now := s.cfg.Source.FSM.Time()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if term.Err() != nil {
-		return false // this node is no longer master, so the outcome is irrelevant
+		return
 	}
+	s.mu.outcome.Progress = p
+	if p.Broken {
+		s.mu.outcome.complete, s.mu.outcome.damaged = 0, now
+	}
+}
+
+// finishAttempt records the outcome of an attempt that started at the given cluster time. It logs
+// failures at a limited rate, and reports whether it logged one.
+func (s *Scheduler) finishAttempt(term context.Context, start int64, err error) (warned bool) {
 	now := s.cfg.Clock.Boot()
 	s.mu.Lock()
-	s.mu.failed, s.mu.gap = err != nil, gap
-	again := err == nil && s.mu.warned != 0
-	warn := err != nil && now-s.mu.saved >= warnAfter && (s.mu.warned == 0 || now-s.mu.warned >= warnEvery)
+	if term.Err() != nil {
+		s.mu.Unlock()
+		return false // this node is no longer master, so the outcome is irrelevant
+	}
+	o := &s.mu.outcome
+	resumed := err == nil && o.err != nil
+	warn := err != nil && (o.err == nil || now-o.warned >= warnEvery)
+	o.err = err
 	switch {
 	case err == nil:
-		s.mu.saved, s.mu.warned = s.mu.started, 0
+		o.complete = start
 	case warn:
-		s.mu.warned = now
+		o.warned = now
 	}
 	s.mu.Unlock()
 	switch {
 	case warn:
 		s.cfg.Log.Warn("cannot save backup", "err", err)
-	case again:
+	case resumed:
 		s.cfg.Log.Info("backups have resumed")
 	}
 	return warn
 }
 
-// gapReportMilli is how long a gap is reported after it ends.
-const gapReportMilli = 24 * 3600 * 1000
+const (
+	gapReportMilli    = 24 * 3600 * 1000 // how long a gap is reported after it ends
+	damageReportMilli = 3600 * 1000      // how long lost files are reported after the repair
+)
 
-// Gap returns the most recent gap in the backups if it ended within the last day. It returns zero
-// if there is none or this node is not the master.
-func (s *Scheduler) Gap() (gap backup.Gap) {
-	now := s.cfg.Source.FSM.Time()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.saved != 0 && now-s.mu.gap.To < gapReportMilli {
-		gap = s.mu.gap
-	}
-	return gap
+// BackupStatus is the master's view of the cluster's backups.
+type BackupStatus struct {
+	// Restorable is the newest restorable instant in ms of cluster time. It is 0 if there is none,
+	// or if this master has not been able to list the backups yet.
+	Restorable int64
+	// Age is the time since the restorable backup was last up to date. In an idle cluster, it is
+	// less than the time since Restorable. It is meaningless if Restorable is 0.
+	Age      time.Duration
+	Failing  bool       // the last attempt failed
+	Conflict bool       // it failed with backup.ErrConflict
+	Damaged  bool       // files were found missing within the last hour
+	Gap      backup.Gap // most recent gap if it ended within the last day, or zero
 }
 
-// Age returns the time since the backup was last fully up to date. The age is known only on the
-// master, and only if backups are enabled. Until a new master's first save, the age is measured
-// from its promotion.
-func (s *Scheduler) Age() (age time.Duration, known bool) {
+// Enabled reports whether this node is configured to save backups.
+func (s *Scheduler) Enabled() bool { return s.cfg.Writer.Store != nil }
+
+// Status returns the state of the backups. It is known only on the master, and only if backups are
+// enabled.
+func (s *Scheduler) Status() (status BackupStatus, known bool) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.cfg.Clock.Boot() - s.mu.saved, s.mu.saved != 0
+	o, master := s.mu.outcome, s.mu.master
+	s.mu.Unlock()
+	if !master {
+		return status, false
+	}
+	now := s.cfg.Source.FSM.Time()
+	status = BackupStatus{
+		Restorable: o.Restorable,
+		Age:        time.Duration(max(0, now-max(o.Restorable, o.complete))) * time.Millisecond,
+		Failing:    o.err != nil,
+		Conflict:   errors.Is(o.err, backup.ErrConflict),
+		Damaged:    o.Broken || now-o.damaged < damageReportMilli,
+	}
+	if now-o.Gap.To < gapReportMilli {
+		status.Gap = o.Gap
+	}
+	return status, true
 }
