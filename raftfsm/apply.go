@@ -47,9 +47,6 @@ type applier struct {
 func newApplier(st *store.Store, lookup func(name string) *command.Spec, onPanic func(c *command.Call)) *applier {
 	a := &applier{store: st, lookup: lookup, onPanic: onPanic, onCall: func(*command.Call, resp.Value, int64) {}}
 	a.cb.update = func(tx *store.Tx) {
-		if a.tracker != nil {
-			a.tracker.begin(tx)
-		}
 		a.cb.reply = a.runUnit(tx, a.cb.unit)
 		a.work += tx.Work()
 	}
@@ -68,10 +65,14 @@ func (a *applier) Ran(x *command.Exec, i int, work int64) { x.SetDuration(i, a.l
 
 // Called is called after each command that a script runs.
 func (a *applier) Called(c *command.Call, reply resp.Value, work int64) {
-	if a.tracker != nil {
-		a.tracker.ran(c)
-	}
 	a.onCall(c, reply, work)
+}
+
+// Applied is called after each command that may have modified the store.
+func (a *applier) Applied(c *command.Call, events []store.Event) {
+	if a.tracker != nil {
+		a.tracker.applied(c, events)
+	}
 }
 
 // Denied is called when a script calls a command that its user may not run.
@@ -155,9 +156,6 @@ func (a *applier) applyUnit(u *unit, timestamp int64, seed uint64) (resp.Value, 
 func (a *applier) applyAtomically(u *unit, timestamp int64, seed uint64) (resp.Value, []store.Event) {
 	a.cb.unit = u
 	events := a.store.Update(timestamp, seed, a.cb.update)
-	if a.tracker != nil {
-		a.tracker.end(events)
-	}
 	a.cb.unit = nil
 	return a.takeReply(), events
 }
@@ -217,11 +215,11 @@ func (a *applier) runUnit(tx *store.Tx, u *unit) resp.Value {
 }
 
 func (a *applier) write(tx *store.Tx, c *command.Call) resp.Value {
+	if a.tracker != nil {
+		a.tracker.scriptMistake = false
+	}
 	reply := c.Write(tx, a)
 	crashFault(c)
-	if a.tracker != nil {
-		a.tracker.ran(c)
-	}
 	return reply
 }
 
@@ -288,6 +286,9 @@ func (a *applier) evict(tx *store.Tx, keys []store.EvictedKey) {
 		if keys[i].DB < tx.Databases() {
 			tx.Evict(keys[i])
 		}
+	}
+	if a.tracker != nil {
+		a.tracker.evicted(tx.Events())
 	}
 }
 

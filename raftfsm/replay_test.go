@@ -131,9 +131,9 @@ func TestReplayMatchesModel(t *testing.T) {
 	for range 20 {
 		until := wall + rnd.Int64N(61_000)
 		want := l.at(until)
-		replay := l.replay(t, raftfsm.ReplayOptions{At: until}, nil, 0)
+		replay := l.replay(t, raftfsm.ReplayOptions{At: until, IncludeWithheld: true}, nil, 0)
 		if until >= l.timestamps[half-1] {
-			replay = l.replay(t, raftfsm.ReplayOptions{At: until}, snapshot, half)
+			replay = l.replay(t, raftfsm.ReplayOptions{At: until, IncludeWithheld: true}, snapshot, half)
 		}
 		var encoded bytes.Buffer
 		if n, err := replay.WriteSnapshot(&encoded, false); err != nil || int(n) != len(want) {
@@ -150,7 +150,7 @@ func TestReplayMatchesModel(t *testing.T) {
 			t.Errorf("the restored state is at index %d, want %d", again.fsm.Applied(), index)
 		}
 		var commands bytes.Buffer
-		n, err := l.replay(t, raftfsm.ReplayOptions{At: until, Key: func(key string) bool { return key == "k1" }}, nil, 0).WriteCommands(&commands)
+		n, err := l.replay(t, raftfsm.ReplayOptions{At: until, IncludeWithheld: true, Key: func(key string) bool { return key == "k1" }}, nil, 0).WriteCommands(&commands)
 		_, there := want["k1"]
 		if err != nil || (n == 1) != there || bytes.Contains(commands.Bytes(), []byte("\r\nk1\r\n")) != there {
 			t.Errorf("at %d: %d keys, %v, in %q", until, n, err, commands.String())
@@ -181,85 +181,72 @@ func (l *recorded) replayAll(t *testing.T, lookup func(name string) *command.Spe
 	return r
 }
 
-// Keys removed after the target time are counted per user and command, even inside transactions and
-// scripts. The removals can optionally be preserved. Expirations are not counted.
-func TestReplayCountsRemovals(t *testing.T) {
+// Commands after the target time are listed per user and command, even inside transactions and
+// scripts. Expirations, TTL extensions and commands on other keys are not listed.
+func TestReplayListsChanges(t *testing.T) {
 	lookup, call := dataCommands(t)
 	l := &recorded{}
 	// Entries alternate between the users "app" and "admin".
 	l.add(1000, nil, call("mset", "a", "v", "b", "v", "c", "v", "d", "v", "e", "v", "f", "v", "g", "v"))
 	l.add(1000, nil, call("set", "short", "v", "PXAT", "1500"))
-	l.add(2000, nil, call("del", "a", "missing"))
+	l.add(2000, nil, call("del", "a", "a", "missing"), call("persist", "g"))
 	l.add(3000, nil, call("unlink", "b"))
 	l.add(3100, nil, transaction(nil, call("set", "x", "v"), call("del", "c"), call("rename", "d", "moved")))
 	l.add(3200, nil, call("eval", "redis.call('get', 'x') redis.call('unlink', 'e') redis.call('getdel', 'f')", "0"))
-	l.add(3300, nil, call("hset", "hash", "field", "v"), call("hpexpireat", "hash", "3350", "FIELDS", "1", "field"))
-	l.add(3400, nil, call("hset", "hash", "other", "v"))
 	l.add(4000, nil, call("flushall"))
 	r := l.replayAll(t, lookup, raftfsm.ReplayOptions{
-		At: 1000, Key: func(key string) bool { return key != "f" },
-		Stays: func(user, cmd string) bool { return user == "admin" && cmd == "UNLINK" },
+		At: 1000, Now: 4000, Key: func(key string) bool { return key != "f" },
+		Mistake: func(_, cmd string, at int64) bool { return cmd == "FLUSHALL" || cmd == "UNLINK" && at <= 3000 },
 	})
-	want := []raftfsm.Removal{
-		// The count for FLUSHALL includes the expired key.
-		{User: "app", Command: "FLUSHALL", Keys: 5, First: 4000, Whole: true},
-		{User: "app", Command: "DEL", Keys: 2, First: 2000},
-		{User: "admin", Command: "UNLINK", Keys: 2, First: 3000, Stays: true},
-		{User: "app", Command: "RENAME", Keys: 1, First: 3100},
+	want := []raftfsm.Change{
+		{User: "app", Command: "FLUSHALL", Mistake: true, Keys: 7, First: 4000, Last: 4000},
+		{User: "app", Command: "DEL", Keys: 2, First: 2000, Last: 3100},
+		{User: "app", Command: "RENAME", Keys: 1, First: 3100, Last: 3100},
+		{User: "admin", Command: "UNLINK", Mistake: true, Keys: 1, First: 3000, Last: 3000},
+		{User: "admin", Command: "UNLINK", Keys: 1, First: 3200, Last: 3200},
 	}
-	if got := r.Removals(); !slices.Equal(got, want) || r.End() != 4000 {
+	if got := r.Changes(); !slices.Equal(got, want) || r.End() != 4000 {
 		t.Errorf("got  %v\nwant %v, until %d", got, want, r.End())
 	}
-	var out bytes.Buffer
-	if n, err := r.WriteCommands(&out); err != nil || n != 5 || bytes.Contains(out.Bytes(), []byte("\r\nb\r\n")) {
-		t.Errorf("%d keys, %v: %q", n, err, out.String())
+	if got := restoreSnapshot(t, r).expireTimes(); got != "b, g" || r.Withheld() != 4 {
+		t.Errorf("restored %s and withheld %d keys, want b, g and 4", got, r.Withheld())
 	}
 }
 
-// When restoring into a running cluster, a replay omits keys that still exist at the end of the
-// log: if such a key is missing from the cluster, it must have been deleted on purpose later.
-// Expired keys are omitted too, unless key and field TTLs are extended by the elapsed time.
-func TestReplayForRunningCluster(t *testing.T) {
+// restoreSnapshot returns a state machine with the keys that r recovers.
+func restoreSnapshot(t *testing.T, r *raftfsm.Replay) *rig {
+	t.Helper()
+	var encoded bytes.Buffer
+	if _, err := r.WriteSnapshot(&encoded, false); err != nil {
+		t.Fatal(err)
+	}
+	again := newFSM(t)
+	if err := again.restore(encoded.Bytes()); err != nil {
+		t.Fatal(err)
+	}
+	return again
+}
+
+// Expired keys are omitted, unless key and field TTLs are extended by the elapsed time.
+func TestReplayShiftsTTLs(t *testing.T) {
 	lookup, call := dataCommands(t)
 	l := &recorded{}
-	l.add(1000, nil, call("mset", "stays", "v", "lost", "v"), call("set", "short", "v", "PXAT", "5000"))
+	l.add(1000, nil, call("set", "plain", "v"), call("set", "short", "v", "PXAT", "5000"))
 	l.add(1000, nil, call("hset", "hash", "late", "v", "soon", "v", "gone", "v", "plain", "v"))
 	for name, expireTime := range map[string]string{"late": "90000", "soon": "5000", "gone": "1500"} {
 		l.add(1000, nil, call("hpexpireat", "hash", expireTime, "FIELDS", "1", name))
 	}
-	l.add(3000, nil, call("del", "lost", "short", "hash"))
 	for _, c := range []struct {
-		want raftfsm.ReplayOptions
-		keys string
+		now, later int64
+		keys       string
 	}{
-		{raftfsm.ReplayOptions{}, "hash late 90000 soon 5000, lost, short 5000, stays"},
-		{raftfsm.ReplayOptions{Missing: true}, "hash late 90000 soon 5000, lost, short 5000"},
-		{raftfsm.ReplayOptions{Missing: true, Now: 8000}, "hash late 90000 soon 5000, lost"},
-		{raftfsm.ReplayOptions{Missing: true, Now: 8000, Later: 6000}, "hash late 96000 soon 11000, lost, short 11000"},
+		{0, 0, "hash late 90000 soon 5000, plain, short 5000"},
+		{8000, 0, "hash late 90000 soon 5000, plain"},
+		{8000, 6000, "hash late 96000 soon 11000, plain, short 11000"},
 	} {
-		c.want.At = 2000
-		r := l.replayAll(t, lookup, c.want)
-		var encoded bytes.Buffer
-		if _, err := r.WriteSnapshot(&encoded, false); err != nil {
-			t.Fatal(err)
-		}
-		again := newFSM(t)
-		if err := again.restore(encoded.Bytes()); err != nil {
-			t.Fatal(err)
-		}
-		if got := again.expireTimes(); got != c.keys {
-			t.Errorf("%+v: got %s, want %s", c.want, got, c.keys)
-		}
-		want := raftfsm.RestoreStats{Keys: int64(strings.Count(c.keys, ",")), Large: 1}
-		if c.want.Missing {
-			want.Existing = 1
-		}
-		if n, err := l.replayAll(t, lookup, c.want).WriteRestores(io.Discard, 1, 20); err != nil || n != want {
-			t.Errorf("%+v: %+v, %v, want %+v", c.want, n, err, want)
-		}
-		var out bytes.Buffer
-		if n, err := l.replayAll(t, lookup, c.want).WriteRestores(&out, 0, 20); err != nil || n.Elsewhere != want.Keys+want.Large || out.Len() > 0 {
-			t.Errorf("%+v, without databases: %+v, %v, %q", c.want, n, err, out.String())
+		r := l.replayAll(t, lookup, raftfsm.ReplayOptions{At: 2000, Now: c.now, Later: c.later})
+		if got := restoreSnapshot(t, r).expireTimes(); got != c.keys {
+			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }

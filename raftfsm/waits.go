@@ -61,15 +61,9 @@ func (a *applier) serve(events []store.Event, timestamp int64, seed uint64) (all
 		for _, p := range keys {
 			for served := true; served; {
 				taken := a.store.Update(timestamp, seed, func(tx *store.Tx) {
-					if a.tracker != nil {
-						a.tracker.begin(tx)
-					}
 					served = a.serveNext(tx, p)
 					a.work += tx.Work()
 				})
-				if a.tracker != nil {
-					a.tracker.end(taken)
-				}
 				next = append(next, taken...)
 			}
 		}

@@ -198,6 +198,9 @@ func (g *segment) Denied(c *command.Call, why acl.Denial, object []byte) {
 	g.srv.RecordScriptDenial(g.id, c, why, object)
 }
 
+// Applied implements command.Observer. Only reads execute here, so it is never called.
+func (*segment) Applied(*command.Call, []store.Event) {}
+
 func (g *segment) Ran(x *command.Exec, i int, work int64) {
 	x.SetDuration(i, g.timing.laps.End(work))
 	g.timing.measured += x.Duration(i)

@@ -248,8 +248,9 @@ func (tx *Tx) Notify(class Class, name string, key []byte) {
 	tx.events = append(tx.events, Event{Class: class, Name: name, DB: tx.db, Key: text})
 }
 
-// EventCount returns the number of events that the Update has recorded so far.
-func (tx *Tx) EventCount() int { return len(tx.events) }
+// Events returns the events that the Update has recorded so far. They are valid until the next
+// change.
+func (tx *Tx) Events() []Event { return tx.events }
 
 // Publish records a pub/sub message of class ClassMessage or ClassShardMessage. The message is not
 // part of the state. Publish returns the message number, which increases monotonically and is the

@@ -21,15 +21,19 @@ type pitrOptions struct {
 	target        pitr.Target
 	timeFlag      string // "at" for restore, "until" for export
 	at, deadlines string
+	undoUntil     string
 }
 
 func (o *pitrOptions) flags(timeFlag string) *pflag.FlagSet {
 	o.timeFlag = timeFlag
 	set := newFlagSet()
-	set.StringVar(&o.at, timeFlag, "", "target `TIME` on the cluster clock, such as 2026-12-17T20:14:03Z")
+	set.StringVar(&o.at, timeFlag, "", "target `TIME` on the cluster clock, such as 2026-12-17T20:14:03Z,\nor 'latest' for the end of the log")
 	set.StringArrayVar(&o.target.Match, "match", nil, "select only keys matching the glob `PATTERN` (repeatable)")
-	set.StringArrayVar(&o.target.Removed, "keep-removed", nil,
-		"omit keys deleted after TIME by `COMMAND[:USER]`, such\nas DEL:app (repeatable); \"none\" omits no keys")
+	set.StringArrayVar(&o.target.Undo, "undo", nil,
+		"name `COMMAND[:USER]` as the mistake, such as\nFLUSHALL:admin (repeatable)")
+	set.StringVar(&o.undoUntil, "undo-until", "", "apply --undo only to commands up to this `TIME`")
+	set.BoolVar(&o.target.IncludeWithheld, "include-withheld", false,
+		"also write the keys that other commands changed after\nTIME; this undoes logouts")
 	set.StringVar(&o.deadlines, "deadlines", "keep",
 		"`MODE` for expire times: 'keep' leaves them unchanged,\n'shift' adds the time elapsed since TIME")
 	set.StringVar(&o.target.Identity, "identity", "", "age identity `FILE` for encrypted backups")
@@ -39,13 +43,20 @@ func (o *pitrOptions) flags(timeFlag string) *pflag.FlagSet {
 
 func (o *pitrOptions) addIgnoreLater(set *pflag.FlagSet) {
 	set.BoolVar(&o.target.IgnoreLater, "ignore-later", false,
-		"skip the log after TIME if replaying it crashes;\nlater deletions are then not reported")
+		"skip the log after TIME if replaying it crashes;\nlater logouts are then undone")
 }
 
 // validate checks the flags and stores their parsed values in o.target.
 func (o *pitrOptions) validate() (err error) {
-	if o.target.At, err = time.Parse(time.RFC3339, o.at); err != nil {
-		return usagef("--%s needs a time such as 2026-12-17T20:14:03Z", o.timeFlag)
+	if o.target.Latest = o.at == "latest"; !o.target.Latest {
+		if o.target.At, err = time.Parse(time.RFC3339, o.at); err != nil {
+			return usagef("--%s needs a time such as 2026-12-17T20:14:03Z, or 'latest'", o.timeFlag)
+		}
+	}
+	if o.undoUntil != "" {
+		if o.target.UndoUntil, err = time.Parse(time.RFC3339, o.undoUntil); err != nil || len(o.target.Undo) == 0 {
+			return usagef("--undo-until needs --undo and a time such as 2026-12-17T20:14:03Z")
+		}
 	}
 	if o.target.Shift = o.deadlines == "shift"; !o.target.Shift && o.deadlines != "keep" && o.deadlines != "" {
 		return usagef("--deadlines must be 'keep' or 'shift'")
@@ -69,7 +80,9 @@ func (p program) exportCommand() *cobra.Command {
 		Use:   "export --until TIME [flags] " + directiveArgs,
 		Short: "Export a point-in-time copy of the keys as Redis commands",
 		Long: `Write the keys that existed at TIME to stdout as commands for "redis-cli --pipe".
-A report of the commands that deleted keys after TIME goes to stderr.
+A report of the commands that changed these keys after TIME goes to stderr. The export
+includes sessions that have ended since TIME, unless --undo is given; keys are then
+withheld as by "holdfast restore".
 
 The --dir directive names the source: a stopped node's data directory, a copy of it,
 or a backup location. The source is not modified. If the data directory is
@@ -98,23 +111,25 @@ encrypted, also set --encryption-key-file.`,
 
 type restoreOptions struct {
 	pitrOptions
-	server                  server
-	keyFile                 string
-	withSystem, withPresent bool
+	server               server
+	keyFile              string
+	withSystem, allowGap bool
 }
 
 const restoreHelp = `Restore keys as of TIME from a stopped node's data directory, a copy of it, or a
 backup location. The source is not modified.
 
-With --server, keys deleted after TIME are written back to a running cluster.
+With --server, the keys affected by the mistake are written back to a running cluster.
 Otherwise, a data directory for a new cluster is created at --dir; this mode also
 accepts the new node's config file and directives.
 
-Both modes report the commands that deleted keys after TIME. Those deletions may be
-logouts, so nothing is written until --keep-removed specifies which keys stay deleted.
+Name the mistake with --undo; without it, restore lists the commands to choose from.
+Any other command after TIME may be a logout, so a key is withheld if such a command
+removed or overwrote any part of it or shortened its TTL, even if the key was absent.
+--include-withheld writes those keys as well, replacing their current values.
 
-Use --with-present if the source is a copy that predates the data loss. Sessions
-that ended after the copy was made are then restored too.`
+The exit status is nonzero if the log does not reach TIME or a key could not be
+written. Withheld keys do not affect the exit status.`
 
 func (p program) restoreCommand() *cobra.Command {
 	var o restoreOptions
@@ -124,7 +139,8 @@ func (p program) restoreCommand() *cobra.Command {
 	o.addIgnoreLater(offline)
 	offline.Lookup("ignore-later").Usage += " (--dir only)"
 	offline.BoolVar(&o.withSystem, "with-system", false, "also roll back users, settings and scripts (--dir only)")
-	online.BoolVar(&o.withPresent, "with-present", false, "also restore keys never deleted in SOURCE (--server only)")
+	online.BoolVar(&o.allowGap, "allow-gap", false,
+		"proceed if the cluster's log does not continue SOURCE;\nlogouts in the gap are undone (--server only)")
 	online.StringVar(&o.keyFile, "encryption-key-file", "", "decrypt the data directory with the key in `FILE`")
 	o.server.addFlags(online)
 	online.Lookup("server").DefValue = "" // --server selects the mode, so do not show a default
@@ -133,9 +149,9 @@ func (p program) restoreCommand() *cobra.Command {
 		Short: "Restore keys to their state at a point in time",
 		Long:  restoreHelp + connectionHelp,
 		Example: `  holdfast restore --from /backups --at 2026-12-17T20:14:03Z --server 10.0.0.2:6379 \
-      --keep-removed DEL:app
+      --undo FLUSHALL:admin
   holdfast restore /etc/holdfast/holdfast.conf --from /var/lib/holdfast \
-      --at 2026-12-17T20:14:03Z --keep-removed none --dir /var/lib/holdfast-new`,
+      --at latest --dir /var/lib/holdfast-new`,
 	}, nil)
 	cmd.Flags().SortFlags = false
 	cmd.Flags().AddFlagSet(newFlagSet(common, offline, online))
@@ -182,6 +198,6 @@ func (p program) restoreOnline(ctx context.Context, o *restoreOptions, args []st
 	}
 	cfg := config.Default()
 	cfg.EncryptionKeyFile = o.keyFile
-	o.target.Into = &pitr.LiveCluster{All: o.withPresent}
+	o.target.Into = &pitr.LiveCluster{AllowGap: o.allowGap}
 	return p.restoreKeys(ctx, &o.server, cfg, o.target)
 }

@@ -14,8 +14,8 @@ import (
 // stdout.
 func TestPITRArguments(t *testing.T) {
 	at := time.Date(2026, 12, 17, 20, 14, 3, 0, time.UTC)
-	o := runProgram(t, nil, nil, "export", "--dir", "d", "--until", "2026-12-17T20:14:03Z", "--match", "a", "--match=b", "--keep-removed", "DEL:app")
-	want := pitr.Target{Dir: "d", At: at, Match: []string{"a", "b"}, Removed: []string{"DEL:app"}}
+	o := runProgram(t, nil, nil, "export", "--dir", "d", "--until", "2026-12-17T20:14:03Z", "--match", "a", "--match=b", "--undo", "DEL:app")
+	want := pitr.Target{Dir: "d", At: at, Match: []string{"a", "b"}, Undo: []string{"DEL:app"}}
 	if o.code != exitOK || o.stdout != "keys" || o.stderr != "report" || fmt.Sprint(o.point) != fmt.Sprint(want) {
 		t.Errorf("export: got %+v", o)
 	}
@@ -35,6 +35,7 @@ func TestPITRArguments(t *testing.T) {
 		{nil, "restore --at 2026-12-17T20:14:03Z --server a", exitUsage, "--from must name"},
 		{nil, "restore --from d --server=a", exitUsage, "--at needs a time such as"},
 		{nil, "restore --from d --at 2026-12-17T20:14:03Z --server=a --deadlines no", exitUsage, "--deadlines must be 'keep' or 'shift'"},
+		{nil, "export --until latest --undo-until 2026-12-17T20:14:03Z", exitUsage, "--undo-until needs --undo"},
 		{nil, "export --until 2026-12-17T20:14:03Z --no-such-thing 1", exitUsage, "no-such-thing"},
 		{errors.New("corrupt"), "export --until 2026-12-17T20:14:03Z", exitFailed, "holdfast: export: corrupt"},
 	} {
@@ -42,7 +43,7 @@ func TestPITRArguments(t *testing.T) {
 			t.Errorf("%s: got %+v", wrong.args, o)
 		}
 	}
-	if o := runProgram(t, nil, nil, "export", "help"); o.code != exitOK || !strings.Contains(o.stdout, "--keep-removed") {
+	if o := runProgram(t, nil, nil, "export", "help"); o.code != exitOK || !strings.Contains(o.stdout, "--undo") {
 		t.Errorf("help: got %+v", o)
 	}
 }

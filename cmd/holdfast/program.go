@@ -33,8 +33,8 @@ type program struct {
 	recover func(cfg *config.Config, logger *slog.Logger, accept string) (report string, err error)
 	// rekey re-encrypts a node's files from the key in oldKeyFile to the one in cfg.
 	rekey func(cfg *config.Config, logger *slog.Logger, oldKeyFile string) (report string, err error)
-	// export writes out the keys as of a point in time; restore creates a data directory that
-	// contains them.
+	// export writes out the keys as of a point in time; restore writes them to a new data
+	// directory or a running cluster.
 	export  func(ctx context.Context, cfg *config.Config, logger *slog.Logger, p pitr.Target, to io.Writer) (keys int64, report string, err error)
 	restore func(ctx context.Context, cfg *config.Config, logger *slog.Logger, p pitr.Target, withSystem bool) (report string, err error)
 }

@@ -1,57 +1,34 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"net"
-	"strings"
+	"slices"
+	"strconv"
+	"sync"
 	"time"
 
 	"github.com/holdfast/holdfast/internal/config"
 	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// replyCounts summarizes the replies to the exported commands.
-type replyCounts struct {
-	existing int64 // number of keys that already existed
-	failed   int64
-	firstErr error // first error reply
-	connErr  error // set if a connection failed before its last reply
-}
-
-// restoreKeys streams the exported keys to the master and counts the replies.
+// restoreKeys restores keys into the running cluster that s belongs to.
 func (p program) restoreKeys(ctx context.Context, s *server, cfg *config.Config, point pitr.Target) (report string, err error) {
-	w := &writer{server: *s, environ: p.environ, known: []string{s.addr}}
-	if err := w.connect(ctx); err != nil {
+	client := &restoreClient{master: &writer{server: *s, environ: p.environ, known: []string{s.addr}}}
+	defer client.close()
+	if err := client.master.connect(ctx); err != nil {
 		return "", err
 	}
-	defer w.close()
-	t, err := w.target(ctx)
+	t, err := client.master.target(ctx)
 	if err != nil {
 		return "", err
 	}
-	point.Into.Now, point.Into.MaxBytes, point.Into.Databases = time.UnixMilli(t.now), t.maxBytes, t.databases
-	pool := &connPool{ctx: ctx, to: w, chunks: make(chan []byte), broken: make(chan error, poolSize), done: make(chan replyCounts, poolSize)}
-	keys, report, err := p.export(ctx, cfg, p.warningLogger(), point, pool)
-	got := pool.finish(err)
-	if err == nil || !errors.Is(got.connErr, net.ErrClosed) {
-		err = errors.Join(err, got.connErr)
-	}
-	switch {
-	case err != nil && pool.conns == nil: // nothing was sent
-		return report, err
-	case err != nil:
-		return report, fmt.Errorf("the restore may be incomplete; rerun the command as soon as possible to write the remaining keys: %w", err)
-	}
-	report += fmt.Sprintf("%d keys were written. %d already existed and were left unchanged.\n", keys-got.existing-got.failed, got.existing)
-	if got.firstErr != nil {
-		return report, fmt.Errorf("%d keys were not written: %w; rerun the command as soon as possible to retry them", got.failed, got.firstErr)
-	}
-	return report, nil
+	client.close() // replaying the source takes a while, and the master may change in the meantime
+	into := point.Into
+	into.Client, into.Now, into.MaxBytes, into.Databases = client, time.UnixMilli(t.now), t.maxBytes, t.databases
+	return p.restore(ctx, cfg, p.warningLogger(), point, false)
 }
 
 // poolSize is the number of parallel connections. The master does not read more from a connection
@@ -59,112 +36,118 @@ func (p program) restoreKeys(ctx context.Context, s *server, cfg *config.Config,
 // busy.
 const poolSize = 8
 
-// connPool spreads exported commands over several connections, which are closed when ctx is done.
-// It does not connect until the first write, because the export takes a while to start and the
-// master may change in the meantime.
-type connPool struct {
-	ctx    context.Context
-	to     *writer
-	conns  []*connection
-	chunks chan []byte
-	broken chan error       // receives write errors
-	done   chan replyCounts // receives each connection's counts
+// restoreClient implements pitr.Client. It connects on first use and again after an error.
+type restoreClient struct {
+	master *writer
+	pool   []*connection
 }
 
-func (p *connPool) open() error {
-	if err := p.to.connect(p.ctx); err != nil {
-		return err
+var _ pitr.Client = (*restoreClient)(nil)
+
+func (c *restoreClient) connect(ctx context.Context) error {
+	if c.pool != nil {
+		return nil
 	}
-	master := p.to.server
-	master.addr = p.to.known[0]
+	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
+	defer cancel()
+	for err := c.master.connect(ctx); err != nil; err = c.master.connect(ctx) {
+		select { // wait for a failover to complete
+		case <-ctx.Done():
+			return err
+		case <-time.After(retryInterval):
+		}
+	}
+	master := c.master.server
+	master.addr = c.master.known[0]
+	c.master.close()
 	for range poolSize {
-		c, err := master.dial(p.ctx, p.to.environ)
+		conn, err := master.dial(ctx, c.master.environ)
 		if err != nil {
+			c.close()
 			return err
 		}
-		p.conns = append(p.conns, c)
-		go func() { p.done <- c.countReplies() }()
-		go func() {
-			if err := p.send(c); err != nil {
-				p.broken <- errors.Join(err, c.Close())
-			}
-		}()
+		c.pool = append(c.pool, conn)
 	}
-	context.AfterFunc(p.ctx, p.close)
 	return nil
 }
 
-// send writes chunks to c until p.chunks is closed, and then sends a final PING.
-func (p *connPool) send(c *connection) error {
-	for chunk := range p.chunks {
-		if _, err := c.Write(chunk); err != nil {
-			return err
+func (c *restoreClient) close() {
+	c.master.close()
+	for _, conn := range c.pool {
+		_ = conn.Close() // no more replies are needed
+	}
+	c.pool = nil
+}
+
+// ReadLog implements pitr.Client. It retries once on a new connection, in case of a failover.
+func (c *restoreClient) ReadLog(ctx context.Context, from uint64) (part pitr.LogPart, err error) {
+	for range 2 {
+		if err = c.connect(ctx); err != nil {
+			break
 		}
-	}
-	_, err := c.Write(resp.AppendRequest(nil, "PING", lastReply))
-	return err
-}
-
-// Write sends a chunk of complete commands on the next free connection.
-func (p *connPool) Write(commands []byte) (int, error) {
-	if p.conns == nil {
-		if err := p.open(); err != nil {
-			return 0, err
+		ctx, cancel := context.WithTimeout(ctx, replyTimeout)
+		log := remoteLog{ctx: ctx, conn: c.pool[0]}
+		part.Last, err = log.fetch(from)
+		if cancel(); err == nil {
+			part.Cluster, part.Entries = log.cluster, log.batch
+			return part, nil
 		}
+		c.close()
 	}
-	select {
-	case p.chunks <- bytes.Clone(commands):
-		return len(commands), nil
-	case err := <-p.broken:
-		return 0, err
-	}
+	return part, err
 }
 
-// finish waits for all replies and then closes the connections. If err is not nil, it closes them
-// immediately.
-func (p *connPool) finish(err error) (sum replyCounts) {
-	if err != nil {
-		p.close()
+// Send implements pitr.Client.
+func (c *restoreClient) Send(ctx context.Context, commands []raftfsm.KeyCommand) ([]resp.Value, error) {
+	if len(commands) == 0 {
+		return nil, nil
 	}
-	close(p.chunks)
-	for range p.conns {
-		got := <-p.done
-		sum.existing, sum.failed = sum.existing+got.existing, sum.failed+got.failed
-		sum.firstErr = cmp.Or(sum.firstErr, got.firstErr)
-		if sum.connErr == nil || errors.Is(sum.connErr, net.ErrClosed) {
-			sum.connErr = cmp.Or(got.connErr, sum.connErr)
+	if err := c.connect(ctx); err != nil {
+		return nil, err
+	}
+	parts := slices.Collect(slices.Chunk(commands, (len(commands)+poolSize-1)/poolSize))
+	replies, errs := make([][]resp.Value, len(parts)), make([]error, len(parts))
+	var wg sync.WaitGroup
+	for i, part := range parts {
+		wg.Go(func() { replies[i], errs[i] = c.pool[i].pipeline(ctx, part) })
+	}
+	wg.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		c.close()
+		return nil, err
+	}
+	return slices.Concat(replies...), nil
+}
+
+// pipeline sends the commands, each in its database, and returns their replies.
+func (c *connection) pipeline(ctx context.Context, commands []raftfsm.KeyCommand) ([]resp.Value, error) {
+	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	selects := func(i int) bool { return i == 0 || commands[i].DB != commands[i-1].DB }
+	var out []byte
+	for i := range commands {
+		if selects(i) {
+			out = resp.AppendRequest(out, "SELECT", strconv.Itoa(commands[i].DB))
 		}
+		out = appendCommand(out, commands[i].Args)
 	}
-	p.close()
-	return sum
-}
-
-func (p *connPool) close() {
-	for _, c := range p.conns {
-		_ = c.Close() // no more replies are needed
+	if _, err := c.Write(out); err != nil {
+		return nil, err
 	}
-}
-
-// lastReply is the argument of the final PING. Its echo marks the end of the replies.
-const lastReply = "end"
-
-// countReplies reads replies up to and including lastReply.
-func (c *connection) countReplies() (got replyCounts) {
-	for {
+	replies := make([]resp.Value, len(commands))
+	for i := range commands {
 		reply, err := resp.ReadReply(c.in, maxReplyBytes)
-		switch {
-		case err != nil:
-			got.connErr = err
-			return got
-		case !reply.IsError():
-			if string(reply.Bytes()) == lastReply {
-				return got
+		if err == nil && selects(i) {
+			if reply.IsError() {
+				return nil, resp.Error(reply.Bytes())
 			}
-		case strings.HasPrefix(string(reply.Bytes()), "BUSYKEY"):
-			got.existing++
-		default:
-			got.failed++
-			got.firstErr = cmp.Or(got.firstErr, error(resp.Error(reply.Bytes())))
+			reply, err = resp.ReadReply(c.in, maxReplyBytes)
 		}
+		if err != nil {
+			return nil, err
+		}
+		replies[i] = reply
 	}
+	return replies, nil
 }

@@ -1,72 +1,45 @@
 package main
 
 import (
-	"context"
-	"fmt"
-	"io"
-	"log/slog"
-	"regexp"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/holdfast/holdfast/internal/config"
-	"github.com/holdfast/holdfast/internal/ops/pitr"
 	"github.com/holdfast/holdfast/internal/redis/resp"
+	"github.com/holdfast/holdfast/raftfsm"
 )
 
-// An online restore counts each key exactly once, regardless of the reply, and fails if the
-// connections are closed early.
-func TestOnlineRestoreCountsKeys(t *testing.T) {
-	for _, c := range []struct {
-		keys        int
-		server      func(command string) resp.Value
-		want, fails string
-	}{
-		{30, func(string) resp.Value { return resp.OK }, "30 keys were written. 0 already existed", ""},
-		{30, func(command string) resp.Value {
-			if strings.HasSuffix(command, "7") {
-				return resp.Err(resp.Error("BUSYKEY Target key name already exists."))
-			}
-			return resp.OK
-		}, "27 keys were written. 3 already existed", ""},
-		{30, func(command string) resp.Value {
-			if strings.HasSuffix(command, "7") {
-				return resp.Err(resp.Error("OOM command not allowed"))
-			}
-			return resp.OK
-		}, "27 keys were written. 0 already existed", "3 keys were not written: OOM"},
-		{1_000_000, func(string) resp.Value {
-			runtime.Goexit() // closes the connection
-			return resp.None
-		}, "", "EOF|reset|broken pipe"},
-		{30, func(string) resp.Value {
-			runtime.Goexit() // closes the connection after all keys have been sent
-			return resp.None
-		}, "", "may be incomplete; rerun the command"},
-		{0, func(string) resp.Value { return resp.OK }, "0 keys were written", ""},
-	} {
-		l := listen(t)
-		serveFake(t, l, func(command string) resp.Value {
-			switch {
-			case strings.HasPrefix(command, "RESTORE"):
-				return c.server(command)
-			case command == "PING "+lastReply:
-				return resp.BulkString(lastReply)
-			}
+// Send uses several connections and returns the replies in the order of the commands. It fails if a
+// connection is closed early, and reconnects on the next call.
+func TestRestoreClientReturnsEveryReply(t *testing.T) {
+	l := listen(t)
+	serveFake(t, l, func(command string) resp.Value {
+		key, found := strings.CutPrefix(command, "RESTORE ")
+		switch {
+		case !found:
 			return masterReply(command, "")
-		})
-		p := program{stderr: io.Discard, export: func(_ context.Context, _ *config.Config, _ *slog.Logger, _ pitr.Target, to io.Writer) (int64, string, error) {
-			for i := range c.keys {
-				if _, err := to.Write(resp.AppendRequest(nil, "RESTORE", fmt.Sprint(i))); err != nil {
-					return 0, "", err
-				}
-			}
-			return int64(c.keys), "", nil
-		}}
-		report, err := p.restoreKeys(t.Context(), &server{addr: l.Addr().String()}, config.Default(), pitr.Target{Into: &pitr.LiveCluster{}})
-		if !strings.Contains(report, c.want) || c.want == "" && report != "" || (err == nil) != (c.fails == "") || err != nil && !regexp.MustCompile(c.fails).MatchString(err.Error()) {
-			t.Errorf("%d keys: got %q, %v; want %q, %q", c.keys, report, err, c.want, c.fails)
+		case key == "30":
+			runtime.Goexit() // closes the connection
+		}
+		return resp.BulkString(key)
+	})
+	var commands []raftfsm.KeyCommand
+	for i := range 31 {
+		commands = append(commands, raftfsm.KeyCommand{DB: i / 7, Args: [][]byte{[]byte("RESTORE"), []byte(strconv.Itoa(i))}})
+	}
+	c := &restoreClient{master: &writer{known: []string{l.Addr().String()}}}
+	defer c.close()
+	if replies, err := c.Send(t.Context(), commands); err == nil || replies != nil {
+		t.Errorf("closed connection: got %d replies, %v", len(replies), err)
+	}
+	replies, err := c.Send(t.Context(), commands[:30])
+	if err != nil || len(replies) != 30 || len(c.pool) < 2 {
+		t.Fatalf("got %d replies on %d connections, %v", len(replies), len(c.pool), err)
+	}
+	for i, reply := range replies {
+		if got := string(reply.Bytes()); got != strconv.Itoa(i) {
+			t.Errorf("reply %d is %q", i, got)
 		}
 	}
 }

@@ -234,7 +234,7 @@ func (m *migration) flushAndRestore(holdfast *testkit.Client) {
 	if code := node.Term(harness.Timeout); code != 0 {
 		m.t.Fatalf("node exited with code %d", code)
 	}
-	if out, err := m.run("restore", "--from", node.DataDir, "--at", second.UTC().Format(time.RFC3339), "--match", "*", "--keep-removed", "none"); err != nil {
+	if out, err := m.run("restore", "--from", node.DataDir, "--at", second.UTC().Format(time.RFC3339), "--match", "*", "--undo", "FLUSHALL"); err != nil {
 		m.t.Fatalf("%v: %s", err, out)
 	}
 }

@@ -123,8 +123,11 @@ func checkExport(
 func checkRestore(t *testing.T, from string, at time.Time, want map[string]string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "restored")
-	_, report, err := runCrashing(t, "restore", "--from", from,
-		"--at", at.UTC().Format(time.RFC3339Nano), "--dir", dir)
+	when := at.UTC().Format(time.RFC3339Nano)
+	if at.Equal(farFuture) {
+		when = "latest"
+	}
+	_, report, err := runCrashing(t, "restore", "--from", from, "--at", when, "--include-withheld", "--dir", dir)
 	if err != nil {
 		t.Fatalf("restore: %v\n%s", err, report)
 	}

@@ -69,17 +69,17 @@ func TestRestoreAfterFlushAll(t *testing.T) {
 	redis := testkit.StartRedis(t)
 	line := fmt.Sprintf(`"$0" export --dir "$1" --until %s | redis-cli -p %d --pipe`, second.UTC().Format(time.RFC3339), redis.Port)
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", line, testkit.Binary(t), node.DataDir).CombinedOutput()
-	if err != nil || !strings.Contains(string(out), fmt.Sprintf("FLUSHALL by default: %d keys, first deleted at", len(want))) || !strings.Contains(string(out), "errors: 0") {
+	if err != nil || !strings.Contains(string(out), fmt.Sprintf("FLUSHALL by default: %d keys, from", len(want))) || !strings.Contains(string(out), "errors: 0") {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if got := listSessions(t, testkit.MustDial(t, redis.Addr())); !slices.Equal(got, want) {
 		t.Errorf("Redis has %d keys, want %d", len(got), len(want))
 	}
 
-	downgraded := exec.CommandContext(t.Context(), testkit.Binary(t), "restore", "--from", node.DataDir, "--at", second.UTC().Format(time.RFC3339),
-		"--match", "sess:*", "--match", "spring:*", "--server", c.Nodes[at].Addr())
-	out, err = downgraded.CombinedOutput()
-	if summary := fmt.Sprintf("%d keys were written. 1 already existed", len(want)-2); err != nil || !strings.Contains(string(out), summary) {
+	restore := exec.CommandContext(t.Context(), testkit.Binary(t), "restore", "--from", node.DataDir, "--at", second.UTC().Format(time.RFC3339),
+		"--undo", "FLUSHALL", "--match", "sess:*", "--match", "spring:*", "--server", c.Nodes[at].Addr())
+	out, err = restore.CombinedOutput()
+	if summary := fmt.Sprintf("Restored %d keys", len(want)-2); err != nil || !strings.Contains(string(out), summary) {
 		t.Fatalf("%v, want %q\n%s", err, summary, out)
 	}
 	if loggedOut, now := client.MustDo(t, "EXISTS", "sess:0").Int(), client.MustDo(t, "GET", "sess:1").String(); loggedOut != 0 || !strings.Contains(now, "a new login") {

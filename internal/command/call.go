@@ -45,6 +45,10 @@ type Observer interface {
 	// Denied is called when a script calls a command that the user may not run. The why and object
 	// arguments are the results of Spec.Denies. Denied must not retain c or object.
 	Denied(c *Call, why acl.Denial, object []byte)
+	// Applied is called after a command has executed against a Tx, whether it came from a client, a
+	// script or an import source, and even if it failed or is rolled back later. A script is
+	// reported after its commands and without events. Applied must not retain its arguments.
+	Applied(c *Call, events []store.Event)
 }
 
 // NopObserver is an Observer that does nothing.
@@ -61,6 +65,9 @@ func (NopObserver) Called(*Call, resp.Value, int64) {}
 
 // Denied implements Observer.
 func (NopObserver) Denied(*Call, acl.Denial, []byte) {}
+
+// Applied implements Observer.
+func (NopObserver) Applied(*Call, []store.Event) {}
 
 // Read executes a read command. Reads that share r, as in a transaction, share one work limit.
 func (c *Call) Read(r *store.Reader, o Observer) (reply resp.Value) {
@@ -99,9 +106,15 @@ func (c *Call) run(r *store.Reader, tx *store.Tx, o Observer) resp.Value {
 	case do.Script != nil && r.IsTrial():
 		r.Spend(store.MaxWork)
 	case do.Script != nil:
-		return do.Script(newScriptContext(c, r, tx, o), c.Args)
+		if reply = do.Script(newScriptContext(c, r, tx, o), c.Args); tx != nil && do.Logged() {
+			o.Applied(c, nil)
+		}
+		return reply
 	case do.Apply != nil:
+		first := len(tx.Events())
 		reply = do.Apply(tx, c.Args)
+		events := tx.Events()
+		o.Applied(c, events[min(first, len(events)):])
 		// Charge for all added data. A copied value may share memory with the original for now, but
 		// it will have its own after a restart.
 		r.Spend(max(r.Used()-used-(r.Work()-before), 0))

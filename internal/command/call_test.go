@@ -27,6 +27,8 @@ func (w *recorder) Called(*command.Call, resp.Value, int64) {}
 
 func (w *recorder) Denied(*command.Call, acl.Denial, []byte) {}
 
+func (w *recorder) Applied(*command.Call, []store.Event) {}
+
 func panics(args [][]byte) resp.Value { return resp.Bulk(args[len(args)]) }
 
 // Regardless of its route, a call that panics replies with an error, and the panic's source

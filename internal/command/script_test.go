@@ -224,6 +224,8 @@ func (m *memory) Called(*command.Call, resp.Value, int64) {}
 
 func (m *memory) Denied(*command.Call, acl.Denial, []byte) {}
 
+func (m *memory) Applied(*command.Call, []store.Event) {}
+
 func (m *memory) update(fn func(tx *store.Tx)) {
 	for _, e := range m.store.Update(m.now, uint64(m.now), fn) {
 		if e.Class != store.ClassFlushed { // not visible to clients

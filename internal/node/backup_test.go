@@ -112,7 +112,7 @@ func TestBackupsOfAStoppedNode(t *testing.T) {
 
 	again := &member{tb: t, cfg: m.cfg}
 	again.cfg.Dir = filepath.Join(testkit.MemoryDir(t), "new")
-	if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: target, At: last.at, Removed: []string{"none"}}, false); err != nil {
+	if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: target, At: last.at, IncludeWithheld: true}, false); err != nil {
 		t.Fatal(err)
 	}
 	again.cfg.Backup.Retention = time.Millisecond

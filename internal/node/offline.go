@@ -49,19 +49,22 @@ func Export(
 	return o.Export(ctx, t, to)
 }
 
-// Restore creates the data directory specified by cfg and fills it with the state as of the target
-// time. See [pitr.Offline.Restore].
+// Restore writes the state as of the target time to a new data directory, specified by cfg, or to
+// the running cluster t.Into. See [pitr.Offline.Restore] and [pitr.Offline.RestoreLive].
 func Restore(
 	ctx context.Context, cfg *config.Config, log *slog.Logger, t pitr.Target, withSystem bool,
 ) (report string, err error) {
+	o, err := offline(cfg, log)
+	if err != nil {
+		return "", err
+	}
+	if t.Into != nil {
+		return o.RestoreLive(ctx, t)
+	}
 	own := *cfg
 	// Generating an ID would write to the new directory.
 	if own.NodeID == "" && len(own.Peers) == 0 {
 		own.NodeID = cmp.Or(datadir.StoredID(t.Dir), defaultNodeID)
-	}
-	o, err := offline(cfg, log)
-	if err != nil {
-		return "", err
 	}
 	c, err := stoppedOptions(&own, log)
 	if err != nil {

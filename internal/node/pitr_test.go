@@ -110,11 +110,11 @@ func TestPointInTimeRecovery(t *testing.T) {
 			corruptNewestSnapshot(t, m.cfg.Dir)
 			before := listFiles(t, m.cfg.Dir)
 			var out bytes.Buffer
-			_, report, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Match: []string{"sess:*"}, Removed: []string{"DEL:default"}}, &out)
+			_, report, err := Export(t.Context(), &m.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Match: []string{"sess:*"}, Undo: []string{"FLUSHALL:default"}}, &out)
 			if err != nil || !strings.Contains(out.String(), "ann") || strings.Contains(out.String(), "bob") || strings.Contains(out.String(), "list") {
 				t.Errorf("got %q, %v", out.String(), err)
 			}
-			for _, line := range []string{"1 keys", "FLUSHALL by default: 3 keys, first deleted", "DEL by default: 1 keys, first deleted"} {
+			for _, line := range []string{"Exported 1 key ", "Withheld 1 key ", "FLUSHALL by default: 2 keys, from", "DEL by default: 1 key, from"} {
 				if !strings.Contains(report, line) {
 					t.Errorf("%q is not in the report:\n%s", line, report)
 				}
@@ -125,24 +125,27 @@ func TestPointInTimeRecovery(t *testing.T) {
 			again := &member{tb: t, cfg: m.cfg}
 			again.cfg.Dir = filepath.Join(t.TempDir(), "new")
 			report, err = Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, false)
-			if err == nil || !strings.Contains(err.Error(), "--keep-removed DEL:default") || !strings.Contains(report, "DEL by default: 1") {
-				t.Errorf("restore without --keep-removed: %v, %s", err, report)
+			if err == nil || !strings.Contains(err.Error(), "name the mistake") || !strings.Contains(report, "DEL by default: 1") {
+				t.Errorf("restore without --undo: %v, %s", err, report)
 			}
-			if _, err = Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"DEL:app"}}, false); err == nil || !strings.Contains(err.Error(), "DEL:app matches none") {
-				t.Errorf("restore with a misspelled --keep-removed: %v", err)
+			if _, err = Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Undo: []string{"DEL:app"}}, false); err == nil || !strings.Contains(err.Error(), "DEL:app matches no command") {
+				t.Errorf("restore with a misspelled --undo: %v", err)
 			}
-			if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err != nil {
+			if _, err = Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at.Add(time.Hour)}, false); err == nil || !strings.Contains(err.Error(), "before the requested time") {
+				t.Errorf("restore to a time after the end of the log: %v", err)
+			}
+			if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, IncludeWithheld: true}, false); err != nil {
 				t.Fatal(err)
 			}
 			if after := listFiles(t, m.cfg.Dir); after != before {
 				t.Errorf("the files have changed from\n%s\nto\n%s", before, after)
 			}
-			if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err == nil || !strings.Contains(err.Error(), "is not empty") {
+			if _, err := Restore(t.Context(), &again.cfg, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, IncludeWithheld: true}, false); err == nil || !strings.Contains(err.Error(), "is not empty") {
 				t.Errorf("restore into a non-empty directory: %v", err)
 			}
 			joined := m.cfg // like a node that joined a cluster with a generated ID
 			joined.Dir, joined.NodeID, joined.Join = filepath.Join(t.TempDir(), "new"), "", []string{"127.0.0.1:1"}
-			if _, err := Restore(t.Context(), &joined, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"none"}}, false); err != nil {
+			if _, err := Restore(t.Context(), &joined, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, IncludeWithheld: true}, false); err != nil {
 				t.Error(err)
 			}
 			again.start()
@@ -173,15 +176,16 @@ func TestStandbyRestoreDetectsReplicatedDeletions(t *testing.T) {
 	testkit.Eventually(t, soon, "the keys are replicated", has(2))
 	at := m.markTime()
 	source.must("DEL", "sess:2")
-	testkit.Eventually(t, soon, "the key is deleted", has(1))
+	source.must("FLUSHDB")
+	testkit.Eventually(t, soon, "the keys are deleted", has(0))
 	m.halt()
 	restored := m.cfg
 	restored.Dir = filepath.Join(t.TempDir(), "new")
-	if _, err := Restore(t.Context(), &restored, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, false); err == nil || !strings.Contains(err.Error(), "--keep-removed IMPORT.") {
-		t.Errorf("restore without --keep-removed: %v", err)
+	if _, err := Restore(t.Context(), &restored, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at}, false); err == nil || !strings.Contains(err.Error(), "name the mistake") {
+		t.Errorf("restore without --undo: %v", err)
 	}
-	report, err := Restore(t.Context(), &restored, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Removed: []string{"import"}}, false)
-	if err != nil || !strings.HasPrefix(report, "1 keys ") {
+	report, err := Restore(t.Context(), &restored, m.logger(), pitr.Target{Dir: m.cfg.Dir, At: at, Undo: []string{"flushdb"}}, false)
+	if err != nil || !strings.Contains(report, "Restored 1 key ") || !strings.Contains(report, "DEL (replicated") {
 		t.Errorf("got %v, %s", err, report)
 	}
 }

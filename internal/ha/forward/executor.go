@@ -172,6 +172,9 @@ func (e *Executor) Denied(c *command.Call, why acl.Denial, object []byte) {
 	e.cfg.Denied(0, c, why, object)
 }
 
+// Applied implements command.Observer. Only reads execute here, so it is never called.
+func (*Executor) Applied(*command.Call, []store.Event) {}
+
 // maxExpireRounds limits how many times a read is retried after finding expired keys.
 const maxExpireRounds = 16
 

@@ -9,10 +9,8 @@ import (
 	"log/slog"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast/holdfast/internal/command"
@@ -41,13 +39,18 @@ type Target struct {
 	Cluster  string
 	Identity string    // age key file for encrypted backups, or ""
 	At       time.Time // in cluster time
+	Latest   bool      // use the end of the log instead of At
 	Match    []string  // key patterns; empty selects all keys
-	// Removed lists the commands, in the form COMMAND or COMMAND:USER, whose deletions after the
-	// target time must not be undone. The value "none" undoes all deletions.
-	Removed []string
+	// Undo names the mistake: commands after the target time, in the form COMMAND or COMMAND:USER.
+	// A key is withheld if any other command removed or overwrote it, or shortened its TTL.
+	Undo []string
+	// UndoUntil, unless zero, is the time after which commands no longer match Undo.
+	UndoUntil time.Time
+	// IncludeWithheld also restores the keys that would be withheld.
+	IncludeWithheld bool
 	// Shift adds the time elapsed since the target time to all expire times.
 	Shift bool
-	// IgnoreLater skips the log after the target time, so later deletions are not detected.
+	// IgnoreLater skips the log after the target time, so no keys are withheld.
 	IgnoreLater bool
 	// Into is set if the keys are restored into a running cluster.
 	Into *LiveCluster
@@ -57,48 +60,23 @@ type Target struct {
 	broken       error  // why the log ends early, although after the target time; may be nil
 }
 
-// LiveCluster describes the running cluster into which keys are restored.
-type LiveCluster struct {
-	Now       time.Time // current cluster time
-	MaxBytes  int64     // maximum size of a command argument
-	Databases int
-	// All, if set, also restores keys that still existed at the end of the log, even though their
-	// users may have logged out since then.
-	All bool
-}
-
-// Export writes Redis commands that recreate the keys as of the target time. It does not modify the
-// source. If the commands are meant for a running cluster, they never overwrite existing keys.
-// Export returns the number of keys and a report for the operator that lists the deletions since
-// the target time.
+// Export writes Redis commands that recreate the keys as of the target time, or as of the end of
+// the log if that is earlier. It withholds keys only if p.Undo is set, and does not modify the
+// source. Export returns the number of keys and a report for the operator.
 func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64, report string, err error) {
+	p.IncludeWithheld = p.IncludeWithheld || len(p.Undo) == 0
 	h, r, err := o.replay(ctx, &p)
 	if err != nil {
 		return 0, "", err
 	}
-	var n raftfsm.RestoreStats
-	switch {
-	case p.Into == nil:
-		n.Keys, err = r.WriteCommands(to)
-	case p.checkRemovals(r) != nil:
-		return 0, p.deletionReport(r), errors.Join(p.checkRemovals(r), h.Close())
-	default:
-		n, err = r.WriteRestores(to, p.Into.Databases, p.Into.MaxBytes)
+	defer func() { err = errors.Join(err, h.Close()) }()
+	if err := p.checkUndo(r, false); err != nil {
+		return 0, p.logReport(r), err
 	}
-	if err = errors.Join(err, h.Close()); err != nil {
+	if keys, err = r.WriteCommands(to); err != nil {
 		return 0, "", err
 	}
-	report = p.report(r, n.Keys)
-	if n.Large > 0 {
-		report += fmt.Sprintf("%s keys were skipped because their values are too large for one command: export them with --match and load the result.\n", humanize.Comma(n.Large))
-	}
-	if n.Elsewhere > 0 {
-		report += fmt.Sprintf("%s keys were skipped because the cluster has only %d databases.\n", humanize.Comma(n.Elsewhere), p.Into.Databases)
-	}
-	if n.Existing > 0 {
-		report += fmt.Sprintf("%s keys were skipped because they still existed at the end of the log. Use --with-present to include them.\n", humanize.Comma(n.Existing))
-	}
-	return n.Keys, report, nil
+	return keys, p.logReport(r) + p.keyReport(r, "Exported", keys, r.Withheld()), nil
 }
 
 // Restore creates a single-node cluster in c.Dir, which must be a new directory, and fills it with
@@ -106,13 +84,14 @@ func (o Offline) Export(ctx context.Context, p Target, to io.Writer) (keys int64
 // restored to that time; otherwise their latest versions are used. Restore returns a report for the
 // operator.
 func (o Offline) Restore(ctx context.Context, c *datadir.Options, p Target, withSystem bool) (report string, err error) {
+	at := p.At
 	h, r, err := o.replay(ctx, &p)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, h.Close()) }()
-	if err := p.checkRemovals(r); err != nil {
-		return p.deletionReport(r), err
+	if err := cmp.Or(p.checkReached(r, at), p.checkUndo(r, r.Withheld() > 0)); err != nil {
+		return p.logReport(r), err
 	}
 	var keys int64
 	index, term := r.Position()
@@ -126,7 +105,7 @@ func (o Offline) Restore(ctx context.Context, c *datadir.Options, p Target, with
 	if err != nil {
 		return "", err
 	}
-	return p.report(r, keys) + fmt.Sprintf(`
+	return p.logReport(r) + p.keyReport(r, "Restored", keys, r.Withheld()) + fmt.Sprintf(`
 %s now holds node %s as a single-node cluster. Start this node, then empty the data directories of
 all other nodes and start them. Nodes that set "peers" do not join automatically: add each with
 RAFT ADD ID HOST:PORT, using its raft-port.
@@ -165,11 +144,15 @@ func (o Offline) open(ctx context.Context, p *Target) (history, error) {
 // replay restores a snapshot and applies the subsequent log. On success, the caller must close h.
 func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.Replay, err error) {
 	now := clock.System{}.WallMilli()
-	if end := time.UnixMilli(now).Add(time.Minute); p.At.After(end) { // allow for clock skew
+	if end := time.UnixMilli(now).Add(time.Minute); p.Latest || p.At.After(end) { // allow for clock skew
 		p.At = end // a future time means "latest state" and must not expire any keys
 	}
+	at := p.At
 	if h, err = o.open(ctx, p); err != nil {
 		return nil, nil, err
+	}
+	if p.Into != nil && !p.Latest {
+		p.At = at // the cluster's log may reach a time that the source does not
 	}
 	r = raftfsm.NewReplay(o.Table.ByName, o.Log, p.replayOptions(now))
 	next, err := h.restore(p, r)
@@ -184,13 +167,16 @@ func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.R
 
 // replayOptions converts p to replay options, given the current local time in milliseconds.
 func (p *Target) replayOptions(now int64) raftfsm.ReplayOptions {
-	w := raftfsm.ReplayOptions{At: p.At.UnixMilli(), Key: p.matchesKey, Stays: p.keepsRemoved, StopAt: p.stopAt}
+	w := raftfsm.ReplayOptions{At: p.At.UnixMilli(), Key: p.matchesKey, IncludeWithheld: p.IncludeWithheld, StopAt: p.stopAt}
+	if len(p.Undo) > 0 {
+		w.Mistake = p.isMistake
+	}
 	if p.IgnoreLater {
 		w.StopAt = 1
 	}
 	if p.Into != nil {
 		now = p.Into.Now.UnixMilli()
-		w.Now, w.Missing = now, !p.Into.All
+		w.Now = now
 	}
 	if p.Shift {
 		w.Later = max(0, now-w.At)
@@ -291,99 +277,4 @@ func firstEntryTime(h nodeHistory) (at int64, err error) {
 
 func (p *Target) matchesKey(key string) bool {
 	return len(p.Match) == 0 || slices.ContainsFunc(p.Match, func(pattern string) bool { return glob.Match(pattern, key) })
-}
-
-func (p *Target) keepsRemoved(user, cmd string) bool {
-	return slices.ContainsFunc(p.Removed, func(pattern string) bool { return matchesRemoval(pattern, user, cmd) })
-}
-
-// keepNone is the Target.Removed value that means "undo all deletions".
-const keepNone = "none"
-
-func matchesRemoval(pattern, user, cmd string) bool {
-	name, who, one := strings.Cut(pattern, ":")
-	return strings.EqualFold(name, cmd) && (!one || who == user)
-}
-
-// checkRemovals returns an error if the restore would undo deletions, such as logouts, and the
-// operator has not specified which deletions to preserve.
-func (p *Target) checkRemovals(r *raftfsm.Replay) error {
-	list := r.Removals()
-	wrong := p.firstUnmatched(list)
-	if len(p.Removed) > 0 && wrong == "" {
-		return nil
-	}
-	for i := range list {
-		x := &list[i]
-		switch {
-		case x.User == "" && x.Command != raftfsm.Imported || x.Whole || x.Stays:
-		case wrong != "":
-			return fmt.Errorf("restore not started: --keep-removed %s matches none of the listed deletions, so %s would be undone", wrong, describeRemoval(x))
-		default:
-			pattern := x.Command
-			if x.User != "" {
-				pattern += ":" + x.User
-			}
-			return fmt.Errorf("restore not started: specify which of the listed deletions were intentional, for example --keep-removed %s. "+
-				"Keys removed by intentional deletions stay deleted. Use --keep-removed none to undo all deletions", pattern)
-		}
-	}
-	return nil
-}
-
-func (p *Target) firstUnmatched(list []raftfsm.Removal) string {
-	for _, pattern := range p.Removed {
-		if !strings.EqualFold(pattern, keepNone) && !slices.ContainsFunc(list, func(x raftfsm.Removal) bool { return matchesRemoval(pattern, x.User, x.Command) }) {
-			return pattern
-		}
-	}
-	return ""
-}
-
-func (p *Target) report(r *raftfsm.Replay, keys int64) string {
-	return fmt.Sprintf("%s keys as they were at %s. ", humanize.Comma(keys), clock.FormatMilli(p.At.UnixMilli())) + p.deletionReport(r)
-}
-
-func (p *Target) deletionReport(r *raftfsm.Replay) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "The log ends at %s.\n", clock.FormatMilli(r.End()))
-	if n := r.Ignored(); n > 0 {
-		why := "the node crashed on the first of them"
-		if p.IgnoreLater {
-			why = "--ignore-later was specified"
-		}
-		fmt.Fprintf(&b, "%s later log entries were not replayed because %s.\n"+
-			"Logouts and password changes in those entries are not reflected in the restored data.\n", humanize.Comma(n), why)
-	}
-	if p.broken != nil {
-		fmt.Fprintf(&b, "WARNING: %v.\nLater logouts and password changes are not reflected in the restored data.\n", p.broken)
-	}
-	if p.laterBackups {
-		b.WriteString("There are later backups, but they belong to a different log. Later deletions, such as logouts,\n" +
-			"and later password changes are therefore not reflected in the restored data.\n")
-	}
-	removals := r.Removals()
-	if len(removals) == 0 {
-		b.WriteString("No keys were deleted after that time, except by expiration.\n")
-		return b.String()
-	}
-	fmt.Fprintf(&b, "Deletions since %s, which the restore undoes unless noted otherwise:\n", clock.FormatMilli(p.At.UnixMilli()))
-	for _, x := range removals {
-		fmt.Fprintf(&b, "  %s: %s keys, first deleted at %s", describeRemoval(&x), humanize.Comma(x.Keys), clock.FormatMilli(x.First))
-		if x.Stays {
-			b.WriteString("; they stay deleted")
-		}
-		b.WriteString("\n")
-	}
-	return b.String()
-}
-
-func describeRemoval(x *raftfsm.Removal) string {
-	switch {
-	case x.Command == raftfsm.Imported:
-		return x.Command + " (replicated from the import source or the primary cluster)"
-	case x.User == "":
-		return x.Command
-	}
-	return x.Command + " by " + x.User
 }

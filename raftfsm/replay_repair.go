@@ -1,0 +1,112 @@
+package raftfsm
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/holdfast/holdfast/internal/command"
+	"github.com/holdfast/holdfast/store"
+)
+
+// Repair produces the commands that restore the keys of a Replay into a running cluster. The caller
+// alternates between sending a batch and applying the cluster's new log entries to the Replay. It
+// is not safe for concurrent use.
+type Repair struct {
+	replay  *Replay
+	tracker *changeTracker
+	restore *command.Spec
+	gap     bool
+	next    int // index of the next key to consider
+	logged  int64
+	revoked []KeyCommand
+}
+
+// KeyCommand is a command for one key of a Repair.
+type KeyCommand struct {
+	DB   int
+	Args [][]byte
+	key  *pastKey
+}
+
+// Withheld reports whether the log applied so far requires the key to be withheld.
+func (c *KeyCommand) Withheld() bool { return c.key.withheld }
+
+// Repair starts restoring keys into a running cluster. gap must be true if the Replay has not
+// reached the end of that cluster's log.
+func (r *Replay) Repair(gap bool) *Repair {
+	t := r.freeze()
+	t.repair = &Repair{replay: r, tracker: t, restore: r.fsm.applier.lookup("restore"), gap: gap}
+	return t.repair
+}
+
+// selects reports whether k needs to be restored, provided that it is not withheld. If no mistake
+// was named, that is every key that may have changed, or that only an extended TTL would have kept.
+func (p *Repair) selects(k *pastKey) bool {
+	if opts := &p.tracker.opts; opts.Mistake == nil {
+		return k.withheld || p.gap || opts.Later > 0 && !p.exists(k)
+	}
+	return k.damaged
+}
+
+// Next returns the next RESTORE commands, with about the given number of bytes in total. It returns
+// none after the last key.
+func (p *Repair) Next(size int) (batch []KeyCommand) {
+	t := p.tracker
+	for ; size > 0 && p.next < len(t.keys); p.next++ {
+		k := t.keys[p.next]
+		if !p.selects(k) || k.withheld && !t.opts.IncludeWithheld {
+			continue
+		}
+		rec, live := t.record(k)
+		if !live {
+			continue
+		}
+		payload := command.DumpPayload(rec.Value, 0)
+		args := [][]byte{[]byte("RESTORE"), []byte(k.Key), strconv.AppendInt(nil, rec.ExpireTime, 10), payload, []byte("ABSTTL")}
+		// An existing key is replaced only on request, or if the log accounts for its contents.
+		if k.withheld || !p.gap && p.exists(k) {
+			args = append(args, []byte("REPLACE"))
+		}
+		k.sent = true
+		batch = append(batch, KeyCommand{DB: k.DB, Args: args, key: k})
+		size -= len(k.Key) + len(payload)
+	}
+	return batch
+}
+
+func (p *Repair) exists(k *pastKey) (found bool) {
+	p.replay.state.View(p.replay.End(), k.DB, func(r *store.Reader) { found = r.Peek([]byte(k.Key)) != nil })
+	return found
+}
+
+// observe reports whether c is one of the commands that Next returned.
+func (p *Repair) observe(c *command.Call, events []store.Event) bool {
+	if c.Spec != p.restore {
+		return false
+	}
+	k := p.tracker.database(c.DB)[string(c.Args[1])]
+	if k == nil || !k.sent {
+		return false
+	}
+	p.logged++
+	k.sent, k.restored = false, slices.ContainsFunc(events, isWrite)
+	if k.restored && k.withheld && !p.tracker.opts.IncludeWithheld {
+		p.revoked = append(p.revoked, KeyCommand{DB: k.DB, Args: [][]byte{[]byte("DEL"), []byte(k.Key)}, key: k})
+	}
+	return true
+}
+
+// Logged returns how many of the commands from Next the applied log entries have executed.
+func (p *Repair) Logged() int64 { return p.logged }
+
+// TakeRevoked returns DEL commands for the keys that were restored although a command that requires
+// them to be withheld was executed just before their RESTORE. It returns each key only once.
+func (p *Repair) TakeRevoked() []KeyCommand {
+	list := p.revoked
+	p.revoked = nil
+	return list
+}
+
+// Withheld returns the number of keys that are withheld, or would be without
+// ReplayOptions.IncludeWithheld.
+func (p *Repair) Withheld() int64 { return p.tracker.countWithheld(p.selects) }
