@@ -36,7 +36,8 @@ func backupProblem(c *Cluster) string {
 	case len(enabled) == 0:
 		return ""
 	case b == nil:
-		return fmt.Sprintf("Backups are enabled on %s, but the master %s reports none. Set backup-to on every node.",
+		return fmt.Sprintf("Backups are enabled on %s, but the master %s has not reported on them. "+
+			"If this persists, set backup-to on every node.",
 			joinNames(enabled, "and"), c.Master)
 	case b.Conflict:
 		return "Backups have stopped because the backup location holds a different history under this cluster's ID. " +

@@ -21,7 +21,7 @@ func TestHealthyOnlyIfBackupsAreRestorable(t *testing.T) {
 	}{
 		{"not configured", nil, nil, ""},
 		{"current", &status.Backup{}, &status.Backup{Restorable: at, AgeMillis: 9_000}, ""},
-		{"not configured on the master", &status.Backup{}, nil, "enabled on n1, but the master n3 reports none"},
+		{"not configured on the master", &status.Backup{}, nil, "enabled on n1, but the master n3 has not reported"},
 		{"never saved, or not checked yet", nil, &status.Backup{}, "No restorable backup is known. Wait for n3"},
 		{"never saved and failing", nil, &status.Backup{Failing: true}, "failing. No restorable backup is known."},
 		{"failing", nil, &status.Backup{Restorable: at, Failing: true}, "failing. The newest restorable instant is 1970-01-01 02:00:00Z."},

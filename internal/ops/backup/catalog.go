@@ -155,7 +155,9 @@ func listTails(ctx context.Context, s Store, cluster string, copied bool) (*tail
 			return nil, err
 		}
 	}
-	slices.SortStableFunc(t.backups, func(a, b *Backup) int { return cmp.Compare(b.To, a.To) })
+	slices.SortStableFunc(t.backups, func(a, b *Backup) int {
+		return cmp.Or(cmp.Compare(b.To, a.To), cmp.Compare(b.last().last, a.last().last))
+	})
 	return t, nil
 }
 
