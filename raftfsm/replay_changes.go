@@ -34,6 +34,16 @@ type trackedChange struct {
 	counted []uint64 // bit set of the keys included in Keys, by pastKey.index
 }
 
+// bit returns the position of k in counted.
+func (c *trackedChange) bit(k *pastKey) (word *uint64, mask uint64) {
+	return &c.counted[k.index/64], 1 << (k.index % 64)
+}
+
+func (c *trackedChange) includes(k *pastKey) bool {
+	word, mask := c.bit(k)
+	return *word&mask != 0
+}
+
 // pastKey is a selected key that existed at the target time.
 type pastKey struct {
 	store.Record // as of the target time
@@ -42,6 +52,7 @@ type pastKey struct {
 	index    int  // position in changeTracker.keys
 	damaged  bool // a mistake affected the key
 	withheld bool // another command removed or overwrote part of the key, or shortened a TTL
+	repaired bool // an earlier restore has undone the mistake
 	sent     bool // a Repair has issued a RESTORE for the key
 	restored bool // the log shows that the RESTORE succeeded
 }
@@ -142,7 +153,7 @@ func (t *changeTracker) applied(c *command.Call, events []store.Event) {
 	t.scriptMistake = t.scriptMistake || by.mistake
 	if len(keys) == 1 && !by.mistake && c.Spec.NamesAllKeys(c.Args) {
 		k := t.database(c.DB)[string(c.Args[keys[0].Pos])]
-		if k == nil || t.harmless(c, k, keys[0].Flags, slices.ContainsFunc(events, isWrite)) {
+		if k == nil || t.spares(by, c, k, keys[0].Flags, slices.ContainsFunc(events, isWrite)) {
 			// Only events for other keys remain to be considered, such as the destination of MOVE.
 			keys, events = nil, slices.DeleteFunc(slices.Clone(events), func(e store.Event) bool {
 				return k != nil && e.DB == k.DB && e.Key == k.Key && e.Class != store.ClassFlushed
@@ -165,7 +176,7 @@ func (t *changeTracker) scriptEnded(by origin, c *command.Call, keys []command.K
 		return
 	}
 	for _, key := range keys {
-		if k := t.database(c.DB)[string(c.Args[key.Pos])]; k != nil && k.damaged {
+		if k := t.database(c.DB)[string(c.Args[key.Pos])]; k != nil && k.damaged && !k.repaired {
 			t.mark(by, k)
 		}
 	}
@@ -200,6 +211,7 @@ func (t *changeTracker) mark(by origin, k *pastKey) {
 		return
 	}
 	k.damaged, k.withheld = k.damaged || by.mistake, k.withheld || !by.mistake
+	k.repaired = k.repaired && !by.mistake
 	c := t.changes[by]
 	if c == nil {
 		c = &trackedChange{
@@ -209,15 +221,27 @@ func (t *changeTracker) mark(by origin, k *pastKey) {
 		t.changes[by] = c
 	}
 	c.Last = t.now()
-	if word, bit := &c.counted[k.index/64], uint64(1)<<(k.index%64); *word&bit == 0 {
-		*word |= bit
+	if word, mask := c.bit(k); *word&mask == 0 {
+		*word |= mask
 		c.Keys++
 	}
 }
 
+// spares reports whether c, whose only key is k, is no reason to withhold k. wrote reports whether
+// c modified anything.
+func (t *changeTracker) spares(by origin, c *command.Call, k *pastKey, flags command.KeyFlags, wrote bool) bool {
+	if wrote && k.damaged && isRestoreOf(c, k.current()) {
+		k.repaired = true
+		return true
+	}
+	if change := t.changes[by]; change != nil && change.includes(k) {
+		return false // a trial cannot change the outcome, and may have to copy a large value
+	}
+	return t.harmless(c, k, flags, wrote)
+}
+
 // harmless runs c, whose only key is k, on the value that k would have without the mistake. If the
-// command only adds to the value or extends TTLs, harmless amends k and returns true. wrote reports
-// whether the real call modified anything.
+// command only adds to the value or extends TTLs, harmless amends k and returns true.
 func (t *changeTracker) harmless(c *command.Call, k *pastKey, flags command.KeyFlags, wrote bool) (ok bool) {
 	if flags&(command.KeyRM|command.KeyDelete) != 0 {
 		return false

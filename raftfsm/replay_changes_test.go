@@ -164,6 +164,7 @@ func TestCommandSequencesWithholdKeys(t *testing.T) {
 		"flushall; lpush l x; lset l 1 x":          "l",
 		"flushall; setnx s 6":                      "s",
 		"setnx s 6; restore s 0 PAYLOAD; flushall": "",
+		"flushall; restore s 90000 PAYLOAD ABSTTL": "s",
 		"hdel h g; hset h g 2; flushall":           "h",
 	} {
 		if got := r.withheld(r.calls(later)...); got != want {

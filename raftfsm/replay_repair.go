@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"bytes"
 	"slices"
 	"strconv"
 
@@ -45,7 +46,7 @@ func (p *Repair) selects(k *pastKey) bool {
 	if opts := &p.tracker.opts; opts.Mistake == nil {
 		return k.withheld || p.gap || opts.Later > 0 && !p.exists(k)
 	}
-	return k.damaged
+	return k.damaged && (k.withheld || !k.repaired)
 }
 
 // Next returns the next RESTORE commands, with about the given number of bytes in total. It returns
@@ -72,6 +73,16 @@ func (p *Repair) Next(size int) (batch []KeyCommand) {
 		size -= len(k.Key) + len(payload)
 	}
 	return batch
+}
+
+// isRestoreOf reports whether c is a command such as Next returns for rec, with the same value and
+// no shorter a TTL.
+func isRestoreOf(c *command.Call, rec *store.Record) bool {
+	if c.Spec.Name != "restore" || len(c.Args) < 5 || string(c.Args[4]) != "ABSTTL" {
+		return false
+	}
+	expireTime, err := strconv.ParseInt(string(c.Args[2]), 10, 64)
+	return err == nil && !shortened(rec.ExpireTime, expireTime) && bytes.Equal(c.Args[3], command.DumpPayload(rec.Value, 0))
 }
 
 func (p *Repair) exists(k *pastKey) (found bool) {

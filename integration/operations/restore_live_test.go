@@ -123,7 +123,9 @@ func TestRestoreFailsIfIncomplete(t *testing.T) {
 	r.do(r.admin, "FLUSHALL; ACL SETUSER default resetkeys ~a ~c")
 	r.restore("--undo FLUSHALL", false, "Restored 2 keys", "1 key could not be written", "NOPERM")
 	r.do(r.admin, "ACL SETUSER default allkeys")
-	r.restore("--undo FLUSHALL", true, "Restored 1 key ")
+	r.restore("--undo FLUSHALL", true, "Restored 1 key ", "Withheld 0 keys")
+	r.do(r.admin, "FLUSHALL") // the mistake is repeated
+	r.restore("--undo FLUSHALL", true, "Restored 3 keys", "Withheld 0 keys")
 	r.expect("DBSIZE", "2", "SELECT 1", "OK", "GET c", "3")
 
 	r.addr = harness.MasterAddr(harness.StartCluster(t, testkit.ClusterOptions{Size: 1}))
