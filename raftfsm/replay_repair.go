@@ -110,13 +110,12 @@ func (p *Repair) observe(c *command.Call, events []store.Event) bool {
 // Logged returns how many of the commands from Next the applied log entries have executed.
 func (p *Repair) Logged() int64 { return p.logged }
 
-// TakeRevoked returns DEL commands for the keys that were restored although a command that requires
-// them to be withheld was executed just before their RESTORE. It returns each key only once.
-func (p *Repair) TakeRevoked() []KeyCommand {
-	list := p.revoked
-	p.revoked = nil
-	return list
-}
+// Revoked returns DEL commands for the keys that were restored although a command that requires
+// them to be withheld was executed just before their RESTORE.
+func (p *Repair) Revoked() []KeyCommand { return p.revoked }
+
+// ClearRevoked records that the commands from Revoked have been executed.
+func (p *Repair) ClearRevoked() { p.revoked = nil }
 
 // Withheld returns the number of keys that are withheld, or would be without
 // ReplayOptions.IncludeWithheld.

@@ -21,6 +21,7 @@ type racingClient struct {
 	m    *member
 	race func() // called once
 	lose error  // if set, returned once in place of the replies
+	drop string // if set, the next batch of this command fails without being executed
 }
 
 func (c *racingClient) ReadLog(_ context.Context, from uint64) (pitr.LogPart, error) {
@@ -35,6 +36,10 @@ func (c *racingClient) ReadLog(_ context.Context, from uint64) (pitr.LogPart, er
 func (c *racingClient) Send(_ context.Context, commands []raftfsm.KeyCommand) (replies []resp.Value, err error) {
 	if c.race != nil {
 		c.race()
+	}
+	if len(commands) > 0 && string(commands[0].Args[0]) == c.drop {
+		c.drop = ""
+		return nil, io.EOF
 	}
 	for _, command := range commands {
 		var args []string
@@ -83,7 +88,8 @@ func (m *member) wantKeys(n int64) {
 }
 
 // A logout that arrives after the restore has checked the log, but before it writes the key, is not
-// undone. A key that a client recreates in that window is reported as not written.
+// undone, even if a failover interrupts the deletion. A key that a client recreates in that window
+// is reported as not written.
 func TestLiveRestoreRacesWithClients(t *testing.T) {
 	t.Parallel()
 	m := single(t)
@@ -91,6 +97,7 @@ func TestLiveRestoreRacesWithClients(t *testing.T) {
 	m.must("SADD", "index", "a")
 	target, client := liveTarget(t, m, "FLUSHALL")
 	m.must("FLUSHALL")
+	client.drop = "DEL"
 	client.race = func() {
 		m.must("DEL", "logout")
 		m.must("SET", "login", "new")

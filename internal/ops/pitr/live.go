@@ -1,6 +1,7 @@
 package pitr
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -47,6 +48,8 @@ const (
 	batchBytes = 256 << 10
 	// logTimeout is how long to wait for acknowledged commands to appear in the cluster's log.
 	logTimeout = 10 * time.Second
+	// settleTime is how long to wait for commands whose outcome is unknown to take effect.
+	settleTime = time.Second
 )
 
 // liveRestore is the state of one restore into a running cluster.
@@ -92,7 +95,7 @@ func (o Offline) RestoreLive(ctx context.Context, p Target) (report string, err 
 	} else if l.failed > 0 {
 		err = fmt.Errorf("%s could not be written; the first error was: %w", countKeys(l.failed), l.firstFailure)
 	}
-	return p.logReport(r) + p.keyReport(r, "Restored", l.written-l.revoked, l.repair.Withheld()) + l.report(), err
+	return p.logReport(r) + p.keyReport(r, "Restored", max(0, l.written-l.revoked), l.repair.Withheld()) + l.report(), err
 }
 
 // join checks that the cluster's log contains the source's last entry, and replays what follows.
@@ -198,6 +201,8 @@ func (l *liveRestore) write(ctx context.Context, batch []raftfsm.KeyCommand) err
 		case resp.Error(reply.Bytes()) == resp.ErrBusyKey:
 			l.executed++
 			existing = append(existing, batch[i])
+		case bytes.HasPrefix(reply.Bytes(), []byte("INDOUBT")):
+			sendErr = resp.Error(reply.Bytes())
 		default:
 			l.fail(resp.Error(reply.Bytes()))
 		}
@@ -206,7 +211,12 @@ func (l *liveRestore) write(ctx context.Context, batch []raftfsm.KeyCommand) err
 		l.existing += int64(len(existing))
 		return sendErr
 	}
-	if err := errors.Join(sendErr, l.deleteRevoked(ctx)); err != nil {
+	err := l.deleteRevoked(ctx)
+	if err != nil || sendErr != nil { // typically a failover; a later run would not delete these keys
+		<-time.After(settleTime) // no event marks the end of commands on a lost connection
+		err = l.deleteRevoked(ctx)
+	}
+	if err := errors.Join(sendErr, err); err != nil {
 		return fmt.Errorf("a logout during the last batch of writes may have been undone: %w", err)
 	}
 	for i := range existing {
@@ -223,15 +233,16 @@ func (l *liveRestore) deleteRevoked(ctx context.Context) error {
 	if err := l.catchUp(ctx); err != nil {
 		return err
 	}
-	revoked := l.repair.TakeRevoked()
-	replies, err := l.Client.Send(ctx, revoked)
-	for _, reply := range replies {
-		if reply.IsError() {
-			return resp.Error(reply.Bytes())
-		}
-		l.revoked++
+	replies, err := l.Client.Send(ctx, l.repair.Revoked())
+	if err != nil {
+		return err
 	}
-	return err
+	if i := slices.IndexFunc(replies, resp.Value.IsError); i >= 0 {
+		return resp.Error(replies[i].Bytes())
+	}
+	l.revoked += int64(len(replies))
+	l.repair.ClearRevoked()
+	return nil
 }
 
 func (l *liveRestore) report() (report string) {
