@@ -49,12 +49,19 @@ type ReplayOptions struct {
 
 // NewReplay returns a Replay with an empty state. lookup finds commands by canonical name.
 func NewReplay(lookup func(name string) *command.Spec, log *slog.Logger, opts ReplayOptions) *Replay {
+	r := &Replay{state: store.New(1)}
+	r.SetOptions(opts)
+	r.fsm = New(Config{Store: r.state, Lookup: lookup, Clock: clock.System{}, Log: log})
+	return r
+}
+
+// SetOptions replaces the options. It must be called before the target state is captured, which
+// happens at the first entry after the target time or when a result is first requested.
+func (r *Replay) SetOptions(opts ReplayOptions) {
 	if opts.Key == nil {
 		opts.Key = func(string) bool { return true }
 	}
-	r := &Replay{state: store.New(1), opts: opts}
-	r.fsm = New(Config{Store: r.state, Lookup: lookup, Clock: clock.System{}, Log: log})
-	return r
+	r.opts = opts
 }
 
 // SnapshotTime reads a snapshot's header and returns its cluster time in ms.

@@ -121,7 +121,8 @@ backup location. The source is not modified.
 
 With --server, the keys affected by the mistake are written back to a running cluster.
 Otherwise, a data directory for a new cluster is created at --dir; this mode also
-accepts the new node's config file and directives.
+accepts the new node's config file and directives. After losing all nodes, use
+"--at latest" to restore the newest backup.
 
 Name the mistake with --undo; without it, restore lists the commands to choose from.
 Any other command after TIME may be a logout, so a key is withheld if such a command
@@ -150,8 +151,8 @@ func (p program) restoreCommand() *cobra.Command {
 		Long:  restoreHelp + connectionHelp,
 		Example: `  holdfast restore --from /backups --at 2026-12-17T20:14:03Z --server 10.0.0.2:6379 \
       --undo FLUSHALL:admin
-  holdfast restore /etc/holdfast/holdfast.conf --from /var/lib/holdfast \
-      --at latest --dir /var/lib/holdfast-new`,
+  holdfast restore /etc/holdfast/holdfast.conf --from /backups --at latest \
+      --dir /var/lib/holdfast`,
 	}, nil)
 	cmd.Flags().SortFlags = false
 	cmd.Flags().AddFlagSet(newFlagSet(common, offline, online))

@@ -189,3 +189,27 @@ func TestStandbyRestoreDetectsReplicatedDeletions(t *testing.T) {
 		t.Errorf("got %v, %s", err, report)
 	}
 }
+
+// The latest state in a data directory includes the keys that are about to expire, and shifting
+// extends their TTLs by the time since the end of the log.
+func TestRestoreLatestFromDataDirectory(t *testing.T) {
+	t.Parallel()
+	m := single(t)
+	m.must("SET", "short", "v", "EX", "55")
+	before, err := m.do("PEXPIRETIME", "short")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.markTime()
+	m.halt()
+	target := pitr.Target{Dir: m.cfg.Dir, Latest: true, Shift: true}
+	m.cfg.Dir = filepath.Join(testkit.MemoryDir(t), "new")
+	if report, err := Restore(t.Context(), &m.cfg, m.logger(), target, false); err != nil || !strings.Contains(report, "Restored 1 key ") {
+		t.Fatalf("%v\n%s", err, report)
+	}
+	m.start()
+	m.waitRole("master")
+	if after, err := m.do("PEXPIRETIME", "short"); err != nil || after.Int() <= before.Int() {
+		t.Errorf("the expire time changed from %v to %v, %v", before, after, err)
+	}
+}

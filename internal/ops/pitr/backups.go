@@ -118,8 +118,8 @@ func (p *Target) selects(cluster string) bool {
 // later one is recorded for the report.
 func (p *Target) endLogAt(broken *backup.BrokenError) error {
 	if broken.End < p.At.UnixMilli() {
-		return fmt.Errorf("cannot reach %s: %w; choose a time no later than the end of the chain",
-			clock.FormatMilli(p.At.UnixMilli()), broken)
+		return fmt.Errorf("cannot reach the requested time: %w; to accept the loss of all later writes, specify the time %s",
+			broken, clock.FormatMilli(broken.End))
 	}
 	p.broken = broken
 	return nil
@@ -167,13 +167,17 @@ func (b backupHistory) id() string { return b.point.Cluster }
 
 func (b backupHistory) restore(_ *Target, r *raftfsm.Replay) (next uint64, err error) {
 	contents, err := b.point.Open(b.ctx)
-	if err != nil {
-		return 0, err
+	switch {
+	case err != nil:
+	case b.point.Index == 0:
+		err = contents.Close()
+	default:
+		err = r.Begin(contents, b.point.Index, b.point.Term)
 	}
-	if b.point.Index == 0 {
-		return 1, contents.Close()
+	if errors.Is(err, backup.ErrCorrupt) && b.target != nil {
+		err = fmt.Errorf("%w; move that file out of the backup location to restore from an earlier snapshot, if there is one", err)
 	}
-	return b.point.Index + 1, r.Begin(contents, b.point.Index, b.point.Term)
+	return b.point.Index + 1, err
 }
 
 func (b backupHistory) Each(_ uint64, fn func(e *raft.Log) error) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/holdfast/holdfast/internal/sys/clock"
 	"github.com/holdfast/holdfast/raftfsm"
 )
 
@@ -28,7 +29,7 @@ func (p *Target) checkReached(r *raftfsm.Replay, requested time.Time) error {
 		return nil
 	}
 	return fmt.Errorf("nothing was written: the available log ends at %s, before the requested time; specify an earlier time, or 'latest'",
-		formatTime(r.End()))
+		clock.FormatMilli(r.End()))
 }
 
 // checkUndo returns an error if an --undo pattern matches no command, or if the operator is
@@ -50,7 +51,7 @@ func (p *Target) checkUndo(r *raftfsm.Replay, required bool) error {
 // logReport describes where the log ends and which commands followed the target time.
 func (p *Target) logReport(r *raftfsm.Replay) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "The available log ends at %s.\n", formatTime(r.End()))
+	fmt.Fprintf(&b, "The available log ends at %s.\n", clock.FormatMilli(r.End()))
 	if n := r.Ignored(); n > 0 {
 		why := "the node crashed on the first of them"
 		if p.IgnoreLater {
@@ -68,10 +69,10 @@ func (p *Target) logReport(r *raftfsm.Replay) string {
 	}
 	changes := r.Changes()
 	if len(changes) > 0 {
-		fmt.Fprintf(&b, "Commands that affected the selected keys after %s:\n", formatTime(p.At.UnixMilli()))
+		fmt.Fprintf(&b, "Commands that affected the selected keys after %s:\n", clock.FormatMilli(p.At.UnixMilli()))
 	}
 	for _, c := range changes {
-		fmt.Fprintf(&b, "  %s: %s, from %s to %s", describeChange(&c), countKeys(c.Keys), formatTime(c.First), formatTime(c.Last))
+		fmt.Fprintf(&b, "  %s: %s, from %s to %s", describeChange(&c), countKeys(c.Keys), clock.FormatMilli(c.First), clock.FormatMilli(c.Last))
 		if c.Mistake {
 			b.WriteString(" (mistake)")
 		}
@@ -86,7 +87,7 @@ func (p *Target) keyReport(r *raftfsm.Replay, verb string, written, withheld int
 	if r.Ignored() == 0 {
 		at = min(at, r.End())
 	}
-	report := fmt.Sprintf("%s %s as of %s.\n", verb, countKeys(written), formatTime(at))
+	report := fmt.Sprintf("%s %s as of %s.\n", verb, countKeys(written), clock.FormatMilli(at))
 	switch {
 	case withheld == 0:
 		return report + "Withheld 0 keys.\n"
@@ -112,9 +113,4 @@ func countKeys(n int64) string {
 		return "1 key"
 	}
 	return humanize.Comma(n) + " keys"
-}
-
-// formatTime formats a cluster time with milliseconds, so that it can be passed back in a flag.
-func formatTime(milli int64) string {
-	return time.UnixMilli(milli).UTC().Format("2006-01-02T15:04:05.000Z")
 }

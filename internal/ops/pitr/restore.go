@@ -144,14 +144,14 @@ func (o Offline) open(ctx context.Context, p *Target) (history, error) {
 // replay restores a snapshot and applies the subsequent log. On success, the caller must close h.
 func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.Replay, err error) {
 	now := clock.System{}.WallMilli()
-	if end := time.UnixMilli(now).Add(time.Minute); p.Latest || p.At.After(end) { // allow for clock skew
-		p.At = end // a future time means "latest state" and must not expire any keys
+	if p.Latest {
+		p.At = endOfTime
 	}
 	at := p.At
 	if h, err = o.open(ctx, p); err != nil {
 		return nil, nil, err
 	}
-	if p.Into != nil && !p.Latest {
+	if p.Into != nil {
 		p.At = at // the cluster's log may reach a time that the source does not
 	}
 	r = raftfsm.NewReplay(o.Table.ByName, o.Log, p.replayOptions(now))
@@ -162,8 +162,19 @@ func (o Offline) replay(ctx context.Context, p *Target) (h history, r *raftfsm.R
 	if err != nil {
 		return nil, nil, errors.Join(err, h.Close())
 	}
+	// A future time selects the end of the log, so that it does not expire any keys.
+	if p.At.UnixMilli() > max(now+maxClockSkew.Milliseconds(), r.End()) {
+		p.At = time.UnixMilli(r.End())
+		r.SetOptions(p.replayOptions(now))
+	}
 	return h, r, nil
 }
+
+// endOfTime is later than any log entry.
+var endOfTime = time.Date(9999, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// maxClockSkew is how far the cluster clock is assumed to be ahead of the local clock at most.
+const maxClockSkew = time.Minute
 
 // replayOptions converts p to replay options, given the current local time in milliseconds.
 func (p *Target) replayOptions(now int64) raftfsm.ReplayOptions {
