@@ -30,13 +30,11 @@ const (
 	maxArgBytes = 64 << 10
 )
 
-// Size limits, in bytes, for wrapping a group of commands in MULTI/EXEC. They exist because a
-// replica buffers a whole transaction in memory. The limit is higher for a standby cluster, which
-// may be promoted at any time and so must never hold a partial group.
-const (
-	maxAtomic        = 1 << 20
-	maxAtomicStandby = 64 << 20
-)
+// maxAtomic is the size limit, in bytes, for wrapping a group of commands in MULTI/EXEC. It exists
+// because Redis buffers a whole transaction in memory. It does not apply to a standby cluster,
+// which may be promoted at any time and so must never apply part of a group. A standby falls back
+// to a full sync if a transaction exceeds its memory budget.
+const maxAtomic = 1 << 20
 
 // group appends the commands for one atomic group of changes to dst.
 func (w *writer) group(dst []byte, changes []store.Change) []byte {
@@ -48,11 +46,7 @@ func (w *writer) group(dst []byte, changes []store.Change) []byte {
 			w.change(&changes[i])
 		}
 	}
-	limit := maxAtomic
-	if w.fieldTTLs {
-		limit = maxAtomicStandby
-	}
-	atomic := w.commands > 1 && len(w.out) <= limit
+	atomic := w.commands > 1 && (w.fieldTTLs || len(w.out) <= maxAtomic)
 	if atomic {
 		dst = resp.AppendRequest(dst, "MULTI")
 	}

@@ -290,3 +290,19 @@ func TestSmallChangesAreShort(t *testing.T) {
 		}
 	}
 }
+
+// P1: A standby receives a group of any size as a transaction, so that it never applies part of
+// one.
+func TestLargeGroupsAreAtomicOnlyForStandbys(t *testing.T) {
+	changes := make([]store.Change, 65)
+	message := store.Change{Kind: store.Published, Key: "channel", Text: strings.Repeat("x", 1<<20)}
+	for i := range changes {
+		changes[i] = message
+	}
+	for standby, n := range map[bool]int{false: 2, true: len(changes)} {
+		w := writer{fieldTTLs: standby}
+		if atomic := bytes.HasPrefix(w.group(nil, changes[:n]), resp.AppendRequest(nil, "MULTI")); atomic != standby {
+			t.Errorf("standby is %v, but atomic is %v", standby, atomic)
+		}
+	}
+}
